@@ -130,16 +130,16 @@ var PostAccessLog = Endpoint[AccessLogRequest, AccessLogResponse]{
 
 // AccessLogRequest is a batch of SSH key authorizations.
 type AccessLogRequest struct {
-	Uses []AccessUse `json:"uses" limit:"..500"`
+	Uses []AccessLogEntry `json:"uses" limit:"..500"`
 }
 
 // AccessLogResponse is an empty object confirming that the records were stored.
 type AccessLogResponse struct{}
 
-// AccessUse records that sshd looked up a key and the agent authorized it. The
+// AccessLogEntry records that sshd looked up a key and the agent authorized it. The
 // lookup precedes proof of the private key, so only the sshd log shows whether
 // the login succeeded.
-type AccessUse struct {
+type AccessLogEntry struct {
 	// Deduplication ID, unique per node, such as `<session>.<counter>`.
 	ID      string `json:"id" limit:"1..255"`
 	GrantID string `json:"grant_id"`
@@ -149,8 +149,8 @@ type AccessUse struct {
 
 // Validate returns an [Invalid] error for the first invalid field.
 func (r AccessLogRequest) Validate() error {
-	if len(r.Uses) > MaxAccessUses {
-		return Errorf(Invalid, "uses has %d items (maximum: %d)", len(r.Uses), MaxAccessUses)
+	if len(r.Uses) > MaxAccessLogEntries {
+		return Errorf(Invalid, "uses has %d items (maximum: %d)", len(r.Uses), MaxAccessLogEntries)
 	}
 	for i, u := range r.Uses {
 		if u.ID == "" || len(u.ID) > 255 || u.At.IsZero() {

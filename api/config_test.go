@@ -64,7 +64,7 @@ func TestConfigDropsInvalidFields(t *testing.T) {
 
 func TestEffectiveTier(t *testing.T) {
 	none := (*int)(nil)
-	for _, c := range []struct{ install, configured, want *int }{
+	for _, c := range []struct{ joinTier, configured, want *int }{
 		{none, none, none},
 		{new(2), none, new(2)},
 		{none, new(1), new(1)},
@@ -72,8 +72,8 @@ func TestEffectiveTier(t *testing.T) {
 		{new(1), new(3), new(1)},
 		{new(0), new(0), new(0)},
 	} {
-		if got := (api.Settings{Tier: c.configured}).EffectiveTier(c.install); !reflect.DeepEqual(got, c.want) {
-			t.Errorf("EffectiveTier(%v) with tier %v = %v, want %v", c.install, c.configured, got, c.want)
+		if got := (api.Settings{Tier: c.configured}).EffectiveTier(c.joinTier); !reflect.DeepEqual(got, c.want) {
+			t.Errorf("EffectiveTier(%v) with tier %v = %v, want %v", c.joinTier, c.configured, got, c.want)
 		}
 	}
 }

@@ -61,7 +61,7 @@ const (
 	MaxSecretReads      = 500       // secret read records per request
 	MaxSSHKeyBytes      = 4 << 10   // per decoded SSH public key
 	MaxAccessBytes      = 750 << 10 // JSON size of all grants of a node; fits one response
-	MaxAccessUses       = 500       // SSH access records per request
+	MaxAccessLogEntries = 500       // SSH access records per request
 
 	MaxApprovalAttempts = 5   // incorrect codes before approval is locked
 	MaxInstances        = 100 // instances per metrics sample

@@ -59,7 +59,7 @@ func testBadResponses(t *testing.T, endpoint api.AnyEndpoint, cfg agent.Config, 
 	})
 }
 
-// badResponses returns all cases in the full tier and a sample otherwise.
+// badResponses returns all cases under make test-full and a sample otherwise.
 func badResponses() (selected []faultnet.BadResponse) {
 	for i, bad := range faultnet.BadResponses {
 		if testenv.IsFull() || i%3 == 0 || bad.RetryAfter > 0 {
@@ -120,7 +120,7 @@ func (fx *faultFixture) runCase(endpoint api.AnyEndpoint, bad faultnet.BadRespon
 // one of them describes the bad response.
 func (fx *faultFixture) expectLogged(bad faultnet.BadResponse) {
 	fx.T.Helper()
-	// TestBadReportResponses provokes the ignored warning on purpose.
+	// TestBadReportResponses deliberately triggers the warning ignored below.
 	lines := slices.DeleteFunc(fx.log.TakeWarnings(), func(line string) bool {
 		return strings.Contains(line, "command verification failed")
 	})

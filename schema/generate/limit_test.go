@@ -46,7 +46,7 @@ func validRequests() []any {
 		&api.DocumentRequest{},
 		&api.SecretReadsRequest{Reads: []api.SecretRead{{ID: "e.1.r.1", Set: "db", At: time.Unix(0, 0)}}},
 		&api.SetSecretRequest{Secret: "db", Unset: []string{"OLD"}},
-		&api.AccessLogRequest{Uses: []api.AccessUse{{ID: "e.1.r.1", GrantID: "grant_1", At: time.Unix(0, 0)}}},
+		&api.AccessLogRequest{Uses: []api.AccessLogEntry{{ID: "e.1.r.1", GrantID: "grant_1", At: time.Unix(0, 0)}}},
 		&api.CreateGrantRequest{
 			User:         "deploy",
 			Key:          "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJfSxAbPzjHcBD7sWqMhrlYlgLYcZzzXQMJ5oCkBQbmx",

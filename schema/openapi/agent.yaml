@@ -2009,25 +2009,10 @@ components:
         expires_at:
           type: string
           format: date-time
-    AccessLogRequest:
-      description: AccessLogRequest is a batch of SSH key authorizations.
-      type: object
-      required:
-        - uses
-      properties:
-        uses:
-          type: array
-          items:
-            $ref: '#/components/schemas/AccessUse'
-          maxItems: 500
-    AccessLogResponse:
-      description: AccessLogResponse is an empty object confirming that the records
-        were stored.
-      type: object
-    AccessUse:
-      description: AccessUse records that sshd looked up a key and the agent authorized
-        it. The lookup precedes proof of the private key, so only the sshd log shows
-        whether the login succeeded.
+    AccessLogEntry:
+      description: AccessLogEntry records that sshd looked up a key and the agent
+        authorized it. The lookup precedes proof of the private key, so only the sshd
+        log shows whether the login succeeded.
       type: object
       required:
         - id
@@ -2045,6 +2030,21 @@ components:
           type: string
           format: date-time
           description: Time of the lookup, by the node's estimate of the server clock.
+    AccessLogRequest:
+      description: AccessLogRequest is a batch of SSH key authorizations.
+      type: object
+      required:
+        - uses
+      properties:
+        uses:
+          type: array
+          items:
+            $ref: '#/components/schemas/AccessLogEntry'
+          maxItems: 500
+    AccessLogResponse:
+      description: AccessLogResponse is an empty object confirming that the records
+        were stored.
+      type: object
     AckRequest:
       description: AckRequest identifies the command to acknowledge.
       type: object

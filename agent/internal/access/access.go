@@ -143,14 +143,14 @@ func (s *Service) Lookup(_ context.Context, req Request) (Response, error) {
 
 // recordUse journals a use of grant. The caller must hold s.mu.
 func (s *Service) recordUse(grant string) {
-	now := s.current.Anchor.now(s.cfg.Clock())
+	now := s.current.Anchor.estimateServerTime(s.cfg.Clock())
 	maps.DeleteFunc(s.lastUse, func(_ string, at time.Time) bool { return now.Sub(at).Abs() >= dedupWindow })
 	if _, recent := s.lastUse[grant]; recent {
 		return
 	}
 	s.lastUse[grant] = now
-	err := s.cfg.Journal.Enqueue(usesOutbox, api.MaxAccessUses, func(id string) any {
-		return api.AccessUse{ID: id, GrantID: grant, At: now.UTC()}
+	err := s.cfg.Journal.Enqueue(usesOutbox, api.MaxAccessLogEntries, func(id string) any {
+		return api.AccessLogEntry{ID: id, GrantID: grant, At: now.UTC()}
 	})
 	if err != nil { // allow the login anyway: it may be needed to fix a full disk
 		s.cfg.Log.Warn("failed to record the use of a grant", "grant", grant, "err", err)
@@ -160,6 +160,6 @@ func (s *Service) recordUse(grant string) {
 
 // Flush passes the unreported uses to send, oldest first, and deletes them if it
 // succeeds.
-func (s *Service) Flush(send func([]api.AccessUse) error) error {
-	return journal.Flush(s.cfg.Journal, usesOutbox, api.MaxAccessUses, send)
+func (s *Service) Flush(send func([]api.AccessLogEntry) error) error {
+	return journal.Flush(s.cfg.Journal, usesOutbox, api.MaxAccessLogEntries, send)
 }

@@ -185,13 +185,13 @@ func TestUsesAreReportedOnce(t *testing.T) {
 		lookupLines(t, s, Request{"deploy", ""})
 	}
 	var sent []string
-	send := func(uses []api.AccessUse) error {
+	send := func(uses []api.AccessLogEntry) error {
 		for _, u := range uses {
 			sent = append(sent, u.GrantID)
 		}
 		return api.AccessLogRequest{Uses: uses}.Validate()
 	}
-	if err := s.Flush(func([]api.AccessUse) error { return os.ErrDeadlineExceeded }); err == nil {
+	if err := s.Flush(func([]api.AccessLogEntry) error { return os.ErrDeadlineExceeded }); err == nil {
 		t.Error("Flush did not return the send error")
 	}
 	if err := s.Flush(send); err != nil {
@@ -208,7 +208,7 @@ func TestTimeAnchorNeverGoesBackward(t *testing.T) {
 	server := localTime.Add(time.Hour) // the local clock is behind
 	anchor := newTimeAnchor(server, localTime)
 	for delta, want := range map[time.Duration]time.Duration{0: 0, time.Minute: time.Minute, -48 * time.Hour: 0} {
-		if got := anchor.now(localTime.Add(delta)).Sub(server); got < want || got > want+time.Minute {
+		if got := anchor.estimateServerTime(localTime.Add(delta)).Sub(server); got < want || got > want+time.Minute {
 			t.Errorf("local clock moved by %v: server time moved by %v, want about %v", delta, got, want)
 		}
 	}
@@ -216,7 +216,7 @@ func TestTimeAnchorNeverGoesBackward(t *testing.T) {
 		t.Skip("uptime is available only on Linux")
 	}
 	anchor.UptimeMS -= time.Hour.Milliseconds()
-	if got := anchor.now(localTime.Add(-48 * time.Hour)).Sub(server); got < time.Hour {
+	if got := anchor.estimateServerTime(localTime.Add(-48 * time.Hour)).Sub(server); got < time.Hour {
 		t.Errorf("server time advanced by %v after an hour of uptime, want at least 1h", got)
 	}
 }

@@ -9,26 +9,26 @@ import (
 // timeAnchor pairs a server time with the local clock and uptime at that
 // instant.
 type timeAnchor struct {
-	Server   time.Time `json:"server"`
-	Clock    time.Time `json:"clock"`
-	Boot     string    `json:"boot,omitempty"`
-	UptimeMS int64     `json:"uptime_ms,omitempty"`
+	Server    time.Time `json:"server"`
+	LocalTime time.Time `json:"clock"`
+	Boot      string    `json:"boot,omitempty"`
+	UptimeMS  int64     `json:"uptime_ms,omitempty"`
 }
 
 func newTimeAnchor(server, localTime time.Time) timeAnchor {
 	boot, up := hostinfo.Uptime()
-	return timeAnchor{Server: server.UTC(), Clock: localTime.UTC().Round(0), Boot: boot, UptimeMS: up.Milliseconds()}
+	return timeAnchor{Server: server.UTC(), LocalTime: localTime.UTC().Round(0), Boot: boot, UptimeMS: up.Milliseconds()}
 }
 
-// now estimates the server's time from the local time. The result is never
+// estimateServerTime estimates the server's time from the local time. The result is never
 // earlier than the anchor plus the uptime elapsed since then, so setting the
 // clock back cannot revive an expired grant.
-func (anchor timeAnchor) now(localTime time.Time) time.Time {
+func (anchor timeAnchor) estimateServerTime(localTime time.Time) time.Time {
 	earliest := anchor.Server
 	if boot, up := hostinfo.Uptime(); boot != "" && boot == anchor.Boot {
 		earliest = earliest.Add(max(0, up-time.Duration(anchor.UptimeMS)*time.Millisecond))
 	}
-	if now := anchor.Server.Add(localTime.Round(0).Sub(anchor.Clock)); now.After(earliest) {
+	if now := anchor.Server.Add(localTime.Round(0).Sub(anchor.LocalTime)); now.After(earliest) {
 		return now
 	}
 	return earliest

@@ -27,7 +27,7 @@ type snapshot struct {
 	NodeID   string       `json:"node_id"`
 	Keys     seal.Keys    `json:"signing_keys"`
 	Envelope api.Envelope `json:"envelope"`
-	Anchor   timeAnchor   `json:"anchor"` // when the document was signed
+	Anchor   timeAnchor   `json:"anchor"` // used to estimate the current server time
 
 	document api.AccessDocument
 }
@@ -49,7 +49,7 @@ func (s *snapshot) cursor() string { return strconv.FormatInt(s.document.Cursor,
 
 // lookup returns the unexpired keys that match req, and the first of them.
 func (s *snapshot) lookup(req Request, localTime time.Time) (res Response, first *api.AccessKey) {
-	now := s.Anchor.now(localTime)
+	now := s.Anchor.estimateServerTime(localTime)
 	if until := s.document.ValidUntil; !now.Before(until) {
 		reason := fmt.Sprintf("the access list expired at %s and has not been refreshed from the server",
 			until.Format(time.RFC3339))
@@ -97,7 +97,7 @@ func readSnapshot(dir localapi.PublicDir) (*snapshot, error) {
 	if err := json.Unmarshal(data, s); err != nil {
 		return nil, fmt.Errorf("corrupt access list: %w", err)
 	}
-	if s.Anchor.Clock.IsZero() { // without an anchor, grants would never expire
+	if s.Anchor.LocalTime.IsZero() { // without an anchor, grants would never expire
 		return nil, errors.New("the access list has no timestamp; start the agent to refresh it")
 	}
 	return s, nil

@@ -29,11 +29,11 @@ func (u *Uploader) Run(ctx context.Context) error {
 }
 
 func (u *Uploader) step(ctx context.Context) (time.Duration, error) {
-	send := func(uses []api.AccessUse) error {
+	send := func(uses []api.AccessLogEntry) error {
 		_, err := link.Call(ctx, u.link, api.PostAccessLog, api.AccessLogRequest{Uses: uses}, 0)
 		return err
 	}
-	return u.interval, u.service.Flush(func(uses []api.AccessUse) error {
+	return u.interval, u.service.Flush(func(uses []api.AccessLogEntry) error {
 		err := retry.SendBatch(uses, send)
 		if retry.IsRejected(err) {
 			u.service.cfg.Log.Error("the server rejected SSH access records", "count", len(uses), "err", err)

@@ -25,7 +25,7 @@ import (
 
 // What the tests share.
 var (
-	program dockertest.Program
+	program dockertest.Binary
 )
 
 // TestMain lets more tests run at once than there are processors: they wait

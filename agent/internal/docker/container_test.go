@@ -19,11 +19,11 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/docker/dockertest"
 )
 
-var program dockertest.Program // compiled once and shared
+var testBinary dockertest.Binary // compiled once and shared
 
 func TestContainerLifecycle(t *testing.T) {
 	d := dockertest.Engine(t)
-	image := program.Image(t)
+	image := testBinary.Image(t)
 	node := dockertest.Node(t)
 	ctx := t.Context()
 	must := func(err error) {
@@ -78,7 +78,7 @@ func TestContainerLifecycle(t *testing.T) {
 
 func TestRemoveRetainsVolumes(t *testing.T) {
 	d := dockertest.Engine(t)
-	image := program.Image(t, "VOLUME /data")
+	image := testBinary.Image(t, "VOLUME /data")
 	node := dockertest.Node(t)
 	id, err := d.Create(t.Context(), docker.Spec{
 		Name: "beckon-test-" + node, Image: image, Labels: map[string]string{"beckon.node": node},

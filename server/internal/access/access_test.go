@@ -290,7 +290,7 @@ func TestRecordUses(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		web, db := f.Join(t, "web"), f.Join(t, "db")
 		g := grant(t, f, api.CreateGrantRequest{User: "deploy", NodeSelector: api.NodeSelector{Nodes: []string{"web"}}})
-		report := func(a *servertest.Agent, uses ...api.AccessUse) {
+		report := func(a *servertest.Agent, uses ...api.AccessLogEntry) {
 			t.Helper()
 			req := api.AccessLogRequest{Uses: uses}
 			if err := req.Validate(); err != nil {
@@ -301,9 +301,9 @@ func TestRecordUses(t *testing.T) {
 			}
 		}
 		at := f.Clock.Now()
-		one := api.AccessUse{ID: "e.1.r.1", GrantID: g.ID, At: at.Add(-time.Minute)}
-		two := api.AccessUse{ID: "e.1.r.2", GrantID: g.ID, At: at}
-		report(web, one, two, api.AccessUse{ID: "e.1.r.3", GrantID: "grant_other", At: at})
+		one := api.AccessLogEntry{ID: "e.1.r.1", GrantID: g.ID, At: at.Add(-time.Minute)}
+		two := api.AccessLogEntry{ID: "e.1.r.2", GrantID: g.ID, At: at}
+		report(web, one, two, api.AccessLogEntry{ID: "e.1.r.3", GrantID: "grant_other", At: at})
 		report(web, one, two)
 		report(db, one)
 		log, err := f.Access.ListUses(t.Context(), api.ListAccessLogRequest{})
@@ -327,14 +327,14 @@ func TestRecordUses(t *testing.T) {
 		}
 		f.Clock.Advance(time.Minute)
 		// Year 10000 cannot be encoded in JSON.
-		report(web, api.AccessUse{ID: "e.1.r.4", GrantID: g.ID, At: time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)})
+		report(web, api.AccessLogEntry{ID: "e.1.r.4", GrantID: g.ID, At: time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)})
 		listed, err = f.Access.List(t.Context(), api.ListGrantsRequest{User: "deploy"})
 		if err != nil || !listed.Items[0].LastUsedAt.Equal(f.Clock.Now()) {
 			t.Errorf("List() = %+v, %v; want the future timestamp clamped to now", listed, err)
 		}
-		var many []api.AccessUse
-		for i := range api.MaxAccessUses {
-			many = append(many, api.AccessUse{ID: fmt.Sprintf("e.2.r.%d", i), GrantID: g.ID, At: at})
+		var many []api.AccessLogEntry
+		for i := range api.MaxAccessLogEntries {
+			many = append(many, api.AccessLogEntry{ID: fmt.Sprintf("e.2.r.%d", i), GrantID: g.ID, At: at})
 		}
 		report(web, many...)
 		for i := range many {

@@ -54,14 +54,14 @@ func (s *Service) RecordUses(ctx context.Context, req api.AccessLogRequest) (res
 	})
 }
 
-func recordUse(tx *store.Tx, n node.Row, g api.Grant, u api.AccessUse) error {
+func recordUse(tx *store.Tx, n node.Row, g api.Grant, u api.AccessLogEntry) error {
 	var usedRecently bool
 	err := tx.QueryRow(`SELECT COUNT(*) > 0 FROM grant_uses WHERE node_id = $1 AND grant_id = $2 AND received_at > $3`,
 		n.ID, g.ID, tx.Now.Add(-eventCooldown).UnixMilli()).Scan(&usedRecently)
 	if err != nil {
 		return fmt.Errorf("check recent grant uses: %w", err)
 	}
-	inserted, err := tx.Changed(`
+	inserted, err := tx.ExecAffected(`
 		INSERT INTO grant_uses (id, node_id, entry_id, grant_id, at, received_at)
 		VALUES ($1, $2, $3, $4, $5, $6)
 		ON CONFLICT (node_id, entry_id) DO NOTHING`,

@@ -78,7 +78,7 @@ func parent(tx *store.Tx, o api.Orphan, name string) (a api.App, err error) {
 		return a, err
 	}
 	a = api.App{ID: o.AppID, Name: cmp.Or(name, o.App)}
-	made, err := tx.Changed(`
+	made, err := tx.ExecAffected(`
 		INSERT INTO apps (id, name, spec, placement, revision, created_at, updated_at, file_id) VALUES ($1, $2, $3, $4, $5, $6, $6, $7)
 		ON CONFLICT (name) DO NOTHING`,
 		a.ID, a.Name, store.JSON(o.Spec), store.JSON(api.Placement{Node: o.Node}),

@@ -264,7 +264,7 @@ func write(
 // dropRemoved deletes an app that is to go once it is nowhere any more. Its
 // deployments stay as history.
 func dropRemoved(tx *store.Tx, id string) error {
-	gone, err := tx.Changed(`
+	gone, err := tx.ExecAffected(`
 		DELETE FROM apps WHERE id = $1 AND removing AND NOT EXISTS (
 			SELECT 1 FROM deployments d JOIN nodes n ON n.id = d.node_id
 			WHERE d.app_id = $1 AND n.status = 'active' AND `+mayRun+`)`, id)

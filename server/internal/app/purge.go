@@ -8,13 +8,13 @@ import (
 // PurgeNode deletes some of the deployments and orphans of a removed
 // node, few enough to keep the transaction short. Call it until it returns false.
 func PurgeNode(tx *store.Tx, nodeID string) (deleted bool, err error) {
-	deleted, err = tx.Changed(`
+	deleted, err = tx.ExecAffected(`
 		DELETE FROM deployments
 		WHERE id IN (SELECT id FROM deployments WHERE node_id = $1 LIMIT 500)`, nodeID)
 	if err != nil || deleted {
 		return deleted, err
 	}
-	return tx.Changed(`DELETE FROM orphans WHERE node_id = $1`, nodeID)
+	return tx.ExecAffected(`DELETE FROM orphans WHERE node_id = $1`, nodeID)
 }
 
 // NeededForRollback reports whether the node has a deployment of one of the last

@@ -72,7 +72,7 @@ func (o *Operators) Reissue(
 	}
 	token, hash := NewToken(OperatorPrefix)
 	err = o.store.Mutate(ctx, func(tx *store.Tx) error {
-		updated, err := tx.Changed(`
+		updated, err := tx.ExecAffected(`
 			UPDATE operator_tokens SET hash = $2
 			WHERE id = $1 AND used_at = 0 AND revoked_at = 0 AND (expires_at = 0 OR expires_at > $3)`,
 			original.ID, hash, tx.Now.UnixMilli())
@@ -144,7 +144,7 @@ func (o *Operators) Revoke(ctx context.Context, req api.RevokeOperatorTokenReque
 		case t.State == api.OperatorTokenRevoked:
 			return nil
 		}
-		updated, err := tx.Changed(`
+		updated, err := tx.ExecAffected(`
 			UPDATE operator_tokens SET revoked_at = $2
 			WHERE id = $1 AND (scope <> 'admin' OR expires_at <> 0 OR EXISTS (
 				SELECT 1 FROM operator_tokens o

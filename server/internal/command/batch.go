@@ -86,7 +86,7 @@ func addMatchingNodes(tx *store.Tx, batch string, labels api.Labels) (n int, err
 		if !candidate.HasLabels(labels) {
 			continue
 		}
-		added, err := tx.Changed(`INSERT INTO batch_nodes (batch_id, node_id) VALUES ($1, $2) ON CONFLICT DO NOTHING`,
+		added, err := tx.ExecAffected(`INSERT INTO batch_nodes (batch_id, node_id) VALUES ($1, $2) ON CONFLICT DO NOTHING`,
 			batch, candidate.ID)
 		if err != nil {
 			return 0, fmt.Errorf("add node to batch: %w", err)
@@ -135,7 +135,7 @@ func (s *Service) Advance(ctx context.Context) error {
 // since it was read and would never send them a command.
 func (s *Service) addLateJoiners(ctx context.Context, b api.Batch) error {
 	return s.store.Update(ctx, func(tx *store.Tx) error {
-		running, err := tx.Changed(`UPDATE batches SET state = state WHERE id = $1 AND state = 'running'`, b.ID)
+		running, err := tx.ExecAffected(`UPDATE batches SET state = state WHERE id = $1 AND state = 'running'`, b.ID)
 		if err != nil {
 			return fmt.Errorf("lock batch: %w", err)
 		}

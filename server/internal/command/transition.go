@@ -27,7 +27,7 @@ func (s *Service) transition(tx *store.Tx, c Command, to api.State, data transit
 		return api.Errorf(api.Conflict, "command %s is %s and cannot become %s", c.ID, c.State, to)
 	}
 	at := millis(tx.Now)
-	updated, err := tx.Changed(`
+	updated, err := tx.ExecAffected(`
 		UPDATE commands SET state = $3, reason = $4, result = $5,
 			delivered_at = CASE WHEN $3 = 'delivered' THEN $6 ELSE delivered_at END,
 			acked_at     = CASE WHEN $3 = 'acked' THEN $6 ELSE acked_at END,

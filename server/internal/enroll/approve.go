@@ -155,7 +155,7 @@ func (s *Service) activate(tx *store.Tx, id string) error {
 			return err
 		}
 	}
-	updated, err := tx.Changed(`
+	updated, err := tx.ExecAffected(`
 		UPDATE nodes SET status = 'active', name = $2, approval_hash = '', approval_key = ''
 		WHERE id = $1 AND status = 'awaiting_approval'`, id, name)
 	if err != nil {

@@ -114,7 +114,7 @@ func (j *joinAttempt) consumeToken(tx *store.Tx) (retry bool, err error) {
 	case now >= t.expiresAt:
 		return false, tokenError(api.TokenExpired, "expired at "+formatTime(t.expiresAt))
 	}
-	updated, err := tx.Changed(`
+	updated, err := tx.ExecAffected(`
 		UPDATE join_tokens SET used_at = $2, used_key = $3 WHERE id = $1 AND used_at = 0`,
 		t.id, now, keyHash)
 	if err != nil {
@@ -161,7 +161,7 @@ func (j *joinAttempt) admit(tx *store.Tx) error {
 		return fmt.Errorf("encode public key: %w", err)
 	}
 	encode := base64.StdEncoding.EncodeToString
-	updated, err := tx.Changed(`
+	updated, err := tx.ExecAffected(`
 		UPDATE nodes SET name = $2, labels = $3, machine_id = $4, machine_lock = $5, hostname = $6,
 			os = $7, arch = $8, agent_version = $9, tier = $10, joined_at = $11, status = $12,
 			approval_hash = $13, approval_key = $14, ca_sha256 = $15, self_labeled = $16

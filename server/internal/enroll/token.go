@@ -66,7 +66,7 @@ func (s *Service) ReissueToken(ctx context.Context, first api.CreatedJoinToken) 
 	token, hash := auth.NewToken(auth.JoinPrefix)
 	pin := s.authority.Pin()
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
-		updated, err := tx.Changed(`
+		updated, err := tx.ExecAffected(`
 			UPDATE join_tokens SET hash = $2, ca_sha256 = $4
 			WHERE id = $1 AND used_at = 0 AND revoked_at = 0 AND expires_at > $3`,
 			first.ID, hash, tx.Now.UnixMilli(), pin)
@@ -166,7 +166,7 @@ func scanToken(now time.Time) func(store.Scanner) (api.JoinToken, error) {
 // node. It is idempotent, and returns [api.TokenUsed] if the node has joined.
 func (s *Service) RevokeToken(ctx context.Context, req api.RevokeJoinTokenRequest) (t api.JoinToken, err error) {
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
-		updated, err := tx.Changed(`
+		updated, err := tx.ExecAffected(`
 			UPDATE join_tokens SET revoked_at = $2 WHERE id = $1 AND used_at = 0 AND revoked_at = 0`,
 			req.ID, tx.Now.UnixMilli())
 		if err != nil {

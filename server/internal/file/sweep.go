@@ -68,7 +68,7 @@ func (s *Service) refreshOrExpire(tx *store.Tx, f api.File) (bool, error) {
 		return true, err
 	}
 	// The no-op UPDATE locks the row if it has expired.
-	expired, err := tx.Changed(`UPDATE files SET last_used_at = last_used_at WHERE id = $1 AND last_used_at < $2`,
+	expired, err := tx.ExecAffected(`UPDATE files SET last_used_at = last_used_at WHERE id = $1 AND last_used_at < $2`,
 		f.ID, tx.Now.Add(-api.UnusedFileTTL).UnixMilli())
 	if err != nil || !expired {
 		return true, err

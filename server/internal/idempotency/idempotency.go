@@ -127,7 +127,7 @@ func (s *Service) lookup(ctx context.Context, r Request) (stored *Response, err 
 // claim returns the hook that stores the key.
 func (s *Service) claim(r Request) func(*store.Tx) error {
 	return func(tx *store.Tx) error {
-		inserted, err := tx.Changed(`
+		inserted, err := tx.ExecAffected(`
 			INSERT INTO idempotency_keys (scope, idempotency_key, request_hash, created_at)
 			VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`,
 			r.Scope, r.Key, r.Hash, tx.Now.UnixMilli())

@@ -43,7 +43,7 @@ func flushSession(tx *store.Tx, nodeID string, s session) error {
 	if err != nil {
 		return fmt.Errorf("flush heartbeat: %w", err)
 	}
-	cameOnline, err := tx.Changed(`
+	cameOnline, err := tx.ExecAffected(`
 		UPDATE nodes SET online = TRUE
 		WHERE id = $1 AND NOT online AND status IN ('active', 'awaiting_approval')`, nodeID)
 	if err != nil || !cameOnline {

@@ -61,7 +61,7 @@ func (s *Service) Set(ctx context.Context, req api.SetSecretRequest) (res api.Se
 
 // findOrCreate returns the requested set, creating an empty one if necessary.
 func findOrCreate(tx *store.Tx, req api.SetSecretRequest) (s set, created bool, err error) {
-	created, err = tx.Changed(`
+	created, err = tx.ExecAffected(`
 		INSERT INTO secrets (id, name, version, as_user, labels, created_at, updated_at)
 		VALUES ($1, $2, 0, '', '{}', $3, $3)
 		ON CONFLICT (name) DO NOTHING`, tx.NewID("sec"), req.Secret, tx.Now.UnixMilli())
@@ -98,7 +98,7 @@ func (s *Service) update(tx *store.Tx, current set, req api.SetSecretRequest) er
 		return fmt.Errorf("update secret set: %w", err)
 	}
 	for _, name := range req.Unset {
-		existed, err := tx.Changed(`DELETE FROM secret_values WHERE secret_id = $1 AND name = $2`, current.id, name)
+		existed, err := tx.ExecAffected(`DELETE FROM secret_values WHERE secret_id = $1 AND name = $2`, current.id, name)
 		if err != nil {
 			return fmt.Errorf("unset value: %w", err)
 		}

@@ -129,7 +129,7 @@ func checkHistory(known []migration, applied map[string]string) error {
 
 // apply runs and records m, unless another process has already done so.
 func (m migration) apply(tx *Tx) error {
-	inserted, err := tx.Changed(`
+	inserted, err := tx.ExecAffected(`
 		INSERT INTO migrations (name, checksum, applied_at) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
 		m.name, m.checksum, tx.Now.UnixMilli())
 	if err != nil || !inserted {

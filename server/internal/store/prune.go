@@ -40,7 +40,7 @@ func (s *Store) Prune(ctx context.Context, retention Retention, timesQuery, dele
 	}
 	for deleted := true; deleted; {
 		err := s.Update(ctx, func(tx *Tx) (err error) {
-			deleted, err = tx.Changed(deleteQuery, cutoff, pruneBatchSize)
+			deleted, err = tx.ExecAffected(deleteQuery, cutoff, pruneBatchSize)
 			return err
 		})
 		if err != nil {

@@ -200,12 +200,12 @@ func TestTxHelpers(t *testing.T) {
 			tx.After(func() { afterRan = true })
 			for _, want := range []bool{true, false} {
 				const query = `UPDATE migrations SET applied_at = $1 WHERE applied_at <> $1 AND name LIKE '0001%'`
-				changed, err := tx.Changed(query, int64(1))
+				changed, err := tx.ExecAffected(query, int64(1))
 				if err != nil || changed != want {
 					t.Errorf("Changed() = %v, want %v (error: %v)", changed, want, err)
 				}
 			}
-			_, err := tx.Changed(`UPDATE nowhere SET a = 1`)
+			_, err := tx.ExecAffected(`UPDATE nowhere SET a = 1`)
 			return err
 		})
 		if err == nil || afterRan {

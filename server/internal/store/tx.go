@@ -64,8 +64,8 @@ func (t *Tx) QueryRow(query string, args ...any) *sql.Row {
 	return t.tx.QueryRowContext(t.ctx, query, args...)
 }
 
-// Changed runs a statement and reports whether it affected any rows.
-func (t *Tx) Changed(query string, args ...any) (bool, error) {
+// ExecAffected runs a statement and reports whether it affected any rows.
+func (t *Tx) ExecAffected(query string, args ...any) (bool, error) {
 	result, err := t.Exec(query, args...)
 	if err != nil {
 		return false, err

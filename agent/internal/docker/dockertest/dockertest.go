@@ -46,16 +46,16 @@ func CLI(t testing.TB, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// Program is the test binary in agent/internal/app/testdata/instance. It is
+// Binary is the test binary in agent/internal/app/testdata/instance. It is
 // compiled on first use.
-type Program struct {
+type Binary struct {
 	once sync.Once
 	data []byte
 	err  error
 }
 
 // Data returns the compiled binary.
-func (p *Program) Data() ([]byte, error) {
+func (p *Binary) Data() ([]byte, error) {
 	p.once.Do(func() { p.data, p.err = compile() })
 	return p.data, p.err
 }
@@ -75,7 +75,7 @@ func compile() ([]byte, error) {
 
 // Image creates an image containing only the binary and returns its name. Each
 // change is a Dockerfile instruction. The image is removed when the test ends.
-func (p *Program) Image(t testing.TB, changes ...string) string {
+func (p *Binary) Image(t testing.TB, changes ...string) string {
 	t.Helper()
 	dir := t.TempDir()
 	program, err := p.Data()
