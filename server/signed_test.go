@@ -93,7 +93,7 @@ func TestSignedRequests(t *testing.T) {
 	if err := json.Unmarshal(trust.body, &e); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := seal.OpenTrust(e, id, s.Pin()); err != nil {
+	if _, _, err := seal.VerifyTrustDocument(e, id, s.Pin()); err != nil {
 		t.Errorf("trust document is not addressed to the signing node: %v", err)
 	}
 

@@ -109,7 +109,7 @@ func newAuditVerifier(head api.AuditHead, pin Pin) (v *auditVerifier, err error)
 		}
 		v.CA = PinOf(ca)
 	}
-	trusted, _, err := OpenTrust(head.Trust, "", v.CA)
+	trusted, _, err := VerifyTrustDocument(head.Trust, "", v.CA)
 	if err != nil {
 		return v, err
 	}

@@ -93,7 +93,7 @@ func FuzzVerifyResponse(f *testing.F) {
 	})
 }
 
-func FuzzOpenTrust(f *testing.F) {
+func FuzzVerifyTrustDocument(f *testing.F) {
 	cases := loadVectors[trustCase](f, "trust.json", nil)
 	for _, c := range cases {
 		f.Add(c.Envelope.Data, c.Envelope.Key, []byte(c.Envelope.Signature))
@@ -101,11 +101,11 @@ func FuzzOpenTrust(f *testing.F) {
 	f.Add(`{"cas": ["-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----"], "signing_certificates": [""]}`,
 		"", []byte(nil))
 	f.Fuzz(func(t *testing.T, data, key string, signature []byte) {
-		_, _, err := OpenTrust(api.Envelope{Data: data, Seq: cases[0].Envelope.Seq, Key: key, Signature: signature},
+		_, _, err := VerifyTrustDocument(api.Envelope{Data: data, Seq: cases[0].Envelope.Seq, Key: key, Signature: signature},
 			"", cases[0].Pin)
 		signed := slices.ContainsFunc(cases, func(c trustCase) bool { return c.Error == "" && c.Envelope.Data == data })
 		if err != nil && !isVerificationError(err) || err == nil && !signed {
-			t.Errorf("OpenTrust(%q) = %v, want a verification error", data, err)
+			t.Errorf("VerifyTrustDocument(%q) = %v, want a verification error", data, err)
 		}
 	})
 }

@@ -111,7 +111,7 @@ func TestParsePinRejectsMalformedInput(t *testing.T) {
 	}
 }
 
-func TestOpenTrustRejectsWrongPinOrMalformedDocument(t *testing.T) {
+func TestVerifyTrustDocumentRejectsWrongPinOrMalformedDocument(t *testing.T) {
 	ca := newCA(t)
 	signer, _ := newSigner(t)
 	data, err := json.Marshal(api.TrustDocument{Generation: 1, CAs: []string{seal.EncodeCertificate(ca)}})
@@ -122,15 +122,15 @@ func TestOpenTrustRejectsWrongPinOrMalformedDocument(t *testing.T) {
 	for name, pin := range map[string]seal.Pin{
 		"public key pin": seal.Pin(hex.EncodeToString(key[:])), "other CA": seal.PinOf(newCA(t)), "none": "",
 	} {
-		_, _, err := seal.OpenTrust(signer.Sign(seal.TagTrust, "", 1, data), "", pin)
+		_, _, err := seal.VerifyTrustDocument(signer.Sign(seal.TagTrust, "", 1, data), "", pin)
 		if !errors.Is(err, api.SignatureInvalid) {
-			t.Errorf("%s: OpenTrust() = %v, want SignatureInvalid", name, err)
+			t.Errorf("%s: VerifyTrustDocument() = %v, want SignatureInvalid", name, err)
 		}
 	}
 	for _, text := range []string{"", "{", "[]", `{"cas": 7}`} {
-		_, _, err := seal.OpenTrust(signer.Sign(seal.TagTrust, "", 1, []byte(text)), "", seal.PinOf(ca))
+		_, _, err := seal.VerifyTrustDocument(signer.Sign(seal.TagTrust, "", 1, []byte(text)), "", seal.PinOf(ca))
 		if !errors.Is(err, api.SignatureInvalid) {
-			t.Errorf("OpenTrust(%q) = %v, want SignatureInvalid", text, err)
+			t.Errorf("VerifyTrustDocument(%q) = %v, want SignatureInvalid", text, err)
 		}
 	}
 }

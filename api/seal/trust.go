@@ -76,12 +76,12 @@ func spki[K PublicKey](key K) []byte {
 	return der
 }
 
-// OpenTrust verifies and decodes a trust envelope using only the CA pin. The
+// VerifyTrustDocument verifies and decodes a trust envelope using only the CA pin. The
 // document must list the pinned CA and be signed by a key that this CA
 // certified. Other CAs are trusted only if the pinned CA cross-signed them.
 // Errors have the code [api.SignatureInvalid]. See PROTOCOL.md,
 // "Trust document".
-func OpenTrust(e api.Envelope, node string, pin Pin) (t TrustStore, doc api.TrustDocument, err error) {
+func VerifyTrustDocument(e api.Envelope, node string, pin Pin) (t TrustStore, doc api.TrustDocument, err error) {
 	// The document contains its own signing certificate, so it must be parsed
 	// before it can be verified.
 	if doc, err = parseTrust(e); err != nil {

@@ -306,9 +306,9 @@ func generateTrust(t *testing.T) []trustCase {
 
 func TestTrustVectors(t *testing.T) {
 	for _, c := range loadVectors(t, "trust.json", func() []trustCase { return generateTrust(t) }) {
-		trusted, _, err := OpenTrust(c.Envelope, c.NodeID, c.Pin)
+		trusted, _, err := VerifyTrustDocument(c.Envelope, c.NodeID, c.Pin)
 		if !hasCode(err, c.Error) || err == nil && !slices.Equal(trusted.Pins(), c.TrustedPins) {
-			t.Errorf("%s: OpenTrust() = %v, %v; want %v, error %q; %s",
+			t.Errorf("%s: VerifyTrustDocument() = %v, %v; want %v, error %q; %s",
 				c.Name, trusted.Pins(), err, c.TrustedPins, c.Error, updateHint)
 		}
 	}
@@ -444,16 +444,16 @@ func TestApprovalVectors(t *testing.T) {
 	}
 }
 
-func TestOpenTrustHandlesAmbiguousJSON(t *testing.T) {
+func TestVerifyTrustDocumentHandlesAmbiguousJSON(t *testing.T) {
 	valid := loadVectors[trustCase](t, "trust.json", nil)[0]
 	openWith := func(field string) (TrustStore, error) {
 		data := strings.TrimSuffix(valid.Envelope.Data, "}") + "," + field + "}"
 		envelope := signerOf(signingSeed).Sign(TagTrust, "", vectorSeq, []byte(data))
-		store, _, err := OpenTrust(envelope, "", valid.Pin)
+		store, _, err := VerifyTrustDocument(envelope, "", valid.Pin)
 		return store, err
 	}
 	if _, err := openWith(`"generation":9`); !errors.Is(err, api.SignatureInvalid) {
-		t.Errorf("duplicate name: OpenTrust() = %v, want SignatureInvalid", err)
+		t.Errorf("duplicate name: VerifyTrustDocument() = %v, want SignatureInvalid", err)
 	}
 	if store, err := openWith(`"GENERATION":9`); err != nil || store.Generation != 1 {
 		t.Errorf("uppercase name: generation = %d, error = %v; want 1, nil", store.Generation, err)

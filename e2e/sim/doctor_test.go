@@ -54,7 +54,7 @@ func TestRemoteDiagnosticsDetectNetworkFaults(t *testing.T) {
 			"aborted stream": {
 				api.ProbeStream, faultnet.AbortAfter(12 * time.Second),
 				map[string]string{
-					"stream": "warning: first event after", "long poll": "warning: a response delayed by 20s was cut",
+					"stream": "warning: first event after", "long poll": "warning: a 20s long-poll test request failed",
 				},
 			},
 			"block page": {

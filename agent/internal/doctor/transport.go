@@ -63,7 +63,7 @@ func (c *checker) checkLongPoll(ctx context.Context, l *link.Link) {
 		return
 	}
 	// The elapsed time is an upper bound, because the request may have been retried.
-	c.warn(check, fmt.Sprintf("a response delayed by %v was cut within %v: %v", c.duration, elapsed(start), err),
+	c.warn(check, fmt.Sprintf("a %v long-poll test request failed after %v: %v", c.duration, elapsed(start), err),
 		"raise proxy response timeouts to one minute")
 }
 

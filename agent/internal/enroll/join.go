@@ -143,7 +143,7 @@ func (j *joiner) join(ctx context.Context) (*state.Identity, error) {
 	if err != nil {
 		return nil, err
 	}
-	trust, doc, err := seal.OpenTrust(res.Trust, res.NodeID, j.pin)
+	trust, doc, err := seal.VerifyTrustDocument(res.Trust, res.NodeID, j.pin)
 	if err != nil {
 		return nil, fmt.Errorf("invalid join response: %w", err)
 	}

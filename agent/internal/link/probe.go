@@ -39,7 +39,7 @@ func (l *Link) Probe(ctx context.Context) (result ProbeResult, err error) {
 		return result, err
 	}
 	for _, pin := range pins {
-		if _, doc, err := seal.OpenTrust(envelope, "", pin); err == nil && doc.Nonce == nonce {
+		if _, doc, err := seal.VerifyTrustDocument(envelope, "", pin); err == nil && doc.Nonce == nonce {
 			result.ServerTime = doc.ServerTime
 		}
 	}

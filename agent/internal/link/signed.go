@@ -213,7 +213,7 @@ func (s sealingTransport) fetchTrust(ctx context.Context) (t seal.TrustStore, do
 		return t, doc, err
 	}
 	if err == nil {
-		t, doc, err = seal.OpenTrust(e, "", s.pin)
+		t, doc, err = seal.VerifyTrustDocument(e, "", s.pin)
 	}
 	if err == nil && doc.Nonce != nonce {
 		err = errors.New("stale document: nonce does not match")

@@ -45,7 +45,7 @@ func historyCommand() *urfave.Command {
 		Flags: []urfave.Flag{&urfave.IntFlag{
 			Name:  "limit",
 			Value: 100,
-			Usage: "Build the history from the latest `N` deployments (each revision has one per node)",
+			Usage: "Show revisions from the last `N` deployments; a revision on 3 nodes counts as 3",
 		}},
 		Action: apiAction(history),
 	}

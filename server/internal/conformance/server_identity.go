@@ -23,7 +23,7 @@ func (s *serverFixture) checkTrustDocument(ctx context.Context, n *node) error {
 		if err != nil {
 			return err
 		}
-		_, doc, err := seal.OpenTrust(e, nodeID, seal.Pin(n.pin))
+		_, doc, err := seal.VerifyTrustDocument(e, nodeID, seal.Pin(n.pin))
 		if err != nil {
 			return expected(fmt.Sprintf("a trust document that is signed for %q and matches the CA pin", nodeID), err)
 		}

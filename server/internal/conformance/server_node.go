@@ -64,7 +64,7 @@ func (s *serverFixture) joinWith(
 		return nil, fmt.Errorf("join: %w", err)
 	}
 	n.id = n.joined.NodeID
-	if n.trust, _, err = seal.OpenTrust(n.joined.Trust, n.id, seal.Pin(n.pin)); err != nil {
+	if n.trust, _, err = seal.VerifyTrustDocument(n.joined.Trust, n.id, seal.Pin(n.pin)); err != nil {
 		return nil, fmt.Errorf("join: verify trust document: %w", err)
 	}
 	if err := n.useCertificate(n.joined.Certificate, n.key); err != nil {

@@ -108,9 +108,9 @@ func TestTrustIsSignedForTheCaller(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, doc, err := seal.OpenTrust(e, c.node, f.Authority.Pin())
+		_, doc, err := seal.VerifyTrustDocument(e, c.node, f.Authority.Pin())
 		if err != nil || doc.Nonce != "n1" || !doc.ServerTime.Equal(f.Clock.Now()) {
-			t.Errorf("OpenTrust() for node %q = %+v, %v; want the nonce and current time", c.node, doc, err)
+			t.Errorf("VerifyTrustDocument() for node %q = %+v, %v; want the nonce and current time", c.node, doc, err)
 		}
 	}
 }

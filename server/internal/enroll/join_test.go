@@ -135,8 +135,8 @@ func TestJoinRetry(t *testing.T) {
 		if err != nil || !key.Public().(ed25519.PublicKey).Equal(c.PublicKey) || c.Subject.CommonName != first.NodeID {
 			t.Errorf("certificate subject = %v, %v; want the node's ID and key", c.Subject, err)
 		}
-		if _, _, err := seal.OpenTrust(retried.Trust, first.NodeID, f.Authority.Pin()); err != nil {
-			t.Errorf("OpenTrust() = %v, want nil", err)
+		if _, _, err := seal.VerifyTrustDocument(retried.Trust, first.NodeID, f.Authority.Pin()); err != nil {
+			t.Errorf("VerifyTrustDocument() = %v, want nil", err)
 		}
 		_, err = join(t, f, token, servertest.Key(t))
 		servertest.WantCode(t, "another key", err, api.TokenUsed)

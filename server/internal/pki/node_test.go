@@ -187,7 +187,7 @@ func signAndVerify(t *testing.T, a *pki.Authority, s seal.Signer, doc api.TrustD
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, _, err := seal.OpenTrust(s.Sign(seal.TagTrust, "", 1, data), "", a.Pin())
+	got, _, err := seal.VerifyTrustDocument(s.Sign(seal.TagTrust, "", 1, data), "", a.Pin())
 	return got, err
 }
 

@@ -32,7 +32,7 @@ func signedTrustDocument(t *testing.T, a *pki.Authority) api.Envelope {
 // trustAfterJoin returns what an agent that joins now with pin would trust.
 func trustAfterJoin(t *testing.T, a *pki.Authority, pin seal.Pin) seal.TrustStore {
 	t.Helper()
-	trusted, _, err := seal.OpenTrust(signedTrustDocument(t, a), "", pin)
+	trusted, _, err := seal.VerifyTrustDocument(signedTrustDocument(t, a), "", pin)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,7 +165,7 @@ func TestStolenSigningKeyCannotAddCA(t *testing.T) {
 		e := a.Signer().Sign(seal.TagTrust, "", 1, data)
 		for _, verify := range []func() (seal.TrustStore, api.TrustDocument, error){
 			func() (seal.TrustStore, api.TrustDocument, error) { return original.Update(e, "") },
-			func() (seal.TrustStore, api.TrustDocument, error) { return seal.OpenTrust(e, "", a.Pin()) },
+			func() (seal.TrustStore, api.TrustDocument, error) { return seal.VerifyTrustDocument(e, "", a.Pin()) },
 		} {
 			if got, _, err := verify(); err != nil || !slices.Equal(got.Pins(), original.Pins()) || len(got.Keys) != 1 {
 				t.Errorf("cross-certificates = %s: agent trusts %v, %v; want only the cluster CA", name, got.Pins(), err)

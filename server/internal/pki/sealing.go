@@ -13,9 +13,9 @@ func (k keySet) sealingKey() *ecdh.PrivateKey {
 	return seal.SealingKey(k.signing.key.(ed25519.PrivateKey))
 }
 
-// OpenJoin decrypts a join request that was sealed to the key keyID and bound
-// to the pin of a trusted CA. It returns [api.Invalid] on failure. See
-// PROTOCOL.md, "Sealed data".
+// OpenJoin decrypts a join request that was encrypted with the public key
+// keyID, using a trusted CA's fingerprint as the encryption context. It returns
+// [api.Invalid] on failure. See PROTOCOL.md, "Sealed data".
 func (a *Authority) OpenJoin(keyID string, sealed []byte) (body []byte, err error) {
 	for _, k := range a.trust.Load().all() {
 		key := k.sealingKey()

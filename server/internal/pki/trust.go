@@ -97,7 +97,7 @@ func (t *trustState) check() error {
 	}
 	envelope := t.current.signer().Sign(seal.TagTrust, "", 1, data)
 	for _, k := range t.all() {
-		if _, _, err := seal.OpenTrust(envelope, "", seal.PinOf(k.ca.cert)); err != nil {
+		if _, _, err := seal.VerifyTrustDocument(envelope, "", seal.PinOf(k.ca.cert)); err != nil {
 			return fmt.Errorf("signing key does not verify against the CA: %w", err)
 		}
 	}
