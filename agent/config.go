@@ -14,9 +14,9 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/enroll"
 	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/netconf"
+	"github.com/beckon-fleet/beckon/agent/internal/nudge"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
-	"github.com/beckon-fleet/beckon/agent/internal/wake"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -78,7 +78,7 @@ func (c Config) withDefaults() (Config, error) {
 	if c.StateDir == "" {
 		return c, errors.New("a state directory is required")
 	}
-	if !slices.Contains([]string{"", wake.Auto, wake.Stream, wake.LongPoll, wake.Interval}, c.Transport) {
+	if !slices.Contains([]string{"", nudge.Auto, nudge.Stream, nudge.LongPoll, nudge.Interval}, c.Transport) {
 		return c, api.Errorf(api.Invalid,
 			"--transport must be auto, stream, long_poll or interval, not %q", c.Transport)
 	}

@@ -21,13 +21,13 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
 	"github.com/beckon-fleet/beckon/agent/internal/metrics"
 	"github.com/beckon-fleet/beckon/agent/internal/netconf"
+	"github.com/beckon-fleet/beckon/agent/internal/nudge"
 	"github.com/beckon-fleet/beckon/agent/internal/process"
 	"github.com/beckon-fleet/beckon/agent/internal/report"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
 	"github.com/beckon-fleet/beckon/agent/internal/secret"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/agent/internal/status"
-	"github.com/beckon-fleet/beckon/agent/internal/wake"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -144,14 +144,14 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 	renewer := enroll.NewRenewer(s.node, s.link, s.runner, s.jitter.Fork("renew"), log)
 
 	// Loops that receive cursors.
-	router := wake.Router{
+	router := nudge.Router{
 		Node: s.node, Heartbeat: s.trigger, Commands: fetcher,
 		Secrets: secretsSyncer, Access: accessSyncer, Logs: leases, Trust: renewer,
 	}
-	watcher := wake.NewWatcher(wake.Config{
-		Transport: cmp.Or(network.Settings.Transport, wake.Auto), PollWait: cfg.Intervals.Poll,
+	watcher := nudge.NewWatcher(nudge.Config{
+		Transport: cmp.Or(network.Settings.Transport, nudge.Auto), PollWait: cfg.Intervals.Poll,
 		Node: s.node, Router: router, Status: s.tracker, Heartbeat: s.trigger,
-		Link: s.link, Runner: s.runner, Jitter: s.jitter.Fork("wake"), Log: log,
+		Link: s.link, Runner: s.runner, Jitter: s.jitter.Fork("nudge"), Log: log,
 	})
 	heartbeats := heartbeat.NewSender(heartbeat.Config{
 		Node: s.node, Journal: s.journal, Status: s.tracker, Trigger: s.trigger, Metrics: sampler,

@@ -69,7 +69,7 @@ func FuzzDecodeHeartbeat(f *testing.F) {
 			`"hello": {"boot_id": "b", "capabilities": ["config-digest"], "tier": 2, "release": {"kind": "systemd"}}}`,
 		`{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1, ` +
 			`"process": {"rss_bytes": 11534336, "goroutines": "x"}, ` +
-			`"wake": {"transport": "stream"}, "applied": {"commands": 41}}`,
+			`"transport_status": {"transport": "stream"}, "applied": {"commands": 41}}`,
 		`{"cpu_cores": 8, "CPU_CORES": "x", "mem_bytes": 1e999, "disk_bytes": null, ` +
 			`"hello": {"tier": 1e999, "runtimes": {"": ""}}}`,
 		`{"hello": {"hostname": "` + strings.Repeat("é", 200) + `"}}`,

@@ -35,7 +35,7 @@ type HeartbeatRequest struct {
 	// Resource usage of the agent process.
 	Process *ProcessStats `json:"process,omitempty"`
 	// How the agent is currently notified of new work.
-	Wake *WakeStatus `json:"wake,omitempty"`
+	TransportStatus *TransportStatus `json:"transport_status,omitempty"`
 	// TLS-intercepting proxy in use. Ignored unless the request is signed.
 	Proxy *Proxy `json:"proxy,omitempty"`
 	// Progress of the agent's journal (its on-disk record of commands), which
@@ -101,8 +101,8 @@ type ProcessStats struct {
 // order of preference. See PROTOCOL.md, "Transport fallback".
 var Transports = []string{"stream", "long_poll", "interval"}
 
-// WakeStatus describes how an agent is notified of new work.
-type WakeStatus struct {
+// TransportStatus describes how an agent is notified of new work.
+type TransportStatus struct {
 	// One of stream (server-sent events), long_poll, or interval (heartbeat
 	// responses only).
 	Transport string `json:"transport"`

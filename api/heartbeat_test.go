@@ -32,11 +32,11 @@ func decodeHeartbeat(t *testing.T, fields string) api.HeartbeatRequest {
 // the heartbeat.
 func TestHeartbeatDropsInvalidFields(t *testing.T) {
 	validFields := `"seq": 7, "process": {"rss_bytes": 5, "goroutines": 3}, ` +
-		`"wake": {"transport": "stream"}, "applied": {"commands": 41}, "unacked_results": ["cmd_1"]`
+		`"transport_status": {"transport": "stream"}, "applied": {"commands": 41}, "unacked_results": ["cmd_1"]`
 	req := decodeHeartbeat(t, validFields)
 	if req.Dropped != nil || req.Seq != 7 ||
 		req.Process.Goroutines != 3 || req.Applied.Commands != 41 ||
-		req.Wake.Transport != "stream" || len(req.UnackedResults) != 1 {
+		req.TransportStatus.Transport != "stream" || len(req.UnackedResults) != 1 {
 		t.Errorf("valid heartbeat decoded as %+v, want all fields retained", req)
 	}
 	for fields, dropped := range map[string]string{
@@ -45,27 +45,27 @@ func TestHeartbeatDropsInvalidFields(t *testing.T) {
 		`"seq": 1e999`:                "seq",
 		`"seq": 99999999999999999999`: "seq",
 		`"process": 7`:                "process",
-		`"process": {"rss_bytes": 5, "goroutines": "many"}`:           "process",
-		`"process": {"rss_bytes": 1e999}`:                             "process",
-		`"wake": "stream"`:                                            "wake",
-		`"wake": {"transport": 7}`:                                    "wake",
-		`"applied": {"commands": "41"}`:                               "applied",
-		`"unacked_results": ["cmd_1", 7]`:                             "unacked_results",
-		`"unacked_results": {"cmd_1": 1}`:                             "unacked_results",
-		`"hello": []`:                                                 "hello",
-		`"hello": "hi"`:                                               "hello",
-		`"hello": {"tier": 4}`:                                        "hello.tier",
-		`"hello": {"tier": -1}`:                                       "hello.tier",
-		`"hello": {"tier": "2", "os": "linux", "boot_id": 7}`:         "hello.boot_id hello.tier",
-		`"hello": {"release": {"kind": 7}}`:                           "hello.release",
-		`"hello": {"runtimes": {"docker": 28}}`:                       "hello.runtimes",
-		`"hello": {"runtimes": ` + runtimesJSON(9) + `}`:              "hello.runtimes",
-		`"hello": {"capabilities": "config-digest"}`:                  "hello.capabilities",
-		`"hello": {"capabilities": ["config-digest", {}]}`:            "hello.capabilities",
-		`"seq": [], "process": [], "wake": [], "hello": {"tier": []}`: "process seq wake hello.tier",
-		`"clock_skew_s": "fast"`:                                      "clock_skew_s",
-		`"future_name": {"a": [[[]]]}`:                                "",
-		`"seq": null, "hello": null, "process": null`:                 "",
+		`"process": {"rss_bytes": 5, "goroutines": "many"}`:                       "process",
+		`"process": {"rss_bytes": 1e999}`:                                         "process",
+		`"transport_status": "stream"`:                                            "transport_status",
+		`"transport_status": {"transport": 7}`:                                    "transport_status",
+		`"applied": {"commands": "41"}`:                                           "applied",
+		`"unacked_results": ["cmd_1", 7]`:                                         "unacked_results",
+		`"unacked_results": {"cmd_1": 1}`:                                         "unacked_results",
+		`"hello": []`:                                                             "hello",
+		`"hello": "hi"`:                                                           "hello",
+		`"hello": {"tier": 4}`:                                                    "hello.tier",
+		`"hello": {"tier": -1}`:                                                   "hello.tier",
+		`"hello": {"tier": "2", "os": "linux", "boot_id": 7}`:                     "hello.boot_id hello.tier",
+		`"hello": {"release": {"kind": 7}}`:                                       "hello.release",
+		`"hello": {"runtimes": {"docker": 28}}`:                                   "hello.runtimes",
+		`"hello": {"runtimes": ` + runtimesJSON(9) + `}`:                          "hello.runtimes",
+		`"hello": {"capabilities": "config-digest"}`:                              "hello.capabilities",
+		`"hello": {"capabilities": ["config-digest", {}]}`:                        "hello.capabilities",
+		`"seq": [], "process": [], "transport_status": [], "hello": {"tier": []}`: "process seq transport_status hello.tier",
+		`"clock_skew_s": "fast"`:                                                  "clock_skew_s",
+		`"future_name": {"a": [[[]]]}`:                                            "",
+		`"seq": null, "hello": null, "process": null`:                             "",
 	} {
 		req := decodeHeartbeat(t, fields)
 		if got := strings.Join(req.Dropped, " "); got != dropped {

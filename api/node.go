@@ -44,7 +44,7 @@ const (
 
 // Node is a machine that runs an agent. The server holds the agent's live
 // status only in memory, so fields such as `protocol`, `hello`, `process` and
-// `wake` are omitted after a server restart until the agent reports them again.
+// `transport_status` are omitted after a server restart until the agent reports them again.
 type Node struct {
 	ID string `json:"id"`
 	// Unique name. It can be reused after the node leaves or is revoked.
@@ -92,7 +92,7 @@ type Node struct {
 	Process *ProcessStats `json:"process,omitempty"`
 	// How the agent is notified of new work: by event stream, long polling or
 	// heartbeat responses.
-	Wake *WakeStatus `json:"wake,omitempty"`
+	TransportStatus *TransportStatus `json:"transport_status,omitempty"`
 
 	// Whether the node may authenticate with HTTP message signatures instead of
 	// mutual TLS ("signed mode"), as it must behind a TLS-intercepting proxy.

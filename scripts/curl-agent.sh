@@ -355,7 +355,7 @@ heartbeat_json() {
 		--argjson disk_bytes "$disk_bytes" \
 		--argjson send_hello "$send_hello" \
 		--arg hostname "$hostname" \
-		'{$seq, $cpu_cores, $mem_bytes, $disk_bytes, wake: {transport: "long_poll"}}
+		'{$seq, $cpu_cores, $mem_bytes, $disk_bytes, transport_status: {transport: "long_poll"}}
 		+ if $send_hello then {hello: {$hostname, os: "linux"}} else {} end'
 }
 

@@ -92,7 +92,7 @@ func (s *testServer) populateFleet() {
 		}
 	}
 	heartbeat(s.client(false, certificate), `,
-		"wake": {"transport": "long_poll", "reason": "canary-reason", "since": "2026-12-17T09:00:00Z"},
+		"transport_status": {"transport": "long_poll", "reason": "canary-reason", "since": "2026-12-17T09:00:00Z"},
 		"clock_skew_s": 60,
 		"metrics": {
 			"node": {"cpu_pct": 25, "mem_used": 400, "disk_used": 500},
@@ -101,7 +101,7 @@ func (s *testServer) populateFleet() {
 			]
 		}`)
 	_, otherCertificate := s.join("odd")
-	heartbeat(s.client(false, otherCertificate), `, "wake": {"transport": "canary-transport"}`)
+	heartbeat(s.client(false, otherCertificate), `, "transport_status": {"transport": "canary-transport"}`)
 	do("POST", "/api/v1/join-tokens", `{"name": "new"}`, 201)
 	s.send(http.DefaultClient, "GET", s.operatorURL+"/canary-path", "", nil)
 	s.send(http.DefaultClient, "canary-method", s.operatorURL+"/healthz", "", nil)

@@ -222,9 +222,9 @@ func heartbeatBody(b *testing.B, hello bool) []byte {
 	since := time.Now().UTC()
 	req := api.HeartbeatRequest{
 		CPUCores: 8, MemBytes: 32 << 30, DiskBytes: 512 << 30, Seq: 1,
-		Process: &api.ProcessStats{RSSBytes: 14 << 20, Goroutines: 21},
-		Wake:    &api.WakeStatus{Transport: "stream", Since: &since},
-		Applied: &api.Applied{Commands: since.UnixMilli()},
+		Process:         &api.ProcessStats{RSSBytes: 14 << 20, Goroutines: 21},
+		TransportStatus: &api.TransportStatus{Transport: "stream", Since: &since},
+		Applied:         &api.Applied{Commands: since.UnixMilli()},
 	}
 	if hello {
 		req.Hello = &api.Hello{

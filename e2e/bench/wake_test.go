@@ -75,8 +75,8 @@ func startAgent(b *testing.B, s *server) agentProcess {
 		"--state", a.stateDir, "--docker", "unix://"+filepath.Join(b.TempDir(), "no-engine.sock"))
 	wait.For(b, "the agent", func() error {
 		n, err := client.Call(b.Context(), s.operator, api.GetNode, api.NodeRequest{Node: a.id})
-		if err == nil && (n.Wake == nil || n.Wake.Transport != "stream") {
-			err = fmt.Errorf("notification transport = %+v, want the stream transport", n.Wake)
+		if err == nil && (n.TransportStatus == nil || n.TransportStatus.Transport != "stream") {
+			err = fmt.Errorf("notification transport = %+v, want the stream transport", n.TransportStatus)
 		}
 		return err
 	})

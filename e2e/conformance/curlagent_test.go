@@ -183,7 +183,7 @@ func TestCurlAgentLifecycle(t *testing.T) {
 
 	cn.start("", address, cn.stateDir, cn.token.Token, "SHA256 Fingerprint="+strings.ToUpper(cn.token.CASHA256))
 	n := cn.getNode()
-	if n.Wake == nil || n.Wake.Transport != "long_poll" || n.CPUCores == 0 || n.MemBytes == 0 || n.DiskBytes == 0 {
+	if n.TransportStatus == nil || n.TransportStatus.Transport != "long_poll" || n.CPUCores == 0 || n.MemBytes == 0 || n.DiskBytes == 0 {
 		t.Errorf("node = %+v, want long polling and host resources", n)
 	}
 	c := cn.send("stop", 60)

@@ -38,7 +38,7 @@ var layers = map[string][][]string{
 		{"enroll", "metrics", "report"},
 		{"docsync"},
 		{"command"},
-		{"wake"},
+		{"nudge"},
 		{"heartbeat", "doctor"},
 		{"."},
 		{"cli"},
@@ -58,7 +58,7 @@ var packageImporters = map[string][]string{
 	"api":      {"..."},
 	"api/seal": {"..."},
 	"api/client": append([]string{
-		"agent/internal/doctor", "agent/internal/enroll", "agent/internal/retry", "agent/internal/wake",
+		"agent/internal/doctor", "agent/internal/enroll", "agent/internal/retry", "agent/internal/nudge",
 		"agent/internal/link", "agent/internal/localapi", "server/internal/conformance",
 	}, cliPackages...),
 	"internal/cmdline":     cliPackages,

@@ -161,10 +161,10 @@ func countByTransport(sc *simcluster.Cluster) map[string]int {
 			PageRequest: api.PageRequest{Limit: 200, After: after},
 		})
 		for _, n := range page.Items {
-			if n.Presence == api.Online && n.Wake != nil {
-				counts[n.Wake.Transport]++
-				if n.Wake.Reason != "" {
-					sc.T.Logf("%s has used %s since %s: %s", n.Name, n.Wake.Transport, n.Wake.Since, n.Wake.Reason)
+			if n.Presence == api.Online && n.TransportStatus != nil {
+				counts[n.TransportStatus.Transport]++
+				if n.TransportStatus.Reason != "" {
+					sc.T.Logf("%s has used %s since %s: %s", n.Name, n.TransportStatus.Transport, n.TransportStatus.Since, n.TransportStatus.Reason)
 				}
 			}
 		}

@@ -28,8 +28,8 @@ func TestCommandLatencyByTransport(t *testing.T) {
 		sc.StartAgent(pollCfg)
 		time.Sleep(5 * time.Minute)
 		sc.ExpectTransport("web-2", "long polling", "long_poll", "disabled")
-		if wake := sc.ExpectTransport("web-1", "streaming", "stream", ""); wake.Since.Sub(start) > time.Second {
-			t.Errorf("stream opened at %v, want within 1s of %v", wake.Since, start)
+		if status := sc.ExpectTransport("web-1", "streaming", "stream", ""); status.Since.Sub(start) > time.Second {
+			t.Errorf("stream opened at %v, want within 1s of %v", status.Since, start)
 		}
 		sc.ExpectAck("web-1", "streaming", 10*time.Millisecond)
 		sc.ExpectAck("web-2", "long polling", 100*time.Millisecond)
@@ -44,7 +44,7 @@ func TestCommandRightAfterStartupIsNotDelayed(t *testing.T) {
 		cfg, _ := sc.Join("web-1", agent.Config{})
 		for range 10 {
 			run := sc.StartAgent(cfg)
-			for wake := sc.Node("web-1").Wake; wake == nil || wake.Transport != "stream"; wake = sc.Node("web-1").Wake {
+			for status := sc.Node("web-1").TransportStatus; status == nil || status.Transport != "stream"; status = sc.Node("web-1").TransportStatus {
 				time.Sleep(100 * time.Millisecond) // shorter intervals slow the test down
 			}
 			sc.ExpectAck("web-1", "after startup", 10*time.Millisecond)
@@ -296,11 +296,11 @@ func TestStreamOpensPromptlyAfterRenewal(t *testing.T) {
 // after a suspend or a network change.
 func TestBlackholedConnectionIsReplaced(t *testing.T) {
 	t.Parallel()
-	for name, wake := range map[string]string{"stream": "auto", "long poll": "long_poll"} {
+	for name, status := range map[string]string{"stream": "auto", "long poll": "long_poll"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-				cfg, _ := sc.Join("web-1", agent.Config{Transport: wake})
+				cfg, _ := sc.Join("web-1", agent.Config{Transport: status})
 				faults := &faultnet.Blackhole{Next: cfg.Dial}
 				cfg.Dial = faults.Dial
 				sc.StartAgent(cfg)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/link"
-	"github.com/beckon-fleet/beckon/agent/internal/wake"
+	"github.com/beckon-fleet/beckon/agent/internal/nudge"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -40,7 +40,7 @@ func (c *checker) checkStream(ctx context.Context, l *link.Link, check string, h
 	switch {
 	case opening == 0:
 		c.warn(check, fmt.Sprintf("no event received within %v: %v", elapsed(start), err), bufferingAdvice)
-	case open == 0 || open-opening > wake.HandshakeTimeout:
+	case open == 0 || open-opening > nudge.HandshakeTimeout:
 		c.warn(check, "events are buffered until more data arrives", bufferingAdvice)
 	case completed == 0:
 		c.warn(check,

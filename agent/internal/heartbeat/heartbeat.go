@@ -15,11 +15,11 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
 	"github.com/beckon-fleet/beckon/agent/internal/metrics"
+	"github.com/beckon-fleet/beckon/agent/internal/nudge"
 	"github.com/beckon-fleet/beckon/agent/internal/report"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/agent/internal/status"
-	"github.com/beckon-fleet/beckon/agent/internal/wake"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -40,7 +40,7 @@ type Config struct {
 	Renewer  *enroll.Renewer
 	Results  *command.ResultSender
 	Reporter *report.Reporter
-	Router   wake.Router
+	Router   nudge.Router
 	Link     *link.Link
 	Runner   *loop.Runner
 	Jitter   *retry.Jitter
@@ -137,7 +137,7 @@ func (s *Sender) buildRequest() (api.HeartbeatRequest, error) {
 	req := s.cfg.Metrics.Take()
 	req.Seq = s.seq
 	req.Process = hostinfo.ProcessStats()
-	req.Wake = new(s.cfg.Status.Transport())
+	req.TransportStatus = new(s.cfg.Status.Transport())
 	req.Proxy = s.cfg.Link.InterceptingProxy()
 	req.ClockSkewS = s.cfg.Link.SkewSeconds()
 	req.Applied = &api.Applied{Commands: highest}

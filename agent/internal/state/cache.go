@@ -17,12 +17,12 @@ type CachedState struct {
 
 	AccessSeq int64 `json:"access_seq,omitempty"` // older access documents are rejected
 
-	Wake WakeFallback `json:"wake,omitzero"`
+	TransportFallback TransportFallback `json:"transport_fallback,omitzero"`
 }
 
-// WakeFallback records why the agent last fell back from its preferred
+// TransportFallback records why the agent last fell back from its preferred
 // transport.
-type WakeFallback struct {
+type TransportFallback struct {
 	PollReason  string `json:"poll_reason,omitempty"`  // empty if the event stream worked
 	HTTP1Reason string `json:"http1_reason,omitempty"` // empty unless the stream required HTTP/1.1
 }

@@ -24,7 +24,7 @@ type Tracker struct {
 	log  *slog.Logger
 
 	mu        sync.Mutex
-	transport api.WakeStatus
+	transport api.TransportStatus
 	runtimes  Runtimes
 
 	writeMu  sync.Mutex // held while writing the file
@@ -45,7 +45,7 @@ func NewTracker(dir *state.Dir, l *link.Link, log *slog.Logger) *Tracker {
 }
 
 // Transport returns how the agent is currently notified of new work.
-func (t *Tracker) Transport() api.WakeStatus {
+func (t *Tracker) Transport() api.TransportStatus {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.transport
@@ -57,7 +57,7 @@ func (t *Tracker) SetTransport(transport, reason string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.transport.Transport != transport {
-		t.transport = api.WakeStatus{Transport: transport, Since: &now}
+		t.transport = api.TransportStatus{Transport: transport, Since: &now}
 	}
 	t.transport.Reason = api.Truncate(reason, 255)
 }

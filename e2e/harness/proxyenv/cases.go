@@ -34,12 +34,12 @@ var (
 	PinMismatch = Expectation{Message: "server does not match the CA pin"}
 )
 
-func (e Expectation) matches(wake *api.WakeStatus) bool {
-	if wake == nil {
+func (e Expectation) matches(status *api.TransportStatus) bool {
+	if status == nil {
 		return false
 	}
-	return wake.Transport == e.Transport && strings.Contains(wake.Reason, e.Message) ||
-		e.Intermittent && wake.Transport == "stream"
+	return status.Transport == e.Transport && strings.Contains(status.Reason, e.Message) ||
+		e.Intermittent && status.Transport == "stream"
 }
 
 // Quirk is a proxy behavior that must not take a node offline.

@@ -98,8 +98,8 @@ func (env *Env) CheckRoute(t *testing.T, route Route) (node string) {
 	}
 	wait.For(t, "the node", func() error {
 		n, err := cluster.Call(env.Cluster, api.GetNode, api.NodeRequest{Node: token.NodeID})
-		if err == nil && (n.Presence != api.Online || !route.Want.matches(n.Wake)) {
-			err = fmt.Errorf("node is %s with notification transport %+v", n.Presence, n.Wake)
+		if err == nil && (n.Presence != api.Online || !route.Want.matches(n.TransportStatus)) {
+			err = fmt.Errorf("node is %s with notification transport %+v", n.Presence, n.TransportStatus)
 		}
 		return err
 	})
@@ -148,8 +148,8 @@ func (env *Env) checkStaysOnline(t *testing.T, node string, expect Expectation, 
 	for end := time.Now().Add(duration); time.Now().Before(end); <-tick.C {
 		env.WaitForCommand(t, env.SendCommand(node))
 		n := cluster.Must(env.Cluster, api.GetNode, api.NodeRequest{Node: node})
-		if !expect.matches(n.Wake) {
-			t.Errorf("notification transport = %+v, want %+v", n.Wake, expect)
+		if !expect.matches(n.TransportStatus) {
+			t.Errorf("notification transport = %+v, want %+v", n.TransportStatus, expect)
 		}
 	}
 	if n := env.OfflineCount(node); n > 0 {

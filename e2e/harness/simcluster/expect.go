@@ -38,18 +38,18 @@ func (sc *Cluster) ExpectLifecycleEvents(id string) {
 // ExpectTransport verifies how the agent is notified of new work, and that its
 // reason for falling back to that transport contains reason. If reason is
 // empty, the node must report none.
-func (sc *Cluster) ExpectTransport(node, when, transport, reason string) api.WakeStatus {
+func (sc *Cluster) ExpectTransport(node, when, transport, reason string) api.TransportStatus {
 	sc.T.Helper()
 	n := sc.Node(node)
-	if n.Wake == nil {
+	if n.TransportStatus == nil {
 		sc.T.Fatalf("%s: agent has not reported how it is notified of new work", when)
 	}
-	if n.Wake.Transport != transport || !strings.Contains(n.Wake.Reason, reason) ||
-		reason == "" && n.Wake.Reason != "" || n.Wake.Since == nil {
+	if n.TransportStatus.Transport != transport || !strings.Contains(n.TransportStatus.Reason, reason) ||
+		reason == "" && n.TransportStatus.Reason != "" || n.TransportStatus.Since == nil {
 		sc.T.Errorf("%s: transport = %s (since %v, reason %q), want %s (reason %q)",
-			when, n.Wake.Transport, n.Wake.Since, n.Wake.Reason, transport, reason)
+			when, n.TransportStatus.Transport, n.TransportStatus.Since, n.TransportStatus.Reason, transport, reason)
 	}
-	return *n.Wake
+	return *n.TransportStatus
 }
 
 // ExpectConfigApplied verifies that the node has confirmed its current

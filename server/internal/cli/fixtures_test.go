@@ -41,9 +41,9 @@ func web1() api.Node {
 		Hello: &api.Hello{
 			Runtimes: map[string]string{"docker": "20.10.24"}, Capabilities: []string{api.CapabilityConfigDigest},
 		},
-		Settings: api.Settings{Tier: new(1)},
-		Config:   &api.Config{Digest: "d1", Settings: api.Settings{Tier: new(1), LogLevel: api.LogDebug}},
-		Wake:     &api.WakeStatus{Transport: "long_poll"},
+		Settings:        api.Settings{Tier: new(1)},
+		Config:          &api.Config{Digest: "d1", Settings: api.Settings{Tier: new(1), LogLevel: api.LogDebug}},
+		TransportStatus: &api.TransportStatus{Transport: "long_poll"},
 		Metrics: &api.Sample{
 			TakenAt: *ago(12 * time.Second), Current: true,
 			Node: &api.NodeMetrics{CPUPct: new(12.5), MemUsed: new(int64(8 << 30)), DiskUsed: new(int64(120 << 30))},

@@ -264,10 +264,10 @@ func effectiveSettings(n api.Node) string {
 }
 
 func formatTransport(n api.Node) string {
-	if n.Wake == nil {
+	if n.TransportStatus == nil {
 		return placeholder
 	}
-	return strings.ReplaceAll(n.Wake.Transport, "_", " ")
+	return strings.ReplaceAll(n.TransportStatus.Transport, "_", " ")
 }
 
 func formatRuntimes(n api.Node) string {

@@ -198,13 +198,13 @@ func (s *serverFixture) checkHeartbeatValidation(ctx context.Context, n *node) e
 	if err := expectCode("a heartbeat with no cores", err, api.Invalid); err != nil {
 		return err
 	}
-	resp, err := sendRaw(ctx, n.Client, "POST", api.Heartbeat.Path, `{"wake": "not an object", `+heartbeatJSON[1:])
+	resp, err := sendRaw(ctx, n.Client, "POST", api.Heartbeat.Path, `{"transport_status": "not an object", `+heartbeatJSON[1:])
 	if err != nil {
 		return err
 	}
 	var res api.HeartbeatResponse
 	if resp.apiError() != nil || json.Unmarshal(resp.body, &res) != nil ||
-		len(res.Warnings) != 1 || !strings.Contains(res.Warnings[0], "wake") {
+		len(res.Warnings) != 1 || !strings.Contains(res.Warnings[0], "transport_status") {
 		return expected("an invalid optional field to be ignored and listed in warnings", string(resp.body))
 	}
 	return nil

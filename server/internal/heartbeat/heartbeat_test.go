@@ -15,11 +15,11 @@ func TestHeartbeatWarnsAboutInvalidFields(t *testing.T) {
 	a := f.Join(t, "web")
 	const capacity = `"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1`
 	for fields, want := range map[string][]string{
-		`"hello": {"tier": "two", "kernel": 7, "os": "linux"}`:          {"hello.kernel", "hello.tier"},
-		`"hello": {"tier": 9, "runtimes": {"docker": {"deep": [[1]]}}}`: {"hello.runtimes", "hello.tier"},
-		`"hello": "hi", "process": [], "wake": 7, "seq": "one"`:         {"hello", "process", "seq", "wake"},
-		`"process": {"rss_bytes": 1e400}, "seq": 1e99`:                  {"process", "seq"},
-		`"from_newer_agent": {"x": 1}, "hello": {"new": true}`:          nil,
+		`"hello": {"tier": "two", "kernel": 7, "os": "linux"}`:              {"hello.kernel", "hello.tier"},
+		`"hello": {"tier": 9, "runtimes": {"docker": {"deep": [[1]]}}}`:     {"hello.runtimes", "hello.tier"},
+		`"hello": "hi", "process": [], "transport_status": 7, "seq": "one"`: {"hello", "process", "seq", "transport_status"},
+		`"process": {"rss_bytes": 1e400}, "seq": 1e99`:                      {"process", "seq"},
+		`"from_newer_agent": {"x": 1}, "hello": {"new": true}`:              nil,
 		`"hello": null`: nil,
 	} {
 		body := "{" + capacity + ", " + fields + "}"

@@ -113,9 +113,9 @@ func (s *Server) collectNodes(tx *store.Tx, snapshot *metric.Snapshot) error {
 		if n.Status != api.StatusActive {
 			continue
 		}
-		if n.Presence == api.Online && n.Wake != nil {
-			byTransport[n.Wake.Transport]++
-			snapshot.AddTime(metric.NodeTransportSince, n.Wake.Since, n.Name, n.Wake.Transport)
+		if n.Presence == api.Online && n.TransportStatus != nil {
+			byTransport[n.TransportStatus.Transport]++
+			snapshot.AddTime(metric.NodeTransportSince, n.TransportStatus.Since, n.Name, n.TransportStatus.Transport)
 		}
 		collectNode(snapshot, n)
 		collectApps(snapshot, n, deployed[n.ID])

@@ -114,8 +114,8 @@ func (s *Service) Count(tx *store.Tx) (byPresence map[api.Presence]int, byTransp
 	byTransport = map[string]int{}
 	for _, n := range nodes {
 		byPresence[n.Presence]++
-		if n.Presence == api.Online && n.Wake != nil {
-			byTransport[n.Wake.Transport]++
+		if n.Presence == api.Online && n.TransportStatus != nil {
+			byTransport[n.TransportStatus.Transport]++
 		}
 	}
 	return byPresence, byTransport, err

@@ -97,7 +97,7 @@ func notReported(in conditionInput) api.Condition {
 }
 
 func connected(in conditionInput) api.Condition {
-	wake := cmp.Or(in.Wake, &api.WakeStatus{})
+	transport := cmp.Or(in.TransportStatus, &api.TransportStatus{})
 	switch {
 	case in.streamOpen:
 		return condition(api.ConditionTrue, "Open", "")
@@ -105,11 +105,11 @@ func connected(in conditionInput) api.Condition {
 		c := condition(api.ConditionFalse, "NoStream", "the node is unreachable until its agent reconnects")
 		c.Since = in.LastSeenAt
 		return c
-	case wake.Transport == "long_poll":
-		return condition(api.ConditionTrue, "Polling", wake.Reason)
+	case transport.Transport == "long_poll":
+		return condition(api.ConditionTrue, "Polling", transport.Reason)
 	}
 	return condition(api.ConditionFalse, "NoStream",
-		cmp.Or(wake.Reason, "commands are delayed until the next heartbeat"))
+		cmp.Or(transport.Reason, "commands are delayed until the next heartbeat"))
 }
 
 func configInForce(in conditionInput) api.Condition {

@@ -38,15 +38,15 @@ func TestConditions(t *testing.T) {
 		message        string
 	}{
 		"stream not open": {
-			api.HeartbeatRequest{Wake: &api.WakeStatus{Transport: "stream"}},
+			api.HeartbeatRequest{TransportStatus: &api.TransportStatus{Transport: "stream"}},
 			1, api.ConditionConnected, "False", "NoStream", "next heartbeat",
 		},
 		"poll": {
-			api.HeartbeatRequest{Wake: &api.WakeStatus{Transport: "long_poll", Reason: "a proxy"}},
+			api.HeartbeatRequest{TransportStatus: &api.TransportStatus{Transport: "long_poll", Reason: "a proxy"}},
 			1, api.ConditionConnected, "True", "Polling", "a proxy",
 		},
 		"interval": {
-			api.HeartbeatRequest{Wake: &api.WakeStatus{Transport: "interval", Reason: "a firewall"}},
+			api.HeartbeatRequest{TransportStatus: &api.TransportStatus{Transport: "interval", Reason: "a firewall"}},
 			1, api.ConditionConnected, "False", "NoStream", "a firewall",
 		},
 		"no transport reported": {
@@ -189,8 +189,8 @@ func TestConditionsOfOfflineNode(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
 	a.Heartbeat(t, api.HeartbeatRequest{
-		Wake:   &api.WakeStatus{Transport: "long_poll"},
-		Health: &api.Health{Runtimes: map[string]api.RuntimeHealth{"docker": {Available: true}}},
+		TransportStatus: &api.TransportStatus{Transport: "long_poll"},
+		Health:          &api.Health{Runtimes: map[string]api.RuntimeHealth{"docker": {Available: true}}},
 	})
 	seen := f.Clock.Now()
 	f.Clock.Advance(time.Minute - time.Millisecond)

@@ -73,7 +73,7 @@ func (t *Tracker) applyLiveState(n *api.Node, now time.Time) {
 	t.healthLocked(n.ID).applyTo(n, t.interval, now)
 	n.LastSeenAt, n.Protocol, n.AgentVersion = new(s.lastSeen.UTC()), s.caller.Protocol, s.caller.Version
 	n.CPUCores, n.MemBytes, n.DiskBytes = s.capacity.CPUCores, s.capacity.MemBytes, s.capacity.DiskBytes
-	n.Hello, n.Process, n.Wake, n.Proxy = s.hello, s.process, s.wake, s.proxy
+	n.Hello, n.Process, n.TransportStatus, n.Proxy = s.hello, s.process, s.transport, s.proxy
 }
 
 // presence classifies a joined node using only the server's clock.

@@ -19,7 +19,7 @@ type session struct {
 	capacity   api.HeartbeatRequest // only the CPU, memory and disk fields are set
 	hello      *api.Hello
 	process    *api.ProcessStats
-	wake       *api.WakeStatus
+	transport  *api.TransportStatus
 	proxy      *api.Proxy // nil unless the node uses signed mode
 	dirty      bool       // changed since the last Flush
 }
@@ -50,7 +50,7 @@ func (t *Tracker) Record(caller auth.Caller, req api.HeartbeatRequest) FollowUp 
 	followUp := FollowUp{RequestNewSession: cloned}
 	if newest {
 		s.capacity = api.HeartbeatRequest{CPUCores: req.CPUCores, MemBytes: req.MemBytes, DiskBytes: req.DiskBytes}
-		s.process, s.wake, s.proxy = req.Process, sanitizeWake(req.Wake), sanitizeProxy(caller, req.Proxy)
+		s.process, s.transport, s.proxy = req.Process, sanitizeTransportStatus(req.TransportStatus), sanitizeProxy(caller, req.Proxy)
 		if req.Hello != nil {
 			s.hello = req.Hello
 		}
@@ -75,12 +75,12 @@ func (t *Tracker) LastSeen(nodeID string, id api.AgentSession) time.Time {
 	return time.Time{}
 }
 
-// sanitizeWake returns a size-limited copy of w, or nil if its transport is unknown.
-func sanitizeWake(w *api.WakeStatus) *api.WakeStatus {
+// sanitizeTransportStatus returns a size-limited copy of w, or nil if its transport is unknown.
+func sanitizeTransportStatus(w *api.TransportStatus) *api.TransportStatus {
 	if w == nil || !slices.Contains(api.Transports, w.Transport) {
 		return nil
 	}
-	return &api.WakeStatus{Transport: w.Transport, Reason: api.Truncate(w.Reason, 255), Since: w.Since}
+	return &api.TransportStatus{Transport: w.Transport, Reason: api.Truncate(w.Reason, 255), Since: w.Since}
 }
 
 // sanitizeProxy returns a size-limited copy of the TLS-intercepting proxy that

@@ -13,40 +13,40 @@ func TestOutOfOrderHeartbeatOnlyUpdatesLastSeen(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
 	a.Heartbeat(t, api.HeartbeatRequest{
-		Seq: 7, Wake: &api.WakeStatus{Transport: "long_poll"}, Hello: &api.Hello{Kernel: "new"},
+		Seq: 7, TransportStatus: &api.TransportStatus{Transport: "long_poll"}, Hello: &api.Hello{Kernel: "new"},
 	})
 	f.Clock.Advance(time.Second)
 	a.Heartbeat(t, api.HeartbeatRequest{
-		Seq: 6, Wake: &api.WakeStatus{Transport: "interval"}, Hello: &api.Hello{Kernel: "old"},
+		Seq: 6, TransportStatus: &api.TransportStatus{Transport: "interval"}, Hello: &api.Hello{Kernel: "old"},
 	})
 	n := f.Node(t, a.ID)
-	if n.Wake.Transport != "long_poll" || n.Hello.Kernel != "new" {
-		t.Errorf("out-of-order heartbeat was applied: %+v %+v", n.Wake, n.Hello)
+	if n.TransportStatus.Transport != "long_poll" || n.Hello.Kernel != "new" {
+		t.Errorf("out-of-order heartbeat was applied: %+v %+v", n.TransportStatus, n.Hello)
 	}
 	if !n.LastSeenAt.Equal(f.Clock.Now()) {
 		t.Errorf("LastSeenAt = %v, want the arrival time of the out-of-order heartbeat", n.LastSeenAt)
 	}
 	later := a.WithSession("e1", 2, "r2") // sequence numbers restart at 1
-	later.Heartbeat(t, api.HeartbeatRequest{Seq: 1, Wake: &api.WakeStatus{Transport: "interval"}})
-	if n := f.Node(t, a.ID); n.Wake.Transport != "interval" {
-		t.Errorf("first heartbeat of a new session was ignored: %+v", n.Wake)
+	later.Heartbeat(t, api.HeartbeatRequest{Seq: 1, TransportStatus: &api.TransportStatus{Transport: "interval"}})
+	if n := f.Node(t, a.ID); n.TransportStatus.Transport != "interval" {
+		t.Errorf("first heartbeat of a new session was ignored: %+v", n.TransportStatus)
 	}
 }
 
 // The notification transport is held for every node and used in metrics, so it must be
 // bounded.
-func TestWakeStatusIsSanitized(t *testing.T) {
+func TestTransportStatusIsSanitized(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
 	a.Heartbeat(t, api.HeartbeatRequest{
-		Wake: &api.WakeStatus{Transport: "long_poll", Reason: strings.Repeat("x", 1<<20)},
+		TransportStatus: &api.TransportStatus{Transport: "long_poll", Reason: strings.Repeat("x", 1<<20)},
 	})
-	if n := f.Node(t, a.ID); n.Wake == nil || len(n.Wake.Reason) > 255 {
-		t.Errorf("Wake = %.300v, want a reason of at most 255 bytes", n.Wake)
+	if n := f.Node(t, a.ID); n.TransportStatus == nil || len(n.TransportStatus.Reason) > 255 {
+		t.Errorf("TransportStatus = %.300v, want a reason of at most 255 bytes", n.TransportStatus)
 	}
-	a.Heartbeat(t, api.HeartbeatRequest{Wake: &api.WakeStatus{Transport: "unsupported"}})
-	if n := f.Node(t, a.ID); n.Wake != nil {
-		t.Errorf("unknown transport %q was accepted", n.Wake.Transport)
+	a.Heartbeat(t, api.HeartbeatRequest{TransportStatus: &api.TransportStatus{Transport: "unsupported"}})
+	if n := f.Node(t, a.ID); n.TransportStatus != nil {
+		t.Errorf("unknown transport %q was accepted", n.TransportStatus.Transport)
 	}
 }
 
@@ -98,16 +98,16 @@ func TestLiveCloneIsAskedForNewSession(t *testing.T) {
 func TestRewoundHeartbeatSeqIsAdopted(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
-	a.Heartbeat(t, api.HeartbeatRequest{Seq: 500, Wake: &api.WakeStatus{Transport: "stream"}})
+	a.Heartbeat(t, api.HeartbeatRequest{Seq: 500, TransportStatus: &api.TransportStatus{Transport: "stream"}})
 	for n := range int64(5) {
 		f.Clock.Advance(10 * time.Second)
 		if a.Heartbeat(t, api.HeartbeatRequest{
-			Seq: 101 + n, Wake: &api.WakeStatus{Transport: "interval"},
+			Seq: 101 + n, TransportStatus: &api.TransportStatus{Transport: "interval"},
 		}).NewSessionRequested {
 			t.Errorf("heartbeat %d: a single process was treated as a clone", 101+n)
 		}
 	}
-	if transport := f.Node(t, a.ID).Wake.Transport; transport != "interval" {
+	if transport := f.Node(t, a.ID).TransportStatus.Transport; transport != "interval" {
 		t.Errorf("transport after 50s = %s, want interval", transport)
 	}
 }

@@ -1,6 +1,6 @@
-// Package wake waits for nudges from the server and wakes the loops that have work
+// Package nudge waits for nudges from the server and wakes the loops that have work
 // to do. See PROTOCOL.md, "Transport fallback".
-package wake
+package nudge
 
 import (
 	"context"
@@ -72,7 +72,7 @@ type Watcher struct {
 // NewWatcher returns a Watcher that starts with the transport and HTTP version
 // that last worked.
 func NewWatcher(cfg Config) *Watcher {
-	last := cfg.Node.Cached().Wake
+	last := cfg.Node.Cached().TransportFallback
 	w := &Watcher{cfg: cfg, pollReason: last.PollReason, http1Reason: last.HTTP1Reason}
 	if w.pollReason != "" && cfg.Transport == Auto {
 		w.nextStreamAt = time.Now().Add(outageRetry) // the network may have changed
@@ -84,7 +84,7 @@ func NewWatcher(cfg Config) *Watcher {
 
 // Run watches for nudges until ctx is done or the node is revoked.
 func (w *Watcher) Run(ctx context.Context) error {
-	return w.cfg.Runner.Run(ctx, "wake", nil, w.step)
+	return w.cfg.Runner.Run(ctx, "nudge", nil, w.step)
 }
 
 func (w *Watcher) step(ctx context.Context) (time.Duration, error) {
@@ -176,11 +176,11 @@ func (w *Watcher) setTransport(transport, reason string) {
 	if transport == Interval || w.cfg.Transport != Auto {
 		return
 	}
-	fallback := state.WakeFallback{HTTP1Reason: w.http1Reason}
+	fallback := state.TransportFallback{HTTP1Reason: w.http1Reason}
 	if transport == LongPoll {
-		fallback = state.WakeFallback{PollReason: w.pollReason}
+		fallback = state.TransportFallback{PollReason: w.pollReason}
 	}
-	if w.cfg.Node.Cached().Wake != fallback {
-		w.cfg.Node.UpdateCached(func(c *state.CachedState) { c.Wake = fallback })
+	if w.cfg.Node.Cached().TransportFallback != fallback {
+		w.cfg.Node.UpdateCached(func(c *state.CachedState) { c.TransportFallback = fallback })
 	}
 }
