@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs a test tier, after installing what it needs and starting a temporary
+# Runs a test level, after installing what it needs and starting a temporary
 # PostgreSQL cluster. See docs/testing.md.
 #
 #   scripts/test.sh test
@@ -12,8 +12,8 @@ set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/env.sh"
 cd "$root"
 
-tier=${1:-} suite=${2:-}
-[[ $tier =~ ^(test|test-full|soak)$ ]] || die "usage: scripts/test.sh test | test-full [SUITE] | soak"
+level=${1:-} suite=${2:-}
+[[ $level =~ ^(test|test-full|soak)$ ]] || die "usage: scripts/test.sh test | test-full [SUITE] | soak"
 if [[ -n $suite ]] && ! compgen -G "e2e/$suite/*_test.go" >/dev/null; then
 	die "unknown suite \"$suite\": docs/testing.md lists the suites"
 fi
@@ -56,7 +56,7 @@ cross_build() {
 	done
 }
 
-case $tier in
+case $level in
 test)
 	export RAPID_SEED=1
 	build_binaries

@@ -214,7 +214,7 @@ func TestUnreadableFileErrorSuggestsChown(t *testing.T) {
 	testenv.SkipIfShort(t)
 	t.Parallel()
 	if os.Geteuid() != 0 {
-		testenv.Missing(t, "changing file ownership requires root: run the tests with sudo")
+		testenv.SkipOrFailInCI(t, "changing file ownership requires root: run the tests with sudo")
 	}
 	intact := populatedDataDir(t)
 	if err := os.Chmod(filepath.Dir(filepath.Dir(intact)), 0o711); err != nil { // the test's temporary root

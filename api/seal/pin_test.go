@@ -142,7 +142,7 @@ func TestPinMatchesOpenSSL(t *testing.T) {
 	cmd.Stdin = strings.NewReader(seal.EncodeCertificate(ca))
 	out, err := cmd.Output()
 	if err != nil {
-		testenv.Missing(t, "install openssl: "+err.Error())
+		testenv.SkipOrFailInCI(t, "install openssl: "+err.Error())
 	}
 	if got, err := seal.ParsePin(string(out)); err != nil || got != seal.PinOf(ca) {
 		t.Errorf("ParsePin(%q) = %q, %v; want %q", out, got, err, seal.PinOf(ca))

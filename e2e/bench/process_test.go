@@ -29,7 +29,7 @@ var pidLine = regexp.MustCompile(`(?m)^pid (\d+)$`)
 func startProcess(b *testing.B, pinned bool, name string, env []string, args ...string) process {
 	b.Helper()
 	if _, err := os.Stat("/proc/self/task"); err != nil {
-		testenv.Missing(b, "the benchmarks require Linux: they read CPU time and memory from /proc")
+		testenv.SkipOrFailInCI(b, "the benchmarks require Linux: they read CPU time and memory from /proc")
 	}
 	// The shell prints its PID, which the binary inherits through exec.
 	shellArgs := []string{"-c", `echo "pid $$"; exec "$@"`, "sh"}

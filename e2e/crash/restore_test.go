@@ -145,7 +145,7 @@ func newPostgresDatabase(t *testing.T) string {
 	t.Helper()
 	address := os.Getenv("BECKON_TEST_POSTGRES")
 	if address == "" {
-		testenv.Missing(t, "BECKON_TEST_POSTGRES is not set: scripts/test.sh sets it")
+		testenv.SkipOrFailInCI(t, "BECKON_TEST_POSTGRES is not set: scripts/test.sh sets it")
 	}
 	testenv.Tools(t, "psql")
 	u, err := url.Parse(address)

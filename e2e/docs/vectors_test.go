@@ -23,7 +23,7 @@ func TestVectorsWithPython(t *testing.T) {
 	testenv.Tools(t, "/usr/bin/python3")
 	probe := exec.CommandContext(t.Context(), "/usr/bin/python3", "-c", "import argon2, cryptography")
 	if out, err := probe.CombinedOutput(); err != nil {
-		testenv.Missing(t, "install python3-argon2 and python3-cryptography: "+string(out))
+		testenv.SkipOrFailInCI(t, "install python3-argon2 and python3-cryptography: "+string(out))
 	}
 	check := filepath.Join(vectorDir, "check.py")
 	if out, err := exec.CommandContext(t.Context(), check).CombinedOutput(); err != nil {

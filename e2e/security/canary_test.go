@@ -233,7 +233,7 @@ func TestSecretsDoNotLeak(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	dockerenv.Require(t)
 	if os.Geteuid() != 0 {
-		testenv.Missing(t, "inspecting other users' processes requires root")
+		testenv.SkipOrFailInCI(t, "inspecting other users' processes requires root")
 	}
 	t.Parallel()
 	fx := &canaryFixture{secretsFixture: newSecretsFixture(t), canaries: canaries{}, log: &logbuf.Buffer{}}

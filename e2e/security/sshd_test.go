@@ -54,7 +54,7 @@ func newSSHHost(t *testing.T) (*cluster.Cluster, *sshHost) {
 	t.Helper()
 	const sshd = "/usr/sbin/sshd"
 	if _, err := os.Stat(sshd); err != nil || os.Geteuid() != 0 {
-		testenv.Missing(t, "this test requires root and openssh-server")
+		testenv.SkipOrFailInCI(t, "this test requires root and openssh-server")
 	}
 	dir, err := os.MkdirTemp("/tmp", "beckon-sshd-")
 	if err != nil {

@@ -108,7 +108,7 @@ func setFileSizeLimit(t *testing.T, pid int, size string) {
 	cmd := exec.CommandContext(t.Context(), "prlimit", fmt.Sprint("--pid=", pid), "--fsize="+size+":")
 	out, err := cmd.CombinedOutput()
 	if errors.Is(err, exec.ErrNotFound) {
-		testenv.Missing(t, "this test needs prlimit: install util-linux")
+		testenv.SkipOrFailInCI(t, "this test needs prlimit: install util-linux")
 	}
 	if err != nil {
 		t.Fatalf("prlimit: %v: %s", err, out)

@@ -91,7 +91,7 @@ func TestStreamWorksWithCurl(t *testing.T) {
 	t.Parallel()
 	path, err := exec.LookPath("curl")
 	if err != nil {
-		testenv.Missing(t, "curl is missing; install it")
+		testenv.SkipOrFailInCI(t, "curl is missing; install it")
 	}
 	c := suite.NewCluster(t)
 	c.Start("")

@@ -444,7 +444,7 @@ func TestWriteErrors(t *testing.T) {
 	}
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
 	if err != nil {
-		testenv.Missing(t, "run this on Linux: "+err.Error())
+		testenv.SkipOrFailInCI(t, "run this on Linux: "+err.Error())
 	}
 	defer full.Close()
 	errOut.Reset()

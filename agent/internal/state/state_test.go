@@ -229,7 +229,7 @@ func TestOtherUsersFileIsRejected(t *testing.T) {
 	f.must(f.SaveIdentity(first))
 	f.must(f.SaveIdentity(a.identity("node_2")))
 	if os.Geteuid() != 0 {
-		testenv.Missing(t, "chown requires root; run the tests with sudo")
+		testenv.SkipOrFailInCI(t, "chown requires root; run the tests with sudo")
 	}
 	f.must(os.Chown(f.Path(secondFile), 12345, 12345))
 	if id, err := f.readOnly().Identity(); err != nil || id == nil || id.NodeID != "node_2" {
@@ -337,7 +337,7 @@ func TestOpenSSLReadsKeyAndCSR(t *testing.T) {
 		cmd.Stdin = strings.NewReader(text)
 		out, err := cmd.CombinedOutput()
 		if errors.Is(err, exec.ErrNotFound) {
-			testenv.Missing(t, "install openssl")
+			testenv.SkipOrFailInCI(t, "install openssl")
 		}
 		if err != nil {
 			t.Errorf("openssl %s: %v: %s", args, err, out)

@@ -24,12 +24,12 @@ import (
 const testAppPackage = "./agent/internal/app/testdata/instance"
 
 // Require marks an integration test that needs Docker. It calls
-// [testenv.Missing] if the daemon is unreachable.
+// [testenv.SkipOrFailInCI] if the daemon is unreachable.
 func Require(t testing.TB) {
 	t.Helper()
 	testenv.SkipIfShort(t)
 	if _, err := Docker("version", "--format", "{{.Server.Version}}"); err != nil {
-		testenv.Missing(t, "Docker is required: install docker.io, start it and grant this user access: "+err.Error())
+		testenv.SkipOrFailInCI(t, "Docker is required: install docker.io, start it and grant this user access: "+err.Error())
 	}
 }
 

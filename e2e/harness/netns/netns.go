@@ -33,7 +33,7 @@ type Namespace struct {
 func New(t testing.TB) *Namespace {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		testenv.Missing(t, "creating a network namespace requires root")
+		testenv.SkipOrFailInCI(t, "creating a network namespace requires root")
 	}
 	holder, err := proc.Start(proc.Spec{
 		Name:   "netns",
@@ -43,7 +43,7 @@ func New(t testing.TB) *Namespace {
 		Env:    proc.Environ(),
 	})
 	if err != nil {
-		testenv.Missing(t, "this test needs unshare and ip: install util-linux and iproute2: "+err.Error())
+		testenv.SkipOrFailInCI(t, "this test needs unshare and ip: install util-linux and iproute2: "+err.Error())
 	}
 	t.Cleanup(holder.Kill)
 	ns := &Namespace{path: fmt.Sprintf("/proc/%d/ns/net", holder.PID())}
@@ -59,10 +59,10 @@ func New(t testing.TB) *Namespace {
 		return err
 	})
 	if !holder.Running() || err != nil {
-		testenv.Missing(t, "cannot create a network namespace: "+holder.Stderr())
+		testenv.SkipOrFailInCI(t, "cannot create a network namespace: "+holder.Stderr())
 	}
 	if err := ns.createVeth(holder.PID()); err != nil {
-		testenv.Missing(t, "cannot configure the network namespace: "+err.Error())
+		testenv.SkipOrFailInCI(t, "cannot configure the network namespace: "+err.Error())
 	}
 	return ns
 }

@@ -203,7 +203,7 @@ func (env *Env) documentedConfig(name, port string) string {
 // termination.
 func (env *Env) StartReverseProxies() {
 	if _, err := os.Stat(nginxStreamModule); err != nil {
-		testenv.Missing(env.t, "the nginx stream module is required: install libnginx-mod-stream")
+		testenv.SkipOrFailInCI(env.t, "the nginx stream module is required: install libnginx-mod-stream")
 	}
 	clusterCA, err := os.ReadFile(filepath.Join(env.Cluster.DataDir, "ca.crt"))
 	env.must(err)

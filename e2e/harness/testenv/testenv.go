@@ -1,6 +1,6 @@
-// Package testenv assigns tests to tiers and handles missing prerequisites.
+// Package testenv assigns tests to levels and handles missing prerequisites.
 //
-// A test that calls neither [SkipIfShort] nor [SkipUnlessFull] runs in every tier,
+// A test that calls neither [SkipIfShort] nor [SkipUnlessFull] runs in every level,
 // including go test -short. It must be fast and must not need root, Docker or
 // any installed package. See docs/testing.md.
 package testenv
@@ -30,15 +30,15 @@ func SkipUnlessFull(t testing.TB) {
 	}
 }
 
-// IsFull reports whether the full tier is enabled (BECKON_TEST_FULL=1). Tests
+// IsFull reports whether the full level is enabled (BECKON_TEST_FULL=1). Tests
 // use it to choose between a sample and an exhaustive set of cases.
 func IsFull() bool {
 	return os.Getenv("BECKON_TEST_FULL") == "1" && !testing.Short()
 }
 
-// Missing skips a test whose prerequisite is unavailable. With BECKON_CI=1 it
+// SkipOrFailInCI skips a test whose prerequisite is unavailable. With BECKON_CI=1 it
 // fails the test instead. The remedy should name what to install.
-func Missing(t testing.TB, remedy string) {
+func SkipOrFailInCI(t testing.TB, remedy string) {
 	t.Helper()
 	if os.Getenv("BECKON_CI") == "1" && !testing.Short() {
 		t.Fatal(remedy)
@@ -47,13 +47,13 @@ func Missing(t testing.TB, remedy string) {
 }
 
 // Tools marks an integration test that needs the named executables. It calls
-// [Missing] if one is not in PATH.
+// [SkipOrFailInCI] if one is not in PATH.
 func Tools(t testing.TB, names ...string) {
 	t.Helper()
 	SkipIfShort(t)
 	for _, name := range names {
 		if _, err := exec.LookPath(name); err != nil {
-			Missing(t, name+" is not installed: see scripts/setup.sh")
+			SkipOrFailInCI(t, name+" is not installed: see scripts/setup.sh")
 		}
 	}
 }

@@ -17,7 +17,7 @@ import (
 
 // SmallDisk mounts a tmpfs of the given size for the duration of the test and
 // marks t as an integration test. If mounting fails, it calls
-// [testenv.Missing].
+// [testenv.SkipOrFailInCI].
 func SmallDisk(t *testing.T, bytes int) (dir string) {
 	t.Helper()
 	testenv.SkipIfShort(t)
@@ -25,7 +25,7 @@ func SmallDisk(t *testing.T, bytes int) (dir string) {
 	out, err := exec.Command("mount", "-t", "tmpfs", "-o", fmt.Sprintf("size=%d,mode=0700", bytes),
 		"beckon-test", dir).CombinedOutput()
 	if err != nil {
-		testenv.Missing(t, fmt.Sprintf("run as root with permission to mount tmpfs: %v: %s",
+		testenv.SkipOrFailInCI(t, fmt.Sprintf("run as root with permission to mount tmpfs: %v: %s",
 			err, strings.TrimSpace(string(out))))
 	}
 	t.Cleanup(func() {

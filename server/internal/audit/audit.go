@@ -105,7 +105,7 @@ func (s *Service) append(tx *store.Tx, action Action, outcome, summary string, c
 	if err != nil {
 		return fmt.Errorf("append audit entry: %w", err)
 	}
-	tx.After(func() { s.dirty.Store(true) })
+	tx.AfterCommit(func() { s.dirty.Store(true) })
 	return nil
 }
 

@@ -144,7 +144,7 @@ func (s *Service) addLateJoiners(ctx context.Context, b api.Batch) error {
 		}
 		n, err := addMatchingNodes(tx, b.ID, b.Labels)
 		if n > 0 {
-			tx.After(func() { fault.At("batch joined") })
+			tx.AfterCommit(func() { fault.At("batch joined") })
 		}
 		return err
 	})
@@ -198,7 +198,7 @@ func (s *Service) setBatchState(tx *store.Tx, b api.Batch, to api.BatchState) er
 	if _, err := tx.Exec(`UPDATE batches SET state = $2, ended_at = $3 WHERE id = $1`, b.ID, to, endedAt); err != nil {
 		return fmt.Errorf("set batch state to %s: %w", to, err)
 	}
-	tx.After(func() { s.hub.Nudge(b.ID) })
+	tx.AfterCommit(func() { s.hub.Nudge(b.ID) })
 	return event.Record(tx, api.Event{
 		Kind:    "batch_" + string(to),
 		Subject: b.ID,

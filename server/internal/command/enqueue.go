@@ -117,7 +117,7 @@ func (s *Service) enqueue(
 	if err != nil {
 		return "", fmt.Errorf("store command: %w", err)
 	}
-	tx.After(func() { s.hub.Nudge(n.ID) })
+	tx.AfterCommit(func() { s.hub.Nudge(n.ID) })
 	return id, event.Record(tx, api.Event{
 		Kind: "command_queued", NodeID: n.ID, AppID: appID, Subject: id, Message: k.Name(),
 	})
@@ -155,7 +155,7 @@ func nextSeq(tx *store.Tx, nodeID string) (seq int64, err error) {
 
 // bumpCursor advances the node's commands cursor and nudges it once tx commits.
 func (s *Service) bumpCursor(tx *store.Tx, nodeID string) error {
-	tx.After(func() { s.hub.Nudge(nodeID) })
+	tx.AfterCommit(func() { s.hub.Nudge(nodeID) })
 	_, err := tx.Exec(`UPDATE nodes SET commands_cursor = commands_cursor + 1 WHERE id = $1`, nodeID)
 	if err != nil {
 		return fmt.Errorf("advance commands cursor: %w", err)

@@ -40,9 +40,9 @@ func (s *Service) transition(tx *store.Tx, c Command, to api.State, data transit
 	if !updated {
 		return api.Errorf(api.Conflict, "command %s was modified concurrently", c.ID)
 	}
-	tx.After(func() { s.hub.Nudge(c.ID) })
+	tx.AfterCommit(func() { s.hub.Nudge(c.ID) })
 	if to.Terminal() {
-		tx.After(func() { s.tracer.Record(commandSpan(c, to, data, tx.Now)) })
+		tx.AfterCommit(func() { s.tracer.Record(commandSpan(c, to, data, tx.Now)) })
 	}
 	err = event.Record(tx, api.Event{
 		Kind: "command_" + string(to), NodeID: c.NodeID, AppID: c.AppID, Subject: c.ID, Message: data.reason,

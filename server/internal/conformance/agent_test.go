@@ -140,7 +140,7 @@ func curlAgent(t *testing.T, script string) string {
 	t.Helper()
 	for _, tool := range []string{"bash", "curl", "openssl", "jq", "basenc"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			testenv.Missing(t, tool+" is missing: install bash, curl, openssl, jq and coreutils")
+			testenv.SkipOrFailInCI(t, tool+" is missing: install bash, curl, openssl, jq and coreutils")
 		}
 	}
 	hook := filepath.Join(t.TempDir(), "hook")

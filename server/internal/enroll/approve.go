@@ -168,7 +168,7 @@ func (s *Service) activate(tx *store.Tx, id string) error {
 	if !updated {
 		return notAwaitingError(n)
 	}
-	tx.After(func() { s.hub.Nudge(id) })
+	tx.AfterCommit(func() { s.hub.Nudge(id) })
 	message := name + " was approved"
 	if len(n.Labels) > 0 { // recorded because the agent may have chosen some of them
 		message += " with labels " + n.Labels.String()

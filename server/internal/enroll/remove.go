@@ -91,7 +91,7 @@ func (s *Service) remove(tx *store.Tx, id string, status api.NodeStatus, reason 
 	if err != nil {
 		return fmt.Errorf("revoke join token: %w", err)
 	}
-	tx.After(func() {
+	tx.AfterCommit(func() {
 		s.presence.Remove(id)
 		s.hub.Revoke(id)
 	})

@@ -28,7 +28,7 @@ func (d Document) BumpCursor(tx *store.Tx, hub *nudge.Hub, nodeID string) error 
 	if _, err := tx.Exec(query, nodeID, tx.Now.UnixMilli()); err != nil {
 		return fmt.Errorf("advance %s: %w", d, err)
 	}
-	tx.After(func() { hub.Nudge(nodeID) })
+	tx.AfterCommit(func() { hub.Nudge(nodeID) })
 	return nil
 }
 

@@ -103,7 +103,7 @@ func (s *Service) PutNodeSettings(ctx context.Context, req api.PutNodeSettingsRe
 		if _, err := tx.Exec(`UPDATE nodes SET settings = $2 WHERE id = $1`, n.ID, string(data)); err != nil {
 			return fmt.Errorf("store settings: %w", err)
 		}
-		tx.After(func() { s.hub.Nudge(n.ID) })
+		tx.AfterCommit(func() { s.hub.Nudge(n.ID) })
 		if n, err = s.nodes.Load(tx, n.ID); err != nil {
 			return err
 		}

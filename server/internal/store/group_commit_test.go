@@ -64,7 +64,7 @@ func TestGroupCommitReturnsPerCallerResults(t *testing.T) {
 					go cancel()
 				}
 				err := s.Update(ctx, func(tx *Tx) error {
-					tx.After(func() { after.Add(1) })
+					tx.AfterCommit(func() { after.Add(1) })
 					if _, err := tx.Exec(`INSERT INTO t (a) VALUES ($1)`, i); err != nil {
 						return err
 					}

@@ -84,6 +84,6 @@ func (h *hook) run(tx *Tx) error {
 	if !h.pending() {
 		return nil
 	}
-	tx.After(func() { h.committed = true })
+	tx.AfterCommit(func() { h.committed = true })
 	return h.fn(tx)
 }

@@ -192,7 +192,7 @@ func (s *Store) startOperation() error {
 // Update runs fn in a write transaction and returns once it is durable.
 //
 // fn may run more than once. It must not start another write transaction, and
-// must defer side effects with [Tx.After]. Reading and then writing the same
+// must defer side effects with [Tx.AfterCommit]. Reading and then writing the same
 // row is atomic. PostgreSQL does allow write skew, however, so an invariant
 // that spans rows needs a unique index or a conditional UPDATE.
 //
@@ -206,7 +206,7 @@ func (s *Store) Update(ctx context.Context, fn func(*Tx) error) error {
 	return s.commit(ctx, fn)
 }
 
-// commit runs a write transaction, then its [Tx.After] callbacks.
+// commit runs a write transaction, then its [Tx.AfterCommit] callbacks.
 func (s *Store) commit(ctx context.Context, fn func(*Tx) error) error {
 	if err := s.startOperation(); err != nil {
 		return toAPIError(err)
@@ -238,7 +238,7 @@ func (s *Store) update(ctx context.Context, fn func(*Tx) error) (*Tx, error) {
 }
 
 // View runs fn in a read-only transaction on a consistent snapshot. Callbacks
-// passed to [Tx.After] never run.
+// passed to [Tx.AfterCommit] never run.
 func (s *Store) View(ctx context.Context, fn func(*Tx) error) error {
 	if err := s.startOperation(); err != nil {
 		return toAPIError(err)

@@ -154,7 +154,7 @@ func TestViewIsReadOnlySnapshot(t *testing.T) {
 			if after := count(tx); before != 1 || after != 1 {
 				t.Errorf("got %d rows before and %d after a concurrent insert, want 1 and 1", before, after)
 			}
-			tx.After(func() { t.Error("After ran for a View") })
+			tx.AfterCommit(func() { t.Error("After ran for a View") })
 			return nil
 		})
 		if err != nil {
@@ -197,7 +197,7 @@ func TestTxHelpers(t *testing.T) {
 				t.Errorf("Now = %v, want %v in UTC, truncated to milliseconds", tx.Now, now)
 			}
 			ids = append(ids, tx.NewID("cmd"), tx.NewID("cmd"))
-			tx.After(func() { afterRan = true })
+			tx.AfterCommit(func() { afterRan = true })
 			for _, want := range []bool{true, false} {
 				const query = `UPDATE migrations SET applied_at = $1 WHERE applied_at <> $1 AND name LIKE '0001%'`
 				changed, err := tx.ExecAffected(query, int64(1))

@@ -82,9 +82,9 @@ func (t *Tx) NewID(prefix string) string { return prefix + "_" + uuid.Must(uuid.
 // milliseconds, clamped between the epoch and t.Now.
 func (t *Tx) ClampMillis(at time.Time) int64 { return max(0, min(at.UnixMilli(), t.Now.UnixMilli())) }
 
-// After schedules fn to run once the transaction is durable, for example to
+// AfterCommit schedules fn to run once the transaction is durable, for example to
 // nudge an agent. fn does not run if the transaction fails.
-func (t *Tx) After(fn func()) { t.after = append(t.after, fn) }
+func (t *Tx) AfterCommit(fn func()) { t.after = append(t.after, fn) }
 
 // Count increments the named counter in [Stats] if the transaction commits.
 // Names must come from a small, fixed set.

@@ -18,7 +18,7 @@ import (
 )
 
 // Engine returns a driver for the local Docker engine and marks t as an
-// integration test. If Docker is unavailable, it calls [testenv.Missing].
+// integration test. If Docker is unavailable, it calls [testenv.SkipOrFailInCI].
 func Engine(t testing.TB) *docker.Driver {
 	t.Helper()
 	testenv.SkipIfShort(t)
@@ -30,7 +30,7 @@ func Engine(t testing.TB) *docker.Driver {
 		_, err = exec.LookPath("docker")
 	}
 	if err != nil {
-		testenv.Missing(t, "install and start Docker (docker.io) and run as a user with access to it: "+err.Error())
+		testenv.SkipOrFailInCI(t, "install and start Docker (docker.io) and run as a user with access to it: "+err.Error())
 	}
 	t.Cleanup(func() { _ = driver.Close() })
 	return driver

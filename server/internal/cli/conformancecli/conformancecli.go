@@ -51,7 +51,7 @@ and BECKON_AGENT_STATE set. See PROTOCOL.md, "Conformance".`,
 			&urfave.DurationFlag{
 				Name:  "timeout",
 				Value: time.Minute,
-				Usage: "Maximum `DURATION` to wait for each expected event",
+				Usage: "Time limit for each rule: `DURATION` plus the 37.5s stream idle timeout",
 			},
 			cmdline.OutputFlag(),
 		}, apiclient.Flags()...),

@@ -91,7 +91,7 @@ func Postgres(t *testing.T) string {
 	testenv.SkipIfShort(t)
 	serverURL := os.Getenv("BECKON_TEST_POSTGRES")
 	if serverURL == "" {
-		testenv.Missing(t, "set BECKON_TEST_POSTGRES to a PostgreSQL URL "+
+		testenv.SkipOrFailInCI(t, "set BECKON_TEST_POSTGRES to a PostgreSQL URL "+
 			"(example: postgres://user@127.0.0.1/postgres?sslmode=disable)")
 	}
 	u, err := url.Parse(serverURL)
