@@ -220,7 +220,7 @@ func TestBadLongPollResponses(t *testing.T) {
 				fx.ExpectAck("web-1", bad.Name, 11*time.Second)
 			},
 			recovered: func() error {
-				wake := fx.Node("web-1").Wake
+				wake := fx.Node("web-1").TransportStatus
 				if wake.Transport != "long_poll" || !strings.Contains(wake.Reason, "disabled") {
 					return fmt.Errorf("transport = %s (reason %q), want long_poll", wake.Transport, wake.Reason)
 				}

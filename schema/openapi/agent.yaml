@@ -2792,8 +2792,8 @@ components:
         process:
           $ref: '#/components/schemas/ProcessStats'
           description: Resource usage of the agent process.
-        wake:
-          $ref: '#/components/schemas/WakeStatus'
+        transport_status:
+          $ref: '#/components/schemas/TransportStatus'
           description: How the agent is currently notified of new work.
         proxy:
           $ref: '#/components/schemas/Proxy'
@@ -3690,6 +3690,23 @@ components:
           type: string
         tracestate:
           type: string
+    TransportStatus:
+      description: TransportStatus describes how an agent is notified of new work.
+      type: object
+      required:
+        - transport
+      properties:
+        transport:
+          type: string
+          description: One of stream (server-sent events), long_poll, or interval
+            (heartbeat responses only).
+        reason:
+          type: string
+          description: Human-readable reason for falling back from a preferred transport.
+        since:
+          type: string
+          format: date-time
+          description: Time at which the agent switched to this transport.
     TrustDocument:
       description: TrustDocument lists the cluster's public keys. Its envelope tag
         is beckon-trust:v1.
@@ -3775,20 +3792,3 @@ components:
           $ref: '#/components/schemas/AppSpec'
           description: Deployed spec, without secret values, at most 256 KiB. Omitted
             if unknown.
-    WakeStatus:
-      description: WakeStatus describes how an agent is notified of new work.
-      type: object
-      required:
-        - transport
-      properties:
-        transport:
-          type: string
-          description: One of stream (server-sent events), long_poll, or interval
-            (heartbeat responses only).
-        reason:
-          type: string
-          description: Human-readable reason for falling back from a preferred transport.
-        since:
-          type: string
-          format: date-time
-          description: Time at which the agent switched to this transport.

@@ -6250,8 +6250,8 @@ components:
     Node:
       description: Node is a machine that runs an agent. The server holds the agent's
         live status only in memory, so fields such as `protocol`, `hello`, `process`
-        and `wake` are omitted after a server restart until the agent reports them
-        again.
+        and `transport_status` are omitted after a server restart until the agent
+        reports them again.
       type: object
       required:
         - id
@@ -6333,8 +6333,8 @@ components:
         process:
           $ref: '#/components/schemas/ProcessStats'
           description: Resource usage of the agent process.
-        wake:
-          $ref: '#/components/schemas/WakeStatus'
+        transport_status:
+          $ref: '#/components/schemas/TransportStatus'
           description: 'How the agent is notified of new work: by event stream, long
             polling or heartbeat responses.'
         allow_signed:
@@ -7596,6 +7596,23 @@ components:
           type: array
           items:
             type: string
+    TransportStatus:
+      description: TransportStatus describes how an agent is notified of new work.
+      type: object
+      required:
+        - transport
+      properties:
+        transport:
+          type: string
+          description: One of stream (server-sent events), long_poll, or interval
+            (heartbeat responses only).
+        reason:
+          type: string
+          description: Human-readable reason for falling back from a preferred transport.
+        since:
+          type: string
+          format: date-time
+          description: Time at which the agent switched to this transport.
     TrustDocument:
       description: TrustDocument lists the cluster's public keys. Its envelope tag
         is beckon-trust:v1.
@@ -7642,20 +7659,3 @@ components:
         server_time:
           type: string
           format: date-time
-    WakeStatus:
-      description: WakeStatus describes how an agent is notified of new work.
-      type: object
-      required:
-        - transport
-      properties:
-        transport:
-          type: string
-          description: One of stream (server-sent events), long_poll, or interval
-            (heartbeat responses only).
-        reason:
-          type: string
-          description: Human-readable reason for falling back from a preferred transport.
-        since:
-          type: string
-          format: date-time
-          description: Time at which the agent switched to this transport.
