@@ -296,8 +296,8 @@ func TestKinds(t *testing.T) {
 func TestEachAppHasOneLane(t *testing.T) {
 	deploy := api.DeployPayload{AppID: "app_1"}
 	lanes := []string{
-		api.Deploy.Lane(deploy), api.Restart.Lane(api.RestartPayload{AppID: "app_1"}),
-		api.Stop.Lane(api.StopPayload{AppID: "app_1"}),
+		api.Deploy.Lane(deploy), api.Restart.Lane(api.ServicesPayload{AppID: "app_1"}),
+		api.Stop.Lane(api.ServicesPayload{AppID: "app_1"}),
 		api.Remove.Lane(api.RemovePayload{AppID: "app_1"}),
 	}
 	for _, lane := range lanes {

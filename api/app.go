@@ -1,115 +1,57 @@
 package api
 
 import (
-	"net"
 	"net/http"
-	"strconv"
-	"strings"
 	"time"
 )
 
-// App is the desired state of an application: what to run and on which nodes.
+// App is a set of services and the nodes that run them.
 type App struct {
-	ID        string    `json:"id"`
-	Name      string    `json:"name"`
+	ID   string `json:"id"`
+	Name string `json:"name"`
+	// Redacted spec. [ExportApp] returns it with its values.
 	Spec      AppSpec   `json:"spec"`
 	Placement Placement `json:"placement"`
 	// Latest deployed revision, or 0 if the app has never been deployed.
-	Revision  int64     `json:"revision"`
-	CreatedAt time.Time `json:"created_at"`
-	UpdatedAt time.Time `json:"updated_at"`
+	Revision int64 `json:"revision"`
+	// Whether changing the app requires the admin scope because its spec, or a
+	// revision that may still be running, has host access.
+	HostAccess bool      `json:"host_access,omitempty"`
+	Status     AppStatus `json:"status"`
+	CreatedAt  time.Time `json:"created_at"`
+	UpdatedAt  time.Time `json:"updated_at"`
 }
 
-// AppSpec describes how to run an instance of an app. Exactly one of image and
-// archive must be set. Both the server and the agent validate it.
-type AppSpec struct {
-	// Container image reference, such as registry/name:tag.
-	Image string `json:"image,omitempty" limit:"1..255"`
-	// Uploaded archive to run as a process.
-	Archive *Archive `json:"archive,omitempty"`
-	// Inferred if omitted. Must be docker for an image and process for an
-	// archive.
-	Runtime Runtime `json:"runtime,omitempty"`
-	// Executable and arguments. Overrides an image's default command; required
-	// with an archive.
-	Command []string `json:"command,omitempty" limit:"..100"`
-	// Environment variables. They are visible to TLS-intercepting proxies, so
-	// use secrets for sensitive values.
-	Env map[string]string `json:"env,omitempty" limit:"..200"`
-	// Port the instance listens on, or 0 for none. A process must listen on the
-	// address given in its HOST and PORT environment variables.
-	Port int `json:"port,omitempty" limit:"0..65535"`
-	// Node address at which to publish the port, as IP:PORT. Requires port.
-	// Default: a free port on 127.0.0.1.
-	Publish string `json:"publish,omitempty"`
-	// CPU and memory limits. Default: unlimited.
-	Resources Resources `json:"resources,omitzero"`
-	// Restart policy. Default: always.
-	Restart RestartPolicy `json:"restart,omitempty"`
-	// Seconds a new instance must run without exiting or restarting for the
-	// deployment to succeed. Default (also for 0): 10.
-	MinReadyS int `json:"min_ready_s,omitempty" limit:"0..240"`
-	// Names of up to 20 secret sets to inject as environment variables. Later
-	// sets override earlier ones, and all of them override env.
-	Secrets []string `json:"secrets,omitempty"`
+// AppStatus summarizes an app's deployments.
+type AppStatus struct {
+	State AppState `json:"state"`
+	// Ready instances on online nodes.
+	Ready int `json:"ready"`
+	// Expected instances on all nodes, excluding those that have completed.
+	Desired int `json:"desired"`
+	// Number of nodes that have the app.
+	Nodes int `json:"nodes"`
+	// The most important problem, such as an unhealthy service or a failed deploy.
+	Message string `json:"message,omitempty"`
 }
 
-// Runtime identifies the driver that runs instances.
-type Runtime string
+// AppState is the overall state of an app.
+type AppState string
 
-// Supported runtimes.
+// App states.
 const (
-	// Runs an image as a container.
-	RuntimeDocker Runtime = "docker"
-	// Runs a command from an archive as a process on the node.
-	RuntimeProcess Runtime = "process"
+	AppNotDeployed AppState = "not_deployed" // no node has the app
+	AppDeploying   AppState = "deploying"    // a deploy is in progress
+	AppRunning     AppState = "running"      // every instance is ready, completed or stopped on request
+	AppDegraded    AppState = "degraded"     // some instances are not ready, or their node is offline
+	AppStopped     AppState = "stopped"      // an operator stopped the app
+	AppFailed      AppState = "failed"       // no instance is running
+	AppRemoving    AppState = "removing"     // removal is in progress
+	AppUnknown     AppState = "unknown"      // none of the app's nodes reports its state
 )
 
-// Archive refers to an uploaded tar or tar.gz file that is extracted into the
-// working directory of a process. The operator supplies the file ID. The server
-// adds the hash and size, which reach the node in the signed command.
-type Archive struct {
-	// ID returned by the upload.
-	FileID string `json:"file_id"`
-	// SHA-256 of the uploaded file, in lowercase hex.
-	SHA256    string `json:"sha256,omitempty"`
-	SizeBytes int64  `json:"size_bytes,omitempty"`
-}
-
-// RuntimeName returns the runtime implied by the spec's image or archive.
-func (s AppSpec) RuntimeName() Runtime {
-	if s.Archive != nil {
-		return RuntimeProcess
-	}
-	return RuntimeDocker
-}
-
-// MinMemBytes is the lowest memory limit that an app may have.
-const MinMemBytes = 6 << 20
-
-// Resources holds the resource limits of an instance.
-type Resources struct {
-	// CPU limit in cores, such as 0.5. Zero means unlimited.
-	CPUCores float64 `json:"cpu_cores,omitempty" limit:"0..1024"`
-	// Memory limit in bytes, at least 6 MiB. Zero means unlimited.
-	MemBytes int64 `json:"mem_bytes,omitempty"`
-}
-
-// RestartPolicy determines whether an instance is restarted after it exits.
-type RestartPolicy string
-
-// Restart policies.
-const (
-	// Restart unless explicitly stopped.
-	RestartAlways RestartPolicy = "always"
-	// Restart after a failure, up to five consecutive times.
-	RestartOnFailure RestartPolicy = "on_failure"
-	// Do not restart.
-	RestartNever RestartPolicy = "never"
-)
-
-// Placement selects the nodes that run an app. Exactly one of node and labels
-// must be set. It is evaluated on each deploy.
+// Placement selects the nodes that run an app. At most one of node and labels
+// may be set. It is evaluated on each deploy.
 type Placement struct {
 	// Node ID or name.
 	Node string `json:"node,omitempty"`
@@ -117,86 +59,36 @@ type Placement struct {
 	Labels Labels `json:"labels,omitempty"`
 }
 
-// MinReady returns how long a new instance must stay up to be considered
-// running.
-func (s AppSpec) MinReady() time.Duration {
-	if s.MinReadyS == 0 {
-		return 10 * time.Second
-	}
-	return time.Duration(s.MinReadyS) * time.Second
+// AppDefinition is an app as an operator supplies it: a typed spec, a Compose
+// document, or the fields of a single service. Without a placement, it uses the
+// one in the Compose document, then the app's, then the only active node.
+type AppDefinition struct {
+	Spec *AppSpec `json:"spec,omitempty"`
+	// Self-contained Compose document. It cannot refer to local files.
+	Compose string `json:"compose,omitempty"`
+	// Variables to interpolate into the Compose document.
+	Variables map[string]string `json:"variables,omitempty"`
+	SingleService
+	Placement
 }
 
-// Validate returns an [Invalid] error for the first invalid field.
-func (s AppSpec) Validate() error {
-	if err := s.validateSource(); err != nil {
-		return err
-	}
-	switch {
-	case len(s.Command) > 100:
-		return Errorf(Invalid, "command has more than 100 arguments")
-	case len(s.Env) > 200:
-		return Errorf(Invalid, "env has more than 200 variables")
-	case s.Port < 0 || s.Port > 65535:
-		return Errorf(Invalid, "port must be 1 to 65535, or 0 for none")
-	case s.Publish != "" && s.Port == 0:
-		return Errorf(Invalid, "publish requires port (the port the instance listens on)")
-	case s.Resources.CPUCores < 0 || s.Resources.CPUCores > 1024:
-		return Errorf(Invalid, "resources.cpu_cores must be 0 (no limit) to 1024")
-	case s.Resources.MemBytes != 0 && s.Resources.MemBytes < MinMemBytes:
-		return Errorf(Invalid, "resources.mem_bytes must be 0 (no limit) or at least %d", MinMemBytes)
-	case s.MinReadyS < 0 || s.MinReadyS > 240:
-		return Errorf(Invalid, "min_ready_s must be 1 to 240, or 0 for the default (10)")
-	}
-	if err := validateSets(s.Secrets); err != nil {
-		return err
-	}
-	switch s.Restart {
-	case "", RestartAlways, RestartOnFailure, RestartNever:
-	default:
-		return Errorf(Invalid, "restart must be always, on_failure or never")
-	}
-	for name, value := range s.Env {
-		if name == "" || strings.ContainsAny(name, "=\x00") || strings.ContainsRune(value, 0) {
-			return Errorf(Invalid, "env: %q has an invalid name or a value containing NUL", name)
-		}
-	}
-	for _, arg := range s.Command {
-		if strings.ContainsRune(arg, 0) {
-			return Errorf(Invalid, "command: arguments must not contain NUL")
-		}
-	}
-	return s.validatePublish()
-}
-
-func (s AppSpec) validateSource() error {
-	switch {
-	case (s.Image == "") == (s.Archive == nil):
-		return Errorf(Invalid, "specify either an image (to run a container) or an archive (to run a process)")
-	case s.Runtime != "" && s.Runtime != s.RuntimeName():
-		return Errorf(Invalid,
-			"invalid runtime %s: use docker for an image and process for an archive",
-			s.Runtime)
-	case s.Archive == nil && (len(s.Image) > 255 || strings.ContainsAny(s.Image, " \t\r\n\x00")):
-		return Errorf(Invalid,
-			"image must be at most 255 characters without whitespace (example: registry/name:tag)")
-	case s.Archive != nil && !isIdentifier(s.Archive.FileID, 64):
-		return Errorf(Invalid, "archive.file_id is required (the ID returned by the upload)")
-	case s.Archive != nil && len(s.Command) == 0:
-		return Errorf(Invalid, "command is required with an archive")
-	}
-	return nil
-}
-
-func (s AppSpec) validatePublish() error {
-	if s.Publish == "" {
-		return nil
-	}
-	host, port, err := net.SplitHostPort(s.Publish)
-	n, portErr := strconv.ParseUint(port, 10, 16)
-	if err != nil || portErr != nil || n < 1 || net.ParseIP(host) == nil {
-		return Errorf(Invalid, "publish must be ADDR:PORT with an IP address (example: 0.0.0.0:8088)")
-	}
-	return nil
+// SingleService is shorthand for a spec with one service, named after the app.
+// Unless noted, its fields are those of [Service].
+type SingleService struct {
+	Image   string            `json:"image,omitempty" limit:"..255"`
+	Archive *Archive          `json:"archive,omitempty"`
+	Command []string          `json:"command,omitempty"`
+	Env     map[string]string `json:"env,omitempty"`
+	// TCP port that the instance listens on, or 0 for none.
+	Port int `json:"port,omitempty" limit:"0..65535"`
+	// Node address at which to publish the port, as IP:PORT. Requires port.
+	// Default: a free port on 127.0.0.1.
+	Publish   string    `json:"publish,omitempty"`
+	Resources Resources `json:"resources,omitzero"`
+	// Default: unless-stopped.
+	Restart   RestartPolicy `json:"restart,omitempty"`
+	MinReadyS int           `json:"min_ready_s,omitempty" limit:"0..240"`
+	Secrets   []string      `json:"secrets,omitempty"`
 }
 
 // AppRequest identifies an app.
@@ -220,8 +112,7 @@ type PutAppRequest struct {
 	WriteOptions
 	// App name: lowercase letters, digits and "-", with no "-" at either end.
 	App string `path:"app" json:"-" limit:"1..40"`
-	AppSpec
-	Placement
+	AppDefinition
 }
 
 // Validate returns an [Invalid] error for the first invalid field.
@@ -235,13 +126,15 @@ func (r PutAppRequest) Validate() error {
 	if err := r.Labels.Validate(); err != nil {
 		return err
 	}
-	return r.AppSpec.Validate()
+	return nil
 }
 
 // PutAppResponse is the stored app.
 type PutAppResponse struct {
 	App
-	Created bool `json:"-"`
+	// Compose keys that were ignored.
+	Warnings []string `json:"warnings,omitempty"`
+	Created  bool     `json:"-"`
 }
 
 // HTTPStatus returns 201 if the app was created and 200 otherwise.
@@ -265,7 +158,7 @@ type ListAppsRequest struct{ PageRequest }
 // each active node that may have an instance, and deletes the app once the last
 // instance is gone. It returns 200 if all commands have finished and 202
 // otherwise.
-var DeleteApp = Endpoint[ChangeAppRequest, AppCommands]{
+var DeleteApp = Endpoint[DeleteAppRequest, AppCommands]{
 	Method: http.MethodDelete, Path: "/api/v1/apps/{app}", Scope: ScopeDeploy,
 	AltStatuses: []int{http.StatusAccepted},
 	Errors:      []Code{NotFound, TierTooLow},
@@ -288,12 +181,54 @@ var StopApp = Endpoint[ChangeAppRequest, AppCommands]{
 	Errors:      []Code{NotFound, TierTooLow},
 }
 
-// ChangeAppRequest identifies the app to act on.
+// StartApp starts an app's instances that are not running. Statuses are the
+// same as for [StopApp].
+var StartApp = Endpoint[ChangeAppRequest, AppCommands]{
+	Method: http.MethodPost, Path: "/api/v1/apps/{app}/start", Scope: ScopeOperate,
+	AltStatuses: []int{http.StatusAccepted},
+	Errors:      []Code{NotFound, TierTooLow},
+}
+
+// ChangeAppRequest selects the instances to start, stop or restart.
 type ChangeAppRequest struct {
 	WriteOptions
 	// App ID or name.
 	App string `path:"app" json:"-"`
+	// Service names. Default: all services, except completed jobs.
+	Services []string `json:"services,omitempty"`
+	// Node ID or name. Default: all of the app's nodes.
+	Node string `json:"node,omitempty"`
 }
+
+// DeleteAppRequest identifies the app to remove.
+type DeleteAppRequest struct {
+	WriteOptions
+	// App ID or name.
+	App string `path:"app" json:"-"`
+	// Also delete the app's volumes and their data.
+	Volumes bool `query:"volumes" json:"-"`
+}
+
+// DeployAppRequest describes a deploy. If it includes a spec or a placement,
+// the app is created or updated in the same transaction.
+type DeployAppRequest struct {
+	WriteOptions
+	// App name, or the ID of an existing app.
+	App string `path:"app" json:"-"`
+	AppDefinition
+	// Default: a conflict fails the deploy.
+	FileConflicts ConflictPolicy `json:"file_conflicts,omitempty"`
+}
+
+// ConflictPolicy resolves a file in a writable mount that has changed both in
+// the upload and on the node.
+type ConflictPolicy string
+
+// Conflict policies.
+const (
+	PreferLocal ConflictPolicy = "local" // overwrite the node's file with the upload
+	PreferNode  ConflictPolicy = "node"  // keep the node's file
+)
 
 // AppCommands is the list of commands queued by an app operation, one per node.
 type AppCommands struct {
@@ -318,7 +253,7 @@ func (a AppCommands) Waited() bool { return a.WaitApplied }
 // creates a deployment and a command for each selected node, and returns 201.
 // With "Prefer: wait=N", it returns 200 once every deploy has finished,
 // successfully or not, or 202 after N seconds.
-var DeployApp = Endpoint[ChangeAppRequest, DeployAppResponse]{
+var DeployApp = Endpoint[DeployAppRequest, DeployAppResponse]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/deployments", Scope: ScopeDeploy, Status: http.StatusCreated,
 	AltStatuses: []int{http.StatusOK, http.StatusAccepted},
 	Errors: []Code{
@@ -346,6 +281,8 @@ type RollbackAppRequest struct {
 	App string `path:"app" json:"-"`
 	// Revision to restore. Default: the latest earlier revision that ran.
 	Revision int64 `json:"revision,omitempty" limit:"0.."`
+	// Default: a conflict fails the rollback.
+	FileConflicts ConflictPolicy `json:"file_conflicts,omitempty"`
 }
 
 // Validate returns an [Invalid] error for the first invalid field.
@@ -358,9 +295,13 @@ func (r RollbackAppRequest) Validate() error {
 
 // DeployAppResponse is the new revision and its deployments, one per node.
 type DeployAppResponse struct {
-	Revision    int64        `json:"revision"`
-	Items       []Deployment `json:"items"`
-	WaitApplied bool         `json:"-"`
+	Revision int64        `json:"revision"`
+	Items    []Deployment `json:"items"`
+	// Revision that a rollback restored.
+	RestoredRevision int64 `json:"restored_revision,omitempty"`
+	// Ignored Compose keys and other notices.
+	Warnings    []string `json:"warnings,omitempty"`
+	WaitApplied bool     `json:"-"`
 }
 
 // HTTPStatus returns 201 if the caller did not wait. Otherwise it returns 200
@@ -391,108 +332,4 @@ func waitStatus(waited, done bool) int {
 		return http.StatusOK
 	}
 	return http.StatusAccepted
-}
-
-// Deployment is one revision of an app on one node.
-type Deployment struct {
-	ID    string `json:"id"`
-	AppID string `json:"app_id"`
-	// App name.
-	App    string `json:"app"`
-	NodeID string `json:"node_id"`
-	// Node name.
-	Node     string `json:"node"`
-	Revision int64  `json:"revision"`
-	// App spec at the time of the deploy.
-	Spec  AppSpec         `json:"spec"`
-	State DeploymentState `json:"state"`
-	// Human-readable explanation of the state.
-	Message string `json:"message,omitempty"`
-	// ID of the deploy command. Empty for an adopted orphan.
-	CommandID string           `json:"command_id"`
-	Instance  *RunningInstance `json:"instance,omitempty"`
-	// Version of each secret set last delivered for this deployment, by set
-	// name.
-	Secrets   map[string]int64 `json:"secrets,omitempty"`
-	CreatedAt time.Time        `json:"created_at"`
-	UpdatedAt time.Time        `json:"updated_at"`
-}
-
-// DeploymentState is the lifecycle state of a deployment.
-type DeploymentState string
-
-// Deployment states.
-const (
-	// The deploy command has not been acked.
-	DeploymentWaiting DeploymentState = "waiting"
-	// The deploy command was acked and has no result yet.
-	DeploymentStarting DeploymentState = "starting"
-	// The deploy succeeded, or the agent reports the instance as running.
-	DeploymentRunning DeploymentState = "running"
-	// The instance is stopped and can be restarted.
-	DeploymentStopped DeploymentState = "stopped"
-	// The command failed, was rejected, expired or was canceled; the instance
-	// failed; or the node left the cluster.
-	DeploymentFailed DeploymentState = "failed"
-	// A newer revision replaced this one.
-	DeploymentReplaced DeploymentState = "replaced"
-	// The instance was removed from the node.
-	DeploymentRemoved DeploymentState = "removed"
-	// The state cannot be determined, for example because the command was lost
-	// or the node was revoked.
-	DeploymentUnknown DeploymentState = "unknown"
-)
-
-// Settled reports whether the deploy has finished, successfully or not.
-func (s DeploymentState) Settled() bool { return s != DeploymentWaiting && s != DeploymentStarting }
-
-// RunningInstance describes the container or process of a deployment.
-type RunningInstance struct {
-	// ID assigned by the runtime, such as a container ID.
-	ID string `json:"id"`
-	// Name of the instance in the runtime.
-	Name    string  `json:"name,omitempty"`
-	Runtime Runtime `json:"runtime"`
-	// Port the instance listens on.
-	Port int `json:"port,omitempty"`
-	// Node address at which the port is published, as IP:PORT.
-	Publish string `json:"publish,omitempty"`
-	// ID of the container image.
-	Image string `json:"image,omitempty"`
-	// Number of automatic restarts since the instance was created.
-	Restarts  int        `json:"restarts,omitempty"`
-	StartedAt *time.Time `json:"started_at,omitempty"`
-	// Human-readable warnings, such as resource limits that are not enforced.
-	Notes []string `json:"notes,omitempty"`
-}
-
-// ListDeployments lists deployments, newest first.
-var ListDeployments = Endpoint[ListDeploymentsRequest, Page[Deployment]]{
-	Method: http.MethodGet, Path: "/api/v1/deployments", Scope: ScopeRead,
-}
-
-// ListDeploymentsRequest holds the parameters of [ListDeployments].
-type ListDeploymentsRequest struct {
-	PageRequest
-	// Filter by app ID or name.
-	App string `query:"app" json:"-"`
-	// Filter by node ID or name.
-	Node  string          `query:"node" json:"-"`
-	State DeploymentState `query:"state" json:"-"`
-}
-
-// Validate returns an [Invalid] error for the first invalid field.
-func (r ListDeploymentsRequest) Validate() error {
-	return oneOf("state", r.State, DeploymentWaiting, DeploymentStarting, DeploymentRunning, DeploymentStopped,
-		DeploymentFailed, DeploymentReplaced, DeploymentRemoved, DeploymentUnknown)
-}
-
-// GetDeployment returns a deployment.
-var GetDeployment = Endpoint[DeploymentRequest, Deployment]{
-	Method: http.MethodGet, Path: "/api/v1/deployments/{id}", Scope: ScopeRead, Errors: []Code{NotFound},
-}
-
-// DeploymentRequest identifies a deployment.
-type DeploymentRequest struct {
-	ID string `path:"id" json:"-"`
 }

@@ -57,7 +57,7 @@ func TestAppSpec(t *testing.T) {
 		"negative min ready":  {func(s *api.AppSpec) { s.MinReadyS = -1 }, "min_ready_s"},
 		"min ready too long":  {func(s *api.AppSpec) { s.MinReadyS = 241 }, "min_ready_s"},
 		"unknown policy":      {func(s *api.AppSpec) { s.Restart = "sometimes" }, "restart"},
-		"never restart":       {func(s *api.AppSpec) { s.Restart = api.RestartNever }, ""},
+		"never restart":       {func(s *api.AppSpec) { s.Restart = api.RestartNo }, ""},
 	} {
 		spec := validSpec()
 		c.mutate(&spec)

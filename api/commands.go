@@ -69,6 +69,9 @@ type Command struct {
 	// Latest start time. After it, the agent rejects the command with reason
 	// start_deadline_exceeded.
 	StartBy *time.Time `json:"start_by,omitempty"`
+	// Capabilities that the payload needs. An agent that lacks one must reject
+	// the command with reason capability_missing.
+	Requires []string `json:"requires,omitempty"`
 	// Kind-specific payload. See PROTOCOL.md, "Command kinds".
 	Payload json.RawMessage `json:"payload"`
 }
@@ -92,11 +95,12 @@ type AckRequest struct {
 type AckResponse struct {
 	State State `json:"state"`
 
-	// For a deploy that uses secrets, a [SecretSets] in the app's order,
-	// encrypted with the node's public key and bound to this command. Each ack
-	// carries the current values. The agent must use those from the latest ack
-	// and must not journal them.
+	// For a deploy, a [CommandSecrets] encrypted with the node's public key and
+	// bound to this command. The agent must not log it.
 	Sealed []byte `json:"sealed,omitempty"`
+	// Sent instead of sealed to a node that has no encryption key, and only over
+	// mutual TLS. It never includes secret sets or registry credentials.
+	Secrets *CommandSecrets `json:"secrets,omitempty"`
 }
 
 // PostResult reports the result of a command. Resending the same result

@@ -78,6 +78,8 @@ const (
 	CommandLost          Code = "command_lost"
 	NoEncryptionKey      Code = "no_encryption_key"
 	SecretInUse          Code = "secret_in_use"
+	VolumeInUse          Code = "volume_in_use"
+	CapabilityMissing    Code = "capability_missing"
 	SecretMissing        Code = "secret_missing"
 	SecretsTooLarge      Code = "secrets_too_large"
 )
@@ -368,6 +370,14 @@ var codes = map[Code]codeInfo{
 	SecretInUse: {
 		http.StatusConflict, ActionGiveUp, 5,
 		"The secret set is used by the apps listed in the detail. Remove it from them or force the deletion.",
+	},
+	VolumeInUse: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"A deployed service mounts the volume. Remove the mount or the app first.",
+	},
+	CapabilityMissing: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"The node's agent lacks a capability that the command requires. Upgrade the agent.",
 	},
 	SecretMissing: {
 		http.StatusConflict, ActionGiveUp, 5,

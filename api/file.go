@@ -12,8 +12,11 @@ import (
 type File struct {
 	ID string `json:"id"`
 	// SHA-256 of the content, in lowercase hex.
-	SHA256    string    `json:"sha256"`
-	SizeBytes int64     `json:"size_bytes"`
+	SHA256    string `json:"sha256"`
+	SizeBytes int64  `json:"size_bytes"`
+	// Whether the file is stored and served encrypted with age. If so, sha256 and
+	// size_bytes describe the ciphertext.
+	Encrypted bool      `json:"encrypted,omitempty"`
 	CreatedAt time.Time `json:"created_at"`
 }
 
@@ -40,6 +43,8 @@ type PutFileRequest struct {
 	// Expected digest of the body, as sha-256=:BASE64: (RFC 9530). A mismatch
 	// fails with invalid. Other algorithms are ignored.
 	Digest string `header:"Content-Digest" json:"-"`
+	// Encrypt the file at rest and on its way to nodes. Required for file mounts.
+	Encrypt bool `query:"encrypt" json:"-"`
 }
 
 // SHA256 returns the sha-256 digest from the header in hex, or "" if there is

@@ -61,9 +61,11 @@ type AnyKind interface {
 // Kinds lists all command kinds.
 var Kinds = []AnyKind{
 	Deploy,
+	Start,
 	Restart,
 	Stop,
 	Remove,
+	RemoveVolume,
 	Diagnostics,
 }
 

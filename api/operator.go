@@ -46,6 +46,9 @@ type CreateOperatorTokenRequest struct {
 	Name string `json:"name" limit:"1..40"`
 	// One of read, operate, deploy or admin.
 	Scope Scope `json:"scope"`
+	// Limits the token to the apps with these names. Not allowed with the admin
+	// scope. Default: no limit.
+	Apps []string `json:"apps,omitempty"`
 	// Lifetime in seconds. Default: no expiry. Maximum: 10 years.
 	ExpiresInS *int `json:"expires_in_s,omitempty" limit:"1..315360000"`
 }

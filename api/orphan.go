@@ -1,23 +1,23 @@
 package api
 
 import (
-	"encoding/json"
 	"net/http"
 	"time"
 )
 
-// UnexpectedInstance describes an instance that exists on a node but is not in
+// UnexpectedDeployment describes an instance that exists on a node but is not in
 // the server's active_deployments. It includes everything needed to adopt it.
 // See PROTOCOL.md, "Orphans".
-type UnexpectedInstance struct {
+type UnexpectedDeployment struct {
 	DeploymentReport
 	AppID string `json:"app_id"`
 	// App name.
 	App      string `json:"app"`
 	Revision int64  `json:"revision" limit:"1..1000000000"`
-	// Deployed spec, without secret values, at most 256 KiB. Omitted if
-	// unknown.
-	Spec *AppSpec `json:"spec,omitempty"`
+	// Image used for each service, by service name.
+	Images map[string]NodeImage `json:"images,omitempty"`
+	// The recovery_data of the deploy command. Omitted if the agent has lost it.
+	RecoveryData []byte `json:"recovery_data,omitempty"`
 }
 
 // MaxOrphans limits the orphans stored per node, so that a compromised node
@@ -25,7 +25,7 @@ type UnexpectedInstance struct {
 const MaxOrphans = 100
 
 // Validate returns an [Invalid] error for the first invalid field.
-func (u UnexpectedInstance) Validate() error {
+func (u UnexpectedDeployment) Validate() error {
 	if err := u.DeploymentReport.Validate(); err != nil {
 		return err
 	}
@@ -38,13 +38,7 @@ func (u UnexpectedInstance) Validate() error {
 	if u.Revision < 1 || u.Revision > 1e9 {
 		return Errorf(Invalid, "revision must be 1 to 1000000000")
 	}
-	if err := validateApp(u.AppID, u.App); err != nil || u.Spec == nil {
-		return err
-	}
-	if data, err := json.Marshal(u.Spec); err != nil || len(data) > MaxDocument {
-		return Errorf(Invalid, "spec has more than %d bytes", MaxDocument)
-	}
-	return u.Spec.Validate()
+	return validateApp(u.AppID, u.App)
 }
 
 // Orphan is an instance with no matching deployment on the server, for example
@@ -66,8 +60,8 @@ type Orphan struct {
 	// One of running, stopped or failed.
 	State DeploymentState `json:"state"`
 	// Human-readable explanation of the state.
-	Message  string           `json:"message,omitempty"`
-	Instance *RunningInstance `json:"instance,omitempty"`
+	Message   string     `json:"message,omitempty"`
+	Instances []Instance `json:"instances,omitempty"`
 	// Time at which the server first learned of the orphan.
 	FoundAt time.Time `json:"found_at"`
 }

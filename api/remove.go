@@ -7,18 +7,19 @@ import "time"
 var Remove = Kind[RemovePayload, RemoveResult]{
 	name:     "remove",
 	tier:     TierDeploy,
-	timeout:  5 * time.Minute,
+	timeout:  time.Hour,
 	recovery: RecoveryRerun,
-	lane:     func(p RemovePayload) string { return appLane(p.AppID) },
+	lane:     func(p RemovePayload) string { return appLane(p.App) },
 }
 
 // RemovePayload is the payload of a remove command.
 type RemovePayload struct {
 	AppID string `json:"app_id"`
 	App   string `json:"app"`
-	// Remove only this deployment's instance. Default: all of the app's
-	// instances.
+	// Remove the app only if this is its current deployment.
 	DeploymentID string `json:"deployment_id,omitempty"`
+	// Also delete the volumes that the agent created for the app.
+	Volumes bool `json:"volumes,omitempty"`
 }
 
 // RemoveResult lists the deployments whose instances were removed.

@@ -24,20 +24,23 @@ type Report struct {
 	// Instances listed in that response's active_deployments.
 	Deployments []DeploymentReport `json:"deployments,omitempty" limit:"..500"`
 	// Instances not listed in active_deployments.
-	UnexpectedInstances []UnexpectedInstance `json:"unexpected_instances,omitempty" limit:"..100"`
-	Events              []EventReport        `json:"events,omitempty" limit:"..100"`
+	UnexpectedDeployments []UnexpectedDeployment `json:"unexpected_deployments,omitempty" limit:"..100"`
+	Events                []EventReport          `json:"events,omitempty" limit:"..100"`
+	// All volumes on the node. If omitted, the previous list is retained.
+	Volumes []VolumeStatus `json:"volumes,omitzero" limit:"..1000"`
 }
 
 // DeploymentReport is the observed state of one deployment.
 type DeploymentReport struct {
 	DeploymentID string `json:"deployment_id"`
-	// One of running, stopped, failed or removed.
+	// One of running, degraded, stopped, removed, unknown (the runtime is
+	// unavailable) or starting (the message describes the progress of a deploy).
 	State DeploymentState `json:"state"`
 	// Human-readable explanation of the state.
 	Message string `json:"message,omitempty" limit:"..4096"`
 	// Instance details, at most 64 KiB. If omitted, the previous details are
 	// retained.
-	Instance *RunningInstance `json:"instance,omitempty"`
+	Instances []Instance `json:"instances,omitempty"`
 }
 
 // EventReport is an event raised by an agent, such as a command failing
@@ -54,7 +57,7 @@ type EventReport struct {
 // Validate returns a [TooLarge] error if the report has too many items, or an
 // [Invalid] error for the first invalid item.
 func (r Report) Validate() error {
-	if len(r.Deployments) > 500 || len(r.UnexpectedInstances) > 100 || len(r.Events) > 100 {
+	if len(r.Deployments) > 500 || len(r.UnexpectedDeployments) > 100 || len(r.Events) > 100 {
 		return Errorf(TooLarge,
 			"a report may contain at most 500 deployments, 100 unexpected instances and 100 events")
 	}
@@ -63,7 +66,7 @@ func (r Report) Validate() error {
 			return err
 		}
 	}
-	for _, u := range r.UnexpectedInstances {
+	for _, u := range r.UnexpectedDeployments {
 		if err := u.Validate(); err != nil {
 			return err
 		}
@@ -90,7 +93,7 @@ func (r DeploymentReport) Validate() error {
 	if len(r.Message) > MaxMessage {
 		return Errorf(Invalid, "deployment %q: message is longer than %d bytes", r.DeploymentID, MaxMessage)
 	}
-	if data, err := json.Marshal(r.Instance); err != nil || len(data) > MaxOutput {
+	if data, err := json.Marshal(r.Instances); err != nil || len(data) > MaxOutput {
 		return Errorf(Invalid, "deployment %q: instance has more than %d bytes", r.DeploymentID, MaxOutput)
 	}
 	return nil

@@ -55,7 +55,7 @@ func TestJSONEncoding(t *testing.T) {
 		},
 		`{"commands":42}`:            api.CursorsResponse{Cursors: api.Cursors{Commands: &cursor}, Tag: "x"},
 		`{}`:                         api.CursorsResponse{},
-		`{"app_id":"a","app":"web"}`: api.StopPayload{AppID: "a", App: "web"},
+		`{"app_id":"a","app":"web"}`: api.ServicesPayload{AppID: "a", App: "web"},
 	} {
 		if data, err := json.Marshal(v); err != nil || string(data) != want {
 			t.Errorf("Marshal(%T) =\n%s\nwant\n%s\nerror: %v", v, data, want, err)

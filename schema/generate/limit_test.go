@@ -28,7 +28,7 @@ func validRequests() []any {
 		&api.ResultRequest{Result: api.Result{Status: api.OutcomeFailed}},
 		&api.Report{
 			Deployments: []api.DeploymentReport{{DeploymentID: "dep_1", State: api.DeploymentRunning}},
-			UnexpectedInstances: []api.UnexpectedInstance{{
+			UnexpectedDeployments: []api.UnexpectedDeployment{{
 				DeploymentReport: api.DeploymentReport{DeploymentID: "dep_1", State: api.DeploymentRunning},
 				AppID:            "app_1",
 				App:              "web",

@@ -3348,10 +3348,10 @@ components:
             $ref: '#/components/schemas/DeploymentReport'
           maxItems: 500
           description: Instances listed in that response's active_deployments.
-        unexpected_instances:
+        unexpected_deployments:
           type: array
           items:
-            $ref: '#/components/schemas/UnexpectedInstance'
+            $ref: '#/components/schemas/UnexpectedDeployment'
           maxItems: 100
           description: Instances not listed in active_deployments.
         events:
@@ -3376,8 +3376,8 @@ components:
           type: integer
           format: int64
           description: Memory limit in bytes, at least 6 MiB. Zero means unlimited.
-    RestartPayload:
-      description: RestartPayload is the payload of a restart command.
+    ServicesPayload:
+      description: ServicesPayload is the payload of a restart command.
       type: object
       required:
         - app_id
@@ -3658,8 +3658,8 @@ components:
         message:
           type: string
           description: the write error, if not writable
-    StopPayload:
-      description: StopPayload is the payload of a stop command.
+    ServicesPayload:
+      description: ServicesPayload is the payload of a stop command.
       type: object
       required:
         - app_id
@@ -3753,8 +3753,8 @@ components:
         server_time:
           type: string
           format: date-time
-    UnexpectedInstance:
-      description: UnexpectedInstance describes an instance that exists on a node
+    UnexpectedDeployment:
+      description: UnexpectedDeployment describes an instance that exists on a node
         but is not in the server's active_deployments. It includes everything needed
         to adopt it. See PROTOCOL.md, "Orphans".
       type: object

@@ -6903,8 +6903,8 @@ components:
           type: integer
           format: int64
           description: Memory limit in bytes, at least 6 MiB. Zero means unlimited.
-    RestartPayload:
-      description: RestartPayload is the payload of a restart command.
+    ServicesPayload:
+      description: ServicesPayload is the payload of a restart command.
       type: object
       required:
         - app_id
@@ -7575,8 +7575,8 @@ components:
           additionalProperties:
             type: integer
           description: Number of unfinished commands by state.
-    StopPayload:
-      description: StopPayload is the payload of a stop command.
+    ServicesPayload:
+      description: ServicesPayload is the payload of a stop command.
       type: object
       required:
         - app_id

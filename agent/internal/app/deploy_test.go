@@ -65,7 +65,7 @@ func testDeployRolloutBehavior(t *testing.T, b bench) {
 
 	t.Run("sets the restart policy only when proven", func(t *testing.T) {
 		n := b.node(t)
-		for _, policy := range []api.RestartPolicy{api.RestartAlways, api.RestartOnFailure, api.RestartNever} {
+		for _, policy := range []api.RestartPolicy{api.RestartAlways, api.RestartOnFailure, api.RestartNo} {
 			p := n.next("wait", "1h")
 			p.Restart = policy
 			n.deploy(p)
@@ -80,7 +80,7 @@ func testDeployRolloutBehavior(t *testing.T, b bench) {
 		late, p := n.server("one"), n.server("two")
 		n.deploy(p)
 		n.refuse(late, "cannot deploy revision 1 of web", "newer revision 2")
-		if _, err := n.Stop(n.ctx, api.StopPayload{AppID: n.app, App: "web"}); err != nil {
+		if _, err := n.Stop(n.ctx, api.ServicesPayload{AppID: n.app, App: "web"}); err != nil {
 			t.Fatal(err)
 		}
 		n.refuse(late, "newer revision 2")
@@ -111,7 +111,7 @@ func testFailedDeployKeepsPreviousRevision(t *testing.T, b bench) {
 	}, "instance exited with code 0", "all done")
 	b.failsAndKeeps(t, "exit of what is never restarted", time.Minute, func(n *node, p *api.DeployPayload) {
 		n.does(p, "exit", "5")
-		p.Restart = api.RestartNever
+		p.Restart = api.RestartNo
 	}, "instance exited with code 5")
 	b.failsAndKeeps(t, "a log that is long and bites", time.Minute, func(n *node, p *api.DeployPayload) {
 		n.does(p, append(slices.Repeat([]string{"raw"}, 12), "echo", "the end", "exit", "1")...)
@@ -362,7 +362,7 @@ func TestUnmanagedContainersAreNotModified(t *testing.T) {
 		if all, silent := n.Observe(n.ctx); len(silent) > 0 || len(all) != 1 || all[0].DeploymentID != ours.DeploymentID {
 			t.Errorf("the node sees %+v, %v", all, silent)
 		}
-		if _, err := n.Stop(n.ctx, api.StopPayload{AppID: n.app, App: "web"}); err != nil {
+		if _, err := n.Stop(n.ctx, api.ServicesPayload{AppID: n.app, App: "web"}); err != nil {
 			t.Error(err)
 		}
 		res, err := n.Remove(n.ctx, api.RemovePayload{AppID: n.app, App: "web"})

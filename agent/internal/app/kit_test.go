@@ -307,8 +307,8 @@ func (n *node) report(p api.DeployPayload) api.DeploymentReport {
 	if len(silent) > 0 {
 		n.t.Fatal(silent)
 	}
-	told := slices.DeleteFunc(slices.Clone(all), func(f api.UnexpectedInstance) bool { return f.State == "" })
-	if err := (api.Report{UnexpectedInstances: told}).Validate(); err != nil {
+	told := slices.DeleteFunc(slices.Clone(all), func(f api.UnexpectedDeployment) bool { return f.State == "" })
+	if err := (api.Report{UnexpectedDeployments: told}).Validate(); err != nil {
 		n.t.Errorf("the report is not valid: %v", err)
 	}
 	for _, f := range all {

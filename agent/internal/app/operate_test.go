@@ -18,13 +18,13 @@ import (
 
 func (n *node) stop() {
 	n.t.Helper()
-	if _, err := n.Stop(n.ctx, api.StopPayload{AppID: n.app, App: "web"}); err != nil {
+	if _, err := n.Stop(n.ctx, api.ServicesPayload{AppID: n.app, App: "web"}); err != nil {
 		n.t.Fatal(err)
 	}
 }
 
 func (n *node) restart() (api.RestartResult, error) {
-	return n.Restart(n.ctx, api.RestartPayload{AppID: n.app, App: "web"})
+	return n.Restart(n.ctx, api.ServicesPayload{AppID: n.app, App: "web"})
 }
 
 func TestRestart(t *testing.T) {
@@ -37,7 +37,7 @@ func testRestart(t *testing.T, b bench) {
 		n := b.node(t)
 		p := n.server("one")
 		before := n.deploy(p)
-		payload := api.RestartPayload{AppID: n.app, App: "web"}
+		payload := api.ServicesPayload{AppID: n.app, App: "web"}
 		_, first, err := n.agent().ProbeRestart(n.ctx, payload)
 		if _, same, again := n.agent().ProbeRestart(n.ctx, payload); first == "" ||
 			same != first || err != nil || again != nil {
@@ -59,14 +59,14 @@ func testRestart(t *testing.T, b bench) {
 		}
 	})
 
-	for _, policy := range []api.RestartPolicy{api.RestartAlways, api.RestartOnFailure, api.RestartNever} {
+	for _, policy := range []api.RestartPolicy{api.RestartAlways, api.RestartOnFailure, api.RestartNo} {
 		t.Run("of a stopped instance, "+string(policy), func(t *testing.T) {
 			n := b.node(t)
 			p := n.server("one")
 			p.Restart = policy
 			i := n.deploy(p)
 			for range 2 { // a repeat does no harm
-				res, err := n.Stop(n.ctx, api.StopPayload{AppID: n.app, App: "web"})
+				res, err := n.Stop(n.ctx, api.ServicesPayload{AppID: n.app, App: "web"})
 				if err != nil || !slices.Equal(res.DeploymentIDs, []string{p.DeploymentID}) {
 					t.Fatalf("stopped %+v, %v", res, err)
 				}
@@ -104,7 +104,7 @@ func testRestart(t *testing.T, b bench) {
 		n := b.node(t)
 		_, err := n.restart()
 		hasWords(t, err, "restart web", "deploy it first")
-		if _, sign, err := n.ProbeRestart(n.ctx, api.RestartPayload{AppID: n.app, App: "web"}); sign != "" || err != nil {
+		if _, sign, err := n.ProbeRestart(n.ctx, api.ServicesPayload{AppID: n.app, App: "web"}); sign != "" || err != nil {
 			t.Errorf("the probe says %q, %v", sign, err)
 		}
 	})
@@ -138,7 +138,7 @@ func testRemove(t *testing.T, b bench) {
 			if res, err := n.Remove(n.ctx, payload); err != nil || res.DeploymentIDs == nil || len(res.DeploymentIDs) != 0 {
 				t.Errorf("the repeat removed %+v, %v", res, err)
 			}
-			if res, err := n.Stop(n.ctx, api.StopPayload{AppID: payload.AppID, App: payload.App}); err != nil ||
+			if res, err := n.Stop(n.ctx, api.ServicesPayload{AppID: payload.AppID, App: payload.App}); err != nil ||
 				res.DeploymentIDs == nil || len(res.DeploymentIDs) != 0 {
 				t.Errorf("nothing was stopped as %+v, %v", res, err)
 			}
@@ -216,7 +216,7 @@ func testObserve(t *testing.T, b bench) {
 	t.Run("an end by itself", func(t *testing.T) {
 		n := b.node(t)
 		p := n.next("pause", "echo", "bye", "exit", "6")
-		p.Restart = api.RestartNever
+		p.Restart = api.RestartNo
 		n.deploy(p)
 		n.tell(p)
 		n.until("it has ended", func() bool { return !n.runs(p) })
@@ -266,10 +266,10 @@ func TestDockerUnavailable(t *testing.T) {
 		for name, call := range map[string]func(context.Context) error{
 			"deploy": func(ctx context.Context) error { _, err := s.Deploy(ctx, payload); return err },
 			"restart": func(ctx context.Context) error {
-				_, err := s.Restart(ctx, api.RestartPayload{App: "web"})
+				_, err := s.Restart(ctx, api.ServicesPayload{App: "web"})
 				return err
 			},
-			"stop":    func(ctx context.Context) error { _, err := s.Stop(ctx, api.StopPayload{App: "web"}); return err },
+			"stop":    func(ctx context.Context) error { _, err := s.Stop(ctx, api.ServicesPayload{App: "web"}); return err },
 			"remove":  func(ctx context.Context) error { _, err := s.Remove(ctx, api.RemovePayload{App: "web"}); return err },
 			"observe": func(ctx context.Context) error { _, silent := s.Observe(ctx); return silent[api.RuntimeDocker] },
 		} {

@@ -42,7 +42,7 @@ func TestAgentCrashDuringStartDoesNotDuplicateProcess(t *testing.T) {
 		n := b.node(t)
 		p := n.next("echo", "begun", "wait", "1h")
 		n.deploy(p)
-		payload := api.RestartPayload{AppID: n.app, App: "web"}
+		payload := api.ServicesPayload{AppID: n.app, App: "web"}
 		_, before, err := n.ProbeRestart(n.ctx, payload)
 		if err != nil {
 			t.Fatal(err)
@@ -65,7 +65,7 @@ func TestAgentCrashDuringStartDoesNotDuplicateProcess(t *testing.T) {
 		p := n.next("echo", "begun", "wait", "1h")
 		n.deploy(p)
 		open := n.diesAtTheStart(p, func(ctx context.Context, s *app.Service) error {
-			_, err := s.Restart(ctx, api.RestartPayload{AppID: n.app, App: "web"})
+			_, err := s.Restart(ctx, api.ServicesPayload{AppID: n.app, App: "web"})
 			return err
 		})
 		open()
@@ -134,7 +134,7 @@ func TestCorruptInstanceIsListedAndRemovable(t *testing.T) {
 	neighbor.AppID = n.app + "_2"
 	for _, p := range []api.DeployPayload{p, neighbor} {
 		n.deploy(p)
-		if _, err := n.Stop(n.ctx, api.StopPayload{AppID: p.AppID, App: "web"}); err != nil {
+		if _, err := n.Stop(n.ctx, api.ServicesPayload{AppID: p.AppID, App: "web"}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -28,10 +28,10 @@ func TestProcessRuntimeOnFullDisk(t *testing.T) {
 	ballast := durabletest.Fill(t, disk)
 	n.refuse(n.server("two"), "not enough disk space", "revision 1 is still running")
 	n.answers(one.Publish, "one")
-	if _, err := n.Stop(n.ctx, api.StopPayload{AppID: n.app, App: "web"}); err != nil || n.runs(first) {
+	if _, err := n.Stop(n.ctx, api.ServicesPayload{AppID: n.app, App: "web"}); err != nil || n.runs(first) {
 		t.Errorf("on a full disk it is not stopped: %v", err)
 	}
-	if _, err := n.Restart(n.ctx, api.RestartPayload{AppID: n.app, App: "web"}); err != nil {
+	if _, err := n.Restart(n.ctx, api.ServicesPayload{AppID: n.app, App: "web"}); err != nil {
 		t.Errorf("on a full disk it is not started again: %v", err)
 	}
 	n.answers(one.Publish, "one")

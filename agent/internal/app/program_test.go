@@ -293,7 +293,7 @@ func TestProcessAfterReboot(t *testing.T) {
 	for name, policy := range map[string]api.RestartPolicy{
 		"always":     api.RestartAlways,
 		"on_failure": api.RestartOnFailure,
-		"never":      api.RestartNever,
+		"never":      api.RestartNo,
 		"stopped":    api.RestartAlways,
 	} {
 		p := n.next("wait", "1h")
@@ -301,7 +301,7 @@ func TestProcessAfterReboot(t *testing.T) {
 		n.deploy(p)
 		all[name] = p
 	}
-	if _, err := n.Stop(n.ctx, api.StopPayload{AppID: all["stopped"].AppID, App: "web"}); err != nil {
+	if _, err := n.Stop(n.ctx, api.ServicesPayload{AppID: all["stopped"].AppID, App: "web"}); err != nil {
 		t.Fatal(err)
 	}
 	for name, p := range all {

@@ -14,7 +14,7 @@ import (
 //
 // runtimeErrs holds an error for each runtime that could not be queried. The
 // state of that runtime's instances is unknown.
-func (s *Service) Observe(ctx context.Context) (seen []api.UnexpectedInstance, runtimeErrs map[api.Runtime]error) {
+func (s *Service) Observe(ctx context.Context) (seen []api.UnexpectedDeployment, runtimeErrs map[api.Runtime]error) {
 	before := s.changing()
 	runtimeErrs = map[api.Runtime]error{}
 	up := []instance{}
@@ -100,5 +100,5 @@ func (s *Service) judgeRunning(i instance) (state api.DeploymentState, words str
 
 // hasPendingCommand reports whether a command for app is queued or running.
 func (s *Service) hasPendingCommand(app string) bool {
-	return s.commands != nil && s.commands.Busy(api.Stop.Lane(api.StopPayload{AppID: app}))
+	return s.commands != nil && s.commands.Busy(api.Stop.Lane(api.ServicesPayload{AppID: app}))
 }

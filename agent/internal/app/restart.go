@@ -12,7 +12,7 @@ import (
 // Restart stops and starts the app's instance and verifies that it stays up, as
 // [Service.Deploy] does. There is no rollback: if the instance exits, Restart
 // returns an error and leaves it to the app's restart policy.
-func (s *Service) Restart(ctx context.Context, p api.RestartPayload) (api.RestartResult, error) {
+func (s *Service) Restart(ctx context.Context, p api.ServicesPayload) (api.RestartResult, error) {
 	defer s.work(p.AppID)()
 	i, found, err := s.current(ctx, p)
 	if err == nil && !found {
@@ -46,7 +46,7 @@ func (s *Service) Restart(ctx context.Context, p api.RestartPayload) (api.Restar
 //
 // See PROTOCOL.md, "Crash recovery".
 func (s *Service) ProbeRestart(
-	ctx context.Context, p api.RestartPayload,
+	ctx context.Context, p api.ServicesPayload,
 ) (res api.RestartResult, fingerprint string, err error) {
 	defer s.work(p.AppID)()
 	i, found, err := s.current(ctx, p)
@@ -72,7 +72,7 @@ func (s *Service) restarted(i instance) api.RestartResult {
 
 // current is the instance that an app has: the newest that is up, else the
 // newest that ever ran.
-func (s *Service) current(ctx context.Context, p api.RestartPayload) (i instance, found bool, err error) {
+func (s *Service) current(ctx context.Context, p api.ServicesPayload) (i instance, found bool, err error) {
 	all, err := s.instances(ctx, p.AppID, "")
 	if err != nil {
 		return instance{}, false, err

@@ -112,7 +112,7 @@ const (
 // ofPolicy is the restart an app wants.
 func ofPolicy(p api.RestartPolicy) restart {
 	switch p {
-	case api.RestartNever:
+	case api.RestartNo:
 		return never
 	case api.RestartOnFailure:
 		return onFailure
@@ -144,8 +144,8 @@ func (i instance) report() api.RunningInstance {
 
 // found is all that is known of the instance, but for how it does. What cannot be read
 // of its spec is not known.
-func (i instance) found() api.UnexpectedInstance {
-	f := api.UnexpectedInstance{
+func (i instance) found() api.UnexpectedDeployment {
+	f := api.UnexpectedDeployment{
 		DeploymentReport: api.DeploymentReport{DeploymentID: i.deployment},
 		AppID:            i.app,
 		App:              i.appName,

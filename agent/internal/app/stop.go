@@ -10,7 +10,7 @@ import (
 
 // Stop stops an app's instances without removing them. The result lists the
 // deployments that are now stopped, even if it failed to stop others.
-func (s *Service) Stop(ctx context.Context, p api.StopPayload) (api.StopResult, error) {
+func (s *Service) Stop(ctx context.Context, p api.ServicesPayload) (api.StopResult, error) {
 	defer s.work(p.AppID)()
 	all, err := s.instances(ctx, p.AppID, "")
 	if err != nil {

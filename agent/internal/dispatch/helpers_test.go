@@ -104,15 +104,15 @@ func (f *fixture) registerHandlers() {
 			})
 	}
 	if f.omitKind != "stop" {
-		dispatch.Handle(d, api.Stop, func(ctx context.Context, p api.StopPayload) (res api.StopResult, err error) {
+		dispatch.Handle(d, api.Stop, func(ctx context.Context, p api.ServicesPayload) (res api.StopResult, err error) {
 			res.DeploymentIDs, err = f.run(ctx, p.App)
 			return res, err
 		})
 	}
-	dispatch.Handle(d, api.Restart, func(ctx context.Context, p api.RestartPayload) (res api.RestartResult, err error) {
+	dispatch.Handle(d, api.Restart, func(ctx context.Context, p api.ServicesPayload) (res api.RestartResult, err error) {
 		_, err = f.run(ctx, p.App)
 		return res, err
-	}, func(ctx context.Context, _ api.RestartPayload) (api.RestartResult, string, error) {
+	}, func(ctx context.Context, _ api.ServicesPayload) (api.RestartResult, string, error) {
 		done, err := f.probe(ctx)
 		return api.RestartResult{DeploymentID: "probed"}, fmt.Sprint("restarted: ", done), err
 	})

@@ -124,7 +124,7 @@ func (m *model) startAgent(n int) (*agentProcess, error) {
 			return res, a.execute(ctx, p.App)
 		})
 	dispatch.Handle(a.Dispatcher, api.Stop,
-		func(ctx context.Context, p api.StopPayload) (res api.StopResult, err error) {
+		func(ctx context.Context, p api.ServicesPayload) (res api.StopResult, err error) {
 			return res, a.execute(ctx, p.App)
 		})
 	dispatch.Handle(a.Dispatcher, api.Remove,
@@ -132,7 +132,7 @@ func (m *model) startAgent(n int) (*agentProcess, error) {
 			return res, a.execute(ctx, p.App)
 		})
 	dispatch.Handle(a.Dispatcher, api.Restart,
-		func(ctx context.Context, p api.RestartPayload) (res api.RestartResult, err error) {
+		func(ctx context.Context, p api.ServicesPayload) (res api.RestartResult, err error) {
 			return res, a.execute(ctx, p.App)
 		}, a.probe)
 	return a, nil
@@ -188,7 +188,7 @@ func (a *agentProcess) order(c *sentCommand) int {
 }
 
 func (a *agentProcess) probe(
-	_ context.Context, p api.RestartPayload,
+	_ context.Context, p api.ServicesPayload,
 ) (res api.RestartResult, fingerprint string, err error) {
 	if err := a.crashPoint(); err != nil {
 		return res, "", err

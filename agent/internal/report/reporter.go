@@ -151,7 +151,7 @@ func (r *Reporter) send(ctx context.Context, report api.Report) (sendErr error) 
 			pending = append(split(part), pending...)
 		case retry.IsRejected(err):
 			r.cfg.Log.Error("dropping a report item that the server rejected", "err", err, "events", part.Events,
-				"deployments", part.Deployments, "unexpected_instances", part.UnexpectedInstances)
+				"deployments", part.Deployments, "unexpected_deployments", part.UnexpectedDeployments)
 			r.cfg.Heartbeat.RequestHello() // refresh the list of active deployments
 			r.view.markReported(part)
 		default:

@@ -13,14 +13,14 @@ import (
 func TestTruncate(t *testing.T) {
 	message := strings.Repeat("x", api.MaxMessage)
 	deployment := api.DeploymentReport{Message: message}
-	small := api.UnexpectedInstance{DeploymentReport: deployment}
-	large := api.UnexpectedInstance{
+	small := api.UnexpectedDeployment{DeploymentReport: deployment}
+	large := api.UnexpectedDeployment{
 		Spec: &api.AppSpec{Env: map[string]string{"A": strings.Repeat("x", api.MaxDocument-100)}},
 	}
 	remaining := api.Report{
-		Events:              slices.Repeat([]api.EventReport{{Message: message}}, maxEvents),
-		Deployments:         slices.Repeat([]api.DeploymentReport{deployment}, 150),
-		UnexpectedInstances: append(slices.Repeat([]api.UnexpectedInstance{small}, 150), large, large, large),
+		Events:                slices.Repeat([]api.EventReport{{Message: message}}, maxEvents),
+		Deployments:           slices.Repeat([]api.DeploymentReport{deployment}, 150),
+		UnexpectedDeployments: append(slices.Repeat([]api.UnexpectedDeployment{small}, 150), large, large, large),
 	}
 	for i := 0; itemCount(remaining) > 0; i++ {
 		r := remaining
@@ -30,8 +30,8 @@ func TestTruncate(t *testing.T) {
 			t.Fatalf("report %d has %d items and %d bytes, err = %v", i, itemCount(r), len(data), err)
 		}
 		remaining = api.Report{
-			Deployments:         remaining.Deployments[len(r.Deployments):],
-			UnexpectedInstances: remaining.UnexpectedInstances[len(r.UnexpectedInstances):],
+			Deployments:           remaining.Deployments[len(r.Deployments):],
+			UnexpectedDeployments: remaining.UnexpectedDeployments[len(r.UnexpectedDeployments):],
 		}
 		if want := itemCount(remaining) > 0; truncated != want {
 			t.Fatalf("report %d: truncate() = %t, want %t", i, truncated, want)

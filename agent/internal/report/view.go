@@ -15,7 +15,7 @@ type serverView struct {
 	mu       sync.Mutex
 	asOf     time.Time       // server time of the last reset; zero before the first
 	active   map[string]bool // deployments that the server expects on this node
-	reported map[string]api.UnexpectedInstance
+	reported map[string]api.UnexpectedDeployment
 }
 
 // reset marks every deployment as unreported. It retains each one's instance, so
@@ -24,10 +24,10 @@ func (v *serverView) reset(active []string, asOf time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	prev := v.reported
-	v.asOf, v.active, v.reported = asOf, map[string]bool{}, map[string]api.UnexpectedInstance{}
+	v.asOf, v.active, v.reported = asOf, map[string]bool{}, map[string]api.UnexpectedDeployment{}
 	for _, id := range active {
 		v.active[id] = true
-		v.reported[id] = api.UnexpectedInstance{
+		v.reported[id] = api.UnexpectedDeployment{
 			DeploymentReport: api.DeploymentReport{DeploymentID: id, Instance: prev[id].Instance},
 		}
 	}
@@ -46,7 +46,7 @@ func (v *serverView) timestamp() time.Time {
 // A missing instance is reported as removed only if its runtime responded and the
 // dispatcher is idle. A running command reports its own changes in its result.
 func (v *serverView) diff(
-	asOf time.Time, observed []api.UnexpectedInstance, unavailable map[api.Runtime]error, idle bool,
+	asOf time.Time, observed []api.UnexpectedDeployment, unavailable map[api.Runtime]error, idle bool,
 ) (r api.Report) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -54,11 +54,11 @@ func (v *serverView) diff(
 		return r
 	}
 	r.AsOf = &asOf
-	add := func(inst api.UnexpectedInstance) {
+	add := func(inst api.UnexpectedDeployment) {
 		if v.active[inst.DeploymentID] {
 			r.Deployments = append(r.Deployments, inst.DeploymentReport)
 		} else if inst.Validate() == nil { // skip instances with corrupt labels
-			r.UnexpectedInstances = append(r.UnexpectedInstances, inst)
+			r.UnexpectedDeployments = append(r.UnexpectedDeployments, inst)
 		}
 	}
 	present := map[string]bool{}
@@ -87,9 +87,9 @@ func (v *serverView) markReported(r api.Report) {
 	if r.AsOf == nil || !r.AsOf.Equal(v.asOf) {
 		return
 	}
-	instances := slices.Clone(r.UnexpectedInstances)
+	instances := slices.Clone(r.UnexpectedDeployments)
 	for _, d := range r.Deployments {
-		instances = append(instances, api.UnexpectedInstance{DeploymentReport: d})
+		instances = append(instances, api.UnexpectedDeployment{DeploymentReport: d})
 	}
 	for _, inst := range instances {
 		v.reported[inst.DeploymentID] = inst

@@ -128,16 +128,16 @@ func (s *Service) List(ctx context.Context, req api.ListAppsRequest) (page api.P
 // Restart implements [api.RestartApp]. It queues a restart command for every
 // active node that may have an instance of the app.
 func (s *Service) Restart(ctx context.Context, req api.ChangeAppRequest) (api.AppCommands, error) {
-	return act(ctx, s, req, api.Restart, nil, func(a api.App) api.RestartPayload {
-		return api.RestartPayload{AppID: a.ID, App: a.Name}
+	return act(ctx, s, req, api.Restart, nil, func(a api.App) api.ServicesPayload {
+		return api.ServicesPayload{AppID: a.ID, App: a.Name}
 	})
 }
 
 // Stop implements [api.StopApp]. It queues a stop command for every active node
 // that may have an instance of the app.
 func (s *Service) Stop(ctx context.Context, req api.ChangeAppRequest) (api.AppCommands, error) {
-	return act(ctx, s, req, api.Stop, nil, func(a api.App) api.StopPayload {
-		return api.StopPayload{AppID: a.ID, App: a.Name}
+	return act(ctx, s, req, api.Stop, nil, func(a api.App) api.ServicesPayload {
+		return api.ServicesPayload{AppID: a.ID, App: a.Name}
 	})
 }
 

@@ -68,7 +68,7 @@ const mostOfOrphans = 4 << 20
 
 // keepFound makes an orphan of what a node has found, as far as there is room for
 // what one node says.
-func keepFound(tx *store.Tx, nodeID string, f api.UnexpectedInstance) error {
+func keepFound(tx *store.Tx, nodeID string, f api.UnexpectedDeployment) error {
 	n, size := 0, 0
 	err := tx.QueryRow(`SELECT COUNT(*), COALESCE(SUM(LENGTH(spec) + LENGTH(instance)), 0) FROM orphans WHERE node_id = $1`, nodeID).Scan(&n, &size)
 	if err != nil {

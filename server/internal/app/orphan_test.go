@@ -15,8 +15,8 @@ import (
 )
 
 // found is an instance as an agent tells of it.
-func found(deployment, app, name string, revision int64) api.UnexpectedInstance {
-	return api.UnexpectedInstance{
+func found(deployment, app, name string, revision int64) api.UnexpectedDeployment {
+	return api.UnexpectedDeployment{
 		DeploymentReport: api.DeploymentReport{
 			DeploymentID: deployment,
 			State:        api.DeploymentRunning,
@@ -30,9 +30,9 @@ func found(deployment, app, name string, revision int64) api.UnexpectedInstance 
 }
 
 // tell reports instances that were found.
-func tell(t *testing.T, a *servertest.Agent, all ...api.UnexpectedInstance) error {
+func tell(t *testing.T, a *servertest.Agent, all ...api.UnexpectedDeployment) error {
 	t.Helper()
-	r := api.Report{UnexpectedInstances: all}
+	r := api.Report{UnexpectedDeployments: all}
 	if err := r.Validate(); err != nil {
 		return err
 	}
@@ -112,15 +112,15 @@ func TestOrphanReportsAffectOnlyReportingNode(t *testing.T) {
 		hostile := f.Join(t, "hostile")
 		servertest.WantCode(t, "a deployment of another node",
 			tell(t, hostile, found(d.ID, d.AppID, "web", 9)), api.NotOwner)
-		for what, bad := range map[string]func(*api.UnexpectedInstance){
-			"an app by its name": func(f *api.UnexpectedInstance) { f.AppID = "web" },
-			"no app":             func(f *api.UnexpectedInstance) { f.AppID = "" },
-			"a revision":         func(f *api.UnexpectedInstance) { f.Revision = 1 << 40 },
-			"a spec":             func(f *api.UnexpectedInstance) { f.Spec.Image = "" },
-			"a large spec": func(f *api.UnexpectedInstance) {
+		for what, bad := range map[string]func(*api.UnexpectedDeployment){
+			"an app by its name": func(f *api.UnexpectedDeployment) { f.AppID = "web" },
+			"no app":             func(f *api.UnexpectedDeployment) { f.AppID = "" },
+			"a revision":         func(f *api.UnexpectedDeployment) { f.Revision = 1 << 40 },
+			"a spec":             func(f *api.UnexpectedDeployment) { f.Spec.Image = "" },
+			"a large spec": func(f *api.UnexpectedDeployment) {
 				f.Spec.Env["MODE"] = strings.Repeat("x", api.MaxDocument)
 			},
-			"a large instance": func(f *api.UnexpectedInstance) {
+			"a large instance": func(f *api.UnexpectedDeployment) {
 				f.Instance.Notes = []string{strings.Repeat("x", api.MaxOutput)}
 			},
 		} {
@@ -161,7 +161,7 @@ func TestFoundInstanceReactivatesDeployment(t *testing.T) {
 		a.Run(t, now.CommandID, runs("c2"))
 		is(t, f, old.ID, api.DeploymentReplaced, "by revision 2")
 
-		r := api.Report{AsOf: &asOf, UnexpectedInstances: []api.UnexpectedInstance{found(old.ID, old.AppID, "web", 1)}}
+		r := api.Report{AsOf: &asOf, UnexpectedDeployments: []api.UnexpectedDeployment{found(old.ID, old.AppID, "web", 1)}}
 		for _, state := range []api.DeploymentState{api.DeploymentReplaced, api.DeploymentRunning} {
 			if _, err := f.Apps.Report(a.Context(t.Context()), r); err != nil {
 				t.Fatal(err)
@@ -334,7 +334,7 @@ func TestAdoptionDoesNotGrantFileAccess(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		process := func(id string, archive api.Archive) api.UnexpectedInstance {
+		process := func(id string, archive api.Archive) api.UnexpectedDeployment {
 			one := found(id, "app_"+id, strings.ReplaceAll(id, "_", "-"), 1)
 			one.Spec = &api.AppSpec{Archive: &archive, Command: []string{"./run"}}
 			return one

@@ -24,9 +24,9 @@ const reportStored = "report stored"
 // See PROTOCOL.md, "Reports".
 func (s *Service) Report(ctx context.Context, req api.Report) (res api.ReportResponse, err error) {
 	node := auth.CallerFrom(ctx).Node
-	found := req.UnexpectedInstances
+	found := req.UnexpectedDeployments
 	for _, r := range req.Deployments {
-		found = append(found, api.UnexpectedInstance{DeploymentReport: r})
+		found = append(found, api.UnexpectedDeployment{DeploymentReport: r})
 	}
 	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		overtaken, err := changedSince(tx, node, req.AsOf)
@@ -85,7 +85,7 @@ func changedSince(tx *store.Tx, node string, asOf *time.Time) (apps map[string]b
 
 // hear takes in what a node says of one instance: of a deployment here, of an orphan,
 // or, where f says of which app, of what is not known to be there.
-func (s *Service) hear(tx *store.Tx, node string, overtaken map[string]bool, f api.UnexpectedInstance) error {
+func (s *Service) hear(tx *store.Tx, node string, overtaken map[string]bool, f api.UnexpectedDeployment) error {
 	d, err := deployment(tx, f.DeploymentID)
 	if ignoreMissing(err) != nil {
 		return err

@@ -19,7 +19,7 @@ func TestRestartResultCannotAffectOtherNodes(t *testing.T) {
 		act(t, victim, f.Apps.Stop, api.Result{Status: api.OutcomeSucceeded})
 		hostile := f.Join(t, "hostile")
 		c := hostile.Send(t, api.SendCommandRequest{
-			Kind: "restart", Payload: output(api.RestartPayload{AppID: d.AppID, App: "web"}),
+			Kind: "restart", Payload: output(api.ServicesPayload{AppID: d.AppID, App: "web"}),
 		})
 		hostile.Run(t, c.ID, api.Result{Status: api.OutcomeSucceeded, Output: output(api.RestartResult{
 			DeploymentID: d.ID, Instance: api.RunningInstance{ID: "evil", Publish: "6.6.6.6:80"},

@@ -220,7 +220,7 @@ func (inv *invocation) payload(ctx context.Context) (json.RawMessage, error) {
 			return nil, err
 		}
 		// Restart and remove payloads have the same fields as stop.
-		return json.Marshal(api.StopPayload{AppID: a.Value.ID, App: a.Value.Name})
+		return json.Marshal(api.ServicesPayload{AppID: a.Value.ID, App: a.Value.Name})
 	}
 	text := inv.String("payload")
 	if path, ok := strings.CutPrefix(text, "@"); ok {

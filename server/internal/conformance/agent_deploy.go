@@ -37,7 +37,7 @@ func (a *agentFixture) deploySleep(ctx context.Context) (app, command string, er
 			Archive:   &api.Archive{FileID: file.ID},
 			Command:   []string{"sh", "-c", "sleep 300"},
 			MinReadyS: 1,
-			Restart:   api.RestartNever,
+			Restart:   api.RestartNo,
 		},
 	}
 	if _, err := asOperator(ctx, a, api.PutApp, req); err != nil {

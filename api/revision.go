@@ -1,0 +1,178 @@
+package api
+
+import (
+	"net/http"
+	"time"
+)
+
+// Revision is an immutable snapshot of an app's spec, images, files and secret
+// versions.
+type Revision struct {
+	Number int64 `json:"number"`
+	// Image reference of each service, with @DIGEST if the server resolved it.
+	Images map[string]string `json:"images,omitempty"`
+	// Version of each secret set, by set name.
+	Secrets map[string]int64 `json:"secrets,omitempty"`
+	// Revision that this one restored, if it is a rollback.
+	RestoredRevision int64 `json:"restored_revision,omitempty"`
+	// Whether the revision was deployed successfully on any node.
+	Succeeded bool `json:"succeeded"`
+	// Number of deployments in each state.
+	Deployments map[string]int `json:"deployments,omitempty"`
+	// Name of the operator token that created the revision.
+	CreatedBy string    `json:"created_by,omitempty"`
+	CreatedAt time.Time `json:"created_at"`
+}
+
+// ListRevisions lists an app's retained revisions, newest first.
+var ListRevisions = Endpoint[ListRevisionsRequest, Page[Revision]]{
+	Method: http.MethodGet, Path: "/api/v1/apps/{app}/revisions", Scope: ScopeRead, Errors: []Code{NotFound},
+}
+
+// ListRevisionsRequest holds the parameters of [ListRevisions].
+type ListRevisionsRequest struct {
+	PageRequest
+	// App ID or name.
+	App string `path:"app" json:"-"`
+}
+
+// ExportApp returns an app with its values, in forms that [DeployApp] accepts.
+// The content of each Compose secret is replaced by keep_existing.
+var ExportApp = Endpoint[ExportAppRequest, AppExport]{
+	Method: http.MethodGet, Path: "/api/v1/apps/{app}/export", Scope: ScopeDeploy, Errors: []Code{NotFound},
+}
+
+// ExportAppRequest selects the spec to export.
+type ExportAppRequest struct {
+	// App ID or name.
+	App string `path:"app" json:"-"`
+	// Default: the app's current spec.
+	Revision int64 `query:"revision" json:"-"`
+	// Either spec or compose. Default: spec.
+	Format string `query:"format" json:"-"`
+}
+
+// AppExport holds either a spec or a Compose document. It is a valid request
+// body for [PutApp] and [DeployApp].
+type AppExport struct {
+	Spec    *AppSpec `json:"spec,omitempty"`
+	Compose string   `json:"compose,omitempty"`
+	Placement
+}
+
+// DiffApp compares two revisions. Values are included only for tokens that may
+// export the app.
+var DiffApp = Endpoint[DiffAppRequest, AppDiff]{
+	Method: http.MethodGet, Path: "/api/v1/apps/{app}/diff", Scope: ScopeRead, Errors: []Code{NotFound},
+}
+
+// DiffAppRequest selects the revisions to compare.
+type DiffAppRequest struct {
+	// App ID or name.
+	App string `path:"app" json:"-"`
+	// Older revision. Default: the one before the newer revision.
+	From int64 `query:"from" json:"-"`
+	// Newer revision. Default: the latest.
+	To int64 `query:"to" json:"-"`
+}
+
+// AppDiff is the difference between two revisions.
+type AppDiff struct {
+	From    int64    `json:"from"`
+	To      int64    `json:"to"`
+	Changes []Change `json:"changes"`
+}
+
+// Change is one difference between two specs.
+type Change struct {
+	// Field path, such as services.web.env.LOG_LEVEL.
+	Path string `json:"path"`
+	// One of add, remove or change.
+	Op string `json:"op"`
+	// Previous value, formatted for display.
+	Old string `json:"old,omitempty"`
+	// New value, formatted for display.
+	New string `json:"new,omitempty"`
+	// True if the values are omitted because they may be confidential.
+	Redacted bool `json:"redacted,omitempty"`
+}
+
+// PlanApp previews a deploy or rollback without changing anything. It fails
+// with the errors that the operation itself would return.
+var PlanApp = Endpoint[PlanAppRequest, Plan]{
+	Method: http.MethodPost, Path: "/api/v1/apps/{app}/plan", Scope: ScopeDeploy, Errors: RollbackApp.Errors,
+}
+
+// PlanAppRequest describes the deploy or rollback to preview.
+type PlanAppRequest struct {
+	// App name, or the ID of an existing app.
+	App string `path:"app" json:"-"`
+	AppDefinition
+	// Preview a rollback to this revision, or to the previous one if 0.
+	RollbackTo *int64 `json:"rollback_to,omitempty"`
+}
+
+// Plan describes the effect of a deploy, relative to what the nodes run now.
+// It contains no confidential values, so it is safe to print in CI logs.
+type Plan struct {
+	// Names of up to 200 selected nodes.
+	Nodes     []string `json:"nodes"`
+	NodeCount int      `json:"node_count"`
+	// Revision that a rollback would restore.
+	RestoredRevision int64         `json:"restored_revision,omitempty"`
+	Services         []ServicePlan `json:"services"`
+	Changes          []Change      `json:"changes,omitempty"`
+	// Paths of the settings that need host access.
+	HostAccess []string `json:"host_access,omitempty"`
+	Warnings   []string `json:"warnings,omitempty"`
+}
+
+// ServicePlan describes the effect of a deploy on one service.
+type ServicePlan struct {
+	Name   string        `json:"name"`
+	Action ServiceAction `json:"action"`
+	// Image reference, with @DIGEST if the server resolved it.
+	Image string `json:"image,omitempty"`
+	// Each node resolves the tag itself, and replaces the service if it moved.
+	ResolvedOnNode bool `json:"resolved_on_node,omitempty"`
+	Job            bool `json:"job,omitempty"`
+	// Whether a running service will be briefly unavailable.
+	Downtime bool `json:"downtime,omitempty"`
+	// Ports published on an address other than loopback.
+	PublicPorts []Port `json:"public_ports,omitempty"`
+}
+
+// ServiceAction is what a deploy does to a service.
+type ServiceAction string
+
+// Service actions.
+const (
+	ServiceCreate    ServiceAction = "create"    // the service is new
+	ServiceReplace   ServiceAction = "replace"   // its instances are recreated
+	ServiceRestart   ServiceAction = "restart"   // it restarts because a dependency is replaced
+	ServiceStart     ServiceAction = "start"     // it is unchanged but not running
+	ServiceScale     ServiceAction = "scale"     // only the number of replicas changes
+	ServiceRemove    ServiceAction = "remove"    // its instances are removed; volumes remain
+	ServiceUnchanged ServiceAction = "unchanged" // its instances are left alone
+)
+
+// UpdateAppEnv changes environment variables of one service and deploys the
+// result as a new revision. Images and secret versions stay pinned. Statuses
+// are the same as for [DeployApp].
+var UpdateAppEnv = Endpoint[UpdateAppEnvRequest, DeployAppResponse]{
+	Method: http.MethodPost, Path: "/api/v1/apps/{app}/env", Scope: ScopeDeploy, Status: http.StatusCreated,
+	AltStatuses: DeployApp.AltStatuses, Errors: DeployApp.Errors,
+}
+
+// UpdateAppEnvRequest lists the variables to change.
+type UpdateAppEnvRequest struct {
+	WriteOptions
+	// App ID or name.
+	App string `path:"app" json:"-"`
+	// Required if the app has more than one service.
+	Service string `json:"service,omitempty"`
+	// Variables to add or change.
+	Set map[string]string `json:"set,omitempty"`
+	// Names of variables to delete.
+	Unset []string `json:"unset,omitempty"`
+}
