@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 	"time"
 )
@@ -118,15 +119,12 @@ type PutAppRequest struct {
 // Validate returns an [Invalid] error for the first invalid field.
 func (r PutAppRequest) Validate() error {
 	if !ValidName(r.App) {
-		return Errorf(Invalid, "app name must be 1 to 40 lowercase letters, digits or hyphens (example: web-1)")
+		return invalidAppName()
 	}
-	if (r.Node == "") == (len(r.Labels) == 0) {
-		return Errorf(Invalid, "placement must specify either node or labels")
+	if !r.HasSpec() {
+		return Errorf(Invalid, "specify an image, an archive, a spec or a compose document")
 	}
-	if err := r.Labels.Validate(); err != nil {
-		return err
-	}
-	return nil
+	return r.validate(r.App)
 }
 
 // PutAppResponse is the stored app.
@@ -156,12 +154,12 @@ type ListAppsRequest struct{ PageRequest }
 
 // DeleteApp removes an app and its instances. It queues a remove command for
 // each active node that may have an instance, and deletes the app once the last
-// instance is gone. It returns 200 if all commands have finished and 202
-// otherwise.
+// instance is gone. Volumes are retained by default. It returns 200 if all
+// commands have finished and 202 otherwise.
 var DeleteApp = Endpoint[DeleteAppRequest, AppCommands]{
 	Method: http.MethodDelete, Path: "/api/v1/apps/{app}", Scope: ScopeDeploy,
 	AltStatuses: []int{http.StatusAccepted},
-	Errors:      []Code{NotFound, TierTooLow},
+	Errors:      []Code{NotFound, TierTooLow, CapabilityMissing},
 }
 
 // RestartApp restarts an app's instances, including stopped ones. It returns
@@ -169,16 +167,16 @@ var DeleteApp = Endpoint[DeleteAppRequest, AppCommands]{
 var RestartApp = Endpoint[ChangeAppRequest, AppCommands]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/restart", Scope: ScopeOperate,
 	AltStatuses: []int{http.StatusAccepted},
-	Errors:      []Code{NotFound, TierTooLow},
+	Errors:      []Code{NotFound, TierTooLow, CapabilityMissing},
 }
 
-// StopApp stops an app's instances without removing them. [RestartApp] starts
+// StopApp stops an app's instances without removing them. [StartApp] starts
 // them again. It returns 200 if all stop commands have finished and 202
 // otherwise.
 var StopApp = Endpoint[ChangeAppRequest, AppCommands]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/stop", Scope: ScopeOperate,
 	AltStatuses: []int{http.StatusAccepted},
-	Errors:      []Code{NotFound, TierTooLow},
+	Errors:      []Code{NotFound, TierTooLow, CapabilityMissing},
 }
 
 // StartApp starts an app's instances that are not running. Statuses are the
@@ -186,7 +184,7 @@ var StopApp = Endpoint[ChangeAppRequest, AppCommands]{
 var StartApp = Endpoint[ChangeAppRequest, AppCommands]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/start", Scope: ScopeOperate,
 	AltStatuses: []int{http.StatusAccepted},
-	Errors:      []Code{NotFound, TierTooLow},
+	Errors:      []Code{NotFound, TierTooLow, CapabilityMissing},
 }
 
 // ChangeAppRequest selects the instances to start, stop or restart.
@@ -198,6 +196,11 @@ type ChangeAppRequest struct {
 	Services []string `json:"services,omitempty"`
 	// Node ID or name. Default: all of the app's nodes.
 	Node string `json:"node,omitempty"`
+}
+
+// Validate returns an [Invalid] error for the first invalid field.
+func (r ChangeAppRequest) Validate() error {
+	return validateServiceNames("services", r.Services)
 }
 
 // DeleteAppRequest identifies the app to remove.
@@ -218,6 +221,11 @@ type DeployAppRequest struct {
 	AppDefinition
 	// Default: a conflict fails the deploy.
 	FileConflicts ConflictPolicy `json:"file_conflicts,omitempty"`
+}
+
+// Validate returns an [Invalid] error for the first invalid field.
+func (r DeployAppRequest) Validate() error {
+	return cmp.Or(r.validate(r.App), r.FileConflicts.validate())
 }
 
 // ConflictPolicy resolves a file in a writable mount that has changed both in
@@ -258,10 +266,12 @@ var DeployApp = Endpoint[DeployAppRequest, DeployAppResponse]{
 	AltStatuses: []int{http.StatusOK, http.StatusAccepted},
 	Errors: []Code{
 		NotFound, FileMissing, NoNodeMatches, NodeInactive, TierTooLow, SecretMissing, SecretsTooLarge, NoEncryptionKey,
+		CapabilityMissing,
 	},
 }
 
-// RollbackApp redeploys the spec of an earlier revision. That spec replaces the
+// RollbackApp redeploys an earlier revision with its exact images, files and
+// secret versions. Volume data is not restored. The revision's spec replaces the
 // app's and is deployed as a new revision with the current placement, so a
 // second rollback undoes the first. Statuses are the same as for [DeployApp].
 // It fails with no_earlier_revision if the revision never ran.
@@ -271,6 +281,7 @@ var RollbackApp = Endpoint[RollbackAppRequest, DeployAppResponse]{
 	Errors: []Code{
 		NotFound, NoEarlierRevision, FileMissing, NoNodeMatches, NodeInactive,
 		TierTooLow, SecretMissing, SecretsTooLarge, NoEncryptionKey,
+		CapabilityMissing,
 	},
 }
 
@@ -290,7 +301,7 @@ func (r RollbackAppRequest) Validate() error {
 	if r.Revision < 0 {
 		return Errorf(Invalid, "revision must be positive, or omitted for the previous revision")
 	}
-	return nil
+	return r.FileConflicts.validate()
 }
 
 // DeployAppResponse is the new revision and its deployments, one per node.

@@ -1,11 +1,18 @@
 package api
 
-import "time"
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"regexp"
+	"time"
+)
 
-// Deploy runs a revision of an app on a node. It succeeds once the new instance
-// has stayed up for min_ready_s. On failure, the previous instance is left
-// running or restored. Rerunning it with the same deployment ID adopts the
-// existing instance. See PROTOCOL.md, "Command kinds".
+// Deploy makes a revision the desired state of an app on a node. It succeeds
+// once every service is ready and every job has completed. Unchanged services
+// are left alone, and on failure the previous revision is restored. A spec with
+// host access needs tier 3. See PROTOCOL.md, "Command kinds".
 var Deploy = Kind[DeployPayload, DeployResult]{
 	name:       "deploy",
 	tier:       TierDeploy,
@@ -13,6 +20,8 @@ var Deploy = Kind[DeployPayload, DeployResult]{
 	recovery:   RecoveryRerun,
 	lane:       func(p DeployPayload) string { return appLane(p.App) },
 	supersedes: true,
+	requires:   DeployPayload.requirements,
+	checkJSON:  rejectUnknownSpecFields,
 }
 
 // DeployPayload is the payload of a deploy command.
@@ -77,10 +86,92 @@ func (p DeployPayload) Validate() error {
 	if p.Revision < 1 {
 		return Errorf(Invalid, "revision must be positive")
 	}
-	if err := validateApp(p.AppID, p.App); err != nil {
+	if err := cmp.Or(validateApp(p.AppID, p.App), p.FileConflicts.validate(), validateImages(p.Images)); err != nil {
 		return err
 	}
-	return nil
+	switch {
+	case p.RevisionSHA256 == "":
+		return p.Spec.validateResolved()
+	case !sha256Pattern.MatchString(p.RevisionSHA256):
+		return Errorf(Invalid, "revision_sha256 must be 64 lowercase hex digits")
+	case !p.Spec.Redacted:
+		return Errorf(Invalid, "spec must be redacted if revision_sha256 is set")
+	}
+	return validateServiceNames("spec.services", p.Spec.ServiceNames())
+}
+
+func (p DeployPayload) requirements() Requirements {
+	r := Requirements{Capabilities: []string{CapabilityAppServices}}
+	if p.HostAccess || len(p.Spec.HostAccess()) > 0 {
+		r.Tier = TierManage
+	}
+	return r
+}
+
+// OpenSpec returns the complete, valid spec of the command. If the payload has a
+// digest, the spec comes from secrets: it must match the digest, contain no
+// unknown fields, and need host access only if the payload declares it. Errors
+// have the code [Invalid].
+func (p DeployPayload) OpenSpec(secrets CommandSecrets) (AppSpec, error) {
+	if p.RevisionSHA256 == "" {
+		return p.Spec, p.Spec.validateResolved()
+	}
+	if len(secrets.Revision) == 0 {
+		return AppSpec{}, Errorf(Invalid, "the ack response does not include the revision")
+	}
+	if sum := sha256.Sum256(secrets.Revision); hex.EncodeToString(sum[:]) != p.RevisionSHA256 {
+		return AppSpec{}, Errorf(Invalid, "the revision does not match revision_sha256 in the signed command")
+	}
+	var content RevisionContent
+	if err := UnmarshalStrict(secrets.Revision, &content); err != nil {
+		return AppSpec{}, Errorf(Invalid, "cannot decode the revision: %s; upgrade the agent", jsonError(err).Detail)
+	}
+	if err := content.Spec.validateResolved(); err != nil {
+		return AppSpec{}, err
+	}
+	if paths := content.Spec.HostAccess(); len(paths) > 0 && !p.HostAccess {
+		return AppSpec{}, Errorf(Invalid, "%s needs host access, but the command does not set host_access", paths[0])
+	}
+	return content.Spec, nil
+}
+
+// validateResolved is like [AppSpec.Validate], but also requires the values that
+// the server fills in before it sends a spec to a node.
+func (s AppSpec) validateResolved() error {
+	err := s.Validate()
+	v := validator{err: &err}
+	for _, a := range s.Archives() {
+		v.check(a.SHA256 != "" && a.SizeBytes > 0, "archive", "file %s needs sha256 and size_bytes", a.FileID)
+	}
+	for field, file := range s.inlineFiles() {
+		v.check(!file.KeepExisting, field, "a command must include the content instead of keep_existing")
+	}
+	return err
+}
+
+// rejectUnknownSpecFields keeps an agent from ignoring a setting in a deploy
+// payload and then reporting success.
+func rejectUnknownSpecFields(payload json.RawMessage) error {
+	var p struct {
+		Spec json.RawMessage `json:"spec"`
+	}
+	if err := Unmarshal(payload, &p); err != nil || p.Spec == nil {
+		return err
+	}
+	return UnmarshalStrict(p.Spec, new(AppSpec))
+}
+
+var imageIDPattern = regexp.MustCompile(`^(\w{1,16}:)?[\w-]{0,128}$`)
+
+func validateImages(images map[string]NodeImage) (err error) {
+	v := validator{err: &err}
+	v.check(len(images) <= MaxServices, "images", "at most %d are allowed", MaxServices)
+	for name, image := range sortedMap(images) {
+		v.check(ValidServiceName(name), "images", "invalid service name %q", Truncate(name, 70))
+		v.check(imageIDPattern.MatchString(image.ID) && imageIDPattern.MatchString(image.Digest),
+			"images."+name, "id and digest must have the form sha256:HEX")
+	}
+	return err
 }
 
 // appLane returns the name of the queue that serializes all commands for an app.

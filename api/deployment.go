@@ -51,7 +51,7 @@ const (
 	DeploymentFailed DeploymentState = "failed"
 	// A newer revision replaced this one.
 	DeploymentReplaced DeploymentState = "replaced"
-	// The instance was removed from the node.
+	// The app was removed from the node.
 	DeploymentRemoved DeploymentState = "removed"
 	// The state cannot be determined, for example because the command was lost
 	// or the node was revoked.

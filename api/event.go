@@ -16,7 +16,11 @@ type Event struct {
 	// added.
 	Kind   string `json:"kind"`
 	NodeID string `json:"node_id,omitempty"`
-	AppID  string `json:"app_id,omitempty"`
+	// Node name.
+	Node  string `json:"node,omitempty"`
+	AppID string `json:"app_id,omitempty"`
+	// App name.
+	App string `json:"app,omitempty"`
 	// ID of the affected resource, such as a command or deployment.
 	Subject string `json:"subject,omitempty"`
 	Message string `json:"message,omitempty"`
@@ -70,6 +74,7 @@ func EventKinds() []string {
 		"app_stored", "app_removed", "app_rolled_back", "file_stored", "file_removed",
 		"deployment_waiting", "deployment_starting", "deployment_running", "deployment_stopped",
 		"deployment_failed", "deployment_replaced", "deployment_removed", "deployment_unknown",
+		"deployment_degraded", "volume_removed",
 		"orphan_found", "orphan_removed", "orphan_adopted",
 		"secret_stored", "secret_removed", "secret_read_denied", "secrets_rekeyed",
 		"access_granted", "access_revoked", "access_used",

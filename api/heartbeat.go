@@ -79,10 +79,6 @@ type Hello struct {
 	dropped []string
 }
 
-// CapabilityConfigDigest is advertised by agents that apply a [Config] and
-// report its digest in heartbeats.
-const CapabilityConfigDigest = "config-digest"
-
 // Release describes how the agent was installed.
 type Release struct {
 	// One of systemd, container or manual.

@@ -15,6 +15,8 @@ type Kind[P Payload, R any] struct {
 	recovery   RecoveryPolicy
 	lane       func(P) string
 	supersedes bool
+	requires   func(P) Requirements        // optional; can only raise the tier
+	checkJSON  func(json.RawMessage) error // optional; an additional check in Parse
 }
 
 // A Payload is the input of a command. The server and the agent each validate
@@ -28,9 +30,9 @@ type Tier int
 // Tiers, in increasing order of privilege. See PROTOCOL.md, "Tiers".
 const (
 	TierObserve Tier = iota // read-only access
-	TierOperate             // restart and stop apps
+	TierOperate             // start, stop and restart apps
 	TierDeploy              // deploy and remove apps
-	TierManage              // manage the node itself
+	TierManage              // manage the node itself, and deploy apps with host access
 )
 
 // RecoveryPolicy determines how an agent handles a command that was interrupted
@@ -49,6 +51,7 @@ const (
 type AnyKind interface {
 	Name() string
 	Tier() Tier
+	Requirements(payload json.RawMessage) Requirements
 	Timeout() time.Duration
 	RecoveryPolicy() RecoveryPolicy
 	Supersedes() bool
@@ -82,8 +85,20 @@ func LookupKind(name string) (AnyKind, error) {
 // Name returns the kind's wire name.
 func (k Kind[P, R]) Name() string { return k.name }
 
-// Tier returns the minimum tier that a node must allow to run the command.
+// Tier returns the lowest tier that can run a command of this kind. A payload
+// may need a higher one; see [Kind.Requirements].
 func (k Kind[P, R]) Tier() Tier { return k.tier }
+
+// Requirements returns what a node needs to run a command with the payload. For
+// a malformed payload, which [Kind.Parse] rejects, that is only the kind's tier.
+func (k Kind[P, R]) Requirements(payload json.RawMessage) (r Requirements) {
+	var p P
+	if k.requires != nil && Unmarshal(payload, &p) == nil {
+		r = k.requires(p)
+	}
+	r.Tier = max(r.Tier, k.tier)
+	return r
+}
 
 // Timeout returns the maximum execution time.
 func (k Kind[P, R]) Timeout() time.Duration { return k.timeout }
@@ -122,10 +137,16 @@ func (k Kind[P, R]) payloadError(err error) error {
 }
 
 // Parse decodes a payload with [Unmarshal] and validates it. It ignores unknown
-// fields, which a newer server may send. Errors have the code [Invalid].
+// fields, which a newer server may send, except in an [AppSpec]. Errors have
+// the code [Invalid].
 func (k Kind[P, R]) Parse(payload json.RawMessage) (p P, err error) {
 	if err := Unmarshal(payload, &p); err != nil {
 		return p, k.payloadError(err)
+	}
+	if k.checkJSON != nil {
+		if err := k.checkJSON(payload); err != nil {
+			return p, k.payloadError(err)
+		}
 	}
 	err = p.Validate()
 	return p, err

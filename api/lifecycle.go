@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"time"
 )
 
@@ -12,6 +13,7 @@ var Start = Kind[ServicesPayload, DeploymentReport]{
 	timeout:  time.Hour,
 	recovery: RecoveryRerun,
 	lane:     func(p ServicesPayload) string { return appLane(p.App) },
+	requires: ServicesPayload.requirements,
 }
 
 // Stop stops the selected services until they are started, restarted or
@@ -22,6 +24,7 @@ var Stop = Kind[ServicesPayload, DeploymentReport]{
 	timeout:  time.Hour,
 	recovery: RecoveryRerun,
 	lane:     func(p ServicesPayload) string { return appLane(p.App) },
+	requires: ServicesPayload.requirements,
 }
 
 // Restart restarts the selected services, or starts them if they are stopped.
@@ -32,6 +35,7 @@ var Restart = Kind[ServicesPayload, DeploymentReport]{
 	timeout:  time.Hour,
 	recovery: RecoveryProbe,
 	lane:     func(p ServicesPayload) string { return appLane(p.App) },
+	requires: ServicesPayload.requirements,
 }
 
 // ServicesPayload is the payload of a start, stop or restart command.
@@ -44,4 +48,13 @@ type ServicesPayload struct {
 }
 
 // Validate returns an [Invalid] error for the first invalid field.
-func (p ServicesPayload) Validate() error { return validateApp(p.AppID, p.App) }
+func (p ServicesPayload) Validate() error {
+	return cmp.Or(validateApp(p.AppID, p.App), validateServiceNames("services", p.Services))
+}
+
+func (p ServicesPayload) requirements() (r Requirements) {
+	if len(p.Services) > 0 {
+		r.Capabilities = []string{CapabilityAppServices}
+	}
+	return r
+}

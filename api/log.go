@@ -27,16 +27,20 @@ type LogLeasesResponse struct {
 	Cursor int64 `json:"cursor"`
 }
 
-// LogLease requests the output of all instances of an app on a node.
+// LogLease requests the output of the instances of an app on a node.
 type LogLease struct {
 	ID    string `json:"id"`
 	AppID string `json:"app_id"`
+	// App name.
+	App string `json:"app"`
+	// Service names. Default: all services.
+	Services []string `json:"services,omitempty"`
 	// Continue sending new lines as they are written.
 	Follow bool `json:"follow"`
 	// Send only lines at or after this time (server clock).
 	Since *time.Time `json:"since,omitempty"`
-	// Timestamp (node clock) of the last line received, by deployment ID.
-	// Overrides since for those deployments.
+	// Timestamp (node clock) of the last line received, by instance ID.
+	// Overrides since for those instances.
 	After map[string]time.Time `json:"after,omitempty"`
 	// Send only this many of each instance's most recent lines. Default: all.
 	Tail *int `json:"tail,omitempty"`
@@ -55,15 +59,19 @@ var PostLog = Endpoint[PostLogRequest, PostLogResponse]{
 	Errors: []Code{NotFound},
 }
 
-// PostLogRequest carries log lines from one deployment, or a note about missing
+// PostLogRequest carries log lines from one instance, or a note about missing
 // lines.
 type PostLogRequest struct {
 	// Lease ID.
 	ID string `path:"id" json:"-"`
 	// Batch number: one more than that of the previous batch.
 	Seq int64 `json:"seq" limit:"1.."`
-	// Deployment that wrote the lines. Required if there are any.
-	DeploymentID string `json:"deployment_id,omitempty" limit:"..64"`
+	// Instance that wrote the lines. Required if there are any.
+	InstanceID string `json:"instance_id,omitempty" limit:"..255"`
+	// Service name.
+	Service string `json:"service,omitempty"`
+	// Replica number, starting at 1.
+	Replica int `json:"replica,omitempty"`
 	// Lines in the order they were written.
 	Lines []LogLine `json:"lines,omitempty" limit:"..500"`
 	// Human-readable explanation of missing lines.
@@ -77,7 +85,7 @@ type PostLogResponse struct{}
 
 // LogLine is one line of an instance's output.
 type LogLine struct {
-	// Timestamp (node clock). It identifies the line within its deployment, up
+	// Timestamp (node clock). It identifies the line within its instance, up
 	// to the clock's resolution.
 	At time.Time `json:"at"`
 	// Either stdout or stderr.
@@ -94,9 +102,13 @@ func (r PostLogRequest) Validate() error {
 		return Errorf(Invalid, "seq must be at least 1")
 	case len(r.Lines) > MaxLines:
 		return Errorf(Invalid, "lines has %d items (maximum: %d)", len(r.Lines), MaxLines)
-	case r.DeploymentID != "" && !isIdentifier(r.DeploymentID, 64), r.DeploymentID == "" && len(r.Lines) > 0:
+	case r.InstanceID != "" && !isKey(r.InstanceID, 255), r.InstanceID == "" && len(r.Lines) > 0:
 		return Errorf(Invalid,
-			"deployment_id is required with lines and must be 1 to 64 letters, digits, - or _")
+			"instance_id is required with lines and must be 1 to 255 letters, digits, -, _ or .")
+	case r.Service != "" && !ValidServiceName(r.Service):
+		return Errorf(Invalid, "service is not a valid service name")
+	case r.Replica < 0 || r.Replica > MaxInstances:
+		return Errorf(Invalid, "replica must be 1 to %d", MaxInstances)
 	case len(r.Note) > MaxMessage:
 		return Errorf(Invalid, "note is longer than %d bytes", MaxMessage)
 	}
@@ -152,15 +164,17 @@ type AppLogsRequest struct {
 	App string `path:"app" json:"-"`
 	// ID or name of an active node. Default: all of the app's nodes.
 	Node string `query:"node" json:"-"`
+	// Comma-separated service names. Default: all services.
+	Service string `query:"service" json:"-"`
 	// Number of recent lines per instance, or "all". Default: 100, or all if
 	// since or after is set.
 	Tail string `query:"tail" json:"-"`
 	// Return only lines at or after this RFC 3339 time (server clock).
 	Since time.Time `query:"since" json:"-"`
-	// Resume after these comma-separated DEPLOYMENT@TIME positions. The since
-	// and tail parameters apply only to deployments not listed.
+	// Resume after these comma-separated INSTANCE@TIME positions. The since
+	// and tail parameters apply only to instances not listed.
 	After string `query:"after" json:"-"`
-	// Continue streaming new lines, including from later deployments.
+	// Continue streaming new lines, including from new instances.
 	Follow bool `query:"follow" json:"-"`
 	// Resume position of an event stream. Ignored if after is set.
 	LastEventID string `header:"Last-Event-ID" json:"-"`
@@ -171,8 +185,18 @@ func (r AppLogsRequest) Validate() error {
 	if _, err := r.TailLines(); err != nil {
 		return err
 	}
-	_, err := r.Positions()
-	return err
+	if _, err := r.Positions(); err != nil {
+		return err
+	}
+	return validateServiceNames("service", r.Services())
+}
+
+// Services returns the requested service names, or nil for all.
+func (r AppLogsRequest) Services() []string {
+	if r.Service == "" {
+		return nil
+	}
+	return strings.Split(r.Service, ",")
 }
 
 // TailLines returns the number of recent lines requested, or nil for all.
@@ -192,7 +216,7 @@ func (r AppLogsRequest) TailLines() (*int, error) {
 	return &lines, nil
 }
 
-// Positions returns the timestamps to resume after, by deployment ID.
+// Positions returns the timestamps to resume after, by instance ID.
 func (r AppLogsRequest) Positions() (map[string]time.Time, error) {
 	text := r.After
 	if text == "" {
@@ -203,14 +227,14 @@ func (r AppLogsRequest) Positions() (map[string]time.Time, error) {
 	}
 	positions := map[string]time.Time{}
 	for position := range strings.SplitSeq(text, ",") {
-		deployment, timestamp, _ := strings.Cut(position, "@")
+		instance, timestamp, _ := strings.Cut(position, "@")
 		at, err := time.Parse(time.RFC3339Nano, timestamp)
-		if err != nil || !isIdentifier(deployment, 64) {
+		if err != nil || !isKey(instance, 255) {
 			return nil, Errorf(Invalid,
-				"after: invalid log position %q (example: dep_…@2026-12-17T09:00:00.123456789Z)",
+				"after: invalid log position %q (example: 3f2a9c…@2026-12-17T09:00:00.123456789Z)",
 				position)
 		}
-		positions[deployment] = at
+		positions[instance] = at
 	}
 	return positions, nil
 }
@@ -220,8 +244,12 @@ func (r AppLogsRequest) Positions() (map[string]time.Time, error) {
 type AppLogLine struct {
 	// Node name.
 	Node string `json:"node,omitempty"`
-	// Deployment that wrote the line.
-	DeploymentID string `json:"deployment_id,omitempty"`
+	// Instance that wrote the line.
+	InstanceID string `json:"instance_id,omitempty"`
+	// Service name.
+	Service string `json:"service,omitempty"`
+	// Replica number, starting at 1.
+	Replica int `json:"replica,omitempty"`
 	*LogLine
 	// Human-readable explanation of missing lines.
 	Note string `json:"note,omitempty"`
@@ -233,5 +261,5 @@ func (l AppLogLine) Position() string {
 	if l.LogLine == nil {
 		return ""
 	}
-	return l.DeploymentID + "@" + l.At.Format(time.RFC3339Nano)
+	return l.InstanceID + "@" + l.At.Format(time.RFC3339Nano)
 }

@@ -38,6 +38,10 @@ type NodeMetrics struct {
 // InstanceMetrics is the resource usage of one instance.
 type InstanceMetrics struct {
 	DeploymentID string `json:"deployment_id"`
+	// Service name.
+	Service string `json:"service,omitempty"`
+	// Replica number, starting at 1.
+	Replica int `json:"replica,omitempty"`
 	// Name of the instance in the runtime. Truncated to 255 bytes.
 	Name string `json:"name,omitempty"`
 	// Average number of cores used since the previous sample, such as 0.25 or
@@ -119,6 +123,12 @@ func (m *InstanceMetrics) UnmarshalJSON(data []byte) error {
 	dropOutOfRange(&dropped, "mem_bytes", &m.MemBytes, 0, 1<<53)
 	dropOutOfRange(&dropped, "mem_limit", &m.MemLimit, 1, 1<<53)
 	dropOutOfRange(&dropped, "restarts", &m.Restarts, 0, 1<<30)
+	if m.Service != "" && !ValidServiceName(m.Service) {
+		m.Service, dropped = "", append(dropped, "service")
+	}
+	if m.Replica < 0 || m.Replica > MaxInstances {
+		m.Replica, dropped = 0, append(dropped, "replica")
+	}
 	if err != nil || !isIdentifier(m.DeploymentID, 64) {
 		dropped = []string{""}
 	}

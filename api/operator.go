@@ -13,9 +13,9 @@ type Scope string
 // Scopes, in increasing order of privilege.
 const (
 	ScopeRead    Scope = "read"    // view resources, but not secret values
-	ScopeOperate Scope = "operate" // restart and stop apps, cancel commands, approve nodes
-	ScopeDeploy  Scope = "deploy"  // manage apps and files, send any command
-	ScopeAdmin   Scope = "admin"   // manage tokens, secrets, SSH access, settings and the CA
+	ScopeOperate Scope = "operate" // start, stop and restart apps, cancel commands, approve nodes
+	ScopeDeploy  Scope = "deploy"  // manage apps and files, send commands other than deploy
+	ScopeAdmin   Scope = "admin"   // manage tokens, secrets, SSH and host access, settings and the CA
 )
 
 // scopes lists all scopes in increasing order of privilege.
@@ -66,6 +66,15 @@ func (r CreateOperatorTokenRequest) Validate() error {
 			"expires_in_s must be 1 to %d, or omitted for no expiry",
 			int(MaxOperatorTokenTTL.Seconds()))
 	}
+	if r.Apps != nil && len(r.Apps) == 0 {
+		return Errorf(Invalid, "apps must not be empty; omit it to allow all apps")
+	}
+	if len(r.Apps) > 0 && r.Scope == ScopeAdmin {
+		return Errorf(Invalid, "an admin token cannot be limited to apps; use the deploy scope")
+	}
+	if err := validateAppNames("apps", r.Apps); err != nil {
+		return err
+	}
 	return oneOf("scope", r.Scope, scopes...)
 }
 
@@ -77,6 +86,8 @@ type OperatorToken struct {
 	Scope     Scope              `json:"scope"`
 	State     OperatorTokenState `json:"state"`
 	CreatedAt time.Time          `json:"created_at"`
+	// Names of the apps that the token is limited to. Omitted if there is no limit.
+	Apps []string `json:"apps,omitempty"`
 	// Omitted if the token does not expire.
 	ExpiresAt *time.Time `json:"expires_at,omitempty"`
 	// Time of the last use, accurate to one minute.

@@ -1,11 +1,12 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 	"time"
 )
 
-// UnexpectedDeployment describes an instance that exists on a node but is not in
+// UnexpectedDeployment describes a deployment that exists on a node but is not in
 // the server's active_deployments. It includes everything needed to adopt it.
 // See PROTOCOL.md, "Orphans".
 type UnexpectedDeployment struct {
@@ -38,14 +39,14 @@ func (u UnexpectedDeployment) Validate() error {
 	if u.Revision < 1 || u.Revision > 1e9 {
 		return Errorf(Invalid, "revision must be 1 to 1000000000")
 	}
-	return validateApp(u.AppID, u.App)
+	return cmp.Or(validateApp(u.AppID, u.App), validateImages(u.Images))
 }
 
-// Orphan is an instance with no matching deployment on the server, for example
-// after a restore from an older backup. Apart from the node and found_at, its
-// fields are reported by the node and are not verified.
+// Orphan is a deployment on a node that the server has no record of, for example
+// after a restore from an older backup. Apart from the node, spec and
+// found_at, its fields are reported by the node and are not verified.
 type Orphan struct {
-	// Deployment ID of the instance.
+	// Deployment ID.
 	ID    string `json:"id"`
 	AppID string `json:"app_id"`
 	// App name.
@@ -54,10 +55,10 @@ type Orphan struct {
 	// Node name.
 	Node     string `json:"node"`
 	Revision int64  `json:"revision"`
-	// Deployed spec, without secret values. If it is omitted, the orphan cannot
+	// Redacted spec, from the recovery data. If it is omitted, the orphan cannot
 	// be adopted.
 	Spec *AppSpec `json:"spec,omitempty"`
-	// One of running, stopped or failed.
+	// One of running, degraded, stopped or unknown.
 	State DeploymentState `json:"state"`
 	// Human-readable explanation of the state.
 	Message   string     `json:"message,omitempty"`
@@ -80,11 +81,11 @@ type ListOrphansRequest struct {
 	Node string `query:"node" json:"-"`
 }
 
-// AdoptOrphan turns an orphan into a deployment without restarting it. If its
-// app does not exist, it is created from the orphan's spec and node. Review the
-// spec first, because a later rollback can deploy it to all of the app's nodes.
-// It fails with name_taken if another app has the name, and with spec_unknown
-// if the orphan has no spec.
+// AdoptOrphan turns an orphan into a deployment of the app with the same name,
+// without restarting it. If there is no such app, it is created from the
+// orphan's spec and node. Review the spec first, because a later rollback can
+// deploy it to all of the app's nodes. It fails with spec_unknown if the orphan
+// has no spec.
 var AdoptOrphan = Endpoint[AdoptOrphanRequest, Deployment]{
 	Method: http.MethodPost, Path: "/api/v1/orphans/{id}/adopt", Scope: ScopeDeploy,
 	Errors: []Code{NotFound, NameTaken, SpecUnknown},
@@ -94,17 +95,6 @@ var AdoptOrphan = Endpoint[AdoptOrphanRequest, Deployment]{
 type AdoptOrphanRequest struct {
 	WriteOptions
 	ID string `path:"id" json:"-"`
-	// Name for the app if it must be created. Default: the name reported by the
-	// node.
-	Name string `json:"name,omitempty" limit:"..40"`
-}
-
-// Validate returns an [Invalid] error for the first invalid field.
-func (r AdoptOrphanRequest) Validate() error {
-	if r.Name != "" && !ValidName(r.Name) {
-		return Errorf(Invalid, "name must be 1 to 40 lowercase letters, digits or hyphens (example: web-1)")
-	}
-	return nil
 }
 
 // RemoveOrphan queues a remove command for an orphan. The orphan remains listed

@@ -64,7 +64,7 @@ const (
 	MaxAccessLogEntries = 500       // SSH access records per request
 
 	MaxApprovalAttempts = 5   // incorrect codes before approval is locked
-	MaxInstances        = 100 // instances per metrics sample
+	MaxInstances        = 100 // instances per metrics sample, and per app on a node
 )
 
 // Lifetimes and intervals.

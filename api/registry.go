@@ -2,6 +2,8 @@ package api
 
 import (
 	"net/http"
+	"regexp"
+	"strings"
 	"time"
 )
 
@@ -39,6 +41,21 @@ type PutRegistryLoginRequest struct {
 	// Password or access token.
 	Password string `json:"password"`
 }
+
+// Validate returns an [Invalid] error for the first invalid field.
+func (r PutRegistryLoginRequest) Validate() error {
+	switch {
+	case !registryHostPattern.MatchString(r.Host):
+		return Errorf(Invalid, "host must be a registry host with an optional port (example: ghcr.io)")
+	case r.Username == "" || len(r.Username) > 255 || strings.ContainsRune(r.Username, ':'):
+		return Errorf(Invalid, "username must be 1 to 255 bytes without a colon")
+	case r.Password == "" || len(r.Password) > 16<<10:
+		return Errorf(Invalid, "password is required and must be at most 16 KiB")
+	}
+	return nil
+}
+
+var registryHostPattern = regexp.MustCompile(`^([a-zA-Z0-9][\w.-]{0,248}|\[[0-9a-fA-F:]{2,39}\])(:\d{1,5})?$`)
 
 // ListRegistryLogins lists registry logins, sorted by host.
 var ListRegistryLogins = Endpoint[ListRegistryLoginsRequest, Page[RegistryLogin]]{

@@ -10,6 +10,7 @@ var Remove = Kind[RemovePayload, RemoveResult]{
 	timeout:  time.Hour,
 	recovery: RecoveryRerun,
 	lane:     func(p RemovePayload) string { return appLane(p.App) },
+	requires: RemovePayload.requirements,
 }
 
 // RemovePayload is the payload of a remove command.
@@ -29,3 +30,10 @@ type RemoveResult struct {
 
 // Validate returns an [Invalid] error for the first invalid field.
 func (p RemovePayload) Validate() error { return validateApp(p.AppID, p.App) }
+
+func (p RemovePayload) requirements() (r Requirements) {
+	if p.Volumes {
+		r.Capabilities = []string{CapabilityAppVolumes}
+	}
+	return r
+}

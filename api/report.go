@@ -21,9 +21,9 @@ type Report struct {
 	// `hello`, received before the agent inspected its instances. The server
 	// ignores apps that have a newer command result.
 	AsOf *time.Time `json:"as_of,omitempty"`
-	// Instances listed in that response's active_deployments.
+	// Deployments listed in that response's active_deployments.
 	Deployments []DeploymentReport `json:"deployments,omitempty" limit:"..500"`
-	// Instances not listed in active_deployments.
+	// Deployments on the node that are not listed in active_deployments.
 	UnexpectedDeployments []UnexpectedDeployment `json:"unexpected_deployments,omitempty" limit:"..100"`
 	Events                []EventReport          `json:"events,omitempty" limit:"..100"`
 	// All volumes on the node. If omitted, the previous list is retained.
@@ -34,7 +34,8 @@ type Report struct {
 type DeploymentReport struct {
 	DeploymentID string `json:"deployment_id"`
 	// One of running, degraded, stopped, removed, unknown (the runtime is
-	// unavailable) or starting (the message describes the progress of a deploy).
+	// unavailable), starting (the message describes the progress of a deploy) or
+	// failed (the deploy did not succeed).
 	State DeploymentState `json:"state"`
 	// Human-readable explanation of the state.
 	Message string `json:"message,omitempty" limit:"..4096"`
@@ -57,9 +58,9 @@ type EventReport struct {
 // Validate returns a [TooLarge] error if the report has too many items, or an
 // [Invalid] error for the first invalid item.
 func (r Report) Validate() error {
-	if len(r.Deployments) > 500 || len(r.UnexpectedDeployments) > 100 || len(r.Events) > 100 {
+	if len(r.Deployments) > 500 || len(r.UnexpectedDeployments) > 100 || len(r.Events) > 100 || len(r.Volumes) > 1000 {
 		return Errorf(TooLarge,
-			"a report may contain at most 500 deployments, 100 unexpected instances and 100 events")
+			"a report may contain at most 500 deployments, 100 unexpected deployments, 100 events and 1000 volumes")
 	}
 	for _, d := range r.Deployments {
 		if err := d.Validate(); err != nil {
@@ -78,23 +79,28 @@ func (r Report) Validate() error {
 				MaxMessage)
 		}
 	}
-	return nil
+	var err error
+	for i, volume := range r.Volumes {
+		volume.validate(validator{err: &err}.index("volumes", i))
+	}
+	return err
 }
 
 // Validate returns an [Invalid] error for the first invalid field.
 func (r DeploymentReport) Validate() error {
 	switch r.State {
-	case DeploymentRunning, DeploymentStopped, DeploymentFailed, DeploymentRemoved:
+	case DeploymentRunning, DeploymentDegraded, DeploymentStopped, DeploymentRemoved,
+		DeploymentUnknown, DeploymentStarting, DeploymentFailed:
 	default:
 		return Errorf(Invalid,
-			"deployment %q: state must be running, stopped, failed or removed",
+			"deployment %q: state must be running, degraded, stopped, removed, unknown, starting or failed",
 			r.DeploymentID)
 	}
 	if len(r.Message) > MaxMessage {
 		return Errorf(Invalid, "deployment %q: message is longer than %d bytes", r.DeploymentID, MaxMessage)
 	}
 	if data, err := json.Marshal(r.Instances); err != nil || len(data) > MaxOutput {
-		return Errorf(Invalid, "deployment %q: instance has more than %d bytes", r.DeploymentID, MaxOutput)
+		return Errorf(Invalid, "deployment %q: instances has more than %d bytes", r.DeploymentID, MaxOutput)
 	}
 	return nil
 }

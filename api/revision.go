@@ -52,6 +52,14 @@ type ExportAppRequest struct {
 	Format string `query:"format" json:"-"`
 }
 
+// Validate returns an [Invalid] error for the first invalid field.
+func (r ExportAppRequest) Validate() error {
+	if r.Revision < 0 {
+		return Errorf(Invalid, "revision must be positive")
+	}
+	return oneOf("format", r.Format, "spec", "compose")
+}
+
 // AppExport holds either a spec or a Compose document. It is a valid request
 // body for [PutApp] and [DeployApp].
 type AppExport struct {
@@ -74,6 +82,14 @@ type DiffAppRequest struct {
 	From int64 `query:"from" json:"-"`
 	// Newer revision. Default: the latest.
 	To int64 `query:"to" json:"-"`
+}
+
+// Validate returns an [Invalid] error for the first invalid field.
+func (r DiffAppRequest) Validate() error {
+	if r.From < 0 || r.To < 0 {
+		return Errorf(Invalid, "from and to must be positive")
+	}
+	return nil
 }
 
 // AppDiff is the difference between two revisions.
@@ -110,6 +126,19 @@ type PlanAppRequest struct {
 	AppDefinition
 	// Preview a rollback to this revision, or to the previous one if 0.
 	RollbackTo *int64 `json:"rollback_to,omitempty"`
+}
+
+// Validate returns an [Invalid] error for the first invalid field.
+func (r PlanAppRequest) Validate() error {
+	switch {
+	case r.RollbackTo == nil:
+		return r.validate(r.App)
+	case *r.RollbackTo < 0:
+		return Errorf(Invalid, "rollback_to must be positive, or 0 for the previous revision")
+	case r.HasSpec() || r.Node != "" || len(r.Labels) > 0:
+		return Errorf(Invalid, "rollback_to cannot be combined with a spec or a placement")
+	}
+	return nil
 }
 
 // Plan describes the effect of a deploy, relative to what the nodes run now.
@@ -175,4 +204,21 @@ type UpdateAppEnvRequest struct {
 	Set map[string]string `json:"set,omitempty"`
 	// Names of variables to delete.
 	Unset []string `json:"unset,omitempty"`
+}
+
+// Validate returns an [Invalid] error for the first invalid field.
+func (r UpdateAppEnvRequest) Validate() error {
+	if len(r.Set) == 0 && len(r.Unset) == 0 {
+		return Errorf(Invalid, "nothing to change: specify set or unset")
+	}
+	var err error
+	v := validator{err: &err}
+	v.check(r.Service == "" || ValidServiceName(r.Service), "service", "invalid service name")
+	v.env("set", r.Set)
+	for _, name := range r.Unset {
+		v.env("unset", map[string]string{name: ""})
+		_, alsoSet := r.Set[name]
+		v.check(!alsoSet, "unset", "%s also appears in set", name)
+	}
+	return err
 }

@@ -2,7 +2,6 @@ package api
 
 import (
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -108,6 +107,8 @@ type Secret struct {
 	// Nodes that receive the set for `beckon-agent run`. Apps that use the set
 	// receive it regardless of this selector.
 	NodeSelector
+	// Names of the apps that may use the set. Omitted if any app may.
+	AllowedApps []string `json:"allowed_apps,omitempty"`
 	// Metadata of each value, sorted by name.
 	Values    []SecretValue `json:"values"`
 	CreatedAt time.Time     `json:"created_at"`
@@ -149,6 +150,9 @@ type SetSecretRequest struct {
 	// Local user allowed to read the set, in addition to root. An empty string
 	// restricts it to root.
 	AsUser *string `json:"as_user,omitempty"`
+	// Replaces the names of the apps that may use the set. An empty list allows
+	// any app.
+	AllowedApps *[]string `json:"allowed_apps,omitempty"`
 }
 
 // Validate returns an [Invalid] error for the first invalid field, never
@@ -158,8 +162,8 @@ func (r SetSecretRequest) Validate() error {
 	case !ValidName(r.Secret):
 		return Errorf(Invalid,
 			"secret set name must be 1 to 40 lowercase letters, digits or hyphens (example: db-main)")
-	case len(r.Values) == 0 && len(r.Unset) == 0 && r.NodeSelector == nil && r.AsUser == nil:
-		return Errorf(Invalid, "nothing to change: specify values, unset, node_selector or as_user")
+	case len(r.Values) == 0 && len(r.Unset) == 0 && r.NodeSelector == nil && r.AsUser == nil && r.AllowedApps == nil:
+		return Errorf(Invalid, "nothing to change: specify values, unset, node_selector, as_user or allowed_apps")
 	case r.AsUser != nil && *r.AsUser != "" && !isUserName(*r.AsUser):
 		return Errorf(Invalid, "as_user must be a local user name of at most 32 letters, digits, -, _ or .")
 	case len(r.Values) > 200:
@@ -185,21 +189,13 @@ func (r SetSecretRequest) Validate() error {
 			return Errorf(Invalid, "unset: %s also appears in values", name)
 		}
 	}
+	if r.AllowedApps != nil {
+		if err := validateAppNames("allowed_apps", *r.AllowedApps); err != nil {
+			return err
+		}
+	}
 	if r.NodeSelector != nil {
 		return r.NodeSelector.Validate()
-	}
-	return nil
-}
-
-// validateSets validates the secret set names in an app spec.
-func validateSets(names []string) error {
-	if len(names) > 20 {
-		return Errorf(Invalid, "secrets has %d items (maximum: 20)", len(names))
-	}
-	for i, name := range names {
-		if !ValidName(name) || slices.Contains(names[:i], name) {
-			return Errorf(Invalid, "secrets: invalid or duplicate secret set name %q", Truncate(name, 40))
-		}
 	}
 	return nil
 }

@@ -1,8 +1,13 @@
 package api
 
 import (
+	"cmp"
+	"fmt"
 	"maps"
+	"net"
+	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -126,4 +131,83 @@ func (s Service) Dependencies() map[string]Dependency {
 		all[name] = Dependency{Condition: all[name].Condition, Restart: true}
 	}
 	return all
+}
+
+// StartOrder returns the service names in a deterministic order in which each
+// service follows its [Service.Dependencies]. It returns an [Invalid] error for
+// a cycle or an undefined dependency.
+func (s AppSpec) StartOrder() (order []string, err error) {
+	var visit func(name string, dependents []string) error
+	visit = func(name string, dependents []string) error {
+		if slices.Contains(order, name) {
+			return nil
+		}
+		if i := slices.Index(dependents, name); i >= 0 {
+			return Errorf(Invalid, "services.%s.depends_on: dependency cycle: %s -> %s",
+				name, strings.Join(dependents[i:], " -> "), name)
+		}
+		for dependency := range sortedMap(s.Services[name].Dependencies()) {
+			if _, ok := s.Services[dependency]; !ok {
+				return Errorf(Invalid, "services.%s.depends_on: service %q is not defined", name, dependency)
+			}
+			if err := visit(dependency, append(dependents, name)); err != nil {
+				return err
+			}
+		}
+		order = append(order, name)
+		return nil
+	}
+	for _, name := range s.ServiceNames() {
+		if err := visit(name, nil); err != nil {
+			return nil, err
+		}
+	}
+	return order, nil
+}
+
+// InstanceConfig returns a deep copy of the service without the settings that
+// can change while its instances keep running. If the copies of two revisions
+// differ, the instances must be replaced.
+func (s Service) InstanceConfig() Service {
+	s.Replicas, s.DependsOn, s.Readiness = nil, nil, nil
+	s.MinReadyS, s.ReadyTimeoutS = 0, 0
+	s.PullPolicy, s.UpdateOrder = "", ""
+	return deepCopy(s)
+}
+
+// Address returns the node address of the port as HOST:PUBLISHED. The host is
+// 0.0.0.0 if the port is published on all interfaces.
+func (p Port) Address() string {
+	return net.JoinHostPort(cmp.Or(p.HostIP, "0.0.0.0"), strconv.Itoa(p.Published))
+}
+
+// String formats the port as `docker ps` does, such as 0.0.0.0:8080->80/tcp. A
+// published port that is yet to be assigned appears as "auto".
+func (p Port) String() string {
+	address := p.Address()
+	switch {
+	case p.Published == 0:
+		address = strings.TrimSuffix(address, "0") + "auto"
+	case p.PublishedEnd > p.Published:
+		address += "-" + strconv.Itoa(p.PublishedEnd)
+	}
+	return fmt.Sprintf("%s->%d/%s", address, p.Target, p.protocol())
+}
+
+func (p Port) protocol() string { return cmp.Or(p.Protocol, "tcp") }
+
+// fixed reports whether the port needs one particular port on the node.
+func (p Port) fixed() bool { return p.Published != 0 && p.PublishedEnd <= p.Published }
+
+// overlaps reports whether two fixed ports cannot both be bound.
+func (p Port) overlaps(other Port) bool {
+	if p.Published != other.Published || p.protocol() != other.protocol() {
+		return false
+	}
+	a, errA := netip.ParseAddr(p.HostIP)
+	b, errB := netip.ParseAddr(other.HostIP)
+	if errA != nil || errB != nil {
+		return true // at least one binds all interfaces
+	}
+	return a == b || a.Is4() == b.Is4() && (a.IsUnspecified() || b.IsUnspecified())
 }

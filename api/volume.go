@@ -21,6 +21,15 @@ type VolumeStatus struct {
 	InUse bool `json:"in_use"`
 }
 
+func (s VolumeStatus) validate(v validator) {
+	v.check(ValidName(s.App), "app", "invalid app name")
+	v.check(isVolumeKey(s.Key), "key", "must be 1 to 2048 bytes without control characters")
+	v.check(len(s.Location) <= MaxMessage, "location", "must be at most %d bytes", MaxMessage)
+	v.check(s.SizeBytes == nil || *s.SizeBytes >= 0, "size_bytes", "must not be negative")
+}
+
+func isVolumeKey(s string) bool { return s != "" && len(s) <= 2048 && isSingleLine(s) }
+
 // Volume is a volume as last reported by its node.
 type Volume struct {
 	ID     string `json:"id"`
@@ -50,7 +59,7 @@ type ListVolumesRequest struct {
 var DeleteVolume = Endpoint[DeleteVolumeRequest, AppCommands]{
 	Method: http.MethodDelete, Path: "/api/v1/volumes/{id}", Scope: ScopeDeploy,
 	AltStatuses: []int{http.StatusAccepted},
-	Errors:      []Code{NotFound, NodeInactive, TierTooLow, VolumeInUse},
+	Errors:      []Code{NotFound, NodeInactive, TierTooLow, VolumeInUse, CapabilityMissing},
 }
 
 // DeleteVolumeRequest identifies the volume to delete.
@@ -67,6 +76,9 @@ var RemoveVolume = Kind[RemoveVolumePayload, RemoveVolumeResult]{
 	timeout:  time.Hour,
 	recovery: RecoveryRerun,
 	lane:     func(p RemoveVolumePayload) string { return appLane(p.App) },
+	requires: func(RemoveVolumePayload) Requirements {
+		return Requirements{Capabilities: []string{CapabilityAppVolumes}}
+	},
 }
 
 // RemoveVolumePayload is the payload of a remove_volume command.
@@ -79,7 +91,7 @@ type RemoveVolumePayload struct {
 
 // Validate returns an [Invalid] error for the first invalid field.
 func (p RemoveVolumePayload) Validate() error {
-	if !ValidName(p.App) || p.Key == "" {
+	if !ValidName(p.App) || !isVolumeKey(p.Key) {
 		return Errorf(Invalid, "a valid app name and a volume key are required")
 	}
 	return nil

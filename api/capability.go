@@ -1,0 +1,49 @@
+package api
+
+import "slices"
+
+// Capabilities that an agent can declare in [Hello]. A capability describes what
+// the agent implements; its tier determines what it allows. See PROTOCOL.md,
+// "Compatibility".
+const (
+	// CapabilityConfigDigest means that the agent applies a [Config] and reports
+	// its digest in heartbeats.
+	CapabilityConfigDigest = "config-digest"
+	// CapabilityDiagnostics means that the agent runs the [Diagnostics] command.
+	CapabilityDiagnostics = "diagnostics"
+	// CapabilityReleaseInfo means that the agent reports how it was installed.
+	CapabilityReleaseInfo = "release-info"
+	// CapabilitySelfStats means that the agent reports its own resource usage.
+	CapabilitySelfStats = "self-stats"
+	// CapabilityLinkCapabilities means that the agent reports which nudge
+	// transport works on its network path.
+	CapabilityLinkCapabilities = "link-capabilities"
+	// CapabilityAppServices means that the agent understands apps that consist of
+	// services: it obtains an [AppSpec] from the ack, fails on any setting that it
+	// does not implement, and honors the services of a [ServicesPayload].
+	CapabilityAppServices = "app-services"
+	// CapabilityAppVolumes means that the agent deletes volumes on request.
+	CapabilityAppVolumes = "app-volumes"
+)
+
+// Capabilities returns the names of all capabilities in this version of the
+// protocol. The agent of the same release implements all of them.
+func Capabilities() []string {
+	return []string{
+		CapabilityConfigDigest, CapabilityDiagnostics, CapabilityReleaseInfo, CapabilitySelfStats,
+		CapabilityLinkCapabilities, CapabilityAppServices, CapabilityAppVolumes,
+	}
+}
+
+// MissingCapabilities returns the names in required that are not in declared.
+func MissingCapabilities(required, declared []string) []string {
+	return slices.DeleteFunc(slices.Clone(required), func(name string) bool {
+		return slices.Contains(declared, name)
+	})
+}
+
+// Requirements is what a node needs in order to run a particular command.
+type Requirements struct {
+	Tier         Tier
+	Capabilities []string
+}
