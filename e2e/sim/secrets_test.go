@@ -71,7 +71,7 @@ func TestSecretChangesReachNodes(t *testing.T) {
 			{"deleted", deleteMail, nil, []string{"second"}},
 			{"reassigned", set("db", "fifth", "web-1", "web-2"), []string{"fifth"}, []string{"fourth"}},
 		} {
-			time.Sleep(2 * time.Second) // minimum interval between document fetches
+			time.Sleep(2 * time.Second) // the agent rate-limits its requests for secrets
 			step.do()
 			time.Sleep(time.Second)
 			expectSecretsOnDisk(t, step.label, cfg, step.present, step.absent)

@@ -31,23 +31,24 @@ func TestDialLimitDuringOutage(t *testing.T) {
 	})
 }
 
-// A signed response has a timestamp with one-second resolution, taken between
-// sending and receiving. An offset consistent with that range is retained.
+// The server timestamps a signed response, to the second, while the request is
+// in flight. This bounds the offset between the server's and the agent's clocks.
+// The estimated offset changes only if it is outside those bounds.
 func TestClampOffset(t *testing.T) {
 	now := time.Date(2026, 12, 17, 9, 0, 0, 0, time.UTC)
 	l := &Link{cfg: Config{Clock: func() time.Time { return now }}}
 	sent := now.Add(-20 * time.Second) // a long poll
-	for _, c := range []struct{ known, signed, want time.Duration }{
+	for _, c := range []struct{ before, server, want time.Duration }{
 		{0, -time.Second, 0},
 		{0, time.Hour, time.Hour},
 		{time.Hour, time.Hour - 10*time.Second, time.Hour},
 		{time.Hour, -time.Hour, -time.Hour + 21*time.Second},
 		{300 * time.Millisecond, 0, 300 * time.Millisecond},
 	} {
-		l.offset = c.known
-		l.clampOffset(now.Add(c.signed), sent)
+		l.offset = c.before
+		l.clampOffset(now.Add(c.server), sent)
 		if l.offset != c.want {
-			t.Errorf("offset %v, response signed at %v: new offset = %v, want %v", c.known, c.signed, l.offset, c.want)
+			t.Errorf("offset %v, response signed at %v: new offset = %v, want %v", c.before, c.server, l.offset, c.want)
 		}
 	}
 }

@@ -196,8 +196,9 @@ func MissingResults(tx *store.Tx, nodeID string, hello bool) ([]string, error) {
 	if err != nil || !hello {
 		return ids, err
 	}
-	// The seq bounds limit the scan to about a month of one node's commands,
-	// and to none if there was no recent restore.
+	// A command's seq is roughly its creation time in Unix milliseconds (see
+	// nextSeq), and the timelines table has one row per restore. This selects
+	// commands from about the last month that predate a recent restore.
 	more, err := queryIDs(tx, `
 		c.state IN ('queued', 'delivered', 'lost', 'abandoned') AND c.result = '' AND c.late_result = ''
 		AND c.seq > $2 AND c.seq <= (SELECT COALESCE(MAX(started_at), 0) FROM timelines WHERE started_at > $3)`,

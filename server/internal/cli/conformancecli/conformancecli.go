@@ -51,7 +51,7 @@ and BECKON_AGENT_STATE set. See PROTOCOL.md, "Conformance".`,
 			&urfave.DurationFlag{
 				Name:  "timeout",
 				Value: time.Minute,
-				Usage: "Time limit for each rule: `DURATION` plus the 37.5s stream idle timeout",
+				Usage: "Maximum `DURATION` of each check, plus 37.5s so that an idle event stream can time out",
 			},
 			cmdline.OutputFlag(),
 		}, apiclient.Flags()...),
