@@ -9,6 +9,7 @@ set -euo pipefail
 # shellcheck source=scripts/env.sh
 source "$(dirname "${BASH_SOURCE[0]}")/env.sh"
 cd "$root"
+scripts/setup.sh bench
 
 dir=$(mktemp -d "${TMPDIR:-/tmp}/beckon-bench.XXXXXX")
 trap 'rm -rf "$dir"' EXIT

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs what a make target needs, if it is missing, and logs what it installs.
 #
-#   scripts/setup.sh demo|check|test|test-full [SUITE]|soak
+#   scripts/setup.sh demo|check|test|test-full [SUITE]|soak|bench
 set -euo pipefail
 # shellcheck source=scripts/env.sh
 source "$(dirname "${BASH_SOURCE[0]}")/env.sh"
@@ -67,24 +67,30 @@ need_sshd() {
 	install openssh-server
 }
 
-# need_proxies installs the proxies under test. A temporary policy-rc.d
-# prevents Debian from starting them as services.
+# need_proxies installs the proxies under test.
 need_proxies() {
 	need_packages ip=iproute2 nsenter=util-linux mitmdump=mitmproxy /usr/sbin/apache2=apache2-bin
-	local policy=/usr/sbin/policy-rc.d name missing=()
+	local name missing=()
 	for name in squid tinyproxy microsocks haproxy nginx caddy; do # package and binary name
 		[[ -e /usr/sbin/$name || -e /usr/bin/$name ]] || missing+=("$name")
 	done
 	[[ -e /usr/lib/nginx/modules/ngx_stream_module.so ]] || missing+=(libnginx-mod-stream)
 	((${#missing[@]})) || return 0
+	install_without_starting "${missing[@]}"
+}
+
+# install_without_starting is like install, but a temporary policy-rc.d prevents
+# Debian from starting the packages' services.
+install_without_starting() {
+	local policy=/usr/sbin/policy-rc.d
 	if [[ -e $policy ]] || ! can_be_root; then
-		install "${missing[@]}"
+		install "$@"
 		return
 	fi
 	printf '#!/bin/sh\nexit 101\n' | as_root tee "$policy" >/dev/null
 	as_root chmod 755 "$policy"
 	local failed=0
-	(install "${missing[@]}") || failed=1
+	(install "$@") || failed=1
 	as_root rm -f "$policy"
 	return "$failed"
 }
@@ -153,11 +159,58 @@ need_test_basics() {
 	need_packages gcc=gcc /usr/include/stdlib.h=libc6-dev curl=curl jq=jq openssl=openssl
 	"$root/scripts/postgres.sh" installed || need_packages /usr/lib/postgresql=postgresql
 	need_docker
+	need_packages ip=iproute2 nsenter=util-linux tini=tini
+	need_app_images
 }
+
+# debian_archive prints the URL of the Debian archive that apt is configured for.
+debian_archive() {
+	# shellcheck disable=SC2016 # apt expands the variable
+	apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p
+}
+
+# need_unpacked NAME RELEASE PACKAGE... unpacks the packages of a Debian release
+# into the directory NAME of the test cache, without installing them.
+need_unpacked() {
+	local dir=${XDG_CACHE_HOME:-$HOME/.cache}/beckon/packages/$1 release=$2
+	shift 2
+	[[ ! -d $dir ]] || return 0
+	local keyring=/usr/share/keyrings/debian-archive-keyring.gpg work archive deb
+	need_packages "$keyring=debian-archive-keyring"
+	[[ -n ${DEBIAN_MIRROR:-$(debian_archive)} ]] || as_root apt-get -qq update
+	archive=${DEBIAN_MIRROR:-$(debian_archive)}
+	[[ -n $archive ]] || die "apt has no Debian archive: set DEBIAN_MIRROR to the URL of one"
+	log "unpacking from Debian $release into $dir: $*"
+	mkdir -p "${dir%/*}"
+	work=$(mktemp -d "$dir.XXXXXX")
+	mkdir -p "$work/lists/partial" "$work/root"
+	echo "deb [signed-by=$keyring] $archive $release main" >"$work/sources.list"
+	local apt=(apt-get -qq -o "Dir::Etc::SourceList=$work/sources.list" -o Dir::Etc::SourceParts=/dev/null
+		-o "Dir::State::Lists=$work/lists" -o Dir::State::status=/dev/null -o "Dir::Cache=$work"
+		-o Acquire::Languages=none -o "APT::Sandbox::User=$(id -un)")
+	(cd "$work" && "${apt[@]}" update && "${apt[@]}" download "$@") || die "cannot download: $*"
+	for deb in "$work"/*.deb; do dpkg -x "$deb" "$work/root"; done
+	mv "$work/root" "$dir"
+	rm -rf "$work"
+}
+
+# need_app_images installs the software from which the app tests build images.
+need_app_images() {
+	need_packages busybox=busybox redis-cli=redis-tools
+	[[ -e /usr/sbin/nginx ]] || install_without_starting nginx
+}
+
+# need_compose provides Docker Compose v2, which Debian 12 lacks.
+need_compose() { need_unpacked compose trixie docker-compose; }
 
 # need_suite installs the additional packages of one suite in e2e.
 need_suite() {
 	case $1 in
+	app)
+		need_compose
+		need_unpacked docker26 trixie docker.io
+		need_packages podman=podman /usr/lib/podman/netavark=netavark /usr/lib/podman/aardvark-dns=aardvark-dns
+		;;
 	proxy) need_proxies ;;
 	security)
 		need_sshd
@@ -190,11 +243,15 @@ main() {
 		need_test_basics
 		need_proxies
 		;;
+	bench)
+		need_test_basics
+		need_compose
+		;;
 	check)
 		need_packages shellcheck=shellcheck
 		;;
 	*)
-		die "unknown target \"$1\" (must be demo, check, test, test-full or soak)"
+		die "unknown target \"$1\" (must be demo, check, test, test-full, soak or bench)"
 		;;
 	esac
 }

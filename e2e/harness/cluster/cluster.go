@@ -16,6 +16,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
+	"github.com/beckon-fleet/beckon/e2e/harness/netns"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
@@ -180,6 +181,8 @@ type Node struct {
 	ID, Name string
 	State    string // the agent's state directory
 	Process  *proc.Process
+	Network  *netns.Namespace // namespace to run the agent in; nil means the host's
+	Env      []string         // additional environment of the agent
 
 	cluster   *Cluster
 	faultFile string
@@ -244,10 +247,14 @@ func (n *Node) StartNoWait() {
 func (n *Node) run(logName string, args ...string) *proc.Process {
 	t := n.cluster.t
 	t.Helper()
-	p, err := proc.Start(proc.Spec{
+	spec := proc.Spec{
 		Name: n.Name + "-" + logName, LogDir: n.cluster.logDir, Path: filepath.Join(n.cluster.BinDir, "beckon-agent"),
-		Args: append(args, "--state", n.State), Env: proc.Environ("BECKON_FAULT=" + n.faultFile),
-	})
+		Args: append(args, "--state", n.State), Env: append(proc.Environ(n.Env...), "BECKON_FAULT="+n.faultFile),
+	}
+	if n.Network != nil {
+		spec = n.Network.Enter(spec)
+	}
+	p, err := proc.Start(spec)
 	if err != nil {
 		t.Fatal(err)
 	}
