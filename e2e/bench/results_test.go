@@ -64,7 +64,7 @@ func (t *resultTable) print(out io.Writer) {
 	for _, r := range t.rows {
 		ratio := "-"
 		if r.baseline > 0 {
-			ratio = strconv.FormatFloat(r.ratio(), 'f', 1, 64)
+			ratio = strconv.FormatFloat(r.ratio(), 'f', 2, 64)
 		}
 		fmt.Fprintf(w, "%s\t%s %s\t%s %s\t%s\t%s\n",
 			r.name, formatValue(r.value), r.unit, formatValue(r.baseline), r.unit, ratio, r.baselineName)
