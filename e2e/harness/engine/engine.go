@@ -75,7 +75,7 @@ func (e *Engine) Start() {
 	// An empty /run hides the host's containerd and the previous run's state.
 	const setup = `mount -t tmpfs run /run && mount -t tmpfs shm /dev/shm && exec tini -- "$@"`
 	p, err := proc.Start(e.Network.Enter(proc.Spec{
-		Name: "engine", LogDir: e.dir, Path: "unshare", Env: proc.Environ(env...),
+		Name: "engine", LogDir: e.dir, Path: "unshare", Env: proc.Environ(append(env, "NO_PROXY=*")...),
 		Args: append([]string{"--pid", "--kill-child", "--mount-proc", "sh", "-c", setup, "sh"}, command...),
 	}))
 	if err != nil {
@@ -102,7 +102,7 @@ network_backend = "netavark"
 // and additional environment.
 func (e *Engine) command() (args, env []string) {
 	path, data := filepath.Join(e.dir, "config"), filepath.Join(e.dir, "data")
-	config := "{}"
+	config := fmt.Sprintf(`{"insecure-registries": ["%s/32"]}`, e.Network.GatewayIP)
 	args = []string{"dockerd", "--config-file", path, "--host", e.Host, "--data-root", data, "--dns", "127.0.0.1"}
 	switch e.kind {
 	case Docker26:

@@ -1,0 +1,3 @@
+// Package app tests Compose apps end to end, with real software on private
+// container engines.
+package app

@@ -1,0 +1,4 @@
+services:
+  base:
+    image: example.test/busybox:${TAG}
+    restart: unless-stopped
