@@ -15,7 +15,7 @@ import (
 // A subpackage belongs to its parent. Add each new package here.
 var layers = map[string][][]string{
 	"server": {
-		{"store", "stream", "trace", "metric", "pki", "nudge"},
+		{"store", "stream", "trace", "metric", "pki", "nudge", "compose"},
 		{"event", "audit", "idempotency"},
 		{"auth", "file", "rest"},
 		{"presence"},
@@ -83,10 +83,12 @@ var moduleImporters = map[string][]string{
 	"github.com/pires/go-proxyproto":      {"server"},
 	"github.com/prometheus/client_golang": {"server/internal/metric"},
 	"github.com/r3labs/sse/v2":            {"server/internal/nudge", "agent/internal/link"},
+	"github.com/sirupsen/logrus":          {"server/internal/compose"},
+	"github.com/compose-spec/compose-go":  {"server/internal/compose"},
 	"github.com/urfave/cli/v2":            cliPackages,
 	"go.etcd.io/bbolt":                    {"agent/internal/journal", "e2e/bench"},
 	"go.opentelemetry.io/otel":            {"server/internal/trace"},
-	"go.yaml.in/yaml":                     {"schema/generate"},
+	"go.yaml.in/yaml":                     {"schema/generate", "server/internal/compose"},
 	"golang.org/x/crypto":                 {"api/seal", "server/internal/access", "e2e/security"},
 	"golang.org/x/sys": {
 		"agent/internal/hostinfo", "agent/internal/process", "agent/internal/localapi",

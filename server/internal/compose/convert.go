@@ -1,0 +1,173 @@
+package compose
+
+import (
+	"maps"
+	"path"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/consts"
+	"github.com/compose-spec/compose-go/v2/loader"
+	"github.com/compose-spec/compose-go/v2/schema"
+	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/compose-spec/compose-go/v2/validation"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// converter turns a model into a project.
+type converter struct {
+	*report
+	env types.Mapping
+	// dir is the absolute project directory, or "" for a self-contained document.
+	dir          string
+	allowMissing bool
+
+	spec        api.AppSpec
+	disabled    map[string]bool // services whose profiles are not enabled
+	sources     []localSource
+	inlineBytes int
+}
+
+// isLocal reports whether the project may refer to local files.
+func (c *converter) isLocal() bool { return c.dir != "" }
+
+// convert consumes model. The result is usable only if no problem was reported.
+func (c *converter) convert(model map[string]any, profiles []string) *Project {
+	services := asMap(model["services"])
+	c.selectProfiles(services, profiles)
+	if len(services) == 0 || len(services) > api.MaxServices {
+		c.refuse("services", "an app needs 1 to %d services; found %d, and %d in disabled profiles",
+			api.MaxServices, len(services), len(c.disabled))
+	}
+	c.checkKeys(model, "", "")
+	if len(services) > api.MaxServices || !c.checkTypes(model) {
+		return nil
+	}
+
+	var ext projectExtension
+	c.decode(extensionKey, model[extensionKey], &ext)
+	c.spec = api.AppSpec{Services: map[string]api.Service{}, Files: map[string]api.FileSource{}}
+	for key, u := range ext.Files {
+		c.spec.Files[path.Clean(key)] = api.FileSource{Archive: u.archive(), SingleFile: u.SingleFile}
+	}
+	c.convertServices(services)
+	c.spec.Volumes = c.volumes(model["volumes"])
+	c.spec.Networks = c.networks(model["networks"])
+	c.spec.Configs = c.inlineFiles("configs", api.MountConfig, model)
+	c.spec.SecretFiles = c.inlineFiles("secrets", api.MountSecret, model)
+	p := &Project{
+		Name:      appName(c.env[consts.ComposeProjectName]),
+		Placement: api.Placement{Node: ext.Placement.Node, Labels: api.Labels(ext.Placement.Labels)},
+		Uploads:   c.resolveSources(),
+	}
+	if p.Name == "" {
+		c.refuse("name", "the project has no usable name; set this key or specify an app name")
+	}
+	// After a problem the spec is incomplete, and validating it would mislead.
+	if len(c.problems) == 0 {
+		p.Spec = Normalize(c.spec)
+		c.validate(p)
+	}
+	return p
+}
+
+// selectProfiles deletes the services that are not enabled, so that their keys
+// and files do not matter.
+func (c *converter) selectProfiles(services map[string]any, profiles []string) {
+	if len(profiles) == 0 {
+		profiles = splitList(c.env[consts.ComposeProfiles])
+	}
+	c.disabled = map[string]bool{}
+	for name, raw := range services {
+		var s types.ServiceConfig
+		ok := c.decode("services."+name+".profiles", asMap(raw)["profiles"], &s.Profiles)
+		if ok && !s.HasProfile(profiles) {
+			c.disabled[name] = true
+			delete(services, name)
+		}
+	}
+}
+
+// checkTypes reports whether the model matches the Compose schema. It checks
+// each service separately, because the library reports one error per call.
+func (c *converter) checkTypes(model map[string]any) bool {
+	rest := maps.Clone(model)
+	parts := []map[string]any{rest}
+	for name, service := range asMap(model["services"]) {
+		delete(rest, "services")
+		parts = append(parts, map[string]any{"services": map[string]any{name: service}})
+	}
+	before := len(c.problems)
+	for _, part := range parts {
+		err := schema.Validate(part)
+		if err == nil {
+			// The library does not know keep_existing, so inlineFile checks these.
+			delete(part, "configs")
+			delete(part, "secrets")
+			err = validation.Validate(part)
+		}
+		if err != nil {
+			c.problems = append(c.problems, err.Error())
+		}
+	}
+	return len(c.problems) == before
+}
+
+// decode stores a value of the model in target and reports whether it fit.
+func (c *converter) decode(at string, value, target any) bool {
+	_, err := catchPanic(func() (any, error) { return nil, loader.Transform(value, target) })
+	if err != nil {
+		// The decoder returns a heading, a blank line and a line for each field.
+		parts := strings.SplitN(err.Error(), "\n\n", 2)
+		for line := range strings.SplitSeq(parts[len(parts)-1], "\n") {
+			c.refuse(at, "%s", strings.TrimPrefix(line, "'' "))
+		}
+	}
+	return err == nil
+}
+
+func (c *converter) volumes(raw any) map[string]api.VolumeSpec {
+	var configs types.Volumes
+	c.decode("volumes", raw, &configs)
+	volumes := map[string]api.VolumeSpec{}
+	for key, v := range configs {
+		if strings.Contains(v.DriverOpts["o"], "bind") && !path.IsAbs(v.DriverOpts["device"]) {
+			c.refuse("volumes."+key+".driver_opts.device",
+				"must be an absolute path on the node; to upload a directory, use a bind mount")
+		}
+		volumes[key] = api.VolumeSpec{
+			Name: v.Name, External: bool(v.External),
+			Driver: v.Driver, DriverOpts: v.DriverOpts, Labels: v.Labels,
+		}
+	}
+	return volumes
+}
+
+func (c *converter) networks(raw any) map[string]api.NetworkSpec {
+	var configs types.Networks
+	c.decode("networks", raw, &configs)
+	networks := map[string]api.NetworkSpec{}
+	for key, n := range configs {
+		network := api.NetworkSpec{
+			Name: n.Name, External: bool(n.External),
+			Driver: n.Driver, DriverOpts: n.DriverOpts, Labels: n.Labels,
+			Internal: n.Internal, Attachable: n.Attachable, EnableIPv6: deref(n.EnableIPv6),
+		}
+		for _, pool := range n.Ipam.Config {
+			network.Subnets = append(network.Subnets, api.Subnet{
+				CIDR: pool.Subnet, Gateway: pool.Gateway, IPRange: pool.IPRange,
+				AuxAddresses: pool.AuxiliaryAddresses,
+			})
+		}
+		networks[key] = network
+	}
+	return networks
+}
+
+// deref returns *p, or the zero value if p is nil.
+func deref[T any](p *T) (value T) {
+	if p != nil {
+		return *p
+	}
+	return value
+}

@@ -1,0 +1,149 @@
+package compose
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/loader"
+	"github.com/compose-spec/compose-go/v2/template"
+	"github.com/compose-spec/compose-go/v2/types"
+	"go.yaml.in/yaml/v4"
+)
+
+// Limits on an untrusted document, after expanding aliases and variables.
+const (
+	maxExpandedBytes = 8 << 20
+	maxNodes         = 100_000
+	maxDepth         = 32
+	maxMappingKeys   = 2000
+	maxKeyBytes      = 1024
+)
+
+var errTooLarge = errors.New("the document is too large after expanding aliases and variables")
+
+// LoadDocument loads a self-contained Compose document from an untrusted source.
+// It never accesses the file system, the process environment or the network:
+// variables is the entire environment, and keys that refer to files are refused.
+// If name is empty, the document must have one. Errors are as for [LoadFiles].
+func LoadDocument(
+	ctx context.Context, name, document string, variables map[string]string,
+) (*Project, error) {
+	return withLibrary(ctx, func(r *report) (*Project, error) {
+		if err := errors.Join(checkName(name), checkYAML(document)); err != nil {
+			return nil, err
+		}
+		// The library gets the variables only through the interpolator, which
+		// bounds their expansion. It stores the project name in Environment.
+		details := types.ConfigDetails{
+			ConfigFiles: []types.ConfigFile{{Filename: "the document", Content: []byte(document)}},
+			Environment: types.Mapping{},
+		}
+		model, err := loadModel(ctx, details, func(o *loader.Options) {
+			o.SetProjectName(name, name != "")
+			// Skipped keys remain in the model, where checkKeys refuses them.
+			o.SkipInclude, o.SkipExtends = true, true
+			o.Interpolate.Substitute = (&interpolator{variables: variables}).substitute
+		})
+		if err != nil {
+			return nil, err
+		}
+		c := converter{report: r, env: details.Environment.Merge(variables)}
+		return c.convert(model, nil), nil
+	})
+}
+
+// interpolator substitutes variables with a bound on the total work.
+type interpolator struct {
+	variables map[string]string
+	bytes     int
+}
+
+func (in *interpolator) substitute(value string, builtin template.Mapping) (string, error) {
+	if in.bytes > maxExpandedBytes {
+		return "", nil // The load has already failed.
+	}
+	// The library rescans the rest of the line for each reference.
+	for line := range strings.Lines(value) {
+		in.bytes += len(line) * strings.Count(strings.ReplaceAll(line, "$$", ""), "${")
+	}
+	if in.bytes > maxExpandedBytes {
+		return "", errTooLarge
+	}
+	result, err := substitute(value, func(name string) (string, bool) {
+		found, ok := builtin(name)
+		if !ok {
+			found, ok = in.variables[name]
+		}
+		if in.bytes += len(found); in.bytes > maxExpandedBytes {
+			return "", true
+		}
+		return found, ok
+	})
+	if in.bytes > maxExpandedBytes {
+		return "", errTooLarge
+	}
+	return result, err
+}
+
+// checkYAML checks that text is a single YAML document that is cheap to decode.
+func checkYAML(text string) error {
+	decoder := yaml.NewDecoder(strings.NewReader(text))
+	var root yaml.Node
+	if err := decoder.Decode(&root); errors.Is(err, io.EOF) {
+		return errors.New("the Compose document is empty")
+	} else if err != nil {
+		return fmt.Errorf("parse the Compose document: %w", err)
+	}
+	if err := decoder.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
+		return errors.New("expected a single YAML document; merge the parts separated by ---")
+	}
+	return new(yamlSize).add(&root, 0)
+}
+
+// yamlSize is the size of a YAML tree with its aliases expanded.
+type yamlSize struct{ nodes, bytes int }
+
+func (s *yamlSize) add(n *yaml.Node, depth int) error {
+	s.nodes++
+	s.bytes += len(n.Value)
+	if s.nodes > maxNodes || s.bytes > maxExpandedBytes || depth > maxDepth {
+		return errTooLarge
+	}
+	switch n.Kind {
+	case yaml.AliasNode:
+		return s.add(n.Alias, depth+1)
+	case yaml.MappingNode:
+		if err := checkMapping(n); err != nil {
+			return err
+		}
+	}
+	for _, child := range n.Content {
+		if err := s.add(child, depth+1); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkMapping protects the decoder, which compares every pair of keys and
+// creates an error for each match.
+func checkMapping(n *yaml.Node) error {
+	if len(n.Content) > 2*maxMappingKeys {
+		return fmt.Errorf("line %d: mapping has more than %d keys", n.Line, maxMappingKeys)
+	}
+	seen := map[string]bool{}
+	for i := 0; i < len(n.Content); i += 2 {
+		key := n.Content[i]
+		if key.Kind != yaml.ScalarNode || len(key.Value) > maxKeyBytes {
+			return fmt.Errorf("line %d: a key must be a string of at most %d bytes", key.Line, maxKeyBytes)
+		}
+		if seen[key.Value] {
+			return fmt.Errorf("line %d: duplicate key %q", key.Line, key.Value)
+		}
+		seen[key.Value] = true
+	}
+	return nil
+}

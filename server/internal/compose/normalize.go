@@ -1,0 +1,143 @@
+package compose
+
+import (
+	"cmp"
+	"maps"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// Normalize returns an equivalent copy of spec without the distinctions that a
+// Compose file cannot express, such as an explicit default protocol, duplicate
+// list items and unused declarations. Normalizing a spec before storing it
+// ensures that deploying its export changes nothing.
+func Normalize(spec api.AppSpec) api.AppSpec {
+	spec = spec.Clone()
+	networks := map[string]bool{}
+	for name, s := range spec.Services {
+		normalizeService(&s)
+		spec.Services[name] = s
+		for key := range s.Attachments() {
+			networks[key] = true
+		}
+	}
+	spec.Networks = retain(spec.Networks, networks)
+	spec.Volumes = retain(spec.Volumes, mountedKeys(spec, api.MountVolume))
+	spec.Files = retain(spec.Files, mountedKeys(spec, api.MountFile))
+	spec.Configs = retain(spec.Configs, mountedKeys(spec, api.MountConfig))
+	spec.SecretFiles = retain(spec.SecretFiles, mountedKeys(spec, api.MountSecret))
+	// The settings of an external resource are not Beckon's to apply.
+	for key, v := range spec.Volumes {
+		if v.External {
+			spec.Volumes[key] = api.VolumeSpec{External: true, Name: cmp.Or(v.Name, key)}
+		}
+	}
+	for key, n := range spec.Networks {
+		if n.External {
+			spec.Networks[key] = api.NetworkSpec{External: true, Name: cmp.Or(n.Name, key)}
+		}
+	}
+	return spec
+}
+
+func mountedKeys(spec api.AppSpec, kind api.MountType) map[string]bool {
+	keys := map[string]bool{}
+	for m := range mountsOf(spec, kind) {
+		key := m.Source
+		if kind == api.MountFile {
+			key, _ = spec.FileKey(m.Source)
+		}
+		keys[key] = true
+	}
+	return keys
+}
+
+func retain[V any](m map[string]V, keys map[string]bool) map[string]V {
+	maps.DeleteFunc(m, func(key string, _ V) bool { return !keys[key] })
+	if len(m) == 0 {
+		return nil
+	}
+	return m
+}
+
+func normalizeService(s *api.Service) {
+	for name, d := range s.DependsOn {
+		d.Condition = cmp.Or(d.Condition, api.ServiceStarted)
+		s.DependsOn[name] = d
+	}
+	for i := range s.Ports {
+		if s.Ports[i].Protocol == "tcp" {
+			s.Ports[i].Protocol = ""
+		}
+	}
+	s.Ports = unique(s.Ports)
+	for key, n := range s.Networks {
+		n.Aliases = unique(n.Aliases)
+		s.Networks[key] = n
+	}
+	implicit := *s
+	implicit.Networks = nil
+	if reflect.DeepEqual(s.Networks, implicit.Attachments()) {
+		s.Networks = nil
+	}
+	// The library parses CPU limits with single precision.
+	cores := strconv.FormatFloat(s.Resources.CPUCores, 'g', -1, 32)
+	s.Resources.CPUCores, _ = strconv.ParseFloat(cores, 64)
+	normalizeMounts(s.Mounts)
+	normalizeContainer(&s.Container)
+}
+
+func normalizeMounts(mounts []api.Mount) {
+	for i := range mounts {
+		m := &mounts[i]
+		m.CreateHostPath = m.CreateHostPath && m.Type == api.MountBind
+		switch m.Type {
+		case api.MountConfig, api.MountSecret:
+			m.ReadOnly = true
+		case api.MountTmpfs:
+			if deref(m.Mode) == 0 {
+				m.Mode = nil
+			}
+		}
+	}
+	// Compose lists volumes, configs and secrets separately.
+	rank := map[api.MountType]int{api.MountConfig: 1, api.MountSecret: 2}
+	slices.SortStableFunc(mounts, func(a, b api.Mount) int { return rank[a.Type] - rank[b.Type] })
+}
+
+func normalizeContainer(o *api.ContainerOptions) {
+	for _, list := range []*[]string{
+		&o.GroupAdd, &o.Expose, &o.DNS, &o.DNSSearch, &o.DNSOpt, &o.ExtraHosts,
+		&o.CapAdd, &o.CapDrop, &o.SecurityOpt, &o.DeviceCgroupRules,
+	} {
+		*list = unique(*list)
+	}
+	slices.SortStableFunc(o.ExtraHosts, func(a, b string) int {
+		a, _, _ = strings.Cut(a, ":")
+		b, _, _ = strings.Cut(b, ":")
+		return strings.Compare(a, b)
+	})
+	for i := range o.Devices {
+		d := &o.Devices[i]
+		d.Target, d.Permissions = cmp.Or(d.Target, d.Source), cmp.Or(d.Permissions, "rwm")
+	}
+	o.Devices = unique(o.Devices)
+	for i := range o.DeviceRequests {
+		r := &o.DeviceRequests[i]
+		r.Capabilities, r.DeviceIDs = unique(r.Capabilities), unique(r.DeviceIDs)
+	}
+}
+
+// unique removes repeated items in place and preserves the order.
+func unique[T comparable](list []T) []T {
+	seen := map[T]bool{}
+	return slices.DeleteFunc(list, func(item T) bool {
+		repeated := seen[item]
+		seen[item] = true
+		return repeated
+	})
+}

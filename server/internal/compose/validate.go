@@ -1,0 +1,84 @@
+package compose
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// validate checks the project as the server will after its uploads are attached.
+func (c *converter) validate(p *Project) {
+	spec := p.Spec.Clone()
+	for key := range p.Uploads {
+		source := spec.Files[key]
+		source.Archive = &api.Archive{FileID: "pending"}
+		spec.Files[key] = source
+	}
+	if err := spec.Validate(); err != nil {
+		detail := api.AsError(err).Detail
+		field, _, _ := strings.Cut(detail, ": ")
+		c.problems = append(c.problems, composeKey(spec, field)+detail[len(field):])
+	}
+	if err := p.Placement.Validate(); err != nil {
+		c.refuse("x-beckon.placement", "%s", api.AsError(err).Detail)
+	}
+}
+
+// The Compose keys of spec fields that have different names, by path prefix.
+var (
+	topLevelKeys = [][2]string{{"secret_files", "secrets"}, {"files", "x-beckon.files"}}
+	serviceKeys  = [][2]string{
+		{"env", "environment"},
+		{"health_check", "healthcheck"},
+		{"max_restarts", "restart"},
+		{"mounts", "volumes"},
+		{"replicas", "deploy.replicas"},
+		{"update_order", "deploy.update_config.order"},
+		{"archive", "x-beckon.archive"},
+		{"job", "x-beckon.job"},
+		{"min_ready", "x-beckon.min_ready"},
+		{"readiness", "x-beckon.readiness"},
+		{"ready_timeout", "x-beckon.ready_timeout"},
+		{"secrets", "x-beckon.secrets"},
+		{"container.name", "container_name"},
+		{"container.device_requests", "deploy.resources.reservations.devices"},
+		{"container.", ""},
+		{"resources.cpu_cores", "cpus"},
+		{"resources.mem_bytes", "mem_limit"},
+		{"resources.mem_swap", "memswap_limit"},
+		{"resources.pids", "pids_limit"},
+		{"resources.", ""},
+	}
+)
+
+var (
+	serviceField = regexp.MustCompile(`^(services\.([^.]+)\.)((?:mounts\[(\d+)\])?(.*))$`)
+	unitSuffix   = regexp.MustCompile(`_(s|ms|bytes)$`)
+)
+
+// composeKey translates the path of a spec field to a Compose key.
+func composeKey(spec api.AppSpec, field string) string {
+	m := serviceField.FindStringSubmatch(field)
+	if m == nil {
+		field = strings.NewReplacer(".subnets[", ".ipam.config[", "].cidr", "].subnet").Replace(field)
+		return replacePrefix(field, topLevelKeys)
+	}
+	prefix, mounts := m[1], spec.Services[m[2]].Mounts
+	if i, err := strconv.Atoi(m[4]); err == nil && i < len(mounts) {
+		if kind := mounts[i].Type; kind == api.MountConfig || kind == api.MountSecret {
+			return prefix + string(kind) + "s." + mounts[i].Source + m[5]
+		}
+	}
+	return prefix + unitSuffix.ReplaceAllString(replacePrefix(m[3], serviceKeys), "")
+}
+
+func replacePrefix(s string, replacements [][2]string) string {
+	for _, r := range replacements {
+		if rest, ok := strings.CutPrefix(s, r[0]); ok {
+			return r[1] + rest
+		}
+	}
+	return s
+}
