@@ -278,6 +278,9 @@ var GetCommand = Endpoint[CommandRequest, CommandStatus]{
 // CommandRequest identifies a command.
 type CommandRequest struct {
 	ID string `path:"id" json:"-"`
+	// Seconds to wait for the command to finish, in the form wait=30 (RFC 7240).
+	// Values above 60 are treated as 60. Default: do not wait.
+	Wait Wait `header:"Prefer" json:"-"`
 }
 
 // CancelCommand cancels an unacked command, guaranteeing that it never runs. It

@@ -22,7 +22,14 @@ func (s *Service) Get(ctx context.Context, req api.CommandRequest) (status api.C
 		status, err = s.status(tx, c)
 		return err
 	})
-	return status, err
+	if err != nil || req.Wait == 0 || status.State.Terminal() {
+		return status, err
+	}
+	statuses, err := s.Await(ctx, []string{req.ID}, req.Wait.Duration())
+	if err != nil {
+		return status, err
+	}
+	return statuses[0], nil
 }
 
 // List implements [api.ListCommands].
