@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs Beckon on one machine: builds it, starts a server, joins an agent as node
-# web-1 and deploys a small web app. The app runs as a container, or as a process
-# if Docker is unavailable. Ctrl-C stops the demo and removes what it created.
+# web-1 and deploys scripts/demoweb/compose.yaml. Without Docker, it runs the web
+# service as a process instead. Ctrl-C stops the demo and removes what it created.
 #
 #   DEMO_ONCE=1            exit as soon as the app responds (status 1 on failure)
 #   DEMO_RUNTIME=process   run the app as a process even if Docker is available
@@ -29,13 +29,17 @@ stop() {
 # remove_app removes the app. The server and the agent must still be running.
 remove_app() {
 	[[ -n $node_id ]] || return 0
-	timeout 30 bin/beckon app remove "$app" --timeout 20s
+	timeout 30 bin/beckon app remove "$app" --volumes --timeout 20s
 }
 
-# remove_containers removes the containers created by the demo's agent.
-remove_containers() {
+# remove_docker_resources removes whatever was created by the demo's agent.
+remove_docker_resources() {
 	[[ -n $node_id && $runtime == docker ]] || return 0
 	timeout 30 docker ps -aq --filter "label=beckon.node=$node_id" | xargs -r timeout 60 docker rm -f -v
+	local kind
+	for kind in network volume; do
+		timeout 30 docker "$kind" ls -q --filter "label=beckon.node=$node_id" | xargs -r timeout 60 docker "$kind" rm
+	done
 }
 
 # remove_image removes the image, and the latest tag if it still points to it.
@@ -55,7 +59,7 @@ cleanup() {
 	if ((code == 1)) && [[ -n $dir ]]; then show_logs; fi
 	remove_app >/dev/null 2>&1
 	stop "$agent"
-	remove_containers >/dev/null 2>&1
+	remove_docker_resources >/dev/null 2>&1
 	stop "$server"
 	remove_image >/dev/null 2>&1
 	[[ -z $dir ]] || rm -rf "$dir"
@@ -152,23 +156,29 @@ build_app() {
 # registry. The README examples use the latest tag.
 build_image() {
 	image=beckon-demo:${dir##*.}
-	tar -C "$dir/app" -c demoweb |
+	mkdir "$dir/app/data" # a volume mounted here inherits the owner
+	tar -C "$dir/app" --owner 65534 --group 65534 -c demoweb data |
 		docker import --change 'ENTRYPOINT ["/demoweb"]' --change 'EXPOSE 8080' \
 			--change 'USER 65534:65534' - "$image" >/dev/null
 	docker tag "$image" beckon-demo:latest
 }
 
 deploy() {
-	local create_args=(app put "$app" --image "$image")
-	[[ $runtime == docker ]] || create_args=(app push "$app" "$dir/app" --command ./demoweb)
-	log "deploying app $app as a ${runtime/docker/container}"
-	bin/beckon "${create_args[@]}" --port 8080 --node "$node" --min-ready 2s \
-		--env "NODE=$node" --env "APP=$app" >>"$dir/cli.log" 2>&1 || die "cannot create the app"
-	bin/beckon deploy "$app" --timeout 2m >>"$dir/cli.log" 2>&1 || die "deployment failed"
-	local publish
-	publish=$(bin/beckon deployment list --app "$app" -o json | jq -r '.items[0].instance.publish')
-	url=http://$publish
-	wait_for 20 http_get "$url" || die "the app is running but does not respond at $url"
+	if [[ $runtime == docker ]]; then
+		log "running: beckon deploy -f scripts/demoweb/compose.yaml --node $node"
+		DEMO_IMAGE=$image bin/beckon deploy -f scripts/demoweb/compose.yaml --node "$node" --timeout 2m ||
+			die "deployment failed"
+	else
+		log "deploying app $app as a process"
+		bin/beckon app push "$app" "$dir/app" --command ./demoweb --port 8080 --node "$node" \
+			--env "NODE=$node" --env "APP=$app" >>"$dir/cli.log" 2>&1 || die "cannot create the app"
+		bin/beckon deploy "$app" --timeout 2m || die "deployment failed"
+	fi
+	url=$(bin/beckon deployment list --app "$app" -o json |
+		jq -r '.items[0].instances[].ports[]? | "http://\(.host_ip):\(.published)"')
+	local page
+	page=$(http_get "$url") || die "the app is running but does not respond at $url"
+	[[ $runtime != docker || $page == *'<dt>Visits</dt><dd>1</dd>'* ]] || die "the app did not count the visit"
 }
 
 # ack_latency_ms prints the time from queuing the deploy command to its ack.
@@ -189,7 +199,7 @@ summary() {
 		  Latency   the agent acknowledged the command after $1 ms
 
 		  More      in another terminal: source $dir/env
-		            then beckon status, beckon logs $app, or the README's curl examples
+		            then beckon app show $app, beckon logs $app, or the README's curl examples
 		  Data      $dir/server and $dir/agent
 		  Logs      $dir/server.log and $dir/agent.log
 		  Binaries  $root/bin/beckon and $root/bin/beckon-agent

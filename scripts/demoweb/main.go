@@ -1,5 +1,6 @@
 // Command demoweb is the app deployed by make demo. It serves one page that
-// shows the app and node names from its environment.
+// shows the app and node names from its environment. With COUNTER_FILE set, it
+// also counts visits for other instances, which find it through COUNTER_URL.
 package main
 
 import (
@@ -57,7 +58,7 @@ func run(ctx context.Context, getenv func(string) string) error {
 	return nil
 }
 
-// handler serves the page at / and returns 404 for other paths.
+// handler serves the page at / and, if enabled, the counter at /visits.
 func handler(getenv func(string) string) http.Handler {
 	tmpl := template.Must(template.New("page").Parse(page))
 	started := time.Now().UTC()
@@ -68,6 +69,9 @@ func handler(getenv func(string) string) http.Handler {
 			fmt.Fprintln(os.Stderr, "demoweb: write page:", err)
 		}
 	})
+	if path := getenv("COUNTER_FILE"); path != "" {
+		mux.Handle("POST /visits", counterHandler(path))
+	}
 	return mux
 }
 
@@ -89,6 +93,7 @@ func newPageData(getenv func(string) string, started time.Time) pageData {
 	for _, f := range []field{
 		{"Node", getenv("NODE")},
 		{"App", getenv("APP")},
+		{"Visits", countVisit(getenv("COUNTER_URL"))},
 		{"Instance", hostname},
 		{"Started", started.Format("2006-01-02 15:04:05 UTC")},
 	} {

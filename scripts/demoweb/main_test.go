@@ -62,3 +62,17 @@ func TestListenAddress(t *testing.T) {
 		}
 	}
 }
+
+func TestVisitsSurviveARestartOfTheCounter(t *testing.T) {
+	env := map[string]string{"COUNTER_FILE": t.TempDir() + "/visits"}
+	getenv := func(key string) string { return env[key] }
+	for _, want := range []string{"<dd>1</dd>", "<dd>2</dd>"} {
+		counter := httptest.NewServer(handler(getenv))
+		env["COUNTER_URL"] = counter.URL + "/visits"
+		body := get(t, handler(getenv), "/", http.StatusOK)
+		counter.Close()
+		if !strings.Contains(body, want) {
+			t.Errorf("page does not contain %q:\n%s", want, body)
+		}
+	}
+}
