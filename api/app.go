@@ -105,6 +105,7 @@ var PutApp = Endpoint[PutAppRequest, PutAppResponse]{
 	Method: http.MethodPut, Path: "/api/v1/apps/{app}", Scope: ScopeDeploy,
 	AltStatuses: []int{http.StatusCreated},
 	Errors:      []Code{NotFound, SecretMissing, SecretsTooLarge},
+	PerApp:      true,
 }
 
 // PutAppRequest is the complete desired state of an app. Omitted fields are
@@ -142,11 +143,13 @@ func (r PutAppResponse) HTTPStatus() int { return putStatus(r.Created) }
 var GetApp = Endpoint[AppRequest, App]{
 	Method: http.MethodGet, Path: "/api/v1/apps/{app}", Scope: ScopeRead,
 	Errors: []Code{NotFound},
+	PerApp: true,
 }
 
 // ListApps lists apps, sorted by name.
 var ListApps = Endpoint[ListAppsRequest, Page[App]]{
 	Method: http.MethodGet, Path: "/api/v1/apps", Scope: ScopeRead,
+	PerApp: true,
 }
 
 // ListAppsRequest holds the parameters of [ListApps].
@@ -160,6 +163,7 @@ var DeleteApp = Endpoint[DeleteAppRequest, AppCommands]{
 	Method: http.MethodDelete, Path: "/api/v1/apps/{app}", Scope: ScopeDeploy,
 	AltStatuses: []int{http.StatusAccepted},
 	Errors:      []Code{NotFound, TierTooLow, CapabilityMissing},
+	PerApp:      true,
 }
 
 // RestartApp restarts an app's instances, including stopped ones. It returns
@@ -168,6 +172,7 @@ var RestartApp = Endpoint[ChangeAppRequest, AppCommands]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/restart", Scope: ScopeOperate,
 	AltStatuses: []int{http.StatusAccepted},
 	Errors:      []Code{NotFound, TierTooLow, CapabilityMissing},
+	PerApp:      true,
 }
 
 // StopApp stops an app's instances without removing them. [StartApp] starts
@@ -177,6 +182,7 @@ var StopApp = Endpoint[ChangeAppRequest, AppCommands]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/stop", Scope: ScopeOperate,
 	AltStatuses: []int{http.StatusAccepted},
 	Errors:      []Code{NotFound, TierTooLow, CapabilityMissing},
+	PerApp:      true,
 }
 
 // StartApp starts an app's instances that are not running. Statuses are the
@@ -185,6 +191,7 @@ var StartApp = Endpoint[ChangeAppRequest, AppCommands]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/start", Scope: ScopeOperate,
 	AltStatuses: []int{http.StatusAccepted},
 	Errors:      []Code{NotFound, TierTooLow, CapabilityMissing},
+	PerApp:      true,
 }
 
 // ChangeAppRequest selects the instances to start, stop or restart.
@@ -268,6 +275,7 @@ var DeployApp = Endpoint[DeployAppRequest, DeployAppResponse]{
 		NotFound, FileMissing, NoNodeMatches, NodeInactive, TierTooLow, SecretMissing, SecretsTooLarge, NoEncryptionKey,
 		CapabilityMissing,
 	},
+	PerApp: true,
 }
 
 // RollbackApp redeploys an earlier revision with its exact images, files and
@@ -283,6 +291,7 @@ var RollbackApp = Endpoint[RollbackAppRequest, DeployAppResponse]{
 		TierTooLow, SecretMissing, SecretsTooLarge, NoEncryptionKey,
 		CapabilityMissing,
 	},
+	PerApp: true,
 }
 
 // RollbackAppRequest selects the revision to roll back to.

@@ -89,6 +89,9 @@ var Ack = Endpoint[AckRequest, AckResponse]{
 // AckRequest identifies the command to acknowledge.
 type AckRequest struct {
 	ID string `path:"id" json:"-"`
+	// The agent's capabilities, as in [Hello]. If they do not include all that the
+	// command requires, it is canceled with reason capability_missing.
+	Capabilities []string `json:"capabilities,omitempty"`
 }
 
 // AckResponse is the confirmation that the calling session holds the ack.
@@ -155,7 +158,10 @@ type ResultResponse struct {
 	State State `json:"state"`
 }
 
-// SendCommand queues a command for an active node. It returns 201. With
+// SendCommand queues a command for an active node. A deploy command requires the
+// admin scope, and its spec is redacted in responses.
+//
+// It returns 201. With
 // "Prefer: wait=N", it returns 200 once the command has finished, or 202 after
 // N seconds. The traceparent and tracestate headers are propagated to the node.
 var SendCommand = Endpoint[SendCommandRequest, SendCommandResponse]{
@@ -252,6 +258,7 @@ func (r SendCommandResponse) Location() string { return "/api/v1/commands/" + r.
 var ListCommands = Endpoint[ListCommandsRequest, Page[CommandStatus]]{
 	Method: http.MethodGet, Path: "/api/v1/commands", Scope: ScopeRead,
 	Errors: []Code{NotFound},
+	PerApp: true,
 }
 
 // ListCommandsRequest holds the parameters of [ListCommands].
@@ -273,6 +280,7 @@ func (r ListCommandsRequest) Validate() error { return oneOf("state", r.State, S
 var GetCommand = Endpoint[CommandRequest, CommandStatus]{
 	Method: http.MethodGet, Path: "/api/v1/commands/{id}", Scope: ScopeRead,
 	Errors: []Code{NotFound},
+	PerApp: true,
 }
 
 // CommandRequest identifies a command.
@@ -289,6 +297,7 @@ type CommandRequest struct {
 var CancelCommand = Endpoint[CancelCommandRequest, CommandStatus]{
 	Method: http.MethodPost, Path: "/api/v1/commands/{id}/cancel", Scope: ScopeOperate,
 	Errors: []Code{NotFound, CommandAcked, CommandFinished},
+	PerApp: true,
 }
 
 // CancelCommandRequest identifies the command to cancel.
@@ -304,6 +313,7 @@ type CancelCommandRequest struct {
 var AbandonCommand = Endpoint[AbandonCommandRequest, CommandStatus]{
 	Method: http.MethodPost, Path: "/api/v1/commands/{id}/abandon", Scope: ScopeOperate,
 	Errors: []Code{NotFound, CommandNotAcked, CommandFinished},
+	PerApp: true,
 }
 
 // AbandonCommandRequest identifies the command to abandon.

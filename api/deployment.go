@@ -124,6 +124,7 @@ type NodeImage struct {
 // ListDeployments lists deployments, newest first.
 var ListDeployments = Endpoint[ListDeploymentsRequest, Page[Deployment]]{
 	Method: http.MethodGet, Path: "/api/v1/deployments", Scope: ScopeRead,
+	PerApp: true,
 }
 
 // ListDeploymentsRequest holds the parameters of [ListDeployments].
@@ -145,6 +146,7 @@ func (r ListDeploymentsRequest) Validate() error {
 // GetDeployment returns a deployment.
 var GetDeployment = Endpoint[DeploymentRequest, Deployment]{
 	Method: http.MethodGet, Path: "/api/v1/deployments/{id}", Scope: ScopeRead, Errors: []Code{NotFound},
+	PerApp: true,
 }
 
 // DeploymentRequest identifies a deployment.

@@ -30,7 +30,9 @@ type Endpoint[Req, Res any] struct {
 	AltStatuses     []int    // other statuses that Res.HTTPStatus may return
 	AltContentTypes []string // response types available besides JSON
 	Scope           Scope    // required operator token scope
+	PerApp          bool     // accepts app-limited tokens; the handler enforces the limit
 	Public          bool     // requires no credentials
+	ReadOnly        bool     // changes nothing; implied by GET
 	ReplacesState   bool     // overwrites stored values; implied by PUT
 	AnyProtocol     bool     // exempt from protocol version negotiation
 	AllowUnapproved bool     // available to nodes awaiting approval
@@ -51,6 +53,7 @@ type RawEndpoint struct {
 	Response           any      // zero value of the response type, if it is JSON
 	Ranges             bool     // supports range and conditional requests (RFC 9110)
 	Scope              Scope    // required operator token scope
+	PerApp             bool     // accepts app-limited tokens; the handler enforces the limit
 	Public             bool     // requires no credentials
 	AllowUnapproved    bool     // available to nodes awaiting approval
 	Errors             []Code   // endpoint-specific codes; see [EndpointInfo.Codes]

@@ -27,6 +27,7 @@ type EndpointInfo struct {
 	ContentType         string
 	AltContentTypes     []string
 	Scope               Scope
+	PerApp, ReadOnly    bool
 	Public, AnyProtocol bool
 	AllowUnapproved     bool
 	Errors              []Code
@@ -44,6 +45,8 @@ func (e Endpoint[Req, Res]) Describe() EndpointInfo {
 		ContentType:     "application/json",
 		AltContentTypes: e.AltContentTypes,
 		Scope:           e.Scope,
+		PerApp:          e.PerApp,
+		ReadOnly:        e.ReadOnly || e.Method == http.MethodGet,
 		Public:          e.Public,
 		AnyProtocol:     e.AnyProtocol,
 		AllowUnapproved: e.AllowUnapproved,
@@ -69,6 +72,8 @@ func (r RawEndpoint) Describe() EndpointInfo {
 		ContentType:        r.ContentType,
 		AltContentTypes:    r.AltContentTypes,
 		Scope:              r.Scope,
+		PerApp:             r.PerApp,
+		ReadOnly:           r.Method == http.MethodGet || r.Method == http.MethodHead,
 		Public:             r.Public,
 		AllowUnapproved:    r.AllowUnapproved,
 		Errors:             r.Errors,
@@ -102,7 +107,7 @@ func (e EndpointInfo) Codes() []Code {
 	default:
 		codes = append(codes, OperatorTokenMissing, OperatorTokenInvalid)
 	}
-	if e.Scope != "" && e.Scope != ScopeRead { // every token has read scope
+	if e.Scope != "" { // even a read can be outside of a token's apps
 		codes = append(codes, InsufficientScope)
 	}
 	if agent && !e.AnyProtocol {

@@ -41,6 +41,7 @@ type Event struct {
 var ListEvents = Endpoint[ListEventsRequest, Page[Event]]{
 	Method: http.MethodGet, Path: "/api/v1/events", Scope: ScopeRead,
 	AltContentTypes: []string{"application/x-ndjson", "text/event-stream"},
+	PerApp:          true,
 }
 
 // ListEventsRequest holds the parameters of [ListEvents].

@@ -36,6 +36,7 @@ var PutFile = RawEndpoint{
 	Params:             PutFileRequest{},
 	Response:           PutFileResponse{},
 	Errors:             []Code{TooLarge},
+	PerApp:             true,
 }
 
 // PutFileRequest holds the headers of an upload.

@@ -15,6 +15,7 @@ type Kind[P Payload, R any] struct {
 	recovery   RecoveryPolicy
 	lane       func(P) string
 	supersedes bool
+	preempts   func(P) bool                // optional
 	requires   func(P) Requirements        // optional; can only raise the tier
 	checkJSON  func(json.RawMessage) error // optional; an additional check in Parse
 }
@@ -109,6 +110,10 @@ func (k Kind[P, R]) RecoveryPolicy() RecoveryPolicy { return k.recovery }
 // Supersedes reports whether a new command replaces older ones of the same kind
 // that are waiting in the same queue. See [Kind.Lane].
 func (k Kind[P, R]) Supersedes() bool { return k.supersedes }
+
+// Preempts reports whether a command with payload p interrupts earlier commands
+// in its queue that are still preparing, such as a deploy that is pulling images.
+func (k Kind[P, R]) Preempts(p P) bool { return k.supersedes || k.preempts != nil && k.preempts(p) }
 
 // Types returns the payload type P and the result type R.
 func (k Kind[P, R]) Types() (payload, result reflect.Type) {

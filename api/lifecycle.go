@@ -25,6 +25,7 @@ var Stop = Kind[ServicesPayload, DeploymentReport]{
 	recovery: RecoveryRerun,
 	lane:     func(p ServicesPayload) string { return appLane(p.App) },
 	requires: ServicesPayload.requirements,
+	preempts: func(p ServicesPayload) bool { return len(p.Services) == 0 },
 }
 
 // Restart restarts the selected services, or starts them if they are stopped.

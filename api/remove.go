@@ -11,6 +11,7 @@ var Remove = Kind[RemovePayload, RemoveResult]{
 	recovery: RecoveryRerun,
 	lane:     func(p RemovePayload) string { return appLane(p.App) },
 	requires: RemovePayload.requirements,
+	preempts: func(p RemovePayload) bool { return p.DeploymentID == "" },
 }
 
 // RemovePayload is the payload of a remove command.

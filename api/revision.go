@@ -27,6 +27,7 @@ type Revision struct {
 // ListRevisions lists an app's retained revisions, newest first.
 var ListRevisions = Endpoint[ListRevisionsRequest, Page[Revision]]{
 	Method: http.MethodGet, Path: "/api/v1/apps/{app}/revisions", Scope: ScopeRead, Errors: []Code{NotFound},
+	PerApp: true,
 }
 
 // ListRevisionsRequest holds the parameters of [ListRevisions].
@@ -40,6 +41,7 @@ type ListRevisionsRequest struct {
 // The content of each Compose secret is replaced by keep_existing.
 var ExportApp = Endpoint[ExportAppRequest, AppExport]{
 	Method: http.MethodGet, Path: "/api/v1/apps/{app}/export", Scope: ScopeDeploy, Errors: []Code{NotFound},
+	PerApp: true,
 }
 
 // ExportAppRequest selects the spec to export.
@@ -72,6 +74,7 @@ type AppExport struct {
 // export the app.
 var DiffApp = Endpoint[DiffAppRequest, AppDiff]{
 	Method: http.MethodGet, Path: "/api/v1/apps/{app}/diff", Scope: ScopeRead, Errors: []Code{NotFound},
+	PerApp: true,
 }
 
 // DiffAppRequest selects the revisions to compare.
@@ -117,6 +120,7 @@ type Change struct {
 // with the errors that the operation itself would return.
 var PlanApp = Endpoint[PlanAppRequest, Plan]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/plan", Scope: ScopeDeploy, Errors: RollbackApp.Errors,
+	PerApp: true, ReadOnly: true,
 }
 
 // PlanAppRequest describes the deploy or rollback to preview.
@@ -191,6 +195,7 @@ const (
 var UpdateAppEnv = Endpoint[UpdateAppEnvRequest, DeployAppResponse]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/env", Scope: ScopeDeploy, Status: http.StatusCreated,
 	AltStatuses: DeployApp.AltStatuses, Errors: DeployApp.Errors,
+	PerApp: true,
 }
 
 // UpdateAppEnvRequest lists the variables to change.

@@ -43,6 +43,7 @@ type Volume struct {
 // ListVolumes lists volumes, including those of removed apps.
 var ListVolumes = Endpoint[ListVolumesRequest, Page[Volume]]{
 	Method: http.MethodGet, Path: "/api/v1/volumes", Scope: ScopeRead, Errors: []Code{NotFound},
+	PerApp: true,
 }
 
 // ListVolumesRequest holds the parameters of [ListVolumes].
@@ -60,6 +61,7 @@ var DeleteVolume = Endpoint[DeleteVolumeRequest, AppCommands]{
 	Method: http.MethodDelete, Path: "/api/v1/volumes/{id}", Scope: ScopeDeploy,
 	AltStatuses: []int{http.StatusAccepted},
 	Errors:      []Code{NotFound, NodeInactive, TierTooLow, VolumeInUse, CapabilityMissing},
+	PerApp:      true,
 }
 
 // DeleteVolumeRequest identifies the volume to delete.

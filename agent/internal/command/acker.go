@@ -23,22 +23,25 @@ func NewAcker(node *state.Node, l *link.Link) *Acker { return &Acker{node: node,
 //
 // Ack blocks until the node is approved, because the journal may hold commands
 // from the machine's previous identity.
-func (a *Acker) Ack(ctx context.Context, commandID string) ([]api.SecretSet, error) {
+func (a *Acker) Ack(ctx context.Context, commandID string) (secrets api.CommandSecrets, err error) {
 	if err := a.node.WaitApproved(ctx); err != nil {
-		return nil, err
+		return api.CommandSecrets{}, err
 	}
-	res, err := link.Call(ctx, a.link, api.Ack, api.AckRequest{ID: commandID}, 0)
+	req := api.AckRequest{ID: commandID, Capabilities: api.Capabilities()}
+	res, err := link.Call(ctx, a.link, api.Ack, req, 0)
+	if err == nil && res.Secrets != nil { // the node joined without an encryption key
+		return *res.Secrets, nil
+	}
 	if err != nil || len(res.Sealed) == 0 {
-		return nil, err
+		return api.CommandSecrets{}, err
 	}
 	id := a.node.Identity()
 	plaintext, err := id.Open(seal.CommandInfo(id.NodeID, commandID), res.Sealed)
 	if err != nil {
-		return nil, api.Errorf(api.Internal, "cannot decrypt the command's secrets").WithCause(err)
+		return api.CommandSecrets{}, api.Errorf(api.Internal, "cannot decrypt the command's secrets").WithCause(err)
 	}
-	var secrets api.SecretSets
 	if api.Unmarshal(plaintext, &secrets) != nil { // the error could quote a secret
-		return nil, api.Errorf(api.Internal, "the command's secrets are malformed")
+		return api.CommandSecrets{}, api.Errorf(api.Internal, "the command's secrets are malformed")
 	}
-	return secrets.Sets, nil
+	return secrets, nil
 }

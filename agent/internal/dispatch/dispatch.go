@@ -42,7 +42,7 @@ type TierSource interface {
 type Acker interface {
 	// Ack requests permission to run a command and returns the command's
 	// secrets, which are never journaled.
-	Ack(ctx context.Context, id string) ([]api.SecretSet, error)
+	Ack(ctx context.Context, id string) (api.CommandSecrets, error)
 }
 
 // EventRecorder queues node events for the next report.
@@ -91,11 +91,13 @@ type handler struct {
 
 // task is a handler and optional probe bound to a payload.
 type task struct {
-	kind    api.AnyKind
-	resumed bool            // accepted or started by a previous agent process
-	secrets []api.SecretSet // from the most recent ack
-	run     func(context.Context, []api.SecretSet) (any, error)
-	probe   func(context.Context) (output any, fingerprint string, err error) // nil for most kinds
+	kind     api.AnyKind
+	tier     api.Tier           // required for this payload
+	preempts bool               // see [api.Kind.Preempts]
+	resumed  bool               // accepted or started by a previous agent process
+	secrets  api.CommandSecrets // from the most recent ack
+	run      func(context.Context, api.CommandSecrets) (any, error)
+	probe    func(context.Context) (output any, fingerprint string, err error) // nil for most kinds
 }
 
 // New returns a dispatcher without handlers.
@@ -119,7 +121,7 @@ type Probe[P api.Payload, R any] func(ctx context.Context, p P) (res R, fingerpr
 func Handle[P api.Payload, R any](
 	d *Dispatcher, k api.Kind[P, R], fn func(context.Context, P) (R, error), probe ...Probe[P, R],
 ) {
-	ignoreSecrets := func(ctx context.Context, p P, _ ...api.SecretSet) (R, error) { return fn(ctx, p) }
+	ignoreSecrets := func(ctx context.Context, p P, _ api.CommandSecrets) (R, error) { return fn(ctx, p) }
 	HandleWithSecrets(d, k, ignoreSecrets, probe...)
 }
 
@@ -127,7 +129,7 @@ func Handle[P api.Payload, R any](
 // by the command's most recent ack.
 func HandleWithSecrets[P api.Payload, R any](
 	d *Dispatcher, k api.Kind[P, R],
-	fn func(context.Context, P, ...api.SecretSet) (R, error), probe ...Probe[P, R],
+	fn func(context.Context, P, api.CommandSecrets) (R, error), probe ...Probe[P, R],
 ) {
 	if k.RecoveryPolicy() == api.RecoveryProbe && len(probe) == 0 {
 		return // reported by UnhandledKinds
@@ -137,14 +139,24 @@ func HandleWithSecrets[P api.Payload, R any](
 		if err != nil {
 			return "", task{}, err
 		}
-		t := task{run: func(ctx context.Context, secrets []api.SecretSet) (any, error) {
-			return fn(ctx, p, secrets...)
+		t := task{preempts: k.Preempts(p), run: func(ctx context.Context, secrets api.CommandSecrets) (any, error) {
+			return fn(ctx, p, secrets)
 		}}
 		if len(probe) > 0 {
 			t.probe = func(ctx context.Context) (any, string, error) { return probe[0](ctx, p) }
 		}
 		return k.Lane(p), t, nil
 	}}
+}
+
+// commandIDKey is the context key for the ID of the running command.
+type commandIDKey struct{}
+
+// CommandID returns the ID of the command whose handler or probe received ctx,
+// or "" for any other context.
+func CommandID(ctx context.Context) string {
+	id, _ := ctx.Value(commandIDKey{}).(string)
+	return id
 }
 
 // UnhandledKinds returns the names of the command kinds that have no handler.
@@ -273,6 +285,10 @@ func (d *Dispatcher) validate(e journal.Entry) (lane string, t task, err error) 
 	if err != nil {
 		return "", t, err
 	}
+	if missing := api.MissingCapabilities(c.Requires, api.Capabilities()); len(missing) > 0 {
+		return "", t, api.Errorf(api.CapabilityMissing, "this agent does not support %s; upgrade it",
+			strings.Join(missing, ", "))
+	}
 	h, ok := d.kinds[c.Kind]
 	switch {
 	case !ok:
@@ -282,41 +298,42 @@ func (d *Dispatcher) validate(e journal.Entry) (lane string, t task, err error) 
 	case len(c.Payload) > api.MaxDocument:
 		return "", t, api.Errorf(api.TooLarge, "payload is %d bytes; the limit is %d", len(c.Payload), api.MaxDocument)
 	}
-	if err := d.checkTier(h); err != nil {
+	tier := h.Requirements(c.Payload).Tier
+	if err := d.checkTier(h, tier); err != nil {
 		return "", t, err
 	}
 	lane, t, err = h.prepare(c.Payload)
-	t.kind = h.AnyKind
+	t.kind, t.tier = h.AnyKind, tier
 	return lane, t, err
 }
 
-// checkTier returns [api.TierTooLow] if the node's tier does not allow k. The
+// checkTier returns [api.TierTooLow] if the node's tier is below required. The
 // tier can change at any time, so it is checked again before a command starts.
-func (d *Dispatcher) checkTier(k api.AnyKind) error {
-	if tier := d.cfg.Tier.Tier(); tier != nil && *tier < int(k.Tier()) {
+func (d *Dispatcher) checkTier(k api.AnyKind, required api.Tier) error {
+	if tier := d.cfg.Tier.Tier(); tier != nil && *tier < int(required) {
 		return api.Errorf(api.TierTooLow, "%s requires tier %d, but this node allows tier %d",
-			k.Name(), k.Tier(), *tier)
+			k.Name(), required, *tier)
 	}
 	return nil
 }
 
 // ack acknowledges a command and journals the server's decision. This is the
 // commit point. A refusal is final; an error means the ack should be retried.
-func (d *Dispatcher) ack(ctx context.Context, id string) (secrets []api.SecretSet, allowed bool, err error) {
+func (d *Dispatcher) ack(ctx context.Context, id string) (secrets api.CommandSecrets, allowed bool, err error) {
 	secrets, err = d.cfg.Acker.Ack(ctx, id)
 	if err == nil {
 		if err := d.cfg.Journal.Accept(id); err != nil {
-			return nil, false, fmt.Errorf("journal ack: %w", err)
+			return api.CommandSecrets{}, false, fmt.Errorf("journal ack: %w", err)
 		}
 		fault.At("acked")
 		return secrets, true, nil
 	}
 	apiErr, ok := errors.AsType[*api.Error](err)
 	if !ok || apiErr.NextAction() != api.ActionGiveUp {
-		return nil, false, err
+		return api.CommandSecrets{}, false, err
 	}
 	d.cfg.Log.Info("server refused command ack", "command", id, "code", apiErr.Code)
-	return nil, false, d.cfg.Journal.Refuse(id, string(apiErr.Code))
+	return api.CommandSecrets{}, false, d.cfg.Journal.Refuse(id, string(apiErr.Code))
 }
 
 // reject finishes a command that the agent may not run. If the command had

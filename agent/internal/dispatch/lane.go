@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"slices"
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
@@ -40,8 +41,8 @@ type outcome struct {
 }
 
 // enqueue appends j to the named lane. If commands of j's kind supersede older
-// ones, j replaces queued jobs of that kind that have not started, and asks
-// the started ones to yield (see [Preemptible]).
+// ones, j replaces queued jobs of that kind that have not started. If j
+// preempts, it asks the remaining jobs to yield (see [Preemptible]).
 func (d *Dispatcher) enqueue(ctx context.Context, name string, j job) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -51,17 +52,17 @@ func (d *Dispatcher) enqueue(ctx context.Context, name string, j job) {
 		d.lanes[name] = l
 		d.wg.Go(func() { d.runLane(ctx, name) })
 	}
-	j.preemption = &preemption{kindName: j.kind.Name(), newer: make(chan string, 1)}
+	j.preemption = &preemption{newer: make(chan string, 1)}
 	if j.kind.Supersedes() {
+		l.waiting = slices.DeleteFunc(l.waiting, func(old job) bool {
+			return old.kind.Name() == j.kind.Name() && !old.mayHaveStarted(d.cfg.Journal) && d.supersede(old, j)
+		})
+	}
+	if j.preempts {
 		l.current.preempt(j)
-		remaining := l.waiting[:0]
 		for _, old := range l.waiting {
-			if old.kind.Name() != j.kind.Name() || old.mayHaveStarted(d.cfg.Journal) || !d.supersede(old, j) {
-				old.preempt(j)
-				remaining = append(remaining, old)
-			}
+			old.preempt(j)
 		}
-		l.waiting = remaining
 	}
 	l.waiting = append(l.waiting, j)
 }
@@ -178,7 +179,7 @@ func (d *Dispatcher) run(ctx context.Context, j *job) error {
 			Error:  "missed start deadline " + c.StartBy.Format(time.RFC3339),
 		})
 	}
-	if err := d.checkTier(j.kind); err != nil {
+	if err := d.checkTier(j.kind, j.tier); err != nil {
 		return d.reject(*e, err)
 	}
 	if e.Step == journal.Started {
@@ -312,7 +313,7 @@ func (d *Dispatcher) runProbe(ctx context.Context, j *job) outcome {
 // cancellation, for example because it is blocked on a hung disk, it is left
 // running and the job is marked stuck.
 func (d *Dispatcher) callWithTimeout(ctx context.Context, j *job, fn func(context.Context) outcome) (out outcome) {
-	callCtx, cancel := context.WithTimeout(ctx, j.kind.Timeout())
+	callCtx, cancel := context.WithTimeout(context.WithValue(ctx, commandIDKey{}, j.id), j.kind.Timeout())
 	defer cancel()
 	done := make(chan outcome, 1)
 	go func() { done <- d.callWithRecover(callCtx, j, fn) }()

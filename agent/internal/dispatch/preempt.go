@@ -8,7 +8,6 @@ import (
 
 // preemption notifies a running command that a newer one supersedes it.
 type preemption struct {
-	kindName     string      // kind of the running command
 	newer        chan string // receives the ID of a superseding command
 	supersededBy string      // ID of the command that this one yielded to
 	committed    bool        // the command can no longer be preempted
@@ -24,10 +23,10 @@ const (
 
 func supersededMessage(id string) string { return "superseded by command " + id }
 
-// preempt asks the command to yield to a newer job, if both are of the same
-// kind.
+// preempt asks the command to yield to a newer job. It has no effect unless the
+// handler calls [Preemptible].
 func (p *preemption) preempt(newer job) {
-	if p == nil || p.kindName != newer.kind.Name() {
+	if p == nil {
 		return
 	}
 	select {
@@ -37,7 +36,7 @@ func (p *preemption) preempt(newer job) {
 }
 
 // Preemptible runs fn, a slow preparation step without side effects, such as an
-// image pull. If a newer command supersedes the one that ctx belongs to,
+// image pull. If a newer command in the lane preempts it ([api.Kind.Preempts]),
 // Preemptible cancels fn and returns an error, which the handler must return.
 //
 // Only a handler's first call can be preempted, because the handler may make

@@ -149,7 +149,7 @@ func (s *Sender) buildRequest() (api.HeartbeatRequest, error) {
 		req.Hello = hostinfo.Hello()
 		req.Hello.Tier = s.cfg.Node.Identity().Tier
 		req.Hello.Runtimes = s.cfg.Status.Runtimes().Versions
-		req.Hello.Capabilities = []string{api.CapabilityConfigDigest}
+		req.Hello.Capabilities = api.Capabilities()
 	}
 	if health := s.cfg.Status.Runtimes().Health; len(health) > 0 {
 		req.Health = &api.Health{Runtimes: health, State: s.stateHealth()}

@@ -9,11 +9,13 @@ import (
 	"encoding/hex"
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -74,6 +76,18 @@ type Operator struct {
 	ID    string // token ID
 	Name  string // empty for tokens from CreateAdminToken
 	Scope api.Scope
+	Apps  []string // names of the apps that the token is limited to; nil for no limit
+}
+
+// Authorize returns [api.InsufficientScope] unless the token may use the
+// endpoint. An app-limited token may use only endpoints that enforce its limit.
+func (o Operator) Authorize(endpoint api.EndpointInfo) error {
+	if o.Apps != nil && !endpoint.PerApp {
+		return api.Errorf(api.InsufficientScope,
+			"this request requires an operator token without an app limit, but the token is limited to: %s",
+			strings.Join(o.Apps, ", "))
+	}
+	return o.RequireScope(endpoint.Scope)
 }
 
 // RequireScope returns an error unless the token's scope includes required.
@@ -102,9 +116,10 @@ func (o *Operators) Authenticate(r *http.Request) (Operator, error) {
 	err := o.store.View(r.Context(), func(tx *store.Tx) error {
 		now = tx.Now
 		return tx.QueryRow(`
-			SELECT hash, id, name, scope FROM operator_tokens
+			SELECT hash, id, name, scope, apps FROM operator_tokens
 			WHERE hash = $1 AND revoked_at = 0 AND (expires_at = 0 OR expires_at > $2)`,
-			hash, now.UnixMilli()).Scan(&storedHash, &operator.ID, &operator.Name, &operator.Scope)
+			hash, now.UnixMilli()).
+			Scan(&storedHash, &operator.ID, &operator.Name, &operator.Scope, store.JSON(&operator.Apps))
 	})
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {
 		return Operator{}, err
@@ -118,13 +133,32 @@ func (o *Operators) Authenticate(r *http.Request) (Operator, error) {
 
 type operatorKey struct{}
 
-// WithOperator returns a copy of ctx that carries operator.
+// WithOperator returns a copy of ctx that carries operator and its app limit.
 func WithOperator(ctx context.Context, operator Operator) context.Context {
-	return context.WithValue(ctx, operatorKey{}, operator)
+	return context.WithValue(event.LimitToApps(ctx, operator.Apps), operatorKey{}, operator)
 }
 
 // OperatorFrom returns the operator stored in ctx, or the zero Operator.
 func OperatorFrom(ctx context.Context) Operator {
 	operator, _ := ctx.Value(operatorKey{}).(Operator)
 	return operator
+}
+
+// HasScope reports whether the operator in ctx has at least the given scope.
+func HasScope(ctx context.Context, scope api.Scope) bool {
+	return OperatorFrom(ctx).Scope.Includes(scope)
+}
+
+// AllowedApps returns the names of the apps that the operator in ctx is limited
+// to, or nil if there is no limit.
+func AllowedApps(ctx context.Context) []string { return OperatorFrom(ctx).Apps }
+
+// RequireApp returns [api.InsufficientScope] unless the operator in ctx may
+// access the named app. The error does not reveal the name.
+func RequireApp(ctx context.Context, name string) error {
+	if apps := AllowedApps(ctx); apps != nil && !slices.Contains(apps, name) {
+		return api.Errorf(api.InsufficientScope, "the operator token is limited to these apps: %s",
+			strings.Join(apps, ", "))
+	}
+	return nil
 }

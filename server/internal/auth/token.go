@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -23,6 +24,7 @@ func (o *Operators) Create(
 	token, hash := NewToken(OperatorPrefix)
 	err = o.store.Mutate(ctx, func(tx *store.Tx) error {
 		t := api.OperatorToken{Name: req.Name, Scope: req.Scope}
+		t.Apps = slices.Compact(slices.Sorted(slices.Values(req.Apps))) // nil if empty
 		if req.ExpiresInS != nil {
 			expiresAt := tx.Now.Add(time.Duration(*req.ExpiresInS) * time.Second)
 			t.ExpiresAt = &expiresAt
@@ -49,16 +51,17 @@ func (o *Operators) Create(
 func insert(tx *store.Tx, t api.OperatorToken, hash string) (api.OperatorToken, error) {
 	t.ID, t.State, t.CreatedAt = tx.NewID("opt"), api.OperatorTokenActive, tx.Now
 	_, err := tx.Exec(`
-		INSERT INTO operator_tokens (id, hash, name, scope, created_at, expires_at) VALUES ($1, $2, $3, $4, $5, $6)`,
-		t.ID, hash, t.Name, t.Scope, t.CreatedAt.UnixMilli(), store.Millis(t.ExpiresAt))
+		INSERT INTO operator_tokens (id, hash, name, scope, apps, created_at, expires_at)
+		VALUES ($1, $2, $3, $4, $5, $6, $7)`,
+		t.ID, hash, t.Name, t.Scope, store.JSON(t.Apps), t.CreatedAt.UnixMilli(), store.Millis(t.ExpiresAt))
 	if err != nil {
 		return t, fmt.Errorf("store operator token: %w", err)
 	}
-	return t, event.Record(tx, api.Event{
-		Kind:    "operator_token_created",
-		Subject: t.ID,
-		Message: cmp.Or(t.Name, "created on the server host") + ", with scope " + string(t.Scope),
-	})
+	message := cmp.Or(t.Name, "created on the server host") + ", with scope " + string(t.Scope)
+	if t.Apps != nil {
+		message += ", limited to " + strings.Join(t.Apps, ", ")
+	}
+	return t, event.Record(tx, api.Event{Kind: "operator_token_created", Subject: t.ID, Message: message})
 }
 
 // Reissue handles an idempotent retry of Create. The original secret is not
@@ -88,7 +91,7 @@ func (o *Operators) Reissue(
 	return api.CreatedOperatorToken{OperatorToken: original.OperatorToken, Token: token}, err
 }
 
-const selectTokens = `SELECT id, name, scope, created_at, expires_at, used_at, revoked_at FROM operator_tokens `
+const selectTokens = `SELECT id, name, scope, apps, created_at, expires_at, used_at, revoked_at FROM operator_tokens `
 
 // List implements [api.ListOperatorTokens]. It returns the newest tokens first.
 func (o *Operators) List(
@@ -109,7 +112,8 @@ func (o *Operators) List(
 func scanToken(now time.Time) func(store.Scanner) (api.OperatorToken, error) {
 	return func(row store.Scanner) (t api.OperatorToken, err error) {
 		var created, expires, used, revoked int64
-		if err := row.Scan(&t.ID, &t.Name, &t.Scope, &created, &expires, &used, &revoked); err != nil {
+		err = row.Scan(&t.ID, &t.Name, &t.Scope, store.JSON(&t.Apps), &created, &expires, &used, &revoked)
+		if err != nil {
 			return t, err
 		}
 		t.CreatedAt, t.ExpiresAt, t.LastUsedAt = time.UnixMilli(created).UTC(), store.Time(expires), store.Time(used)

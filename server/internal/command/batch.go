@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 	"database/sql"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -24,11 +25,8 @@ const maxEnqueuePerTx = 200
 func (s *Service) CreateBatch(
 	ctx context.Context, req api.CreateBatchRequest,
 ) (res api.CreateBatchResponse, err error) {
-	k, err := api.LookupKind(req.Kind)
+	k, err := validate(req.Kind, req.Payload)
 	if err != nil {
-		return res, err
-	}
-	if err := k.Check(req.Payload); err != nil {
 		return res, err
 	}
 	ttl := api.DefaultCommandTTL
@@ -37,6 +35,9 @@ func (s *Service) CreateBatch(
 	}
 	var id string
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+		if err := s.authorizer.AuthorizeCommand(tx, k, req.Payload); err != nil {
+			return err
+		}
 		id = tx.NewID("bat")
 		source := originFrom(tx.CallerContext())
 		_, err := tx.Exec(`
@@ -213,6 +214,10 @@ func (s *Service) enqueueNext(tx *store.Tx, b api.Batch, n int, o options) error
 	if err != nil {
 		return err
 	}
+	var payload json.RawMessage // b.Payload is redacted
+	if err := tx.QueryRow(`SELECT payload FROM batches WHERE id = $1`, b.ID).Scan(store.JSON(&payload)); err != nil {
+		return fmt.Errorf("read batch payload: %w", err)
+	}
 	rows, err := tx.Query(`
 		SELECT n.id FROM batch_nodes b JOIN nodes n ON n.id = b.node_id WHERE b.batch_id = $1 AND b.state = ''
 		ORDER BY n.online DESC, n.name LIMIT $2`, b.ID, n)
@@ -229,7 +234,7 @@ func (s *Service) enqueueNext(tx *store.Tx, b api.Batch, n int, o options) error
 			return err
 		}
 		state := api.Queued
-		_, err = s.enqueue(tx, row, k, b.Payload, o)
+		_, err = s.enqueue(tx, row, k, payload, o)
 		if apiErr, ok := errors.AsType[*api.Error](err); ok { // for example, a revoked node or a tier too low
 			state = api.Rejected
 			err = event.Record(tx, api.Event{
@@ -380,6 +385,7 @@ func scanBatch(row store.Scanner) (b api.Batch, err error) {
 	var created, endedAt int64
 	err = row.Scan(&b.ID, &b.Kind, store.JSON(&b.Payload), store.JSON(&b.Labels),
 		&b.MaxParallel, &b.MaxFailures, &b.LateJoiners, &b.State, &created, &endedAt)
+	b.Payload = redactPayload(b.Kind, b.Payload)
 	b.CreatedAt, b.EndedAt = time.UnixMilli(created).UTC(), store.Time(endedAt)
 	return b, err
 }

@@ -21,13 +21,14 @@ import (
 
 // Service manages the command queues of all nodes.
 type Service struct {
-	store     *store.Store
-	hub       *nudge.Hub
-	authority *pki.Authority
-	nodes     *node.Service
-	secrets   SecretSealer
-	tracer    *trace.Tracer
-	observers map[string]Observer // by command kind
+	store      *store.Store
+	hub        *nudge.Hub
+	authority  *pki.Authority
+	nodes      *node.Service
+	secrets    SecretSealer
+	authorizer Authorizer
+	tracer     *trace.Tracer
+	observers  map[string]Observer // by command kind
 }
 
 // An Observer keeps other data consistent with the state of commands.
@@ -45,20 +46,28 @@ type Observer interface {
 // A SecretSealer supplies the secrets that a command needs.
 type SecretSealer interface {
 	// SealSecrets encrypts the secrets of c for the agent that is acknowledging
-	// it, or returns nil if c needs none. An [*api.Error] that is not retryable
-	// terminates the command.
-	SealSecrets(tx *store.Tx, c Command, to auth.Caller) ([]byte, error)
+	// it, or returns the zero value if c needs none. An [*api.Error] that is not
+	// retryable terminates the command.
+	SealSecrets(tx *store.Tx, c Command, to auth.Caller) (api.AckResponse, error)
+}
+
+// An Authorizer decides whether an operator may send a raw command or batch.
+type Authorizer interface {
+	// AuthorizeCommand returns an error if the operator in tx.CallerContext may
+	// not send the command. The payload has been validated.
+	AuthorizeCommand(tx *store.Tx, kind api.AnyKind, payload json.RawMessage) error
 }
 
 // Config holds the dependencies of a [Service].
 type Config struct {
-	Store     *store.Store
-	Hub       *nudge.Hub
-	Authority *pki.Authority
-	Nodes     *node.Service
-	Secrets   SecretSealer
-	Tracer    *trace.Tracer // nil disables tracing
-	Observers []Observer
+	Store      *store.Store
+	Hub        *nudge.Hub
+	Authority  *pki.Authority
+	Nodes      *node.Service
+	Secrets    SecretSealer
+	Authorizer Authorizer
+	Tracer     *trace.Tracer // nil disables tracing
+	Observers  []Observer
 }
 
 // New returns a Service. It fails unless every kind in [api.Kinds] has exactly
@@ -84,7 +93,7 @@ func New(cfg Config) (*Service, error) {
 	}
 	return &Service{
 		store: cfg.Store, hub: cfg.Hub, authority: cfg.Authority, nodes: cfg.Nodes,
-		secrets: cfg.Secrets, tracer: cfg.Tracer, observers: observers,
+		secrets: cfg.Secrets, authorizer: cfg.Authorizer, tracer: cfg.Tracer, observers: observers,
 	}, nil
 }
 
@@ -94,7 +103,8 @@ type Command struct {
 	ID, NodeID, Node, Kind string
 	Seq                    int64
 	Payload                string
-	AppID, BatchID         string
+	Requires               []string // capabilities
+	AppID, App, BatchID    string
 	State                  api.State
 	Reason                 string
 	CreatedAt, ExpiresAt   int64
@@ -114,15 +124,15 @@ type Command struct {
 const isOpen = `c.state IN ('queued', 'delivered', 'acked')`
 
 const selectCommands = `
-	SELECT c.id, c.node_id, n.name, c.kind, c.seq, c.payload, c.app_id, c.batch_id,
+	SELECT c.id, c.node_id, n.name, c.kind, c.seq, c.payload, c.requires, c.app_id, c.app, c.batch_id,
 		c.state, c.reason, c.created_at, c.expires_at, c.start_by,
 		c.delivered_at, c.acked_at, c.acked_by, c.ended_at, c.result, c.late_result,
 		c.requested_by, c.trace, c.parent_trace, c.trace_state
 	FROM commands c JOIN nodes n ON n.id = c.node_id `
 
 func scan(row store.Scanner) (c Command, err error) {
-	err = row.Scan(&c.ID, &c.NodeID, &c.Node, &c.Kind, &c.Seq, &c.Payload,
-		&c.AppID, &c.BatchID, &c.State, &c.Reason, &c.CreatedAt, &c.ExpiresAt,
+	err = row.Scan(&c.ID, &c.NodeID, &c.Node, &c.Kind, &c.Seq, &c.Payload, store.JSON(&c.Requires),
+		&c.AppID, &c.App, &c.BatchID, &c.State, &c.Reason, &c.CreatedAt, &c.ExpiresAt,
 		&c.StartBy, &c.DeliveredAt, &c.AckedAt, &c.AckedBy, &c.EndedAt, &c.Result, &c.LateResult,
 		&c.RequestedBy, &c.Trace.Parent, &c.ParentTrace.Parent, &c.Trace.State)
 	return c, err
@@ -148,6 +158,31 @@ func getForNode(tx *store.Tx, id, nodeID string) (Command, error) {
 	return c, err
 }
 
+// getForOperator is like get but enforces the app limit of the calling operator.
+func getForOperator(tx *store.Tx, id string) (Command, error) {
+	c, err := get(tx, id)
+	if err != nil {
+		return c, err
+	}
+	return c, auth.RequireApp(tx.CallerContext(), c.App)
+}
+
+// redactPayload returns a payload as operators see it. Only a raw deploy command
+// contains confidential values.
+func redactPayload(kind string, payload json.RawMessage) json.RawMessage {
+	if kind != api.Deploy.Name() {
+		return payload
+	}
+	var p api.DeployPayload
+	if api.Unmarshal(payload, &p) == nil {
+		p.Spec = p.Spec.Redact()
+		if redacted, err := json.Marshal(p); err == nil {
+			return redacted
+		}
+	}
+	return json.RawMessage(`{}`) // a payload from another version may contain anything
+}
+
 // document returns the JSON that is signed and sent to the agent. It is
 // identical for every delivery.
 func (c Command) document() ([]byte, error) {
@@ -157,6 +192,7 @@ func (c Command) document() ([]byte, error) {
 		CreatedAt: *store.Time(c.CreatedAt),
 		ExpiresAt: *store.Time(c.ExpiresAt),
 		StartBy:   store.Time(c.StartBy),
+		Requires:  c.Requires,
 		Payload:   json.RawMessage(c.Payload),
 	})
 }
@@ -170,7 +206,7 @@ func (s *Service) status(tx *store.Tx, c Command) (api.CommandStatus, error) {
 		Seq:         c.Seq,
 		BatchID:     c.BatchID,
 		Kind:        c.Kind,
-		Payload:     json.RawMessage(c.Payload),
+		Payload:     redactPayload(c.Kind, json.RawMessage(c.Payload)),
 		State:       c.State,
 		Reason:      c.Reason,
 		NeverRan:    c.State.NeverRan(),

@@ -22,7 +22,8 @@ const (
 )
 
 // Fetch implements [api.FetchCommands]. It durably marks the commands as
-// delivered before returning them. See PROTOCOL.md, "Fetch".
+// delivered before returning them, and cancels those that need a capability the
+// agent is known to lack. See PROTOCOL.md, "Fetch".
 func (s *Service) Fetch(ctx context.Context, req api.CommandsRequest) (res api.CommandsResponse, err error) {
 	caller := auth.CallerFrom(ctx)
 	limit := req.Limit
@@ -34,13 +35,23 @@ func (s *Service) Fetch(ctx context.Context, req api.CommandsRequest) (res api.C
 		commands, res, err = s.pendingPage(tx, caller.Node, req.After, limit)
 		return err
 	}
+	unsupported := s.unsupportedBy(caller)
+	needsWrite := func(c Command) bool { return isQueued(c) || unsupported(c) }
 	// Avoid a write transaction in the common case that nothing new is queued.
-	if err := s.store.View(ctx, read); err != nil || !slices.ContainsFunc(commands, isQueued) {
+	if err := s.store.View(ctx, read); err != nil || !slices.ContainsFunc(commands, needsWrite) {
 		return res, err
 	}
 	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		if err := read(tx); err != nil {
 			return err
+		}
+		if slices.ContainsFunc(commands, unsupported) {
+			if err := s.cancelUnsupported(tx, caller.Node, unsupported); err != nil {
+				return err
+			}
+			if err := read(tx); err != nil {
+				return err
+			}
 		}
 		for i, c := range commands {
 			if !isQueued(c) {
@@ -139,7 +150,7 @@ func (s *Service) Ack(ctx context.Context, req api.AckRequest) (res api.AckRespo
 		if err != nil {
 			return err
 		}
-		res.Sealed, rejection, err = s.ack(tx, c, caller)
+		res, rejection, err = s.ack(tx, c, caller, req.Capabilities)
 		return err
 	})
 	if err == nil {
@@ -164,35 +175,41 @@ func requireSession(ctx context.Context) (auth.Caller, error) {
 	return caller, nil
 }
 
-func (s *Service) ack(tx *store.Tx, c Command, caller auth.Caller) (sealed []byte, rejection, err error) {
+func (s *Service) ack(
+	tx *store.Tx, c Command, caller auth.Caller, capabilities []string,
+) (res api.AckResponse, rejection, err error) {
 	switch c.State {
 	case api.Acked:
 		if rejection, err = s.ackAgain(tx, c, caller.Session); rejection != nil || err != nil {
-			return nil, rejection, err
+			return res, rejection, err
 		}
 	case api.Queued, api.Delivered:
 		if millis(tx.Now) >= c.ExpiresAt {
 			state, err := s.abortUnacked(tx, c, api.Expired, "not_delivered")
-			return nil, terminalAckError(state, c), err
+			return res, terminalAckError(state, c), err
 		}
 	default:
-		return nil, terminalAckError(c.State, c), nil
+		return res, terminalAckError(c.State, c), nil
 	}
-	sealed, err = s.secrets.SealSecrets(tx, c, caller)
+	// The ack itself lists the capabilities, because an agent that is too old to
+	// check a command's requirements may ack it before its first heartbeat.
+	if err = checkCapabilities(c.Node, c.Requires, capabilities); err == nil {
+		res, err = s.secrets.SealSecrets(tx, c, caller)
+	}
 	// Abort only on a permanent error. The agent retries the others.
 	if cause, ok := errors.AsType[*api.Error](err); ok && cause.NextAction() == api.ActionGiveUp {
-		rejection, err = s.abortForSecrets(tx, c, cause)
-		return nil, rejection, err
+		rejection, err = s.abortAtAck(tx, c, cause)
+		return res, rejection, err
 	}
 	if err == nil && c.State != api.Acked {
 		err = s.catchUp(tx, &c, api.Succeeded, caller.Session)
 	}
-	return sealed, nil, err
+	return res, nil, err
 }
 
-// abortForSecrets terminates a command whose secrets are unavailable. It is
+// abortAtAck terminates a command that the agent cannot run. It is
 // canceled if it was never acked, and lost otherwise.
-func (s *Service) abortForSecrets(tx *store.Tx, c Command, cause *api.Error) (rejection, err error) {
+func (s *Service) abortAtAck(tx *store.Tx, c Command, cause *api.Error) (rejection, err error) {
 	if c.State != api.Acked {
 		state, err := s.abortUnacked(tx, c, api.Canceled, string(cause.Code))
 		return terminalAckError(state, c), err
@@ -313,7 +330,8 @@ func (s *Service) saveLateResult(tx *store.Tx, c Command, r api.Result, encoded 
 		return fmt.Errorf("store late result: %w", err)
 	}
 	err = event.Record(tx, api.Event{
-		Kind: "command_late_result", NodeID: c.NodeID, AppID: c.AppID, Subject: c.ID, Message: string(r.Status),
+		Kind: "command_late_result", NodeID: c.NodeID, AppID: c.AppID, App: c.App,
+		Subject: c.ID, Message: string(r.Status),
 	})
 	if err != nil {
 		return err

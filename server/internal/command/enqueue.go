@@ -27,12 +27,15 @@ type options struct {
 // Send implements [api.SendCommand]. It queues a command and waits up to
 // req.Wait for it to finish.
 func (s *Service) Send(ctx context.Context, req api.SendCommandRequest) (res api.SendCommandResponse, err error) {
-	k, err := api.LookupKind(req.Kind)
+	k, err := validate(req.Kind, req.Payload)
 	if err != nil {
 		return res, err
 	}
 	var id string
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+		if err := s.authorizer.AuthorizeCommand(tx, k, req.Payload); err != nil {
+			return err
+		}
 		n, err := node.Find(tx, req.Node)
 		if err != nil {
 			return err
@@ -54,36 +57,39 @@ func (s *Service) Send(ctx context.Context, req api.SendCommandRequest) (res api
 }
 
 // Enqueue queues a command in tx, so that it commits together with the caller's
-// other changes, and returns its ID. It returns [api.NodeInactive] or
-// [api.TierTooLow] if the node cannot accept the command, and [api.Invalid] or
+// other changes, and returns its ID. It returns the error from
+// [Service.CheckNode] if the node cannot accept the command, and [api.Invalid] or
 // [api.TooLarge] for a bad payload.
 func Enqueue[P api.Payload, R any](tx *store.Tx, s *Service, n node.Row, k api.Kind[P, R], p P) (id string, err error) {
 	payload, err := json.Marshal(p)
 	if err != nil {
 		return "", fmt.Errorf("encode payload: %w", err)
 	}
+	if _, err := validate(k.Name(), payload); err != nil {
+		return "", err
+	}
 	return s.enqueue(tx, n, k, payload, options{})
 }
 
-// enqueue validates and stores a command, and nudges the node once tx commits.
+// validate validates the kind and payload of a new command.
+func validate(kind string, payload json.RawMessage) (api.AnyKind, error) {
+	k, err := api.LookupKind(kind)
+	if err != nil {
+		return nil, err
+	}
+	if len(payload) > api.MaxDocument {
+		return nil, api.Errorf(api.TooLarge, "payload is %d bytes; the limit is %d", len(payload), api.MaxDocument)
+	}
+	return k, k.Check(payload)
+}
+
+// enqueue stores a command with a valid payload, and nudges the node once tx
+// commits.
 func (s *Service) enqueue(
 	tx *store.Tx, n node.Row, k api.AnyKind, payload json.RawMessage, o options,
 ) (id string, err error) {
-	if len(payload) > api.MaxDocument {
-		return "", api.Errorf(api.TooLarge, "payload is %d bytes; the limit is %d", len(payload), api.MaxDocument)
-	}
-	if err := k.Check(payload); err != nil {
-		return "", err
-	}
-	if n.Status == api.StatusAwaiting {
-		return "", api.Errorf(api.NodeInactive,
-			"node %s has status %s; only active nodes accept commands, so approve it first", n.Name, n.Status)
-	}
-	if n.Status != api.StatusActive {
-		return "", api.Errorf(api.NodeInactive,
-			"node %s has status %s; only active nodes accept commands", n.Name, n.Status)
-	}
-	if err := n.CheckTier(k); err != nil {
+	requirements := k.Requirements(payload)
+	if err := s.CheckNode(tx, n, requirements); err != nil {
 		return "", err
 	}
 	seq, err := nextSeq(tx, n.ID)
@@ -94,10 +100,11 @@ func (s *Service) enqueue(
 		o.ttl = api.DefaultCommandTTL
 	}
 	id = tx.NewID("cmd")
-	appID := payloadAppID(payload)
+	appID, app := payloadApp(payload)
 	c := Command{
 		ID: id, NodeID: n.ID, Seq: seq, Kind: k.Name(), Payload: string(payload), State: api.Queued,
 		CreatedAt: millis(tx.Now), ExpiresAt: millis(tx.Now.Add(o.ttl)), StartBy: store.Millis(o.startBy),
+		Requires: requirements.Capabilities,
 	}
 	source := cmp.Or(o.origin, originFrom(tx.CallerContext()))
 	c.RequestedBy, c.ParentTrace, c.Trace = source.operator, source.trace, s.tracer.NewSpanContext(source.trace)
@@ -110,29 +117,29 @@ func (s *Service) enqueue(
 	}
 	_, err = tx.Exec(`
 		INSERT INTO commands (id, node_id, seq, kind, payload, app_id, batch_id, state,
-			created_at, expires_at, start_by, requested_by, trace, parent_trace, trace_state)
-		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15)`,
+			created_at, expires_at, start_by, requested_by, trace, parent_trace, trace_state, app, requires)
+		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17)`,
 		c.ID, c.NodeID, c.Seq, c.Kind, c.Payload, appID, o.batchID, c.State, c.CreatedAt, c.ExpiresAt, c.StartBy,
-		c.RequestedBy, c.Trace.Parent, c.ParentTrace.Parent, c.Trace.State)
+		c.RequestedBy, c.Trace.Parent, c.ParentTrace.Parent, c.Trace.State, app, store.JSON(c.Requires))
 	if err != nil {
 		return "", fmt.Errorf("store command: %w", err)
 	}
 	tx.AfterCommit(func() { s.hub.Nudge(n.ID) })
 	return id, event.Record(tx, api.Event{
-		Kind: "command_queued", NodeID: n.ID, AppID: appID, Subject: id, Message: k.Name(),
+		Kind: "command_queued", NodeID: n.ID, AppID: appID, App: app, Subject: id, Message: k.Name(),
 	})
 }
 
-// payloadAppID returns the payload's app_id, if any, for listing commands by
-// app.
-func payloadAppID(payload json.RawMessage) string {
+// payloadApp returns the ID and name of the app that a payload refers to, if any.
+func payloadApp(payload json.RawMessage) (id, name string) {
 	var fields struct {
 		AppID string `json:"app_id"`
+		App   string `json:"app"`
 	}
 	if api.Unmarshal(payload, &fields) != nil {
-		return ""
+		return "", ""
 	}
-	return fields.AppID
+	return fields.AppID, fields.App
 }
 
 // nextSeq allocates the node's next sequence number and advances its cursor.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -15,7 +16,7 @@ import (
 // Get implements [api.GetCommand].
 func (s *Service) Get(ctx context.Context, req api.CommandRequest) (status api.CommandStatus, err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
-		c, err := get(tx, req.ID)
+		c, err := getForOperator(tx, req.ID)
 		if err != nil {
 			return err
 		}
@@ -43,7 +44,7 @@ func (s *Service) List(ctx context.Context, req api.ListCommandsRequest) (page a
 			}
 			nodeID = n.ID
 		}
-		query, args := listQuery(req, nodeID)
+		query, args := listQuery(req, nodeID, auth.AllowedApps(ctx))
 		rows, err := tx.Query(query, args...)
 		if err != nil {
 			return fmt.Errorf("list commands: %w", err)
@@ -60,10 +61,10 @@ func (s *Service) List(ctx context.Context, req api.ListCommandsRequest) (page a
 
 // listQuery builds the query for List. The cursor, state and batch conditions
 // are added only when set, because the "unset OR equal" form cannot use an index.
-func listQuery(req api.ListCommandsRequest, nodeID string) (query string, args []any) {
+func listQuery(req api.ListCommandsRequest, nodeID string, apps []string) (query string, args []any) {
 	query = selectCommands + `
 		WHERE ($1 = '' OR c.node_id = $1)
-			AND ($2 = '' OR c.app_id = $2 OR c.app_id IN (SELECT id FROM apps WHERE name = $2))`
+			AND ($2 = '' OR c.app_id = $2 OR c.app = $2)`
 	args = []any{nodeID, req.App, req.PageLimit() + 1}
 	filter := func(condition, value string) {
 		if value != "" {
@@ -75,6 +76,7 @@ func listQuery(req api.ListCommandsRequest, nodeID string) (query string, args [
 	// The <> conditions select the partial indexes.
 	filter(`c.state <> '' AND c.state =`, string(req.State))
 	filter(`c.batch_id <> '' AND c.batch_id =`, req.Batch)
+	query += store.AndIn(&args, "c.app", apps)
 	return query + ` ORDER BY c.id DESC LIMIT $3`, args
 }
 

@@ -22,7 +22,7 @@ func TestListQueryUsesIndex(t *testing.T) {
 		"commands_state_idx (state=? AND id<?)": {State: api.Failed, PageRequest: api.PageRequest{After: "cmd_1"}},
 		"commands_batch_id_idx (batch_id=?)":    {Batch: "bat_1"},
 	} {
-		query, args := listQuery(req, "")
+		query, args := listQuery(req, "", nil)
 		var steps []string
 		err := st.View(t.Context(), func(tx *store.Tx) error {
 			rows, err := tx.Query(`EXPLAIN QUERY PLAN `+query, args...)

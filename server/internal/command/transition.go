@@ -45,7 +45,8 @@ func (s *Service) transition(tx *store.Tx, c Command, to api.State, data transit
 		tx.AfterCommit(func() { s.tracer.Record(commandSpan(c, to, data, tx.Now)) })
 	}
 	err = event.Record(tx, api.Event{
-		Kind: "command_" + string(to), NodeID: c.NodeID, AppID: c.AppID, Subject: c.ID, Message: data.reason,
+		Kind: "command_" + string(to), NodeID: c.NodeID, AppID: c.AppID, App: c.App,
+		Subject: c.ID, Message: data.reason,
 	})
 	if err != nil {
 		return err
@@ -239,7 +240,7 @@ func (s *Service) modify(
 	ctx context.Context, id string, fn func(*store.Tx, Command) error,
 ) (status api.CommandStatus, err error) {
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
-		c, err := get(tx, id)
+		c, err := getForOperator(tx, id)
 		if err != nil {
 			return err
 		}

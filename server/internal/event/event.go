@@ -15,11 +15,13 @@ import (
 
 // Record stores e in tx, so that the event commits together with the change it
 // describes. It assigns the ID and time, adds the event to the transaction's
-// audit summary and counts it for metrics.
+// audit summary and counts it for metrics. e.App defaults to the name of the app
+// e.AppID, if that still exists.
 func Record(tx *store.Tx, e api.Event) error {
 	_, err := tx.Exec(`
-		INSERT INTO events (id, at, kind, node_id, app_id, subject, message) VALUES ($1, $2, $3, $4, $5, $6, $7)`,
-		tx.NewID("evt"), tx.Now.UnixMilli(), e.Kind, e.NodeID, e.AppID, e.Subject, e.Message)
+		INSERT INTO events (id, at, kind, node_id, app_id, subject, message, app)
+		VALUES ($1, $2, $3, $4, $5, $6, $7, COALESCE(NULLIF($8, ''), (SELECT name FROM apps WHERE id = $5), ''))`,
+		tx.NewID("evt"), tx.Now.UnixMilli(), e.Kind, e.NodeID, e.AppID, e.Subject, e.Message, e.App)
 	if err != nil {
 		return fmt.Errorf("record event: %w", err)
 	}
@@ -114,6 +116,14 @@ func (s *Service) Prune(ctx context.Context, retention store.Retention) error {
 		DELETE FROM events WHERE id IN (SELECT id FROM events ORDER BY id LIMIT $2) AND at < $1`)
 }
 
+type appsKey struct{}
+
+// LimitToApps returns a copy of ctx with which lists and streams include only
+// the events of the named apps. A nil list means no limit.
+func LimitToApps(ctx context.Context, names []string) context.Context {
+	return context.WithValue(ctx, appsKey{}, names)
+}
+
 // List implements [api.ListEvents]. The node and app filters accept an ID or a
 // name.
 func (s *Service) List(ctx context.Context, req api.ListEventsRequest) (page api.Page[api.Event], err error) {
@@ -122,16 +132,18 @@ func (s *Service) List(ctx context.Context, req api.ListEventsRequest) (page api
 		if req.NewestFirst {
 			direction, order = "<", "DESC"
 		}
+		args := []any{req.After, req.Node, req.App, req.Subject, req.PageLimit() + 1, millisOrZero(req.Since)}
+		apps, _ := ctx.Value(appsKey{}).([]string)
+		appLimit := store.AndIn(&args, "e.app", apps)
 		rows, err := tx.Query(`
-			SELECT e.id, e.at, e.kind, e.node_id, e.app_id, e.subject, e.message FROM events e
+			SELECT e.id, e.at, e.kind, e.node_id, COALESCE(n.name, ''), e.app_id, e.app, e.subject, e.message
+			FROM events e
 			LEFT JOIN nodes n ON n.id = e.node_id
-			LEFT JOIN apps a ON a.id = e.app_id
 			WHERE ($1 = '' OR e.id `+direction+` $1)
 				AND ($2 = '' OR e.node_id = $2 OR n.name = $2)
-				AND ($3 = '' OR e.app_id = $3 OR a.name = $3)
-				AND ($4 = '' OR e.subject = $4) AND e.at >= $6
-			ORDER BY e.id `+order+` LIMIT $5`,
-			req.After, req.Node, req.App, req.Subject, req.PageLimit()+1, millisOrZero(req.Since))
+				AND ($3 = '' OR e.app_id = $3 OR e.app = $3)
+				AND ($4 = '' OR e.subject = $4) AND e.at >= $6`+appLimit+`
+			ORDER BY e.id `+order+` LIMIT $5`, args...)
 		if err != nil {
 			return fmt.Errorf("list events: %w", err)
 		}
@@ -151,7 +163,7 @@ func millisOrZero(t time.Time) int64 {
 
 func scan(row store.Scanner) (e api.Event, err error) {
 	var at int64
-	err = row.Scan(&e.ID, &at, &e.Kind, &e.NodeID, &e.AppID, &e.Subject, &e.Message)
+	err = row.Scan(&e.ID, &at, &e.Kind, &e.NodeID, &e.Node, &e.AppID, &e.App, &e.Subject, &e.Message)
 	e.At = time.UnixMilli(at).UTC()
 	return e, err
 }

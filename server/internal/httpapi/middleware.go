@@ -168,7 +168,7 @@ func (s *Server) checkProtocol(c auth.Caller) error {
 	return e
 }
 
-// requireOperator requires an operator token with the endpoint's scope, and
+// requireOperator requires an operator token that may use the endpoint, and
 // audits the request.
 func (s *Server) requireOperator(endpoint api.EndpointInfo) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
@@ -177,7 +177,7 @@ func (s *Server) requireOperator(endpoint api.EndpointInfo) func(http.Handler) h
 			ctx := auth.WithOperator(r.Context(), operator)
 			r = r.WithContext(s.withAudit(ctx, r, endpoint, audit.Action{ActorID: operator.ID, Actor: operator.Name}))
 			if err == nil {
-				err = operator.RequireScope(endpoint.Scope)
+				err = operator.Authorize(endpoint)
 			}
 			if err != nil {
 				rest.WriteError(w, r, err)
@@ -249,7 +249,7 @@ func (s *Server) withAudit(
 			s.svc.Audit.RecordRejection(baseCtx, action, e)
 		}
 	})
-	if endpoint.Method == http.MethodGet {
+	if endpoint.ReadOnly {
 		return ctx
 	}
 	return s.svc.Audit.WithAction(ctx, action)

@@ -82,15 +82,9 @@ func (r Row) HasLabels(labels api.Labels) bool {
 	return true
 }
 
-// CheckTier returns [api.TierTooLow] if the node's tier forbids commands of kind
-// k. If the tier is unknown, the check is left to the agent.
-func (r Row) CheckTier(k api.AnyKind) error {
-	if r.Tier != nil && *r.Tier < int(k.Tier()) {
-		return api.Errorf(api.TierTooLow, "node %s allows tier %d, but %s requires tier %d",
-			r.Name, *r.Tier, k.Name(), k.Tier())
-	}
-	return nil
-}
+// Hello returns the node's latest [api.Hello] and the agent session that sent
+// it. See [presence.Tracker.Hello].
+func (s *Service) Hello(id string) (*api.Hello, api.AgentSession) { return s.presence.Hello(id) }
 
 // Delete deletes a node and its keys. Other packages must have purged the rows
 // that refer to it.

@@ -64,6 +64,17 @@ func (t *Tracker) Record(caller auth.Caller, req api.HeartbeatRequest) FollowUp 
 	return followUp
 }
 
+// Hello returns the hello and ID of the node's latest agent session. The hello is
+// nil if that session has not sent one since the server started.
+func (t *Tracker) Hello(nodeID string) (*api.Hello, api.AgentSession) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s := t.sessions[nodeID]; s != nil {
+		return s.hello, s.caller.Session
+	}
+	return nil, api.AgentSession{}
+}
+
 // LastSeen returns the time of the node's last heartbeat if it came from the
 // given session, and the zero time otherwise.
 func (t *Tracker) LastSeen(nodeID string, id api.AgentSession) time.Time {

@@ -219,7 +219,7 @@ func (a *Agent) Fetch(t testing.TB) api.CommandsResponse {
 // Ack acknowledges a command.
 func (a *Agent) Ack(t testing.TB, id string) error {
 	t.Helper()
-	_, err := a.Commands.Ack(a.Context(t.Context()), api.AckRequest{ID: id})
+	_, err := a.Commands.Ack(a.Context(t.Context()), api.AckRequest{ID: id, Capabilities: api.Capabilities()})
 	return err
 }
 

@@ -5,6 +5,7 @@ import (
 	"database/sql/driver"
 	"encoding/json"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -124,4 +125,18 @@ func Time(millis int64) *time.Time {
 func ScanText(row Scanner) (s string, err error) {
 	err = row.Scan(&s)
 	return s, err
+}
+
+// AndIn appends values to args and returns the SQL condition " AND column IN
+// (...)" that refers to them. It returns "" if there are no values.
+func AndIn(args *[]any, column string, values []string) string {
+	if len(values) == 0 {
+		return ""
+	}
+	params := make([]string, len(values))
+	for i, value := range values {
+		*args = append(*args, value)
+		params[i] = fmt.Sprintf("$%d", len(*args))
+	}
+	return " AND " + column + " IN (" + strings.Join(params, ", ") + ")"
 }
