@@ -81,6 +81,7 @@ const (
 	VolumeInUse          Code = "volume_in_use"
 	CapabilityMissing    Code = "capability_missing"
 	SecretMissing        Code = "secret_missing"
+	SecretNotAllowed     Code = "secret_not_allowed"
 	SecretsTooLarge      Code = "secrets_too_large"
 )
 
@@ -382,6 +383,10 @@ var codes = map[Code]codeInfo{
 	SecretMissing: {
 		http.StatusConflict, ActionGiveUp, 5,
 		"The app refers to a secret set that does not exist. Create the set or remove it from the app.",
+	},
+	SecretNotAllowed: {
+		http.StatusForbidden, ActionGiveUp, 3,
+		"The app may not use the secret set. Add the app to the set's allowed apps.",
 	},
 	SecretsTooLarge: {
 		http.StatusUnprocessableEntity, ActionGiveUp, 5,

@@ -79,6 +79,7 @@ func EventKinds() []string {
 		"orphan_found", "orphan_removed", "orphan_adopted",
 		"secret_stored", "secret_removed", "secret_read_denied", "secrets_rekeyed",
 		"access_granted", "access_revoked", "access_used",
+		"file_replaced", "registry_login_stored", "registry_login_removed",
 		"batch_created", "batch_node_skipped",
 		"batch_running", "batch_paused", "batch_done", "batch_canceled",
 		"command_late_result", "result_for_unknown_command",

@@ -247,9 +247,25 @@ type SecretDetails struct {
 	AssignedCount int `json:"assigned_count"`
 	// Names of the apps that use the set or are being deployed with it.
 	Apps []string `json:"apps"`
+	// The 50 most recent deliveries to apps, newest first. Deliveries are
+	// retained for 30 days, up to 100 per node.
+	Deliveries []SecretDelivery `json:"deliveries"`
 	// The 50 most recent reads, newest first. Reads are retained for 30 days,
 	// up to 1000 per node.
 	Reads []NodeSecretRead `json:"reads"`
+}
+
+// SecretDelivery records that a node was sent a secret set for a deploy command.
+type SecretDelivery struct {
+	NodeID string `json:"node_id"`
+	// Node name.
+	Node string `json:"node"`
+	// App name.
+	App       string `json:"app"`
+	CommandID string `json:"command_id"`
+	// Version of the set that was sent.
+	Version int64     `json:"version"`
+	At      time.Time `json:"at"`
 }
 
 // NodeSecretRead is a [SecretRead] with the node that reported it.
@@ -277,9 +293,9 @@ type DeleteSecretRequest struct {
 	Force bool `query:"force" json:"-"`
 }
 
-// RekeySecrets re-encrypts all secret values with a new key. The key is stored
-// outside the database. An interrupted rekey resumes when the server next
-// starts.
+// RekeySecrets re-encrypts all secret values, app specs, file keys and registry
+// passwords with a new key. The key is stored outside the database. An
+// interrupted rekey resumes when the server next starts.
 var RekeySecrets = Endpoint[RekeySecretsRequest, SecretKey]{
 	Method: http.MethodPost, Path: "/api/v1/secret-key", Scope: ScopeAdmin,
 }

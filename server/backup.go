@@ -10,6 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/durable"
 	"github.com/beckon-fleet/beckon/server/internal/backup"
+	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -21,7 +22,8 @@ func Backup(ctx context.Context, cfg Config, w io.Writer, passphrase string) (m 
 		return m, err
 	}
 	source := backup.Source{
-		Store: st, Dir: cfg.DataDir, SecretKeyPath: cfg.SecretKeyFile, Version: cfg.Version, Clock: cfg.Clock,
+		Store: st, Blobs: blob.Dir(cfg.DataDir), Dir: cfg.DataDir, SecretKeyPath: cfg.SecretKeyFile,
+		Version: cfg.Version, Clock: cfg.Clock,
 	}
 	m, err = source.Write(ctx, w, passphrase)
 	return m, errors.Join(err, st.Close())

@@ -12,9 +12,10 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/backup"
+	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
-	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
 // CheckStatus is the outcome of checking one component.
@@ -100,11 +101,11 @@ func verifyAudit(
 	return seal.VerifyAudit(export, authority.Pin())
 }
 
-// checkSecrets checks that every secret value can be decrypted.
+// checkSecrets checks that every value in the vault can be decrypted.
 func checkSecrets(ctx context.Context, cfg Config, st *store.Store) CheckResult {
 	values := 0
 	err := st.View(ctx, func(tx *store.Tx) (err error) {
-		_, values, err = secret.VerifyKeys(tx, cfg.SecretKeyFile)
+		_, values, err = vault.Verify(tx, cfg.SecretKeyFile)
 		return err
 	})
 	if err != nil {
@@ -115,14 +116,14 @@ func checkSecrets(ctx context.Context, cfg Config, st *store.Store) CheckResult 
 
 // checkFiles verifies the checksums of uploaded archives.
 func checkFiles(ctx context.Context, cfg Config, st *store.Store) CheckResult {
-	intact, corrupt, err := backup.Source{Store: st, Dir: cfg.DataDir}.VerifyUploads(ctx)
+	intact, corrupt, err := backup.Source{Store: st, Blobs: blob.Dir(cfg.DataDir)}.VerifyUploads(ctx)
 	switch {
 	case err != nil:
 		return failed("files", err)
 	case len(corrupt) > 0:
 		return CheckResult{
 			"files", CheckWarning,
-			fmt.Sprintf("corrupt uploads: %d of %d; upload the same archives again to repair them: %v",
+			fmt.Sprintf("corrupt uploads: %d of %d; deploy or upload the same files again: %v",
 				len(corrupt), intact+len(corrupt), corrupt),
 		}
 	}

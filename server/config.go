@@ -38,6 +38,9 @@ type Config struct {
 	// OTLPEndpoint is the base URL of an OTLP/HTTP collector, such as
 	// http://localhost:4318. If it is empty, traces are not exported.
 	OTLPEndpoint string
+	// NoResolveImages stops the server from contacting image registries. Each
+	// node then resolves tags itself, and registry logins are not verified.
+	NoResolveImages bool
 
 	// RetentionDays is how long finished commands, finished deployments and
 	// events are retained. The default is 90.

@@ -38,6 +38,7 @@ func startServer(t *testing.T, cfg Config) *testServer {
 func startServerOn(t *testing.T, cfg Config, listeners Listeners) *testServer {
 	t.Helper()
 	cfg.DataDir, cfg.Log = t.TempDir(), slog.New(slog.DiscardHandler)
+	cfg.NoResolveImages = true
 	s, err := New(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)

@@ -143,7 +143,7 @@ func (s *Server) startJobs(ctx context.Context, wg *sync.WaitGroup) {
 		{"flush operator token usage", time.Minute, s.svc.Operators.Flush},
 		{"prune idempotency keys", time.Hour, s.svc.Idempotency.Sweep},
 		{"prune unused files", time.Hour, s.svc.Files.Sweep},
-		{"prune secret reads", time.Hour, s.svc.Secrets.Sweep},
+		{"prune secret reads and deliveries", time.Hour, s.svc.Secrets.Sweep},
 		{"prune SSH grants", time.Hour, s.svc.Access.Sweep},
 		{"purge removed nodes", time.Hour, s.svc.Enroll.Purge},
 		{"prune history", time.Hour, s.pruneHistory},

@@ -18,11 +18,12 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/backup"
+	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/httpapi"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
-	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/trace"
+	"github.com/beckon-fleet/beckon/server/internal/vault"
 	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
 
@@ -84,31 +85,32 @@ func open(ctx context.Context, cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	keys, err := secret.OpenKeys(ctx, st, cfg.SecretKeyFile)
+	v, err := vault.Open(ctx, st, cfg.SecretKeyFile)
 	if err != nil {
 		return nil, errors.Join(err, st.Close())
 	}
-	filesDir := filepath.Join(cfg.DataDir, backup.UploadsDir)
-	if err := durable.EnsurePrivateDir(filesDir); err != nil {
-		return nil, errors.Join(fmt.Errorf("create upload directory: %w", err), st.Close())
+	blobs := blob.Dir(cfg.DataDir)
+	if err := blobs.Init(); err != nil {
+		return nil, errors.Join(fmt.Errorf("prepare blob storage: %w", err), st.Close())
 	}
 	s := &Server{cfg: cfg, store: st, authority: authority, stopping: make(chan struct{})}
 	s.tracer = trace.New(cfg.OTLPEndpoint, cfg.Version, cfg.Log)
 	s.svc, err = wiring.New(wiring.Config{
 		Store:               st,
 		Authority:           authority,
-		SecretKeys:          keys,
+		Vault:               v,
+		Blobs:               blobs,
 		Clock:               cfg.Clock,
 		Log:                 cfg.Log,
 		Tracer:              s.tracer,
 		Stopping:            s.stopping,
-		FilesDir:            filesDir,
 		AuditCheckpointFile: filepath.Join(cfg.DataDir, audit.CheckpointFile),
 		AgentURL:            cfg.AgentURL,
 		HeartbeatInterval:   cfg.Intervals.Heartbeat,
 		StreamMaxAge:        cfg.Intervals.StreamMaxAge,
 		Protocol:            cfg.Protocol,
 		AllowSigned:         cfg.AllowSigned,
+		ResolveImages:       !cfg.NoResolveImages,
 	})
 	if err == nil {
 		err = s.svc.Start(ctx)

@@ -47,7 +47,10 @@ func startServer(b *testing.B, env ...string) *server {
 	b.Helper()
 	agentAddr, operatorAddr := proc.FreeAddr(b), proc.FreeAddr(b)
 	s := &server{dataDir: filepath.Join(b.TempDir(), "data"), agentURL: "https://" + agentAddr}
-	s.args = []string{"server", "--data", s.dataDir, "--agent-listen", agentAddr, "--operator-listen", operatorAddr}
+	s.args = []string{
+		"server", "--data", s.dataDir, "--no-resolve-images",
+		"--agent-listen", agentAddr, "--operator-listen", operatorAddr,
+	}
 	s.process = startProcess(b, true, "beckon", env, s.args...)
 	header := http.Header{"Authorization": {"Bearer " + s.waitForOutput(b, tokenLine)}}
 	s.operator = client.New("http://"+operatorAddr, &http.Transport{MaxIdleConnsPerHost: 200}, header)

@@ -239,7 +239,7 @@ func cmdCapture(ts *testscript.TestScript, neg bool, args []string) {
 
 func cmdStartServer(ts *testscript.TestScript, neg bool, args []string) {
 	checkArgs(ts, neg, args, 0, "start-server")
-	p := launch(ts, "server", "beckon", "server", "--data", "srv",
+	p := launch(ts, "server", "beckon", "server", "--data", "srv", "--no-resolve-images",
 		"--agent-listen", ts.Getenv("AGENTS"), "--operator-listen", ts.Getenv("OPERATORS"))
 	cmdWaitMatch(ts, false, []string{"msg=serving", "server.err"})
 	if strings.Contains(p.Stdout(), "operator token") {

@@ -69,9 +69,10 @@ func newTestServer(t *testing.T) *testServer {
 	testenv.SkipIfShort(t)
 	agents, operators := loopback(t), loopback(t)
 	s, err := server.New(t.Context(), server.Config{
-		DataDir:  filepath.Join(t.TempDir(), "server"),
-		AgentURL: "https://" + agents.Addr().String(),
-		Log:      slog.New(slog.DiscardHandler),
+		NoResolveImages: true,
+		DataDir:         filepath.Join(t.TempDir(), "server"),
+		AgentURL:        "https://" + agents.Addr().String(),
+		Log:             slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -122,6 +122,7 @@ func (c *Cluster) run() *proc.Process {
 		Name: fmt.Sprintf("server-%d", c.starts), LogDir: c.logDir, Path: filepath.Join(c.BinDir, "beckon"),
 		Args: append([]string{
 			"server", "--data", c.DataDir, "--agent-listen", c.AgentAddr, "--operator-listen", c.OperatorAddr,
+			"--no-resolve-images", // Flags can override this with --no-resolve-images=false
 		}, c.Flags...),
 		Env: proc.Environ("BECKON_FAULT=" + c.faultFile),
 	})

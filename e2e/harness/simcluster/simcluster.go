@@ -76,7 +76,8 @@ func Run(t *testing.T, test func(*testing.T, *Cluster)) {
 func (sc *Cluster) StartServer() {
 	sc.T.Helper()
 	s, err := server.New(sc.T.Context(), server.Config{
-		DataDir: sc.DataDir, AgentURL: "https://server", Protocol: sc.Protocol, Log: sc.Log,
+		NoResolveImages: true,
+		DataDir:         sc.DataDir, AgentURL: "https://server", Protocol: sc.Protocol, Log: sc.Log,
 		Clock: sc.Now, Intervals: sc.Intervals,
 	})
 	if err != nil {

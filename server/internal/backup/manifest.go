@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -16,9 +17,9 @@ import (
 const (
 	DatabaseFile  = "beckon.db" // always SQLite, even if the server uses PostgreSQL
 	keysFile      = pki.KeysFile
-	SecretKeyFile = "secret.key"    // included even if stored outside the data directory
-	UploadsDir    = "files"         // each upload is named by its SHA-256 hash
-	manifestFile  = "manifest.json" // last, so its absence indicates truncation
+	SecretKeyFile = "secret.key"       // included even if stored outside the data directory
+	uploadsDir    = string(blob.Files) // each upload is named by its SHA-256 hash
+	manifestFile  = "manifest.json"    // last, so its absence indicates truncation
 )
 
 // formatVersion is the format that this package writes, and the newest it

@@ -32,7 +32,7 @@ func unpackError(cause error) error {
 }
 
 // uploadNamePattern matches the archive entry of an upload.
-var uploadNamePattern = regexp.MustCompile(`^` + UploadsDir + `/[0-9a-f]{64}$`)
+var uploadNamePattern = regexp.MustCompile(`^` + uploadsDir + `/[0-9a-f]{64}$`)
 
 // unpack extracts a backup into the empty directory dir, verifies it against
 // its manifest and syncs it to disk.
@@ -41,7 +41,7 @@ func unpack(r io.Reader, passphrase, dir string) (m Manifest, err error) {
 	if err != nil {
 		return m, err
 	}
-	if err := os.Mkdir(filepath.Join(dir, UploadsDir), 0o700); err != nil {
+	if err := os.Mkdir(filepath.Join(dir, uploadsDir), 0o700); err != nil {
 		return m, fmt.Errorf("unpack the backup: %w", err)
 	}
 	gz, err := gzip.NewReader(plaintext)
@@ -83,7 +83,7 @@ func unpack(r io.Reader, passphrase, dir string) (m Manifest, err error) {
 	if !maps.Equal(hashes, m.SHA256) || hashes[DatabaseFile] == "" || hashes[keysFile] == "" {
 		return m, unpackError(errors.New("contents do not match the manifest"))
 	}
-	return m, errors.Join(durable.SyncDir(filepath.Join(dir, UploadsDir)), durable.SyncDir(dir))
+	return m, errors.Join(durable.SyncDir(filepath.Join(dir, uploadsDir)), durable.SyncDir(dir))
 }
 
 // extractFile copies src to a new file and returns its hex SHA-256 hash.

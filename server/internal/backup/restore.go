@@ -20,8 +20,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
-	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
 // Target is the destination of a restore. The caller must hold its [store.Lock]
@@ -148,7 +148,7 @@ func (t Target) prepare(ctx context.Context, stagingDir string, m Manifest) (tim
 	}
 	log := audit.New(st, authority, filepath.Join(stagingDir, audit.CheckpointFile), slog.Default())
 	err = st.Mutate(log.WithAction(ctx, audit.Action{Operation: "beckon restore"}), func(tx *store.Tx) error {
-		if _, _, err := secret.VerifyKeys(tx, filepath.Join(stagingDir, SecretKeyFile)); err != nil {
+		if _, _, err := vault.Verify(tx, filepath.Join(stagingDir, SecretKeyFile)); err != nil {
 			return unpackError(err)
 		}
 		for _, id := range m.DeletedUploads {

@@ -12,24 +12,25 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/internal/fault"
 	"github.com/beckon-fleet/beckon/server/internal/audit"
+	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
-	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
 // Source is the server to back up. It may be running.
 type Source struct {
 	Store         *store.Store
+	Blobs         blob.Store
 	Dir           string // data directory
-	SecretKeyPath string // path of the keys that encrypt secret values
+	SecretKeyPath string // path of the keys that encrypt the vault
 	Version       string
 	Clock         func() time.Time
 }
@@ -83,7 +84,7 @@ func (s Source) Write(ctx context.Context, w io.Writer, passphrase string) (m Ma
 	return m, nil
 }
 
-func closeAll(openFiles []*os.File) {
+func closeAll(openFiles []io.Closer) {
 	for _, f := range openFiles {
 		f.Close() // read-only
 	}
@@ -106,7 +107,7 @@ func (e entry) write(tw *tar.Writer, at time.Time) (hash string, err error) {
 
 // collect opens everything that goes into the backup. The caller must close
 // openFiles, even on error.
-func (s Source) collect(ctx context.Context) (m Manifest, entries []entry, openFiles []*os.File, err error) {
+func (s Source) collect(ctx context.Context) (m Manifest, entries []entry, openFiles []io.Closer, err error) {
 	m = Manifest{
 		Format:  formatVersion,
 		Version: s.Version,
@@ -119,7 +120,7 @@ func (s Source) collect(ctx context.Context) (m Manifest, entries []entry, openF
 		if uploads, err = file.All(tx); err != nil {
 			return err
 		}
-		if secretKeys, _, err = secret.VerifyKeys(tx, s.SecretKeyPath); err != nil {
+		if secretKeys, _, err = vault.Verify(tx, s.SecretKeyPath); err != nil {
 			return err
 		}
 		m.Audit, _, err = audit.LastEntry(tx)
@@ -143,14 +144,14 @@ func (s Source) collect(ctx context.Context) (m Manifest, entries []entry, openF
 		entries = append(entries, inMemory(SecretKeyFile, secretKeys))
 	}
 	for _, f := range uploads {
-		content, err := s.openUpload(f)
+		content, err := blob.OpenVerified(ctx, s.Blobs, blob.Files, file.Descriptor(f))
 		switch {
 		case err == nil:
 			openFiles = append(openFiles, content)
-			entries = append(entries, entry{UploadsDir + "/" + f.SHA256, f.SizeBytes, content})
+			entries = append(entries, entry{uploadsDir + "/" + f.SHA256, f.SizeBytes, content})
 		case s.isDeleted(ctx, f):
 			m.DeletedUploads = append(m.DeletedUploads, f.ID)
-		case errors.Is(err, errHashMismatch), errors.Is(err, os.ErrNotExist):
+		case errors.Is(err, blob.ErrCorrupt):
 			m.DamagedUploads = append(m.DamagedUploads, f.ID)
 		default:
 			return m, nil, openFiles, fmt.Errorf("read uploaded file %s: %w", f.ID, err)
@@ -175,27 +176,6 @@ func (s Source) snapshot(ctx context.Context, m *Manifest, read func(*store.Tx) 
 	return temp, nil
 }
 
-var errHashMismatch = errors.New("content does not match its hash")
-
-// openUpload opens an upload after verifying its hash.
-func (s Source) openUpload(f api.File) (*os.File, error) {
-	content, err := os.Open(filepath.Join(s.Dir, UploadsDir, f.SHA256))
-	if err != nil {
-		return nil, err
-	}
-	sum := sha256.New()
-	if _, err = io.Copy(sum, content); err == nil {
-		_, err = content.Seek(0, io.SeekStart)
-	}
-	if err == nil && hex.EncodeToString(sum.Sum(nil)) != f.SHA256 {
-		err = errHashMismatch
-	}
-	if err != nil {
-		return nil, errors.Join(err, content.Close())
-	}
-	return content, nil
-}
-
 // VerifyUploads checks every upload. It returns the number that are intact and
 // the IDs of those that are corrupt or missing.
 func (s Source) VerifyUploads(ctx context.Context) (intact int, corrupt []string, err error) {
@@ -205,7 +185,7 @@ func (s Source) VerifyUploads(ctx context.Context) (intact int, corrupt []string
 		return err
 	})
 	for _, f := range all {
-		content, err := s.openUpload(f)
+		content, err := blob.OpenVerified(ctx, s.Blobs, blob.Files, file.Descriptor(f))
 		switch {
 		case err == nil:
 			intact++

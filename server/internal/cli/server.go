@@ -52,6 +52,10 @@ If --agent-listen and --operator-listen are the same, connections to the host na
 					"trusted to report client addresses",
 			},
 			&urfave.BoolFlag{
+				Name:  "no-resolve-images",
+				Usage: "Never contact image registries; each node resolves image tags itself",
+			},
+			&urfave.BoolFlag{
 				Name: "allow-signed",
 				Usage: "Allow all nodes to use request signatures instead of mutual TLS, for " +
 					"TLS-intercepting proxies",
@@ -167,19 +171,20 @@ func runServer(c *urfave.Context) error {
 		agentURL = defaultAgentURL(listeners.Agents.Addr())
 	}
 	s, err := server.New(c.Context, server.Config{
-		DataDir:        c.String("data"),
-		Database:       c.String("database"),
-		AgentURL:       strings.TrimSuffix(agentURL, "/"),
-		TLSNames:       c.StringSlice("tls-san"),
-		Version:        version.String(),
-		AllowSigned:    c.Bool("allow-signed"),
-		SecretKeyFile:  c.String("secret-key-file"),
-		TrustedProxies: trusted,
-		OTLPEndpoint:   otlpEndpoint,
-		RetentionDays:  c.Int("retention-days"),
-		RetentionRows:  c.Int("retention-rows"),
-		Log:            log,
-		Intervals:      server.Intervals{StreamMaxAge: c.Duration("stream-max-age")},
+		DataDir:         c.String("data"),
+		Database:        c.String("database"),
+		AgentURL:        strings.TrimSuffix(agentURL, "/"),
+		TLSNames:        c.StringSlice("tls-san"),
+		Version:         version.String(),
+		AllowSigned:     c.Bool("allow-signed"),
+		NoResolveImages: c.Bool("no-resolve-images"),
+		SecretKeyFile:   c.String("secret-key-file"),
+		TrustedProxies:  trusted,
+		OTLPEndpoint:    otlpEndpoint,
+		RetentionDays:   c.Int("retention-days"),
+		RetentionRows:   c.Int("retention-rows"),
+		Log:             log,
+		Intervals:       server.Intervals{StreamMaxAge: c.Duration("stream-max-age")},
 	})
 	if err != nil {
 		return err

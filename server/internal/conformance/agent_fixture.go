@@ -145,6 +145,7 @@ func (a *agentFixture) serve(ctx context.Context) (err error) {
 	}
 	data := filepath.Join(a.dir, "server")
 	s, err := server.New(ctx, server.Config{
+		NoResolveImages: true,
 		DataDir:         data,
 		AgentURL:        a.primary.url,
 		Clock:           a.clock,

@@ -23,7 +23,8 @@ const ruleTimeout = 2 * time.Minute
 func startServer(t *testing.T, middleware func(http.Handler) http.Handler) Target {
 	t.Helper()
 	s, err := server.New(t.Context(), server.Config{
-		DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler), AgentMiddleware: middleware,
+		NoResolveImages: true,
+		DataDir:         t.TempDir(), Log: slog.New(slog.DiscardHandler), AgentMiddleware: middleware,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -1,6 +1,6 @@
 // Package file stores the archives that operators upload and nodes download.
-// Metadata is in the database; each file's content is on disk, named by its
-// SHA-256 digest.
+// Metadata is in the database, content is in blob storage, and the keys of
+// encrypted files are in the vault.
 package file
 
 import (
@@ -8,27 +8,30 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"io/fs"
+	"io"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
 // Service stores uploaded files.
 type Service struct {
 	store     *store.Store
-	dir       string // used only for file content
+	blobs     blob.Store
+	vault     *vault.Vault
 	log       *slog.Logger
 	maxSize   int64 // bytes; 0 means api.MaxFile
 	consumers Consumers
 
-	mu sync.Mutex // keeps the directory and the database consistent
+	// mu prevents the deletion of a blob whose row is about to be inserted.
+	// Uploads hold it for reading and deletions for writing.
+	mu sync.RWMutex
 }
 
 // Consumers finds the apps and nodes that use a file.
@@ -40,17 +43,22 @@ type Consumers interface {
 	NodeNeedsFile(tx *store.Tx, nodeID, fileID string) (bool, error)
 }
 
-// New returns a Service that stores uploads of up to maxSize bytes in dir. A
-// maxSize of 0 means [api.MaxFile]. Call [Service.Start] before serving requests.
-func New(st *store.Store, dir string, maxSize int64, consumers Consumers, log *slog.Logger) *Service {
-	return &Service{store: st, dir: dir, maxSize: maxSize, consumers: consumers, log: log}
+// New returns a Service that accepts uploads of up to maxSize bytes. A maxSize
+// of 0 means [api.MaxFile].
+func New(
+	st *store.Store, blobs blob.Store, v *vault.Vault, maxSize int64, consumers Consumers, log *slog.Logger,
+) *Service {
+	return &Service{store: st, blobs: blobs, vault: v, maxSize: maxSize, consumers: consumers, log: log}
 }
 
-const selectFiles = `SELECT id, sha256, size_bytes, created_at FROM files `
+const (
+	columns     = `id, sha256, size_bytes, encrypted, created_at`
+	selectFiles = `SELECT ` + columns + ` FROM files `
+)
 
 func scan(row store.Scanner) (f api.File, err error) {
 	var created int64
-	err = row.Scan(&f.ID, &f.SHA256, &f.SizeBytes, &created)
+	err = row.Scan(&f.ID, &f.SHA256, &f.SizeBytes, &f.Encrypted, &created)
 	if err == nil {
 		f.CreatedAt = *store.Time(created)
 	}
@@ -60,18 +68,19 @@ func scan(row store.Scanner) (f api.File, err error) {
 // Acquire returns a file, marks it as used, and prevents its deletion until tx
 // ends. It returns [api.NotFound] if there is no such file.
 func Acquire(tx *store.Tx, id string) (api.File, error) {
-	f, err := scan(tx.QueryRow(`
-		UPDATE files SET last_used_at = $2 WHERE id = $1
-		RETURNING id, sha256, size_bytes, created_at`, id, tx.Now.UnixMilli()))
+	f, err := acquireWhere(tx, `id = $1`, id)
 	return f, lookupError(err, id)
 }
 
 // AcquireByDigest is like [Acquire] but takes a hex SHA-256 digest.
 func AcquireByDigest(tx *store.Tx, sha256 string) (api.File, error) {
-	f, err := scan(tx.QueryRow(`
-		UPDATE files SET last_used_at = $2 WHERE sha256 = $1
-		RETURNING id, sha256, size_bytes, created_at`, sha256, tx.Now.UnixMilli()))
+	f, err := acquireWhere(tx, `sha256 = $1`, sha256)
 	return f, lookupError(err, sha256)
+}
+
+func acquireWhere(tx *store.Tx, condition, arg string) (api.File, error) {
+	return scan(tx.QueryRow(`UPDATE files SET last_used_at = $2 WHERE `+condition+` RETURNING `+columns,
+		arg, tx.Now.UnixMilli()))
 }
 
 func lookupError(err error, id string) error {
@@ -119,33 +128,39 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteFileRequest) (f api.
 		return DeleteRecord(tx, f.ID)
 	})
 	if err == nil {
-		s.removeContent(f)
+		s.removeContent(ctx, f.SHA256)
 	}
 	return f, err
 }
 
-// DeleteRecord deletes a file's database row and records an event. It does not
-// remove the content from disk.
+// DeleteRecord deletes a file's row and key and records an event. It does not
+// remove the content.
 func DeleteRecord(tx *store.Tx, id string) error {
 	if _, err := tx.Exec(`DELETE FROM files WHERE id = $1`, id); err != nil {
 		return fmt.Errorf("remove file: %w", err)
+	}
+	if err := vault.Delete(tx, keyID(id)); err != nil {
+		return err
 	}
 	return event.Record(tx, api.Event{Kind: "file_removed", Subject: id})
 }
 
 // removeContent deletes a file's content. If that fails, Sweep retries later.
-func (s *Service) removeContent(f api.File) {
-	if err := os.Remove(s.path(f)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.log.Warn("failed to remove content of deleted file", "file", f.ID, "err", err)
+func (s *Service) removeContent(ctx context.Context, sha256 string) {
+	if err := s.blobs.Delete(ctx, blob.Files, sha256); err != nil {
+		s.log.Warn("failed to remove unused file content", "sha256", sha256, "err", err)
 	}
 }
 
-func (s *Service) path(f api.File) string { return filepath.Join(s.dir, f.SHA256) }
+// Descriptor identifies a file's content in the [blob.Files] namespace.
+func Descriptor(f api.File) blob.Descriptor {
+	return blob.Descriptor{SHA256: f.SHA256, Size: f.SizeBytes}
+}
 
 // Open opens a file for a node to download. The caller must close content. It
 // returns [api.NotFound] if the file is missing or corrupt, or if the node does
 // not need it.
-func (s *Service) Open(ctx context.Context, node, id string) (f api.File, content *os.File, err error) {
+func (s *Service) Open(ctx context.Context, node, id string) (f api.File, content io.ReadSeekCloser, err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		needed, err := s.consumers.NodeNeedsFile(tx, node, id)
 		if err != nil {
@@ -160,21 +175,14 @@ func (s *Service) Open(ctx context.Context, node, id string) (f api.File, conten
 	if err != nil {
 		return f, nil, err
 	}
-	content, err = os.Open(s.path(f))
-	if err == nil && !s.sizeMatches(f) {
-		err = errors.Join(fmt.Errorf("%s has the wrong size", s.path(f)), content.Close())
-	}
-	if err != nil {
+	content, err = s.blobs.Open(ctx, blob.Files, Descriptor(f))
+	if errors.Is(err, blob.ErrCorrupt) {
 		s.log.Error("stored file is corrupt; upload it again", "file", f.ID, "err", err)
-		return f, nil, api.Errorf(api.NotFound,
-			"file %s is corrupt on the server; upload the same archive again to repair it", f.ID).WithCause(err)
+		remedy := "upload the same archive again to repair it"
+		if f.Encrypted {
+			remedy = "deploy the app from its source files to replace it"
+		}
+		err = api.Errorf(api.NotFound, "file %s is corrupt on the server; %s", f.ID, remedy).WithCause(err)
 	}
-	return f, content, nil
-}
-
-// sizeMatches reports whether f's content is a regular file of the recorded
-// size.
-func (s *Service) sizeMatches(f api.File) bool {
-	info, err := os.Stat(s.path(f))
-	return err == nil && info.Mode().IsRegular() && info.Size() == f.SizeBytes
+	return f, content, err
 }

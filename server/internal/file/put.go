@@ -9,73 +9,130 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"net/http"
-	"os"
-	"path/filepath"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/internal/durable"
+	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-const tempSuffix = ".tmp" // marks uploads in progress
-
-// MaxSize returns the maximum file size in bytes.
-func (s *Service) MaxSize() int64 { return cmp.Or(s.maxSize, api.MaxFile) }
-
-// Put handles [api.PutFile]. If wantSHA256 is not empty, it must be the hex
-// digest of body. Uploading existing content returns the existing file and
-// repairs it if it was corrupt. A rejected upload leaves nothing on disk.
-func (s *Service) Put(ctx context.Context, body io.Reader, wantSHA256 string) (res api.PutFileResponse, err error) {
-	temp, err := os.CreateTemp(s.dir, "*"+tempSuffix)
-	if err != nil {
-		return res, storageError(fmt.Errorf("create temporary file: %w", err))
-	}
-	defer func() {
-		temp.Close() // on success, receive has already closed it
-		os.Remove(temp.Name())
-	}()
-	f, err := s.receive(temp, body)
-	if err != nil {
-		return res, err
-	}
-	if wantSHA256 != "" && wantSHA256 != f.SHA256 {
-		return res, api.Errorf(api.Invalid,
-			"digest mismatch: the body's sha256 is %s but %s is %s; retry the upload",
-			f.SHA256, api.HeaderDigest, wantSHA256)
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if err := s.moveIntoPlace(temp.Name(), f); err != nil {
-		return res, storageError(err)
-	}
-	return s.record(context.WithoutCancel(ctx), f)
+// PutOptions configures an upload.
+type PutOptions struct {
+	SHA256  string // expected hex digest of the body; optional
+	Encrypt bool   // encrypt the body before it reaches storage
 }
 
-// receive copies body to temp, syncs and closes it, and returns the size and
-// digest.
-func (s *Service) receive(temp *os.File, body io.Reader) (f api.File, err error) {
+// upload is content that has been received but is not yet in the database.
+type upload struct {
+	blob.Descriptor
+
+	// The remaining fields are set only if the upload is encrypted.
+	key         string // age identity
+	fingerprint string // keyed hash of the plaintext
+	replaces    string // ID of a corrupt file with the same plaintext
+}
+
+// MaxSize returns the maximum size of an upload in bytes.
+func (s *Service) MaxSize() int64 { return cmp.Or(s.maxSize, api.MaxFile) }
+
+// Put handles [api.PutFile]. Uploading existing content returns the existing
+// file. If that file is corrupt, an unencrypted one is repaired and an encrypted
+// one is replaced by a new file. A rejected upload leaves nothing in storage.
+func (s *Service) Put(ctx context.Context, body io.Reader, o PutOptions) (res api.PutFileResponse, err error) {
+	ctx = context.WithoutCancel(ctx) // an early disconnect appears as an incomplete body
+	w, err := s.blobs.Create(ctx, blob.Files)
+	if err != nil {
+		return res, storageError(err)
+	}
+	defer w.Close()
+	var u upload
+	if o.Encrypt {
+		u, err = s.receiveEncrypted(ctx, w, body, o.SHA256)
+	} else {
+		_, err = s.receive(w, body, o.SHA256)
+	}
+	if err != nil {
+		return res, storageError(err)
+	}
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if u.Descriptor, err = w.Commit(); err != nil {
+		return res, storageError(err)
+	}
+	// If this fails, Sweep later removes the unreferenced blob.
+	err = s.store.Mutate(ctx, func(tx *store.Tx) (err error) {
+		if res, err = s.record(tx, u); err != nil {
+			return err
+		}
+		return recordUploader(tx, res.ID)
+	})
+	if err == nil && res.SHA256 != u.SHA256 { // a second encryption of a known plaintext
+		s.removeContent(ctx, u.SHA256)
+	}
+	return res, err
+}
+
+// receive copies body to w, validates it and returns its SHA-256 hash.
+func (s *Service) receive(w io.Writer, body io.Reader, wantSHA256 string) ([]byte, error) {
 	sum := sha256.New()
-	out := &errWriter{w: temp}
-	f.SizeBytes, err = io.Copy(io.MultiWriter(out, sum), io.LimitReader(body, s.MaxSize()+1))
+	out := &errWriter{w: w}
+	size, err := io.Copy(io.MultiWriter(out, sum), io.LimitReader(body, s.MaxSize()+1))
 	_, tooLarge := errors.AsType[*http.MaxBytesError](err)
-	switch {
+	switch digest := hex.EncodeToString(sum.Sum(nil)); {
 	case out.err != nil:
-		return f, storageError(fmt.Errorf("write file: %w", out.err))
-	case tooLarge || f.SizeBytes > s.MaxSize():
-		return f, api.Errorf(api.TooLarge, "the file is larger than %d bytes", s.MaxSize())
+		return nil, fmt.Errorf("write file: %w", out.err)
+	case tooLarge || size > s.MaxSize():
+		return nil, api.Errorf(api.TooLarge, "the file is larger than %d bytes", s.MaxSize())
 	case err != nil:
-		return f, api.Errorf(api.Invalid, "request body is incomplete; retry the upload").WithCause(err)
-	case f.SizeBytes == 0:
-		return f, api.Errorf(api.Invalid, "request body is empty; send a tar or tar.gz archive")
+		return nil, api.Errorf(api.Invalid, "request body is incomplete; retry the upload").WithCause(err)
+	case size == 0:
+		return nil, api.Errorf(api.Invalid, "request body is empty; send a tar or tar.gz archive")
+	case wantSHA256 != "" && wantSHA256 != digest:
+		return nil, api.Errorf(api.Invalid,
+			"digest mismatch: the body's sha256 is %s but %s is %s; retry the upload",
+			digest, api.HeaderDigest, wantSHA256)
 	}
-	if err := errors.Join(temp.Sync(), temp.Close()); err != nil {
-		return f, storageError(fmt.Errorf("write file: %w", err))
+	return sum.Sum(nil), nil
+}
+
+// record adds an upload to the database unless its content is already there.
+func (s *Service) record(tx *store.Tx, u upload) (res api.PutFileResponse, err error) {
+	if err := markReplaced(tx, u.replaces); err != nil {
+		return res, err
 	}
-	f.SHA256 = hex.EncodeToString(sum.Sum(nil))
-	return f, nil
+	encrypted := u.key != ""
+	if encrypted {
+		res.File, err = acquireWhere(tx, hasFingerprint, u.fingerprint)
+	} else {
+		res.File, err = acquireWhere(tx, `sha256 = $1`, u.SHA256)
+	}
+	switch {
+	case err == nil && res.Encrypted != encrypted:
+		// Having the ciphertext must not give the uploader access to the key.
+		return res, api.Errorf(api.Invalid,
+			"the body is the ciphertext of an encrypted file; upload the original archive")
+	case err == nil:
+		return res, nil
+	case !errors.Is(err, sql.ErrNoRows):
+		return res, fmt.Errorf("find file: %w", err)
+	}
+	res = api.PutFileResponse{Created: true, File: api.File{
+		ID: tx.NewID("file"), SHA256: u.SHA256, SizeBytes: u.Size, Encrypted: encrypted, CreatedAt: tx.Now,
+	}}
+	_, err = tx.Exec(`
+		INSERT INTO files (id, sha256, size_bytes, encrypted, fingerprint, created_at, last_used_at)
+		VALUES ($1, $2, $3, $4, $5, $6, $6)`,
+		res.ID, u.SHA256, u.Size, encrypted, u.fingerprint, tx.Now.UnixMilli())
+	if err == nil && encrypted {
+		err = s.vault.Put(tx, keyID(res.ID), []byte(u.key))
+	}
+	if err != nil {
+		return res, fmt.Errorf("store file: %w", err)
+	}
+	return res, event.Record(tx, api.Event{
+		Kind: "file_stored", Subject: res.ID, Message: fmt.Sprintf("%d bytes", u.Size),
+	})
 }
 
 // errWriter records write errors so that they can be distinguished from read
@@ -102,64 +159,4 @@ func storageError(err error) error {
 			"the server's disk is read-only or failing; fix it and retry the upload").WithCause(err)
 	}
 	return err
-}
-
-// moveIntoPlace durably renames an upload to its final path.
-func (s *Service) moveIntoPlace(temp string, f api.File) error {
-	if err := durable.Rename(temp, s.path(f)); err != nil {
-		return fmt.Errorf("rename upload: %w", err)
-	}
-	dir, err := os.Open(s.dir)
-	if err != nil {
-		return fmt.Errorf("sync directory: %w", err)
-	}
-	defer dir.Close()
-	if err := dir.Sync(); err != nil {
-		return fmt.Errorf("sync directory: %w", err)
-	}
-	return nil
-}
-
-// record adds the file to the database unless its digest is already there. If
-// that fails, Sweep later removes the orphaned content.
-func (s *Service) record(ctx context.Context, f api.File) (res api.PutFileResponse, err error) {
-	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
-		existing, err := scan(tx.QueryRow(`
-			UPDATE files SET last_used_at = $2 WHERE sha256 = $1
-			RETURNING id, sha256, size_bytes, created_at`,
-			f.SHA256, tx.Now.UnixMilli()))
-		if err == nil {
-			res = api.PutFileResponse{File: existing}
-			return nil
-		}
-		if !errors.Is(err, sql.ErrNoRows) {
-			return fmt.Errorf("find file: %w", err)
-		}
-		f.ID, f.CreatedAt = tx.NewID("file"), tx.Now
-		res = api.PutFileResponse{File: f, Created: true}
-		_, err = tx.Exec(`
-			INSERT INTO files (id, sha256, size_bytes, created_at, last_used_at) VALUES ($1, $2, $3, $4, $4)`,
-			f.ID, f.SHA256, f.SizeBytes, tx.Now.UnixMilli())
-		if err != nil {
-			return fmt.Errorf("store file: %w", err)
-		}
-		return event.Record(tx, api.Event{
-			Kind: "file_stored", Subject: f.ID, Message: fmt.Sprintf("%d bytes", f.SizeBytes),
-		})
-	})
-	return res, err
-}
-
-// Start removes uploads that a previous server process left unfinished.
-func (s *Service) Start() error {
-	leftovers, err := fs.Glob(os.DirFS(s.dir), "*"+tempSuffix)
-	if err != nil {
-		return fmt.Errorf("list unfinished uploads: %w", err)
-	}
-	for _, name := range leftovers {
-		if err := os.Remove(filepath.Join(s.dir, name)); err != nil {
-			return fmt.Errorf("remove unfinished upload: %w", err)
-		}
-	}
-	return nil
 }

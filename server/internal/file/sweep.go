@@ -4,24 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
-	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
 // Sweep deletes files that have been unused for [api.UnusedFileTTL], and
-// content on disk that has no database row.
+// blobs that have no database row.
 func (s *Service) Sweep(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var expired []api.File
 	known := map[string]bool{}
 	err := s.store.Update(ctx, func(tx *store.Tx) error {
-		expired = nil // the transaction may be retried
-		clear(known)
+		clear(known) // the transaction may be retried
 		all, err := All(tx)
 		if err != nil {
 			return err
@@ -32,19 +28,19 @@ func (s *Service) Sweep(ctx context.Context) error {
 				return err
 			}
 			known[f.SHA256] = retained
-			if !retained {
-				expired = append(expired, f)
-			}
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	for _, f := range expired {
-		s.removeContent(f)
+	digests, err := s.blobs.List(ctx, blob.Files)
+	for _, digest := range digests {
+		if !known[digest] {
+			err = errors.Join(err, s.blobs.Delete(ctx, blob.Files, digest))
+		}
 	}
-	return s.removeOrphans(known)
+	return err
 }
 
 // All returns every file, ordered by ID.
@@ -74,17 +70,4 @@ func (s *Service) refreshOrExpire(tx *store.Tx, f api.File) (bool, error) {
 		return true, err
 	}
 	return false, DeleteRecord(tx, f.ID)
-}
-
-func (s *Service) removeOrphans(known map[string]bool) (err error) {
-	entries, err := os.ReadDir(s.dir)
-	if err != nil {
-		return fmt.Errorf("list files directory: %w", err)
-	}
-	for _, e := range entries {
-		if name := e.Name(); !known[name] && !strings.HasSuffix(name, tempSuffix) {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(s.dir, name)))
-		}
-	}
-	return err
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/rest"
 )
 
@@ -27,7 +28,8 @@ func (s *Server) putFile(w http.ResponseWriter, r *http.Request) error {
 		return api.Errorf(api.TooLarge, "file size %d exceeds the limit of %d bytes",
 			r.ContentLength, s.svc.Files.MaxSize())
 	}
-	res, err := s.svc.Files.Put(r.Context(), rest.UploadBody(w, r, s.svc.Files.MaxSize()), want)
+	res, err := s.svc.Files.Put(r.Context(), rest.UploadBody(w, r, s.svc.Files.MaxSize()),
+		file.PutOptions{SHA256: want, Encrypt: req.Encrypt})
 	if err != nil {
 		return err
 	}

@@ -18,6 +18,8 @@ var (
 		"Total time spent in committed writes, including queueing.")
 	Events = counter("beckon_events_total",
 		"Events recorded by this server process, by kind.", "kind")
+	ImageLookups = counter("beckon_image_lookups_total",
+		"Attempts by the server to resolve an image tag to a digest, by result.", "result")
 )
 
 // Fleet metrics.

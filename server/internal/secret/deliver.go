@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
@@ -50,50 +49,6 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 	return s.authority.Signer().Sign(seal.TagSecrets, caller.Node, seq, data), nil
 }
 
-// SealForCommand encrypts the named sets to the calling node for one command and
-// returns their versions by name. It returns the errors of [Service.CheckSets],
-// or [api.NoEncryptionKey] if the node has no encryption key.
-func (s *Service) SealForCommand(
-	tx *store.Tx, caller auth.Caller, commandID string, names []string,
-) (sealed []byte, versions map[string]int64, err error) {
-	sets, err := s.resolve(tx, names)
-	if err != nil {
-		return nil, nil, err
-	}
-	versions = map[string]int64{}
-	for _, item := range sets {
-		versions[item.name] = item.version
-	}
-	sealed, err = s.seal(tx, caller, "the app", sets, seal.CommandInfo(caller.Node, commandID))
-	return sealed, versions, err
-}
-
-// CheckSets checks that an app can use the named sets. It returns
-// [api.SecretMissing] if one does not exist, and [api.SecretsTooLarge] if
-// together they exceed the size limit.
-func (s *Service) CheckSets(tx *store.Tx, names []string) error {
-	if len(names) == 0 { // skip the query in the common case
-		return nil
-	}
-	_, err := s.resolve(tx, names)
-	return err
-}
-
-func (s *Service) resolve(tx *store.Tx, names []string) ([]set, error) {
-	all, err := list(tx, ``)
-	if err != nil {
-		return nil, err
-	}
-	sets := setsByName(all, names)
-	for _, name := range names {
-		if !slices.ContainsFunc(sets, func(item set) bool { return item.name == name }) {
-			return nil, api.Errorf(api.SecretMissing,
-				"secret set %q not found; create it with `beckon secret set %[1]s` or remove it from the app", name)
-		}
-	}
-	return sets, checkSize("the app", sets)
-}
-
 // seal encrypts sets to the caller's key. consumer is used in error messages.
 func (s *Service) seal(tx *store.Tx, caller auth.Caller, consumer string, sets []set, info seal.Info) ([]byte, error) {
 	recipient, err := node.EncryptionKey(tx, caller.Node, caller.Key)
@@ -103,19 +58,11 @@ func (s *Service) seal(tx *store.Tx, caller auth.Caller, consumer string, sets [
 	if err := checkSize(consumer, sets); err != nil {
 		return nil, err
 	}
-	all := api.SecretSets{Sets: []api.SecretSet{}}
-	for _, item := range sets {
-		values, err := s.values(tx, `WHERE secret_id = $1`, item.id)
-		if err != nil {
-			return nil, err
-		}
-		plain := api.SecretSet{Name: item.name, Version: item.version, AsUser: item.asUser, Values: map[string]string{}}
-		for _, v := range values {
-			plain.Values[v.name] = v.text
-		}
-		all.Sets = append(all.Sets, plain)
+	decrypted, err := s.decrypt(tx, sets)
+	if err != nil {
+		return nil, err
 	}
-	text, err := encode(all)
+	text, err := encode(api.SecretSets{Sets: decrypted})
 	if err != nil {
 		return nil, err
 	}
@@ -133,25 +80,23 @@ func encode(v any) ([]byte, error) {
 	return text.Bytes(), nil
 }
 
-// value is a decrypted secret value.
-type value struct {
-	valueRef
-	text string
-}
-
-// values returns the decrypted values that match the WHERE clause.
-func (s *Service) values(tx *store.Tx, where string, args ...any) ([]value, error) {
-	rows, err := tx.Query(`SELECT secret_id, name, version, key_id, sealed FROM secret_values `+where, args...)
-	if err != nil {
-		return nil, fmt.Errorf("read values: %w", err)
-	}
-	return store.Collect(rows, func(row store.Scanner) (v value, err error) {
-		var key string
-		var sealed []byte
-		if err := row.Scan(&v.set, &v.name, &v.version, &key, &sealed); err != nil {
-			return v, err
+// decrypt returns sets with their values.
+func (s *Service) decrypt(tx *store.Tx, sets []set) ([]api.SecretSet, error) {
+	all := make([]api.SecretSet, len(sets))
+	for i, item := range sets {
+		refs, err := queryValues(tx, `SELECT secret_id, name, version FROM `+valuesAtVersion, item.id, item.version)
+		if err != nil {
+			return nil, err
 		}
-		v.text, err = s.keys.open(key, v.valueRef, sealed)
-		return v, err
-	})
+		values := map[string]string{}
+		for _, ref := range refs {
+			value, err := s.vault.Get(tx, ref.vaultID())
+			if err != nil {
+				return nil, err
+			}
+			values[ref.name] = string(value)
+		}
+		all[i] = api.SecretSet{Name: item.name, Version: item.version, AsUser: item.asUser, Values: values}
+	}
+	return all, nil
 }

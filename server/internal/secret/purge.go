@@ -4,8 +4,13 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// PurgeNode deletes the secret read log of a removed node.
+// PurgeNode deletes the secret reads and deliveries of a removed node.
 // It reports whether it deleted any rows.
 func PurgeNode(tx *store.Tx, nodeID string) (deleted bool, err error) {
-	return tx.ExecAffected(`DELETE FROM secret_reads WHERE node_id = $1`, nodeID)
+	reads, err := tx.ExecAffected(`DELETE FROM secret_reads WHERE node_id = $1`, nodeID)
+	if err != nil {
+		return false, err
+	}
+	deliveries, err := tx.ExecAffected(`DELETE FROM secret_deliveries WHERE node_id = $1`, nodeID)
+	return reads || deliveries, err
 }

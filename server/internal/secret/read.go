@@ -101,10 +101,13 @@ func recentReads(tx *store.Tx, s set) ([]api.NodeSecretRead, error) {
 	})
 }
 
-// Sweep prunes reads older than 30 days.
+// Sweep prunes the records of reads and deliveries.
 func (s *Service) Sweep(ctx context.Context) error {
 	return s.store.Update(ctx, func(tx *store.Tx) error {
-		_, err := tx.Exec(`DELETE FROM secret_reads WHERE received_at < $1`, tx.Now.Add(-readRetention).UnixMilli())
-		return err
+		cutoff := tx.Now.Add(-readRetention).UnixMilli()
+		if _, err := tx.Exec(`DELETE FROM secret_reads WHERE received_at < $1`, cutoff); err != nil {
+			return err
+		}
+		return pruneDeliveries(tx, cutoff)
 	})
 }

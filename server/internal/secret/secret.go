@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -15,19 +14,17 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
 // Service stores secret sets and delivers them to nodes.
 type Service struct {
 	store     *store.Store
 	hub       *nudge.Hub
-	keys      *Keys
+	vault     *vault.Vault
 	authority *pki.Authority
 	clock     func() time.Time
 	consumers Consumers
-
-	rekeyMu sync.Mutex   // serializes key rotations
-	writeMu sync.RWMutex // read-locked while writing values with the current key
 }
 
 // Consumers finds the apps that use a secret set.
@@ -37,15 +34,14 @@ type Consumers interface {
 	SecretConsumers(tx *store.Tx, set string) (map[string][]string, error)
 }
 
-// New returns a Service that encrypts stored values with keys. Call
-// [Service.Start] before serving requests.
+// New returns a Service that stores values in v.
 func New(
 	st *store.Store, hub *nudge.Hub, authority *pki.Authority,
-	keys *Keys, consumers Consumers, clock func() time.Time,
+	v *vault.Vault, consumers Consumers, clock func() time.Time,
 ) *Service {
 	return &Service{
 		store: st, hub: hub, authority: authority,
-		keys: keys, consumers: consumers, clock: clock,
+		vault: v, consumers: consumers, clock: clock,
 	}
 }
 
@@ -54,6 +50,7 @@ type set struct {
 	id, name, asUser string
 	version          int64
 	selector         api.NodeSelector // nodes that receive the set independently of any app
+	allowedApps      []string         // empty if any app may use the set
 	created, updated int64
 	bytes            int64 // encoded size of the values
 }
@@ -66,12 +63,13 @@ func (s set) size() int64 { return s.bytes + setOverhead }
 
 const selectSets = `
 	SELECT s.id, s.name, s.as_user, s.version, s.nodes, s.labels, s.all_nodes, s.created_at, s.updated_at,
-		COALESCE((SELECT SUM(v.encoded_bytes) FROM secret_values v WHERE v.secret_id = s.id), 0) FROM secrets s `
+		s.allowed_apps, COALESCE((SELECT SUM(v.encoded_bytes) FROM secret_values v WHERE v.secret_id = s.id), 0)
+	FROM secrets s `
 
 func scan(row store.Scanner) (s set, err error) {
 	return s, row.Scan(&s.id, &s.name, &s.asUser, &s.version,
 		store.JSON(&s.selector.Nodes), store.JSON(&s.selector.Labels), &s.selector.AllNodes,
-		&s.created, &s.updated, &s.bytes)
+		&s.created, &s.updated, store.JSON(&s.allowedApps), &s.bytes)
 }
 
 func list(tx *store.Tx, where string, args ...any) ([]set, error) {
@@ -98,7 +96,7 @@ func find(tx *store.Tx, ref string) (set, error) {
 // toAPI returns the set's metadata, without plaintext values.
 func (s set) toAPI(tx *store.Tx) (out api.Secret, err error) {
 	out = api.Secret{
-		ID: s.id, Name: s.name, Version: s.version, AsUser: s.asUser,
+		ID: s.id, Name: s.name, Version: s.version, AsUser: s.asUser, AllowedApps: s.allowedApps,
 		CreatedAt: *store.Time(s.created), UpdatedAt: *store.Time(s.updated),
 	}
 	if out.NodeSelector, err = node.SelectorWithNames(tx, s.selector); err != nil {
@@ -136,7 +134,7 @@ func (s *Service) List(ctx context.Context, req api.ListSecretsRequest) (page ap
 }
 
 // Get handles [api.GetSecret]. It returns a set's metadata, consumers and
-// recent reads, or [api.NotFound].
+// recent deliveries and reads, or [api.NotFound].
 func (s *Service) Get(ctx context.Context, req api.SecretRequest) (details api.SecretDetails, err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		item, err := find(tx, req.Secret)
@@ -165,6 +163,9 @@ func (s *Service) Get(ctx context.Context, req api.SecretRequest) (details api.S
 		}
 		details.Apps = slices.AppendSeq(details.Apps, maps.Keys(consumers))
 		slices.Sort(details.Apps)
+		if details.Deliveries, err = recentDeliveries(tx, item); err != nil {
+			return err
+		}
 		details.Reads, err = recentReads(tx, item)
 		return err
 	})

@@ -1,6 +1,7 @@
 package secret
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -21,14 +22,12 @@ const maxValues = 200
 // exceed the size limit, and [api.NoEncryptionKey] if a named node has no encryption
 // key.
 func (s *Service) Set(ctx context.Context, req api.SetSecretRequest) (res api.SetSecretResponse, err error) {
-	s.writeMu.RLock()
-	defer s.writeMu.RUnlock()
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		before, created, err := findOrCreate(tx, req)
 		if err != nil {
 			return err
 		}
-		if err := s.update(tx, before, req); err != nil {
+		if err := s.update(tx, before, created, req); err != nil {
 			return err
 		}
 		after, err := find(tx, before.id)
@@ -52,9 +51,11 @@ func (s *Service) Set(ctx context.Context, req api.SetSecretRequest) (res api.Se
 		if res.Secret, err = after.toAPI(tx); err != nil {
 			return err
 		}
-		return event.Record(tx, api.Event{
-			Kind: "secret_stored", Subject: after.id, Message: fmt.Sprintf("%s, version %d", after.name, after.version),
-		})
+		message := fmt.Sprintf("%s, version %d", after.name, after.version)
+		if req.AllowedApps != nil {
+			message += ", allowed apps: " + cmp.Or(strings.Join(after.allowedApps, ", "), "(any)")
+		}
+		return event.Record(tx, api.Event{Kind: "secret_stored", Subject: after.id, Message: message})
 	})
 	return res, err
 }
@@ -63,7 +64,7 @@ func (s *Service) Set(ctx context.Context, req api.SetSecretRequest) (res api.Se
 func findOrCreate(tx *store.Tx, req api.SetSecretRequest) (s set, created bool, err error) {
 	created, err = tx.ExecAffected(`
 		INSERT INTO secrets (id, name, version, as_user, labels, created_at, updated_at)
-		VALUES ($1, $2, 0, '', '{}', $3, $3)
+		VALUES ($1, $2, COALESCE((SELECT version FROM secret_tombstones WHERE name = $2), 0), '', '{}', $3, $3)
 		ON CONFLICT (name) DO NOTHING`, tx.NewID("sec"), req.Secret, tx.Now.UnixMilli())
 	if err != nil {
 		return s, false, fmt.Errorf("create secret set: %w", err)
@@ -72,14 +73,17 @@ func findOrCreate(tx *store.Tx, req api.SetSecretRequest) (s set, created bool, 
 	return s, created, err
 }
 
-// update applies req to a set. The version starts at 1 and increases whenever
-// values are set or unset.
-func (s *Service) update(tx *store.Tx, current set, req api.SetSecretRequest) error {
+// update applies req to a set. The version increases when the set is created
+// and whenever values are set or unset.
+func (s *Service) update(tx *store.Tx, current set, created bool, req api.SetSecretRequest) error {
 	version := current.version
-	if len(req.Values) > 0 || len(req.Unset) > 0 || version == 0 {
+	if len(req.Values) > 0 || len(req.Unset) > 0 || created {
 		version++
 	}
-	asUser, selector := current.asUser, current.selector
+	asUser, selector, allowedApps := current.asUser, current.selector, current.allowedApps
+	if req.AllowedApps != nil {
+		allowedApps = slices.Compact(slices.Sorted(slices.Values(*req.AllowedApps)))
+	}
 	if req.AsUser != nil {
 		asUser = *req.AsUser
 	}
@@ -90,15 +94,16 @@ func (s *Service) update(tx *store.Tx, current set, req api.SetSecretRequest) er
 		}
 	}
 	_, err := tx.Exec(`
-		UPDATE secrets SET version = $2, as_user = $3, nodes = $4, labels = $5, all_nodes = $6, updated_at = $7
+		UPDATE secrets SET version = $2, as_user = $3, nodes = $4, labels = $5, all_nodes = $6, updated_at = $7,
+			allowed_apps = $8
 		WHERE id = $1`,
 		current.id, version, asUser, store.JSON(selector.Nodes),
-		store.JSON(selector.Labels), selector.AllNodes, tx.Now.UnixMilli())
+		store.JSON(selector.Labels), selector.AllNodes, tx.Now.UnixMilli(), store.JSON(allowedApps))
 	if err != nil {
 		return fmt.Errorf("update secret set: %w", err)
 	}
 	for _, name := range req.Unset {
-		existed, err := tx.ExecAffected(`DELETE FROM secret_values WHERE secret_id = $1 AND name = $2`, current.id, name)
+		existed, err := retireValue(tx, current, name)
 		if err != nil {
 			return fmt.Errorf("unset value: %w", err)
 		}
@@ -107,25 +112,29 @@ func (s *Service) update(tx *store.Tx, current set, req api.SetSecretRequest) er
 				current.name, api.Truncate(name, 128))
 		}
 	}
-	return s.storeValues(tx, current, version, req.Values)
+	if err := s.storeValues(tx, current, version, req.Values); err != nil {
+		return err
+	}
+	return pruneValues(tx, current.id)
 }
 
 // storeValues encrypts and stores values.
 func (s *Service) storeValues(tx *store.Tx, current set, version int64, values map[string]string) error {
-	dataKey := s.keys.current()
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		value := values[name]
 		encoded, err := encode(map[string]string{name: value})
 		if err != nil {
 			return err
 		}
+		if _, err := retireValue(tx, current, name); err != nil {
+			return fmt.Errorf("replace value: %w", err)
+		}
+		if err := s.vault.Put(tx, valueRef{current.id, name, version}.vaultID(), []byte(value)); err != nil {
+			return err
+		}
 		_, err = tx.Exec(`
-			INSERT INTO secret_values (secret_id, name, version, size_bytes, encoded_bytes, key_id, sealed)
-			VALUES ($1, $2, $3, $4, $5, $6, $7)
-			ON CONFLICT (secret_id, name) DO UPDATE SET version = excluded.version, size_bytes = excluded.size_bytes,
-				encoded_bytes = excluded.encoded_bytes, key_id = excluded.key_id, sealed = excluded.sealed`,
-			current.id, name, version, len(value), len(encoded), dataKey.id,
-			dataKey.seal(valueRef{current.id, name, version}, value))
+			INSERT INTO secret_values (secret_id, name, version, size_bytes, encoded_bytes)
+			VALUES ($1, $2, $3, $4, $5)`, current.id, name, version, len(value), len(encoded))
 		if err != nil {
 			return fmt.Errorf("store value: %w", err)
 		}
@@ -185,17 +194,28 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteSecretRequest) (dele
 		if err := s.notifyNodes(tx, nodes, item, set{}); err != nil {
 			return err
 		}
-		for _, query := range []string{
-			`DELETE FROM secret_values WHERE secret_id = $1`,
-			`DELETE FROM secrets WHERE id = $1`,
-		} {
-			if _, err := tx.Exec(query, item.id); err != nil {
-				return fmt.Errorf("remove secret set: %w", err)
-			}
+		if err := deleteSet(tx, item); err != nil {
+			return fmt.Errorf("remove secret set: %w", err)
 		}
 		return event.Record(tx, api.Event{Kind: "secret_removed", Subject: item.id, Message: item.name})
 	})
 	return deleted, err
+}
+
+// deleteSet deletes all versions of a set, including pinned ones.
+func deleteSet(tx *store.Tx, item set) error {
+	for _, table := range []string{"secret_values", "secret_retained_values"} {
+		if err := deleteValues(tx, `DELETE FROM `+table+` WHERE secret_id = $1`, item.id); err != nil {
+			return err
+		}
+	}
+	if _, err := tx.Exec(`DELETE FROM secrets WHERE id = $1`, item.id); err != nil {
+		return err
+	}
+	_, err := tx.Exec(`
+		INSERT INTO secret_tombstones (name, version) VALUES ($1, $2)
+		ON CONFLICT (name) DO UPDATE SET version = excluded.version`, item.name, item.version)
+	return err
 }
 
 // notifyNodes bumps the secrets cursor of every node selected before or after a

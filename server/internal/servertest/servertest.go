@@ -13,10 +13,11 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
-	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
+	"github.com/beckon-fleet/beckon/server/internal/vault"
 	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
 
@@ -76,17 +77,21 @@ func New(t *testing.T, url string) *Fleet {
 		t.Fatal(err)
 	}
 	st := storetest.Open(t, url, clock.Now)
-	keys, err := secret.OpenKeys(t.Context(), st, filepath.Join(t.TempDir(), "secret.key"))
+	v, err := vault.Open(t.Context(), st, filepath.Join(t.TempDir(), "secret.key"))
 	if err != nil {
+		t.Fatal(err)
+	}
+	blobs := blob.Dir(t.TempDir())
+	if err := blobs.Init(); err != nil {
 		t.Fatal(err)
 	}
 	f := &Fleet{Clock: clock, Store: st, Authority: authority, Config: wiring.Config{
 		Store:               st,
 		Authority:           authority,
-		SecretKeys:          keys,
+		Vault:               v,
+		Blobs:               blobs,
 		Clock:               clock.Now,
 		Log:                 slog.New(slog.DiscardHandler),
-		FilesDir:            t.TempDir(),
 		AuditCheckpointFile: filepath.Join(t.TempDir(), "checkpoint"),
 		AgentURL:            "https://server:8443",
 		HeartbeatInterval:   api.HeartbeatInterval,

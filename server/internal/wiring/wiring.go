@@ -5,8 +5,8 @@ package wiring
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
+	"net/http"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -14,12 +14,14 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/app"
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/enroll"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/heartbeat"
 	"github.com/beckon-fleet/beckon/server/internal/idempotency"
+	"github.com/beckon-fleet/beckon/server/internal/image"
 	"github.com/beckon-fleet/beckon/server/internal/logs"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nodeconfig"
@@ -29,21 +31,22 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/trace"
+	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
 // Config holds the resources and settings that the services are built from.
 // Fields are required unless noted.
 type Config struct {
-	Store      *store.Store
-	Authority  *pki.Authority
-	SecretKeys *secret.Keys
-	Clock      func() time.Time
-	Log        *slog.Logger
-	Tracer     *trace.Tracer   // nil disables tracing
-	Stopping   <-chan struct{} // closed at shutdown to end log and event streams; may be nil
+	Store     *store.Store
+	Authority *pki.Authority
+	Vault     *vault.Vault
+	Blobs     blob.Store
+	Clock     func() time.Time
+	Log       *slog.Logger
+	Tracer    *trace.Tracer   // nil disables tracing
+	Stopping  <-chan struct{} // closed at shutdown to end log and event streams; may be nil
 
-	FilesDir            string // existing directory for uploads
-	MaxFileSize         int64  // in bytes; 0 means api.MaxFile
+	MaxFileSize         int64 // in bytes; 0 means api.MaxFile
 	AuditCheckpointFile string
 
 	AgentURL          string // server URL shown in join commands
@@ -51,11 +54,13 @@ type Config struct {
 	StreamMaxAge      time.Duration     // maximum age of an agent's event stream; 0 means no limit
 	Protocol          api.ProtocolRange // supported protocol versions
 	AllowSigned       bool              // allow signed mode for every node
+	ResolveImages     bool              // contact image registries
 }
 
 // Services holds the services of one server.
 type Services struct {
 	Hub         *nudge.Hub
+	Vault       *vault.Vault
 	Verifier    *auth.Verifier
 	ReplayCache *auth.ReplayCache
 	Operators   *auth.Operators
@@ -69,6 +74,7 @@ type Services struct {
 	Access     *access.Service
 	Secrets    *secret.Service
 	Files      *file.Service
+	Images     *image.Service
 	Commands   *command.Service
 	Apps       *app.Service
 	Logs       *logs.Service
@@ -80,7 +86,7 @@ type Services struct {
 // goroutines.
 func New(cfg Config) (*Services, error) {
 	st, authority, hub := cfg.Store, cfg.Authority, nudge.NewHub(cfg.StreamMaxAge)
-	s := &Services{Hub: hub}
+	s := &Services{Hub: hub, Vault: cfg.Vault}
 	s.Verifier = auth.NewVerifier(authority, cfg.Clock)
 	s.ReplayCache = auth.NewReplayCache(cfg.Clock().UTC())
 	s.Operators = auth.NewOperators(st)
@@ -92,8 +98,13 @@ func New(cfg Config) (*Services, error) {
 	s.Nodes = node.New(st, authority, s.Presence, cfg.AllowSigned)
 	s.NodeConfig = nodeconfig.New(st, hub, authority, s.Nodes)
 	s.Access = access.New(st, hub, authority, cfg.Clock)
-	s.Secrets = secret.New(st, hub, authority, cfg.SecretKeys, app.Consumers{}, cfg.Clock)
-	s.Files = file.New(st, cfg.FilesDir, cfg.MaxFileSize, app.Consumers{}, cfg.Log)
+	s.Secrets = secret.New(st, hub, authority, cfg.Vault, app.Consumers{}, cfg.Clock)
+	s.Files = file.New(st, cfg.Blobs, cfg.Vault, cfg.MaxFileSize, app.Consumers{}, cfg.Log)
+	images := image.Config{Store: st, Vault: cfg.Vault, Log: cfg.Log, AgentURL: cfg.AgentURL}
+	if cfg.ResolveImages {
+		images.Transport = http.DefaultTransport // honors HTTPS_PROXY and NO_PROXY
+	}
+	s.Images = image.New(images)
 
 	appObserver := app.NewCommandObserver(s.Secrets)
 	var err error
@@ -122,8 +133,5 @@ func New(cfg Config) (*Services, error) {
 // Start loads stored state and cleans up work that a previous process left
 // unfinished. Call it once, before serving requests.
 func (s *Services) Start(ctx context.Context) error {
-	if err := s.Files.Start(); err != nil {
-		return fmt.Errorf("prepare upload directory: %w", err)
-	}
-	return errors.Join(s.Logs.Start(ctx), s.Secrets.Start(ctx), s.Audit.Start(ctx))
+	return errors.Join(s.Logs.Start(ctx), s.Vault.Start(ctx), s.Audit.Start(ctx))
 }

@@ -1,4 +1,4 @@
-package secret
+package vault
 
 import (
 	"bytes"
@@ -21,11 +21,13 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Keys holds the keys that encrypt secret values in the database. They are
-// stored in a separate file, one per line, as 32 base64-encoded bytes (the
-// output of `openssl rand -base64 32`). The first key is the current one;
-// others are present only during a rotation.
-type Keys struct {
+// keySize is the size of every key in bytes.
+const keySize = 32
+
+// keyring holds the keys that encrypt the vault. They are stored in a file, one
+// per line, as 32 base64-encoded bytes (the output of `openssl rand -base64 32`).
+// The first key is the newest; others are present only during a rotation.
+type keyring struct {
 	path string
 
 	mu      sync.RWMutex
@@ -39,14 +41,12 @@ type key struct {
 	aead cipher.AEAD
 }
 
-// OpenKeys loads the key file at path. It creates a missing file only if the
-// database has no secret values, and fails if a key that they need is missing.
-func OpenKeys(ctx context.Context, st *store.Store, path string) (*Keys, error) {
+func openKeyring(ctx context.Context, st *store.Store, path string) (*keyring, error) {
 	needed, err := keysInUse(ctx, st)
 	if err != nil {
 		return nil, err
 	}
-	k := &Keys{path: path}
+	k := &keyring{path: path}
 	text, err := durable.ReadPrivate(path)
 	if errors.Is(err, fs.ErrNotExist) && len(needed) == 0 {
 		return k, k.write(newKey())
@@ -69,43 +69,9 @@ func OpenKeys(ctx context.Context, st *store.Store, path string) (*Keys, error) 
 	return k, nil
 }
 
-// VerifyKeys checks that the key file at path decrypts every value in the
-// database. It returns the file's content and the number of values. If the file
-// is unusable but there are no values, it returns nil content and no error.
-func VerifyKeys(tx *store.Tx, path string) (data []byte, values int, err error) {
-	k := &Keys{path: path}
-	data, fileErr := os.ReadFile(path)
-	if fileErr == nil {
-		k.active, fileErr = parseKeys(data)
-	}
-	rows, err := tx.Query(`SELECT secret_id, name, version, key_id, sealed FROM secret_values`)
-	if err != nil {
-		return nil, 0, fmt.Errorf("read secrets: %w", err)
-	}
-	defer rows.Close()
-	for ; rows.Next(); values++ {
-		if fileErr != nil {
-			return nil, values, keyFileError(path, fileErr)
-		}
-		var ref valueRef
-		var id string
-		var sealed []byte
-		if err := rows.Scan(&ref.set, &ref.name, &ref.version, &id, &sealed); err != nil {
-			return nil, values, fmt.Errorf("read secrets: %w", err)
-		}
-		if _, err := k.open(id, ref, sealed); err != nil {
-			return nil, values, err
-		}
-	}
-	if fileErr != nil {
-		data = nil
-	}
-	return data, values, rows.Err()
-}
-
 func keysInUse(ctx context.Context, st *store.Store) (ids []string, err error) {
 	err = st.View(ctx, func(tx *store.Tx) error {
-		rows, err := tx.Query(`SELECT DISTINCT key_id FROM secret_values ORDER BY key_id`)
+		rows, err := tx.Query(`SELECT DISTINCT key_id FROM vault ORDER BY key_id`)
 		if err != nil {
 			return fmt.Errorf("list keys in use: %w", err)
 		}
@@ -129,10 +95,22 @@ func keyFileError(path string, cause error) error {
 		"cannot use %s: %w; restore it from a backup, or the stored secrets cannot be decrypted", path, cause)
 }
 
-func newKey() key {
-	raw := make([]byte, 32)
+func randomKey() []byte {
+	raw := make([]byte, keySize)
 	rand.Read(raw) // never fails
-	k, err := parseKey(base64.StdEncoding.EncodeToString(raw))
+	return raw
+}
+
+func newAEAD(raw []byte) (cipher.AEAD, error) {
+	block, err := aes.NewCipher(raw)
+	if err != nil {
+		return nil, err
+	}
+	return cipher.NewGCMWithRandomNonce(block)
+}
+
+func newKey() key {
+	k, err := parseKey(base64.StdEncoding.EncodeToString(randomKey()))
 	if err != nil {
 		panic(err) // unreachable: any 32 bytes are a valid key
 	}
@@ -155,20 +133,17 @@ func parseKeys(data []byte) (keys []key, err error) {
 
 func parseKey(text string) (k key, err error) {
 	raw, err := base64.StdEncoding.Strict().DecodeString(text)
-	if err != nil || len(raw) != 32 {
+	if err != nil || len(raw) != keySize {
 		return k, errors.New("file is corrupt: each line must be 32 bytes in base64")
 	}
-	block, err := aes.NewCipher(raw)
-	if err == nil {
-		k.aead, err = cipher.NewGCMWithRandomNonce(block)
-	}
+	k.aead, err = newAEAD(raw)
 	sum := sha256.Sum256(append([]byte("beckon-secret-key:v1"), raw...))
 	k.id, k.text = hex.EncodeToString(sum[:8]), text
 	return k, err
 }
 
 // write saves keys to the file and then starts using them. k.mu must be held.
-func (k *Keys) write(keys ...key) error {
+func (k *keyring) write(keys ...key) error {
 	var text strings.Builder
 	for _, item := range keys {
 		text.WriteString(item.text + "\n")
@@ -180,14 +155,13 @@ func (k *Keys) write(keys ...key) error {
 	return nil
 }
 
-// current returns the key used to encrypt new values.
-func (k *Keys) current() key {
+func (k *keyring) newest() key {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
 	return k.active[0]
 }
 
-func (k *Keys) find(id string) (key, error) {
+func (k *keyring) find(id string) (key, error) {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
 	for _, item := range slices.Concat(k.active, k.retired) {
@@ -198,22 +172,22 @@ func (k *Keys) find(id string) (key, error) {
 	return key{}, fmt.Errorf("key %s, which encrypts stored secrets, is not in the file", id)
 }
 
-// rotate generates a new current key and keeps the old ones for decryption.
-func (k *Keys) rotate() error {
+// rotate generates a new key and keeps the old ones for decryption.
+func (k *keyring) rotate() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.write(append([]key{newKey()}, k.active...)...)
 }
 
-// hasSingleKey reports whether the file contains only the current key.
-func (k *Keys) hasSingleKey() bool {
+// hasSingleKey reports whether the file contains only the newest key.
+func (k *keyring) hasSingleKey() bool {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
 	return len(k.active) == 1
 }
 
-// retireOld removes all but the current key from the file.
-func (k *Keys) retireOld() error {
+// retireOld removes all but the newest key from the file.
+func (k *keyring) retireOld() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	old := k.active[1:]
@@ -224,31 +198,25 @@ func (k *Keys) retireOld() error {
 	return nil
 }
 
-// valueRef identifies a value. It is the AEAD's additional data, so a
-// ciphertext copied to another row fails to decrypt.
-type valueRef struct {
-	set     string // set ID
-	name    string
-	version int64
+// additionalData binds a ciphertext to its ID, so that a copy in another row
+// fails to decrypt. The encoding is part of the storage format.
+func additionalData(id string) []byte {
+	return []byte("beckon-secret:v1\x00" + strings.ReplaceAll(id, "/", "\x00"))
 }
 
-func (r valueRef) additionalData() []byte {
-	return fmt.Appendf(nil, "beckon-secret:v1\x00%s\x00%s\x00%d", r.set, r.name, r.version)
+func (k key) seal(id string, plaintext []byte) []byte {
+	return k.aead.Seal(nil, nil, plaintext, additionalData(id))
 }
 
-func (k key) seal(ref valueRef, value string) []byte {
-	return k.aead.Seal(nil, nil, []byte(value), ref.additionalData())
-}
-
-// open decrypts a value using the key with the given ID.
-func (k *Keys) open(id string, ref valueRef, sealed []byte) (string, error) {
-	dataKey, err := k.find(id)
+// open decrypts the value stored under id.
+func (k *keyring) open(keyID, id string, sealed []byte) ([]byte, error) {
+	found, err := k.find(keyID)
 	if err != nil {
-		return "", keyFileError(k.path, err)
+		return nil, keyFileError(k.path, err)
 	}
-	value, err := dataKey.aead.Open(nil, nil, sealed, ref.additionalData())
+	plaintext, err := found.aead.Open(nil, nil, sealed, additionalData(id))
 	if err != nil {
-		return "", fmt.Errorf("decrypt %s in secret set %s: stored value was modified: %w", ref.name, ref.set, err)
+		return nil, fmt.Errorf("decrypt %s: stored value was modified: %w", id, err)
 	}
-	return string(value), nil
+	return plaintext, nil
 }

@@ -1,0 +1,105 @@
+package file
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"io"
+
+	"filippo.io/age"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/blob"
+	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// hasFingerprint repeats the condition of a partial index so that it is used.
+const hasFingerprint = `fingerprint = $1 AND fingerprint <> ''`
+
+// keyID returns the vault ID of a file's key.
+func keyID(fileID string) string { return "file/" + fileID }
+
+// Key returns the age identity that decrypts a file, or "" if the file is not
+// encrypted. It returns [api.NotFound] if there is no such file.
+func (s *Service) Key(tx *store.Tx, id string) (string, error) {
+	f, err := scan(tx.QueryRow(selectFiles+`WHERE id = $1`, id))
+	if err != nil || !f.Encrypted {
+		return "", lookupError(err, id)
+	}
+	key, err := s.vault.Get(tx, keyID(id))
+	return string(key), err
+}
+
+// receiveEncrypted is like receive, but encrypts body with a new key.
+func (s *Service) receiveEncrypted(
+	ctx context.Context, w io.Writer, body io.Reader, wantSHA256 string,
+) (u upload, err error) {
+	identity, err := age.GenerateX25519Identity()
+	if err != nil {
+		return u, fmt.Errorf("generate file key: %w", err)
+	}
+	u.key = identity.String()
+	out := &errWriter{w: w} // age does not wrap every write error
+	encrypter, err := age.Encrypt(out, identity.Recipient())
+	if err != nil {
+		return u, fmt.Errorf("write file: %w", errors.Join(err, out.err))
+	}
+	sum, err := s.receive(encrypter, body, wantSHA256)
+	if err != nil {
+		return u, err
+	}
+	if err := encrypter.Close(); err != nil {
+		return u, fmt.Errorf("write file: %w", err)
+	}
+	err = s.store.View(ctx, func(tx *store.Tx) (err error) {
+		u.fingerprint, err = s.vault.Fingerprint(tx, "file", sum)
+		return err
+	})
+	if err == nil {
+		u.replaces, err = s.findCorrupt(ctx, u.fingerprint)
+	}
+	return u, err
+}
+
+// findCorrupt returns the ID of the file with the given fingerprint if it exists
+// and is corrupt, and "" otherwise.
+func (s *Service) findCorrupt(ctx context.Context, fingerprint string) (string, error) {
+	var f api.File
+	err := s.store.View(ctx, func(tx *store.Tx) (err error) {
+		f, err = scan(tx.QueryRow(selectFiles+`WHERE `+hasFingerprint, fingerprint))
+		return err
+	})
+	if errors.Is(err, sql.ErrNoRows) {
+		return "", nil
+	}
+	if err != nil {
+		return "", fmt.Errorf("find file: %w", err)
+	}
+	content, err := blob.OpenVerified(ctx, s.blobs, blob.Files, Descriptor(f))
+	if errors.Is(err, blob.ErrCorrupt) {
+		return f.ID, nil
+	}
+	if err != nil {
+		return "", fmt.Errorf("verify file %s: %w", f.ID, err)
+	}
+	return "", content.Close()
+}
+
+// markReplaced excludes a corrupt encrypted file from deduplication. It cannot
+// be repaired in place, because revisions pin the digest of its ciphertext and
+// encryption is randomized. Its key remains, for nodes that have cached it.
+func markReplaced(tx *store.Tx, id string) error {
+	if id == "" {
+		return nil
+	}
+	marked, err := tx.ExecAffected(`UPDATE files SET fingerprint = '' WHERE id = $1 AND fingerprint <> ''`, id)
+	if err != nil || !marked {
+		return err
+	}
+	return event.Record(tx, api.Event{
+		Kind: "file_replaced", Subject: id,
+		Message: "the file is corrupt and was uploaded again under a new ID; revisions that use it cannot download it",
+	})
+}

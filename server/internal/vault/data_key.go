@@ -1,0 +1,81 @@
+package vault
+
+import (
+	"crypto/cipher"
+	"crypto/hkdf"
+	"crypto/hmac"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// dataKeyID identifies the key for data that is stored outside the vault. A
+// rotation cannot reach such data, so it re-encrypts this key without changing
+// it. The key is created at first start, so that every backup contains it.
+const dataKeyID = "vault/data-key"
+
+// ErrDecrypt reports that a ciphertext was modified, or was encrypted by another
+// cluster or for another purpose.
+var ErrDecrypt = errors.New("data was modified or was not encrypted by this cluster")
+
+func (v *Vault) ensureDataKey(tx *store.Tx) error {
+	k := v.keys.newest()
+	_, err := tx.Exec(`INSERT INTO vault (id, key_id, sealed) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
+		dataKeyID, k.id, k.seal(dataKeyID, randomKey()))
+	return err
+}
+
+// Encrypt encrypts and authenticates data that the caller stores elsewhere, such
+// as on a node. The result remains valid after a key rotation or a restore.
+func (v *Vault) Encrypt(tx *store.Tx, purpose string, plaintext []byte) ([]byte, error) {
+	aead, err := v.deriveAEAD(tx, purpose)
+	if err != nil {
+		return nil, err
+	}
+	return aead.Seal(nil, nil, plaintext, nil), nil
+}
+
+// Decrypt reverses [Vault.Encrypt], given the same purpose. It returns
+// [ErrDecrypt] if ciphertext is not authentic.
+func (v *Vault) Decrypt(tx *store.Tx, purpose string, ciphertext []byte) ([]byte, error) {
+	aead, err := v.deriveAEAD(tx, purpose)
+	if err != nil {
+		return nil, err
+	}
+	plaintext, err := aead.Open(nil, nil, ciphertext, nil)
+	if err != nil {
+		return nil, ErrDecrypt
+	}
+	return plaintext, nil
+}
+
+// Fingerprint returns a keyed hash of data, in hex. Unlike a plain hash, it does
+// not let someone with a copy of the database confirm a guess. It is stable
+// across key rotations.
+func (v *Vault) Fingerprint(tx *store.Tx, purpose string, data []byte) (string, error) {
+	derived, err := v.deriveKey(tx, "fingerprint:"+purpose)
+	if err != nil {
+		return "", err
+	}
+	mac := hmac.New(sha256.New, derived)
+	mac.Write(data)
+	return fmt.Sprintf("%x", mac.Sum(nil)), nil
+}
+
+func (v *Vault) deriveAEAD(tx *store.Tx, purpose string) (cipher.AEAD, error) {
+	derived, err := v.deriveKey(tx, "encrypt:"+purpose)
+	if err != nil {
+		return nil, err
+	}
+	return newAEAD(derived)
+}
+
+func (v *Vault) deriveKey(tx *store.Tx, info string) ([]byte, error) {
+	dataKey, err := v.Get(tx, dataKeyID)
+	if err != nil {
+		return nil, err
+	}
+	return hkdf.Expand(sha256.New, dataKey, info, keySize)
+}
