@@ -1,275 +1,250 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
-	"strconv"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
 	"github.com/moby/moby/api/types/container"
-	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
 )
 
-// Spec describes a container to create. Every container gets size-limited log
-// files and the no-new-privileges option.
-type Spec struct {
-	Name        string
-	Image       string
-	Command     []string // overrides the image's CMD
-	Env         []string // NAME=value
-	Labels      map[string]string
-	Port        int    // container TCP port, or 0 for none
-	Publish     string // host ADDR:PORT mapped to Port
-	NanoCPUs    int64  // 0 for no limit
-	MemBytes    int64  // 0 for no limit
-	StopTimeout time.Duration
-}
+// defaultStopTimeoutS is the grace period of a container that does not set one.
+const defaultStopTimeoutS = 10
 
-// RestartPolicy is a Docker restart policy.
-type RestartPolicy string
-
-// Restart policies.
-const (
-	Never         RestartPolicy = "no"
-	OnFailure     RestartPolicy = "on-failure" // at most five times in a row
-	UnlessStopped RestartPolicy = "unless-stopped"
-)
-
-// Container is a container's configuration and state as reported by the engine.
-type Container struct {
-	ID         string
-	Name       string
-	Image      string // image ID
-	Labels     map[string]string
-	State      State
-	Restart    RestartPolicy
-	Restarts   int       // automatic restarts since the last explicit start
-	StartedAt  time.Time // zero if never started
-	Exit       *Exit     // most recent exit; nil if none or unknown
-	StartError string    // why the engine could not start it
-	Unhealthy  bool      // the image's health check is failing
-	MemLimit   int64     // bytes, 0 for none
-}
-
-// State is a container's lifecycle state.
-type State string
-
-// Container states. A paused container counts as Running.
-const (
-	Created    State = "created" // never started
-	Running    State = "running"
-	Restarting State = "restarting" // exited; the engine will start it again
-	Exited     State = "exited"
-)
-
-// Exit describes how a container's main process exited.
-type Exit struct {
-	Code int
-	OOM  bool // killed for exceeding its memory limit
-	At   time.Time
-}
-
-// Create creates a stopped container with the restart policy [Never]. It
-// returns [NameInUse] if the name is taken.
-func (d *Driver) Create(ctx context.Context, s Spec) (id string, err error) {
-	seconds := int(s.StopTimeout.Seconds())
-	config := &container.Config{
-		Image: s.Image, Cmd: s.Command, Env: s.Env, Labels: s.Labels, StopTimeout: &seconds,
+// Create creates a container and its missing networks and volumes. It replaces
+// a stopped container with the same identity. The container has a generated
+// name until it is started. Create returns [ImageUnknown] if the image is gone.
+func (d *Driver) Create(ctx context.Context, spec workload.InstanceSpec) (workload.Instance, error) {
+	p, err := d.plan(ctx, spec)
+	if err != nil {
+		return workload.Instance{}, err
 	}
-	host := &container.HostConfig{
-		LogConfig: container.LogConfig{
-			Type: "json-file", Config: map[string]string{"max-size": "10m", "max-file": "3"},
-		},
-		RestartPolicy: policy(Never),
-		SecurityOpt:   []string{"no-new-privileges"},
-		Resources:     container.Resources{NanoCPUs: s.NanoCPUs, Memory: s.MemBytes},
+	if err := d.removeDuplicate(ctx, spec.Identity); err != nil {
+		return workload.Instance{}, err
 	}
-	if s.Port != 0 {
-		config.ExposedPorts, host.PortBindings, err = portBindings(s.Port, s.Publish)
-		if err != nil {
-			return "", err
+	if err := d.ensureNetworks(ctx, spec.App, p.metadata.Networks, ""); err != nil {
+		return workload.Instance{}, err
+	}
+	if err := d.ensureVolumes(ctx, spec.App, p.volumes); err != nil {
+		return workload.Instance{}, err
+	}
+	instance, err := d.create(ctx, p.options)
+	if errors.Is(err, NotFound) { // The tag has moved or was removed since plan.
+		p.options.Config.Image = spec.ImageID
+		instance, err = d.create(ctx, p.options)
+	}
+	if err == nil && len(p.metadata.Networks) > 1 {
+		err = d.ensureNetworks(ctx, spec.App, p.metadata.Networks, instance.ID)
+	}
+	return instance, err
+}
+
+// plan gathers the inputs of [translate] and calls it.
+func (d *Driver) plan(ctx context.Context, spec workload.InstanceSpec) (*containerPlan, error) {
+	img, err := d.findImage(ctx, spec.ImageID)
+	if err != nil {
+		return nil, err
+	}
+	if img == nil {
+		return nil, errorf(ImageUnknown, "image %s was removed from this node: deploy again", spec.Config.Image)
+	}
+	f, err := d.detectWithLogs(ctx, img.ID, parsePlatform(spec.Config.Platform))
+	if err != nil {
+		return nil, err
+	}
+	var imageVolumes []string
+	if img.Config != nil {
+		imageVolumes = slices.Sorted(maps.Keys(img.Config.Volumes))
+	}
+	spec.ImageID, spec.Config.Image = img.ID, d.namespace.displayName(img, spec.Config.Image)
+	return translate(d.namespace, f, spec, imageVolumes)
+}
+
+// create creates a container. If the image reference resolved to an image other
+// than the pinned one, it removes the container and returns [NotFound].
+func (d *Driver) create(ctx context.Context, options client.ContainerCreateOptions) (workload.Instance, error) {
+	created, err := request(ctx, d, (*client.Client).ContainerCreate, options)
+	if err != nil {
+		return workload.Instance{}, fmt.Errorf("create container: %w", err)
+	}
+	d.cache.setWarnings(created.ID, created.Warnings)
+	instance, err := d.Inspect(ctx, created.ID)
+	if errors.Is(err, NotFound) {
+		err = cmp.Or(d.remove(ctx, created.ID), err)
+	}
+	return instance, err
+}
+
+func (d *Driver) removeDuplicate(ctx context.Context, id workload.Identity) error {
+	all, err := d.list(ctx, id.App)
+	for _, c := range all {
+		other := identityOf(c.Labels)
+		if other.Service != id.Service || other.Replica != id.Replica || other.ConfigHash != id.ConfigHash {
+			continue
 		}
-	}
-	err = d.call(ctx, requestTimeout, func(ctx context.Context, engine *client.Client) error {
-		resp, err := engine.ContainerCreate(ctx, client.ContainerCreateOptions{
-			Name: s.Name, Config: config, HostConfig: host,
-		})
-		id = resp.ID
-		return err
-	})
-	return id, err
-}
-
-func portBindings(port int, publish string) (network.PortSet, network.PortMap, error) {
-	containerPort, ok := network.PortFrom(uint16(port), network.TCP)
-	addr, err := netip.ParseAddrPort(publish)
-	if err != nil || !ok {
-		return nil, nil, fmt.Errorf("cannot publish port %d on %q: expected ADDR:PORT", port, publish)
-	}
-	binding := network.PortBinding{HostIP: addr.Addr(), HostPort: strconv.Itoa(int(addr.Port()))}
-	return network.PortSet{containerPort: {}}, network.PortMap{containerPort: {binding}}, nil
-}
-
-func policy(r RestartPolicy) container.RestartPolicy {
-	p := container.RestartPolicy{Name: container.RestartPolicyMode(r)}
-	if r == OnFailure {
-		p.MaximumRetryCount = 5
-	}
-	return p
-}
-
-// SetRestartPolicy changes the restart policy of a container, which may be running.
-func (d *Driver) SetRestartPolicy(ctx context.Context, id string, r RestartPolicy) error {
-	return d.call(ctx, requestTimeout, func(ctx context.Context, engine *client.Client) error {
-		p := policy(r)
-		_, err := engine.ContainerUpdate(ctx, id, client.ContainerUpdateOptions{RestartPolicy: &p})
-		return err
-	})
-}
-
-// Start starts a container. It does nothing if the container is running.
-func (d *Driver) Start(ctx context.Context, id string) error {
-	return d.call(ctx, requestTimeout, func(ctx context.Context, engine *client.Client) error {
-		_, err := engine.ContainerStart(ctx, id, client.ContainerStartOptions{})
-		return err
-	})
-}
-
-// Stop signals a container to exit and kills it after grace. It does nothing if
-// the container is not running.
-func (d *Driver) Stop(ctx context.Context, id string, grace time.Duration) error {
-	return d.call(ctx, grace+requestTimeout, func(ctx context.Context, engine *client.Client) error {
-		seconds := int(grace.Seconds())
-		_, err := engine.ContainerStop(ctx, id, client.ContainerStopOptions{Timeout: &seconds})
-		return err
-	})
-}
-
-// Remove deletes a container, killing it first if it is running. The
-// container's volumes, including anonymous ones, are retained. Removing a
-// container that does not exist is not an error.
-func (d *Driver) Remove(ctx context.Context, id string) error {
-	err := d.call(ctx, requestTimeout, func(ctx context.Context, engine *client.Client) error {
-		_, err := engine.ContainerRemove(ctx, id, client.ContainerRemoveOptions{Force: true})
-		return err
-	})
-	if errors.Is(err, NotFound) || err != nil && strings.Contains(err.Error(), "is already in progress") {
-		return nil
+		if isActive(c.State) {
+			return errorf(NameInUse, "replica %d of service %s is already running", id.Replica, id.Service)
+		}
+		return d.remove(ctx, c.ID)
 	}
 	return err
 }
 
-// List returns the containers, running or not, that have all the given labels.
-func (d *Driver) List(ctx context.Context, labels map[string]string) (found []Container, err error) {
-	filters := client.Filters{}
-	for name, value := range labels {
-		filters.Add("label", name+"="+value)
-	}
-	var ids []string
-	err = d.call(ctx, requestTimeout, func(ctx context.Context, engine *client.Client) error {
-		list, err := engine.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: filters})
-		for _, c := range list.Items {
-			ids = append(ids, c.ID)
-		}
-		return err
-	})
+// Start starts or unpauses a container. It first restores the container's name,
+// networks and restart policy, which may have changed while it was stopped.
+func (d *Driver) Start(ctx context.Context, id string) error {
+	c, err := d.inspect(ctx, id)
 	if err != nil {
+		return err
+	}
+	m := metadataOf(c.Config.Labels)
+	if !m.Restart.IsNone() {
+		if err := d.setRestartPolicy(ctx, c, m.Restart); err != nil {
+			return err
+		}
+	}
+	if isActive(c.State.Status) {
+		return d.unpause(ctx, c)
+	}
+	if err := d.claimName(ctx, c, m.Name); err != nil {
+		return err
+	}
+	if err := d.ensureNetworks(ctx, c.Config.Labels[labelApp], m.Networks, c.ID); err != nil {
+		return err
+	}
+	_, err = requestFor(ctx, d, (*client.Client).ContainerStart, c.ID, client.ContainerStartOptions{})
+	return err
+}
+
+// claimName gives c its container_name, if it has one. Another container of
+// the app that has the name reverts to its generated one.
+func (d *Driver) claimName(ctx context.Context, c container.InspectResponse, name string) error {
+	if name == "" || c.Name == name {
+		return nil
+	}
+	rename := func(id, name string) error {
+		_, err := requestFor(ctx, d, (*client.Client).ContainerRename, id, client.ContainerRenameOptions{NewName: name})
+		return err
+	}
+	holder, err := d.nameHolder(ctx, c.Config.Labels[labelApp], name)
+	if holder != nil {
+		err = rename(holder.ID, d.namespace.containerName(identityOf(holder.Labels)))
+	}
+	if err != nil {
+		return err
+	}
+	return rename(c.ID, name)
+}
+
+// nameHolder returns the app's container with the given name, or nil if the name
+// is free. It returns [NameInUse] if any other container has it.
+func (d *Driver) nameHolder(ctx context.Context, app, name string) (*container.Summary, error) {
+	// A list is needed because inspect would treat a name such as "db" as the
+	// prefix of an ID.
+	all, err := d.listAny(ctx, client.Filters{}.Add("name", name))
+	i := slices.IndexFunc(all, func(c container.Summary) bool { return slices.Contains(c.Names, "/"+name) })
+	if i < 0 {
 		return nil, err
 	}
-	for _, id := range ids {
-		c, err := d.Inspect(ctx, id)
-		if errors.Is(err, NotFound) {
-			continue // removed since it was listed
-		}
-		if err != nil {
-			return nil, err
-		}
-		found = append(found, c)
+	if !d.namespace.ownsContainer(app, all[i].Labels, all[i].ImageID) {
+		return nil, errorf(NameInUse, "container name %s is used by container %.12s, which does not belong to app %s: "+
+			"remove that container or change container_name", name, all[i].ID, app)
 	}
-	return found, nil
+	return &all[i], nil
 }
 
-// Inspect returns the container with the given ID or name, or [NotFound].
-func (d *Driver) Inspect(ctx context.Context, id string) (c Container, err error) {
-	err = d.call(ctx, requestTimeout, func(ctx context.Context, engine *client.Client) error {
-		resp, err := engine.ContainerInspect(ctx, id, client.ContainerInspectOptions{})
-		if err != nil {
-			return err
-		}
-		if c, err = fromInspect(resp.Container); err != nil {
-			return err
-		}
-		if c.State == Running && c.Restarts > 0 {
-			c.Exit = lastExit(ctx, engine, c.ID, resp.Container.State)
-		}
-		return nil
-	})
-	return c, err
-}
-
-func fromInspect(resp container.InspectResponse) (Container, error) {
-	if resp.State == nil || resp.Config == nil || resp.HostConfig == nil {
-		return Container{}, fmt.Errorf("inspect container %s: incomplete response from Docker", resp.ID)
-	}
-	c := Container{
-		ID: resp.ID, Name: strings.TrimPrefix(resp.Name, "/"), Image: resp.Image, Labels: resp.Config.Labels,
-		State: Exited, Restart: RestartPolicy(resp.HostConfig.RestartPolicy.Name), Restarts: resp.RestartCount,
-		StartedAt: parseTime(resp.State.StartedAt), StartError: resp.State.Error, MemLimit: resp.HostConfig.Memory,
-	}
-	switch {
-	case resp.State.Restarting:
-		c.State = Restarting
-	case resp.State.Running:
-		c.State = Running
-	case c.StartedAt.IsZero():
-		c.State = Created
-	}
-	if finishedAt := parseTime(resp.State.FinishedAt); c.State != Running && !finishedAt.IsZero() {
-		c.Exit = &Exit{Code: resp.State.ExitCode, OOM: resp.State.OOMKilled, At: finishedAt}
-	}
-	c.Unhealthy = resp.State.Health != nil && resp.State.Health.Status == container.Unhealthy
-	return c, nil
-}
-
-// lastExit finds a restarted container's previous exit in the engine's event
-// log, because a restart resets the exit code. It returns nil if the events are
-// no longer available.
-func lastExit(ctx context.Context, engine *client.Client, id string, state *container.State) (last *Exit) {
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
-	finishedAt := parseTime(state.FinishedAt)
-	events := engine.Events(ctx, client.EventsListOptions{
-		Since:   finishedAt.Add(-time.Second).Format(time.RFC3339Nano),
-		Until:   state.StartedAt,
-		Filters: client.Filters{}.Add("container", id).Add("event", "die", "oom"),
-	})
-	oom := false
-	for {
-		select {
-		case e := <-events.Messages:
-			if e.Action == "oom" {
-				oom = true
-				continue
-			}
-			if code, err := strconv.Atoi(e.Actor.Attributes["exitCode"]); err == nil {
-				last = &Exit{Code: code, OOM: oom, At: finishedAt}
-			}
-		case <-events.Err:
-			return last
-		}
-	}
-}
-
-// parseTime parses an engine timestamp. It returns the zero time if the
-// timestamp is unset or invalid.
-func parseTime(text string) time.Time {
-	at, err := time.Parse(time.RFC3339Nano, text)
+// Stop signals a container to exit, and kills it after its grace period.
+func (d *Driver) Stop(ctx context.Context, id string) error {
+	c, err := d.inspect(ctx, id)
 	if err != nil {
-		return time.Time{}
+		return err
 	}
-	return at
+	if err := d.unpause(ctx, c); err != nil { // A frozen process cannot handle signals.
+		return err
+	}
+	seconds := cmp.Or(c.Config.StopTimeout, new(defaultStopTimeoutS))
+	timeout := time.Duration(*seconds)*time.Second + requestTimeout
+	err = d.call(ctx, timeout, func(ctx context.Context, engine *client.Client) error {
+		_, err := engine.ContainerStop(ctx, c.ID, client.ContainerStopOptions{Timeout: seconds})
+		return err
+	})
+	if err != nil || c.HostConfig.RestartPolicy.IsNone() {
+		return err
+	}
+	// When Docker starts, it applies on-failure even to stopped containers.
+	return d.setRestartPolicy(ctx, c, container.RestartPolicy{Name: container.RestartPolicyDisabled})
+}
+
+func (d *Driver) unpause(ctx context.Context, c container.InspectResponse) (err error) {
+	if c.State.Paused {
+		_, err = requestFor(ctx, d, (*client.Client).ContainerUnpause, c.ID, client.ContainerUnpauseOptions{})
+	}
+	return err
+}
+
+// setRestartPolicy does nothing on Podman, which cannot change the policy and
+// does not apply ours at boot.
+func (d *Driver) setRestartPolicy(
+	ctx context.Context, c container.InspectResponse, policy container.RestartPolicy,
+) error {
+	f, err := d.detect(ctx)
+	if err != nil || f.podman || c.HostConfig.RestartPolicy == policy {
+		return err
+	}
+	_, err = requestFor(ctx, d, (*client.Client).ContainerUpdate, c.ID, client.ContainerUpdateOptions{RestartPolicy: &policy})
+	return err
+}
+
+// Remove deletes a container, if it exists, killing it first if it is running.
+// Its volumes are retained.
+func (d *Driver) Remove(ctx context.Context, id string) error {
+	c, err := d.inspectAny(ctx, id)
+	if err != nil || !d.namespace.ownsContainer("", c.Config.Labels, c.Image) {
+		return ignore(err, NotFound)
+	}
+	return d.remove(ctx, c.ID)
+}
+
+// remove deletes a container. If it is already being deleted, remove waits
+// until its name and volumes are released.
+func (d *Driver) remove(ctx context.Context, id string) error {
+	d.cache.setWarnings(id, nil)
+	return ignore(d.call(ctx, requestTimeout, func(ctx context.Context, engine *client.Client) error {
+		for {
+			_, err := engine.ContainerRemove(ctx, id, client.ContainerRemoveOptions{Force: true})
+			if err == nil || !strings.Contains(err.Error(), "is already in progress") {
+				return err
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+	}), NotFound)
+}
+
+// Cleanup removes the app's dead containers and unused networks. It also
+// restores the networks of running containers, which a failed deploy may have
+// replaced.
+func (d *Driver) Cleanup(ctx context.Context, app string) error {
+	all, err := d.list(ctx, app)
+	if err != nil {
+		return err
+	}
+	var needed []attachment
+	for _, c := range all {
+		if isDead(c.State) {
+			err = errors.Join(err, d.remove(ctx, c.ID))
+		}
+		for _, a := range metadataOf(c.Labels).Networks {
+			if isActive(c.State) && !slices.ContainsFunc(needed, a.sameNetwork) {
+				needed = append(needed, a)
+			}
+		}
+	}
+	return errors.Join(err, d.ensureNetworks(ctx, app, needed, ""), d.removeUnusedNetworks(ctx, app))
 }

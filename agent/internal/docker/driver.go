@@ -1,6 +1,7 @@
-// Package docker is a thin driver for Docker Engine 20.10 and later. It
-// contains no deployment logic and exposes no Docker client types. Every
-// request has a timeout, and engine failures are returned as [*Error].
+// Package docker runs instances as containers on Docker Engine 20.10 and later
+// or on Podman, and manages their images, networks and volumes. It exposes no
+// Docker client types. Every request has a timeout, and engine failures are
+// returned as [*Error].
 package docker
 
 import (
@@ -15,8 +16,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/client"
+	"golang.org/x/sync/semaphore"
 )
 
 // Request timeouts.
@@ -30,32 +33,59 @@ const (
 // DialFunc opens a network connection, like [net.Dialer.DialContext].
 type DialFunc func(ctx context.Context, network, address string) (net.Conn, error)
 
+// Config configures a [Driver].
+type Config struct {
+	// Host is the engine's address, such as unix:///var/run/docker.sock. The
+	// default is DOCKER_HOST or the standard socket.
+	Host string
+	// Dial connects to the engine and to containers. The default is a [net.Dialer].
+	Dial DialFunc
+	// Namespace separates the resources of agents that share an engine. The
+	// default is "beckon".
+	Namespace string
+	// NodeID is recorded in a label, for information only.
+	NodeID string
+}
+
 // Driver is a client for one Docker engine. It connects on demand, so it can be
 // created before the engine is running and survives engine restarts.
 type Driver struct {
+	namespace    namespace
 	dialContext  DialFunc
 	host         string // as configured, for error messages
 	hostURL      *url.URL
 	stallTimeout time.Duration
 
-	mu     sync.Mutex
-	engine *client.Client // nil until an API version is negotiated
+	// setup serializes changes to resources that containers share. Engines
+	// before 25 would otherwise create several networks with the same name.
+	setup  *semaphore.Weighted
+	checks *healthChecker
+	cache  instanceCache
+
+	mu       sync.Mutex
+	engine   *client.Client // nil until an API version is negotiated
+	features *features      // nil until detected
+	bootID   string         // as of the last call to Info
 }
 
-// New returns a driver for the engine at host, such as
-// unix:///var/run/docker.sock. An empty host means DOCKER_HOST or the default
-// socket, and a nil dial means a [net.Dialer]. New does not connect; it fails
-// only if the configuration is invalid.
-func New(host string, dial DialFunc) (*Driver, error) {
-	host = cmp.Or(host, os.Getenv(client.EnvOverrideHost), client.DefaultDockerHost)
+var _ workload.Runtime = (*Driver)(nil)
+
+// New returns a driver. It does not connect to the engine, and fails only if
+// the configuration is invalid.
+func New(cfg Config) (*Driver, error) {
+	host := cmp.Or(cfg.Host, os.Getenv(client.EnvOverrideHost), client.DefaultDockerHost)
 	hostURL, err := client.ParseHostURL(host)
 	if err != nil || hostURL.Scheme != "unix" && hostURL.Scheme != "tcp" {
 		return nil, fmt.Errorf("invalid Docker host %q: set DOCKER_HOST to unix:///path or tcp://host:port", host)
 	}
-	if dial == nil {
-		dial = (&net.Dialer{Timeout: connectTimeout}).DialContext
+	if cfg.Dial == nil {
+		cfg.Dial = (&net.Dialer{Timeout: connectTimeout}).DialContext
 	}
-	d := &Driver{dialContext: dial, host: host, hostURL: hostURL, stallTimeout: defaultStallTimeout}
+	d := &Driver{
+		namespace:   namespace{name: cmp.Or(cfg.Namespace, "beckon"), nodeID: cfg.NodeID},
+		dialContext: cfg.Dial, host: host, hostURL: hostURL, stallTimeout: defaultStallTimeout,
+		setup: semaphore.NewWeighted(1), checks: newHealthChecker(),
+	}
 	engine, err := d.newClient()
 	if err != nil {
 		return nil, fmt.Errorf(
@@ -64,8 +94,9 @@ func New(host string, dial DialFunc) (*Driver, error) {
 	return d, engine.Close()
 }
 
-// Close closes idle connections.
+// Close cancels background health checks and closes idle connections.
 func (d *Driver) Close() error {
+	d.checks.close()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.engine == nil {
@@ -106,6 +137,28 @@ func (d *Driver) call(
 	return d.translateError(ctx, err)
 }
 
+// request calls a client method with the default timeout.
+func request[Options, Result any](
+	ctx context.Context, d *Driver,
+	method func(*client.Client, context.Context, Options) (Result, error), options Options,
+) (result Result, err error) {
+	err = d.call(ctx, requestTimeout, func(ctx context.Context, engine *client.Client) (err error) {
+		result, err = method(engine, ctx, options)
+		return err
+	})
+	return result, err
+}
+
+// requestFor is like [request] for a method that takes a name or ID.
+func requestFor[Options, Result any](
+	ctx context.Context, d *Driver,
+	method func(*client.Client, context.Context, string, Options) (Result, error), id string, options Options,
+) (Result, error) {
+	return request(ctx, d, func(engine *client.Client, ctx context.Context, options Options) (Result, error) {
+		return method(engine, ctx, id, options)
+	}, options)
+}
+
 // connect returns the client, negotiating the API version on first use. The
 // client's automatic negotiation is unsuitable: it falls back to the newest
 // version on failure and holds a lock that ignores context cancellation.
@@ -139,7 +192,7 @@ func (d *Driver) dropClient(engine *client.Client) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.engine == engine {
-		d.engine = nil
+		d.engine, d.features = nil, nil
 	}
 }
 

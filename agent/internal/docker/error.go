@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"strings"
 	"syscall"
 
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/client"
 )
@@ -22,13 +24,16 @@ const (
 	Unresponsive Reason = "unresponsive" // the engine timed out or closed the connection
 	TooOld       Reason = "too_old"      // the engine's API version is unsupported
 
-	NotFound  Reason = "not_found"   // there is no such container or image
-	NameInUse Reason = "name_in_use" // another container has the name
+	NotFound  Reason = "not_found"   // there is no such container, image, network or volume
+	NameInUse Reason = "name_in_use" // a resource with another owner has the name
+	Conflict  Reason = "conflict"    // the resource is in use or has other settings
 	PortInUse Reason = "port_in_use" // the host port is already bound
 
+	Unsupported     Reason = "unsupported"      // the engine lacks a feature that the spec needs
+	WrongPlatform   Reason = "wrong_platform"   // the image is for another OS or architecture
 	LogsUnavailable Reason = "logs_unavailable" // the log driver does not support reading
 
-	ImageUnknown        Reason = "image_unknown"        // the registry has no such image
+	ImageUnknown        Reason = "image_unknown"        // the image is neither cached nor in the registry
 	ImageDenied         Reason = "image_denied"         // login required, or the repository does not exist
 	RegistryBusy        Reason = "registry_busy"        // rate limit or server error
 	RegistryUnreachable Reason = "registry_unreachable" // network or TLS failure
@@ -49,8 +54,30 @@ type Error struct {
 // Error returns e.Detail.
 func (e *Error) Error() string { return e.Detail }
 
-// Is reports whether target is e.Reason.
-func (e *Error) Is(target error) bool { return target == e.Reason }
+// Is reports whether target is e.Reason or its equivalent in package workload.
+func (e *Error) Is(target error) bool {
+	switch target {
+	case workload.ErrUnavailable:
+		return e.Reason == Absent || e.Reason == Forbidden || e.Reason == Unresponsive || e.Reason == TooOld
+	case workload.ErrNotFound:
+		return e.Reason == NotFound
+	case workload.ErrPortInUse:
+		return e.Reason == PortInUse
+	}
+	return target == e.Reason
+}
+
+func errorf(reason Reason, format string, args ...any) error {
+	return &Error{reason, fmt.Sprintf(format, args...)}
+}
+
+// ignore returns nil if err has one of the reasons, and err otherwise.
+func ignore(err error, reasons ...Reason) error {
+	if e, ok := errors.AsType[*Error](err); ok && slices.Contains(reasons, e.Reason) {
+		return nil
+	}
+	return err
+}
 
 // translateError converts a Docker client error to an *Error. If ctx is done,
 // it wraps ctx.Err() instead.
@@ -74,10 +101,12 @@ func (d *Driver) translateError(ctx context.Context, err error) error {
 			"lost connection to the Docker engine at %s: check its logs (%s)", d.host, text)}
 	case errdefs.IsNotFound(err):
 		return &Error{NotFound, text}
-	case errdefs.IsConflict(err) && strings.Contains(text, "is already in use by container"):
+	case strings.Contains(text, "is already in use by"):
 		return &Error{NameInUse, text}
 	case isPortInUse(text):
 		return &Error{PortInUse, text}
+	case errdefs.IsConflict(err):
+		return &Error{Conflict, "Docker error: " + text}
 	case strings.Contains(text, "logging driver does not support reading"):
 		return &Error{LogsUnavailable, "logs are unavailable: the container's log driver does not support reading"}
 	}

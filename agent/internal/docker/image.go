@@ -1,109 +1,212 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
-	"time"
 
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
+	"github.com/beckon-fleet/beckon/api"
 	"github.com/distribution/reference"
+	"github.com/moby/moby/api/types/image"
 	"github.com/moby/moby/client"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// HasImage reports whether an image, given by name or ID, exists locally.
-func (d *Driver) HasImage(ctx context.Context, image string) (bool, error) {
-	if _, err := reference.ParseAnyReference(image); err != nil {
-		return false, &Error{Refused, fmt.Sprintf("invalid image reference %q (example: registry/name:tag)", image)}
-	}
-	err := d.call(ctx, requestTimeout, func(ctx context.Context, engine *client.Client) error {
-		_, err := engine.ImageInspect(ctx, image)
-		return err
-	})
-	if errors.Is(err, NotFound) {
-		return false, nil
-	}
-	return err == nil, err
+// ImageRequest describes the image that a service needs.
+type ImageRequest struct {
+	App         string
+	Reference   string // as in the spec, such as nginx:1.27
+	Platform    string // such as linux/arm64; empty for the node's
+	Policy      api.PullPolicy
+	Pin         api.NodeImage // takes precedence over the tag
+	Exact       bool          // never substitute a cached image, and leave the local tag alone if pinned
+	Credentials []api.RegistryCredential
 }
 
-// Pull downloads image from its registry. It fails after two minutes without
-// progress or one hour in total.
-func (d *Driver) Pull(ctx context.Context, image string) error {
-	return d.call(ctx, streamTimeout, func(ctx context.Context, engine *client.Client) error {
-		pullCtx, stop := context.WithCancel(ctx)
-		defer stop()
-		stallTimer := time.AfterFunc(d.stallTimeout, stop)
-		defer stallTimer.Stop()
-		err := pull(pullCtx, engine, image, func() { stallTimer.Reset(d.stallTimeout) })
-		switch {
-		case err == nil || ctx.Err() != nil:
-			return err
-		case pullCtx.Err() != nil:
-			return &Error{RegistryUnreachable, fmt.Sprintf(
-				"pull of image %s made no progress for %s: check this node's network", image, d.stallTimeout)}
-		case client.IsErrConnectionFailed(err):
-			return err
-		}
-		return registryError(image, engineMessage(err))
-	})
+// Image is a local image.
+type Image struct {
+	api.NodeImage
+	Pulled   bool // this call downloaded an image that the node lacked
+	Warnings []string
 }
 
-func pull(ctx context.Context, engine *client.Client, image string, progress func()) error {
-	stream, err := engine.ImagePull(ctx, image, client.ImagePullOptions{})
+// EnsureImage finds or pulls an image, checks its platform, and protects it
+// from pruning until [Driver.RemoveImage].
+//
+// Without a pin, the tag is pulled unless the policy forbids it or the cached
+// image did not come from a registry. If a pull fails, the image cached under
+// the tag is returned with a warning, except with Exact or the policy always.
+func (d *Driver) EnsureImage(ctx context.Context, req ImageRequest) (Image, error) {
+	ref, source, err := req.references()
 	if err != nil {
-		return err
+		return Image{}, err
 	}
-	for message, err := range stream.JSONMessages(ctx) {
-		progress()
-		if err != nil {
-			return err
-		}
-		if message.Error != nil {
-			return message.Error
-		}
+	f, err := d.detect(ctx)
+	if err != nil {
+		return Image{}, err
 	}
-	return nil
-}
-
-// registryError classifies a pull error by its text. Docker has no error codes
-// that distinguish a missing tag from an authentication or network failure.
-func registryError(image, text string) *Error {
-	lower := strings.ToLower(text)
-	for _, rule := range []struct {
-		reason   Reason
-		format   string
-		patterns []string
-	}{
-		{
-			RegistryBusy,
-			"registry for image %s is temporarily unavailable: try again later",
-			[]string{"toomanyrequests", "too many requests", "rate limit", "http status: 5"},
-		},
-		{
-			ImageDenied,
-			"access to image %s was denied or the repository does not exist: check the name and permissions",
-			[]string{"unauthorized", "denied", "authentication required", "no basic auth", "forbidden"},
-		},
-		{
-			ImageUnknown,
-			"image %s not found in the registry: check the name and tag",
-			[]string{"manifest unknown", "name unknown", "not found"},
-		},
-		{
-			RegistryUnreachable,
-			"cannot reach the registry for image %s: check the name, network, proxy and certificate",
-			[]string{
-				"no such host", "connection refused", "connection reset",
-				"timeout", "timed out", "no route to host", "unreachable",
-				"server misbehaving", "x509", "tls:", "http response to https client", "eof",
-			},
-		},
-	} {
-		for _, pattern := range rule.patterns {
-			if strings.Contains(lower, pattern) {
-				return &Error{rule.reason, fmt.Sprintf(rule.format, image) + " (Docker: " + text + ")"}
+	var result Image
+	img, err := d.cachedImage(ctx, f, req, source)
+	if err == nil && img == nil {
+		img, result.Pulled, err = d.pullImage(ctx, req, source)
+		if err != nil && !req.Exact && req.Policy != api.PullAlways && !errors.Is(err, workload.ErrUnavailable) {
+			if img, _ = d.findImage(ctx, reference.FamiliarString(ref)); img != nil {
+				result.Warnings = []string{fmt.Sprintf("using the cached image %s, which may be outdated: %v", req.Reference, err)}
+				source, err = ref, nil
 			}
 		}
 	}
-	return &Error{Refused, fmt.Sprintf("failed to pull image %s (Docker: %s)", image, text)}
+	if err != nil {
+		return Image{}, err
+	}
+	// An index describes only one of its platforms. The engine selects the
+	// requested one when it creates the container.
+	isIndex := img.Descriptor != nil && !strings.Contains(img.Descriptor.MediaType, "manifest.v")
+	if err := checkPlatform(f, req, img); err != nil && (!isIndex || req.Platform == "") {
+		return Image{}, err
+	}
+	result.ID, result.Digest = img.ID, registryDigest(img, source)
+	pulled := result.Pulled || hasReference(img, d.namespace.pinTag(ref, img.ID, true))
+	if err := d.tagImage(ctx, img, d.namespace.pinTag(ref, img.ID, pulled)); err != nil {
+		return Image{}, err
+	}
+	if source.String() != ref.String() && !req.Exact {
+		// Pulling by digest does not update the tag, which a later fallback needs.
+		err = d.tagImage(ctx, img, ref.String())
+	}
+	return result, err
+}
+
+// references returns the normalized reference, which has either a tag or a
+// digest, and the reference to pull, which takes the pin into account.
+func (r ImageRequest) references() (ref, source reference.Named, err error) {
+	ref, err = reference.ParseDockerRef(r.Reference)
+	if err != nil {
+		return nil, nil, errorf(Refused, "invalid image reference %q (example: registry/name:tag)", r.Reference)
+	}
+	if _, ok := ref.(reference.Digested); ok || r.Pin.Digest == "" {
+		return ref, ref, nil
+	}
+	if source, err = reference.ParseDockerRef(ref.Name() + "@" + r.Pin.Digest); err != nil {
+		return nil, nil, errorf(Refused, "invalid digest %q for image %s", r.Pin.Digest, r.Reference)
+	}
+	return ref, source, nil
+}
+
+// cachedImage returns the local image that satisfies req, or nil if a pull is
+// needed.
+func (d *Driver) cachedImage(
+	ctx context.Context, f features, req ImageRequest, source reference.Named,
+) (*image.InspectResponse, error) {
+	_, byDigest := source.(reference.Digested)
+	if req.Pin.ID != "" {
+		if img, err := d.findImage(ctx, req.Pin.ID); err != nil || img != nil {
+			return img, err
+		}
+		if req.Exact && !byDigest {
+			return nil, errorf(ImageUnknown, "image %s (%.19s) was removed from this node and is not from a registry: "+
+				"load it again or deploy a new revision", req.Reference, req.Pin.ID)
+		}
+	}
+	img, err := d.findImage(ctx, reference.FamiliarString(source))
+	switch {
+	case err != nil:
+		return nil, err
+	case img == nil && req.Policy == api.PullNever:
+		return nil, errorf(ImageUnknown, "image %s is not on this node and pull_policy is never: "+
+			"load the image or change the policy", req.Reference)
+	case img == nil || req.Policy == api.PullNever:
+		return img, nil
+	}
+	localOnly := registryDigest(img, source) == "" && req.Policy != api.PullAlways
+	if localOnly || (byDigest || req.Policy == api.PullMissing) && checkPlatform(f, req, img) == nil {
+		return img, nil
+	}
+	return nil, nil
+}
+
+// pullImage pulls source and reports whether the image is new to the node.
+func (d *Driver) pullImage(
+	ctx context.Context, req ImageRequest, source reference.Named,
+) (img *image.InspectResponse, isNew bool, err error) {
+	before, err := request(ctx, d, (*client.Client).ImageList, client.ImageListOptions{})
+	if err != nil {
+		return nil, false, err
+	}
+	if err := d.pull(ctx, source, req); err != nil {
+		return nil, false, err
+	}
+	if img, err = d.findImage(ctx, source.String()); img == nil {
+		return nil, false, cmp.Or(err, errorf(Refused, "pull of image %s did not complete: try again", req.Reference))
+	}
+	return img, !slices.ContainsFunc(before.Items, func(s image.Summary) bool { return sameImage(s.ID, img.ID) }), nil
+}
+
+// findImage returns the local image with a name or ID, or nil if there is none.
+func (d *Driver) findImage(ctx context.Context, name string) (img *image.InspectResponse, err error) {
+	err = d.call(ctx, requestTimeout, func(ctx context.Context, engine *client.Client) error {
+		resp, err := engine.ImageInspect(ctx, name)
+		if err == nil {
+			img = &resp.InspectResponse
+		}
+		return err
+	})
+	return img, ignore(err, NotFound)
+}
+
+// registryDigest returns the digest of img in ref's repository, or "" if img is
+// known not to have come from there. The containerd store assigns digests to
+// local builds too, and only recent engines report where an image came from.
+func registryDigest(img *image.InspectResponse, ref reference.Named) string {
+	if digested, ok := ref.(reference.Digested); ok {
+		return digested.Digest().String()
+	}
+	if img.Identity != nil && len(img.Identity.Build) > 0 && len(img.Identity.Pull) == 0 {
+		return ""
+	}
+	for _, name := range img.RepoDigests {
+		if digest, ok := strings.CutPrefix(normalize(name), ref.Name()+"@"); ok {
+			return digest
+		}
+	}
+	return ""
+}
+
+// parsePlatform parses [OS/]ARCH[/VARIANT]. It returns nil for an empty string.
+func parsePlatform(text string) *ocispec.Platform {
+	if text == "" {
+		return nil
+	}
+	if !strings.Contains(text, "/") && text != "linux" {
+		text = "linux/" + text
+	}
+	parts := append(strings.Split(strings.ToLower(text), "/"), "", "")
+	return &ocispec.Platform{OS: parts[0], Architecture: normalizeArch(parts[1]), Variant: parts[2]}
+}
+
+func normalizeArch(arch string) string {
+	aliases := map[string]string{"x86_64": "amd64", "x86-64": "amd64", "aarch64": "arm64", "armhf": "arm", "i386": "386"}
+	return cmp.Or(aliases[arch], arch)
+}
+
+// checkPlatform returns [WrongPlatform] unless img is for the requested
+// platform or, by default, runs natively on the node.
+func checkPlatform(f features, req ImageRequest, img *image.InspectResponse) error {
+	want := cmp.Or(parsePlatform(req.Platform), &f.platform)
+	wantArch := cmp.Or(want.Architecture, f.platform.Architecture)
+	arch := cmp.Or(normalizeArch(img.Architecture), wantArch)
+	native := wantArch == "amd64" && arch == "386" || wantArch == "arm64" && arch == "arm"
+	switch {
+	case cmp.Or(img.Os, want.OS) == want.OS && (arch == wantArch || native && req.Platform == ""):
+		return nil
+	case req.Platform != "":
+		return errorf(WrongPlatform, "%s: image is %s/%s, but the service requests %s: "+
+			"use another image or change platform", req.Reference, img.Os, arch, req.Platform)
+	}
+	return errorf(WrongPlatform, "%s: image is %s/%s, node is %s/%s: use an image for the node's platform, "+
+		"or set platform if the node can emulate it", req.Reference, img.Os, arch, want.OS, wantArch)
 }

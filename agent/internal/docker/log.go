@@ -1,9 +1,11 @@
 package docker
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"slices"
 	"strconv"
 	"time"
@@ -26,6 +28,17 @@ func (d *Driver) Follow(ctx context.Context, id string, after time.Time, emit fu
 	return d.streamLogs(ctx, id, after, client.ContainerLogsOptions{Follow: true}, emit)
 }
 
+// Tail returns up to n of a container's most recent log lines.
+func (d *Driver) Tail(ctx context.Context, id string, n int) (lines []string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	err = d.Read(ctx, id, time.Time{}, n, func(l api.LogLine) error {
+		lines = append(lines, l.Line)
+		return nil
+	})
+	return lines, err
+}
+
 func tailOption(limit int) string {
 	if limit < 0 {
 		return "all"
@@ -36,6 +49,10 @@ func tailOption(limit int) string {
 func (d *Driver) streamLogs(
 	ctx context.Context, id string, after time.Time, o client.ContainerLogsOptions, emit func(api.LogLine) error,
 ) error {
+	c, err := d.inspectAny(ctx, id)
+	if err != nil {
+		return err
+	}
 	o.ShowStdout, o.ShowStderr, o.Timestamps = true, true, true
 	if !after.IsZero() {
 		o.Since = after.Format(time.RFC3339Nano) // inclusive
@@ -48,12 +65,34 @@ func (d *Driver) streamLogs(
 		defer stream.Close()
 		dedup := &deduplicator{after: after, emit: emit}
 		stdout := &lineWriter{stream: "stdout", emit: dedup.add}
+		if c.Config.Tty {
+			return copyTerminal(stdout, stream)
+		}
 		stderr := &lineWriter{stream: "stderr", emit: dedup.add}
 		if _, err := stdcopy.StdCopy(stdout, stderr, stream); err != nil {
 			return err
 		}
 		return errors.Join(stdout.flush(), stderr.flush())
 	})
+}
+
+// copyTerminal copies the log of a container with a TTY, which is not framed
+// and has CRLF line endings. It discards the excess of very long lines.
+func copyTerminal(w *lineWriter, stream io.Reader) error {
+	reader := bufio.NewReaderSize(stream, 4*api.MaxLine)
+	for continued := false; ; {
+		line, more, err := reader.ReadLine()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err == nil && !continued {
+			_, err = w.Write(append(slices.Clip(line), '\n'))
+		}
+		if err != nil {
+			return err
+		}
+		continued = more
+	}
 }
 
 // lineWriter reassembles the lines of one output stream. Docker splits a long

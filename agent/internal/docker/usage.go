@@ -6,19 +6,13 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
 	"github.com/moby/moby/client"
 )
 
 // statsTimeout is short because Docker can hang on one container's stats while
 // still serving the others.
 const statsTimeout = 2 * time.Second
-
-// Usage is a container's resource usage.
-type Usage struct {
-	CPU      time.Duration // total across all cores since the container started
-	MemBytes int64         // excludes inactive page cache; 0 without memory accounting
-	At       time.Time     // sample time, by the engine's clock
-}
 
 // stats is a subset of Docker's stats response. The inactive page cache field
 // has different names in cgroup v1 and v2.
@@ -38,8 +32,19 @@ type stats struct {
 	} `json:"memory_stats"`
 }
 
-// Usage returns the resource usage of a running container.
-func (d *Driver) Usage(ctx context.Context, id string) (u Usage, err error) {
+// Usage measures running containers, omitting those that it cannot measure.
+// Memory excludes the inactive page cache.
+func (d *Driver) Usage(ctx context.Context, instances []workload.Instance) map[string]workload.Usage {
+	all := map[string]workload.Usage{}
+	for _, instance := range instances {
+		if u, err := d.usage(ctx, instance.ID); err == nil {
+			all[instance.ID] = u
+		}
+	}
+	return all
+}
+
+func (d *Driver) usage(ctx context.Context, id string) (u workload.Usage, err error) {
 	err = d.call(ctx, statsTimeout, func(ctx context.Context, engine *client.Client) error {
 		resp, err := engine.ContainerStats(ctx, id, client.ContainerStatsOptions{})
 		if err != nil {
@@ -56,13 +61,13 @@ func (d *Driver) Usage(ctx context.Context, id string) (u Usage, err error) {
 	return u, err
 }
 
-func (s stats) usage() (Usage, error) {
+func (s stats) usage() (workload.Usage, error) {
 	cache := s.Memory.Stats.V2
 	if s.Memory.Stats.V1 != nil {
 		cache = *s.Memory.Stats.V1
 	}
 	if s.Read.IsZero() || s.CPU.Usage.Total <= 0 {
-		return Usage{}, &Error{Refused, "no usage data for the container: it may have just exited"}
+		return workload.Usage{}, &Error{Refused, "no usage data for the container: it may have just exited"}
 	}
-	return Usage{CPU: time.Duration(s.CPU.Usage.Total), MemBytes: max(0, s.Memory.Usage-cache), At: s.Read}, nil
+	return workload.Usage{CPU: time.Duration(s.CPU.Usage.Total), MemBytes: max(0, s.Memory.Usage-cache)}, nil
 }

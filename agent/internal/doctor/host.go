@@ -59,7 +59,7 @@ func probeWrite(dir string) error {
 
 func (c *checker) checkDocker(ctx context.Context) {
 	var version string
-	engine, err := docker.New(c.cfg.Docker, c.network.Link.Dial)
+	engine, err := docker.New(docker.Config{Host: c.cfg.Docker, Dial: c.network.Link.Dial})
 	if err == nil {
 		version, err = engine.Version(ctx)
 		err = errors.Join(err, engine.Close())

@@ -80,14 +80,27 @@ func (i *Image) Remove() error {
 	if err := os.RemoveAll(i.dir); err != nil || i.name == "" {
 		return err
 	}
-	ids, err := Docker("ps", "--all", "--quiet", "--filter", "ancestor="+i.name)
+	return RemoveImage(i.name)
+}
+
+// RemoveImage removes an image, all of its tags, including those that agents
+// have added, and any containers created from it. The image need not exist.
+func RemoveImage(name string) error {
+	id, err := Docker("image", "inspect", "--format", "{{.Id}}", name)
+	if err != nil {
+		if strings.Contains(err.Error(), "No such image") || strings.Contains(err.Error(), "image not known") {
+			return nil
+		}
+		return err
+	}
+	ids, err := Docker("ps", "--all", "--quiet", "--filter", "ancestor="+id)
 	if err != nil {
 		return err
 	}
 	if err := removeByID(ids); err != nil {
 		return err
 	}
-	_, err = Docker("image", "rm", "--force", i.name)
+	_, err = Docker("image", "rm", "--force", id)
 	return err
 }
 
@@ -128,6 +141,19 @@ func RemoveContainers(node string) error {
 		return err
 	}
 	return removeByID(ids)
+}
+
+// RemoveResources removes all of a node's containers, networks and volumes.
+func RemoveResources(node string) error {
+	errs := RemoveContainers(node)
+	for _, kind := range []string{"network", "volume"} {
+		ids, err := Docker(kind, "ls", "--quiet", "--filter", "label=beckon.node="+node)
+		if ids != "" {
+			_, err = Docker(append([]string{kind, "rm"}, strings.Fields(ids)...)...)
+		}
+		errs = errors.Join(errs, err)
+	}
+	return errs
 }
 
 // removeByID removes the containers in a whitespace-separated list, ignoring

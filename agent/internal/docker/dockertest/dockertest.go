@@ -14,23 +14,17 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
 	"github.com/beckon-fleet/beckon/e2e/harness/build"
-	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/dockerenv"
 )
 
-// Engine returns a driver for the local Docker engine and marks t as an
-// integration test. If Docker is unavailable, it calls [testenv.SkipOrFailInCI].
+// Engine returns a driver for the local Docker engine, in a new namespace whose
+// resources are removed when the test ends. It calls [dockerenv.Require].
 func Engine(t testing.TB) *docker.Driver {
 	t.Helper()
-	testenv.SkipIfShort(t)
-	driver, err := docker.New("", nil)
-	if err == nil {
-		_, err = driver.Version(t.Context())
-	}
-	if err == nil {
-		_, err = exec.LookPath("docker")
-	}
+	dockerenv.Require(t)
+	driver, err := docker.New(docker.Config{Namespace: "test-" + strings.ToLower(rand.Text()[:8]), NodeID: Node(t)})
 	if err != nil {
-		testenv.SkipOrFailInCI(t, "install and start Docker (docker.io) and run as a user with access to it: "+err.Error())
+		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = driver.Close() })
 	return driver
@@ -95,17 +89,22 @@ func (p *Binary) Image(t testing.TB, changes ...string) string {
 		args = append(args, "--change", change)
 	}
 	CLI(t, append(args, tarball, image)...)
-	t.Cleanup(func() { CLI(t, "image", "rm", "--force", image) })
+	id := CLI(t, "image", "inspect", "--format", "{{.Id}}", image)
+	t.Cleanup(func() {
+		if err := dockerenv.RemoveImage(id); err != nil {
+			t.Error(err)
+		}
+	})
 	return image
 }
 
-// Node returns a unique node ID. Containers labeled with it are removed when
-// the test ends.
+// Node returns a unique node ID. Containers, networks and volumes labeled with
+// it are removed when the test ends.
 func Node(t testing.TB) string {
 	node := "node_" + strings.ToLower(rand.Text())
 	t.Cleanup(func() {
-		for _, id := range strings.Fields(CLI(t, "ps", "--all", "--quiet", "--filter", "label=beckon.node="+node)) {
-			CLI(t, "rm", "--force", "--volumes", id)
+		if err := dockerenv.RemoveResources(node); err != nil {
+			t.Error(err)
 		}
 	})
 	return node

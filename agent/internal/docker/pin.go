@@ -1,0 +1,124 @@
+package docker
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/distribution/reference"
+	"github.com/moby/moby/api/types/image"
+	"github.com/moby/moby/client"
+)
+
+// pinPrefix starts every pin tag. It cannot refer to a public registry.
+func (n namespace) pinPrefix() string { return "localhost/" + n.name + "/" }
+
+// pinTag returns a tag such as localhost/beckon/pulled/nginx:1.27-0123456789ab.
+// It keeps an image from being garbage collected when its original tag moves.
+// It also records whether the agent pulled the image, and by which reference.
+func (n namespace) pinTag(ref reference.Named, imageID string, pulled bool) string {
+	origin, tag := "cached", "digest"
+	if pulled {
+		origin = "pulled"
+	}
+	if tagged, ok := ref.(reference.Tagged); ok {
+		tag = tagged.Tag()
+	}
+	return fmt.Sprintf("%s%s/%s:%.100s-%s",
+		n.pinPrefix(), origin, path.Base(ref.Name()), tag, shortHash(ref.String()+imageID))
+}
+
+// displayName returns the most recognizable reference that resolves to img.
+func (n namespace) displayName(img *image.InspectResponse, original string) string {
+	if hasReference(img, original) {
+		return original
+	}
+	for _, tag := range img.RepoTags {
+		if strings.HasPrefix(tag, n.pinPrefix()) {
+			return tag
+		}
+	}
+	return img.ID
+}
+
+// normalize expands an image reference with the default registry and tag.
+func normalize(name string) string {
+	if ref, err := reference.ParseDockerRef(name); err == nil {
+		return ref.String()
+	}
+	return name
+}
+
+func hasReference(img *image.InspectResponse, name string) bool {
+	return slices.ContainsFunc(slices.Concat(img.RepoTags, img.RepoDigests), func(other string) bool {
+		return normalize(other) == normalize(name)
+	})
+}
+
+func (d *Driver) tagImage(ctx context.Context, img *image.InspectResponse, tag string) (err error) {
+	if !hasReference(img, tag) {
+		_, err = request(ctx, d, (*client.Client).ImageTag, client.ImageTagOptions{Source: img.ID, Target: tag})
+	}
+	return err
+}
+
+// RemoveImage releases an image that [Driver.EnsureImage] returned. If the agent
+// pulled the image and nothing else uses it or has tagged it, it is deleted.
+// Otherwise only the agent's pins are removed. It is never forced, and does
+// nothing while one of the agent's containers uses the image.
+func (d *Driver) RemoveImage(ctx context.Context, id string) error {
+	img, err := d.findImage(ctx, id)
+	if img == nil {
+		return err
+	}
+	all, err := d.listAny(ctx, nil)
+	if err != nil {
+		return err
+	}
+	pins, pulled := d.namespace.ownReferences(img)
+	for _, c := range all {
+		if sameImage(c.ImageID, img.ID) {
+			if d.namespace.owns("", c.Labels) {
+				return nil
+			}
+			pulled = nil
+		}
+	}
+	// The engine deletes the image with its last reference. Pins go last, so
+	// that an interrupted removal can be repeated.
+	for _, name := range append(pulled, pins...) {
+		_, err := requestFor(ctx, d, (*client.Client).ImageRemove, name, client.ImageRemoveOptions{})
+		if err := ignore(err, NotFound, Conflict); err != nil {
+			return fmt.Errorf("remove image %s: %w", name, err)
+		}
+	}
+	return nil
+}
+
+// ownReferences returns the pin tags of img and the references that the agent's
+// pulls created. The latter are omitted if anyone else has tagged the image.
+func (n namespace) ownReferences(img *image.InspectResponse) (pins, pulled []string) {
+	wasPulled, shared := false, false
+	for _, name := range slices.Concat(img.RepoTags, img.RepoDigests) {
+		ref, err := reference.ParseDockerRef(name)
+		_, isDigest := ref.(reference.Digested)
+		switch {
+		case err != nil:
+		case strings.HasPrefix(name, n.pinPrefix()):
+			if !isDigest {
+				pins = append(pins, name)
+				wasPulled = wasPulled || strings.HasPrefix(name, n.pinPrefix()+"pulled/")
+			}
+		case isDigest || hasReference(img, n.pinTag(ref, img.ID, true)):
+			pulled = append(pulled, name)
+		default:
+			shared = true
+		}
+	}
+	if !wasPulled || shared {
+		return pins, nil
+	}
+	return pins, pulled
+}
