@@ -108,7 +108,7 @@ func (s *scriptState) cleanup(dir string) {
 			s.t.Error(err)
 		}
 		for _, node := range regexp.MustCompile(`msg="agent started" node=(\S+)`).FindAllSubmatch(data, -1) {
-			if err := dockerenv.RemoveContainers(string(node[1])); err != nil && s.t.Failed() {
+			if err := dockerenv.RemoveResources(string(node[1])); err != nil && s.t.Failed() {
 				s.t.Log(err)
 			}
 		}

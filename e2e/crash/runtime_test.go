@@ -27,7 +27,7 @@ func newDockerRuntime(t *testing.T, f *fixture) appRuntime {
 	name := suite.Image(t)
 	t.Cleanup(func() {
 		f.node.Process.Kill()
-		if err := dockerenv.RemoveContainers(f.node.ID); err != nil {
+		if err := dockerenv.RemoveResources(f.node.ID); err != nil {
 			t.Error(err)
 		}
 	})

@@ -46,7 +46,7 @@ func TestCurlExamples(t *testing.T) {
 			n := c.Join("web-1")
 			t.Cleanup(func() {
 				n.Process.Kill()
-				if err := dockerenv.RemoveContainers(n.ID); err != nil {
+				if err := dockerenv.RemoveResources(n.ID); err != nil {
 					t.Error(err)
 				}
 			})

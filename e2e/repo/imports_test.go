@@ -81,6 +81,7 @@ var moduleImporters = map[string][]string{
 	"github.com/jackc/pgx/v5":                {"server/internal/store"},
 	"github.com/moby/moby":                   {"agent/internal/docker"},
 	"github.com/moby/patternmatcher":         {"server/internal/cli/pack"},
+	"github.com/opencontainers":              {"agent/internal/docker"},
 	"github.com/pires/go-proxyproto":         {"server"},
 	"github.com/prometheus/client_golang":    {"server/internal/metric"},
 	"github.com/r3labs/sse/v2":               {"server/internal/nudge", "agent/internal/link"},

@@ -239,7 +239,7 @@ func TestSecretsDoNotLeak(t *testing.T) {
 	fx := &canaryFixture{secretsFixture: newSecretsFixture(t), canaries: canaries{}, log: &logbuf.Buffer{}}
 	t.Cleanup(func() {
 		fx.node.Process.Kill()
-		if err := dockerenv.RemoveContainers(fx.node.ID); err != nil {
+		if err := dockerenv.RemoveResources(fx.node.ID); err != nil {
 			t.Error(err)
 		}
 	})

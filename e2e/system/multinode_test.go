@@ -157,7 +157,7 @@ func TestAgentsOnOneMachineAreIsolated(t *testing.T) {
 		n.Start("")
 		t.Cleanup(func() {
 			n.Process.Kill()
-			if err := dockerenv.RemoveContainers(n.ID); err != nil {
+			if err := dockerenv.RemoveResources(n.ID); err != nil {
 				t.Error(err)
 			}
 		})
