@@ -11,7 +11,8 @@
 # For each command, the agent runs the executable named by CURL_AGENT_HOOK with
 # the command kind as its argument and the payload on stdin. The hook must
 # validate the payload and print the command's output as JSON. If there is no
-# hook, the agent rejects all commands.
+# hook, the agent rejects all commands. The payload of a deploy has the complete
+# spec, and the hook must fail if it does not implement one of its settings.
 #
 # Files in STATE_DIR:
 #
@@ -30,6 +31,7 @@ umask 077
 LC_ALL=C # makes ${#var} count bytes
 
 readonly EXIT_REVOKED=77
+readonly CAPABILITIES='["app-services", "link-capabilities"]'
 
 # Settings from the command line.
 address=''
@@ -354,9 +356,10 @@ heartbeat_json() {
 		--argjson mem_bytes "$((pages * page_size))" \
 		--argjson disk_bytes "$disk_bytes" \
 		--argjson send_hello "$send_hello" \
+		--argjson capabilities "$CAPABILITIES" \
 		--arg hostname "$hostname" \
 		'{$seq, $cpu_cores, $mem_bytes, $disk_bytes, transport_status: {transport: "long_poll"}}
-		+ if $send_hello then {hello: {$hostname, os: "linux"}} else {} end'
+		+ if $send_hello then {hello: {$hostname, os: "linux", $capabilities}} else {} end'
 }
 
 # send_heartbeat sends one heartbeat. It passes the cursor and any requests for
@@ -415,7 +418,7 @@ verify_envelope() {
 # step it saves the result to report if the agent crashes during that step.
 # See "Commands", "Acknowledgement" and "Crash recovery".
 handle_command() {
-	local id kind expires_at start_by reason
+	local id kind expires_at start_by reason missing payload
 	if ! verify_envelope "$1"; then
 		log "ignoring a command with an invalid signature"
 		return 1
@@ -431,7 +434,13 @@ handle_command() {
 		send_result "$id"
 		return
 	fi
-	if [[ ! ${CURL_AGENT_HOOK-} || ! $kind =~ ^(deploy|restart|stop|remove)$ ]] ||
+	if ! missing=$(jq -r "(.requires // []) - $CAPABILITIES | join(\", \")" "$tmp_dir/command") ||
+		[[ $missing ]]; then
+		save_result "$id" rejected capability_missing "unsupported capabilities: $missing" || return 1
+		send_result "$id"
+		return
+	fi
+	if [[ ! ${CURL_AGENT_HOOK-} || ! $kind =~ ^(deploy|start|restart|stop|remove)$ ]] ||
 		[[ $expires_at == null || $start_by != null ]]; then
 		save_result "$id" rejected invalid \
 			"unsupported command (kind: $kind, start_by: $start_by)" || return 1
@@ -440,21 +449,41 @@ handle_command() {
 	fi
 
 	save_result "$id" unknown ack_pending "agent exited before starting the command" || return 1
-	if ! request_with_retry "commands/$id/ack" '{}'; then
+	if ! request_with_retry "commands/$id/ack" "{\"capabilities\": $CAPABILITIES}"; then
 		save_result "$id" rejected "$error_code" "$error_detail"
 		return
 	fi
 	save_result "$id" unknown interrupted "agent exited during the command" || return 1
-	run_hook "$id" "$kind"
+	if payload=$(complete_payload); then
+		run_hook "$id" "$kind" "$payload"
+	else
+		save_result "$id" failed invalid "the revision in the ack does not match revision_sha256"
+	fi
 	send_result "$id"
 }
 
-# run_hook ID KIND runs the hook for the verified command and saves the result.
+# complete_payload prints the payload of the command that was just acked. For a
+# deploy, it replaces the redacted spec with the one in the ack response, and
+# fails unless that matches the signed digest. The response is not sealed because
+# this agent has no encryption key. See "Acknowledgement".
+complete_payload() {
+	local want got
+	want=$(jq -r '.payload.revision_sha256 // empty' "$tmp_dir/command") || return 1
+	if [[ ! $want ]]; then
+		jq .payload "$tmp_dir/command"
+		return
+	fi
+	got=$(query_response .secrets.revision | base64 -d | sha256sum) || return 1
+	[[ $got == "$want "* ]] || return 1
+	jq '.payload + (input.secrets.revision | @base64d | fromjson | {spec})' \
+		"$tmp_dir/command" "$tmp_dir/response"
+}
+
+# run_hook ID KIND PAYLOAD runs the hook for a command and saves the result.
 # It drops output that exceeds the protocol's 64 KiB limit.
 run_hook() {
-	local id=$1 kind=$2 stdout=$tmp_dir/hook.out stderr=$tmp_dir/hook.err
-	timeout 300 "$CURL_AGENT_HOOK" "$kind" \
-		< <(jq .payload "$tmp_dir/command") >"$stdout" 2>"$stderr" &
+	local id=$1 kind=$2 payload=$3 stdout=$tmp_dir/hook.out stderr=$tmp_dir/hook.err
+	timeout 300 "$CURL_AGENT_HOOK" "$kind" <<<"$payload" >"$stdout" 2>"$stderr" &
 	if wait $! && is_json "$stdout"; then
 		jq '{
 			status: "succeeded",

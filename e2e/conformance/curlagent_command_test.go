@@ -1,6 +1,7 @@
 package conformance
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -40,7 +41,7 @@ func (s *stubServer) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	s.mu.Unlock()
 	if endpoint != s.reject {
 		w.Header().Set("Content-Type", "application/json")
-		fmt.Fprint(w, "{}")
+		fmt.Fprint(w, `{"secrets": {"revision": "e30="}}`)
 		return
 	}
 	code := map[string]api.Code{"ack": api.CommandCanceled, "result": api.ResultConflict}[endpoint]
@@ -62,6 +63,7 @@ func TestCurlAgentRunsCommandAtMostOnce(t *testing.T) {
 	const stop = `"kind": "stop", "expires_at": "2026-11-30T09:27:56Z"`
 	for name, c := range map[string]struct {
 		document    string
+		payload     string // default: that of a stop command
 		forged      bool
 		noHook      bool
 		priorResult string // status and reason left on disk by a previous process
@@ -87,6 +89,18 @@ func TestCurlAgentRunsCommandAtMostOnce(t *testing.T) {
 			document: stop + `, "start_by": "2126-11-30T00:00:00.5Z"`,
 			requests: "result result", status: "rejected invalid",
 		},
+		"supported capability": {
+			document: stop + `, "requires": ["app-services"]`, requests: "ack result result", status: "succeeded", hook: 1,
+		},
+		"missing capability": {
+			document: stop + `, "requires": ["app-services", "future"]`,
+			requests: "result result", status: "rejected capability_missing",
+		},
+		"substituted revision": {
+			document: strings.Replace(stop, "stop", "deploy", 1),
+			payload:  `{"revision_sha256": "` + strings.Repeat("0", 64) + `"}`,
+			requests: "ack result result", status: "failed invalid",
+		},
 		"crashed during ack": {
 			document: stop, priorResult: "unknown ack_pending",
 			requests: "ack result result", status: "succeeded", hook: 1,
@@ -104,7 +118,8 @@ func TestCurlAgentRunsCommandAtMostOnce(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			document := `{"id": "cmd_1", ` + c.document + `, "payload": {"app_id":"app_1","app":"shop"}}`
+			payload := cmp.Or(c.payload, `{"app_id":"app_1","app":"shop"}`)
+			document := `{"id": "cmd_1", ` + c.document + `, "payload": ` + payload + `}`
 			e := trustedSigner(t, filepath.Join(dir, "trust")).Sign(seal.TagCommand, "node_1", 7, []byte(document))
 			if c.forged {
 				e.Seq++

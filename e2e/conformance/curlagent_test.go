@@ -187,7 +187,7 @@ func TestCurlAgentLifecycle(t *testing.T) {
 		t.Errorf("node = %+v, want long polling and host resources", n)
 	}
 	c := cn.send("stop", 60)
-	if c.State != api.Succeeded || string(c.Result.Output) != `{"deployment_ids":[]}` {
+	if c.State != api.Succeeded || string(c.Result.Output) != `{"state":"stopped"}` {
 		t.Errorf("stop is %s: %+v, want succeeded with the hook's output", c.State, c.Result)
 	}
 	c = cn.send("remove", 60)
@@ -208,6 +208,25 @@ func TestCurlAgentLifecycle(t *testing.T) {
 	}
 	if _, err := os.Stat(filepath.Join(cn.stateDir, "node.pem")); err == nil {
 		t.Error("node.pem still exists after leaving")
+	}
+}
+
+// The agent has no encryption key, but its hook still gets the complete spec.
+func TestCurlAgentDeploys(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	t.Parallel()
+	cn := newCurlNode(t)
+	cn.start("", cn.token.URL, cn.stateDir, cn.token.Token, cn.token.CASHA256)
+	req := api.DeployAppRequest{WriteOptions: api.WriteOptions{Wait: 60}, App: "shop"}
+	req.Spec = &api.AppSpec{Services: map[string]api.Service{
+		"shop": {Image: "shop:1", PullPolicy: api.PullNever, Env: map[string]string{"PASSWORD": "pässword"}},
+	}}
+	if d := cluster.Must(cn.cluster, api.DeployApp, req).Items[0]; d.State != api.DeploymentRunning {
+		t.Errorf("deployment is %s (%s), want running", d.State, d.Message)
+	}
+	log, err := os.ReadFile(cn.hookLog)
+	if err != nil || !bytes.Contains(log, []byte(`"PASSWORD":"pässword"`)) {
+		t.Errorf("hook log = %s, %v; want the complete spec", log, err)
 	}
 }
 

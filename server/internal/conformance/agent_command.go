@@ -131,6 +131,13 @@ func (a *agentFixture) checkUnknownKind(ctx context.Context) error {
 	return a.expectRejected(ctx, "unknown", func(c map[string]any) { c["kind"] = "no_such_kind" })
 }
 
+func (a *agentFixture) checkUnknownCapability(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
+		return err
+	}
+	return a.expectRejected(ctx, "requires", func(c map[string]any) { c["requires"] = []string{"no-such-capability"} })
+}
+
 func (a *agentFixture) checkCommandDeadlines(ctx context.Context) error {
 	if err := a.ensureRunning(ctx); err != nil {
 		return err

@@ -3,10 +3,13 @@ package conformance
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
+	"regexp"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
+	"github.com/beckon-fleet/beckon/api/seal"
 )
 
 // deploySleep deploys a process that exits after five minutes, and returns the
@@ -30,20 +33,15 @@ func (a *agentFixture) deploySleep(ctx context.Context) (app, command string, er
 		return "", "", err
 	}
 	app = "sleep-" + file.SHA256[:8]
-	req := api.PutAppRequest{
-		App:       app,
-		Placement: api.Placement{Node: a.token.NodeID},
-		AppSpec: api.AppSpec{
-			Archive:   &api.Archive{FileID: file.ID},
-			Command:   []string{"sh", "-c", "sleep 300"},
-			MinReadyS: 1,
-			Restart:   api.RestartNo,
-		},
+	req := api.DeployAppRequest{App: app}
+	req.Node = a.token.NodeID
+	req.SingleService = api.SingleService{
+		Archive:   &api.Archive{FileID: file.ID},
+		Command:   []string{"sh", "-c", "sleep 300"},
+		MinReadyS: 1,
+		Restart:   api.RestartNo,
 	}
-	if _, err := asOperator(ctx, a, api.PutApp, req); err != nil {
-		return "", "", err
-	}
-	deployments, err := asOperator(ctx, a, api.DeployApp, api.ChangeAppRequest{App: app})
+	deployments, err := asOperator(ctx, a, api.DeployApp, req)
 	if err != nil {
 		return "", "", err
 	}
@@ -65,7 +63,7 @@ func (a *agentFixture) checkArchiveDeployment(ctx context.Context) error {
 	if r.Status != api.OutcomeSucceeded {
 		return expected("the deploy command to succeed", fmt.Sprintf("%s: %s", r.Status, r.Error))
 	}
-	removals, err := asOperator(ctx, a, api.DeleteApp, api.ChangeAppRequest{App: app})
+	removals, err := asOperator(ctx, a, api.DeleteApp, api.DeleteAppRequest{App: app})
 	if err != nil {
 		return err
 	}
@@ -96,6 +94,41 @@ func (a *agentFixture) checkFileDigest(ctx context.Context) error {
 	r, err := a.waitForResult(ctx, command)
 	if err == nil && r.Status != api.OutcomeFailed {
 		err = expected("the deployment of a tampered file to fail", r.Status)
+	}
+	return err
+}
+
+// checkRevisionDigest changes the digest in a deploy command and signs it again.
+// The revision in the ack is then deployable, but not the one that was signed.
+func (a *agentFixture) checkRevisionDigest(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
+		return err
+	}
+	digest := regexp.MustCompile(`"revision_sha256":"\w+"`)
+	a.setStub(api.FetchCommands, rewriteBody(func(body []byte) []byte {
+		var res api.CommandsResponse
+		if json.Unmarshal(body, &res) != nil {
+			return body
+		}
+		for i, raw := range res.Commands {
+			var item api.CommandItem
+			if json.Unmarshal(raw, &item) != nil {
+				return body
+			}
+			data := digest.ReplaceAllString(item.Data, fmt.Sprintf(`"revision_sha256":"%064d"`, 0))
+			item.Envelope = a.signer.Sign(seal.TagCommand, a.token.NodeID, item.Seq, []byte(data))
+			res.Commands[i], _ = json.Marshal(item) // cannot fail
+		}
+		body, _ = json.Marshal(res)
+		return body
+	}))
+	_, command, err := a.deploySleep(ctx)
+	if err != nil {
+		return err
+	}
+	r, err := a.waitForResult(ctx, command)
+	if err == nil && r.Status != api.OutcomeFailed && r.Status != api.OutcomeRejected {
+		err = expected("the deployment of a substituted revision to fail", r.Status)
 	}
 	return err
 }

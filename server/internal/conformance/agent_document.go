@@ -282,7 +282,10 @@ func (a *agentFixture) checkLogLease(ctx context.Context) error {
 	lease := api.LogLeasesResponse{
 		Cursor: 7,
 		Leases: []api.LogLease{
-			{ID: "log_conformance", AppID: "app_conformance", Seq: 4, ExpiresAt: a.clock().Add(time.Hour)},
+			{
+				ID: "log_conformance", AppID: "app_conformance", App: "conformance",
+				Seq: 4, ExpiresAt: a.clock().Add(time.Hour),
+			},
 		},
 	}
 	data, err := json.Marshal(lease)

@@ -75,6 +75,10 @@ var agentRules = []rule[*agentFixture]{
 		"a command without expires_at, or past its start_by, is rejected",
 	},
 	{
+		"Commands", Core, (*agentFixture).checkUnknownCapability,
+		"a command that requires an unknown capability is rejected",
+	},
+	{
 		"Fetch", Core, (*agentFixture).checkRedelivery,
 		"a redelivered command does not run again",
 	},
@@ -85,6 +89,10 @@ var agentRules = []rule[*agentFixture]{
 	{
 		"Acknowledgement", Core, (*agentFixture).checkAckDenied,
 		"a command whose ack is denied never runs",
+	},
+	{
+		"Acknowledgement", Full, (*agentFixture).checkRevisionDigest,
+		"a revision that does not match the command's digest is not deployed",
 	},
 	{
 		"Result", Core, (*agentFixture).checkResultRetry,

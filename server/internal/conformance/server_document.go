@@ -82,17 +82,24 @@ func (s *serverFixture) checkNodeSecrets(ctx context.Context, n *node) error {
 	return expectCode("fetching secrets without an encryption key", err, api.NoEncryptionKey)
 }
 
+// serviceName is the name of the only service in the apps that rules create.
+const serviceName = "web"
+
 // createApp creates an app placed on n, without deploying it.
-func (n *node) createApp(ctx context.Context, spec api.AppSpec) (api.App, error) {
+func (n *node) createApp(ctx context.Context, service api.Service) (api.App, error) {
 	s := n.fixture
 	app, err := operatorCall(ctx, s, api.PutApp, api.PutAppRequest{
-		App: s.uniqueName(), AppSpec: spec, Placement: api.Placement{Node: n.id},
+		App: s.uniqueName(),
+		AppDefinition: api.AppDefinition{
+			Spec:      &api.AppSpec{Services: map[string]api.Service{serviceName: service}},
+			Placement: api.Placement{Node: n.id},
+		},
 	})
 	if err != nil {
 		return app.App, err
 	}
 	s.addCleanup(func(ctx context.Context) error {
-		removals, err := operatorCall(ctx, s, api.DeleteApp, api.ChangeAppRequest{App: app.Name})
+		removals, err := operatorCall(ctx, s, api.DeleteApp, api.DeleteAppRequest{App: app.Name})
 		for _, c := range removals.Items {
 			err = errors.Join(err, n.complete(ctx, c.ID))
 		}
@@ -113,32 +120,14 @@ func (n *node) complete(ctx context.Context, id string) error {
 	return err
 }
 
-// deploy deploys app and completes the deploy command as n. It returns the
-// command ID and the ack response.
-func (n *node) deploy(ctx context.Context, app api.App) (command string, res api.AckResponse, err error) {
-	deployments, err := operatorCall(ctx, n.fixture, api.DeployApp, api.ChangeAppRequest{App: app.Name})
-	if err != nil {
-		return "", res, err
-	}
-	if len(deployments.Items) != 1 {
-		return "", res, expected("one deployment", len(deployments.Items))
-	}
-	command = deployments.Items[0].CommandID
-	if _, err = n.fetch(ctx, api.CommandsRequest{}); err != nil {
-		return command, res, err
-	}
-	if res, err = client.Call(ctx, n.Client, api.Ack, api.AckRequest{ID: command}); err == nil {
-		_, err = n.postResult(ctx, command, api.Result{Status: api.OutcomeSucceeded})
-	}
-	return command, res, err
-}
-
 func (s *serverFixture) checkAppSecrets(ctx context.Context, n *node) error {
 	name, err := s.createSecret(ctx, api.NodeSelector{})
 	if err != nil {
 		return err
 	}
-	app, err := n.createApp(ctx, api.AppSpec{Image: "conformance:1", Secrets: []string{name}})
+	service := imageService()
+	service.Secrets = []string{name}
+	app, err := n.createApp(ctx, service)
 	if err != nil {
 		return err
 	}
@@ -146,7 +135,7 @@ func (s *serverFixture) checkAppSecrets(ctx context.Context, n *node) error {
 	if err != nil {
 		return err
 	}
-	sets, err := n.openSecrets(seal.CommandInfo(n.id, command), res.Sealed)
+	sets, err := n.openSecrets(seal.CommandInfo(n.id, command.ID), res.Sealed)
 	if err == nil && !slices.Equal(sets, []string{name}) {
 		err = expected("the secret sets that the app uses", sets)
 	}
@@ -203,7 +192,7 @@ func (s *serverFixture) checkReportIsAtomic(ctx context.Context, n *node) error 
 	if err != nil {
 		return err
 	}
-	app, err := other.createApp(ctx, api.AppSpec{Image: "conformance:1"})
+	app, err := other.createApp(ctx, imageService())
 	if err != nil {
 		return err
 	}

@@ -151,7 +151,7 @@ func (n *node) enqueueAndAck(ctx context.Context) (api.CommandStatus, error) {
 }
 
 func (n *node) ack(ctx context.Context, id string) error {
-	_, err := client.Call(ctx, n.Client, api.Ack, api.AckRequest{ID: id})
+	_, err := client.Call(ctx, n.Client, api.Ack, api.AckRequest{ID: id, Capabilities: api.Capabilities()})
 	return err
 }
 

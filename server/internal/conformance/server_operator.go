@@ -16,7 +16,7 @@ import (
 )
 
 func (s *serverFixture) checkLogLeases(ctx context.Context, n *node) error {
-	app, err := n.createApp(ctx, api.AppSpec{Image: "conformance:1"})
+	app, err := n.createApp(ctx, imageService())
 	if err != nil {
 		return err
 	}
@@ -35,11 +35,11 @@ func (s *serverFixture) checkLogLeases(ctx context.Context, n *node) error {
 	if err != nil {
 		return err
 	}
-	if lease.AppID != app.ID {
-		return expected("a lease for the requested app", lease.AppID)
+	if lease.AppID != app.ID || lease.App != app.Name {
+		return expected("a lease for the requested app", lease.AppID+" "+lease.App)
 	}
 	post := api.PostLogRequest{
-		ID: lease.ID, Seq: lease.Seq + 1, DeploymentID: "dep_conformance", End: true,
+		ID: lease.ID, Seq: lease.Seq + 1, InstanceID: "conformance", Service: serviceName, Replica: 1, End: true,
 		Lines: []api.LogLine{{At: n.joined.ServerTime, Stream: "stdout", Line: "conformance was here"}},
 	}
 	if _, err := client.Call(ctx, n.Client, api.PostLog, post); err != nil {
@@ -99,7 +99,7 @@ func (s *serverFixture) checkFileDownload(ctx context.Context, n *node) error {
 	if err != nil {
 		return err
 	}
-	app, err := n.createApp(ctx, api.AppSpec{Archive: &api.Archive{FileID: file.ID}, Command: []string{"./run"}})
+	app, err := n.createApp(ctx, api.Service{Archive: &api.Archive{FileID: file.ID}, Command: []string{"./run"}})
 	if err != nil {
 		return err
 	}

@@ -136,6 +136,10 @@ var serverRules = []rule[*serverFixture]{
 		"a command includes its ID, kind, payload and expiry time",
 	},
 	{
+		"Commands", Full, withNode((*serverFixture).checkRequiredCapabilities),
+		"a command lists the capabilities it requires and never runs on an agent that lacks one",
+	},
+	{
 		"Fetch", Core, withNode((*serverFixture).checkFetch),
 		"commands are delivered in order from the requested seq until they are acked",
 	},
@@ -150,6 +154,14 @@ var serverRules = []rule[*serverFixture]{
 	{
 		"Acknowledgement", Core, withNode((*serverFixture).checkCommandIsolation),
 		"acking another node's command returns 404",
+	},
+	{
+		"Acknowledgement", Full, withNode((*serverFixture).checkSealedRevision),
+		"a deploy command has a redacted spec, and its ack has the sealed revision",
+	},
+	{
+		"Acknowledgement", Full, (*serverFixture).checkRevisionWithoutKey,
+		"a node without an encryption key receives the revision over mutual TLS",
 	},
 	{
 		"Result", Core, withNode((*serverFixture).checkResultIsFinal),

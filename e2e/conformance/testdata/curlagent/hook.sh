@@ -3,7 +3,8 @@
 # own PID and the payload to $HOOK_LOG.
 echo "$1 $$ $(tr -d '\n ')" >>"$HOOK_LOG"
 case $1 in
-stop) echo '{"deployment_ids": []}' ;;
+deploy) echo '{"instances": [{"service": "shop", "replica": 1, "runtime": "docker", "state": "running"}]}' ;;
+stop) echo '{"state": "stopped"}' ;;
 restart) exec sleep 60 ;;
 *)
 	echo "unsupported command: $1" >&2
