@@ -104,7 +104,7 @@ type AppRequest struct {
 var PutApp = Endpoint[PutAppRequest, PutAppResponse]{
 	Method: http.MethodPut, Path: "/api/v1/apps/{app}", Scope: ScopeDeploy,
 	AltStatuses: []int{http.StatusCreated},
-	Errors:      []Code{NotFound, SecretMissing, SecretsTooLarge},
+	Errors:      []Code{NotFound, SecretMissing, SecretNotAllowed, SecretsTooLarge},
 	PerApp:      true,
 }
 
@@ -272,7 +272,8 @@ var DeployApp = Endpoint[DeployAppRequest, DeployAppResponse]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/deployments", Scope: ScopeDeploy, Status: http.StatusCreated,
 	AltStatuses: []int{http.StatusOK, http.StatusAccepted},
 	Errors: []Code{
-		NotFound, FileMissing, NoNodeMatches, NodeInactive, TierTooLow, SecretMissing, SecretsTooLarge, NoEncryptionKey,
+		NotFound, FileMissing, NoNodeMatches, NodeInactive,
+		TierTooLow, SecretMissing, SecretNotAllowed, SecretsTooLarge, NoEncryptionKey,
 		CapabilityMissing,
 	},
 	PerApp: true,
@@ -288,7 +289,7 @@ var RollbackApp = Endpoint[RollbackAppRequest, DeployAppResponse]{
 	AltStatuses: []int{http.StatusOK, http.StatusAccepted},
 	Errors: []Code{
 		NotFound, NoEarlierRevision, FileMissing, NoNodeMatches, NodeInactive,
-		TierTooLow, SecretMissing, SecretsTooLarge, NoEncryptionKey,
+		TierTooLow, SecretMissing, SecretNotAllowed, SecretsTooLarge, NoEncryptionKey,
 		CapabilityMissing,
 	},
 	PerApp: true,

@@ -21,6 +21,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 	"github.com/beckon-fleet/beckon/server/internal/backup"
+	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
@@ -53,7 +54,8 @@ func TestBackupUnderLoad(t *testing.T) {
 			for n := 0; ctx.Err() == nil; n++ {
 				var token api.CreatedJoinToken
 				s.asAdmin("POST", "/api/v1/join-tokens", `{}`).decode(t, 201, &token)
-				stored, err := s.svc.Files.Put(t.Context(), strings.NewReader(fmt.Sprint("archive ", writer, n)), "")
+				stored, err := s.svc.Files.Put(t.Context(), strings.NewReader(fmt.Sprint("archive ", writer, n)),
+					file.PutOptions{})
 				if err != nil {
 					t.Error(err)
 					return
@@ -297,7 +299,7 @@ func tarGzip(t *testing.T, name string) []byte {
 func TestRestoreReplacesExistingData(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{})
-	if _, err := s.svc.Files.Put(t.Context(), strings.NewReader(archive), ""); err != nil {
+	if _, err := s.svc.Files.Put(t.Context(), strings.NewReader(archive), file.PutOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	data := createBackup(t, s.cfg, "")

@@ -17,6 +17,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
+	"github.com/beckon-fleet/beckon/server/internal/file"
 )
 
 const (
@@ -53,7 +54,7 @@ func populatedDataDir(t *testing.T) string {
 	}
 	defer s.Close()
 	_, err = s.FirstToken(t.Context())
-	_, putErr := s.svc.Files.Put(t.Context(), strings.NewReader(archive), "")
+	_, putErr := s.svc.Files.Put(t.Context(), strings.NewReader(archive), file.PutOptions{})
 	_, setErr := s.svc.Secrets.Set(t.Context(), api.SetSecretRequest{
 		Secret: "db", Values: map[string]string{"PASSWORD": "a secret"},
 	})
@@ -118,7 +119,7 @@ func wantStarts(t *testing.T, what, dir string) (identity string) {
 	if token, err := s.FirstToken(t.Context()); token != "" || err != nil {
 		t.Errorf("%s: operator tokens were lost (error: %v)", what, err)
 	}
-	uploaded, err := s.svc.Files.Put(t.Context(), strings.NewReader(archive), "")
+	uploaded, err := s.svc.Files.Put(t.Context(), strings.NewReader(archive), file.PutOptions{})
 	data, readErr := os.ReadFile(filepath.Join(dir, archiveFile))
 	if uploaded.Created || string(data) != archive || errors.Join(err, readErr) != nil {
 		t.Errorf("%s: repeated upload = %+v, %q, %v; want the existing file intact",

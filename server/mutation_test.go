@@ -142,6 +142,8 @@ func (m *mutationChecker) adminRoutes() {
 
 	m.call("POST", "/secrets/{secret}", "db", `{"values": {"PASSWORD": "x"}}`)
 	m.call("POST", "/secret-key", "", `{}`)
+	m.call("PUT", "/registry-logins/{host}", "registry.test", `{"username": "ci", "password": "x"}`)
+	m.call("DELETE", "/registry-logins/{host}", "registry.test", "")
 	m.call("DELETE", "/secrets/{secret}", "db", "")
 
 	grant := m.call("POST", "/access", "", `{"user": "deploy", "all_nodes": true, "key": "`+sshKey+`"}`)

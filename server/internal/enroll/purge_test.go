@@ -36,6 +36,9 @@ func TestPurgeDeletesRemovedNodes(t *testing.T) {
 		f.Exec(t, `INSERT INTO log_leases (id, node_id, app_id) VALUES ('log_1', $1, 'app_1')`, purged.ID)
 		f.Exec(t, `INSERT INTO secret_reads (node_id, id, secret, version, local_user, command, at, denied, received_at)
 			VALUES ($1, 'e.1.r.1', 'db', 1, 'root', 'psql', 0, FALSE, 0)`, purged.ID)
+		f.Exec(t, `INSERT INTO secrets (id, name, version, as_user, labels, created_at, updated_at)
+			VALUES ('sec_1', 'db', 1, '', '{}', 1, 1)`)
+		f.Exec(t, `INSERT INTO secret_deliveries VALUES ('sec_1', $1, 'cmd_1', 1, 'web', 0)`, purged.ID)
 		f.Exec(t, `INSERT INTO grants (id, local_user, public_key, fingerprint, comment, options,
 			labels, all_nodes, created_at, expires_at)
 			VALUES ('grant_1', 'root', '', '', '', '[]', '{}', FALSE, 0, 0)`)
@@ -69,7 +72,7 @@ func TestPurgeDeletesRemovedNodes(t *testing.T) {
 		purge(api.DefaultJoinTokenTTL) // a token's retention period starts when it expires
 		for _, table := range []string{
 			"batch_nodes", "commands", "deployments", "events", "grant_uses",
-			"join_tokens", "log_leases", "node_keys", "orphans", "secret_reads",
+			"join_tokens", "log_leases", "node_keys", "orphans", "secret_deliveries", "secret_reads",
 		} {
 			if n := f.Count(t, `FROM `+table+` WHERE node_id = $1`, purged.ID); (n > 0) != (table == "events") {
 				t.Errorf("table %s has %d rows for the purged node; only events should remain", table, n)
@@ -96,7 +99,7 @@ func TestPurgeCoversAllNodeTables(t *testing.T) {
 	})
 	want := []string{
 		"batch_nodes", "commands", "deployments", "events", "grant_uses",
-		"join_tokens", "log_leases", "node_keys", "orphans", "secret_reads",
+		"join_tokens", "log_leases", "node_keys", "orphans", "secret_deliveries", "secret_reads",
 	}
 	if err != nil || !slices.Equal(tables, want) {
 		t.Errorf("tables with node_id = %v, want %v (%v); add new ones to purgeStep and TestPurgeDeletesRemovedNodes",

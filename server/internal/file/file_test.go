@@ -17,6 +17,8 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
+	"github.com/beckon-fleet/beckon/server/internal/blob"
+	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
@@ -28,17 +30,21 @@ func hash(text string) string {
 
 func put(t *testing.T, f *servertest.Fleet, text string) api.PutFileResponse {
 	t.Helper()
-	res, err := f.Files.Put(t.Context(), strings.NewReader(text), "")
+	res, err := f.Files.Put(t.Context(), strings.NewReader(text), file.PutOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return res
 }
 
+func filesDir(f *servertest.Fleet) string {
+	return filepath.Join(string(f.Config.Blobs.(blob.Dir)), string(blob.Files))
+}
+
 // onDisk lists the files directory.
 func onDisk(t *testing.T, f *servertest.Fleet) (names []string) {
 	t.Helper()
-	entries, err := os.ReadDir(f.Config.FilesDir)
+	entries, err := os.ReadDir(filesDir(f))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,16 +64,18 @@ func wantError(t *testing.T, desc string, err error, code api.Code, substr strin
 // putApp stores the app "web" with the given archive, placed on node-1.
 func putApp(f *servertest.Fleet, ctx context.Context, archive api.Archive) error {
 	_, err := f.Apps.Put(ctx, api.PutAppRequest{
-		App:       "web",
-		AppSpec:   api.AppSpec{Archive: &archive, Command: []string{"./run"}},
-		Placement: api.Placement{Node: "node-1"},
+		App: "web",
+		AppDefinition: api.AppDefinition{
+			SingleService: api.SingleService{Archive: &archive, Command: []string{"./run"}},
+			Placement:     api.Placement{Node: "node-1"},
+		},
 	})
 	return err
 }
 
 func deploy(t *testing.T, f *servertest.Fleet) api.Deployment {
 	t.Helper()
-	res, err := f.Apps.Deploy(t.Context(), api.ChangeAppRequest{App: "web"})
+	res, err := f.Apps.Deploy(t.Context(), api.DeployAppRequest{App: "web"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +83,7 @@ func deploy(t *testing.T, f *servertest.Fleet) api.Deployment {
 }
 
 func successResult() api.Result {
-	return api.Result{Status: api.OutcomeSucceeded, Output: []byte(`{"instance": {"id": "i1", "runtime": "process"}}`)}
+	return api.Result{Status: api.OutcomeSucceeded, Output: []byte(`{"state": "running", "instances": []}`)}
 }
 
 func TestPutDeduplicates(t *testing.T) {
@@ -100,7 +108,11 @@ func TestPutDeduplicates(t *testing.T) {
 	})
 }
 
-func TestRejectedUploadLeavesNoFiles(t *testing.T) {
+func TestRejectedUploadLeavesNoFiles(t *testing.T) { testRejectedUploads(t, false) }
+
+func TestRejectedEncryptedUploadLeavesNoFiles(t *testing.T) { testRejectedUploads(t, true) }
+
+func testRejectedUploads(t *testing.T, encrypt bool) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		f.Reconfigure(func(cfg *wiring.Config) { cfg.MaxFileSize = 10 })
 		for name, c := range map[string]struct {
@@ -117,10 +129,11 @@ func TestRejectedUploadLeavesNoFiles(t *testing.T) {
 				"", api.Invalid, "retry the upload",
 			},
 		} {
-			_, err := f.Files.Put(t.Context(), c.body, c.digest)
+			_, err := f.Files.Put(t.Context(), c.body, file.PutOptions{SHA256: c.digest, Encrypt: encrypt})
 			wantError(t, name, err, c.code, c.substr)
 		}
-		if _, err := f.Files.Put(t.Context(), strings.NewReader("1234567890"), hash("1234567890")); err != nil {
+		options := file.PutOptions{SHA256: hash("1234567890"), Encrypt: encrypt}
+		if _, err := f.Files.Put(t.Context(), strings.NewReader("1234567890"), options); err != nil {
 			t.Errorf("Put() at the size limit: %v", err)
 		}
 		if got := onDisk(t, f); len(got) != 1 || f.Count(t, `FROM files`) != 1 {
@@ -132,9 +145,13 @@ func TestRejectedUploadLeavesNoFiles(t *testing.T) {
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	f := servertest.New(t, servertest.SQLite(t))
-	f.Reconfigure(func(cfg *wiring.Config) { cfg.FilesDir = durabletest.SmallDisk(t, 64<<10) })
-	_, err := f.Files.Put(t.Context(), strings.NewReader(strings.Repeat("x", 1<<20)), "")
-	wantError(t, "a file larger than the disk", err, api.StorageFull, "disk is full")
+	blobs := blob.Dir(durabletest.SmallDisk(t, 64<<10))
+	must(t, blobs.Init())
+	f.Reconfigure(func(cfg *wiring.Config) { cfg.Blobs = blobs })
+	for _, options := range []file.PutOptions{{}, {Encrypt: true}} {
+		_, err := f.Files.Put(t.Context(), strings.NewReader(strings.Repeat("x", 1<<20)), options)
+		wantError(t, "a file larger than the disk", err, api.StorageFull, "disk is full")
+	}
 	if got := onDisk(t, f); len(got) != 0 {
 		t.Errorf("files on disk = %v, want none", got)
 	}
@@ -144,24 +161,24 @@ func TestFullDisk(t *testing.T) {
 func TestAppArchiveIsResolved(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		f.Join(t, "node-1")
-		file := put(t, f, "one")
+		stored := put(t, f, "one")
 		wantError(t, "unknown file", putApp(f, t.Context(), api.Archive{FileID: "file_1"}), api.NotFound, `"file_1"`)
 		wantError(t, "wrong digest",
-			putApp(f, t.Context(), api.Archive{FileID: file.ID, SHA256: hash("two")}), api.Invalid, hash("one"))
+			putApp(f, t.Context(), api.Archive{FileID: stored.ID, SHA256: hash("two")}), api.Invalid, hash("one"))
 		wantError(t, "wrong size",
-			putApp(f, t.Context(), api.Archive{FileID: file.ID, SizeBytes: 4}), api.Invalid, "3 bytes")
-		if err := putApp(f, t.Context(), api.Archive{FileID: file.ID}); err != nil {
+			putApp(f, t.Context(), api.Archive{FileID: stored.ID, SizeBytes: 4}), api.Invalid, "3 bytes")
+		if err := putApp(f, t.Context(), api.Archive{FileID: stored.ID}); err != nil {
 			t.Fatal(err)
 		}
 		a, err := f.Apps.Get(t.Context(), api.AppRequest{App: "web"})
-		if err != nil || *a.Spec.Archive != (api.Archive{FileID: file.ID, SHA256: hash("one"), SizeBytes: 3}) {
-			t.Errorf("archive = %+v, %v; want digest and size filled in", a.Spec.Archive, err)
+		if err != nil || *a.Spec.Archives()[0] != (api.Archive{FileID: stored.ID, SHA256: hash("one"), SizeBytes: 3}) {
+			t.Errorf("archive = %+v, %v; want digest and size filled in", a.Spec.Archives()[0], err)
 		}
 		var sent api.DeployPayload
 		d := deploy(t, f)
 		decodePayload(t, f, d.CommandID, &sent)
-		if *sent.Archive != *a.Spec.Archive {
-			t.Errorf("payload archive = %+v, want %+v", sent.Archive, a.Spec.Archive)
+		if *sent.Spec.Archives()[0] != *a.Spec.Archives()[0] {
+			t.Errorf("payload archive = %+v, want %+v", sent.Spec.Archives()[0], a.Spec.Archives()[0])
 		}
 	})
 }
@@ -202,8 +219,9 @@ func TestOpenAuthorizesByNode(t *testing.T) {
 		a.Send(t, api.SendCommandRequest{
 			Kind: "deploy",
 			Payload: []byte(`{"deployment_id": "dep_x", "app_id": "app_x", "app": "x", "revision": 1,
+			"spec": {"services": {"x": {
 			"archive": {"file_id": "` + one.ID + `", "sha256": "` + one.SHA256 + `", "size_bytes": 3},
-			"command": ["x"]}`),
+			"command": ["x"]}}}}`),
 		})
 		checkAccess("raw deploy command", a.ID, one.ID, true)
 	})
@@ -212,12 +230,12 @@ func TestOpenAuthorizesByNode(t *testing.T) {
 func TestUploadRepairsCorruptFile(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "node-1")
-		file := put(t, f, "one")
-		if err := putApp(f, t.Context(), api.Archive{FileID: file.ID}); err != nil {
+		stored := put(t, f, "one")
+		if err := putApp(f, t.Context(), api.Archive{FileID: stored.ID}); err != nil {
 			t.Fatal(err)
 		}
 		deploy(t, f)
-		path := filepath.Join(f.Config.FilesDir, file.SHA256)
+		path := filepath.Join(filesDir(f), stored.SHA256)
 		for desc, corrupt := range map[string]func() error{
 			"truncated": func() error { return os.Truncate(path, 1) },
 			"missing":   func() error { return os.Remove(path) },
@@ -226,10 +244,10 @@ func TestUploadRepairsCorruptFile(t *testing.T) {
 			if err := corrupt(); err != nil {
 				t.Fatal(err)
 			}
-			_, _, err := f.Files.Open(t.Context(), a.ID, file.ID)
+			_, _, err := f.Files.Open(t.Context(), a.ID, stored.ID)
 			wantError(t, desc, err, api.NotFound, "corrupt on the server")
 			put(t, f, "one")
-			_, content, err := f.Files.Open(t.Context(), a.ID, file.ID)
+			_, content, err := f.Files.Open(t.Context(), a.ID, stored.ID)
 			if err != nil {
 				t.Fatalf("%s: Open() after uploading again: %v", desc, err)
 			}
@@ -282,8 +300,8 @@ func TestSweep(t *testing.T) {
 		if err := putApp(f, t.Context(), api.Archive{FileID: needed.ID}); err != nil {
 			t.Fatal(err)
 		}
-		for name, text := range map[string]string{"orphan": "x", "1.tmp": "x"} {
-			if err := os.WriteFile(filepath.Join(f.Config.FilesDir, name), []byte(text), 0o600); err != nil {
+		for name, text := range map[string]string{hash("orphan"): "x", "1.tmp": "x"} {
+			if err := os.WriteFile(filepath.Join(filesDir(f), name), []byte(text), 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -305,10 +323,10 @@ func TestSweep(t *testing.T) {
 		if f.Count(t, `FROM files`) != 1 || f.EventKinds(t, idle.ID)[1] != "file_removed" {
 			t.Errorf("events = %v, want the unused file removed", f.EventKinds(t, idle.ID))
 		}
-		if err := f.Files.Start(); err != nil {
+		if err := f.Config.Blobs.(blob.Dir).Init(); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := f.Apps.Delete(t.Context(), api.ChangeAppRequest{App: "web"}); err != nil {
+		if _, err := f.Apps.Delete(t.Context(), api.DeleteAppRequest{App: "web"}); err != nil {
 			t.Fatal(err)
 		}
 		sweep(needed.SHA256)

@@ -12,18 +12,23 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
+// shop defines an app that uses the given secret sets.
+func shop(node string, sets ...string) api.AppDefinition {
+	return api.AppDefinition{
+		SingleService: api.SingleService{Image: "shop:1", Secrets: sets}, Placement: api.Placement{Node: node},
+	}
+}
+
 // putShop stores the app "shop" with the given secret sets.
 func putShop(t *testing.T, f *servertest.Fleet, node string, sets ...string) error {
 	t.Helper()
-	_, err := f.Apps.Put(t.Context(), api.PutAppRequest{
-		App: "shop", AppSpec: api.AppSpec{Image: "shop:1", Secrets: sets}, Placement: api.Placement{Node: node},
-	})
+	_, err := f.Apps.Put(t.Context(), api.PutAppRequest{App: "shop", AppDefinition: shop(node, sets...)})
 	return err
 }
 
 func deployShop(t *testing.T, f *servertest.Fleet) api.Deployment {
 	t.Helper()
-	res, err := f.Apps.Deploy(t.Context(), api.ChangeAppRequest{App: "shop"})
+	res, err := f.Apps.Deploy(t.Context(), api.DeployAppRequest{App: "shop"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,8 +60,8 @@ func ack(t *testing.T, a *servertest.Agent, commandID string) (values []map[stri
 	return values
 }
 
-// An app's secrets are delivered only in the ack response, with their values at
-// that time. The deployment records the delivered versions.
+// An app's secrets are delivered only in the ack response, at the versions that
+// the revision pinned.
 func TestAppSecretsAreDeliveredWithAck(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
@@ -75,16 +80,16 @@ func TestAppSecretsAreDeliveredWithAck(t *testing.T) {
 		checkAck := func(desc string, wantValue string, want map[string]int64) {
 			t.Helper()
 			got := ack(t, a, d.CommandID)
-			if len(got) != 2 || got[0]["PASSWORD"] != "smtp" || got[1]["PASSWORD"] != wantValue {
+			if len(got) != 2 || got[1]["PASSWORD"] != "smtp" || got[0]["PASSWORD"] != wantValue {
 				t.Errorf("%s: secrets = %v, want passwords smtp and %s", desc, got, wantValue)
 			}
 			if got := deployment(t, f, d.ID).Secrets; !maps.Equal(got, want) {
 				t.Errorf("%s: deployment secret versions = %v, want %v", desc, got, want)
 			}
 		}
-		checkAck("first ack", "new", map[string]int64{"mail": 1, "db": 2})
+		checkAck("first ack", "old", map[string]int64{"mail": 1, "db": 1})
 		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"PASSWORD": "newer"}})
-		checkAck("repeated ack", "newer", map[string]int64{"mail": 1, "db": 3})
+		checkAck("repeated ack", "old", map[string]int64{"mail": 1, "db": 1})
 
 		stop := a.SendStop(t)
 		a.Fetch(t)
@@ -135,7 +140,7 @@ func TestDeleteSetInUse(t *testing.T) {
 		if d := deployment(t, f, first.ID); d.State != api.DeploymentUnknown {
 			t.Errorf("deployment = %s (%s), want unknown", d.State, d.Message)
 		}
-		_, err = f.Apps.Deploy(t.Context(), api.ChangeAppRequest{App: "shop"})
+		_, err = f.Apps.Deploy(t.Context(), api.DeployAppRequest{App: "shop"})
 		servertest.WantCode(t, "a new deploy", err, api.SecretMissing)
 	})
 }
@@ -147,7 +152,7 @@ func TestDeployWithSecretsRequiresEncryptionKey(t *testing.T) {
 	if err := putShop(t, f, "keyless", "db"); err != nil {
 		t.Fatal(err)
 	}
-	_, err := f.Apps.Deploy(t.Context(), api.ChangeAppRequest{App: "shop"})
+	_, err := f.Apps.Deploy(t.Context(), api.DeployAppRequest{App: "shop"})
 	servertest.WantCode(t, "a deploy", err, api.NoEncryptionKey)
 	if err := putShop(t, f, "keyless"); err != nil {
 		t.Fatal(err)

@@ -221,11 +221,7 @@ func TestSecretsTooLarge(t *testing.T) {
 			t.Errorf("node has %d sets, want 2 intact", len(sets))
 		}
 		set(t, f, api.SetSecretRequest{Secret: "three", Values: half})
-		put := api.PutAppRequest{
-			App:       "shop",
-			AppSpec:   api.AppSpec{Image: "x:1", Secrets: []string{"one", "two"}},
-			Placement: api.Placement{Node: "web"},
-		}
+		put := api.PutAppRequest{App: "shop", AppDefinition: shop("web", "one", "two")}
 		if _, err := f.Apps.Put(t.Context(), put); err != nil {
 			t.Fatal(err)
 		}
