@@ -46,7 +46,7 @@ const (
 	AppRunning     AppState = "running"      // every instance is ready, completed or stopped on request
 	AppDegraded    AppState = "degraded"     // some instances are not ready, or their node is offline
 	AppStopped     AppState = "stopped"      // an operator stopped the app
-	AppFailed      AppState = "failed"       // no instance is running
+	AppFailed      AppState = "failed"       // the deploy failed on every node, and no earlier revision runs
 	AppRemoving    AppState = "removing"     // removal is in progress
 	AppUnknown     AppState = "unknown"      // none of the app's nodes reports its state
 )

@@ -15,12 +15,14 @@ import (
 // A subpackage belongs to its parent. Add each new package here.
 var layers = map[string][][]string{
 	"server": {
-		{"store", "stream", "trace", "metric", "pki", "nudge", "blob", "compose"},
-		{"event", "audit", "idempotency"},
+		{"store", "stream", "trace", "metric", "pki", "nudge", "blob", "compose", "plan"},
+		{"event", "audit", "idempotency", "volume"},
 		{"auth", "vault", "rest"},
 		{"presence", "file", "image"},
 		{"node"},
 		{"command", "nodeconfig", "access", "secret"},
+		{"revision"},
+		{"deployment"},
 		{"app"},
 		{"logs"},
 		{"heartbeat", "enroll", "backup"},

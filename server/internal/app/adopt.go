@@ -5,114 +5,157 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/event"
-	"github.com/beckon-fleet/beckon/server/internal/file"
+	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Adopt implements [api.AdoptOrphan]. It turns an orphan into a deployment and
-// creates its app if necessary.
-//
-// It returns [api.SpecUnknown] if the node reported no usable spec, and
-// [api.NameTaken] if another app has the name. See PROTOCOL.md, "Orphans".
-func (s *Service) Adopt(ctx context.Context, req api.AdoptOrphanRequest) (d api.Deployment, err error) {
-	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
-		o, err := orphan(tx, req.ID)
+// Adopt implements [api.AdoptOrphan]. The spec comes from the orphan's recovery
+// data, which a node cannot forge. It returns [api.SpecUnknown] if there is none.
+// See PROTOCOL.md, "Orphans".
+func (s *Service) Adopt(ctx context.Context, req api.AdoptOrphanRequest) (res api.Deployment, err error) {
+	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
+		o, err := getOrphan(tx, req.ID)
 		if err != nil {
 			return err
 		}
-		if o.Spec == nil {
-			return api.Errorf(api.SpecUnknown, "node %s did not report a spec for %s; "+
-				"remove the orphan, then create and deploy the app again", o.Node, o.App)
-		}
-		if err := ownArchive(tx, o.Spec.Archive); err != nil {
-			return err
-		}
-		a, err := parent(tx, o, req.Name)
+		a, _, err := findLeftoverOwner(tx, o.App, o.NodeID)
 		if err != nil {
 			return err
 		}
-		if err := takeOver(tx, a, o); err != nil {
+		if err := checkAdoptable(tx, o); err != nil {
 			return err
 		}
-		d, err = deployment(tx, o.ID)
+		if err := s.adopt(tx, a, o); err != nil {
+			return err
+		}
+		res, err = s.getDeployment(tx, o.ID)
 		return err
 	})
-	return d, err
+	return res, err
 }
 
-// ownArchive gives an archive that a node names the id that its content has here. So
-// no node gets the file of somebody else by naming it.
-func ownArchive(tx *store.Tx, a *api.Archive) error {
-	if a == nil {
-		return nil
+func checkAdoptable(tx *store.Tx, o api.Orphan) error {
+	if o.Spec == nil {
+		return api.Errorf(api.SpecUnknown, "node %s has no valid recovery data for %s; "+
+			"deploy the app to that node again, or remove the orphan", o.Node, o.App)
 	}
-	f, err := file.AcquireByDigest(tx, a.SHA256)
-	if err == nil {
-		a.FileID, a.SizeBytes = f.ID, f.SizeBytes
-		return nil
+	d, err := deployment.Get(tx, o.ID)
+	if d.NodeActive && d.NodeID != o.NodeID {
+		return api.Errorf(api.Invalid, "the orphan was deployed to node %s, which is still active; "+
+			"revoke that node first, or deploy the app to %s", d.Node, o.Node)
 	}
-	if !errors.Is(err, api.NotFound) {
-		return err
-	}
-	_, err = file.Acquire(tx, a.FileID)
-	if err == nil {
-		return api.Errorf(api.SpecUnknown,
-			"file %s does not match the checksum that the node reported; remove the orphan", a.FileID)
-	}
-	return ignoreMissing(err) // what runs needs it no more, and the next deploy says that it is missing
+	return ignoreNotFound(err)
 }
 
-// parent is the app of an orphan: the one with its id, or else a new one.
-func parent(tx *store.Tx, o api.Orphan, name string) (a api.App, err error) {
-	if a, err = appByID(tx, o.AppID); err == nil {
-		if name != "" && name != a.Name {
-			return a, api.Errorf(api.Invalid, "name: the orphan belongs to the existing app %s; omit the name", a.Name)
-		}
-		_, err = tx.Exec(`UPDATE apps SET removing = FALSE, revision = CASE WHEN revision < $2 THEN $2 ELSE revision END WHERE id = $1`, a.ID, o.Revision)
-		return a, err
-	}
-	if !errors.Is(err, api.NotFound) {
-		return a, err
-	}
-	a = api.App{ID: o.AppID, Name: cmp.Or(name, o.App)}
-	made, err := tx.ExecAffected(`
-		INSERT INTO apps (id, name, spec, placement, revision, created_at, updated_at, file_id) VALUES ($1, $2, $3, $4, $5, $6, $6, $7)
-		ON CONFLICT (name) DO NOTHING`,
-		a.ID, a.Name, store.JSON(o.Spec), store.JSON(api.Placement{Node: o.Node}),
-		o.Revision, tx.Now.UnixMilli(), fileOf(*o.Spec))
+func (s *Service) adopt(tx *store.Tx, a record, o api.Orphan) error {
+	var data []byte
+	change := deployment.Change{State: o.State, Message: o.Message, Instances: o.Instances}
+	err := tx.QueryRow(`DELETE FROM orphans WHERE id = $1 RETURNING recovery_data, images`, o.ID).
+		Scan(store.JSON(&data), store.JSON(&change.Images))
 	if err != nil {
-		return a, fmt.Errorf("store app: %w", err)
-	}
-	if !made {
-		return a, api.Errorf(api.NameTaken,
-			"an app named %s already exists; adopt the orphan under a different name", a.Name)
-	}
-	return a, event.Record(tx, api.Event{Kind: "app_stored", AppID: a.ID, Message: a.Name})
-}
-
-// takeOver makes a deployment of an orphan. There may be one already, which was over
-// when its app was removed.
-func takeOver(tx *store.Tx, a api.App, o api.Orphan) error {
-	_, err := tx.Exec(`
-		INSERT INTO deployments (id, app_id, app, node_id, revision, spec, state, ran, message, command_id, instance, created_at, updated_at, file_id)
-		VALUES ($1, $2, $3, $4, $5, $6, $7, TRUE, $8, '', $9, $10, $10, $11)
-		ON CONFLICT (id) DO UPDATE SET app = $3, state = $7, ran = TRUE, message = $8, instance = $9, updated_at = $10`,
-		o.ID, a.ID, a.Name, o.NodeID, o.Revision, store.JSON(o.Spec), o.State,
-		o.Message, store.JSON(o.Instance), tx.Now.UnixMilli(), fileOf(*o.Spec))
-	if err != nil {
-		return fmt.Errorf("store deployment: %w", err)
-	}
-	if _, err := tx.Exec(`DELETE FROM orphans WHERE id = $1`, o.ID); err != nil {
 		return fmt.Errorf("delete orphan: %w", err)
 	}
-	return event.Record(tx, api.Event{
-		Kind:    "orphan_adopted",
-		NodeID:  o.NodeID,
-		AppID:   a.ID,
-		Subject: o.ID,
-		Message: fmt.Sprintf("adopted as revision %d of %s", o.Revision, a.Name),
+	recovery, err := s.cfg.Revisions.OpenRecovery(tx, o.ID, data)
+	if err != nil {
+		return fmt.Errorf("open recovery data: %w", err)
+	}
+	if recovery.Placement.Node != "" {
+		recovery.Placement.Node = o.Node // the node may have rejoined under another name
+	}
+	r, err := revision.Get(tx, recovery.Revision.ID)
+	if errors.Is(err, api.NotFound) {
+		r, change.Warnings, err = s.recoverRevision(tx, a, recovery)
+	}
+	if err != nil {
+		return err
+	}
+	auditSpec(tx, fmt.Sprintf("revision %d of %s", r.Number, r.App), recovery.Spec, r.Secrets)
+	_, err = tx.Exec(`UPDATE apps SET removing = FALSE, revision = $2 WHERE id = $1`,
+		r.AppID, max(a.Revision, r.Number))
+	if err != nil {
+		return fmt.Errorf("update app: %w", err)
+	}
+	err = event.Record(tx, api.Event{
+		Kind: "orphan_adopted", NodeID: o.NodeID, AppID: r.AppID, App: r.App, Subject: o.ID,
+		Message: fmt.Sprintf("adopted as revision %d of %s", r.Number, r.App),
 	})
+	if err != nil {
+		return err
+	}
+	if err := deployment.Create(tx, r, api.Deployment{ID: o.ID, NodeID: o.NodeID}); err != nil {
+		return err
+	}
+	d, err := deployment.Get(tx, o.ID)
+	if err != nil {
+		return err
+	}
+	return deployment.Update(tx, d, change)
+}
+
+// recoverRevision stores a revision that the server had lost, and creates its app
+// if necessary. The revision gets a new number if its own has been reused. It
+// becomes the app's spec unless the app was changed more recently.
+//
+// A running app does not need the server's copy of its files and secret versions,
+// so missing ones only cause warnings.
+func (s *Service) recoverRevision(
+	tx *store.Tx, a record, recovery revision.Recovery,
+) (r revision.Revision, warnings []string, err error) {
+	r, spec := recovery.Revision, recovery.Spec
+	history, err := revision.List(tx, a.ID)
+	if err != nil {
+		return r, nil, err
+	}
+	if _, taken := history.Number(r.Number); taken {
+		r.Number = a.Revision + 1
+	}
+	if err := reacquireFiles(tx, a.Name, spec); errors.Is(err, api.FileMissing) {
+		warnings = append(warnings, api.AsError(err).Detail)
+	} else if err != nil {
+		return r, nil, err
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.Secrets)) {
+		err := s.cfg.Secrets.PinVersions(tx, r.ID, a.Name, map[string]int64{name: r.Secrets[name]})
+		if cause, ok := errors.AsType[*api.Error](err); ok && cause.NextAction() == api.ActionGiveUp {
+			warnings = append(warnings, cause.Detail)
+		} else if err != nil {
+			return r, nil, err
+		}
+	}
+	a.ID = cmp.Or(a.ID, r.AppID)
+	switch {
+	case r.Number <= a.Revision:
+	case a.UpdatedAt.After(r.CreatedAt):
+		_, err = tx.Exec(`UPDATE apps SET undeployed = TRUE WHERE id = $1`, a.ID)
+	default:
+		err = s.recoverApp(tx, a, recovery)
+	}
+	if err != nil {
+		return r, nil, err
+	}
+	r.AppID, r.Succeeded = a.ID, true
+	err = s.cfg.Revisions.Create(tx, &r, spec)
+	return r, warnings, err
+}
+
+// recoverApp restores an app's spec and placement. It backdates the change, so
+// that the newest revision wins in whatever order orphans are adopted.
+func (s *Service) recoverApp(tx *store.Tx, a record, recovery revision.Recovery) error {
+	a.Placement, a.undeployed = recovery.Placement, false
+	if err := s.save(tx, &a, recovery.Spec); err != nil {
+		return err
+	}
+	_, err := tx.Exec(`
+		UPDATE apps SET updated_at = $2, created_at = CASE WHEN created_at > $2 THEN $2 ELSE created_at END
+		WHERE id = $1`, a.ID, recovery.Revision.CreatedAt.UnixMilli())
+	if err != nil {
+		return fmt.Errorf("update app: %w", err)
+	}
+	return a.recordEvent(tx, "app_stored", a.Name)
 }

@@ -1,166 +1,226 @@
-// Package app stores apps and their deployments. It queues the commands that
-// deploy, restart, stop and remove an app, and updates deployment states from
-// command results and agent reports.
+// Package app implements the API for apps, deployments, volumes and orphans. It
+// turns app definitions into revisions, queues the commands that run them, and
+// applies the results and reports that nodes send back.
 package app
 
 import (
+	"cmp"
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/file"
+	"github.com/beckon-fleet/beckon/server/internal/image"
 	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/plan"
+	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Service implements the app, deployment, orphan and report endpoints. Methods
-// that take an app accept its ID or name.
+// Config holds the dependencies of a [Service] and a [CommandHooks].
+type Config struct {
+	Store     *store.Store
+	Nodes     *node.Service
+	Revisions *revision.Store
+	Secrets   *secret.Service
+	Files     *file.Service
+	Images    *image.Service
+}
+
+// Service implements the endpoints. Requests refer to apps by ID or name. They
+// fail with [api.InsufficientScope] if the token is limited to other apps, or if
+// they change an app with host access and the token is not an admin's.
 type Service struct {
-	store    *store.Store
-	nodes    *node.Service
+	cfg      Config
 	commands *command.Service
-	secrets  *secret.Service
 }
 
-// New returns a Service. commands must have been created with a
-// [CommandObserver], which keeps deployment states up to date.
-func New(st *store.Store, nodes *node.Service, commands *command.Service, secrets *secret.Service) *Service {
-	return &Service{store: st, nodes: nodes, commands: commands, secrets: secrets}
+// New returns a Service. commands must have been created with [CommandHooks].
+func New(cfg Config, commands *command.Service) *Service {
+	return &Service{cfg: cfg, commands: commands}
 }
 
-// Consumers finds the apps that use a secret set or a file. It implements
-// [secret.Consumers] and [file.Consumers].
-type Consumers struct{}
+// record is a stored app. Its ID is empty if the app does not exist yet.
+type record struct {
+	api.App
+	removing   bool
+	undeployed bool // the spec has changed since the latest revision
+}
 
-const selectApps = `SELECT id, name, spec, placement, revision, created_at, updated_at FROM apps `
+// queryApps returns the apps that clause selects, with their status.
+func queryApps(tx *store.Tx, clause string, args ...any) ([]record, error) {
+	rows, err := tx.Query(`
+		SELECT id, name, spec, placement, revision, host_access, removing, undeployed,
+			created_at, updated_at
+		FROM apps `+clause, args...)
+	if err != nil {
+		return nil, fmt.Errorf("list apps: %w", err)
+	}
+	var names []string
+	apps, err := store.Collect(rows, func(row store.Scanner) (a record, err error) {
+		var created, updated int64
+		err = row.Scan(&a.ID, &a.Name, store.JSON(&a.Spec), store.JSON(&a.Placement), &a.Revision,
+			&a.HostAccess, &a.removing, &a.undeployed, &created, &updated)
+		a.CreatedAt, a.UpdatedAt = time.UnixMilli(created).UTC(), time.UnixMilli(updated).UTC()
+		names = append(names, a.Name)
+		return a, err
+	})
+	if err != nil || len(apps) == 0 {
+		return nil, err
+	}
+	if clause == "" {
+		names = nil
+	}
+	summaries, err := deployment.Summaries(tx, names)
+	for i := range apps {
+		a, summary := &apps[i], summaries[apps[i].Name]
+		a.Status, a.HostAccess = summary.Status, a.HostAccess || summary.HostAccess
+		a.Status.State = cmp.Or(a.Status.State, api.AppNotDeployed)
+		if a.removing {
+			a.Status.State = api.AppRemoving
+		}
+	}
+	return apps, err
+}
 
-func scanApp(row store.Scanner) (a api.App, err error) {
-	var created, updated int64
-	err = row.Scan(&a.ID, &a.Name, store.JSON(&a.Spec), store.JSON(&a.Placement), &a.Revision, &created, &updated)
-	a.CreatedAt, a.UpdatedAt = time.UnixMilli(created).UTC(), time.UnixMilli(updated).UTC()
+// lookup returns the app with the given ID or name, if the caller may use it.
+// For an unknown app, it returns a record that has only a name.
+func lookup(tx *store.Tx, ref string) (record, error) {
+	found, err := queryApps(tx, `WHERE id = $1 OR name = $1`, ref)
+	if err != nil {
+		return record{}, err
+	}
+	a := record{App: api.App{Name: ref}}
+	if len(found) > 0 {
+		a = found[0]
+	}
+	return a, auth.RequireApp(tx.CallerContext(), a.Name)
+}
+
+// find is like lookup, but returns [api.NotFound] for an unknown app.
+func find(tx *store.Tx, ref string) (record, error) {
+	a, err := lookup(tx, ref)
+	if err == nil && a.ID == "" {
+		err = appNotFound(ref)
+	}
 	return a, err
 }
 
-// find resolves an id or a name.
-func find(tx *store.Tx, ref string) (api.App, error) {
-	a, err := scanApp(tx.QueryRow(selectApps+`WHERE id = $1 OR name = $1`, ref))
-	if errors.Is(err, sql.ErrNoRows) {
-		return a, api.Errorf(api.NotFound, "app %q not found; create it with `beckon app put`", ref)
-	}
-	if err != nil {
-		return a, fmt.Errorf("find app: %w", err)
-	}
-	return a, nil
+func appNotFound(ref string) error {
+	return api.Errorf(api.NotFound, "app %q not found; see `beckon app list`", ref)
 }
 
-// appByID is find for an id that a node says: it must not be taken for a name.
-func appByID(tx *store.Tx, id string) (api.App, error) {
-	a, err := scanApp(tx.QueryRow(selectApps+`WHERE id = $1`, id))
-	if errors.Is(err, sql.ErrNoRows) {
-		return a, api.Errorf(api.NotFound, "app %q not found", id)
+func ignoreNotFound(err error) error {
+	if errors.Is(err, api.NotFound) {
+		return nil
 	}
-	if err != nil {
-		return a, fmt.Errorf("find app: %w", err)
-	}
-	return a, nil
+	return err
 }
 
-// Put implements [api.PutApp]. It creates or updates an app without deploying
-// it. If the app was marked for deletion, Put clears the mark.
+// save creates or updates an app with the given spec and cancels its removal.
+func (s *Service) save(tx *store.Tx, a *record, spec api.AppSpec) error {
+	a.ID = cmp.Or(a.ID, tx.NewID("app"))
+	_, err := tx.Exec(`
+		INSERT INTO apps (id, name, spec, placement, revision, host_access, undeployed,
+			created_at, updated_at)
+		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $8)
+		ON CONFLICT (name) DO UPDATE SET spec = $3, placement = $4, revision = $5, host_access = $6,
+			undeployed = $7, updated_at = $8, removing = FALSE`,
+		a.ID, a.Name, store.JSON(spec.Redact()), store.JSON(a.Placement), a.Revision,
+		len(spec.HostAccess()) > 0, a.undeployed, tx.Now.UnixMilli())
+	if err != nil {
+		return fmt.Errorf("store app: %w", err)
+	}
+	_, err = s.cfg.Revisions.PutSpec(tx, a.ID, a.Name, spec)
+	return err
+}
+
+func (a record) recordEvent(tx *store.Tx, kind, message string) error {
+	return event.Record(tx, api.Event{Kind: kind, AppID: a.ID, App: a.Name, Message: message})
+}
+
+// Put implements [api.PutApp]. If the app was being removed, it is retained.
 func (s *Service) Put(ctx context.Context, req api.PutAppRequest) (res api.PutAppResponse, err error) {
-	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
-		spec, err := resolve(tx, req.AppSpec)
+	def, err := parseDefinition(ctx, req.App, req.AppDefinition)
+	if err != nil {
+		return res, err
+	}
+	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
+		d, err := s.draftDefinition(tx, req.App, def)
 		if err != nil {
 			return err
 		}
-		if req.Placement.Node != "" {
-			if _, err := node.Find(tx, req.Placement.Node); err != nil {
-				return err
-			}
-		}
-		if err := s.secrets.CheckSets(tx, spec.Secrets); err != nil {
+		res.Created, res.Warnings = d.app.ID == "", d.warnings
+		if d.app.undeployed, err = s.differsFromLatest(tx, d.app, d.Spec); err != nil {
 			return err
 		}
-		id := tx.NewID("app")
-		_, err = tx.Exec(`
-			INSERT INTO apps (id, name, spec, placement, created_at, updated_at, file_id) VALUES ($1, $2, $3, $4, $5, $5, $6)
-			ON CONFLICT (name) DO UPDATE SET spec = $3, placement = $4, updated_at = $5, file_id = $6, removing = FALSE`,
-			id, req.App, store.JSON(spec), store.JSON(req.Placement), tx.Now.UnixMilli(), fileOf(spec))
+		if err := s.save(tx, &d.app, d.Spec); err != nil {
+			return err
+		}
+		auditSpec(tx, "spec of "+d.app.Name, d.Spec, nil)
+		stored, err := find(tx, d.app.ID)
 		if err != nil {
-			return fmt.Errorf("store app: %w", err)
-		}
-		if res.App, err = find(tx, req.App); err != nil {
 			return err
 		}
-		res.Created = res.ID == id
-		return event.Record(tx, api.Event{Kind: "app_stored", AppID: res.ID, Message: req.App})
+		res.App = stored.App
+		return stored.recordEvent(tx, "app_stored", stored.Name)
 	})
 	return res, err
 }
 
-// Get implements [api.GetApp]. It returns [api.NotFound] for an unknown app.
-func (s *Service) Get(ctx context.Context, req api.AppRequest) (a api.App, err error) {
-	err = s.store.View(ctx, func(tx *store.Tx) error {
-		a, err = find(tx, req.App)
-		return err
-	})
-	return a, err
+func (s *Service) differsFromLatest(tx *store.Tx, a record, spec api.AppSpec) (bool, error) {
+	history, err := revision.List(tx, a.ID)
+	if err != nil || len(history) == 0 {
+		return true, err
+	}
+	latest, err := s.cfg.Revisions.Spec(tx, history[0].ID)
+	return len(plan.Diff(plan.Snapshot{Spec: latest}, plan.Snapshot{Spec: spec}, false)) > 0, err
 }
 
-// List implements [api.ListApps]. Apps are sorted by name.
+// Get implements [api.GetApp].
+func (s *Service) Get(ctx context.Context, req api.AppRequest) (res api.App, err error) {
+	err = s.cfg.Store.View(ctx, func(tx *store.Tx) error {
+		a, err := find(tx, req.App)
+		res = a.App
+		return err
+	})
+	return res, err
+}
+
+// List implements [api.ListApps].
 func (s *Service) List(ctx context.Context, req api.ListAppsRequest) (page api.Page[api.App], err error) {
-	err = s.store.View(ctx, func(tx *store.Tx) error {
-		rows, err := tx.Query(selectApps+`WHERE name > $1 ORDER BY name LIMIT $2`, req.After, req.PageLimit()+1)
+	var filter store.Filter
+	filter.Add("name > ?", req.After)
+	filter.In("name", auth.AllowedApps(ctx))
+	clause, args := filter.PageClause("name", req.PageLimit())
+	err = s.cfg.Store.View(ctx, func(tx *store.Tx) error {
+		records, err := queryApps(tx, clause, args...)
 		if err != nil {
-			return fmt.Errorf("list apps: %w", err)
+			return err
 		}
-		page, err = store.Page(rows, req.PageLimit(), scanApp, func(a api.App) string { return a.Name })
+		apps := make([]api.App, len(records))
+		for i, a := range records {
+			apps[i] = a.App
+		}
+		page, err = store.Paginate(apps, req.PageLimit(), func(a api.App) string { return a.Name })
 		return err
 	})
 	return page, err
 }
 
-// Restart implements [api.RestartApp]. It queues a restart command for every
-// active node that may have an instance of the app.
-func (s *Service) Restart(ctx context.Context, req api.ChangeAppRequest) (api.AppCommands, error) {
-	return act(ctx, s, req, api.Restart, nil, func(a api.App) api.ServicesPayload {
-		return api.ServicesPayload{AppID: a.ID, App: a.Name}
-	})
-}
-
-// Stop implements [api.StopApp]. It queues a stop command for every active node
-// that may have an instance of the app.
-func (s *Service) Stop(ctx context.Context, req api.ChangeAppRequest) (api.AppCommands, error) {
-	return act(ctx, s, req, api.Stop, nil, func(a api.App) api.ServicesPayload {
-		return api.ServicesPayload{AppID: a.ID, App: a.Name}
-	})
-}
-
-// Delete implements [api.DeleteApp]. It queues a remove command for every
-// active node that may have an instance. The app is deleted once no such node
-// remains, which may be immediately.
-func (s *Service) Delete(ctx context.Context, req api.ChangeAppRequest) (api.AppCommands, error) {
-	mark := func(tx *store.Tx, a api.App) error {
-		if _, err := tx.Exec(`UPDATE apps SET removing = TRUE WHERE id = $1`, a.ID); err != nil {
-			return fmt.Errorf("mark app for deletion: %w", err)
-		}
-		return dropRemoved(tx, a.ID)
+// States returns the state of every app by name.
+func States(tx *store.Tx) (map[string]api.AppState, error) {
+	apps, err := queryApps(tx, "")
+	states := map[string]api.AppState{}
+	for _, a := range apps {
+		states[a.Name] = a.Status.State
 	}
-	return act(ctx, s, req, api.Remove, mark, func(a api.App) api.RemovePayload {
-		return api.RemovePayload{AppID: a.ID, App: a.Name}
-	})
-}
-
-// Prune deletes finished deployments that exceed the retention limits. It
-// retains each app's last [api.RetainedRevisions] revisions for rollbacks.
-func (s *Service) Prune(ctx context.Context, h store.Retention) error {
-	over := fmt.Sprintf(`FROM deployments d LEFT JOIN apps a ON a.id = d.app_id
-		WHERE NOT %s AND (a.id IS NULL OR d.revision <= a.revision - %d)`, mayRun, api.RetainedRevisions)
-	return s.store.Prune(ctx, h, `SELECT d.updated_at `+over+` ORDER BY d.updated_at DESC`,
-		`DELETE FROM deployments WHERE id IN (SELECT d.id `+over+` AND d.updated_at < $1 ORDER BY d.updated_at LIMIT $2)`)
+	return states, err
 }

@@ -1,293 +1,245 @@
 package app
 
 import (
+	"cmp"
 	"context"
-	"errors"
+	"encoding/json"
 	"fmt"
-	"time"
+	"maps"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/fault"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Deploy implements [api.DeployApp]. In one transaction it creates a revision,
-// plus a deployment and a command for each node that matches the app's
-// placement. It then waits up to req.Wait for the commands to finish.
-//
-// It returns [api.NoNodeMatches] if no node has the placement's labels, and
-// [api.FileMissing] if the app's archive no longer exists.
-func (s *Service) Deploy(ctx context.Context, req api.ChangeAppRequest) (api.DeployAppResponse, error) {
-	return s.rollOut(ctx, req, find)
-}
+// A drafter prepares the content of a new revision. It runs in the transaction
+// that stores the revision, so it cannot overwrite a concurrent change.
+type drafter func(*store.Tx) (draft, error)
 
-// rollOut deploys what find finds.
-func (s *Service) rollOut(
-	ctx context.Context, req api.ChangeAppRequest, find func(*store.Tx, string) (api.App, error),
-) (res api.DeployAppResponse, err error) {
-	var ids, commands []string
-	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
-		ids, commands = nil, nil // it may run twice
-		a, err := find(tx, req.App)
-		if err != nil {
-			return err
-		}
-		if err := errors.Join(needFile(tx, a), s.secrets.CheckSets(tx, a.Spec.Secrets)); err != nil {
-			return err
-		}
-		nodes, err := place(tx, a.Placement)
-		if err != nil {
-			return err
-		}
-		err = tx.QueryRow(`UPDATE apps SET revision = revision + 1, removing = FALSE WHERE id = $1 RETURNING revision`,
-			a.ID).Scan(&a.Revision)
-		if err != nil {
-			return fmt.Errorf("increment revision: %w", err)
-		}
-		res.Revision = a.Revision
-		for _, n := range nodes {
-			id, cmd, err := s.deployOn(tx, a, n)
-			if err != nil {
-				return err
-			}
-			ids, commands = append(ids, id), append(commands, cmd)
-		}
-		return nil
-	})
+// Deploy implements [api.DeployApp].
+func (s *Service) Deploy(ctx context.Context, req api.DeployAppRequest) (api.DeployAppResponse, error) {
+	prepare, err := s.deployDrafter(ctx, req)
 	if err != nil {
-		return res, err
+		return api.DeployAppResponse{}, err
 	}
-	fault.At("stored")
-	res.WaitApplied = req.Wait > 0
-	if _, err := s.commands.Await(ctx, commands, req.Wait.Duration()); err != nil {
-		return res, err
-	}
-	res.Items, err = s.deployments(context.WithoutCancel(ctx), ids) // as Await: the answer may be kept
-	return res, err
+	return s.deploy(ctx, req.WriteOptions, prepare)
 }
 
-// place says which nodes a wish means now.
-func place(tx *store.Tx, p api.Placement) ([]node.Row, error) {
-	if p.Node != "" {
-		n, err := node.Find(tx, p.Node)
-		return []node.Row{n}, err
-	}
-	all, err := node.ListActive(tx)
+// deployDrafter does the slow parts of a deploy outside any transaction: it
+// parses the definition and resolves image tags.
+func (s *Service) deployDrafter(ctx context.Context, req api.DeployAppRequest) (drafter, error) {
+	var a record
+	err := s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
+		a, err = findForChange(tx, req.App, req.HasSpec())
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
-	var fit []node.Row
-	for _, n := range all {
-		if n.HasLabels(p.Labels) {
-			fit = append(fit, n)
-		}
+	def, err := parseDefinition(ctx, a.Name, req.AppDefinition)
+	if err != nil {
+		return nil, err
 	}
-	if len(fit) == 0 {
-		return nil, api.Errorf(api.NoNodeMatches, "no active node has all of the labels %s", p.Labels)
-	}
-	return fit, nil
+	resolved := *cmp.Or(def.spec, &a.Spec)
+	digests, warnings := s.cfg.Images.Resolve(ctx, resolved)
+	def.warnings = append(def.warnings, warnings...)
+	return func(tx *store.Tx) (draft, error) {
+		d, err := s.draftDefinition(tx, req.App, def)
+		d.Digests, d.fileConflicts = maps.Clone(digests), req.FileConflicts
+		// The stored spec may have changed while its tags were being resolved.
+		maps.DeleteFunc(d.Digests, func(name, _ string) bool {
+			before, now := resolved.Services[name], d.Spec.Services[name]
+			return before.Image != now.Image || before.PullPolicy != now.PullPolicy
+		})
+		return d, err
+	}, nil
 }
 
-func (s *Service) deployOn(tx *store.Tx, a api.App, n node.Row) (id, cmd string, err error) {
-	if len(a.Spec.Secrets) > 0 {
-		if _, err := node.EncryptionKey(tx, n.ID, ""); err != nil {
-			return "", "", err
+// deploy atomically creates a revision and deploys it on every selected node,
+// then waits for the results if the request asks for that.
+func (s *Service) deploy(
+	ctx context.Context, opts api.WriteOptions, prepare drafter,
+) (res api.DeployAppResponse, err error) {
+	_, err = s.queueAndWait(ctx, opts, func(tx *store.Tx) (commandIDs []string, err error) {
+		rel, err := s.createRelease(tx, prepare)
+		if err != nil {
+			return nil, err
 		}
-	}
-	id = tx.NewID("dep")
-	cmd, err = command.Enqueue(tx, s.commands, n, api.Deploy, api.DeployPayload{
-		DeploymentID: id, AppID: a.ID, App: a.Name, Revision: a.Revision, AppSpec: a.Spec,
+		res = api.DeployAppResponse{
+			Revision: rel.revision.Number, RestoredRevision: rel.revision.Restored,
+			Warnings: rel.plan.Warnings, WaitApplied: opts.Wait > 0,
+		}
+		for _, n := range rel.nodes {
+			d, err := s.deployOnNode(tx, rel.revision, n)
+			if err != nil {
+				return nil, err
+			}
+			res.Items, commandIDs = append(res.Items, d), append(commandIDs, d.CommandID)
+		}
+		return commandIDs, pruneRevisions(tx, rel.revision.AppID, rel.revision.App)
 	})
 	if err != nil {
-		return "", "", err
+		return api.DeployAppResponse{}, err
 	}
-	_, err = tx.Exec(`
-		INSERT INTO deployments (id, app_id, app, node_id, revision, spec, state, command_id, created_at, updated_at, file_id)
-		VALUES ($1, $2, $3, $4, $5, $6, 'waiting', $7, $8, $8, $9)`,
-		id, a.ID, a.Name, n.ID, a.Revision, store.JSON(a.Spec), cmd, tx.Now.UnixMilli(), fileOf(a.Spec))
+	// Finish even if the client has gone, because the response may be replayed.
+	err = s.cfg.Store.View(context.WithoutCancel(ctx), func(tx *store.Tx) (err error) {
+		for i := 0; i < len(res.Items) && err == nil; i++ {
+			res.Items[i], err = s.getDeployment(tx, res.Items[i].ID)
+		}
+		return err
+	})
+	return res, err
+}
+
+// release is a stored revision, the nodes that are able to run it, and its
+// predicted effect on them.
+type release struct {
+	revision revision.Revision
+	nodes    []node.Row
+	plan     api.Plan
+}
+
+// createRelease does everything that a deploy does, except queue commands.
+func (s *Service) createRelease(tx *store.Tx, prepare drafter) (rel release, err error) {
+	d, err := prepare(tx)
 	if err != nil {
-		return "", "", fmt.Errorf("store deployment: %w", err)
+		return rel, err
 	}
-	return id, cmd, event.Record(tx, api.Event{
-		Kind:    "deployment_waiting",
-		NodeID:  n.ID,
-		AppID:   a.ID,
-		Subject: id,
-		Message: fmt.Sprintf("revision %d on %s", a.Revision, n.Name),
+	if rel.nodes, err = selectNodes(tx, d.app.Placement); err != nil {
+		return rel, err
+	}
+	if rel.revision, err = s.createRevision(tx, &d); err != nil {
+		return rel, err
+	}
+	if err := s.checkNodes(tx, rel.revision, rel.nodes); err != nil {
+		return rel, err
+	}
+	rel.plan, err = s.buildPlan(tx, d, rel.nodes)
+	return rel, err
+}
+
+// createRevision makes a draft the app's spec and latest revision.
+func (s *Service) createRevision(tx *store.Tx, d *draft) (r revision.Revision, err error) {
+	a := &d.app
+	a.Revision, a.undeployed = a.Revision+1, false
+	if err := s.save(tx, a, d.Spec); err != nil {
+		return r, err
+	}
+	id := tx.NewID("rev")
+	if d.Secrets == nil {
+		d.Secrets, err = s.cfg.Secrets.Pin(tx, id, a.Name, d.Spec.SecretSets())
+	} else {
+		err = s.cfg.Secrets.PinVersions(tx, id, a.Name, d.Secrets)
+	}
+	if err != nil {
+		return r, err
+	}
+	r = revision.Revision{
+		ID: id, AppID: a.ID, App: a.Name, Number: a.Revision, Digests: d.Digests, Secrets: d.Secrets,
+		ImagesFrom: d.imagesFrom, Restored: d.restored, FileConflicts: d.fileConflicts,
+		CreatedBy: auth.OperatorFrom(tx.CallerContext()).Name, CreatedAt: tx.Now,
+	}
+	if err := s.cfg.Revisions.Create(tx, &r, d.Spec); err != nil {
+		return r, err
+	}
+	if err := s.cfg.checkAckSize(tx, r); err != nil {
+		return r, err
+	}
+	auditSpec(tx, fmt.Sprintf("revision %d of %s", r.Number, a.Name), d.Spec, r.Secrets)
+	if d.restored > 0 {
+		message := fmt.Sprintf("rolled back %s to revision %d", a.Name, d.restored)
+		err = a.recordEvent(tx, "app_rolled_back", message)
+	} else if d.redefined {
+		err = a.recordEvent(tx, "app_stored", a.Name)
+	}
+	return r, err
+}
+
+// checkNodes returns an error unless the caller can deploy r on every node.
+func (s *Service) checkNodes(tx *store.Tx, r revision.Revision, nodes []node.Row) error {
+	payload, err := json.Marshal(deployPayload(r, tx.NewID("dep")))
+	if err != nil {
+		return fmt.Errorf("encode payload: %w", err)
+	}
+	requirements := api.Deploy.Requirements(payload)
+	for _, n := range nodes {
+		if err := s.commands.CheckNode(tx, n, requirements); err != nil {
+			return err
+		}
+		if err := authorizeLeftovers(tx, r.App, n.ID); err != nil {
+			return err
+		}
+		if len(r.Secrets) > 0 {
+			if _, err := node.EncryptionKey(tx, n.ID, ""); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func deployPayload(r revision.Revision, deploymentID string) api.DeployPayload {
+	p := api.DeployPayload{
+		DeploymentID: deploymentID, AppID: r.AppID, App: r.App, Revision: r.Number,
+		Spec: r.Redacted, RevisionSHA256: r.SHA256, HostAccess: r.HostAccess,
+		Images: map[string]api.NodeImage{}, ExactImages: r.ImagesFrom != "",
+		FileConflicts: r.FileConflicts,
+	}
+	for service, digest := range r.Digests {
+		p.Images[service] = api.NodeImage{Digest: digest}
+	}
+	return p
+}
+
+// deployOnNode creates a deployment of a stored revision and queues its command.
+// It returns the IDs of both.
+func (s *Service) deployOnNode(tx *store.Tx, r revision.Revision, n node.Row) (d api.Deployment, err error) {
+	p := deployPayload(r, tx.NewID("dep"))
+	if r.ImagesFrom != "" {
+		own, err := deployment.Images(tx, r.ImagesFrom, n.ID)
+		if err != nil {
+			return d, err
+		}
+		maps.Copy(p.Images, own)
+		if p.Validate() != nil {
+			// A node that reported malformed images must not block the others.
+			p = deployPayload(r, p.DeploymentID)
+		}
+	}
+	d = api.Deployment{ID: p.DeploymentID, NodeID: n.ID, Images: p.Images}
+	if d.CommandID, err = command.Enqueue(tx, s.commands, n, api.Deploy, p); err != nil {
+		return d, err
+	}
+	if err := deployment.Create(tx, r, d); err != nil {
+		return d, err
+	}
+	return d, event.Record(tx, api.Event{
+		Kind: "deployment_waiting", NodeID: n.ID, AppID: r.AppID, App: r.App, Subject: d.ID,
+		Message: fmt.Sprintf("revision %d on %s", r.Number, n.Name),
 	})
 }
 
-// act queues a command of kind k for every node on which the app may be, after
-// what is done first, in the same transaction; nil is nothing.
-func act[P api.Payload, R any](ctx context.Context, s *Service, req api.ChangeAppRequest, k api.Kind[P, R],
-	first func(*store.Tx, api.App) error, payload func(api.App) P,
+// queueAndWait runs the request's transaction, which returns the IDs of the
+// commands that it queued, and waits up to opts.Wait for them to finish.
+func (s *Service) queueAndWait(
+	ctx context.Context, opts api.WriteOptions, queue func(*store.Tx) ([]string, error),
 ) (res api.AppCommands, err error) {
-	var commands []string
-	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
-		commands = nil // it may run twice
-		a, err := find(tx, req.App)
-		if err != nil {
-			return err
-		}
-		if first != nil {
-			if err := first(tx, a); err != nil {
-				return err
-			}
-		}
-		nodes, err := whereabouts(tx, a.ID)
-		if err != nil {
-			return err
-		}
-		for _, id := range nodes {
-			n, err := node.Find(tx, id)
-			if err != nil {
-				return err
-			}
-			cmd, err := command.Enqueue(tx, s.commands, n, k, payload(a))
-			if err != nil {
-				return err
-			}
-			commands = append(commands, cmd)
-		}
-		return nil
+	var ids []string
+	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) (err error) {
+		ids, err = queue(tx)
+		return err
 	})
 	if err != nil {
 		return res, err
 	}
 	fault.At("stored")
-	res.WaitApplied = req.Wait > 0
-	res.Items, err = s.commands.Await(ctx, commands, req.Wait.Duration())
+	res.WaitApplied = opts.Wait > 0
+	res.Items, err = s.commands.Await(ctx, ids, opts.Wait.Duration())
 	return res, err
-}
-
-// whereabouts lists the active nodes on which instances of the app may be.
-func whereabouts(tx *store.Tx, app string) ([]string, error) {
-	rows, err := tx.Query(`
-		SELECT DISTINCT d.node_id FROM deployments d JOIN nodes n ON n.id = d.node_id
-		WHERE d.app_id = $1 AND n.status = 'active' AND `+mayRun+`
-		ORDER BY d.node_id`, app)
-	if err != nil {
-		return nil, fmt.Errorf("list nodes of app: %w", err)
-	}
-	return store.Collect(rows, store.ScanText)
-}
-
-const selectDeployments = `
-	SELECT d.id, d.app_id, d.app, d.node_id, n.name, d.revision, d.spec, d.state, d.message, d.command_id, d.instance, d.secrets, d.created_at, d.updated_at
-	FROM deployments d JOIN nodes n ON n.id = d.node_id `
-
-func scanDeployment(row store.Scanner) (d api.Deployment, err error) {
-	var created, updated int64
-	err = row.Scan(&d.ID, &d.AppID, &d.App, &d.NodeID, &d.Node,
-		&d.Revision, store.JSON(&d.Spec), &d.State, &d.Message, &d.CommandID,
-		store.JSON(&d.Instance), store.JSON(&d.Secrets), &created, &updated)
-	d.CreatedAt, d.UpdatedAt = time.UnixMilli(created).UTC(), time.UnixMilli(updated).UTC()
-	return d, err
-}
-
-// GetDeployment implements [api.GetDeployment]. It returns [api.NotFound] for
-// an unknown ID.
-func (s *Service) GetDeployment(ctx context.Context, req api.DeploymentRequest) (d api.Deployment, err error) {
-	list, err := s.deployments(ctx, []string{req.ID})
-	if err != nil {
-		return d, err
-	}
-	return list[0], nil
-}
-
-func (s *Service) deployments(ctx context.Context, ids []string) (list []api.Deployment, err error) {
-	err = s.store.View(ctx, func(tx *store.Tx) error {
-		list = make([]api.Deployment, len(ids))
-		for i, id := range ids {
-			if list[i], err = deployment(tx, id); err != nil {
-				return err
-			}
-			if err := s.explain(tx, &list[i]); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	return list, err
-}
-
-// explain says of an unsettled deployment whom it waits on.
-func (s *Service) explain(tx *store.Tx, d *api.Deployment) error {
-	if d.State.Settled() {
-		return nil
-	}
-	waiting, err := s.nodes.DescribePresence(tx, d.NodeID)
-	d.Message = "waiting for " + waiting
-	return err
-}
-
-// ListDeployments implements [api.ListDeployments]. The newest come first.
-func (s *Service) ListDeployments(
-	ctx context.Context, req api.ListDeploymentsRequest,
-) (page api.Page[api.Deployment], err error) {
-	err = s.store.View(ctx, func(tx *store.Tx) error {
-		rows, err := tx.Query(selectDeployments+`
-			WHERE ($1 = '' OR d.id < $1) AND ($2 = '' OR d.app_id = $2 OR d.app = $2) AND ($3 = '' OR d.node_id = $3 OR n.name = $3)
-				AND ($4 = '' OR d.state = $4)
-			ORDER BY d.id DESC LIMIT $5`, req.After, req.App, req.Node, req.State, req.PageLimit()+1)
-		if err != nil {
-			return fmt.Errorf("list deployments: %w", err)
-		}
-		page, err = store.Page(rows, req.PageLimit(), scanDeployment, func(d api.Deployment) string { return d.ID })
-		if err != nil {
-			return err
-		}
-		for i := range page.Items {
-			if err := s.explain(tx, &page.Items[i]); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	return page, err
-}
-
-// DeploymentSummary holds a deployment's ID, app name and state.
-type DeploymentSummary struct {
-	ID, App string
-	State   api.DeploymentState
-}
-
-// DeploymentsByNode returns all deployments that are not failed, replaced or
-// removed, keyed by node ID.
-func DeploymentsByNode(tx *store.Tx) (map[string][]DeploymentSummary, error) {
-	rows, err := tx.Query(`
-		SELECT node_id, id, app, state FROM deployments WHERE state IN ('waiting', 'starting', 'running', 'stopped', 'unknown')`)
-	if err != nil {
-		return nil, fmt.Errorf("read deployments: %w", err)
-	}
-	all := map[string][]DeploymentSummary{}
-	_, err = store.Collect(rows, func(row store.Scanner) (d DeploymentSummary, err error) {
-		var node string
-		err = row.Scan(&node, &d.ID, &d.App, &d.State)
-		all[node] = append(all[node], d)
-		return d, err
-	})
-	return all, err
-}
-
-// CountDeployments returns the number of deployments in each state other than
-// failed, replaced and removed.
-func CountDeployments(tx *store.Tx) (map[api.DeploymentState]int, error) {
-	rows, err := tx.Query(`
-		SELECT state, COUNT(*) FROM deployments WHERE state IN ('waiting', 'starting', 'running', 'stopped', 'unknown') GROUP BY state`)
-	if err != nil {
-		return nil, fmt.Errorf("count deployments: %w", err)
-	}
-	counts := map[api.DeploymentState]int{}
-	_, err = store.Collect(rows, func(row store.Scanner) (state api.DeploymentState, err error) {
-		var n int
-		err = row.Scan(&state, &n)
-		counts[state] = n
-		return state, err
-	})
-	return counts, err
 }

@@ -3,136 +3,230 @@ package app
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/fault"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/volume"
 )
 
-// reportStored is where a test kills the server.
-const reportStored = "report stored"
-
-// Report implements [api.PostReport]. It updates deployments and orphans to
-// match what the calling node observed, and records the node's events. It never
-// queues a command.
-//
-// It returns [api.NotOwner] for a deployment that does not belong to the node.
-// See PROTOCOL.md, "Reports".
+// Report implements [api.PostReport]. It records what the calling node observed
+// and never queues a command. It returns [api.NotOwner] for a deployment that
+// does not belong to the node. See PROTOCOL.md, "Reports".
 func (s *Service) Report(ctx context.Context, req api.Report) (res api.ReportResponse, err error) {
-	node := auth.CallerFrom(ctx).Node
-	found := req.UnexpectedDeployments
+	// Removals go first, so that they are not recorded as replacements.
+	var removed, others []api.UnexpectedDeployment
 	for _, r := range req.Deployments {
-		found = append(found, api.UnexpectedDeployment{DeploymentReport: r})
+		if r.State == api.DeploymentRemoved {
+			removed = append(removed, api.UnexpectedDeployment{DeploymentReport: r})
+		} else {
+			others = append(others, api.UnexpectedDeployment{DeploymentReport: r})
+		}
 	}
-	err = s.store.Update(ctx, func(tx *store.Tx) error {
-		overtaken, err := changedSince(tx, node, req.AsOf)
-		if err != nil {
+	items := slices.Concat(removed, others, req.UnexpectedDeployments)
+	err = s.cfg.Store.Update(ctx, func(tx *store.Tx) error {
+		r := nodeReport{tx: tx, revisions: s.cfg.Revisions, nodeID: auth.CallerFrom(ctx).Node}
+		if err := r.findStaleApps(req.AsOf); err != nil {
 			return err
 		}
-		for _, f := range found {
-			if err := s.hear(tx, node, overtaken, f); err != nil {
+		for _, item := range items {
+			if err := r.apply(item); err != nil {
 				return err
 			}
 		}
-		return keepEvents(tx, node, req.Events)
+		if err := r.storeVolumes(req.Volumes); err != nil {
+			return err
+		}
+		return r.storeEvents(req.Events)
 	})
-	if err == nil && len(found) > 0 {
-		fault.At(reportStored)
+	if err == nil && len(items) > 0 {
+		fault.At("report stored")
 	}
 	return res, err
 }
 
-func keepEvents(tx *store.Tx, node string, events []api.EventReport) error {
-	if len(events) == 0 { // as most have none
+// nodeReport applies one report.
+type nodeReport struct {
+	tx           *store.Tx
+	revisions    *revision.Store
+	nodeID       string
+	stale        map[string]bool // apps with a command result newer than the report
+	staleVolumes map[string]bool // those for which it was the result of a removal
+}
+
+func (r *nodeReport) findStaleApps(asOf *time.Time) error {
+	if asOf == nil {
 		return nil
 	}
-	room, err := event.AgentQuota(tx, node)
+	rows, err := r.tx.Query(`
+		SELECT kind, app FROM commands
+		WHERE ended_at > 0 AND ended_at > $2 AND node_id = $1 AND result <> ''`,
+		r.nodeID, asOf.UnixMilli())
+	if err != nil {
+		return fmt.Errorf("check for newer results: %w", err)
+	}
+	r.stale, r.staleVolumes = map[string]bool{}, map[string]bool{}
+	_, err = store.Collect(rows, func(row store.Scanner) (kind string, err error) {
+		var name string
+		err = row.Scan(&kind, &name)
+		r.stale[name] = true
+		if kind == api.Remove.Name() || kind == api.RemoveVolume.Name() {
+			r.staleVolumes[name] = true
+		}
+		return kind, err
+	})
+	return err
+}
+
+// apply handles one deployment. item.App is set only if the node reported the
+// deployment as unexpected.
+func (r *nodeReport) apply(item api.UnexpectedDeployment) error {
+	d, err := deployment.Get(r.tx, item.DeploymentID)
+	if ignoreNotFound(err) != nil {
+		return err
+	}
+	o, err := getOrphan(r.tx, item.DeploymentID)
+	if ignoreNotFound(err) != nil {
+		return err
+	}
+	switch {
+	case d.NodeID == r.nodeID && (d.Present() || !d.State.Settled()):
+		return r.updateDeployment(d, item)
+	case item.State == api.DeploymentStarting && cmp.Or(d.NodeID, r.nodeID) == r.nodeID:
+		return nil // progress of a deploy that has finished, or has no record
+	case o.NodeID == r.nodeID:
+		if r.stale[o.App] {
+			return nil
+		}
+		return updateOrphan(r.tx, o, item.DeploymentReport)
+	case item.App != "":
+		return r.applyUnexpected(d, o, item)
+	case d.NodeID == r.nodeID:
+		return nil // it ended after the node received its list of deployments
+	}
+	return notOwner(item.DeploymentID)
+}
+
+func notOwner(id string) error {
+	return api.Errorf(api.NotOwner, "deployment %q does not belong to this node", id)
+}
+
+func (r *nodeReport) updateDeployment(d deployment.Row, item api.UnexpectedDeployment) error {
+	change := deployment.Change{
+		State: item.State, Message: item.Message, Instances: item.Instances, Images: item.Images,
+		Reported: true,
+	}
+	switch {
+	case d.State == api.DeploymentStarting && item.State == api.DeploymentStarting:
+		return deployment.Update(r.tx, d, change)
+	case !d.State.Settled() || !item.State.Settled() || r.stale[d.App]:
+		return nil // only its command begins or ends a deploy
+	case item.State != api.DeploymentRemoved:
+		return deployment.Update(r.tx, d, change)
+	}
+	// A deploy that has replaced d may have yet to deliver its result.
+	active, err := deployment.Active(r.tx, d.App, d.NodeID)
+	starting := func(other deployment.Row) bool { return other.State == api.DeploymentStarting }
+	if err != nil || slices.ContainsFunc(active, starting) {
+		return err
+	}
+	if err := deployment.Update(r.tx, d, change); err != nil {
+		return err
+	}
+	return finishRemoval(r.tx, d.App)
+}
+
+// applyUnexpected handles a deployment that is not active on the node according
+// to the server. d and o are the records with its ID, or zero values.
+func (r *nodeReport) applyUnexpected(d deployment.Row, o api.Orphan, item api.UnexpectedDeployment) error {
+	var spec *api.AppSpec
+	if recovery, err := r.revisions.OpenRecovery(r.tx, item.DeploymentID, item.RecoveryData); err == nil {
+		rev := recovery.Revision
+		spec, item.AppID, item.App, item.Revision = &recovery.Spec, rev.AppID, rev.App, rev.Number
+	} else if d.ID != "" {
+		item.AppID, item.App, item.Revision = d.AppID, d.App, d.Revision
+	}
+	owner := o.NodeID
+	if d.NodeActive {
+		owner = d.NodeID
+	}
+	if spec == nil && owner != "" && owner != r.nodeID {
+		if err := r.requireSameMachine(owner, item.DeploymentID); err != nil {
+			return err
+		}
+	}
+	switch {
+	case o.ID != "" || r.stale[item.App] || !deployment.Live(item.State):
+		return nil
+	case d.NodeID != r.nodeID:
+		return createOrphan(r.tx, r.nodeID, item, spec)
+	}
+	if _, err := revision.Get(r.tx, d.RevisionID); errors.Is(err, api.NotFound) {
+		return createOrphan(r.tx, r.nodeID, item, spec)
+	} else if err != nil {
+		return err
+	}
+	item.Message = cmp.Or(item.Message,
+		fmt.Sprintf("the node still has this deployment, although it was marked %s", d.State))
+	return r.updateDeployment(d, item)
+}
+
+// requireSameMachine returns [api.NotOwner] unless the reporting node claims to
+// be on the owner's machine. A machine that rejoins as a new node still has its
+// old instances. They become orphans, which has no effect on the owner.
+func (r *nodeReport) requireSameMachine(owner, deploymentID string) error {
+	var same bool
+	err := r.tx.QueryRow(`
+		SELECT a.machine_id <> '' AND a.machine_id = b.machine_id FROM nodes a, nodes b
+		WHERE a.id = $1 AND b.id = $2`, owner, r.nodeID).Scan(&same)
+	if err == nil && !same {
+		err = notOwner(deploymentID)
+	}
+	return err
+}
+
+func (r *nodeReport) storeVolumes(volumes []api.VolumeStatus) error {
+	if volumes == nil {
+		return nil
+	}
+	hostAccess, err := deployment.HostAccessApps(r.tx, r.nodeID)
 	if err != nil {
 		return err
 	}
-	for _, e := range events[:min(room, len(events))] {
-		if err := event.Record(tx, api.Event{Kind: "agent_" + e.Kind, NodeID: node, Message: e.Message}); err != nil {
+	err = volume.Replace(r.tx, volume.Inventory{
+		NodeID: r.nodeID, Volumes: volumes, Stale: r.staleVolumes, HostAccess: hostAccess,
+	})
+	if err != nil {
+		return err
+	}
+	_, err = r.tx.Exec(`
+		UPDATE volumes SET host_access = TRUE
+		WHERE node_id = $1 AND app IN (SELECT app FROM orphans WHERE node_id = $1 AND host_access)`,
+		r.nodeID)
+	return err
+}
+
+func (r *nodeReport) storeEvents(events []api.EventReport) error {
+	if len(events) == 0 {
+		return nil
+	}
+	quota, err := event.AgentQuota(r.tx, r.nodeID)
+	if err != nil {
+		return err
+	}
+	for _, e := range events[:min(quota, len(events))] {
+		err := event.Record(r.tx, api.Event{Kind: "agent_" + e.Kind, NodeID: r.nodeID, Message: e.Message})
+		if err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// changedSince are the apps of which the node has told a result since it was told
-// what is active. A report that was made before that says nothing of them; the next
-// one does.
-func changedSince(tx *store.Tx, node string, asOf *time.Time) (apps map[string]bool, err error) {
-	if asOf == nil {
-		return nil, nil
-	}
-	rows, err := tx.Query(`SELECT DISTINCT app_id FROM commands WHERE ended_at > 0 AND ended_at > $2 AND node_id = $1 AND result <> ''`,
-		node, asOf.UnixMilli())
-	if err != nil {
-		return nil, fmt.Errorf("check for newer results: %w", err)
-	}
-	apps = map[string]bool{}
-	_, err = store.Collect(rows, func(row store.Scanner) (app string, err error) {
-		err = row.Scan(&app)
-		apps[app] = true
-		return app, err
-	})
-	return apps, err
-}
-
-// hear takes in what a node says of one instance: of a deployment here, of an orphan,
-// or, where f says of which app, of what is not known to be there.
-func (s *Service) hear(tx *store.Tx, node string, overtaken map[string]bool, f api.UnexpectedDeployment) error {
-	d, err := deployment(tx, f.DeploymentID)
-	if ignoreMissing(err) != nil {
-		return err
-	}
-	o, orphanErr := orphan(tx, f.DeploymentID)
-	if ignoreMissing(orphanErr) != nil {
-		return orphanErr
-	}
-	deployed, orphaned := err == nil, orphanErr == nil
-	switch {
-	case deployed && d.NodeID != node, orphaned && o.NodeID != node, !deployed && !orphaned && f.AppID == "":
-		return api.Errorf(api.NotOwner, "deployment %q does not belong to this node", f.DeploymentID)
-	case overtaken[cmp.Or(d.AppID, o.AppID, f.AppID)]:
-		return nil
-	case orphaned:
-		return correctOrphan(tx, o, f.DeploymentReport)
-	case deployed && (present(d) || !d.State.Settled()):
-		return s.correct(tx, d, f.DeploymentReport)
-	case f.AppID == "" || f.State == api.DeploymentRemoved: // it is over here, and there
-		return nil
-	}
-	_, err = appByID(tx, cmp.Or(d.AppID, f.AppID))
-	switch {
-	case ignoreMissing(err) != nil:
-		return err
-	case err == nil && deployed:
-		why := cmp.Or(f.Message,
-			fmt.Sprintf("the node still has an instance, although the deployment was marked %s", d.State))
-		return write(tx, event.RecordStateChange, d, f.State, why, f.Instance)
-	case deployed: // what is known here is not the node's to say
-		f.AppID, f.App, f.Revision, f.Spec = d.AppID, d.App, d.Revision, &d.Spec
-	}
-	return keepFound(tx, node, f)
-}
-
-// correct believes the node of what has an instance. A deploy that is still
-// under way is its command's to end, and what never ran stays as it is.
-func (s *Service) correct(tx *store.Tx, d api.Deployment, r api.DeploymentReport) error {
-	if !present(d) {
-		return nil
-	}
-	instance := r.Instance
-	if instance == nil && r.State != api.DeploymentRemoved {
-		instance = d.Instance
-	}
-	if r.State == api.DeploymentStopped && d.State == r.State {
-		r.Message = cmp.Or(r.Message, d.Message) // who stopped it is known here
-	}
-	return write(tx, event.RecordStateChange, d, r.State, r.Message, instance)
 }

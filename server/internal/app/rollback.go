@@ -1,65 +1,75 @@
 package app
 
 import (
+	"cmp"
 	"context"
-	"database/sql"
-	"errors"
 	"fmt"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Rollback implements [api.RollbackApp]. It restores the spec of an earlier
-// revision and deploys it as a new revision. It returns [api.NoEarlierRevision]
-// unless the earlier revision has run.
+// Rollback implements [api.RollbackApp].
 func (s *Service) Rollback(ctx context.Context, req api.RollbackAppRequest) (api.DeployAppResponse, error) {
-	back := func(tx *store.Tx, ref string) (api.App, error) {
-		a, err := find(tx, ref)
+	return s.deploy(ctx, req.WriteOptions, s.rollbackDrafter(req))
+}
+
+func (s *Service) rollbackDrafter(req api.RollbackAppRequest) drafter {
+	return func(tx *store.Tx) (draft, error) {
+		a, history, err := findWithHistory(tx, req.App)
 		if err != nil {
-			return a, err
+			return draft{}, err
 		}
-		err = goBack(tx, &a, req.Revision)
-		return a, err
+		target, err := rollbackTarget(a, history, req.Revision)
+		if err != nil {
+			return draft{}, err
+		}
+		d, err := s.draftRevision(tx, a, target)
+		d.restored, d.fileConflicts = target.Number, req.FileConflicts
+		if req.Revision == 0 && !history[0].Succeeded {
+			d.warnings = append(d.warnings, fmt.Sprintf(
+				"revision %d has not succeeded; restoring revision %d, the last one that did",
+				history[0].Number, target.Number))
+		}
+		if a.undeployed {
+			d.warnings = append(d.warnings, "changes that were saved but not deployed are discarded")
+		}
+		d.warnings = append(d.warnings, "a rollback does not restore volume data")
+		return d, err
 	}
-	return s.rollOut(ctx, api.ChangeAppRequest{WriteOptions: req.WriteOptions, App: req.App}, back)
 }
 
-// goBack makes a what it was in a revision.
-func goBack(tx *store.Tx, a *api.App, revision int64) error {
-	revision, spec, err := ranAs(tx, *a, revision)
-	if err != nil {
-		return err
+func rollbackTarget(a record, history revision.History, number int64) (revision.Revision, error) {
+	if number == 0 {
+		r, ok := history.Previous()
+		if !ok {
+			return r, api.Errorf(api.NoEarlierRevision,
+				"app %s has no earlier revision to restore; see `beckon app history %[1]s`", a.Name)
+		}
+		return r, nil
 	}
-	a.Spec = spec
-	_, err = tx.Exec(`UPDATE apps SET spec = $2, file_id = $3, updated_at = $4 WHERE id = $1`,
-		a.ID, store.JSON(spec), fileOf(spec), tx.Now.UnixMilli())
-	if err != nil {
-		return fmt.Errorf("store app: %w", err)
+	r, ok := history.Number(number)
+	if r.Succeeded {
+		return r, nil
 	}
-	return event.Record(tx, api.Event{
-		Kind: "app_rolled_back", AppID: a.ID,
-		Message: fmt.Sprintf("rolled back %s to revision %d", a.Name, revision),
-	})
+	reason := "has never run"
+	if !ok && number < a.Revision {
+		reason = "is no longer retained"
+	}
+	return r, api.Errorf(api.NoEarlierRevision,
+		"revision %d of %s %s; see `beckon app history %[2]s`", number, a.Name, reason)
 }
 
-// ranAs finds a revision that has run: the one asked for, or the newest before
-// that of the app. Where a number was given twice, as after a restore, it is what was
-// deployed from here, and not what was adopted from a node.
-func ranAs(tx *store.Tx, a api.App, asked int64) (revision int64, spec api.AppSpec, err error) {
-	err = tx.QueryRow(`
-		SELECT revision, spec FROM deployments
-		WHERE app_id = $1 AND ran AND (revision = $2 OR $2 = 0 AND revision < $3) ORDER BY revision DESC, command_id = '' LIMIT 1`, a.ID, asked, a.Revision).
-		Scan(&revision, store.JSON(&spec))
-	switch {
-	case errors.Is(err, sql.ErrNoRows) && asked > 0:
-		return 0, spec, api.Errorf(api.NoEarlierRevision,
-			"revision %d of %s has never run; see `beckon app history %[2]s`", asked, a.Name)
-	case errors.Is(err, sql.ErrNoRows):
-		return 0, spec, api.Errorf(api.NoEarlierRevision, "no revision of %s before %d has ever run", a.Name, a.Revision)
-	case err != nil:
-		return 0, spec, fmt.Errorf("find revision: %w", err)
+// draftRevision returns a draft with the exact spec, images, files and secret
+// versions of an existing revision.
+func (s *Service) draftRevision(tx *store.Tx, a record, r revision.Revision) (d draft, err error) {
+	d = draft{app: a, imagesFrom: r.ID}
+	if d.Snapshot, err = s.snapshot(tx, r); err != nil {
+		return d, err
 	}
-	return revision, spec, nil
+	if err := cmp.Or(authorizeChange(tx, a), authorizeSpec(tx, d.Spec)); err != nil {
+		return d, err
+	}
+	return d, reacquireFiles(tx, a.Name, d.Spec)
 }

@@ -18,8 +18,7 @@ import (
 // data except events, and join tokens that expired equally long ago.
 //
 // Until then a removed node's row serves as a tombstone, so that an agent whose
-// certificate is still usable gets [api.NodeRevoked]. Nodes whose deployments are
-// needed for an app rollback are retained for longer.
+// certificate is still usable gets [api.NodeRevoked].
 func (s *Service) Purge(ctx context.Context) error {
 	var ids []string
 	err := s.store.View(ctx, func(tx *store.Tx) error {
@@ -57,9 +56,6 @@ func (s *Service) Purge(ctx context.Context) error {
 // purgeStep deletes one batch of a node's rows, to keep transactions short, and
 // reports whether another step is needed. The last step deletes the node.
 func purgeStep(tx *store.Tx, id string) (more bool, err error) {
-	if needed, err := app.NeededForRollback(tx, id); err != nil || needed {
-		return false, err
-	}
 	for _, purge := range []func(*store.Tx, string) (bool, error){
 		command.PurgeNode, app.PurgeNode, logs.PurgeNode, secret.PurgeNode, access.PurgeNode,
 	} {

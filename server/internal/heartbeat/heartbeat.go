@@ -14,6 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/app"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/logs"
 	"github.com/beckon-fleet/beckon/server/internal/node"
@@ -126,7 +127,7 @@ func (s *Service) detectJournalRollback(ctx context.Context, c auth.Caller, jour
 		if err := s.commands.NodeReverted(tx, c.Node, journalSeq); err != nil {
 			return err
 		}
-		if err := app.NodeReverted(tx, c.Node, journalSeq); err != nil {
+		if err := deployment.NodeReverted(tx, c.Node, journalSeq); err != nil {
 			return err
 		}
 		return recordReverted(tx, c.Node)

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/server/internal/app"
 	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/metric"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/go-chi/chi/v5"
@@ -63,9 +63,7 @@ func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
 		for state, at := range since {
 			snapshot.AddTime(metric.OldestCommand, &at, string(state))
 		}
-		orphans, err := app.CountOrphans(tx)
-		snapshot.Add(metric.Orphans, float64(orphans))
-		return err
+		return collectApps(tx, snapshot)
 	})
 	if err != nil {
 		return err
@@ -86,7 +84,9 @@ func (s *Server) collectServer(snapshot *metric.Snapshot) {
 	snapshot.Add(metric.UpdateSeconds, stats.Duration.Seconds())
 	// Initialize the counters that alerts depend on: Prometheus sees no
 	// increase in a series that first appears with the value 1.
-	events := map[string]int{"node_offline": 0, "deployment_failed": 0, "deployment_unknown": 0}
+	events := map[string]int{
+		"node_offline": 0, "deployment_failed": 0, "deployment_unknown": 0, "deployment_degraded": 0,
+	}
 	for _, state := range api.States {
 		events["command_"+string(state)] = 0
 	}
@@ -102,9 +102,13 @@ func (s *Server) collectNodes(tx *store.Tx, snapshot *metric.Snapshot) error {
 	if err != nil {
 		return err
 	}
-	deployed, err := app.DeploymentsByNode(tx)
+	active, err := deployment.Active(tx, "", "")
 	if err != nil {
 		return err
+	}
+	deployed := map[string][]deployment.Row{}
+	for _, d := range active {
+		deployed[d.NodeID] = append(deployed[d.NodeID], d)
 	}
 	type key struct {
 		status   api.NodeStatus
@@ -121,7 +125,7 @@ func (s *Server) collectNodes(tx *store.Tx, snapshot *metric.Snapshot) error {
 			snapshot.AddTime(metric.NodeTransportSince, n.TransportStatus.Since, n.Name, n.TransportStatus.Transport)
 		}
 		collectNode(snapshot, n)
-		collectApps(snapshot, n, deployed[n.ID])
+		collectDeployments(snapshot, n, deployed[n.ID])
 	}
 	for _, status := range []api.NodeStatus{api.StatusPending, api.StatusAwaiting, api.StatusActive} {
 		for _, presence := range []api.Presence{api.Online, api.Offline, api.PresenceUnknown} {
@@ -185,34 +189,3 @@ func prometheusLabels(labels api.Labels) (names, values []string) {
 }
 
 var invalidLabelChars = regexp.MustCompile(`[^a-zA-Z0-9_]`)
-
-// collectApps adds deployment counts and resource usage for the apps on a node.
-func collectApps(snapshot *metric.Snapshot, n api.Node, deployed []app.DeploymentSummary) {
-	type key struct {
-		app   string
-		state api.DeploymentState
-	}
-	counts, running := map[key]int{}, map[string]string{}
-	for _, d := range deployed {
-		counts[key{d.App, d.State}]++
-		if d.State == api.DeploymentRunning {
-			running[d.App] = d.ID
-		}
-	}
-	for k, count := range counts {
-		snapshot.Add(metric.Deployments, float64(count), k.app, n.Name, string(k.state))
-	}
-	if n.Metrics == nil || !n.Metrics.Current {
-		return
-	}
-	for name, id := range running {
-		index := slices.IndexFunc(n.Metrics.Instances, func(i api.InstanceMetrics) bool { return i.DeploymentID == id })
-		if index < 0 {
-			continue
-		}
-		usage := n.Metrics.Instances[index]
-		metric.AddOptional(snapshot, metric.AppCPU, usage.CPUCores, name, n.Name)
-		metric.AddOptional(snapshot, metric.AppMemory, usage.MemBytes, name, n.Name)
-		metric.AddOptional(snapshot, metric.AppRestarts, usage.Restarts, name, n.Name)
-	}
-}

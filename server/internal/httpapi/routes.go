@@ -10,6 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/app"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/rest"
@@ -114,9 +115,17 @@ func (s *Server) OperatorHandler() http.Handler {
 		rest.Bind(r, api.GetApp, s.svc.Apps.Get)
 		rest.Bind(r, api.DeleteApp, s.svc.Apps.Delete)
 		rest.Bind(r, api.RestartApp, s.svc.Apps.Restart)
+		rest.Bind(r, api.StartApp, s.svc.Apps.Start)
 		rest.Bind(r, api.StopApp, s.svc.Apps.Stop)
 		rest.Bind(r, api.DeployApp, s.svc.Apps.Deploy)
 		rest.Bind(r, api.RollbackApp, s.svc.Apps.Rollback)
+		rest.Bind(r, api.PlanApp, s.svc.Apps.Plan)
+		rest.Bind(r, api.UpdateAppEnv, s.svc.Apps.UpdateEnv)
+		rest.BindList(r, api.ListRevisions, s.svc.Apps.ListRevisions)
+		rest.Bind(r, api.ExportApp, s.svc.Apps.Export)
+		rest.Bind(r, api.DiffApp, s.svc.Apps.Diff)
+		rest.BindList(r, api.ListVolumes, s.svc.Apps.ListVolumes)
+		rest.Bind(r, api.DeleteVolume, s.svc.Apps.DeleteVolume)
 		rest.BindRaw(r, api.GetAppLogs, s.appLogs)
 		rest.BindRaw(r, api.PutFile, s.putFile)
 		rest.BindList(r, api.ListFiles, s.svc.Files.List)
@@ -198,7 +207,7 @@ func (s *Server) status(ctx context.Context, _ api.StatusRequest) (res api.Statu
 		if res.Awaiting, err = node.CountAwaiting(tx); err != nil {
 			return err
 		}
-		if res.Deployments, err = app.CountDeployments(tx); err != nil {
+		if res.Deployments, err = deployment.CountActive(tx); err != nil {
 			return err
 		}
 		if res.Orphans, err = app.CountOrphans(tx); err != nil {

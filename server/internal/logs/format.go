@@ -13,7 +13,23 @@ import (
 type format struct {
 	contentType string
 	keepalive   string // written while the stream is idle
-	write       func(w io.Writer, l api.AppLogLine, multiNode bool) error
+	write       func(w io.Writer, l api.AppLogLine, show prefix) error
+}
+
+// prefix selects what identifies the source of a line in plain text.
+type prefix struct{ node, instance bool }
+
+func (p prefix) format(l api.AppLogLine) (text string) {
+	if p.node {
+		text = l.Node + " "
+	}
+	if p.instance && l.Service != "" {
+		text += fmt.Sprintf("%s.%d ", l.Service, l.Replica)
+	}
+	if text != "" {
+		text += "| "
+	}
+	return text
 }
 
 // negotiateFormat chooses a format from an Accept header. The default is text.
@@ -30,27 +46,24 @@ func negotiateFormat(accept string) format {
 }
 
 // writeText writes a line as plain text without terminal control sequences. App
-// output is prefixed with its node's name if multiNode is set. Notices from
+// output is prefixed with its source, as in "node-1 web.2 | ". Notices from
 // Beckon itself are always prefixed with "beckon: ".
-func writeText(w io.Writer, l api.AppLogLine, multiNode bool) error {
+func writeText(w io.Writer, l api.AppLogLine, show prefix) error {
 	text := "beckon: " + l.Note
-	switch {
-	case l.LogLine != nil && multiNode:
-		text = l.Node + " | " + l.Line
-	case l.LogLine != nil:
-		text = l.Line
+	if l.LogLine != nil {
+		text = show.format(l) + l.Line
 	}
 	_, err := io.WriteString(w, api.Printable(text)+"\n")
 	return err
 }
 
-func writeJSON(w io.Writer, l api.AppLogLine, _ bool) error {
+func writeJSON(w io.Writer, l api.AppLogLine, _ prefix) error {
 	encoder := json.NewEncoder(w)
 	encoder.SetEscapeHTML(false)
 	return encoder.Encode(l)
 }
 
-func writeEvent(w io.Writer, l api.AppLogLine, _ bool) error {
+func writeEvent(w io.Writer, l api.AppLogLine, _ prefix) error {
 	data, err := json.Marshal(l)
 	if err != nil {
 		return fmt.Errorf("encode line: %w", err)

@@ -1,7 +1,7 @@
 // Package logs relays app logs from nodes to operators. The server requests
 // logs with leases: a history lease fetches existing lines for one reader, and
-// a follow lease streams new lines and is shared by all readers of an app on a
-// node. See PROTOCOL.md, "Logs".
+// a follow lease streams new lines and is shared by all readers of the same
+// services on a node. See PROTOCOL.md, "Logs".
 package logs
 
 import (
@@ -56,8 +56,8 @@ type lease struct {
 	stored    bool
 }
 
-// maxDeployments limits the number of positions stored per lease.
-const maxDeployments = 50
+// maxPositions limits the number of positions stored per lease.
+const maxPositions = 2 * api.MaxInstances
 
 // Cursor returns a value that changes whenever a node's leases change, or 0 if
 // the node has none.
@@ -123,7 +123,7 @@ func (s *Service) receive(ctx context.Context, node string, req api.PostLogReque
 	return done, nil
 }
 
-// recordPosition saves the timestamp of a deployment's latest line, so that a
+// recordPosition saves the timestamp of an instance's latest line, so that a
 // restarted agent can resume after it.
 func (l *lease) recordPosition(req api.PostLogRequest) {
 	if len(req.Lines) == 0 {
@@ -132,8 +132,8 @@ func (l *lease) recordPosition(req api.PostLogRequest) {
 	if l.After == nil {
 		l.After = map[string]time.Time{}
 	}
-	l.After[req.DeploymentID] = req.Lines[len(req.Lines)-1].At
-	if len(l.After) > maxDeployments {
+	l.After[req.InstanceID] = req.Lines[len(req.Lines)-1].At
+	if len(l.After) > maxPositions {
 		oldest := slices.MinFunc(slices.Collect(maps.Keys(l.After)), func(a, b string) int {
 			return l.After[a].Compare(l.After[b])
 		})

@@ -18,7 +18,7 @@ func (s *Service) Start(ctx context.Context) error {
 	s.leases, s.cursors = map[string]*lease{}, map[string]int64{}
 	now := s.clock().UTC()
 	return s.store.View(ctx, func(tx *store.Tx) error {
-		rows, err := tx.Query(`SELECT id, node_id, app_id FROM log_leases`)
+		rows, err := tx.Query(`SELECT id, node_id, app_id, app, services FROM log_leases`)
 		if err != nil {
 			return fmt.Errorf("read log leases: %w", err)
 		}
@@ -29,7 +29,7 @@ func (s *Service) Start(ctx context.Context) error {
 				idleSince: now,
 				stored:    true,
 			}
-			if err := row.Scan(&l.ID, &l.node, &l.AppID); err != nil {
+			if err := row.Scan(&l.ID, &l.node, &l.AppID, &l.App, store.JSON(&l.Services)); err != nil {
 				return nil, err
 			}
 			s.leases[l.ID] = l
@@ -54,8 +54,8 @@ func (s *Service) Sweep(ctx context.Context) error {
 	err := s.store.Update(ctx, func(tx *store.Tx) error {
 		for _, l := range added {
 			_, err := tx.Exec(`
-				INSERT INTO log_leases (id, node_id, app_id) VALUES ($1, $2, $3)
-				ON CONFLICT (id) DO NOTHING`, l.ID, l.node, l.AppID)
+				INSERT INTO log_leases (id, node_id, app_id, app, services) VALUES ($1, $2, $3, $4, $5)
+				ON CONFLICT (id) DO NOTHING`, l.ID, l.node, l.AppID, l.App, store.JSON(l.Services))
 			if err != nil {
 				return fmt.Errorf("store log lease: %w", err)
 			}

@@ -42,8 +42,8 @@ type reader struct {
 
 // Read handles [api.GetAppLogs], streaming text, NDJSON or server-sent events
 // according to the Accept header. It returns an error only before the response
-// has started: [api.NotFound] for an unknown app or node, [api.NodeInactive],
-// or [api.Unavailable] if there are too many readers.
+// has started: [api.NotFound] for an unknown app, service or node,
+// [api.NodeInactive], or [api.Unavailable] if there are too many readers.
 func (s *Service) Read(w http.ResponseWriter, httpReq *http.Request, req api.AppLogsRequest) error {
 	r := &reader{
 		Service:   s,
@@ -133,8 +133,17 @@ func (r *reader) subscribeAll(ctx context.Context) error {
 
 func (r *reader) sourceNodes(ctx context.Context) (nodes []node.Row, err error) {
 	err = r.store.View(ctx, func(tx *store.Tx) error {
-		if r.app, nodes, err = app.LogSources(tx, r.req.App); err != nil || r.req.Node == "" {
+		// A stream continues if one of its services is removed later.
+		var services []string
+		if r.app.ID == "" {
+			services = r.req.Services()
+		}
+		found, sources, err := app.LogSources(tx, r.req.App, services)
+		if err != nil {
 			return err
+		}
+		if r.app, nodes = found, sources; r.req.Node == "" {
+			return nil
 		}
 		n, err := node.Find(tx, r.req.Node)
 		if err == nil && n.Status != api.StatusActive {
@@ -149,7 +158,8 @@ func (r *reader) sourceNodes(ctx context.Context) (nodes []node.Row, err error) 
 // subscribe requests a node's logs. It starts following before it requests
 // history, so that no line falls between the two.
 func (r *reader) subscribe(n node.Row) error {
-	history := api.LogLease{AppID: r.app.ID}
+	services := slices.Compact(slices.Sorted(slices.Values(r.req.Services())))
+	history := api.LogLease{AppID: r.app.ID, App: r.app.Name, Services: services}
 	var err error
 	if history.Tail, err = r.req.TailLines(); err != nil {
 		return err
@@ -165,23 +175,23 @@ func (r *reader) subscribe(n node.Row) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.req.Follow {
-		sub.follow = r.followLease(n.ID, r.app.ID)
+		sub.follow = r.followLease(n.ID, r.app, services)
 		sub.follow.subs[sub] = true
 	}
 	r.requestHistory(sub, history)
 	return nil
 }
 
-// followLease returns the shared follow lease for an app on a node, creating it
-// if necessary.
-func (s *Service) followLease(node, app string) *lease {
+// followLease returns the shared follow lease for services of an app on a node,
+// creating it if necessary.
+func (s *Service) followLease(node string, a api.App, services []string) *lease {
 	for _, l := range s.leases {
-		if l.Follow && l.node == node && l.AppID == app {
+		if l.Follow && l.node == node && l.AppID == a.ID && slices.Equal(l.Services, services) {
 			return l
 		}
 	}
 	now := s.clock().UTC()
-	return s.addLease(node, api.LogLease{AppID: app, Follow: true, Since: &now})
+	return s.addLease(node, api.LogLease{AppID: a.ID, App: a.Name, Services: services, Follow: true, Since: &now})
 }
 
 // close releases the reader's history leases and unsubscribes from its follow
@@ -218,13 +228,27 @@ func (r *reader) write(out *stream.Writer) (done bool, err error) {
 		lines = append(lines, sub.drain()...)
 	}
 	r.mu.Unlock()
-	multiNode := r.req.Node == "" && (r.app.Placement.Node == "" || len(r.subs) > 1)
+	show := r.prefix()
 	for _, l := range lines {
-		if err := r.format.write(out, l, multiNode); err != nil {
+		if err := r.format.write(out, l, show); err != nil {
 			return done, err
 		}
 	}
 	return done, nil
+}
+
+// prefix returns the parts needed to tell the reader's sources apart.
+func (r *reader) prefix() prefix {
+	services, instances := r.req.Services(), 0
+	for name, service := range r.app.Spec.Services {
+		if services == nil || slices.Contains(services, name) {
+			instances += service.ReplicaCount()
+		}
+	}
+	return prefix{
+		node:     r.req.Node == "" && (r.app.Placement.Node == "" || len(r.subs) > 1),
+		instance: instances > 1,
+	}
 }
 
 // checkNodes adds a note for each node that is not sending logs. Unless the

@@ -31,7 +31,7 @@ type subscription struct {
 	ready        buffer               // lines for the reader
 	held         buffer               // live lines held until history is complete
 	overflowed   bool                 // the held buffer overflowed; refetch its lines as history
-	historyEnd   map[string]time.Time // last history timestamp by deployment, for deduplication
+	historyEnd   map[string]time.Time // last history timestamp by instance, for deduplication
 	dropped      int                  // lines dropped since the last read
 	lastNote     string
 	lastActivity time.Time // when the node last sent something
@@ -61,7 +61,10 @@ func (sub *subscription) receive(from *lease, post api.PostLogRequest) {
 	sub.lastActivity = time.Now()
 	lines := make([]api.AppLogLine, len(post.Lines))
 	for i := range post.Lines {
-		lines[i] = api.AppLogLine{Node: sub.node.Name, DeploymentID: post.DeploymentID, LogLine: &post.Lines[i]}
+		lines[i] = api.AppLogLine{
+			Node: sub.node.Name, InstanceID: post.InstanceID, Service: post.Service, Replica: post.Replica,
+			LogLine: &post.Lines[i],
+		}
 	}
 	switch {
 	case from == sub.history:
@@ -81,15 +84,15 @@ func (sub *subscription) receive(from *lease, post api.PostLogRequest) {
 	sub.wake()
 }
 
-// dedupe drops live lines that history already delivered. It stops filtering a
-// deployment at its first newer line, so that a later clock change hides
+// dedupe drops live lines that history already delivered. It stops filtering an
+// instance at its first newer line, so that a later clock change hides
 // nothing.
 func (sub *subscription) dedupe(lines []api.AppLogLine) (rest []api.AppLogLine) {
 	for _, l := range lines {
-		if last, ok := sub.historyEnd[l.DeploymentID]; ok && !l.At.After(last) {
+		if last, ok := sub.historyEnd[l.InstanceID]; ok && !l.At.After(last) {
 			continue
 		}
-		delete(sub.historyEnd, l.DeploymentID)
+		delete(sub.historyEnd, l.InstanceID)
 		rest = append(rest, l)
 	}
 	return rest
@@ -136,7 +139,10 @@ func (s *Service) finishHistory(sub *subscription) {
 	sub.history = nil
 	if sub.overflowed {
 		sub.held, sub.overflowed = buffer{}, false
-		s.requestHistory(sub, api.LogLease{AppID: history.AppID, Since: &sub.startedAt, After: history.After})
+		s.requestHistory(sub, api.LogLease{
+			AppID: history.AppID, App: history.App, Services: history.Services,
+			Since: &sub.startedAt, After: history.After,
+		})
 		return
 	}
 	sub.historyEnd = history.After

@@ -64,12 +64,20 @@ var (
 		"Used space on the file system that holds the agent's state directory.", "node")
 )
 
-// Per-app metrics, reported for each active node.
+// App metrics. Those with a node label are reported for active nodes.
 var (
+	AppState = gauge("beckon_app_state",
+		"Always 1, labeled with the overall state of the app.", "app", "state")
+	AppReady = gauge("beckon_app_instances_ready",
+		"Ready instances of the service. Zero if the node is offline.", "app", "node", "service")
+	AppDesired = gauge("beckon_app_instances_desired",
+		"Instances of the service, excluding completed and stopped ones.", "app", "node", "service")
 	AppCPU = gauge("beckon_app_cpu_cores",
-		"CPU usage of the app on the node, in cores.", "app", "node")
+		"CPU usage of the instance, in cores.", "app", "node", "service", "replica")
 	AppMemory = gauge("beckon_app_memory_bytes",
-		"Memory usage of the app on the node.", "app", "node")
+		"Memory usage of the instance.", "app", "node", "service", "replica")
 	AppRestarts = counter("beckon_app_restarts_total",
-		"Automatic restarts of the app's instance since it was created.", "app", "node")
+		"Automatic restarts of the instance since it was created.", "app", "node", "service", "replica")
+	AppVolumes = gauge("beckon_app_volume_bytes",
+		"Total size of the app's volumes on the node, even if the app was removed.", "app", "node")
 )

@@ -182,7 +182,7 @@ func (a *Agent) SendStop(t testing.TB) api.SendCommandResponse {
 func (a *Agent) Send(t testing.TB, req api.SendCommandRequest) api.SendCommandResponse {
 	t.Helper()
 	req.Node = a.ID
-	res, err := a.Commands.Send(t.Context(), req)
+	res, err := a.Commands.Send(Admin(t), req)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -28,6 +28,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/presence"
+	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/trace"
@@ -106,17 +107,21 @@ func New(cfg Config) (*Services, error) {
 	}
 	s.Images = image.New(images)
 
-	appObserver := app.NewCommandObserver(s.Secrets)
+	apps := app.Config{
+		Store: st, Nodes: s.Nodes, Revisions: revision.NewStore(cfg.Vault),
+		Secrets: s.Secrets, Files: s.Files, Images: s.Images,
+	}
+	appHooks := app.NewCommandHooks(apps)
 	var err error
 	s.Commands, err = command.New(command.Config{
 		Store: st, Hub: hub, Authority: authority, Nodes: s.Nodes, Tracer: cfg.Tracer,
-		Secrets:   appObserver,
-		Observers: []command.Observer{appObserver, command.DiagnosticsObserver{}},
+		Secrets: appHooks, Authorizer: appHooks,
+		Observers: []command.Observer{appHooks, command.DiagnosticsObserver{}},
 	})
 	if err != nil {
 		return nil, err
 	}
-	s.Apps = app.New(st, s.Nodes, s.Commands, s.Secrets)
+	s.Apps = app.New(apps, s.Commands)
 	s.Logs = logs.New(st, hub, s.Nodes, cfg.Clock, cfg.Log, cfg.Stopping)
 
 	s.Heartbeats = heartbeat.New(heartbeat.Config{

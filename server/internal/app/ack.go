@@ -1,0 +1,145 @@
+package app
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/api/seal"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/revision"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// SealSecrets implements [command.SecretSealer]. It returns the confidential
+// input of a deploy command, encrypted for the calling agent. See PROTOCOL.md,
+// "Acknowledgement".
+func (h *CommandHooks) SealSecrets(tx *store.Tx, c command.Command, to auth.Caller) (res api.AckResponse, err error) {
+	if c.Kind != api.Deploy.Name() {
+		return res, nil
+	}
+	p, err := decodePayload[api.DeployPayload](c.Payload)
+	if err != nil {
+		return res, err
+	}
+	secrets, versions, err := h.commandSecrets(tx, c, p)
+	if err != nil {
+		return res, err
+	}
+	if len(secrets.Revision)+len(secrets.Registries)+len(secrets.FileKeys)+len(versions) == 0 {
+		return res, nil
+	}
+	key, err := node.EncryptionKey(tx, to.Node, to.Key)
+	if errors.Is(err, api.NoEncryptionKey) && !to.Signed && len(versions) == 0 {
+		secrets.Registries = nil
+		return api.AckResponse{Secrets: &secrets}, nil
+	}
+	if err != nil {
+		return res, err
+	}
+	if secrets.Sets, err = h.cfg.Secrets.Deliver(tx, to, p.App, c.ID, versions); err != nil {
+		return res, err
+	}
+	plaintext, err := json.Marshal(secrets)
+	if err != nil {
+		return res, fmt.Errorf("encode command secrets: %w", err)
+	}
+	if len(plaintext) > maxCommandSecrets {
+		return res, ackTooLarge(p.App, len(plaintext))
+	}
+	res.Sealed, err = seal.Seal(key, seal.CommandInfo(to.Node, c.ID), plaintext)
+	return res, err
+}
+
+// commandSecrets returns everything that a deploy needs except its secret sets,
+// and the versions of those.
+func (h *CommandHooks) commandSecrets(
+	tx *store.Tx, c command.Command, p api.DeployPayload,
+) (secrets api.CommandSecrets, versions map[string]int64, err error) {
+	if p.RevisionSHA256 == "" {
+		versions = map[string]int64{}
+		for _, name := range p.Spec.SecretSets() {
+			versions[name] = 0 // a raw command gets the current version
+		}
+		secrets, err = h.cfg.specSecrets(tx, p.Spec)
+		return secrets, versions, err
+	}
+	d, err := commandDeployment(tx, c, p.DeploymentID)
+	if err != nil {
+		return secrets, nil, err
+	}
+	r, err := revision.Get(tx, d.RevisionID)
+	if err != nil {
+		return secrets, nil, err
+	}
+	secrets, err = h.cfg.revisionSecrets(tx, r, d.ID)
+	return secrets, r.Secrets, err
+}
+
+// specSecrets returns the registry credentials and file keys for a spec.
+func (c Config) specSecrets(tx *store.Tx, spec api.AppSpec) (secrets api.CommandSecrets, err error) {
+	secrets.FileKeys = map[string]string{}
+	for _, archive := range spec.Archives() {
+		// Only a raw command can refer to a missing file. Its download will fail.
+		key, err := c.Files.Key(tx, archive.FileID)
+		if ignoreNotFound(err) != nil {
+			return secrets, err
+		}
+		if key != "" {
+			secrets.FileKeys[archive.FileID] = key
+		}
+	}
+	secrets.Registries, err = c.Images.Credentials(tx, spec)
+	return secrets, err
+}
+
+// revisionSecrets is like specSecrets, and adds the spec and the recovery data.
+func (c Config) revisionSecrets(
+	tx *store.Tx, r revision.Revision, deploymentID string,
+) (secrets api.CommandSecrets, err error) {
+	content, spec, err := c.Revisions.Content(tx, r.ID)
+	if err != nil {
+		return secrets, err
+	}
+	if secrets, err = c.specSecrets(tx, spec); err != nil {
+		return secrets, err
+	}
+	recovery := revision.Recovery{Revision: r, Spec: spec}
+	err = tx.QueryRow(`SELECT placement FROM apps WHERE id = $1`, r.AppID).Scan(store.JSON(&recovery.Placement))
+	if err != nil {
+		return secrets, fmt.Errorf("read placement: %w", err)
+	}
+	secrets.Revision = content
+	secrets.RecoveryData, err = c.Revisions.SealRecovery(tx, deploymentID, recovery)
+	return secrets, err
+}
+
+// maxCommandSecrets is the largest encoded [api.CommandSecrets], in bytes, that
+// fits in a response after encryption and base64 encoding.
+const maxCommandSecrets = (api.MaxBody - 4<<10) / 4 * 3
+
+// checkAckSize returns [api.SecretsTooLarge] if r could not be delivered.
+func (c Config) checkAckSize(tx *store.Tx, r revision.Revision) error {
+	secrets, err := c.revisionSecrets(tx, r, "")
+	if err != nil {
+		return err
+	}
+	encoded, err := json.Marshal(secrets)
+	if err != nil {
+		return fmt.Errorf("encode command secrets: %w", err)
+	}
+	size, err := c.Secrets.Size(tx, r.Secrets)
+	if size += len(encoded) + len(`,"sets":[]`); err == nil && size > maxCommandSecrets {
+		return ackTooLarge(r.App, size)
+	}
+	return err
+}
+
+func ackTooLarge(appName string, size int) error {
+	return api.Errorf(api.SecretsTooLarge,
+		"the spec and secret sets of %s take %d KiB to deliver, and the limit is %d KiB; "+
+			"move large values into mounted files", appName, (size+1023)>>10, maxCommandSecrets>>10)
+}

@@ -1,0 +1,143 @@
+package app
+
+import (
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// requireAdmin returns [api.InsufficientScope], with the given reason, unless
+// the caller is an admin.
+func requireAdmin(tx *store.Tx, format string, args ...any) error {
+	if auth.HasScope(tx.CallerContext(), api.ScopeAdmin) {
+		return nil
+	}
+	return api.Errorf(api.InsufficientScope, "%s; use a token with the admin scope",
+		fmt.Sprintf(format, args...))
+}
+
+// authorizeChange checks that the caller may change an app or read its values.
+func authorizeChange(tx *store.Tx, a record) error {
+	if !a.HostAccess {
+		return nil
+	}
+	return requireAdmin(tx, "app %s has host access", a.Name)
+}
+
+// authorizeSpec checks that the caller may deploy spec.
+func authorizeSpec(tx *store.Tx, spec api.AppSpec) error {
+	paths := spec.HostAccess()
+	if len(paths) == 0 {
+		return nil
+	}
+	return requireAdmin(tx, "these settings need host access: %s", strings.Join(paths, ", "))
+}
+
+// authorizeLeftovers checks that the caller may take over or delete the volumes
+// and orphans that a node has under an app's name. They can belong to an app
+// with host access that no longer exists. An empty node ID means every node.
+func authorizeLeftovers(tx *store.Tx, appName, nodeID string) error {
+	if auth.HasScope(tx.CallerContext(), api.ScopeAdmin) {
+		return nil
+	}
+	var filter store.Filter
+	filter.Add("app = ?", appName)
+	filter.Add("node_id = ?", nodeID)
+	clause, args := filter.Clause("AND host_access")
+	var nodeName string
+	err := tx.QueryRow(`
+		SELECT name FROM nodes
+		WHERE id IN (SELECT node_id FROM volumes `+clause+` UNION SELECT node_id FROM orphans `+clause+`)
+		LIMIT 1`, args...).Scan(&nodeName)
+	if errors.Is(err, sql.ErrNoRows) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("check for host access: %w", err)
+	}
+	return requireAdmin(tx,
+		"node %s has volumes or an orphan from a deployment of %s that may have had host access",
+		nodeName, appName)
+}
+
+// commandTarget holds the payload fields that identify an app.
+type commandTarget struct {
+	AppID string `json:"app_id"`
+	App   string `json:"app"`
+}
+
+// AuthorizeCommand applies the rules of the app endpoints to a raw command or a
+// batch. It implements [command.Authorizer].
+func (h *CommandHooks) AuthorizeCommand(tx *store.Tx, kind api.AnyKind, payload json.RawMessage) error {
+	if !slices.ContainsFunc(h.Kinds(), func(k api.AnyKind) bool { return k.Name() == kind.Name() }) {
+		return nil
+	}
+	if err := kind.Check(payload); err != nil {
+		return err
+	}
+	target, err := decodePayload[commandTarget](string(payload))
+	if err != nil {
+		return api.Errorf(api.Invalid, "payload: app and app_id must be strings").WithCause(err)
+	}
+	a, err := lookup(tx, target.App)
+	if err != nil {
+		return err
+	}
+	if target.AppID != "" && target.AppID != a.ID {
+		others, err := queryApps(tx, `WHERE id = $1`, target.AppID)
+		if err != nil {
+			return err
+		}
+		if a.ID != "" || len(others) > 0 {
+			return api.Errorf(api.Invalid, "app_id %q is not the ID of app %s", target.AppID, target.App)
+		}
+	}
+	switch kind.Name() {
+	case api.Deploy.Name():
+		return h.authorizeRawDeploy(tx, payload)
+	case api.Remove.Name(), api.RemoveVolume.Name():
+		if err := authorizeChange(tx, a); err != nil {
+			return err
+		}
+		return authorizeLeftovers(tx, a.Name, "")
+	}
+	return nil
+}
+
+func (h *CommandHooks) authorizeRawDeploy(tx *store.Tx, payload json.RawMessage) error {
+	if err := requireAdmin(tx, "a raw deploy command bypasses the app's revisions"); err != nil {
+		return err
+	}
+	p, err := decodePayload[api.DeployPayload](string(payload))
+	if err != nil {
+		return err
+	}
+	if p.RevisionSHA256 != "" {
+		return api.Errorf(api.Invalid, "a raw deploy must have a complete spec and no revision_sha256")
+	}
+	auditSpec(tx, "raw deploy of "+p.App, p.Spec, nil)
+	return h.cfg.Secrets.CheckSets(tx, p.App, p.Spec.SecretSets())
+}
+
+// auditSpec adds the privileges that a spec uses to the request's audit entry.
+func auditSpec(tx *store.Tx, subject string, spec api.AppSpec, versions map[string]int64) {
+	if sets := spec.SecretSets(); len(sets) > 0 {
+		for i, name := range sets {
+			if versions[name] > 0 {
+				sets[i] = fmt.Sprintf("%s v%d", name, versions[name])
+			}
+		}
+		subject += " (secret sets: " + strings.Join(sets, ", ") + ")"
+	}
+	if paths := spec.HostAccess(); len(paths) > 0 {
+		subject += " (host access: " + strings.Join(paths, ", ") + ")"
+	}
+	tx.Note(subject)
+}

@@ -1,0 +1,92 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/deployment"
+	"github.com/beckon-fleet/beckon/server/internal/revision"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// UpdateEnv implements [api.UpdateAppEnv]. It builds on the newest revision that
+// has not failed. It returns [api.Invalid] if the app has undeployed changes,
+// which it would otherwise have to either deploy or discard.
+func (s *Service) UpdateEnv(ctx context.Context, req api.UpdateAppEnvRequest) (api.DeployAppResponse, error) {
+	return s.deploy(ctx, req.WriteOptions, func(tx *store.Tx) (draft, error) {
+		a, history, err := findWithHistory(tx, req.App)
+		if err != nil {
+			return draft{}, err
+		}
+		if a.undeployed || len(history) == 0 {
+			return draft{}, cmp.Or[error](authorizeChange(tx, a), api.Errorf(api.Invalid,
+				"app %s has changes that are not deployed; run `beckon deploy %[1]s` first", a.Name))
+		}
+		base, warnings, err := envBase(tx, a, history)
+		if err != nil {
+			return draft{}, err
+		}
+		d, err := s.draftRevision(tx, a, base)
+		if err != nil {
+			return d, err
+		}
+		d.warnings, d.redefined = warnings, true
+		return d, editEnv(a.Name, d.Spec, req)
+	})
+}
+
+// envBase returns the newest revision that has succeeded or still may. If all
+// have failed, it returns the latest, because the variable may be the fix.
+func envBase(
+	tx *store.Tx, a record, history revision.History,
+) (base revision.Revision, warnings []string, err error) {
+	inUse, err := deployment.RevisionsInUse(tx, a.Name)
+	if err != nil {
+		return base, nil, err
+	}
+	base, ok := history.Newest(func(r revision.Revision) bool {
+		return r.Succeeded || slices.Contains(inUse, r.ID)
+	})
+	if latest := history[0]; !ok {
+		base = latest
+	} else if base.ID != latest.ID {
+		warnings = append(warnings, fmt.Sprintf(
+			"revision %d failed, so its changes are left out and this one is based on revision %d",
+			latest.Number, base.Number))
+	}
+	counts, err := deployment.CountForRevision(tx, base.ID)
+	if failed := counts[api.DeploymentFailed]; failed > 0 {
+		warnings = append(warnings, fmt.Sprintf(
+			"this change is based on revision %d, which failed on %d of its nodes", base.Number, failed))
+	}
+	return base, warnings, err
+}
+
+func editEnv(appName string, spec api.AppSpec, req api.UpdateAppEnvRequest) error {
+	names := spec.ServiceNames()
+	if req.Service == "" && len(names) > 1 {
+		return api.Errorf(api.Invalid, "app %s has several services; specify one of %s",
+			appName, strings.Join(names, ", "))
+	}
+	name := cmp.Or(req.Service, names[0])
+	if err := checkServices(appName, []string{name}, names); err != nil {
+		return err
+	}
+	service, env := spec.Services[name], map[string]string{}
+	maps.Copy(env, service.Env)
+	for _, key := range req.Unset {
+		if _, ok := service.Env[key]; !ok {
+			return api.Errorf(api.NotFound, "service %s has no variable %q", name, key)
+		}
+		delete(env, key)
+	}
+	maps.Copy(env, req.Set)
+	service.Env = env
+	spec.Services[name] = service
+	return spec.Validate()
+}

@@ -1,0 +1,76 @@
+package app
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// Start implements [api.StartApp].
+func (s *Service) Start(ctx context.Context, req api.ChangeAppRequest) (api.AppCommands, error) {
+	return s.changeServices(ctx, api.Start, req)
+}
+
+// Stop implements [api.StopApp].
+func (s *Service) Stop(ctx context.Context, req api.ChangeAppRequest) (api.AppCommands, error) {
+	return s.changeServices(ctx, api.Stop, req)
+}
+
+// Restart implements [api.RestartApp].
+func (s *Service) Restart(ctx context.Context, req api.ChangeAppRequest) (api.AppCommands, error) {
+	return s.changeServices(ctx, api.Restart, req)
+}
+
+// changeServices queues a command for each node that has any of the requested
+// services. Nodes that run different revisions can have different services.
+func (s *Service) changeServices(
+	ctx context.Context, kind api.Kind[api.ServicesPayload, api.DeploymentReport], req api.ChangeAppRequest,
+) (api.AppCommands, error) {
+	return s.queueAndWait(ctx, req.WriteOptions, func(tx *store.Tx) (ids []string, err error) {
+		a, err := find(tx, req.App)
+		if err != nil {
+			return nil, err
+		}
+		deployed, err := servicesByNode(tx, a.Name)
+		if err != nil {
+			return nil, err
+		}
+		if req.Node != "" {
+			n, err := node.Find(tx, req.Node)
+			if err != nil {
+				return nil, err
+			}
+			maps.DeleteFunc(deployed, func(id string, _ []string) bool { return id != n.ID })
+			if len(deployed) == 0 {
+				return nil, api.Errorf(api.NotFound, "app %s is not deployed on node %s", a.Name, n.Name)
+			}
+		}
+		if err := checkServices(a.Name, req.Services, slices.Collect(maps.Values(deployed))...); err != nil {
+			return nil, err
+		}
+		nodes, err := loadNodes(tx, slices.Collect(maps.Keys(deployed)))
+		if err != nil {
+			return nil, err
+		}
+		for _, n := range nodes {
+			p := api.ServicesPayload{AppID: a.ID, App: a.Name}
+			p.Services = slices.DeleteFunc(slices.Clone(req.Services), func(name string) bool {
+				return !slices.Contains(deployed[n.ID], name)
+			})
+			if len(req.Services) > 0 && len(p.Services) == 0 {
+				continue
+			}
+			id, err := command.Enqueue(tx, s.commands, n, kind, p)
+			if err != nil {
+				return nil, err
+			}
+			ids = append(ids, id)
+		}
+		return ids, nil
+	})
+}

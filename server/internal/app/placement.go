@@ -1,0 +1,113 @@
+package app
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/deployment"
+	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+func hasPlacement(p api.Placement) bool { return p.Node != "" || len(p.Labels) > 0 }
+
+// choosePlacement returns the requested placement, or else the stored one, or
+// else the only active node.
+func choosePlacement(tx *store.Tx, requested, stored api.Placement) (api.Placement, error) {
+	switch {
+	case requested.Node != "":
+		_, err := node.Find(tx, requested.Node)
+		return requested, err
+	case hasPlacement(requested):
+		return requested, nil
+	case hasPlacement(stored):
+		return stored, nil
+	}
+	nodes, err := node.ListActive(tx)
+	switch {
+	case err != nil:
+		return requested, err
+	case len(nodes) == 0:
+		return requested, api.Errorf(api.NoNodeMatches, "there are no active nodes; join one first")
+	case len(nodes) > 1:
+		return requested, api.Errorf(api.Invalid,
+			"there are %d active nodes; specify a node or labels (--node or --label)", len(nodes))
+	}
+	return api.Placement{Node: nodes[0].Name}, nil
+}
+
+// selectNodes returns the nodes that a placement selects now, sorted by name.
+func selectNodes(tx *store.Tx, p api.Placement) ([]node.Row, error) {
+	if p.Node != "" {
+		n, err := node.Find(tx, p.Node)
+		return []node.Row{n}, err
+	}
+	nodes, err := node.ListActive(tx)
+	nodes = slices.DeleteFunc(nodes, func(n node.Row) bool { return !n.HasLabels(p.Labels) })
+	if err == nil && len(nodes) == 0 {
+		err = api.Errorf(api.NoNodeMatches, "no active node has all of the labels %s", p.Labels)
+	}
+	return nodes, err
+}
+
+// loadNodes returns the nodes with the given IDs, sorted and without duplicates.
+func loadNodes(tx *store.Tx, ids []string) (nodes []node.Row, err error) {
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
+		n, err := node.Find(tx, id)
+		if err != nil {
+			return nil, err
+		}
+		nodes = append(nodes, n)
+	}
+	return nodes, nil
+}
+
+// servicesByNode returns the active nodes that have an app or are deploying it.
+// It maps their IDs to the services that they may be running.
+func servicesByNode(tx *store.Tx, appName string) (map[string][]string, error) {
+	active, err := deployment.Active(tx, appName, "")
+	services := map[string][]string{}
+	for _, d := range active {
+		services[d.NodeID] = append(services[d.NodeID], d.Services...)
+	}
+	return services, err
+}
+
+// checkServices returns [api.NotFound] unless each requested service is known.
+func checkServices(appName string, requested []string, known ...[]string) error {
+	names := slices.Compact(slices.Sorted(slices.Values(slices.Concat(known...))))
+	for _, name := range requested {
+		if !slices.Contains(names, name) {
+			return api.Errorf(api.NotFound, "app %s has no service %q (available: %s)",
+				appName, name, cmp.Or(strings.Join(names, ", "), "none"))
+		}
+	}
+	return nil
+}
+
+// LogSources returns an app and the active nodes that may have logs for it:
+// those that have the app, and those that tried to deploy its latest revision.
+// It returns [api.NotFound] if the app or one of the services is unknown.
+func LogSources(tx *store.Tx, ref string, services []string) (api.App, []node.Row, error) {
+	a, err := find(tx, ref)
+	if err != nil {
+		return a.App, nil, err
+	}
+	deployed, err := servicesByNode(tx, a.Name)
+	if err != nil {
+		return a.App, nil, err
+	}
+	known := append(slices.Collect(maps.Values(deployed)), a.Spec.ServiceNames())
+	if err := checkServices(a.Name, services, known...); err != nil {
+		return a.App, nil, err
+	}
+	ids, err := deployment.StartedNodes(tx, a.ID, a.Revision)
+	if err != nil {
+		return a.App, nil, err
+	}
+	nodes, err := loadNodes(tx, slices.AppendSeq(ids, maps.Keys(deployed)))
+	return a.App, nodes, err
+}

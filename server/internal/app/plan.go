@@ -1,0 +1,134 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/deployment"
+	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/plan"
+	"github.com/beckon-fleet/beckon/server/internal/revision"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// errDryRun rolls back the transaction of a plan.
+var errDryRun = errors.New("dry run")
+
+// Plan implements [api.PlanApp]. It runs the same code as a deploy or rollback,
+// in a transaction that is never committed.
+func (s *Service) Plan(ctx context.Context, req api.PlanAppRequest) (res api.Plan, err error) {
+	var prepare drafter
+	if req.RollbackTo != nil {
+		prepare = s.rollbackDrafter(api.RollbackAppRequest{App: req.App, Revision: *req.RollbackTo})
+	} else {
+		prepare, err = s.deployDrafter(ctx, api.DeployAppRequest{App: req.App, AppDefinition: req.AppDefinition})
+	}
+	if err != nil {
+		return res, err
+	}
+	err = s.cfg.Store.Update(store.WithoutHooks(ctx), func(tx *store.Tx) error {
+		rel, err := s.createRelease(tx, prepare)
+		res = rel.plan
+		return cmp.Or(err, errDryRun)
+	})
+	if !errors.Is(err, errDryRun) {
+		return api.Plan{}, err
+	}
+	return res, nil
+}
+
+// buildPlan compares a draft with what the selected nodes run now.
+func (s *Service) buildPlan(tx *store.Tx, d draft, nodes []node.Row) (p api.Plan, err error) {
+	active, err := deployment.Active(tx, d.app.Name, "")
+	if err != nil {
+		return p, err
+	}
+	present, unselected := map[string]deployment.Row{}, map[string]string{} // by node ID
+	for _, row := range active {
+		unselected[row.NodeID] = row.Node
+		if row.Present() && !deployment.Live(present[row.NodeID].State) {
+			present[row.NodeID] = row
+		}
+	}
+	var names []string
+	instances := map[string][]api.Instance{} // by revision ID, or "" for none
+	for _, n := range nodes {
+		row := present[n.ID]
+		instances[row.RevisionID] = append(instances[row.RevisionID], row.Instances...)
+		names = append(names, n.Name)
+		delete(unselected, n.ID)
+	}
+	var current []plan.Current
+	for _, id := range slices.Backward(slices.Sorted(maps.Keys(instances))) {
+		c := plan.Current{Instances: instances[id]}
+		r, err := revision.Get(tx, id)
+		if err == nil {
+			c.Snapshot, err = s.snapshot(tx, r)
+		}
+		if ignoreNotFound(err) != nil {
+			return p, err
+		}
+		current = append(current, c)
+	}
+	if p, err = plan.Build(current, d.Snapshot); err != nil {
+		return p, err
+	}
+	p.Nodes, p.NodeCount = names[:min(len(names), api.MaxPage)], len(names)
+	p.RestoredRevision, p.Warnings = d.restored, append(d.warnings, p.Warnings...)
+	if len(unselected) > 0 {
+		p.Warnings = append(p.Warnings, "the app stays at its current revision on nodes that the "+
+			"placement no longer selects: "+abbreviate(slices.Sorted(maps.Values(unselected))))
+	}
+	if d.imagesFrom != "" {
+		err = planPinnedImages(tx, &p, d.imagesFrom, nodes, present)
+	}
+	return p, err
+}
+
+// planPinnedImages refines the plan for a revision in which each node reuses the
+// images that it had for an earlier one.
+func planPinnedImages(
+	tx *store.Tx, p *api.Plan, revisionID string, nodes []node.Row, present map[string]deployment.Row,
+) error {
+	unpinned := map[string][]string{} // node names by service
+	for _, n := range nodes {
+		pins, err := deployment.Images(tx, revisionID, n.ID)
+		if err != nil {
+			return err
+		}
+		for i := range p.Services {
+			service := &p.Services[i]
+			pin, running := pins[service.Name], present[n.ID].Images[service.Name]
+			if service.ResolvedOnNode && pin == (api.NodeImage{}) {
+				unpinned[service.Name] = append(unpinned[service.Name], n.Name)
+			}
+			if pin.ID != "" && running.ID != "" && pin.ID != running.ID && service.Action != api.ServiceReplace {
+				service.Action, service.Downtime = api.ServiceReplace, !service.Job
+			}
+		}
+	}
+	for i, service := range p.Services {
+		names := unpinned[service.Name]
+		p.Services[i].ResolvedOnNode = len(names) > 0
+		if len(names) > 0 {
+			p.Warnings = append(p.Warnings, fmt.Sprintf(
+				"service %s has no recorded image on %s, so %s will be resolved again",
+				service.Name, abbreviate(names), service.Image))
+		}
+	}
+	return nil
+}
+
+func abbreviate(names []string) string {
+	const limit = 5
+	if len(names) <= limit {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
+}

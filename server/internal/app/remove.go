@@ -1,0 +1,140 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/deployment"
+	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/revision"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/volume"
+)
+
+// Delete implements [api.DeleteApp]. With req.Volumes, it also accepts the name
+// of a removed app that still has volumes.
+func (s *Service) Delete(ctx context.Context, req api.DeleteAppRequest) (api.AppCommands, error) {
+	return s.queueAndWait(ctx, req.WriteOptions, func(tx *store.Tx) (ids []string, err error) {
+		a, err := lookup(tx, req.App)
+		if err := cmp.Or(err, authorizeChange(tx, a)); err != nil {
+			return nil, err
+		}
+		nodes, err := removalNodes(tx, a, req.Volumes)
+		if err != nil {
+			return nil, err
+		}
+		if a.ID == "" && len(nodes) == 0 {
+			return nil, appNotFound(req.App)
+		}
+		if req.Volumes {
+			tx.Note("delete all volumes of " + a.Name)
+		}
+		// Agents find the app by name, so any ID will do for a removed one.
+		p := api.RemovePayload{AppID: cmp.Or(a.ID, tx.NewID("app")), App: a.Name, Volumes: req.Volumes}
+		for _, n := range nodes {
+			if err := authorizeLeftovers(tx, a.Name, n.ID); err != nil {
+				return nil, err
+			}
+			id, err := command.Enqueue(tx, s.commands, n, api.Remove, p)
+			if err != nil {
+				return nil, err
+			}
+			ids = append(ids, id)
+		}
+		if _, err := tx.Exec(`UPDATE apps SET removing = TRUE WHERE id = $1`, a.ID); err != nil {
+			return nil, fmt.Errorf("mark app for removal: %w", err)
+		}
+		return ids, finishRemoval(tx, a.Name)
+	})
+}
+
+// removalNodes returns the active nodes that may have something to remove.
+func removalNodes(tx *store.Tx, a record, withVolumes bool) ([]node.Row, error) {
+	deployed, err := servicesByNode(tx, a.Name)
+	if err != nil {
+		return nil, err
+	}
+	ids, minRevision := slices.Collect(maps.Keys(deployed)), a.Revision
+	if withVolumes {
+		holders, err := volume.Nodes(tx, a.Name)
+		if err != nil {
+			return nil, err
+		}
+		// Any past deploy may have created volumes that are not yet reported.
+		ids, minRevision = append(ids, holders...), 0
+	}
+	started, err := deployment.StartedNodes(tx, a.ID, minRevision)
+	if err != nil {
+		return nil, err
+	}
+	return loadNodes(tx, append(ids, started...))
+}
+
+// finishRemoval deletes an app that is being removed once no active node has it.
+// Its deployments remain as history.
+func finishRemoval(tx *store.Tx, appName string) error {
+	// Writing the row serializes the results of different nodes. Otherwise each
+	// of the last two could see the other as unfinished.
+	var a record
+	err := tx.QueryRow(`UPDATE apps SET removing = TRUE WHERE name = $1 AND removing RETURNING id, name`,
+		appName).Scan(&a.ID, &a.Name)
+	if errors.Is(err, sql.ErrNoRows) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("check app removal: %w", err)
+	}
+	if deployed, err := deployment.AnyActive(tx, appName); err != nil || deployed {
+		return err
+	}
+	if err := revision.DeleteAll(tx, a.ID); err != nil {
+		return err
+	}
+	if _, err := tx.Exec(`DELETE FROM apps WHERE id = $1`, a.ID); err != nil {
+		return fmt.Errorf("delete app: %w", err)
+	}
+	return a.recordEvent(tx, "app_removed", a.Name)
+}
+
+// DeleteVolume implements [api.DeleteVolume].
+func (s *Service) DeleteVolume(ctx context.Context, req api.DeleteVolumeRequest) (api.AppCommands, error) {
+	return s.queueAndWait(ctx, req.WriteOptions, func(tx *store.Tx) ([]string, error) {
+		v, err := volume.Get(tx, req.ID)
+		if err != nil {
+			return nil, err
+		}
+		_, n, err := findLeftoverOwner(tx, v.App, v.NodeID)
+		if err != nil {
+			return nil, err
+		}
+		if v.InUse {
+			return nil, api.Errorf(api.VolumeInUse,
+				"volume %q of %s is in use on %s; remove the app or deploy it without the mount first",
+				v.Key, v.App, v.Node)
+		}
+		tx.Note(fmt.Sprintf("delete volume %q of %s on %s", v.Key, v.App, v.Node))
+		p := api.RemoveVolumePayload{App: v.App, Key: v.Key}
+		id, err := command.Enqueue(tx, s.commands, n, api.RemoveVolume, p)
+		return []string{id}, err
+	})
+}
+
+// findLeftoverOwner returns the app and node of a volume or orphan, if the caller
+// may change it. The app need not exist.
+func findLeftoverOwner(tx *store.Tx, appName, nodeID string) (a record, n node.Row, err error) {
+	if a, err = findForChange(tx, appName, true); err != nil {
+		return a, n, err
+	}
+	if err := authorizeLeftovers(tx, appName, nodeID); err != nil {
+		return a, n, err
+	}
+	n, err = node.Find(tx, nodeID)
+	return a, n, err
+}

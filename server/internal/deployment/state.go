@@ -1,0 +1,202 @@
+package deployment
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/revision"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/volume"
+)
+
+// Create stores a waiting deployment of r. It uses the ID, NodeID, CommandID and
+// Images of d, and overwrites any history with the same ID.
+func Create(tx *store.Tx, r revision.Revision, d api.Deployment) error {
+	desired := 0
+	for name, service := range r.Redacted.Services {
+		if !r.Redacted.IsJob(name) {
+			desired += service.ReplicaCount()
+		}
+	}
+	if _, err := tx.Exec(`DELETE FROM deployments WHERE id = $1`, d.ID); err != nil {
+		return fmt.Errorf("overwrite deployment: %w", err)
+	}
+	_, err := tx.Exec(`
+		INSERT INTO deployments (id, node_id, command_id, images, app_id, app, revision, revision_id,
+			host_access, services, secrets, desired, created_at, updated_at, state, seq)
+		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $13, 'waiting',
+			COALESCE((SELECT seq FROM commands WHERE id = $3), 0))`,
+		d.ID, d.NodeID, d.CommandID, store.JSON(d.Images), r.AppID, r.App, r.Number, r.ID,
+		r.HostAccess, store.JSON(r.Redacted.ServiceNames()), store.JSON(r.Secrets), desired,
+		tx.Now.UnixMilli())
+	if err != nil {
+		return fmt.Errorf("store deployment: %w", err)
+	}
+	return nil
+}
+
+// Change is a new state for a deployment. Nil fields keep their stored values.
+type Change struct {
+	State     api.DeploymentState
+	Message   string
+	Instances []api.Instance
+	Images    map[string]api.NodeImage
+	Warnings  []string
+	Seq       int64 // of the command that caused the change, if any
+	Reported  bool  // the node initiated the change, so its events are rate limited
+}
+
+// Update applies a change and records an event if the state differs. When d
+// becomes live, it replaces the app's previous deployment on the node.
+func Update(tx *store.Tx, d Row, c Change) error {
+	next := d.with(c)
+	if reflect.DeepEqual(d, next) {
+		return nil
+	}
+	live := Live(c.State)
+	if live && !Live(d.State) {
+		if err := takeOver(tx, next, c.Reported); err != nil {
+			return err
+		}
+	}
+	ready, _ := countInstances(next.Instances)
+	_, err := tx.Exec(`
+		UPDATE deployments SET state = $2, message = $3, instances = $4, images = $5, warnings = $6,
+			seq = $7, ready = $8, desired = $9, ran = ran OR $10, started = started OR $11,
+			updated_at = CASE WHEN state = $2 THEN updated_at ELSE $12 END
+		WHERE id = $1`,
+		d.ID, next.State, next.Message, store.JSON(next.Instances), store.JSON(next.Images),
+		store.JSON(next.Warnings), next.Seq, ready, next.Desired, live,
+		live || c.State == api.DeploymentStarting, tx.Now.UnixMilli())
+	if err != nil {
+		return fmt.Errorf("set deployment state to %s: %w", c.State, err)
+	}
+	if d.State == next.State {
+		return nil
+	}
+	e := api.Event{
+		Kind: "deployment_" + string(next.State), NodeID: d.NodeID, AppID: d.AppID, App: d.App,
+		Subject: d.ID, Message: cmp.Or(next.Message, fmt.Sprintf("revision %d", d.Revision)),
+	}
+	if d.State == api.DeploymentDegraded && next.State == api.DeploymentRunning {
+		e.Message = fmt.Sprintf("recovered: %d of %d instances ready", ready, next.Desired)
+	}
+	if c.Reported {
+		return event.RecordStateChange(tx, e)
+	}
+	return event.Record(tx, e)
+}
+
+func (d Row) with(c Change) Row {
+	d.State, d.Message, d.Seq = c.State, c.Message, max(d.Seq, c.Seq)
+	switch {
+	case d.State.Settled() && !d.Present():
+		d.Instances = nil
+	case len(c.Instances) > 0:
+		d.Instances = c.Instances
+		if Live(d.State) {
+			_, d.Desired = countInstances(c.Instances)
+		}
+	}
+	if c.Images != nil {
+		d.Images = maps.Clone(c.Images)
+		maps.DeleteFunc(d.Images, func(service string, i api.NodeImage) bool {
+			const maxLength = 300 // enough for two SHA-512 digests
+			return !slices.Contains(d.Services, service) || len(i.ID)+len(i.Digest) > maxLength
+		})
+	}
+	if c.Warnings != nil {
+		d.Warnings = c.Warnings
+	}
+	switch d.State {
+	case api.DeploymentDegraded:
+		d.Message = cmp.Or(d.Message, Problem(d.Instances))
+	case api.DeploymentStopped:
+		d.Message = cmp.Or(d.Message, "stopped by an operator")
+	}
+	return d
+}
+
+// takeOver makes d the current deployment of its app on its node. A newer one
+// whose state is unknown is left alone, because its result may still arrive.
+func takeOver(tx *store.Tx, d Row, reported bool) error {
+	others, err := Active(tx, d.App, d.NodeID)
+	if err != nil {
+		return err
+	}
+	for _, other := range others {
+		if other.ID != d.ID && (Live(other.State) || other.Present() && other.Seq <= d.Seq) {
+			change := ReplacedBy(d)
+			change.Reported = reported
+			if err := Update(tx, other, change); err != nil {
+				return err
+			}
+		}
+	}
+	if err := volume.SetHostAccess(tx, d.NodeID, d.App, d.HostAccess); err != nil {
+		return err
+	}
+	return revision.MarkSucceeded(tx, d.RevisionID)
+}
+
+// ReplacedBy returns the change for a deployment that d has replaced.
+func ReplacedBy(d Row) Change {
+	message := fmt.Sprintf("replaced by revision %d", d.Revision)
+	return Change{State: api.DeploymentReplaced, Message: message}
+}
+
+func countInstances(instances []api.Instance) (ready, desired int) {
+	for _, i := range instances {
+		if i.Ready() {
+			ready++
+		}
+		if i.State != api.InstanceCompleted {
+			desired++
+		}
+	}
+	return ready, desired
+}
+
+// Problem describes the first instance that should be ready but is not. It
+// returns "" if there is none.
+func Problem(instances []api.Instance) string {
+	for _, i := range instances {
+		if i.Ready() || i.State == api.InstanceCompleted || i.State == api.InstanceStopped {
+			continue
+		}
+		state := string(i.State)
+		if i.State == api.InstanceRunning {
+			state = string(i.Health)
+		}
+		text := fmt.Sprintf("service %.63s: %.20s: %.500s", i.Service, state, i.Message)
+		return api.Printable(strings.TrimSuffix(text, ": "))
+	}
+	return ""
+}
+
+// NodeReverted handles a node whose disk was restored to the point where its
+// last command had the sequence number applied. Deployments that ended since
+// then may be running again, so they become unknown until the node reports.
+func NodeReverted(tx *store.Tx, nodeID string, applied int64) error {
+	ended, err := query(tx, `
+		WHERE d.node_id = $1 AND d.state IN ('replaced', 'removed') AND d.ran
+			AND d.app_id IN (SELECT id FROM apps)
+			AND d.updated_at >= (SELECT MIN(created_at) FROM commands WHERE node_id = $1 AND seq > $2)
+		ORDER BY d.id`, nodeID, applied)
+	if err != nil {
+		return err
+	}
+	for _, d := range ended {
+		const message = "the node reverted to an earlier state; this deployment may be running again"
+		if err := Update(tx, d, Change{State: api.DeploymentUnknown, Message: message}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

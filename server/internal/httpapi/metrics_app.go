@@ -1,0 +1,85 @@
+package httpapi
+
+import (
+	"slices"
+	"strconv"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/app"
+	"github.com/beckon-fleet/beckon/server/internal/deployment"
+	"github.com/beckon-fleet/beckon/server/internal/metric"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/volume"
+)
+
+// collectApps adds app states, volume sizes and the number of orphans.
+func collectApps(tx *store.Tx, snapshot *metric.Snapshot) error {
+	states, err := app.States(tx)
+	if err != nil {
+		return err
+	}
+	for name, state := range states {
+		snapshot.Add(metric.AppState, 1, name, string(state))
+	}
+	usage, err := volume.ListUsage(tx)
+	if err != nil {
+		return err
+	}
+	for _, u := range usage {
+		snapshot.Add(metric.AppVolumes, u.Bytes, u.App, u.Node)
+	}
+	orphans, err := app.CountOrphans(tx)
+	snapshot.Add(metric.Orphans, float64(orphans))
+	return err
+}
+
+// collectDeployments adds the metrics of a node's active deployments.
+func collectDeployments(snapshot *metric.Snapshot, n api.Node, active []deployment.Row) {
+	type key struct {
+		app   string
+		state api.DeploymentState
+	}
+	counts := map[key]int{}
+	for _, d := range active {
+		counts[key{d.App, d.State}]++
+		if deployment.Live(d.State) {
+			collectReadiness(snapshot, n, d)
+			collectUsage(snapshot, n, d)
+		}
+	}
+	for k, count := range counts {
+		snapshot.Add(metric.Deployments, float64(count), k.app, n.Name, string(k.state))
+	}
+}
+
+func collectReadiness(snapshot *metric.Snapshot, n api.Node, d deployment.Row) {
+	ready, desired := map[string]float64{}, map[string]float64{}
+	for _, i := range d.Instances {
+		ready[i.Service] += boolToFloat(i.Ready() && n.Presence != api.Offline)
+		desired[i.Service] += boolToFloat(i.State != api.InstanceCompleted && i.State != api.InstanceStopped)
+	}
+	for _, service := range d.Services {
+		snapshot.Add(metric.AppReady, ready[service], d.App, n.Name, service)
+		snapshot.Add(metric.AppDesired, desired[service], d.App, n.Name, service)
+	}
+}
+
+// collectUsage adds resource usage. It skips unknown services and duplicates, so
+// that a node can neither invent labels nor make the scrape fail.
+func collectUsage(snapshot *metric.Snapshot, n api.Node, d deployment.Row) {
+	if n.Metrics == nil || !n.Metrics.Current {
+		return
+	}
+	seen := map[[4]string]bool{}
+	for _, i := range n.Metrics.Instances {
+		labels := [4]string{d.App, n.Name, i.Service, strconv.Itoa(i.Replica)}
+		known := slices.Contains(d.Services, i.Service) && i.Replica >= 1 && i.Replica <= api.MaxInstances
+		if i.DeploymentID != d.ID || !known || seen[labels] {
+			continue
+		}
+		seen[labels] = true
+		metric.AddOptional(snapshot, metric.AppCPU, i.CPUCores, labels[:]...)
+		metric.AddOptional(snapshot, metric.AppMemory, i.MemBytes, labels[:]...)
+		metric.AddOptional(snapshot, metric.AppRestarts, i.Restarts, labels[:]...)
+	}
+}

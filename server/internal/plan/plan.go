@@ -1,0 +1,180 @@
+package plan
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// Current is a revision that some of the selected nodes run now.
+type Current struct {
+	Snapshot
+	Instances []api.Instance // on all of those nodes
+}
+
+// byDisruption orders actions from least to most disruptive.
+var byDisruption = []api.ServiceAction{
+	api.ServiceUnchanged, api.ServiceStart, api.ServiceScale, api.ServiceCreate,
+	api.ServiceRestart, api.ServiceReplace, api.ServiceRemove,
+}
+
+// Build predicts the effect of deploying next. current must not be empty; a
+// zero Current stands for the nodes that do not have the app. Changes are
+// relative to its first element. If nodes differ, each service gets the most
+// disruptive of its actions. Services are in start order, then removed ones.
+func Build(current []Current, next Snapshot) (api.Plan, error) {
+	order, err := next.Spec.StartOrder()
+	if err != nil {
+		return api.Plan{}, err
+	}
+	p := api.Plan{HostAccess: next.Spec.HostAccess()}
+	if len(current[0].Spec.Services) > 0 {
+		p.Changes = Diff(current[0].Snapshot, next, false)
+	}
+	actions, downtime := map[string]api.ServiceAction{}, map[string]bool{}
+	for _, c := range current {
+		for name, action := range c.actions(next, order) {
+			if slices.Index(byDisruption, action) > slices.Index(byDisruption, actions[name]) {
+				actions[name] = action
+			}
+			stops := action == api.ServiceRestart ||
+				action == api.ServiceReplace && next.Spec.Services[name].UpdateOrder != api.StartFirst
+			downtime[name] = downtime[name] || stops && c.hasInstance(name, api.InstanceRunning)
+		}
+		p.Warnings = append(p.Warnings, detachedStorage(c.Spec, next.Spec)...)
+	}
+	for _, name := range order {
+		ref := next.Image(name)
+		p.Services = append(p.Services, api.ServicePlan{
+			Name: name, Action: actions[name], Downtime: downtime[name], Job: next.Spec.IsJob(name),
+			Image: ref, ResolvedOnNode: ref != "" && !strings.Contains(ref, "@"),
+			PublicPorts: publicPorts(next.Spec.Services[name]),
+		})
+	}
+	for _, name := range slices.Sorted(maps.Keys(actions)) {
+		if actions[name] == api.ServiceRemove {
+			p.Services = append(p.Services, api.ServicePlan{Name: name, Action: api.ServiceRemove})
+		}
+	}
+	slices.Sort(p.Warnings)
+	p.Warnings = slices.Compact(p.Warnings)
+	return p, nil
+}
+
+func (c Current) actions(next Snapshot, order []string) map[string]api.ServiceAction {
+	actions := map[string]api.ServiceAction{}
+	for name := range c.Spec.Services {
+		actions[name] = api.ServiceRemove
+	}
+	replaced := func(name string) bool { return actions[name] == api.ServiceReplace }
+	for _, name := range order {
+		service := next.Spec.Services[name]
+		old, existed := c.Spec.Services[name]
+		restarts := false
+		for other, dependency := range service.Dependencies() {
+			if dependency.Restart && (replaced(other) || actions[other] == api.ServiceRestart) {
+				restarts = true
+			}
+		}
+		// Without both digests, only the node can tell whether the tag has moved.
+		before, after := c.Digests[name], next.Digests[name]
+		switch {
+		case !existed:
+			actions[name] = api.ServiceCreate
+		case before != "" && after != "" && before != after,
+			!bytes.Equal(c.config(name), next.config(name)),
+			slices.ContainsFunc(service.NamespaceOwners(), replaced):
+			actions[name] = api.ServiceReplace
+		case restarts && !next.Spec.IsJob(name):
+			actions[name] = api.ServiceRestart
+		case old.ReplicaCount() != service.ReplicaCount():
+			actions[name] = api.ServiceScale
+		case c.hasInstance(name, api.InstanceStopped, api.InstanceFailed, api.InstancePending):
+			actions[name] = api.ServiceStart
+		default:
+			actions[name] = api.ServiceUnchanged
+		}
+	}
+	return actions
+}
+
+func (c Current) hasInstance(service string, states ...api.InstanceState) bool {
+	return slices.ContainsFunc(c.Instances, func(i api.Instance) bool {
+		return i.Service == service && slices.Contains(states, i.State)
+	})
+}
+
+// config encodes everything that a service's instances are created from, apart
+// from the image digest.
+func (s Snapshot) config(name string) []byte {
+	service := s.Spec.Services[name]
+	parts := []any{service.InstanceConfig(), service.Image}
+	for _, set := range service.Secrets {
+		parts = append(parts, set, s.Secrets[set])
+	}
+	for _, key := range slices.Sorted(maps.Keys(service.Attachments())) {
+		parts = append(parts, s.Spec.Networks[key])
+	}
+	for _, m := range service.Mounts {
+		switch m.Type {
+		case api.MountVolume:
+			parts = append(parts, s.Spec.Volumes[m.Source])
+		case api.MountConfig:
+			parts = append(parts, s.Spec.Configs[m.Source])
+		case api.MountSecret:
+			parts = append(parts, s.Spec.SecretFiles[m.Source])
+		case api.MountFile:
+			key, _ := s.Spec.FileKey(m.Source)
+			parts = append(parts, s.Spec.Files[key], s.Spec.FileIsWritable(key))
+		}
+	}
+	return encode(parts)
+}
+
+func publicPorts(service api.Service) (ports []api.Port) {
+	for _, p := range service.Ports {
+		if ip, err := netip.ParseAddr(p.HostIP); err != nil || !ip.IsLoopback() {
+			ports = append(ports, p)
+		}
+	}
+	return ports
+}
+
+// detachedStorage warns about data that from mounts and to does not.
+func detachedStorage(from, to api.AppSpec) (warnings []string) {
+	attached := storage(to)
+	for _, description := range storage(from) {
+		if !slices.Contains(attached, description) {
+			warnings = append(warnings,
+				description+" will no longer be mounted; its data stays on the node")
+		}
+	}
+	return warnings
+}
+
+// storage describes each place where a spec keeps persistent data.
+func storage(spec api.AppSpec) (all []string) {
+	for name, service := range spec.Services {
+		for _, m := range service.Mounts {
+			switch m.Type {
+			case api.MountVolume:
+				if m.Source == "" {
+					all = append(all, fmt.Sprintf("anonymous volume %s of service %s", m.Target, name))
+				} else {
+					all = append(all, "volume "+cmp.Or(spec.Volumes[m.Source].Name, m.Source))
+				}
+			case api.MountFile:
+				if key, _ := spec.FileKey(m.Source); spec.FileIsWritable(key) {
+					all = append(all, "writable path ./"+key)
+				}
+			}
+		}
+	}
+	return all
+}

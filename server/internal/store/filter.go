@@ -1,0 +1,49 @@
+package store
+
+import (
+	"cmp"
+	"strconv"
+	"strings"
+)
+
+// Filter builds a WHERE clause from optional conditions. The zero value matches
+// every row.
+type Filter struct {
+	conditions []string
+	args       []any
+}
+
+// Add adds a condition in which each "?" stands for value. It does nothing if
+// value is empty.
+func (f *Filter) Add(condition, value string) {
+	if value != "" {
+		f.conditions = append(f.conditions, strings.ReplaceAll(condition, "?", f.bind(value)))
+	}
+}
+
+// In requires column to have one of the values. It does nothing if values is nil.
+func (f *Filter) In(column string, values []string) {
+	if values == nil {
+		return
+	}
+	list := "NULL" // matches nothing, and keeps an empty list valid
+	for _, value := range values {
+		list += ", " + f.bind(value)
+	}
+	f.conditions = append(f.conditions, column+" IN ("+list+")")
+}
+
+// Clause returns the WHERE clause followed by suffix, and its arguments.
+func (f *Filter) Clause(suffix string) (string, []any) {
+	return "WHERE " + cmp.Or(strings.Join(f.conditions, " AND "), "TRUE") + " " + suffix, f.args
+}
+
+// PageClause is like Clause, but sorts and selects the rows that [Page] needs.
+func (f *Filter) PageClause(orderBy string, limit int) (string, []any) {
+	return f.Clause("ORDER BY " + orderBy + " LIMIT " + f.bind(limit+1))
+}
+
+func (f *Filter) bind(value any) string {
+	f.args = append(f.args, value)
+	return "$" + strconv.Itoa(len(f.args))
+}
