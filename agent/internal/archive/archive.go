@@ -11,6 +11,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+
+	"github.com/beckon-fleet/beckon/agent/internal/disk"
 )
 
 // Limits bound an archive's extracted size. They are enforced during extraction
@@ -18,6 +20,14 @@ import (
 type Limits struct {
 	Bytes   int64 // uncompressed size, including tar headers
 	Entries int
+}
+
+// DefaultLimits returns the limits for extracting an archive of the given size
+// in bytes into dir: the larger of 64 MiB and 20 times its size, up to 4 GiB or
+// the available disk space. It fails if the archive clearly does not fit.
+func DefaultLimits(dir string, size int64) (Limits, error) {
+	free, err := disk.Available(dir, size)
+	return Limits{Bytes: min(max(20*size, 64<<20), 4<<30, free), Entries: 100_000}, err
 }
 
 // Owner is the user and group that own the extracted files. Ownership recorded

@@ -1,4 +1,4 @@
-// Package file implements resumable downloads from the server. See PROTOCOL.md,
+// Package file downloads and caches uploaded archives. See PROTOCOL.md,
 // "Files".
 package file
 
@@ -17,37 +17,37 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Source downloads files from the server. It does not verify their content;
+// Client downloads files from the server. It does not verify their content;
 // callers must check it against the digest in the signed command.
-type Source struct {
+type Client struct {
 	link *link.Link
 
 	mu    sync.Mutex
 	etags map[string]string // last ETag seen, by file ID
 }
 
-// New returns a Source that downloads over l.
-func New(l *link.Link) *Source { return &Source{link: l, etags: map[string]string{}} }
+// New returns a Client that downloads over l.
+func New(l *link.Link) *Client { return &Client{link: l, etags: map[string]string{}} }
 
 // Open returns the content of a file starting at the given byte offset.
 //
 // It returns [api.NotFound] if the file does not exist or has changed since the
 // download began. A dropped connection, a minute without data and a response
 // from an intermediary produce errors that may be retried.
-func (s *Source) Open(ctx context.Context, id string, offset int64) (io.ReadCloser, error) {
-	header, prevETag := http.Header{}, s.lastETag(id)
+func (c *Client) Open(ctx context.Context, id string, offset int64) (io.ReadCloser, error) {
+	header, prevETag := http.Header{}, c.lastETag(id)
 	if offset > 0 {
 		header.Set("Range", fmt.Sprintf("bytes=%d-", offset))
 		if prevETag != "" {
 			header.Set("If-Range", prevETag)
 		}
 	}
-	resp, err := s.link.Get(ctx, strings.Replace(api.GetFile.Path, "{id}", url.PathEscape(id), 1), header)
+	resp, err := c.link.Get(ctx, strings.Replace(api.GetFile.Path, "{id}", url.PathEscape(id), 1), header)
 	if err != nil {
 		return nil, err
 	}
 	r := &skipReader{ReadCloser: resp.Body}
-	if r.skip, err = s.check(resp, id, offset, prevETag); err != nil {
+	if r.skip, err = c.check(resp, id, offset, prevETag); err != nil {
 		return nil, errors.Join(err, resp.Body.Close())
 	}
 	return r, nil
@@ -55,7 +55,7 @@ func (s *Source) Open(ctx context.Context, id string, offset int64) (io.ReadClos
 
 // check validates resp and returns the number of body bytes that precede
 // offset.
-func (s *Source) check(resp *http.Response, id string, offset int64, prevETag string) (skip int64, err error) {
+func (c *Client) check(resp *http.Response, id string, offset int64, prevETag string) (skip int64, err error) {
 	etag := resp.Header.Get("ETag")
 	if !strings.HasPrefix(etag, `"sha256:`) {
 		return 0, fmt.Errorf("missing or invalid ETag %q: the response may be from a proxy", etag)
@@ -70,7 +70,7 @@ func (s *Source) check(resp *http.Response, id string, offset int64, prevETag st
 	case start > offset:
 		return 0, fmt.Errorf("response starts at byte %d, expected %d", start, offset)
 	}
-	s.setETag(id, etag)
+	c.setETag(id, etag)
 	return offset - start, nil
 }
 
@@ -90,16 +90,16 @@ func responseOffset(resp *http.Response) (int64, error) {
 	return start, nil
 }
 
-func (s *Source) lastETag(id string) string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.etags[id]
+func (c *Client) lastETag(id string) string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.etags[id]
 }
 
-func (s *Source) setETag(id, etag string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.etags[id] = etag
+func (c *Client) setETag(id, etag string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.etags[id] = etag
 }
 
 // skipReader discards the first skip bytes of a stream.

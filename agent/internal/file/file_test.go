@@ -18,8 +18,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
 )
 
-// withSource calls fn in a synctest bubble with a Source served by handler.
-func withSource(t *testing.T, handler http.HandlerFunc, fn func(context.Context, *Source)) {
+// withClient calls fn in a synctest bubble with a Client served by handler.
+func withClient(t *testing.T, handler http.HandlerFunc, fn func(context.Context, *Client)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -36,7 +36,7 @@ func withSource(t *testing.T, handler http.HandlerFunc, fn func(context.Context,
 }
 
 // download reads a file of the given size, resuming after errors.
-func download(ctx context.Context, s *Source, size int) (got []byte, attempts int, err error) {
+func download(ctx context.Context, s *Client, size int) (got []byte, attempts int, err error) {
 	for ; len(got) < size && attempts < 100; attempts++ {
 		r, openErr := s.Open(ctx, "file_1", int64(len(got)))
 		if err = openErr; err == nil {
@@ -115,7 +115,7 @@ func TestDownloadResumes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			withSource(t, c.handler, func(ctx context.Context, s *Source) {
+			withClient(t, c.handler, func(ctx context.Context, s *Client) {
 				got, attempts, err := download(ctx, s, len(content))
 				if !bytes.Equal(got, content) || attempts != c.attempts {
 					t.Errorf("got %d bytes in %d attempts, %v; want the full content in %d attempts",
@@ -190,7 +190,7 @@ func TestResumeRejectsInvalidResponses(t *testing.T) {
 				}
 				first = false
 			}
-			withSource(t, handler, func(ctx context.Context, s *Source) {
+			withClient(t, handler, func(ctx context.Context, s *Client) {
 				if got, _, err := download(ctx, s, 5); len(got) != 5 || err != nil {
 					t.Fatalf("first download = %q, %v; want 5 bytes", got, err)
 				}
@@ -233,7 +233,7 @@ func TestIncompleteBodyIsAnError(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			withSource(t, c.handler, func(ctx context.Context, s *Source) {
+			withClient(t, c.handler, func(ctx context.Context, s *Client) {
 				start := time.Now()
 				r, err := s.Open(ctx, "file_1", 0)
 				var got []byte
@@ -265,7 +265,7 @@ func TestSlowBodyDoesNotTimeOut(t *testing.T) {
 			http.NewResponseController(w).Flush()
 		}
 	}
-	withSource(t, handler, func(ctx context.Context, s *Source) {
+	withClient(t, handler, func(ctx context.Context, s *Client) {
 		if got, attempts, err := download(ctx, s, 10); string(got) != "0123456789" || attempts != 1 || err != nil {
 			t.Errorf("got %q in %d attempts, %v; want all 10 bytes in one", got, attempts, err)
 		}
