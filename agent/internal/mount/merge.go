@@ -1,0 +1,265 @@
+package mount
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/disk"
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/internal/fault"
+)
+
+// dataDirMode lets any container user create files in a writable mount.
+const dataDirMode = 0o777
+
+// dataFileMode returns the mode of a new file in a writable mount.
+func dataFileMode(name string, exec bool) fs.FileMode {
+	if path.Ext(name) == ".cnf" {
+		// MySQL and MariaDB skip a world-writable option file and start anyway.
+		return withExec(0o644, exec)
+	}
+	return withExec(0o666, exec)
+}
+
+// A merge brings uploaded changes into an app's writable data. Its paths are
+// relative to the project directory.
+type merge struct {
+	dir            string // the app's directory
+	id             string // the directory in replaced for this merge's backups
+	data, replaced tree
+
+	sources      []string // the mount sources to merge
+	allSources   []string // those of all services
+	knownSources []string // those in sources.json
+
+	spec     api.AppSpec
+	contents map[string]content // by key of spec.Files
+	upload   map[string]version
+	records  records
+}
+
+func openMerge(dir string, rev Revision, services []string, contents map[string]content) (*merge, error) {
+	m := &merge{
+		dir: dir, id: time.Now().UTC().Format("20060102T150405Z-") + rand.Text()[:6],
+		sources: rev.dataSources(services...), allSources: rev.dataSources(rev.Spec.ServiceNames()...),
+		spec: rev.Spec, contents: contents, upload: map[string]version{}, records: records{},
+	}
+	for _, c := range contents {
+		manifest, err := c.manifest()
+		if err != nil {
+			return nil, err
+		}
+		maps.Copy(m.upload, manifest)
+	}
+	for _, source := range m.allSources { // as in Compose, a missing source is a directory
+		for name := source; m.upload[name].Kind == kindAbsent; name = path.Dir(name) {
+			m.upload[name] = version{Kind: kindDir}
+		}
+	}
+	stored, err := load[records](filepath.Join(dir, baseFile))
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(m.records, stored)
+	if m.knownSources, err = loadSources(dir); err != nil {
+		return nil, err
+	}
+	if m.data, err = openTree(filepath.Join(dir, dataDir)); err != nil {
+		return nil, err
+	}
+	if m.replaced, err = openTree(filepath.Join(dir, replacedDir)); err != nil {
+		return nil, errors.Join(err, m.data.Close())
+	}
+	return m, nil
+}
+
+func (m *merge) close() {
+	_ = m.data.Close()
+	_ = m.replaced.Close()
+}
+
+// apply carries out a plan. It stores the new records first, marked dirty, so
+// that the next merge can complete or undo the work after a crash.
+func (m *merge) apply(ctx context.Context, steps []step) error {
+	if err := m.registerSources(); err != nil {
+		return err
+	}
+	if len(steps) == 0 {
+		return nil
+	}
+	before := maps.Clone(m.records)
+	if err := m.begin(steps); err != nil {
+		return err
+	}
+	var failure error
+	for _, s := range steps {
+		if failure == nil {
+			failure = ctx.Err()
+		}
+		if failure != nil {
+			m.records.set(s.name, before[s.name]) // not attempted
+			continue
+		}
+		if err := m.execute(s); err != nil {
+			failure = fmt.Errorf("update ./%s: %w", s.name, err)
+			continue
+		}
+		fault.At("mount-merge")
+		s.record.Dirty = false
+		if s.record.undoneBy(s.record.Base) {
+			s.record.Undo = nil
+		}
+		m.records.set(s.name, s.record)
+	}
+	if err := disk.Sync(m.dir); err != nil {
+		return errors.Join(failure, err)
+	}
+	if err := errors.Join(failure, save(filepath.Join(m.dir, baseFile), m.records)); err != nil {
+		return err
+	}
+	for _, source := range m.sources { // a restored backup may be a symlink
+		if _, err := m.checkSource(source); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// begin records the intent to execute steps.
+func (m *merge) begin(steps []step) error {
+	for _, s := range steps {
+		m.records.set(s.name, s.record)
+	}
+	return save(filepath.Join(m.dir, baseFile), m.records)
+}
+
+// registerSources lists the sources as volumes before they can hold any data.
+func (m *merge) registerSources() error {
+	all := sortedSet(m.knownSources, m.sources)
+	if slices.Equal(all, m.knownSources) {
+		return nil
+	}
+	if slices.Contains(all, ".") && !slices.Contains(m.knownSources, ".") {
+		if err := os.Chmod(m.data.Name(), dataDirMode); err != nil {
+			return err
+		}
+	}
+	m.knownSources = all
+	return save(filepath.Join(m.dir, sourcesFile), all)
+}
+
+// isMountedFile reports whether name is a file that a container may have
+// mounted on its own. Such a mount follows the inode, not the name.
+func (m *merge) isMountedFile(name string) bool {
+	return slices.Contains(m.knownSources, name) && m.data.regular(name) != nil
+}
+
+func (m *merge) execute(s step) error {
+	if s.action == actionKeep {
+		return nil
+	}
+	if s.backup != "" {
+		if err := m.backUp(s.backup, s.backup == s.name && m.isMountedFile(s.name)); err != nil {
+			return fmt.Errorf("back up the node's version: %w", err)
+		}
+	}
+	want := s.record.Base
+	if s.action == actionWrite && want.Kind == kindAbsent {
+		return m.data.remove(s.name)
+	}
+	if err := m.data.mkdirAll(path.Dir(s.name), dataDirMode); err != nil {
+		return err
+	}
+	if s.action == actionRestore {
+		return m.restore(s.name, s.record.Undo.Backup)
+	}
+	if want.Kind != kindFile || m.data.regular(s.name) == nil {
+		if err := m.data.remove(s.name); err != nil {
+			return err
+		}
+	}
+	switch want.Kind {
+	case kindDir:
+		return m.data.mkdirAll(s.name, dataDirMode)
+	case kindSymlink:
+		return m.data.Symlink(want.Target, s.name)
+	}
+	return m.writeFile(s.name, want.Exec)
+}
+
+// writeFile copies a file from the upload to the data.
+func (m *merge) writeFile(name string, exec bool) error {
+	key, _ := m.spec.FileKey(name)
+	subpath, err := filepath.Rel(key, name)
+	if err != nil {
+		return err
+	}
+	file, err := os.Open(filepath.Join(m.contents[key].root(), subpath))
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	if m.isMountedFile(name) {
+		return m.data.overwrite(name, file, exec)
+	}
+	return m.data.replace(name, file, dataFileMode(name, exec))
+}
+
+// backUp moves an entry to replaced, or copies it if it must keep its inode.
+func (m *merge) backUp(name string, keepInode bool) error {
+	backup := path.Join(m.id, name)
+	if err := m.replaced.mkdirAll(path.Dir(backup), 0o700); err != nil {
+		return err
+	}
+	defer m.replaced.removeEmptyParents(backup) // in case of failure
+	if !keepInode {
+		return m.data.move(name, m.replaced, backup)
+	}
+	file, err := m.data.openRegular(name, os.O_RDONLY)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	info, err := file.Stat()
+	if err != nil {
+		return err
+	}
+	if _, err := disk.Available(m.dir, info.Size()); err != nil {
+		return err
+	}
+	if err := m.replaced.replace(backup, io.LimitReader(file, info.Size()), info.Mode().Perm()); err != nil {
+		return err
+	}
+	return disk.Sync(m.dir)
+}
+
+// restore reverses backUp.
+func (m *merge) restore(name, backup string) error {
+	defer m.replaced.removeEmptyParents(backup)
+	info := m.replaced.regular(backup)
+	if info == nil || !m.isMountedFile(name) {
+		if err := m.data.remove(name); err != nil {
+			return err
+		}
+		return m.replaced.move(backup, m.data, name)
+	}
+	file, err := m.replaced.openRegular(backup, os.O_RDONLY)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	if err := m.data.overwrite(name, file, info.Mode()&0o100 != 0); err != nil {
+		return err
+	}
+	return m.replaced.Remove(backup)
+}

@@ -1,0 +1,222 @@
+package mount
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// ConflictError lists the files that changed both in an upload and on the node.
+type ConflictError struct {
+	Paths []string // relative to the project directory, sorted
+}
+
+// Error names the first 20 files and explains how to proceed.
+func (e *ConflictError) Error() string {
+	shown := e.Paths[:min(len(e.Paths), 20)]
+	list := "./" + strings.Join(shown, ", ./")
+	if more := len(e.Paths) - len(shown); more > 0 {
+		list += fmt.Sprintf(" and %d more", more)
+	}
+	return "files changed both locally and on the node: " + list + "; deploy with " +
+		"--file-conflicts local to overwrite them, or --file-conflicts node to keep them"
+}
+
+// action is what a merge does with one path.
+type action string
+
+const (
+	actionKeep     action = "keep"     // leave the node's version
+	actionWrite    action = "write"    // write the uploaded version, or delete if there is none
+	actionRestore  action = "restore"  // bring back the node's version from its backup
+	actionConflict action = "conflict" // refuse the deploy
+)
+
+// decide performs the three-way merge of a path whose upload has changed or
+// whose record is dirty. It also reports whether the node's version exists
+// nowhere else and must be backed up first.
+func decide(r record, want, node version, policy api.ConflictPolicy) (a action, backup bool) {
+	undoing := r.undoneBy(want)
+	unmodified := node.sameContent(r.Base) || node.sameContent(want) ||
+		r.Dirty && r.Undo != nil && node.sameContent(r.Undo.Base)
+	backup = !unmodified && node.Kind != kindAbsent
+	switch {
+	case undoing && r.Undo.Backup != "":
+		return actionRestore, backup
+	case undoing && !r.Undo.Wrote, node == want:
+		return actionKeep, false
+	case node.sameContent(want) && want.Exec == r.Base.Exec && !r.Dirty:
+		return actionKeep, false
+	case unmodified:
+		return actionWrite, false
+	case want.Kind == kindAbsent:
+		return actionKeep, false
+	case r.Dirty: // the file may be half written
+		return actionWrite, backup
+	case undoing, policy == api.PreferNode:
+		return actionKeep, false
+	case policy == api.PreferLocal:
+		return actionWrite, backup
+	}
+	return actionConflict, false
+}
+
+// step is the planned change to one path.
+type step struct {
+	name   string
+	action action
+	backup string // path to back up first: name, a parent that is in its way, or ""
+	record record // to store before making the change
+}
+
+// plan returns the steps of the merge in order. It changes nothing on disk.
+func (m *merge) plan(ctx context.Context, policy api.ConflictPolicy) (steps []step, err error) {
+	for _, source := range m.sources {
+		exists, err := m.checkSource(source)
+		if err != nil {
+			return nil, err
+		}
+		if !exists { // if it was deleted on the node, start again from the upload
+			maps.DeleteFunc(m.records, func(name string, r record) bool {
+				return api.PathContains(source, name) && !r.Dirty
+			})
+		}
+	}
+	var conflicts []string
+	cleared := map[string]bool{} // paths that earlier steps delete or replace
+	for _, name := range m.changedPaths() {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		s, err := m.planPath(name, policy, cleared)
+		if err != nil {
+			return nil, fmt.Errorf("compare ./%s with the node's copy: %w", name, err)
+		}
+		switch s.action {
+		case actionConflict:
+			conflicts = append(conflicts, name)
+		case actionWrite, actionRestore:
+			cleared[name], cleared[s.backup] = true, true
+		}
+		steps = append(steps, s)
+	}
+	if len(conflicts) > 0 {
+		return nil, &ConflictError{conflicts}
+	}
+	return steps, nil
+}
+
+// changedPaths returns the paths to merge: deletions with children first, then
+// the rest with parents first. No other file on the node is ever read.
+func (m *merge) changedPaths() []string {
+	// A source without files usually means a fresh checkout that lacks the data
+	// directory, not a request to delete the data.
+	empty := slices.Clone(m.allSources)
+	for name, v := range m.upload {
+		if v.Kind != kindDir {
+			empty = slices.DeleteFunc(empty, func(dir string) bool { return api.PathContains(dir, name) })
+		}
+	}
+	var deleted, written []string
+	for _, name := range sortedSet(slices.Collect(maps.Keys(m.upload)), slices.Collect(maps.Keys(m.records))) {
+		r, want := m.records[name], m.upload[name]
+		switch {
+		case name == ".", !within(m.sources, name), want == r.Base && !r.Dirty:
+		case within(empty, name) && r.Base.Kind != kindAbsent && want != r.Base && !r.undoneBy(want):
+		case want.Kind == kindAbsent:
+			deleted = append(deleted, name)
+		default:
+			written = append(written, name)
+		}
+	}
+	slices.Reverse(deleted)
+	return append(deleted, written...)
+}
+
+func (m *merge) planPath(name string, policy api.ConflictPolicy, cleared map[string]bool) (step, error) {
+	r, want := m.records[name], m.upload[name]
+	if r.Undo != nil && r.Undo.Backup != "" {
+		reached, info, err := m.replaced.lookup(r.Undo.Backup)
+		if err != nil {
+			return step{}, err
+		}
+		if info == nil || reached != r.Undo.Backup {
+			// Either the merge was interrupted before it touched the node's
+			// version, or that version has been restored already.
+			r.Undo = &undoRecord{Base: r.Undo.Base}
+		}
+	}
+	reached, node, err := m.observe(name, r, cleared)
+	if err != nil {
+		return step{}, err
+	}
+	undo := undoRecord{Base: r.Base}
+	if r.undoneBy(want) || r.Undo != nil && want == r.Base {
+		undo = *r.Undo
+	}
+	a, backup := decide(r, want, node, policy)
+	s := step{name: name, action: a, record: record{Base: want, Dirty: a != actionKeep, Undo: &undo}}
+	if backup {
+		s.backup = reached
+		// Undoing restores only what was there before the first write.
+		if reached == name && !undo.Wrote {
+			undo.Backup = path.Join(m.id, name)
+		}
+	}
+	undo.Wrote = undo.Wrote || a == actionWrite
+	return s, nil
+}
+
+// observe returns the node's version of a path once the cleared paths are gone.
+// If a parent is in the way, reached is that parent.
+func (m *merge) observe(name string, r record, cleared map[string]bool) (reached string, v version, err error) {
+	want, other := m.upload[name], version{Kind: kindOther}
+	sizes := []int64{want.SizeBytes, r.Base.SizeBytes, valueOr(r.Undo, undoRecord{}).Base.SizeBytes}
+	reached, info, err := m.data.lookup(name)
+	switch {
+	case err != nil, info == nil, cleared[reached]:
+	case reached != name:
+		v = other
+	case info.IsDir() && want.Kind != kindDir && !m.data.containsOnly(name, cleared):
+		v = other
+	case info.Mode().IsRegular() && !slices.Contains(sizes, info.Size()):
+		v = other // no need to read what may be a large database
+	default:
+		v, err = m.data.version(name, info)
+	}
+	if errors.Is(err, fs.ErrPermission) { // a container has taken the file over
+		return name, other, nil
+	}
+	return reached, v, err
+}
+
+// checkSource verifies that the engine can mount a source safely. The engine
+// follows symlinks as root, so one could expose any file on the host.
+func (m *merge) checkSource(source string) (exists bool, err error) {
+	for name := source; name != "."; name = path.Dir(name) {
+		if m.upload[name].Kind == kindSymlink {
+			return false, fmt.Errorf("cannot mount ./%s: ./%s is a symlink in a writable mount; "+
+				"mount its target instead", source, name)
+		}
+	}
+	reached, info, err := m.data.lookup(source)
+	if err != nil || info == nil {
+		return false, err
+	}
+	problem := "a symlink or special file"
+	switch {
+	case info.IsDir(), info.Mode().IsRegular() && reached == source:
+		return true, nil
+	case info.Mode().IsRegular():
+		problem = "not a directory"
+	}
+	return false, fmt.Errorf("cannot mount ./%s: %s is %s; remove it on the node",
+		source, path.Join(m.data.Name(), reached), problem)
+}

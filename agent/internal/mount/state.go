@@ -1,0 +1,144 @@
+package mount
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/internal/durable"
+)
+
+// kind is the type of a directory entry.
+type kind string
+
+const (
+	kindAbsent  kind = ""
+	kindFile    kind = "file"
+	kindDir     kind = "dir"
+	kindSymlink kind = "symlink"
+	kindOther   kind = "other" // on the node only: anything that cannot match an upload
+)
+
+// version identifies the content of a path. The zero value means absent.
+type version struct {
+	Kind      kind   `json:"kind,omitempty"`
+	SHA256    string `json:"sha256,omitempty"`
+	SizeBytes int64  `json:"size_bytes,omitempty"`
+	Exec      bool   `json:"exec,omitempty"`
+	Target    string `json:"target,omitempty"` // of a symlink
+}
+
+// sameContent ignores permissions, which many images change on startup.
+func (v version) sameContent(other version) bool {
+	v.Exec = other.Exec
+	return v == other
+}
+
+// record is the merge state of one path in base.json.
+type record struct {
+	// Base is the last uploaded version, whether or not the node's file has it.
+	Base version `json:"base,omitzero"`
+	// Dirty is set while the node's file is being changed.
+	Dirty bool `json:"dirty,omitempty"`
+	// Undo is set from the time Base changes until the deploy is final.
+	Undo *undoRecord `json:"undo,omitempty"`
+}
+
+// undoRecord describes how to revert the last change to a path.
+type undoRecord struct {
+	Base   version `json:"base,omitzero"`
+	Wrote  bool    `json:"wrote,omitempty"`  // the merge changed the node's file
+	Backup string  `json:"backup,omitempty"` // path of the node's own version in replaced
+}
+
+// undoneBy reports whether merging want reverts the last change.
+func (r record) undoneBy(want version) bool { return r.Undo != nil && r.Undo.Base == want }
+
+// records is the content of base.json, by project-relative path.
+type records map[string]record
+
+func (rs records) set(name string, r record) {
+	rs[name] = r
+	if r == (record{}) {
+		delete(rs, name)
+	}
+}
+
+// commit discards the undo records of the app in dir.
+func commit(dir string) error {
+	path := filepath.Join(dir, baseFile)
+	rs, err := load[records](path)
+	changed := false
+	for name, r := range rs {
+		if r.Undo != nil && !r.Dirty {
+			rs.set(name, record{Base: r.Base})
+			changed = true
+		}
+	}
+	if !changed {
+		return err
+	}
+	return save(path, rs)
+}
+
+// load reads a JSON file, and returns the zero value if it is missing or
+// corrupt. That is safe for base.json: without a base, every file that differs
+// from the upload counts as changed on the node.
+func load[T any](path string) (T, error) {
+	var v, zero T
+	data, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.EISDIR) {
+		return zero, err
+	}
+	if json.Unmarshal(data, &v) != nil {
+		return zero, nil
+	}
+	return v, nil
+}
+
+func save[T any](path string, v T) error {
+	data, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return durable.Write(path, data, 0o600)
+}
+
+// loadSources returns the paths that the app in dir has mounted. If the list is
+// lost, it returns the top-level entries of the data, so that none is hidden.
+func loadSources(dir string) ([]string, error) {
+	sources, err := load[[]string](filepath.Join(dir, sourcesFile))
+	if err != nil || len(sources) > 0 {
+		return sources, err
+	}
+	return entryNames(filepath.Join(dir, dataDir))
+}
+
+// entryNames lists a directory that may not exist.
+func entryNames(dir string) (names []string, err error) {
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for _, e := range entries {
+		names = append(names, e.Name())
+	}
+	return names, err
+}
+
+// within reports whether name is one of dirs or is inside one.
+func within(dirs []string, name string) bool {
+	return slices.ContainsFunc(dirs, func(dir string) bool { return api.PathContains(dir, name) })
+}
+
+// sortedSet returns the sorted union of lists.
+func sortedSet(lists ...[]string) []string {
+	all := slices.Concat(lists...)
+	slices.Sort(all)
+	return slices.Compact(all)
+}
