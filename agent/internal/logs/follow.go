@@ -8,6 +8,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -34,10 +35,10 @@ func (l *lease) follow(ctx context.Context) error {
 		instances, err := l.instances(ctx)
 		l.reportError(ctx, &lastNote, err)
 		for _, inst := range instances {
-			t := tailers[inst.DeploymentID]
+			t := tailers[inst.ID]
 			if t == nil {
-				t = &tailer{after: l.startTime(inst.DeploymentID)}
-				tailers[inst.DeploymentID] = t
+				t = &tailer{after: l.startTime(inst.ID)}
+				tailers[inst.ID] = t
 			}
 			if !t.shouldOpen(inst) {
 				continue
@@ -45,8 +46,8 @@ func (l *lease) follow(ctx context.Context) error {
 			t.done = make(chan struct{})
 			wg.Go(func() {
 				defer close(t.done)
-				t.after, t.err = l.pump(ctx, inst.DeploymentID, t.after, func(emit func(api.LogLine) error) error {
-					return l.source(inst).Follow(ctx, inst.Instance.ID, t.after, emit)
+				t.after, t.err = l.pump(ctx, inst, t.after, func(emit func(api.LogLine) error) error {
+					return l.source(inst).Follow(ctx, inst.ID, t.after, emit)
 				})
 				l.reportError(ctx, &t.lastNote, t.err)
 			})
@@ -59,22 +60,19 @@ func (l *lease) follow(ctx context.Context) error {
 // shouldOpen reports whether the instance's log needs to be opened. It is
 // reopened if the instance is still running or has restarted since the last
 // read.
-func (t *tailer) shouldOpen(inst api.DeploymentReport) bool {
-	var started time.Time
-	if inst.Instance.StartedAt != nil {
-		started = *inst.Instance.StartedAt
-	}
+func (t *tailer) shouldOpen(inst workload.Instance) bool {
 	if t.done != nil {
 		select {
 		case <-t.done:
 		default:
 			return false
 		}
-		if errors.Is(t.err, docker.LogsUnavailable) || inst.State != api.DeploymentRunning && started.Equal(t.started) {
+		idle := inst.State != workload.Running && inst.StartedAt.Equal(t.started)
+		if idle || errors.Is(t.err, docker.LogsUnavailable) {
 			return false
 		}
 	}
-	t.started = started
+	t.started = inst.StartedAt
 	return true
 }
 
@@ -82,8 +80,8 @@ func (t *tailer) shouldOpen(inst api.DeploymentReport) bool {
 // one.
 func (l *lease) reportError(ctx context.Context, lastNote *string, err error) {
 	text := ""
-	if err != nil {
-		text = api.Truncate(err.Error(), api.MaxMessage)
+	if err != nil && !errors.Is(err, workload.ErrNotFound) { // replacing an instance is routine
+		text = l.note(err)
 	}
 	changed := text != "" && text != *lastNote
 	*lastNote = text

@@ -3,13 +3,19 @@
 package logs
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/beckon-fleet/beckon/agent/internal/redact"
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -25,8 +31,10 @@ type Config struct {
 
 // Apps lists the instances on this node.
 type Apps interface {
-	// Instances returns the instances of an app, oldest first.
-	Instances(ctx context.Context, app string) ([]api.DeploymentReport, error)
+	// Instances returns the instances of the named app.
+	Instances(ctx context.Context, app string) ([]workload.Instance, error)
+	// Masker returns the masker for the app's secrets, which may be nil.
+	Masker(app string) *redact.Masker
 }
 
 // Server receives log lines.
@@ -113,7 +121,7 @@ func (s *Service) start(ctx context.Context, spec api.LogLease, now time.Time, t
 		defer stop()
 		err := l.serve(ctx)
 		if err != nil && ctx.Err() == nil && !errors.Is(err, api.NotFound) {
-			s.cfg.Log.Warn("failed to send logs", "lease", l.ID, "app", l.AppID, "err", err)
+			s.cfg.Log.Warn("failed to send logs", "lease", l.ID, "app", l.App, "err", err)
 		}
 	})
 	return l
@@ -130,17 +138,20 @@ func (l *lease) serve(ctx context.Context) error {
 	instances, err := l.instances(ctx)
 	if err == nil && len(instances) == 0 {
 		err = errors.New("the app has no instances on this node")
+		if len(l.Services) > 0 {
+			err = fmt.Errorf("the app has no instances of %s on this node", strings.Join(l.Services, " or "))
+		}
 	}
 	for _, inst := range instances {
-		after := l.startTime(inst.DeploymentID)
-		_, readErr := l.pump(ctx, inst.DeploymentID, after, func(emit func(api.LogLine) error) error {
-			return l.source(inst).Read(ctx, inst.Instance.ID, after, l.tailLines(), emit)
+		after := l.startTime(inst.ID)
+		_, readErr := l.pump(ctx, inst, after, func(emit func(api.LogLine) error) error {
+			return l.source(inst).Read(ctx, inst.ID, after, l.tailLines(), emit)
 		})
 		err = errors.Join(err, readErr)
 	}
 	end := api.PostLogRequest{End: true}
 	if err != nil {
-		end.Note = api.Truncate(err.Error(), api.MaxMessage)
+		end.Note = l.note(err)
 	}
 	return l.post(ctx, end)
 }
@@ -148,13 +159,27 @@ func (l *lease) serve(ctx context.Context) error {
 // listTimeout bounds the time a runtime may take to list instances.
 const listTimeout = 10 * time.Second
 
-func (l *lease) instances(ctx context.Context) ([]api.DeploymentReport, error) {
+// instances returns the instances of the lease's services, ordered by service,
+// replica and age.
+func (l *lease) instances(ctx context.Context) ([]workload.Instance, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	return l.cfg.Apps.Instances(ctx, l.AppID)
+	all, err := l.cfg.Apps.Instances(ctx, l.App)
+	all = slices.DeleteFunc(slices.Clone(all), func(inst workload.Instance) bool {
+		return len(l.Services) > 0 && !slices.Contains(l.Services, inst.Service)
+	})
+	slices.SortFunc(all, func(a, b workload.Instance) int {
+		return cmp.Or(cmp.Compare(a.Service, b.Service), a.Replica-b.Replica, a.StartedAt.Compare(b.StartedAt))
+	})
+	return all, err
 }
 
-func (l *lease) source(inst api.DeploymentReport) Source { return l.cfg.Sources[inst.Instance.Runtime] }
+// note formats an error for the reader.
+func (l *lease) note(err error) string {
+	return api.Truncate(l.cfg.Apps.Masker(l.App).Mask(err.Error()), api.MaxMessage)
+}
+
+func (l *lease) source(inst workload.Instance) Source { return l.cfg.Sources[inst.Runtime] }
 
 // tailLines returns the tail argument for Source.Read.
 func (l *lease) tailLines() int {
@@ -164,11 +189,11 @@ func (l *lease) tailLines() int {
 	return *l.Tail
 }
 
-// startTime returns the local time after which the deployment's lines are
+// startTime returns the local time after which the instance's lines are
 // wanted. The result is capped at the start of the lease, so that clock skew
 // cannot cause new lines to be skipped.
-func (l *lease) startTime(deployment string) time.Time {
-	if last, ok := l.After[deployment]; ok {
+func (l *lease) startTime(instance string) time.Time {
+	if last, ok := l.After[instance]; ok {
 		return last
 	}
 	if l.Since == nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -43,8 +44,11 @@ func (s LinkServer) PostLog(ctx context.Context, req api.PostLogRequest) error {
 // or last if there was none. emit blocks when the server falls behind, which
 // bounds memory use.
 func (l *lease) pump(
-	ctx context.Context, deployment string, last time.Time, read func(emit func(api.LogLine) error) error,
+	ctx context.Context, inst workload.Instance, last time.Time, read func(emit func(api.LogLine) error) error,
 ) (time.Time, error) {
+	// Secrets can be rotated, or wiped with the app, while lines are queued, so
+	// the initial masker applies in addition to the current one.
+	initial := l.cfg.Apps.Masker(l.App)
 	lines, abort := make(chan api.LogLine, api.MaxLines), make(chan struct{})
 	readErr := make(chan error, 1)
 	go func() {
@@ -65,7 +69,13 @@ func (l *lease) pump(
 		if len(batch) == 0 {
 			return last, <-readErr
 		}
-		if err := l.sendLines(ctx, deployment, batch); err != nil {
+		current := l.cfg.Apps.Masker(l.App)
+		for i, line := range batch {
+			if masked := initial.Mask(current.Mask(line.Line)); masked != line.Line {
+				batch[i].Line = api.SanitizeLogLine([]byte(masked)) // it may have grown
+			}
+		}
+		if err := l.sendLines(ctx, inst, batch); err != nil {
 			close(abort)
 			<-readErr
 			return last, err
@@ -101,9 +111,11 @@ func encodedSize(lines ...api.LogLine) int64 {
 
 // sendLines sends a batch. On HTTP 413 it notifies the reader, halves this and
 // future batches, and skips any line that is too large on its own.
-func (l *lease) sendLines(ctx context.Context, deployment string, lines []api.LogLine) error {
+func (l *lease) sendLines(ctx context.Context, inst workload.Instance, lines []api.LogLine) error {
 	return retry.SendBatch(lines, func(batch []api.LogLine) error {
-		err := l.post(ctx, api.PostLogRequest{DeploymentID: deployment, Lines: batch})
+		err := l.post(ctx, api.PostLogRequest{
+			InstanceID: inst.ID, Service: inst.Service, Replica: inst.Replica, Lines: batch,
+		})
 		if !retry.IsTooLarge(err) {
 			return err
 		}
