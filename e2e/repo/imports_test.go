@@ -34,8 +34,9 @@ var layers = map[string][][]string{
 		{"cmd"},
 	},
 	"agent": {
-		{"archive", "docker", "process", "hostinfo", "link", "localapi", "journal", "state", "retry"},
-		{"dispatch", "file", "loop", "netconf"},
+		{"workload", "disk", "redact", "hostinfo", "link", "localapi", "journal", "state", "retry"},
+		{"archive", "dispatch", "file", "loop", "netconf"},
+		{"docker", "process", "mount"},
 		{"app", "access", "secret", "logs", "status"},
 		{"enroll", "metrics", "report"},
 		{"docsync"},
@@ -74,7 +75,7 @@ var packageImporters = map[string][]string{
 // moduleImporters lists who may import each third-party module. Confining a
 // module to few packages keeps it replaceable.
 var moduleImporters = map[string][]string{
-	"filippo.io/age":                         {"server/internal/backup", "server/internal/file"},
+	"filippo.io/age":                         {"server/internal/backup", "server/internal/file", "agent/internal/file"},
 	"github.com/containerd/errdefs":          {"agent/internal/docker"},
 	"github.com/distribution/reference":      {"server/internal/image", "agent/internal/docker"},
 	"github.com/go-chi/chi/v5":               {"server/internal/rest", "server/internal/httpapi"},
@@ -96,6 +97,7 @@ var moduleImporters = map[string][]string{
 	"golang.org/x/crypto":                    {"api/seal", "server/internal/access", "e2e/security"},
 	"golang.org/x/sys": {
 		"agent/internal/hostinfo", "agent/internal/process", "agent/internal/localapi",
+		"agent/internal/disk", "agent/internal/mount",
 	},
 	"gopkg.in/cenkalti/backoff.v1": {"agent/internal/link"}, // to disable reconnects in r3labs/sse
 	"modernc.org/sqlite":           {"server/internal/store", "e2e/bench"},
@@ -194,7 +196,7 @@ func TestBinariesAreIndependent(t *testing.T) {
 	for binary, forbidden := range map[string][]string{
 		"agent/cmd/beckon-agent": {
 			module + "/server/...", "modernc.org/sqlite/...", "github.com/jackc/pgx/...",
-			"github.com/go-chi/chi/...", "filippo.io/age/...",
+			"github.com/go-chi/chi/...",
 		},
 		"server/cmd/beckon": {
 			module + "/agent/...", module + "/server/internal/conformance",

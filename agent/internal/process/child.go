@@ -80,7 +80,8 @@ func (c *child) pipes() (writers []*os.File, err error) {
 // traverse the parent directories.
 func (s *supervisor) command() (*exec.Cmd, error) {
 	root := s.inst.path(rootDir)
-	env := append([]string{"HOME=" + root, "PATH=" + defaultPath, instanceEnv + "=" + s.inst.id()}, s.spec.Env...)
+	env := append([]string{"HOME=" + root, "PATH=" + defaultPath}, s.spec.Env...)
+	env = append(env, instanceEnv+"="+s.inst.id(), dataEnv+"="+s.spec.DataDir) // the last value wins
 	path, err := s.lookPath(root, env)
 	if err != nil {
 		return nil, err
@@ -142,7 +143,10 @@ func (s *supervisor) launch(cmd *exec.Cmd) error {
 	if retryErr := retry.Start(); retryErr != nil {
 		return err
 	}
-	s.state.Warnings = []string{fmt.Sprintf("limits are not enforced: cannot start the process in its cgroup: %v", err)}
+	s.state.MemLimited = false
+	if s.spec.Limits.requested() {
+		s.state.Warnings = []string{"limits are not enforced: cannot start the process in its cgroup: " + err.Error()}
+	}
 	*cmd = *retry
 	return nil
 }
@@ -165,16 +169,16 @@ func (s *supervisor) startError(err error) error {
 	return fmt.Errorf("start %s: %w", name, cause)
 }
 
-// terminate sends SIGTERM to the child's process group, and SIGKILL after
+// terminate sends signal to the child's process group, and SIGKILL after
 // timeout.
-func (c *child) terminate(timeout time.Duration) {
+func (c *child) terminate(signal syscall.Signal, timeout time.Duration) {
 	select {
 	case <-c.done:
 		return // the PID may have been reused
 	default:
 	}
 	group := -c.cmd.Process.Pid
-	_ = syscall.Kill(group, syscall.SIGTERM) // it may have exited already
+	_ = syscall.Kill(group, signal) // it may have exited already
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
@@ -187,7 +191,7 @@ func (c *child) terminate(timeout time.Duration) {
 // cleanup kills any processes the child left behind and drains its output.
 func (c *child) cleanup(id string, log *slog.Logger) {
 	_ = syscall.Kill(-c.cmd.Process.Pid, syscall.SIGKILL) // the group may be empty
-	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), killTimeout)
 	defer cancel()
 	if err := killAll(ctx, id); err != nil {
 		log.Error("failed to kill leftover processes", "err", err)

@@ -10,24 +10,41 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/disk"
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
+	"github.com/beckon-fleet/beckon/api"
 )
 
 // Spec describes an instance to create.
 type Spec struct {
-	App, ID string // letters, digits, - and _
-	Name    string
-	Labels  map[string]string
-	Command []string // runs in the instance's root directory
-	Env     []string // NAME=value; HOME, PATH and BECKON_INSTANCE are added
-	Address string   // optional ADDR:PORT that must be free at start
-	Limits  Limits
+	workload.Identity `json:"identity"`
+
+	ID      string     `json:"-"`               // letters, digits, - and _
+	Command []string   `json:"command"`         // runs in the instance's root directory
+	Env     []string   `json:"env"`             // NAME=value; HOME, PATH and BECKON_* are added
+	Ports   []api.Port `json:"ports,omitempty"` // must be free at start
+	Limits  Limits     `json:"limits,omitzero"`
+
+	Restart     RestartPolicy `json:"restart"`
+	MaxRestarts int           `json:"max_restarts,omitempty"` // for OnFailure; 0 means unlimited
+
+	StopSignal      syscall.Signal `json:"stop_signal"`
+	StopGracePeriod time.Duration  `json:"stop_grace_period_ns"` // until SIGKILL
 }
 
-// Limits are an instance's resource limits. Zero means unlimited.
+// Limits are an instance's resource limits.
 type Limits struct {
-	CPUCores float64 `json:"cpu_cores,omitempty"`
-	MemBytes int64   `json:"mem_bytes,omitempty"`
+	CPUCores float64 `json:"cpu_cores,omitempty"` // 0 means unlimited
+	MemBytes int64   `json:"mem_bytes,omitempty"` // 0 means unlimited
+	// Pids limits processes and threads; -1 means unlimited. Zero applies
+	// [api.DefaultPidsLimit] where possible, and causes no warning elsewhere.
+	Pids int64 `json:"pids,omitempty"`
 }
+
+// requested reports whether any limit was set explicitly.
+func (l Limits) requested() bool { return l.CPUCores != 0 || l.MemBytes != 0 || l.Pids > 0 }
 
 // Name prefixes of directories that are being created or deleted. They are not
 // valid in app names.
@@ -36,25 +53,16 @@ const (
 	deletedPrefix = ".deleted-"
 )
 
-// Create creates a stopped instance with the restart policy [Never]. It calls
-// populate to write the instance's files to root, owned by owner if that is not
-// nil; tempDir is scratch space. On failure, Create leaves nothing behind.
-func (d *Driver) Create(
-	ctx context.Context, s Spec,
-	populate func(ctx context.Context, root, tempDir string, owner *Owner) error,
-) error {
+// Create creates a stopped instance, and the app's data directory if it is
+// missing. It calls populate to write the instance's files to root, owned by
+// owner if that is not nil. On failure, no part of the instance remains.
+func (d *Driver) Create(s Spec, populate func(root string, owner *Owner) error) error {
 	if !validName(s.App) || !validName(s.ID) {
 		return fmt.Errorf("create instance: invalid ID %q or app %q", s.ID, s.App)
 	}
-	acct, err := d.account()
+	owner, err := d.ensureData(s.App)
 	if err != nil {
-		return err
-	}
-	if err := os.MkdirAll(d.dir, d.dirMode(acct)); err != nil {
-		return fmt.Errorf("create instances directory: %w", err)
-	}
-	if err := os.Chmod(d.dir, d.dirMode(acct)); err != nil {
-		return fmt.Errorf("set mode of instances directory: %w", err)
+		return fmt.Errorf("prepare data directory: %w", err)
 	}
 	tempDir := filepath.Join(d.dir, newPrefix+rand.Text())
 	release, err := mkdirLocked(tempDir)
@@ -63,25 +71,26 @@ func (d *Driver) Create(
 	}
 	defer release()
 	staged := instanceDir(filepath.Join(tempDir, s.ID))
-	if err := d.build(ctx, staged, s, acct, populate); err != nil {
+	if err := d.build(staged, s, owner, populate); err != nil {
 		return err
 	}
-	if err := errors.Join(os.MkdirAll(filepath.Join(d.dir, s.App), d.dirMode(acct)), syncFS(d.dir)); err != nil {
-		return fmt.Errorf("create app directory: %w", err)
+	if err := disk.Sync(d.dir); err != nil {
+		return err
 	}
-	if err := os.Rename(string(staged), filepath.Join(d.dir, s.App, s.ID)); err != nil {
+	if err := d.install(staged, s.App); err != nil {
 		return fmt.Errorf("move instance into place: %w", err)
 	}
-	return syncFS(d.dir)
+	return disk.Sync(d.dir)
 }
 
-// dirMode returns the mode for the parents of an instance's root directory. If
-// the instance runs as another user, that user can traverse but not list them.
-func (d *Driver) dirMode(acct account) fs.FileMode {
-	if acct.owner == nil {
-		return 0o700
+// install moves a complete instance into its app's directory.
+func (d *Driver) install(staged instanceDir, app string) error {
+	d.dirMu.Lock()
+	defer d.dirMu.Unlock()
+	if err := mkdirShared(filepath.Join(d.dir, app)); err != nil {
+		return err
 	}
-	return 0o711
+	return os.Rename(string(staged), filepath.Join(d.dir, app, staged.id()))
 }
 
 // mkdirLocked creates a directory and locks it so that sweep skips it. The
@@ -98,60 +107,31 @@ func mkdirLocked(path string) (release func(), err error) {
 		return nil, errors.Join(err, dir.Close())
 	}
 	return func() {
-		_ = forceRemoveAll(path) // sweep removes any leftovers
+		_ = disk.RemoveAll(path) // sweep removes any leftovers
 		_ = dir.Close()
 	}, nil
 }
 
-func (d *Driver) build(
-	ctx context.Context, staged instanceDir, s Spec, acct account,
-	populate func(context.Context, string, string, *Owner) error,
-) error {
-	err := os.Mkdir(string(staged), d.dirMode(acct))
+func (d *Driver) build(staged instanceDir, s Spec, owner *Owner, populate func(string, *Owner) error) error {
 	for _, dir := range []string{rootDir, logDir} {
-		if err == nil {
-			err = os.Mkdir(staged.path(dir), 0o700)
+		if err := os.MkdirAll(staged.path(dir), 0o700); err != nil {
+			return fmt.Errorf("create instance directory: %w", err)
 		}
 	}
-	if err == nil {
-		err = os.Chmod(string(staged), d.dirMode(acct)) // override the umask
-	}
-	if err != nil {
-		return fmt.Errorf("create instance directory: %w", err)
-	}
-	if err := populate(ctx, staged.path(rootDir), filepath.Dir(string(staged)), acct.owner); err != nil {
+	if err := populate(staged.path(rootDir), owner); err != nil {
 		return err
 	}
-	if acct.owner != nil {
-		if err := os.Chown(staged.path(rootDir), acct.owner.UID, acct.owner.GID); err != nil {
-			return fmt.Errorf("change directory owner to %s: %w", acct.name, err)
+	if owner != nil {
+		err := os.Chown(staged.path(rootDir), owner.UID, owner.GID)
+		if err := errors.Join(err, admitOnly(string(staged), *owner)); err != nil {
+			return fmt.Errorf("change directory owner to user %d: %w", owner.UID, err)
 		}
 	}
-	err = save(staged, specFile, spec{
-		Name: s.Name, Labels: s.Labels, Command: s.Command, Env: s.Env, Address: s.Address, Limits: s.Limits,
-		Owner: acct.owner, Warnings: d.accountWarnings(acct),
-	})
-	if err == nil {
-		err = save(staged, desiredFile, desiredState{Restart: Never})
+	stored := spec{Spec: s, DataDir: d.dataDir(s.App), Owner: owner, Warnings: d.accountWarnings(owner)}
+	if err := save(staged, specFile, stored); err != nil {
+		return err
 	}
-	return err
-}
-
-// accountWarnings returns user-facing warnings about running instances as acct.
-func (d *Driver) accountWarnings(acct account) []string {
-	if acct.owner == nil {
-		return []string{fmt.Sprintf(
-			"running as the agent's user %s: run the agent as root to use %s instead", acct.name, d.user)}
-	}
-	for dir := d.dir; ; dir = filepath.Dir(dir) {
-		if info, err := os.Stat(dir); err == nil && info.Mode()&0o001 == 0 {
-			return []string{fmt.Sprintf("user %s cannot traverse %s, so the app can only use "+
-				"relative paths to its files (fix: chmod o+x %[2]s)", acct.name, dir)}
-		}
-		if dir == filepath.Dir(dir) {
-			return nil
-		}
-	}
+	return save(staged, desiredFile, desiredState{Restart: Never})
 }
 
 // Remove kills an instance and deletes its files. Removing an instance that
@@ -177,28 +157,13 @@ func (d *Driver) Remove(ctx context.Context, id string) error {
 	if err := os.Rename(string(inst), trash); err != nil {
 		return fmt.Errorf("remove instance: %w", err)
 	}
+	d.dirMu.Lock()
 	_ = os.Remove(filepath.Dir(string(inst))) // succeeds only if this was the app's last instance
-	if err := forceRemoveAll(trash); err != nil {
+	d.dirMu.Unlock()
+	if err := disk.RemoveAll(trash); err != nil {
 		return fmt.Errorf("remove instance files: %w", err)
 	}
 	return nil
-}
-
-// forceRemoveAll is like os.RemoveAll but also removes read-only directories.
-// It skips the chmod as root, where it is unnecessary and could follow a
-// symlink planted by another user.
-func forceRemoveAll(path string) error {
-	err := os.RemoveAll(path)
-	if err == nil || os.Geteuid() == 0 {
-		return err
-	}
-	err = filepath.WalkDir(path, func(path string, e fs.DirEntry, err error) error {
-		if e != nil && e.IsDir() {
-			return os.Chmod(path, 0o700)
-		}
-		return err
-	})
-	return errors.Join(err, os.RemoveAll(path))
 }
 
 // sweep deletes directories left by an interrupted Create or Remove.
@@ -221,7 +186,7 @@ func (d *Driver) sweep() error {
 		}
 		unlocked := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) == nil
 		if unlocked {
-			err = forceRemoveAll(path)
+			err = disk.RemoveAll(path)
 		}
 		if err := errors.Join(err, dir.Close()); err != nil {
 			return fmt.Errorf("clean up instances directory: %w", err)

@@ -38,24 +38,28 @@ func (dir instanceDir) path(name string) string { return filepath.Join(string(di
 
 // spec is the immutable content of spec.json.
 type spec struct {
-	Name     string            `json:"name"`
-	Labels   map[string]string `json:"labels"`
-	Command  []string          `json:"command"`
-	Env      []string          `json:"env"`
-	Address  string            `json:"address,omitempty"`
-	Limits   Limits            `json:"limits,omitzero"`
-	Owner    *Owner            `json:"owner,omitempty"` // nil means the agent's user
-	Warnings []string          `json:"warnings,omitempty"`
+	Spec
+	DataDir  string   `json:"data_dir"`
+	Owner    *Owner   `json:"owner,omitempty"` // nil means the agent's user
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // desiredState is written by the agent. The supervisor reads it at startup and
 // each time the child exits.
 type desiredState struct {
-	RunID     string        `json:"run_id,omitempty"`    // unique for each supervisor launch
-	Up        bool          `json:"up"`                  // the instance should be running
-	Stopped   bool          `json:"stopped,omitempty"`   // stopped explicitly
-	Recovered bool          `json:"recovered,omitempty"` // launched by Recover rather than Start
-	Restart   RestartPolicy `json:"restart"`
+	RunID     string `json:"run_id,omitempty"`    // unique for each supervisor launch
+	Up        bool   `json:"up"`                  // the instance should be running
+	Stopped   bool   `json:"stopped,omitempty"`   // stopped explicitly
+	Recovered bool   `json:"recovered,omitempty"` // launched by Recover rather than Start
+
+	// Start copies the restart policy from the spec.
+	Restart     RestartPolicy `json:"restart"`
+	MaxRestarts int           `json:"max_restarts,omitempty"`
+}
+
+// retries reports whether [OnFailure] restarts an instance that has exited.
+func (d desiredState) retries(s state) bool {
+	return s.failed() && (d.MaxRestarts == 0 || s.Restarts < d.MaxRestarts)
 }
 
 // state is the observed state of an instance, written by its supervisor.
@@ -67,6 +71,7 @@ type state struct {
 	Restarts         int        `json:"restarts,omitempty"`
 	ConsecutiveExits int        `json:"consecutive_exits,omitempty"` // reset by a run of at least stableUptime
 	Exit             *Exit      `json:"exit,omitempty"`
+	MemLimited       bool       `json:"mem_limited,omitempty"` // the memory limit is enforced
 	StartError       string     `json:"start_error,omitempty"`
 	Warnings         []string   `json:"warnings,omitempty"`
 }
@@ -134,7 +139,7 @@ func overwrite(path string, data []byte) error {
 
 // inspect builds a Process from the instance's files. A corrupt file produces a
 // warning rather than an error, so that the instance stays visible. With a
-// corrupt spec it has no labels; corrupt desired or observed state is treated
+// corrupt spec it has no identity; corrupt desired or observed state is treated
 // as empty until it is rewritten.
 func (dir instanceDir) inspect() (Process, error) {
 	s, err := load[spec](dir, specFile)
@@ -142,7 +147,7 @@ func (dir instanceDir) inspect() (Process, error) {
 		return Process{}, err
 	}
 	if err != nil {
-		s = spec{Name: dir.id(), Warnings: []string{"corrupt: read spec: " + err.Error() + ": redeploy the app"}}
+		s = spec{Warnings: []string{"corrupt: read spec: " + err.Error() + ": redeploy the app"}}
 	}
 	alive, err := dir.alive()
 	if err != nil {
@@ -152,13 +157,12 @@ func (dir instanceDir) inspect() (Process, error) {
 	if stateErr != nil {
 		s.Warnings = append(s.Warnings, "corrupt: "+stateErr.Error())
 	}
+	s.App = dir.app()
 	p := Process{
 		ID:         dir.id(),
-		App:        dir.app(),
-		Name:       s.Name,
-		Labels:     s.Labels,
+		Identity:   s.Identity,
+		Ports:      s.Ports,
 		State:      Exited,
-		Restart:    desired.Restart,
 		Restarts:   st.Restarts,
 		Exit:       st.Exit,
 		StartError: st.StartError,
@@ -167,7 +171,7 @@ func (dir instanceDir) inspect() (Process, error) {
 	if st.StartedAt != nil {
 		p.StartedAt = *st.StartedAt
 	}
-	if len(st.Warnings) == 0 { // warnings mean a limit is not enforced
+	if st.MemLimited {
 		p.MemLimit = s.Limits.MemBytes
 	}
 	switch {
@@ -175,7 +179,7 @@ func (dir instanceDir) inspect() (Process, error) {
 		p.State, p.PID = Running, st.PID
 	case alive && desired.Up && st.RunID != desired.RunID && stateErr == nil:
 		p.State = Starting
-	case alive:
+	case alive && !st.terminal(): // a supervisor holds the lock briefly after it finishes
 		p.State = Restarting
 	case st.StartedAt == nil && stateErr == nil:
 		p.State = Created
@@ -213,7 +217,7 @@ func shouldRun(desired desiredState, s state) bool {
 	case !desired.Up:
 		return false
 	case desired.Restart == OnFailure && s.Phase == phaseExited:
-		return s.failed() && s.ConsecutiveExits <= maxFailureRestarts
+		return desired.retries(s)
 	}
 	return desired.Restart != Never
 }

@@ -3,6 +3,7 @@ package process
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/beckon-fleet/beckon/api"
 )
 
 // parentCgroup contains the cgroups of all instances. Like the cgroups of
@@ -23,9 +26,10 @@ const cpuPeriod = 100_000
 
 // limiter manages the cgroup of one instance.
 type limiter struct {
-	path     string // empty if the instance has no cgroup
-	dir      *os.File
-	oomKills int64 // OOM kill count at the last check
+	path       string // empty if the instance has no cgroup
+	dir        *os.File
+	oomKills   int64 // OOM kill count at the last check
+	memLimited bool  // the memory limit was set
 }
 
 // newLimiter creates a cgroup for an instance that has limits. It returns a
@@ -52,7 +56,7 @@ func cgroup2Mount(mounts string) string {
 
 func newLimiterAt(root, id string, limits Limits) (l *limiter, warnings []string) {
 	l = &limiter{}
-	if limits == (Limits{}) {
+	if !limits.requested() && limits.Pids < 0 {
 		return l, nil
 	}
 	path := filepath.Join(root, parentCgroup, id)
@@ -69,19 +73,23 @@ func newLimiterAt(root, id string, limits Limits) (l *limiter, warnings []string
 		if err == nil {
 			err = os.WriteFile(filepath.Join(path, file), []byte(value), 0o644)
 		}
-		if err != nil {
+		if isDefault := name == "pids" && limits.Pids == 0; err != nil && !isDefault {
 			warnings = append(warnings, fmt.Sprintf("%s limit is not enforced: %v", name, err))
 		}
 		enforced = enforced || err == nil
 	}
 	if limits.MemBytes != 0 {
 		set("memory", "memory", "memory.max", strconv.FormatInt(limits.MemBytes, 10))
+		l.memLimited = enforced
 		for file, value := range map[string]string{"memory.swap.max": "0", "memory.oom.group": "1"} {
 			_ = writeExisting(filepath.Join(path, file), value) // not supported by all kernels
 		}
 	}
 	if limits.CPUCores != 0 {
 		set("cpu", "cpu", "cpu.max", fmt.Sprintf("%d %d", max(1000, int64(limits.CPUCores*cpuPeriod)), cpuPeriod))
+	}
+	if limits.Pids >= 0 {
+		set("pids", "pids", "pids.max", strconv.FormatInt(cmp.Or(limits.Pids, api.DefaultPidsLimit), 10))
 	}
 	switch {
 	case enforced:

@@ -5,11 +5,11 @@ package process
 import "syscall"
 
 // limiter is a no-op on systems without cgroups.
-type limiter struct{}
+type limiter struct{ memLimited bool }
 
 // newLimiter returns a warning if any limit is set.
 func newLimiter(_ string, limits Limits) (*limiter, []string) {
-	if limits == (Limits{}) {
+	if !limits.requested() {
 		return &limiter{}, nil
 	}
 	return &limiter{}, []string{"limits are not enforced: this system does not support cgroups"}

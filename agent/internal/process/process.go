@@ -11,30 +11,30 @@
 //	desired.json  desired state, written by the agent
 //	state.json    observed state, written by the supervisor
 //	lock          locked with flock for the supervisor's lifetime
+//
+// Each app also has a data directory that outlives its instances and, if the
+// agent is root, its own user ID.
 package process
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
 	"os"
-	"os/user"
 	"path/filepath"
-	"strconv"
 	"sync"
 	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
+	"github.com/beckon-fleet/beckon/api"
 )
 
 // Config configures a [Driver].
 type Config struct {
 	// Dir contains all instances and is created on first use. If the agent is
-	// root, instances run as User, so the parents of Dir should have mode o+x.
+	// root, apps run as other users, so the parents of Dir need mode o+x.
 	Dir string
-	// User is the account that instances run as if the agent is root. The
-	// default is "nobody".
-	User string
 	// Supervisor is a command that calls [Supervise]; the instance directory is
 	// appended to it. The default is this binary with the argument "supervise".
 	Supervisor []string
@@ -44,9 +44,10 @@ type Config struct {
 // Driver manages instances. Only one Driver may use a directory at a time.
 type Driver struct {
 	dir        string
-	user       string
 	supervisor []string
 	log        *slog.Logger
+
+	dirMu sync.Mutex // guards the directories that instances share, and ID allocation
 
 	mu       sync.Mutex
 	children map[int]bool        // PIDs of supervisors that this process must reap
@@ -60,7 +61,7 @@ func New(cfg Config) *Driver {
 		cfg.Dir = abs // supervisors have a different working directory
 	}
 	d := &Driver{
-		dir: cfg.Dir, user: cmp.Or(cfg.User, "nobody"), supervisor: cfg.Supervisor, log: cfg.Log,
+		dir: cfg.Dir, supervisor: cfg.Supervisor, log: cfg.Log,
 		children: map[int]bool{}, backoffs: map[string]*backoff{},
 	}
 	if d.log == nil {
@@ -97,7 +98,7 @@ type RestartPolicy string
 // Restart policies.
 const (
 	Never     RestartPolicy = "never"
-	OnFailure RestartPolicy = "on_failure" // at most five times in a row
+	OnFailure RestartPolicy = "on_failure" // up to Spec.MaxRestarts times
 	Always    RestartPolicy = "always"
 )
 
@@ -111,11 +112,11 @@ type Exit struct {
 
 // Process is an instance's configuration and state.
 type Process struct {
-	ID, App    string
-	Name       string
-	Labels     map[string]string // nil if the spec is corrupt
+	workload.Identity // only App is set if the spec is corrupt
+
+	ID         string
+	Ports      []api.Port
 	State      State
-	Restart    RestartPolicy
 	Stopped    bool      // stopped by Stop, and not started since
 	Lost       bool      // the supervisor died without recording a final state
 	Restarts   int       // automatic restarts since Start
@@ -125,16 +126,6 @@ type Process struct {
 	StartError string    // why the process failed to start
 	Warnings   []string  // user-facing, such as unenforced limits
 	MemLimit   int64     // bytes; 0 if unlimited or possibly unenforced
-}
-
-// Runtime describes the kernel and the account that instances run as, for
-// example "linux 6.1.0 as user nobody".
-func (d *Driver) Runtime() (string, error) {
-	account, err := d.account()
-	if err != nil {
-		return "", err
-	}
-	return fmt.Sprintf("%s as user %s", kernel(), account.name), nil
 }
 
 // List returns the instances of an app, or of all apps if app is empty.
@@ -235,36 +226,4 @@ func validName(name string) bool {
 		}
 	}
 	return name != ""
-}
-
-// account is the user that instances run as.
-type account struct {
-	name  string
-	owner *Owner // nil means the agent's user
-}
-
-// Owner identifies a local user and group.
-type Owner struct {
-	UID int `json:"uid"`
-	GID int `json:"gid"`
-}
-
-func (d *Driver) account() (account, error) {
-	if os.Geteuid() != 0 {
-		if self, err := user.Current(); err == nil {
-			return account{name: self.Username}, nil
-		}
-		return account{name: strconv.Itoa(os.Geteuid())}, nil
-	}
-	u, err := user.Lookup(d.user)
-	if err != nil {
-		return account{}, fmt.Errorf(
-			"user %s is required to run apps but does not exist (fix: useradd --system %[1]s)", d.user)
-	}
-	uid, uidErr := strconv.Atoi(u.Uid)
-	gid, gidErr := strconv.Atoi(u.Gid)
-	if err := errors.Join(uidErr, gidErr); err != nil {
-		return account{}, fmt.Errorf("parse UID and GID of user %s: %w", d.user, err)
-	}
-	return account{d.user, &Owner{uid, gid}}, nil
 }

@@ -13,10 +13,9 @@ type backoff struct {
 }
 
 const (
-	minBackoff         = time.Second
-	maxBackoff         = time.Minute
-	stableUptime       = 5 * time.Minute // running this long resets the backoff
-	maxFailureRestarts = 5               // consecutive restarts allowed by OnFailure
+	minBackoff   = time.Second
+	maxBackoff   = time.Minute
+	stableUptime = 5 * time.Minute // running this long resets the backoff
 )
 
 // Recover starts instances that should be running but have no supervisor, for

@@ -6,31 +6,33 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"os/exec"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
 	"github.com/beckon-fleet/beckon/api"
 )
 
 const (
-	// stopTimeout is the time between SIGTERM and SIGKILL.
-	stopTimeout = 10 * time.Second
+	// killTimeout is how long to wait for killed processes to exit.
+	killTimeout = 10 * time.Second
 	// pollInterval is how often pollUntil checks its condition.
 	pollInterval = 20 * time.Millisecond
 	// startTimeout is how long a supervisor has to report the start's outcome.
 	startTimeout = 20 * time.Second
 )
 
-// ErrAddressInUse is returned by Start if [Spec.Address] is already bound.
-var ErrAddressInUse = errors.New("address is in use")
-
 // Start starts an instance and waits until its process is running or has failed
 // to start. If the instance already has a supervisor, possibly launched by a
 // previous agent process, Start waits for that one instead.
+//
+// It returns [workload.ErrPortInUse] if one of the instance's ports is bound.
 func (d *Driver) Start(ctx context.Context, id string) error {
 	inst, err := d.mustFind(id)
 	if err != nil {
@@ -54,11 +56,17 @@ func (d *Driver) Start(ctx context.Context, id string) error {
 	if err != nil {
 		return fmt.Errorf("read spec: %w", err)
 	}
-	if err := checkAddress(ctx, s.Address); err != nil {
-		return err
+	for _, port := range s.Ports {
+		if err := checkPort(ctx, port); err != nil {
+			return err
+		}
+	}
+	if _, err := d.ensureData(inst.app()); err != nil {
+		return fmt.Errorf("prepare data directory: %w", err)
 	}
 	runID, err := d.spawn(inst, func(desired *desiredState, _ state) bool {
 		desired.Up, desired.Stopped, desired.Recovered = true, false, false
+		desired.Restart, desired.MaxRestarts = s.Restart, s.MaxRestarts
 		return true
 	})
 	if err != nil {
@@ -70,22 +78,25 @@ func (d *Driver) Start(ctx context.Context, id string) error {
 func (d *Driver) mustFind(id string) (instanceDir, error) {
 	inst, found, err := d.find(id)
 	if err == nil && !found {
-		err = fmt.Errorf("instance %s not found", id)
+		err = fmt.Errorf("instance %s: %w", id, workload.ErrNotFound)
 	}
 	return inst, err
 }
 
-// checkAddress returns an error if address cannot be bound.
-func checkAddress(ctx context.Context, address string) error {
-	if address == "" {
-		return nil
+// checkPort returns an error if a published port cannot be bound.
+func checkPort(ctx context.Context, port api.Port) (err error) {
+	address := net.JoinHostPort(port.HostIP, strconv.Itoa(port.Published))
+	var l io.Closer
+	if port.Protocol == "udp" {
+		l, err = (&net.ListenConfig{}).ListenPacket(ctx, "udp", address)
+	} else {
+		l, err = (&net.ListenConfig{}).Listen(ctx, "tcp", address)
 	}
-	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", address)
 	switch {
 	case err == nil:
 		return l.Close()
 	case errors.Is(err, syscall.EADDRINUSE):
-		return fmt.Errorf("listen on %s: %w", address, ErrAddressInUse)
+		return fmt.Errorf("listen on %s: %w", address, workload.ErrPortInUse)
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return fmt.Errorf("cannot listen on %s: the address does not belong to this node", address)
 	}
@@ -184,8 +195,8 @@ func pollUntil(ctx context.Context, done func() bool) error {
 	return nil
 }
 
-// Stop sends SIGTERM to an instance and kills it after 10 seconds. The instance
-// stays stopped until the next Start, regardless of its restart policy.
+// Stop sends an instance its stop signal and kills it after its grace period.
+// It stays stopped until the next Start, regardless of its restart policy.
 func (d *Driver) Stop(ctx context.Context, id string) error {
 	inst, err := d.mustFind(id)
 	if err != nil {
@@ -206,7 +217,8 @@ func (d *Driver) stop(ctx context.Context, inst instanceDir, sig syscall.Signal)
 // terminate stops an instance's supervisor with sig and kills leftover
 // processes.
 func (d *Driver) terminate(ctx context.Context, inst instanceDir, sig syscall.Signal) error {
-	stopCtx, cancel := context.WithTimeout(ctx, stopTimeout+5*time.Second)
+	s, _ := load[spec](inst, specFile) // a corrupt spec has no grace period
+	stopCtx, cancel := context.WithTimeout(ctx, s.StopGracePeriod+5*time.Second)
 	defer cancel()
 	err := d.signalUntilExit(stopCtx, inst, sig)
 	if err != nil && ctx.Err() == nil { // the supervisor is hung or the lock file has lost its PID
@@ -258,15 +270,6 @@ func (d *Driver) updateDesired(inst instanceDir, update func(*desiredState)) err
 		return fmt.Errorf("write desired state: %w", err)
 	}
 	return nil
-}
-
-// SetRestartPolicy changes the restart policy of an instance, which may be running.
-func (d *Driver) SetRestartPolicy(id string, r RestartPolicy) error {
-	inst, err := d.mustFind(id)
-	if err != nil {
-		return err
-	}
-	return d.updateDesired(inst, func(desired *desiredState) { desired.Restart = r })
 }
 
 // reap collects exited supervisors. Those launched by a previous agent process

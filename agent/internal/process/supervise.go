@@ -84,13 +84,14 @@ func (dir instanceDir) newSupervisor(signals <-chan os.Signal, log *slog.Logger)
 
 // run is the restart loop.
 func (s *supervisor) run() (err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), killTimeout)
 	defer cancel()
 	if err := killAll(ctx, s.inst.id()); err != nil {
 		return fmt.Errorf("kill leftover processes: %w", err)
 	}
 	s.output = openLog(s.inst.path(logDir))
 	s.limiter, s.state.Warnings = newLimiter(s.inst.id(), s.spec.Limits)
+	s.state.MemLimited = s.limiter.memLimited
 	defer func() { err = errors.Join(err, s.output.close(), s.limiter.close()) }()
 	for {
 		if s.runOnce() {
@@ -133,7 +134,7 @@ func (s *supervisor) shouldRestart() bool {
 	case !desired.Up || s.removed():
 		return false
 	case desired.Restart == OnFailure:
-		return s.state.failed() && s.state.ConsecutiveExits <= maxFailureRestarts
+		return desired.retries(s.state)
 	}
 	return desired.Restart == Always
 }
@@ -177,11 +178,11 @@ func (s *supervisor) runOnce() (stopRequested bool) {
 			done = true
 		case <-s.signals:
 			stopRequested = true
-			c.terminate(stopTimeout)
+			c.terminate(s.spec.StopSignal, s.spec.StopGracePeriod)
 		case <-ticker.C:
 			if s.removed() {
 				stopRequested = true
-				c.terminate(stopTimeout)
+				c.terminate(s.spec.StopSignal, s.spec.StopGracePeriod)
 			} else if s.dirty { // disk space may have been freed
 				s.save()
 			}

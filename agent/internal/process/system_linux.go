@@ -37,19 +37,6 @@ func restrictChildren() error {
 // dieWithParent kills the child when the thread that started it exits.
 func dieWithParent(a *syscall.SysProcAttr) { a.Pdeathsig = syscall.SIGKILL }
 
-// syncFS flushes the file system that contains dir.
-func syncFS(dir string) error {
-	file, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer file.Close()
-	if err := unix.Syncfs(int(file.Fd())); err != nil {
-		return fmt.Errorf("sync file system of %s: %w", dir, err)
-	}
-	return nil
-}
-
 // killAll kills every process of an instance. It finds them by environment,
 // which includes those that left the process group or outlived the supervisor.
 func killAll(ctx context.Context, id string) error {

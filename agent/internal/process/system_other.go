@@ -17,8 +17,5 @@ func restrictChildren() error { return nil }
 // dieWithParent is a no-op on systems without Pdeathsig.
 func dieWithParent(*syscall.SysProcAttr) {}
 
-// syncFS is a no-op on systems without syncfs.
-func syncFS(string) error { return nil }
-
 // killAll is a no-op. On these systems only the process group is killed.
 func killAll(context.Context, string) error { return nil }
