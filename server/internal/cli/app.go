@@ -2,12 +2,13 @@ package cli
 
 import (
 	"context"
-	"strconv"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
 	"strings"
-	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/internal/cmdline"
 	urfave "github.com/urfave/cli/v2"
 )
 
@@ -18,195 +19,164 @@ func appCommand() *urfave.Command {
 		request: func(_ *invocation, pageReq api.PageRequest) api.ListAppsRequest {
 			return api.ListAppsRequest{PageRequest: pageReq}
 		},
-		header: "APP | IMAGE | PLACEMENT | REVISION | UPDATED",
+		header: "APP | STATUS | READY | REVISION | PLACEMENT | UPDATED | MESSAGE",
 		row: func(inv *invocation, a api.App) []string {
 			return []string{
-				a.Name, appSource(a.Spec), formatPlacement(a.Placement),
-				formatNonzero(a.Revision), inv.relativeTime(&a.UpdatedAt),
+				a.Name, string(a.Status.State), formatFraction(a.Status.Ready, a.Status.Desired),
+				formatNonzero(a.Revision), formatPlacement(a.Placement), inv.relativeTime(&a.UpdatedAt),
+				truncate(a.Status.Message, 60),
 			}
 		},
-		emptyMessage: "no apps; create one with: beckon app put NAME --image IMAGE --node NODE",
+		emptyMessage: "no apps; create one with: beckon deploy -f compose.yaml",
 	}
 	return &urfave.Command{
 		Name:  "app",
 		Usage: "Manage apps",
-		Description: `An app has a spec (what to run and its settings) and a placement (the nodes to run
-it on). Each deploy saves the spec as a numbered revision. An instance is the app's
-container or process on one node.`,
+		Description: `An app is a set of services, like a Compose project, and a placement (the nodes to
+run it on). Each "beckon deploy" saves the app's spec as a numbered revision. An
+instance is one container or process of a service.`,
 		Subcommands: []*urfave.Command{
-			putAppCommand(),
-			pushCommand(),
 			apps.command(),
 			{
-				Name:      "show",
-				Usage:     "Show an app and its deployments",
-				ArgsUsage: "APP",
-				Action:    apiAction(showApp),
+				Name:        "show",
+				Usage:       "Show an app's services and instances",
+				Description: `Values that may be confidential are omitted. See "beckon app export" for those.`,
+				ArgsUsage:   "APP",
+				Flags:       []urfave.Flag{&urfave.StringFlag{Name: "node", Usage: "Show only the instances on `NODE`"}},
+				Action:      apiAction(showApp),
 			},
-			appOperationCommand("restart", "Restart an app's instances, including stopped ones", api.RestartApp),
-			appOperationCommand("stop", "Stop an app's instances without removing them", api.StopApp),
-			rollbackCommand(),
+			validateCommand(),
+			diffCommand(),
+			exportCommand(),
+			envCommand(),
 			historyCommand(),
-			appOperationCommand("remove", "Remove an app and its instances", api.DeleteApp),
+			rollbackCommand(),
+			lifecycleCommand("start", "Start an app's stopped services", api.StartApp),
+			lifecycleCommand("stop", "Stop an app's services without removing them", api.StopApp),
+			lifecycleCommand("restart", "Restart an app's services, including stopped ones", api.RestartApp),
+			removeAppCommand(),
+			putAppCommand(),
+			pushCommand(),
 		},
 	}
 }
 
-func showApp(ctx context.Context, inv *invocation) error {
+// appArg fetches the app that the first argument names.
+func (inv *invocation) appArg(ctx context.Context) (withRawJSON[api.App], error) {
 	name, err := inv.nameArg()
 	if err != nil {
-		return err
+		return withRawJSON[api.App]{}, err
 	}
-	res, err := call(ctx, inv, api.GetApp, api.AppRequest{App: name})
+	return call(ctx, inv, api.GetApp, api.AppRequest{App: name})
+}
+
+func showApp(ctx context.Context, inv *invocation) error {
+	res, err := inv.appArg(ctx)
 	if err != nil {
 		return err
 	}
+	app := res.Value
 	return inv.print(res, func() error {
-		if err := inv.printFields(appFields(inv, res.Value)...); err != nil {
+		deployments, err := inv.currentDeployments(ctx, app, inv.String("node"))
+		if err != nil {
 			return err
 		}
-		return inv.printAppDeployments(ctx, res.Value.Name)
+		if err := inv.printFields(appFields(inv, app)...); err != nil {
+			return err
+		}
+		if err := printSection(inv, "SERVICE | SOURCE | REPLICAS | PORTS | LIMITS", serviceRows(app.Spec)); err != nil {
+			return err
+		}
+		switch {
+		case len(deployments) > 0:
+			fmt.Fprintln(inv.out)
+			return inv.printDeployments(deployments)
+		case inv.IsSet("node"):
+			inv.infof("not deployed on %s", inv.String("node"))
+		default:
+			inv.infof("not deployed; deploy it with: beckon deploy %s", app.Name)
+		}
+		return nil
 	})
 }
 
 func appFields(inv *invocation, a api.App) []field {
+	status := string(a.Status.State)
+	if s := a.Status; s.Desired > 0 {
+		status += fmt.Sprintf(", %d/%d ready on %s", s.Ready, s.Desired, pluralize(s.Nodes, "node"))
+	}
 	fields := []field{
 		{"name", a.Name},
 		{"id", a.ID},
+		{"status", status},
 		{"placement", formatPlacement(a.Placement)},
 		{"revision", formatNonzero(a.Revision)},
 		{"created", inv.timestamp(&a.CreatedAt)},
 		{"updated", inv.timestamp(&a.UpdatedAt)},
+		{"volumes", strings.Join(slices.Sorted(maps.Keys(a.Spec.Volumes)), ", ")},
+		{"secrets", strings.Join(a.Spec.SecretSets(), ", ")},
 	}
-	return append(fields, specFields(a.Spec)...)
+	if a.HostAccess {
+		fields = append(fields, field{"host access", "yes"})
+	}
+	fields = append(fields, field{"message", a.Status.Message})
+	return slices.DeleteFunc(fields, func(f field) bool { return f.value == "" })
 }
 
-func specFields(s api.AppSpec) []field {
-	restart := s.Restart
-	if restart == "" {
-		restart = api.RestartAlways
+func serviceRows(spec api.AppSpec) (rows [][]string) {
+	for _, name := range spec.ServiceNames() {
+		s := spec.Services[name]
+		replicas := fmt.Sprint(s.ReplicaCount())
+		if spec.IsJob(name) {
+			replicas += " (job)"
+		}
+		rows = append(rows, []string{name, serviceSource(s), replicas, formatPorts(s.Ports), formatLimits(s.Resources)})
 	}
-	fields := []field{{"image", s.Image}}
-	if s.Archive != nil {
-		fields = []field{{"archive", nameWithID(s.Archive.FileID, formatSize(s.Archive.SizeBytes))}}
-	}
-	fields = append(fields, []field{
-		{"command", formatArgs(s.Command)},
-		{"port", formatNonzero(s.Port)},
-		{"publish", s.Publish},
-		{"cpu limit", formatCPULimit(s.Resources.CPUCores)},
-		{"memory limit", formatMemoryLimit(s.Resources.MemBytes)},
-		{"restart", string(restart)},
-		{"min ready", cmdline.TrimDuration(s.MinReady().String())},
-	}...)
-	if len(s.Secrets) > 0 {
-		fields = append(fields, field{"secrets", strings.Join(s.Secrets, ", ")})
-	}
-	if len(s.Env) > 0 {
-		fields = append(fields, field{"env", formatPairs(s.Env, "\n")})
-	}
-	return fields
+	return rows
 }
 
-// appSource returns the app's image or the file ID of its archive.
-func appSource(s api.AppSpec) string {
+// serviceSource returns a service's image or the file ID of its archive.
+func serviceSource(s api.Service) string {
 	if s.Archive != nil {
 		return s.Archive.FileID
 	}
-	return s.Image
+	return shortenDigest(s.Image)
 }
 
-// printAppDeployments prints the app's recent deployments, newest first,
-// omitting replaced and removed ones.
-func (inv *invocation) printAppDeployments(ctx context.Context, app string) error {
-	request := func(pageReq api.PageRequest) api.ListDeploymentsRequest {
-		return api.ListDeploymentsRequest{PageRequest: pageReq, App: app}
+// appSource returns the source of the only service, or the number of services.
+func appSource(spec api.AppSpec) string {
+	if names := spec.ServiceNames(); len(names) == 1 {
+		return serviceSource(spec.Services[names[0]])
 	}
-	page, err := collect(ctx, inv, api.ListDeployments, request, "", 20)
-	if err != nil {
-		return err
-	}
-	var rows [][]string
-	for _, d := range page.Items {
-		if s := d.Value.State; s != api.DeploymentReplaced && s != api.DeploymentRemoved {
-			rows = append(rows, deploymentRow(inv, d.Value))
+	return pluralize(len(spec.Services), "service")
+}
+
+// currentDeployments returns the app's live deployments and the failures of its
+// latest revision. It queries by state so that it does not read the history.
+func (inv *invocation) currentDeployments(ctx context.Context, app api.App, node string) ([]api.Deployment, error) {
+	byID := map[string]api.Deployment{} // a deployment can change state between requests
+	for _, state := range []api.DeploymentState{
+		api.DeploymentWaiting, api.DeploymentStarting, api.DeploymentRunning, api.DeploymentDegraded,
+		api.DeploymentStopped, api.DeploymentUnknown, api.DeploymentFailed,
+	} {
+		limit := math.MaxInt
+		if state == api.DeploymentFailed {
+			limit = max(app.Status.Nodes, api.MaxPage)
 		}
-	}
-	if len(rows) == 0 {
-		inv.infof("not deployed; deploy it with: beckon deploy %s", app)
-		return nil
-	}
-	if err := inv.printf(""); err != nil {
-		return err
-	}
-	return inv.printTable(deploymentHeader, rows)
-}
-
-// appCommands is [api.AppCommands] with the original JSON of each item
-// preserved.
-type appCommands struct {
-	Items []withRawJSON[api.CommandStatus] `json:"items"`
-}
-
-func appOperationCommand(name, usage string, e api.Endpoint[api.ChangeAppRequest, api.AppCommands]) *urfave.Command {
-	endpoint := api.Endpoint[api.ChangeAppRequest, appCommands](e)
-	return &urfave.Command{
-		Name:      name,
-		Usage:     usage,
-		ArgsUsage: "APP",
-		Flags:     waitFlags(time.Minute),
-		Action: apiAction(func(ctx context.Context, inv *invocation) error {
-			app, err := inv.nameArg()
-			if err != nil {
-				return err
+		request := func(pageReq api.PageRequest) api.ListDeploymentsRequest {
+			return api.ListDeploymentsRequest{PageRequest: pageReq, App: app.Name, Node: node, State: state}
+		}
+		page, err := collect(ctx, inv, api.ListDeployments, request, "", limit)
+		if err != nil {
+			return nil, err
+		}
+		for _, d := range values(page.Items) {
+			if d.AppID == app.ID && (d.State != api.DeploymentFailed || d.Revision == app.Revision) {
+				byID[d.ID] = d
 			}
-			return runOperation(ctx, inv, name+" of "+app, "beckon command list --app "+app,
-				func(w api.WriteOptions) (withRawJSON[appCommands], error) {
-					return call(ctx, inv, endpoint, api.ChangeAppRequest{WriteOptions: w, App: app})
-				})
-		}),
-	}
-}
-
-// runOperation calls send, which queues commands, then waits for them and
-// prints the results. Messages refer to the operation by name and suggest
-// statusCmd for checking progress.
-func runOperation(
-	ctx context.Context, inv *invocation, name, statusCmd string,
-	send func(api.WriteOptions) (withRawJSON[appCommands], error),
-) error {
-	limit, err := inv.waitLimit()
-	if err != nil {
-		return err
-	}
-	res, err := send(writeOptions(limit.initial()))
-	if err != nil {
-		return withInterruptHint(ctx, err, statusCmd)
-	}
-	return inv.awaitOperation(ctx, limit, name, statusCmd, res.Value)
-}
-
-// awaitOperation waits for the queued commands and prints their results.
-func (inv *invocation) awaitOperation(
-	ctx context.Context, limit waitLimit, name, statusCmd string, queued appCommands,
-) error {
-	if err := inv.awaitCommands(ctx, limit, queued.Items); err != nil {
-		return cmdline.WithHint(err, backgroundHint(statusCmd))
-	}
-	err := inv.print(queued, func() error {
-		if len(queued.Items) == 0 {
-			return inv.printf("%s: nothing to do: no instances on active nodes (revoked nodes cannot be managed)", name)
 		}
-		var rows [][]string
-		for _, c := range queued.Items {
-			rows = append(rows, commandRow(inv, c.Value))
-		}
-		return inv.printTable(commandHeader, rows)
-	})
-	if err != nil {
-		return err
 	}
-	return inv.commandsError(limit, name, backgroundHint(statusCmd), queued.Items)
+	return slices.Collect(maps.Values(byID)), nil
 }
 
 func formatPlacement(p api.Placement) string {
@@ -219,16 +189,14 @@ func formatPlacement(p api.Placement) string {
 	return "nodes with " + formatPairs(p.Labels, ", ")
 }
 
-func formatMemoryLimit(bytes int64) string {
-	if bytes == 0 {
-		return "none"
+// formatLimits returns text such as "0.5 CPU, 256 MiB".
+func formatLimits(r api.Resources) string {
+	var parts []string
+	if r.CPUCores > 0 {
+		parts = append(parts, fmt.Sprintf("%g CPU", r.CPUCores))
 	}
-	return formatSize(bytes)
-}
-
-func formatCPULimit(n float64) string {
-	if n == 0 {
-		return "none"
+	if r.MemBytes > 0 {
+		parts = append(parts, formatSize(r.MemBytes))
 	}
-	return strconv.FormatFloat(n, 'f', -1, 64) + " cores"
+	return strings.Join(parts, ", ")
 }

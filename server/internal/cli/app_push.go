@@ -2,15 +2,10 @@ package cli
 
 import (
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
-	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
 	"github.com/beckon-fleet/beckon/server/internal/cli/pack"
 	urfave "github.com/urfave/cli/v2"
@@ -19,7 +14,7 @@ import (
 func pushCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "push",
-		Usage: "Create or update an app from a directory",
+		Usage: "Create or update a process app from a directory",
 		Description: `Upload DIR as the app's archive. Run "beckon deploy APP" to deploy it. Settings from
 an earlier push are kept unless you override them. Symbolic links are preserved.
 
@@ -37,116 +32,57 @@ func push(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	req, err := inv.pushRequest(ctx, name)
+	placement, err := inv.placement()
 	if err != nil {
 		return err
 	}
-	archive, err := pack.Dir(ctx, inv.Args().Get(1))
-	if errors.Is(err, pack.ErrInvalid) {
-		return cmdline.Usagef("app push: %v", err)
+	current, err := inv.exportSpec(ctx, name)
+	if err != nil && !errors.Is(err, api.NotFound) {
+		return err
 	}
+	uploaded := &api.Archive{FileID: "pending"}
+	spec, err := inv.pushSpec(name, current, uploaded)
 	if err != nil {
 		return err
+	}
+	req := api.PutAppRequest{App: name, AppDefinition: api.AppDefinition{Spec: &spec, Placement: placement}}
+	if err := req.Validate(); err != nil { // before anything is uploaded
+		return err
+	}
+	dir := inv.Args().Get(1)
+	archive, err := pack.Dir(ctx, dir)
+	if err != nil {
+		return packError(err)
 	}
 	defer archive.Remove()
-	file, err := upload(ctx, inv, archive)
+	file, err := inv.upload(ctx, dir, archive)
 	if err != nil {
 		return err
 	}
-	req.Archive = &api.Archive{FileID: file.ID}
-	req.WriteOptions = writeOptions(0)
-	res, err := call(ctx, inv, api.PutApp, req)
-	if err != nil {
-		return err
-	}
-	return inv.print(res, func() error {
-		a := res.Value.App
-		err := inv.printf("app %s saved: %s (%s, %s) on %s",
-			a.Name, file.ID, pluralize(archive.FileCount, "file"),
-			formatSize(file.SizeBytes), formatPlacement(a.Placement))
-		if err != nil {
-			return err
-		}
-		inv.infof("deploy it with: beckon deploy %s", a.Name)
-		return nil
-	})
+	uploaded.FileID = file.ID
+	detail := fmt.Sprintf(" (%s, %s)", pluralize(archive.FileCount, "file"), formatSize(archive.Size))
+	return inv.saveApp(ctx, req, current, detail)
 }
 
-// pushRequest applies the flags to the app's current spec, if any, and
-// validates the result before anything is uploaded. The caller sets the
-// archive.
-func (inv *invocation) pushRequest(ctx context.Context, name string) (req api.PutAppRequest, err error) {
-	current, err := call(ctx, inv, api.GetApp, api.AppRequest{App: name})
-	switch {
-	case errors.Is(err, api.NotFound):
-	case err != nil:
-		return req, err
-	case current.Value.Spec.Archive != nil:
-		req.AppSpec, req.Placement = current.Value.Spec, current.Value.Placement
-		name = current.Value.Name
-	default: // an image app's command and limits do not carry over
-		req.Placement = current.Value.Placement
-		name = current.Value.Name
+// pushSpec returns a spec that runs archive, with the flags applied on top of
+// the app's current settings. Those of an image app do not carry over.
+func (inv *invocation) pushSpec(app string, current api.AppSpec, archive *api.Archive) (api.AppSpec, error) {
+	if len(current.Services) > 1 {
+		return api.AppSpec{}, cmdline.Usagef(
+			"app %s has %d services, and app push would replace them with one; use another name",
+			app, len(current.Services))
 	}
-	req.App = name
-	if err := inv.applySpecFlags(&req); err != nil {
-		return req, err
+	name, service := app, api.Service{Restart: api.RestartUnlessStopped}
+	if current.Runtime() == api.RuntimeProcess {
+		name = current.ServiceNames()[0]
+		service = current.Clone().Services[name]
 	}
-	if len(req.Command) == 0 {
-		return req, cmdline.Usagef("app push: --command is required (example: --command ./server)")
+	service.Archive = archive
+	if err := inv.applySpecFlags(&service); err != nil {
+		return api.AppSpec{}, err
 	}
-	req.Archive = &api.Archive{FileID: "pending"}
-	if err := req.Validate(); err != nil {
-		return req, cmdline.Usagef("app push: %s", api.AsError(err).Detail)
+	if len(service.Command) == 0 {
+		return api.AppSpec{}, cmdline.Usagef("app push: --command is required (example: --command ./server)")
 	}
-	return req, nil
-}
-
-func upload(ctx context.Context, inv *invocation, archive *pack.Archive) (f api.File, err error) {
-	if archive.Size > api.MaxFile {
-		return f, cmdline.Usagef("app push: the archive is %s and the limit is %s; exclude files with .beckonignore",
-			formatSize(archive.Size), formatSize(api.MaxFile))
-	}
-	body := &progressReader{Reader: archive.File, inv: inv, total: archive.Size, enabled: cmdline.IsTerminal(inv.info)}
-	defer body.clear()
-	header := http.Header{}
-	header.Set(api.HeaderDigest, api.Digest(archive.SHA256))
-	res, err := client.Upload[api.PutFileResponse](ctx, inv.client, api.PutFile, header,
-		io.NopCloser(body), archive.Size)
-	if _, isAPIError := errors.AsType[*api.Error](err); err != nil && !isAPIError && ctx.Err() == nil {
-		return f, cmdline.WithHint(cmdline.Unreachable(err), "the partial upload was discarded; run the command again")
-	}
-	if err == nil && res.SHA256 != hex.EncodeToString(archive.SHA256) {
-		return f, cmdline.Failedf("upload checksum mismatch: the server reports sha256 %s", res.SHA256)
-	}
-	return res.File, err
-}
-
-// progressReader displays upload progress on a terminal.
-type progressReader struct {
-	io.Reader
-	inv     *invocation
-	total   int64
-	enabled bool
-
-	sent       int64
-	lastUpdate time.Time
-}
-
-// Read implements [io.Reader] and updates the display.
-func (p *progressReader) Read(b []byte) (int, error) {
-	n, err := p.Reader.Read(b)
-	p.sent += int64(n)
-	if p.enabled && time.Since(p.lastUpdate) > 200*time.Millisecond {
-		p.lastUpdate = time.Now()
-		fmt.Fprintf(p.inv.info, "\r\x1b[Kuploading: %s of %s", formatSize(p.sent), formatSize(p.total))
-	}
-	return n, err
-}
-
-// clear erases the progress line.
-func (p *progressReader) clear() {
-	if p.enabled {
-		fmt.Fprint(p.inv.info, "\r\x1b[K")
-	}
+	return api.AppSpec{Services: map[string]api.Service{name: service}}, nil
 }

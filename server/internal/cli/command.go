@@ -92,7 +92,7 @@ func sendSubcommand() *urfave.Command {
 			},
 			&urfave.StringFlag{
 				Name:  "app",
-				Usage: "Target `APP` of a restart, stop or remove command",
+				Usage: "Target `APP` of a start, stop, restart or remove command",
 			},
 			&urfave.StringFlag{
 				Name:  "payload",
@@ -219,7 +219,7 @@ func (inv *invocation) payload(ctx context.Context) (json.RawMessage, error) {
 		if err != nil {
 			return nil, err
 		}
-		// Restart and remove payloads have the same fields as stop.
+		// A remove payload identifies the app with the same fields.
 		return json.Marshal(api.ServicesPayload{AppID: a.Value.ID, App: a.Value.Name})
 	}
 	text := inv.String("payload")

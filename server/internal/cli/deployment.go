@@ -58,24 +58,36 @@ func showDeployment(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	return inv.print(res, func() error { return inv.printFields(deploymentFields(inv, res.Value)...) })
+	return inv.print(res, func() error { return inv.printDeployment(res.Value) })
 }
 
-const deploymentHeader = "DEPLOYMENT | APP | REVISION | NODE | STATE | ADDRESS | UPDATED | MESSAGE"
+const deploymentHeader = "DEPLOYMENT | APP | REVISION | NODE | STATE | READY | UPDATED | MESSAGE"
 
 func deploymentRow(inv *invocation, d api.Deployment) []string {
 	return []string{
 		d.ID, cmp.Or(d.App, d.AppID), formatNonzero(d.Revision), cmp.Or(d.Node, d.NodeID), string(d.State),
-		publishedAddress(d), inv.relativeTime(&d.UpdatedAt), truncate(d.Message, 50),
+		formatReady(currentInstances(d)), inv.relativeTime(&d.UpdatedAt), truncate(d.Message, 50),
 	}
 }
 
-// publishedAddress returns the node address of a running deployment's instance.
-func publishedAddress(d api.Deployment) string {
-	if d.State != api.DeploymentRunning || d.Instance == nil {
-		return placeholder
+// printDeployment prints a deployment with its instances and images.
+func (inv *invocation) printDeployment(d api.Deployment) error {
+	defer inv.warn(nodeWarnings([]api.Deployment{d})...)
+	var instances, images [][]string
+	for _, i := range currentInstances(d) {
+		instances = append(instances, []string{
+			i.Service, i.Name, string(i.Runtime), instanceStatus(i), fmt.Sprint(i.Restarts),
+			inv.relativeTime(i.StartedAt), formatPorts(i.Ports), i.Message,
+		})
 	}
-	return d.Instance.Publish
+	for _, service := range slices.Sorted(maps.Keys(d.Images)) {
+		images = append(images, []string{service, shortenDigest(d.Images[service].ID), d.Images[service].Digest})
+	}
+	return cmp.Or(
+		inv.printFields(deploymentFields(inv, d)...),
+		printSection(inv, "SERVICE | INSTANCE | RUNTIME | STATUS | RESTARTS | STARTED | PORTS | MESSAGE", instances),
+		printSection(inv, "SERVICE | IMAGE ID | DIGEST", images),
+	)
 }
 
 func deploymentFields(inv *invocation, d api.Deployment) []field {
@@ -89,20 +101,9 @@ func deploymentFields(inv *invocation, d api.Deployment) []field {
 		{"created", inv.timestamp(&d.CreatedAt)},
 		{"updated", inv.timestamp(&d.UpdatedAt)},
 	}
-	if i := d.Instance; i != nil {
-		fields = append(fields,
-			field{"instance", nameWithID(i.Name, i.ID)},
-			field{"runtime", string(i.Runtime)},
-			field{"address", i.Publish},
-			field{"image id", i.Image},
-			field{"restarts", fmt.Sprint(i.Restarts)},
-			field{"started", inv.timestamp(i.StartedAt)},
-		)
-	}
 	if len(d.Secrets) > 0 {
 		fields = append(fields, field{"secret versions", formatVersions(d.Secrets)})
 	}
-	fields = append(fields, specFields(d.Spec)...)
 	return append(fields, field{"message", d.Message})
 }
 

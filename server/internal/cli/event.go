@@ -18,10 +18,12 @@ func eventCommand() *urfave.Command {
 		},
 		endpoint: api.ListEvents,
 		request:  eventsRequest,
-		header:   "TIME | EVENT | SUBJECT | MESSAGE",
+		header:   "TIME | EVENT | APP | NODE | DETAIL",
 		row: func(inv *invocation, e api.Event) []string {
-			subject := cmp.Or(e.Subject, e.NodeID, e.AppID)
-			return []string{inv.relativeTime(&e.At), e.Kind, subject, truncate(e.Message, 100)}
+			return []string{
+				inv.relativeTime(&e.At), e.Kind, cmp.Or(e.App, e.AppID), cmp.Or(e.Node, e.NodeID),
+				truncate(cmp.Or(e.Message, e.Subject), 100),
+			}
 		},
 		emptyMessage: "no events",
 	}

@@ -21,9 +21,10 @@ func fileCommand() *urfave.Command {
 		emptyMessage: "no files; upload a directory with: beckon app push APP DIR",
 	}
 	return &urfave.Command{
-		Name:        "file",
-		Usage:       "Manage uploaded files",
-		Description: `"beckon app push" uploads a directory to the server as a single .tar.gz file.`,
+		Name:  "file",
+		Usage: "Manage uploaded files",
+		Description: `"beckon deploy" uploads each relative bind mount, and "beckon app push" a directory,
+as a single .tar.gz file. The server stores them encrypted.`,
 		Subcommands: []*urfave.Command{
 			files.command(),
 			{

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -30,6 +31,7 @@ type invocation struct {
 	info         io.Writer // progress and notices; discarded with JSON output
 	json         bool
 	lastProgress map[string]string // last progress key reported for each subject
+	warnings     []string          // warnings printed so far
 }
 
 // apiAction adapts a command that uses the operator API.
@@ -128,6 +130,15 @@ func (d *withRawJSON[T]) UnmarshalJSON(data []byte) error {
 // MarshalJSON returns the original JSON.
 func (d withRawJSON[T]) MarshalJSON() ([]byte, error) { return d.raw, nil }
 
+// values returns the decoded value of each item.
+func values[T any](items []withRawJSON[T]) []T {
+	decoded := make([]T, len(items))
+	for i, item := range items {
+		decoded[i] = item.Value
+	}
+	return decoded
+}
+
 // call sends an API request. Errors other than API errors and cancellation are
 // reported as an unreachable server.
 func call[Req, Res any](
@@ -168,6 +179,16 @@ func (inv *invocation) printf(format string, args ...any) error {
 // ignores write errors.
 func (inv *invocation) infof(format string, args ...any) {
 	fmt.Fprintln(inv.info, cmdline.Printable(fmt.Sprintf(format, args...)))
+}
+
+// warn prints the warnings that have not been printed yet.
+func (inv *invocation) warn(warnings ...string) {
+	for _, w := range warnings {
+		if !slices.Contains(inv.warnings, w) {
+			inv.warnings = append(inv.warnings, w)
+			inv.infof("warning: %s", w)
+		}
+	}
 }
 
 // nameArg returns the first argument, a resource name or ID. It rejects values

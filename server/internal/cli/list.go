@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"math"
 	"slices"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -77,10 +78,8 @@ func (l list[Req, T]) print(inv *invocation, page api.Page[withRawJSON[T]]) erro
 // emptyResultMessage distinguishes an empty list from filters that match
 // nothing.
 func (l list[Req, T]) emptyResultMessage(inv *invocation) string {
-	for _, f := range l.flags {
-		if inv.IsSet(f.Names()[0]) {
-			return "no matching results"
-		}
+	if inv.anySet(l.flags) {
+		return "no matching results"
 	}
 	return l.emptyMessage
 }
@@ -114,6 +113,14 @@ func collect[Req, T any](
 		}
 	}
 	return result, nil
+}
+
+// collectAll fetches every item.
+func collectAll[Req, T any](
+	ctx context.Context, inv *invocation, e api.Endpoint[Req, api.Page[T]], request func(api.PageRequest) Req,
+) ([]T, error) {
+	page, err := collect(ctx, inv, e, request, "", math.MaxInt)
+	return values(page.Items), err
 }
 
 func (l list[Req, T]) printTable(inv *invocation, page api.Page[withRawJSON[T]]) error {

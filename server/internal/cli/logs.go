@@ -3,9 +3,11 @@ package cli
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"slices"
@@ -22,7 +24,7 @@ func logsCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:        "logs",
 		Usage:       "Show an app's logs",
-		ArgsUsage:   "APP",
+		ArgsUsage:   "APP [SERVICE...]",
 		Description: "Log lines go to stdout. Notices about missing lines go to stderr.",
 		Flags: []urfave.Flag{
 			&urfave.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "Follow log output"},
@@ -60,11 +62,16 @@ func showLogs(ctx context.Context, inv *invocation) error {
 	}
 	start := inv.clock.now()
 	req := api.AppLogsRequest{App: name, Node: inv.String("node"), Tail: inv.String("tail"), Follow: inv.Bool("follow")}
+	req.Service = strings.Join(inv.Args().Tail(), ",")
 	if since > 0 {
 		req.Since = start.Add(-since)
 	}
 	v := &logView{
-		invocation: inv, multiNode: req.Node == "" && app.Value.Placement.Node == "", positions: map[string]string{},
+		invocation:   inv,
+		spec:         app.Value.Spec,
+		multiNode:    req.Node == "" && app.Value.Placement.Node == "",
+		multiService: cmp.Or(len(inv.Args().Tail()), len(app.Value.Spec.Services)) > 1,
+		latest:       map[string]api.AppLogLine{},
 	}
 	return v.watch(ctx, req, start)
 }
@@ -86,7 +93,7 @@ func (v *logView) watch(ctx context.Context, req api.AppLogsRequest, start time.
 		case delay == 2*initialRetryDelay:
 			v.infof("%v; retrying", err)
 		}
-		req.After = strings.Join(slices.Sorted(maps.Values(v.positions)), ",")
+		req.After = v.positions()
 		if req.Follow {
 			// For an instance with no resume position, request everything
 			// logged since the command started.
@@ -102,11 +109,14 @@ func (v *logView) watch(ctx context.Context, req api.AppLogsRequest, start time.
 // logView prints a log stream and tracks where to resume it.
 type logView struct {
 	*invocation
-	multiNode     bool              // prefix each line with its node
-	node          string            // node of the latest line
-	positions     map[string]string // latest position by deployment ID
-	everConnected bool              // some attempt has opened the stream
-	connected     bool              // the latest attempt opened the stream
+	spec          api.AppSpec
+	multiService  bool                      // prefix each line with its service
+	multiNode     bool                      // prefix each line with its node
+	node          string                    // node of the latest line
+	latest        map[string]api.AppLogLine // latest line by instance ID
+	prefixWidth   int                       // width of the longest prefix so far
+	everConnected bool                      // some attempt has opened the stream
+	connected     bool                      // the latest attempt opened the stream
 }
 
 // read opens the stream once and prints it until it ends.
@@ -157,11 +167,7 @@ func (v *logView) printLine(out *bufio.Writer, data []byte) error {
 		return cmdline.Unreachable(err)
 	}
 	if l.LogLine != nil {
-		v.multiNode = v.multiNode || v.node != "" && v.node != l.Node
-		v.node, v.positions[l.DeploymentID] = l.Node, l.Position()
-		if len(v.positions) > maxLogPositions {
-			delete(v.positions, slices.Min(slices.Collect(maps.Keys(v.positions)))) // the oldest deployment
-		}
+		v.record(l)
 	}
 	line := ""
 	switch {
@@ -170,11 +176,50 @@ func (v *logView) printLine(out *bufio.Writer, data []byte) error {
 	case l.LogLine == nil:
 		v.infof("%s", l.Note)
 		return nil
-	case v.multiNode:
-		line = cmdline.Printable(l.Node + " | " + l.Line)
 	default:
-		line = cmdline.Printable(l.Line)
+		line = cmdline.Printable(v.prefix(l) + l.Line)
 	}
 	_, err := out.WriteString(line + "\n")
 	return err
+}
+
+// record notes l as the latest line of its instance.
+func (v *logView) record(l api.AppLogLine) {
+	v.multiNode = v.multiNode || v.node != "" && v.node != l.Node
+	v.node, v.latest[l.InstanceID] = l.Node, l
+	if len(v.latest) > maxLogPositions {
+		oldest := slices.MinFunc(slices.Collect(maps.Values(v.latest)), func(a, b api.AppLogLine) int {
+			return a.At.Compare(b.At)
+		})
+		delete(v.latest, oldest.InstanceID)
+	}
+}
+
+// positions returns the value of [api.AppLogsRequest.After] that resumes the
+// stream.
+func (v *logView) positions() string {
+	var positions []string
+	for _, id := range slices.Sorted(maps.Keys(v.latest)) {
+		positions = append(positions, v.latest[id].Position())
+	}
+	return strings.Join(positions, ",")
+}
+
+// prefix names the source of a line, omitting what all lines have in common.
+func (v *logView) prefix(l api.AppLogLine) string {
+	var parts []string
+	if v.multiNode {
+		parts = append(parts, l.Node)
+	}
+	service, known := v.spec.Services[l.Service]
+	label := instanceLabel(l.Service, l.Replica, service.ReplicaCount())
+	if label != "" && (v.multiService || !known || label != l.Service) {
+		parts = append(parts, label)
+	}
+	if len(parts) == 0 {
+		return ""
+	}
+	source := strings.Join(parts, " ")
+	v.prefixWidth = max(v.prefixWidth, len(source))
+	return fmt.Sprintf("%-*s | ", v.prefixWidth, source)
 }

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
 	urfave "github.com/urfave/cli/v2"
@@ -15,13 +16,16 @@ func operatorCommand() *urfave.Command {
 		request: func(_ *invocation, pageReq api.PageRequest) api.ListOperatorTokensRequest {
 			return api.ListOperatorTokensRequest{PageRequest: pageReq}
 		},
-		header: "NAME | SCOPE | STATE | EXPIRES | LAST USED | ID",
+		header: "NAME | SCOPE | APPS | STATE | EXPIRES | LAST USED | ID",
 		row: func(inv *invocation, t api.OperatorToken) []string {
 			expires := "never"
 			if t.ExpiresAt != nil {
 				expires = inv.relativeTime(t.ExpiresAt)
 			}
-			return []string{t.Name, string(t.Scope), string(t.State), expires, inv.relativeTime(t.LastUsedAt), t.ID}
+			return []string{
+				t.Name, string(t.Scope), formatAllowedApps(t.Apps), string(t.State), expires,
+				inv.relativeTime(t.LastUsedAt), t.ID,
+			}
 		},
 		emptyMessage: "no operator tokens",
 	}
@@ -37,14 +41,18 @@ func operatorCommand() *urfave.Command {
 least to most privileged, and each includes the permissions of the previous one:
 
   read     View nodes, apps, logs and secret metadata, but not the audit log
-  operate  Restart and stop apps, cancel commands and approve nodes
+  operate  Start, stop and restart apps, cancel commands and approve nodes
   deploy   Create, update and deploy apps
-  admin    Full access`,
+  admin    Full access, including apps that need host access`,
 				Flags: []urfave.Flag{
 					&urfave.StringFlag{
 						Name:     "scope",
 						Required: true,
 						Usage:    "Token `SCOPE`: read, operate, deploy or admin",
+					},
+					&urfave.StringSliceFlag{
+						Name:  "app",
+						Usage: "Limit the token to the app `NAME`, which does not have to exist yet",
 					},
 					&urfave.StringFlag{
 						Name:        "expires",
@@ -78,6 +86,7 @@ func createOperator(ctx context.Context, inv *invocation) error {
 		WriteOptions: writeOptions(0),
 		Name:         name,
 		Scope:        api.Scope(inv.String("scope")),
+		Apps:         inv.StringSlice("app"),
 	}
 	if expires > 0 {
 		req.ExpiresInS = &expires
@@ -91,8 +100,12 @@ func createOperator(ctx context.Context, inv *invocation) error {
 		if t.ExpiresAt != nil {
 			expiry = "expires " + inv.relativeTime(t.ExpiresAt)
 		}
+		scope := string(t.Scope)
+		if len(t.Apps) > 0 {
+			scope += " (limited to " + formatAllowedApps(t.Apps) + ")"
+		}
 		inv.infof("Token %s has scope %s and %s. It will not be shown again. Set BECKON_TOKEN to use it.",
-			t.Name, t.Scope, expiry)
+			t.Name, scope, expiry)
 		return inv.printf("%s", t.Token)
 	})
 }
@@ -112,3 +125,6 @@ func revokeOperator(ctx context.Context, inv *invocation) error {
 		return inv.printf("operator token %s revoked", cmp.Or(res.Value.Name, res.Value.ID))
 	})
 }
+
+// formatAllowedApps formats an allow-list of apps. An empty one allows all.
+func formatAllowedApps(apps []string) string { return cmp.Or(strings.Join(apps, ", "), "all") }

@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	urfave "github.com/urfave/cli/v2"
@@ -11,7 +10,7 @@ import (
 
 func orphanCommand() *urfave.Command {
 	orphans := list[api.ListOrphansRequest, api.Orphan]{
-		usage: "List orphaned instances",
+		usage: "List orphaned deployments",
 		flags: []urfave.Flag{
 			&urfave.StringFlag{Name: "app", Usage: "Filter by `APP`"},
 			&urfave.StringFlag{Name: "node", Usage: "Filter by `NODE`"},
@@ -24,18 +23,15 @@ func orphanCommand() *urfave.Command {
 				Node:        inv.String("node"),
 			}
 		},
-		header: "ORPHAN | APP | REVISION | SOURCE | NODE | STATE | STARTED | FOUND | MESSAGE",
+		header: "ORPHAN | APP | REVISION | SOURCE | NODE | STATE | READY | FOUND | MESSAGE",
 		row: func(inv *invocation, o api.Orphan) []string {
-			source, started := placeholder, placeholder
+			source := placeholder
 			if o.Spec != nil {
 				source = appSource(*o.Spec)
 			}
-			if o.Instance != nil {
-				started = inv.relativeTime(o.Instance.StartedAt)
-			}
 			return []string{
 				o.ID, o.App, formatNonzero(o.Revision), source, cmp.Or(o.Node, o.NodeID),
-				string(o.State), started, inv.relativeTime(&o.FoundAt), truncate(o.Message, 50),
+				string(o.State), formatReady(o.Instances), inv.relativeTime(&o.FoundAt), truncate(o.Message, 50),
 			}
 		},
 		emptyMessage: "no orphans",
@@ -50,20 +46,16 @@ after the backup keep running. They are left alone until you adopt or remove the
 			{
 				Name:  "adopt",
 				Usage: "Create a deployment record for an orphan",
-				Description: `The instance is not restarted. If its app does not exist, it is created from the
-spec that the node reports. Review that spec before you deploy the app again.`,
+				Description: `Its instances are not restarted. The orphan joins the app of the same name. If there
+is none, the app is created from the revision that the node runs.`,
 				ArgsUsage: "ORPHAN",
-				Flags: []urfave.Flag{&urfave.StringFlag{
-					Name:  "name",
-					Usage: "Use `NAME` for the app if its original name is taken",
-				}},
-				Action: apiAction(adoptOrphan),
+				Action:    apiAction(adoptOrphan),
 			},
 			{
 				Name:      "remove",
-				Usage:     "Stop and remove an orphan",
+				Usage:     "Stop and remove an orphan, keeping its volumes",
 				ArgsUsage: "ORPHAN",
-				Flags:     waitFlags(time.Minute),
+				Flags:     waitFlags(operationTimeout),
 				Action:    apiAction(removeOrphan),
 			},
 		},
@@ -75,13 +67,11 @@ func adoptOrphan(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, inv, api.AdoptOrphan, api.AdoptOrphanRequest{
-		WriteOptions: writeOptions(0), ID: id, Name: inv.String("name"),
-	})
+	res, err := call(ctx, inv, api.AdoptOrphan, api.AdoptOrphanRequest{WriteOptions: writeOptions(0), ID: id})
 	if err != nil {
 		return err
 	}
-	return inv.print(res, func() error { return inv.printFields(deploymentFields(inv, res.Value)...) })
+	return inv.print(res, func() error { return inv.printDeployment(res.Value) })
 }
 
 func removeOrphan(ctx context.Context, inv *invocation) error {

@@ -190,3 +190,30 @@ func formatArgs(args []string) string {
 	}
 	return strings.Join(quoted, " ")
 }
+
+// maxDetailedNodes is the number of nodes above which output is summarized.
+const maxDetailedNodes = 10
+
+// formatNodes joins the first few names out of total, as in "a, b and 7 more".
+func formatNodes(names []string, total int) string {
+	names = names[:min(len(names), 5)]
+	text := strings.Join(names, ", ")
+	if total > len(names) {
+		text += fmt.Sprintf(" and %d more", total-len(names))
+	}
+	return text
+}
+
+// formatList returns a heading and indented items, each preceded by a newline.
+// It returns "" if there are no items.
+func formatList(heading string, items []string) string {
+	if len(items) == 0 {
+		return ""
+	}
+	return "\n" + heading + ":\n  " + strings.Join(items, "\n  ")
+}
+
+var digestPattern = regexp.MustCompile(`(sha256:[0-9a-f]{12})[0-9a-f]{52}`)
+
+// shortenDigest abbreviates the image digests in text to 12 digits.
+func shortenDigest(text string) string { return digestPattern.ReplaceAllString(text, "$1") }

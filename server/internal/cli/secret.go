@@ -94,6 +94,11 @@ set get the new values on their next deploy.`,
 				Name:  "apps-only",
 				Usage: "Remove all node assignments, so that only apps can use the set",
 			},
+			&urfave.StringSliceFlag{
+				Name:  "allow-app",
+				Usage: "Allow only the app `NAME` to use the set; replaces the previous list",
+			},
+			&urfave.BoolFlag{Name: "allow-all-apps", Usage: "Remove the restriction set by --allow-app"},
 			cmdline.AllowEmpty(&urfave.StringFlag{
 				Name:  "as-user",
 				Usage: "Allow the local `USER` to read the set in addition to root; \"\" allows only root",
@@ -118,6 +123,14 @@ func setSecret(ctx context.Context, inv *invocation) error {
 	if inv.IsSet("as-user") {
 		req.AsUser = new(inv.String("as-user"))
 	}
+	switch {
+	case inv.IsSet("allow-app") && inv.Bool("allow-all-apps"):
+		return cmdline.Usagef("secret set: --allow-app cannot be combined with --allow-all-apps")
+	case inv.IsSet("allow-app"):
+		req.AllowedApps = new(inv.StringSlice("allow-app"))
+	case inv.Bool("allow-all-apps"):
+		req.AllowedApps = &[]string{}
+	}
 	if err := req.Validate(); err != nil {
 		return cmdline.Usagef("secret set: %s", api.AsError(err).Detail)
 	}
@@ -133,7 +146,7 @@ func setSecret(ctx context.Context, inv *invocation) error {
 		if err != nil {
 			return err
 		}
-		inv.infof("to use it in an app, run `beckon app put APP ... --secret %s` and deploy the app", s.Name)
+		inv.infof("to use it in an app, add `x-beckon: {secrets: [%s]}` to a service and deploy", s.Name)
 		return nil
 	})
 }
@@ -241,6 +254,7 @@ func (inv *invocation) printSecret(s api.SecretDetails) error {
 		{"selector", strings.Join(describeSelector(s.Secret), " and ")},
 		{"user", s.AsUser},
 		{"nodes", assigned},
+		{"allowed apps", formatAllowedApps(s.AllowedApps)},
 		{"apps", strings.Join(s.Apps, ", ")},
 		{"created", inv.timestamp(&s.CreatedAt)},
 		{"updated", inv.timestamp(&s.UpdatedAt)},

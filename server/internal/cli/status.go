@@ -24,6 +24,13 @@ func showStatus(ctx context.Context, inv *invocation) error {
 	}
 	s := res.Value
 	return inv.print(res, func() error {
+		apps, err := collectAll(ctx, inv, api.ListApps, func(pageReq api.PageRequest) api.ListAppsRequest {
+			return api.ListAppsRequest{PageRequest: pageReq}
+		})
+		if err != nil {
+			return err
+		}
+		states, problems := summarizeApps(apps)
 		fields := []field{
 			{"server", inv.client.Base},
 			{"version", s.Version},
@@ -33,6 +40,7 @@ func showStatus(ctx context.Context, inv *invocation) error {
 			{"CA fingerprint", s.CASHA256},
 			{"active nodes", formatCounts(s.Nodes)},
 			{"transports", formatTransportCounts(s.ByTransport)},
+			{"apps", formatCounts(states)},
 			{"deployments", formatCounts(s.Deployments)},
 			{"unfinished commands", formatCounts(s.Commands)},
 		}
@@ -44,8 +52,24 @@ func showStatus(ctx context.Context, inv *invocation) error {
 		if s.Orphans > 0 {
 			fields = append(fields, field{"orphans", formatNonzero(s.Orphans) + ", see: beckon orphan list"})
 		}
-		return inv.printFields(fields...)
+		return cmp.Or(inv.printFields(fields...), printSection(inv, "APP | STATUS | READY | MESSAGE", problems))
 	})
+}
+
+// summarizeApps counts apps by state and returns a table row for each one that
+// needs attention.
+func summarizeApps(apps []api.App) (states map[api.AppState]int, problems [][]string) {
+	states = map[api.AppState]int{}
+	for _, a := range apps {
+		s := a.Status
+		states[s.State]++
+		if s.State == api.AppDegraded || s.State == api.AppFailed || s.State == api.AppUnknown {
+			problems = append(problems, []string{
+				a.Name, string(s.State), formatFraction(s.Ready, s.Desired), truncate(s.Message, 80),
+			})
+		}
+	}
+	return states, problems
 }
 
 func protocolRange(s api.Status) string {

@@ -65,7 +65,8 @@ func (limit waitLimit) initial() time.Duration { return min(limit.timeout, initi
 
 // poll calls check with backoff until it reports done or the deadline passes.
 // It retries transient errors and returns the last one if it persists until the
-// deadline.
+// deadline. Time spent in check counts toward the delay, so long polls follow
+// each other without a gap.
 func (inv *invocation) poll(
 	ctx context.Context, limit waitLimit, check func(context.Context) (done bool, err error),
 ) (bool, error) {
@@ -73,11 +74,7 @@ func (inv *invocation) poll(
 	defer cancel()
 	var lastErr error
 	for delay := initialRetryDelay; ; delay = min(2*delay, maxPollDelay) {
-		select {
-		case <-waitCtx.Done():
-			return false, cmp.Or(ctx.Err(), lastErr)
-		case <-time.After(delay):
-		}
+		next := time.After(delay)
 		done, err := check(waitCtx)
 		switch {
 		case err == nil && done:
@@ -93,7 +90,21 @@ func (inv *invocation) poll(
 			}
 			lastErr = err
 		}
+		select {
+		case <-waitCtx.Done():
+			return false, cmp.Or(ctx.Err(), lastErr)
+		case <-next:
+		}
 	}
+}
+
+// longPollWait returns how long the server may hold a request in a poll check
+// that began at start. It returns 0 once a progress update is due.
+func longPollWait(start time.Time) api.Wait {
+	if time.Since(start) >= maxPollDelay {
+		return 0
+	}
+	return api.Wait(maxPollDelay / time.Second)
 }
 
 // withInterruptHint warns that an interrupted request may have taken effect.
@@ -134,22 +145,31 @@ func (inv *invocation) awaitCommands(
 	if limit.timeout == 0 || allTerminal(commands) {
 		return nil
 	}
+	detailed := len(commands) <= maxDetailedNodes
 	for _, c := range commands {
-		if !c.Value.State.Terminal() {
+		if detailed && !c.Value.State.Terminal() {
 			inv.reportCommand(c.Value)
 		}
 	}
 	_, err := inv.poll(ctx, limit, func(ctx context.Context) (bool, error) {
+		start := time.Now()
 		for i, c := range commands {
 			if c.Value.State.Terminal() {
 				continue
 			}
-			latest, err := call(ctx, inv, api.GetCommand, api.CommandRequest{ID: c.Value.ID})
+			req := api.CommandRequest{ID: c.Value.ID, Wait: longPollWait(start)}
+			latest, err := call(ctx, inv, api.GetCommand, req)
 			if err != nil {
 				return false, err
 			}
 			commands[i] = latest
-			inv.reportCommand(latest.Value)
+			if detailed {
+				inv.reportCommand(latest.Value)
+			}
+		}
+		if !detailed {
+			counts := formatCommandCounts(commands)
+			inv.progress(pluralize(len(commands), "node"), counts, counts)
 		}
 		return allTerminal(commands), nil
 	})
@@ -159,6 +179,15 @@ func (inv *invocation) awaitCommands(
 // reportCommand reports a command's state and the reason for it.
 func (inv *invocation) reportCommand(c api.CommandStatus) {
 	inv.progress(commandNode(c), string(c.State), c.Kind+" "+commandState(c)+reasonSuffix(commandDetail(c)))
+}
+
+// formatCommandCounts returns text such as "2 failed, 498 succeeded".
+func formatCommandCounts(commands []withRawJSON[api.CommandStatus]) string {
+	states := map[api.State]int{}
+	for _, c := range commands {
+		states[c.Value.State]++
+	}
+	return formatCounts(states)
 }
 
 func allTerminal(commands []withRawJSON[api.CommandStatus]) bool {
@@ -181,16 +210,18 @@ func (inv *invocation) commandsError(
 		case !s.Terminal():
 			pending = append(pending, fmt.Sprintf("%s (%s)", commandNode(c.Value), s))
 		case s != api.Succeeded:
-			inv.reportCommand(c.Value)
+			if len(failed) < maxDetailedNodes {
+				inv.reportCommand(c.Value)
+			}
 			failed = append(failed, fmt.Sprintf("%s (%s)", commandNode(c.Value), commandState(c.Value)))
 		}
 	}
 	switch {
 	case len(failed) > 0:
-		return cmdline.Failedf("%s did not succeed on %s", operation, strings.Join(failed, ", "))
+		return cmdline.Failedf("%s did not succeed on %s", operation, formatNodes(failed, len(failed)))
 	case len(pending) > 0 && limit.timeout > 0:
 		return cmdline.WithHint(cmdline.TimedOutf("timed out after %s waiting for %s on %s",
-			cmdline.TrimDuration(limit.timeout.String()), operation, strings.Join(pending, ", ")), hint)
+			cmdline.TrimDuration(limit.timeout.String()), operation, formatNodes(pending, len(pending))), hint)
 	}
 	return nil
 }

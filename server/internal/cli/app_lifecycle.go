@@ -1,0 +1,137 @@
+package cli
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/internal/cmdline"
+	urfave "github.com/urfave/cli/v2"
+)
+
+// appCommands is [api.AppCommands] with the original JSON of each item
+// preserved.
+type appCommands struct {
+	Items []withRawJSON[api.CommandStatus] `json:"items"`
+}
+
+// operationTimeout is the default wait for services to stop or become ready.
+const operationTimeout = 5 * time.Minute
+
+// lifecycleCommand returns "app start", "app stop" or "app restart".
+func lifecycleCommand(name, usage string, e api.Endpoint[api.ChangeAppRequest, api.AppCommands]) *urfave.Command {
+	endpoint := api.Endpoint[api.ChangeAppRequest, appCommands](e)
+	return &urfave.Command{
+		Name:        name,
+		Usage:       usage,
+		Description: "The default is every service except completed jobs, on all of the app's nodes.",
+		ArgsUsage:   "APP [SERVICE...]",
+		Flags: append(waitFlags(operationTimeout),
+			&urfave.StringFlag{Name: "node", Usage: "Affect only the instances on `NODE`"}),
+		Action: apiAction(func(ctx context.Context, inv *invocation) error {
+			app, err := inv.nameArg()
+			if err != nil {
+				return err
+			}
+			return runOperation(ctx, inv, name+" of "+app, "beckon command list --app "+app,
+				func(w api.WriteOptions) (withRawJSON[appCommands], error) {
+					return call(ctx, inv, endpoint, api.ChangeAppRequest{
+						WriteOptions: w, App: app, Services: inv.Args().Tail(), Node: inv.String("node"),
+					})
+				})
+		}),
+	}
+}
+
+func removeAppCommand() *urfave.Command {
+	return &urfave.Command{
+		Name:        "remove",
+		Usage:       "Remove an app and its instances",
+		Description: "Volumes are kept by default. Deploying an app with the same name uses them again.",
+		ArgsUsage:   "APP",
+		Flags: append(waitFlags(operationTimeout),
+			&urfave.BoolFlag{Name: "volumes", Usage: "Also delete the app's volumes and their data"}),
+		Action: apiAction(removeApp),
+	}
+}
+
+func removeApp(ctx context.Context, inv *invocation) error {
+	app, err := inv.appArg(ctx)
+	if err != nil {
+		return err
+	}
+	name := app.Value.Name
+	err = runOperation(ctx, inv, "removal of "+name, "beckon command list --app "+name,
+		func(w api.WriteOptions) (withRawJSON[appCommands], error) {
+			e := api.Endpoint[api.DeleteAppRequest, appCommands](api.DeleteApp)
+			return call(ctx, inv, e, api.DeleteAppRequest{WriteOptions: w, App: name, Volumes: inv.Bool("volumes")})
+		})
+	if err == nil && !inv.Bool("volumes") {
+		inv.reportKeptVolumes(ctx, name)
+	}
+	return err
+}
+
+// reportKeptVolumes names the volumes that outlive a removed app.
+func (inv *invocation) reportKeptVolumes(ctx context.Context, app string) {
+	volumes, err := inv.appVolumes(ctx, app, "")
+	if err != nil {
+		inv.infof("any volumes were kept; see: beckon volume list --app %s", app)
+		return
+	}
+	var keys []string
+	for _, v := range volumes {
+		keys = append(keys, v.Key)
+	}
+	slices.Sort(keys)
+	if keys = slices.Compact(keys); len(keys) > 0 {
+		inv.infof("kept %s: %s", pluralize(len(keys), "volume"), strings.Join(keys, ", "))
+		inv.infof("to delete the data, run: beckon volume remove %s KEY", app)
+	}
+}
+
+// runOperation calls send, which queues commands, then waits for them and
+// prints the results. Messages refer to the operation by name and suggest
+// statusCmd for checking progress.
+func runOperation(
+	ctx context.Context, inv *invocation, name, statusCmd string,
+	send func(api.WriteOptions) (withRawJSON[appCommands], error),
+) error {
+	limit, err := inv.waitLimit()
+	if err != nil {
+		return err
+	}
+	res, err := send(writeOptions(limit.initial()))
+	if err != nil {
+		return withInterruptHint(ctx, err, statusCmd)
+	}
+	return inv.awaitOperation(ctx, limit, name, statusCmd, res.Value)
+}
+
+// awaitOperation waits for the queued commands and prints their results.
+func (inv *invocation) awaitOperation(
+	ctx context.Context, limit waitLimit, name, statusCmd string, queued appCommands,
+) error {
+	if err := inv.awaitCommands(ctx, limit, queued.Items); err != nil {
+		return cmdline.WithHint(err, backgroundHint(statusCmd))
+	}
+	err := inv.print(queued, func() error {
+		if len(queued.Items) == 0 {
+			return inv.printf("%s: nothing to do: no instances on active nodes (revoked nodes cannot be managed)", name)
+		}
+		if len(queued.Items) > maxDetailedNodes {
+			return inv.printf("%s: %s", name, formatCommandCounts(queued.Items))
+		}
+		var rows [][]string
+		for _, c := range queued.Items {
+			rows = append(rows, commandRow(inv, c.Value))
+		}
+		return inv.printTable(commandHeader, rows)
+	})
+	if err != nil {
+		return err
+	}
+	return inv.commandsError(limit, name, backgroundHint(statusCmd), queued.Items)
+}

@@ -1,0 +1,96 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
+	urfave "github.com/urfave/cli/v2"
+)
+
+const hostAccessHeading = "Host access (requires an admin token and tier 3)"
+
+func dryRunFlag() urfave.Flag {
+	return &urfave.BoolFlag{Name: "dry-run", Usage: "Print the plan without changing the app"}
+}
+
+// showPlan prints the plan for req: to stdout as the result of --dry-run, and
+// otherwise to stderr with the progress messages.
+func (inv *invocation) showPlan(ctx context.Context, req api.PlanAppRequest) (api.Plan, error) {
+	res, err := call(ctx, inv, api.PlanApp, req)
+	if err != nil {
+		return api.Plan{}, err
+	}
+	plan := res.Value
+	inv.warn(plan.Warnings...)
+	if !inv.Bool("dry-run") {
+		inv.infof("%s\n", formatPlan(req.App, plan))
+		return plan, nil
+	}
+	plan.Warnings = inv.warnings
+	err = inv.print(plan, func() error { return inv.printf("%s", formatPlan(req.App, plan)) })
+	inv.infof("dry run: nothing was deployed")
+	return plan, err
+}
+
+func formatPlan(app string, plan api.Plan) string {
+	title := "Deploy " + app
+	if plan.RestoredRevision > 0 {
+		title = fmt.Sprintf("Roll back %s to revision %d", app, plan.RestoredRevision)
+	}
+	var table strings.Builder
+	var services, ports []string
+	w := newTabWriter(&table)
+	for _, s := range plan.Services {
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", s.Action, s.Name, shortenDigest(s.Image), serviceNotes(s))
+		for _, p := range s.PublicPorts {
+			ports = append(ports, s.Name+": "+p.String())
+		}
+	}
+	w.Flush()
+	for line := range strings.Lines(table.String()) {
+		services = append(services, strings.TrimSpace(line))
+	}
+	return strings.TrimSpace(formatList(title+" on "+formatNodes(plan.Nodes, plan.NodeCount), services) +
+		formatList("Changes", formatChanges(plan.Changes)) +
+		formatList("Public ports", ports) +
+		formatList(hostAccessHeading, plan.HostAccess))
+}
+
+// serviceNotes returns the consequences of a deploy that the action alone does
+// not convey.
+func serviceNotes(s api.ServicePlan) string {
+	var notes []string
+	if s.Job {
+		notes = append(notes, "job")
+	}
+	if s.Downtime && s.Action != api.ServiceRemove {
+		notes = append(notes, "brief downtime")
+	}
+	if s.ResolvedOnNode && s.Action == api.ServiceUnchanged {
+		notes = append(notes, "replaced if the node finds a newer image")
+	}
+	if len(notes) == 0 {
+		return ""
+	}
+	return "(" + strings.Join(notes, "; ") + ")"
+}
+
+// formatChanges returns one line per change, marked with +, - or ~.
+func formatChanges(changes []api.Change) (lines []string) {
+	for _, c := range changes {
+		line, value := "~ "+c.Path, c.Old+" -> "+c.New
+		switch c.Op {
+		case "add":
+			line, value = "+ "+c.Path, c.New
+		case "remove":
+			line, value = "- "+c.Path, c.Old
+		}
+		if !c.Redacted && c.Old+c.New != "" {
+			line += reasonSuffix(shortenDigest(value))
+		}
+		lines = append(lines, line)
+	}
+	return lines
+}

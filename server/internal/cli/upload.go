@@ -1,0 +1,93 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/api/client"
+	"github.com/beckon-fleet/beckon/internal/cmdline"
+	"github.com/beckon-fleet/beckon/server/internal/cli/pack"
+	"github.com/beckon-fleet/beckon/server/internal/compose"
+)
+
+// uploadMounts uploads the project's local files and records them in its spec.
+func (inv *invocation) uploadMounts(ctx context.Context, project *compose.Project) error {
+	for _, key := range slices.Sorted(maps.Keys(project.Uploads)) {
+		archive, err := pack.Mount(ctx, project.Dir, project.Uploads[key])
+		if err != nil {
+			return packError(err)
+		}
+		file, err := inv.upload(ctx, key, archive)
+		archive.Remove()
+		if err != nil {
+			return err
+		}
+		inv.infof("uploaded %s (%s, %s)", key, pluralize(archive.FileCount, "file"), formatSize(archive.Size))
+		source := project.Spec.Files[key]
+		source.Archive = &api.Archive{FileID: file.ID}
+		project.Spec.Files[key] = source
+	}
+	return nil
+}
+
+// packError converts [pack.ErrInvalid] to a usage error.
+func packError(err error) error {
+	if errors.Is(err, pack.ErrInvalid) {
+		return cmdline.Usagef("%v", err)
+	}
+	return err
+}
+
+// upload sends an archive to the server, which verifies its digest and stores it
+// encrypted. Messages refer to it by name.
+func (inv *invocation) upload(ctx context.Context, name string, archive *pack.Archive) (f api.File, err error) {
+	if archive.Size > api.MaxFile {
+		return f, cmdline.Usagef("the archive of %s is %s and the limit is %s; exclude files with %s",
+			name, formatSize(archive.Size), formatSize(api.MaxFile), pack.IgnoreFile)
+	}
+	body := &progressReader{Reader: archive.File, inv: inv, total: archive.Size, enabled: cmdline.IsTerminal(inv.info)}
+	defer body.clear()
+	e := api.PutFile
+	target, header := e.Encode(api.PutFileRequest{Digest: api.Digest(archive.SHA256), Encrypt: true})
+	e.Path = target
+	res, err := client.Upload[api.PutFileResponse](ctx, inv.client, e, header, io.NopCloser(body), archive.Size)
+	if _, isAPIError := errors.AsType[*api.Error](err); err != nil && !isAPIError && ctx.Err() == nil {
+		return f, cmdline.WithHint(cmdline.Unreachable(err), "the partial upload was discarded; run the command again")
+	}
+	return res.File, err
+}
+
+// progressReader displays upload progress on a terminal.
+type progressReader struct {
+	io.Reader
+	inv     *invocation
+	total   int64
+	enabled bool
+
+	sent       int64
+	lastUpdate time.Time
+}
+
+// Read implements [io.Reader] and updates the display.
+func (p *progressReader) Read(b []byte) (int, error) {
+	n, err := p.Reader.Read(b)
+	p.sent += int64(n)
+	if p.enabled && time.Since(p.lastUpdate) > 200*time.Millisecond {
+		p.lastUpdate = time.Now()
+		fmt.Fprintf(p.inv.info, "\r\x1b[Kuploading: %s of %s", formatSize(p.sent), formatSize(p.total))
+	}
+	return n, err
+}
+
+// clear erases the progress line.
+func (p *progressReader) clear() {
+	if p.enabled {
+		fmt.Fprint(p.inv.info, "\r\x1b[K")
+	}
+}
