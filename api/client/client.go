@@ -37,6 +37,10 @@ func New(base string, transport http.RoundTripper, header http.Header) *Client {
 	}}
 }
 
+// maxOperatorResponse is the size limit in bytes for responses of the operator
+// API, which can describe every instance of an app on thousands of nodes.
+const maxOperatorResponse = 256 << 20
+
 // Call sends req to e and returns the decoded response. The error is an
 // [*api.Error] if the server rejected the request, an [*IntermediaryError] if
 // something else responded, [ErrNotModified], or a network error.
@@ -53,11 +57,15 @@ func Call[Req, Res any](ctx context.Context, c *Client, e api.Endpoint[Req, Res]
 	if resp.StatusCode == http.StatusSwitchingProtocols { // reading a 101 body would ignore ctx
 		return result, newIntermediaryError(resp, nil)
 	}
-	body, err := io.ReadAll(io.LimitReader(resp.Body, api.MaxBody+1))
+	limit := api.MaxBody
+	if e.Scope != "" {
+		limit = maxOperatorResponse
+	}
+	body, err := io.ReadAll(io.LimitReader(resp.Body, int64(limit)+1))
 	if err != nil {
 		return result, fmt.Errorf("read response: %w", err)
 	}
-	if len(body) > api.MaxBody {
+	if len(body) > limit {
 		return result, newIntermediaryError(resp, body)
 	}
 	return result, decodeResponse(resp, body, &result)

@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"compress/gzip"
 	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -132,6 +131,41 @@ func TestArchiveIsReproducible(t *testing.T) {
 	}
 }
 
+func TestPackMount(t *testing.T) {
+	dir := writeTree(t, map[string]string{
+		".beckonignore":      "data\nsite/*.log",
+		"data/db":            "-",
+		"site/.beckonignore": "*.tmp",
+		"site/a.log":         "-",
+		"site/a.tmp":         "-",
+		"site/link":          "->run",
+		"site/run*":          "1",
+		"script":             "->site/run",
+		"current":            "->site",
+	})
+	for name, mode := range map[string]os.FileMode{"data": 0o777, "site": 0o750, "site/run": 0o710} {
+		if err := os.Chmod(filepath.Join(dir, name), mode); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for name, want := range map[string]string{
+		"data":    "777 ./",
+		"site":    "750 ./, 777 link run, 710 run 1",
+		"script":  "710 file 1",
+		"current": "750 ./, 600 a.log -, 777 link run, 710 run 1",
+	} {
+		archive, err := pack.Mount(t.Context(), filepath.Join(dir, name), name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		data, err := io.ReadAll(archive.File)
+		archive.Remove()
+		if got := strings.Join(archiveEntries(t, data), ", "); err != nil || got != want {
+			t.Errorf("Mount(%s) = %q, %v; want %q", name, got, err, want)
+		}
+	}
+}
+
 func TestIgnorePatterns(t *testing.T) {
 	for patterns, want := range map[string]string{
 		"":                   "a.log d/b.log d/e/c.log d/keep run",
@@ -161,7 +195,7 @@ func TestIgnorePatterns(t *testing.T) {
 
 func TestPushUsageErrors(t *testing.T) {
 	f := newFakeServer(t)
-	stub(f, api.GetApp, api.Errorf(api.NotFound, "app not found"))
+	stub(f, api.ExportApp, api.Errorf(api.NotFound, "app not found"))
 	validDir := writeTree(t, map[string]string{"a": "1"})
 	const prefix = "app push web --node n --command x "
 	for line, want := range map[string]string{
@@ -173,8 +207,8 @@ func TestPushUsageErrors(t *testing.T) {
 		"app push web --node n --command x /nowhere":                              "is not a directory",
 		prefix + filepath.Join(validDir, "a"):                                     "is not a directory",
 		"app push web --node n " + validDir:                                       "--command is required",
-		"app push web --command x " + validDir:                                    "one of --node and --label",
-		"app push web --node n --command x --publish 1 " + validDir:               "publish requires port",
+		prefix + "--label a=b " + validDir:                                        "cannot be combined with --label",
+		prefix + "--publish 0.0.0.0:1 " + validDir:                                "has no matching --port",
 		"app push web": "missing argument DIR",
 		"app put web --node n --image x --archive file_1": "--image cannot be combined with --archive",
 		"app rollback web --revision 0":                   "--revision must be positive, got 0",
@@ -196,7 +230,7 @@ const idFile = "file_019ad5a0-0000-7000-8000-000000000041"
 // acceptUploads installs a handler for file uploads.
 func (f *fakeServer) acceptUploads(t *testing.T) {
 	f.mux.HandleFunc("PUT /api/v1/files", func(w http.ResponseWriter, r *http.Request) {
-		_, body, _ := strings.Cut(f.requests[len(f.requests)-1], "/api/v1/files ")
+		_, body, _ := strings.Cut(f.requests[len(f.requests)-1], "/api/v1/files?encrypt=true ")
 		f.requests[len(f.requests)-1] = "PUT /api/v1/files"
 		req := api.PutFileRequest{Digest: r.Header.Get("Content-Digest")}
 		sum, err := req.SHA256()
@@ -215,50 +249,54 @@ func TestPush(t *testing.T) {
 	f.acceptUploads(t)
 	dir := writeTree(t, map[string]string{"run*": "x", "a": "1"})
 	pushed := webApp()
-	pushed.Spec.Image = ""
-	pushed.Spec.Archive = &api.Archive{FileID: idFile, SHA256: hex.EncodeToString(make([]byte, 32)), SizeBytes: 1 << 20}
-	stub(f, api.GetApp, api.Errorf(api.NotFound, "app not found"), pushed, pushed, webApp())
+	service := pushed.Spec.Services["web"]
+	service.Image, service.Archive = "", &api.Archive{FileID: idFile}
+	pushed.Spec.Services["web"] = service
+	stack := api.AppSpec{Services: map[string]api.Service{"web": service, "worker": service}}
+	process := api.AppExport{Spec: &pushed.Spec}
+	stub(f, api.ExportApp, api.Errorf(api.NotFound, "app not found"), process, process,
+		api.AppExport{Spec: new(webApp().Spec)}, api.AppExport{Spec: &stack})
 	stub(f, api.PutApp, api.PutAppResponse{App: pushed})
-	archive := `{"archive":{"file_id":"` + idFile + `"},`
-	for _, c := range []struct{ line, want string }{
+	const ports = `"ports":[{"target":8080,"host_ip":"127.0.0.1"}],`
+	for _, c := range []struct{ args, service, rest string }{
 		{
-			"app push web " + dir + " --node web-1 --command ./run~--fast",
-			archive + `"command":["./run","--fast"],"node":"web-1"}`,
+			"--node web-1 --command ./run~--fast",
+			`"command":["./run","--fast"],"restart":"unless-stopped"`,
+			`},"node":"web-1"`,
 		},
 		{
-			"app push web " + dir,
-			archive + `"command":["serve","--dir","/srv"],"env":{"GREETING":"hello, world","MODE":"fast"},` +
-				`"port":8080,"resources":{"cpu_cores":0.5,"mem_bytes":268435456},"labels":{"role":"web"}}`,
+			"",
+			`"command":["serve","--dir","/srv"],"env":{"GREETING":"hello, world","MODE":"fast"},` +
+				ports + `"resources":{"cpu_cores":0.5,"mem_bytes":268435456}`,
+			`}`,
 		},
 		{
-			"app push web " + dir + " --env A=1 --node web-2 --memory 1g",
-			archive + `"command":["serve","--dir","/srv"],"env":{"A":"1"},` +
-				`"port":8080,"resources":{"cpu_cores":0.5,"mem_bytes":1073741824},"node":"web-2"}`,
+			"--env A=1 --node web-2 --memory 1g",
+			`"command":["serve","--dir","/srv"],"env":{"A":"1"},` +
+				ports + `"resources":{"cpu_cores":0.5,"mem_bytes":1073741824}`,
+			`},"node":"web-2"`,
 		},
-		{"app push web " + dir + " --arg x", archive + `"command":["x"],"labels":{"role":"web"}}`},
+		{"--arg x", `"command":["x"],"restart":"unless-stopped"`, `}`},
 	} {
 		f.requests = nil
-		code, out, errOut := f.run(c.line)
+		code, out, errOut := f.run("app push web " + dir + " " + c.args)
 		if code != 0 || !strings.HasPrefix(out, "app web saved: "+idFile+" (2 files, ") ||
-			!strings.HasSuffix(out, " on nodes with role=web\n") || errOut != "deploy it with: beckon deploy web\n" {
-			t.Errorf("%s: exit %d, stdout %q, stderr %q", c.line, code, out, errOut)
+			!strings.Contains(out, " on nodes with role=web\n") || errOut != "deploy it with: beckon deploy web\n" {
+			t.Errorf("%s: exit %d, stdout %q, stderr %q", c.args, code, out, errOut)
 		}
-		want := "PUT /api/v1/apps/web " + c.want
+		want := putRequestLine(`"archive":{"file_id":"`+idFile+`"},`+c.service, c.rest)
 		if len(f.requests) != 3 || f.requests[1] != "PUT /api/v1/files" || f.requests[2] != want {
-			t.Errorf("%s:\nsent %q\nwant %s", c.line, f.requests, want)
+			t.Errorf("%s:\nsent %q\nwant %s", c.args, f.requests, want)
 		}
 	}
-	f.requests = nil
-	code, out, errOut := f.run("app put web --archive " + idFile + " --command x --node n")
-	if code != 0 || !strings.HasPrefix(out, "app web saved: "+idFile+" on ") ||
-		f.requests[0] != "PUT /api/v1/apps/web "+archive+`"command":["x"],"node":"n"}` {
-		t.Errorf("put: exit %d, stdout %q, stderr %q, sent %q", code, out, errOut, f.requests)
-	}
+	code, out, errOut := f.run("app push web " + dir)
+	checkOutput(t, "several services", code, out, errOut, 2, "",
+		"beckon: app web has 2 services, and app push would replace them with one; use another name\n")
 }
 
 func TestPushUploadErrors(t *testing.T) {
 	f := newFakeServer(t)
-	stub(f, api.GetApp, webApp())
+	stub(f, api.ExportApp, api.AppExport{Spec: new(webApp().Spec)})
 	diskFull := true
 	f.mux.HandleFunc("PUT /api/v1/files", func(w http.ResponseWriter, _ *http.Request) {
 		if diskFull {
@@ -299,31 +337,28 @@ func TestFiles(t *testing.T) {
 func TestRollbackAndHistory(t *testing.T) {
 	f := newFakeServer(t)
 	current := deployment(idDep1, "web-1", api.DeploymentRunning, "")
-	old := deployment(idDep2, "web-1", api.DeploymentReplaced, "")
-	old.Revision, old.Spec = 3, api.AppSpec{Archive: &api.Archive{FileID: idFile}}
-	second := deployment("dep_2", "web-2", api.DeploymentFailed, "")
-	stub(f, api.RollbackApp,
-		api.DeployAppResponse{Revision: 5, Items: []api.Deployment{current}, WaitApplied: true},
-		api.Errorf(api.NoEarlierRevision, "no revision has run"))
-	stub(f, api.GetApp, webApp())
-	stub(f, api.ListDeployments,
-		api.Page[api.Deployment]{Items: []api.Deployment{second, current, old}}, api.Page[api.Deployment]{})
-	code, out, errOut := f.run("app rollback web --revision 3")
-	if code != 0 || !strings.Contains(out, "web-1  running  5") ||
-		f.requests[0] != `POST /api/v1/apps/web/rollback {"revision":3}` {
-		t.Errorf("unexpected result: exit %d, stdout %q, stderr %q, sent %q", code, out, errOut, f.requests)
+	stub(f, api.PlanApp, api.Plan{RestoredRevision: 3}, api.Errorf(api.NoEarlierRevision, "revision 9 never ran"))
+	stub(f, api.RollbackApp, api.DeployAppResponse{Revision: 4, RestoredRevision: 3, Items: []api.Deployment{current}})
+	code, _, errOut := f.run("app rollback web")
+	if code != 0 || f.lastRequest() != `POST /api/v1/apps/web/rollback {"revision":3}` {
+		t.Errorf("exit %d, sent %q; want a rollback to the planned revision", code, f.requests)
 	}
-	code, out, errOut = f.run("app rollback web")
-	if code != 5 || out != "" || f.requests[1] != `POST /api/v1/apps/web/rollback {}` ||
-		!strings.Contains(errOut, "no revision has run") {
-		t.Errorf("unexpected result: exit %d, stdout %q, stderr %q, sent %q", code, out, errOut, f.requests)
-	}
+	checkContains(t, errOut, "revision 4 of web (restored from revision 3) is running on web-1")
+	code, out, errOut := f.run("app rollback web --revision 9")
+	checkOutput(t, "rollback", code, out, errOut, 5, "", "beckon: revision 9 never ran\n")
+	checkContains(t, f.lastRequest(), `/plan {"rollback_to":9}`)
+
+	stub(f, api.ListRevisions, api.Page[api.Revision]{Items: []api.Revision{{
+		Number: 4, RestoredRevision: 3, CreatedBy: "ci", CreatedAt: *ago(time.Minute),
+		Images:      map[string]string{"web": "web:4@sha256:" + strings.Repeat("ab", 32), "db": "redis"},
+		Deployments: map[string]int{"failed": 1, "running": 1},
+	}}}, api.Page[api.Revision]{})
 	code, out, errOut = f.run("app history web")
 	checkOutput(t, "history", code, out, errOut, 0, lines(
-		"REVISION  SOURCE                                     DEPLOYMENTS          DEPLOYED",
-		"4         registry.example/web:4                     1 failed, 1 running  1m ago",
-		"3         "+idFile+"  1 replaced           1m ago"), "")
+		"REVISION           DEPLOYMENTS          DEPLOYED  BY  IMAGES",
+		"4 (rollback to 3)  1 failed, 1 running  1m ago    ci  redis, web:4@sha256:abababababab",
+	), "")
 	code, out, errOut = f.run("app history web")
 	checkOutput(t, "no history", code, out, errOut, 0,
-		"", "web has never been deployed; deploy it with: beckon deploy web\n")
+		"", "the app has never been deployed; deploy it with: beckon deploy APP\n")
 }

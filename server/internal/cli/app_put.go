@@ -6,6 +6,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
+	"github.com/beckon-fleet/beckon/server/internal/plan"
 	urfave "github.com/urfave/cli/v2"
 )
 
@@ -80,7 +81,7 @@ func (inv *invocation) saveApp(ctx context.Context, req api.PutAppRequest, previ
 	inv.warn(res.Value.Warnings...)
 	var changes []api.Change
 	if len(previous.Services) > 0 {
-		changes = specChanges(previous, *req.Spec)
+		changes = plan.Diff(plan.Snapshot{Spec: previous}, plan.Snapshot{Spec: *req.Spec}, false)
 	}
 	return inv.print(res, func() error {
 		a := res.Value.App

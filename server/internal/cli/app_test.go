@@ -20,37 +20,81 @@ func TestPutApp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range []struct{ line, want string }{
-		{"app put web --image x --node web-1", `{"image":"x","node":"web-1"}`},
+	stub(f, api.ExportApp, api.Errorf(api.NotFound, "app not found"))
+	const restart = `"restart":"unless-stopped"`
+	for _, c := range []struct{ args, service, rest string }{
+		{"--image x", `"image":"x",` + restart, `}`},
 		{
-			"app put --image x:1 --node web-1 web --command serve~--dir~/srv --env A=1,2 --env B= --env C=a=b " +
-				"--port 80 --publish 0.0.0.0:8088 --cpu 0.5 --memory 256m --restart on_failure --min-ready 15s",
-			`{"image":"x:1","command":["serve","--dir","/srv"],"env":{"A":"1,2","B":"","C":"a=b"},` +
-				`"port":80,"publish":"0.0.0.0:8088","resources":{"cpu_cores":0.5,"mem_bytes":268435456},` +
-				`"restart":"on_failure","min_ready_s":15,"node":"web-1"}`,
+			"--image x:1 --node web-1 --command serve~--dir~/srv --env A=1,2 --env B= --env C=a=b " +
+				"--port 80 --publish 0.0.0.0:8088 --cpu 0.5 --memory 256m --restart on-failure --min-ready 15s",
+			`"image":"x:1","command":["serve","--dir","/srv"],"env":{"A":"1,2","B":"","C":"a=b"},` +
+				`"ports":[{"target":80,"published":8088,"host_ip":"0.0.0.0"}],"min_ready_s":15,` +
+				`"restart":"on-failure","resources":{"cpu_cores":0.5,"mem_bytes":268435456}`,
+			`},"node":"web-1"`,
+		},
+		{"--image x --arg ~a,~ --env A=~1~", `"image":"x","command":[" a, "],"env":{"A":" 1 "},` + restart, `}`},
+		{
+			"--image x --arg sh --arg -c --arg echo~hi,~you --label role=web --label zone=a",
+			`"image":"x","command":["sh","-c","echo hi, you"],` + restart,
+			`},"labels":{"role":"web","zone":"a"}`,
 		},
 		{
-			"app put web --image x --arg ~a,~ --env A=~1~ --node n",
-			`{"image":"x","command":[" a, "],"env":{"A":" 1 "},"node":"n"}`,
+			"--image x --volume data:/data --volume /srv:/www:ro",
+			`"image":"x","mounts":[{"type":"volume","source":"data","target":"/data"},` +
+				`{"type":"bind","source":"/srv","target":"/www","read_only":true,"create_host_path":true}],` + restart,
+			`,"volumes":{"data":{}}}`,
 		},
-		{
-			"app put web --image x --arg sh --arg -c --arg echo~hi,~you --label role=web --label zone=a",
-			`{"image":"x","command":["sh","-c","echo hi, you"],"labels":{"role":"web","zone":"a"}}`,
-		},
-		{"app put web --file " + spec, `{"image":"x","resources":{"cpu_cores":1},"labels":{"role":"web"}}`},
+		{"--archive file_1 --command x", `"archive":{"file_id":"file_1"},"command":["x"],` + restart, `}`},
+		{"--file " + spec, `"image":"x",` + restart + `,"resources":{"cpu_cores":1}`, `},"labels":{"role":"web"}`},
 	} {
-		f.requests = nil
-		code, out, errOut := f.run(c.line)
-		checkOutput(t, c.line, code, out, errOut, 0,
+		code, out, errOut := f.run("app put web " + c.args)
+		checkOutput(t, c.args, code, out, errOut, 0,
 			"app web saved: registry.example/web:4 on nodes with role=web\n", "deploy it with: beckon deploy web\n")
-		if len(f.requests) != 1 || f.requests[0] != "PUT /api/v1/apps/web "+c.want {
-			t.Errorf("%s:\nsent %s\nwant %s", c.line, f.requests, c.want)
+		if want := putRequestLine(c.service, c.rest); f.lastRequest() != want {
+			t.Errorf("%s:\nsent %s\nwant %s", c.args, f.lastRequest(), want)
 		}
 	}
-	f.requests = nil
-	code, _, errOut := f.runArgs(`{"image": "x", "node": "web-1"}`, "app", "put", "web", "--file", "-")
-	if code != 0 || f.requests[0] != `PUT /api/v1/apps/web {"image":"x","node":"web-1"}` {
-		t.Errorf("from stdin: exit %d, sent %s, %s", code, f.requests, errOut)
+	code, _, errOut := f.runArgs(`{"image": "y", "node": "web-1"}`, "app", "put", "web", "--file", "-")
+	if code != 0 || f.lastRequest() != putRequestLine(`"image":"y",`+restart, `},"node":"web-1"`) {
+		t.Errorf("from stdin: exit %d, sent %s, %s", code, f.lastRequest(), errOut)
+	}
+}
+
+// putRequestLine returns the request that stores the app web with the given
+// service fields. The rest closes the spec and adds the placement.
+func putRequestLine(service, rest string) string {
+	return `PUT /api/v1/apps/web {"spec":{"services":{"web":{` + service + `}}` + rest + `}`
+}
+
+func TestPutAppPrintsDroppedSettings(t *testing.T) {
+	f := newFakeServer(t)
+	stub(f, api.ExportApp, api.AppExport{Spec: new(webApp().Spec)})
+	stub(f, api.PutApp, api.PutAppResponse{App: webApp()})
+	_, out, _ := f.run("app put web --image web:5 --env MODE=slow")
+	checkContains(t, out,
+		"  ~ services.web.image: registry.example/web:4 -> web:5\n",
+		"  ~ services.web.env.MODE\n",
+		"  - services.web.env.GREETING\n",
+		"  - services.web.ports: 127.0.0.1:auto->8080/tcp\n")
+}
+
+func TestPublishPorts(t *testing.T) {
+	ports := []api.Port{{Target: 80, Published: 9000}, {Target: 53, Protocol: "udp"}}
+	for addresses, want := range map[string]string{
+		"":                     "127.0.0.1:auto->80/tcp, 127.0.0.1:auto->53/udp",
+		"10.0.0.1:81 [::1]:54": "10.0.0.1:81->80/tcp, [::1]:54->53/udp",
+		"54:53/udp":            "0.0.0.0:54->53/udp, 127.0.0.1:auto->80/tcp",
+		"81:80 [::]:82:80/tcp": "0.0.0.0:81->80/tcp, [::]:82->80/tcp, 127.0.0.1:auto->53/udp",
+		"80":                   "",
+		"81:70000":             "",
+		"81:80/sctp":           "",
+		"host:81:80":           "",
+		"10.0.0.1:54/udp":      "",
+	} {
+		got, err := publishPorts(ports, strings.Split(addresses, " "))
+		if formatPorts(got) != want || (err != nil) != (want == "") {
+			t.Errorf("publishPorts(%q) = %s, %v; want %q", addresses, formatPorts(got), err, want)
+		}
 	}
 }
 
@@ -65,8 +109,9 @@ func TestPutAppUsageErrors(t *testing.T) {
 	}
 	for line, want := range map[string]string{
 		"app put web --node n":                                "specify --image",
-		"app put web --image x":                               "one of --node and --label",
-		"app put web --image x --node n --label a=b":          "one of --node and --label",
+		"app put web --image x --volume data":                 `--volume: invalid value "data"`,
+		"app put web --image x --volume ./a:/a":               "use a Compose file",
+		"app put web --image x --node n --label a=b":          "--node cannot be combined with --label",
 		"app put web --image x --node n --env A":              `--env: invalid value "A" (expected KEY=VALUE)`,
 		"app put web --image x --node n --env A=1 --env A=2":  "--env: duplicate key A",
 		"app put web --image x --node a --node b":             "--node cannot be specified more than once",
@@ -87,13 +132,13 @@ func TestPutAppUsageErrors(t *testing.T) {
 		"app put web --file " + spec(`{"image":"x"} {}`):                 "JSON syntax at byte 14",
 		"app put web --file " + spec(`{"typo": 1}`):                      `: unknown field "typo"`,
 		"app put web --file " + spec(`{"env": {"A": null}}`):             `"env.A" must not be null`,
-		"app put web --file " + spec(`{"image":`):                        "invalid app spec",
+		"app put web --file " + spec(`{"image":`):                        "invalid app definition",
 		"app put web --file " + spec(strings.Repeat(" ", api.MaxBody+1)): "request size limit of 1 MiB",
 
-		"app put web --port 80.5":      "\"80.5\" for flag --port: expected an integer",
-		"app put --image x --node n":   "app put: missing argument APP",
-		"app put a b --image x":        `unexpected argument "b"`,
-		"app restart web --timeout 0s": "--timeout must be positive, got 0s",
+		"app put web --image x --port 80.5": `--port: invalid port "80.5"`,
+		"app put --image x --node n":        "app put: missing argument APP",
+		"app put a b --image x":             `unexpected argument "b"`,
+		"app restart web --timeout 0s":      "--timeout must be positive, got 0s",
 	} {
 		code, out, errOut := f.run(line)
 		if code != 2 || out != "" || !strings.Contains(errOut, want) {
@@ -135,44 +180,38 @@ func TestShowApp(t *testing.T) {
 	f := newFakeServer(t)
 	stub(f, api.ListApps, api.Page[api.App]{Items: []api.App{webApp()}})
 	stub(f, api.GetApp, webApp())
+	oldFailure := deployment("dep_old", "web-1", api.DeploymentFailed, "")
+	oldFailure.Revision--
 	stub(f, api.ListDeployments,
-		api.Page[api.Deployment]{Items: []api.Deployment{
-			deployment(idDep2, "web-2", api.DeploymentWaiting, ""),
-			deployment(idDep1, "web-1", api.DeploymentRunning, ""),
-			deployment("dep_old", "web-1", api.DeploymentReplaced, ""),
-		}},
-		api.Page[api.Deployment]{})
+		deploymentPage(deployment(idDep2, "web-2", api.DeploymentWaiting, "")),
+		deploymentPage(deployment(idDep1, "web-1", api.DeploymentRunning, "")),
+		deploymentPage(oldFailure), deploymentPage())
 	code, out, errOut := f.run("app list")
 	checkOutput(t, "app list", code, out, errOut, 0, lines(
-		"APP  IMAGE                   PLACEMENT            REVISION  UPDATED",
-		"web  registry.example/web:4  nodes with role=web  4         1h30m ago"), "")
-	fields := []string{
-		"name:          web",
-		"id:            " + idApp,
-		"placement:     nodes with role=web",
-		"revision:      4",
-		"created:       2026-11-27 12:00:00 UTC (3d ago)",
-		"updated:       2026-11-30 10:30:00 UTC (1h30m ago)",
-		"image:         registry.example/web:4",
-		"command:       serve --dir /srv",
-		"port:          8080",
-		"publish:       -",
-		"cpu limit:     0.5 cores",
-		"memory limit:  256 MiB",
-		"restart:       always",
-		"min ready:     10s",
-		"env:",
-		"    GREETING=hello, world",
-		"    MODE=fast",
-	}
+		"APP  STATUS    READY  REVISION  PLACEMENT            UPDATED    MESSAGE",
+		"web  degraded  1/2    4         nodes with role=web  1h30m ago  web-2 is offline",
+	), "")
+	details := lines(
+		"name:       web",
+		"id:         "+idApp,
+		"status:     degraded, 1/2 ready on 2 nodes",
+		"placement:  nodes with role=web",
+		"revision:   4",
+		"created:    2026-11-27 12:00:00 UTC (3d ago)",
+		"updated:    2026-11-30 10:30:00 UTC (1h30m ago)",
+		"message:    web-2 is offline",
+		"",
+		"SERVICE  SOURCE                  REPLICAS  PORTS                     LIMITS",
+		"web      registry.example/web:4  1         127.0.0.1:auto->8080/tcp  0.5 CPU, 256 MiB",
+	)
 	code, out, errOut = f.run("app show web")
-	checkOutput(t, "app show", code, out, errOut, 0, lines(append(fields, "",
-		"DEPLOYMENT                                APP  REVISION  NODE   STATE    ADDRESS          UPDATED  MESSAGE",
-		idDep2+"  web  4         web-2  waiting  -                5s ago   -",
-		idDep1+"  web  4         web-1  running  127.0.0.1:34567  5s ago   -")...), "")
+	checkOutput(t, "app show", code, out, errOut, 0, details+lines("",
+		"NODE   REVISION  SERVICE  STATUS             PORTS",
+		"web-1  4         web      running (healthy)  127.0.0.1:34567->8080/tcp",
+		"web-2  4         -        waiting            -",
+	), "")
 	code, out, errOut = f.run("app show web")
-	checkOutput(t, "app show", code, out, errOut, 0,
-		lines(fields...), "not deployed; deploy it with: beckon deploy web\n")
+	checkOutput(t, "app show", code, out, errOut, 0, details, "not deployed; deploy it with: beckon deploy web\n")
 }
 
 func TestAppRestartStopRemove(t *testing.T) {
@@ -184,6 +223,8 @@ func TestAppRestartStopRemove(t *testing.T) {
 		},
 	}
 	stub(f, api.RestartApp, queued)
+	stub(f, api.GetApp, webApp())
+	stub(f, api.ListVolumes, volumePage("web-1", "web-2"))
 	stub(f, api.StopApp, api.AppCommands{})
 	stub(f, api.DeleteApp, api.AppCommands{Items: []api.CommandStatus{restartCommand(idCmd1, "web-1", api.Succeeded)}})
 	stub(f, api.GetCommand,
@@ -215,12 +256,14 @@ func TestAppRestartStopRemove(t *testing.T) {
 		"hint: the operation continues in the background; check with: beckon command list --app web"))
 	code, out, errOut = f.run("app restart web --detach")
 	checkOutput(t, "detached", code, out, errOut, 0, lines(header, firstRow, queuedRow), "")
-	code, out, errOut = f.run("app stop web")
+	code, out, errOut = f.run("app stop web a b --node web-1")
+	checkContains(t, f.lastRequest(), `/stop {"services":["a","b"],"node":"web-1"}`)
 	checkOutput(t, "stop", code, out, errOut, 0,
 		"stop of web: nothing to do: no instances on active nodes (revoked nodes cannot be managed)\n", "")
 	code, out, errOut = f.run("app remove web")
-	checkOutput(t, "remove", code, out, errOut, 0, lines(header, firstRow), "")
-	if got := strings.Join(f.preferHeaders, " "); got != "wait=3 wait=3 wait=3 wait=3" {
+	checkOutput(t, "remove", code, out, errOut, 0, lines(header, firstRow),
+		lines("kept 1 volume: data", "to delete the data, run: beckon volume remove web KEY"))
+	if got := strings.Join(f.preferHeaders, " "); strings.Count(got, "wait=3") != 4 {
 		t.Errorf("Prefer headers = %q, want wait=3 four times", got)
 	}
 }

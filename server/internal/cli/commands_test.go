@@ -140,6 +140,7 @@ func TestApproval(t *testing.T) {
 	stub(f, api.GetNode, awaiting, locked)
 	stub(f, api.ApproveNode, api.Errorf(api.ApprovalCodeWrong, "node web-1: incorrect approval code"), web1())
 	stub(f, api.GetStatus, api.Status{Awaiting: 2})
+	stub(f, api.ListApps, api.Page[api.App]{})
 
 	for _, want := range []string{
 		"status:               awaiting_approval; read the code on the machine, " +
@@ -179,6 +180,8 @@ func TestStatus(t *testing.T) {
 		ByTransport: map[string]int{"interval": 2},
 		Deployments: map[api.DeploymentState]int{api.DeploymentRunning: 4},
 	})
+	healthy := api.App{Name: "mail", Status: api.AppStatus{State: api.AppRunning}}
+	stub(f, api.ListApps, api.Page[api.App]{Items: []api.App{healthy, webApp()}})
 	code, out, errOut := f.run("status")
 	checkOutput(t, "status", code, out, errOut, 0, lines(
 		"server:               "+f.URL,
@@ -189,8 +192,13 @@ func TestStatus(t *testing.T) {
 		"CA fingerprint:       ab12",
 		"active nodes:         1 offline, 3 online",
 		"transports:           2 using periodic polling",
+		"apps:                 1 degraded, 1 running",
 		"deployments:          4 running",
-		"unfinished commands:  none"), "")
+		"unfinished commands:  none",
+		"",
+		"APP  STATUS    READY  MESSAGE",
+		"web  degraded  1/2    web-2 is offline",
+	), "")
 }
 
 func TestDeployments(t *testing.T) {
@@ -204,43 +212,29 @@ func TestDeployments(t *testing.T) {
 
 	code, out, errOut := f.run("deployment list --app web --node web-1 --state running --limit 7")
 	checkOutput(t, "deployment list", code, out, errOut, 0, lines(
-		"DEPLOYMENT                                APP  REVISION  NODE   STATE    ADDRESS          UPDATED  MESSAGE",
-		idDep1+"  web  4         web-1  running  127.0.0.1:34567  5s ago   -",
-		idDep2+"  web  4         web-2  failed   -                5s ago   "+
+		"DEPLOYMENT                                APP  REVISION  NODE   STATE    READY  UPDATED  MESSAGE",
+		idDep1+"  web  4         web-1  running  1/1    5s ago   -",
+		idDep2+"  web  4         web-2  failed   -      5s ago   "+
 			"the instance exited with code 3 before it became …"), "")
 	if want := "GET /api/v1/deployments?app=web&limit=7&node=web-1&state=running"; f.requests[0] != want {
 		t.Errorf("sent %s, want %s", f.requests[0], want)
 	}
 	code, out, errOut = f.run("deployment show " + idDep2)
 	checkOutput(t, "deployment show", code, out, errOut, 0, lines(
-		"id:            "+idDep2,
-		"app:           web ("+idApp+")",
-		"revision:      4",
-		"node:          web-2 ("+idWeb2+")",
-		"state:         failed",
-		"command id:    "+idCmd1,
-		"created:       2026-11-30 11:59:00 UTC (1m ago)",
-		"updated:       2026-11-30 11:59:55 UTC (5s ago)",
-		"image:         registry.example/web:4",
-		"command:       serve --dir /srv",
-		"port:          8080",
-		"publish:       -",
-		"cpu limit:     0.5 cores",
-		"memory limit:  256 MiB",
-		"restart:       always",
-		"min ready:     10s",
-		"env:",
-		"    GREETING=hello, world",
-		"    MODE=fast",
+		"id:          "+idDep2,
+		"app:         web ("+idApp+")",
+		"revision:    4",
+		"node:        web-2 ("+idWeb2+")",
+		"state:       failed",
+		"command id:  "+idCmd1,
+		"created:     2026-11-30 11:59:00 UTC (1m ago)",
+		"updated:     2026-11-30 11:59:55 UTC (5s ago)",
 		"message:",
 		"    the instance exited with code 3 before it became ready",
 		"    log one",
 		"    log two"), "")
-	code, out, _ = f.run("deployment show " + idDep1)
-	if code != 0 || !strings.Contains(out, "address:       127.0.0.1:34567\n") ||
-		!strings.Contains(out, "instance:      beckon-web-00000011 (4f1c9a)\n") {
-		t.Errorf("unexpected result: exit %d\n%s", code, out)
-	}
+	_, out, _ = f.run("deployment show " + idDep1)
+	checkContains(t, out, "beckon_web_web-1  docker   running (healthy)", "127.0.0.1:34567->8080/tcp", "sha256:77aa")
 }
 
 func TestCommands(t *testing.T) {

@@ -1,18 +1,36 @@
 package cli
 
 import (
+	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"os"
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-const rolloutHeader = "NODE   STATE    REVISION  ADDRESS          DEPLOYMENT"
+// The first messages of a deploy to [newDeployServer].
+const (
+	deployPlan  = "Deploy web on web-1, web-2:\n  replace  web  web:4  (brief downtime)\n"
+	deployIntro = deployPlan + "\nweb: deploying revision 4"
+)
+
+// newDeployServer returns a server that can plan a deploy.
+func newDeployServer(t *testing.T) *fakeServer {
+	f := newFakeServer(t)
+	stub(f, api.PlanApp, api.Plan{
+		Nodes: []string{"web-1", "web-2"}, NodeCount: 2,
+		Services: []api.ServicePlan{{Name: "web", Action: api.ServiceReplace, Image: "web:4", Downtime: true}},
+	})
+	return f
+}
 
 func deploymentPage(items ...api.Deployment) api.Page[api.Deployment] {
 	return api.Page[api.Deployment]{Items: items}
@@ -24,7 +42,7 @@ func deployResponse(items ...api.Deployment) api.DeployAppResponse {
 
 func TestDeploySucceeds(t *testing.T) {
 	testenv.SkipIfShort(t)
-	f := newFakeServer(t)
+	f := newDeployServer(t)
 	waiting := deployment(idDep2, "web-2", api.DeploymentWaiting, "")
 	starting := deployment(idDep2, "web-2", api.DeploymentStarting, "")
 	running1 := deployment(idDep1, "web-1", api.DeploymentRunning, "")
@@ -36,37 +54,47 @@ func TestDeploySucceeds(t *testing.T) {
 	stub(f, api.GetDeployment, running2)
 	stub(f, api.GetNode, web2(), web2(), web1())
 
-	table := lines(rolloutHeader,
-		"web-1  running  4         127.0.0.1:34567  "+idDep1,
-		"web-2  running  4         127.0.0.1:34567  "+idDep2)
+	const summary = "\nrevision 4 of web is running on web-1, web-2"
+	table := lines(
+		"NODE   REVISION  SERVICE  STATUS             PORTS",
+		"web-1  4         web      running (healthy)  127.0.0.1:34567->8080/tcp",
+		"web-2  4         web      running (healthy)  127.0.0.1:34567->8080/tcp",
+	)
 	code, out, errOut := f.run("deploy web")
 	checkOutput(t, "deploy", code, out, errOut, 0, table, lines(
-		"web: revision 4",
-		"web-1: running at 127.0.0.1:34567",
+		deployIntro,
+		"web-1: running",
 		"web-2: waiting; node is offline, last seen 3m ago",
 		"web-2: starting",
-		"web-2: running at 127.0.0.1:34567"))
-	if len(f.idempotencyKeys) != 1 || strings.Join(f.preferHeaders, " ") != "wait=3" {
-		t.Errorf("idempotency keys = %q, Prefer headers = %q; want one key and wait=3",
+		"web-2: running",
+		summary))
+	if len(f.idempotencyKeys) != 1 || strings.Join(f.preferHeaders, " ") != "wait=1 wait=1 wait=1" {
+		t.Errorf("idempotency keys = %q, Prefer headers = %q; want one key and three long polls",
 			f.idempotencyKeys, f.preferHeaders)
 	}
 	code, out, errOut = f.run("deploy web")
-	checkOutput(t, "deploy that finishes immediately", code, out, errOut, 0, table, "")
+	checkOutput(t, "deploy that finishes immediately", code, out, errOut, 0, table,
+		lines(deployIntro, "web-1: running", "web-2: running", summary))
 }
 
 func TestDeployFails(t *testing.T) {
-	f := newFakeServer(t)
+	f := newDeployServer(t)
 	running := deployment(idDep1, "web-1", api.DeploymentRunning, "")
 	failed := deployment(idDep2, "web-2", api.DeploymentFailed,
 		"the instance exited with code 3\npanic: no\x1b[0m config\ngoroutine 1")
 	stub(f, api.DeployApp, deployResponse(running, failed))
 	code, out, errOut := f.run("deploy web")
-	checkOutput(t, "deploy", code, out, errOut, 1, lines(rolloutHeader,
-		"web-1  running  4         127.0.0.1:34567  "+idDep1,
-		"web-2  failed   4         -                "+idDep2), lines(
+	checkOutput(t, "deploy", code, out, errOut, 1, lines(
+		"NODE   REVISION  SERVICE  STATUS             PORTS",
+		"web-1  4         web      running (healthy)  127.0.0.1:34567->8080/tcp",
+		"web-2  4         -        failed             -",
+	), lines(
+		deployIntro,
+		"web-1: running",
 		"web-2: failed: the instance exited with code 3",
 		"    panic: no config",
 		"    goroutine 1",
+		"",
 		"beckon: revision 4 of web is not running on web-2 (failed)"))
 
 	code, out, errOut = f.run("deploy web -o json")
@@ -83,21 +111,25 @@ func TestDeployFails(t *testing.T) {
 
 func TestDeployTimesOut(t *testing.T) {
 	testenv.SkipIfShort(t)
-	f := newFakeServer(t)
+	f := newDeployServer(t)
 	waiting := deployment(idDep2, "web-2", api.DeploymentWaiting, "")
 	stub(f, api.DeployApp, deployResponse(waiting))
 	stub(f, api.ListDeployments, deploymentPage(waiting))
 	hang := func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
 	stub(f, api.GetNode, api.Node{ID: idWeb2, Presence: api.PresenceUnknown}, hang)
-	table := lines("NODE   STATE    REVISION  ADDRESS  DEPLOYMENT", "web-2  waiting  4         -        "+idDep2)
+	table := lines(
+		"NODE   REVISION  SERVICE  STATUS   PORTS",
+		"web-2  4         -        waiting  -",
+	)
 	code, out, errOut := f.run("deploy web --timeout 400ms")
 	checkOutput(t, "deploy", code, out, errOut, 8, table, lines(
-		"web: revision 4",
+		deployIntro,
 		"web-2: waiting; node presence is unknown",
+		"",
 		"beckon: timed out after 400ms waiting for revision 4 of web on web-2 (waiting)",
-		"hint: the operation continues in the background; check with: beckon deployment list --app web"))
+		"hint: the operation continues in the background; check with: beckon app show web"))
 	code, out, errOut = f.run("deploy web --detach")
-	checkOutput(t, "deploy --detach", code, out, errOut, 0, table, "")
+	checkOutput(t, "deploy --detach", code, out, errOut, 0, table, lines(deployIntro, ""))
 	code, _, errOut = f.run("deploy web --timeout 300ms -o json")
 	var problem struct{ Code, Hint string }
 	err := json.Unmarshal([]byte(errOut), &problem)
@@ -111,7 +143,7 @@ func TestDeployRetriesTransientErrors(t *testing.T) {
 	badGateway := func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "Bad Gateway", http.StatusBadGateway) }
 	waiting := deployment(idDep1, "web-1", api.DeploymentWaiting, "")
 	running := deployment(idDep1, "web-1", api.DeploymentRunning, "")
-	f := newFakeServer(t)
+	f := newDeployServer(t)
 	stub(f, api.DeployApp, deployResponse(waiting))
 	stub(f, api.GetNode, badGateway)
 	stub(f, api.ListDeployments, badGateway,
@@ -124,7 +156,7 @@ func TestDeployRetriesTransientErrors(t *testing.T) {
 	if code != 6 || out != "" || !strings.Contains(errOut, "\nbeckon: response is not from the server: status 502") {
 		t.Errorf("server stays unreachable: exit %d, want 6\n%s%s", code, out, errOut)
 	}
-	g := newFakeServer(t)
+	g := newDeployServer(t)
 	stub(g, api.DeployApp, deployResponse(waiting), api.Errorf(api.NoNodeMatches, "no active node has role=web"))
 	stub(g, api.GetNode, web1())
 	stub(g, api.ListDeployments, api.Errorf(api.OperatorTokenInvalid, "the operator token was revoked"))
@@ -132,11 +164,11 @@ func TestDeployRetriesTransientErrors(t *testing.T) {
 		t.Errorf("revoked token: exit %d, want 3\n%s", code, errOut)
 	}
 	code, out, errOut = g.run("deploy web")
-	checkOutput(t, "deploy", code, out, errOut, 5, "", "beckon: no active node has role=web\n")
+	checkOutput(t, "deploy", code, out, errOut, 5, "", lines(deployPlan, "beckon: no active node has role=web"))
 }
 
 func TestDeployInterrupted(t *testing.T) {
-	f := newFakeServer(t)
+	f := newDeployServer(t)
 	interrupt := func(_ http.ResponseWriter, r *http.Request) {
 		syscall.Kill(os.Getpid(), syscall.SIGINT)
 		<-r.Context().Done()
@@ -146,18 +178,19 @@ func TestDeployInterrupted(t *testing.T) {
 	stub(f, api.ListDeployments, interrupt)
 	code, out, errOut := f.run("deploy web")
 	checkOutput(t, "deploy", code, out, errOut, 130, "", lines(
-		"web: revision 4",
+		deployIntro,
 		"web-1: starting",
 		"beckon: interrupted",
-		"hint: the operation continues in the background; check with: beckon deployment list --app web"))
+		"hint: the operation continues in the background; check with: beckon app show web"))
 	code, out, errOut = f.run("deploy web")
 	checkOutput(t, "interrupted during the first request", code, out, errOut, 130, "", lines(
+		deployPlan,
 		"beckon: interrupted",
-		"hint: the operation may have started; check with: beckon deployment list --app web"))
+		"hint: the operation may have started; check with: beckon app show web"))
 }
 
 func TestDeployReportsUnwritableState(t *testing.T) {
-	f := newFakeServer(t)
+	f := newDeployServer(t)
 	node := web1()
 	node.Conditions = []api.Condition{
 		{Type: api.ConditionStateWritable, Status: api.ConditionFalse, Message: "disk full"},
@@ -167,5 +200,90 @@ func TestDeployReportsUnwritableState(t *testing.T) {
 	_, _, errOut := f.run("deploy web --timeout 1ms")
 	if want := "web-1: waiting; disk full\n"; !strings.Contains(errOut, want) {
 		t.Errorf("stderr = %q, want it to contain %q", errOut, want)
+	}
+}
+
+func TestPollDoesNotSleepBetweenLongPolls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start, checks := time.Now(), 0
+		limit := waitLimit{time.Hour, start.Add(time.Hour)}
+		done, err := new(invocation).poll(t.Context(), limit, func(context.Context) (bool, error) {
+			time.Sleep(longPollWait(time.Now()).Duration())
+			checks++
+			return checks == 5, nil
+		})
+		if elapsed := time.Since(start); !done || err != nil || elapsed != 5*time.Second {
+			t.Errorf("poll() = %v, %v after %v, want true after 5s", done, err, elapsed)
+		}
+	})
+}
+
+func TestDeploySummarizesManyNodes(t *testing.T) {
+	var items []api.Deployment
+	for i := range 500 {
+		d := deployment(fmt.Sprint("dep_", i), fmt.Sprintf("n%03d", i), api.DeploymentRunning, "")
+		d.Instances[0].Name = strings.Repeat("x", api.MaxBody/500) // the response is larger than any request
+		switch {
+		case i < 100:
+			d.State, d.Message, d.Images = api.DeploymentFailed, "out of memory", nil
+		case i < 102:
+			d.Images["web"], d.Warnings = api.NodeImage{ID: "sha256:0011"}, []string{"using a cached image"}
+		}
+		items = append(items, d)
+	}
+	f := newDeployServer(t)
+	stub(f, api.DeployApp, deployResponse(items...))
+	code, out, errOut := f.run("deploy web")
+	if code != 1 || len(out+errOut) > 2500 {
+		t.Errorf("exit %d, want 1 and about a screen of output:\n%s%s", code, out, errOut)
+	}
+	checkContains(t, out, "web      400 running (healthy)  127.0.0.1:34567->8080/tcp\n")
+	checkContains(t, errOut,
+		"n000: failed: out of memory\n",
+		"500 nodes: 100 failed, 400 running\n",
+		"warning: n100, n101: using a cached image\n",
+		"different images for service web of revision 4:\n  n100, n101: sha256:0011\n",
+		"n004 (failed) and 95 more\n")
+}
+
+func TestDeployReadsProject(t *testing.T) {
+	const document = "name: web\nx-beckon: {placement: {node: a}}\nservices: {s: {image: 'x:${WEB_TAG}'}}"
+	t.Chdir(writeTree(t, map[string]string{
+		"compose.yaml": document,
+		".env":         "WEB_TAG=1",
+		"prod.env":     "WEB_TAG=2",
+		"extra.yaml":   "services: {debug: {image: y, profiles: [debug], volumes: ['./conf:/conf:ro']}}",
+		"conf/a":       "1",
+		"compose.json": `{"services": {"s": {"image": "x:3"}}}`,
+		"export.json":  `{"spec": {"services": {"s": {"image": "x:4"}}}, "node": "b"}`,
+	}))
+	f := newDeployServer(t)
+	f.acceptUploads(t)
+	stub(f, api.DeployApp, deployResponse())
+	for args, wants := range map[string][]string{
+		"":                           {"/web/deployments", `"x:1"`, `"node":"a"`},
+		"shop":                       {"/shop/deployments {}"},
+		"shop --file-conflicts node": {`{"file_conflicts":"node"}`},
+		"shop --env-file prod.env":   {"/shop/deployments", `"x:2"`},
+		"-f - --label a=b":           {`"x:1"`, `},"labels":{"a":"b"}}`},
+		"shop -f compose.json":       {`"x:3"`},
+		"shop -f export.json":        {`"x:4"`, `"node":"b"`},
+		"--dry-run":                  {"/web/plan"},
+
+		"-f compose.yaml -f extra.yaml --profile debug": {`"conf":{"archive":{"file_id":"` + idFile},
+	} {
+		if code, _, errOut := f.runArgs(document, strings.Fields("deploy "+args)...); code != 0 {
+			t.Errorf("deploy %s: exit %d\n%s", args, code, errOut)
+		}
+		checkContains(t, f.lastRequest(), wants...)
+	}
+	for args, want := range map[string]string{
+		"-f export.json":        "specify the APP argument",
+		"-f none.yaml":          "no such file",
+		"--file-conflicts mine": "expected local or node",
+	} {
+		if code, _, errOut := f.run("deploy " + args); code != 2 || !strings.Contains(errOut, want) {
+			t.Errorf("deploy %s: exit %d, stderr %q; want exit 2 and %q", args, code, errOut, want)
+		}
 	}
 }

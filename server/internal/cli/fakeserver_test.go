@@ -125,3 +125,20 @@ func checkOutput(t *testing.T, name string, code int, stdout, stderr string, wan
 }
 
 func lines(all ...string) string { return strings.Join(all, "\n") + "\n" }
+
+// lastRequest returns the most recent entry of f.requests.
+func (f *fakeServer) lastRequest() string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.requests[len(f.requests)-1]
+}
+
+// checkContains reports each wanted substring that text lacks.
+func checkContains(t *testing.T, text string, wants ...string) {
+	t.Helper()
+	for _, want := range wants {
+		if !strings.Contains(text, want) {
+			t.Errorf("missing %q in:\n%s", want, text)
+		}
+	}
+}

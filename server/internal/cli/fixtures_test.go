@@ -94,27 +94,30 @@ func webApp() api.App {
 	return api.App{
 		ID: idApp, Name: "web", Revision: 4, CreatedAt: *ago(72 * time.Hour), UpdatedAt: *ago(90 * time.Minute),
 		Placement: api.Placement{Labels: api.Labels{"role": "web"}},
-		Spec: api.AppSpec{
+		Status:    api.AppStatus{State: api.AppDegraded, Ready: 1, Desired: 2, Nodes: 2, Message: "web-2 is offline"},
+		Spec: api.AppSpec{Services: map[string]api.Service{"web": {
 			Image:     "registry.example/web:4",
 			Command:   []string{"serve", "--dir", "/srv"},
-			Port:      8080,
+			Ports:     []api.Port{{Target: 8080, HostIP: "127.0.0.1"}},
 			Env:       map[string]string{"MODE": "fast", "GREETING": "hello, world"},
 			Resources: api.Resources{CPUCores: 0.5, MemBytes: 256 << 20},
-		},
+		}}},
 	}
 }
 
 func deployment(id, node string, state api.DeploymentState, message string) api.Deployment {
 	d := api.Deployment{
-		ID: id, AppID: idApp, App: "web", Node: node, Revision: 4, Spec: webApp().Spec, State: state, Message: message,
+		ID: id, AppID: idApp, App: "web", Node: node, Revision: 4, State: state, Message: message,
 		CommandID: idCmd1, CreatedAt: *ago(time.Minute), UpdatedAt: *ago(5 * time.Second),
 	}
 	d.NodeID = map[string]string{"web-1": idWeb1, "web-2": idWeb2}[node]
 	if state == api.DeploymentRunning {
-		d.Instance = &api.RunningInstance{
-			ID: "4f1c9a", Name: "beckon-web-00000011", Runtime: "docker", Port: 8080, Publish: "127.0.0.1:34567",
-			Image: "sha256:77aa", StartedAt: ago(15 * time.Second),
-		}
+		d.Instances = []api.Instance{{
+			Service: "web", Replica: 1, ID: "4f1c9a", Name: "beckon_web_web-1", Runtime: api.RuntimeDocker,
+			State: api.InstanceRunning, Health: api.Healthy, StartedAt: ago(15 * time.Second),
+			Ports: []api.Port{{Target: 8080, Published: 34567, HostIP: "127.0.0.1"}},
+		}}
+		d.Images = map[string]api.NodeImage{"web": {ID: "sha256:77aa"}}
 	}
 	return d
 }

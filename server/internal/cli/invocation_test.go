@@ -51,6 +51,7 @@ func TestCredentials(t *testing.T) {
 	}
 	f := newFakeServer(t)
 	stub(f, api.GetStatus, api.Status{Version: "9"})
+	stub(f, api.ListApps, api.Page[api.App]{})
 	code, out, errOut := runCLI("status", "--url", f.URL+"/", "--token", "wrong")
 	if code != 3 || out != "" ||
 		!strings.HasPrefix(errOut, "beckon: unknown operator token\nhint: ") || !strings.Contains(errOut, tokenHint) {
@@ -128,6 +129,7 @@ func newTLSServer(t *testing.T) (*fakeServer, seal.Pin) {
 func TestPin(t *testing.T) {
 	f, pin := newTLSServer(t)
 	stub(f, api.GetStatus, api.Status{Version: "9"})
+	stub(f, api.ListApps, api.Page[api.App]{})
 	code, out, errOut := f.run("status")
 	if code != 6 || out != "" || !strings.Contains(errOut, "BECKON_CA_SHA256") {
 		t.Errorf("without a pin: exit %d, %s%s", code, out, errOut)

@@ -27,7 +27,7 @@ func (f *fakeServer) stubLogs(parts ...[]string) {
 			if node, rest, ok := strings.Cut(text, " "); ok {
 				at := serverTime.Add(time.Duration(len(rest)))
 				l = api.AppLogLine{
-					Node: node, DeploymentID: "dep_" + node,
+					Node: node, InstanceID: "on-" + node, Service: "web", Replica: 1,
 					LogLine: &api.LogLine{At: at, Stream: "stdout", Line: rest},
 				}
 			}
@@ -56,7 +56,7 @@ func TestLogs(t *testing.T) {
 	f.stubLogs([]string{"web-1 a", "web-2 a"}, []string{"web-1 bb"})
 	code, out, errOut = f.run("logs web --tail 7 --since 10m")
 	checkOutput(t, "interrupted stream", code, out, errOut, 0, "web-1 | a\nweb-2 | a\nweb-1 | bb\n", "")
-	position := "dep_web-%d@2026-11-30T12:00:00.000000001Z"
+	position := "on-web-%d@2026-11-30T12:00:00.000000001Z"
 	after := fmt.Sprintf(position+","+position, 1, 2)
 	want := logsRequestLine(api.AppLogsRequest{
 		App: "web", Tail: "7", Since: serverTime.Add(-10 * time.Minute), After: after,
@@ -105,4 +105,24 @@ func TestLogsErrors(t *testing.T) {
 	code, out, errOut = f.run("logs x --since -1m")
 	checkOutput(t, "negative --since", code, out, errOut, 2,
 		"", "beckon: --since: invalid duration \"-1m\" (examples: 30d, 8h, 90s)\n")
+}
+
+func TestLogsNameServicesAndReplicas(t *testing.T) {
+	for _, c := range []struct {
+		args     string
+		replicas int
+		want     string
+	}{
+		{"", 1, "web-1 web | a\n"},
+		{"--node web-1", 1, "web | a\n"},
+		{"web --node web-1", 1, "a\n"},
+		{"web --node web-1", 2, "web.1 | a\n"},
+	} {
+		f, app := newFakeServer(t), webApp()
+		app.Spec.Services = map[string]api.Service{"web": {Replicas: &c.replicas}, "db": {}}
+		stub(f, api.GetApp, app)
+		f.stubLogs([]string{"web-1 a"})
+		code, out, errOut := f.run("logs shop " + c.args)
+		checkOutput(t, c.args, code, out, errOut, 0, c.want, "")
+	}
 }

@@ -12,27 +12,27 @@ func TestOrphans(t *testing.T) {
 	web, stopped := webApp().Spec, deployment(idDep2, "web-2", api.DeploymentStopped, "")
 	first := api.Orphan{
 		ID: idDep1, AppID: idApp, App: "web", Node: "web-1", Revision: 4, Spec: &web, State: api.DeploymentRunning,
-		Instance: &api.RunningInstance{ID: "4f1c9a", StartedAt: ago(3 * time.Minute)}, FoundAt: *ago(5 * time.Second),
+		Instances: []api.Instance{{State: api.InstanceRunning}}, FoundAt: *ago(5 * time.Second),
 	}
 	second := api.Orphan{
 		ID: stopped.ID, App: "old", NodeID: idWeb2, Revision: 1, State: stopped.State, FoundAt: *ago(5 * time.Second),
 	}
 	stub(f, api.ListOrphans, api.Page[api.Orphan]{Items: []api.Orphan{first, second}}, api.Page[api.Orphan]{})
-	stub(f, api.AdoptOrphan, api.Errorf(api.NameTaken, "app web already exists"),
+	stub(f, api.AdoptOrphan, api.Errorf(api.SpecUnknown, "the spec is unknown"),
 		deployment(idDep1, "web-1", api.DeploymentRunning, ""))
 	stub(f, api.RemoveOrphan,
 		api.AppCommands{Items: []api.CommandStatus{restartCommand(idCmd1, "web-1", api.Succeeded)}})
 
 	code, out, errOut := f.run("orphan list --node web-1")
 	checkOutput(t, "orphan list", code, out, errOut, 0, lines(
-		"ORPHAN                                    APP  REVISION  SOURCE                  NODE                                       STATE    STARTED  FOUND   MESSAGE",
-		idDep1+"  web  4         registry.example/web:4  web-1                                      running  3m ago   5s ago  -",
-		idDep2+"  old  1         -                       "+idWeb2+"  stopped  -        5s ago  -"), "")
+		"ORPHAN                                    APP  REVISION  SOURCE                  NODE                                       STATE    READY  FOUND   MESSAGE",
+		idDep1+"  web  4         registry.example/web:4  web-1                                      running  1/1    5s ago  -",
+		idDep2+"  old  1         -                       "+idWeb2+"  stopped  -      5s ago  -"), "")
 	code, out, errOut = f.run("orphan list")
 	checkOutput(t, "empty orphan list", code, out, errOut, 0, "", "no orphans\n")
 	code, out, errOut = f.run("orphan adopt " + idDep1)
-	checkOutput(t, "orphan adopt", code, out, errOut, 5, "", "beckon: app web already exists\n")
-	if code, out, _ = f.run("orphan adopt " + idDep1 + " --name web-2"); code != 0 || out == "" {
+	checkOutput(t, "orphan adopt", code, out, errOut, 5, "", "beckon: the spec is unknown\n")
+	if code, out, _ = f.run("orphan adopt " + idDep1); code != 0 || out == "" {
 		t.Errorf("orphan adopt: exit %d\n%s", code, out)
 	}
 	if code, out, _ = f.run("orphan remove " + idDep1); code != 0 || out == "" {
@@ -41,7 +41,7 @@ func TestOrphans(t *testing.T) {
 	for i, want := range []string{
 		"GET /api/v1/orphans?limit=100&node=web-1", "GET /api/v1/orphans?limit=100",
 		"POST /api/v1/orphans/" + idDep1 + "/adopt {}",
-		"POST /api/v1/orphans/" + idDep1 + `/adopt {"name":"web-2"}`, "DELETE /api/v1/orphans/" + idDep1,
+		"POST /api/v1/orphans/" + idDep1 + "/adopt {}", "DELETE /api/v1/orphans/" + idDep1,
 	} {
 		if f.requests[i] != want {
 			t.Errorf("sent %s, want %s", f.requests[i], want)

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -53,9 +54,20 @@ func formatPlan(app string, plan api.Plan) string {
 		services = append(services, strings.TrimSpace(line))
 	}
 	return strings.TrimSpace(formatList(title+" on "+formatNodes(plan.Nodes, plan.NodeCount), services) +
-		formatList("Changes", formatChanges(plan.Changes)) +
+		formatList("Changes", formatChanges(modifications(plan))) +
 		formatList("Public ports", ports) +
 		formatList(hostAccessHeading, plan.HostAccess))
+}
+
+// modifications returns the plan's changes, without the individual settings of
+// services that are created or removed as a whole.
+func modifications(plan api.Plan) []api.Change {
+	return slices.DeleteFunc(slices.Clone(plan.Changes), func(c api.Change) bool {
+		return slices.ContainsFunc(plan.Services, func(s api.ServicePlan) bool {
+			whole := s.Action == api.ServiceCreate && c.Op == "add" || s.Action == api.ServiceRemove && c.Op == "remove"
+			return whole && strings.HasPrefix(c.Path, "services."+s.Name+".")
+		})
+	})
 }
 
 // serviceNotes returns the consequences of a deploy that the action alone does
@@ -87,7 +99,7 @@ func formatChanges(changes []api.Change) (lines []string) {
 		case "remove":
 			line, value = "- "+c.Path, c.Old
 		}
-		if !c.Redacted && c.Old+c.New != "" {
+		if !c.Redacted && c.Old+c.New != "" && value != "{}" {
 			line += reasonSuffix(shortenDigest(value))
 		}
 		lines = append(lines, line)

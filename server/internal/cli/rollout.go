@@ -42,7 +42,9 @@ func runRollout[Req any](
 	inv.warn(r.Warnings...)
 	r.Warnings = inv.warnings
 	inv.infof("%s: deploying revision %d", app, r.Revision)
-	r.printProgress(ctx, inv)
+	if limit.timeout > 0 {
+		r.printProgress(ctx, inv)
+	}
 	if limit.timeout > 0 && !r.settled() {
 		_, err = inv.poll(ctx, limit, func(ctx context.Context) (bool, error) {
 			r.awaitCommands(ctx, inv)

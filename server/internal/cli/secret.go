@@ -41,7 +41,7 @@ database. Apps receive them as environment variables.`,
 			secrets.command(),
 			{
 				Name:      "show",
-				Usage:     "Show a secret set's keys, assignments and recent reads, but not its values",
+				Usage:     "Show a secret set's keys, assignments and recent use, but not its values",
 				ArgsUsage: "NAME",
 				Action:    apiAction(showSecret),
 			},
@@ -262,7 +262,7 @@ func (inv *invocation) printSecret(s api.SecretDetails) error {
 	if err != nil {
 		return err
 	}
-	var values, reads [][]string
+	var values, deliveries, reads [][]string
 	for _, v := range s.Values {
 		values = append(values, []string{v.Name, formatNonzero(v.Version), formatSize(v.SizeBytes)})
 	}
@@ -273,21 +273,14 @@ func (inv *invocation) printSecret(s api.SecretDetails) error {
 		}
 		reads = append(reads, []string{inv.relativeTime(&r.At), r.Node, r.User, r.Command, result})
 	}
-	for _, t := range []struct {
-		header string
-		rows   [][]string
-	}{{"KEY | SINCE VERSION | SIZE", values}, {"READ | NODE | USER | COMMAND | RESULT", reads}} {
-		if len(t.rows) == 0 {
-			continue
-		}
-		if err := inv.printf(""); err != nil {
-			return err
-		}
-		if err := inv.printTable(t.header, t.rows); err != nil {
-			return err
-		}
+	for _, d := range s.Deliveries {
+		deliveries = append(deliveries, []string{inv.relativeTime(&d.At), d.Node, d.App, formatNonzero(d.Version)})
 	}
-	return nil
+	return cmp.Or(
+		printSection(inv, "KEY | SINCE VERSION | SIZE", values),
+		printSection(inv, "DELIVERED | NODE | APP | VERSION", deliveries),
+		printSection(inv, "READ | NODE | USER | COMMAND | RESULT", reads),
+	)
 }
 
 func removeSecret(ctx context.Context, inv *invocation) error {

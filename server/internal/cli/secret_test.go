@@ -55,10 +55,12 @@ func TestSecretSet(t *testing.T) {
 			`{"values":{"BLOB":"AP8="},"unset":["USER"]}`,
 		},
 		{"secret set db --apps-only", "secret set db saved as version 3 for apps only\n", `{"node_selector":{}}`},
+		{"secret set db --allow-app a", "secret set db saved as version 3 for apps only\n", `{"allowed_apps":["a"]}`},
+		{"secret set db --allow-all-apps", "secret set db saved as version 3 for apps only\n", `{"allowed_apps":[]}`},
 	} {
 		code, out, errOut := f.run(c.line)
 		checkOutput(t, c.line, code, out, errOut, 0, c.out,
-			"to use it in an app, run `beckon app put APP ... --secret db` and deploy the app\n")
+			"to use it in an app, add `x-beckon: {secrets: [db]}` to a service and deploy\n")
 		if last, want := f.requests[len(f.requests)-1], "POST /api/v1/secrets/db "+c.body; last != want {
 			t.Errorf("%s: sent %s, want %s", c.line, last, want)
 		}
@@ -85,11 +87,12 @@ func TestSecretSet(t *testing.T) {
 func TestSecrets(t *testing.T) {
 	f := newFakeServer(t)
 	withSecrets := deployment(idDep1, "web-1", api.DeploymentRunning, "")
-	withSecrets.Spec.Secrets, withSecrets.Secrets = []string{"mail", "db"}, map[string]int64{"mail": 1, "db": 3}
+	withSecrets.Secrets = map[string]int64{"mail": 1, "db": 3}
 	stub(f, api.GetDeployment, withSecrets)
 	stub(f, api.ListSecrets, api.Page[api.Secret]{Items: []api.Secret{dbSecret()}})
 	stub(f, api.GetSecret, api.SecretDetails{
 		Secret: dbSecret(), AssignedNodes: []string{"web-1", "web-2"}, AssignedCount: 9, Apps: []string{"shop"},
+		Deliveries: []api.SecretDelivery{{Node: "web-1", App: "shop", Version: 2, At: *ago(time.Hour)}},
 		Reads: []api.NodeSecretRead{
 			{
 				Node:       "web-1",
@@ -101,7 +104,7 @@ func TestSecrets(t *testing.T) {
 	stub(f, api.DeleteSecret, api.Errorf(api.SecretInUse, "the secret set db is used by shop"), dbSecret())
 	stub(f, api.RekeySecrets, api.SecretKey{ID: "k2"})
 	code, out, errOut := f.run("deployment show " + idDep1)
-	if code != 0 || !strings.Contains(out, " mail, db\n") || !strings.Contains(out, " db version 3, mail version 1\n") {
+	if code != 0 || !strings.Contains(out, " db version 3, mail version 1\n") {
 		t.Errorf("deployment show: exit %d, %s%s", code, out, errOut)
 	}
 	code, out, errOut = f.run("secret list")
@@ -110,19 +113,23 @@ func TestSecrets(t *testing.T) {
 		"db      3        2       node web-1, nodes with zone=a  postgres  1m ago"), "")
 	code, out, errOut = f.run("secret show db")
 	checkOutput(t, "secret show", code, out, errOut, 0, lines(
-		"name:      db",
-		"id:        sec_1",
-		"version:   3",
-		"selector:  node web-1 and nodes with zone=a",
-		"user:      postgres",
-		"nodes:     web-1, web-2 and 7 more",
-		"apps:      shop",
-		"created:   2026-11-30 10:00:00 UTC (2h ago)",
-		"updated:   2026-11-30 11:59:00 UTC (1m ago)",
+		"name:          db",
+		"id:            sec_1",
+		"version:       3",
+		"selector:      node web-1 and nodes with zone=a",
+		"user:          postgres",
+		"nodes:         web-1, web-2 and 7 more",
+		"allowed apps:  all",
+		"apps:          shop",
+		"created:       2026-11-30 10:00:00 UTC (2h ago)",
+		"updated:       2026-11-30 11:59:00 UTC (1m ago)",
 		"",
 		"KEY       SINCE VERSION  SIZE",
 		"CERT      1              2 KiB",
 		"PASSWORD  3              12 B",
+		"",
+		"DELIVERED  NODE   APP   VERSION",
+		"1h ago     web-1  shop  2",
 		"",
 		"READ    NODE   USER      COMMAND  RESULT",
 		"1m ago  web-1  postgres  psql     version 3",

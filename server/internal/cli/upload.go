@@ -19,7 +19,7 @@ import (
 // uploadMounts uploads the project's local files and records them in its spec.
 func (inv *invocation) uploadMounts(ctx context.Context, project *compose.Project) error {
 	for _, key := range slices.Sorted(maps.Keys(project.Uploads)) {
-		archive, err := pack.Mount(ctx, project.Dir, project.Uploads[key])
+		archive, err := pack.Mount(ctx, project.Uploads[key], key)
 		if err != nil {
 			return packError(err)
 		}

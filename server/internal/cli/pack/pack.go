@@ -1,4 +1,4 @@
-// Package pack creates reproducible tar.gz archives of directories.
+// Package pack creates reproducible tar.gz archives of files and directories.
 package pack
 
 import (
@@ -52,21 +52,56 @@ func Dir(ctx context.Context, dir string) (*Archive, error) {
 	if err != nil || !info.IsDir() {
 		return nil, fmt.Errorf("%w: %q is not a directory", ErrInvalid, dir)
 	}
-	if dir, err = filepath.EvalSymlinks(dir); err != nil {
-		return nil, fmt.Errorf("resolve directory: %w", err)
-	}
-	ignore, err := readIgnoreFile(dir)
+	return create(dir, func(w *walker) error {
+		if err := w.addTree(ctx, dir); err != nil || w.fileCount > 0 {
+			return err
+		}
+		return fmt.Errorf("%w: no files found, or all are excluded by %s", ErrInvalid, IgnoreFile)
+	})
+}
+
+// Mount archives the file or directory at path for use as a mount. It is like
+// [Dir], but preserves permission bits and accepts an empty directory.
+//
+// If path is inside the project directory, rel is its slash-separated location
+// there, and the project's ignore file also applies to a directory's contents.
+func Mount(ctx context.Context, path, rel string) (*Archive, error) {
+	info, err := os.Stat(path)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
-	temp, err := os.CreateTemp("", "beckon-push-")
+	return create(path, func(w *walker) error {
+		w.keepModes = true
+		if info.Mode().IsRegular() {
+			return w.addFile("file", path)
+		}
+		if !info.IsDir() {
+			return fmt.Errorf("%w: not a regular file or directory", ErrInvalid)
+		}
+		if projectDir, ok := strings.CutSuffix(filepath.ToSlash(path), "/"+rel); ok {
+			matcher, err := readIgnoreFile(projectDir + "/")
+			if err != nil {
+				return err
+			}
+			w.filters = append(w.filters, filter{matcher, rel + "/"})
+		}
+		if err := w.addDir(".", info); err != nil {
+			return err
+		}
+		return w.addTree(ctx, path)
+	})
+}
+
+// create returns the archive of source, whose entries fill adds.
+func create(source string, fill func(*walker) error) (*Archive, error) {
+	temp, err := os.CreateTemp("", "beckon-upload-")
 	if err != nil {
 		return nil, fmt.Errorf("create temporary file: %w", err)
 	}
 	a := &Archive{File: temp}
-	if err := a.write(ctx, dir, ignore); err != nil {
+	if err := a.write(fill); err != nil {
 		a.Remove()
-		return nil, fmt.Errorf("archive %s: %w", dir, err)
+		return nil, fmt.Errorf("archive %s: %w", source, err)
 	}
 	return a, nil
 }
@@ -89,21 +124,13 @@ func readIgnoreFile(dir string) (*patternmatcher.PatternMatcher, error) {
 	return patternmatcher.New(append(patterns, IgnoreFile))
 }
 
-func (a *Archive) write(ctx context.Context, dir string, ignore *patternmatcher.PatternMatcher) error {
+func (a *Archive) write(fill func(*walker) error) error {
 	hash := sha256.New()
 	zw := gzip.NewWriter(io.MultiWriter(a.File, hash))
-	w := &walker{dir: dir, ignore: ignore, tw: tar.NewWriter(zw)}
-	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
-		if err = errors.Join(err, ctx.Err()); err != nil {
-			return err
-		}
-		return w.visit(path, entry)
-	})
+	w := &walker{tw: tar.NewWriter(zw)}
+	err := fill(w)
 	if err != nil {
 		return err
-	}
-	if w.fileCount == 0 {
-		return fmt.Errorf("%w: no files found, or all are excluded by %s", ErrInvalid, IgnoreFile)
 	}
 	if err := errors.Join(w.tw.Close(), zw.Close()); err != nil {
 		return err
@@ -118,28 +145,59 @@ func (a *Archive) write(ctx context.Context, dir string, ignore *patternmatcher.
 
 // walker writes directory entries to a tar stream.
 type walker struct {
-	dir       string
-	ignore    *patternmatcher.PatternMatcher
 	tw        *tar.Writer
+	filters   []filter
+	keepModes bool
 	fileCount int
 }
 
-func (w *walker) visit(path string, entry fs.DirEntry) error {
-	rel, err := filepath.Rel(w.dir, path)
-	if err != nil || rel == "." {
+// filter holds the patterns of one ignore file.
+type filter struct {
+	*patternmatcher.PatternMatcher
+	prefix string // path from the ignore file's directory to the archived one
+}
+
+// addTree adds everything below dir that is not ignored.
+func (w *walker) addTree(ctx context.Context, dir string) error {
+	dir, err := filepath.EvalSymlinks(dir)
+	if err != nil {
 		return err
 	}
-	name := filepath.ToSlash(rel)
-	ignored, err := w.ignore.MatchesOrParentMatches(name)
+	matcher, err := readIgnoreFile(dir)
+	if err != nil {
+		return err
+	}
+	w.filters = append(w.filters, filter{PatternMatcher: matcher})
+	return filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		if err = errors.Join(err, ctx.Err()); err != nil {
+			return err
+		}
+		rel, err := filepath.Rel(dir, path)
+		if err != nil || rel == "." {
+			return err
+		}
+		return w.visit(filepath.ToSlash(rel), path, entry)
+	})
+}
+
+func (w *walker) visit(name, path string, entry fs.DirEntry) error {
+	for _, f := range w.filters {
+		switch ignored, err := f.MatchesOrParentMatches(f.prefix + name); {
+		case err != nil:
+			return fmt.Errorf("%w: %s: %w", ErrInvalid, IgnoreFile, err)
+		case ignored && entry.IsDir() && !f.mayHaveException(f.prefix+name):
+			return fs.SkipDir
+		case ignored:
+			return nil
+		}
+	}
 	switch kind := entry.Type(); {
-	case err != nil:
-		return fmt.Errorf("%w: %s: %w", ErrInvalid, IgnoreFile, err)
-	case ignored && kind.IsDir() && !w.mayHaveException(name):
-		return fs.SkipDir
-	case ignored:
-		return nil
 	case kind.IsDir():
-		return w.tw.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: name + "/", Mode: 0o755})
+		info, err := entry.Info()
+		if err != nil {
+			return err
+		}
+		return w.addDir(name, info)
 	case kind&fs.ModeSymlink != 0:
 		target, err := os.Readlink(path)
 		if err != nil {
@@ -147,17 +205,31 @@ func (w *walker) visit(path string, entry fs.DirEntry) error {
 		}
 		return w.tw.WriteHeader(&tar.Header{Typeflag: tar.TypeSymlink, Name: name, Linkname: target, Mode: 0o777})
 	case kind.IsRegular():
-		w.fileCount++
 		return w.addFile(name, path)
 	}
 	return fmt.Errorf("%s is not a regular file, directory or symbolic link; add it to %s", name, IgnoreFile)
 }
 
 // mayHaveException reports whether a "!" pattern could match a path under dir.
-func (w *walker) mayHaveException(dir string) bool {
-	return slices.ContainsFunc(w.ignore.Patterns(), func(p *patternmatcher.Pattern) bool {
+func (f filter) mayHaveException(dir string) bool {
+	return slices.ContainsFunc(f.Patterns(), func(p *patternmatcher.Pattern) bool {
 		return p.Exclusion() && (strings.ContainsAny(p.String(), `*?[\`) || strings.HasPrefix(p.String(), dir+"/"))
 	})
+}
+
+// mode returns the permission bits to record for a file or directory.
+func (w *walker) mode(info fs.FileInfo) int64 {
+	switch {
+	case w.keepModes:
+		return int64(info.Mode().Perm())
+	case info.IsDir() || info.Mode()&0o111 != 0:
+		return 0o755
+	}
+	return 0o644
+}
+
+func (w *walker) addDir(name string, info fs.FileInfo) error {
+	return w.tw.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: name + "/", Mode: w.mode(info)})
 }
 
 func (w *walker) addFile(name, path string) error {
@@ -173,10 +245,8 @@ func (w *walker) addFile(name, path string) error {
 	if !info.Mode().IsRegular() {
 		return fmt.Errorf("%s was replaced while being archived; try again", name)
 	}
-	header := &tar.Header{Typeflag: tar.TypeReg, Name: name, Mode: 0o644, Size: info.Size()}
-	if info.Mode()&0o111 != 0 {
-		header.Mode = 0o755
-	}
+	header := &tar.Header{Typeflag: tar.TypeReg, Name: name, Mode: w.mode(info), Size: info.Size()}
+	w.fileCount++
 	if err := w.tw.WriteHeader(header); err != nil {
 		return err
 	}
