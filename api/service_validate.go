@@ -258,6 +258,15 @@ func (c ContainerOptions) validate(v validator, spec AppSpec) {
 		v.check(limit.Hard == -1 && limit.Soft >= -1 || limit.Soft >= 0 && limit.Soft <= limit.Hard,
 			"ulimits."+name, "the soft limit must be between 0 and the hard limit")
 	}
+	for _, entry := range c.ExtraHosts {
+		host, address, _ := strings.Cut(entry, ":")
+		v.check(host != "" && address != "" && !strings.ContainsAny(entry, "=,[]"),
+			"extra_hosts", "entries must have the form HOST:IP")
+	}
+	for i, r := range c.DeviceRequests {
+		v.index("device_requests", i).check(r.Count == 0 || len(r.DeviceIDs) == 0,
+			"count", "cannot be combined with device_ids")
+	}
 	for i, device := range c.Devices {
 		v := v.index("devices", i)
 		v.check(device.Source != "", "source", "required")

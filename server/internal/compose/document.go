@@ -13,13 +13,16 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// Limits on an untrusted document, after expanding aliases and variables.
+// Limits on an untrusted document, after expanding aliases and variables. The
+// library takes quadratic time in the number of aliases, keys and list items.
 const (
 	maxExpandedBytes = 8 << 20
-	maxNodes         = 100_000
+	maxNodes         = 30_000
+	maxAliases       = 1000
+	maxListItems     = 1000
 	maxDepth         = 32
 	maxMappingKeys   = 2000
-	maxKeyBytes      = 1024
+	maxPathBytes     = 1200 // total length of the keys above a value
 )
 
 var errTooLarge = errors.New("the document is too large after expanding aliases and variables")
@@ -100,28 +103,39 @@ func checkYAML(text string) error {
 	if err := decoder.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
 		return errors.New("expected a single YAML document; merge the parts separated by ---")
 	}
-	return new(yamlSize).add(&root, 0)
+	return new(yamlSize).add(&root, 0, 0)
 }
 
 // yamlSize is the size of a YAML tree with its aliases expanded.
-type yamlSize struct{ nodes, bytes int }
+type yamlSize struct{ nodes, bytes, aliases int }
 
-func (s *yamlSize) add(n *yaml.Node, depth int) error {
+func (s *yamlSize) add(n *yaml.Node, depth, pathBytes int) error {
 	s.nodes++
 	s.bytes += len(n.Value)
-	if s.nodes > maxNodes || s.bytes > maxExpandedBytes || depth > maxDepth {
+	if s.nodes > maxNodes || s.bytes > maxExpandedBytes || depth > maxDepth || pathBytes > maxPathBytes {
 		return errTooLarge
 	}
 	switch n.Kind {
 	case yaml.AliasNode:
-		return s.add(n.Alias, depth+1)
+		if s.aliases++; s.aliases > maxAliases {
+			return errTooLarge
+		}
+		return s.add(n.Alias, depth+1, pathBytes)
+	case yaml.SequenceNode:
+		if len(n.Content) > maxListItems {
+			return fmt.Errorf("line %d: list has more than %d items", n.Line, maxListItems)
+		}
 	case yaml.MappingNode:
 		if err := checkMapping(n); err != nil {
 			return err
 		}
 	}
-	for _, child := range n.Content {
-		if err := s.add(child, depth+1); err != nil {
+	for i, child := range n.Content {
+		childPath := pathBytes
+		if n.Kind == yaml.MappingNode && i%2 == 1 {
+			childPath += len(n.Content[i-1].Value)
+		}
+		if err := s.add(child, depth+1, childPath); err != nil {
 			return err
 		}
 	}
@@ -137,8 +151,8 @@ func checkMapping(n *yaml.Node) error {
 	seen := map[string]bool{}
 	for i := 0; i < len(n.Content); i += 2 {
 		key := n.Content[i]
-		if key.Kind != yaml.ScalarNode || len(key.Value) > maxKeyBytes {
-			return fmt.Errorf("line %d: a key must be a string of at most %d bytes", key.Line, maxKeyBytes)
+		if key.Kind != yaml.ScalarNode {
+			return fmt.Errorf("line %d: a key must be a string", key.Line)
 		}
 		if seen[key.Value] {
 			return fmt.Errorf("line %d: duplicate key %q", key.Line, key.Value)

@@ -148,7 +148,7 @@ var keyTable = map[string][]rule{
 		{"placement", ignored, swarmOnly + "; use `x-beckon.placement`"},
 	},
 	"services.*.deploy.update_config": {
-		{"order", honored, ""},
+		{"order", honored, "`start-first` is ignored with a fixed port, container name or address"},
 		{"parallelism delay failure_action monitor max_failure_ratio", ignored, swarmOnly},
 	},
 	"services.*.deploy.restart_policy": {

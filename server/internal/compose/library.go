@@ -131,7 +131,7 @@ func markHome(source string) (any, error) {
 }
 
 // maxRangePorts bounds the total number of ports in a project's port ranges.
-const maxRangePorts = 10_000
+const maxRangePorts = 2000
 
 var portRange = regexp.MustCompile(`(\d+)-\+?(\d+)`)
 

@@ -33,20 +33,23 @@ func (c *converter) volumeMount(at string, v types.ServiceVolumeConfig) api.Moun
 	bind, volume, tmpfs := deref(v.Bind), deref(v.Volume), deref(v.Tmpfs)
 	m := api.Mount{
 		Type: api.MountType(v.Type), Source: v.Source, Target: path.Clean(v.Target),
-		ReadOnly: v.ReadOnly, NoCopy: volume.NoCopy, Subpath: volume.Subpath, SizeBytes: int64(tmpfs.Size),
+		ReadOnly: v.ReadOnly, NoCopy: volume.NoCopy, Subpath: volume.Subpath,
+		SELinux: bind.SELinux, SizeBytes: int64(tmpfs.Size),
+	}
+	if m.Subpath != "" {
+		m.Subpath = path.Clean(m.Subpath)
 	}
 	if tmpfs.Mode != 0 {
 		m.Mode = new(int(tmpfs.Mode))
 	}
 	switch v.Type {
 	case types.VolumeTypeVolume, types.VolumeTypeTmpfs:
-		// The engine gives volumes the shared SELinux label by default.
-		if bind.Propagation != "" || bind.SELinux == types.SELinuxPrivate {
-			c.warn(at, "ignored: bind options do not apply to a %s", v.Type)
+		if bind.Propagation != "" {
+			c.warn(at, "ignored: propagation does not apply to a %s", v.Type)
 		}
 		return m
 	case types.VolumeTypeBind:
-		m.Propagation, m.SELinux = bind.Propagation, bind.SELinux
+		m.Propagation = bind.Propagation
 	default:
 		c.refuse(at+".type", "%s mounts are not supported; use volume, bind or tmpfs", v.Type)
 		return m

@@ -3,6 +3,7 @@ package compose
 import (
 	"cmp"
 	"maps"
+	"path"
 	"reflect"
 	"slices"
 	"strconv"
@@ -121,6 +122,11 @@ func normalizeContainer(o *api.ContainerOptions) {
 		b, _, _ = strings.Cut(b, ":")
 		return strings.Compare(a, b)
 	})
+	for _, target := range slices.Sorted(maps.Keys(o.Tmpfs)) {
+		options := o.Tmpfs[target]
+		delete(o.Tmpfs, target)
+		o.Tmpfs[path.Clean(target)] = options
+	}
 	for i := range o.Devices {
 		d := &o.Devices[i]
 		d.Target, d.Permissions = cmp.Or(d.Target, d.Source), cmp.Or(d.Permissions, "rwm")
@@ -130,10 +136,19 @@ func normalizeContainer(o *api.ContainerOptions) {
 		r := &o.DeviceRequests[i]
 		r.Capabilities, r.DeviceIDs = unique(r.Capabilities), unique(r.DeviceIDs)
 	}
+	// JSON omits the options only if their empty collections are nil.
+	for _, v := range reflect.ValueOf(o).Elem().Fields() {
+		if (v.Kind() == reflect.Map || v.Kind() == reflect.Slice) && v.Len() == 0 {
+			v.SetZero()
+		}
+	}
 }
 
 // unique removes repeated items in place and preserves the order.
 func unique[T comparable](list []T) []T {
+	if len(list) == 0 {
+		return nil
+	}
 	seen := map[T]bool{}
 	return slices.DeleteFunc(list, func(item T) bool {
 		repeated := seen[item]

@@ -67,7 +67,25 @@ func (c *converter) service(at string, s types.ServiceConfig, ext serviceExtensi
 	if s.Scale != nil && deploy.Replicas != nil && *s.Scale != *deploy.Replicas {
 		c.refuse(at+".scale", "conflicts with deploy.replicas; set only one")
 	}
+	// Files written for Swarm combine these, and Docker Compose ignores the order.
+	if service.UpdateOrder == api.StartFirst && !canOverlap(service) {
+		service.UpdateOrder = ""
+		c.warn(at+".deploy.update_config.order",
+			"ignored: two instances cannot share a fixed port, container name or address")
+	}
 	return service
+}
+
+// canOverlap reports whether an old and a new instance can run at the same time.
+func canOverlap(s api.Service) bool {
+	for _, n := range s.Networks {
+		if cmp.Or(n.IPv4Address, n.IPv6Address, n.MACAddress) != "" {
+			return false
+		}
+	}
+	return s.Container.Name == "" && !slices.ContainsFunc(s.Ports, func(p api.Port) bool {
+		return p.Published != 0 && p.PublishedEnd <= p.Published
+	})
 }
 
 // roundUp returns d as a whole number of units.
