@@ -11,6 +11,7 @@ import (
 	"os"
 
 	"github.com/beckon-fleet/beckon/agent/internal/access"
+	"github.com/beckon-fleet/beckon/agent/internal/desired"
 	"github.com/beckon-fleet/beckon/agent/internal/dispatch"
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
 	"github.com/beckon-fleet/beckon/agent/internal/link"
@@ -28,6 +29,7 @@ type Agent struct {
 	publicDir  localapi.PublicDir
 	node       *state.Node
 	journal    *journal.Journal
+	appStore   *desired.Store
 	link       *link.Link
 	dispatcher *dispatch.Dispatcher
 
@@ -103,6 +105,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	ctx = tasks.ctx
 	defer tasks.cancel(nil)
 	defer a.journal.Close()
+	defer a.appStore.Close()
 	defer a.link.Close()
 	if err := a.dispatcher.Resume(ctx); err != nil {
 		return err

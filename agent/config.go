@@ -20,6 +20,9 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
+// DefaultStateDir is the conventional value of [Config.StateDir].
+const DefaultStateDir = state.DefaultPath
+
 // Config configures an agent. Only StateDir is required.
 type Config struct {
 	// StateDir holds the node's identity and command journal.
@@ -68,10 +71,11 @@ type Config struct {
 
 // Intervals sets the periods of the agent's loops. Zero fields use the defaults.
 type Intervals struct {
-	Refetch time.Duration // between fetches while cursors are unchanged (default 10m)
-	Observe time.Duration // between checks of the running instances (default 30s)
-	Metrics time.Duration // between usage samples, unless the server sets it
-	Poll    time.Duration // how long the server holds a long poll (default 25s)
+	Refetch   time.Duration // between fetches while cursors are unchanged (default 10m)
+	Observe   time.Duration // between scans of the runtimes (default 30s)
+	Reconcile time.Duration // between checks of each app for drift (default 2s)
+	Metrics   time.Duration // between usage samples, unless the server sets it
+	Poll      time.Duration // how long the server holds a long poll (default 25s)
 }
 
 func (c Config) withDefaults() (Config, error) {
@@ -85,6 +89,7 @@ func (c Config) withDefaults() (Config, error) {
 	c.Version = cmp.Or(c.Version, "0.0.0-dev")
 	c.Intervals.Refetch = cmp.Or(c.Intervals.Refetch, api.RefetchInterval)
 	c.Intervals.Observe = cmp.Or(c.Intervals.Observe, 30*time.Second)
+	c.Intervals.Reconcile = cmp.Or(c.Intervals.Reconcile, 2*time.Second)
 	c.Intervals.Metrics = cmp.Or(c.Intervals.Metrics, api.MetricsInterval)
 	c.Intervals.Poll = cmp.Or(c.Intervals.Poll, 25*time.Second)
 	if c.Clock == nil {

@@ -2,9 +2,10 @@ package agent
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/app"
+	"github.com/beckon-fleet/beckon/agent/internal/process"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
 )
 
@@ -13,12 +14,21 @@ const watchdogInterval = 5 * time.Second
 // processWatchdog restarts process instances that have lost their supervisor. It
 // does not depend on the server.
 type processWatchdog struct {
-	apps *app.Service
+	processes *process.Driver
+	log       *slog.Logger
 }
 
 func (w processWatchdog) Run(ctx context.Context) error {
+	var lastErr error
 	for ctx.Err() == nil {
-		w.apps.RecoverProcesses()
+		started, err := w.processes.Recover()
+		if len(started) > 0 {
+			w.log.Warn("restarted instances that had lost their supervisor", "instances", started)
+		}
+		if err != nil && (lastErr == nil || lastErr.Error() != err.Error()) {
+			w.log.Error("failed to restart instances; will retry", "err", err)
+		}
+		lastErr = err
 		retry.Sleep(ctx, watchdogInterval)
 	}
 	return nil

@@ -2,11 +2,14 @@ package agent
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"path/filepath"
 
 	"github.com/beckon-fleet/beckon/agent/internal/access"
 	"github.com/beckon-fleet/beckon/agent/internal/app"
 	"github.com/beckon-fleet/beckon/agent/internal/command"
+	"github.com/beckon-fleet/beckon/agent/internal/desired"
 	"github.com/beckon-fleet/beckon/agent/internal/dispatch"
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
 	"github.com/beckon-fleet/beckon/agent/internal/docsync"
@@ -20,6 +23,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/logs"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
 	"github.com/beckon-fleet/beckon/agent/internal/metrics"
+	"github.com/beckon-fleet/beckon/agent/internal/mount"
 	"github.com/beckon-fleet/beckon/agent/internal/netconf"
 	"github.com/beckon-fleet/beckon/agent/internal/nudge"
 	"github.com/beckon-fleet/beckon/agent/internal/process"
@@ -28,6 +32,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/secret"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/agent/internal/status"
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -45,10 +50,10 @@ type services struct {
 	resultReady loop.Signal
 	events      *report.Events
 	dispatcher  *dispatch.Dispatcher
-	apps        *app.Service
-	secrets     *secret.Service
-	ssh         *access.Service
-	appLogs     *logs.Service
+	workloads
+	secrets *secret.Service
+	ssh     *access.Service
+	appLogs *logs.Service
 }
 
 // wire constructs the agent's services and then its loops. Each depends only on
@@ -80,18 +85,13 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 		Acker: command.NewAcker(node, l), Results: resultReady, Events: events,
 		Backoff: jitter.Fork("dispatch").Backoff, Clock: l.Now, Log: log,
 	})
-	engine, err := docker.New(cfg.Docker, cfg.Dial)
+	w, err := wireWorkloads(cfg, dir, id.NodeID, l, dispatcher, events)
 	if err != nil {
 		return nil, err
 	}
-	processes := process.New(process.Config{Dir: process.DefaultDir(cfg.StateDir), Log: log})
-	apps := app.New(app.Config{
-		Node: id.NodeID, Docker: engine, Process: processes, Source: file.New(l),
-		MarkerFile: dir.Path("containers"), Commands: dispatcher, Clock: cfg.Clock, Log: log,
-	})
 	diagnostics := doctor.NewHandler(cfg.doctorConfig(), network, node, l)
-	if err := registerHandlers(dispatcher, apps, diagnostics); err != nil {
-		return nil, err
+	if err := registerHandlers(dispatcher, w.apps, diagnostics); err != nil {
+		return nil, errors.Join(err, w.appStore.Close())
 	}
 
 	// Services.
@@ -100,16 +100,60 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 		NodeID: id.NodeID, Dir: publicDir, Journal: j, Keys: node, Clock: cfg.Clock, Log: log,
 	})
 	appLogs := logs.New(logs.Config{
-		Sources: map[api.Runtime]logs.Source{api.RuntimeDocker: engine, api.RuntimeProcess: processes},
-		Apps:    apps, Server: logs.LinkServer{Link: l}, Retry: jitter.Fork("logs"), Clock: cfg.Clock, Log: log,
+		Sources: map[api.Runtime]logs.Source{api.RuntimeDocker: w.engine, api.RuntimeProcess: w.processes},
+		Apps:    w.apps, Server: logs.LinkServer{Link: l}, Retry: jitter.Fork("logs"), Clock: cfg.Clock, Log: log,
 	})
 
 	return wireLoops(cfg, network, services{
 		dir: dir, publicDir: publicDir, node: node, journal: j, link: l,
 		jitter: jitter, tracker: tracker, trigger: trigger, runner: runner,
 		resultReady: resultReady, events: events, dispatcher: dispatcher,
-		apps: apps, secrets: secrets, ssh: ssh, appLogs: appLogs,
+		workloads: w, secrets: secrets, ssh: ssh, appLogs: appLogs,
 	})
+}
+
+// workloads holds the services that run apps.
+type workloads struct {
+	engine    *docker.Driver
+	processes *process.Driver
+	appStore  *desired.Store
+	apps      *app.Manager
+}
+
+// wireWorkloads constructs the runtimes and the reconciler. The caller must close
+// appStore.
+func wireWorkloads(
+	cfg Config, dir *state.Dir, nodeID string, l *link.Link, commands *dispatch.Dispatcher, events *report.Events,
+) (workloads, error) {
+	ns, err := dir.Namespace()
+	if err != nil {
+		return workloads{}, err
+	}
+	mountDir, err := filepath.Abs(dir.Path("mounts")) // the engine needs absolute paths
+	if err != nil {
+		return workloads{}, err
+	}
+	engine, err := docker.New(docker.Config{Host: cfg.Docker, Dial: cfg.Dial, Namespace: ns.Name, NodeID: nodeID})
+	if err != nil {
+		return workloads{}, err
+	}
+	store, stored, err := desired.Open(dir.Path("apps.db"), dir.Path(state.AppKeysDir), nodeID)
+	if err != nil {
+		return workloads{}, err
+	}
+	processes := process.New(process.Config{Dir: process.DefaultDir(cfg.StateDir), Log: cfg.Log})
+	files := file.NewCache(dir.Path("downloads"), file.New(l))
+	apps := app.New(app.Config{
+		Runtimes: map[api.Runtime]workload.Runtime{
+			api.RuntimeDocker: engine, api.RuntimeProcess: process.NewRuntime(processes),
+		},
+		Store: store, Images: engine, Files: files, Mounts: mount.New(mountDir, files),
+		Events: events, Commands: commands, Changed: events.Wakeup(),
+		HashKey: ns.HashKey, DockerMarker: dir.Path("containers"),
+		ReconcileInterval: cfg.Intervals.Reconcile, InventoryInterval: cfg.Intervals.Observe,
+		Clock: cfg.Clock, Log: cfg.Log,
+	}, stored)
+	return workloads{engine: engine, processes: processes, appStore: store, apps: apps}, nil
 }
 
 // wireLoops constructs the background loops and returns an Agent that runs them.
@@ -121,7 +165,7 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 		StateDir: cfg.StateDir, Interval: cfg.Intervals.Metrics, Node: s.node, Apps: s.apps, Clock: cfg.Clock,
 	})
 	if err != nil {
-		return nil, err
+		return nil, errors.Join(err, s.appStore.Close())
 	}
 	reporter := report.NewReporter(report.Config{
 		Interval: cfg.Intervals.Observe, Apps: s.apps, Dispatcher: s.dispatcher, Journal: s.journal,
@@ -161,8 +205,10 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 
 	a := &Agent{
 		dir: s.dir, publicDir: s.publicDir, node: s.node, journal: s.journal, link: s.link, dispatcher: s.dispatcher,
+		appStore: s.appStore,
 		tasks: []task{
-			heartbeats, watcher, fetcher, sampler, processWatchdog{s.apps}, enroll.NewApprovalReminder(s.node, log),
+			heartbeats, watcher, fetcher, sampler, s.apps, processWatchdog{s.processes, log},
+			enroll.NewApprovalReminder(s.node, log),
 		},
 		approvedTasks: []task{
 			results, reporter, leases, secretsSyncer, accessSyncer,
@@ -177,11 +223,13 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 }
 
 // registerHandlers registers a handler for every command kind.
-func registerHandlers(d *dispatch.Dispatcher, apps *app.Service, diagnostics *doctor.Handler) error {
+func registerHandlers(d *dispatch.Dispatcher, apps *app.Manager, diagnostics *doctor.Handler) error {
 	dispatch.HandleWithSecrets(d, api.Deploy, apps.Deploy)
 	dispatch.Handle(d, api.Restart, apps.Restart, apps.ProbeRestart)
+	dispatch.Handle(d, api.Start, apps.Start)
 	dispatch.Handle(d, api.Stop, apps.Stop)
 	dispatch.Handle(d, api.Remove, apps.Remove)
+	dispatch.Handle(d, api.RemoveVolume, apps.RemoveVolume)
 	dispatch.Handle(d, api.Diagnostics, diagnostics.Diagnose)
 	if missing := d.UnhandledKinds(); len(missing) > 0 {
 		return fmt.Errorf("no handler registered for command kinds %v", missing)

@@ -23,6 +23,7 @@ import (
 var stateFiles = map[string]string{
 	"identity-000001.json": "restore a valid copy under its original name, or join again",
 	"journal.db":           "",
+	"namespace.json":       "",
 	"cache.json":           "",
 	"secrets.json":         "",
 	"status.json":          "",

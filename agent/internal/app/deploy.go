@@ -1,300 +1,262 @@
 package app
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
+	"strings"
 	"time"
 
+	"github.com/beckon-fleet/beckon/agent/internal/desired"
+	"github.com/beckon-fleet/beckon/agent/internal/dispatch"
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/internal/fault"
 )
 
-// Deploy starts the deployment in p and removes the app's other instances.
-// given holds the secret sets that p names.
+// restoreReserve is the part of a command's timeout that is set aside for
+// restoring the previous revision.
+const restoreReserve = 10 * time.Minute
+
+// Deploy makes a revision the app's desired state and waits until it is ready.
+// On failure it restores the previous revision, and the error states whether
+// that is running.
 //
-// It succeeds only if the new instance stays up for p.MinReady(). On failure it
-// removes the new instance and restores the previous one. If ctx is canceled it
-// skips that rollback: calling Deploy again for the same deployment, as after a
-// crash, resumes where it left off.
-func (s *Service) Deploy(ctx context.Context, p api.DeployPayload, given ...api.SecretSet) (api.DeployResult, error) {
-	defer s.work(p.AppID)()
-	working, cancel := reserve(ctx)
-	defer cancel()
-	spec, err := json.Marshal(p.AppSpec) // before it holds secrets
-	if err != nil {
-		return api.DeployResult{}, fmt.Errorf("encode spec: %w", err)
+// If ctx is canceled, the deploy continues when the agent next runs. Repeating
+// the command then reports its outcome without redoing any work.
+func (m *Manager) Deploy(ctx context.Context, p api.DeployPayload, s api.CommandSecrets) (api.DeployResult, error) {
+	w, commandID := m.worker(p.App), dispatch.CommandID(ctx)
+	m.deploying.Add(1)
+	defer m.pruneWanted.Notify()
+	defer m.deploying.Add(-1)
+	defer w.progress.Store(nil)
+
+	var release func()
+	var err error
+	if hasBegun(w.state(), commandID, p.DeploymentID) {
+		release, err = w.acquire(ctx)
+	} else {
+		release, err = w.prepareAndBegin(ctx, commandID, p, s)
 	}
-	secrets, err := furnish(&p, given)
 	if err != nil {
 		return api.DeployResult{}, err
 	}
-	d, err := s.survey(working, p)
-	if err != nil {
-		return api.DeployResult{}, err
-	}
-	d.secrets, d.spec = secrets, string(spec)
-	err = d.run(working)
-	if err == nil {
-		return api.DeployResult{Instance: d.target.report()}, nil
-	}
-	if !errors.Is(ctx.Err(), context.Canceled) {
-		err = d.undo(ctx, err)
-	}
-	if errors.Is(ctx.Err(), context.Canceled) { // now or while it undid
-		err = fmt.Errorf("deploy revision %d of %s: %w", p.Revision, p.App, ctx.Err())
-	}
-	return api.DeployResult{}, err
-}
+	defer release()
 
-// reserve ends before ctx does, so that there is time to put things back.
-func reserve(ctx context.Context) (context.Context, context.CancelFunc) {
-	end, ok := ctx.Deadline()
-	if !ok {
-		return context.WithCancel(ctx)
-	}
-	left := time.Until(end)
-	return context.WithTimeout(ctx, left-min(left/4, time.Minute))
-}
-
-// deployment is one on its way.
-type deployment struct {
-	*Service
-	p       api.DeployPayload
-	secrets string     // the versions that are in its env
-	spec    string     // p's, without their values
-	runtime runtime    // its own; others may have run in another
-	target  instance   // its own; without id until it is made
-	others  []instance // of the same app, newest first
-	before  *instance  // of the others: what ran when this one was made
-	begun   bool       // its instance was to start, here or in an earlier call: others may have made way
-}
-
-// survey looks at what is there. The newest intent stays: an older revision
-// that comes late is refused.
-func (s *Service) survey(ctx context.Context, p api.DeployPayload) (*deployment, error) {
-	all, err := s.instances(ctx, p.AppID, p.RuntimeName())
-	if err != nil {
-		return nil, fmt.Errorf("deploy revision %d of %s: %w", p.Revision, p.App, err)
-	}
-	d := &deployment{Service: s, p: p, runtime: s.runtime(p.RuntimeName())}
-	for _, i := range all {
-		switch {
-		case i.deployment == p.DeploymentID:
-			d.target, d.begun = i, true
-		case i.revision > p.Revision && i.phase != made:
-			return nil, fmt.Errorf(
-				"cannot deploy revision %d of %s: newer revision %d is on this node; "+
-					"deploy the app again (if `beckon orphan list` shows that revision, adopt it first)",
-				p.Revision, p.App, i.revision)
-		default:
-			d.others = append(d.others, i)
-		}
-	}
-	for _, i := range d.others {
-		if i.deployment == d.target.replaces || d.target.replaces == "" && i.up() {
-			d.before = &i
-			break
-		}
-	}
-	return d, nil
-}
-
-// run makes, proves and puts in place.
-func (d *deployment) run(ctx context.Context) error {
-	d.tidy(ctx)
-	if err := d.refurnish(ctx); err != nil {
-		return err
-	}
-	if d.target.id == "" {
-		if err := d.runtime.fetch(ctx, d.p); err != nil {
-			return err
-		}
-		if err := d.make(ctx); err != nil {
-			return err
-		}
-	}
-	if err := d.prove(ctx); err != nil {
-		return err
-	}
-	for _, old := range d.others {
-		if err := d.discard(ctx, old); err != nil {
-			d.log.Warn("failed to remove old instance", "instance", old.name, "error", err)
-		}
+	if w.state().Pending != nil {
+		err = w.rollOut(ctx)
 	}
 	if errors.Is(ctx.Err(), context.Canceled) {
-		return ctx.Err() // the next call removes the older ones
+		return api.DeployResult{}, ctx.Err()
 	}
+	if failure := w.state().Failure; failure != nil {
+		return api.DeployResult{}, w.restore(ctx, *failure, err)
+	}
+	return w.retire(ctx)
+}
+
+// hasBegun reports whether the command is the app's most recent deploy.
+func hasBegun(state desired.App, commandID, deploymentID string) bool {
+	if f := state.Failure; f != nil {
+		return f.CommandID == commandID && f.DeploymentID == deploymentID
+	}
+	rev := state.Target()
+	return rev != nil && !state.Removing && rev.CommandID == commandID && rev.DeploymentID == deploymentID
+}
+
+// prepareAndBegin makes the revision in p pending and returns with the app
+// acquired. Drift repair continues while images and files are downloaded.
+func (w *worker) prepareAndBegin(
+	ctx context.Context, commandID string, p api.DeployPayload, secrets api.CommandSecrets,
+) (release func(), err error) {
+	spec, err := p.OpenSpec(secrets)
+	if err != nil {
+		return nil, err
+	}
+	secrets.Revision = nil // duplicates spec
+	rev := &desired.Revision{
+		CommandID: commandID, DeploymentID: p.DeploymentID, AppID: p.AppID, Number: p.Revision,
+		Spec: spec, Secrets: secrets, FileConflicts: p.FileConflicts,
+	}
+	w.log.Info("deploying", "revision", rev.Number, "deployment", rev.DeploymentID)
+	w.preparing.Store(true)
+	err = dispatch.Preemptible(ctx, func(ctx context.Context) error { return w.prepare(ctx, rev, p) })
+	release, lockErr := w.acquire(ctx)
+	w.preparing.Store(false)
+	if lockErr != nil {
+		return nil, errors.New(newMasker(rev).Mask(cmp.Or(err, lockErr).Error()))
+	}
+	if err == nil {
+		fault.At("deploy prepared")
+		w.abortPending()
+		err = w.warnAboutLostVolumes(ctx, rev)
+	}
+	if err == nil {
+		err = w.begin(ctx, rev)
+	}
+	if err == nil {
+		fault.At("deploy begun")
+		return release, nil
+	}
+	defer release()
+	message := w.sanitize(newMasker(rev).Mask(fmt.Sprintf("revision %d of %s failed: %v", rev.Number, w.name, err)))
+	w.log.Warn("deploy failed", "err", message)
+	if state := w.state(); state.Current != nil && !state.NeedsCleanup && ctx.Err() == nil {
+		if err := w.m.cfg.Mounts.Prune(w.name, w.mountRevision(state.Current)); err != nil {
+			w.log.Warn("failed to remove staged files", "err", err)
+		}
+		message += fmt.Sprintf("; revision %d was not changed", state.Current.Number)
+	}
+	return nil, errors.New(message)
+}
+
+// rollOut brings up the pending revision and then commits or reverts it, unless
+// ctx is canceled first. It returns the reason for not committing.
+func (w *worker) rollOut(ctx context.Context) error {
+	defer w.progress.Store(nil)
+	rev, start := w.state().Pending, time.Now()
+	waitCtx, cancel := dispatch.Interruptible(ctx)
+	defer cancel()
+	if deadline, ok := ctx.Deadline(); ok {
+		deadline = deadline.Add(-min(time.Until(deadline)/4, restoreReserve))
+		waitCtx, cancel = context.WithDeadlineCause(waitCtx, deadline, errors.New("timed out"))
+		defer cancel()
+	}
+
+	err := w.converge(waitCtx, rev.Spec.ServiceNames())
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return ctx.Err()
+	}
+	if err == nil {
+		fault.At("deploy ready")
+		err = w.promote()
+	}
+	if err != nil {
+		fault.At("deploy failed")
+		w.revert(err)
+		fault.At("deploy reverted")
+		return err
+	}
+	fault.At("deploy committed")
+	w.log.Info("deployed", "revision", rev.Number, "duration", time.Since(start).Round(time.Millisecond).String())
 	return nil
 }
 
-// tidy removes what a crash left of other deployments. What runs stays until
-// its successor is proven, and so does what would come back: the instance
-// before, or the newest that was stopped.
-func (d *deployment) tidy(ctx context.Context) {
-	back := d.before
-	for _, i := range d.others {
-		if back == nil && i.phase == down {
-			back = &i
-		}
-	}
-	d.others = slices.DeleteFunc(d.others, func(i instance) bool {
-		if i.up() || back != nil && i.id == back.id {
-			return false
-		}
-		err := i.by.remove(ctx, i.id)
-		if err != nil {
-			d.log.Warn("failed to remove leftover instance", "instance", i.name, "error", err)
-		}
-		return err == nil
+// promote makes the pending revision current. When it is called, every new
+// instance is ready and the old start-first instances are still running, so this
+// is where traffic can move between them. An error reverts the deploy.
+func (w *worker) promote() error {
+	return w.commit(func(state *desired.App) {
+		state.Current, state.Pending, state.Inherited = state.Pending, nil, nil
 	})
 }
 
-// make makes the instance, not started. It remembers what ran before.
-func (d *deployment) make(ctx context.Context) (err error) {
-	p := plan{DeployPayload: d.p, publish: d.p.Publish, secrets: d.secrets, spec: d.spec}
-	if d.before != nil {
-		p.replaces = d.before.deployment
+// revert makes the previous revision the desired state again.
+func (w *worker) revert(cause error) {
+	state := w.state()
+	rev := state.Pending
+	failure := &desired.Failure{
+		CommandID: rev.CommandID, DeploymentID: rev.DeploymentID, Disrupted: len(disruptedServices(state.Current)) > 0,
+		Message: w.sanitize(fmt.Sprintf("revision %d of %s failed: %v", rev.Number, w.name, cause)),
 	}
-	if p.Port != 0 && p.Publish == "" {
-		if p.publish, err = d.pickPort(ctx); err != nil {
-			return err
-		}
+	if stepErr, ok := errors.AsType[*stepError](cause); ok {
+		failure.Logs = stepErr.logs
 	}
-	d.target, err = d.runtime.create(ctx, p)
-	return err
+	w.log.Warn("deploy failed", "err", failure.Message)
+	w.record(func(state *desired.App) { state.Pending, state.Failure = nil, failure })
+	w.observer.restartTimeouts()
 }
 
-// prove starts the instance, watches it, and only then lets the runtime
-// restart it: so a crash shows with its exit code, and nothing loops.
-func (d *deployment) prove(ctx context.Context) error {
-	if d.target.phase == running && d.target.proven() {
+// abortPending reverts an interrupted deploy whose command did not resume.
+func (w *worker) abortPending() {
+	if w.state().Pending != nil {
+		w.revert(errors.New("interrupted by a newer command"))
+	}
+}
+
+// disruptedServices returns the services of rev that should be running but have
+// not become ready since the agent stopped them.
+func disruptedServices(rev *desired.Revision) (services []string) {
+	if rev == nil {
 		return nil
 	}
-	if d.target.lost { // it would be started by RecoverProcesses at any moment
-		if err := d.runtime.stop(ctx, d.target.id); err != nil {
-			return err
-		}
-		d.target.phase = down
-	}
-	for try := 1; ; try++ {
-		if !d.target.up() || d.target.phase == starting {
-			if err := d.launch(ctx); err != nil {
-				return err
-			}
-		}
-		seen, err := d.watch(ctx, d.target, d.p.MinReady())
-		if seen.id != "" {
-			d.target = seen
-		}
-		if err == nil {
-			return d.runtime.setRestart(ctx, d.target.id, ofPolicy(d.p.Restart))
-		}
-		if ctx.Err() != nil || try == portTries || d.p.Publish != "" || !d.runtime.outrun(ctx, d.target) {
-			return err
-		}
-		if err := d.remake(ctx); err != nil {
-			return err
+	for _, s := range rev.Slots {
+		if !s.WasReady && !s.Stopped && !s.Completed && !s.Crashed {
+			services = append(services, s.Service)
 		}
 	}
+	return services
 }
 
-// portTries is how often an instance is made whose port, chosen by us, somebody
-// else took before it listened.
-const portTries = 5
-
-// remake makes the instance anew, with another port.
-func (d *deployment) remake(ctx context.Context) error {
-	if err := d.runtime.remove(ctx, d.target.id); err != nil {
-		return err
+// retire removes what the committed revision replaced and returns the result of
+// its deploy. The background loop retries anything that fails here.
+func (w *worker) retire(ctx context.Context) (api.DeployResult, error) {
+	rev := w.state().Current
+	w.setProgress(rev, "removing old instances")
+	err := w.converge(ctx, nil)
+	if err == nil {
+		fault.At("deploy retired")
+		err = w.cleanUp(ctx)
 	}
-	d.target = instance{}
-	return d.make(ctx)
-}
-
-// launch starts the instance. An instance whose port was chosen by us is made
-// anew with another one when somebody was faster.
-func (d *deployment) launch(ctx context.Context) error {
-	d.begun = true
-	if err := d.makeWay(ctx); err != nil {
-		return err
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return api.DeployResult{}, ctx.Err()
 	}
-	if d.target.restart != never {
-		if err := d.runtime.setRestart(ctx, d.target.id, never); err != nil {
-			return err
-		}
-	}
-	for try := 1; ; try++ {
-		taken, err := d.runtime.start(ctx, d.target.id)
-		if err == nil {
-			d.target.phase, d.target.restarts = running, 0
-			return nil
-		}
-		if !taken {
-			return err
-		}
-		if d.p.Publish != "" || try == portTries {
-			return portTaken(d.target)
-		}
-		if err := d.remake(ctx); err != nil {
-			return err
-		}
-	}
-}
-
-// makeWay stops what listens where the instance must.
-func (d *deployment) makeWay(ctx context.Context) error {
-	for _, old := range d.others {
-		if old.up() && clash(old.publish, d.target.publish) {
-			if err := d.halt(ctx, old); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// undo puts things back and says what happened. The instance goes last: as
-// long as it is there, the next call knows what it displaced.
-func (d *deployment) undo(ctx context.Context, cause error) error {
-	if errors.Is(cause, context.DeadlineExceeded) {
-		cause = fmt.Errorf("timed out: %w", cause)
-	}
-	words := fmt.Sprintf("revision %d of %s failed: %v", d.p.Revision, d.p.App, cause)
-	lines := d.lastLines(ctx, d.target)
-	if d.target.up() {
-		if err := d.runtime.stop(ctx, d.target.id); err != nil {
-			d.log.Warn("failed to stop instance during rollback", "instance", d.target.name, "error", err)
-		}
-	}
-	if d.before != nil {
-		words += "; " + d.giveBack(ctx, *d.before)
-	}
-	if d.target.id != "" {
-		if err := d.runtime.remove(ctx, d.target.id); err != nil {
-			words += fmt.Sprintf("; failed to remove the new instance: %v", err)
-		}
-	}
-	return errors.New(message(words, lines))
-}
-
-// giveBack starts what ran before, if it does not run any more and may have made way,
-// and says so.
-func (d *deployment) giveBack(ctx context.Context, before instance) string {
-	now, found, err := before.by.look(ctx, before.id)
-	switch {
-	case err == nil && found && now.up():
-		return fmt.Sprintf("revision %d is still running", before.revision)
-	case err == nil && !found:
-		return fmt.Sprintf("revision %d no longer exists", before.revision)
-	case err == nil && !d.begun: // by itself, or somebody stopped it
-		return fmt.Sprintf("revision %d is no longer running", before.revision)
-	case err == nil:
-		err = d.revive(ctx, now)
-	}
+	warnings := rev.Warnings
 	if err != nil {
-		return fmt.Sprintf("failed to restore revision %d: %v", before.revision, err)
+		warnings = append([]string{"failed to clean up after the deploy; will retry: " + err.Error()}, warnings...)
 	}
-	return fmt.Sprintf("restored revision %d", before.revision)
+	return api.DeployResult{
+		Instances: w.snapshot.Load().report.Instances, Images: rev.Images, Warnings: w.sanitizeWarnings(warnings),
+	}, nil
+}
+
+// restore removes the instances of a failed deploy, waits for the previous ones
+// and returns the error to report. cause is nil if the failure predates this run
+// of the command.
+func (w *worker) restore(ctx context.Context, failure desired.Failure, cause error) error {
+	state, err := w.state(), cause
+	if state.Managed() && !errors.Is(cause, errRuntimeLost) {
+		waitCtx, cancel := dispatch.Interruptible(ctx)
+		defer cancel()
+		if err = w.converge(waitCtx, disruptedServices(state.Current)); err == nil {
+			fault.At("deploy restored")
+			if err := w.cleanUp(ctx); err != nil {
+				w.log.Warn("failed to clean up; will retry", "err", err)
+			}
+		} else if waitCtx.Err() != nil {
+			return errors.New(withLogs(failure.Message+"; the rollback has not finished", failure.Logs))
+		}
+	}
+	message := failure.Message
+	switch {
+	case errors.Is(err, errRuntimeLost):
+		message += "; the state of the instances is unknown, and the deploy will be undone when the runtime is back"
+	case err != nil && state.Current != nil:
+		message += w.sanitize(fmt.Sprintf("; failed to restore revision %d: %v", state.Current.Number, err))
+	case err != nil:
+		message += w.sanitize("; failed to undo the deploy: " + err.Error())
+	case state.Current != nil:
+		message += "; " + w.describePrevious(failure.Disrupted)
+	case len(state.Inherited) > 0:
+		message += "; the unmanaged instances were retained"
+	}
+	if !w.record(func(*desired.App) {}) {
+		message += "; the rollback could not be saved, so restarting the agent may resume the deploy"
+	}
+	return errors.New(withLogs(message, failure.Logs))
+}
+
+// describePrevious describes the current revision after a failed deploy.
+func (w *worker) describePrevious(disrupted bool) string {
+	number, report := w.state().Current.Number, w.snapshot.Load().report
+	switch {
+	case report.State == api.DeploymentRunning && disrupted:
+		return fmt.Sprintf("restored revision %d", number)
+	case report.State == api.DeploymentRunning, report.State == api.DeploymentStopped:
+		return fmt.Sprintf("revision %d is still %s", number, report.State)
+	case report.State == api.DeploymentDegraded:
+		summary, _, _ := strings.Cut(report.Message, "\n")
+		return fmt.Sprintf("revision %d is still deployed but is degraded: %s", number, summary)
+	}
+	return fmt.Sprintf("the state of revision %d is unknown", number)
 }

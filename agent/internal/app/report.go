@@ -1,104 +1,98 @@
 package app
 
 import (
-	"context"
-	"fmt"
+	"cmp"
 	"slices"
 
+	"github.com/beckon-fleet/beckon/agent/internal/desired"
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Observe lists every instance on this node, whether or not the server knows
-// about it. State is empty if the instance is still starting, or if its app has
-// a pending command, whose result will determine the state.
-//
-// runtimeErrs holds an error for each runtime that could not be queried. The
-// state of that runtime's instances is unknown.
-func (s *Service) Observe(ctx context.Context) (seen []api.UnexpectedDeployment, runtimeErrs map[api.Runtime]error) {
-	before := s.changing()
-	runtimeErrs = map[api.Runtime]error{}
-	up := []instance{}
-	for _, r := range s.runtimes() {
-		all, err := r.instances(ctx, "")
-		if err != nil {
-			runtimeErrs[r.name()] = fmt.Errorf("list instances: %w", err)
+// Observation is the last known state of all apps on a node.
+type Observation struct {
+	// Deployments has an empty State for each one that must not be reported now,
+	// for example because a command is about to change it.
+	Deployments []api.UnexpectedDeployment
+	// Complete is true if there are no other deployments on the node.
+	Complete bool
+	// Progress describes the deploys that are running.
+	Progress []api.DeploymentReport
+	// Volumes is nil if the list is unknown.
+	Volumes []api.VolumeStatus
+}
+
+// Observe returns the last known state without querying any runtime.
+func (m *Manager) Observe() Observation {
+	o := Observation{Complete: true, Volumes: []api.VolumeStatus{}}
+	workers := m.allWorkers()
+	states := map[string]desired.App{}
+	for name, w := range workers {
+		states[name] = w.state()
+		o.Deployments = append(o.Deployments, w.deployments(states[name])...)
+		if progress := w.progress.Load(); progress != nil {
+			o.Progress = append(o.Progress, *progress)
 		}
-		for _, i := range all {
-			if i.phase == running {
-				up = append(up, i)
+	}
+	volumesKnown := true
+	for _, inv := range m.inventories {
+		s, sizes := inv.latest.Load(), *inv.sizes.Load()
+		fresh := s.generation == m.generation.Load()
+		o.Complete = o.Complete && s.done && s.err == nil && fresh
+		volumesKnown = volumesKnown && s.listed && (fresh || s.err != nil)
+		byApp := groupByApp(s.instances)
+		for name, instances := range byApp {
+			if states[name].Current != nil {
+				continue
 			}
-			f := i.found()
-			if state, words := s.judge(i); state != "" && before[i.app] == 0 && !s.hasPendingCommand(i.app) {
-				if state == api.DeploymentFailed {
-					words = message(words, s.lastLines(ctx, i))
-				}
-				f.State, f.Message, f.Instance = state, words, new(i.report())
+			d := describeUnmanaged(instances)
+			if w := workers[name]; states[name].Managed() || w != nil && w.generation.Load() > s.generation {
+				d.State = ""
+			} else if s.err != nil {
+				d.State, d.Instances = api.DeploymentUnknown, nil
+				d.Message = api.Truncate(s.err.Error(), maxSummaryBytes)
 			}
-			seen = append(seen, f)
+			o.Deployments = append(o.Deployments, d)
+		}
+		for _, v := range s.volumes {
+			v.SizeBytes, v.InUse = sizes[v.Location], volumeInUse(states[v.App], len(byApp[v.App]) > 0, v)
+			o.Volumes = append(o.Volumes, v)
 		}
 	}
-	s.mu.Lock()
-	s.running = up
-	s.mu.Unlock()
-	after := s.changing() // what was seen of them may be over
-	for i, f := range seen {
-		if after[f.AppID] > 0 {
-			seen[i].DeploymentReport = api.DeploymentReport{DeploymentID: f.DeploymentID}
+	for i, d := range o.Deployments {
+		if m.cfg.Commands.Busy(api.Stop.Lane(api.ServicesPayload{App: d.App})) {
+			o.Deployments[i].State = ""
 		}
 	}
-	return seen, runtimeErrs
+	slices.SortFunc(o.Deployments, func(a, b api.UnexpectedDeployment) int {
+		return cmp.Compare(a.DeploymentID, b.DeploymentID)
+	})
+	if slices.SortFunc(o.Volumes, compareVolumes); !volumesKnown {
+		o.Volumes = nil
+	}
+	return o
 }
 
-// Instances lists an app's instances on this node, oldest first. Instances that
-// are starting or restarting count as running, and all that are not running
-// count as stopped.
-func (s *Service) Instances(ctx context.Context, app string) (seen []api.DeploymentReport, err error) {
-	all, err := s.instances(ctx, app, "")
-	for _, i := range slices.Backward(all) {
-		state, instance := api.DeploymentStopped, i.report()
-		if i.up() {
-			state = api.DeploymentRunning
+func (w *worker) deployments(state desired.App) (all []api.UnexpectedDeployment) {
+	s := w.snapshot.Load()
+	for _, rev := range state.Revisions() {
+		d := api.UnexpectedDeployment{
+			AppID: rev.AppID, App: w.name, Revision: rev.Number,
+			Images: rev.Images, RecoveryData: rev.Secrets.RecoveryData,
 		}
-		seen = append(seen, api.DeploymentReport{DeploymentID: i.deployment, State: state, Instance: &instance})
-	}
-	return seen, err
-}
-
-// judge says in which state an instance is, and why; "" is not known yet. A
-// process that was restarted counts as running after it has lived through the
-// window anew: else a crash loop would look well between two crashes.
-func (s *Service) judge(i instance) (state api.DeploymentState, words string) {
-	switch i.phase {
-	case running:
-		return s.judgeRunning(i)
-	case looping:
-		return api.DeploymentFailed, fmt.Sprintf("%s and will be restarted (restart count: %d)", fate(i), i.restarts)
-	case down:
-		if i.held {
-			return api.DeploymentStopped, ""
+		d.DeploymentID = rev.DeploymentID
+		if state.Pending == nil && s.report.DeploymentID == rev.DeploymentID && !s.probing {
+			d.DeploymentReport = s.report
 		}
-		return api.DeploymentFailed, fate(i)
+		all = append(all, d)
 	}
-	return "", ""
+	return all
 }
 
-func (s *Service) judgeRunning(i instance) (state api.DeploymentState, words string) {
-	age := s.clock().Sub(i.startedAt)
-	young := age >= 0 && age < i.window // below 0 the clock was set back: age says nothing
-	switch {
-	case young && i.restarts > 0:
-		return api.DeploymentFailed, fmt.Sprintf(
-			"%s (restart count: %d); up for less than %s since the last restart",
-			fate(i), i.restarts, i.window)
-	case young && !i.proven():
-		return "", ""
-	case i.unhealthy:
-		return api.DeploymentRunning, "image health check is failing"
+func groupByApp(instances []workload.Instance) map[string][]workload.Instance {
+	byApp := map[string][]workload.Instance{}
+	for _, inst := range instances {
+		byApp[inst.App] = append(byApp[inst.App], inst)
 	}
-	return api.DeploymentRunning, ""
-}
-
-// hasPendingCommand reports whether a command for app is queued or running.
-func (s *Service) hasPendingCommand(app string) bool {
-	return s.commands != nil && s.commands.Busy(api.Stop.Lane(api.ServicesPayload{AppID: app}))
+	return byApp
 }

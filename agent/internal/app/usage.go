@@ -7,72 +7,93 @@ import (
 	"slices"
 	"time"
 
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// used is what an instance uses.
-type used struct {
-	cpu time.Duration // of all cores, so far
-	mem int64         // 0 is not known
-	at  time.Time
+type usageSample struct {
+	workload.Usage
+	at time.Time
 }
 
-// Usage returns the resource usage of the instances that were running at the
-// last call to [Service.Observe], highest memory use first, or nil before the
-// first such call. Runtimes with no running instances are not queried. omitted
-// counts the instances that could not be measured or exceed [api.MaxInstances].
+// Usage measures the running instances, highest memory use first. It returns
+// nil until the runtimes are scanned. omitted counts the instances that could
+// not be measured or exceed [api.MaxInstances].
 //
 // Usage must not be called concurrently with itself.
-func (s *Service) Usage(ctx context.Context) (all []api.InstanceMetrics, omitted int) {
-	s.mu.Lock()
-	running := s.running
-	s.mu.Unlock()
-	if running == nil {
+func (m *Manager) Usage(ctx context.Context) (all []api.InstanceMetrics, omitted int) {
+	if _, health := m.Runtimes(); health == nil {
 		return nil, 0
 	}
 	all = []api.InstanceMetrics{}
-	before := s.used
-	s.used = map[string]used{}
-	for _, r := range s.runtimes() {
-		ours := slices.DeleteFunc(slices.Clone(running), func(i instance) bool { return i.by.name() != r.name() })
-		if len(ours) == 0 {
+	previous, total := m.lastUsage, 0
+	m.lastUsage = map[string]usageSample{}
+	// Processes come first, because a hanging engine uses up the deadline.
+	for _, name := range []api.Runtime{api.RuntimeProcess, api.RuntimeDocker} {
+		running := m.runningInstances(name)
+		if total += len(running); len(running) == 0 {
 			continue
 		}
-		now := r.usage(ctx, ours)
-		for _, i := range ours {
-			if u, ok := now[i.id]; ok {
-				s.used[i.id] = u
-				all = append(all, i.metrics(before[i.id], u))
+		usage := m.cfg.Runtimes[name].Usage(ctx, running)
+		for _, inst := range running {
+			if u, ok := usage[inst.ID]; ok {
+				m.lastUsage[inst.ID] = usageSample{u, time.Now()}
+				all = append(all, instanceMetrics(inst, previous[inst.ID], m.lastUsage[inst.ID]))
 			}
 		}
 	}
-	slices.SortStableFunc(all, func(a, b api.InstanceMetrics) int { return cmp.Compare(memory(b), memory(a)) })
+	slices.SortFunc(all, func(a, b api.InstanceMetrics) int {
+		unknown := new(int64)
+		return cmp.Or(
+			cmp.Compare(*cmp.Or(b.MemBytes, unknown), *cmp.Or(a.MemBytes, unknown)), cmp.Compare(a.Name, b.Name))
+	})
 	all = all[:min(len(all), api.MaxInstances)]
-	return all, len(running) - len(all)
+	return all, total - len(all)
 }
 
-func memory(m api.InstanceMetrics) int64 {
-	if m.MemBytes == nil {
-		return 0
+// runningInstances returns a runtime's running instances as last observed, each
+// with the ID of the deployment that it now belongs to.
+func (m *Manager) runningInstances(runtime api.Runtime) (running []workload.Instance) {
+	unmanaged := groupByApp(m.inventories[runtime].latest.Load().instances)
+	add := func(inst workload.Instance, deploymentID string) {
+		if inst.Runtime == runtime && inst.State == workload.Running {
+			inst.DeploymentID = deploymentID
+			running = append(running, inst)
+		}
 	}
-	return *m.MemBytes
+	for name, w := range m.allWorkers() {
+		if rev := w.state().Current; rev != nil {
+			delete(unmanaged, name)
+			for _, inst := range w.snapshot.Load().observed.Instances {
+				if rev.Slot(inst.Identity) != nil {
+					add(inst.Instance, rev.DeploymentID)
+				}
+			}
+		}
+	}
+	for _, instances := range unmanaged {
+		id := describeUnmanaged(instances).DeploymentID
+		for _, inst := range instances {
+			add(inst, id)
+		}
+	}
+	return running
 }
 
-// metrics is what an instance uses, given what it had used before.
-func (i instance) metrics(before, now used) api.InstanceMetrics {
-	m := api.InstanceMetrics{DeploymentID: i.deployment, Name: i.name, Restarts: &i.restarts}
-	if now.mem > 0 {
-		m.MemBytes = &now.mem
+func instanceMetrics(inst workload.Instance, prev, now usageSample) api.InstanceMetrics {
+	m := api.InstanceMetrics{
+		DeploymentID: inst.DeploymentID, Service: inst.Service, Replica: inst.Replica,
+		Name: inst.Name, Restarts: &inst.Restarts, StartedAt: describeInstance(inst).StartedAt,
 	}
-	if i.memLimit > 0 {
-		m.MemLimit = &i.memLimit
+	if now.MemBytes > 0 {
+		m.MemBytes = &now.MemBytes
 	}
-	if !i.startedAt.IsZero() {
-		m.StartedAt = new(i.startedAt.UTC())
+	if inst.MemLimitBytes > 0 {
+		m.MemLimit = &inst.MemLimitBytes
 	}
-	// What was started again counts from 0 again.
-	if took := now.at.Sub(before.at); !before.at.IsZero() && now.cpu >= before.cpu && took > 0 {
-		m.CPUCores = new(math.Round(1000*float64(now.cpu-before.cpu)/float64(took)) / 1000)
+	// The CPU counter resets when the instance restarts.
+	if elapsed := now.at.Sub(prev.at); !prev.at.IsZero() && now.CPU >= prev.CPU && elapsed > 0 {
+		m.CPUCores = new(math.Round(1000*float64(now.CPU-prev.CPU)/float64(elapsed)) / 1000)
 	}
 	return m
 }

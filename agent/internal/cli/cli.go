@@ -11,7 +11,7 @@ import (
 	urfave "github.com/urfave/cli/v2"
 )
 
-const defaultStateDir = "/var/lib/beckon-agent"
+const defaultStateDir = agent.DefaultStateDir
 
 // NewApp returns the beckon-agent command tree, to be run with [cmdline.Run].
 func NewApp() *urfave.App {

@@ -159,6 +159,11 @@ func CommandID(ctx context.Context) string {
 	return id
 }
 
+// WithCommandID returns the context in which the given command's handler runs.
+func WithCommandID(ctx context.Context, id string) context.Context {
+	return context.WithValue(ctx, commandIDKey{}, id)
+}
+
 // UnhandledKinds returns the names of the command kinds that have no handler.
 func (d *Dispatcher) UnhandledKinds() (names []string) {
 	for _, k := range api.Kinds {

@@ -52,7 +52,7 @@ func (d *Dispatcher) enqueue(ctx context.Context, name string, j job) {
 		d.lanes[name] = l
 		d.wg.Go(func() { d.runLane(ctx, name) })
 	}
-	j.preemption = &preemption{newer: make(chan string, 1)}
+	j.preemption = &preemption{newer: make(chan string, 1), interrupted: make(chan struct{})}
 	if j.kind.Supersedes() {
 		l.waiting = slices.DeleteFunc(l.waiting, func(old job) bool {
 			return old.kind.Name() == j.kind.Name() && !old.mayHaveStarted(d.cfg.Journal) && d.supersede(old, j)
@@ -313,7 +313,7 @@ func (d *Dispatcher) runProbe(ctx context.Context, j *job) outcome {
 // cancellation, for example because it is blocked on a hung disk, it is left
 // running and the job is marked stuck.
 func (d *Dispatcher) callWithTimeout(ctx context.Context, j *job, fn func(context.Context) outcome) (out outcome) {
-	callCtx, cancel := context.WithTimeout(context.WithValue(ctx, commandIDKey{}, j.id), j.kind.Timeout())
+	callCtx, cancel := context.WithTimeout(WithCommandID(ctx, j.id), j.kind.Timeout())
 	defer cancel()
 	done := make(chan outcome, 1)
 	go func() { done <- d.callWithRecover(callCtx, j, fn) }()

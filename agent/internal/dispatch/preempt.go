@@ -8,9 +8,10 @@ import (
 
 // preemption notifies a running command that a newer one supersedes it.
 type preemption struct {
-	newer        chan string // receives the ID of a superseding command
-	supersededBy string      // ID of the command that this one yielded to
-	committed    bool        // the command can no longer be preempted
+	newer        chan string   // receives the ID of a superseding command
+	supersededBy string        // ID of the command that this one yielded to
+	interrupted  chan struct{} // closed when a stop or remove is queued
+	committed    bool          // the command can no longer be preempted
 }
 
 // preemptionKey is the context key for a handler's *preemption.
@@ -24,7 +25,7 @@ const (
 func supersededMessage(id string) string { return "superseded by command " + id }
 
 // preempt asks the command to yield to a newer job. It has no effect unless the
-// handler calls [Preemptible].
+// handler calls [Preemptible] or [Interruptible]. The caller holds Dispatcher.mu.
 func (p *preemption) preempt(newer job) {
 	if p == nil {
 		return
@@ -32,6 +33,34 @@ func (p *preemption) preempt(newer job) {
 	select {
 	case p.newer <- newer.id:
 	default: // a request is already pending
+	}
+	select {
+	case <-p.interrupted:
+	default:
+		if !newer.kind.Supersedes() {
+			close(p.interrupted)
+		}
+	}
+}
+
+// Interruptible returns a context for a long wait that follows changes, such as
+// waiting for readiness. It is canceled, with a cause to report, once a stop or
+// remove that preempts the command is queued. A newer deploy waits its turn.
+func Interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var wg sync.WaitGroup
+	if p, ok := ctx.Value(preemptionKey{}).(*preemption); ok {
+		wg.Go(func() {
+			select {
+			case <-p.interrupted:
+				cancel(errors.New("interrupted by a stop or remove command"))
+			case <-ctx.Done():
+			}
+		})
+	}
+	return ctx, func() {
+		cancel(nil)
+		wg.Wait()
 	}
 }
 

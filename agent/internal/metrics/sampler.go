@@ -22,7 +22,7 @@ type Config struct {
 	StateDir string        // selects the file system to measure
 	Interval time.Duration // used unless the server configures one
 	Node     *state.Node
-	Apps     *app.Service
+	Apps     *app.Manager
 	Clock    func() time.Time
 }
 

@@ -31,6 +31,9 @@ func NewEvents(clock func() time.Time) *Events {
 	return &Events{clock: clock, wakeup: loop.NewSignal()}
 }
 
+// Wakeup returns the signal that wakes the Reporter.
+func (e *Events) Wakeup() loop.Signal { return e.wakeup }
+
 // Record queues an event and wakes the Reporter.
 func (e *Events) Record(kind, message string) {
 	e.mu.Lock()

@@ -21,7 +21,8 @@ import (
 )
 
 const (
-	observeTimeout = 20 * time.Second
+	// progressInterval is the minimum time between reports of deploy progress.
+	progressInterval = time.Second
 	// maxRejections bounds the rejected requests in one iteration.
 	maxRejections = 50
 )
@@ -29,7 +30,7 @@ const (
 // Config holds the dependencies of a Reporter.
 type Config struct {
 	Interval   time.Duration // between observations
-	Apps       *app.Service
+	Apps       *app.Manager
 	Dispatcher *dispatch.Dispatcher
 	Journal    *journal.Journal
 	Events     *Events
@@ -67,35 +68,30 @@ func (r *Reporter) Resync(active []string, serverTime time.Time) {
 }
 
 func (r *Reporter) step(ctx context.Context) (time.Duration, error) {
-	observeCtx, cancel := context.WithTimeout(ctx, observeTimeout)
-	defer cancel()
-	versions, health := r.cfg.Apps.Runtimes(observeCtx)
-	if ctx.Err() != nil {
-		return 0, ctx.Err() // do not mistake shutdown for a runtime failure
-	}
+	versions, health := r.cfg.Apps.Runtimes()
 	r.updateRuntimes(status.Runtimes{Versions: versions, Health: health})
 
 	asOf := r.view.timestamp()
-	observed, unavailable := r.cfg.Apps.Observe(observeCtx)
-	for name, err := range unavailable {
-		r.cfg.Log.Debug("failed to list instances", "runtime", name, "err", err)
-	}
+	observed := r.cfg.Apps.Observe()
 	// Check for running commands first: one that finishes in between then shows
-	// up as an unsent result.
-	idle := r.cfg.Dispatcher.Idle()
+	// up as an unsent result. It reports its own changes in that result.
+	delay := r.cfg.Interval
+	if !r.cfg.Dispatcher.Idle() {
+		observed.Complete, delay = false, min(delay, progressInterval)
+	}
 	var report api.Report
 	if r.viewIsCurrent() {
-		report = r.view.diff(asOf, observed, unavailable, idle)
+		report = r.view.diff(asOf, observed)
 	}
 	report.Events = r.cfg.Events.take()
 	if truncate(&report) {
 		r.wakeup.Notify()
 	}
 	if itemCount(report) == 0 {
-		return r.cfg.Interval, nil
+		return delay, nil
 	}
 	fault.At("instances seen")
-	return r.cfg.Interval, r.send(ctx, report)
+	return delay, r.send(ctx, report)
 }
 
 // viewIsCurrent reports whether no unsent result or pending hello is about to
@@ -151,7 +147,7 @@ func (r *Reporter) send(ctx context.Context, report api.Report) (sendErr error) 
 			pending = append(split(part), pending...)
 		case retry.IsRejected(err):
 			r.cfg.Log.Error("dropping a report item that the server rejected", "err", err, "events", part.Events,
-				"deployments", part.Deployments, "unexpected_deployments", part.UnexpectedDeployments)
+				"deployments", part.Deployments, "unexpected_deployments", len(part.UnexpectedDeployments))
 			r.cfg.Heartbeat.RequestHello() // refresh the list of active deployments
 			r.view.markReported(part)
 		default:

@@ -6,39 +6,55 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// maxDeployments is the maximum number of deployments in one report. Together
-// with maxEvents it keeps a report below api.MaxBody.
-const maxDeployments = 100
+// Limits of one report.
+const (
+	maxDeployments = 100
+	maxVolumes     = 1000
+	maxReportBytes = api.MaxBody / 2
+)
 
+// itemCount returns the number of parts into which r can be split. The volumes
+// are one item, because they replace the server's list.
 func itemCount(r api.Report) int {
-	return len(r.Events) + len(r.Deployments) + len(r.UnexpectedDeployments)
+	n := len(r.Events) + len(r.Deployments) + len(r.UnexpectedDeployments)
+	if r.Volumes != nil {
+		n++
+	}
+	return n
 }
 
 // truncate shrinks r to fit in one request and reports whether anything was
-// removed. Unexpected instances can be large, so they are sent on their own.
+// removed. It never removes events.
 func truncate(r *api.Report) (truncated bool) {
-	if len(r.Deployments) > maxDeployments {
-		r.Deployments, truncated = r.Deployments[:maxDeployments], true
+	before, budget := itemCount(*r), maxReportBytes
+	take(r.Events, maxEvents, &budget)
+	r.Deployments = take(r.Deployments, maxDeployments, &budget)
+	r.UnexpectedDeployments = take(r.UnexpectedDeployments, maxDeployments, &budget)
+	if len(take(r.Volumes, maxVolumes, &budget)) < len(r.Volumes) {
+		r.Volumes = nil
 	}
-	if len(r.Events)+len(r.Deployments) > 0 && len(r.UnexpectedDeployments) > 0 {
-		r.UnexpectedDeployments = nil
-		return true
-	}
-	size := 0
-	for i, inst := range r.UnexpectedDeployments {
-		data, err := json.Marshal(inst)
-		if size += len(data); i > 0 && (err != nil || i == maxDeployments || size > api.MaxBody/2) {
-			r.UnexpectedDeployments = r.UnexpectedDeployments[:i]
-			return true
+	return itemCount(*r) < before
+}
+
+// take returns up to limit leading items that fit in budget, and deducts their
+// encoded size. The first item of a report is taken whatever its size.
+func take[T any](items []T, limit int, budget *int) []T {
+	for i, item := range items {
+		data, _ := json.Marshal(item) // an error surfaces when the report is sent
+		if i == limit || len(data) > *budget && *budget < maxReportBytes {
+			return items[:i]
 		}
+		*budget -= len(data)
 	}
-	return truncated
+	return items
 }
 
 // split divides a report of at least two items into two non-empty reports.
 func split(r api.Report) []api.Report {
 	a, b := api.Report{AsOf: r.AsOf}, r
 	switch e, d, u := len(r.Events), len(r.Deployments), len(r.UnexpectedDeployments); {
+	case r.Volumes != nil:
+		a.Volumes, b.Volumes = r.Volumes, nil
 	case e > 0 && d+u > 0:
 		a.Events, b.Events = r.Events, nil
 	case d > 0 && u > 0:

@@ -12,10 +12,10 @@ import (
 // Every truncated report fits in a request, and together they contain every item.
 func TestTruncate(t *testing.T) {
 	message := strings.Repeat("x", api.MaxMessage)
-	deployment := api.DeploymentReport{Message: message}
+	deployment := api.DeploymentReport{Message: message, Instances: []api.Instance{{Message: message}}}
 	small := api.UnexpectedDeployment{DeploymentReport: deployment}
 	large := api.UnexpectedDeployment{
-		Spec: &api.AppSpec{Env: map[string]string{"A": strings.Repeat("x", api.MaxDocument-100)}},
+		RecoveryData: make([]byte, api.MaxBody/2),
 	}
 	remaining := api.Report{
 		Events:                slices.Repeat([]api.EventReport{{Message: message}}, maxEvents),
@@ -26,7 +26,7 @@ func TestTruncate(t *testing.T) {
 		r := remaining
 		truncated := truncate(&r)
 		data, err := json.Marshal(r)
-		if err != nil || len(data) > api.MaxBody || itemCount(r) == 0 || i > 10 {
+		if err != nil || len(data) > api.MaxBody || itemCount(r) == 0 || i > 15 {
 			t.Fatalf("report %d has %d items and %d bytes, err = %v", i, itemCount(r), len(data), err)
 		}
 		remaining = api.Report{

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/beckon-fleet/beckon/agent/internal/app"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -16,20 +17,26 @@ type serverView struct {
 	asOf     time.Time       // server time of the last reset; zero before the first
 	active   map[string]bool // deployments that the server expects on this node
 	reported map[string]api.UnexpectedDeployment
+
+	progress   map[string]string // last reported message of each running deploy
+	progressAt time.Time
+
+	volumes    []api.VolumeStatus // nil if unreported
+	hadVolumes bool               // some report has listed a volume
 }
 
-// reset marks every deployment as unreported. It retains each one's instance, so
-// that diff can tell whether its runtime is merely unavailable.
+// reset marks everything as unreported.
 func (v *serverView) reset(active []string, asOf time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	prev := v.reported
 	v.asOf, v.active, v.reported = asOf, map[string]bool{}, map[string]api.UnexpectedDeployment{}
+	v.progress = map[string]string{}
+	if v.hadVolumes { // otherwise a reconnecting fleet would send many empty reports
+		v.volumes = nil
+	}
 	for _, id := range active {
 		v.active[id] = true
-		v.reported[id] = api.UnexpectedDeployment{
-			DeploymentReport: api.DeploymentReport{DeploymentID: id, Instance: prev[id].Instance},
-		}
+		v.reported[id] = api.UnexpectedDeployment{DeploymentReport: api.DeploymentReport{DeploymentID: id}}
 	}
 }
 
@@ -43,11 +50,8 @@ func (v *serverView) timestamp() time.Time {
 // is the view's timestamp from before the observation. If the view has been reset
 // since, the observation may be stale and the report is empty.
 //
-// A missing instance is reported as removed only if its runtime responded and the
-// dispatcher is idle. A running command reports its own changes in its result.
-func (v *serverView) diff(
-	asOf time.Time, observed []api.UnexpectedDeployment, unavailable map[api.Runtime]error, idle bool,
-) (r api.Report) {
+// A missing deployment is reported as removed only if the observation is complete.
+func (v *serverView) diff(asOf time.Time, observed app.Observation) (r api.Report) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if asOf.IsZero() || !asOf.Equal(v.asOf) {
@@ -62,7 +66,7 @@ func (v *serverView) diff(
 		}
 	}
 	present := map[string]bool{}
-	for _, inst := range observed {
+	for _, inst := range observed.Deployments {
 		present[inst.DeploymentID] = true
 		last := v.reported[inst.DeploymentID]
 		if inst.State != "" && !reflect.DeepEqual(last.DeploymentReport, inst.DeploymentReport) {
@@ -70,12 +74,20 @@ func (v *serverView) diff(
 		}
 	}
 	for id, inst := range v.reported {
-		unknown := len(unavailable) > 0 && (inst.Instance == nil || unavailable[inst.Instance.Runtime] != nil)
-		if idle && !present[id] && !unknown {
-			inst.State, inst.Instance = api.DeploymentRemoved, nil
-			inst.Message = "the instance no longer exists on the node"
+		if observed.Complete && !present[id] {
+			inst.State, inst.Instances, inst.RecoveryData = api.DeploymentRemoved, nil, nil
+			inst.Message = "the deployment no longer exists on the node"
 			add(inst)
 		}
+	}
+	for _, d := range observed.Progress {
+		if v.progress[d.DeploymentID] != d.Message && time.Since(v.progressAt) >= progressInterval {
+			r.Deployments = append(r.Deployments, d)
+		}
+	}
+	budget := maxReportBytes
+	if volumes := take(observed.Volumes, maxVolumes, &budget); !reflect.DeepEqual(volumes, v.volumes) {
+		r.Volumes = volumes
 	}
 	return r
 }
@@ -87,8 +99,15 @@ func (v *serverView) markReported(r api.Report) {
 	if r.AsOf == nil || !r.AsOf.Equal(v.asOf) {
 		return
 	}
+	if r.Volumes != nil {
+		v.volumes, v.hadVolumes = r.Volumes, v.hadVolumes || len(r.Volumes) > 0
+	}
 	instances := slices.Clone(r.UnexpectedDeployments)
 	for _, d := range r.Deployments {
+		if d.State == api.DeploymentStarting {
+			v.progress[d.DeploymentID], v.progressAt = d.Message, time.Now()
+			continue
+		}
 		instances = append(instances, api.UnexpectedDeployment{DeploymentReport: d})
 	}
 	for _, inst := range instances {

@@ -255,7 +255,7 @@ func (r *Revocation) AppliesTo(id *Identity) bool {
 // node ID to a later join. No marker is written if the machine has left the
 // cluster.
 func (d *Dir) Revoke(node string) error {
-	if err := d.DeleteSecrets(); err != nil {
+	if err := errors.Join(d.DeleteSecrets(), os.RemoveAll(d.Path(AppKeysDir))); err != nil {
 		return fmt.Errorf("delete secrets: %w", err)
 	}
 	id, err := d.Identity()
@@ -293,7 +293,7 @@ func (d *Dir) Revocation() (*Revocation, error) {
 // Reset removes the node's state, including quarantined identities. It retains
 // the journal, whose epoch belongs to the machine.
 func (d *Dir) Reset() error {
-	return d.removeIdentities(revokedFile, pendingJoinFile, cacheFile, secretsFile)
+	return d.removeIdentities(revokedFile, pendingJoinFile, cacheFile, secretsFile, AppKeysDir)
 }
 
 // removeIdentities removes every identity generation and the extra files.

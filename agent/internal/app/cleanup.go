@@ -1,0 +1,106 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/beckon-fleet/beckon/agent/internal/desired"
+	"github.com/beckon-fleet/beckon/agent/internal/mount"
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/internal/fault"
+)
+
+// cleanUp ends a deploy or removal whose instances have converged. It deletes
+// what is no longer needed, but never volumes.
+func (w *worker) cleanUp(ctx context.Context) error {
+	state := w.state()
+	if !state.NeedsCleanup && !state.Removing {
+		return nil
+	}
+	for _, name := range state.Runtimes {
+		if err := w.runtime(name).Cleanup(ctx, w.name); isTransient(err) || ctx.Err() != nil {
+			return cmp.Or(err, ctx.Err())
+		} else if err != nil { // for example, another container has joined the network
+			w.event("app_cleanup_failed", err.Error())
+		}
+	}
+	fault.At("app cleanup")
+	defer w.m.pruneWanted.Notify()
+	defer w.updateMasker()
+	var err error
+	if state.Removing {
+		err = w.finishRemoval()
+	} else {
+		err = w.finishDeploy(ctx, state)
+	}
+	if !w.state().Managed() {
+		w.observer.reset()
+		w.snapshot.Store(&snapshot{})
+	}
+	return err
+}
+
+func (w *worker) finishRemoval() error {
+	if err := errors.Join(w.pruneFiles(), w.m.cfg.Store.ReleaseImages(w.name)); err != nil {
+		return err
+	}
+	w.rescan()
+	return w.deleteState()
+}
+
+func (w *worker) finishDeploy(ctx context.Context, state desired.App) (err error) {
+	var volumes []string
+	switch rev := state.Current; {
+	case rev == nil:
+	case state.Failure == nil:
+		if volumes, err = w.usedVolumes(ctx, rev); err != nil {
+			return err
+		}
+	default:
+		// Undo file changes also for the services that did not have to restart.
+		volumes = rev.Volumes
+		for _, slot := range rev.Slots {
+			if slot.Replica > 1 || len(rev.Spec.Files) == 0 {
+				continue
+			}
+			if err := w.prepareStorage(ctx, slot); err != nil {
+				if ctx.Err() != nil {
+					return ctx.Err()
+				}
+				w.event("app_cleanup_failed", fmt.Sprintf("restore the files of %s: %v", slot.Service, err))
+			}
+		}
+	}
+	if len(state.Inherited) == 0 { // the files that unmanaged instances use are unknown
+		if err := w.pruneFiles(state.Revisions()...); err != nil {
+			w.event("app_cleanup_failed", err.Error())
+		}
+	}
+	w.rescan()
+	w.record(func(state *desired.App) {
+		state.NeedsCleanup, state.Inherited, state.Runtimes = false, nil, nil
+		if rev := state.Current; rev != nil {
+			rev.Volumes, state.Runtimes = volumes, []api.Runtime{rev.Spec.Runtime()}
+		}
+	})
+	return nil
+}
+
+// pruneFiles deletes the downloads and staged files of all other revisions.
+func (w *worker) pruneFiles(keep ...*desired.Revision) error {
+	var revisions []mount.Revision
+	var archives []api.Archive
+	for _, rev := range keep {
+		revisions = append(revisions, w.mountRevision(rev))
+		for _, archive := range rev.Spec.Archives() {
+			archives = append(archives, *archive)
+		}
+	}
+	err := w.m.cfg.Mounts.Prune(w.name, revisions...)
+	if w.preparing.Load() {
+		return err
+	}
+	return errors.Join(err, w.m.cfg.Files.Prune(w.name, archives))
+}

@@ -1,0 +1,242 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/plan"
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
+)
+
+const (
+	// pollInterval is the initial time between observations while waiting for
+	// instances. It grows to a second during a long wait.
+	pollInterval = 100 * time.Millisecond
+	// outageTolerance is how long a command waits for an unavailable runtime.
+	outageTolerance = time.Minute
+	// maxRepeats is how often a command repeats a step that has no lasting effect.
+	maxRepeats = 4
+	// maxBackoff bounds the delay before a step is repeated.
+	maxBackoff       = time.Minute
+	maxParallelSteps = 16
+)
+
+// An executor runs the loop of observing, planning and executing for one app.
+// Each replica has at most one step in progress.
+type executor struct {
+	w         *worker
+	ctx       context.Context
+	cancel    context.CancelFunc
+	repairing bool // steps are not the result of a command
+
+	running  map[string]plan.Step // by slot name
+	attempts map[stepKey]attempt
+	results  chan stepResult
+}
+
+type stepKey struct {
+	action plan.Action
+	slot   string
+}
+
+func keyOf(step plan.Step) stepKey { return stepKey{step.Action, step.Slot.Name()} }
+
+// attempt summarizes the recent executions of a step.
+type attempt struct {
+	count      int
+	finishedAt time.Time
+	err        error // of the last execution
+}
+
+type stepResult struct {
+	step plan.Step
+	err  error
+}
+
+// A stepError reports that a replica did not reach its desired state.
+type stepError struct {
+	message string
+	logs    []string
+}
+
+func (e *stepError) Error() string { return e.message }
+
+func newExecutor(ctx context.Context, w *worker) *executor {
+	ctx, cancel := context.WithCancel(ctx)
+	return &executor{
+		w: w, ctx: ctx, cancel: cancel, running: map[string]plan.Step{},
+		attempts: map[stepKey]attempt{}, results: make(chan stepResult, maxParallelSteps),
+	}
+}
+
+// watch repairs drift until ctx is done. If a deploy or removal was left
+// unfinished, it returns nil as soon as that is ready to be cleaned up.
+func (w *worker) watch(ctx context.Context) error {
+	e, state := newExecutor(ctx, w), w.state()
+	defer e.close()
+	e.repairing = !state.NeedsCleanup && !state.Removing
+	for ctx.Err() == nil {
+		steps, err := e.plan()
+		unfinished := slices.ContainsFunc(steps, func(s plan.Step) bool {
+			return s.Action != plan.Fail && (s.Action != plan.Wait || s.Slot.Stopped)
+		})
+		if !e.repairing && err == nil && !unfinished && len(e.running) == 0 {
+			return nil
+		}
+		e.launch(steps)
+		e.wait(w.m.cfg.ReconcileInterval)
+	}
+	return ctx.Err()
+}
+
+// converge runs until the named services have reached their desired state and
+// no instance remains to be removed. While a revision is pending, it returns at
+// the first failure. Otherwise it first brings up as much as it can.
+func (w *worker) converge(ctx context.Context, services []string) error {
+	e := newExecutor(ctx, w)
+	defer e.close()
+	relevant := func(s plan.Step) bool {
+		return s.Action == plan.Remove || w.state().Target() == nil || slices.Contains(services, s.Slot.Service)
+	}
+	for start, lastContact := time.Now(), time.Now(); ctx.Err() == nil; {
+		steps, err := e.plan()
+		if err != nil {
+			if time.Since(lastContact) >= outageTolerance {
+				return fmt.Errorf("%w for %s: %w", errRuntimeLost, outageTolerance, err)
+			}
+			e.wait(time.Second)
+			continue
+		}
+		lastContact = time.Now()
+		var failure error
+		var remaining []plan.Step
+		for _, step := range steps {
+			switch err := e.failure(step); {
+			case err == nil:
+				remaining = append(remaining, step)
+			case w.state().Pending != nil, step.Action == plan.Stop, step.Action == plan.Remove:
+				e.drain() // canceling would leave the outcome of the other steps unknown
+				return err
+			case relevant(step):
+				failure = cmp.Or(failure, err)
+			}
+		}
+		if !slices.ContainsFunc(slices.AppendSeq(remaining, maps.Values(e.running)), relevant) {
+			return failure
+		}
+		e.launch(remaining)
+		e.wait(min(pollInterval+time.Since(start)/50, time.Second))
+	}
+	return context.Cause(ctx)
+}
+
+// errRuntimeLost means that the state of the app's instances is unknown.
+var errRuntimeLost = errors.New("the runtime has been unavailable")
+
+// plan observes the app, publishes its status and returns the next steps.
+func (e *executor) plan() ([]plan.Step, error) {
+	observed, err := e.w.observe(e.ctx)
+	if err != nil {
+		if e.ctx.Err() == nil {
+			e.w.publishUnknown(err)
+		}
+		// Earlier failures may have been the beginning of this outage.
+		clear(e.attempts)
+		return nil, err
+	}
+	observed.Errors = map[string]string{}
+	for key, a := range e.attempts {
+		if a.err != nil && (key.action == plan.Create || key.action == plan.Start) {
+			observed.Errors[key.slot] = max(observed.Errors[key.slot], a.err.Error())
+		}
+	}
+	e.w.recordOutcomes(observed, e.running)
+	steps := plan.Plan(e.w.state(), observed)
+	e.w.publish(e.ctx, observed, steps)
+	return steps, nil
+}
+
+// failure returns an error if a command should give up on a step.
+func (e *executor) failure(step plan.Step) error {
+	a := e.attempts[keyOf(step)]
+	switch _, busy := e.running[step.Slot.Name()]; {
+	case busy:
+		return nil
+	case a.err != nil && (!isTransient(a.err) || a.count >= maxRepeats):
+		return &stepError{message: fmt.Sprintf("%s %s: %v", step.Action, step.Slot.Name(), a.err)}
+	case step.Action != plan.Fail && a.count < maxRepeats:
+		return nil
+	}
+	return &stepError{step.Slot.Name() + ": " + step.Reason, e.w.lastLogLines(e.ctx, step.Instance)}
+}
+
+func isTransient(err error) bool { return errors.Is(err, workload.ErrUnavailable) }
+
+// launch starts the steps that are neither blocked nor backing off.
+func (e *executor) launch(steps []plan.Step) {
+	observed := e.w.snapshot.Load().observed
+	for _, step := range steps {
+		a := e.attempts[keyOf(step)]
+		_, busy := e.running[step.Slot.Name()]
+		backingOff := a.count > 0 && time.Since(a.finishedAt) < min(time.Second<<min(a.count-1, 10), maxBackoff)
+		if step.Action == plan.Wait || step.Action == plan.Fail ||
+			busy || backingOff || len(e.running) == maxParallelSteps {
+			continue
+		}
+		e.w.log.Debug("executing step", "action", step.Action, "instance", step.Slot.Name())
+		e.running[step.Slot.Name()] = step
+		go func() { e.results <- stepResult{step, e.w.execute(e.ctx, step, observed)} }()
+	}
+}
+
+// wait returns when a step finishes, a probe result changes or timeout elapses.
+// Results are received only between observations, so a replica that is not busy
+// has always been observed after its last step.
+func (e *executor) wait(timeout time.Duration) {
+	select {
+	case r := <-e.results:
+		e.finish(r)
+	case <-e.w.observer.probeChanged:
+	case <-time.After(timeout):
+	case <-e.ctx.Done():
+	}
+	for len(e.results) > 0 {
+		e.finish(<-e.results)
+	}
+}
+
+func (e *executor) finish(r stepResult) {
+	step, last := r.step, e.attempts[keyOf(r.step)]
+	if time.Since(last.finishedAt) > 5*maxBackoff && last.err == nil {
+		last.count = 0
+	}
+	delete(e.running, step.Slot.Name())
+	e.attempts[keyOf(step)] = attempt{last.count + 1, time.Now(), r.err}
+
+	action := fmt.Sprintf("%s %s (%s)", step.Action, step.Slot.Name(), step.Reason)
+	switch {
+	case !e.repairing || e.ctx.Err() != nil:
+	case r.err != nil && last.err == nil:
+		e.w.event("app_repair_failed", fmt.Sprintf("failed to %s; will retry: %v", action, r.err))
+	case r.err == nil && (step.Action != plan.Start || step.Instance.State != workload.Created):
+		e.w.event("app_repaired", "corrected drift: "+action)
+	}
+}
+
+// drain waits for the running steps.
+func (e *executor) drain() {
+	for len(e.running) > 0 {
+		e.finish(<-e.results)
+	}
+}
+
+// close cancels the running steps and waits for them.
+func (e *executor) close() {
+	e.cancel()
+	e.drain()
+}

@@ -1,0 +1,206 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/desired"
+	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/agent/internal/plan"
+	"github.com/beckon-fleet/beckon/agent/internal/probe"
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+const (
+	// minStableUptime is how long an instance must run after a crash to count as
+	// running again.
+	minStableUptime = 10 * time.Second
+	// maxCrashLoopPeriod is the longest time between the crashes of a crash loop.
+	maxCrashLoopPeriod = time.Minute
+	// exitSettleTime delays storing the exit of a service, because it may turn out
+	// to be part of an engine shutdown.
+	exitSettleTime = 15 * time.Second
+)
+
+// An observer adds history and probe results to what the runtimes report. It
+// measures with the monotonic clock, so steps of the wall clock have no effect.
+type observer struct {
+	cfg          Config
+	probeChanged loop.Signal
+	histories    map[string]*history // by instance ID
+	bootID       string
+	bootIDValid  bool
+}
+
+// history is what an observer has seen of one instance.
+type history struct {
+	runID         string
+	restarts      int
+	runningSince  time.Time
+	notReadySince time.Time
+	exitedAt      time.Time      // zero unless the instance has exited
+	stableAfter   time.Duration  // required uptime; zero unless the run follows a crash
+	lastExit      *workload.Exit // retained across automatic restarts
+	healthOutput  string         // from when the instance turned unhealthy
+	logs          []string       // nil until read for this run and state
+	state         workload.State
+	probe         probe.Probe
+	monitor       *probe.Monitor
+}
+
+func newObserver(cfg Config) observer {
+	return observer{cfg: cfg, probeChanged: loop.NewSignal(), histories: map[string]*history{}}
+}
+
+// reset stops all probes and discards all history.
+func (o *observer) reset() {
+	for _, h := range o.histories {
+		h.monitor.Stop()
+	}
+	clear(o.histories)
+}
+
+// restartTimeouts gives every instance its full time to become ready.
+func (o *observer) restartTimeouts() {
+	o.bootIDValid = false
+	for _, h := range o.histories {
+		h.notReadySince = time.Now()
+	}
+}
+
+// observe returns the current state of the app's instances.
+func (w *worker) observe(ctx context.Context) (plan.Observed, error) {
+	o, state := &w.observer, w.state()
+	instances, err := w.list(ctx, "")
+	if err != nil {
+		o.bootIDValid = false
+		return plan.Observed{}, err
+	}
+	slices.SortFunc(instances, compareInstances)
+	observed := plan.Observed{}
+	for _, inst := range instances {
+		observed.Instances = append(observed.Instances, o.track(state, inst))
+	}
+	for id, h := range o.histories {
+		if !slices.ContainsFunc(instances, func(inst workload.Instance) bool { return inst.ID == id }) {
+			h.monitor.Stop()
+			delete(o.histories, id)
+		}
+	}
+	// The boot ID is read after the list, so it reflects any restart that made an
+	// instance exit.
+	if rev := state.Target(); rev != nil && !o.bootIDValid {
+		ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+		defer cancel()
+		info, err := w.runtime(rev.Spec.Runtime()).Info(ctx)
+		if err != nil {
+			return plan.Observed{}, err
+		}
+		o.bootID, o.bootIDValid = info.BootID, true
+	}
+	observed.BootID = o.bootID
+	return observed, nil
+}
+
+// track updates the history of an instance and starts or stops its probe.
+func (o *observer) track(state desired.App, inst workload.Instance) plan.Instance {
+	h := o.histories[inst.ID]
+	if h == nil {
+		h = &history{notReadySince: time.Now()}
+		h.beginRun(inst)
+		if age := o.cfg.Clock().Sub(inst.StartedAt); age > 0 && !inst.StartedAt.IsZero() {
+			h.runningSince = h.runningSince.Add(-age) // it was started before the agent
+		}
+		o.histories[inst.ID] = h
+	} else if h.runID != desired.RunID(inst) {
+		h.beginRun(inst)
+	}
+	if h.state != inst.State {
+		h.monitor.Stop()
+		h.state, h.monitor, h.logs, h.exitedAt = inst.State, nil, nil, time.Time{}
+		if inst.State == workload.Exited {
+			h.exitedAt, o.bootIDValid = time.Now(), false
+		}
+	}
+	if inst.Health != api.Unhealthy {
+		h.healthOutput = ""
+	} else if h.healthOutput == "" { // later output would differ in timestamps
+		h.healthOutput = inst.HealthOutput
+	}
+	h.lastExit = cmp.Or(inst.Exit, h.lastExit)
+	inst.Exit, inst.HealthOutput = h.lastExit, h.healthOutput
+
+	uptime := time.Since(h.runningSince)
+	return plan.Instance{
+		Instance: inst, Uptime: uptime, NotReadyFor: time.Since(h.notReadySince),
+		Unstable: uptime < h.stableAfter, Probe: o.probeResult(state.Target(), inst, h),
+	}
+}
+
+func (h *history) beginRun(inst workload.Instance) {
+	switch period := time.Since(h.runningSince); {
+	case inst.Restarts == 0:
+		h.stableAfter, h.lastExit, h.notReadySince = 0, nil, time.Now()
+	case h.restarts > 0 && period < maxCrashLoopPeriod:
+		h.stableAfter = max(minStableUptime, period*3/2) // must outlast the previous run
+	default:
+		h.stableAfter = minStableUptime
+	}
+	h.runID, h.restarts, h.runningSince, h.state = desired.RunID(inst), inst.Restarts, time.Now(), ""
+}
+
+// probeResult returns the result of the probe that rev defines for an instance.
+func (o *observer) probeResult(rev *desired.Revision, inst workload.Instance, h *history) probe.Result {
+	slot := rev.Slot(inst.Identity)
+	if slot == nil || inst.State != workload.Running || rev.Spec.IsJob(inst.Service) {
+		return probe.Result{}
+	}
+	p, wanted := probe.For(rev.Spec.Services[inst.Service])
+	wanted = wanted && !(p.Implicit && slot.WasReady)
+	if !wanted || !reflect.DeepEqual(p, h.probe) { // a deploy can change the probe alone
+		h.monitor.Stop()
+		h.monitor, h.probe = nil, p
+	}
+	if !wanted {
+		return probe.Result{}
+	}
+	if h.monitor == nil {
+		h.monitor = probe.Start(p, o.cfg.Runtimes[inst.Runtime], inst.ID, o.probeChanged)
+	}
+	return h.monitor.Result()
+}
+
+// recordOutcomes stores what must be remembered even if an instance is deleted
+// or the node reboots. It skips the busy slots, which a step may have changed
+// since the observation.
+func (w *worker) recordOutcomes(observed plan.Observed, busy map[string]plan.Step) {
+	w.record(func(state *desired.App) {
+		rev := state.Target()
+		if rev == nil {
+			return
+		}
+		for _, slot := range rev.Slots {
+			inst, exists := observed.Find(slot)
+			if _, isBusy := busy[slot.Name()]; isBusy || !exists {
+				continue
+			}
+			h, phase := w.observer.histories[inst.ID], plan.Assess(rev, slot, observed).Phase
+			if phase == plan.Ready {
+				h.notReadySince = time.Now()
+			}
+			settled := inst.State == workload.Exited && (!slot.WasReady || time.Since(h.exitedAt) >= exitSettleTime)
+			state.UpdateSlot(inst.Identity, func(s *desired.Slot) {
+				s.WasReady = s.WasReady || phase == plan.Ready
+				if inst.Up() {
+					s.BootID, s.Completed, s.Crashed = observed.BootID, false, false
+				} else if settled {
+					s.Completed, s.Crashed = phase == plan.Completed, phase == plan.Failed
+				}
+			})
+		}
+	})
+}

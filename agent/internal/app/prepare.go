@@ -1,0 +1,200 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"reflect"
+	"slices"
+	"strconv"
+	"syscall"
+
+	"github.com/beckon-fleet/beckon/agent/internal/desired"
+	"github.com/beckon-fleet/beckon/agent/internal/docker"
+	"github.com/beckon-fleet/beckon/agent/internal/plan"
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
+	"github.com/beckon-fleet/beckon/api"
+	"golang.org/x/sync/errgroup"
+)
+
+// maxParallelPulls bounds the concurrent image pulls of one deploy.
+const maxParallelPulls = 4
+
+// prepare obtains everything that a revision needs and resolves its images. It
+// does not affect running instances.
+func (w *worker) prepare(ctx context.Context, rev *desired.Revision, p api.DeployPayload) error {
+	for _, service := range rev.Spec.ServiceNames() {
+		if _, err := rev.Env(service); err != nil {
+			return err
+		}
+	}
+	if err := w.runtime(rev.Spec.Runtime()).Validate(ctx, w.name, rev.Spec); err != nil {
+		return err
+	}
+	if rev.Spec.Runtime() == api.RuntimeDocker {
+		w.setProgress(rev, "pulling images")
+		if err := w.resolveImages(ctx, rev, p); err != nil {
+			return err
+		}
+		if err := w.m.markDockerUsed(); err != nil {
+			return err
+		}
+	}
+	for _, archive := range rev.Spec.Archives() {
+		w.setProgress(rev, "downloading files")
+		if err := w.m.cfg.Files.Fetch(ctx, w.name, *archive); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// resolveImages pulls the images of all services and pins them in rev.
+func (w *worker) resolveImages(ctx context.Context, rev *desired.Revision, p api.DeployPayload) error {
+	// Services with the same request share the result, even if the tag moves.
+	var requests []docker.ImageRequest
+	var users [][]string
+	for _, service := range rev.Spec.ServiceNames() {
+		pin, pinned := p.Images[service]
+		req := w.imageRequest(rev, service, pin, pinned && p.ExactImages)
+		i := slices.IndexFunc(requests, func(r docker.ImageRequest) bool { return reflect.DeepEqual(r, req) })
+		if i < 0 {
+			i, requests, users = len(requests), append(requests, req), append(users, nil)
+		}
+		users[i] = append(users[i], service)
+	}
+	images := make([]docker.Image, len(requests))
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(maxParallelPulls)
+	for i, req := range requests {
+		group.Go(func() (err error) {
+			if images[i], err = w.m.cfg.Images.EnsureImage(ctx, req); err != nil {
+				return fmt.Errorf("service %s: %w", users[i][0], err)
+			}
+			return nil
+		})
+	}
+	err := group.Wait()
+
+	var used []string
+	rev.Images = map[string]api.NodeImage{}
+	for i, image := range images {
+		for _, service := range users[i] {
+			rev.Images[service] = image.NodeImage
+		}
+		if image.ID != "" {
+			used, rev.Warnings = append(used, image.ID), append(rev.Warnings, image.Warnings...)
+		}
+	}
+	return cmp.Or(err, w.m.cfg.Store.RecordImages(w.name, rev.DeploymentID, used))
+}
+
+func (w *worker) imageRequest(rev *desired.Revision, name string, pin api.NodeImage, exact bool) docker.ImageRequest {
+	service := rev.Spec.Services[name]
+	return docker.ImageRequest{
+		App: w.name, Reference: service.Image, Platform: service.Platform, Policy: service.PullPolicy,
+		Pin: pin, Exact: exact, Credentials: rev.Secrets.Registries,
+	}
+}
+
+// begin stages a revision's files, assigns its ports and makes it pending.
+func (w *worker) begin(ctx context.Context, rev *desired.Revision) error {
+	if err := w.m.cfg.Mounts.Prepare(ctx, w.mountRevision(rev), rev.FileConflicts); err != nil {
+		return err
+	}
+	instances, err := w.list(ctx, rev.Spec.Runtime())
+	if err != nil {
+		return err
+	}
+	current := w.state().Current
+
+	w.m.portsMu.Lock()
+	defer w.m.portsMu.Unlock()
+	if rev.Slots, err = plan.Slots(rev.Spec, w.portUsage(instances), portIsFree); err != nil {
+		return err
+	}
+	if err := rev.SetConfigHashes(w.m.cfg.HashKey); err != nil {
+		return err
+	}
+	for i := range rev.Slots {
+		slot := &rev.Slots[i]
+		inst := findInstance(instances, *slot)
+		if unchanged := current.Slot(slot.Identity()); unchanged != nil {
+			*slot = *unchanged
+		} else if rev.Spec.IsJob(slot.Service) && inst.State == workload.Exited && inst.Exit != nil {
+			slot.Completed = inst.Exit.Code == 0 && current == nil // it ran before the state was lost
+		}
+		slot.Stopped = false
+		if inst.State != workload.Running && !isFinishedTask(*slot) {
+			requestNewRun(slot, inst)
+		}
+	}
+	defer w.updateMasker()
+	return w.commit(func(state *desired.App) {
+		if !state.Managed() {
+			state.Inherited = map[string]bool{}
+			for _, inst := range instances {
+				state.Inherited[inst.ID] = plan.Instance{Instance: inst}.Up()
+			}
+		}
+		state.Runtimes = addRuntimes(append([]api.Runtime{rev.Spec.Runtime()}, state.Runtimes...), instances)
+		state.Pending, state.Failure, state.NeedsCleanup, state.Removing = rev, nil, true, false
+	})
+}
+
+// isFinishedTask distinguishes completed one-time work from a long-running
+// service that exited cleanly, which a deploy or start brings back.
+func isFinishedTask(slot desired.Slot) bool { return slot.Completed && !slot.WasReady }
+
+// findInstance returns the instance that fills a slot, or the zero value.
+func findInstance(instances []workload.Instance, slot desired.Slot) workload.Instance {
+	for _, inst := range instances {
+		if slot.Matches(inst.Identity) {
+			return inst
+		}
+	}
+	return workload.Instance{}
+}
+
+func (w *worker) portUsage(instances []workload.Instance) plan.PortUsage {
+	usage := plan.PortUsage{Previous: map[string][]api.Port{}, Seed: rand.IntN(1 << 16)}
+	for _, inst := range instances {
+		usage.Previous[desired.Slot{Service: inst.Service, Replica: inst.Replica}.Name()] = inst.Ports
+		if (plan.Instance{Instance: inst}).Up() {
+			usage.Held = append(usage.Held, inst.Ports...)
+		}
+	}
+	for _, other := range w.m.allWorkers() {
+		for _, rev := range other.state().Revisions() {
+			for _, slot := range rev.Slots {
+				if other == w {
+					usage.Previous[slot.Name()] = slot.Ports
+				} else {
+					usage.Reserved = append(usage.Reserved, slot.Ports...)
+				}
+			}
+		}
+	}
+	return usage
+}
+
+// portIsFree reports whether nothing is bound to a port. Other problems, such as
+// a lack of privileges, may not apply to the runtime and are left to it.
+func portIsFree(port api.Port) bool {
+	address := net.JoinHostPort(port.HostIP, strconv.Itoa(port.Published))
+	var socket io.Closer
+	var err error
+	if port.Protocol == "udp" {
+		socket, err = net.ListenPacket("udp", address)
+	} else {
+		socket, err = net.Listen("tcp", address)
+	}
+	if err == nil {
+		socket.Close()
+	}
+	return !errors.Is(err, syscall.EADDRINUSE)
+}

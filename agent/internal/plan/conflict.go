@@ -1,0 +1,91 @@
+package plan
+
+import (
+	"cmp"
+	"path"
+	"reflect"
+	"slices"
+
+	"github.com/beckon-fleet/beckon/agent/internal/desired"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// conflicts reports whether an old instance must exit before a slot of the
+// pending revision is created or started.
+func conflicts(app desired.App, slot desired.Slot, old Instance) bool {
+	spec := app.Pending.Spec
+	next := spec.Services[slot.Service]
+	if old.Service == slot.Service && next.UpdateOrder != api.StartFirst {
+		return true
+	}
+	for _, port := range slot.Ports {
+		if overlapsAny(port, old.Ports) {
+			return true
+		}
+	}
+	if app.Current.Slot(old.Identity) == nil {
+		return true // its configuration is unknown, so it may share anything
+	}
+	prevSpec := app.Current.Spec
+	prev := prevSpec.Services[old.Service]
+	return next.Container.Name != "" && next.Container.Name == prev.Container.Name ||
+		next.Container.NetworkMode == "host" && prev.Container.NetworkMode == "host" ||
+		networksConflict(prevSpec, spec, prev, next) ||
+		mountsConflict(prevSpec, spec, old.Service, slot.Service)
+}
+
+// networksConflict reports whether a shared network must be recreated, or both
+// services claim the same address on it.
+func networksConflict(prevSpec, spec api.AppSpec, prev, next api.Service) bool {
+	same := func(a, b string) bool { return a != "" && a == b }
+	for key, a := range next.Attachments() {
+		b, shared := prev.Attachments()[key]
+		if shared && (!reflect.DeepEqual(prevSpec.Networks[key], spec.Networks[key]) ||
+			same(a.IPv4Address, b.IPv4Address) || same(a.IPv6Address, b.IPv6Address) ||
+			same(a.MACAddress, b.MACAddress)) {
+			return true
+		}
+	}
+	return false
+}
+
+// mountsConflict reports whether storage passes from one service to another.
+// Storage that they also share in the new revision is meant for concurrent use.
+func mountsConflict(prevSpec, spec api.AppSpec, from, to string) bool {
+	successor, retained := spec.Services[from]
+	retained = retained && successor.ReplicaCount() > 0
+	if !retained && prevSpec.Runtime() == api.RuntimeProcess {
+		return true // all processes of an app share its data directory
+	}
+	for _, old := range prevSpec.Services[from].Mounts {
+		held := storagePath(prevSpec, old)
+		if held == "" || old.ReadOnly {
+			continue
+		}
+		stillShared := retained && slices.ContainsFunc(successor.Mounts, func(m api.Mount) bool {
+			return !m.ReadOnly && storagePath(spec, m) == held
+		})
+		for _, m := range spec.Services[to].Mounts {
+			wanted := storagePath(spec, m)
+			inside := api.PathContains(held, wanted)
+			if inside && wanted != held && m.Type == api.MountFile {
+				return true // the old instance could replace the source with a symlink
+			}
+			if !stillShared && (inside || api.PathContains(wanted, held)) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// storagePath identifies the shareable storage behind a mount, or returns "".
+func storagePath(spec api.AppSpec, m api.Mount) string {
+	switch {
+	case m.Type == api.MountVolume && m.Source != "":
+		return path.Join("volume", cmp.Or(spec.Volumes[m.Source].Name, m.Source))
+	case m.Type == api.MountFile, m.Type == api.MountBind:
+		return path.Join(string(m.Type), m.Source)
+	}
+	return ""
+}

@@ -1,0 +1,221 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/desired"
+	"github.com/beckon-fleet/beckon/agent/internal/probe"
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+const (
+	defaultMinReady     = 3 * time.Second
+	defaultReadyTimeout = 2 * time.Minute
+	defaultJobTimeout   = 15 * time.Minute
+	// crashTolerance is how long a service may keep crashing if the app has other
+	// services. Many rely on their restart policy to wait for a database.
+	crashTolerance = 20 * time.Second
+)
+
+// Observed is the actual state of an app.
+type Observed struct {
+	Instances []Instance
+	BootID    string            // of the target revision's runtime
+	Errors    map[string]string // why the last create or start failed, by slot name
+}
+
+// Instance is an instance together with its recent history.
+type Instance struct {
+	workload.Instance
+	Uptime      time.Duration // of the current run
+	NotReadyFor time.Duration // since it was started or last ready
+	Unstable    bool          // crashed too recently to count as running
+	Probe       probe.Result
+}
+
+// Up reports whether the instance is running or will be restarted by its runtime.
+func (i Instance) Up() bool { return i.State == workload.Running || i.State == workload.Restarting }
+
+// Find returns the instance that fills a slot, if there is one.
+func (o Observed) Find(slot desired.Slot) (Instance, bool) {
+	for _, inst := range o.Instances {
+		if slot.Matches(inst.Identity) {
+			return inst, true
+		}
+	}
+	return Instance{}, false
+}
+
+// Phase is the progress of a slot toward its desired state.
+type Phase int
+
+// Phases.
+const (
+	NeedsStart Phase = iota // must be created, started or restarted
+	Starting                // may yet become ready or complete
+	Ready
+	Completed
+	Stopped
+	Failed // not worth waiting for
+)
+
+// Status is the condition of a slot.
+type Status struct {
+	Phase   Phase
+	State   api.InstanceState
+	Health  api.InstanceHealth
+	Message string // why it is not ready; may contain secrets
+	// ChecksPass is true if the slot meets the condition service_healthy.
+	ChecksPass bool
+}
+
+// Assess returns the status of one of a revision's slots.
+func Assess(rev *desired.Revision, slot desired.Slot, o Observed) Status {
+	inst, exists := o.Find(slot)
+	switch {
+	case slot.Completed && !inst.Up():
+		return Status{Phase: Completed, State: api.InstanceCompleted}
+	case slot.Stopped && inst.Up():
+		return Status{Phase: Stopped, State: api.InstanceRunning, Message: "stopping"}
+	case slot.Stopped:
+		return Status{Phase: Stopped, State: api.InstanceStopped}
+	case !exists:
+		return needsStart(slot, o, "instance does not exist")
+	case inst.State == workload.Created, slot.ObsoleteRun == desired.RunID(inst.Instance),
+		ownerReplaced(rev, slot, o):
+		return needsStart(slot, o, "waiting to start")
+	case inst.State == workload.Exited:
+		return assessExited(rev, slot, inst, o)
+	}
+	status := assessUp(rev, slot, inst)
+	if limit := readyTimeout(rev, inst); status.Phase == Starting && inst.NotReadyFor >= limit {
+		status.Phase, status.Message = Failed, fmt.Sprintf("not ready after %s: %s", limit, status.Message)
+		if status.Health == api.HealthStarting {
+			status.Health = api.Unhealthy
+		}
+	}
+	return status
+}
+
+func needsStart(slot desired.Slot, o Observed, message string) Status {
+	if err := o.Errors[slot.Name()]; err != "" {
+		return Status{Phase: NeedsStart, State: api.InstanceFailed, Message: err}
+	}
+	return Status{Phase: NeedsStart, State: api.InstancePending, Message: message}
+}
+
+func assessExited(rev *desired.Revision, slot desired.Slot, inst Instance, o Observed) Status {
+	service, policy := rev.Spec.Services[slot.Service], rev.RestartPolicy(slot.Service)
+	_, hasProbe := probe.For(service)
+	succeeded := inst.Exit != nil && inst.Exit.Code == 0 && inst.Error == ""
+	switch {
+	case succeeded && rev.Spec.IsJob(slot.Service):
+		return Status{Phase: Completed, State: api.InstanceCompleted}
+	case policy == api.RestartAlways, policy == api.RestartUnlessStopped, inst.Error != "",
+		slot.BootID != o.BootID && !slot.Crashed:
+		return needsStart(slot, o, DescribeExit(inst.Instance))
+	case succeeded && (slot.WasReady || len(service.Ports) == 0 && !hasProbe):
+		return Status{Phase: Completed, State: api.InstanceCompleted}
+	}
+	return Status{Phase: Failed, State: api.InstanceFailed, Message: DescribeExit(inst.Instance)}
+}
+
+func assessUp(rev *desired.Revision, slot desired.Slot, inst Instance) Status {
+	if inst.State == workload.Restarting || inst.Unstable {
+		status := Status{Phase: Starting, State: api.InstanceRestarting, Message: DescribeExit(inst.Instance)}
+		if inst.State == workload.Restarting && (len(rev.Spec.Services) == 1 || inst.NotReadyFor >= crashTolerance) {
+			status.Phase = Failed
+		}
+		return status
+	}
+	service := rev.Spec.Services[slot.Service]
+	p, hasProbe := probe.For(service)
+	explicit := hasProbe && !p.Implicit
+	checked := explicit || inst.Health != ""
+	minReady := time.Duration(service.MinReadyS) * time.Second
+	if minReady == 0 && !checked && !hasProbe {
+		minReady = defaultMinReady
+	}
+	status := Status{
+		Phase: Starting, State: api.InstanceRunning, Health: api.HealthStarting,
+		ChecksPass: cmp.Or(inst.Health, api.Healthy) == api.Healthy && (!explicit || inst.Probe.Health == api.Healthy),
+	}
+	switch {
+	case rev.Spec.IsJob(slot.Service):
+		status.Message = "job is still running"
+	case inst.Health == api.Unhealthy:
+		status.Health = api.Unhealthy
+		status.Message = strings.TrimSuffix("health check is failing: "+inst.HealthOutput, ": ")
+		if !slot.WasReady { // otherwise it may recover once a dependency is back
+			status.Phase = Failed
+		}
+	case inst.Health == api.HealthStarting:
+		status.Message = "waiting for the health check"
+	case (explicit || hasProbe && !slot.WasReady) && inst.Probe.Health != api.Healthy:
+		status.Health = cmp.Or(inst.Probe.Health, api.HealthStarting)
+		status.Message = "readiness probe: " + cmp.Or(inst.Probe.Message, "no result yet")
+	case !slot.WasReady && inst.Uptime < minReady:
+		status.Message = fmt.Sprintf("checking that it stays up for %s", minReady)
+	case checked:
+		status.Phase, status.Health = Ready, api.Healthy
+	default:
+		status.Phase, status.Health = Ready, ""
+	}
+	return status
+}
+
+func readyTimeout(rev *desired.Revision, inst Instance) time.Duration {
+	service := rev.Spec.Services[inst.Service]
+	minReady := time.Duration(service.MinReadyS) * time.Second
+	switch {
+	case service.ReadyTimeoutS > 0:
+		return max(time.Duration(service.ReadyTimeoutS)*time.Second, minReady)
+	case rev.Spec.IsJob(inst.Service):
+		return defaultJobTimeout
+	case inst.Health == api.HealthStarting && inst.Restarts == 0:
+		return time.Hour // the health check's own retries normally end the wait
+	}
+	return defaultReadyTimeout + minReady
+}
+
+// OwnerIDs returns the existing instances whose namespaces a service must join,
+// by service name.
+func OwnerIDs(rev *desired.Revision, service string, o Observed) map[string]string {
+	owners := rev.Spec.Services[service].NamespaceOwners()
+	if len(owners) == 0 {
+		return nil
+	}
+	ids := map[string]string{}
+	for _, slot := range rev.Slots {
+		if inst, ok := o.Find(slot); ok && slot.Replica == 1 && slices.Contains(owners, slot.Service) {
+			ids[slot.Service] = inst.ID
+		}
+	}
+	return ids
+}
+
+// ownerReplaced reports whether a slot's instance refers to the namespace of an
+// instance that no longer exists.
+func ownerReplaced(rev *desired.Revision, slot desired.Slot, o Observed) bool {
+	return len(slot.OwnerIDs) > 0 && !maps.Equal(slot.OwnerIDs, OwnerIDs(rev, slot.Service, o))
+}
+
+// DescribeExit explains why an instance is not running.
+func DescribeExit(inst workload.Instance) string {
+	switch {
+	case inst.Error != "":
+		return "instance failed to start: " + inst.Error
+	case inst.Exit == nil:
+		return "instance exited"
+	case inst.Exit.OOM:
+		return fmt.Sprintf("instance ran out of memory and was killed (exit code %d); increase its memory limit",
+			inst.Exit.Code)
+	}
+	return fmt.Sprintf("instance exited with code %d", inst.Exit.Code)
+}
