@@ -35,6 +35,7 @@ type action string
 const (
 	actionKeep     action = "keep"     // leave the node's version
 	actionWrite    action = "write"    // write the uploaded version, or delete if there is none
+	actionDelete   action = "delete"   // delete a file that the last merge created
 	actionRestore  action = "restore"  // bring back the node's version from its backup
 	actionConflict action = "conflict" // refuse the deploy
 )
@@ -44,13 +45,14 @@ const (
 // nowhere else and must be backed up first.
 func decide(r record, want, node version, policy api.ConflictPolicy) (a action, backup bool) {
 	undoing := r.undoneBy(want)
-	unmodified := node.sameContent(r.Base) || node.sameContent(want) ||
-		r.Dirty && r.Undo != nil && node.sameContent(r.Undo.Base)
+	unmodified := slices.ContainsFunc(append(r.uploaded(), want), node.sameContent)
 	backup = !unmodified && node.Kind != kindAbsent
 	switch {
 	case undoing && r.Undo.Backup != "":
 		return actionRestore, backup
-	case undoing && !r.Undo.Wrote, node == want:
+	case undoing && r.Undo.Absent && unmodified && want.Kind != kindDir:
+		return actionDelete, false
+	case undoing && (!r.Undo.Wrote || r.Undo.Absent), node == want:
 		return actionKeep, false
 	case node.sameContent(want) && want.Exec == r.Base.Exec && !r.Dirty:
 		return actionKeep, false
@@ -102,7 +104,7 @@ func (m *merge) plan(ctx context.Context, policy api.ConflictPolicy) (steps []st
 		switch s.action {
 		case actionConflict:
 			conflicts = append(conflicts, name)
-		case actionWrite, actionRestore:
+		case actionWrite, actionDelete, actionRestore:
 			cleared[name], cleared[s.backup] = true, true
 		}
 		steps = append(steps, s)
@@ -150,15 +152,15 @@ func (m *merge) planPath(name string, policy api.ConflictPolicy, cleared map[str
 		if info == nil || reached != r.Undo.Backup {
 			// Either the merge was interrupted before it touched the node's
 			// version, or that version has been restored already.
-			r.Undo = &undoRecord{Base: r.Undo.Base}
+			r.Undo = &undoRecord{Base: r.Undo.Base, Merged: r.Undo.Merged}
 		}
 	}
 	reached, node, err := m.observe(name, r, cleared)
 	if err != nil {
 		return step{}, err
 	}
-	undo := undoRecord{Base: r.Base}
-	if r.undoneBy(want) || r.Undo != nil && want == r.Base {
+	undo := undoRecord{Base: r.Base, Merged: want}
+	if r.undoneBy(want) || r.Undo != nil && want == r.Base { // undoing or resuming
 		undo = *r.Undo
 	}
 	a, backup := decide(r, want, node, policy)
@@ -170,7 +172,9 @@ func (m *merge) planPath(name string, policy api.ConflictPolicy, cleared map[str
 			undo.Backup = path.Join(m.id, name)
 		}
 	}
-	undo.Wrote = undo.Wrote || a == actionWrite
+	if a == actionWrite && !undo.Wrote {
+		undo.Wrote, undo.Absent = true, node.Kind == kindAbsent
+	}
 	return s, nil
 }
 
@@ -178,15 +182,15 @@ func (m *merge) planPath(name string, policy api.ConflictPolicy, cleared map[str
 // If a parent is in the way, reached is that parent.
 func (m *merge) observe(name string, r record, cleared map[string]bool) (reached string, v version, err error) {
 	want, other := m.upload[name], version{Kind: kindOther}
-	sizes := []int64{want.SizeBytes, r.Base.SizeBytes, valueOr(r.Undo, undoRecord{}).Base.SizeBytes}
 	reached, info, err := m.data.lookup(name)
+	sameSize := func(v version) bool { return v.SizeBytes == info.Size() }
 	switch {
 	case err != nil, info == nil, cleared[reached]:
 	case reached != name:
 		v = other
 	case info.IsDir() && want.Kind != kindDir && !m.data.containsOnly(name, cleared):
 		v = other
-	case info.Mode().IsRegular() && !slices.Contains(sizes, info.Size()):
+	case info.Mode().IsRegular() && !slices.ContainsFunc(append(r.uploaded(), want), sameSize):
 		v = other // no need to read what may be a large database
 	default:
 		v, err = m.data.version(name, info)

@@ -51,13 +51,23 @@ type record struct {
 
 // undoRecord describes how to revert the last change to a path.
 type undoRecord struct {
-	Base   version `json:"base,omitzero"`
+	Base   version `json:"base,omitzero"`    // before the change
+	Merged version `json:"merged,omitzero"`  // after the change
 	Wrote  bool    `json:"wrote,omitempty"`  // the merge changed the node's file
+	Absent bool    `json:"absent,omitempty"` // the node had no such file
 	Backup string  `json:"backup,omitempty"` // path of the node's own version in replaced
 }
 
 // undoneBy reports whether merging want reverts the last change.
 func (r record) undoneBy(want version) bool { return r.Undo != nil && r.Undo.Base == want }
+
+// uploaded returns the versions that a merge may have left on the node.
+func (r record) uploaded() []version {
+	if r.Dirty && r.Undo != nil {
+		return []version{r.Undo.Base, r.Undo.Merged}
+	}
+	return []version{r.Base}
+}
 
 // records is the content of base.json, by project-relative path.
 type records map[string]record
