@@ -16,6 +16,8 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
 	"github.com/beckon-fleet/beckon/agent/internal/logs"
+	"github.com/beckon-fleet/beckon/agent/internal/redact"
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
 )
@@ -28,7 +30,8 @@ type fixture struct {
 	skew      time.Duration // how far the node's clock is ahead
 
 	mu        sync.Mutex
-	instances []api.DeploymentReport
+	instances []workload.Instance
+	masker    *redact.Masker
 	lines     []api.LogLine
 	readErr   error // returned by Read and Follow
 	follows   int   // Follow calls in progress
@@ -43,10 +46,9 @@ type fixture struct {
 func newFixture(t *testing.T) *fixture {
 	started := time.Now()
 	f := &fixture{t: t, startedAt: started, live: make(chan api.LogLine)}
-	f.instances = []api.DeploymentReport{{
-		DeploymentID: "dep_1",
-		State:        api.DeploymentRunning,
-		Instance:     &api.RunningInstance{ID: "c1", Runtime: api.RuntimeDocker, StartedAt: &started},
+	f.instances = []workload.Instance{{
+		Identity: workload.Identity{App: "shop", Service: "web", Replica: 2},
+		ID:       "c1", Runtime: api.RuntimeDocker, State: workload.Running, StartedAt: started,
 	}}
 	f.Service = logs.New(logs.Config{
 		Apps:    f,
@@ -59,10 +61,15 @@ func newFixture(t *testing.T) *fixture {
 	return f
 }
 
-func (f *fixture) Instances(context.Context, string) ([]api.DeploymentReport, error) {
+func (f *fixture) Instances(context.Context, string) ([]workload.Instance, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.instances), nil
+}
+
+func (f *fixture) Masker(string) (m *redact.Masker) {
+	f.locked(func() { m = f.masker })
+	return m
 }
 
 func (f *fixture) Now() time.Time { return time.Now() }
@@ -177,7 +184,7 @@ func (f *fixture) write(text string) { f.live <- api.LogLine{At: time.Now().Add(
 
 func (f *fixture) lease(id string, follow bool) api.LogLease {
 	since := f.startedAt
-	return api.LogLease{ID: id, AppID: "app_1", Follow: follow, Since: &since, ExpiresAt: time.Now().Add(time.Minute)}
+	return api.LogLease{ID: id, App: "shop", Follow: follow, Since: &since, ExpiresAt: time.Now().Add(time.Minute)}
 }
 
 func withFixture(t *testing.T, fn func(context.Context, *fixture)) {
@@ -282,22 +289,17 @@ func TestFollowAcrossRestarts(t *testing.T) {
 		close(f.live)
 		f.locked(func() {
 			f.live = make(chan api.LogLine)
-			f.instances[0].State = api.DeploymentStopped
+			f.instances[0].State = workload.Exited
 		})
 		time.Sleep(20 * time.Second)
 		if _, total := f.followCounts(); total != 1 {
 			t.Errorf("log of a stopped instance was opened %d times, want 1", total)
 		}
-		restartedAt := time.Now()
-		f.locked(func() {
-			f.instances[0].Instance = &api.RunningInstance{
-				ID: "c1", Runtime: api.RuntimeDocker, StartedAt: &restartedAt,
-			}
-		})
+		f.locked(func() { f.instances[0].StartedAt = time.Now() })
 		time.Sleep(3 * time.Second)
 		f.write("two")
 		f.expect("across a restart", "one, two")
-		f.locked(func() { f.instances[0].State = api.DeploymentRunning })
+		f.locked(func() { f.instances[0].State = workload.Running })
 		for _, c := range []struct {
 			readErr error
 			note    string
@@ -362,5 +364,42 @@ func TestOversizedLineIsSkipped(t *testing.T) {
 		time.Sleep(time.Second)
 		f.write("short")
 		f.expect("next line", "short")
+	})
+}
+
+func TestFollowServiceAcrossReplacement(t *testing.T) {
+	withFixture(t, func(ctx context.Context, f *fixture) {
+		other := f.instances[0]
+		other.ID, other.Service = "db1", "db"
+		f.instances = append(f.instances, other)
+		lease := f.lease("log_1", true)
+		lease.Services = []string{"web"}
+		f.SetLeases(ctx, []api.LogLease{lease})
+		f.write("old")
+		f.expect("first instance", "old")
+		close(f.live)
+		f.locked(func() { f.live, f.instances[0].ID = make(chan api.LogLine), "c2" })
+		f.write("new")
+		if open, total := f.followCounts(); open != 1 || total != 2 {
+			t.Errorf("%d open and %d total Follow calls, want 1 and 2", open, total)
+		}
+		if p := f.posts[0]; p.InstanceID != "c2" || p.Service != "web" || p.Replica != 2 {
+			t.Errorf("request = %+v, want it attributed to the new instance", p)
+		}
+		f.expect("replacement", "new")
+	})
+}
+
+func TestSecretsAreMasked(t *testing.T) {
+	withFixture(t, func(ctx context.Context, f *fixture) {
+		f.masker = redact.New("old-password")
+		f.SetLeases(ctx, []api.LogLease{f.lease("log_1", true)})
+		padding := strings.Repeat(".", api.MaxLine-10)
+		f.write(api.SanitizeLogLine([]byte(padding + "old-password")))
+		f.expect("truncated line", padding+"***…")
+		time.Sleep(time.Second)
+		f.locked(func() { f.masker = redact.New("new-password") })
+		f.write("old-password new-password")
+		f.expect("after rotation", "*** ***")
 	})
 }

@@ -33,8 +33,9 @@ func TestLimitFiles(t *testing.T) {
 	}
 	for file, want := range map[string]string{
 		"beckon/dep_1/memory.max": "33554432", "beckon/dep_1/cpu.max": "50000 100000",
+		"beckon/dep_1/pids.max": "4096",
 		// Unlike cgroupfs, a regular file shows only the last write.
-		"cgroup.subtree_control": "+cpu", "beckon/cgroup.subtree_control": "+cpu",
+		"cgroup.subtree_control": "+pids", "beckon/cgroup.subtree_control": "+pids",
 	} {
 		got, err := os.ReadFile(filepath.Join(root, file))
 		if err != nil || !strings.HasPrefix(string(got), want) {

@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
 )
 
 // Lines of any length get consecutive sequence numbers across rotations.
@@ -88,8 +90,8 @@ func TestShouldRun(t *testing.T) {
 		{desiredState{Up: true, Restart: Always}, state{Phase: phaseStopped, Exit: ok}, true}, // system shutdown
 		{desiredState{Up: true, Restart: OnFailure}, state{Phase: phaseBackoff, Exit: bad}, true},
 		{desiredState{Up: true, Restart: OnFailure}, state{Phase: phaseExited, Exit: ok}, false},
-		{desiredState{Up: true, Restart: OnFailure}, state{Phase: phaseExited, Exit: bad, ConsecutiveExits: 1}, true},
-		{desiredState{Up: true, Restart: OnFailure}, state{Phase: phaseExited, Exit: bad, ConsecutiveExits: 6}, false},
+		{desiredState{Up: true, Restart: OnFailure}, state{Phase: phaseExited, Exit: bad, Restarts: 99}, true},
+		{desiredState{Up: true, Restart: OnFailure, MaxRestarts: 5}, state{Phase: phaseExited, Restarts: 5}, false},
 		{
 			desiredState{Up: true, Restart: OnFailure},
 			state{Phase: phaseExited, StartError: "not found", ConsecutiveExits: 1},
@@ -118,17 +120,18 @@ func TestRestartPolicy(t *testing.T) {
 		{Never, 1, time.Hour, 1},
 		{OnFailure, 0, time.Second, 1},
 		{OnFailure, 1, time.Second, 6},
-		{OnFailure, 1, stableUptime, 0},
+		{OnFailure, 1, stableUptime, 6}, // as in Docker, uptime does not reset the limit
 		{Always, 0, time.Second, 0},
 		{Always, 1, time.Second, 0},
 	} {
-		if err := save(inst, desiredFile, desiredState{Up: true, Restart: c.restart}); err != nil {
+		if err := save(inst, desiredFile, desiredState{Up: true, Restart: c.restart, MaxRestarts: 5}); err != nil {
 			t.Fatal(err)
 		}
 		s := &supervisor{inst: inst}
 		s.state.StartedAt, s.state.Exit = &start, &Exit{Code: c.code, At: start.Add(c.uptime)}
 		runs := 1
 		for ; runs < 20 && s.shouldRestart(); runs++ {
+			s.state.Restarts++
 		}
 		if runs != c.runs && !(c.runs == 0 && runs == 20) {
 			t.Errorf("%s, code %d after %s: %d runs, want %d", c.restart, c.code, c.uptime, runs, c.runs)
@@ -198,13 +201,13 @@ func TestSupervisorLockIsExclusive(t *testing.T) {
 func TestCreateRejectsUnsafeNames(t *testing.T) {
 	d := New(Config{Dir: t.TempDir()})
 	for _, s := range []Spec{
-		{App: "..", ID: "x"},
-		{App: "a", ID: "../x"},
-		{App: "", ID: "x"},
-		{App: "a/b", ID: "x"},
-		{App: ".new-1", ID: "x"},
+		{Identity: workload.Identity{App: ".."}, ID: "x"},
+		{Identity: workload.Identity{App: "a"}, ID: "../x"},
+		{Identity: workload.Identity{App: ""}, ID: "x"},
+		{Identity: workload.Identity{App: "a/b"}, ID: "x"},
+		{Identity: workload.Identity{App: ".new-1"}, ID: "x"},
 	} {
-		if err := d.Create(t.Context(), s, nil); err == nil {
+		if err := d.Create(s, nil); err == nil {
 			t.Errorf("Create(%+v) succeeded, want an error", s)
 		}
 	}

@@ -20,7 +20,7 @@ const (
 	// Shorter ones, such as "true" or "5432", are too common in ordinary text.
 	MinLength = 8
 
-	// ellipsis ends a line that api.SanitizeLogLine has truncated.
+	// ellipsis ends text that api.SanitizeLogLine or api.Truncate has cut off.
 	ellipsis = "…"
 )
 
@@ -115,7 +115,7 @@ func (m *Masker) find(text string) (spans []span) {
 	offset := 0
 	for line := range strings.SplitSeq(text, "\n") {
 		if kept, truncated := strings.CutSuffix(line, ellipsis); truncated {
-			if i := m.partialMatch(kept); i >= 0 {
+			if i := m.partialMatch(strings.TrimSuffix(kept, " ")); i >= 0 {
 				spans = append(spans, span{offset + i, offset + len(kept)})
 			}
 		}
