@@ -129,7 +129,9 @@ func (w *worker) lostVolumes(ctx context.Context, rev *desired.Revision) ([]stri
 		return nil, err
 	}
 	return slices.DeleteFunc(slices.Clone(rev.Volumes), func(key string) bool {
-		return slices.ContainsFunc(volumes, func(v api.VolumeStatus) bool { return v.App == w.name && v.Key == key })
+		return slices.ContainsFunc(volumes, func(v api.VolumeStatus) bool {
+			return v.App == w.name && (v.Key == key || mount.Includes(v.Key, key))
+		})
 	}), nil
 }
 

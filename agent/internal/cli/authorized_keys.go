@@ -17,7 +17,7 @@ func authorizedKeysCommand() *urfave.Command {
   AuthorizedKeysCommandUser root
 
 Set AuthorizedKeysCommandUser to the user that runs the agent. Do not use
-"nobody": apps run as that user and could tamper with the output.
+"nobody": other services share it and could tamper with the output.
 
 This command works while the agent is stopped and, as sshd requires, exits with
 0 even if no key matches. If the node cannot use its SSH grants, such as after a

@@ -167,6 +167,9 @@ func TestRegroupedSourcesKeepData(t *testing.T) {
 	f.deploy(last)
 	f.expect(dir, "a=3 b=n")
 	f.expectVolumes("./")
+	if !Includes("./", "./srv/db") || Includes("./srv/db", "./") || Includes("./", "named") {
+		t.Error("Includes() must hold only for a path inside another")
+	}
 	for key, want := range map[string]bool{"./": true, "./srv/db/x": true, "./srv/d": false, "srv": false} {
 		if got := InUse(last.Spec, key); got != want {
 			t.Errorf("InUse(%q) = %t, want %t", key, got, want)

@@ -139,6 +139,7 @@ func TestVolumesOutliveApp(t *testing.T) {
 	f.deploy(rev)
 	f.expect(dir, "a=1")
 	f.must(os.RemoveAll(dir))
+	f.expectVolumes("./srv/db2")
 	f.deploy(rev)
 	f.expect(dir, "a=1")
 }

@@ -2,7 +2,9 @@ package mount
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path"
@@ -30,6 +32,13 @@ func InUse(spec api.AppSpec, key string) bool {
 	})
 }
 
+// Includes reports whether the volume with the key outer has absorbed the one
+// with the key inner, which happens when a parent directory is mounted.
+func Includes(outer, inner string) bool {
+	return strings.HasPrefix(outer, "./") && strings.HasPrefix(inner, "./") &&
+		api.PathContains(path.Clean(outer), path.Clean(inner))
+}
+
 // Volumes lists the writable data of all apps. Each source that is not inside
 // another one is a volume with the key ./PATH. The InUse field is not set.
 func (s *Store) Volumes(ctx context.Context, withSizes bool) (all []api.VolumeStatus, err error) {
@@ -47,6 +56,9 @@ func (s *Store) Volumes(ctx context.Context, withSizes bool) (all []api.VolumeSt
 		}
 		for _, key := range slices.Sorted(maps.Keys(locations)) {
 			v := api.VolumeStatus{App: app, Key: key, Location: locations[key]}
+			if _, err := os.Lstat(v.Location); errors.Is(err, fs.ErrNotExist) {
+				continue // deleted on the node
+			}
 			if withSizes {
 				v.SizeBytes = disk.Size(ctx, v.Location)
 			}

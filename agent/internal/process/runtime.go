@@ -145,17 +145,14 @@ func parseSignal(name string) (syscall.Signal, error) {
 	return 0, fmt.Errorf("unknown stop signal %q (example: SIGINT)", name)
 }
 
-// environment returns a service's variables, followed by those that tell it
-// where to listen: HOST and PORT for the first port, and PORT_<target> for each.
+// environment returns a service's variables, followed by HOST and PORT, which
+// tell it where to listen.
 func environment(service api.Service) (env []string) {
 	for _, name := range slices.Sorted(maps.Keys(service.Env)) {
 		env = append(env, name+"="+service.Env[name])
 	}
-	for i, p := range service.Ports {
-		if i == 0 {
-			env = append(env, "HOST="+cmp.Or(p.HostIP, "0.0.0.0"), "PORT="+strconv.Itoa(p.Published))
-		}
-		env = append(env, fmt.Sprintf("PORT_%d=%d", p.Target, p.Published))
+	for _, p := range service.Ports { // a valid spec has at most one
+		env = append(env, "HOST="+cmp.Or(p.HostIP, "0.0.0.0"), "PORT="+strconv.Itoa(p.Published))
 	}
 	return env
 }

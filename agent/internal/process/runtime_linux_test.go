@@ -38,7 +38,7 @@ func TestEnvironmentAndPorts(t *testing.T) {
 	f.must(f.Start(t.Context(), id))
 	lines := f.waitLine(id, "ready")
 	for line, want := range map[string]bool{
-		fmt.Sprint("PORT=", port): true, fmt.Sprint("PORT_80=", port): true, "HOST=127.0.0.77": true,
+		fmt.Sprint("PORT=", port): true, "HOST=127.0.0.77": true,
 		"HOME=/elsewhere": true, "TEXT=x": true, instanceEnv + "=" + id: true, "hello": true,
 		"AGENT_ONLY=1": false,
 	} {
