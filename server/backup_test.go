@@ -21,6 +21,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 	"github.com/beckon-fleet/beckon/server/internal/backup"
+	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
@@ -258,7 +259,9 @@ func TestRestoreFailsOnNewerSchemaOrFullDisk(t *testing.T) {
 	})
 	var newer bytes.Buffer
 	if err == nil {
-		source := backup.Source{Store: st, Dir: dir, SecretKeyPath: filepath.Join(dir, "secret.key"), Clock: time.Now}
+		source := backup.Source{
+			Store: st, Blobs: blob.Dir(dir), Dir: dir, SecretKeyPath: filepath.Join(dir, "secret.key"), Clock: time.Now,
+		}
 		_, err = source.Write(t.Context(), &newer, "")
 	}
 	if err != nil {

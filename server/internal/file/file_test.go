@@ -83,7 +83,8 @@ func deploy(t *testing.T, f *servertest.Fleet) api.Deployment {
 }
 
 func successResult() api.Result {
-	return api.Result{Status: api.OutcomeSucceeded, Output: []byte(`{"state": "running", "instances": []}`)}
+	const output = `{"instances": [{"id": "i1", "service": "web", "runtime": "process", "state": "running"}]}`
+	return api.Result{Status: api.OutcomeSucceeded, Output: []byte(output)}
 }
 
 func TestPutDeduplicates(t *testing.T) {

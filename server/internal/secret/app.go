@@ -14,8 +14,8 @@ import (
 // maxDeliveries limits the recorded deliveries per set and node.
 const maxDeliveries = 100
 
-// CheckSets checks that the caller can give the named sets to an app, and names
-// them in the audit entry. Call it before storing the app's new spec.
+// CheckSets checks that the caller can give the named sets to an app. Call it
+// before storing the app's new spec.
 //
 // It returns [api.SecretMissing] if a set does not exist, [api.SecretNotAllowed]
 // if the app may not use one, and [api.SecretsTooLarge] if together they exceed
@@ -68,9 +68,6 @@ func findForApp(tx *store.Tx, app string, versions map[string]int64) (sets []set
 		if len(item.allowedApps) > 0 && !slices.Contains(item.allowedApps, app) {
 			return nil, api.Errorf(api.SecretNotAllowed,
 				"app %s may not use secret set %s; an admin must add the app to the set's allowed apps", app, name)
-		}
-		if note := "uses secret set " + name; !slices.Contains(tx.Notes(), note) {
-			tx.Note(note)
 		}
 		sets = append(sets, item)
 	}

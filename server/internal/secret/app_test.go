@@ -47,7 +47,7 @@ func deployment(t *testing.T, f *servertest.Fleet, id string) api.Deployment {
 // ack acknowledges a command and returns the decrypted secrets in the response.
 func ack(t *testing.T, a *servertest.Agent, commandID string) (values []map[string]string) {
 	t.Helper()
-	res, err := a.Commands.Ack(a.Context(t.Context()), api.AckRequest{ID: commandID})
+	res, err := a.Commands.Ack(a.Context(t.Context()), api.AckRequest{ID: commandID, Capabilities: api.Capabilities()})
 	if err != nil || res.State != api.Acked {
 		t.Fatalf("Ack() = %+v, %v; want acked", res, err)
 	}
