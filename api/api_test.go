@@ -294,14 +294,15 @@ func TestKinds(t *testing.T) {
 }
 
 func TestEachAppHasOneLane(t *testing.T) {
-	deploy := api.DeployPayload{AppID: "app_1"}
+	deploy := api.DeployPayload{App: "web"}
 	lanes := []string{
-		api.Deploy.Lane(deploy), api.Restart.Lane(api.ServicesPayload{AppID: "app_1"}),
-		api.Stop.Lane(api.ServicesPayload{AppID: "app_1"}),
-		api.Remove.Lane(api.RemovePayload{AppID: "app_1"}),
+		api.Deploy.Lane(deploy), api.Restart.Lane(api.ServicesPayload{App: "web"}),
+		api.Stop.Lane(api.ServicesPayload{App: "web"}),
+		api.Remove.Lane(api.RemovePayload{App: "web"}),
+		api.Start.Lane(api.ServicesPayload{App: "web"}), api.RemoveVolume.Lane(api.RemoveVolumePayload{App: "web"}),
 	}
 	for _, lane := range lanes {
-		if lane != lanes[0] || lane == api.Deploy.Lane(api.DeployPayload{AppID: "app_2"}) {
+		if lane != lanes[0] || lane == api.Deploy.Lane(api.DeployPayload{App: "db"}) {
 			t.Errorf("lanes = %v, want a single lane that differs from another app's", lanes)
 		}
 	}

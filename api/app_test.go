@@ -2,17 +2,17 @@ package api_test
 
 import (
 	"errors"
-	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// validSpec returns a valid container spec with optional fields set.
-func validSpec() api.AppSpec {
-	return api.AppSpec{
+type singleService = api.SingleService
+
+// validService returns a valid container service with optional fields set.
+func validService() singleService {
+	return singleService{
 		Image:     "registry.example:5000/team/web:1.2@sha256:00",
 		Command:   []string{"serve", "", "--all"},
 		Env:       map[string]string{"A": "1", "b.c-d": "", "UNI": "ü\n"},
@@ -24,57 +24,45 @@ func validSpec() api.AppSpec {
 	}
 }
 
-func TestAppSpec(t *testing.T) {
+func TestSingleService(t *testing.T) {
 	for name, c := range map[string]struct {
-		mutate    func(*api.AppSpec)
+		mutate    func(*singleService)
 		wantField string // field expected in the error; empty if valid
 	}{
-		"all fields":          {func(*api.AppSpec) {}, ""},
-		"only an image":       {func(s *api.AppSpec) { *s = api.AppSpec{Image: "web"} }, ""},
-		"no image":            {func(s *api.AppSpec) { s.Image = "" }, "image"},
-		"long image":          {func(s *api.AppSpec) { s.Image = strings.Repeat("x", 256) }, "image"},
-		"space in image":      {func(s *api.AppSpec) { s.Image = "a b" }, "image"},
-		"line break in image": {func(s *api.AppSpec) { s.Image = "a\n" }, "image"},
-		"NUL in the image":    {func(s *api.AppSpec) { s.Image = "a\x00" }, "image"},
-		"too many arguments":  {func(s *api.AppSpec) { s.Command = make([]string, 101) }, "command"},
-		"maximum arguments":   {func(s *api.AppSpec) { s.Command = make([]string, 100) }, ""},
-		"NUL in argument":     {func(s *api.AppSpec) { s.Command = []string{"a", "\x00"} }, "command"},
-		"too many variables":  {func(s *api.AppSpec) { s.Env = envOfSize(201) }, "env"},
-		"maximum variables":   {func(s *api.AppSpec) { s.Env = envOfSize(200) }, ""},
-		"= in a variable":     {func(s *api.AppSpec) { s.Env = map[string]string{"A=B": ""} }, "env"},
-		"empty variable name": {func(s *api.AppSpec) { s.Env = map[string]string{"": "x"} }, "env"},
-		"NUL in a name":       {func(s *api.AppSpec) { s.Env = map[string]string{"A\x00": ""} }, "env"},
-		"NUL in a value":      {func(s *api.AppSpec) { s.Env = map[string]string{"A": "x\x00"} }, "env"},
-		"negative port":       {func(s *api.AppSpec) { s.Port = -1 }, "port"},
-		"port too high":       {func(s *api.AppSpec) { s.Port = 65536 }, "port"},
-		"no port":             {func(s *api.AppSpec) { s.Port, s.Publish = 0, "" }, ""},
-		"publish, no port":    {func(s *api.AppSpec) { s.Port = 0 }, "publish"},
-		"negative cores":      {func(s *api.AppSpec) { s.Resources.CPUCores = -0.1 }, "resources.cpu_cores"},
-		"too many cores":      {func(s *api.AppSpec) { s.Resources.CPUCores = 1025 }, "resources.cpu_cores"},
-		"no limits":           {func(s *api.AppSpec) { s.Resources = api.Resources{} }, ""},
-		"too little memory":   {func(s *api.AppSpec) { s.Resources.MemBytes = 6<<20 - 1 }, "resources.mem_bytes"},
-		"negative memory":     {func(s *api.AppSpec) { s.Resources.MemBytes = -1 }, "resources.mem_bytes"},
-		"negative min ready":  {func(s *api.AppSpec) { s.MinReadyS = -1 }, "min_ready_s"},
-		"min ready too long":  {func(s *api.AppSpec) { s.MinReadyS = 241 }, "min_ready_s"},
-		"unknown policy":      {func(s *api.AppSpec) { s.Restart = "sometimes" }, "restart"},
-		"never restart":       {func(s *api.AppSpec) { s.Restart = api.RestartNo }, ""},
+		"all fields":          {func(*singleService) {}, ""},
+		"only an image":       {func(s *singleService) { *s = singleService{Image: "web"} }, ""},
+		"no image":            {func(s *singleService) { s.Image = "" }, "image"},
+		"long image":          {func(s *singleService) { s.Image = strings.Repeat("x", 256) }, "image"},
+		"space in image":      {func(s *singleService) { s.Image = "a b" }, "image"},
+		"line break in image": {func(s *singleService) { s.Image = "a\n" }, "image"},
+		"NUL in the image":    {func(s *singleService) { s.Image = "a\x00" }, "image"},
+		"NUL in argument":     {func(s *singleService) { s.Command = []string{"a", "\x00"} }, "command"},
+		"= in a variable":     {func(s *singleService) { s.Env = map[string]string{"A=B": ""} }, "env"},
+		"empty variable name": {func(s *singleService) { s.Env = map[string]string{"": "x"} }, "env"},
+		"NUL in a name":       {func(s *singleService) { s.Env = map[string]string{"A\x00": ""} }, "env"},
+		"NUL in a value":      {func(s *singleService) { s.Env = map[string]string{"A": "x\x00"} }, "env"},
+		"negative port":       {func(s *singleService) { s.Port = -1 }, "port"},
+		"port too high":       {func(s *singleService) { s.Port = 65536 }, "port"},
+		"no port":             {func(s *singleService) { s.Port, s.Publish = 0, "" }, ""},
+		"publish, no port":    {func(s *singleService) { s.Port = 0 }, "publish"},
+		"negative cores":      {func(s *singleService) { s.Resources.CPUCores = -0.1 }, "resources.cpu_cores"},
+		"too many cores":      {func(s *singleService) { s.Resources.CPUCores = 1025 }, "resources.cpu_cores"},
+		"no limits":           {func(s *singleService) { s.Resources = api.Resources{} }, ""},
+		"too little memory":   {func(s *singleService) { s.Resources.MemBytes = 6<<20 - 1 }, "resources.mem_bytes"},
+		"negative memory":     {func(s *singleService) { s.Resources.MemBytes = -1 }, "resources.mem_bytes"},
+		"negative min ready":  {func(s *singleService) { s.MinReadyS = -1 }, "min_ready_s"},
+		"min ready too long":  {func(s *singleService) { s.MinReadyS = 241 }, "min_ready_s"},
+		"unknown policy":      {func(s *singleService) { s.Restart = "sometimes" }, "restart"},
+		"never restart":       {func(s *singleService) { s.Restart = api.RestartNo }, ""},
 	} {
-		spec := validSpec()
+		spec := validService()
 		c.mutate(&spec)
-		err := spec.Validate()
+		_, err := spec.ToSpec("web")
 		namesField := errors.Is(err, api.Invalid) && strings.Contains(api.AsError(err).Detail, c.wantField)
 		if c.wantField == "" && err != nil || c.wantField != "" && !namesField {
 			t.Errorf("%s: Validate() = %v, want invalid field %q", name, err, c.wantField)
 		}
 	}
-}
-
-func envOfSize(n int) map[string]string {
-	env := map[string]string{}
-	for i := range n {
-		env[fmt.Sprint("V", i)] = ""
-	}
-	return env
 }
 
 func TestPublish(t *testing.T) {
@@ -103,19 +91,11 @@ func TestPublish(t *testing.T) {
 		"1.2.3:80":        false,
 		"0.0.0.0:80\n":    false,
 	} {
-		spec := validSpec()
+		spec := validService()
 		spec.Publish = text
-		err := spec.Validate()
+		_, err := spec.ToSpec("web")
 		if want != (err == nil) || err != nil && !strings.Contains(err.Error(), "publish must be ADDR:PORT") {
 			t.Errorf("Validate() with publish %q = %v, want valid = %v", text, err, want)
-		}
-	}
-}
-
-func TestMinReady(t *testing.T) {
-	for seconds, want := range map[int]time.Duration{0: 10 * time.Second, 1: time.Second, 240: 4 * time.Minute} {
-		if got := (api.AppSpec{MinReadyS: seconds}).MinReady(); got != want || got > api.Deploy.Timeout()/3 {
-			t.Errorf("MinReady() for %d = %v, want %v, within a third of the timeout", seconds, got, want)
 		}
 	}
 }
@@ -128,37 +108,41 @@ func TestPlacement(t *testing.T) {
 	}{
 		"a node":     {"web", api.Placement{Node: "web-1"}, true},
 		"labels":     {"web", api.Placement{Labels: api.Labels{"role": "web"}}, true},
-		"neither":    {"web", api.Placement{}, false},
+		"neither":    {"web", api.Placement{}, true},
 		"both":       {"web", api.Placement{Node: "web-1", Labels: api.Labels{"role": "web"}}, false},
 		"bad name":   {"Web", api.Placement{Node: "web-1"}, false},
 		"bad labels": {"web", api.Placement{Labels: api.Labels{"a b": ""}}, false},
 	} {
-		err := api.PutAppRequest{App: c.app, AppSpec: validSpec(), Placement: c.placement}.Validate()
+		definition := api.AppDefinition{SingleService: validService(), Placement: c.placement}
+		err := api.PutAppRequest{App: c.app, AppDefinition: definition}.Validate()
 		if c.valid != (err == nil) || err != nil && !errors.Is(err, api.Invalid) {
 			t.Errorf("%s: Validate() = %v, want valid = %v", name, err, c.valid)
 		}
 	}
 }
 
-func TestDeployPayload(t *testing.T) {
-	payload := func(mutate func(*api.DeployPayload)) api.DeployPayload {
-		p := api.DeployPayload{DeploymentID: "dep_1", AppID: "app_1", App: "web", Revision: 1, AppSpec: validSpec()}
-		mutate(&p)
-		return p
-	}
-	if err := payload(func(*api.DeployPayload) {}).Validate(); err != nil {
-		t.Error(err)
-	}
-	for wantErr, mutate := range map[string]func(*api.DeployPayload){
-		"deployment_id":   func(p *api.DeployPayload) { p.DeploymentID = "../dep" },
-		"revision":        func(p *api.DeployPayload) { p.Revision = 0 },
-		"app_id":          func(p *api.DeployPayload) { p.AppID = strings.Repeat("x", 65) },
-		"app is required": func(p *api.DeployPayload) { p.App = "a/b" },
-		"image":           func(p *api.DeployPayload) { p.Image = "" },
+func TestAppRequests(t *testing.T) {
+	for _, c := range []struct {
+		req        api.Payload
+		body, want string
+	}{
+		{&api.PutAppRequest{App: "web"}, `{"node": "n"}`, "specify an image"},
+		{&api.DeployAppRequest{App: "web"}, `{}`, ""},
+		{&api.DeployAppRequest{App: "web"}, `{"env": {"A": "1"}}`, "image"},
+		{&api.DeployAppRequest{App: "web"}, `{"compose": "x", "port": 80}`, "only one of"},
+		{&api.DeployAppRequest{App: "web"}, `{"variables": {"A": "1"}}`, "requires compose"},
+		{&api.DeployAppRequest{App: "web"}, `{"file_conflicts": "x"}`, "file_conflicts"},
+		{&api.PlanAppRequest{App: "web"}, `{"rollback_to": 0, "image": "x"}`, "rollback_to"},
+		{&api.ChangeAppRequest{}, `{"services": ["a/b"]}`, "services"},
+		{&api.UpdateAppEnvRequest{}, `{"set": {"A": "hunter2"}, "unset": ["A"]}`, "also appears"},
+		{&api.CreateOperatorTokenRequest{Name: "ci"}, `{"scope": "admin", "apps": ["web"]}`, "admin"},
+		{&api.CreateOperatorTokenRequest{Name: "ci"}, `{"scope": "read", "apps": []}`, "not be empty"},
+		{&api.SetSecretRequest{Secret: "db"}, `{"allowed_apps": ["*"]}`, "allowed_apps"},
+		{&api.Report{}, `{"volumes": [{"app": "web"}]}`, "volumes[0].key"},
 	} {
-		err := payload(mutate).Validate()
-		if !errors.Is(err, api.Invalid) || !strings.Contains(api.AsError(err).Detail, wantErr) {
-			t.Errorf("Validate() = %v, want an Invalid error containing %q", err, wantErr)
+		if err := api.UnmarshalStrict([]byte(c.body), c.req); err != nil {
+			t.Fatal(err)
 		}
+		wantInvalid(t, c.body, c.req.Validate(), c.want)
 	}
 }

@@ -70,10 +70,10 @@ func TestAmbiguousPayload(t *testing.T) {
 
 func TestPayloadErrorsNameTheField(t *testing.T) {
 	for payload, want := range map[string]string{
-		`{"typo": 1}`:          `unknown field "typo"`,
-		`{"app": 1}`:           `field "app" has the wrong type or format`,
-		`{"env": {"A": null}}`: `field "env.A" must not be null`,
-		`[]`:                   "JSON value does not match the expected schema",
+		`{"typo": 1}`:             `unknown field "typo"`,
+		`{"app": 1}`:              `field "app" has the wrong type or format`,
+		`{"images": {"A": null}}`: `field "images.A" must not be null`,
+		`[]`:                      "JSON value does not match the expected schema",
 	} {
 		want = "invalid deploy payload: " + want
 		if err := api.Deploy.Check([]byte(payload)); err == nil || !strings.HasSuffix(err.Error(), want) {

@@ -48,7 +48,7 @@ func FuzzSanitizeLogLine(f *testing.F) {
 
 func TestAppLogsRequest(t *testing.T) {
 	at := time.Date(2026, 12, 17, 9, 0, 0, 123456789, time.UTC)
-	position := api.AppLogLine{DeploymentID: "dep_1", LogLine: &api.LogLine{At: at}}.Position()
+	position := api.AppLogLine{InstanceID: "inst_1", LogLine: &api.LogLine{At: at}}.Position()
 	ptr := func(n int) *int { return &n }
 	for name, c := range map[string]struct {
 		req       api.AppLogsRequest
@@ -62,7 +62,7 @@ func TestAppLogsRequest(t *testing.T) {
 		"since":                         {api.AppLogsRequest{Since: at}, nil, 0},
 		"since and tail":                {api.AppLogsRequest{Since: at, Tail: "7"}, ptr(7), 0},
 		"one position":                  {api.AppLogsRequest{After: position}, nil, 1},
-		"two positions":                 {api.AppLogsRequest{After: position + ",dep_2@2026-12-17T09:00:00Z"}, nil, 2},
+		"two positions":                 {api.AppLogsRequest{After: position + ",inst_2@2026-12-17T09:00:00Z"}, nil, 2},
 		"Last-Event-ID":                 {api.AppLogsRequest{LastEventID: position}, nil, 1},
 		"after overrides Last-Event-ID": {api.AppLogsRequest{After: position, LastEventID: "nonsense"}, nil, 1},
 	} {
@@ -74,13 +74,13 @@ func TestAppLogsRequest(t *testing.T) {
 			t.Errorf("%s: TailLines() = %v, want %v", name, lines, c.lines)
 		}
 		positions, _ := c.req.Positions()
-		if len(positions) != c.positions || c.positions > 0 && !positions["dep_1"].Equal(at) {
-			t.Errorf("%s: Positions() = %v, want %d with dep_1 at %v", name, positions, c.positions, at)
+		if len(positions) != c.positions || c.positions > 0 && !positions["inst_1"].Equal(at) {
+			t.Errorf("%s: Positions() = %v, want %d with inst_1 at %v", name, positions, c.positions, at)
 		}
 	}
 	for field, req := range map[string]api.AppLogsRequest{
 		"tail":  {Tail: "-1"},
-		"after": {After: "dep_1"},
+		"after": {After: "inst_1"},
 	} {
 		if err := req.Validate(); !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), field) {
 			t.Errorf("Validate() = %v, want an Invalid error naming %s", err, field)
@@ -91,9 +91,9 @@ func TestAppLogsRequest(t *testing.T) {
 func TestPostLogRequest(t *testing.T) {
 	line := api.LogLine{At: time.Now(), Stream: "stdout", Line: "x"}
 	for field, req := range map[string]api.PostLogRequest{
-		"seq":           {},
-		"deployment_id": {Seq: 1, Lines: []api.LogLine{line}},
-		"lines":         {Seq: 1, DeploymentID: "dep_1", Lines: make([]api.LogLine, api.MaxLines+1)},
+		"seq":         {},
+		"instance_id": {Seq: 1, Lines: []api.LogLine{line}},
+		"lines":       {Seq: 1, InstanceID: "inst_1", Lines: make([]api.LogLine, api.MaxLines+1)},
 	} {
 		if err := req.Validate(); !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), field) {
 			t.Errorf("Validate() = %v, want an Invalid error naming %s", err, field)

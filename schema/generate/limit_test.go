@@ -13,10 +13,22 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
+// serviceRequest exposes the limits of a service, which real requests hold in a map.
+type serviceRequest struct{ api.Service }
+
+func (r serviceRequest) Validate() error {
+	r.Ports = slices.Clone(r.Ports)
+	if r.Ports[0].PublishedEnd != 0 {
+		r.Ports[0].Published = 1
+	}
+	return api.AppSpec{Services: map[string]api.Service{"web": r.Service}}.Validate()
+}
+
 // validRequests returns a valid example of every request type that has limit
 // tags. Slices whose elements have limits contain one element.
 func validRequests() []any {
 	tier := 2
+	app := api.AppDefinition{SingleService: api.SingleService{Image: "i", Port: 1}}
 	return []any{
 		&api.TrustRequest{Nonce: "n"},
 		&api.JoinRequest{Token: "t", CSR: "c", Tier: &tier},
@@ -34,10 +46,11 @@ func validRequests() []any {
 				App:              "web",
 				Revision:         1,
 			}},
-			Events: []api.EventReport{{Kind: "k", Message: "m", At: time.Unix(0, 0)}},
+			Volumes: []api.VolumeStatus{{App: "web", Key: "data"}},
+			Events:  []api.EventReport{{Kind: "k", Message: "m", At: time.Unix(0, 0)}},
 		},
 		&api.PostLogRequest{
-			Seq: 1, DeploymentID: "dep_1", Lines: []api.LogLine{{At: time.Unix(0, 0), Stream: "stdout", Line: "l"}},
+			Seq: 1, InstanceID: "c1", Lines: []api.LogLine{{At: time.Unix(0, 0), Stream: "stdout", Line: "l"}},
 		},
 		&api.AbandonCommandRequest{Reason: "x"},
 		&api.CreateJoinTokenRequest{},
@@ -55,9 +68,11 @@ func validRequests() []any {
 		},
 		&api.PutSettingsRequest{Settings: api.Settings{Tier: &tier, Servers: []string{"https://server"}}},
 		&api.PutNodeSettingsRequest{Settings: api.Settings{Tier: &tier, Servers: []string{"https://server"}}},
-		&api.PutAppRequest{App: "web", AppSpec: api.AppSpec{Image: "i", Port: 1}, Placement: api.Placement{Node: "n"}},
+		&api.PutAppRequest{App: "web", AppDefinition: app},
+		&api.DeployAppRequest{App: "web", AppDefinition: app},
+		&api.PlanAppRequest{App: "web", AppDefinition: app},
+		&serviceRequest{api.Service{Image: "i", Restart: api.RestartOnFailure, Ports: []api.Port{{Target: 1}}}},
 		&api.RollbackAppRequest{},
-		&api.AdoptOrphanRequest{},
 		&api.CreateBatchRequest{Labels: api.Labels{"a": "b"}, Kind: "stop", Payload: json.RawMessage(`{}`)},
 		&api.SendCommandRequest{Node: "n", Kind: "stop", Payload: json.RawMessage(`{}`)},
 	}

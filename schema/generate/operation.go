@@ -43,6 +43,9 @@ func (d *docBuilder) operation(endpoint api.EndpointInfo) object {
 	case endpoint.Scope != "":
 		o.add("security", list{object{{d.scheme.key, list{string(endpoint.Scope)}}}})
 	}
+	if endpoint.PerApp {
+		o.add("x-app-limited-tokens", true)
+	}
 	if p := d.parametersOf(endpoint); len(p) > 0 {
 		o.add("parameters", p)
 	}

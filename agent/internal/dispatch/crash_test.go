@@ -101,7 +101,7 @@ func TestProbeDecidesCrashRecovery(t *testing.T) {
 		},
 		"probe times out": {
 			probe:  func(ctx context.Context) (bool, error) { <-ctx.Done(); return false, ctx.Err() },
-			status: api.OutcomeUnknown, substr: "timed out after 5m0s",
+			status: api.OutcomeUnknown, substr: "timed out after 1h0m0s",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

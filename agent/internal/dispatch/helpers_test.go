@@ -35,12 +35,12 @@ type fixture struct {
 	omitKind string // command kind to leave unregistered
 
 	ackFunc func(id string) error                                   // the server's response to an ack
-	handle  func(ctx context.Context, app string) ([]string, error) // app is the payload's app name
+	handle  func(ctx context.Context, app string) ([]string, error) // app is the payload's app ID
 	probe   func(ctx context.Context) (bool, error)                 // reports whether a restart took effect
 
 	mu             sync.Mutex
 	acks           []string // command IDs
-	ran            []string // app names, in handler start order
+	ran            []string // app IDs, in handler start order
 	secretVersions []int64  // secret versions passed to deploy handlers
 	events         []string
 	notifications  int
@@ -93,33 +93,40 @@ func (f *fixture) registerHandlers() {
 	d := f.Dispatcher
 	if f.omitKind != "deploy" {
 		dispatch.HandleWithSecrets(d, api.Deploy,
-			func(ctx context.Context, p api.DeployPayload, secrets ...api.SecretSet) (res api.DeployResult, err error) {
+			func(ctx context.Context, p api.DeployPayload, secrets api.CommandSecrets) (res api.DeployResult, err error) {
 				f.locked(func() {
-					for _, set := range secrets {
+					for _, set := range secrets.Sets {
 						f.secretVersions = append(f.secretVersions, set.Version)
 					}
 				})
-				_, err = f.run(ctx, p.App)
+				_, err = f.run(ctx, p.AppID)
 				return res, err
 			})
 	}
 	if f.omitKind != "stop" {
-		dispatch.Handle(d, api.Stop, func(ctx context.Context, p api.ServicesPayload) (res api.StopResult, err error) {
-			res.DeploymentIDs, err = f.run(ctx, p.App)
+		dispatch.Handle(d, api.Stop, func(ctx context.Context, p api.ServicesPayload) (res api.DeploymentReport, err error) {
+			output, err := f.run(ctx, p.AppID)
+			res.Message = strings.Join(output, "")
 			return res, err
 		})
 	}
-	dispatch.Handle(d, api.Restart, func(ctx context.Context, p api.ServicesPayload) (res api.RestartResult, err error) {
-		_, err = f.run(ctx, p.App)
+	dispatch.Handle(d, api.Restart, func(ctx context.Context, p api.ServicesPayload) (res api.DeploymentReport, err error) {
+		_, err = f.run(ctx, p.AppID)
 		return res, err
-	}, func(ctx context.Context, _ api.ServicesPayload) (api.RestartResult, string, error) {
+	}, func(ctx context.Context, _ api.ServicesPayload) (api.DeploymentReport, string, error) {
 		done, err := f.probe(ctx)
-		return api.RestartResult{DeploymentID: "probed"}, fmt.Sprint("restarted: ", done), err
+		return api.DeploymentReport{DeploymentID: "probed"}, fmt.Sprint("restarted: ", done), err
 	})
+	dispatch.Handle(d, api.Start,
+		func(context.Context, api.ServicesPayload) (res api.DeploymentReport, err error) { return res, nil })
+	dispatch.Handle(d, api.RemoveVolume,
+		func(context.Context, api.RemoveVolumePayload) (res api.RemoveVolumeResult, err error) {
+			return res, nil
+		})
 	dispatch.Handle(d, api.Diagnostics,
 		func(context.Context, api.DiagnosticsPayload) (res api.Diagnosis, err error) { return res, nil })
 	dispatch.Handle(d, api.Remove, func(ctx context.Context, p api.RemovePayload) (res api.RemoveResult, err error) {
-		_, err = f.run(ctx, p.App)
+		_, err = f.run(ctx, p.AppID)
 		return res, err
 	})
 }
@@ -132,13 +139,13 @@ func (f *fixture) run(ctx context.Context, app string) ([]string, error) {
 // canary is the secret value returned by every ack, each time as a new version.
 const canary = "canary-secret"
 
-func (f *fixture) Ack(_ context.Context, id string) (secrets []api.SecretSet, err error) {
+func (f *fixture) Ack(_ context.Context, id string) (secrets api.CommandSecrets, err error) {
 	var respond func(string) error
 	f.locked(func() {
 		f.acks = append(f.acks, id)
 		respond = f.ackFunc
 		values := map[string]string{"PASSWORD": canary}
-		secrets = []api.SecretSet{{Name: "db", Version: int64(len(f.acks)), Values: values}}
+		secrets.Sets = []api.SecretSet{{Name: "db", Version: int64(len(f.acks)), Values: values}}
 	})
 	return secrets, respond(id)
 }
@@ -236,7 +243,7 @@ func (f *fixture) stopItem(id, lane, app string) json.RawMessage {
 	return f.item(f.command(id, "stop", appPayload(lane, app)))
 }
 
-func appPayload(lane, app string) string { return fmt.Sprintf(`{"app_id": %q, "app": %q}`, lane, app) }
+func appPayload(lane, app string) string { return fmt.Sprintf(`{"app_id": %q, "app": %q}`, app, lane) }
 
 func (f *fixture) restartItem(id, lane, app string) json.RawMessage {
 	f.t.Helper()
@@ -249,7 +256,8 @@ func (f *fixture) deployItem(id, lane, app string) json.RawMessage {
 }
 
 func deployPayload(lane, app string) string {
-	return fmt.Sprintf(`{"deployment_id": "dep_1", "revision": 1, "image": "x", "app_id": %q, "app": %q}`, lane, app)
+	return fmt.Sprintf(`{"deployment_id": "dep_1", "revision": 1, "spec": {"services": {"web": {"image": "x"}}},
+		"app_id": %q, "app": %q}`, app, lane)
 }
 
 func (f *fixture) entry(id string) *journal.Entry {

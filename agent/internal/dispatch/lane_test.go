@@ -84,7 +84,7 @@ func TestConcurrencyLimit(t *testing.T) {
 		start := time.Now()
 		var items []json.RawMessage
 		for i := range 20 {
-			items = append(items, f.stopItem(fmt.Sprintf("cmd_%d", i), fmt.Sprintf("lane_%d", i), "web"))
+			items = append(items, f.stopItem(fmt.Sprintf("cmd_%d", i), fmt.Sprintf("lane-%d", i), "web"))
 		}
 		f.receive(items...)
 		f.Wait()
@@ -184,8 +184,8 @@ func TestTimeoutCancelsHandler(t *testing.T) {
 			t.Errorf("commands took %v, want the deploy timeout", elapsed)
 		}
 		for id, want := range map[string]string{
-			"cmd_1": "timed out after 5m0s: context deadline exceeded",
-			"cmd_2": "timed out after 15m0s: engine did not respond",
+			"cmd_1": "timed out after 1h0m0s: context deadline exceeded",
+			"cmd_2": "timed out after 2h0m0s: engine did not respond",
 			"cmd_3": "query registry: context deadline exceeded",
 		} {
 			if result := f.wantResult(id, api.OutcomeFailed, ""); result.Error != want {
@@ -212,13 +212,13 @@ func TestStuckHandlerBlocksOnlyItsLane(t *testing.T) {
 		}
 		var items []json.RawMessage
 		for i := range 8 { // occupy every slot
-			items = append(items, f.stopItem(fmt.Sprint("cmd_", i), fmt.Sprint("lane_", i), "stuck"))
+			items = append(items, f.stopItem(fmt.Sprint("cmd_", i), fmt.Sprint("lane-", i), "stuck"))
 		}
-		f.receive(append(items, f.stopItem("cmd_other", "other", "other"), f.stopItem("cmd_next", "lane_0", "next"))...)
+		f.receive(append(items, f.stopItem("cmd_other", "other", "other"), f.stopItem("cmd_next", "lane-0", "next"))...)
 		time.Sleep(api.Stop.Timeout() + time.Minute)
 		for i := range 8 {
 			result := f.wantResult(fmt.Sprint("cmd_", i), api.OutcomeUnknown, "stuck")
-			const wantPrefix = "timed out after 5m0s: handler is still running"
+			const wantPrefix = "timed out after 1h0m0s: handler is still running"
 			if !strings.HasPrefix(result.Error, wantPrefix) || result.StartedAt == nil {
 				t.Errorf("result = %+v, want a timeout and a start time", result)
 			}
@@ -322,9 +322,9 @@ func TestOversizedOutputIsDropped(t *testing.T) {
 		if result := f.wantResult("cmd_1", api.OutcomeSucceeded, ""); result.Output != nil {
 			t.Errorf("output has %d bytes, want none", len(result.Output))
 		}
-		var output api.StopResult
+		var output api.DeploymentReport
 		err := json.Unmarshal(f.wantResult("cmd_2", api.OutcomeSucceeded, "").Output, &output)
-		if err != nil || len(output.DeploymentIDs) != 1 || len(output.DeploymentIDs[0]) != 10_000 {
+		if err != nil || len(output.Message) != 10_000 {
 			t.Errorf("output = %v, %v; want it intact", output, err)
 		}
 	})

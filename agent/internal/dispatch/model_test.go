@@ -121,30 +121,30 @@ func (m *model) startAgent(n int) (*agentProcess, error) {
 	})
 	dispatch.Handle(a.Dispatcher, api.Deploy,
 		func(ctx context.Context, p api.DeployPayload) (res api.DeployResult, err error) {
-			return res, a.execute(ctx, p.App)
+			return res, a.execute(ctx, p.AppID)
 		})
 	dispatch.Handle(a.Dispatcher, api.Stop,
-		func(ctx context.Context, p api.ServicesPayload) (res api.StopResult, err error) {
-			return res, a.execute(ctx, p.App)
+		func(ctx context.Context, p api.ServicesPayload) (res api.DeploymentReport, err error) {
+			return res, a.execute(ctx, p.AppID)
 		})
 	dispatch.Handle(a.Dispatcher, api.Remove,
 		func(ctx context.Context, p api.RemovePayload) (res api.RemoveResult, err error) {
-			return res, a.execute(ctx, p.App)
+			return res, a.execute(ctx, p.AppID)
 		})
 	dispatch.Handle(a.Dispatcher, api.Restart,
-		func(ctx context.Context, p api.ServicesPayload) (res api.RestartResult, err error) {
-			return res, a.execute(ctx, p.App)
+		func(ctx context.Context, p api.ServicesPayload) (res api.DeploymentReport, err error) {
+			return res, a.execute(ctx, p.AppID)
 		}, a.probe)
 	return a, nil
 }
 
 // Ack sends the ack, with a crash point before and after.
-func (a *agentProcess) Ack(_ context.Context, id string) ([]api.SecretSet, error) {
+func (a *agentProcess) Ack(_ context.Context, id string) (api.CommandSecrets, error) {
 	if err := a.crashPoint(); err != nil {
-		return nil, err
+		return api.CommandSecrets{}, err
 	}
 	err := a.accept(id)
-	return nil, errors.Join(err, a.crashPoint())
+	return api.CommandSecrets{}, errors.Join(err, a.crashPoint())
 }
 
 // commandFor returns the command for app. Each command targets a different app.
@@ -189,13 +189,13 @@ func (a *agentProcess) order(c *sentCommand) int {
 
 func (a *agentProcess) probe(
 	_ context.Context, p api.ServicesPayload,
-) (res api.RestartResult, fingerprint string, err error) {
+) (res api.DeploymentReport, fingerprint string, err error) {
 	if err := a.crashPoint(); err != nil {
 		return res, "", err
 	}
 	a.lock.Lock()
 	defer a.lock.Unlock()
-	return res, fmt.Sprint(len(a.commandFor(p.App).effects), " effects"), nil
+	return res, fmt.Sprint(len(a.commandFor(p.AppID).effects), " effects"), nil
 }
 
 // runUntilCrash runs the process until it crashes or all commands have

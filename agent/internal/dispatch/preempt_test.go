@@ -23,7 +23,10 @@ func TestNewerDeployPreemptsPreparation(t *testing.T) {
 				return ctx.Err()
 			}
 		}
-		f.handle = func(ctx context.Context, _ string) ([]string, error) {
+		f.handle = func(ctx context.Context, app string) ([]string, error) {
+			if app == "a-2" {
+				return nil, sleep(ctx, 2*time.Minute)
+			} // a restart has no preemptible step
 			if err := dispatch.Preemptible(ctx, slowStep); err != nil {
 				return nil, err
 			}
@@ -31,10 +34,10 @@ func TestNewerDeployPreemptsPreparation(t *testing.T) {
 		}
 		f.receive(f.deployItem("cmd_1", "a", "a-1"))
 		synctest.Wait() // cmd_1 is in its preemptible step
-		f.receive(f.stopItem("cmd_2", "a", "a-2"), f.deployItem("cmd_3", "b", "b-3"))
+		f.receive(f.restartItem("cmd_2", "a", "a-2"), f.deployItem("cmd_3", "b", "b-3"))
 		time.Sleep(time.Second)
 		if e, err := f.journal.Get("cmd_1"); err != nil || e.Result != nil {
-			t.Errorf("cmd_1 was preempted by a stop or by another app's deploy: %+v, %v", e, err)
+			t.Errorf("cmd_1 was preempted by a restart or by another app's deploy: %+v, %v", e, err)
 		}
 		f.receive(f.deployItem("cmd_4", "a", "a-4"))
 		synctest.Wait()
@@ -74,4 +77,35 @@ func TestPreemptedRetryIsReportedAsFailed(t *testing.T) {
 		}
 		f.wantResult("cmd_2", api.OutcomeSucceeded, "")
 	})
+}
+
+func TestStopAndRemovePreemptPreparation(t *testing.T) {
+	for _, c := range []struct {
+		kind, fields string
+		preempts     bool
+	}{
+		{"stop", ``, true},
+		{"remove", ``, true},
+		{"stop", `, "services": ["db"]`, false},
+		{"remove", `, "deployment_id": "dep_orphan"`, false},
+	} {
+		withFixture(t, func(f *fixture) {
+			f.handle = func(ctx context.Context, _ string) ([]string, error) {
+				if dispatch.CommandID(ctx) != "cmd_1" {
+					return nil, nil
+				}
+				return nil, dispatch.Preemptible(ctx, func(ctx context.Context) error { return sleep(ctx, time.Hour) })
+			}
+			f.receive(f.deployItem("cmd_1", "web", "app_1"))
+			synctest.Wait()
+			f.receive(f.item(f.command("cmd_2", c.kind, `{"app_id": "app_2", "app": "web"`+c.fields+`}`)))
+			f.Wait()
+			if c.preempts {
+				f.wantResult("cmd_1", api.OutcomeSuperseded, "newer_command")
+			} else {
+				f.wantResult("cmd_1", api.OutcomeSucceeded, "")
+			}
+			f.wantResult("cmd_2", api.OutcomeSucceeded, "")
+		})
+	}
 }

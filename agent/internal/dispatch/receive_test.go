@@ -196,7 +196,7 @@ func TestMalformedDeadlineIsRejected(t *testing.T) {
 func TestDeeplyNestedUnknownFieldIsIgnored(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		nested := strings.Repeat("[", 9_000) + strings.Repeat("]", 9_000)
-		f.receive(f.item(f.command("cmd_1", "stop", `{"app_id": "a", "app": "web", "future_field": `+nested+`}`)))
+		f.receive(f.item(f.command("cmd_1", "stop", `{"app_id": "web", "app": "a", "future_field": `+nested+`}`)))
 		f.Wait()
 		f.wantResult("cmd_1", api.OutcomeSucceeded, "")
 	})
@@ -362,5 +362,26 @@ func TestUnhandledKinds(t *testing.T) {
 		if missing := f.UnhandledKinds(); fmt.Sprint(missing) != "[stop]" {
 			t.Errorf("UnhandledKinds() = %v, want [stop]", missing)
 		}
+	})
+}
+
+func TestUnmetRequirementsAreRejected(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.setTier(api.TierDeploy)
+		deploy := func(id, after, field string) json.RawMessage {
+			return f.item(f.command(id, "deploy", strings.Replace(deployPayload("a", "a"), after, after+", "+field, 1)))
+		}
+		future := f.command("cmd_1", "stop", appPayload("a", "a"))
+		future.Requires = []string{api.CapabilityAppServices, "future"}
+		f.receive(f.item(future),
+			deploy("cmd_2", `"x"`, `"future": true`),
+			deploy("cmd_3", `"x"`, `"container": {"privileged": true}`),
+			deploy("cmd_4", `"dep_1"`, `"host_access": true`))
+		f.Wait()
+		f.wantResult("cmd_1", api.OutcomeRejected, "capability_missing")
+		f.wantResult("cmd_2", api.OutcomeRejected, "invalid")
+		f.wantResult("cmd_3", api.OutcomeRejected, "tier_too_low")
+		f.wantResult("cmd_4", api.OutcomeRejected, "tier_too_low")
+		f.wantRuns()
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"net/http"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -202,7 +203,7 @@ func TestAuthenticate(t *testing.T) {
 				}
 				continue
 			}
-			if !errors.Is(err, want) || operator != (auth.Operator{}) {
+			if !errors.Is(err, want) || !reflect.DeepEqual(operator, auth.Operator{}) {
 				t.Errorf("Authenticate(%q) = %+v, %v; want %s", header, operator, err, want)
 			}
 			if err != nil && (strings.Contains(err.Error(), token[7:20]) || strings.Contains(err.Error(), second[7:20])) {

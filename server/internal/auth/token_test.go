@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -48,7 +49,7 @@ func TestOperatorTokenLifecycle(t *testing.T) {
 		}
 		ci := create("ci", api.ScopeDeploy, new(60))
 		operator, err := o.Authenticate(bearer(ci.Token))
-		if err != nil || operator != (auth.Operator{ID: ci.ID, Name: "ci", Scope: api.ScopeDeploy}) {
+		if err != nil || !reflect.DeepEqual(operator, auth.Operator{ID: ci.ID, Name: "ci", Scope: api.ScopeDeploy}) {
 			t.Errorf("Authenticate() = %+v, %v; want token ci with scope deploy", operator, err)
 		}
 		_, err = o.Create(t.Context(), api.CreateOperatorTokenRequest{Name: "ci", Scope: api.ScopeRead})

@@ -36,7 +36,9 @@ func decodeCommands(
 func deployPayload(filler string, size int) json.RawMessage {
 	data, err := json.Marshal(api.DeployPayload{
 		DeploymentID: "dep_1", AppID: "app_1", App: "web", Revision: 1,
-		AppSpec: api.AppSpec{Image: "web:1", Env: map[string]string{"PAD": strings.Repeat("x", 10)}},
+		Spec: api.AppSpec{Services: map[string]api.Service{
+			"web": {Image: "web:1", Env: map[string]string{"PAD": strings.Repeat("x", 10)}},
+		}},
 	})
 	if err != nil {
 		panic(err)
@@ -100,7 +102,8 @@ func TestRedeliveryIsByteIdentical(t *testing.T) {
 	a.Send(t, api.SendCommandRequest{
 		Kind: "deploy",
 		Payload: json.RawMessage(` { "app" : "web",  "app_id":"app_1", "deployment_id": "dep_1",
-		"revision": 1, "image": "web:1", "env": {"x": "<&>\u2028"} , "resources": {"cpu_cores": 1.50} } `),
+		"revision": 1, "spec": {"services": {"web":
+		{"image": "web:1", "env": {"x": "<&>\u2028"} , "resources": {"cpu_cores": 1.50} }}} } `),
 	})
 	first, _ := decodeCommands(t, a, a.Fetch(t))
 	f.Clock.Advance(time.Minute)
@@ -154,7 +157,7 @@ func TestFetchLimitsResponseSize(t *testing.T) {
 		for filler, size := range map[string]int{
 			"x": api.MaxDocument, "<": api.MaxDocument, `\"`: api.MaxDocument, "\u2028": 200_000,
 		} {
-			_, err := f.Commands.Send(t.Context(), api.SendCommandRequest{
+			_, err := f.Commands.Send(asOperator(t, api.ScopeAdmin), api.SendCommandRequest{
 				Node: a.ID, Kind: "deploy", Payload: deployPayload(filler, size),
 			})
 			if err == nil {
@@ -265,7 +268,7 @@ func TestSendRejectsInvalidCommands(t *testing.T) {
 			{"tier too low", "low", "deploy", deployPayload("x", 0), api.TierTooLow},
 			{"observe-only tier", "none", "stop", stop, api.TierTooLow},
 		} {
-			_, err := f.Commands.Send(t.Context(), api.SendCommandRequest{
+			_, err := f.Commands.Send(asOperator(t, api.ScopeAdmin), api.SendCommandRequest{
 				Node: c.node, Kind: c.kind, Payload: c.payload,
 			})
 			servertest.WantCode(t, c.desc, err, c.want)
@@ -274,7 +277,7 @@ func TestSendRejectsInvalidCommands(t *testing.T) {
 			t.Errorf("rejected commands left %d rows, want 0", n)
 		}
 		low.SendStop(t)
-		f.Commands.Send(t.Context(), api.SendCommandRequest{
+		f.Commands.Send(asOperator(t, api.ScopeAdmin), api.SendCommandRequest{
 			Node: "web", Kind: "deploy", Payload: deployPayload("x", 0),
 		})
 		if n := f.Count(t, `FROM commands`); n != 2 {
