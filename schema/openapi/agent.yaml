@@ -2048,6 +2048,13 @@ components:
     AckRequest:
       description: AckRequest identifies the command to acknowledge.
       type: object
+      properties:
+        capabilities:
+          type: array
+          items:
+            type: string
+          description: The agent's capabilities, as in Hello. If they do not include
+            all that the command requires, it is canceled with reason capability_missing.
     AckResponse:
       description: AckResponse is the confirmation that the calling session holds
         the ack.
@@ -2060,10 +2067,12 @@ components:
         sealed:
           type: string
           contentEncoding: base64
-          description: For a deploy that uses secrets, a SecretSets in the app's order,
-            encrypted with the node's public key and bound to this command. Each ack
-            carries the current values. The agent must use those from the latest ack
-            and must not journal them.
+          description: For a deploy, a CommandSecrets encrypted with the node's public
+            key and bound to this command. The agent must not log it.
+        secrets:
+          $ref: '#/components/schemas/CommandSecrets'
+          description: Sent instead of sealed to a node that has no encryption key,
+            and only over mutual TLS. It never includes secret sets or registry credentials.
     Action:
       description: |-
         Action is how an agent should react to an error. Every error response includes one, so agents can handle codes they do not recognize.
@@ -2079,64 +2088,51 @@ components:
         - retry_slowly
         - stop
     AppSpec:
-      description: AppSpec describes how to run an instance of an app. Exactly one
-        of image and archive must be set. Both the server and the agent validate it.
+      description: AppSpec describes the services of an app and the resources they
+        share. It is the typed form of a Compose file. Both the server and the agent
+        validate it. See PROTOCOL.md, "App spec".
       type: object
+      required:
+        - services
       properties:
-        image:
-          type: string
-          minLength: 1
-          maxLength: 255
-          description: Container image reference, such as registry/name:tag.
-        archive:
-          $ref: '#/components/schemas/Archive'
-          description: Uploaded archive to run as a process.
-        runtime:
-          $ref: '#/components/schemas/Runtime'
-          description: Inferred if omitted. Must be docker for an image and process
-            for an archive.
-        command:
-          type: array
-          items:
-            type: string
-          maxItems: 100
-          description: Executable and arguments. Overrides an image's default command;
-            required with an archive.
-        env:
+        services:
           type: object
           additionalProperties:
-            type: string
-          maxProperties: 200
-          description: Environment variables. They are visible to TLS-intercepting
-            proxies, so use secrets for sensitive values.
-        port:
-          type: integer
-          minimum: 0
-          maximum: 65535
-          description: Port the instance listens on, or 0 for none. A process must
-            listen on the address given in its HOST and PORT environment variables.
-        publish:
-          type: string
-          description: 'Node address at which to publish the port, as IP:PORT. Requires
-            port. Default: a free port on 127.0.0.1.'
-        resources:
-          $ref: '#/components/schemas/Resources'
-          description: 'CPU and memory limits. Default: unlimited.'
-        restart:
-          $ref: '#/components/schemas/RestartPolicy'
-          description: 'Restart policy. Default: always.'
-        min_ready_s:
-          type: integer
-          minimum: 0
-          maximum: 240
-          description: 'Seconds a new instance must run without exiting or restarting
-            for the deployment to succeed. Default (also for 0): 10.'
-        secrets:
-          type: array
-          items:
-            type: string
-          description: Names of up to 20 secret sets to inject as environment variables.
-            Later sets override earlier ones, and all of them override env.
+            $ref: '#/components/schemas/Service'
+          minProperties: 1
+          maxProperties: 50
+          description: Services by name. Either all run images or all run archives.
+        volumes:
+          type: object
+          additionalProperties:
+            $ref: '#/components/schemas/VolumeSpec'
+          description: Named volumes by key.
+        networks:
+          type: object
+          additionalProperties:
+            $ref: '#/components/schemas/NetworkSpec'
+          description: Networks by key. The network `default` exists without being
+            declared.
+        files:
+          type: object
+          additionalProperties:
+            $ref: '#/components/schemas/FileSource'
+          description: Sources of file mounts, by clean relative path, such as `conf/nginx.conf`
+            or `.`. No path may be inside another.
+        configs:
+          type: object
+          additionalProperties:
+            $ref: '#/components/schemas/InlineFile'
+          description: Compose configs by key.
+        secret_files:
+          type: object
+          additionalProperties:
+            $ref: '#/components/schemas/InlineFile'
+          description: Compose secrets by key. Their content is write-only.
+        redacted:
+          type: boolean
+          description: True if values were removed, leaving only the structure. A
+            redacted spec cannot be deployed.
     Applied:
       description: Applied describes the progress of the agent's journal, its on-disk
         record of commands and results.
@@ -2150,9 +2146,8 @@ components:
           description: Highest command sequence number recorded since the journal
             was created.
     Archive:
-      description: Archive refers to an uploaded tar or tar.gz file that is extracted
-        into the working directory of a process. The operator supplies the file ID.
-        The server adds the hash and size, which reach the node in the signed command.
+      description: Archive refers to an uploaded tar or tar.gz file. The operator
+        supplies the file ID, and the server adds the hash and size.
       type: object
       required:
         - file_id
@@ -2162,7 +2157,7 @@ components:
           description: ID returned by the upload.
         sha256:
           type: string
-          description: SHA-256 of the uploaded file, in lowercase hex.
+          description: SHA-256 of the file as nodes download it, in lowercase hex.
         size_bytes:
           type: integer
           format: int64
@@ -2232,7 +2227,10 @@ components:
         - command_lost
         - no_encryption_key
         - secret_in_use
+        - volume_in_use
+        - capability_missing
         - secret_missing
+        - secret_not_allowed
         - secrets_too_large
     Command:
       description: Command is the signed document that instructs a node to do something.
@@ -2262,6 +2260,12 @@ components:
           format: date-time
           description: Latest start time. After it, the agent rejects the command
             with reason start_deadline_exceeded.
+        requires:
+          type: array
+          items:
+            type: string
+          description: Capabilities that the payload needs. An agent that lacks one
+            must reject the command with reason capability_missing.
         payload:
           description: Kind-specific payload. See PROTOCOL.md, "Command kinds".
     CommandItem:
@@ -2297,6 +2301,38 @@ components:
         trace:
           $ref: '#/components/schemas/Trace'
           description: Trace context of the request that created the command, if any.
+    CommandSecrets:
+      description: CommandSecrets is the confidential input of a deploy command. It
+        is delivered in the response to an ack. See PROTOCOL.md, "Acknowledgement".
+      type: object
+      properties:
+        revision:
+          type: string
+          contentEncoding: base64
+          description: JSON-encoded RevisionContent, bound to the command by revision_sha256.
+        sets:
+          type: array
+          items:
+            $ref: '#/components/schemas/SecretSet'
+          description: Secret sets, at the versions that the revision pins.
+        registries:
+          type: array
+          items:
+            $ref: '#/components/schemas/RegistryCredential'
+          description: Current credentials for the registries that the spec refers
+            to.
+        file_keys:
+          type: object
+          additionalProperties:
+            type: string
+          description: The age identity that decrypts each encrypted upload, by file
+            ID.
+        recovery_data:
+          type: string
+          contentEncoding: base64
+          description: Copy of the revision that only the server can decrypt. The
+            agent returns it in an UnexpectedDeployment, so that a restored server
+            can adopt the app.
     CommandsResponse:
       description: CommandsResponse is a page of the command queue.
       type: object
@@ -2354,6 +2390,133 @@ components:
           maxItems: 8
           description: HTTPS URLs of the agent listener in failover order, without
             a trailing slash.
+    ConflictPolicy:
+      description: |-
+        ConflictPolicy resolves a file in a writable mount that has changed both in the upload and on the node.
+
+        * `local`: overwrite the node's file with the upload
+        * `node`: keep the node's file
+      type: string
+      enum:
+        - local
+        - node
+    ContainerOptions:
+      description: ContainerOptions holds engine settings. Unless noted, each has
+        the meaning of the Compose key of the same name.
+      type: object
+      properties:
+        name:
+          type: string
+          description: The Compose key container_name.
+        hostname:
+          type: string
+        domainname:
+          type: string
+        user:
+          type: string
+        group_add:
+          type: array
+          items:
+            type: string
+        working_dir:
+          type: string
+        labels:
+          type: object
+          additionalProperties:
+            type: string
+        init:
+          type: boolean
+        read_only:
+          type: boolean
+        tty:
+          type: boolean
+        stdin_open:
+          type: boolean
+        tmpfs:
+          type: object
+          additionalProperties:
+            type: string
+          description: Mount options by container path.
+        shm_size_bytes:
+          type: integer
+          format: int64
+        ulimits:
+          type: object
+          additionalProperties:
+            $ref: '#/components/schemas/Ulimit'
+        sysctls:
+          type: object
+          additionalProperties:
+            type: string
+        oom_score_adj:
+          type: integer
+        logging:
+          $ref: '#/components/schemas/Logging'
+        expose:
+          type: array
+          items:
+            type: string
+          description: Ports or port ranges with an optional protocol, such as 53/udp.
+        dns:
+          type: array
+          items:
+            type: string
+        dns_search:
+          type: array
+          items:
+            type: string
+        dns_opt:
+          type: array
+          items:
+            type: string
+        extra_hosts:
+          type: array
+          items:
+            type: string
+          description: Entries of the form HOST:IP.
+        network_mode:
+          type: string
+          description: One of none, host, bridge, service:NAME or container:NAME.
+        pid:
+          type: string
+        ipc:
+          type: string
+        uts:
+          type: string
+        cgroup:
+          type: string
+        userns_mode:
+          type: string
+        privileged:
+          type: boolean
+        cap_add:
+          type: array
+          items:
+            type: string
+        cap_drop:
+          type: array
+          items:
+            type: string
+        security_opt:
+          type: array
+          items:
+            type: string
+        runtime:
+          type: string
+          description: OCI runtime, such as nvidia.
+        devices:
+          type: array
+          items:
+            $ref: '#/components/schemas/Device'
+        device_cgroup_rules:
+          type: array
+          items:
+            type: string
+        device_requests:
+          type: array
+          items:
+            $ref: '#/components/schemas/DeviceRequest'
+          description: The Compose keys gpus and deploy.resources.reservations.devices.
     Cursors:
       description: Cursors identifies the current version of each resource that a
         node syncs. Agents compare them for equality only; an omitted cursor is unknown.
@@ -2417,6 +2580,28 @@ components:
           type: integer
           format: int64
           description: Changes with the SSH grants assigned to the node.
+    Dependency:
+      description: Dependency is a condition that another service must meet.
+      type: object
+      properties:
+        condition:
+          $ref: '#/components/schemas/DependencyCondition'
+          description: 'Default: service_started.'
+        restart:
+          type: boolean
+          description: Restart this service when the other one is replaced or restarted.
+    DependencyCondition:
+      description: |-
+        DependencyCondition is a condition of the Compose key depends_on.
+
+        * `service_started`: Every replica has started.
+        * `service_healthy`: Every replica passes its health check and readiness probe.
+        * `service_completed_successfully`: Every replica has exited with code 0.
+      type: string
+      enum:
+        - service_started
+        - service_healthy
+        - service_completed_successfully
     DeployPayload:
       description: DeployPayload is the payload of a deploy command.
       type: object
@@ -2425,6 +2610,7 @@ components:
         - app_id
         - app
         - revision
+        - spec
       properties:
         deployment_id:
           type: string
@@ -2436,68 +2622,51 @@ components:
         revision:
           type: integer
           format: int64
-        image:
+        spec:
+          $ref: '#/components/schemas/AppSpec'
+          description: Redacted spec if revision_sha256 is set, and otherwise the
+            complete spec.
+        revision_sha256:
           type: string
-          minLength: 1
-          maxLength: 255
-          description: Container image reference, such as registry/name:tag.
-        archive:
-          $ref: '#/components/schemas/Archive'
-          description: Uploaded archive to run as a process.
-        runtime:
-          $ref: '#/components/schemas/Runtime'
-          description: Inferred if omitted. Must be docker for an image and process
-            for an archive.
-        command:
-          type: array
-          items:
-            type: string
-          maxItems: 100
-          description: Executable and arguments. Overrides an image's default command;
-            required with an archive.
-        env:
+          description: SHA-256 of the revision field of CommandSecrets, in lowercase
+            hex.
+        host_access:
+          type: boolean
+          description: Whether the complete spec needs host access, and therefore
+            tier 3.
+        images:
           type: object
           additionalProperties:
-            type: string
-          maxProperties: 200
-          description: Environment variables. They are visible to TLS-intercepting
-            proxies, so use secrets for sensitive values.
-        port:
-          type: integer
-          minimum: 0
-          maximum: 65535
-          description: Port the instance listens on, or 0 for none. A process must
-            listen on the address given in its HOST and PORT environment variables.
-        publish:
-          type: string
-          description: 'Node address at which to publish the port, as IP:PORT. Requires
-            port. Default: a free port on 127.0.0.1.'
-        resources:
-          $ref: '#/components/schemas/Resources'
-          description: 'CPU and memory limits. Default: unlimited.'
-        restart:
-          $ref: '#/components/schemas/RestartPolicy'
-          description: 'Restart policy. Default: always.'
-        min_ready_s:
-          type: integer
-          minimum: 0
-          maximum: 240
-          description: 'Seconds a new instance must run without exiting or restarting
-            for the deployment to succeed. Default (also for 0): 10.'
-        secrets:
-          type: array
-          items:
-            type: string
-          description: Names of up to 20 secret sets to inject as environment variables.
-            Later sets override earlier ones, and all of them override env.
+            $ref: '#/components/schemas/NodeImage'
+          description: Resolved images, by service name. The node resolves the others
+            itself. If an entry has an ID, the node must use exactly that image.
+        exact_images:
+          type: boolean
+          description: Forbids falling back to a cached image for the services in
+            images.
+        file_conflicts:
+          $ref: '#/components/schemas/ConflictPolicy'
+          description: 'Default: a conflict fails the deploy.'
     DeployResult:
       description: DeployResult is the output of a successful deploy command.
       type: object
       required:
-        - instance
+        - instances
       properties:
-        instance:
-          $ref: '#/components/schemas/RunningInstance'
+        instances:
+          type: array
+          items:
+            $ref: '#/components/schemas/Instance'
+        images:
+          type: object
+          additionalProperties:
+            $ref: '#/components/schemas/NodeImage'
+          description: Image used for each service, by service name.
+        warnings:
+          type: array
+          items:
+            type: string
+          description: Notices, such as the use of a cached image.
     DeploymentReport:
       description: DeploymentReport is the observed state of one deployment.
       type: object
@@ -2509,13 +2678,17 @@ components:
           type: string
         state:
           $ref: '#/components/schemas/DeploymentState'
-          description: One of running, stopped, failed or removed.
+          description: One of running, degraded, stopped, removed, unknown (the runtime
+            is unavailable), starting (the message describes the progress of a deploy)
+            or failed (the deploy did not succeed).
         message:
           type: string
           maxLength: 4096
           description: Human-readable explanation of the state.
-        instance:
-          $ref: '#/components/schemas/RunningInstance'
+        instances:
+          type: array
+          items:
+            $ref: '#/components/schemas/Instance'
           description: Instance details, at most 64 KiB. If omitted, the previous
             details are retained.
     DeploymentState:
@@ -2524,22 +2697,58 @@ components:
 
         * `waiting`: The deploy command has not been acked.
         * `starting`: The deploy command was acked and has no result yet.
-        * `running`: The deploy succeeded, or the agent reports the instance as running.
-        * `stopped`: The instance is stopped and can be restarted.
-        * `failed`: The command failed, was rejected, expired or was canceled; the instance failed; or the node left the cluster.
+        * `running`: Every instance is ready, completed or stopped on request.
+        * `degraded`: The deploy succeeded, but at least one instance is now unhealthy or down.
+        * `stopped`: An operator stopped every service.
+        * `failed`: The command failed, was rejected, expired or was canceled, or the node left the cluster.
         * `replaced`: A newer revision replaced this one.
-        * `removed`: The instance was removed from the node.
+        * `removed`: The app was removed from the node.
         * `unknown`: The state cannot be determined, for example because the command was lost or the node was revoked.
       type: string
       enum:
         - waiting
         - starting
         - running
+        - degraded
         - stopped
         - failed
         - replaced
         - removed
         - unknown
+    Device:
+      description: Device exposes a host device to a container.
+      type: object
+      required:
+        - source
+      properties:
+        source:
+          type: string
+        target:
+          type: string
+        permissions:
+          type: string
+          description: 'Any of r, w and m. Default: rwm.'
+    DeviceRequest:
+      description: DeviceRequest requests devices, such as GPUs, from a driver.
+      type: object
+      properties:
+        driver:
+          type: string
+        count:
+          type: integer
+          description: Number of devices, or -1 for all.
+        device_ids:
+          type: array
+          items:
+            type: string
+        capabilities:
+          type: array
+          items:
+            type: string
+        options:
+          type: object
+          additionalProperties:
+            type: string
     Diagnosis:
       description: Diagnosis is the result of a node's diagnostic checks. It is limited
         to 64 KiB of JSON.
@@ -2703,6 +2912,18 @@ components:
           format: date-time
           description: Time of the event (node clock). The stored event has the time
             of receipt.
+    FileSource:
+      description: FileSource is an uploaded file or directory. If every mount of
+        it is read-only, it belongs to the revision. Otherwise it persists on the
+        node, and each deploy merges the uploaded changes into it.
+      type: object
+      properties:
+        archive:
+          $ref: '#/components/schemas/Archive'
+          description: 'Contents of the directory. Default: an empty directory.'
+        single_file:
+          type: boolean
+          description: 'The source is a regular file: the only entry of the archive.'
     Finding:
       description: Finding is the result of one diagnostic check.
       type: object
@@ -2755,6 +2976,31 @@ components:
         state:
           $ref: '#/components/schemas/StateHealth'
           description: health of the agent's state directory
+    HealthCheck:
+      description: HealthCheck is a command that the engine runs in the container.
+        Omitted fields are inherited from the image.
+      type: object
+      properties:
+        test:
+          type: array
+          items:
+            type: string
+          description: CMD or CMD-SHELL followed by the command, or NONE to disable
+            the check.
+        interval_ms:
+          type: integer
+          format: int64
+        timeout_ms:
+          type: integer
+          format: int64
+        start_period_ms:
+          type: integer
+          format: int64
+        start_interval_ms:
+          type: integer
+          format: int64
+        retries:
+          type: integer
     HeartbeatRequest:
       description: HeartbeatRequest is a node's periodic status report. An omitted
         field means unknown, not zero.
@@ -2908,6 +3154,76 @@ components:
           additionalProperties:
             type: string
           description: Versions of up to 8 available runtimes, by runtime name.
+    InlineFile:
+      description: InlineFile is the content of a Compose config or secret.
+      type: object
+      properties:
+        content:
+          type: string
+          contentEncoding: base64
+        keep_existing:
+          type: boolean
+          description: Use the content that the app already has under this key.
+    Instance:
+      description: 'Instance is one replica of a service: a container or a process.'
+      type: object
+      required:
+        - service
+        - replica
+        - runtime
+        - state
+      properties:
+        service:
+          type: string
+        replica:
+          type: integer
+          description: Replica number, starting at 1.
+        id:
+          type: string
+          description: ID assigned by the runtime. Omitted if the instance does not
+            exist.
+        name:
+          type: string
+          description: Name of the instance in the runtime.
+        runtime:
+          $ref: '#/components/schemas/Runtime'
+        state:
+          $ref: '#/components/schemas/InstanceState'
+        health:
+          $ref: '#/components/schemas/InstanceHealth'
+          description: Combined result of the health check and readiness probe, if
+            there are any.
+        message:
+          type: string
+          description: Why the instance is not ready.
+        ports:
+          type: array
+          items:
+            $ref: '#/components/schemas/Port'
+          description: Published ports, including those assigned automatically.
+        restarts:
+          type: integer
+          description: Number of automatic restarts.
+        started_at:
+          type: string
+          format: date-time
+        warnings:
+          type: array
+          items:
+            type: string
+          description: Notices, such as resource limits that are not enforced.
+    InstanceHealth:
+      description: |-
+        InstanceHealth is the result of an instance's checks.
+
+        * `starting`: no result yet
+        * `healthy`: all checks pass
+        * `unhealthy`: a check has failed repeatedly
+      type: string
+      enum:
+        - starting
+        - healthy
+        - unhealthy
     InstanceMetrics:
       description: InstanceMetrics is the resource usage of one instance.
       type: object
@@ -2916,6 +3232,12 @@ components:
       properties:
         deployment_id:
           type: string
+        service:
+          type: string
+          description: Service name.
+        replica:
+          type: integer
+          description: Replica number, starting at 1.
         name:
           type: string
           description: Name of the instance in the runtime. Truncated to 255 bytes.
@@ -2939,6 +3261,24 @@ components:
           type: string
           format: date-time
           description: Time of the most recent start.
+    InstanceState:
+      description: |-
+        InstanceState is the lifecycle state of an instance.
+
+        * `pending`: not yet created or started
+        * `running`: running, though not necessarily healthy
+        * `restarting`: crashed recently and is being restarted
+        * `stopped`: stopped by an operator
+        * `completed`: exited with code 0 and will not be restarted
+        * `failed`: cannot start, or crashed and will not be restarted
+      type: string
+      enum:
+        - pending
+        - running
+        - restarting
+        - stopped
+        - completed
+        - failed
     JoinRequest:
       description: JoinRequest describes the machine that is joining.
       type: object
@@ -3057,11 +3397,12 @@ components:
         status:
           $ref: '#/components/schemas/NodeStatus'
     LogLease:
-      description: LogLease requests the output of all instances of an app on a node.
+      description: LogLease requests the output of the instances of an app on a node.
       type: object
       required:
         - id
         - app_id
+        - app
         - follow
         - seq
         - expires_at
@@ -3070,6 +3411,14 @@ components:
           type: string
         app_id:
           type: string
+        app:
+          type: string
+          description: App name.
+        services:
+          type: array
+          items:
+            type: string
+          description: 'Service names. Default: all services.'
         follow:
           type: boolean
           description: Continue sending new lines as they are written.
@@ -3082,8 +3431,8 @@ components:
           additionalProperties:
             type: string
             format: date-time
-          description: Timestamp (node clock) of the last line received, by deployment
-            ID. Overrides since for those deployments.
+          description: Timestamp (node clock) of the last line received, by instance
+            ID. Overrides since for those instances.
         tail:
           type: integer
           description: 'Send only this many of each instance''s most recent lines.
@@ -3132,7 +3481,7 @@ components:
         at:
           type: string
           format: date-time
-          description: Timestamp (node clock). It identifies the line within its deployment,
+          description: Timestamp (node clock). It identifies the line within its instance,
             up to the clock's resolution.
         stream:
           type: string
@@ -3142,6 +3491,16 @@ components:
           maxLength: 2000
           description: Text without the line terminator. The agent truncates lines
             to 2000 bytes, ending in "…", and replaces invalid UTF-8.
+    Logging:
+      description: Logging selects a container's log driver.
+      type: object
+      properties:
+        driver:
+          type: string
+        options:
+          type: object
+          additionalProperties:
+            type: string
     Metrics:
       description: Metrics is a sample of the resource usage of a node and its instances.
         Values that could not be measured are omitted. Out-of-range values are dropped
@@ -3162,6 +3521,132 @@ components:
         omitted:
           type: integer
           description: Number of running instances that are not listed.
+    Mount:
+      description: Mount attaches storage to a container.
+      type: object
+      required:
+        - type
+        - target
+      properties:
+        type:
+          $ref: '#/components/schemas/MountType'
+        source:
+          type: string
+        target:
+          type: string
+          description: Absolute path in the container.
+        read_only:
+          type: boolean
+        no_copy:
+          type: boolean
+          description: Do not populate an empty volume from the image.
+        subpath:
+          type: string
+          description: Directory of the volume to mount. Requires Docker Engine 26.
+        create_host_path:
+          type: boolean
+          description: Create a missing bind source as a directory.
+        propagation:
+          type: string
+          description: Bind propagation, such as rslave.
+        selinux:
+          type: string
+          description: 'SELinux relabeling of a bind or file mount: z or Z.'
+        size_bytes:
+          type: integer
+          format: int64
+          description: Size limit of a tmpfs.
+        mode:
+          type: integer
+          description: 'Permission bits of a config or secret (default: 0444) or of
+            a tmpfs.'
+        uid:
+          type: integer
+          description: 'Owner of a config or secret. Default: the agent''s user.'
+        gid:
+          type: integer
+          description: 'Group of a config or secret. Default: the agent''s group.'
+    MountType:
+      description: |-
+        MountType is the kind of storage behind a Mount.
+
+        * `volume`: The source is a key of volumes, or empty for an anonymous volume.
+        * `file`: The source is a key of files or a path inside one.
+        * `config`: The source is a key of configs. Always read-only.
+        * `secret`: The source is a key of secret_files. Always read-only.
+        * `bind`: The source is an absolute path on the node. Requires host access.
+        * `tmpfs`: An in-memory file system, which has no source.
+      type: string
+      enum:
+        - volume
+        - file
+        - config
+        - secret
+        - bind
+        - tmpfs
+    NetworkAttachment:
+      description: NetworkAttachment configures a service on one network.
+      type: object
+      properties:
+        aliases:
+          type: array
+          items:
+            type: string
+          description: DNS names in addition to the service name.
+        ipv4_address:
+          type: string
+        ipv6_address:
+          type: string
+        mac_address:
+          type: string
+        priority:
+          type: integer
+          description: Networks with a higher priority are connected first.
+    NetworkSpec:
+      description: NetworkSpec declares a network. A name, a driver other than bridge,
+        driver options, subnets and external each require host access.
+      type: object
+      properties:
+        name:
+          type: string
+          description: 'Name in the engine. Default: derived from the app name and
+            the key.'
+        external:
+          type: boolean
+          description: The network must already exist. Beckon never creates or deletes
+            it.
+        driver:
+          type: string
+        driver_opts:
+          type: object
+          additionalProperties:
+            type: string
+        internal:
+          type: boolean
+          description: Block traffic to other networks.
+        attachable:
+          type: boolean
+        enable_ipv6:
+          type: boolean
+        subnets:
+          type: array
+          items:
+            $ref: '#/components/schemas/Subnet'
+        labels:
+          type: object
+          additionalProperties:
+            type: string
+    NodeImage:
+      description: NodeImage identifies the image that a node uses for a service.
+      type: object
+      properties:
+        id:
+          type: string
+          description: Image ID in the node's engine.
+        digest:
+          type: string
+          description: Manifest digest, as sha256:HEX. Omitted if the image is not
+            from a registry.
     NodeMetrics:
       description: NodeMetrics is the resource usage of a whole node.
       type: object
@@ -3209,9 +3694,38 @@ components:
         - rejected
         - superseded
         - unknown
+    Port:
+      description: Port publishes a port of an instance on the node.
+      type: object
+      required:
+        - target
+      properties:
+        target:
+          type: integer
+          minimum: 1
+          maximum: 65535
+          description: Port that the container listens on. A process must listen on
+            the address in its HOST and PORT environment variables instead.
+        published:
+          type: integer
+          minimum: 0
+          maximum: 65535
+          description: 'Port on the node. Default: a free port, retained across deploys.'
+        published_end:
+          type: integer
+          minimum: 0
+          maximum: 65535
+          description: If set, each replica gets a free port between published and
+            this one.
+        host_ip:
+          type: string
+          description: 'Node address to bind. Default: all interfaces.'
+        protocol:
+          type: string
+          description: 'Either tcp or udp. Default: tcp.'
     PostLogRequest:
-      description: PostLogRequest carries log lines from one deployment, or a note
-        about missing lines.
+      description: PostLogRequest carries log lines from one instance, or a note about
+        missing lines.
       type: object
       required:
         - seq
@@ -3221,10 +3735,16 @@ components:
           format: int64
           minimum: 1
           description: 'Batch number: one more than that of the previous batch.'
-        deployment_id:
+        instance_id:
           type: string
-          maxLength: 64
-          description: Deployment that wrote the lines. Required if there are any.
+          maxLength: 255
+          description: Instance that wrote the lines. Required if there are any.
+        service:
+          type: string
+          description: Service name.
+        replica:
+          type: integer
+          description: Replica number, starting at 1.
         lines:
           type: array
           items:
@@ -3265,6 +3785,52 @@ components:
         sha256:
           type: string
           description: Hex SHA-256 fingerprint of the certificate.
+    PullPolicy:
+      description: |-
+        PullPolicy determines when an image is fetched from its registry.
+
+        * `always`: Fail instead of falling back to a cached image.
+        * `missing`: Use the node's image if it has one with the tag.
+        * `never`: Never contact a registry.
+      type: string
+      enum:
+        - always
+        - missing
+        - never
+    Readiness:
+      description: Readiness is a probe that the agent runs from outside an instance,
+        during a deploy and periodically afterward.
+      type: object
+      properties:
+        http:
+          type: string
+          description: 'Path to GET. Statuses 200 to 399 pass. Default: open a TCP
+            connection.'
+        port:
+          type: integer
+          minimum: 0
+          maximum: 65535
+          description: 'Port in the instance. Default: the target of the first TCP
+            port.'
+        disable:
+          type: boolean
+          description: Run no probe, not even the default one.
+    RegistryCredential:
+      description: RegistryCredential authenticates pulls from an image registry.
+      type: object
+      required:
+        - host
+        - username
+        - password
+      properties:
+        host:
+          type: string
+          description: Host and optional port, as in image references. Docker Hub
+            is docker.io.
+        username:
+          type: string
+        password:
+          type: string
     Release:
       description: Release describes how the agent was installed.
       type: object
@@ -3287,8 +3853,10 @@ components:
           type: string
         deployment_id:
           type: string
-          description: 'Remove only this deployment''s instance. Default: all of the
-            app''s instances.'
+          description: Remove the app only if this is its current deployment.
+        volumes:
+          type: boolean
+          description: Also delete the volumes that the agent created for the app.
     RemoveResult:
       description: RemoveResult lists the deployments whose instances were removed.
       type: object
@@ -3299,6 +3867,22 @@ components:
           type: array
           items:
             type: string
+    RemoveVolumePayload:
+      description: RemoveVolumePayload is the payload of a remove_volume command.
+      type: object
+      required:
+        - app
+        - key
+      properties:
+        app:
+          type: string
+          description: App name.
+        key:
+          type: string
+          description: Key as in VolumeStatus.
+    RemoveVolumeResult:
+      description: RemoveVolumeResult is empty.
+      type: object
     RenewRequest:
       description: RenewRequest carries a node's newly generated public keys.
       type: object
@@ -3347,18 +3931,24 @@ components:
           items:
             $ref: '#/components/schemas/DeploymentReport'
           maxItems: 500
-          description: Instances listed in that response's active_deployments.
+          description: Deployments listed in that response's active_deployments.
         unexpected_deployments:
           type: array
           items:
             $ref: '#/components/schemas/UnexpectedDeployment'
           maxItems: 100
-          description: Instances not listed in active_deployments.
+          description: Deployments on the node that are not listed in active_deployments.
         events:
           type: array
           items:
             $ref: '#/components/schemas/EventReport'
           maxItems: 100
+        volumes:
+          type: array
+          items:
+            $ref: '#/components/schemas/VolumeStatus'
+          maxItems: 1000
+          description: All volumes on the node. If omitted, the previous list is retained.
     ReportResponse:
       description: ReportResponse is empty.
       type: object
@@ -3372,44 +3962,43 @@ components:
           minimum: 0
           maximum: 1024
           description: CPU limit in cores, such as 0.5. Zero means unlimited.
+        cpu_shares:
+          type: integer
+          format: int64
+          description: Relative CPU weight.
+        cpuset:
+          type: string
+          description: CPUs to run on, such as 0-2.
         mem_bytes:
           type: integer
           format: int64
           description: Memory limit in bytes, at least 6 MiB. Zero means unlimited.
-    ServicesPayload:
-      description: ServicesPayload is the payload of a restart command.
-      type: object
-      required:
-        - app_id
-        - app
-      properties:
-        app_id:
-          type: string
-        app:
-          type: string
+        mem_reservation_bytes:
+          type: integer
+          format: int64
+          description: Soft memory limit in bytes.
+        mem_swap_bytes:
+          type: integer
+          format: int64
+          description: Limit on memory plus swap in bytes, or -1 for unlimited swap.
+        pids:
+          type: integer
+          format: int64
+          description: 'Limit on processes and threads, or -1 for none. Default: 4096.'
     RestartPolicy:
       description: |-
         RestartPolicy determines whether an instance is restarted after it exits.
 
-        * `always`: Restart unless explicitly stopped.
-        * `on_failure`: Restart after a failure, up to five consecutive times.
-        * `never`: Do not restart.
+        * `no`: Do not restart.
+        * `always`: Restart after any exit.
+        * `unless-stopped`: Same as always: a service that an operator stopped is never restarted.
+        * `on-failure`: Restart after a nonzero exit code.
       type: string
       enum:
+        - no
         - always
-        - on_failure
-        - never
-    RestartResult:
-      description: RestartResult describes the restarted instance.
-      type: object
-      required:
-        - deployment_id
-        - instance
-      properties:
-        deployment_id:
-          type: string
-        instance:
-          $ref: '#/components/schemas/RunningInstance'
+        - unless-stopped
+        - on-failure
     ResultRequest:
       description: ResultRequest carries the result of a command.
       type: object
@@ -3453,42 +4042,6 @@ components:
                 - ""
           description: State of the command. Empty if the server does not know the
             command.
-    RunningInstance:
-      description: RunningInstance describes the container or process of a deployment.
-      type: object
-      required:
-        - id
-        - runtime
-      properties:
-        id:
-          type: string
-          description: ID assigned by the runtime, such as a container ID.
-        name:
-          type: string
-          description: Name of the instance in the runtime.
-        runtime:
-          $ref: '#/components/schemas/Runtime'
-        port:
-          type: integer
-          description: Port the instance listens on.
-        publish:
-          type: string
-          description: Node address at which the port is published, as IP:PORT.
-        image:
-          type: string
-          description: ID of the container image.
-        restarts:
-          type: integer
-          description: Number of automatic restarts since the instance was created.
-        started_at:
-          type: string
-          format: date-time
-        notes:
-          type: array
-          items:
-            type: string
-          description: Human-readable warnings, such as resource limits that are not
-            enforced.
     Runtime:
       description: |-
         Runtime identifies the driver that runs instances.
@@ -3618,6 +4171,135 @@ components:
           contentEncoding: base64
           description: JSON-encoded SecretSets, encrypted with the node's public key
             and bound to the enclosing Envelope.
+    Service:
+      description: Service is one image or process and its settings. Exactly one of
+        image and archive must be set. Defaults are those of Docker Compose unless
+        noted.
+      type: object
+      properties:
+        image:
+          type: string
+          maxLength: 255
+          description: Container image reference, such as registry/name:tag.
+        archive:
+          $ref: '#/components/schemas/Archive'
+          description: Uploaded archive to extract and run as a process.
+        platform:
+          type: string
+          description: 'Image platform, such as linux/amd64. Default: the node''s.'
+        pull_policy:
+          $ref: '#/components/schemas/PullPolicy'
+          description: 'Default: resolve the tag on each deploy, and fall back to
+            the node''s cached image if the registry cannot supply it.'
+        entrypoint:
+          type: array
+          items:
+            type: string
+          description: Overrides the image's entrypoint. An empty list clears it.
+        command:
+          type: array
+          items:
+            type: string
+          description: Overrides the image's command. Required with an archive.
+        env:
+          type: object
+          additionalProperties:
+            type: string
+          description: Environment variables.
+        secrets:
+          type: array
+          items:
+            type: string
+          description: Names of up to 20 secret sets to inject as environment variables.
+            Later sets override earlier ones, and all of them override env.
+        replicas:
+          type: integer
+          minimum: 0
+          maximum: 100
+          description: 'Instances per node. Default: 1.'
+        job:
+          type: boolean
+          description: Run to completion once per configuration. Implied if another
+            service depends on this one with service_completed_successfully.
+        depends_on:
+          type: object
+          additionalProperties:
+            $ref: '#/components/schemas/Dependency'
+          description: Services to wait for before starting, by name.
+        ports:
+          type: array
+          items:
+            $ref: '#/components/schemas/Port'
+        mounts:
+          type: array
+          items:
+            $ref: '#/components/schemas/Mount'
+        networks:
+          type: object
+          additionalProperties:
+            $ref: '#/components/schemas/NetworkAttachment'
+          description: 'Networks to join, by key. Default: the app''s `default` network.'
+        health_check:
+          $ref: '#/components/schemas/HealthCheck'
+          description: Overrides the image's health check.
+        readiness:
+          $ref: '#/components/schemas/Readiness'
+          description: 'Probe run by the agent. Default: when an instance with published
+            TCP ports starts, at least one of them must accept a connection.'
+        min_ready_s:
+          type: integer
+          minimum: 0
+          maximum: 240
+          description: 'Seconds that a new instance must stay up. Default: 3 if it
+            has no health check or probe, and otherwise 0.'
+        ready_timeout_s:
+          type: integer
+          minimum: 0
+          maximum: 3600
+          description: 'Seconds allowed for becoming ready or, for a job, completing.
+            Default: 900 for a job; otherwise 120, or as long as the health check
+            is `starting`.'
+        restart:
+          $ref: '#/components/schemas/RestartPolicy'
+          description: 'Default: no.'
+        max_restarts:
+          type: integer
+          minimum: 0
+          description: 'Restart limit for on-failure. Default: unlimited.'
+        update_order:
+          $ref: '#/components/schemas/UpdateOrder'
+          description: 'Default: stop-first.'
+        stop_signal:
+          type: string
+          description: 'Signal that requests a graceful stop. Default: the image''s,
+            or SIGTERM.'
+        stop_grace_period_s:
+          type: integer
+          minimum: 0
+          maximum: 1800
+          description: 'Seconds between the stop signal and SIGKILL. Default: 10.'
+        resources:
+          $ref: '#/components/schemas/Resources'
+        container:
+          $ref: '#/components/schemas/ContainerOptions'
+          description: Settings that are passed to the container engine.
+    ServicesPayload:
+      description: ServicesPayload is the payload of a start, stop or restart command.
+      type: object
+      required:
+        - app_id
+        - app
+      properties:
+        app_id:
+          type: string
+        app:
+          type: string
+          description: App name.
+        services:
+          type: array
+          items:
+            type: string
+          description: 'Service names. Default: all services, except completed jobs.'
     State:
       description: |-
         State is the lifecycle state of a command. New states may be added, so clients and the database schema must tolerate unknown values.
@@ -3658,27 +4340,24 @@ components:
         message:
           type: string
           description: the write error, if not writable
-    ServicesPayload:
-      description: ServicesPayload is the payload of a stop command.
+    Subnet:
+      description: Subnet is an address pool of a network.
       type: object
       required:
-        - app_id
-        - app
+        - cidr
       properties:
-        app_id:
+        cidr:
           type: string
-        app:
+        gateway:
           type: string
-    StopResult:
-      description: StopResult lists the deployments whose instances are stopped.
-      type: object
-      required:
-        - deployment_ids
-      properties:
-        deployment_ids:
-          type: array
-          items:
+        ip_range:
+          type: string
+          description: Range from which to allocate container addresses, in CIDR notation.
+        aux_addresses:
+          type: object
+          additionalProperties:
             type: string
+          description: Reserved addresses, by host name.
     Trace:
       description: Trace is a W3C Trace Context. It is unsigned because it does not
         affect what a node does.
@@ -3753,8 +4432,21 @@ components:
         server_time:
           type: string
           format: date-time
+    Ulimit:
+      description: Ulimit is a process resource limit. The value -1 means unlimited.
+      type: object
+      required:
+        - soft
+        - hard
+      properties:
+        soft:
+          type: integer
+          format: int64
+        hard:
+          type: integer
+          format: int64
     UnexpectedDeployment:
-      description: UnexpectedDeployment describes an instance that exists on a node
+      description: UnexpectedDeployment describes a deployment that exists on a node
         but is not in the server's active_deployments. It includes everything needed
         to adopt it. See PROTOCOL.md, "Orphans".
       type: object
@@ -3769,13 +4461,17 @@ components:
           type: string
         state:
           $ref: '#/components/schemas/DeploymentState'
-          description: One of running, stopped, failed or removed.
+          description: One of running, degraded, stopped, removed, unknown (the runtime
+            is unavailable), starting (the message describes the progress of a deploy)
+            or failed (the deploy did not succeed).
         message:
           type: string
           maxLength: 4096
           description: Human-readable explanation of the state.
-        instance:
-          $ref: '#/components/schemas/RunningInstance'
+        instances:
+          type: array
+          items:
+            $ref: '#/components/schemas/Instance'
           description: Instance details, at most 64 KiB. If omitted, the previous
             details are retained.
         app_id:
@@ -3788,7 +4484,73 @@ components:
           format: int64
           minimum: 1
           maximum: 1000000000
-        spec:
-          $ref: '#/components/schemas/AppSpec'
-          description: Deployed spec, without secret values, at most 256 KiB. Omitted
-            if unknown.
+        images:
+          type: object
+          additionalProperties:
+            $ref: '#/components/schemas/NodeImage'
+          description: Image used for each service, by service name.
+        recovery_data:
+          type: string
+          contentEncoding: base64
+          description: The recovery_data of the deploy command. Omitted if the agent
+            has lost it.
+    UpdateOrder:
+      description: |-
+        UpdateOrder determines whether old and new instances of a service overlap.
+
+        * `stop-first`: Stop the old instance before starting the new one.
+        * `start-first`: Stop the old instance once the new one is ready.
+      type: string
+      enum:
+        - stop-first
+        - start-first
+    VolumeSpec:
+      description: VolumeSpec declares a named volume. A name, a driver other than
+        local, driver options and external each require host access.
+      type: object
+      properties:
+        name:
+          type: string
+          description: 'Name in the engine. Default: derived from the app name and
+            the key.'
+        external:
+          type: boolean
+          description: The volume must already exist. Beckon never creates or deletes
+            it.
+        driver:
+          type: string
+        driver_opts:
+          type: object
+          additionalProperties:
+            type: string
+        labels:
+          type: object
+          additionalProperties:
+            type: string
+    VolumeStatus:
+      description: VolumeStatus describes persistent app data on a node.
+      type: object
+      required:
+        - app
+        - key
+        - location
+        - in_use
+      properties:
+        app:
+          type: string
+          description: App name. The app may have been removed.
+        key:
+          type: string
+          description: 'Unique within the app: the key of a named volume, SERVICE.REPLICA:/TARGET
+            for an anonymous one, ./PATH for a writable file mount, or `process:data`
+            for the data directory of a process app.'
+        location:
+          type: string
+          description: Volume name in the engine, or path on the node.
+        size_bytes:
+          type: integer
+          format: int64
+          description: Omitted if not measured.
+        in_use:
+          type: boolean
+          description: Whether a deployed service, running or not, mounts the volume.

@@ -102,6 +102,8 @@ paths:
           $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -141,6 +143,8 @@ paths:
                 type: string
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -176,6 +180,8 @@ paths:
           $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -382,6 +388,8 @@ paths:
           $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -475,6 +483,8 @@ paths:
           $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -515,6 +525,8 @@ paths:
           $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "500":
@@ -559,6 +571,8 @@ paths:
           $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "500":
@@ -856,6 +870,8 @@ paths:
           $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -929,6 +945,7 @@ paths:
       security:
         - operatorToken:
             - deploy
+      x-app-limited-tokens: true
       parameters:
         - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
         - $ref: '#/components/parameters/WriteOptions.Wait'
@@ -983,7 +1000,7 @@ paths:
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: '#/components/responses/Problem403.insufficient_scope'
+          $ref: '#/components/responses/Problem403.insufficient_scope.secret_not_allowed'
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
@@ -1008,6 +1025,7 @@ paths:
       security:
         - operatorToken:
             - read
+      x-app-limited-tokens: true
       parameters:
         - name: app
           in: path
@@ -1017,8 +1035,7 @@ paths:
             type: string
       responses:
         "200":
-          description: 'OK: the desired state of an application: what to run and on
-            which nodes'
+          description: 'OK: a set of services and the nodes that run them'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -1034,6 +1051,8 @@ paths:
           $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "500":
@@ -1049,11 +1068,12 @@ paths:
       summary: Removes an app and its instances
       description: DeleteApp removes an app and its instances. It queues a remove
         command for each active node that may have an instance, and deletes the app
-        once the last instance is gone. It returns 200 if all commands have finished
-        and 202 otherwise.
+        once the last instance is gone. Volumes are retained by default. It returns
+        200 if all commands have finished and 202 otherwise.
       security:
         - operatorToken:
             - deploy
+      x-app-limited-tokens: true
       parameters:
         - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
         - $ref: '#/components/parameters/WriteOptions.Wait'
@@ -1063,6 +1083,11 @@ paths:
           required: true
           schema:
             type: string
+        - name: volumes
+          in: query
+          description: Also delete the app's volumes and their data.
+          schema:
+            type: boolean
       responses:
         "200":
           description: 'OK: the list of commands queued by an app operation, one per
@@ -1109,7 +1134,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.tier_too_low'
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.tier_too_low'
         "422":
           $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
@@ -1127,6 +1152,7 @@ paths:
       security:
         - operatorToken:
             - read
+      x-app-limited-tokens: true
       parameters:
         - $ref: '#/components/parameters/PageRequest.Limit'
         - $ref: '#/components/parameters/PageRequest.After'
@@ -1148,6 +1174,8 @@ paths:
           $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -1165,6 +1193,7 @@ paths:
       security:
         - operatorToken:
             - operate
+      x-app-limited-tokens: true
       parameters:
         - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
         - $ref: '#/components/parameters/WriteOptions.Wait'
@@ -1225,7 +1254,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.tier_too_low'
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.tier_too_low'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -1244,12 +1273,13 @@ paths:
       tags:
         - apps
       summary: Stops an app's instances without removing them
-      description: StopApp stops an app's instances without removing them. RestartApp
+      description: StopApp stops an app's instances without removing them. StartApp
         starts them again. It returns 200 if all stop commands have finished and 202
         otherwise.
       security:
         - operatorToken:
             - operate
+      x-app-limited-tokens: true
       parameters:
         - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
         - $ref: '#/components/parameters/WriteOptions.Wait'
@@ -1310,7 +1340,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.tier_too_low'
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.tier_too_low'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -1336,12 +1366,13 @@ paths:
       security:
         - operatorToken:
             - deploy
+      x-app-limited-tokens: true
       parameters:
         - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
         - $ref: '#/components/parameters/WriteOptions.Wait'
         - name: app
           in: path
-          description: App ID or name.
+          description: App name, or the ID of an existing app.
           required: true
           schema:
             type: string
@@ -1349,7 +1380,7 @@ paths:
         content:
           application/json:
             schema:
-              $ref: '#/components/schemas/ChangeAppRequest'
+              $ref: '#/components/schemas/DeployAppRequest'
       responses:
         "200":
           description: 'OK: the new revision and its deployments, one per node'
@@ -1408,11 +1439,11 @@ paths:
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: '#/components/responses/Problem403.insufficient_scope'
+          $ref: '#/components/responses/Problem403.insufficient_scope.secret_not_allowed'
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.conflict.file_missing.idempotency_key_in_use.no_node_matches.node_inactive.secret_missing.tier_too_low'
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_node_matches.node_inactive.secret_missing.tier_too_low'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -1430,14 +1461,17 @@ paths:
       operationId: RollbackApp
       tags:
         - apps
-      summary: Redeploys the spec of an earlier revision
-      description: RollbackApp redeploys the spec of an earlier revision. That spec
+      summary: Redeploys an earlier revision with its exact images, files and secret
+        versions
+      description: RollbackApp redeploys an earlier revision with its exact images,
+        files and secret versions. Volume data is not restored. The revision's spec
         replaces the app's and is deployed as a new revision with the current placement,
         so a second rollback undoes the first. Statuses are the same as for DeployApp.
         It fails with no_earlier_revision if the revision never ran.
       security:
         - operatorToken:
             - deploy
+      x-app-limited-tokens: true
       parameters:
         - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
         - $ref: '#/components/parameters/WriteOptions.Wait'
@@ -1510,11 +1544,11 @@ paths:
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: '#/components/responses/Problem403.insufficient_scope'
+          $ref: '#/components/responses/Problem403.insufficient_scope.secret_not_allowed'
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.conflict.file_missing.idempotency_key_in_use.no_earlier_revision.no_node_matches.node_inactive.secret_missing.tier_too_low'
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_earlier_revision.no_node_matches.node_inactive.secret_missing.tier_too_low'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -1542,6 +1576,7 @@ paths:
       security:
         - operatorToken:
             - read
+      x-app-limited-tokens: true
       parameters:
         - name: app
           in: path
@@ -1552,6 +1587,11 @@ paths:
         - name: node
           in: query
           description: 'ID or name of an active node. Default: all of the app''s nodes.'
+          schema:
+            type: string
+        - name: service
+          in: query
+          description: 'Comma-separated service names. Default: all services.'
           schema:
             type: string
         - name: tail
@@ -1568,13 +1608,13 @@ paths:
             format: date-time
         - name: after
           in: query
-          description: Resume after these comma-separated DEPLOYMENT@TIME positions.
-            The since and tail parameters apply only to deployments not listed.
+          description: Resume after these comma-separated INSTANCE@TIME positions.
+            The since and tail parameters apply only to instances not listed.
           schema:
             type: string
         - name: follow
           in: query
-          description: Continue streaming new lines, including from later deployments.
+          description: Continue streaming new lines, including from new instances.
           schema:
             type: boolean
         - name: Last-Event-ID
@@ -1606,10 +1646,703 @@ paths:
           $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
           $ref: '#/components/responses/Problem409.node_inactive'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/apps/{app}/start:
+    post:
+      operationId: StartApp
+      tags:
+        - apps
+      summary: Starts an app's instances that are not running
+      description: StartApp starts an app's instances that are not running. Statuses
+        are the same as for StopApp.
+      security:
+        - operatorToken:
+            - operate
+      x-app-limited-tokens: true
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: app
+          in: path
+          description: App ID or name.
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/ChangeAppRequest'
+      responses:
+        "200":
+          description: 'OK: the list of commands queued by an app operation, one per
+            node'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/AppCommands'
+        "202":
+          description: 'Accepted: the list of commands queued by an app operation,
+            one per node. The operation is still in progress'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/AppCommands'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.tier_too_low'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/apps/{app}/plan:
+    post:
+      operationId: PlanApp
+      tags:
+        - apps
+      summary: Previews a deploy or rollback without changing anything
+      description: PlanApp previews a deploy or rollback without changing anything.
+        It fails with the errors that the operation itself would return.
+      security:
+        - operatorToken:
+            - deploy
+      x-app-limited-tokens: true
+      parameters:
+        - name: app
+          in: path
+          description: App name, or the ID of an existing app.
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/PlanAppRequest'
+      responses:
+        "200":
+          description: 'OK: describes the effect of a deploy, relative to what the
+            nodes run now'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Plan'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope.secret_not_allowed'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.capability_missing.file_missing.no_earlier_revision.no_node_matches.node_inactive.secret_missing.tier_too_low'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.no_encryption_key.secrets_too_large'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/apps/{app}/diff:
+    get:
+      operationId: DiffApp
+      tags:
+        - apps
+      summary: Compares two revisions
+      description: DiffApp compares two revisions. Values are included only for tokens
+        that may export the app.
+      security:
+        - operatorToken:
+            - read
+      x-app-limited-tokens: true
+      parameters:
+        - name: app
+          in: path
+          description: App ID or name.
+          required: true
+          schema:
+            type: string
+        - name: from
+          in: query
+          description: 'Older revision. Default: the one before the newer revision.'
+          schema:
+            type: integer
+            format: int64
+        - name: to
+          in: query
+          description: 'Newer revision. Default: the latest.'
+          schema:
+            type: integer
+            format: int64
+      responses:
+        "200":
+          description: 'OK: the difference between two revisions'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/AppDiff'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/apps/{app}/export:
+    get:
+      operationId: ExportApp
+      tags:
+        - apps
+      summary: Returns an app with its values, in forms that DeployApp accepts
+      description: ExportApp returns an app with its values, in forms that DeployApp
+        accepts. The content of each Compose secret is replaced by keep_existing.
+      security:
+        - operatorToken:
+            - deploy
+      x-app-limited-tokens: true
+      parameters:
+        - name: app
+          in: path
+          description: App ID or name.
+          required: true
+          schema:
+            type: string
+        - name: revision
+          in: query
+          description: 'Default: the app''s current spec.'
+          schema:
+            type: integer
+            format: int64
+        - name: format
+          in: query
+          description: 'Either spec or compose. Default: spec.'
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: holds either a spec or a Compose document'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/AppExport'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/apps/{app}/env:
+    post:
+      operationId: UpdateAppEnv
+      tags:
+        - apps
+      summary: Changes environment variables of one service and deploys the result
+        as a new revision
+      description: UpdateAppEnv changes environment variables of one service and deploys
+        the result as a new revision. Images and secret versions stay pinned. Statuses
+        are the same as for DeployApp.
+      security:
+        - operatorToken:
+            - deploy
+      x-app-limited-tokens: true
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: app
+          in: path
+          description: App ID or name.
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/UpdateAppEnvRequest'
+      responses:
+        "200":
+          description: 'OK: the new revision and its deployments, one per node'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/DeployAppResponse'
+        "201":
+          description: 'Created: the new revision and its deployments, one per node'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/DeployAppResponse'
+        "202":
+          description: 'Accepted: the new revision and its deployments, one per node.
+            The operation is still in progress'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/DeployAppResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope.secret_not_allowed'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_node_matches.node_inactive.secret_missing.tier_too_low'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused.no_encryption_key.secrets_too_large'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/apps/{app}/revisions:
+    get:
+      operationId: ListRevisions
+      tags:
+        - apps
+      summary: Lists an app's retained revisions, newest first
+      security:
+        - operatorToken:
+            - read
+      x-app-limited-tokens: true
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+        - name: app
+          in: path
+          description: App ID or name.
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/RevisionPage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/volumes:
+    get:
+      operationId: ListVolumes
+      tags:
+        - volumes
+      summary: Lists volumes, including those of removed apps
+      security:
+        - operatorToken:
+            - read
+      x-app-limited-tokens: true
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+        - name: app
+          in: query
+          description: Filter by app name.
+          schema:
+            type: string
+        - name: node
+          in: query
+          description: Filter by node ID or name.
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/VolumePage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/volumes/{id}:
+    delete:
+      operationId: DeleteVolume
+      tags:
+        - volumes
+      summary: Queues a command that deletes a volume and its data
+      description: DeleteVolume queues a command that deletes a volume and its data.
+        It returns 200 if the command has finished and 202 otherwise.
+      security:
+        - operatorToken:
+            - deploy
+      x-app-limited-tokens: true
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: id
+          in: path
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: the list of commands queued by an app operation, one per
+            node'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/AppCommands'
+        "202":
+          description: 'Accepted: the list of commands queued by an app operation,
+            one per node. The operation is still in progress'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/AppCommands'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.node_inactive.tier_too_low.volume_in_use'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/registry-logins/{host}:
+    put:
+      operationId: PutRegistryLogin
+      tags:
+        - registry-logins
+      summary: Stores the credential for a registry
+      description: PutRegistryLogin stores the credential for a registry. Nodes receive
+        it, encrypted, with each deploy that uses the registry. It fails with invalid
+        if the registry rejects the credential.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: host
+          in: path
+          description: Host and optional port.
+          required: true
+          schema:
+            type: string
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/PutRegistryLoginRequest'
+      responses:
+        "200":
+          description: 'OK: a stored registry credential, without its password'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/RegistryLogin'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    delete:
+      operationId: DeleteRegistryLogin
+      tags:
+        - registry-logins
+      summary: Deletes the credential for a registry
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: host
+          in: path
+          description: Host and optional port.
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: a stored registry credential, without its password'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/RegistryLogin'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/registry-logins:
+    get:
+      operationId: ListRegistryLogins
+      tags:
+        - registry-logins
+      summary: Lists registry logins, sorted by host
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/RegistryLoginPage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -1625,11 +2358,12 @@ paths:
       description: PutFile uploads a tar or tar.gz archive. The body must be non-empty
         and at most 1 GiB; Content-Encoding and Content-Range are rejected. It returns
         201 for new content. For known content it returns 200 with the existing file,
-        repairing it if it was corrupt. An interrupted upload is discarded and must
-        be restarted.
+        repairing it if it was corrupt. A corrupt encrypted file is instead replaced
+        by a new file. An interrupted upload is discarded and must be restarted.
       security:
         - operatorToken:
             - deploy
+      x-app-limited-tokens: true
       parameters:
         - name: Content-Digest
           in: header
@@ -1637,6 +2371,12 @@ paths:
             A mismatch fails with invalid. Other algorithms are ignored.'
           schema:
             type: string
+        - name: encrypt
+          in: query
+          description: Encrypt the file at rest and on its way to nodes. Required
+            for file mounts.
+          schema:
+            type: boolean
       requestBody:
         required: true
         content:
@@ -1712,6 +2452,8 @@ paths:
           $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -1887,6 +2629,8 @@ paths:
           $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "500":
@@ -1984,6 +2728,8 @@ paths:
           $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -1995,10 +2741,11 @@ paths:
       operationId: RekeySecrets
       tags:
         - secret-key
-      summary: Re-encrypts all secret values with a new key
-      description: RekeySecrets re-encrypts all secret values with a new key. The
-        key is stored outside the database. An interrupted rekey resumes when the
-        server next starts.
+      summary: Re-encrypts all secret values, app specs, file keys and registry passwords
+        with a new key
+      description: RekeySecrets re-encrypts all secret values, app specs, file keys
+        and registry passwords with a new key. The key is stored outside the database.
+        An interrupted rekey resumes when the server next starts.
       security:
         - operatorToken:
             - admin
@@ -2151,6 +2898,8 @@ paths:
           $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -2254,6 +3003,8 @@ paths:
           $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -2269,6 +3020,7 @@ paths:
       security:
         - operatorToken:
             - read
+      x-app-limited-tokens: true
       parameters:
         - $ref: '#/components/parameters/PageRequest.Limit'
         - $ref: '#/components/parameters/PageRequest.After'
@@ -2304,6 +3056,8 @@ paths:
           $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -2319,6 +3073,7 @@ paths:
       security:
         - operatorToken:
             - read
+      x-app-limited-tokens: true
       parameters:
         - name: id
           in: path
@@ -2343,6 +3098,8 @@ paths:
           $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "500":
@@ -2391,6 +3148,8 @@ paths:
           $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -2402,12 +3161,13 @@ paths:
       operationId: AdoptOrphan
       tags:
         - orphans
-      summary: Turns an orphan into a deployment without restarting it
-      description: AdoptOrphan turns an orphan into a deployment without restarting
-        it. If its app does not exist, it is created from the orphan's spec and node.
-        Review the spec first, because a later rollback can deploy it to all of the
-        app's nodes. It fails with name_taken if another app has the name, and with
-        spec_unknown if the orphan has no spec.
+      summary: Turns an orphan into a deployment of the app with the same name, without
+        restarting it
+      description: AdoptOrphan turns an orphan into a deployment of the app with the
+        same name, without restarting it. If there is no such app, it is created from
+        the orphan's spec and node. Review the spec first, because a later rollback
+        can deploy it to all of the app's nodes. It fails with spec_unknown if the
+        orphan has no spec.
       security:
         - operatorToken:
             - deploy
@@ -2543,10 +3303,10 @@ paths:
       tags:
         - commands
       summary: Queues a command for an active node
-      description: 'SendCommand queues a command for an active node. It returns 201.
-        With "Prefer: wait=N", it returns 200 once the command has finished, or 202
-        after N seconds. The traceparent and tracestate headers are propagated to
-        the node.'
+      description: |-
+        SendCommand queues a command for an active node. A deploy command requires the admin scope, and its spec is redacted in responses.
+
+        It returns 201. With "Prefer: wait=N", it returns 200 once the command has finished, or 202 after N seconds. The traceparent and tracestate headers are propagated to the node.
       security:
         - operatorToken:
             - deploy
@@ -2625,7 +3385,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.node_inactive.tier_too_low'
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.node_inactive.tier_too_low'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -2646,6 +3406,7 @@ paths:
       security:
         - operatorToken:
             - read
+      x-app-limited-tokens: true
       parameters:
         - $ref: '#/components/parameters/PageRequest.Limit'
         - $ref: '#/components/parameters/PageRequest.After'
@@ -2686,6 +3447,8 @@ paths:
           $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "500":
@@ -2703,10 +3466,17 @@ paths:
       security:
         - operatorToken:
             - read
+      x-app-limited-tokens: true
       parameters:
         - name: id
           in: path
           required: true
+          schema:
+            type: string
+        - name: Prefer
+          in: header
+          description: 'Seconds to wait for the command to finish, in the form wait=30
+            (RFC 7240). Values above 60 are treated as 60. Default: do not wait.'
           schema:
             type: string
       responses:
@@ -2727,6 +3497,8 @@ paths:
           $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "500":
@@ -2747,6 +3519,7 @@ paths:
       security:
         - operatorToken:
             - operate
+      x-app-limited-tokens: true
       parameters:
         - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
         - $ref: '#/components/parameters/WriteOptions.Wait'
@@ -2813,6 +3586,7 @@ paths:
       security:
         - operatorToken:
             - operate
+      x-app-limited-tokens: true
       parameters:
         - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
         - $ref: '#/components/parameters/WriteOptions.Wait'
@@ -2995,6 +3769,8 @@ paths:
           $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -3035,6 +3811,8 @@ paths:
           $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "500":
@@ -3183,6 +3961,7 @@ paths:
       security:
         - operatorToken:
             - read
+      x-app-limited-tokens: true
       parameters:
         - $ref: '#/components/parameters/PageRequest.Limit'
         - $ref: '#/components/parameters/PageRequest.After'
@@ -3241,6 +4020,8 @@ paths:
           $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -3666,6 +4447,29 @@ components:
                   code:
                     enum:
                       - insufficient_scope
+    Problem403.insufficient_scope.secret_not_allowed:
+      description: |-
+        Forbidden
+
+        * `insufficient_scope`: The operator token's scope does not allow this request; the detail gives the required and actual scopes.
+        * `secret_not_allowed`: The app may not use the secret set. Add the app to the set's allowed apps.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - insufficient_scope
+                      - secret_not_allowed
     Problem404.not_found:
       description: |-
         Not Found
@@ -3766,6 +4570,198 @@ components:
                       - ca_rotation_incomplete
                       - conflict
                       - idempotency_key_in_use
+    ? Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_earlier_revision.no_node_matches.node_inactive.secret_missing.tier_too_low
+    : description: |-
+        Conflict
+
+        * `capability_missing`: The node's agent lacks a capability that the command requires. Upgrade the agent.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `file_missing`: The app's archive no longer exists. Upload it again and update the app.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `no_earlier_revision`: There is no matching revision that ran successfully, so the app cannot be rolled back.
+        * `no_node_matches`: No active node has all of the labels.
+        * `node_inactive`: The node is not active and cannot receive commands.
+        * `secret_missing`: The app refers to a secret set that does not exist. Create the set or remove it from the app.
+        * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - capability_missing
+                      - conflict
+                      - file_missing
+                      - idempotency_key_in_use
+                      - no_earlier_revision
+                      - no_node_matches
+                      - node_inactive
+                      - secret_missing
+                      - tier_too_low
+    ? Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_node_matches.node_inactive.secret_missing.tier_too_low
+    : description: |-
+        Conflict
+
+        * `capability_missing`: The node's agent lacks a capability that the command requires. Upgrade the agent.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `file_missing`: The app's archive no longer exists. Upload it again and update the app.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `no_node_matches`: No active node has all of the labels.
+        * `node_inactive`: The node is not active and cannot receive commands.
+        * `secret_missing`: The app refers to a secret set that does not exist. Create the set or remove it from the app.
+        * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - capability_missing
+                      - conflict
+                      - file_missing
+                      - idempotency_key_in_use
+                      - no_node_matches
+                      - node_inactive
+                      - secret_missing
+                      - tier_too_low
+    Problem409.capability_missing.conflict.idempotency_key_in_use.node_inactive.tier_too_low:
+      description: |-
+        Conflict
+
+        * `capability_missing`: The node's agent lacks a capability that the command requires. Upgrade the agent.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `node_inactive`: The node is not active and cannot receive commands.
+        * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - capability_missing
+                      - conflict
+                      - idempotency_key_in_use
+                      - node_inactive
+                      - tier_too_low
+    Problem409.capability_missing.conflict.idempotency_key_in_use.node_inactive.tier_too_low.volume_in_use:
+      description: |-
+        Conflict
+
+        * `capability_missing`: The node's agent lacks a capability that the command requires. Upgrade the agent.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `node_inactive`: The node is not active and cannot receive commands.
+        * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
+        * `volume_in_use`: A deployed service mounts the volume. Remove the mount or the app first.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - capability_missing
+                      - conflict
+                      - idempotency_key_in_use
+                      - node_inactive
+                      - tier_too_low
+                      - volume_in_use
+    Problem409.capability_missing.conflict.idempotency_key_in_use.tier_too_low:
+      description: |-
+        Conflict
+
+        * `capability_missing`: The node's agent lacks a capability that the command requires. Upgrade the agent.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - capability_missing
+                      - conflict
+                      - idempotency_key_in_use
+                      - tier_too_low
+    Problem409.capability_missing.file_missing.no_earlier_revision.no_node_matches.node_inactive.secret_missing.tier_too_low:
+      description: |-
+        Conflict
+
+        * `capability_missing`: The node's agent lacks a capability that the command requires. Upgrade the agent.
+        * `file_missing`: The app's archive no longer exists. Upload it again and update the app.
+        * `no_earlier_revision`: There is no matching revision that ran successfully, so the app cannot be rolled back.
+        * `no_node_matches`: No active node has all of the labels.
+        * `node_inactive`: The node is not active and cannot receive commands.
+        * `secret_missing`: The app refers to a secret set that does not exist. Create the set or remove it from the app.
+        * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - capability_missing
+                      - file_missing
+                      - no_earlier_revision
+                      - no_node_matches
+                      - node_inactive
+                      - secret_missing
+                      - tier_too_low
     Problem409.command_acked.conflict.idempotency_key_in_use:
       description: |-
         Conflict
@@ -3841,74 +4837,6 @@ components:
                       - conflict
                       - file_in_use
                       - idempotency_key_in_use
-    ? Problem409.conflict.file_missing.idempotency_key_in_use.no_earlier_revision.no_node_matches.node_inactive.secret_missing.tier_too_low
-    : description: |-
-        Conflict
-
-        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
-        * `file_missing`: The app's archive no longer exists. Upload it again and update the app.
-        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
-        * `no_earlier_revision`: There is no matching revision that ran successfully, so the app cannot be rolled back.
-        * `no_node_matches`: No active node has all of the labels.
-        * `node_inactive`: The node is not active and cannot receive commands.
-        * `secret_missing`: The app refers to a secret set that does not exist. Create the set or remove it from the app.
-        * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
-      headers:
-        X-Protocol-Min:
-          $ref: '#/components/headers/X-Protocol-Min'
-        X-Protocol-Max:
-          $ref: '#/components/headers/X-Protocol-Max'
-        X-Request-Id:
-          $ref: '#/components/headers/X-Request-Id'
-      content:
-        application/problem+json:
-          schema:
-            allOf:
-              - $ref: '#/components/schemas/Error'
-              - properties:
-                  code:
-                    enum:
-                      - conflict
-                      - file_missing
-                      - idempotency_key_in_use
-                      - no_earlier_revision
-                      - no_node_matches
-                      - node_inactive
-                      - secret_missing
-                      - tier_too_low
-    Problem409.conflict.file_missing.idempotency_key_in_use.no_node_matches.node_inactive.secret_missing.tier_too_low:
-      description: |-
-        Conflict
-
-        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
-        * `file_missing`: The app's archive no longer exists. Upload it again and update the app.
-        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
-        * `no_node_matches`: No active node has all of the labels.
-        * `node_inactive`: The node is not active and cannot receive commands.
-        * `secret_missing`: The app refers to a secret set that does not exist. Create the set or remove it from the app.
-        * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
-      headers:
-        X-Protocol-Min:
-          $ref: '#/components/headers/X-Protocol-Min'
-        X-Protocol-Max:
-          $ref: '#/components/headers/X-Protocol-Max'
-        X-Request-Id:
-          $ref: '#/components/headers/X-Request-Id'
-      content:
-        application/problem+json:
-          schema:
-            allOf:
-              - $ref: '#/components/schemas/Error'
-              - properties:
-                  code:
-                    enum:
-                      - conflict
-                      - file_missing
-                      - idempotency_key_in_use
-                      - no_node_matches
-                      - node_inactive
-                      - secret_missing
-                      - tier_too_low
     Problem409.conflict.idempotency_key_in_use:
       description: |-
         Conflict
@@ -4370,6 +5298,29 @@ components:
                     enum:
                       - idempotency_key_reused
                       - secrets_too_large
+    Problem422.no_encryption_key.secrets_too_large:
+      description: |-
+        Unprocessable Entity
+
+        * `no_encryption_key`: The node cannot receive secrets because it has no encryption key. Its agent must supply one when joining or renewing.
+        * `secrets_too_large`: The combined secret sets of a node or app would exceed the limit given in the detail. Nothing was changed.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - no_encryption_key
+                      - secrets_too_large
     Problem500.internal:
       description: |-
         Internal Server Error
@@ -4467,12 +5418,6 @@ components:
     AdoptOrphanRequest:
       description: AdoptOrphanRequest identifies the orphan to adopt.
       type: object
-      properties:
-        name:
-          type: string
-          maxLength: 40
-          description: 'Name for the app if it must be created. Default: the name
-            reported by the node.'
       additionalProperties: false
     AllowSignedRequest:
       description: AllowSignedRequest sets whether a node may use signed mode.
@@ -4486,8 +5431,7 @@ components:
             instead of mutual TLS.
       additionalProperties: false
     App:
-      description: 'App is the desired state of an application: what to run and on
-        which nodes.'
+      description: App is a set of services and the nodes that run them.
       type: object
       required:
         - id
@@ -4495,6 +5439,7 @@ components:
         - spec
         - placement
         - revision
+        - status
         - created_at
         - updated_at
       properties:
@@ -4504,12 +5449,19 @@ components:
           type: string
         spec:
           $ref: '#/components/schemas/AppSpec'
+          description: Redacted spec. ExportApp returns it with its values.
         placement:
           $ref: '#/components/schemas/Placement'
         revision:
           type: integer
           format: int64
           description: Latest deployed revision, or 0 if the app has never been deployed.
+        host_access:
+          type: boolean
+          description: Whether changing the app requires the admin scope because its
+            spec, or a revision that may still be running, has host access.
+        status:
+          $ref: '#/components/schemas/AppStatus'
         created_at:
           type: string
           format: date-time
@@ -4527,6 +5479,39 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/CommandStatus'
+    AppDiff:
+      description: AppDiff is the difference between two revisions.
+      type: object
+      required:
+        - from
+        - to
+        - changes
+      properties:
+        from:
+          type: integer
+          format: int64
+        to:
+          type: integer
+          format: int64
+        changes:
+          type: array
+          items:
+            $ref: '#/components/schemas/Change'
+    AppExport:
+      description: AppExport holds either a spec or a Compose document. It is a valid
+        request body for PutApp and DeployApp.
+      type: object
+      properties:
+        spec:
+          $ref: '#/components/schemas/AppSpec'
+        compose:
+          type: string
+        node:
+          type: string
+          description: Node ID or name.
+        labels:
+          $ref: '#/components/schemas/Labels'
+          description: Selects every active node that has all of these labels.
     AppLogLine:
       description: 'AppLogLine is a record in an app''s log stream: either a line
         or a note about missing lines.'
@@ -4535,13 +5520,19 @@ components:
         node:
           type: string
           description: Node name.
-        deployment_id:
+        instance_id:
           type: string
-          description: Deployment that wrote the line.
+          description: Instance that wrote the line.
+        service:
+          type: string
+          description: Service name.
+        replica:
+          type: integer
+          description: Replica number, starting at 1.
         at:
           type: string
           format: date-time
-          description: Timestamp (node clock). It identifies the line within its deployment,
+          description: Timestamp (node clock). It identifies the line within its instance,
             up to the clock's resolution.
         stream:
           type: string
@@ -4570,64 +5561,98 @@ components:
           description: Cursor to pass as the after parameter. Omitted on the last
             page.
     AppSpec:
-      description: AppSpec describes how to run an instance of an app. Exactly one
-        of image and archive must be set. Both the server and the agent validate it.
+      description: AppSpec describes the services of an app and the resources they
+        share. It is the typed form of a Compose file. Both the server and the agent
+        validate it. See PROTOCOL.md, "App spec".
       type: object
+      required:
+        - services
       properties:
-        image:
-          type: string
-          minLength: 1
-          maxLength: 255
-          description: Container image reference, such as registry/name:tag.
-        archive:
-          $ref: '#/components/schemas/Archive'
-          description: Uploaded archive to run as a process.
-        runtime:
-          $ref: '#/components/schemas/Runtime'
-          description: Inferred if omitted. Must be docker for an image and process
-            for an archive.
-        command:
-          type: array
-          items:
-            type: string
-          maxItems: 100
-          description: Executable and arguments. Overrides an image's default command;
-            required with an archive.
-        env:
+        services:
           type: object
           additionalProperties:
-            type: string
-          maxProperties: 200
-          description: Environment variables. They are visible to TLS-intercepting
-            proxies, so use secrets for sensitive values.
-        port:
+            $ref: '#/components/schemas/Service'
+          minProperties: 1
+          maxProperties: 50
+          description: Services by name. Either all run images or all run archives.
+        volumes:
+          type: object
+          additionalProperties:
+            $ref: '#/components/schemas/VolumeSpec'
+          description: Named volumes by key.
+        networks:
+          type: object
+          additionalProperties:
+            $ref: '#/components/schemas/NetworkSpec'
+          description: Networks by key. The network `default` exists without being
+            declared.
+        files:
+          type: object
+          additionalProperties:
+            $ref: '#/components/schemas/FileSource'
+          description: Sources of file mounts, by clean relative path, such as `conf/nginx.conf`
+            or `.`. No path may be inside another.
+        configs:
+          type: object
+          additionalProperties:
+            $ref: '#/components/schemas/InlineFile'
+          description: Compose configs by key.
+        secret_files:
+          type: object
+          additionalProperties:
+            $ref: '#/components/schemas/InlineFile'
+          description: Compose secrets by key. Their content is write-only.
+        redacted:
+          type: boolean
+          description: True if values were removed, leaving only the structure. A
+            redacted spec cannot be deployed.
+    AppState:
+      description: |-
+        AppState is the overall state of an app.
+
+        * `not_deployed`: no node has the app
+        * `deploying`: a deploy is in progress
+        * `running`: every instance is ready, completed or stopped on request
+        * `degraded`: some instances are not ready, or their node is offline
+        * `stopped`: an operator stopped the app
+        * `failed`: the deploy failed on every node, and no earlier revision runs
+        * `removing`: removal is in progress
+        * `unknown`: none of the app's nodes reports its state
+      type: string
+      enum:
+        - not_deployed
+        - deploying
+        - running
+        - degraded
+        - stopped
+        - failed
+        - removing
+        - unknown
+    AppStatus:
+      description: AppStatus summarizes an app's deployments.
+      type: object
+      required:
+        - state
+        - ready
+        - desired
+        - nodes
+      properties:
+        state:
+          $ref: '#/components/schemas/AppState'
+        ready:
           type: integer
-          minimum: 0
-          maximum: 65535
-          description: Port the instance listens on, or 0 for none. A process must
-            listen on the address given in its HOST and PORT environment variables.
-        publish:
+          description: Ready instances on online nodes.
+        desired:
+          type: integer
+          description: Expected instances on all nodes, excluding those that have
+            completed.
+        nodes:
+          type: integer
+          description: Number of nodes that have the app.
+        message:
           type: string
-          description: 'Node address at which to publish the port, as IP:PORT. Requires
-            port. Default: a free port on 127.0.0.1.'
-        resources:
-          $ref: '#/components/schemas/Resources'
-          description: 'CPU and memory limits. Default: unlimited.'
-        restart:
-          $ref: '#/components/schemas/RestartPolicy'
-          description: 'Restart policy. Default: always.'
-        min_ready_s:
-          type: integer
-          minimum: 0
-          maximum: 240
-          description: 'Seconds a new instance must run without exiting or restarting
-            for the deployment to succeed. Default (also for 0): 10.'
-        secrets:
-          type: array
-          items:
-            type: string
-          description: Names of up to 20 secret sets to inject as environment variables.
-            Later sets override earlier ones, and all of them override env.
+          description: The most important problem, such as an unhealthy service or
+            a failed deploy.
     ApproveNodeRequest:
       description: ApproveNodeRequest carries a node's approval code.
       type: object
@@ -4642,9 +5667,8 @@ components:
             and dashes are ignored; O is read as 0, I and L as 1, and U as V.
       additionalProperties: false
     Archive:
-      description: Archive refers to an uploaded tar or tar.gz file that is extracted
-        into the working directory of a process. The operator supplies the file ID.
-        The server adds the hash and size, which reach the node in the signed command.
+      description: Archive refers to an uploaded tar or tar.gz file. The operator
+        supplies the file ID, and the server adds the hash and size.
       type: object
       required:
         - file_id
@@ -4654,7 +5678,7 @@ components:
           description: ID returned by the upload.
         sha256:
           type: string
-          description: SHA-256 of the uploaded file, in lowercase hex.
+          description: SHA-256 of the file as nodes download it, in lowercase hex.
         size_bytes:
           type: integer
           format: int64
@@ -4899,9 +5923,40 @@ components:
       description: CancelCommandRequest identifies the command to cancel.
       type: object
       additionalProperties: false
-    ChangeAppRequest:
-      description: ChangeAppRequest identifies the app to act on.
+    Change:
+      description: Change is one difference between two specs.
       type: object
+      required:
+        - path
+        - op
+      properties:
+        path:
+          type: string
+          description: Field path, such as services.web.env.LOG_LEVEL.
+        op:
+          type: string
+          description: One of add, remove or change.
+        old:
+          type: string
+          description: Previous value, formatted for display.
+        new:
+          type: string
+          description: New value, formatted for display.
+        redacted:
+          type: boolean
+          description: True if the values are omitted because they may be confidential.
+    ChangeAppRequest:
+      description: ChangeAppRequest selects the instances to start, stop or restart.
+      type: object
+      properties:
+        services:
+          type: array
+          items:
+            type: string
+          description: 'Service names. Default: all services, except completed jobs.'
+        node:
+          type: string
+          description: 'Node ID or name. Default: all of the app''s nodes.'
       additionalProperties: false
     ChangeBatchRequest:
       description: ChangeBatchRequest identifies the batch to act on.
@@ -4973,7 +6028,10 @@ components:
         - command_lost
         - no_encryption_key
         - secret_in_use
+        - volume_in_use
+        - capability_missing
         - secret_missing
+        - secret_not_allowed
         - secrets_too_large
     CommandStatus:
       description: CommandStatus is a command with its current state and result.
@@ -5152,6 +6210,133 @@ components:
           maxItems: 8
           description: HTTPS URLs of the agent listener in failover order, without
             a trailing slash.
+    ConflictPolicy:
+      description: |-
+        ConflictPolicy resolves a file in a writable mount that has changed both in the upload and on the node.
+
+        * `local`: overwrite the node's file with the upload
+        * `node`: keep the node's file
+      type: string
+      enum:
+        - local
+        - node
+    ContainerOptions:
+      description: ContainerOptions holds engine settings. Unless noted, each has
+        the meaning of the Compose key of the same name.
+      type: object
+      properties:
+        name:
+          type: string
+          description: The Compose key container_name.
+        hostname:
+          type: string
+        domainname:
+          type: string
+        user:
+          type: string
+        group_add:
+          type: array
+          items:
+            type: string
+        working_dir:
+          type: string
+        labels:
+          type: object
+          additionalProperties:
+            type: string
+        init:
+          type: boolean
+        read_only:
+          type: boolean
+        tty:
+          type: boolean
+        stdin_open:
+          type: boolean
+        tmpfs:
+          type: object
+          additionalProperties:
+            type: string
+          description: Mount options by container path.
+        shm_size_bytes:
+          type: integer
+          format: int64
+        ulimits:
+          type: object
+          additionalProperties:
+            $ref: '#/components/schemas/Ulimit'
+        sysctls:
+          type: object
+          additionalProperties:
+            type: string
+        oom_score_adj:
+          type: integer
+        logging:
+          $ref: '#/components/schemas/Logging'
+        expose:
+          type: array
+          items:
+            type: string
+          description: Ports or port ranges with an optional protocol, such as 53/udp.
+        dns:
+          type: array
+          items:
+            type: string
+        dns_search:
+          type: array
+          items:
+            type: string
+        dns_opt:
+          type: array
+          items:
+            type: string
+        extra_hosts:
+          type: array
+          items:
+            type: string
+          description: Entries of the form HOST:IP.
+        network_mode:
+          type: string
+          description: One of none, host, bridge, service:NAME or container:NAME.
+        pid:
+          type: string
+        ipc:
+          type: string
+        uts:
+          type: string
+        cgroup:
+          type: string
+        userns_mode:
+          type: string
+        privileged:
+          type: boolean
+        cap_add:
+          type: array
+          items:
+            type: string
+        cap_drop:
+          type: array
+          items:
+            type: string
+        security_opt:
+          type: array
+          items:
+            type: string
+        runtime:
+          type: string
+          description: OCI runtime, such as nvidia.
+        devices:
+          type: array
+          items:
+            $ref: '#/components/schemas/Device'
+        device_cgroup_rules:
+          type: array
+          items:
+            type: string
+        device_requests:
+          type: array
+          items:
+            $ref: '#/components/schemas/DeviceRequest'
+          description: The Compose keys gpus and deploy.resources.reservations.devices.
     CreateBatchRequest:
       description: CreateBatchRequest describes a command and the nodes to run it
         on.
@@ -5339,6 +6524,12 @@ components:
         scope:
           $ref: '#/components/schemas/Scope'
           description: One of read, operate, deploy or admin.
+        apps:
+          type: array
+          items:
+            type: string
+          description: 'Limits the token to the apps with these names. Not allowed
+            with the admin scope. Default: no limit.'
         expires_in_s:
           type: integer
           minimum: 1
@@ -5418,6 +6609,12 @@ components:
         created_at:
           type: string
           format: date-time
+        apps:
+          type: array
+          items:
+            type: string
+          description: Names of the apps that the token is limited to. Omitted if
+            there is no limit.
         expires_at:
           type: string
           format: date-time
@@ -5429,6 +6626,88 @@ components:
         token:
           type: string
           description: Bearer token (`bkn_op_…`). It cannot be retrieved later.
+    Dependency:
+      description: Dependency is a condition that another service must meet.
+      type: object
+      properties:
+        condition:
+          $ref: '#/components/schemas/DependencyCondition'
+          description: 'Default: service_started.'
+        restart:
+          type: boolean
+          description: Restart this service when the other one is replaced or restarted.
+    DependencyCondition:
+      description: |-
+        DependencyCondition is a condition of the Compose key depends_on.
+
+        * `service_started`: Every replica has started.
+        * `service_healthy`: Every replica passes its health check and readiness probe.
+        * `service_completed_successfully`: Every replica has exited with code 0.
+      type: string
+      enum:
+        - service_started
+        - service_healthy
+        - service_completed_successfully
+    DeployAppRequest:
+      description: DeployAppRequest describes a deploy. If it includes a spec or a
+        placement, the app is created or updated in the same transaction.
+      type: object
+      properties:
+        spec:
+          $ref: '#/components/schemas/AppSpec'
+        compose:
+          type: string
+          description: Self-contained Compose document. It cannot refer to local files.
+        variables:
+          type: object
+          additionalProperties:
+            type: string
+          description: Variables to interpolate into the Compose document.
+        image:
+          type: string
+          maxLength: 255
+        archive:
+          $ref: '#/components/schemas/Archive'
+        command:
+          type: array
+          items:
+            type: string
+        env:
+          type: object
+          additionalProperties:
+            type: string
+        port:
+          type: integer
+          minimum: 0
+          maximum: 65535
+          description: TCP port that the instance listens on, or 0 for none.
+        publish:
+          type: string
+          description: 'Node address at which to publish the port, as IP:PORT. Requires
+            port. Default: a free port on 127.0.0.1.'
+        resources:
+          $ref: '#/components/schemas/Resources'
+        restart:
+          $ref: '#/components/schemas/RestartPolicy'
+          description: 'Default: unless-stopped.'
+        min_ready_s:
+          type: integer
+          minimum: 0
+          maximum: 240
+        secrets:
+          type: array
+          items:
+            type: string
+        node:
+          type: string
+          description: Node ID or name.
+        labels:
+          $ref: '#/components/schemas/Labels'
+          description: Selects every active node that has all of these labels.
+        file_conflicts:
+          $ref: '#/components/schemas/ConflictPolicy'
+          description: 'Default: a conflict fails the deploy.'
+      additionalProperties: false
     DeployAppResponse:
       description: DeployAppResponse is the new revision and its deployments, one
         per node.
@@ -5444,6 +6723,15 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/Deployment'
+        restored_revision:
+          type: integer
+          format: int64
+          description: Revision that a rollback restored.
+        warnings:
+          type: array
+          items:
+            type: string
+          description: Ignored Compose keys and other notices.
     DeployPayload:
       description: DeployPayload is the payload of a deploy command.
       type: object
@@ -5452,6 +6740,7 @@ components:
         - app_id
         - app
         - revision
+        - spec
       properties:
         deployment_id:
           type: string
@@ -5463,68 +6752,51 @@ components:
         revision:
           type: integer
           format: int64
-        image:
+        spec:
+          $ref: '#/components/schemas/AppSpec'
+          description: Redacted spec if revision_sha256 is set, and otherwise the
+            complete spec.
+        revision_sha256:
           type: string
-          minLength: 1
-          maxLength: 255
-          description: Container image reference, such as registry/name:tag.
-        archive:
-          $ref: '#/components/schemas/Archive'
-          description: Uploaded archive to run as a process.
-        runtime:
-          $ref: '#/components/schemas/Runtime'
-          description: Inferred if omitted. Must be docker for an image and process
-            for an archive.
-        command:
-          type: array
-          items:
-            type: string
-          maxItems: 100
-          description: Executable and arguments. Overrides an image's default command;
-            required with an archive.
-        env:
+          description: SHA-256 of the revision field of CommandSecrets, in lowercase
+            hex.
+        host_access:
+          type: boolean
+          description: Whether the complete spec needs host access, and therefore
+            tier 3.
+        images:
           type: object
           additionalProperties:
-            type: string
-          maxProperties: 200
-          description: Environment variables. They are visible to TLS-intercepting
-            proxies, so use secrets for sensitive values.
-        port:
-          type: integer
-          minimum: 0
-          maximum: 65535
-          description: Port the instance listens on, or 0 for none. A process must
-            listen on the address given in its HOST and PORT environment variables.
-        publish:
-          type: string
-          description: 'Node address at which to publish the port, as IP:PORT. Requires
-            port. Default: a free port on 127.0.0.1.'
-        resources:
-          $ref: '#/components/schemas/Resources'
-          description: 'CPU and memory limits. Default: unlimited.'
-        restart:
-          $ref: '#/components/schemas/RestartPolicy'
-          description: 'Restart policy. Default: always.'
-        min_ready_s:
-          type: integer
-          minimum: 0
-          maximum: 240
-          description: 'Seconds a new instance must run without exiting or restarting
-            for the deployment to succeed. Default (also for 0): 10.'
-        secrets:
-          type: array
-          items:
-            type: string
-          description: Names of up to 20 secret sets to inject as environment variables.
-            Later sets override earlier ones, and all of them override env.
+            $ref: '#/components/schemas/NodeImage'
+          description: Resolved images, by service name. The node resolves the others
+            itself. If an entry has an ID, the node must use exactly that image.
+        exact_images:
+          type: boolean
+          description: Forbids falling back to a cached image for the services in
+            images.
+        file_conflicts:
+          $ref: '#/components/schemas/ConflictPolicy'
+          description: 'Default: a conflict fails the deploy.'
     DeployResult:
       description: DeployResult is the output of a successful deploy command.
       type: object
       required:
-        - instance
+        - instances
       properties:
-        instance:
-          $ref: '#/components/schemas/RunningInstance'
+        instances:
+          type: array
+          items:
+            $ref: '#/components/schemas/Instance'
+        images:
+          type: object
+          additionalProperties:
+            $ref: '#/components/schemas/NodeImage'
+          description: Image used for each service, by service name.
+        warnings:
+          type: array
+          items:
+            type: string
+          description: Notices, such as the use of a cached image.
     Deployment:
       description: Deployment is one revision of an app on one node.
       type: object
@@ -5535,7 +6807,6 @@ components:
         - node_id
         - node
         - revision
-        - spec
         - state
         - command_id
         - created_at
@@ -5556,9 +6827,6 @@ components:
         revision:
           type: integer
           format: int64
-        spec:
-          $ref: '#/components/schemas/AppSpec'
-          description: App spec at the time of the deploy.
         state:
           $ref: '#/components/schemas/DeploymentState'
         message:
@@ -5567,15 +6835,26 @@ components:
         command_id:
           type: string
           description: ID of the deploy command. Empty for an adopted orphan.
-        instance:
-          $ref: '#/components/schemas/RunningInstance'
+        instances:
+          type: array
+          items:
+            $ref: '#/components/schemas/Instance'
+        images:
+          type: object
+          additionalProperties:
+            $ref: '#/components/schemas/NodeImage'
+          description: Image that the node uses for each service, by service name.
+        warnings:
+          type: array
+          items:
+            type: string
+          description: Notices from the node, such as the use of a cached image.
         secrets:
           type: object
           additionalProperties:
             type: integer
             format: int64
-          description: Version of each secret set last delivered for this deployment,
-            by set name.
+          description: Version of each secret set, by set name.
         created_at:
           type: string
           format: date-time
@@ -5597,28 +6876,88 @@ components:
           type: string
           description: Cursor to pass as the after parameter. Omitted on the last
             page.
+    DeploymentReport:
+      description: DeploymentReport is the observed state of one deployment.
+      type: object
+      required:
+        - deployment_id
+        - state
+      properties:
+        deployment_id:
+          type: string
+        state:
+          $ref: '#/components/schemas/DeploymentState'
+          description: One of running, degraded, stopped, removed, unknown (the runtime
+            is unavailable), starting (the message describes the progress of a deploy)
+            or failed (the deploy did not succeed).
+        message:
+          type: string
+          maxLength: 4096
+          description: Human-readable explanation of the state.
+        instances:
+          type: array
+          items:
+            $ref: '#/components/schemas/Instance'
+          description: Instance details, at most 64 KiB. If omitted, the previous
+            details are retained.
     DeploymentState:
       description: |-
         DeploymentState is the lifecycle state of a deployment.
 
         * `waiting`: The deploy command has not been acked.
         * `starting`: The deploy command was acked and has no result yet.
-        * `running`: The deploy succeeded, or the agent reports the instance as running.
-        * `stopped`: The instance is stopped and can be restarted.
-        * `failed`: The command failed, was rejected, expired or was canceled; the instance failed; or the node left the cluster.
+        * `running`: Every instance is ready, completed or stopped on request.
+        * `degraded`: The deploy succeeded, but at least one instance is now unhealthy or down.
+        * `stopped`: An operator stopped every service.
+        * `failed`: The command failed, was rejected, expired or was canceled, or the node left the cluster.
         * `replaced`: A newer revision replaced this one.
-        * `removed`: The instance was removed from the node.
+        * `removed`: The app was removed from the node.
         * `unknown`: The state cannot be determined, for example because the command was lost or the node was revoked.
       type: string
       enum:
         - waiting
         - starting
         - running
+        - degraded
         - stopped
         - failed
         - replaced
         - removed
         - unknown
+    Device:
+      description: Device exposes a host device to a container.
+      type: object
+      required:
+        - source
+      properties:
+        source:
+          type: string
+        target:
+          type: string
+        permissions:
+          type: string
+          description: 'Any of r, w and m. Default: rwm.'
+    DeviceRequest:
+      description: DeviceRequest requests devices, such as GPUs, from a driver.
+      type: object
+      properties:
+        driver:
+          type: string
+        count:
+          type: integer
+          description: Number of devices, or -1 for all.
+        device_ids:
+          type: array
+          items:
+            type: string
+        capabilities:
+          type: array
+          items:
+            type: string
+        options:
+          type: object
+          additionalProperties:
+            type: string
     Diagnosis:
       description: Diagnosis is the result of a node's diagnostic checks. It is limited
         to 64 KiB of JSON.
@@ -5772,8 +7111,14 @@ components:
             Types reported by agents have the prefix `agent_`. New types may be added.
         node_id:
           type: string
+        node:
+          type: string
+          description: Node name.
         app_id:
           type: string
+        app:
+          type: string
+          description: App name.
         subject:
           type: string
           description: ID of the affected resource, such as a command or deployment.
@@ -5820,6 +7165,8 @@ components:
             - deployment_replaced
             - deployment_removed
             - deployment_unknown
+            - deployment_degraded
+            - volume_removed
             - orphan_found
             - orphan_removed
             - orphan_adopted
@@ -5830,6 +7177,9 @@ components:
             - access_granted
             - access_revoked
             - access_used
+            - file_replaced
+            - registry_login_stored
+            - registry_login_removed
             - batch_created
             - batch_node_skipped
             - batch_running
@@ -5884,6 +7234,10 @@ components:
         size_bytes:
           type: integer
           format: int64
+        encrypted:
+          type: boolean
+          description: Whether the file is stored and served encrypted with age. If
+            so, sha256 and size_bytes describe the ciphertext.
         created_at:
           type: string
           format: date-time
@@ -5902,6 +7256,18 @@ components:
           type: string
           description: Cursor to pass as the after parameter. Omitted on the last
             page.
+    FileSource:
+      description: FileSource is an uploaded file or directory. If every mount of
+        it is read-only, it belongs to the revision. Otherwise it persists on the
+        node, and each deploy merges the uploaded changes into it.
+      type: object
+      properties:
+        archive:
+          $ref: '#/components/schemas/Archive'
+          description: 'Contents of the directory. Default: an empty directory.'
+        single_file:
+          type: boolean
+          description: 'The source is a regular file: the only entry of the archive.'
     Finding:
       description: Finding is the result of one diagnostic check.
       type: object
@@ -6102,6 +7468,31 @@ components:
         state:
           $ref: '#/components/schemas/StateHealth'
           description: health of the agent's state directory
+    HealthCheck:
+      description: HealthCheck is a command that the engine runs in the container.
+        Omitted fields are inherited from the image.
+      type: object
+      properties:
+        test:
+          type: array
+          items:
+            type: string
+          description: CMD or CMD-SHELL followed by the command, or NONE to disable
+            the check.
+        interval_ms:
+          type: integer
+          format: int64
+        timeout_ms:
+          type: integer
+          format: int64
+        start_period_ms:
+          type: integer
+          format: int64
+        start_interval_ms:
+          type: integer
+          format: int64
+        retries:
+          type: integer
     HealthResponse:
       description: HealthResponse is the result of a successful health check.
       type: object
@@ -6144,6 +7535,76 @@ components:
           additionalProperties:
             type: string
           description: Versions of up to 8 available runtimes, by runtime name.
+    InlineFile:
+      description: InlineFile is the content of a Compose config or secret.
+      type: object
+      properties:
+        content:
+          type: string
+          contentEncoding: base64
+        keep_existing:
+          type: boolean
+          description: Use the content that the app already has under this key.
+    Instance:
+      description: 'Instance is one replica of a service: a container or a process.'
+      type: object
+      required:
+        - service
+        - replica
+        - runtime
+        - state
+      properties:
+        service:
+          type: string
+        replica:
+          type: integer
+          description: Replica number, starting at 1.
+        id:
+          type: string
+          description: ID assigned by the runtime. Omitted if the instance does not
+            exist.
+        name:
+          type: string
+          description: Name of the instance in the runtime.
+        runtime:
+          $ref: '#/components/schemas/Runtime'
+        state:
+          $ref: '#/components/schemas/InstanceState'
+        health:
+          $ref: '#/components/schemas/InstanceHealth'
+          description: Combined result of the health check and readiness probe, if
+            there are any.
+        message:
+          type: string
+          description: Why the instance is not ready.
+        ports:
+          type: array
+          items:
+            $ref: '#/components/schemas/Port'
+          description: Published ports, including those assigned automatically.
+        restarts:
+          type: integer
+          description: Number of automatic restarts.
+        started_at:
+          type: string
+          format: date-time
+        warnings:
+          type: array
+          items:
+            type: string
+          description: Notices, such as resource limits that are not enforced.
+    InstanceHealth:
+      description: |-
+        InstanceHealth is the result of an instance's checks.
+
+        * `starting`: no result yet
+        * `healthy`: all checks pass
+        * `unhealthy`: a check has failed repeatedly
+      type: string
+      enum:
+        - starting
+        - healthy
+        - unhealthy
     InstanceMetrics:
       description: InstanceMetrics is the resource usage of one instance.
       type: object
@@ -6152,6 +7613,12 @@ components:
       properties:
         deployment_id:
           type: string
+        service:
+          type: string
+          description: Service name.
+        replica:
+          type: integer
+          description: Replica number, starting at 1.
         name:
           type: string
           description: Name of the instance in the runtime. Truncated to 255 bytes.
@@ -6175,6 +7642,24 @@ components:
           type: string
           format: date-time
           description: Time of the most recent start.
+    InstanceState:
+      description: |-
+        InstanceState is the lifecycle state of an instance.
+
+        * `pending`: not yet created or started
+        * `running`: running, though not necessarily healthy
+        * `restarting`: crashed recently and is being restarted
+        * `stopped`: stopped by an operator
+        * `completed`: exited with code 0 and will not be restarted
+        * `failed`: cannot start, or crashed and will not be restarted
+      type: string
+      enum:
+        - pending
+        - running
+        - restarting
+        - stopped
+        - completed
+        - failed
     JoinToken:
       description: JoinToken is the metadata of a join token, without its secret.
       type: object
@@ -6247,6 +7732,131 @@ components:
         - info
         - warn
         - error
+    Logging:
+      description: Logging selects a container's log driver.
+      type: object
+      properties:
+        driver:
+          type: string
+        options:
+          type: object
+          additionalProperties:
+            type: string
+    Mount:
+      description: Mount attaches storage to a container.
+      type: object
+      required:
+        - type
+        - target
+      properties:
+        type:
+          $ref: '#/components/schemas/MountType'
+        source:
+          type: string
+        target:
+          type: string
+          description: Absolute path in the container.
+        read_only:
+          type: boolean
+        no_copy:
+          type: boolean
+          description: Do not populate an empty volume from the image.
+        subpath:
+          type: string
+          description: Directory of the volume to mount. Requires Docker Engine 26.
+        create_host_path:
+          type: boolean
+          description: Create a missing bind source as a directory.
+        propagation:
+          type: string
+          description: Bind propagation, such as rslave.
+        selinux:
+          type: string
+          description: 'SELinux relabeling of a bind or file mount: z or Z.'
+        size_bytes:
+          type: integer
+          format: int64
+          description: Size limit of a tmpfs.
+        mode:
+          type: integer
+          description: 'Permission bits of a config or secret (default: 0444) or of
+            a tmpfs.'
+        uid:
+          type: integer
+          description: 'Owner of a config or secret. Default: the agent''s user.'
+        gid:
+          type: integer
+          description: 'Group of a config or secret. Default: the agent''s group.'
+    MountType:
+      description: |-
+        MountType is the kind of storage behind a Mount.
+
+        * `volume`: The source is a key of volumes, or empty for an anonymous volume.
+        * `file`: The source is a key of files or a path inside one.
+        * `config`: The source is a key of configs. Always read-only.
+        * `secret`: The source is a key of secret_files. Always read-only.
+        * `bind`: The source is an absolute path on the node. Requires host access.
+        * `tmpfs`: An in-memory file system, which has no source.
+      type: string
+      enum:
+        - volume
+        - file
+        - config
+        - secret
+        - bind
+        - tmpfs
+    NetworkAttachment:
+      description: NetworkAttachment configures a service on one network.
+      type: object
+      properties:
+        aliases:
+          type: array
+          items:
+            type: string
+          description: DNS names in addition to the service name.
+        ipv4_address:
+          type: string
+        ipv6_address:
+          type: string
+        mac_address:
+          type: string
+        priority:
+          type: integer
+          description: Networks with a higher priority are connected first.
+    NetworkSpec:
+      description: NetworkSpec declares a network. A name, a driver other than bridge,
+        driver options, subnets and external each require host access.
+      type: object
+      properties:
+        name:
+          type: string
+          description: 'Name in the engine. Default: derived from the app name and
+            the key.'
+        external:
+          type: boolean
+          description: The network must already exist. Beckon never creates or deletes
+            it.
+        driver:
+          type: string
+        driver_opts:
+          type: object
+          additionalProperties:
+            type: string
+        internal:
+          type: boolean
+          description: Block traffic to other networks.
+        attachable:
+          type: boolean
+        enable_ipv6:
+          type: boolean
+        subnets:
+          type: array
+          items:
+            $ref: '#/components/schemas/Subnet'
+        labels:
+          type: object
+          additionalProperties:
+            type: string
     Node:
       description: Node is a machine that runs an agent. The server holds the agent's
         live status only in memory, so fields such as `protocol`, `hello`, `process`
@@ -6365,6 +7975,17 @@ components:
         duplicate_agent:
           $ref: '#/components/schemas/DuplicateAgent'
           description: Set while a second agent is using the node's identity.
+    NodeImage:
+      description: NodeImage identifies the image that a node uses for a service.
+      type: object
+      properties:
+        id:
+          type: string
+          description: Image ID in the node's engine.
+        digest:
+          type: string
+          description: Manifest digest, as sha256:HEX. Omitted if the image is not
+            from a registry.
     NodeMetrics:
       description: NodeMetrics is the resource usage of a whole node.
       type: object
@@ -6500,6 +8121,12 @@ components:
         created_at:
           type: string
           format: date-time
+        apps:
+          type: array
+          items:
+            type: string
+          description: Names of the apps that the token is limited to. Omitted if
+            there is no limit.
         expires_at:
           type: string
           format: date-time
@@ -6531,9 +8158,9 @@ components:
         - expired
         - revoked
     Orphan:
-      description: Orphan is an instance with no matching deployment on the server,
-        for example after a restore from an older backup. Apart from the node and
-        found_at, its fields are reported by the node and are not verified.
+      description: Orphan is a deployment on a node that the server has no record
+        of, for example after a restore from an older backup. Apart from the node,
+        spec and found_at, its fields are reported by the node and are not verified.
       type: object
       required:
         - id
@@ -6547,7 +8174,7 @@ components:
       properties:
         id:
           type: string
-          description: Deployment ID of the instance.
+          description: Deployment ID.
         app_id:
           type: string
         app:
@@ -6563,16 +8190,18 @@ components:
           format: int64
         spec:
           $ref: '#/components/schemas/AppSpec'
-          description: Deployed spec, without secret values. If it is omitted, the
+          description: Redacted spec, from the recovery data. If it is omitted, the
             orphan cannot be adopted.
         state:
           $ref: '#/components/schemas/DeploymentState'
-          description: One of running, stopped or failed.
+          description: One of running, degraded, stopped or unknown.
         message:
           type: string
           description: Human-readable explanation of the state.
-        instance:
-          $ref: '#/components/schemas/RunningInstance'
+        instances:
+          type: array
+          items:
+            $ref: '#/components/schemas/Instance'
         found_at:
           type: string
           format: date-time
@@ -6631,8 +8260,8 @@ components:
           description: Expiry time of the node's certificate. Seven days later the
             node can no longer renew and stops blocking the rotation.
     Placement:
-      description: Placement selects the nodes that run an app. Exactly one of node
-        and labels must be set. It is evaluated on each deploy.
+      description: Placement selects the nodes that run an app. At most one of node
+        and labels may be set. It is evaluated on each deploy.
       type: object
       properties:
         node:
@@ -6641,6 +8270,134 @@ components:
         labels:
           $ref: '#/components/schemas/Labels'
           description: Selects every active node that has all of these labels.
+    Plan:
+      description: Plan describes the effect of a deploy, relative to what the nodes
+        run now. It contains no confidential values, so it is safe to print in CI
+        logs.
+      type: object
+      required:
+        - nodes
+        - node_count
+        - services
+      properties:
+        nodes:
+          type: array
+          items:
+            type: string
+          description: Names of up to 200 selected nodes.
+        node_count:
+          type: integer
+        restored_revision:
+          type: integer
+          format: int64
+          description: Revision that a rollback would restore.
+        services:
+          type: array
+          items:
+            $ref: '#/components/schemas/ServicePlan'
+        changes:
+          type: array
+          items:
+            $ref: '#/components/schemas/Change'
+        host_access:
+          type: array
+          items:
+            type: string
+          description: Paths of the settings that need host access.
+        warnings:
+          type: array
+          items:
+            type: string
+    PlanAppRequest:
+      description: PlanAppRequest describes the deploy or rollback to preview.
+      type: object
+      properties:
+        spec:
+          $ref: '#/components/schemas/AppSpec'
+        compose:
+          type: string
+          description: Self-contained Compose document. It cannot refer to local files.
+        variables:
+          type: object
+          additionalProperties:
+            type: string
+          description: Variables to interpolate into the Compose document.
+        image:
+          type: string
+          maxLength: 255
+        archive:
+          $ref: '#/components/schemas/Archive'
+        command:
+          type: array
+          items:
+            type: string
+        env:
+          type: object
+          additionalProperties:
+            type: string
+        port:
+          type: integer
+          minimum: 0
+          maximum: 65535
+          description: TCP port that the instance listens on, or 0 for none.
+        publish:
+          type: string
+          description: 'Node address at which to publish the port, as IP:PORT. Requires
+            port. Default: a free port on 127.0.0.1.'
+        resources:
+          $ref: '#/components/schemas/Resources'
+        restart:
+          $ref: '#/components/schemas/RestartPolicy'
+          description: 'Default: unless-stopped.'
+        min_ready_s:
+          type: integer
+          minimum: 0
+          maximum: 240
+        secrets:
+          type: array
+          items:
+            type: string
+        node:
+          type: string
+          description: Node ID or name.
+        labels:
+          $ref: '#/components/schemas/Labels'
+          description: Selects every active node that has all of these labels.
+        rollback_to:
+          type: integer
+          format: int64
+          description: Preview a rollback to this revision, or to the previous one
+            if 0.
+      additionalProperties: false
+    Port:
+      description: Port publishes a port of an instance on the node.
+      type: object
+      required:
+        - target
+      properties:
+        target:
+          type: integer
+          minimum: 1
+          maximum: 65535
+          description: Port that the container listens on. A process must listen on
+            the address in its HOST and PORT environment variables instead.
+        published:
+          type: integer
+          minimum: 0
+          maximum: 65535
+          description: 'Port on the node. Default: a free port, retained across deploys.'
+        published_end:
+          type: integer
+          minimum: 0
+          maximum: 65535
+          description: If set, each replica gets a free port between published and
+            this one.
+        host_ip:
+          type: string
+          description: 'Node address to bind. Default: all interfaces.'
+        protocol:
+          type: string
+          description: 'Either tcp or udp. Default: tcp.'
     Presence:
       description: |-
         Presence indicates whether a node is sending heartbeats. See PROTOCOL.md, "Presence".
@@ -6677,65 +8434,68 @@ components:
         sha256:
           type: string
           description: Hex SHA-256 fingerprint of the certificate.
+    PullPolicy:
+      description: |-
+        PullPolicy determines when an image is fetched from its registry.
+
+        * `always`: Fail instead of falling back to a cached image.
+        * `missing`: Use the node's image if it has one with the tag.
+        * `never`: Never contact a registry.
+      type: string
+      enum:
+        - always
+        - missing
+        - never
     PutAppRequest:
       description: PutAppRequest is the complete desired state of an app. Omitted
         fields are reset to their defaults.
       type: object
       properties:
+        spec:
+          $ref: '#/components/schemas/AppSpec'
+        compose:
+          type: string
+          description: Self-contained Compose document. It cannot refer to local files.
+        variables:
+          type: object
+          additionalProperties:
+            type: string
+          description: Variables to interpolate into the Compose document.
         image:
           type: string
-          minLength: 1
           maxLength: 255
-          description: Container image reference, such as registry/name:tag.
         archive:
           $ref: '#/components/schemas/Archive'
-          description: Uploaded archive to run as a process.
-        runtime:
-          $ref: '#/components/schemas/Runtime'
-          description: Inferred if omitted. Must be docker for an image and process
-            for an archive.
         command:
           type: array
           items:
             type: string
-          maxItems: 100
-          description: Executable and arguments. Overrides an image's default command;
-            required with an archive.
         env:
           type: object
           additionalProperties:
             type: string
-          maxProperties: 200
-          description: Environment variables. They are visible to TLS-intercepting
-            proxies, so use secrets for sensitive values.
         port:
           type: integer
           minimum: 0
           maximum: 65535
-          description: Port the instance listens on, or 0 for none. A process must
-            listen on the address given in its HOST and PORT environment variables.
+          description: TCP port that the instance listens on, or 0 for none.
         publish:
           type: string
           description: 'Node address at which to publish the port, as IP:PORT. Requires
             port. Default: a free port on 127.0.0.1.'
         resources:
           $ref: '#/components/schemas/Resources'
-          description: 'CPU and memory limits. Default: unlimited.'
         restart:
           $ref: '#/components/schemas/RestartPolicy'
-          description: 'Restart policy. Default: always.'
+          description: 'Default: unless-stopped.'
         min_ready_s:
           type: integer
           minimum: 0
           maximum: 240
-          description: 'Seconds a new instance must run without exiting or restarting
-            for the deployment to succeed. Default (also for 0): 10.'
         secrets:
           type: array
           items:
             type: string
-          description: Names of up to 20 secret sets to inject as environment variables.
-            Later sets override earlier ones, and all of them override env.
         node:
           type: string
           description: Node ID or name.
@@ -6752,6 +8512,7 @@ components:
         - spec
         - placement
         - revision
+        - status
         - created_at
         - updated_at
       properties:
@@ -6761,18 +8522,30 @@ components:
           type: string
         spec:
           $ref: '#/components/schemas/AppSpec'
+          description: Redacted spec. ExportApp returns it with its values.
         placement:
           $ref: '#/components/schemas/Placement'
         revision:
           type: integer
           format: int64
           description: Latest deployed revision, or 0 if the app has never been deployed.
+        host_access:
+          type: boolean
+          description: Whether changing the app requires the admin scope because its
+            spec, or a revision that may still be running, has host access.
+        status:
+          $ref: '#/components/schemas/AppStatus'
         created_at:
           type: string
           format: date-time
         updated_at:
           type: string
           format: date-time
+        warnings:
+          type: array
+          items:
+            type: string
+          description: Compose keys that were ignored.
     PutFileResponse:
       description: PutFileResponse is the stored file.
       type: object
@@ -6790,6 +8563,10 @@ components:
         size_bytes:
           type: integer
           format: int64
+        encrypted:
+          type: boolean
+          description: Whether the file is stored and served encrypted with age. If
+            so, sha256 and size_bytes describe the ciphertext.
         created_at:
           type: string
           format: date-time
@@ -6822,6 +8599,19 @@ components:
           description: HTTPS URLs of the agent listener in failover order, without
             a trailing slash.
       additionalProperties: false
+    PutRegistryLoginRequest:
+      description: PutRegistryLoginRequest carries a registry credential.
+      type: object
+      required:
+        - username
+        - password
+      properties:
+        username:
+          type: string
+        password:
+          type: string
+          description: Password or access token.
+      additionalProperties: false
     PutSettingsRequest:
       description: PutSettingsRequest is the complete set of cluster-wide settings.
         Omitted fields are reset to their defaults.
@@ -6851,6 +8641,59 @@ components:
           description: HTTPS URLs of the agent listener in failover order, without
             a trailing slash.
       additionalProperties: false
+    Readiness:
+      description: Readiness is a probe that the agent runs from outside an instance,
+        during a deploy and periodically afterward.
+      type: object
+      properties:
+        http:
+          type: string
+          description: 'Path to GET. Statuses 200 to 399 pass. Default: open a TCP
+            connection.'
+        port:
+          type: integer
+          minimum: 0
+          maximum: 65535
+          description: 'Port in the instance. Default: the target of the first TCP
+            port.'
+        disable:
+          type: boolean
+          description: Run no probe, not even the default one.
+    RegistryLogin:
+      description: RegistryLogin is a stored registry credential, without its password.
+      type: object
+      required:
+        - host
+        - username
+        - verified
+        - updated_at
+      properties:
+        host:
+          type: string
+        username:
+          type: string
+        verified:
+          type: boolean
+          description: Whether the registry accepted the credential when it was stored.
+            False if the server could not reach the registry.
+        updated_at:
+          type: string
+          format: date-time
+    RegistryLoginPage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/RegistryLogin'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     RekeySecretsRequest:
       description: RekeySecretsRequest is empty.
       type: object
@@ -6877,8 +8720,10 @@ components:
           type: string
         deployment_id:
           type: string
-          description: 'Remove only this deployment''s instance. Default: all of the
-            app''s instances.'
+          description: Remove the app only if this is its current deployment.
+        volumes:
+          type: boolean
+          description: Also delete the volumes that the agent created for the app.
     RemoveResult:
       description: RemoveResult lists the deployments whose instances were removed.
       type: object
@@ -6889,6 +8734,22 @@ components:
           type: array
           items:
             type: string
+    RemoveVolumePayload:
+      description: RemoveVolumePayload is the payload of a remove_volume command.
+      type: object
+      required:
+        - app
+        - key
+      properties:
+        app:
+          type: string
+          description: App name.
+        key:
+          type: string
+          description: Key as in VolumeStatus.
+    RemoveVolumeResult:
+      description: RemoveVolumeResult is empty.
+      type: object
     Resources:
       description: Resources holds the resource limits of an instance.
       type: object
@@ -6899,44 +8760,43 @@ components:
           minimum: 0
           maximum: 1024
           description: CPU limit in cores, such as 0.5. Zero means unlimited.
+        cpu_shares:
+          type: integer
+          format: int64
+          description: Relative CPU weight.
+        cpuset:
+          type: string
+          description: CPUs to run on, such as 0-2.
         mem_bytes:
           type: integer
           format: int64
           description: Memory limit in bytes, at least 6 MiB. Zero means unlimited.
-    ServicesPayload:
-      description: ServicesPayload is the payload of a restart command.
-      type: object
-      required:
-        - app_id
-        - app
-      properties:
-        app_id:
-          type: string
-        app:
-          type: string
+        mem_reservation_bytes:
+          type: integer
+          format: int64
+          description: Soft memory limit in bytes.
+        mem_swap_bytes:
+          type: integer
+          format: int64
+          description: Limit on memory plus swap in bytes, or -1 for unlimited swap.
+        pids:
+          type: integer
+          format: int64
+          description: 'Limit on processes and threads, or -1 for none. Default: 4096.'
     RestartPolicy:
       description: |-
         RestartPolicy determines whether an instance is restarted after it exits.
 
-        * `always`: Restart unless explicitly stopped.
-        * `on_failure`: Restart after a failure, up to five consecutive times.
-        * `never`: Do not restart.
+        * `no`: Do not restart.
+        * `always`: Restart after any exit.
+        * `unless-stopped`: Same as always: a service that an operator stopped is never restarted.
+        * `on-failure`: Restart after a nonzero exit code.
       type: string
       enum:
+        - no
         - always
-        - on_failure
-        - never
-    RestartResult:
-      description: RestartResult describes the restarted instance.
-      type: object
-      required:
-        - deployment_id
-        - instance
-      properties:
-        deployment_id:
-          type: string
-        instance:
-          $ref: '#/components/schemas/RunningInstance'
+        - unless-stopped
+        - on-failure
     Result:
       description: Result is the outcome of a command as reported by the agent.
       type: object
@@ -6966,6 +8826,63 @@ components:
           type: integer
           minimum: 0
           description: Number of times the command was started.
+    Revision:
+      description: Revision is an immutable snapshot of an app's spec, images, files
+        and secret versions.
+      type: object
+      required:
+        - number
+        - succeeded
+        - created_at
+      properties:
+        number:
+          type: integer
+          format: int64
+        images:
+          type: object
+          additionalProperties:
+            type: string
+          description: Image reference of each service, with @DIGEST if the server
+            resolved it.
+        secrets:
+          type: object
+          additionalProperties:
+            type: integer
+            format: int64
+          description: Version of each secret set, by set name.
+        restored_revision:
+          type: integer
+          format: int64
+          description: Revision that this one restored, if it is a rollback.
+        succeeded:
+          type: boolean
+          description: Whether the revision was deployed successfully on any node.
+        deployments:
+          type: object
+          additionalProperties:
+            type: integer
+          description: Number of deployments in each state.
+        created_by:
+          type: string
+          description: Name of the operator token that created the revision.
+        created_at:
+          type: string
+          format: date-time
+    RevisionPage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/Revision'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     RevokeGrantResponse:
       description: RevokeGrantResponse is the list of revoked grants.
       type: object
@@ -6990,43 +8907,10 @@ components:
           minimum: 0
           description: 'Revision to restore. Default: the latest earlier revision
             that ran.'
+        file_conflicts:
+          $ref: '#/components/schemas/ConflictPolicy'
+          description: 'Default: a conflict fails the rollback.'
       additionalProperties: false
-    RunningInstance:
-      description: RunningInstance describes the container or process of a deployment.
-      type: object
-      required:
-        - id
-        - runtime
-      properties:
-        id:
-          type: string
-          description: ID assigned by the runtime, such as a container ID.
-        name:
-          type: string
-          description: Name of the instance in the runtime.
-        runtime:
-          $ref: '#/components/schemas/Runtime'
-        port:
-          type: integer
-          description: Port the instance listens on.
-        publish:
-          type: string
-          description: Node address at which the port is published, as IP:PORT.
-        image:
-          type: string
-          description: ID of the container image.
-        restarts:
-          type: integer
-          description: Number of automatic restarts since the instance was created.
-        started_at:
-          type: string
-          format: date-time
-        notes:
-          type: array
-          items:
-            type: string
-          description: Human-readable warnings, such as resource limits that are not
-            enforced.
     Runtime:
       description: |-
         Runtime identifies the driver that runs instances.
@@ -7081,9 +8965,9 @@ components:
         Scope is the permission level of an operator token. Each scope includes the preceding ones.
 
         * `read`: view resources, but not secret values
-        * `operate`: restart and stop apps, cancel commands, approve nodes
-        * `deploy`: manage apps and files, send any command
-        * `admin`: manage tokens, secrets, SSH access, settings and the CA
+        * `operate`: start, stop and restart apps, cancel commands, approve nodes
+        * `deploy`: manage apps and files, send commands other than deploy
+        * `admin`: manage tokens, secrets, SSH and host access, settings and the CA
       type: string
       enum:
         - read
@@ -7127,6 +9011,12 @@ components:
           type: boolean
           description: Selects all current and future nodes. Cannot be combined with
             nodes or labels.
+        allowed_apps:
+          type: array
+          items:
+            type: string
+          description: Names of the apps that may use the set. Omitted if any app
+            may.
         values:
           type: array
           items:
@@ -7136,6 +9026,35 @@ components:
           type: string
           format: date-time
         updated_at:
+          type: string
+          format: date-time
+    SecretDelivery:
+      description: SecretDelivery records that a node was sent a secret set for a
+        deploy command.
+      type: object
+      required:
+        - node_id
+        - node
+        - app
+        - command_id
+        - version
+        - at
+      properties:
+        node_id:
+          type: string
+        node:
+          type: string
+          description: Node name.
+        app:
+          type: string
+          description: App name.
+        command_id:
+          type: string
+        version:
+          type: integer
+          format: int64
+          description: Version of the set that was sent.
+        at:
           type: string
           format: date-time
     SecretDetails:
@@ -7151,6 +9070,7 @@ components:
         - assigned_nodes
         - assigned_count
         - apps
+        - deliveries
         - reads
       properties:
         id:
@@ -7179,6 +9099,12 @@ components:
           type: boolean
           description: Selects all current and future nodes. Cannot be combined with
             nodes or labels.
+        allowed_apps:
+          type: array
+          items:
+            type: string
+          description: Names of the apps that may use the set. Omitted if any app
+            may.
         values:
           type: array
           items:
@@ -7204,6 +9130,12 @@ components:
             type: string
           description: Names of the apps that use the set or are being deployed with
             it.
+        deliveries:
+          type: array
+          items:
+            $ref: '#/components/schemas/SecretDelivery'
+          description: The 50 most recent deliveries to apps, newest first. Deliveries
+            are retained for 30 days, up to 100 per node.
         reads:
           type: array
           items:
@@ -7358,6 +9290,183 @@ components:
           $ref: '#/components/schemas/Result'
           description: Result reported by the agent. A lost or abandoned command may
             have a late result.
+    Service:
+      description: Service is one image or process and its settings. Exactly one of
+        image and archive must be set. Defaults are those of Docker Compose unless
+        noted.
+      type: object
+      properties:
+        image:
+          type: string
+          maxLength: 255
+          description: Container image reference, such as registry/name:tag.
+        archive:
+          $ref: '#/components/schemas/Archive'
+          description: Uploaded archive to extract and run as a process.
+        platform:
+          type: string
+          description: 'Image platform, such as linux/amd64. Default: the node''s.'
+        pull_policy:
+          $ref: '#/components/schemas/PullPolicy'
+          description: 'Default: resolve the tag on each deploy, and fall back to
+            the node''s cached image if the registry cannot supply it.'
+        entrypoint:
+          type: array
+          items:
+            type: string
+          description: Overrides the image's entrypoint. An empty list clears it.
+        command:
+          type: array
+          items:
+            type: string
+          description: Overrides the image's command. Required with an archive.
+        env:
+          type: object
+          additionalProperties:
+            type: string
+          description: Environment variables.
+        secrets:
+          type: array
+          items:
+            type: string
+          description: Names of up to 20 secret sets to inject as environment variables.
+            Later sets override earlier ones, and all of them override env.
+        replicas:
+          type: integer
+          minimum: 0
+          maximum: 100
+          description: 'Instances per node. Default: 1.'
+        job:
+          type: boolean
+          description: Run to completion once per configuration. Implied if another
+            service depends on this one with service_completed_successfully.
+        depends_on:
+          type: object
+          additionalProperties:
+            $ref: '#/components/schemas/Dependency'
+          description: Services to wait for before starting, by name.
+        ports:
+          type: array
+          items:
+            $ref: '#/components/schemas/Port'
+        mounts:
+          type: array
+          items:
+            $ref: '#/components/schemas/Mount'
+        networks:
+          type: object
+          additionalProperties:
+            $ref: '#/components/schemas/NetworkAttachment'
+          description: 'Networks to join, by key. Default: the app''s `default` network.'
+        health_check:
+          $ref: '#/components/schemas/HealthCheck'
+          description: Overrides the image's health check.
+        readiness:
+          $ref: '#/components/schemas/Readiness'
+          description: 'Probe run by the agent. Default: when an instance with published
+            TCP ports starts, at least one of them must accept a connection.'
+        min_ready_s:
+          type: integer
+          minimum: 0
+          maximum: 240
+          description: 'Seconds that a new instance must stay up. Default: 3 if it
+            has no health check or probe, and otherwise 0.'
+        ready_timeout_s:
+          type: integer
+          minimum: 0
+          maximum: 3600
+          description: 'Seconds allowed for becoming ready or, for a job, completing.
+            Default: 900 for a job; otherwise 120, or as long as the health check
+            is `starting`.'
+        restart:
+          $ref: '#/components/schemas/RestartPolicy'
+          description: 'Default: no.'
+        max_restarts:
+          type: integer
+          minimum: 0
+          description: 'Restart limit for on-failure. Default: unlimited.'
+        update_order:
+          $ref: '#/components/schemas/UpdateOrder'
+          description: 'Default: stop-first.'
+        stop_signal:
+          type: string
+          description: 'Signal that requests a graceful stop. Default: the image''s,
+            or SIGTERM.'
+        stop_grace_period_s:
+          type: integer
+          minimum: 0
+          maximum: 1800
+          description: 'Seconds between the stop signal and SIGKILL. Default: 10.'
+        resources:
+          $ref: '#/components/schemas/Resources'
+        container:
+          $ref: '#/components/schemas/ContainerOptions'
+          description: Settings that are passed to the container engine.
+    ServiceAction:
+      description: |-
+        ServiceAction is what a deploy does to a service.
+
+        * `create`: the service is new
+        * `replace`: its instances are recreated
+        * `restart`: it restarts because a dependency is replaced
+        * `start`: it is unchanged but not running
+        * `scale`: only the number of replicas changes
+        * `remove`: its instances are removed; volumes remain
+        * `unchanged`: its instances are left alone
+      type: string
+      enum:
+        - create
+        - replace
+        - restart
+        - start
+        - scale
+        - remove
+        - unchanged
+    ServicePlan:
+      description: ServicePlan describes the effect of a deploy on one service.
+      type: object
+      required:
+        - name
+        - action
+      properties:
+        name:
+          type: string
+        action:
+          $ref: '#/components/schemas/ServiceAction'
+        image:
+          type: string
+          description: Image reference, with @DIGEST if the server resolved it.
+        resolved_on_node:
+          type: boolean
+          description: Each node resolves the tag itself, and replaces the service
+            if it moved.
+        job:
+          type: boolean
+        downtime:
+          type: boolean
+          description: Whether a running service will be briefly unavailable.
+        public_ports:
+          type: array
+          items:
+            $ref: '#/components/schemas/Port'
+          description: Ports published on an address other than loopback.
+    ServicesPayload:
+      description: ServicesPayload is the payload of a start, stop or restart command.
+      type: object
+      required:
+        - app_id
+        - app
+      properties:
+        app_id:
+          type: string
+        app:
+          type: string
+          description: App name.
+        services:
+          type: array
+          items:
+            type: string
+          description: 'Service names. Default: all services, except completed jobs.'
     SetSecretRequest:
       description: SetSecretRequest describes changes to a secret set. Omitted fields
         and values are left unchanged, because clients cannot read values back to
@@ -7384,6 +9493,12 @@ components:
           type: string
           description: Local user allowed to read the set, in addition to root. An
             empty string restricts it to root.
+        allowed_apps:
+          type: array
+          items:
+            type: string
+          description: Replaces the names of the apps that may use the set. An empty
+            list allows any app.
       additionalProperties: false
     SetSecretResponse:
       description: SetSecretResponse is the metadata of the stored secret set.
@@ -7422,6 +9537,12 @@ components:
           type: boolean
           description: Selects all current and future nodes. Cannot be combined with
             nodes or labels.
+        allowed_apps:
+          type: array
+          items:
+            type: string
+          description: Names of the apps that may use the set. Omitted if any app
+            may.
         values:
           type: array
           items:
@@ -7575,27 +9696,24 @@ components:
           additionalProperties:
             type: integer
           description: Number of unfinished commands by state.
-    ServicesPayload:
-      description: ServicesPayload is the payload of a stop command.
+    Subnet:
+      description: Subnet is an address pool of a network.
       type: object
       required:
-        - app_id
-        - app
+        - cidr
       properties:
-        app_id:
+        cidr:
           type: string
-        app:
+        gateway:
           type: string
-    StopResult:
-      description: StopResult lists the deployments whose instances are stopped.
-      type: object
-      required:
-        - deployment_ids
-      properties:
-        deployment_ids:
-          type: array
-          items:
+        ip_range:
+          type: string
+          description: Range from which to allocate container addresses, in CIDR notation.
+        aux_addresses:
+          type: object
+          additionalProperties:
             type: string
+          description: Reserved addresses, by host name.
     TransportStatus:
       description: TransportStatus describes how an agent is notified of new work.
       type: object
@@ -7659,3 +9777,123 @@ components:
         server_time:
           type: string
           format: date-time
+    Ulimit:
+      description: Ulimit is a process resource limit. The value -1 means unlimited.
+      type: object
+      required:
+        - soft
+        - hard
+      properties:
+        soft:
+          type: integer
+          format: int64
+        hard:
+          type: integer
+          format: int64
+    UpdateAppEnvRequest:
+      description: UpdateAppEnvRequest lists the variables to change.
+      type: object
+      properties:
+        service:
+          type: string
+          description: Required if the app has more than one service.
+        set:
+          type: object
+          additionalProperties:
+            type: string
+          description: Variables to add or change.
+        unset:
+          type: array
+          items:
+            type: string
+          description: Names of variables to delete.
+      additionalProperties: false
+    UpdateOrder:
+      description: |-
+        UpdateOrder determines whether old and new instances of a service overlap.
+
+        * `stop-first`: Stop the old instance before starting the new one.
+        * `start-first`: Stop the old instance once the new one is ready.
+      type: string
+      enum:
+        - stop-first
+        - start-first
+    Volume:
+      description: Volume is a volume as last reported by its node.
+      type: object
+      required:
+        - id
+        - node_id
+        - node
+        - app
+        - key
+        - location
+        - in_use
+        - reported_at
+      properties:
+        id:
+          type: string
+        node_id:
+          type: string
+        node:
+          type: string
+          description: Node name.
+        app:
+          type: string
+          description: App name. The app may have been removed.
+        key:
+          type: string
+          description: 'Unique within the app: the key of a named volume, SERVICE.REPLICA:/TARGET
+            for an anonymous one, ./PATH for a writable file mount, or `process:data`
+            for the data directory of a process app.'
+        location:
+          type: string
+          description: Volume name in the engine, or path on the node.
+        size_bytes:
+          type: integer
+          format: int64
+          description: Omitted if not measured.
+        in_use:
+          type: boolean
+          description: Whether a deployed service, running or not, mounts the volume.
+        reported_at:
+          type: string
+          format: date-time
+    VolumePage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/Volume'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
+    VolumeSpec:
+      description: VolumeSpec declares a named volume. A name, a driver other than
+        local, driver options and external each require host access.
+      type: object
+      properties:
+        name:
+          type: string
+          description: 'Name in the engine. Default: derived from the app name and
+            the key.'
+        external:
+          type: boolean
+          description: The volume must already exist. Beckon never creates or deletes
+            it.
+        driver:
+          type: string
+        driver_opts:
+          type: object
+          additionalProperties:
+            type: string
+        labels:
+          type: object
+          additionalProperties:
+            type: string
