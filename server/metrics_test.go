@@ -82,7 +82,12 @@ func (s *testServer) populateFleet() {
 	var deployed api.DeployAppResponse
 	do("POST", "/api/v1/apps/shop/deployments", `{}`, 201).decode(s.t, 201, &deployed)
 	do("POST", "/api/v1/apps/shop/deployments", `{}`, 201)
-	s.execSQL(`UPDATE deployments SET state = 'running' WHERE id = $1`, deployed.Items[0].ID)
+	s.execSQL(`UPDATE deployments SET state = 'running', instances = $2 WHERE id = $1`, deployed.Items[0].ID, `[
+		{"service": "shop", "state": "running"}, {"service": "shop", "state": "failed"},
+		{"service": "shop", "state": "stopped"}, {"service": "canary", "state": "running"}]`)
+	s.execSQL(`INSERT INTO volumes VALUES ('vol_1', $1, 'shop', 'canary', '', 700, TRUE, FALSE, 1)`,
+		deployed.Items[0].NodeID)
+	usage := `"deployment_id": "` + deployed.Items[0].ID + `", "cpu_cores": 0.5, "mem_bytes": 300, "restarts": 4`
 	heartbeat := func(client *http.Client, extraFields string) {
 		s.t.Helper()
 		got := s.send(client, "POST", s.agentURL+"/agent/v1/heartbeat",
@@ -97,7 +102,9 @@ func (s *testServer) populateFleet() {
 		"metrics": {
 			"node": {"cpu_pct": 25, "mem_used": 400, "disk_used": 500},
 			"instances": [
-				{"deployment_id": "`+deployed.Items[0].ID+`", "cpu_cores": 0.5, "mem_bytes": 300, "restarts": 4}
+				{"service": "shop", "replica": 1, `+usage+`},
+				{"service": "shop", "replica": 1, `+usage+`},
+				{"service": "canary", "replica": 1, `+usage+`}
 			]
 		}`)
 	_, otherCertificate := s.join("odd")
@@ -143,9 +150,13 @@ func TestMetrics(t *testing.T) {
 			`beckon_node_disk_used_bytes{node="web"}`:                                              500,
 			`beckon_deployments{app="shop",node="web",state="running"}`:                            1,
 			`beckon_deployments{app="shop",node="web",state="waiting"}`:                            1,
-			`beckon_app_cpu_cores{app="shop",node="web"}`:                                          0.5,
-			`beckon_app_memory_bytes{app="shop",node="web"}`:                                       300,
-			`beckon_app_restarts_total{app="shop",node="web"}`:                                     4,
+			`beckon_app_cpu_cores{app="shop",node="web",replica="1",service="shop"}`:               0.5,
+			`beckon_app_memory_bytes{app="shop",node="web",replica="1",service="shop"}`:            300,
+			`beckon_app_restarts_total{app="shop",node="web",replica="1",service="shop"}`:          4,
+			`beckon_app_state{app="shop",state="deploying"}`:                                       1,
+			`beckon_app_instances_ready{app="shop",node="web",service="shop"}`:                     1,
+			`beckon_app_instances_desired{app="shop",node="web",service="shop"}`:                   2,
+			`beckon_app_volume_bytes{app="shop",node="web"}`:                                       700,
 			`beckon_commands{state="queued"}`:                                                      2,
 			`beckon_commands{state="acked"}`:                                                       0,
 			`beckon_events_total{kind="node_joined"}`:                                              2,

@@ -5,10 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
@@ -24,6 +26,7 @@ func TestEveryMutatingRouteIsAudited(t *testing.T) {
 		m.commandRoutes()
 		m.appRoutes(nodeID)
 		m.adminRoutes()
+		m.planRoute()
 		for _, e := range api.OperatorEndpoints {
 			if d := e.Describe(); d.Method != http.MethodGet && !m.covered[d.Method+" "+d.Path] {
 				t.Errorf("%s %s is not covered by this test", d.Method, d.Path)
@@ -53,9 +56,14 @@ func (m *mutationChecker) wantAudited(operation string, send func() response) re
 	return resp
 }
 
+type mutationResult struct {
+	ID, Token string
+	Items     []api.Deployment
+}
+
 // call sends an operator request, with param as the route's path parameter, and
 // checks its audit entry and idempotency key.
-func (m *mutationChecker) call(method, route, param, body string) (result struct{ ID, Token string }) {
+func (m *mutationChecker) call(method, route, param, body string) (result mutationResult) {
 	m.t.Helper()
 	route = "/api/v1" + route
 	wantKeys := countRows(m.t, m.store, "idempotency_keys")
@@ -118,21 +126,46 @@ func (m *mutationChecker) appRoutes(nodeID string) {
 	m.call("DELETE", "/files/{id}", upload.ID, "")
 
 	m.call("PUT", "/apps/{app}", "shop", `{"image": "shop:1", "node": "web"}`)
-	m.call("POST", "/apps/{app}/deployments", "shop", `{}`)
-	execSQL(m.t, m.store, `UPDATE deployments SET state = 'running', ran = TRUE`)
+	first := m.call("POST", "/apps/{app}/deployments", "shop", `{}`).Items[0]
+	execSQL(m.t, m.store, `UPDATE revisions SET succeeded = TRUE`)
+	m.call("POST", "/apps/{app}/env", "shop", `{"set": {"A": "1"}}`)
+	m.call("POST", "/apps/{app}/start", "shop", `{}`)
 	m.call("POST", "/apps/{app}/restart", "shop", `{}`)
 	m.call("POST", "/apps/{app}/stop", "shop", `{}`)
 	m.call("POST", "/apps/{app}/rollback", "shop", `{"revision": 1}`)
 	m.call("DELETE", "/apps/{app}", "shop", "")
 
-	for _, name := range []string{"adopted", "removed"} {
-		execSQL(m.t, m.store, `
-			INSERT INTO orphans (id, node_id, app_id, app, revision, spec, state, message, instance, found_at)
-			VALUES ($1, $2, $3, $4, 1, '{"image": "shop:1"}', 'running', '', '', 1)`,
-			"dep_"+name, nodeID, "app_"+name, name)
+	// Turn the first deployment into an orphan, as a restore would.
+	ctx := auth.WithCaller(m.t.Context(), auth.Caller{
+		Node: nodeID, Session: api.AgentSession{Epoch: "e1", Starts: 1, Random: "r1"},
+	})
+	ack, err := m.svc.Commands.Ack(ctx, api.AckRequest{ID: first.CommandID, Capabilities: api.Capabilities()})
+	if err != nil {
+		m.t.Fatal(err)
 	}
-	m.call("POST", "/orphans/{id}/adopt", "dep_adopted", `{}`)
-	m.call("DELETE", "/orphans/{id}", "dep_removed", "")
+	execSQL(m.t, m.store, `DELETE FROM deployments`)
+	_, err = m.svc.Apps.Report(ctx, api.Report{UnexpectedDeployments: []api.UnexpectedDeployment{{
+		DeploymentReport: api.DeploymentReport{DeploymentID: first.ID, State: api.DeploymentRunning},
+		App:              "shop", RecoveryData: ack.Secrets.RecoveryData,
+	}}})
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	m.call("DELETE", "/orphans/{id}", first.ID, "")
+	m.call("POST", "/orphans/{id}/adopt", first.ID, `{}`)
+
+	execSQL(m.t, m.store, `INSERT INTO volumes VALUES ('vol_1', $1, 'shop', 'data', '', 0, FALSE, FALSE, 1)`, nodeID)
+	m.call("DELETE", "/volumes/{id}", "vol_1", "")
+}
+
+// planRoute checks that a plan, although it is a POST, leaves no audit entry.
+func (m *mutationChecker) planRoute() {
+	lastSeq := int64(countRows(m.t, m.store, "audit"))
+	m.asAdmin("POST", "/api/v1/apps/new/plan", `{"image": "x", "node": "db"}`).decode(m.t, 200, &api.Plan{})
+	if entries := m.auditAfter(lastSeq); len(entries) > 0 {
+		m.t.Errorf("audit entries for a plan = %+v, want none", entries)
+	}
+	m.covered["POST "+api.PlanApp.Path] = true
 }
 
 func (m *mutationChecker) adminRoutes() {
@@ -154,4 +187,19 @@ func (m *mutationChecker) adminRoutes() {
 	m.call("POST", "/nodes/{node}/revoke", "web", `{}`)
 	m.call("POST", "/ca/stage", "", `{}`)
 	m.call("POST", "/ca/finish", "", `{"force": true}`)
+}
+
+func TestDeployAuditNamesPrivileges(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, Config{})
+	s.join("web")
+	execSQL(t, s.store, `UPDATE node_keys SET encryption_key = identity_key`)
+	s.asAdmin("POST", "/api/v1/secrets/db", `{"values": {"PASSWORD": "x"}}`)
+	lastSeq := int64(countRows(t, s.store, "audit"))
+	s.asAdmin("POST", "/api/v1/apps/shop/deployments",
+		`{"spec": {"services": {"web": {"image": "x", "secrets": ["db"], "container": {"privileged": true}}}}}`)
+	const want = "revision 1 of shop (secret sets: db v1) (host access: services.web.container.privileged)"
+	if got := s.auditAfter(lastSeq)[0].Summary; !strings.Contains(got, want) {
+		t.Errorf("audit summary = %q, want it to contain %q", got, want)
+	}
 }

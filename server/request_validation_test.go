@@ -17,7 +17,7 @@ func listPaths(t *testing.T) (paths []string) {
 	t.Helper()
 	for _, e := range api.OperatorEndpoints {
 		if slices.Contains(e.(interface{ QueryParams() []string }).QueryParams(), "limit") {
-			paths = append(paths, e.Describe().Path)
+			paths = append(paths, pathParam.ReplaceAllString(e.Describe().Path, "web"))
 		}
 	}
 	if len(paths) < 14 {
@@ -47,8 +47,11 @@ func TestListCursors(t *testing.T) {
 			INSERT INTO grant_uses (id, node_id, entry_id, grant_id, at, received_at)
 			VALUES ($1, $2, $1, $3, 1, $4)`, "use_"+name, nodeID, grant.ID, grant.CreatedAt.UnixMilli())
 		execSQL(t, s.store, `
-			INSERT INTO orphans (id, node_id, app_id, app, revision, spec, state, message, instance, found_at)
+			INSERT INTO orphans (id, node_id, app_id, app, revision, spec, state, message, instances, found_at)
 			VALUES ($1, $2, 'app_1', 'x', 1, '', 'running', '', '', 1)`, "dep_"+name, nodeID)
+		execSQL(t, s.store, `INSERT INTO volumes VALUES ($1, $2, 'x', 'data', '', 0, FALSE, FALSE, 1)`,
+			"vol_"+name, nodeID)
+		s.asAdmin("POST", "/api/v1/apps/web/deployments", `{}`)
 	}
 	get := func(target string) (page api.Page[struct{ ID, Name, Seq any }]) {
 		s.asAdmin("GET", target, "").decode(t, 200, &page)

@@ -15,6 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/vault"
 	"github.com/beckon-fleet/beckon/server/internal/volume"
 )
 
@@ -151,6 +152,8 @@ func (r *nodeReport) applyUnexpected(d deployment.Row, o api.Orphan, item api.Un
 	if recovery, err := r.revisions.OpenRecovery(r.tx, item.DeploymentID, item.RecoveryData); err == nil {
 		rev := recovery.Revision
 		spec, item.AppID, item.App, item.Revision = &recovery.Spec, rev.AppID, rev.App, rev.Number
+	} else if !errors.Is(err, vault.ErrDecrypt) {
+		return err
 	} else if d.ID != "" {
 		item.AppID, item.App, item.Revision = d.AppID, d.App, d.Revision
 	}

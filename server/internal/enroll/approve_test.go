@@ -42,14 +42,13 @@ func TestNodeAwaitsApproval(t *testing.T) {
 		})
 		servertest.WantCode(t, "command before approval", err, api.NodeInactive)
 		put := api.PutAppRequest{
-			App:       "shop",
-			AppSpec:   api.AppSpec{Image: "shop:1"},
-			Placement: api.Placement{Labels: api.Labels{"env": "prod"}},
+			App:           "shop",
+			AppDefinition: servertest.Definition("shop:1", api.Placement{Labels: api.Labels{"env": "prod"}}),
 		}
 		if _, err := f.Apps.Put(t.Context(), put); err != nil {
 			t.Fatal(err)
 		}
-		_, err = f.Apps.Deploy(t.Context(), api.ChangeAppRequest{App: "shop"})
+		_, err = f.Apps.Deploy(t.Context(), api.DeployAppRequest{App: "shop"})
 		servertest.WantCode(t, "deploy by label before approval", err, api.NoNodeMatches)
 
 		for _, malformed := range []string{"K7QF-2M9", "K7QF-2M9XX", "K7QF-2M9!"} {

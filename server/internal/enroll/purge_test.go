@@ -14,17 +14,17 @@ func TestPurgeDeletesRemovedNodes(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		deploy := func(app string, a *servertest.Agent) {
 			put := api.PutAppRequest{
-				App: app, AppSpec: api.AppSpec{Image: "x:1"}, Placement: api.Placement{Node: a.Name},
+				App: app, AppDefinition: servertest.Definition("x:1", api.Placement{Node: a.Name}),
 			}
 			if _, err := f.Apps.Put(t.Context(), put); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := f.Apps.Deploy(t.Context(), api.ChangeAppRequest{App: app}); err != nil {
+			if _, err := f.Apps.Deploy(t.Context(), api.DeployAppRequest{App: app}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		live, needed, purged := f.Join(t, "live"), f.Join(t, "needed"), f.Join(t, "purged")
-		deploy("kept", needed)
+		live, former, purged := f.Join(t, "live"), f.Join(t, "former"), f.Join(t, "purged")
+		deploy("kept", former)
 		deploy("removed", purged)
 		f.Exec(t, `WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1001)
 			INSERT INTO commands (id, node_id, seq, kind, payload, state, created_at, expires_at)
@@ -44,14 +44,15 @@ func TestPurgeDeletesRemovedNodes(t *testing.T) {
 			VALUES ('grant_1', 'root', '', '', '', '[]', '{}', FALSE, 0, 0)`)
 		f.Exec(t, `INSERT INTO grant_uses (id, node_id, entry_id, grant_id, at, received_at)
 			VALUES ('use_1', $1, 'e.1.r.1', 'grant_1', 0, 0)`, purged.ID)
-		f.Exec(t, `INSERT INTO orphans (id, node_id, app_id, app, revision, spec, state, message, instance, found_at)
+		f.Exec(t, `INSERT INTO orphans (id, node_id, app_id, app, revision, spec, state, message, instances, found_at)
 			VALUES ('dep_1', $1, 'app_1', 'web', 1, 'null', 'running', '', '', 0)`, purged.ID)
-		for _, a := range []*servertest.Agent{needed, purged} {
+		f.Exec(t, `INSERT INTO volumes VALUES ('vol_1', $1, 'web', 'data', '', 0, FALSE, FALSE, 0)`, purged.ID)
+		for _, a := range []*servertest.Agent{former, purged} {
 			if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if _, err := f.Apps.Delete(t.Context(), api.ChangeAppRequest{App: "removed"}); err != nil {
+		if _, err := f.Apps.Delete(t.Context(), api.DeleteAppRequest{App: "removed"}); err != nil {
 			t.Fatal(err)
 		}
 		purge := func(after time.Duration) {
@@ -65,14 +66,17 @@ func TestPurgeDeletesRemovedNodes(t *testing.T) {
 		servertest.WantCode(t, "before the tombstone expires", f.Authorize(t, purged.ID), api.NodeRevoked)
 		purge(time.Second)
 		servertest.WantCode(t, "after the tombstone expires", f.Authorize(t, purged.ID), api.NodeUnknown)
-		servertest.WantCode(t, "node needed for a rollback", f.Authorize(t, needed.ID), api.NodeRevoked)
+		servertest.WantCode(t, "former node of an app", f.Authorize(t, former.ID), api.NodeUnknown)
+		if _, err := f.Apps.Export(t.Context(), api.ExportAppRequest{App: "kept", Revision: 1}); err != nil {
+			t.Errorf("Export() of a purged node's revision = %v, want nil", err)
+		}
 		if err := f.Authorize(t, live.ID); err != nil {
 			t.Errorf("Authorize() for an active node = %v, want nil", err)
 		}
 		purge(api.DefaultJoinTokenTTL) // a token's retention period starts when it expires
 		for _, table := range []string{
 			"batch_nodes", "commands", "deployments", "events", "grant_uses",
-			"join_tokens", "log_leases", "node_keys", "orphans", "secret_deliveries", "secret_reads",
+			"join_tokens", "log_leases", "node_keys", "orphans", "secret_deliveries", "secret_reads", "volumes",
 		} {
 			if n := f.Count(t, `FROM `+table+` WHERE node_id = $1`, purged.ID); (n > 0) != (table == "events") {
 				t.Errorf("table %s has %d rows for the purged node; only events should remain", table, n)
@@ -99,7 +103,7 @@ func TestPurgeCoversAllNodeTables(t *testing.T) {
 	})
 	want := []string{
 		"batch_nodes", "commands", "deployments", "events", "grant_uses",
-		"join_tokens", "log_leases", "node_keys", "orphans", "secret_deliveries", "secret_reads",
+		"join_tokens", "log_leases", "node_keys", "orphans", "secret_deliveries", "secret_reads", "volumes",
 	}
 	if err != nil || !slices.Equal(tables, want) {
 		t.Errorf("tables with node_id = %v, want %v (%v); add new ones to purgeStep and TestPurgeDeletesRemovedNodes",

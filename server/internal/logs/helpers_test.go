@@ -48,11 +48,11 @@ func (f *fixture) deployTo(name string, nodes ...*servertest.Agent) {
 	f.t.Helper()
 	for _, n := range nodes {
 		n.Heartbeat(f.t, api.HeartbeatRequest{})
-		req := api.PutAppRequest{App: name, AppSpec: api.AppSpec{Image: "x"}, Placement: api.Placement{Node: n.ID}}
+		req := api.PutAppRequest{App: name, AppDefinition: servertest.Definition("x", api.Placement{Node: n.ID})}
 		if _, err := f.Apps.Put(f.t.Context(), req); err != nil {
 			f.t.Fatal(err)
 		}
-		if _, err := f.Apps.Deploy(f.t.Context(), api.ChangeAppRequest{App: name}); err != nil {
+		if _, err := f.Apps.Deploy(f.t.Context(), api.DeployAppRequest{App: name}); err != nil {
 			f.t.Fatal(err)
 		}
 	}
@@ -184,16 +184,16 @@ func series(first, last int) (lines []api.LogLine) {
 	return lines
 }
 
-// post sends p for a lease. Seq defaults to the next number and DeploymentID to
-// dep_1.
+// post sends p for a lease. Seq defaults to the next number and InstanceID to
+// c1.
 func (n *fakeNode) post(lease api.LogLease, p api.PostLogRequest) error {
 	n.t.Helper()
 	if p.Seq == 0 {
 		p.Seq = n.seqs[lease.ID] + 1
 	}
 	p.ID, n.seqs[lease.ID] = lease.ID, max(p.Seq, n.seqs[lease.ID])
-	if len(p.Lines) > 0 && p.DeploymentID == "" {
-		p.DeploymentID = "dep_1"
+	if len(p.Lines) > 0 && p.InstanceID == "" {
+		p.InstanceID = "c1"
 	}
 	if err := p.Validate(); err != nil {
 		n.t.Fatal(err)

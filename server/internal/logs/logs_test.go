@@ -125,7 +125,7 @@ func TestFollowSurvivesRestarts(t *testing.T) {
 		_, before := web.leases()
 		web.mustPost(before[0], api.PostLogRequest{Lines: series(1, 5), Seq: 7})
 		_, next := web.leases()
-		if last := next[0].After["dep_1"]; next[0].Seq != 7 || !last.Equal(line(5, "").At) {
+		if last := next[0].After["c1"]; next[0].Seq != 7 || !last.Equal(line(5, "").At) {
 			t.Errorf("lease position = %v, seq = %d; want line 5, seq 7", last, next[0].Seq)
 		}
 		sweep(t, f)
@@ -139,10 +139,10 @@ func TestFollowSurvivesRestarts(t *testing.T) {
 		}
 		web.mustPost(after[0], api.PostLogRequest{Lines: series(6, 6), Seq: 8})
 		web.Heartbeat(t, api.HeartbeatRequest{})
-		reader = fx.read(acceptText, "shop/logs?follow=true&after=dep_1@"+line(5, "").At.Format(time.RFC3339Nano))
+		reader = fx.read(acceptText, "shop/logs?follow=true&after=c1@"+line(5, "").At.Format(time.RFC3339Nano))
 		history, after := web.leases()
 		if len(after) != 1 || after[0].ID != before[0].ID ||
-			!history[0].After["dep_1"].Equal(line(5, "").At) || history[0].Tail != nil {
+			!history[0].After["c1"].Equal(line(5, "").At) || history[0].Tail != nil {
 			t.Fatalf("leases = %+v and %+v, want history after line 5 and the original follow lease", history, after)
 		}
 		web.sendHistory(series(6, 6)...)
@@ -209,7 +209,7 @@ func TestHistoryAppliesBackpressure(t *testing.T) {
 		go func() {
 			for i := range int64(20) {
 				p := api.PostLogRequest{
-					ID: history[0].ID, Seq: i + 1, DeploymentID: "dep_1", Lines: lines, End: i == 19,
+					ID: history[0].ID, Seq: i + 1, InstanceID: "c1", Lines: lines, End: i == 19,
 				}
 				if _, err := web.Logs.Post(web.Context(t.Context()), p); err != nil {
 					done <- err

@@ -21,7 +21,7 @@ func (f *fixture) deployToTwoNodes(name string) (web1, web2 *fakeNode) {
 	}
 	web1, web2 = join("web-1"), join("web-2")
 	req := api.PutAppRequest{
-		App: name, AppSpec: api.AppSpec{Image: "x"}, Placement: api.Placement{Labels: api.Labels{"role": "web"}},
+		App: name, AppDefinition: servertest.Definition("x", api.Placement{Labels: api.Labels{"role": "web"}}),
 	}
 	if _, err := f.Apps.Put(f.t.Context(), req); err != nil {
 		f.t.Fatal(err)
@@ -32,7 +32,7 @@ func (f *fixture) deployToTwoNodes(name string) (web1, web2 *fakeNode) {
 
 func (f *fixture) deploy(name string) {
 	f.t.Helper()
-	if _, err := f.Apps.Deploy(f.t.Context(), api.ChangeAppRequest{App: name}); err != nil {
+	if _, err := f.Apps.Deploy(f.t.Context(), api.DeployAppRequest{App: name}); err != nil {
 		f.t.Fatal(err)
 	}
 }
@@ -46,12 +46,12 @@ func TestFormats(t *testing.T) {
 			{acceptText, "", "web-1 | <red>, beckon: web-2: no log, end"},
 			{acceptText, "?node=web-1", "<red>, end"},
 			{
-				acceptNDJSON, "", `{"node":"web-1","deployment_id":"dep_1","at":"2026-11-30T12:00:01Z",` +
+				acceptNDJSON, "", `{"node":"web-1","instance_id":"c1","at":"2026-11-30T12:00:01Z",` +
 					`"stream":"stdout","line":"\u001b[31m<red>\u001b[0m\u0007"}, ` +
 					`{"node":"web-2","note":"web-2: no log"}, end`,
 			},
-			{acceptSSE, "?node=web-1", `id: dep_1@2026-11-30T12:00:01Z, event: line, ` +
-				`data: {"node":"web-1","deployment_id":"dep_1","at":"2026-11-30T12:00:01Z",` +
+			{acceptSSE, "?node=web-1", `id: c1@2026-11-30T12:00:01Z, event: line, ` +
+				`data: {"node":"web-1","instance_id":"c1","at":"2026-11-30T12:00:01Z",` +
 				`"stream":"stdout","line":"\u001b[31m\u003cred\u003e\u001b[0m\u0007"}, , end`},
 			{acceptSSE, "?node=web-2", `event: note, data: {"node":"web-2","note":"web-2: no log"}, , end`},
 		} {
@@ -105,7 +105,7 @@ func TestFollowTracksPlacement(t *testing.T) {
 	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		fx := newFixture(t, f)
 		web, other := fx.node("web-1"), fx.node("web-2")
-		req := api.PutAppRequest{App: "shop", AppSpec: api.AppSpec{Image: "x"}, Placement: api.Placement{Node: "web-1"}}
+		req := api.PutAppRequest{App: "shop", AppDefinition: servertest.Definition("x", api.Placement{Node: "web-1"})}
 		if _, err := f.Apps.Put(t.Context(), req); err != nil {
 			t.Fatal(err)
 		}
@@ -176,6 +176,40 @@ func TestReadErrors(t *testing.T) {
 		next.expect("after a reader disconnects", "xxxxxxxxxx, end")
 		for _, disconnect := range disconnects {
 			disconnect()
+		}
+	})
+}
+
+func TestServiceLogs(t *testing.T) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
+		fx := newFixture(t, f)
+		n := fx.node("node-1")
+		def := api.AppDefinition{Compose: `services: {web: {image: x, scale: 2}, db: {image: x}}`}
+		if _, err := f.Apps.Deploy(t.Context(), api.DeployAppRequest{App: "shop", AppDefinition: def}); err != nil {
+			t.Fatal(err)
+		}
+		res, disconnect := fx.open(acceptText, "shop/logs?service=typo")
+		if fx.scan(res, disconnect).drain(); res.StatusCode != 404 {
+			t.Errorf("status for an unknown service = %d, want 404", res.StatusCode)
+		}
+		web := fx.read(acceptText, "shop/logs?follow=true&service=web")
+		db := fx.read(acceptText, "shop/logs?follow=true&service=db")
+		n.sendHistory(line(5, "old"))
+		_, follow := n.leases()
+		for _, l := range follow {
+			// The line predates the history, but it is from another instance.
+			n.mustPost(l, api.PostLogRequest{InstanceID: "c2", Service: l.Services[0], Replica: 2, Lines: series(1, 1)})
+		}
+		web.expect("two replicas", "old, web.2 | 1")
+		db.expect("one replica", "old, 1")
+
+		if err := f.Logs.Sweep(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		n.Agent = n.WithServer(f.Restarted())
+		_, restored := n.leases()
+		if len(restored) != 2 || restored[0].App != "shop" || restored[0].Services[0] != follow[0].Services[0] {
+			t.Errorf("leases after a restart = %+v, want %+v", restored, follow)
 		}
 	})
 }

@@ -26,8 +26,8 @@ func (s *Store) SealRecovery(tx *store.Tx, deploymentID string, r Recovery) ([]b
 	return s.vault.Encrypt(tx, recoveryPurpose(deploymentID), plaintext)
 }
 
-// OpenRecovery reverses [Store.SealRecovery]. It fails unless this cluster
-// created data for the same deployment.
+// OpenRecovery reverses [Store.SealRecovery]. It returns [vault.ErrDecrypt]
+// unless this cluster created data for the same deployment.
 func (s *Store) OpenRecovery(tx *store.Tx, deploymentID string, data []byte) (r Recovery, err error) {
 	plaintext, err := s.vault.Decrypt(tx, recoveryPurpose(deploymentID), data)
 	if err == nil {

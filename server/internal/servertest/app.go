@@ -35,3 +35,8 @@ func (a *Agent) AckSecrets(t testing.TB, id string) (secrets api.CommandSecrets)
 	}
 	return secrets
 }
+
+// Definition returns an app with one service that runs the given image.
+func Definition(ref string, placement api.Placement) api.AppDefinition {
+	return api.AppDefinition{SingleService: api.SingleService{Image: ref}, Placement: placement}
+}

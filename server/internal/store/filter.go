@@ -21,16 +21,11 @@ func (f *Filter) Add(condition, value string) {
 	}
 }
 
-// In requires column to have one of the values. It does nothing if values is nil.
+// In requires column to have one of the values. It does nothing if values is empty.
 func (f *Filter) In(column string, values []string) {
-	if values == nil {
-		return
+	if condition, ok := strings.CutPrefix(AndIn(&f.args, column, values), " AND "); ok {
+		f.conditions = append(f.conditions, condition)
 	}
-	list := "NULL" // matches nothing, and keeps an empty list valid
-	for _, value := range values {
-		list += ", " + f.bind(value)
-	}
-	f.conditions = append(f.conditions, column+" IN ("+list+")")
 }
 
 // Clause returns the WHERE clause followed by suffix, and its arguments.

@@ -202,15 +202,14 @@ func TestUpgradePreservesRows(t *testing.T) {
 			"commands": `(id, node_id, seq, kind, payload, state, created_at, expires_at)
 				VALUES ('cmd_1', 'node_1', 7, 'stop', '{}', 'acked', 1, 2)`,
 			"files": `(id, sha256, size_bytes, created_at, last_used_at) VALUES ('file_1', 's', 3, 1, 1)`,
-			"apps":  `(id, name, spec, placement, created_at, updated_at) VALUES ('app_1', 'web', '{}', '{}', 1, 1)`,
 			"deployments": `(id, app_id, app, node_id, revision, spec, state, command_id, created_at, updated_at)
-				VALUES ('dep_1', 'app_1', 'web', 'node_1', 1, '{}', 'running', 'cmd_1', 1, 1)`,
+				VALUES ('dep_1', 'app_1', 'web', 'node_1', 1, '{}', 'removed', 'cmd_1', 1, 1)`,
 			"events":           `(id, at, kind) VALUES ('evt_1', 1, 'node_joined')`,
 			"idempotency_keys": `(scope, idempotency_key, request_hash, created_at) VALUES ('s', 'n', 'h', 1)`,
 		}
 		for _, table := range []string{
 			"nodes", "join_tokens", "operator_tokens", "commands",
-			"files", "apps", "deployments", "events", "idempotency_keys",
+			"files", "deployments", "events", "idempotency_keys",
 		} {
 			mustExec(t, s, `INSERT INTO `+table+` `+tables[table])
 		}
@@ -244,5 +243,21 @@ func TestOpenSharedDoesNotUpgrade(t *testing.T) {
 			t.Fatal(err)
 		}
 		closeStore(t, s)
+	})
+}
+
+func TestUpgradeRefusesSingleContainerApps(t *testing.T) {
+	t.Parallel()
+	storetest.EachURL(t, func(t *testing.T, url string) {
+		initial := map[string]string{"0001_schema.sql": productionMigrations(t)["0001_schema.sql"]}
+		s := openWithMigrations(t, url, initial)
+		mustExec(t, s, `INSERT INTO apps (id, name, spec, placement, created_at, updated_at)
+			VALUES ('app_1', 'web', '{}', '{}', 1, 1)`)
+		closeStore(t, s)
+		_, err := store.OpenFiles(t.Context(), url, migrationFS(t, url, productionMigrations(t)))
+		if err == nil || !strings.Contains(err.Error(), "remove all apps and orphans with the previous version") {
+			t.Errorf("Open() = %v, want an error that explains how to upgrade", err)
+		}
+		closeStore(t, openWithMigrations(t, url, initial))
 	})
 }

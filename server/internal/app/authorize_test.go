@@ -1,0 +1,187 @@
+package app_test
+
+import (
+	"encoding/base64"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/servertest"
+)
+
+func privileged() api.AppDefinition {
+	return define(api.Service{Image: "web:1", Container: api.ContainerOptions{Privileged: true}})
+}
+
+func (f *fixture) sendRaw(kind string, payload any) outcome[api.SendCommandResponse] {
+	return try(f.Commands.Send(f.ctx, api.SendCommandRequest{Node: f.agent.ID, Kind: kind, Payload: toJSON(payload)}))
+}
+
+// changes tries every way to change an app or to read its values.
+func (f *fixture) changes(ref, volumeID string) map[string]error {
+	def, env := withImage("x"), map[string]string{"A": "1"}
+	return map[string]error{
+		"put":      f.put(def).err,
+		"deploy":   try(f.Apps.Deploy(f.ctx, api.DeployAppRequest{App: ref, AppDefinition: def})).err,
+		"redeploy": try(f.Apps.Deploy(f.ctx, api.DeployAppRequest{App: ref})).err,
+		"plan":     try(f.Apps.Plan(f.ctx, api.PlanAppRequest{App: ref})).err,
+		"rollback": try(f.Apps.Rollback(f.ctx, api.RollbackAppRequest{App: ref, Revision: 1})).err,
+		"env":      try(f.Apps.UpdateEnv(f.ctx, api.UpdateAppEnvRequest{App: ref, Set: env})).err,
+		"export":   try(f.Apps.Export(f.ctx, api.ExportAppRequest{App: ref})).err,
+		"remove":   try(f.Apps.Delete(f.ctx, api.DeleteAppRequest{App: ref})).err,
+		"volume":   try(f.Apps.DeleteVolume(f.ctx, api.DeleteVolumeRequest{ID: volumeID})).err,
+	}
+}
+
+func (f *fixture) reportVolume() string {
+	f.report(api.Report{Volumes: []api.VolumeStatus{{App: "web", Key: "data", Location: "v"}}}).must(f.t)
+	return f.volumes()[0].ID
+}
+
+func wantDenied(t *testing.T, results map[string]error) {
+	t.Helper()
+	for name, err := range results {
+		servertest.WantCode(t, name, err, api.InsufficientScope)
+	}
+}
+
+func TestHostAccessNeedsAdmin(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		deployer := f.as(api.ScopeDeploy)
+		deployer.put(privileged()).wantError(t, api.InsufficientScope, "privileged")
+		deployer.deploy(fromCompose(`services: {web: {image: x, volumes: ["/:/host"]}}`)).
+			wantError(t, api.InsufficientScope, "host access")
+		deployer.running()
+		d, volumeID := f.run(privileged(), deployed), f.reportVolume()
+		wantDenied(t, deployer.changes("web", volumeID))
+		try(f.Apps.Restart(f.as(api.ScopeOperate).ctx, wholeApp)).must(t)
+
+		f.run(withImage("x"), failed) // the privileged revision keeps running
+		wantDenied(t, deployer.changes(d.AppID, volumeID))
+		deployer.sendRaw("remove", api.RemovePayload{AppID: d.AppID, App: "web"}).wantError(t, api.InsufficientScope, "")
+
+		f.running()
+		deployer.running()
+		deployer.rollback(2).wantError(t, api.InsufficientScope, "privileged")
+		try(f.Apps.Export(deployer.ctx, api.ExportAppRequest{App: "web", Revision: 2})).
+			wantError(t, api.InsufficientScope, "")
+		f.Exec(t, `UPDATE nodes SET tier = 2`)
+		f.rollback(2).wantError(t, api.TierTooLow, "")
+	})
+}
+
+func TestHostAccessOutlivesApp(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		deployer, found := f.as(api.ScopeDeploy), f.recoverable(privileged())
+		f.finish(f.remove(false), succeeded)
+		wantDenied(t, map[string]error{
+			"volume":     try(f.Apps.DeleteVolume(deployer.ctx, api.DeleteVolumeRequest{ID: f.reportVolume()})).err,
+			"volumes":    deployer.remove(true).err,
+			"raw":        deployer.sendRaw("remove_volume", api.RemoveVolumePayload{App: "web", Key: "data"}).err,
+			"reuse name": deployer.deploy(withImage("x")).err,
+		})
+		f.finish(f.remove(true), succeeded)
+		f.reportUnexpected(found).must(t)
+		wantDenied(t, map[string]error{
+			"adopt":     deployer.adopt(found.DeploymentID).err,
+			"remove":    try(f.Apps.RemoveOrphan(deployer.ctx, api.RemoveOrphanRequest{ID: found.DeploymentID})).err,
+			"take over": deployer.deploy(withImage("x")).err,
+		})
+	})
+}
+
+func TestAppLimitedToken(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		d, volumeID, limited := f.running(), f.reportVolume(), f.as(api.ScopeDeploy, "blog")
+		ctx := limited.ctx
+		for _, ref := range []string{"web", d.AppID, "nonexistent"} {
+			wantDenied(t, limited.changes(ref, volumeID))
+			wantDenied(t, map[string]error{
+				"get":         try(f.Apps.Get(ctx, api.AppRequest{App: ref})).err,
+				"stop":        try(f.Apps.Stop(ctx, api.ChangeAppRequest{App: ref})).err,
+				"diff":        try(f.Apps.Diff(ctx, api.DiffAppRequest{App: ref})).err,
+				"revisions":   try(f.Apps.ListRevisions(ctx, api.ListRevisionsRequest{App: ref})).err,
+				"deployments": try(f.Apps.ListDeployments(ctx, api.ListDeploymentsRequest{App: ref})).err,
+				"deployment":  try(f.Apps.GetDeployment(ctx, api.DeploymentRequest{ID: d.ID})).err,
+			})
+		}
+		own := try(f.Apps.Deploy(ctx, api.DeployAppRequest{App: "blog", AppDefinition: withImage("x")})).must(t).Items
+		blog := try(f.Apps.Get(ctx, api.AppRequest{App: own[0].AppID})).must(t)
+		equal(t, "apps", try(f.Apps.List(ctx, api.ListAppsRequest{})).must(t).Items, []api.App{blog})
+		equal(t, "deployments", try(f.Apps.ListDeployments(ctx, api.ListDeploymentsRequest{})).must(t).Items, own)
+		equal(t, "volumes", len(try(f.Apps.ListVolumes(ctx, api.ListVolumesRequest{})).must(t).Items), 0)
+	})
+}
+
+func TestRawCommands(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		d := f.queue()
+		f.sendRaw("stop", api.ServicesPayload{AppID: "app_0", App: "web"}).wantError(t, api.Invalid, "app_id")
+		f.sendRaw("stop", api.ServicesPayload{AppID: d.AppID, App: "blog"}).wantError(t, api.Invalid, "app_id")
+		f.sendRaw("deploy", f.ack(d).payload).wantError(t, api.Invalid, "revision_sha256")
+
+		f.setSecret("one")
+		spec := define(api.Service{Image: "x", Secrets: []string{"db"}}).Spec
+		raw := api.DeployPayload{DeploymentID: "dep_1", AppID: "app_1", App: "raw", Revision: 1, Spec: *spec}
+		f.as(api.ScopeDeploy).sendRaw("deploy", raw).wantError(t, api.InsufficientScope, "")
+		equal(t, "secret", f.agent.AckSecrets(t, f.sendRaw("deploy", raw).must(t).ID).Sets[0].Values["PW"], "one")
+		try(f.Secrets.Set(f.ctx, api.SetSecretRequest{Secret: "db", AllowedApps: &[]string{"web"}})).must(t)
+		f.sendRaw("deploy", raw).wantError(t, api.SecretNotAllowed, "")
+	})
+}
+
+func TestValuesAreConfidential(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.running()
+		def := define(api.Service{
+			Image: "web:2", Env: map[string]string{"PW": "canary"}, Command: []string{"run", "canary"},
+			Mounts: []api.Mount{{Type: api.MountSecret, Source: "key", Target: "/run/secrets/key"}},
+		})
+		def.Spec.SecretFiles = map[string]api.InlineFile{"key": {KeepExisting: true}}
+		f.put(def).wantError(t, api.Invalid, "keep_existing")
+		def.Spec.SecretFiles["key"] = api.InlineFile{Content: []byte("write-only")}
+		encoded := base64.StdEncoding.EncodeToString([]byte("write-only"))
+		diff := func(scope api.Scope) api.AppDiff {
+			return try(f.Apps.Diff(f.as(scope).ctx, api.DiffAppRequest{App: "web"})).must(t)
+		}
+		preview, stored, d := f.plan(def).must(t), f.put(def).must(t), f.deploy(def).must(t).Items[0]
+		public := []any{preview, stored, d, f.CommandStatus(t, d.CommandID), diff(api.ScopeOperate)}
+		omits(t, "responses", public, "canary")
+		contains(t, "diff", diff(api.ScopeDeploy), "canary")
+		omits(t, "responses", append(public, diff(api.ScopeAdmin)), encoded)
+		for _, column := range []string{
+			"apps WHERE spec", "revisions WHERE spec", "commands WHERE payload", "events WHERE message",
+		} {
+			equal(t, column, f.Count(t, `FROM `+column+` LIKE '%canary%'`), 0)
+		}
+
+		want := f.ack(d).spec
+		for _, format := range []string{"spec", "compose"} {
+			export := try(f.Apps.Export(f.ctx, api.ExportAppRequest{App: "web", Format: format})).must(t)
+			omits(t, format, export, encoded)
+			omits(t, format, export, "write-only")
+			res := f.deploy(api.AppDefinition{Spec: export.Spec, Compose: export.Compose}).must(t)
+			equal(t, "redeployed "+format, f.ack(res.Items[0]).spec, want)
+		}
+	})
+}
+
+func TestNodeWithoutEncryptionKeyNeedsMutualTLS(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		agent := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "bash"}, api.JoinRequest{EncryptionKey: []byte{}})
+		login := api.PutRegistryLoginRequest{Host: "docker.io", Username: "ci", Password: "canary"}
+		try(f.Images.PutLogin(f.ctx, login)).must(t)
+		contains(t, "sealed credentials", f.ack(f.queue()).secrets.Registries, "canary")
+		ack := func(signed bool) outcome[api.AckResponse] {
+			d := f.deploy(placed(api.Placement{Node: "bash"})).must(t).Items[0]
+			caller := auth.CallerFrom(agent.Context(t.Context()))
+			caller.Signed = signed
+			req := api.AckRequest{ID: d.CommandID, Capabilities: api.Capabilities()}
+			return try(f.Commands.Ack(auth.WithCaller(t.Context(), caller), req))
+		}
+		res := ack(false).must(t)
+		contains(t, "revision", string(res.Secrets.Revision), "web:1")
+		omits(t, "ack", res, "canary")
+		ack(true).wantError(t, api.CommandCanceled, "")
+	})
+}

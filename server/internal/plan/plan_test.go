@@ -1,0 +1,124 @@
+package plan
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+func stack() Snapshot {
+	return Snapshot{
+		Digests: map[string]string{"db": "sha256:1"},
+		Secrets: map[string]int64{"payments": 1},
+		Spec: api.AppSpec{
+			Services: map[string]api.Service{
+				"db": {Image: "db", Mounts: []api.Mount{
+					{Type: api.MountVolume, Source: "data", Target: "/data"},
+					{Type: api.MountVolume, Target: "/cache"},
+					{Type: api.MountSecret, Source: "key", Target: "/key"},
+				}},
+				"web": {
+					Image: "web", Secrets: []string{"payments"}, Env: map[string]string{"A": "old"},
+					DependsOn: map[string]api.Dependency{"db": {Restart: true}},
+					Ports:     []api.Port{{Target: 80}, {Target: 81, HostIP: "127.0.0.1"}},
+					Mounts:    []api.Mount{{Type: api.MountFile, Source: "site/img", Target: "/img"}},
+				},
+			},
+			Volumes:     map[string]api.VolumeSpec{"data": {}},
+			Files:       map[string]api.FileSource{"site": {Archive: &api.Archive{FileID: "file_1"}}},
+			SecretFiles: map[string]api.InlineFile{"key": {Content: []byte("old")}},
+		},
+	}
+}
+
+func current(state api.InstanceState) Current {
+	return Current{stack(), []api.Instance{{Service: "db", State: state}, {Service: "web", State: state}}}
+}
+
+// build returns a plan and a summary of its actions, in which "!" marks downtime.
+func build(t *testing.T, next Snapshot, current ...Current) (api.Plan, string) {
+	t.Helper()
+	p, err := Build(current, next)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var summary string
+	for _, s := range p.Services {
+		if summary += " " + s.Name + ":" + string(s.Action); s.Downtime {
+			summary += "!"
+		}
+	}
+	return p, summary[1:]
+}
+
+func TestActions(t *testing.T) {
+	for i, tt := range []struct {
+		want string
+		edit func(s Snapshot, web *api.Service)
+	}{
+		{"db:unchanged web:unchanged", func(_ Snapshot, web *api.Service) { web.ReadyTimeoutS = 9 }},
+		{"db:unchanged web:unchanged", func(s Snapshot, _ *api.Service) { clear(s.Digests) }},
+		{"db:unchanged web:scale", func(_ Snapshot, web *api.Service) { web.Replicas = new(2) }},
+		{"db:unchanged web:replace!", func(_ Snapshot, web *api.Service) { web.Env["A"] = "new" }},
+		{"db:unchanged web:replace!", func(s Snapshot, _ *api.Service) { s.Secrets["payments"]++ }},
+		{"db:unchanged web:replace!", func(s Snapshot, _ *api.Service) { s.Spec.Files["site"].Archive.FileID = "f" }},
+		{"db:unchanged web:replace", func(_ Snapshot, web *api.Service) { web.Image, web.UpdateOrder = "x", api.StartFirst }},
+		{"db:replace! web:restart!", func(s Snapshot, _ *api.Service) { s.Digests["db"] = "sha256:2" }},
+		{"db:replace! web:restart!", func(s Snapshot, _ *api.Service) { s.Spec.SecretFiles["key"].Content[0]++ }},
+	} {
+		next := stack()
+		web := next.Spec.Services["web"]
+		tt.edit(next, &web)
+		next.Spec.Services["web"] = web
+		if _, got := build(t, next, current(api.InstanceRunning)); got != tt.want {
+			t.Errorf("case %d: actions = %q, want %q", i, got, tt.want)
+		}
+	}
+}
+
+func TestMostDisruptiveActionWins(t *testing.T) {
+	for want, other := range map[string]Current{
+		"db:start web:start": current(api.InstanceStopped), "db:create web:create": {},
+	} {
+		p, got := build(t, stack(), other, current(api.InstanceRunning))
+		if got != want {
+			t.Errorf("actions = %q, want %q", got, want)
+		}
+		if ports := p.Services[1].PublicPorts; !slices.Equal(ports, []api.Port{{Target: 80}}) {
+			t.Errorf("public ports = %v, want only 80", ports)
+		}
+	}
+}
+
+func TestDetachedStorageIsReported(t *testing.T) {
+	next := Snapshot{Spec: api.AppSpec{Services: map[string]api.Service{"web": {Image: "web"}}}}
+	p, actions := build(t, next, current(api.InstanceRunning))
+	want := []string{"anonymous volume /cache of service db", "volume data", "writable path ./site"}
+	if actions != "web:replace! db:remove" || !slices.EqualFunc(p.Warnings, want, strings.HasPrefix) {
+		t.Errorf("Build() = %q, %q; want db removed and warnings about %q", actions, p.Warnings, want)
+	}
+}
+
+func TestDiff(t *testing.T) {
+	next := stack()
+	next.Digests["db"], next.Secrets = "sha256:2", map[string]int64{"mail": 3}
+	next.Spec.Services["db"].Mounts[0].ReadOnly = true
+	next.Spec.Services["web"].Env["A"] = ""
+	next.Spec.SecretFiles["key"].Content[0]++
+	for showValues, env := range map[bool]api.Change{false: {Redacted: true}, true: {Old: "old"}} {
+		env.Path, env.Op = "services.web.env.A", "change"
+		want := []api.Change{
+			{Path: "secret_files.key.content", Op: "change", Redacted: true},
+			{Path: "secret_sets.mail", Op: "add", New: "version 3"},
+			{Path: "secret_sets.payments", Op: "remove", Old: "version 1"},
+			{Path: "services.db.image", Op: "change", Old: "db@sha256:1", New: "db@sha256:2"},
+			{Path: "services.db.mounts./data", Op: "change", Old: "volume data", New: "volume data, read_only=true"},
+			env,
+		}
+		if got := Diff(stack(), next, showValues); !slices.Equal(got, want) {
+			t.Errorf("Diff(showValues: %v) = %+v, want %+v", showValues, got, want)
+		}
+	}
+}
