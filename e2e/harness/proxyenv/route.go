@@ -110,11 +110,12 @@ func (env *Env) CheckRoute(t *testing.T, route Route) (node string) {
 
 // checkAppLifecycle deploys an app, reads its log, stops it and removes it.
 func (env *Env) checkAppLifecycle(t *testing.T, app, node string) {
-	cluster.Must(env.Cluster, api.PutApp, api.PutAppRequest{
-		App: app, Placement: api.Placement{Node: node},
-		AppSpec: api.AppSpec{Archive: &api.Archive{FileID: env.archiveID}, Command: []string{"./run.sh"}, MinReadyS: 1},
-	})
-	cluster.Must(env.Cluster, api.DeployApp, api.ChangeAppRequest{App: app})
+	cluster.Must(env.Cluster, api.DeployApp, api.DeployAppRequest{App: app, AppDefinition: api.AppDefinition{
+		Placement: api.Placement{Node: node},
+		SingleService: api.SingleService{
+			Archive: &api.Archive{FileID: env.archiveID}, Command: []string{"./run.sh"}, MinReadyS: 1,
+		},
+	}})
 	waitForState := func(want api.DeploymentState) {
 		t.Helper()
 		wait.For(t, "the deployment", func() error {
@@ -136,7 +137,7 @@ func (env *Env) checkAppLifecycle(t *testing.T, app, node string) {
 	})
 	cluster.Must(env.Cluster, api.StopApp, api.ChangeAppRequest{App: app})
 	waitForState(api.DeploymentStopped)
-	cluster.Must(env.Cluster, api.DeleteApp, api.ChangeAppRequest{App: app})
+	cluster.Must(env.Cluster, api.DeleteApp, api.DeleteAppRequest{App: app})
 	waitForState(api.DeploymentRemoved)
 }
 

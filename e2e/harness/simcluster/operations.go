@@ -51,10 +51,14 @@ func (sc *Cluster) SetSecret(name, value string, nodes ...string) {
 // Deploy queues a deployment of image to the node "web-1".
 func (sc *Cluster) Deploy(app, image string) api.Deployment {
 	sc.T.Helper()
-	Must(sc, api.PutApp, api.PutAppRequest{
-		App: app, AppSpec: api.AppSpec{Image: image}, Placement: api.Placement{Node: "web-1"},
-	})
-	return Must(sc, api.DeployApp, api.ChangeAppRequest{App: app}).Items[0]
+	return sc.DeployDefinition(app, api.AppDefinition{SingleService: api.SingleService{Image: image}})
+}
+
+// DeployDefinition is like [Cluster.Deploy] for any form of app definition.
+func (sc *Cluster) DeployDefinition(app string, definition api.AppDefinition) api.Deployment {
+	sc.T.Helper()
+	definition.Node = "web-1"
+	return Must(sc, api.DeployApp, api.DeployAppRequest{App: app, AppDefinition: definition}).Items[0]
 }
 
 // Backup returns an unencrypted backup of the server.

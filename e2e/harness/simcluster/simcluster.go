@@ -120,10 +120,14 @@ func (sc *Cluster) StopServer() {
 }
 
 // DialFromAgent is an agent's dialer. It connects Unix sockets to the fake
-// Docker daemon and everything else to the server's agent listener.
+// Docker daemon, container addresses to its containers, and everything else to
+// the server's agent listener.
 func (sc *Cluster) DialFromAgent(ctx context.Context, network, address string) (net.Conn, error) {
 	if network == "unix" {
 		return sc.Docker.Dial(ctx)
+	}
+	if fakedocker.IsContainerAddress(address) {
+		return sc.Docker.DialContainer(address)
 	}
 	sc.mu.Lock()
 	n := sc.agents
