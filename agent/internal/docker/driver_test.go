@@ -13,16 +13,18 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/distribution/reference"
 )
 
 func TestNewValidatesHost(t *testing.T) {
 	for _, host := range []string{"nonsense", "ssh://root@example.com", "unix://", "npipe:////./pipe/docker_engine"} {
-		if _, err := New(host, nil); err == nil || !strings.Contains(err.Error(), "DOCKER_HOST") {
+		if _, err := New(Config{Host: host}); err == nil || !strings.Contains(err.Error(), "DOCKER_HOST") {
 			t.Errorf("New(%q) = %v, want an error that mentions DOCKER_HOST", host, err)
 		}
 	}
 	t.Setenv("DOCKER_HOST", "unix:///nowhere/docker.sock")
-	d, err := New("", nil)
+	d, err := New(Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +66,7 @@ func fakeEngine(t *testing.T, handler http.HandlerFunc) *Driver {
 		_ = server.Close()
 		<-served
 	})
-	d, err := New("unix://"+socket, nil)
+	d, err := New(Config{Host: "unix://" + socket})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -142,19 +144,19 @@ func TestHungEngineHonorsContext(t *testing.T) {
 	}
 }
 
+// With the containerd store, the engine repeats its last message while stalled.
 func TestStalledPullTimesOut(t *testing.T) {
-	release := make(chan struct{})
 	d := fakeEngine(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Api-Version", "1.41")
-		if strings.HasSuffix(r.URL.Path, "/images/create") {
-			fmt.Fprintln(w, `{"status":"Downloading","id":"1"}`)
+		for strings.HasSuffix(r.URL.Path, "/images/create") && r.Context().Err() == nil {
+			fmt.Fprintln(w, `{"status":"Downloading","id":"1","progressDetail":{"current":5,"total":9}}`)
 			_ = http.NewResponseController(w).Flush()
-			<-release
+			time.Sleep(10 * time.Millisecond)
 		}
 	})
-	defer close(release)
 	d.stallTimeout = 200 * time.Millisecond
-	err := d.Pull(t.Context(), "web:1")
+	ref, _ := reference.ParseDockerRef("web:1")
+	err := d.pull(t.Context(), ref, ImageRequest{})
 	if !errors.Is(err, RegistryUnreachable) || !strings.Contains(err.Error(), "no progress for 200ms") {
 		t.Errorf("Pull() = %v, want a stall error", err)
 	}
@@ -165,6 +167,9 @@ func TestFollowCancelClosesRequest(t *testing.T) {
 	started, done := make(chan struct{}), make(chan struct{})
 	d := fakeEngine(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Api-Version", "1.41")
+		if strings.HasSuffix(r.URL.Path, "/json") {
+			fmt.Fprint(w, `{"State":{},"Config":{},"HostConfig":{}}`)
+		}
 		if strings.HasSuffix(r.URL.Path, "/logs") {
 			_ = http.NewResponseController(w).Flush()
 			close(started)
@@ -232,12 +237,48 @@ func TestRegistryError(t *testing.T) {
 			`Get "https://r.example/v2/": http: server gave HTTP response to HTTPS client`,
 			"unexpected EOF",
 		},
-		Refused: {"no matching manifest for linux/s390x"},
+		WrongPlatform: {"no matching manifest for linux/s390x", "no match for platform in manifest: not found"},
+		Refused:       {"no space left on device"},
 	} {
 		for _, text := range messages {
 			if err := registryError("x", text); err.Reason != want || !strings.Contains(err.Detail, text) {
 				t.Errorf("registryError(%q) = %s, want %s", text, err.Reason, want)
 			}
+		}
+	}
+}
+
+func TestListInspectsOnlyChangedContainers(t *testing.T) {
+	const labels = `"Labels":{"beckon.namespace":"beckon"}`
+	var state, status atomic.Value
+	var inspections atomic.Int32
+	d := fakeEngine(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Api-Version", "1.41")
+		switch r.URL.Path {
+		case "/v1.41/containers/json":
+			fmt.Fprintf(w, `[{"Id":"c","Names":["/c"],"Status":%q,%s}]`, status.Load(), labels)
+		case "/v1.41/containers/c/json":
+			inspections.Add(1)
+			fmt.Fprintf(w, `{"Name":"/c","State":{"Status":%q},"Config":{%s},"HostConfig":{}}`, state.Load(), labels)
+		default:
+			fmt.Fprint(w, `{}`)
+		}
+	})
+	for _, step := range []struct {
+		state, status          string
+		inspections, instances int
+	}{
+		{"running", "Up 2 hours", 1, 1},
+		{"running", "Up 2 hours", 0, 1},
+		{"running", "Up 1 second", 1, 1},
+		{"running", "Up 1 second", 1, 1}, // It may have restarted again.
+		{"dead", "Dead", 1, 0},
+	} {
+		state.Store(step.state)
+		status.Store(step.status)
+		all, err := d.List(t.Context(), "")
+		if n := int(inspections.Swap(0)); err != nil || n != step.inspections || len(all) != step.instances {
+			t.Errorf("%+v: got %d inspections, %d instances, %v", step, n, len(all), err)
 		}
 	}
 }

@@ -10,96 +10,23 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"path"
 	"runtime"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
 	"github.com/beckon-fleet/beckon/agent/internal/docker/dockertest"
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/dockerenv"
 )
-
-var testBinary dockertest.Binary // compiled once and shared
-
-func TestContainerLifecycle(t *testing.T) {
-	d := dockertest.Engine(t)
-	image := testBinary.Image(t)
-	node := dockertest.Node(t)
-	ctx := t.Context()
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-
-	if exists, err := d.HasImage(ctx, image); err != nil || !exists {
-		t.Fatalf("HasImage() = %t, %v; want true", exists, err)
-	}
-	if exists, err := d.HasImage(ctx, "beckon-test/nothing:1"); err != nil || exists {
-		t.Errorf("HasImage(missing) = %t, %v; want false", exists, err)
-	}
-	spec := docker.Spec{
-		Name: "beckon-test-" + node, Image: image, Command: []string{"echo", "hello", "wait", "1h"},
-		Labels: map[string]string{"beckon.node": node}, StopTimeout: time.Second,
-	}
-	id, err := d.Create(ctx, spec)
-	must(err)
-	if _, err := d.Create(ctx, spec); !errors.Is(err, docker.NameInUse) {
-		t.Errorf("Create(duplicate name) = %v, want NameInUse", err)
-	}
-	c, err := d.Inspect(ctx, spec.Name)
-	must(err)
-	if c.ID != id || c.State != docker.Created || !c.StartedAt.IsZero() || c.Exit != nil || c.Restart != docker.Never {
-		t.Errorf("Inspect() before Start = %+v, want a new container", c)
-	}
-	must(d.Start(ctx, id))
-	must(d.Start(ctx, id))
-	must(d.SetRestartPolicy(ctx, id, docker.OnFailure))
-	all, err := d.List(ctx, map[string]string{"beckon.node": node})
-	must(err)
-	if len(all) != 1 || all[0].State != docker.Running || all[0].Restart != docker.OnFailure ||
-		all[0].StartedAt.IsZero() || all[0].Labels["beckon.node"] != node {
-		t.Errorf("List() = %+v, want one running container with policy on-failure", all)
-	}
-	must(d.Stop(ctx, id, time.Second))
-	must(d.Stop(ctx, id, time.Second))
-	c, err = d.Inspect(ctx, id)
-	must(err)
-	if c.State != docker.Exited || c.Exit == nil || c.Exit.OOM || c.Exit.At.Before(c.StartedAt) {
-		t.Errorf("Inspect() after Stop = %+v, exit %+v; want exited", c, c.Exit)
-	}
-	must(d.Remove(ctx, id))
-	must(d.Remove(ctx, id))
-	if _, err := d.Inspect(ctx, id); !errors.Is(err, docker.NotFound) {
-		t.Errorf("Inspect() after Remove = %v, want NotFound", err)
-	}
-}
-
-func TestRemoveRetainsVolumes(t *testing.T) {
-	d := dockertest.Engine(t)
-	image := testBinary.Image(t, "VOLUME /data")
-	node := dockertest.Node(t)
-	id, err := d.Create(t.Context(), docker.Spec{
-		Name: "beckon-test-" + node, Image: image, Labels: map[string]string{"beckon.node": node},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	volume := dockertest.CLI(t, "inspect", "--format", "{{(index .Mounts 0).Name}}", id)
-	t.Cleanup(func() { dockertest.CLI(t, "volume", "rm", "--force", volume) })
-
-	if err := d.Remove(t.Context(), id); err != nil {
-		t.Fatal(err)
-	}
-	if got := dockertest.CLI(t, "volume", "ls", "--quiet", "--filter", "name="+volume); got != volume {
-		t.Errorf("volumes after Remove = %q, want %q", got, volume)
-	}
-}
 
 // The fake registries use plain HTTP, which Docker allows on loopback
 // addresses.
-func TestPull(t *testing.T) {
+func TestPullErrors(t *testing.T) {
+	t.Parallel()
 	d := dockertest.Engine(t)
 	registry := func(t *testing.T, status int, body string) string {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -129,75 +56,174 @@ func TestPull(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint(c.status), func(t *testing.T) {
 			image := registry(t, c.status, c.body)
-			err := d.Pull(t.Context(), image)
-			if !errors.Is(err, c.want) || !strings.Contains(err.Error(), image) {
-				t.Errorf("Pull() = %v, want %s", err, c.want)
-			}
+			_, err := d.EnsureImage(t.Context(), docker.ImageRequest{Reference: image})
+			wantError(t, err, c.want, image)
 		})
 	}
 
 	t.Run("connection refused", func(t *testing.T) {
-		if err := d.Pull(t.Context(), "127.0.0.1:1/web:1"); !errors.Is(err, docker.RegistryUnreachable) {
-			t.Errorf("Pull() = %v, want RegistryUnreachable", err)
-		}
+		_, err := d.EnsureImage(t.Context(), docker.ImageRequest{Reference: "127.0.0.1:1/web:1"})
+		wantError(t, err, docker.RegistryUnreachable, "127.0.0.1:1/web:1")
 	})
 
-	t.Run("success", func(t *testing.T) {
-		image := serveImage(t, nil)
-		if err := d.Pull(t.Context(), image); err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { dockertest.CLI(t, "image", "rm", image) })
-		if exists, err := d.HasImage(t.Context(), image); err != nil || !exists {
-			t.Errorf("HasImage() = %t, %v; want true", exists, err)
-		}
-	})
-
-	t.Run("hangs in the middle of a layer", func(t *testing.T) {
-		release := make(chan struct{})
-		image := serveImage(t, release)
-		defer close(release)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	t.Run("canceled in the middle of a layer", func(t *testing.T) {
+		r := newRegistry(t)
+		r.push(t, runtime.GOARCH)
+		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		if err := d.Pull(ctx, image); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("Pull() = %v, want context.DeadlineExceeded", err)
-		}
+		r.onStall.Store(&cancel)
+		_, err := d.EnsureImage(ctx, r.request())
+		wantError(t, err, context.Canceled, "")
+	})
+
+	t.Run("without credentials", func(t *testing.T) {
+		req := newRegistry(t).request()
+		req.Credentials[0].Host = "other.example"
+		_, err := d.EnsureImage(t.Context(), req)
+		wantError(t, err, docker.ImageDenied, "beckon registry login")
 	})
 }
 
-// serveImage starts a registry that serves a single-layer image. If release is
-// not nil, the layer download stalls halfway until release is closed.
-func serveImage(t *testing.T, release <-chan struct{}) (image string) {
+// wantImage checks the result of EnsureImage and returns the image.
+func wantImage(t *testing.T, d *docker.Driver, req docker.ImageRequest, digest string, pulled bool) docker.Image {
+	t.Helper()
+	got, err := d.EnsureImage(t.Context(), req)
+	if err != nil || got.Digest != digest || got.Pulled != pulled || len(got.Warnings) > 0 {
+		t.Fatalf("EnsureImage() = %+v, %v; want digest %q, pulled %t and no warnings", got, err, digest, pulled)
+	}
+	return got
+}
+
+func TestImageFollowsTagAndPins(t *testing.T) {
+	t.Parallel()
+	d, r := dockertest.Engine(t), newRegistry(t)
+	req := r.request()
+	first := wantImage(t, d, req, r.push(t, runtime.GOARCH), true)
+	wantImage(t, d, req, first.Digest, false)
+
+	moved := r.push(t, runtime.GOARCH)
+	req.Policy = api.PullMissing
+	wantImage(t, d, req, first.Digest, false)
+	req.Policy = ""
+	wantImage(t, d, req, moved, true)
+
+	latest := r.push(t, runtime.GOARCH)
+	r.push(t, runtime.GOARCH)
+	req.Pin.Digest = latest
+	wantImage(t, d, req, latest, true)
+
+	r.server.Close()
+	wantImage(t, d, req, latest, false)
+	req.Pin, req.Exact = first.NodeImage, true
+	wantImage(t, d, req, first.Digest, false)
+	if got, err := d.EnsureImage(t.Context(), r.request()); got.Digest != latest || len(got.Warnings) != 1 {
+		t.Errorf("EnsureImage(offline) = %+v, %v; want the last deployed image and a warning", got, err)
+	}
+
+	must(t, d.RemoveImage(t.Context(), first.ID))
+	_, err := d.EnsureImage(t.Context(), req)
+	wantError(t, err, docker.RegistryUnreachable, first.Digest)
+	req = r.request()
+	req.Policy = api.PullAlways
+	_, err = d.EnsureImage(t.Context(), req)
+	wantError(t, err, docker.RegistryUnreachable, "")
+}
+
+func TestRemoveImage(t *testing.T) {
+	t.Parallel()
+	d, r := dockertest.Engine(t), newRegistry(t)
+	req := r.request()
+	for name, share := range map[string][]string{
+		"only pulled":       nil,
+		"tagged by another": {"tag", req.Reference, req.Reference + "-mine"},
+		"used by another":   {"create", req.Reference, "true"},
+	} {
+		img := wantImage(t, d, req, r.push(t, runtime.GOARCH), true)
+		if share != nil {
+			dockertest.CLI(t, share...)
+		}
+		must(t, d.RemoveImage(t.Context(), img.ID))
+		tags, err := dockerenv.Docker("image", "inspect", "--format", "{{.RepoTags}}", img.ID)
+		if (err == nil) != (share != nil) || strings.Contains(tags, "localhost/") {
+			t.Errorf("%s: tags after RemoveImage = %q, %v", name, tags, err)
+		}
+	}
+}
+
+func TestImagePlatform(t *testing.T) {
+	t.Parallel()
+	d, r := dockertest.Engine(t), newRegistry(t)
+	req := r.request()
+	r.push(t, "s390x")
+	_, err := d.EnsureImage(t.Context(), req)
+	wantError(t, err, docker.WrongPlatform, "image is linux/s390x, node is linux/"+runtime.GOARCH)
+	req.Platform = "linux/s390x"
+	wantImage(t, d, req, r.push(t, "s390x"), true)
+}
+
+// testRegistry serves the tag web:1 and requires a password.
+type testRegistry struct {
+	server  *httptest.Server
+	content sync.Map                           // []byte by tag or digest
+	onStall atomic.Pointer[context.CancelFunc] // if set, blob downloads call it and hang
+}
+
+const mediaTypePrefix = "application/vnd.docker."
+
+func digestOf(b []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(b)) }
+
+func newRegistry(t *testing.T) *testRegistry {
+	r := &testRegistry{}
+	r.server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if _, password, _ := req.BasicAuth(); password != "secret" {
+			w.Header().Set("WWW-Authenticate", `Basic realm="test"`)
+			w.WriteHeader(http.StatusUnauthorized)
+			return
+		}
+		value, _ := r.content.Load(path.Base(req.URL.Path))
+		body, _ := value.([]byte)
+		w.Header().Set("Content-Type", mediaTypePrefix+"distribution.manifest.v2+json")
+		w.Header().Set("Content-Length", fmt.Sprint(len(body)))
+		w.Header().Set("Docker-Content-Digest", digestOf(body))
+		_, _ = w.Write(body[:len(body)/2])
+		if notify := r.onStall.Load(); notify != nil && strings.Contains(req.URL.Path, "/blobs/") {
+			_ = http.NewResponseController(w).Flush()
+			(*notify)()
+			<-t.Context().Done()
+			return
+		}
+		_, _ = w.Write(body[len(body)/2:])
+	}))
+	t.Cleanup(r.server.Close)
+	return r
+}
+
+func (r *testRegistry) request() docker.ImageRequest {
+	host := r.server.Listener.Addr().String()
+	return docker.ImageRequest{
+		Reference:   host + "/web:1",
+		Credentials: []api.RegistryCredential{{Host: host, Username: "user", Password: "secret"}},
+	}
+}
+
+// push points the tag at a new image and returns its digest.
+func (r *testRegistry) push(t *testing.T, arch string) string {
 	layer := randomLayer(t)
-	digest := func(b []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(b)) }
 	config := fmt.Appendf(nil,
 		`{"architecture":%q,"os":"linux","config":{},"rootfs":{"type":"layers","diff_ids":[%q]}}`,
-		runtime.GOARCH, digest(layer))
-	const vendor = "application/vnd.docker."
-	manifest := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":"`+vendor+`distribution.manifest.v2+json",
-		"config":{"mediaType":"`+vendor+`container.image.v1+json","size":%d,"digest":%q},
-		"layers":[{"mediaType":"`+vendor+`image.rootfs.diff.tar","size":%d,"digest":%q}]}`,
-		len(config), digest(config), len(layer), digest(layer))
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch {
-		case strings.Contains(r.URL.Path, "/manifests/"):
-			w.Header().Set("Content-Type", vendor+"distribution.manifest.v2+json")
-			w.Header().Set("Docker-Content-Digest", digest(manifest))
-			_, _ = w.Write(manifest)
-		case strings.HasSuffix(r.URL.Path, digest(config)):
-			_, _ = w.Write(config)
-		case strings.HasSuffix(r.URL.Path, digest(layer)):
-			w.Header().Set("Content-Length", fmt.Sprint(len(layer)))
-			_, _ = w.Write(layer[:len(layer)/2])
-			if release != nil {
-				_ = http.NewResponseController(w).Flush()
-				<-release
-			}
-			_, _ = w.Write(layer[len(layer)/2:])
-		}
-	}))
-	t.Cleanup(server.Close)
-	return strings.TrimPrefix(server.URL, "http://") + "/web:1"
+		arch, digestOf(layer))
+	manifest := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":"`+mediaTypePrefix+`distribution.manifest.v2+json",
+		"config":{"mediaType":"`+mediaTypePrefix+`container.image.v1+json","size":%d,"digest":%q},
+		"layers":[{"mediaType":"`+mediaTypePrefix+`image.rootfs.diff.tar","size":%d,"digest":%q}]}`,
+		len(config), digestOf(config), len(layer), digestOf(layer))
+	for _, blob := range [][]byte{layer, config, manifest} {
+		r.content.Store(digestOf(blob), blob)
+	}
+	r.content.Store("1", manifest)
+	t.Cleanup(func() { // Which digest is the image ID depends on the engine's store.
+		must(t, errors.Join(dockerenv.RemoveImage(digestOf(config)), dockerenv.RemoveImage(digestOf(manifest))))
+	})
+	return digestOf(manifest)
 }
 
 // randomLayer returns a layer with random content, so that it is never cached.

@@ -33,6 +33,15 @@ func TestLog(t *testing.T) {
 	t.Run("long and binary lines", func(t *testing.T) {
 		testLogSanitizing(t, d, create(image, "echo", strings.Repeat("é", 20_000), "raw", "echo-stderr", "end"))
 	})
+	t.Run("terminal", func(t *testing.T) {
+		id := create("--tty", image, "echo", "one", "echo", strings.Repeat("x", 40_000), "echo-stderr", "two")
+		dockertest.CLI(t, "start", id)
+		dockertest.CLI(t, "wait", id)
+		want := []string{"one", strings.Repeat("x", 1997) + "…", "two"}
+		if got, err := d.Tail(t.Context(), id, 10); err != nil || !slices.Equal(got, want) {
+			t.Errorf("Tail() = %.50q, %v; want %.50q", got, err, want)
+		}
+	})
 	t.Run("cancel", func(t *testing.T) { testFollowCancel(t, d, create(image, "echo", "one", "wait", "1h")) })
 }
 

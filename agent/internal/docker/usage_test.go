@@ -1,12 +1,13 @@
 package docker
 
 import (
-	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
 )
 
 // Responses recorded from real engines. Cgroup v1 and v2 report the page cache
@@ -43,19 +44,16 @@ func TestUsage(t *testing.T) {
 			fmt.Fprint(w, responses[name])
 		}
 	})
-	at := time.Date(2026, 12, 17, 6, 7, 13, 750787661, time.UTC)
-	for name, want := range map[string]Usage{
-		"v1":            {CPU: 30933794, MemBytes: 962560, At: at},
-		"v2":            {CPU: 31000000, MemBytes: 1242880, At: at},
-		"no-accounting": {CPU: 7, At: at},
-	} {
-		if got, err := d.Usage(t.Context(), name); err != nil || got != want {
-			t.Errorf("Usage(%s) = %+v, %v; want %+v", name, got, err, want)
-		}
+	var instances []workload.Instance
+	for name := range responses {
+		instances = append(instances, workload.Instance{ID: name})
 	}
-	for _, name := range []string{"exited", "garbage", "truncated", "list"} {
-		if got, err := d.Usage(t.Context(), name); err == nil || got != (Usage{}) || !errors.Is(err, Refused) {
-			t.Errorf("Usage(%s) = %+v, %v; want Refused", name, got, err)
-		}
+	want := map[string]workload.Usage{
+		"v1":            {CPU: 30933794, MemBytes: 962560},
+		"v2":            {CPU: 31000000, MemBytes: 1242880},
+		"no-accounting": {CPU: 7},
+	}
+	if got := d.Usage(t.Context(), instances); !maps.Equal(got, want) {
+		t.Errorf("Usage() = %+v, want %+v", got, want)
 	}
 }
