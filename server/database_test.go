@@ -19,6 +19,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 	"github.com/beckon-fleet/beckon/server/internal/backup"
+	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
@@ -169,7 +170,9 @@ func TestRestoreRejectsLegacyBackup(t *testing.T) {
 	st := openUnchecked(t, "sqlite:"+filepath.Join(dir, backup.DatabaseFile))
 	execSQL(t, st, markLegacy)
 	var data bytes.Buffer
-	source := backup.Source{Store: st, Dir: dir, SecretKeyPath: filepath.Join(dir, backup.SecretKeyFile), Clock: time.Now}
+	source := backup.Source{
+		Store: st, Blobs: blob.Dir(dir), Dir: dir, SecretKeyPath: filepath.Join(dir, backup.SecretKeyFile), Clock: time.Now,
+	}
 	if _, err := source.Write(t.Context(), &data, ""); err != nil {
 		t.Fatal(err)
 	}

@@ -34,7 +34,8 @@ func TestEncryptedDataSurvivesRekeyAndRestore(t *testing.T) {
 		t.Helper()
 		spec := api.AppSpec{Services: map[string]api.Service{"web": {Image: "registry.test:5000/shop"}}}
 		err := s.store.Update(t.Context(), func(tx *store.Tx) error {
-			sets, setErr := s.svc.Secrets.Deliver(tx, auth.Caller{Node: nodeID}, "shop", "cmd_1", map[string]int64{"db": 1})
+			sets, setErr := s.svc.Secrets.Deliver(tx, auth.Caller{Node: nodeID}, "shop", "cmd_1",
+				map[string]int64{"db": 1})
 			logins, loginErr := s.svc.Images.Credentials(tx, spec)
 			key, keyErr := s.svc.Files.Key(tx, upload.ID)
 			got = api.CommandSecrets{Sets: sets, Registries: logins, FileKeys: map[string]string{upload.ID: key}}
@@ -70,7 +71,8 @@ func TestEncryptedDataSurvivesRekeyAndRestore(t *testing.T) {
 		if got := read(t, restored); !reflect.DeepEqual(got, want) {
 			t.Errorf("secrets after the restore = %+v, want %+v", got, want)
 		}
-		again, err := restored.svc.Files.Put(t.Context(), strings.NewReader("canary-file"), file.PutOptions{Encrypt: true})
+		again, err := restored.svc.Files.Put(t.Context(), strings.NewReader("canary-file"),
+			file.PutOptions{Encrypt: true})
 		if again.ID != upload.ID || err != nil {
 			t.Errorf("repeated upload = %+v, %v; want the existing file", again, err)
 		}

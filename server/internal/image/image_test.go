@@ -203,7 +203,8 @@ func TestPrivateRegistry(t *testing.T) {
 		if l, err := login(t, s, host, password); !l.Verified || err != nil {
 			t.Errorf("PutLogin() = %+v, %v; want verified", l, err)
 		}
-		if _, err := login(t, s, host, "canary"); !errors.Is(err, api.Invalid) || strings.Contains(err.Error(), "canary") {
+		_, err := login(t, s, host, "canary")
+		if !errors.Is(err, api.Invalid) || strings.Contains(err.Error(), "canary") {
 			t.Errorf("%s: PutLogin(wrong password) = %v, want invalid", host, err)
 		}
 		if got := resolve(t, s, host+"/team/shop:1"); got != digest {
@@ -283,7 +284,8 @@ func TestLoginsWithoutRegistryAccess(t *testing.T) {
 			must(t, err)
 		}
 		for _, want := range []error{nil, api.NotFound} {
-			if _, err := s.DeleteLogin(t.Context(), api.DeleteRegistryLoginRequest{Host: "C.test"}); !errors.Is(err, want) {
+			_, err := s.DeleteLogin(t.Context(), api.DeleteRegistryLoginRequest{Host: "C.test"})
+			if !errors.Is(err, want) {
 				t.Errorf("DeleteLogin() = %v, want %v", err, want)
 			}
 		}
@@ -298,7 +300,8 @@ func TestLoginsWithoutRegistryAccess(t *testing.T) {
 				"hub": {Image: "nginx"}, "same": {Image: "team/shop"}, "port": {Image: "a.test:5000/shop"},
 				"never": {Image: "b.test/shop", PullPolicy: api.PullNever}, "deleted": {Image: "c.test/shop"},
 			}})
-			return errors.Join(err, tx.QueryRow(`SELECT COUNT(*) FROM vault WHERE id LIKE 'registry/%'`).Scan(&passwords))
+			return errors.Join(err,
+				tx.QueryRow(`SELECT COUNT(*) FROM vault WHERE id LIKE 'registry/%'`).Scan(&passwords))
 		}))
 		want := []api.RegistryCredential{{Host: "docker.io", Username: "ci", Password: "for index.docker.io"}}
 		if !slices.Equal(got, want) || passwords != 3 {
