@@ -168,10 +168,14 @@ func validateImages(images map[string]NodeImage) (err error) {
 	v.check(len(images) <= MaxServices, "images", "at most %d are allowed", MaxServices)
 	for name, image := range sortedMap(images) {
 		v.check(ValidServiceName(name), "images", "invalid service name %q", Truncate(name, 70))
-		v.check(imageIDPattern.MatchString(image.ID) && imageIDPattern.MatchString(image.Digest),
-			"images."+name, "id and digest must have the form sha256:HEX")
+		v.check(image.Valid(), "images."+name, "id and digest must have the form sha256:HEX")
 	}
 	return err
+}
+
+// Valid reports whether the ID and digest are each empty or well-formed.
+func (i NodeImage) Valid() bool {
+	return imageIDPattern.MatchString(i.ID) && imageIDPattern.MatchString(i.Digest)
 }
 
 // appLane returns the name of the queue that serializes all commands for an app.

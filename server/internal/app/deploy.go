@@ -207,10 +207,6 @@ func (s *Service) deployOnNode(tx *store.Tx, r revision.Revision, n node.Row) (d
 			return d, err
 		}
 		maps.Copy(p.Images, own)
-		if p.Validate() != nil {
-			// A node that reported malformed images must not block the others.
-			p = deployPayload(r, p.DeploymentID)
-		}
 	}
 	d = api.Deployment{ID: p.DeploymentID, NodeID: n.ID, Images: p.Images}
 	if d.CommandID, err = command.Enqueue(tx, s.commands, n, api.Deploy, p); err != nil {

@@ -79,8 +79,9 @@ func TestResultsOutOfOrder(t *testing.T) {
 
 func TestLateResults(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.activeIDs()
 		abandoned, lost, replaced := f.queue(), f.queue(), f.queue()
+		f.activeIDs()
+		f.FlushAndSweep(t)
 		for _, d := range []api.Deployment{abandoned, lost, replaced} {
 			f.ack(d)
 		}

@@ -106,9 +106,9 @@ func (d Row) with(c Change) Row {
 	}
 	if c.Images != nil {
 		d.Images = maps.Clone(c.Images)
+		// A malformed image would make a later rollback fail for every node.
 		maps.DeleteFunc(d.Images, func(service string, i api.NodeImage) bool {
-			const maxLength = 300 // enough for two SHA-512 digests
-			return !slices.Contains(d.Services, service) || len(i.ID)+len(i.Digest) > maxLength
+			return !slices.Contains(d.Services, service) || !i.Valid()
 		})
 	}
 	if c.Warnings != nil {

@@ -119,6 +119,7 @@ func TestFollowTracksPlacement(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		other.sendHistory(line(2, "two"))
 		reader.expect("after moving", "beckon: shop is not deployed on any node, one, web-2 | two")
+		f.Exec(t, "DELETE FROM revisions")
 		f.Exec(t, "DELETE FROM apps")
 		time.Sleep(3 * time.Second)
 		reader.expect("after removal", "beckon: shop was removed, end")

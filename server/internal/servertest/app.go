@@ -12,7 +12,7 @@ import (
 // Operator returns the context of a request with an operator token. If apps are
 // given, the token is limited to them.
 func Operator(t testing.TB, scope api.Scope, apps ...string) context.Context {
-	return auth.WithOperator(t.Context(), auth.Operator{Scope: scope, Apps: apps})
+	return auth.WithOperator(t.Context(), auth.Operator{ID: "opt_" + string(scope), Scope: scope, Apps: apps})
 }
 
 // Admin returns the context of a request with an admin token.
