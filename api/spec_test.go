@@ -95,6 +95,8 @@ func TestValidateSpec(t *testing.T) {
 		{container(`"network_mode": "service:My_db.1"`), ""},
 		{container(`"network_mode": "beckon_other_default"`), "container.network_mode"},
 		{container(`"pid": "service:none"`), "container.pid"},
+		{container(`"extra_hosts": ["hunter2"]`), "extra_hosts"},
+		{container(`"device_requests": [{"count": 1, "device_ids": ["0"]}]`), "device_requests[0]"},
 		{container(`"tmpfs": {"/run": "", "/run/": ""}`), "same target"},
 		{mount(`"type": "npipe"`), "mounts[0].type"},
 		{mount(`"type": "volume", "source": "/etc"`), "not defined"},
