@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -48,6 +49,19 @@ func healthOf(c container.InspectResponse) (health api.InstanceHealth, output st
 		return api.Unhealthy, output
 	}
 	return api.HealthStarting, output
+}
+
+// podmanHealthTest quotes a CMD check for the shell if necessary, because
+// Podman joins its arguments and splits them again at whitespace.
+func podmanHealthTest(test []string) []string {
+	if len(test) == 0 || test[0] != "CMD" || slices.Equal(strings.Fields(strings.Join(test, " ")), test) {
+		return test
+	}
+	words := []string{"exec"}
+	for _, arg := range test[1:] {
+		words = append(words, "'"+strings.ReplaceAll(arg, "'", `'\''`)+"'")
+	}
+	return []string{"CMD-SHELL", strings.Join(words, " ")}
 }
 
 // healthCheckOverdue reports whether the engine has missed a scheduled check.

@@ -9,13 +9,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
 	"github.com/beckon-fleet/beckon/agent/internal/docker/dockertest"
 	"github.com/beckon-fleet/beckon/agent/internal/workload"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/engine"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
@@ -192,7 +190,7 @@ func testHealth(t *testing.T, f fixture) {
 	for _, test := range [][]string{{"CMD", "cat", "/is ok"}, {"CMD-SHELL", "cat '/is ok' || exit 1"}} {
 		id := f.run(f.spec("web", api.Service{HealthCheck: &api.HealthCheck{Test: test, IntervalMS: 200, Retries: 1}}))
 		for _, want := range []api.InstanceHealth{api.Unhealthy, api.Healthy} {
-			must(t, wait.Until(20*time.Second, func() error {
+			must(t, wait.Until(wait.Timeout, func() error {
 				got := f.get(id)
 				if got.Health != want || strings.Contains(got.HealthOutput, "/is ok") != (want == api.Unhealthy) {
 					return fmt.Errorf("%s: health is %s (%s), want %s", test, got.Health, got.HealthOutput, want)
@@ -274,8 +272,11 @@ func testForeignResources(t *testing.T, f fixture) {
 	f.wantRefusal(spec, docker.NameInUse, "network "+name)
 	spec.Networks = map[string]api.NetworkSpec{"default": {Name: name}}
 
-	// A container made from a committed image inherits all of the agent's labels.
-	f.cli("", "commit", f.create(spec), "copy:1")
+	// A container inherits the labels of an image, such as a committed one.
+	f.create(spec)
+	f.daemon.Import(engine.Image{Name: "copy:1", Instructions: []string{
+		`CMD ["true"]`, "LABEL beckon.namespace=beckon", "LABEL beckon.app=foreign", "LABEL beckon.image=" + spec.ImageID,
+	}})
 	imitation := f.cli("", "create", "copy:1")
 	must(t, f.Remove(t.Context(), imitation))
 	f.removeAll()
@@ -292,12 +293,17 @@ func testLocalImagePin(t *testing.T, f fixture) {
 	f.cli("VERSION=old", "exec", f.run(old), "env")
 	f.cli("/local:1-", "ps", "--format", "{{.Image}}")
 
-	current := wantImage(t, f.Driver, docker.ImageRequest{Reference: "local:1"}, "", false)
+	current, err := f.EnsureImage(t.Context(), docker.ImageRequest{Reference: "local:1"})
+	// Some stores assign digests to local images, which makes them look pulled.
+	hasDigest := strings.Contains(f.cli("", "image", "inspect", "--format", "{{.RepoDigests}}", "local:1"), "@")
+	if err != nil || current.Pulled || (len(current.Warnings) > 0) != hasDigest {
+		t.Errorf("EnsureImage(local) = %+v, %v; want a pull attempt: %t", current, err, hasDigest)
+	}
 	f.removeAll()
 	must(t, f.RemoveImage(t.Context(), current.ID))
 	must(t, f.RemoveImage(t.Context(), old.ImageID))
 	f.cli("VERSION=new", "image", "inspect", "local:1")
-	_, err := f.EnsureImage(t.Context(), docker.ImageRequest{
+	_, err = f.EnsureImage(t.Context(), docker.ImageRequest{
 		Reference: "local:1", Pin: api.NodeImage{ID: old.ImageID}, Exact: true,
 	})
 	wantError(t, err, docker.ImageUnknown, "load it again")
@@ -341,6 +347,7 @@ func testNetworks(t *testing.T, f fixture) {
 }
 
 func testNetworkChange(t *testing.T, f fixture) {
+	testenv.SkipUnlessFull(t)
 	spec := func(service, key, cidr, addr string) workload.InstanceSpec {
 		s := f.spec(service, api.Service{Networks: map[string]api.NetworkAttachment{key: {IPv4Address: addr}}})
 		s.Networks = map[string]api.NetworkSpec{key: {Subnets: []api.Subnet{{CIDR: cidr}}}}
@@ -393,6 +400,7 @@ func testEngineRestart(t *testing.T, f fixture) {
 }
 
 func testExhaustedPools(t *testing.T, f fixture) {
+	testenv.SkipUnlessFull(t)
 	if f.kind == engine.Podman {
 		t.Skip("Podman's pools hold thousands of networks")
 	}

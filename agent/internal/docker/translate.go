@@ -86,6 +86,9 @@ func containerConfig(f features, s api.Service) *container.Config {
 			Timeout:     time.Duration(h.TimeoutMS) * time.Millisecond,
 			StartPeriod: time.Duration(h.StartPeriodMS) * time.Millisecond,
 		}
+		if f.podman {
+			config.Healthcheck.Test = podmanHealthTest(h.Test)
+		}
 		if f.supports(apiEngine25) {
 			config.Healthcheck.StartInterval = time.Duration(h.StartIntervalMS) * time.Millisecond
 		}
