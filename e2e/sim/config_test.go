@@ -30,7 +30,8 @@ import (
 func deployRequest(node string) api.SendCommandRequest {
 	return api.SendCommandRequest{
 		WriteOptions: api.WriteOptions{Wait: 10}, Node: node, Kind: "deploy",
-		Payload: []byte(`{"deployment_id": "dep_1", "app_id": "app_1", "app": "web", "revision": 1, "image": "web:1"}`),
+		Payload: []byte(`{"deployment_id": "dep_1", "app_id": "app_1", "app": "web", "revision": 1,
+			"spec": {"services": {"web": {"image": "web:1"}}}}`),
 	}
 }
 

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -18,6 +19,17 @@ import (
 	"github.com/beckon-fleet/beckon/server"
 )
 
+// deployLargeApp queues a command that does not fit in the journal's free pages.
+// Commands include the names of variables but not their values.
+func deployLargeApp(sc *simcluster.Cluster) api.Deployment {
+	sc.T.Helper()
+	env := map[string]string{}
+	for i := range 500 {
+		env[fmt.Sprintf("V%0200d", i)] = ""
+	}
+	return sc.DeployDefinition("web", api.AppDefinition{SingleService: api.SingleService{Image: "web:1", Env: env}})
+}
+
 // An agent with a full disk does not ack a command that it cannot journal. It
 // runs the command once space is available.
 func TestAgentRecoversFromFullDisk(t *testing.T) {
@@ -29,12 +41,7 @@ func TestAgentRecoversFromFullDisk(t *testing.T) {
 		running := sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		filler := durabletest.Fill(t, disk)
-		simcluster.Must(sc, api.PutApp, api.PutAppRequest{
-			App:       "web",
-			AppSpec:   api.AppSpec{Image: "web:1", Env: map[string]string{"LONG": strings.Repeat("x", 200<<10)}},
-			Placement: api.Placement{Node: "web-1"},
-		})
-		d := simcluster.Must(sc, api.DeployApp, api.ChangeAppRequest{App: "web"}).Items[0]
+		d := deployLargeApp(sc)
 		time.Sleep(5 * time.Minute)
 		c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: d.CommandID})
 		if n := sc.Node("web-1"); c.State != api.Delivered || n.Presence != api.Online {
@@ -123,11 +130,7 @@ func TestStateWritableCondition(t *testing.T) {
 		}
 		expect("64 KiB free", api.ConditionTrue, "")
 
-		spec := api.AppSpec{Image: "web:1", Env: map[string]string{"LONG": strings.Repeat("x", 200<<10)}}
-		simcluster.Must(sc, api.PutApp, api.PutAppRequest{
-			App: "web", AppSpec: spec, Placement: api.Placement{Node: "web-1"},
-		})
-		simcluster.Must(sc, api.DeployApp, api.ChangeAppRequest{App: "web"})
+		deployLargeApp(sc)
 		expect("command does not fit", api.ConditionFalse, "journal.db")
 
 		if err := os.Remove(filler); err != nil {

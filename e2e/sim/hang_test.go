@@ -75,7 +75,7 @@ func TestNewerDeploySupersedesHungDeploy(t *testing.T) {
 			}
 		}
 		app := simcluster.Must(sc, api.GetApp, api.AppRequest{App: "web"})
-		if app.Revision != latest.Revision || app.Spec.Image != "web:4" {
+		if app.Revision != latest.Revision || app.Spec.Services["web"].Image != "web:4" {
 			t.Errorf("app = %+v, want the revision with image web:4", app)
 		}
 	})

@@ -9,7 +9,6 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
@@ -19,25 +18,17 @@ func TestHeartbeatReportsInstanceMetrics(t *testing.T) {
 	t.Parallel()
 	for name, containers := range map[string][]string{
 		"no containers":            nil,
-		"some stats requests hang": {"bad1", "web", "bad2"},
+		"some stats requests hang": {"nostats", "web", "x-nostats"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				sc := simcluster.New(t)
-				sc.Docker = fakedocker.Start(t)
-				sc.StartServer()
-				cfg, joined := sc.Join("web-1", agent.Config{})
-				var all []fakedocker.Container
-				for _, id := range containers {
-					all = append(all, fakedocker.RunningContainer(id, map[string]string{
-						"beckon.node":       joined.NodeID,
-						"beckon.app":        "app_1",
-						"beckon.deployment": "dep_" + id,
-						"beckon.revision":   "1",
-					}, time.Now()))
-				}
-				sc.Docker.SetContainers(all)
+				sc, cfg := newClusterWithDocker(t)
 				sc.StartAgent(cfg)
+				deployments := map[string]string{}
+				for _, app := range containers {
+					service := api.SingleService{Image: app + ":1", Resources: api.Resources{MemBytes: 256 << 20}}
+					deployments[app] = sc.DeployDefinition(app, api.AppDefinition{SingleService: service}).ID
+				}
 				time.Sleep(3 * time.Minute)
 				m := sc.Node("web-1").Metrics
 				if containers == nil {
@@ -51,9 +42,10 @@ func TestHeartbeatReportsInstanceMetrics(t *testing.T) {
 					t.Fatalf("metrics = %+v, want a current sample with 1 instance and 2 omitted", m)
 				}
 				i := m.Instances[0]
-				if i.DeploymentID != "dep_web" || i.CPUCores == nil || *i.CPUCores != 0.5 ||
+				if i.DeploymentID != deployments["web"] || i.Service != "web" || i.Replica != 1 ||
+					i.CPUCores == nil || *i.CPUCores != 0.5 ||
 					*i.MemBytes != 4000 || *i.MemLimit != 256<<20 || *i.Restarts != 0 {
-					t.Errorf("instance metrics = %+v, want the fake daemon's values for dep_web", i)
+					t.Errorf("instance metrics = %+v, want the fake daemon's values for web", i)
 				}
 			})
 		})

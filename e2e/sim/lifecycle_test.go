@@ -231,10 +231,7 @@ func TestUndeliveredCommandExpires(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{})
-		simcluster.Must(sc, api.PutApp, api.PutAppRequest{
-			App: "web", AppSpec: api.AppSpec{Image: "web:1"}, Placement: api.Placement{Node: "web-1"},
-		})
-		d := simcluster.Must(sc, api.DeployApp, api.ChangeAppRequest{App: "web"}).Items[0]
+		d := sc.Deploy("web", "web:1")
 		if d.State != api.DeploymentWaiting || !strings.Contains(d.Message, "not seen yet") {
 			t.Errorf("deployment is %s (%q), want it waiting for the node", d.State, d.Message)
 		}

@@ -7,70 +7,21 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
+	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
-
-// instanceLog writes the log file of a fake process instance, because real
-// processes cannot run under the fake clock.
-type instanceLog struct {
-	t    *testing.T
-	path string
-	n    int // lines written so far
-}
-
-// newInstanceLog creates the on-disk state of a process instance for d.
-func newInstanceLog(sc *simcluster.Cluster, cfg agent.Config, d api.Deployment) *instanceLog {
-	sc.T.Helper()
-	apps := filepath.Join(cfg.StateDir, "apps")
-	if os.Geteuid() == 0 {
-		apps = cfg.StateDir + "-apps"
-	}
-	dir := filepath.Join(apps, d.AppID, d.ID)
-	labels := map[string]string{
-		"beckon.node": d.NodeID, "beckon.app": d.AppID, "beckon.deployment": d.ID, "beckon.revision": "1",
-	}
-	spec, err := json.Marshal(map[string]any{"name": "beckon-shop", "command": []string{"x"}, "labels": labels})
-	if err != nil {
-		sc.T.Fatal(err)
-	}
-	if err := os.MkdirAll(filepath.Join(dir, "logs"), 0o700); err != nil {
-		sc.T.Fatal(err)
-	}
-	for name, text := range map[string]string{"desired.json": `{"restart": "never"}`, "spec.json": string(spec)} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			sc.T.Fatal(err)
-		}
-	}
-	return &instanceLog{t: sc.T, path: filepath.Join(dir, "logs", "log")}
-}
-
-// write appends lines whose text is their line number.
-func (l *instanceLog) write(lines int) {
-	l.t.Helper()
-	file, err := os.OpenFile(l.path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		l.t.Fatal(err)
-	}
-	defer file.Close()
-	for range lines {
-		l.n++
-		at := time.Now().Add(time.Duration(l.n)).UTC().Format(time.RFC3339Nano)
-		fmt.Fprintf(file, `{"seq": %d, "at": %q, "stream": "stdout", "line": "%d"}`+"\n", l.n, at, l.n)
-	}
-}
 
 // logFollower reads a log stream like a browser's EventSource, sending
 // Last-Event-ID when it reconnects.
@@ -193,22 +144,17 @@ func (lr *leaseRecorder) takeLeases() (leases []string) {
 // leaves.
 func TestLogFollowersSurviveRestarts(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
+	synctest.Test(t, func(t *testing.T) {
+		sc, cfg := newClusterWithDocker(t)
 		recorder := &leaseRecorder{posts: map[string]int{}}
 		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
 			recorder.next = sc.Contract.Wrap(next)
 			return recorder
 		}
 		running := sc.StartAgent(cfg)
-		simcluster.Must(sc, api.PutApp, api.PutAppRequest{
-			App: "shop", AppSpec: api.AppSpec{Image: "shop:1"}, Placement: api.Placement{Node: "web-1"},
-		})
-		d := simcluster.Must(sc, api.DeployApp, api.ChangeAppRequest{
-			WriteOptions: api.WriteOptions{Wait: 60}, App: "shop",
-		}).Items[0]
-		appLog := newInstanceLog(sc, cfg, d)
-		appLog.write(20)
+		sc.Deploy("shop", "shop:1")
+		time.Sleep(deployTime)
+		sc.Docker.WriteLog("shop:1", 19) // Starting wrote the first line.
 		time.Sleep(time.Second)
 
 		one := followLogs(sc, "shop/logs?follow=true&tail=5")
@@ -217,7 +163,7 @@ func TestLogFollowersSurviveRestarts(t *testing.T) {
 		one.expect("tail=5", 16, 20)
 		two.expect("tail=0", 1, 0)
 		recorder.takeLeases()
-		appLog.write(2)
+		sc.Docker.WriteLog("shop:1", 2)
 		time.Sleep(time.Second)
 		one.expect("new lines", 21, 22)
 		two.expect("new lines, second follower", 21, 22)
@@ -227,7 +173,7 @@ func TestLogFollowersSurviveRestarts(t *testing.T) {
 		}
 
 		running.Stop()
-		appLog.write(3)
+		sc.Docker.WriteLog("shop:1", 3)
 		time.Sleep(time.Minute)
 		sc.StartAgent(cfg)
 		time.Sleep(5 * time.Second)
@@ -235,14 +181,14 @@ func TestLogFollowersSurviveRestarts(t *testing.T) {
 		two.expect("after agent restart, second follower", 23, 25)
 
 		sc.StopServer()
-		appLog.write(3)
+		sc.Docker.WriteLog("shop:1", 3)
 		sc.StartServer()
 		time.Sleep(5 * time.Second)
 		one.connect("shop/logs?follow=true")
 		time.Sleep(40 * time.Second) // exceeds the agent's maximum backoff
 		one.expect("after server restart", 26, 28)
 		recorder.takeLeases()
-		appLog.write(1)
+		sc.Docker.WriteLog("shop:1", 1)
 		time.Sleep(time.Second)
 		one.expect("new lines after server restart", 29, 29)
 		if after := recorder.takeLeases(); !slices.Equal(after, before) {
@@ -251,7 +197,7 @@ func TestLogFollowersSurviveRestarts(t *testing.T) {
 
 		one.close()
 		time.Sleep(40 * time.Second)
-		appLog.write(1)
+		sc.Docker.WriteLog("shop:1", 1)
 		time.Sleep(time.Minute)
 		if after := recorder.takeLeases(); len(after) != 0 {
 			t.Errorf("leases without followers = %v, want none", after)
@@ -262,24 +208,22 @@ func TestLogFollowersSurviveRestarts(t *testing.T) {
 // Log lines are resent after a bad response and arrive exactly once.
 func TestBadLogUploadResponses(t *testing.T) {
 	testBadResponses(t, api.PostLog, agent.Config{}, func(fx *faultFixture) faultHooks {
-		var appLog *instanceLog
+		fx.Docker = fakedocker.Start(fx.T)
+		written := 1 // by starting the container
 		var reader *logFollower
 		setUp := func() {
-			simcluster.Must(fx.Cluster, api.PutApp, api.PutAppRequest{
-				App: "shop", AppSpec: api.AppSpec{Image: "shop:1"}, Placement: api.Placement{Node: "web-1"},
-			})
-			req := api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: 60}, App: "shop"}
-			d := simcluster.Must(fx.Cluster, api.DeployApp, req).Items[0]
-			appLog = newInstanceLog(fx.Cluster, fx.cfg, d)
+			fx.Deploy("shop", "shop:1")
+			time.Sleep(deployTime)
 			reader = followLogs(fx.Cluster, "shop/logs?follow=true&tail=0")
 			time.Sleep(time.Second)
 		}
 		return faultHooks{
 			trigger: func() {
-				if appLog == nil {
+				if reader == nil {
 					setUp()
 				}
-				appLog.write(3)
+				fx.Docker.WriteLog("shop:1", 3)
+				written += 3
 			},
 			during: func(t *testing.T, bad faultnet.BadResponse) { reader.expect(bad.Name, 1, 0) },
 			recovered: func() error {
@@ -289,7 +233,7 @@ func TestBadLogUploadResponses(t *testing.T) {
 				if got == 0 {
 					return errors.New("no log lines received")
 				}
-				reader.expect("after recovery", appLog.n-2, appLog.n)
+				reader.expect("after recovery", written-2, written)
 				return nil
 			},
 		}

@@ -123,7 +123,7 @@ func TestRestoredServerFindsOrphans(t *testing.T) {
 		sc.Restore(backup)
 		expectReconciled(sc, "after the restore", map[string]api.DeploymentState{first.ID: api.DeploymentRemoved})
 		orphans := simcluster.Must(sc, api.ListOrphans, api.ListOrphansRequest{}).Items
-		if len(orphans) != 2 || orphans[0].ID != other.ID || orphans[0].Spec.Image != "new:1" ||
+		if len(orphans) != 2 || orphans[0].ID != other.ID || orphans[0].Spec.Services["new"].Image != "new:1" ||
 			orphans[1].ID != second.ID || orphans[1].AppID != first.AppID || orphans[1].Revision != 2 {
 			t.Fatalf("orphans = %+v, want new:1 and revision 2 of web", orphans)
 		}

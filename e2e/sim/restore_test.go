@@ -28,12 +28,11 @@ func TestAgentResyncsAfterServerRestore(t *testing.T) {
 		running := sc.StartAgent(cfg)
 		sc.SetSecret("db", "backup-value", "web-1")
 		grantAccess(sc, "alice", 30*24*time.Hour)
-		simcluster.Must(sc, api.PutApp, api.PutAppRequest{
-			App:       "web",
-			AppSpec:   api.AppSpec{Image: "web:1", Secrets: []string{"db"}},
-			Placement: api.Placement{Node: "web-1"},
-		})
-		deploy := api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: 30}, App: "web"}
+		simcluster.Must(sc, api.PutApp, api.PutAppRequest{App: "web", AppDefinition: api.AppDefinition{
+			SingleService: api.SingleService{Image: "web:1", Secrets: []string{"db"}},
+			Placement:     api.Placement{Node: "web-1"},
+		}})
+		deploy := api.DeployAppRequest{WriteOptions: api.WriteOptions{Wait: 30}, App: "web"}
 		backup := sc.Backup()
 		sc.SetSettings("web-1", api.Settings{LogLevel: api.LogDebug})
 		sc.SetSecret("db", "lost-value", "web-1")

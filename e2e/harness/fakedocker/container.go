@@ -1,10 +1,10 @@
 package fakedocker
 
 import (
-	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 )
@@ -41,6 +41,8 @@ type Container struct {
 	Starts, Stops []time.Time // when it was started and stopped through the API
 	Removed       bool
 	RefusesProbes bool // connections to its ports are refused
+
+	log []time.Time // when each line was written
 }
 
 // Endpoint is a container's connection to a network.
@@ -129,8 +131,6 @@ func (e *Engine) serveContainer(w http.ResponseWriter, r *http.Request, id, acti
 	case action == "json":
 		c.State.Status = c.status()
 		json.NewEncoder(w).Encode(c)
-	case action == "logs":
-		c.writeLogs(w)
 	case action == "rename":
 		e.setName(w, c, r.FormValue("name"))
 	case action == "update":
@@ -145,6 +145,7 @@ func (e *Engine) serveContainer(w http.ResponseWriter, r *http.Request, id, acti
 		}
 		e.actions = append(e.actions, action+" "+c.Config.Image)
 		c.apply(action, e.clock())
+		e.notify()
 		if e.AfterChange != nil {
 			e.AfterChange(c, action)
 		}
@@ -168,6 +169,7 @@ func (c *Container) apply(action string, now time.Time) {
 // run starts the container, which behaves as the package comment describes.
 func (c *Container) run(now time.Time) {
 	c.State.Running, c.State.StartedAt, c.State.ExitCode = true, now, 0
+	c.writeLine(now)
 	switch {
 	case strings.Contains(c.Config.Image, "job"):
 		c.exit(0, now)
@@ -187,11 +189,11 @@ func (c *Container) exit(code int, now time.Time) {
 	}
 }
 
-// serveStats reports a usage of half a core. It hangs for containers whose ID
-// starts with "bad".
+// serveStats reports a usage of half a core.
 func (e *Engine) serveStats(w http.ResponseWriter, r *http.Request, id string) {
 	e.StatsRequests.Add(1)
-	if strings.HasPrefix(id, "bad") {
+	hangs := func(c Container) bool { return c.ID == id && strings.Contains(c.Config.Image, "nostats") }
+	if slices.ContainsFunc(e.Containers(), hangs) {
 		<-r.Context().Done()
 	}
 	now := time.Now()
@@ -199,13 +201,4 @@ func (e *Engine) serveStats(w http.ResponseWriter, r *http.Request, id string) {
 		`"memory_stats": {"usage": 4096, "stats": {"inactive_file": 96}}}`
 	cpuTime := now.Sub(time.Date(1999, 1, 1, 0, 0, 0, 0, time.UTC)) / 2
 	fmt.Fprintf(w, format, now.Format(time.RFC3339Nano), cpuTime)
-}
-
-// writeLogs writes one log line per start: "1", "2" and so on.
-func (c *Container) writeLogs(w http.ResponseWriter) {
-	for i, at := range c.Starts {
-		line := fmt.Sprintf("%s %d\n", at.UTC().Format(time.RFC3339Nano), i+1)
-		w.Write(binary.BigEndian.AppendUint32([]byte{1, 0, 0, 0}, uint32(len(line)))) // stdout frame header
-		fmt.Fprint(w, line)
-	}
 }

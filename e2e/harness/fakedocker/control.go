@@ -22,6 +22,7 @@ func (e *Engine) Containers() []Container {
 func (e *Engine) SetContainers(containers []Container) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	e.notify()
 	e.containers = slices.Clone(containers)
 }
 
@@ -48,6 +49,7 @@ func (e *Engine) Actions() []string {
 func (e *Engine) Modify(image string, change func(*Container)) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	e.notify()
 	for i, c := range e.containers {
 		if !c.Removed && c.Config.Image == image {
 			change(&e.containers[i])
@@ -78,6 +80,7 @@ func (e *Engine) DeleteNetworks() {
 func (e *Engine) Restart() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	e.notify()
 	e.boots++
 	for i := range e.containers {
 		if c := &e.containers[i]; c.State.Running {

@@ -10,6 +10,7 @@
 //	job          the container exits at once with code 0
 //	crash        the container exits at once with code 1
 //	unhealthy    the container's health check, if it has one, fails
+//	nostats      requests for the container's stats hang
 package fakedocker
 
 import (
@@ -61,6 +62,7 @@ type Engine struct {
 	networks   map[string]resource // by name
 	volumes    map[string]resource // by name
 	images     map[string]string   // names by ID, for the images requested so far
+	changed    chan struct{}       // see notify
 	lastID     int
 	boots      int
 }
@@ -68,7 +70,7 @@ type Engine struct {
 // New returns a healthy engine with no containers. The caller must serve it.
 func New(clock func() time.Time) *Engine {
 	e := &Engine{
-		net: memnet.New(), clock: clock,
+		net: memnet.New(), clock: clock, changed: make(chan struct{}),
 		networks: map[string]resource{}, volumes: map[string]resource{}, images: map[string]string{},
 	}
 	e.SetMode(Healthy)
@@ -127,6 +129,8 @@ func (e *Engine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		<-r.Context().Done()
 	case segments[0] == "containers" && segments[2] == "stats":
 		e.serveStats(w, r, segments[1])
+	case segments[0] == "containers" && segments[2] == "logs":
+		e.serveLogs(w, r, segments[1])
 	default:
 		// Buffer both directions. Blocking on the network with the lock held
 		// would stop a fake clock.
