@@ -95,13 +95,14 @@ func (w *worker) watch(ctx context.Context) error {
 }
 
 // converge runs until the named services have reached their desired state and
-// no instance remains to be removed. While a revision is pending, it returns at
-// the first failure. Otherwise it first brings up as much as it can.
+// no instance remains to be stopped or removed. While a revision is pending, it
+// returns at the first failure. Otherwise it first brings up as much as it can.
 func (w *worker) converge(ctx context.Context, services []string) error {
 	e := newExecutor(ctx, w)
 	defer e.close()
 	relevant := func(s plan.Step) bool {
-		return s.Action == plan.Remove || w.state().Target() == nil || slices.Contains(services, s.Slot.Service)
+		return s.Action == plan.Stop || s.Action == plan.Remove ||
+			w.state().Target() == nil || slices.Contains(services, s.Slot.Service)
 	}
 	for start, lastContact := time.Now(), time.Now(); ctx.Err() == nil; {
 		steps, err := e.plan()

@@ -183,14 +183,24 @@ func (w *worker) recordOutcomes(observed plan.Observed, busy map[string]plan.Ste
 		if rev == nil {
 			return
 		}
+		replacing := slices.ContainsFunc(rev.Slots, func(s desired.Slot) bool {
+			return !s.WasReady && plan.Assess(rev, s, observed).Phase == plan.Starting
+		})
 		for _, slot := range rev.Slots {
 			inst, exists := observed.Find(slot)
 			if _, isBusy := busy[slot.Name()]; isBusy || !exists {
 				continue
 			}
 			h, phase := w.observer.histories[inst.ID], plan.Assess(rev, slot, observed).Phase
-			if phase == plan.Ready {
+			// Replacing a service can take down the unchanged ones that use it. They
+			// get time to recover, and are started again if they exit.
+			unchanged := state.Pending != nil && slot.WasReady && state.Current.Slot(inst.Identity) != nil
+			if phase == plan.Ready || unchanged && replacing {
 				h.notReadySince = time.Now()
+			}
+			if unchanged && phase == plan.Failed && inst.State == workload.Exited {
+				state.UpdateSlot(inst.Identity, func(s *desired.Slot) { requestNewRun(s, inst.Instance) })
+				continue
 			}
 			settled := inst.State == workload.Exited && (!slot.WasReady || time.Since(h.exitedAt) >= exitSettleTime)
 			state.UpdateSlot(inst.Identity, func(s *desired.Slot) {

@@ -129,7 +129,8 @@ func (w *worker) begin(ctx context.Context, rev *desired.Revision) error {
 			slot.Completed = inst.Exit.Code == 0 && current == nil // it ran before the state was lost
 		}
 		slot.Stopped = false
-		if inst.State != workload.Running && !isFinishedTask(*slot) {
+		neverHealthy := inst.Health == api.Unhealthy && !slot.WasReady
+		if (inst.State != workload.Running || neverHealthy) && !isFinishedTask(*slot) {
 			requestNewRun(slot, inst)
 		}
 	}

@@ -109,3 +109,29 @@ func TestStopAndRemovePreemptPreparation(t *testing.T) {
 		})
 	}
 }
+
+func TestStopInterruptsWaitButDeployDoesNot(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.handle = func(ctx context.Context, _ string) ([]string, error) {
+			if dispatch.CommandID(ctx) != "cmd_1" {
+				return nil, nil
+			}
+			ctx, cancel := dispatch.Interruptible(ctx)
+			defer cancel()
+			<-ctx.Done()
+			return nil, context.Cause(ctx)
+		}
+		f.receive(f.deployItem("cmd_1", "web", "app_1"))
+		synctest.Wait()
+		f.receive(f.deployItem("cmd_2", "web", "app_2"))
+		synctest.Wait()
+		if e, err := f.journal.Get("cmd_1"); err != nil || e.Result != nil {
+			t.Errorf("cmd_1 was interrupted by a deploy: %+v, %v", e, err)
+		}
+		f.receive(f.item(f.command("cmd_3", "stop", `{"app_id": "app_3", "app": "web"}`)))
+		f.Wait()
+		if r := f.wantResult("cmd_1", api.OutcomeFailed, ""); !strings.Contains(r.Error, "interrupted by a stop") {
+			t.Errorf("result = %+v, want an interruption", r)
+		}
+	})
+}

@@ -1,0 +1,188 @@
+package app
+
+import (
+	"context"
+	"os"
+	"reflect"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+func TestDeletedContainersAndImagesAreRecreated(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.deployStack()
+		synctest.Wait()
+		f.engine.with(func() { clear(f.engine.instances); clear(f.engine.images) })
+		time.Sleep(7 * time.Second)
+		f.wantChanges("start db.1@1, start web.1@1")
+		f.wantState(api.DeploymentRunning)
+		f.wantEvents("app_repaired", 2)
+	})
+}
+
+func TestRebootStartsServicesUnlessTheyHadCrashed(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		reboot := func() {
+			f.shutDown()
+			f.engine.each("", func(i *fakeInstance) {
+				if f.engine.boots++; i.up() {
+					i.exit(0)
+				}
+			})
+			f.boot()
+			time.Sleep(time.Minute)
+		}
+		f.deployStack()
+		reboot()
+		f.wantChanges("start db.1@1, start web.1@1")
+
+		f.engine.each("web", func(i *fakeInstance) { i.exit(9) })
+		time.Sleep(time.Minute)
+		reboot()
+		f.wantChanges("start db.1@1")
+		f.wantState(api.DeploymentDegraded, "web.1: instance exited with code 9")
+
+		f.must(f.Stop(f.ctx, selecting()))
+		reboot()
+		f.wantState(api.DeploymentStopped)
+		f.must(f.Start(f.command("start"), selecting()))
+		f.wantChanges("stop db.1@1, start db.1@1, start web.1@1")
+	})
+}
+
+func TestLostVolumeIsNotSilentlyReplaced(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.deployStack()
+		f.engine.with(func() { clear(f.engine.volumes) })
+		f.deleteContainer("db")
+		time.Sleep(10 * time.Minute)
+		f.wantState(api.DeploymentDegraded, "volume data no longer exists")
+		f.wantEvents("app_repair_failed", 1)
+		res, err := f.deploy(2, stack())
+		f.must(nil, err)
+		f.wantText(res.Warnings, "volume data no longer exists")
+	})
+}
+
+func TestRepairsBackOff(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.deployStack()
+		for range 300 {
+			f.deleteContainer("web")
+			time.Sleep(time.Second)
+		}
+		if n := strings.Count(f.takeChanges(), "start"); n < 5 || n > 12 {
+			t.Errorf("%d repairs in five minutes, want about 10", n)
+		}
+	})
+}
+
+func TestCommandInterruptsHangingRepair(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.deployStack()
+		f.engine.with(func() { f.engine.hang = "pull" })
+		f.deleteContainer("web")
+		time.Sleep(time.Minute)
+		f.wantState(api.DeploymentDegraded, "web.1: instance does not exist")
+		ctx, cancel := context.WithTimeout(f.ctx, time.Second)
+		defer cancel()
+		f.must(f.Stop(ctx, selecting("db")))
+		f.wantChanges("stop db.1@1")
+	})
+}
+
+func TestSidecarFollowsItsNamespaceOwner(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		spec := single(api.Service{Image: "web"})
+		spec.Services["side"] = api.Service{Image: "side", Container: api.ContainerOptions{NetworkMode: "service:web"}}
+		f.must(f.deploy(1, spec))
+		f.takeChanges()
+		f.must(f.Restart(f.command("restart"), selecting("web")))
+		f.wantChanges("stop web.1@1, start web.1@1, stop side.1@1, start side.1@1")
+
+		f.deleteContainer("web")
+		time.Sleep(10 * time.Second)
+		f.wantState(api.DeploymentRunning)
+		f.engine.each("side", func(i *fakeInstance) { f.wantText(i.config.Container.NetworkMode, "container:web3") })
+	})
+}
+
+func TestHealthChangesDegradeTheApp(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.must(f.deploy(1, edit(stack(), "web", func(s *api.Service) { s.Readiness = &api.Readiness{Port: 80} })))
+		set := func(service, name, value string) {
+			f.engine.each(service, func(i *fakeInstance) { i.config.Env[name] = value })
+			time.Sleep(20 * time.Second)
+		}
+		set("web", "CLOSED", "1")
+		f.wantState(api.DeploymentDegraded, "web.1: readiness probe")
+		set("web", "CLOSED", "")
+		f.wantState(api.DeploymentRunning)
+		set("db", "HEALTH", "unhealthy")
+		f.wantState(api.DeploymentDegraded, "db.1: health check is failing")
+		set("db", "HEALTH", "healthy")
+
+		set("db", "LIFE", "20s")
+		set("db", "EXIT", "5")
+		time.Sleep(10 * time.Second)
+		for range 100 {
+			f.wantState(api.DeploymentDegraded, "exited with code 5")
+			time.Sleep(time.Second)
+		}
+	})
+}
+
+func TestReportsAreStableAcrossClockStepsAndRestarts(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.deployStack()
+		time.Sleep(time.Minute)
+		want := f.Observe()
+		for _, skew := range []time.Duration{-time.Hour, time.Hour} {
+			f.skew.Store(int64(skew))
+			f.restartAgent()
+			time.Sleep(5 * time.Second)
+			if got := f.Observe(); !reflect.DeepEqual(got, want) {
+				t.Errorf("Observe() = %+v, want %+v", got, want)
+			}
+		}
+	})
+}
+
+func TestLostStateLeavesInstancesUnmanaged(t *testing.T) {
+	for name, lose := range map[string]func(*fixture){
+		"deleted": func(f *fixture) { f.must(nil, os.Remove(f.path("apps.db"))) },
+		"corrupt": func(f *fixture) { f.must(nil, os.WriteFile(f.path("apps.db"), []byte("junk"), 0o600)) },
+		"rejoin":  func(f *fixture) { f.nodeID += "x" },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFixture(t, func(f *fixture) {
+				loseState := func() {
+					f.shutDown()
+					lose(f)
+					f.boot()
+					time.Sleep(time.Minute)
+					f.wantChanges("")
+					f.wantState(api.DeploymentRunning, "unmanaged")
+				}
+				f.deployStack()
+				loseState()
+				_, err := f.deploy(2, stack("web.CLOSED=1"))
+				f.wantText(err, "unmanaged instances were retained")
+				f.wantContainers(stackContainers)
+				f.takeChanges()
+				f.must(f.deploy(3, stack()))
+				f.wantChanges("")
+
+				loseState()
+				f.must(f.Stop(f.ctx, selecting("web")))
+				f.wantChanges("stop web.1@1")
+				f.must(f.Remove(f.ctx, api.RemovePayload{App: "shop", DeploymentID: "dep_1"}))
+				f.wantContainers("")
+			})
+		})
+	}
+}

@@ -1,0 +1,140 @@
+package plan
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/desired"
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+type services = map[string]api.Service
+
+// revision returns a revision in which each service's image is its config hash.
+func revision(t *testing.T, s services) *desired.Revision {
+	t.Helper()
+	rev := &desired.Revision{Spec: api.AppSpec{Services: s}}
+	var err error
+	if rev.Slots, err = Slots(rev.Spec, PortUsage{}, func(api.Port) bool { return true }); err != nil {
+		t.Fatal(err)
+	}
+	for i, slot := range rev.Slots {
+		rev.Slots[i].ConfigHash = s[slot.Service].Image
+	}
+	return rev
+}
+
+func running(rev *desired.Revision) (o Observed) {
+	for _, slot := range rev.Slots {
+		o.Instances = append(o.Instances, Instance{Uptime: time.Hour, Instance: workload.Instance{
+			Identity: slot.Identity(), ID: slot.Name(), Ports: slot.Ports, State: workload.Running,
+		}})
+	}
+	return o
+}
+
+func format(steps []Step) string {
+	var parts []string
+	for _, s := range steps {
+		parts = append(parts, string(s.Action)+" "+s.Slot.Name())
+	}
+	return strings.Join(parts, ", ")
+}
+
+func TestPlanFirstStepsOfADeploy(t *testing.T) {
+	data := []api.Mount{{Type: api.MountVolume, Source: "data"}}
+	dir := []api.Mount{{Type: api.MountFile, Source: "site"}}
+	inDir := []api.Mount{{Type: api.MountFile, Source: "site/conf", ReadOnly: true}}
+	port := []api.Port{{Target: 80, Published: 80}}
+	udp := []api.Port{{Target: 80, Published: 80, Protocol: "udp"}}
+	named := api.ContainerOptions{Name: "x"}
+	fixedIP := map[string]api.NetworkAttachment{"default": {IPv4Address: "10.0.0.2"}}
+	afterB := map[string]api.Dependency{"b": {Condition: api.ServiceCompleted}}
+	const handOver = "stop a.1, wait b.1"
+	for name, tc := range map[string]struct {
+		old, next services
+		want      string
+	}{
+		"unchanged":   {services{"a": {}}, services{"a": {}}, ""},
+		"independent": {services{}, services{"a": {}, "b": {}}, "create a.1, create b.1"},
+		"stop-first":  {services{"a": {}}, services{"a": {Image: "2"}}, "stop a.1, wait a.1"},
+		"start-first": {services{"a": {}}, services{"a": {Image: "2", UpdateOrder: api.StartFirst}}, "create a.1"},
+		"scale down":  {services{"a": {Replicas: new(2)}}, services{"a": {}}, ""},
+		"job first": {
+			services{"a": {}}, services{"a": {Image: "2", DependsOn: afterB}, "b": {}}, "create b.1, wait a.1",
+		},
+		"renamed": {services{"a": {}}, services{"b": {}}, "create b.1"},
+		"volume":  {services{"a": {Mounts: data}}, services{"b": {Mounts: data}}, handOver},
+		"shared": {
+			services{"a": {Mounts: data}}, services{"a": {Mounts: data}, "b": {Mounts: data}}, "create b.1",
+		},
+		"inner mount": {services{"a": {Mounts: dir}}, services{"b": {Mounts: inDir}}, handOver},
+		"port":        {services{"a": {Ports: port}}, services{"b": {Ports: port}}, handOver},
+		"protocol":    {services{"a": {Ports: port}}, services{"b": {Ports: udp}}, "create b.1"},
+		"name":        {services{"a": {Container: named}}, services{"b": {Container: named}}, handOver},
+		"address":     {services{"a": {Networks: fixedIP}}, services{"b": {Networks: fixedIP}}, handOver},
+	} {
+		app := desired.App{Current: revision(t, tc.old), Pending: revision(t, tc.next)}
+		if got := format(Plan(app, running(app.Current))); got != tc.want {
+			t.Errorf("%s: Plan() = %q, want %q", name, got, tc.want)
+		}
+		if got := Plan(desired.App{}, running(app.Current)); got != nil {
+			t.Errorf("%s: Plan() without desired state = %q, want no steps", name, format(got))
+		}
+	}
+}
+
+func TestPlanAfterExit(t *testing.T) {
+	for name, tc := range map[string]struct {
+		service api.Service
+		code    int
+		bootID  string
+		want    string
+	}{
+		"completed":         {},
+		"crashed":           {code: 1, want: "fail a.1"},
+		"never listened":    {service: api.Service{Ports: []api.Port{{Target: 80}}}, want: "fail a.1"},
+		"stopped by hand":   {service: api.Service{Restart: api.RestartAlways}, want: "start a.1"},
+		"reboot":            {bootID: "new", want: "start a.1"},
+		"job before reboot": {service: api.Service{Job: true}, bootID: "new"},
+		"job interrupted":   {service: api.Service{Job: true}, code: 255, bootID: "new", want: "start a.1"},
+	} {
+		rev := revision(t, services{"a": tc.service})
+		o := running(rev)
+		o.BootID, o.Instances[0].State, o.Instances[0].Exit = tc.bootID, workload.Exited, &workload.Exit{Code: tc.code}
+		if got := format(Plan(desired.App{Current: rev}, o)); got != tc.want {
+			t.Errorf("%s: Plan() = %q, want %q", name, got, tc.want)
+		}
+	}
+}
+
+func TestSlotsAssignsPorts(t *testing.T) {
+	at := func(n int) []api.Port { return []api.Port{{Target: 80, Published: n}} }
+	spec := api.AppSpec{Services: services{
+		"a": {Replicas: new(2), Ports: []api.Port{{Target: 80, Published: 1, PublishedEnd: 4}}},
+	}}
+	isFree := func(p api.Port) bool { return p.Published != 1 }
+	for name, tc := range map[string]struct {
+		usage PortUsage
+		want  []int
+	}{
+		"new":       {PortUsage{}, []int{2, 3}},
+		"retained":  {PortUsage{Previous: map[string][]api.Port{"a.2": at(2)}}, []int{3, 2}},
+		"held":      {PortUsage{Previous: map[string][]api.Port{"a.2": at(1)}, Held: at(1)}, []int{2, 1}},
+		"taken":     {PortUsage{Previous: map[string][]api.Port{"a.2": at(1)}}, []int{2, 3}},
+		"reserved":  {PortUsage{Reserved: at(2)}, []int{3, 4}},
+		"exhausted": {PortUsage{Reserved: append(at(2), at(3)...)}, nil},
+	} {
+		slots, err := Slots(spec, tc.usage, isFree)
+		var got []int
+		for _, slot := range slots {
+			got = append(got, slot.Ports[0].Published)
+		}
+		if !slices.Equal(got, tc.want) || (err != nil) != (tc.want == nil) {
+			t.Errorf("%s: Slots() assigned %v, %v, want %v", name, got, err, tc.want)
+		}
+	}
+}

@@ -1,0 +1,34 @@
+package state
+
+import (
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"testing"
+	"time"
+)
+
+func TestLeaveAndRevocationDeleteAppKeysButNotTheNamespace(t *testing.T) {
+	for name, wipe := range map[string]func(*Dir) error{
+		"leave": (*Dir).Reset, "revocation": func(d *Dir) error { return d.Revoke("node_1") },
+	} {
+		d := &Dir{path: t.TempDir(), clock: time.Now, log: slog.Default()}
+		before, err := d.Namespace()
+		if err := errors.Join(err, os.Mkdir(d.Path(AppKeysDir), 0o700), wipe(d)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := os.Stat(d.Path(AppKeysDir)); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("%s: Stat(app keys) = %v, want them deleted", name, err)
+		}
+		if after, err := d.Namespace(); err != nil || after != before {
+			t.Errorf("%s: Namespace() = %v, %v, want %v", name, after, err, before)
+		}
+		if err := os.Remove(d.Path(namespaceFile)); err != nil {
+			t.Fatal(err)
+		}
+		if after, err := d.Namespace(); err != nil || after.Name != before.Name {
+			t.Errorf("recreated namespace = %v, %v, want the name %s", after, err, before.Name)
+		}
+	}
+}
