@@ -150,7 +150,7 @@ func flatten(fields map[string]string, path string, value any) {
 	case nil:
 	case map[string]any:
 		if len(value) == 0 && strings.Contains(path, "ExposedPorts.") {
-			fields[path] = "exposed"
+			fields[strings.TrimSuffix(path, "/tcp")] = "exposed" // TCP is the default
 		}
 		for key, item := range value {
 			flatten(fields, path+"."+key, item)
@@ -158,7 +158,8 @@ func flatten(fields map[string]string, path string, value any) {
 	case []any:
 		var items []string
 		for _, item := range value {
-			items = append(items, generatedName.ReplaceAllString(fmt.Sprint(item), ""))
+			text := strings.TrimPrefix(fmt.Sprint(item), "CAP_") // optional in capability names
+			items = append(items, generatedName.ReplaceAllString(text, ""))
 		}
 		slices.Sort(items)
 		flatten(fields, path, strings.TrimSpace(strings.Join(slices.Compact(items), " ")))

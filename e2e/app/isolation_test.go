@@ -98,7 +98,7 @@ services:
 	b.Edit("compose.yaml", "/etc:", "./etc:")
 	b.Write("etc/file", "text")
 	b.Beckon("deploy")
-	b.BeckonFails("other", "deploy", "other", "-f", "compose.yaml")
+	b.BeckonFails("limited to these apps: monitor", "deploy", "other", "-f", "compose.yaml")
 
 	b.Server.Token = admin
 	b.Edit("compose.yaml", "./etc:", "/etc:")

@@ -68,15 +68,18 @@ func New(t testing.TB, kind Kind) *Engine {
 	return e
 }
 
+// startScript runs its arguments in the state of a freshly booted machine: an
+// empty /run, which also hides the host's containerd, and no port forwarding.
+const startScript = `mount -t tmpfs run /run && mount -t tmpfs shm /dev/shm &&
+iptables -t nat -F && iptables -t nat -X && ip neigh flush all && exec tini -- "$@"`
+
 // Start starts the engine and waits until it responds.
 func (e *Engine) Start() {
 	e.t.Helper()
 	command, env := e.command()
-	// An empty /run hides the host's containerd and the previous run's state.
-	const setup = `mount -t tmpfs run /run && mount -t tmpfs shm /dev/shm && exec tini -- "$@"`
 	p, err := proc.Start(e.Network.Enter(proc.Spec{
 		Name: "engine", LogDir: e.dir, Path: "unshare", Env: proc.Environ(append(env, "NO_PROXY=*")...),
-		Args: append([]string{"--pid", "--kill-child", "--mount-proc", "sh", "-c", setup, "sh"}, command...),
+		Args: append([]string{"--pid", "--kill-child", "--mount-proc", "sh", "-c", startScript, "sh"}, command...),
 	}))
 	if err != nil {
 		e.t.Fatal(err)
