@@ -205,11 +205,11 @@ func TestReadTokenCannotWriteOrSeeSecrets(t *testing.T) {
 		"commands":        create("POST", "/api/v1/commands", stopWeb).ID,
 		"files":           create("PUT", "/api/v1/files", "an archive").ID,
 	}
-	create("PUT", "/api/v1/apps/shop", `{"image": "shop:1", "node": "web"}`)
-	// Deploy a separate app, because reading a deployed app's logs would block.
-	create("PUT", "/api/v1/apps/busy", `{"image": "shop:1", "node": "web"}`)
 	var deployed api.DeployAppResponse
-	s.asAdmin("POST", "/api/v1/apps/busy/deployments", `{}`).decode(t, 201, &deployed)
+	s.asAdmin("POST", "/api/v1/apps/shop/deployments", `{"image": "shop:1", "env": {"A": "canary"}}`).
+		decode(t, 201, &deployed)
+	// Cancel the deploy, because reading a deployed app's logs would block.
+	s.asAdmin("POST", "/api/v1/commands/"+deployed.Items[0].CommandID+"/cancel", `{}`)
 	ids["deployments"] = deployed.Items[0].ID
 	s.asAdmin("POST", "/api/v1/secrets/db", `{"values": {"PASSWORD": "canary-secret"}}`)
 	secrets := []string{"canary", join.Token, other.Token, reader.Token, s.token, "PRIVATE KEY"}

@@ -35,6 +35,7 @@ func TestListCursors(t *testing.T) {
 		s.asAdmin("POST", "/api/v1/apps/"+name+"/deployments", `{}`)
 		s.asAdmin("POST", "/api/v1/secrets/"+name, `{"values": {"A": "1"}}`)
 		s.asAdmin("POST", "/api/v1/operator-tokens", `{"name": "`+name+`", "scope": "read"}`)
+		s.asAdmin("PUT", "/api/v1/registry-logins/"+name+".test", `{"username": "ci", "password": "x"}`)
 		s.upload(name, nil)
 
 		execSQL(t, s.store, `UPDATE nodes SET labels = '{"site": "a"}'`)

@@ -30,6 +30,7 @@ func TestServicesAreWired(t *testing.T) {
 		}
 	}
 	agent := agentWithSession("e1.1.r1")
+	const capabilities = `"capabilities": ["app-services"]`
 	heartbeat := func(agent func(method, path, body string) response, extraFields string) (res api.HeartbeatResponse) {
 		agent("POST", "/heartbeat", `{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1`+extraFields+`}`).decode(t, 200, &res)
 		return res
@@ -42,7 +43,7 @@ func TestServicesAreWired(t *testing.T) {
 	fetchAndAck := func(d api.Deployment) {
 		var fetched api.CommandsResponse
 		agent("GET", "/commands", "").decode(t, 200, &fetched)
-		agent("POST", "/commands/"+d.CommandID+"/ack", `{}`).decode(t, 200, &api.AckResponse{})
+		agent("POST", "/commands/"+d.CommandID+"/ack", "{"+capabilities+"}").decode(t, 200, &api.AckResponse{})
 	}
 	state := func(d api.Deployment) api.DeploymentState {
 		var current api.Deployment
@@ -50,7 +51,7 @@ func TestServicesAreWired(t *testing.T) {
 		return current.State
 	}
 
-	res := heartbeat(agent, `, "hello": {"tier": "two", "os": "linux"}`)
+	res := heartbeat(agent, `, "hello": {"tier": "two", "os": "linux", `+capabilities+`}`)
 	if !slices.Equal(res.Warnings, []string{"hello.tier is invalid and was ignored"}) {
 		t.Errorf("warnings = %q, want one about hello.tier", res.Warnings)
 	}
@@ -63,16 +64,16 @@ func TestServicesAreWired(t *testing.T) {
 			res.ResultsRequested, res.ActiveDeployments)
 	}
 	agent("POST", "/commands/"+first.CommandID+"/result",
-		`{"status": "succeeded", "output": {"instance": {"id": "c1", "runtime": "docker"}}}`).
+		`{"status": "succeeded", "output": {"instances": [{"service": "shop", "state": "running"}]}}`).
 		decode(t, 200, &api.ResultResponse{})
-	res = heartbeat(agent, `, "hello": {}`)
+	res = heartbeat(agent, `, "hello": {`+capabilities+`}`)
 	if !slices.Equal(res.ActiveDeployments, []string{first.ID}) || state(first) != api.DeploymentRunning {
 		t.Errorf("after result: active = %v, state = %s; want the deployment running", res.ActiveDeployments, state(first))
 	}
-	report := `{"deployments": [{"deployment_id": "` + first.ID + `", "state": "failed", "message": "a\u0000b"}]}`
+	report := `{"deployments": [{"deployment_id": "` + first.ID + `", "state": "degraded", "message": "a\u0000b"}]}`
 	agent("POST", "/report", report).decode(t, 200, &struct{}{})
-	if state(first) != api.DeploymentFailed {
-		t.Errorf("state after failure report = %s, want failed", state(first))
+	if state(first) != api.DeploymentDegraded {
+		t.Errorf("state after failure report = %s, want degraded", state(first))
 	}
 	second := deploy()
 	fetchAndAck(second)

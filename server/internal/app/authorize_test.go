@@ -58,7 +58,8 @@ func TestHostAccessNeedsAdmin(t *testing.T) {
 
 		f.run(withImage("x"), failed) // the privileged revision keeps running
 		wantDenied(t, deployer.changes(d.AppID, volumeID))
-		deployer.sendRaw("remove", api.RemovePayload{AppID: d.AppID, App: "web"}).wantError(t, api.InsufficientScope, "")
+		deployer.sendRaw("remove", api.RemovePayload{AppID: d.AppID, App: "web"}).
+			wantError(t, api.InsufficientScope, "")
 
 		f.running()
 		deployer.running()

@@ -102,7 +102,9 @@ func TestAdoptRestoresApp(t *testing.T) {
 		newer := f.recoverable(define(api.Service{Image: "web:2", Env: map[string]string{"PW": "canary"}}))
 		newer.Images = images("a")
 		before := f.get().must(t)
-		for _, order := range [][]string{{older.DeploymentID, newer.DeploymentID}, {newer.DeploymentID, older.DeploymentID}} {
+		for _, order := range [][]string{
+			{older.DeploymentID, newer.DeploymentID}, {newer.DeploymentID, older.DeploymentID},
+		} {
 			f.loseApps()
 			other.reportUnexpected(older).must(t)
 			f.reportUnexpected(newer).must(t)
@@ -155,7 +157,9 @@ func TestAdoptWithLostFileAndSecret(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.setSecret("one")
 		archive := f.upload("binary", false)
-		found := f.recoverable(define(api.Service{Archive: archive, Command: []string{"./run"}, Secrets: []string{"db"}}))
+		found := f.recoverable(define(api.Service{
+			Archive: archive, Command: []string{"./run"}, Secrets: []string{"db"},
+		}))
 		f.loseApps()
 		try(f.Files.Delete(f.ctx, api.DeleteFileRequest{ID: archive.FileID})).must(t)
 		try(f.Secrets.Delete(f.ctx, api.DeleteSecretRequest{Secret: "db"})).must(t)
@@ -177,7 +181,8 @@ func TestRejoinedMachineReportsOrphans(t *testing.T) {
 		rejoined := f.on(f.join("rejoined"))
 		f.Exec(t, `UPDATE nodes SET machine_id = 'same'`)
 		rejoined.reportUnexpected(found, unexpected(unverified.ID, "forged")).must(t)
-		equal(t, "orphans", f.orphanIDs(api.ListOrphansRequest{App: "web"}), []string{found.DeploymentID, unverified.ID})
+		equal(t, "orphans", f.orphanIDs(api.ListOrphansRequest{App: "web"}),
+			[]string{found.DeploymentID, unverified.ID})
 		f.reportStates(state(found.DeploymentID, api.DeploymentStopped)).must(t)
 		f.wantState(found.DeploymentID, api.DeploymentStopped, "")
 		f.adopt(found.DeploymentID).wantError(t, api.Invalid, "still active")

@@ -50,8 +50,10 @@ func TestNodeCannotAffectOtherNodes(t *testing.T) {
 		own := hostile.run(placed(api.Placement{Node: "hostile"}), deployed)
 		for _, id := range []string{victim.ID, "dep_0"} {
 			hostile.report(api.Report{
-				Deployments: []api.DeploymentReport{state(own.ID, api.DeploymentStopped), state(id, api.DeploymentStopped)},
-				Events:      []api.EventReport{{Kind: "forged"}},
+				Deployments: []api.DeploymentReport{
+					state(own.ID, api.DeploymentStopped), state(id, api.DeploymentStopped),
+				},
+				Events: []api.EventReport{{Kind: "forged"}},
 			}).wantError(t, api.NotOwner, id)
 		}
 		hostile.reportStates(state(victim.ID, api.DeploymentStarting)).wantError(t, api.NotOwner, "")

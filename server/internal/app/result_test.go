@@ -28,7 +28,8 @@ func TestDeploymentStateFollowsCommand(t *testing.T) {
 		check(api.DeploymentWaiting, "waiting for node node-1, not seen yet", func(string) { f.agent.Fetch(t) })
 		check(api.DeploymentStarting, "waiting for", func(id string) { f.agent.AckSecrets(t, id) })
 		check(api.DeploymentRunning, "", result(deployed))
-		check(api.DeploymentDegraded, "web: failed", result(success(api.DeployResult{Instances: []api.Instance{crashed}})))
+		check(api.DeploymentDegraded, "web: failed",
+			result(success(api.DeployResult{Instances: []api.Instance{crashed}})))
 		check(api.DeploymentUnknown, "no instances", result(succeeded))
 		check(api.DeploymentUnknown, "no instances", result(success([]int{7})))
 		check(api.DeploymentUnknown, "no instances", result(success(api.DeployResult{})))

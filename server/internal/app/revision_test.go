@@ -3,13 +3,17 @@ package app_test
 import (
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
 
 func images(hexDigit string) map[string]api.NodeImage {
@@ -86,6 +90,31 @@ func TestRollbackRestoresImagesAndSecrets(t *testing.T) {
 				equal(t, "secret", got.secrets.Sets[0].Values["PW"], "ab!")
 			}
 		}
+	})
+}
+
+func TestRevisionsPinDigests(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		var digest atomic.Value
+		registry := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/vnd.oci.image.index.v1+json")
+			w.Header().Set("Content-Length", "2")
+			w.Header().Set("Docker-Content-Digest", digest.Load().(string))
+			fmt.Fprint(w, "{}")
+		}))
+		defer registry.Close()
+		f.Reconfigure(func(c *wiring.Config) { c.ResolveImages, c.AgentURL = true, "https://localhost:8443" })
+		first, second := "sha256:"+strings.Repeat("1", 64), "sha256:"+strings.Repeat("2", 64)
+		digest.Store(first)
+		f.run(withImage(registry.Listener.Addr().String()+"/web:latest"), deployed)
+		digest.Store(second)
+		sent := func(res outcome[api.DeployAppResponse]) string {
+			return f.ack(res.must(t).Items[0]).payload.Images["web"].Digest
+		}
+		equal(t, "action", f.plan(api.AppDefinition{}).must(t).Services[0].Action, api.ServiceReplace)
+		equal(t, "digest after an env change", sent(f.setEnv("A")), first)
+		equal(t, "digest after a redeploy", sent(f.deploy(api.AppDefinition{})), second)
+		equal(t, "digest after a rollback", sent(f.rollback(1)), first)
 	})
 }
 
@@ -197,9 +226,7 @@ func TestFileMounts(t *testing.T) {
 		f.deploy(withFile(f.upload("plain", false))).wantError(t, api.Invalid, "encrypt=true")
 		archive := f.upload("config", true)
 		limited := f.as(api.ScopeDeploy, "web")
-		if limited.deploy(withFile(archive)).err == nil {
-			t.Error("an app-limited token deployed another operator's upload")
-		}
+		limited.deploy(withFile(archive)).wantError(t, api.NotFound, archive.FileID)
 		got := f.ack(f.deploy(withFile(archive)).must(t).Items[0])
 		contains(t, "file key", got.secrets.FileKeys[archive.FileID], "AGE-SECRET-KEY")
 		limited.deploy(withFile(archive)).must(t) // the app already uses it

@@ -64,7 +64,9 @@ func TestActions(t *testing.T) {
 		{"db:unchanged web:replace!", func(_ Snapshot, web *api.Service) { web.Env["A"] = "new" }},
 		{"db:unchanged web:replace!", func(s Snapshot, _ *api.Service) { s.Secrets["payments"]++ }},
 		{"db:unchanged web:replace!", func(s Snapshot, _ *api.Service) { s.Spec.Files["site"].Archive.FileID = "f" }},
-		{"db:unchanged web:replace", func(_ Snapshot, web *api.Service) { web.Image, web.UpdateOrder = "x", api.StartFirst }},
+		{"db:unchanged web:replace", func(_ Snapshot, web *api.Service) {
+			web.Image, web.UpdateOrder = "x", api.StartFirst
+		}},
 		{"db:replace! web:restart!", func(s Snapshot, _ *api.Service) { s.Digests["db"] = "sha256:2" }},
 		{"db:replace! web:restart!", func(s Snapshot, _ *api.Service) { s.Spec.SecretFiles["key"].Content[0]++ }},
 	} {
