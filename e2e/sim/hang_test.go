@@ -81,6 +81,13 @@ func TestNewerDeploySupersedesHungDeploy(t *testing.T) {
 	})
 }
 
+// deployWithoutRestart deploys the image APP:1 with the restart policy no.
+func deployWithoutRestart(sc *simcluster.Cluster, app string) api.Deployment {
+	sc.T.Helper()
+	service := api.SingleService{Image: app + ":1", Restart: api.RestartNo}
+	return sc.DeployDefinition(app, api.AppDefinition{SingleService: service})
+}
+
 // A failed deploy restarts only instances that it stopped itself, not one that
 // exited while the image was being pulled.
 func TestAppThatExitsDuringPullIsNotRestarted(t *testing.T) {
@@ -88,6 +95,8 @@ func TestAppThatExitsDuringPullIsNotRestarted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := newClusterWithApp(t)
+		deployWithoutRestart(sc, "web")
+		expectRunning(sc, "web:1")
 		sc.Deploy("web", "unreachable:2")
 		expectRunning(sc, "web:1")
 		sc.Docker.StopImage("web:1")
@@ -102,15 +111,15 @@ func TestHungCommandDoesNotBlockReports(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := newClusterWithApp(t)
-		other := sc.Deploy("other", "other:1")
+		other := deployWithoutRestart(sc, "other")
 		expectRunning(sc, "other:1", "web:1")
 		sc.Deploy("web", "unreachable:2")
 		expectHeartbeats(sc, time.Minute)
 		sc.Docker.StopImage("other:1")
 		expectRunning(sc, "web:1")
 		for _, d := range simcluster.Must(sc, api.ListDeployments, api.ListDeploymentsRequest{App: "other"}).Items {
-			if d.ID != other.ID || d.State != api.DeploymentStopped {
-				t.Errorf("deployment = %+v, want stopped", d)
+			if d.ID != other.ID || d.State != api.DeploymentDegraded {
+				t.Errorf("deployment = %+v, want degraded", d)
 			}
 		}
 	})
@@ -145,7 +154,8 @@ func TestCommandsTimeOutWhileDockerHangs(t *testing.T) {
 	})
 }
 
-// Commands run in creation order even if their timestamps are equal.
+// Commands run in creation order even if their timestamps are equal. They name
+// the service, because stopping the whole app would interrupt a restart.
 func TestSimultaneousCommandsRunInOrder(t *testing.T) {
 	testenv.SkipIfShort(t)
 	t.Parallel()
@@ -159,7 +169,7 @@ func TestSimultaneousCommandsRunInOrder(t *testing.T) {
 			ids = append(ids, simcluster.Must(sc, api.SendCommand, api.SendCommandRequest{
 				Node:    "web-1",
 				Kind:    kind,
-				Payload: json.RawMessage(fmt.Sprintf(`{"app_id": %q, "app": "web"}`, app.ID)),
+				Payload: json.RawMessage(fmt.Sprintf(`{"app_id": %q, "app": "web", "services": ["web"]}`, app.ID)),
 			}).ID)
 		}
 		if elapsed := time.Since(start); elapsed > time.Millisecond {

@@ -45,9 +45,8 @@ func expectReconciled(sc *simcluster.Cluster, when string, want map[string]api.D
 	}
 }
 
-// Changes made directly in Docker while the server or agent is down reach the
-// server after the next hello.
-func TestManualContainerChangesAreReconciled(t *testing.T) {
+// Changes made directly in Docker while the server or agent is down are undone.
+func TestManualContainerChangesAreUndone(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc, cfg := newClusterWithDocker(t)
@@ -62,20 +61,28 @@ func TestManualContainerChangesAreReconciled(t *testing.T) {
 		containers[0].State.Running, containers[0].State.StartedAt = true, time.Now()
 		sc.Docker.SetContainers(containers)
 		time.Sleep(time.Minute)
+		if images := sc.Docker.RunningImages(); len(images) != 0 {
+			t.Errorf("running images of a stopped app = %v, want none", images)
+		}
 		sc.StartServer()
-		expectReconciled(sc, "started manually", map[string]api.DeploymentState{d.ID: api.DeploymentRunning})
+		expectReconciled(sc, "started manually", map[string]api.DeploymentState{d.ID: api.DeploymentStopped})
+		simcluster.Must(sc, api.StartApp, api.ChangeAppRequest{App: "web"})
+		expectRunning(sc, "web:1")
+		want := []string{
+			"deployment_waiting", "deployment_starting", "deployment_running", "deployment_stopped", "deployment_running",
+		}
+		if got := sc.Events(d.ID); !slices.Equal(got, want) {
+			t.Errorf("events = %v, want %v", got, want)
+		}
 
 		running.Stop()
 		sc.Docker.SetContainers(nil)
 		time.Sleep(time.Minute)
 		sc.StartAgent(cfg)
-		expectReconciled(sc, "removed manually", map[string]api.DeploymentState{d.ID: api.DeploymentRemoved})
-		want := []string{
-			"deployment_waiting", "deployment_starting", "deployment_running",
-			"deployment_stopped", "deployment_running", "deployment_removed",
-		}
-		if got := sc.Events(d.ID); !slices.Equal(got, want) {
-			t.Errorf("events = %v, want %v", got, want)
+		expectRunning(sc, "web:1")
+		expectReconciled(sc, "removed manually", map[string]api.DeploymentState{d.ID: api.DeploymentRunning})
+		if sc.CountEvents("agent_app_repaired") == 0 {
+			t.Errorf("events = %v, want agent_app_repaired", sc.Events(""))
 		}
 	})
 }
@@ -140,7 +147,7 @@ func TestRestoredServerFindsOrphans(t *testing.T) {
 		if third := sc.Deploy("web", "web:3"); third.Revision != 3 {
 			t.Errorf("next revision = %d, want 3", third.Revision)
 		}
-		want := []string{"orphan_found", "orphan_adopted", "deployment_stopped"}
+		want := []string{"orphan_found", "orphan_adopted", "deployment_running", "deployment_stopped"}
 		if got := sc.Events(other.ID); !slices.Equal(got, want) {
 			t.Errorf("events = %v, want %v", got, want)
 		}

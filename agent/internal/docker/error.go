@@ -88,14 +88,16 @@ func (d *Driver) translateError(ctx context.Context, err error) error {
 	if driverErr, ok := errors.AsType[*Error](err); ok {
 		return driverErr
 	}
-	if ctxErr := ctx.Err(); ctxErr != nil {
-		return fmt.Errorf("no response from the Docker engine at %s: %w", d.host, ctxErr)
+	const notResponding = "the Docker engine at %s is not responding: check its logs or restart it"
+	if ctxErr := ctx.Err(); errors.Is(ctxErr, context.DeadlineExceeded) {
+		return fmt.Errorf(notResponding+" (%w)", d.host, ctxErr)
+	} else if ctxErr != nil {
+		return fmt.Errorf("request to the Docker engine at %s: %w", d.host, ctxErr)
 	}
 	text := engineMessage(err)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		return &Error{Unresponsive, fmt.Sprintf(
-			"the Docker engine at %s is not responding: check its logs or restart it", d.host)}
+		return errorf(Unresponsive, notResponding, d.host)
 	case client.IsErrConnectionFailed(err):
 		return &Error{Unresponsive, fmt.Sprintf(
 			"lost connection to the Docker engine at %s: check its logs (%s)", d.host, text)}
