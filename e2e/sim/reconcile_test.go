@@ -69,7 +69,8 @@ func TestManualContainerChangesAreUndone(t *testing.T) {
 		simcluster.Must(sc, api.StartApp, api.ChangeAppRequest{App: "web"})
 		expectRunning(sc, "web:1")
 		want := []string{
-			"deployment_waiting", "deployment_starting", "deployment_running", "deployment_stopped", "deployment_running",
+			"deployment_waiting", "deployment_starting", "deployment_running",
+			"deployment_stopped", "deployment_running",
 		}
 		if got := sc.Events(d.ID); !slices.Equal(got, want) {
 			t.Errorf("events = %v, want %v", got, want)

@@ -119,7 +119,9 @@ func TestFailingChecksDegradeStack(t *testing.T) {
 
 func TestFailedDeployRestoresStack(t *testing.T) {
 	runWithStack(t, func(t *testing.T, sc *simcluster.Cluster, d api.Deployment) {
-		for image, message := range map[string]string{"missing:2": "not found", "crash:2": "code 1", "unhealthy:2": "health"} {
+		for image, message := range map[string]string{
+			"missing:2": "not found", "crash:2": "code 1", "unhealthy:2": "health",
+		} {
 			failed := deployStack(sc, image)
 			expectRunning(sc, "db:1", "web:1")
 			expectDeployment(sc, failed.ID, api.DeploymentFailed, message)

@@ -96,7 +96,7 @@ func (w *worker) resolveImages(ctx context.Context, rev *desired.Revision, p api
 func (w *worker) imageRequest(rev *desired.Revision, name string, pin api.NodeImage, exact bool) docker.ImageRequest {
 	service := rev.Spec.Services[name]
 	return docker.ImageRequest{
-		App: w.name, Reference: service.Image, Platform: service.Platform, Policy: service.PullPolicy,
+		Reference: service.Image, Platform: service.Platform, Policy: service.PullPolicy,
 		Pin: pin, Exact: exact, Credentials: rev.Secrets.Registries,
 	}
 }

@@ -198,7 +198,8 @@ func (d *Driver) setRestartPolicy(
 	if err != nil || f.podman || c.HostConfig.RestartPolicy == policy {
 		return err
 	}
-	_, err = requestFor(ctx, d, (*client.Client).ContainerUpdate, c.ID, client.ContainerUpdateOptions{RestartPolicy: &policy})
+	_, err = requestFor(ctx, d, (*client.Client).ContainerUpdate, c.ID,
+		client.ContainerUpdateOptions{RestartPolicy: &policy})
 	return err
 }
 

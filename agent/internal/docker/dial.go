@@ -120,7 +120,8 @@ func confirmAccepted(conn net.Conn, port int) (net.Conn, error) {
 	}
 	if err != nil {
 		_ = conn.Close()
-		return nil, fmt.Errorf("connect to port %d: %w (the service must listen on 0.0.0.0)", port, syscall.ECONNREFUSED)
+		return nil, fmt.Errorf("connect to port %d: %w (the service must listen on 0.0.0.0)",
+			port, syscall.ECONNREFUSED)
 	}
 	return bufferedConn{conn, reader}, nil
 }

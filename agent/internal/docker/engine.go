@@ -47,7 +47,8 @@ func (f features) supports(apiVersion string) bool {
 // service depends on, and a warning for each setting that it can do without.
 func (f features) check(s api.Service) (warnings []string, err error) {
 	requires := func(setting string, version int) string {
-		return fmt.Sprintf("%s requires Docker Engine %d, but this node's engine is version %s", setting, version, f.version)
+		return fmt.Sprintf("%s requires Docker Engine %d, but this node's engine is version %s",
+			setting, version, f.version)
 	}
 	const remedy = ": upgrade the engine or remove the setting"
 	for _, m := range s.Mounts {
@@ -61,7 +62,8 @@ func (f features) check(s api.Service) (warnings []string, err error) {
 		}
 	}
 	if f.podman && len(s.Container.DeviceRequests) > 0 {
-		return nil, errorf(Unsupported, "device reservations are not supported on Podman: list the device under devices")
+		return nil, errorf(Unsupported,
+			"device reservations are not supported on Podman: list the device under devices")
 	}
 	if s.HealthCheck != nil && s.HealthCheck.StartIntervalMS != 0 && !f.supports(apiEngine25) {
 		warnings = append(warnings, requires("healthcheck.start_interval", 25)+": using interval instead")
@@ -196,7 +198,8 @@ func (d *Driver) rotatesLogs(ctx context.Context, imageID string, platform *ocis
 		Add("name", d.namespace.name+`\.probe\.`))
 	for _, c := range probes {
 		// If this fails, the next probe tries again.
-		_, _ = requestFor(ctx, d, (*client.Client).ContainerRemove, c.ID, client.ContainerRemoveOptions{RemoveVolumes: true})
+		_, _ = requestFor(ctx, d, (*client.Client).ContainerRemove, c.ID,
+			client.ContainerRemoveOptions{RemoveVolumes: true})
 	}
 	return probe.HostConfig.LogConfig.Config["max-size"] != "", err
 }

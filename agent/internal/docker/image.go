@@ -18,7 +18,6 @@ import (
 
 // ImageRequest describes the image that a service needs.
 type ImageRequest struct {
-	App         string
 	Reference   string // as in the spec, such as nginx:1.27
 	Platform    string // such as linux/arm64; empty for the node's
 	Policy      api.PullPolicy
@@ -55,7 +54,9 @@ func (d *Driver) EnsureImage(ctx context.Context, req ImageRequest) (Image, erro
 		img, result.Pulled, err = d.pullImage(ctx, req, source)
 		if err != nil && !req.Exact && req.Policy != api.PullAlways && !errors.Is(err, workload.ErrUnavailable) {
 			if img, _ = d.findImage(ctx, reference.FamiliarString(ref)); img != nil {
-				result.Warnings = []string{fmt.Sprintf("using the cached image %s, which may be outdated: %v", req.Reference, err)}
+				result.Warnings = []string{
+					fmt.Sprintf("using the cached image %s, which may be outdated: %v", req.Reference, err),
+				}
 				source, err = ref, nil
 			}
 		}
@@ -189,7 +190,9 @@ func parsePlatform(text string) *ocispec.Platform {
 }
 
 func normalizeArch(arch string) string {
-	aliases := map[string]string{"x86_64": "amd64", "x86-64": "amd64", "aarch64": "arm64", "armhf": "arm", "i386": "386"}
+	aliases := map[string]string{
+		"x86_64": "amd64", "x86-64": "amd64", "aarch64": "arm64", "armhf": "arm", "i386": "386",
+	}
 	return cmp.Or(aliases[arch], arch)
 }
 

@@ -76,7 +76,8 @@ func (d *Driver) list(ctx context.Context, app string) ([]container.Summary, err
 
 // listAny lists containers regardless of their owner and state.
 func (d *Driver) listAny(ctx context.Context, filters client.Filters) ([]container.Summary, error) {
-	resp, err := request(ctx, d, (*client.Client).ContainerList, client.ContainerListOptions{All: true, Filters: filters})
+	resp, err := request(ctx, d, (*client.Client).ContainerList,
+		client.ContainerListOptions{All: true, Filters: filters})
 	return resp.Items, err
 }
 

@@ -89,7 +89,8 @@ func (a attachment) find(ns namespace, app string, all []network.Summary) (found
 		found = append(found, n)
 	}
 	if len(found) == 0 && a.Network.External {
-		return nil, errorf(Refused, "external network %s does not exist: create it with 'docker network create'", a.Name)
+		return nil, errorf(Refused,
+			"external network %s does not exist: create it with 'docker network create'", a.Name)
 	}
 	return found, nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/docker/dockertest"
 	"github.com/beckon-fleet/beckon/agent/internal/workload"
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/engine"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
@@ -275,7 +276,8 @@ func testForeignResources(t *testing.T, f fixture) {
 	// A container inherits the labels of an image, such as a committed one.
 	f.create(spec)
 	f.daemon.Import(engine.Image{Name: "copy:1", Instructions: []string{
-		`CMD ["true"]`, "LABEL beckon.namespace=beckon", "LABEL beckon.app=foreign", "LABEL beckon.image=" + spec.ImageID,
+		`CMD ["true"]`, "LABEL beckon.namespace=beckon", "LABEL beckon.app=foreign",
+		"LABEL beckon.image=" + spec.ImageID,
 	}})
 	imitation := f.cli("", "create", "copy:1")
 	must(t, f.Remove(t.Context(), imitation))
@@ -313,7 +315,9 @@ func testNetworks(t *testing.T, f fixture) {
 	ctx, ids := t.Context(), make([]string, 3)
 	var wg sync.WaitGroup
 	for i, spec := range []workload.InstanceSpec{
-		f.spec("web", api.Service{Networks: map[string]api.NetworkAttachment{"a": {}, "b": {Aliases: []string{"www"}}}}),
+		f.spec("web", api.Service{Networks: map[string]api.NetworkAttachment{
+			"a": {}, "b": {Aliases: []string{"www"}},
+		}}),
 		f.spec("one", api.Service{Networks: map[string]api.NetworkAttachment{"a": {}}}),
 		f.spec("two", api.Service{Networks: map[string]api.NetworkAttachment{"b": {}}}),
 	} {
@@ -404,7 +408,9 @@ func testExhaustedPools(t *testing.T, f fixture) {
 	if f.kind == engine.Podman {
 		t.Skip("Podman's pools hold thousands of networks")
 	}
-	for i, subnet := range []string{"172.18.0.0/15", "172.20.0.0/14", "172.24.0.0/13", "192.168.0.0/16", "10.213.0.0/24"} {
+	for i, subnet := range []string{
+		"172.18.0.0/15", "172.20.0.0/14", "172.24.0.0/13", "192.168.0.0/16", "10.213.0.0/24",
+	} {
 		f.cli("", "network", "create", "--subnet", subnet, fmt.Sprint("filler", i))
 	}
 	f.cli("inet 10.213.", "exec", f.run(f.spec("web", api.Service{})), "ip", "addr")

@@ -48,7 +48,8 @@ func translate(ns namespace, f features, spec workload.InstanceSpec, imageVolume
 	config, host := containerConfig(f, s), hostConfig(f, s)
 	p := &containerPlan{
 		options: client.ContainerCreateOptions{
-			Name: ns.containerName(spec.Identity), Config: config, HostConfig: host, Platform: parsePlatform(s.Platform),
+			Name: ns.containerName(spec.Identity), Config: config, HostConfig: host,
+			Platform: parsePlatform(s.Platform),
 		},
 		metadata: metadata{Name: s.Container.Name, Restart: host.RestartPolicy, Ports: s.Ports, Warnings: warnings},
 	}
@@ -187,7 +188,8 @@ func (p *containerPlan) addPorts(s api.Service) (err error) {
 		}
 	}
 	for _, port := range s.Ports {
-		target := parse(&err, "ports", fmt.Sprintf("%d/%s", port.Target, cmp.Or(port.Protocol, "tcp")), network.ParsePort)
+		target := parse(&err, "ports",
+			fmt.Sprintf("%d/%s", port.Target, cmp.Or(port.Protocol, "tcp")), network.ParsePort)
 		exposed[target] = struct{}{}
 		bindings[target] = append(bindings[target], network.PortBinding{
 			HostIP: parse(&err, "host_ip", port.HostIP, netip.ParseAddr), HostPort: strconv.Itoa(port.Published),
@@ -213,7 +215,8 @@ func (p *containerPlan) addNetworks(ns namespace, spec workload.InstanceSpec) (e
 			a.Name = cmp.Or(a.Name, key)
 		}
 		a.Name = cmp.Or(a.Name, ns.resourceName(spec.App, key))
-		a.Endpoint.Aliases = append([]string{cmp.Or(p.metadata.Name, p.options.Name), spec.Service}, a.Endpoint.Aliases...)
+		a.Endpoint.Aliases = append([]string{cmp.Or(p.metadata.Name, p.options.Name), spec.Service},
+			a.Endpoint.Aliases...)
 		p.metadata.Networks = append(p.metadata.Networks, a)
 
 		endpoint, endpointErr := a.endpointSettings()
@@ -250,7 +253,8 @@ func (p *containerPlan) addMounts(ns namespace, spec workload.InstanceSpec, imag
 		case m.CreateHostPath || m.SELinux != "":
 			// Only the colon-separated syntax has these options on every engine.
 			if strings.Contains(m.Source+m.Target, ":") {
-				return errorf(Refused, "mount at %s: create_host_path and selinux require paths without a colon", m.Target)
+				return errorf(Refused,
+					"mount at %s: create_host_path and selinux require paths without a colon", m.Target)
 			}
 			host.Binds = append(host.Binds, bindString(m))
 			continue

@@ -72,7 +72,8 @@ func (d *Driver) ensureVolumes(ctx context.Context, app string, wanted []volumeP
 func (d *Driver) checkVolume(ctx context.Context, app string, v volumePlan) (exists bool, err error) {
 	resp, err := requestFor(ctx, d, (*client.Client).VolumeInspect, v.name, client.VolumeInspectOptions{})
 	if errors.Is(err, NotFound) && v.spec.External {
-		return false, errorf(Refused, "external volume %s does not exist: create it with 'docker volume create'", v.name)
+		return false, errorf(Refused,
+			"external volume %s does not exist: create it with 'docker volume create'", v.name)
 	}
 	if err != nil {
 		return false, ignore(err, NotFound)
