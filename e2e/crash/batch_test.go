@@ -57,9 +57,10 @@ func testBatchCrashes(t *testing.T, table *resultTable) {
 func (f *batchFixture) deploy() {
 	f.wantEvents = map[string][]string{"": {"app_stored"}}
 	f.app = cluster.Must(f.cluster, api.PutApp, api.PutAppRequest{
-		App: "web", AppSpec: f.spec, Placement: api.Placement{Labels: cluster.Labels},
+		App:           "web",
+		AppDefinition: api.AppDefinition{SingleService: f.spec, Placement: api.Placement{Labels: cluster.Labels}},
 	}).App
-	cluster.Must(f.cluster, api.DeployApp, api.ChangeAppRequest{App: "web"})
+	cluster.Must(f.cluster, api.DeployApp, api.DeployAppRequest{App: "web"})
 	wait.For(f.t, "both deployments", func() error {
 		for _, d := range cluster.Must(f.cluster, api.ListDeployments, api.ListDeploymentsRequest{App: "web"}).Items {
 			if d.State != api.DeploymentRunning {
@@ -73,10 +74,10 @@ func (f *batchFixture) deploy() {
 }
 
 // restartBatch returns a request to restart an app on one node at a time.
-func restartBatch(app string) api.CreateBatchRequest {
+func restartBatch(app api.App) api.CreateBatchRequest {
 	return api.CreateBatchRequest{
 		WriteOptions: api.WriteOptions{IdempotencyKey: rand.Text()}, Labels: cluster.Labels, MaxParallel: 1,
-		Kind: api.Restart.Name(), Payload: fmt.Appendf(nil, `{"app_id": %q, "app": "web"}`, app),
+		Kind: api.Restart.Name(), Payload: fmt.Appendf(nil, `{"app_id": %q, "app": %q}`, app.ID, app.Name),
 	}
 }
 
@@ -129,7 +130,7 @@ func (f *batchFixture) waitForBatch(
 // testRestart crashes at point while a batch restarts the app on both nodes.
 func (f *batchFixture) testRestart(point crashPoint) {
 	start, before := time.Now(), f.runtime.eventCounts()
-	id := f.create(point, restartBatch(f.app.ID))
+	id := f.create(point, restartBatch(f.app))
 	f.waitForBatch("the batch to finish", id, api.BatchDone, 0, map[api.State]int{api.Succeeded: 2},
 		"batch_created", "batch_done")
 	commands := cluster.Must(f.cluster, api.ListCommands, api.ListCommandsRequest{Batch: id}).Items
@@ -155,7 +156,7 @@ func (f *batchFixture) addRow(start time.Time, what string, state api.BatchState
 // testPauseOnFailure kills the server as a failed command pauses its batch. It
 // returns the batch ID.
 func (f *batchFixture) testPauseOnFailure() (id string) {
-	start, req := time.Now(), restartBatch("app_none")
+	start, req := time.Now(), restartBatch(api.App{ID: "app_none", Name: "none"})
 	req.MaxFailures, req.LateJoiners = 1, true
 	id = f.create(crashPoint{"server", "result stored"}, req)
 	f.waitForBatch("the pause", id, api.BatchPaused, 1, map[api.State]int{api.Failed: 1},
@@ -199,7 +200,7 @@ func (f *batchFixture) testCancel() {
 	for _, n := range f.nodes {
 		n.Process.Kill()
 	}
-	b := cluster.Must(f.cluster, api.CreateBatch, restartBatch(f.app.ID))
+	b := cluster.Must(f.cluster, api.CreateBatch, restartBatch(f.app))
 	f.crashAndRetry(func() error {
 		_, err := cluster.Call(f.cluster, api.CancelBatch, api.ChangeBatchRequest{ID: b.ID})
 		return err

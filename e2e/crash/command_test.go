@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -41,12 +42,16 @@ type crashPoint struct{ process, name string }
 
 // operations are applied to one app in this order.
 var operations = []operation{
-	{"deploy", send(api.DeployApp), map[string]int{"create": 1, "start": 1}, api.DeploymentRunning},
+	{"deploy", deploy, map[string]int{"create": 1, "start": 1}, api.DeploymentRunning},
 	{"restart", send(api.RestartApp), map[string]int{"start": 1, "die": 1}, api.DeploymentRunning},
-	{"rollback", rollBack, map[string]int{"create": 1, "start": 1, "die": 1, "destroy": 1}, api.DeploymentRunning},
+	{"update", deploy, replacement, api.DeploymentRunning},
+	{"rollback", rollBack, replacement, api.DeploymentRunning},
 	{"stop", send(api.StopApp), map[string]int{"die": 1}, api.DeploymentStopped},
-	{"remove", send(api.DeleteApp), map[string]int{"destroy": 1}, api.DeploymentRemoved},
+	{"remove", remove, map[string]int{"destroy": 1}, api.DeploymentRemoved},
 }
+
+// replacement holds the events of replacing an instance.
+var replacement = map[string]int{"create": 1, "start": 1, "die": 1, "destroy": 1}
 
 // operation is an operator request with the instance events it must cause and
 // the deployment state it must leave.
@@ -62,6 +67,16 @@ func send[Res any](e api.Endpoint[api.ChangeAppRequest, Res]) func(*cluster.Clus
 		_, err := cluster.Call(c, e, api.ChangeAppRequest{WriteOptions: w, App: app})
 		return err
 	}
+}
+
+func deploy(c *cluster.Cluster, w api.WriteOptions, app string) error {
+	_, err := cluster.Call(c, api.DeployApp, api.DeployAppRequest{WriteOptions: w, App: app})
+	return err
+}
+
+func remove(c *cluster.Cluster, w api.WriteOptions, app string) error {
+	_, err := cluster.Call(c, api.DeleteApp, api.DeleteAppRequest{WriteOptions: w, App: app})
+	return err
 }
 
 func rollBack(c *cluster.Cluster, w api.WriteOptions, app string) error {
@@ -120,7 +135,7 @@ type fixture struct {
 	cluster *cluster.Cluster
 	node    *cluster.Node
 	runtime appRuntime
-	spec    api.AppSpec // set by newRuntime
+	spec    api.SingleService // set by newRuntime
 
 	crash      crashPoint
 	app        api.App
@@ -156,9 +171,10 @@ func (f *fixture) runOperations(point crashPoint, table *resultTable) {
 	f.crash, f.sent, f.wantEvents = point, 0, map[string][]string{}
 	f.putApp(f.spec)
 	for _, op := range operations {
-		if op.name == "rollback" {
+		if op.name == "update" {
 			changed := f.spec
-			changed.MinReadyS++
+			changed.Env = map[string]string{"UPDATED": "1"}
+			maps.Copy(changed.Env, f.spec.Env)
 			f.putApp(changed)
 		}
 		table.add(f.runOperation(op))
@@ -168,10 +184,11 @@ func (f *fixture) runOperations(point crashPoint, table *resultTable) {
 }
 
 // putApp creates or updates the app for the current crash point.
-func (f *fixture) putApp(spec api.AppSpec) {
+func (f *fixture) putApp(spec api.SingleService) {
 	f.t.Helper()
 	f.app = cluster.Must(f.cluster, api.PutApp, api.PutAppRequest{
-		App: strings.ReplaceAll(f.label(), " ", "-"), AppSpec: spec, Placement: api.Placement{Node: f.node.ID},
+		App:           strings.ReplaceAll(f.label(), " ", "-"),
+		AppDefinition: api.AppDefinition{SingleService: spec, Placement: api.Placement{Node: f.node.ID}},
 	}).App
 }
 
@@ -291,13 +308,14 @@ func (f *fixture) expectDeploymentState(op operation) {
 	f.t.Helper()
 	deployments := cluster.Must(f.cluster, api.ListDeployments, api.ListDeploymentsRequest{App: f.app.ID}).Items
 	latest := deployments[0]
-	if latest.State != op.wantState || (latest.Instance == nil) != (op.wantState == api.DeploymentRemoved) {
+	if latest.State != op.wantState || (len(latest.Instances) == 0) != (op.wantState == api.DeploymentRemoved) {
 		f.t.Fatalf("%s: %s: want the newest deployment to be %s, got %+v",
 			f.label(), op.name, op.wantState, deployments)
 	}
 	if f.wantEvents[latest.ID] == nil {
 		f.wantEvents[latest.ID] = []string{"deployment_waiting", "deployment_starting"}
-		for _, old := range deployments[1:] {
+		if len(deployments) > 1 {
+			old := deployments[1]
 			f.wantEvents[old.ID] = append(f.wantEvents[old.ID], "deployment_replaced")
 		}
 	}
@@ -306,10 +324,13 @@ func (f *fixture) expectDeploymentState(op operation) {
 	}
 	var all, running []string
 	if op.wantState != api.DeploymentRemoved {
-		all = append(all, latest.Instance.ID)
+		for _, instance := range latest.Instances {
+			all = append(all, instance.ID)
+		}
 		app := cluster.Must(f.cluster, api.GetApp, api.AppRequest{App: f.app.ID})
-		if !reflect.DeepEqual(app.Spec, latest.Spec) {
-			f.t.Errorf("%s: %s: app spec %+v differs from deployed spec %+v", f.label(), op.name, app.Spec, latest.Spec)
+		_, updated := app.Spec.Services[app.Name].Env["UPDATED"]
+		if app.Revision != latest.Revision || updated != (op.name == "update") {
+			f.t.Errorf("%s: %s: app %+v does not match deployed revision %d", f.label(), op.name, app, latest.Revision)
 		}
 	}
 	if op.wantState == api.DeploymentRunning {

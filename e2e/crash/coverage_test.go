@@ -17,6 +17,9 @@ func TestEveryCrashPointIsTested(t *testing.T) {
 		}
 	}
 	tested := slices.Concat(commandCrashPoints, batchCrashPoints)
+	for _, name := range repofile.ReconcilerCrashPoints(t) { // see TestKillMatrixCoversReconciler in e2e/app
+		tested = append(tested, crashPoint{"agent", name})
+	}
 	for _, p := range declared {
 		if !slices.Contains(tested, p) && !slices.Contains(reconcileCrashPoints, p) {
 			t.Errorf("no test kills the %s at crash point %q", p.process, p.name)

@@ -30,13 +30,11 @@ func TestReconcileSurvivesCrashes(t *testing.T) {
 	t.Parallel()
 	f := &fixture{newRuntime: newProcessRuntime}
 	f.start(t)
-	apps := cluster.Must(f.cluster, api.ListApps, api.ListAppsRequest{}).Items
-	cluster.Must(f.cluster, api.PutApp, api.PutAppRequest{
-		App: "web", AppSpec: apps[0].Spec, Placement: api.Placement{Node: f.node.ID},
-	})
 	deploy := func() string {
 		t.Helper()
-		d := cluster.Must(f.cluster, api.DeployApp, api.ChangeAppRequest{App: "web"}).Items[0]
+		d := cluster.Must(f.cluster, api.DeployApp, api.DeployAppRequest{
+			App: "web", AppDefinition: api.AppDefinition{SingleService: f.spec},
+		}).Items[0]
 		wait.For(t, "the deploy", func() error {
 			got := cluster.Must(f.cluster, api.GetDeployment, api.DeploymentRequest{ID: d.ID})
 			if got.State != api.DeploymentRunning {

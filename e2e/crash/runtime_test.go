@@ -31,7 +31,7 @@ func newDockerRuntime(t *testing.T, f *fixture) appRuntime {
 			t.Error(err)
 		}
 	})
-	f.spec = api.AppSpec{Image: name, Port: 8080, MinReadyS: 1}
+	f.spec = api.SingleService{Image: name, Port: 8080, MinReadyS: 1}
 	return dockerRuntime{t, f.node.ID, dockerenv.Watch(t, f.node.ID)}
 }
 
@@ -96,12 +96,16 @@ func newProcessRuntime(t *testing.T, f *fixture) appRuntime {
 		}
 	}
 	push := exec.CommandContext(t.Context(), filepath.Join(f.cluster.BinDir, "beckon"), "app", "push", "pushed", appDir,
-		"--command", "./run.sh", "--node", f.node.ID, "--min-ready", "1s", "--env", "START_LOG="+p.startLog)
+		"--command", "./run.sh", "--node", f.node.ID)
 	push.Env = proc.Environ("BECKON_URL="+f.cluster.URL, "BECKON_TOKEN="+f.cluster.Token)
 	if out, err := push.CombinedOutput(); err != nil {
 		t.Fatalf("push: %v\n%s", err, out)
 	}
-	f.spec = cluster.Must(f.cluster, api.GetApp, api.AppRequest{App: "pushed"}).Spec
+	pushed := cluster.Must(f.cluster, api.GetApp, api.AppRequest{App: "pushed"}).Spec
+	f.spec = api.SingleService{
+		Archive: pushed.Archives()[0], Command: []string{"./run.sh"}, MinReadyS: 1,
+		Env: map[string]string{"START_LOG": p.startLog},
+	}
 	return p
 }
 
@@ -141,7 +145,7 @@ func (p processRuntime) eventCounts() map[string]int {
 
 func (p processRuntime) instances() (all, running []string) {
 	p.t.Helper()
-	dirs, err := filepath.Glob(filepath.Join(p.dir, "*", "*"))
+	dirs, err := filepath.Glob(filepath.Join(p.dir, "[a-z]*", "*")) // APP/INSTANCE
 	if err != nil {
 		p.t.Fatal(err)
 	}

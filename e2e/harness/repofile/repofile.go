@@ -60,7 +60,7 @@ func Docs(t testing.TB) []string {
 }
 
 // CrashPoints returns the string literals passed to fault.At in non-test files
-// under dir, which is "server" or "agent".
+// under dir, such as "server" or "agent".
 func CrashPoints(t testing.TB, dir string) (names []string) {
 	t.Helper()
 	call := regexp.MustCompile(`fault\.At\("([^"]+)"\)`)
@@ -77,4 +77,11 @@ func CrashPoints(t testing.TB, dir string) (names []string) {
 		t.Fatal(err)
 	}
 	return names
+}
+
+// ReconcilerCrashPoints returns those of the agent's [CrashPoints] that are
+// reached while it changes an app's instances and data.
+func ReconcilerCrashPoints(t testing.TB) []string {
+	t.Helper()
+	return append(CrashPoints(t, "agent/internal/app"), CrashPoints(t, "agent/internal/mount")...)
 }
