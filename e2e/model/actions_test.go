@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
 
@@ -82,6 +81,25 @@ var actions = map[string]func(*machine, step) error{
 		_, err := simcluster.Call(m.Cluster, api.RevokeNode, api.RevokeNodeRequest{Node: m.node})
 		return ignoreAPIError(err)
 	},
+
+	// The remaining actions apply to stackModel.
+	"deploy":        func(m *machine, s step) error { return m.deployStack(changedServices[s.variant], "") },
+	"deploy broken": breakStack,
+	"rollback": func(m *machine, _ step) error {
+		return m.recordDeploy(simcluster.Call(m.Cluster, api.RollbackApp, api.RollbackAppRequest{App: stackApp}))
+	},
+	"stop":    changeServices(api.StopApp),
+	"start":   changeServices(api.StartApp),
+	"restart": changeServices(api.RestartApp),
+	"remove": func(m *machine, _ step) error {
+		return sendOperation(m, api.DeleteApp, api.DeleteAppRequest{App: stackApp}, nil)
+	},
+	"delete container": deleteContainers,
+	"engine outage":    engineOutage,
+	"restart engine": func(m *machine, _ step) error {
+		m.engine.Restart()
+		return nil
+	},
 }
 
 // commandSequences holds the commands of the "send" action, by step.variant.
@@ -101,6 +119,9 @@ func updateCommand[Req, Res any](m *machine, s step, e api.Endpoint[Req, Res], r
 			ids = append(ids, c.id)
 		}
 	}
+	for _, op := range m.operations {
+		ids = append(ids, op.commandID)
+	}
 	if len(ids) == 0 {
 		return nil
 	}
@@ -115,47 +136,63 @@ func ignoreAPIError(err error) error {
 	return err
 }
 
+func ignoreCodes(err error, codes ...api.Code) error {
+	if slices.ContainsFunc(codes, func(code api.Code) bool { return errors.Is(err, code) }) {
+		return nil
+	}
+	return err
+}
+
+// targetApps is the number of apps that each machine of commandModel starts with.
+const targetApps = 6
+
+func targetApp(i int) string { return fmt.Sprint("app", i) }
+
+func installTargetApps(m *machine) (err error) {
+	for i := range targetApps {
+		_, sendErr := m.sendRaw(api.Deploy, m.deployPayload(targetApp(i), 1))
+		err = errors.Join(err, sendErr)
+	}
+	return err
+}
+
+// deployPayload returns a deploy of the image APP:REVISION.
+func (m *machine) deployPayload(app string, revision int) api.DeployPayload {
+	service := api.Service{Image: fmt.Sprint(app, ":", revision), Restart: api.RestartUnlessStopped, MinReadyS: 1}
+	return api.DeployPayload{
+		DeploymentID: fmt.Sprintf("dep_%s_%s_%d", m.name, app, revision), AppID: app, App: app,
+		Revision: int64(revision), Spec: api.AppSpec{Services: map[string]api.Service{app: service}},
+	}
+}
+
 // send queues a command for the machine. All deploys target one app, so they
-// share a lane. Every other command gets its own running app, so that its
+// share a lane. Every other command uses up one of the target apps, so that its
 // effects can be counted separately.
 func (m *machine) send(kind api.AnyKind) error {
-	number := len(m.commands) + 1
-	c := &trackedCommand{machine: m, kind: kind.Name(), app: fmt.Sprint("app", number)}
-	var payload any = map[string]string{"app_id": c.app, "app": c.app}
-	if c.kind == "deploy" {
-		payload = api.DeployPayload{
-			DeploymentID: "dep_" + c.app,
-			AppID:        "web",
-			App:          "web",
-			Revision:     int64(number),
-			AppSpec:      api.AppSpec{Image: "web:1", MinReadyS: 1},
-		}
+	app, revision := targetApp(m.usedApps), 1
+	var payload any = api.ServicesPayload{AppID: app, App: app}
+	if kind.Name() == "deploy" {
+		app, revision = "web", len(m.commands)+1
+		payload = m.deployPayload(app, revision)
+	} else if m.usedApps++; m.usedApps > targetApps {
+		return nil
 	}
-	m.ensureAppRunning(c)
-	data, err := json.Marshal(payload)
+	id, err := m.sendRaw(kind, payload)
 	if err != nil {
-		return err
+		return ignoreCodes(err, api.NodeInactive, api.NotFound)
 	}
-	res, err := simcluster.Call(m.Cluster, api.SendCommand, api.SendCommandRequest{
-		Node: m.name, Kind: c.kind, Payload: data, ExpiresInS: 45,
-	})
-	if err != nil {
-		return ignoreAPIError(err)
-	}
-	c.id = res.ID
-	m.commands = append(m.commands, c)
+	m.commands = append(m.commands,
+		&trackedCommand{id: id, machine: m, kind: kind.Name(), image: fmt.Sprint(app, ":", revision)})
 	return nil
 }
 
-// ensureAppRunning creates the container that c acts on, if it is missing.
-func (m *machine) ensureAppRunning(c *trackedCommand) {
-	all := m.engine.Containers()
-	if c.kind == "deploy" ||
-		slices.ContainsFunc(all, func(container fakedocker.Container) bool { return container.ID == c.app }) {
-		return
+func (m *machine) sendRaw(kind api.AnyKind, payload any) (id string, err error) {
+	data, err := json.Marshal(payload)
+	if err != nil {
+		return "", err
 	}
-	m.engine.SetContainers(append(all, fakedocker.RunningContainer(c.app, map[string]string{
-		"beckon.node": m.node, "beckon.app": c.app, "beckon.deployment": "dep_" + c.app, "beckon.revision": "1",
-		"beckon.min-ready-s": "1", "beckon.restart": "always",
-	}, m.now().Add(-time.Hour))))
+	res, err := simcluster.Call(m.Cluster, api.SendCommand, api.SendCommandRequest{
+		Node: m.name, Kind: kind.Name(), Payload: data, ExpiresInS: 45,
+	})
+	return res.ID, err
 }

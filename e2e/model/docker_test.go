@@ -2,19 +2,29 @@ package model
 
 import (
 	"bytes"
+	"cmp"
 	"io"
 	"net/http"
+	"path"
+	"strings"
 	"time"
 )
 
-// dockerLatency is the duration of each mutating Docker request.
+// dockerLatency is the duration of each Docker request that changes a container.
 const dockerLatency = 100 * time.Millisecond
 
-// serveDocker wraps the fake Docker daemon. Mutating requests take
-// dockerLatency, pass the "effect" breakpoints and are dropped if the agent has
-// been killed.
+// serveDocker wraps the fake Docker daemon. It drops the requests of a killed
+// agent. Those that change a container take dockerLatency and pass breakpoints.
 func (p *agentProcess) serveDocker(w http.ResponseWriter, r *http.Request) {
-	if r.Method != http.MethodPost && r.Method != http.MethodDelete {
+	if p.killed() {
+		panic(http.ErrAbortHandler)
+	}
+	if r.Method == http.MethodGet || r.Method == http.MethodHead {
+		p.engine.ServeHTTP(w, r)
+		return
+	}
+	if !strings.Contains(r.URL.Path, "/containers/") {
+		defer p.recordEngineViolation()
 		p.engine.ServeHTTP(w, r)
 		return
 	}
@@ -23,7 +33,11 @@ func (p *agentProcess) serveDocker(w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler)
 	}
 	r.Body = io.NopCloser(bytes.NewReader(body))
-	if p.reach(r.Context(), "before effect") {
+	action := path.Base(r.URL.Path)
+	if r.Method == http.MethodDelete {
+		action = "remove"
+	}
+	if p.reach(r.Context(), "before effect", "before "+action) {
 		panic(http.ErrAbortHandler)
 	}
 	time.Sleep(dockerLatency)
@@ -31,9 +45,19 @@ func (p *agentProcess) serveDocker(w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler)
 	}
 	p.engine.ServeHTTP(w, r)
-	if p.reach(r.Context(), "after effect") {
+	if p.afterEffect != nil {
+		p.afterEffect(p.engine, action)
+	}
+	p.recordEngineViolation()
+	if p.reach(r.Context(), "after effect", "after "+action) {
 		panic(http.ErrAbortHandler)
 	}
+}
+
+func (m *machine) recordEngineViolation() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.engineViolation = cmp.Or(m.engineViolation, m.checkEngine())
 }
 
 func (p *agentProcess) killed() bool {

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -27,6 +28,7 @@ import (
 // independent record of what happened to them.
 type fleet struct {
 	*simcluster.Cluster
+	model      model
 	machines   []*machine
 	generation atomic.Int64 // incremented when the server is killed or restored
 	backup     []byte       // pending backup, if any
@@ -36,6 +38,8 @@ type fleet struct {
 
 	mu                    sync.Mutex
 	breakpoint            *breakpoint
+	engineViolation       error           // first error from checkEngine
+	acked                 map[string]bool // IDs of the commands whose ack an agent has received
 	commands              []*trackedCommand
 	accepted              map[string]api.Outcome // first result that the server accepted, by command ID
 	acceptedBeforeRestore map[string]api.Outcome // accepted results that a restore may have erased
@@ -45,28 +49,35 @@ type fleet struct {
 type mutation struct {
 	faults            *faultnet.Injector                           // forges server responses
 	afterDockerChange func(c *fakedocker.Container, action string) // alters a container after each change
+	afterEffect       func(e *fakedocker.Engine, action string)    // alters the engine after each change
 	tamperDir         func(dir string) (replacement string)        // alters the directory of a killed process
 }
 
 // machine is a node with its disk, Docker daemon and agent process.
 type machine struct {
 	*fleet
-	name, node    string
-	stateDir      string
-	engine        *fakedocker.Engine
-	process       *agentProcess // nil while the agent is down
-	clockOffset   atomic.Int64  // nanoseconds added to the machine's wall clock
-	kills         int
-	saved         *diskSnapshot // pending snapshot, if any
-	reverted      bool          // the machine has been reverted to a snapshot
-	revoked       bool
-	dockerFaulted bool // a Docker request has been delayed or dropped
+	name, node  string
+	stateDir    string
+	engine      *fakedocker.Engine
+	process     *agentProcess // nil while the agent is down
+	clockOffset atomic.Int64  // nanoseconds added to the machine's wall clock
+	kills       int
+	saved       *diskSnapshot // pending snapshot, if any
+	reverted    bool          // the machine has been reverted to a snapshot
+	revoked     bool
+	usedApps    int // see send
+
+	operations   []operation // on the stack, oldest first
+	volumes      []string    // that must always exist
+	outage       *time.Timer // ends the last engine outage; nil if there was none
+	deletedEarly []string    // images of containers deleted before the agent may have seen them exit
 }
 
 // diskSnapshot is a copy of a machine's persistent state.
 type diskSnapshot struct {
-	stateDir   string
-	containers []fakedocker.Container
+	stateDir string
+	engine   fakedocker.Snapshot
+	acked    map[string]bool // fleet.acked at the time
 }
 
 // agentProcess is one run of an agent.
@@ -89,7 +100,7 @@ func (m *machine) start() error {
 		DisableLocalAPI: true,
 		Clock:           m.now,
 		Log:             m.Log,
-		Intervals:       agent.Intervals{Observe: time.Hour, Metrics: time.Hour},
+		Intervals:       agent.Intervals{Observe: 3 * m.model.reconcile, Reconcile: m.model.reconcile, Metrics: time.Hour},
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			if network == "unix" {
 				return engine.Dial(ctx, network, address)
@@ -145,7 +156,7 @@ func (m *machine) kill() error {
 		snap.stateDir = m.tamperDir(snap.stateDir)
 	}
 	m.process = nil
-	m.loadSnapshot(snap)
+	m.stateDir = snap.stateDir
 	return err
 }
 
@@ -168,12 +179,13 @@ func (m *machine) revert() error {
 			before[c] = c.effects()
 		}
 	}
-	m.loadSnapshot(*m.saved)
-	m.saved, m.reverted = nil, true
+	m.stateDir = m.saved.stateDir
+	m.engine.Restore(m.saved.engine)
 	for c, n := range before {
-		m.ensureAppRunning(c)
 		c.undone += n - c.effects()
+		c.resumed = c.resumed || m.saved.acked[c.id]
 	}
+	m.saved, m.reverted = nil, true
 	return m.start()
 }
 
@@ -193,12 +205,9 @@ func (f *fleet) restoreBackup() {
 
 func (m *machine) snapshot() (diskSnapshot, error) {
 	state, err := m.copyDir(m.stateDir)
-	return diskSnapshot{state, m.engine.Containers()}, err
-}
-
-func (m *machine) loadSnapshot(d diskSnapshot) {
-	m.stateDir = d.stateDir
-	m.engine.SetContainers(d.containers)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return diskSnapshot{state, m.engine.Snapshot(), maps.Clone(m.acked)}, err
 }
 
 // copyDir copies a directory to a new temporary one and returns its path.
@@ -245,6 +254,7 @@ func (t agentTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if t.generation.Load() == generation { // drop responses from a server that has been killed
 		t.recordResult(endpoint, r, res)
 		if !t.reach(r.Context(), "after "+endpoint) {
+			t.recordAck(endpoint, r, res)
 			return res, nil
 		}
 	}
@@ -252,26 +262,30 @@ func (t agentTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return nil, errConnectionLost
 }
 
-// breakpoint pauses the next request of a machine that reaches point.
+// breakpoint pauses a request of a machine that reaches point.
 type breakpoint struct {
 	machine *machine
 	point   string
+	skip    int // requests to let through first
 	hit     chan struct{}
 	resume  chan struct{}
 	drop    bool // fail the request on resume
 }
 
-// reach blocks if a breakpoint is set at point. It reports whether the request
-// must be dropped.
-func (p *agentProcess) reach(ctx context.Context, point string) (dropped bool) {
+// reach blocks if a breakpoint is set at one of the points. It reports whether
+// the request must be dropped.
+func (p *agentProcess) reach(ctx context.Context, points ...string) (dropped bool) {
 	p.mu.Lock()
 	bp, dead := p.breakpoint, p.dead
-	if dead || bp == nil || bp.machine != p.machine || bp.point != point {
+	if dead || bp == nil || bp.machine != p.machine || !slices.Contains(points, bp.point) {
 		p.mu.Unlock()
 		return dead
 	}
+	if bp.skip--; bp.skip >= 0 {
+		p.mu.Unlock()
+		return false
+	}
 	p.breakpoint = nil
-	p.dockerFaulted = p.dockerFaulted || strings.HasSuffix(point, "effect")
 	p.mu.Unlock()
 	close(bp.hit)
 	select {
@@ -284,14 +298,14 @@ func (p *agentProcess) reach(ctx context.Context, point string) (dropped bool) {
 	return bp.drop || p.dead
 }
 
-// setBreakpoint sets a one-shot breakpoint, unless point is empty. awaitHit
+// setBreakpoint sets a step's one-shot breakpoint, if it has one. awaitHit
 // waits up to 15s for a request to hit it, and release resumes that request.
-func (m *machine) setBreakpoint(point string, drop bool) (awaitHit func() (release func())) {
+func (m *machine) setBreakpoint(s step) (awaitHit func() (release func())) {
 	noop := func() {}
-	if point == "" {
+	if s.breakAt == "" {
 		return func() func() { return noop }
 	}
-	bp := &breakpoint{m, point, make(chan struct{}), make(chan struct{}), drop}
+	bp := &breakpoint{m, s.breakAt, s.skip, make(chan struct{}), make(chan struct{}), s.drop}
 	m.mu.Lock()
 	m.breakpoint = bp
 	m.mu.Unlock()

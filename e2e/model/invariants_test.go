@@ -20,24 +20,27 @@ type violation string
 func (v violation) Error() string { return string(v) }
 
 const (
-	errRanTwice          violation = "a command took effect more than once"
-	errUnexpectedEffect  violation = "a command reported as never run took effect"
-	errNoEffect          violation = "a command succeeded without an effect"
-	errRanLate           violation = "a command took effect after it finished"
-	errResultLost        violation = "an accepted result is missing"
-	errOutOfOrder        violation = "a command failed without a fault, which indicates out-of-order execution"
-	errInvalidTransition violation = "a command made an invalid state transition"
-	errLostWithoutCause  violation = "a command was reported lost without cause"
-	errNeverFinished     violation = "a command never finished"
+	errRanTwice           violation = "a command took effect more than once"
+	errUnexpectedEffect   violation = "a command reported as never run took effect"
+	errNoEffect           violation = "a command succeeded without an effect"
+	errRanLate            violation = "a command took effect after it finished"
+	errResultLost         violation = "an accepted result is missing"
+	errOutOfOrder         violation = "deploys took effect out of order"
+	errFailedWithoutCause violation = "a command failed without cause"
+	errInvalidTransition  violation = "a command made an invalid state transition"
+	errLostWithoutCause   violation = "a command was reported lost without cause"
+	errNeverFinished      violation = "a command never finished"
 )
 
 // trackedCommand is the test's own record of a command.
 type trackedCommand struct {
-	id, kind, app string
-	machine       *machine
-	undone        int // effects erased by reverting the machine
-	lastState     api.State
-	finalEffects  int // total effects when first seen in a terminal state
+	id, kind     string
+	image        string // of the container that it affects
+	resumed      bool   // the machine was reverted to a time when it may have been running
+	machine      *machine
+	undone       int // effects erased by reverting the machine
+	lastState    api.State
+	finalEffects int // total effects when first seen in a terminal state
 }
 
 // effects returns how many times the command has been applied to the machine's
@@ -45,11 +48,11 @@ type trackedCommand struct {
 func (c *trackedCommand) effects() (n int) {
 	for _, container := range c.machine.engine.Containers() {
 		switch {
-		case container.Config.Labels["beckon.deployment"] != "dep_"+c.app:
+		case container.Config.Image != c.image:
 		case c.kind == "deploy":
 			n++
 		case c.kind == "restart":
-			n += len(container.Starts)
+			n += len(container.Starts) - 1
 		case c.kind == "stop":
 			n += len(container.Stops)
 		case container.Removed:
@@ -57,6 +60,15 @@ func (c *trackedCommand) effects() (n int) {
 		}
 	}
 	return n
+}
+
+// recordAck records that the agent may run a command.
+func (p *agentProcess) recordAck(endpoint string, r *http.Request, res *http.Response) {
+	if endpoint == "ack" && res.StatusCode == http.StatusOK {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.acked[strings.Split(r.URL.Path, "/")[4]] = true
+	}
 }
 
 // recordResult records a command result if the server accepted it.
@@ -87,6 +99,10 @@ func (f *fleet) check() (violations error) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	violations = f.engineViolation
+	for _, m := range f.machines {
+		violations = errors.Join(violations, m.checkDeployOrder(), m.checkStack(list))
+	}
 	for _, c := range f.commands {
 		i := slices.IndexFunc(list, func(s api.CommandStatus) bool { return s.ID == c.id })
 		if i < 0 {
@@ -103,11 +119,26 @@ func (f *fleet) check() (violations error) {
 			}
 			violations = errors.Join(violations,
 				fmt.Errorf("%w: %s of %s is %s %s (effects: %d, undone: %d, result: %s %s %s)",
-					err, c.kind, c.app, list[i].State, list[i].Reason, c.effects(),
+					err, c.kind, c.image, list[i].State, list[i].Reason, c.effects(),
 					c.undone, result.Status, result.Reason, result.Error))
 		}
 	}
 	return violations
+}
+
+// checkDeployOrder verifies that raw deploys ran in the order they were sent.
+func (m *machine) checkDeployOrder() error {
+	var order []int
+	for _, container := range m.engine.Containers() {
+		created := func(c *trackedCommand) bool { return c.kind == "deploy" && c.image == container.Config.Image }
+		if i := slices.IndexFunc(m.commands, created); i >= 0 {
+			order = append(order, i)
+		}
+	}
+	if !slices.IsSorted(order) {
+		return fmt.Errorf("%w: %v", errOutOfOrder, order)
+	}
+	return nil
 }
 
 func (f *fleet) listCommands() ([]api.CommandStatus, error) {
@@ -134,7 +165,7 @@ func (f *fleet) checkCommand(c *trackedCommand, s api.CommandStatus, accepted ma
 		return errUnexpectedEffect
 	case s.State == api.Succeeded && total == 0:
 		return errNoEffect
-	case s.State.Terminal() && s.State != api.Lost && s.State != api.Abandoned && total > c.finalEffects:
+	case s.State.Terminal() && s.State != api.Lost && s.State != api.Abandoned && total > c.finalEffects && !c.resumed:
 		return errRanLate
 	case before != "" && !reachable(before, s.State):
 		return fmt.Errorf("%w from %s", errInvalidTransition, before)
@@ -142,8 +173,8 @@ func (f *fleet) checkCommand(c *trackedCommand, s api.CommandStatus, accepted ma
 		return fmt.Errorf("%w: %s", errResultLost, accepted[c.id])
 	case s.State == api.Lost && !rolledBack && !m.revoked && m.kills < 3:
 		return errLostWithoutCause
-	case s.State == api.Failed && !rolledBack && !m.dockerFaulted:
-		return errOutOfOrder
+	case s.State == api.Failed && !rolledBack:
+		return errFailedWithoutCause
 	}
 	return nil
 }
@@ -163,7 +194,7 @@ func reachable(from, to api.State) bool {
 }
 
 // settle starts any stopped agents, waits up to ten minutes for all commands to
-// finish and runs the final checks.
+// finish and the stack to converge, and runs the final checks.
 func (f *fleet) settle() (violations error) {
 	for _, m := range f.machines {
 		if m.process == nil {
@@ -172,17 +203,20 @@ func (f *fleet) settle() (violations error) {
 			}
 		}
 	}
+	if len(f.machines[0].operations) > 0 {
+		time.Sleep(2 * f.model.reconcile) // a wrong repair needs time to happen
+	}
 	for range 40 {
 		list, err := f.listCommands()
 		if err != nil {
 			return err
 		}
-		if violations = f.checkSettled(list); violations == nil {
+		if violations = errors.Join(f.checkSettled(list), f.machines[0].checkConverged(list)); violations == nil {
 			return errors.Join(f.check(), f.checkEvents())
 		}
 		time.Sleep(15 * time.Second)
 	}
-	return violations
+	return errors.Join(violations, f.check())
 }
 
 // checkSettled returns an error if a command is unfinished, or if a result
@@ -193,6 +227,9 @@ func (f *fleet) checkSettled(list []api.CommandStatus) error {
 			return fmt.Errorf("%w: %s is %s, waiting on %s", errNeverFinished, s.Kind, s.State, s.WaitingOn)
 		}
 		i := slices.IndexFunc(f.machines, func(m *machine) bool { return m.node == s.NodeID })
+		if i < 0 {
+			continue // from the baseline of an unused machine
+		}
 		if m := f.machines[i]; !m.reverted && !m.revoked && missingResult(s, f.acceptedBeforeRestore) {
 			return fmt.Errorf("%w: %s was %s before the restore and is now %s",
 				errResultLost, s.Kind, f.acceptedBeforeRestore[s.ID], s.State)

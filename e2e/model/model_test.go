@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -32,71 +34,132 @@ type step struct {
 	action  string        // key of actions
 	machine int           // index into fleet.machines
 	variant int           // 0 to 3; the meaning depends on the action
-	breakAt string        // one of breakpoints
+	breakAt string        // one of model.breakpoints
+	skip    int           // requests that pass the breakpoint before it holds one
 	drop    bool          // fail the held request instead of resuming it
 	pause   time.Duration // fake time that passes after the action
 }
 
-// breakpoints lists where a request can be held: before or after an agent API
-// request, named by its last path segment, or a mutating Docker request
-// ("effect"). The empty entries set no breakpoint.
-var breakpoints = []string{
-	"", "", "", "before commands", "after commands", "before ack", "after ack",
-	"before result", "after result", "before effect", "after effect",
-	"after heartbeat",
+// A model describes a family of scenarios. Its slices repeat each choice in
+// proportion to its probability.
+type model struct {
+	machines []int
+	actions  []string
+	// breakpoints lists where a request can be held: before or after a request to
+	// the server or to Docker, named by its last path segment. "effect" matches
+	// any change to a container. The empty entries set no breakpoint.
+	breakpoints []string
+	reconcile   time.Duration        // how often the agent checks for drift
+	install     func(*machine) error // deploys the apps that a machine starts with
 }
 
-// weightedActions repeats each action in proportion to its probability.
-var weightedActions = []string{
-	"send", "send", "send", "send", "send", "send",
-	"kill agent", "kill agent", "kill agent",
-	"kill server", "kill server",
-	"snapshot", "snapshot", "backup",
-	"cancel", "cancel", "abandon",
-	"wait", "wait",
-	"agent clock", "server clock", "revoke",
+// commandModel sends raw commands and counts their effects.
+var commandModel = model{
+	machines: []int{1, 1, 1, 1, 2, 2, 3},
+	actions: []string{
+		"send", "send", "send", "send", "send", "send",
+		"kill agent", "kill agent", "kill agent",
+		"kill server", "kill server",
+		"snapshot", "snapshot", "backup",
+		"cancel", "cancel", "abandon",
+		"wait", "wait",
+		"agent clock", "server clock", "revoke",
+	},
+	breakpoints: []string{
+		"", "", "", "before commands", "after commands", "before ack", "after ack",
+		"before result", "after result", "before effect", "after effect",
+		"after heartbeat",
+	},
+	reconcile: time.Hour,
+	install:   installTargetApps,
 }
 
-func drawScenario(rt *rapid.T) scenario {
-	s := scenario{machines: rapid.SampledFrom([]int{1, 1, 1, 1, 2, 2, 3}).Draw(rt, "machines")}
+// forEachModel runs a parallel subtest with the baseline of each model.
+func forEachModel(t *testing.T, test func(t *testing.T, name string, b baseline)) {
+	testenv.SkipIfShort(t)
+	t.Parallel()
+	for name, m := range map[string]model{"commands": commandModel, "stack": stackModel} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, name, newBaseline(t, m))
+		})
+	}
+}
+
+func (m model) drawScenario(rt *rapid.T) scenario {
+	s := scenario{machines: rapid.SampledFrom(m.machines).Draw(rt, "machines")}
 	stepGen := rapid.Custom(func(t *rapid.T) step {
-		return step{
-			action:  rapid.SampledFrom(weightedActions).Draw(t, "action"),
+		next := step{
+			action:  drawUniform(t, m.actions, "action"),
 			machine: rapid.IntRange(0, s.machines-1).Draw(t, "machine"),
 			variant: rapid.IntRange(0, 3).Draw(t, "variant"),
-			breakAt: rapid.SampledFrom(breakpoints).Draw(t, "breakAt"),
+			breakAt: drawUniform(t, m.breakpoints, "breakAt"),
 			drop:    rapid.Bool().Draw(t, "drop"),
 			pause:   time.Duration(rapid.SampledFrom([]int{0, 0, 1, 15, 60}).Draw(t, "pause")) * time.Second,
 		}
+		_, request, _ := strings.Cut(next.breakAt, " ")
+		if slices.Contains([]string{"effect", "create", "start", "stop", "remove"}, request) {
+			next.skip = rapid.SampledFrom([]int{0, 0, 1, 2, 3}).Draw(t, "skip")
+		}
+		return next
 	})
-	s.steps = rapid.SliceOfN(stepGen, 1, 8).Draw(rt, "steps")
+	s.steps = rapid.SliceOfN(stepGen, 2, 8).Draw(rt, "steps")
 	return s
 }
 
-// baseline is the on-disk state of a server and three joined nodes. Each
-// scenario starts from a copy.
-type baseline struct {
-	dir, token string
-	nodes      []string
-	createdAt  time.Time
+// drawUniform is like rapid.SampledFrom, which strongly favors the first choices.
+func drawUniform(t *rapid.T, choices []string, label string) string {
+	n := 0
+	for _, bit := range rapid.SliceOfN(rapid.Bool(), 8, 8).Draw(t, label) {
+		if n *= 2; bit {
+			n++
+		}
+	}
+	return choices[n%len(choices)]
 }
 
-func newBaseline(t *testing.T) baseline {
-	b := baseline{dir: t.TempDir()}
+// baseline is a stopped fleet with its apps installed. Each scenario starts from
+// a copy.
+type baseline struct {
+	*fleet
+	createdAt time.Time
+}
+
+func newFleet(t *testing.T, m model, dir string) *fleet {
+	return &fleet{
+		Cluster: &simcluster.Cluster{T: t, DataDir: filepath.Join(dir, "server"), Log: slog.New(slog.DiscardHandler)},
+		model:   m, acked: map[string]bool{},
+		accepted: map[string]api.Outcome{}, acceptedBeforeRestore: map[string]api.Outcome{},
+	}
+}
+
+func (f *fleet) addMachine(name, node, stateDir string) *machine {
+	m := &machine{fleet: f, name: name, node: node, stateDir: stateDir}
+	m.engine = fakedocker.New(m.now)
+	m.engine.AfterChange = f.afterDockerChange
+	f.machines = append(f.machines, m)
+	return m
+}
+
+func newBaseline(t *testing.T, model model) (b baseline) {
+	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		sc := simcluster.New(t)
-		sc.DataDir = filepath.Join(b.dir, "server")
-		sc.StartServer()
-		for i := range 3 {
+		b.fleet = newFleet(t, model, dir)
+		b.StartServer()
+		defer b.StopServer()
+		for i := range slices.Max(model.machines) {
 			name := fmt.Sprint("m", i)
-			cfg, joined := sc.Join(name, agent.Config{StateDir: filepath.Join(b.dir, name)})
-			b.nodes = append(b.nodes, joined.NodeID)
-			running := sc.StartAgent(cfg)
+			cfg, joined := b.Join(name, agent.Config{StateDir: filepath.Join(dir, name)})
+			m := b.addMachine(name, joined.NodeID, cfg.StateDir)
+			err := m.start()
 			time.Sleep(15 * time.Second)
-			running.Stop()
+			err = errors.Join(err, model.install(m))
+			time.Sleep(15 * time.Second)
+			if err = errors.Join(err, b.check(), m.kill()); err != nil || len(m.engine.RunningImages()) == 0 {
+				t.Fatalf("installing apps: error = %v, engine actions = %v", err, m.engine.Actions())
+			}
 		}
-		sc.StopServer()
-		b.token, b.createdAt = sc.Token, time.Now()
+		b.createdAt = time.Now()
 	})
 	return b
 }
@@ -106,12 +169,7 @@ func (b baseline) runScenario(t *testing.T, s scenario, mutations ...func(*fleet
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(b.createdAt))
-		f := &fleet{
-			Cluster: &simcluster.Cluster{
-				T: t, DataDir: filepath.Join(dir, "server"), Log: slog.New(slog.DiscardHandler), Token: b.token,
-			},
-			accepted: map[string]api.Outcome{}, acceptedBeforeRestore: map[string]api.Outcome{},
-		}
+		f := newFleet(t, b.model, dir)
 		for _, mutate := range mutations {
 			mutate(f)
 		}
@@ -119,7 +177,9 @@ func (b baseline) runScenario(t *testing.T, s scenario, mutations ...func(*fleet
 			err = f.run(s.steps)
 		}
 		for _, m := range f.machines {
-			err = errors.Join(err, m.kill())
+			if err = errors.Join(err, m.kill()); err != nil {
+				err = fmt.Errorf("%w\nengine of %s: %s", err, m.name, strings.Join(m.engine.Actions(), ", "))
+			}
 		}
 		f.StopServer()
 	})
@@ -128,20 +188,20 @@ func (b baseline) runScenario(t *testing.T, s scenario, mutations ...func(*fleet
 
 // setUp starts the server and the machines from a copy of the baseline.
 func (f *fleet) setUp(b baseline, machines int) error {
-	if err := os.CopyFS(f.DataDir, os.DirFS(filepath.Join(b.dir, "server"))); err != nil {
+	if err := os.CopyFS(f.DataDir, os.DirFS(b.DataDir)); err != nil {
 		return err
 	}
+	f.Token = b.Token
 	f.StartServer()
-	for i, node := range b.nodes[:machines] {
-		m := &machine{fleet: f, name: fmt.Sprint("m", i), node: node}
-		m.engine = fakedocker.New(m.now)
-		m.engine.AfterChange = f.afterDockerChange
-		f.machines = append(f.machines, m)
-		var err error
-		if m.stateDir, err = f.copyDir(filepath.Join(b.dir, m.name)); err == nil {
-			err = m.start()
-		}
+	for _, original := range b.machines[:machines] {
+		stateDir, err := f.copyDir(original.stateDir)
 		if err != nil {
+			return err
+		}
+		m := f.addMachine(original.name, original.node, stateDir)
+		m.engine.Restore(original.engine.Snapshot())
+		m.operations, m.volumes = slices.Clone(original.operations), m.engine.Volumes()
+		if err := m.start(); err != nil {
 			return err
 		}
 	}
@@ -150,11 +210,11 @@ func (f *fleet) setUp(b baseline, machines int) error {
 
 // run executes the steps and checks the invariants after each one.
 func (f *fleet) run(steps []step) error {
-	awaitHit := f.machines[0].setBreakpoint("", false)
+	awaitHit := f.machines[0].setBreakpoint(step{})
 	for i, s := range steps {
 		m := f.machines[s.machine]
 		release := awaitHit()
-		awaitHit = m.setBreakpoint(s.breakAt, s.drop)
+		awaitHit = m.setBreakpoint(s)
 		err := actions[s.action](m, s)
 		release()
 		time.Sleep(s.pause)
@@ -169,27 +229,31 @@ func (f *fleet) run(steps []step) error {
 
 // The scenarios combine operator actions with crashes, dropped requests and
 // responses, disk rollbacks, restores and clock jumps. Every command must
-// finish, and its reported state must always match its effects.
+// finish, and its reported state must always match its effects. The stack also
+// meets engine faults, and must converge without needless disruption.
 //
 // Seeds are fixed except under make soak, where rapid shrinks a failure and
 // prints its seed. A seed determines the scenario but not goroutine scheduling,
 // so a rare failure may take several runs to reproduce.
 func TestGeneratedFaultScenarios(t *testing.T) {
-	testenv.SkipIfShort(t)
-	t.Parallel()
-	b := newBaseline(t)
-	if testenv.SoakDuration(t) > 0 {
-		b.runRandomScenarios(t)
-		return
-	}
-	seeds := 25
+	forEachModel(t, func(t *testing.T, _ string, b baseline) {
+		if testenv.SoakDuration(t) > 0 {
+			b.runRandomScenarios(t)
+		} else {
+			b.runSeededScenarios(t)
+		}
+	})
+}
+
+func (b baseline) runSeededScenarios(t *testing.T) {
+	seeds := 12
 	if testenv.IsFull() {
-		seeds = 500
+		seeds = 250
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
-			generated := rapid.Custom(drawScenario).Example(seed)
+			generated := rapid.Custom(b.model.drawScenario).Example(seed)
 			if err := b.runScenario(t, generated); err != nil {
 				t.Errorf("%v\nscenario: %+v", err, generated)
 			}
@@ -197,13 +261,13 @@ func TestGeneratedFaultScenarios(t *testing.T) {
 	}
 }
 
-// runRandomScenarios runs five parallel shards of -rapid.checks scenarios each.
+// runRandomScenarios runs three parallel shards of -rapid.checks scenarios each.
 func (b baseline) runRandomScenarios(t *testing.T) {
-	for shard := range 5 {
+	for shard := range 3 {
 		t.Run(fmt.Sprint("shard=", shard), func(t *testing.T) {
 			t.Parallel()
 			rapid.Check(t, func(rt *rapid.T) {
-				if err := b.runScenario(t, drawScenario(rt)); err != nil {
+				if err := b.runScenario(t, b.model.drawScenario(rt)); err != nil {
 					rt.Fatal(err)
 				}
 			})
@@ -211,13 +275,10 @@ func (b baseline) runRandomScenarios(t *testing.T) {
 	}
 }
 
-// These scenarios exposed bugs and are rarely generated. Add failures found by
-// make soak here.
-func TestRegressionFaultScenarios(t *testing.T) {
-	testenv.SkipIfShort(t)
-	t.Parallel()
-	b := newBaseline(t)
-	for name, steps := range map[string][]step{
+// regressions holds, by model, scenarios that exposed bugs and are rarely
+// generated. Add failures found by make soak here.
+var regressions = map[string]map[string][]step{
+	"commands": {
 		"disk reverted after the server saw an agent restart": {
 			{action: "snapshot", breakAt: "after heartbeat"},
 			{action: "send", breakAt: "after ack", drop: true, pause: 15 * time.Second},
@@ -232,9 +293,16 @@ func TestRegressionFaultScenarios(t *testing.T) {
 		"command ran after the backup and expired before the restore": {
 			{action: "send", breakAt: "before ack"}, {action: "backup", pause: time.Minute}, {action: "backup"},
 		},
-	} {
-		if err := b.runScenario(t, scenario{1, steps}); err != nil {
-			t.Errorf("%s: %v", name, err)
+	},
+	"stack": {},
+}
+
+func TestRegressionFaultScenarios(t *testing.T) {
+	forEachModel(t, func(t *testing.T, model string, b baseline) {
+		for name, steps := range regressions[model] {
+			if err := b.runScenario(t, scenario{1, steps}); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
 		}
-	}
+	})
 }

@@ -3,15 +3,17 @@ package model
 import (
 	"encoding/json"
 	"errors"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
-	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 // forgeResponse returns a mutation that replaces an endpoint's responses.
@@ -41,9 +43,8 @@ func hideFirstCommand() faultnet.Handler {
 	})
 }
 
-// loseServerWrites makes every server crash roll the data back to the first
-// crash.
-func loseServerWrites(f *fleet) {
+// loseWrites makes every crash roll the data back to the first crash.
+func loseWrites(f *fleet) {
 	first := ""
 	f.tamperDir = func(dir string) string {
 		if first == "" {
@@ -54,26 +55,86 @@ func loseServerWrites(f *fleet) {
 	}
 }
 
-// mutationTests holds, for each invariant, a scenario and bugs that violate it.
-var mutationTests = map[violation]struct {
+func startTwice(f *fleet) {
+	f.afterDockerChange = func(c *fakedocker.Container, action string) {
+		if action == "start" {
+			c.Starts = append(c.Starts, time.Now())
+		}
+	}
+}
+
+// disownRemoved makes removed containers linger where the agent cannot see them.
+func disownRemoved(f *fleet) {
+	f.afterDockerChange = func(c *fakedocker.Container, action string) {
+		if action == "remove" {
+			c.Removed, c.Config.Labels = false, nil
+		}
+	}
+}
+
+// requestAfter returns a mutation that follows each of the agent's actions of one
+// kind with another Docker request.
+func requestAfter(trigger, method string, path func(*fakedocker.Engine) string) func(*fleet) {
+	return func(f *fleet) {
+		f.afterEffect = func(e *fakedocker.Engine, action string) {
+			if action == trigger {
+				e.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(method, "/v1.41"+path(e), nil))
+			}
+		}
+	}
+}
+
+// changeOriginalDB returns a mutation that starts or stops the stack's first
+// database container whenever the agent performs trigger.
+func changeOriginalDB(trigger, action string) func(*fleet) {
+	return func(f *fleet) {
+		requestAfter(trigger, http.MethodPost, func(e *fakedocker.Engine) string {
+			return "/containers/" + e.SoleContainer(f.T, "db:0").ID + "/" + action
+		})(f)
+	}
+}
+
+// A mutationTest is a scenario and the bugs that make it violate an invariant.
+type mutationTest struct {
 	steps     []step
 	mutations []func(*fleet)
-}{
-	errRanTwice: {
-		[]step{{action: "send", pause: time.Minute}},
+}
+
+var stackMutationTests = map[violation]mutationTest{
+	errDiverged: {[]step{{action: "remove"}}, []func(*fleet){disownRemoved}},
+	errWrongResult: {
+		[]step{{action: "deploy broken"}},
 		[]func(*fleet){func(f *fleet) {
-			f.afterDockerChange = func(c *fakedocker.Container, action string) {
-				if action == "start" {
-					c.Starts = append(c.Starts, time.Now())
-				}
-			}
+			f.afterDockerChange = func(c *fakedocker.Container, _ string) { c.State.Health.Status = "healthy" }
 		}},
 	},
-	errNoEffect: {
-		[]step{{action: "send", variant: 3, pause: time.Minute}},
-		[]func(*fleet){
-			func(f *fleet) { f.afterDockerChange = func(c *fakedocker.Container, _ string) { c.Removed = false } },
+	errVolumeLost: {
+		[]step{{action: "remove"}},
+		[]func(*fleet){requestAfter("remove", http.MethodDelete, func(e *fakedocker.Engine) string {
+			return "/volumes/" + strings.Join(e.Volumes(), "")
+		})},
+	},
+	errOverlap:      {[]step{{action: "deploy", variant: 2}}, []func(*fleet){changeOriginalDB("start", "start")}},
+	errNeedlessStop: {[]step{{action: "deploy"}}, []func(*fleet){changeOriginalDB("create", "stop")}},
+	errStoppedRuns: {
+		[]step{
+			{action: "kill agent", variant: 1},
+			{action: "stop", pause: 15 * time.Second},
+			{action: "kill agent", variant: 1, pause: 15 * time.Second},
 		},
+		[]func(*fleet){loseWrites},
+	},
+	errJobRerun: {[]step{{action: "deploy", variant: 1}}, []func(*fleet){startTwice}},
+}
+
+var commandMutationTests = map[violation]mutationTest{
+	errRanTwice: {[]step{{action: "send", pause: time.Minute}}, []func(*fleet){startTwice}},
+	errNoEffect: {[]step{{action: "send", variant: 3, pause: time.Minute}}, []func(*fleet){disownRemoved}},
+	errFailedWithoutCause: {
+		[]step{{action: "send", pause: time.Minute}},
+		[]func(*fleet){func(f *fleet) {
+			f.afterDockerChange = func(c *fakedocker.Container, _ string) { c.State.Running = true }
+		}},
 	},
 	errUnexpectedEffect: {
 		[]step{{action: "send", pause: time.Minute}},
@@ -84,7 +145,7 @@ var mutationTests = map[violation]struct {
 	},
 	errRanLate: {
 		[]step{
-			{action: "send", breakAt: "before effect"},
+			{action: "send", breakAt: "before ack"},
 			{action: "snapshot", pause: time.Minute},
 			{action: "snapshot", pause: time.Minute},
 		},
@@ -112,7 +173,7 @@ var mutationTests = map[violation]struct {
 			{action: "kill agent"},
 			{action: "kill server"},
 		},
-		[]func(*fleet){loseServerWrites},
+		[]func(*fleet){loseWrites},
 	},
 	errLostWithoutCause: {
 		[]step{{action: "send", breakAt: "before effect"}, {action: "kill agent", variant: 1, pause: time.Minute}},
@@ -131,12 +192,12 @@ var mutationTests = map[violation]struct {
 
 // This verifies the checker itself: every invariant must be able to fail.
 func TestInvariantsDetectInjectedBugs(t *testing.T) {
-	testenv.SkipIfShort(t)
-	t.Parallel()
-	b := newBaseline(t)
-	for want, tc := range mutationTests {
-		if err := b.runScenario(t, scenario{1, tc.steps}, tc.mutations...); !errors.Is(err, want) {
-			t.Errorf("runScenario() = %v, want violation %q", err, want)
+	tests := map[string]map[violation]mutationTest{"commands": commandMutationTests, "stack": stackMutationTests}
+	forEachModel(t, func(t *testing.T, model string, b baseline) {
+		for want, tc := range tests[model] {
+			if err := b.runScenario(t, scenario{1, tc.steps}, tc.mutations...); !errors.Is(err, want) {
+				t.Errorf("runScenario() = %v, want violation %q", err, want)
+			}
 		}
-	}
+	})
 }
