@@ -287,3 +287,14 @@ func TestDeployReadsProject(t *testing.T) {
 		}
 	}
 }
+
+func TestProgressPrintsOnlyNewSteps(t *testing.T) {
+	var out strings.Builder
+	inv := &invocation{info: &out, lastProgress: map[string]string{}}
+	for _, message := range []string{"db: starting; web: waiting", "db: unhealthy; web: waiting"} {
+		inv.printSteps(deployment(idDep1, "n", api.DeploymentStarting, message))
+	}
+	if want := lines("n: db: starting", "n: web: waiting", "n: db: unhealthy"); out.String() != want {
+		t.Errorf("progress = %q, want %q", &out, want)
+	}
+}

@@ -73,6 +73,12 @@ func showLogs(ctx context.Context, inv *invocation) error {
 		multiService: cmp.Or(len(inv.Args().Tail()), len(app.Value.Spec.Services)) > 1,
 		latest:       map[string]api.AppLogLine{},
 	}
+	for name, service := range v.spec.Services {
+		if req.Service == "" || slices.Contains(req.Services(), name) {
+			n := service.ReplicaCount()
+			v.labelWidth = max(v.labelWidth, len(instanceLabel(name, n, n)))
+		}
+	}
 	return v.watch(ctx, req, start)
 }
 
@@ -114,6 +120,7 @@ type logView struct {
 	multiNode     bool                      // prefix each line with its node
 	node          string                    // node of the latest line
 	latest        map[string]api.AppLogLine // latest line by instance ID
+	labelWidth    int                       // width of the longest instance label in the spec
 	prefixWidth   int                       // width of the longest prefix so far
 	everConnected bool                      // some attempt has opened the stream
 	connected     bool                      // the latest attempt opened the stream
@@ -214,7 +221,7 @@ func (v *logView) prefix(l api.AppLogLine) string {
 	service, known := v.spec.Services[l.Service]
 	label := instanceLabel(l.Service, l.Replica, service.ReplicaCount())
 	if label != "" && (v.multiService || !known || label != l.Service) {
-		parts = append(parts, label)
+		parts = append(parts, fmt.Sprintf("%-*s", v.labelWidth, label))
 	}
 	if len(parts) == 0 {
 		return ""

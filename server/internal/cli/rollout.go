@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -142,12 +143,29 @@ func (r *rollout) printProgress(ctx context.Context, inv *invocation) {
 			if note != "" {
 				inv.progress(node, string(d.State)+key, string(d.State)+note)
 			} else if ctx.Err() == nil { // a canceled lookup says nothing about the node
-				inv.progress(node, status, status)
+				inv.printSteps(d)
 			}
 		}
 	}
 	if !detailed {
 		inv.progress(pluralize(len(r.Items), "node"), formatCounts(states), formatCounts(states))
+	}
+}
+
+// printSteps reports the progress of an unsettled deployment. The agent's message
+// lists a step for each service, of which only the new ones are printed.
+func (inv *invocation) printSteps(d api.Deployment) {
+	const separator = "; "
+	node, message := deploymentNode(d), string(d.State)
+	if d.State == api.DeploymentStarting && d.Message != "" {
+		message = d.Message
+	}
+	previous := strings.Split(inv.lastProgress[node], separator)
+	inv.lastProgress[node] = message
+	for step := range strings.SplitSeq(message, separator) {
+		if !slices.Contains(previous, step) {
+			inv.infof("%s: %s", node, step)
+		}
 	}
 }
 
