@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -33,15 +34,34 @@ import (
 type canaryFixture struct {
 	*secretsFixture
 	canaries canaries
-	log      *logbuf.Buffer // output of in-process joins
+	log      *logbuf.Buffer // output of deploys and in-process joins
 
 	mu     sync.Mutex
 	stream []byte // event stream data
 	errors []byte // error responses and CLI error output
 }
 
-// newCanary generates and registers a secret value.
+// fileKeyPrefix begins every key that decrypts an upload.
+const fileKeyPrefix = "AGE-SECRET-KEY-1"
+
+// newCanaryFixture returns a fixture that removes the node's containers when
+// the test ends.
+func newCanaryFixture(base *secretsFixture) *canaryFixture {
+	base.t.Cleanup(func() {
+		base.node.Process.Kill()
+		if err := dockerenv.RemoveResources(base.node.ID); err != nil {
+			base.t.Error(err)
+		}
+	})
+	return &canaryFixture{secretsFixture: base, canaries: canaries{}, log: &logbuf.Buffer{}}
+}
+
+// newCanary generates and registers a secret value. An earlier value with that
+// name stays registered as "old NAME".
 func (fx *canaryFixture) newCanary(name string) string {
+	if old, ok := fx.canaries[name]; ok {
+		fx.canaries["old "+name] = old
+	}
 	fx.canaries[name] = "canary" + rand.Text()
 	return fx.canaries[name]
 }
@@ -109,16 +129,26 @@ func (fx *canaryFixture) joinStreamReader() (state string) {
 func (fx *canaryFixture) triggerErrors() {
 	fx.t.Helper()
 	secret := fx.newCanary("secret in invalid request")
-	for _, body := range []string{
-		`{"values": {"A": "%s\u0000"}}`, `{"values": {"1A": "%s"}}`, `{"values": {"A": ["%s"]}}`, `{"values": "%s"}`,
-		`{"values": {"A": "%s`, `{"value": "%s"}`, `{"values": {"A": "%s"}, "as_user": "/"}`, `"%s"`, `%s`,
+	for path, bodies := range map[string][]string{
+		"/api/v1/secrets/db": {
+			`{"values": {"A": "%s\u0000"}}`, `{"values": {"1A": "%s"}}`, `{"values": {"A": ["%s"]}}`,
+			`{"values": "%s"}`, `{"values": {"A": "%s`, `{"value": "%s"}`,
+			`{"values": {"A": "%s"}, "as_user": "/"}`, `"%s"`, `%s`,
+		},
+		"/api/v1/apps/invalid/deployments": {
+			`{"image": "x", "env": {"A": "%s\u0000"}}`, `{"image": "x", "env": {"A": ["%s"]}}`,
+			`{"compose": "services: {web: {image: x, build: ., environment: {A: %s}}}"}`,
+			`{"compose": "services: {web: {environment: {A: %s"}`,
+		},
 	} {
-		status, text := cluster.RawCall(fx.t, fx.cluster, fx.cluster.Token, http.MethodPost,
-			"/api/v1/secrets/db", "application/json", fmt.Sprintf(body, secret))
-		if status != http.StatusBadRequest {
-			fx.t.Errorf("body %s: status = %d, want 400: %s", body, status, text)
+		for _, body := range bodies {
+			status, text := cluster.RawCall(fx.t, fx.cluster, fx.cluster.Token, http.MethodPost,
+				path, "application/json", fmt.Sprintf(body, secret))
+			if status != http.StatusBadRequest {
+				fx.t.Errorf("body %s: status = %d, want 400: %s", body, status, text)
+			}
+			fx.errors = append(fx.errors, text...)
 		}
-		fx.errors = append(fx.errors, text...)
 	}
 	_, text := cluster.RawCall(fx.t, fx.cluster, "bkn_op_"+secret,
 		http.MethodGet, "/api/v1/secrets", "application/json", "")
@@ -185,44 +215,45 @@ func (fx *canaryFixture) scanAll(readerState string, pidNames map[int]string) *s
 	s.scanBytes("stream", fx.stream)
 	s.scanBytes("errors", fx.errors)
 	s.scanBytes("backup", fx.backup())
-	s.scanBytes("join log", []byte(fx.log.String()))
+	s.scanBytes("deploy and join output", []byte(fx.log.String()))
 	return s
 }
 
 // deploy deploys both apps, verifies the version of their secret set and
 // returns their names by PID.
-func (fx *canaryFixture) deploy(version int64) map[int]string {
+func (fx *canaryFixture) deploy(image string, version int64) map[int]string {
 	fx.t.Helper()
-	pidNames := map[int]string{}
-	write := api.WriteOptions{Wait: 45}
-	for _, app := range []string{"docker-app", "process-app"} {
-		var res api.DeployAppResponse
-		if app == "process-app" && version > 1 { // a rollback must use the current secrets
-			res = cluster.Must(fx.cluster, api.RollbackApp, api.RollbackAppRequest{
-				WriteOptions: write, App: app, Revision: 1,
-			})
-		} else {
-			res = cluster.Must(fx.cluster, api.DeployApp, api.ChangeAppRequest{WriteOptions: write, App: app})
-		}
-		d := res.Items[0]
+	container := fx.deployCompose(image)
+	process := cluster.Must(fx.cluster, api.DeployApp, api.DeployAppRequest{
+		WriteOptions: api.WriteOptions{Wait: 45}, App: "process-app",
+		AppDefinition: api.AppDefinition{
+			Placement: api.Placement{Node: "web-1"},
+			SingleService: api.SingleService{
+				Archive: suite.UploadArchive(fx.t, fx.cluster), Command: []string{"./program", "wait", "1h"},
+				Secrets: []string{"shop"}, MinReadyS: 1,
+			},
+		},
+	}).Items[0]
+	for _, d := range []api.Deployment{container, process} {
 		if d.State != api.DeploymentRunning || !maps.Equal(d.Secrets, map[string]int64{"shop": version}) {
-			fx.t.Fatalf("deployment of %s is %s with secret versions %v: %s", app, d.State, d.Secrets, d.Message)
+			fx.t.Fatalf("deployment of %s is %s with secret versions %v: %s", d.App, d.State, d.Secrets, d.Message)
 		}
-		pid := 0
-		if app == "docker-app" {
-			out, err := dockerenv.Docker("inspect", "--format", "{{.State.Pid}}", d.Instance.ID)
-			if _, scanErr := fmt.Sscan(out, &pid); err != nil || scanErr != nil {
-				fx.t.Fatal(out, err, scanErr)
-			}
-		} else {
-			data, err := os.ReadFile(filepath.Join(fx.node.State+"-apps", d.AppID, d.ID, "state.json"))
-			if _, after, ok := strings.Cut(string(data), `"pid": `); err != nil || !ok {
-				fx.t.Fatalf("no pid in state.json: %s (error: %v)", data, err)
-			} else if _, err := fmt.Sscanf(after, "%d", &pid); err != nil {
-				fx.t.Fatal(err)
-			}
+	}
+	processState, err := os.ReadFile(
+		filepath.Join(fx.node.State+"-apps", process.App, process.Instances[0].ID, "state.json"))
+	if err != nil {
+		fx.t.Fatal(err)
+	}
+	pidNames := map[int]string{}
+	for app, data := range map[string][]byte{
+		container.App: []byte(fx.docker("inspect", "--format", "{{json .State}}", container.Instances[0].ID)),
+		process.App:   processState,
+	} {
+		var state struct{ PID int }
+		if err := json.Unmarshal(data, &state); err != nil || state.PID == 0 {
+			fx.t.Fatalf("no PID in the state of %s: %s (error: %v)", app, data, err)
 		}
-		pidNames[pid] = app
+		pidNames[state.PID] = app
 	}
 	return pidNames
 }
@@ -236,33 +267,18 @@ func TestSecretsDoNotLeak(t *testing.T) {
 		testenv.SkipOrFailInCI(t, "inspecting other users' processes requires root")
 	}
 	t.Parallel()
-	fx := &canaryFixture{secretsFixture: newSecretsFixture(t), canaries: canaries{}, log: &logbuf.Buffer{}}
-	t.Cleanup(func() {
-		fx.node.Process.Kill()
-		if err := dockerenv.RemoveResources(fx.node.ID); err != nil {
-			t.Error(err)
-		}
-	})
-	fx.canaries["operator token"] = fx.cluster.Token
+	fx := newCanaryFixture(newSecretsFixture(t))
+	fx.canaries["operator token"], fx.canaries["file key"] = fx.cluster.Token, fileKeyPrefix
 	fx.addKeyCanaries()
 	readerState := fx.joinStreamReader()
-	image := suite.Image(t)
+	image := fx.startRegistry()
 	fx.setSecret("db", api.SetSecretRequest{
 		Values:       map[string]string{"A": fx.newCanary("node secret")},
 		NodeSelector: &api.NodeSelector{Nodes: []string{"web-1", "reader"}},
 	})
 	fx.setSecret("shop", api.SetSecretRequest{Values: map[string]string{"A": fx.newCanary("app secret")}})
-	for app, spec := range map[string]api.AppSpec{
-		"docker-app":  {Image: image, Command: []string{"wait", "1h"}},
-		"process-app": {Archive: suite.UploadArchive(t, fx.cluster), Command: []string{"./program", "wait", "1h"}},
-	} {
-		spec.Secrets, spec.MinReadyS = []string{"shop"}, 1
-		cluster.Must(fx.cluster, api.PutApp, api.PutAppRequest{
-			App: app, AppSpec: spec, Placement: api.Placement{Node: "web-1"},
-		})
-	}
 	t.Cleanup(func() { fx.removeApps() }) // app processes outlive the agent
-	pidNames := fx.deploy(1)
+	pidNames := fx.deploy(image, 1)
 	fx.expectEnv(map[string]string{"A": fx.canaries["node secret"]}, "--secret", "db")
 	job := fx.agentRun("--secret", "db", "--", "sleep", "3600")
 	if err := job.Start(); err != nil {
@@ -284,7 +300,11 @@ func TestSecretsDoNotLeak(t *testing.T) {
 		_, err := cluster.Call(fx.cluster, api.GetDiagnosis, api.NodeRequest{Node: "web-1"})
 		return err
 	})
+	export, diff := "GET "+api.ExportApp.Path, "GET "+api.DiffApp.Path
 	want := map[string][]string{
+		"env value":             {"environ of docker-app", export, diff},
+		"mounted file":          {"agent: app.conf"},
+		"Compose secret":        {"agent: root"}, // the file that the container mounts
 		"node secret":           {"agent: secrets.json", "environ of job"},
 		"app secret":            {"apps: spec.json", "environ of docker-app", "environ of process-app"},
 		"approval code":         {"reader: identity-000001.json"},
@@ -296,11 +316,9 @@ func TestSecretsDoNotLeak(t *testing.T) {
 
 	job.Process.Kill()
 	job.Wait()
-	old := fx.canaries["app secret"]
 	fx.setSecret("shop", api.SetSecretRequest{Values: map[string]string{"A": fx.newCanary("app secret")}})
-	fx.canaries["old app secret"] = old
 	cluster.Must(fx.cluster, api.DeleteSecret, api.DeleteSecretRequest{Secret: "db"})
-	pidNames = fx.deploy(2)
+	pidNames = fx.deploy(image, 2)
 	wait.For(t, "the node to erase the deleted secret", func() error {
 		data, err := os.ReadFile(filepath.Join(fx.node.State, "secrets.json"))
 		if strings.Contains(string(data), fx.canaries["node secret"]) {
@@ -308,19 +326,21 @@ func TestSecretsDoNotLeak(t *testing.T) {
 		}
 		return err
 	})
+	want["old env value"] = []string{diff}
 	delete(want, "node secret")
 	fx.scanAll(readerState, pidNames).expectOnly("after rotation and deletion", want)
 	fx.removeApps()
 	s := fx.canaries.newScanner(t)
 	s.scanDir("apps", fx.node.State+"-apps")
+	s.scanDir("agent", fx.node.State)
 	s.scanProcesses(nil)
-	s.expectOnly("after removing the apps", nil)
+	s.expectOnly("after removing the apps", map[string][]string{"node key": want["node key"]})
 }
 
 func (fx *canaryFixture) removeApps() {
 	fx.t.Helper()
 	for _, app := range []string{"docker-app", "process-app"} {
-		_, err := cluster.Call(fx.cluster, api.DeleteApp, api.ChangeAppRequest{
+		_, err := cluster.Call(fx.cluster, api.DeleteApp, api.DeleteAppRequest{
 			WriteOptions: api.WriteOptions{Wait: 45}, App: app,
 		})
 		if err != nil && !errors.Is(err, api.NotFound) {

@@ -2,9 +2,11 @@ package security
 
 import (
 	"bytes"
+	"compress/gzip"
 	"encoding/base64"
 	"encoding/hex"
 	"errors"
+	"io"
 	"io/fs"
 	"maps"
 	"net/http"
@@ -23,11 +25,21 @@ import (
 type canaries map[string]string
 
 // encodings returns text in plain, hexadecimal, unhyphenated and base64 form.
+// A Compose secret in a revision is base64-encoded twice.
 func encodings(text string) [][]byte {
 	all := [][]byte{[]byte(text), []byte(hex.EncodeToString([]byte(text))), []byte(strings.ReplaceAll(text, "-", ""))}
-	for offset := range 3 { // base64 output depends on the alignment of the input
-		encoded := base64.StdEncoding.EncodeToString(append(make([]byte, offset), text...))
-		all = append(all, []byte(encoded[4:len(encoded)-4]))
+	for _, form := range base64Forms([]byte(text)) {
+		all = append(append(all, form), base64Forms(form)...)
+	}
+	return all
+}
+
+// base64Forms returns, for each alignment of data, the base64 characters that
+// do not depend on the surrounding bytes.
+func base64Forms(data []byte) (all [][]byte) {
+	for offset := range 3 {
+		encoded := base64.StdEncoding.AppendEncode(nil, append(make([]byte, offset), data...))
+		all = append(all, encoded[(offset*8+5)/6:(offset+len(data))*8/6])
 	}
 	return all
 }
@@ -47,12 +59,38 @@ func (c canaries) newScanner(t *testing.T) *scanner {
 	return s
 }
 
+// scanBytes scans data and any gzip streams in it, such as uploaded archives.
 func (s *scanner) scanBytes(location string, data []byte) {
 	for name, forms := range s.encodings {
 		if slices.ContainsFunc(forms, func(form []byte) bool { return bytes.Contains(data, form) }) {
 			s.found[name][location] = true
 		}
 	}
+	magic := []byte{0x1f, 0x8b, 8}
+	for i := bytes.Index(data, magic); i >= 0; i = bytes.Index(data, magic) {
+		if zr, err := gzip.NewReader(bytes.NewReader(data[i:])); err == nil {
+			plain, _ := io.ReadAll(zr) // unrelated data may follow the stream
+			s.scanBytes(location, plain)
+		}
+		data = data[i+len(magic):]
+	}
+}
+
+func TestScannerFindsEncodedValues(t *testing.T) {
+	const value = "canary0123456789"
+	embedded := bytes.NewBufferString("header")
+	zw := gzip.NewWriter(embedded)
+	_, err := io.WriteString(zw, strings.Repeat(value, 100))
+	if err := errors.Join(err, zw.Close()); err != nil {
+		t.Fatal(err)
+	}
+	encode := func(s string) string { return base64.StdEncoding.EncodeToString([]byte("<" + s + ">")) }
+	s := canaries{"value": value}.newScanner(t)
+	s.scanBytes("gzip", append(embedded.Bytes(), "trailer"...))
+	s.scanBytes("base64", []byte(encode(value)))
+	s.scanBytes("nested base64", []byte(encode(encode(value))))
+	s.scanBytes("other", []byte(encode("canary9876543210")))
+	s.expectOnly("encoded values", map[string][]string{"value": {"gzip", "base64", "nested base64"}})
 }
 
 // scanDir scans all files under dir, tolerating concurrent deletion.

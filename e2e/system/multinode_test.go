@@ -47,15 +47,13 @@ type multiNodeFixture struct {
 // deploy deploys a revision that serves text.
 func (fx *multiNodeFixture) deploy(text string) {
 	fx.t.Helper()
-	cluster.Must(fx.cluster, api.PutApp, api.PutAppRequest{
-		App:       "web",
+	cluster.Must(fx.cluster, api.DeployApp, api.DeployAppRequest{App: "web", AppDefinition: api.AppDefinition{
 		Placement: api.Placement{Labels: api.Labels{"site": "lab"}},
-		AppSpec: api.AppSpec{
+		SingleService: api.SingleService{
 			Archive: fx.archive, Command: []string{"./program", "serve"}, Env: map[string]string{"TEXT": text},
 			Port: 8080, Publish: "0.0.0.0:8080", MinReadyS: 1,
 		},
-	})
-	cluster.Must(fx.cluster, api.DeployApp, api.ChangeAppRequest{App: "web"})
+	}})
 }
 
 // waitForDeployment waits until a node's deployment of revision has the given
@@ -164,7 +162,7 @@ func TestAgentsOnOneMachineAreIsolated(t *testing.T) {
 	}
 	image := suite.Image(t)
 	apps := map[string]api.App{}
-	for app, spec := range map[string]api.AppSpec{
+	for app, service := range map[string]api.SingleService{
 		"web": {Image: image, Port: 8080, MinReadyS: 1},
 		"tool": {
 			Archive:   suite.UploadArchive(t, c),
@@ -174,17 +172,17 @@ func TestAgentsOnOneMachineAreIsolated(t *testing.T) {
 			MinReadyS: 1,
 		},
 	} {
-		apps[app] = cluster.Must(c, api.PutApp, api.PutAppRequest{
-			App: app, AppSpec: spec, Placement: api.Placement{Labels: cluster.Labels},
-		}).App
+		apps[app] = cluster.Must(c, api.PutApp, api.PutAppRequest{App: app, AppDefinition: api.AppDefinition{
+			SingleService: service, Placement: api.Placement{Labels: cluster.Labels},
+		}}).App
 		t.Cleanup(func() { // app processes outlive the agent
 			_, err := cluster.Call(c, api.DeleteApp,
-				api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: api.MaxWait}, App: app})
+				api.DeleteAppRequest{WriteOptions: api.WriteOptions{Wait: api.MaxWait}, App: app})
 			if err != nil {
 				t.Error(err)
 			}
 		})
-		cluster.Must(c, api.DeployApp, api.ChangeAppRequest{App: app})
+		cluster.Must(c, api.DeployApp, api.DeployAppRequest{App: app})
 	}
 	s := &sharedMachine{t, c}
 	s.waitForDeployments("the initial deployments",
@@ -226,7 +224,7 @@ func (s *sharedMachine) waitForDeployments(when string, want map[string]api.Depl
 	})
 	for _, d := range all {
 		if d.State == api.DeploymentRunning {
-			expectAppResponse(s.t, d.Instance.Publish, "hello")
+			expectAppResponse(s.t, d.Instances[0].Ports[0].Address(), "hello")
 		}
 	}
 }

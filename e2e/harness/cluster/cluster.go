@@ -194,7 +194,8 @@ type Node struct {
 var Labels = api.Labels{"machine": "this"}
 
 // Join joins this machine as a new, approved node without starting its agent.
-func (c *Cluster) Join(name string) *Node {
+// It passes flags to beckon-agent join.
+func (c *Cluster) Join(name string, flags ...string) *Node {
 	c.t.Helper()
 	token := Must(c, api.CreateJoinToken, api.CreateJoinTokenRequest{
 		Name: name, Labels: Labels, AllowMachineReuse: true, AutoApprove: true,
@@ -205,8 +206,8 @@ func (c *Cluster) Join(name string) *Node {
 	}
 	n := &Node{ID: token.NodeID, Name: name, State: filepath.Join(stateRoot, name), cluster: c}
 	n.faultFile = filepath.Join(c.logDir, name+".fault")
-	code, err := n.run("join", "join", "--no-run", "--url", token.URL,
-		"--token", token.Token, "--ca-sha256", token.CASHA256).Wait(wait.Timeout)
+	args := []string{"join", "--no-run", "--url", token.URL, "--token", token.Token, "--ca-sha256", token.CASHA256}
+	code, err := n.run("join", append(args, flags...)...).Wait(wait.Timeout)
 	if err != nil || code != 0 {
 		c.t.Fatalf("join: exit code %d, %v\n%s", code, err, n.Process.Stderr())
 	}

@@ -1,0 +1,49 @@
+package security
+
+import (
+	"context"
+	"net"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/dockerenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/mitmproxy"
+	"github.com/beckon-fleet/beckon/e2e/harness/suite"
+)
+
+// A Compose app is deployed through a proxy that decrypts and records all of
+// the agent's traffic. The proxy learns the app's structure but no value.
+func TestInterceptingProxySeesNoAppValues(t *testing.T) {
+	dockerenv.Require(t)
+	t.Parallel()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := suite.NewCluster(t)
+	proxy := mitmproxy.New(t, listener, func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, c.AgentAddr)
+	})
+	c.Flags = []string{"--allow-signed", "--agent-url", "https://" + listener.Addr().String()}
+	c.Start("")
+	node := c.Join("web-1", "--proxy-ca", proxy.CA)
+	node.Start("")
+
+	fx := newCanaryFixture(&secretsFixture{t: t, cluster: c, node: node})
+	fx.setSecret("shop", api.SetSecretRequest{Values: map[string]string{"A": fx.newCanary("app secret")}})
+	d := fx.deployCompose(fx.startRegistry())
+
+	// The visible items prove that the recording includes the whole deploy.
+	want := map[string][]string{}
+	for name, text := range map[string]string{
+		"mount target":   "/run/secrets/key",
+		"ack":            "POST /agent/v1/commands/" + d.CommandID + "/ack",
+		"encrypted file": "age-encryption.org/v1",
+	} {
+		fx.canaries[name], want[name] = text, []string{"proxy"}
+	}
+	fx.canaries["file key"] = fileKeyPrefix
+	s := fx.canaries.newScanner(t)
+	s.scanBytes("proxy", []byte(proxy.Traffic()))
+	s.expectOnly("after the deploy", want)
+}
