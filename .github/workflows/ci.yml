@@ -40,8 +40,11 @@ jobs:
           key: go-${{ matrix.target }}-${{ hashFiles('**/go.sum', 'go.mod') }}
       # Some tests mount file systems, switch users or create network namespaces.
       - name: Run make ${{ matrix.target }} as root
+        env:
+          # Ubuntu has no Debian archive configured. See docs/testing.md, "Debian packages".
+          DEBIAN_MIRROR: ${{ vars.DEBIAN_MIRROR }}
         run: >-
           sudo env "PATH=$PATH" "GOCACHE=$HOME/.cache/go-build" "GOMODCACHE=$HOME/go/pkg/mod"
-          BECKON_CI=1 make ${{ matrix.target }}
+          "DEBIAN_MIRROR=$DEBIAN_MIRROR" BECKON_CI=1 make ${{ matrix.target }}
       - name: Make the caches readable for upload
         run: sudo chown -R "$USER" ~/.cache/go-build ~/go/pkg/mod
