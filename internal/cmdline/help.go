@@ -13,9 +13,9 @@ const TierHelp = `A node's tier limits what the server may do on it. Each tier a
 everything that lower-numbered tiers allow:
 
   0 (observe)  Read status, logs and diagnostics
-  1 (operate)  Restart and stop apps
+  1 (operate)  Start, stop and restart apps
   2 (deploy)   Deploy and remove apps
-  3 (manage)   Manage the node itself (no commands use this yet)`
+  3 (manage)   Deploy apps that need host access, which is equivalent to root`
 
 // helpTemplate is the urfave/cli help template for every command. Unlike the
 // default templates, it lists global options for subcommands too.
