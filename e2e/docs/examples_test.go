@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
@@ -27,15 +28,18 @@ import (
 //
 // A shell comment may name a field in parentheses or backquotes, such as (token),
 // that the next command's response must contain. A JSON block right after the
-// example shows the shape of the last response.
+// example shows the shape of the last response. A block marked "test: file NAME"
+// becomes a file in the working directory.
 func TestCurlExamples(t *testing.T) {
-	testenv.Tools(t, "bash", "curl")
+	testenv.Tools(t, "bash", "curl", "jq", "tar")
 	if len(parseExamples(repofile.Read(t, "README.md"))) == 0 {
 		t.Error("README.md has no runnable example")
 	}
 	image := suite.Image(t)
 	for _, document := range repofile.Docs(t) {
-		blocks := parseExamples(repofile.Read(t, document))
+		// Use the test image, so that a demo on this machine is not affected.
+		text := strings.ReplaceAll(repofile.Read(t, document), "beckon-demo", image)
+		blocks := parseExamples(text)
 		if len(blocks) == 0 {
 			continue
 		}
@@ -51,14 +55,27 @@ func TestCurlExamples(t *testing.T) {
 				}
 			})
 			n.Start("")
+			dir := writeExampleFiles(t, text)
 			for _, b := range blocks {
-				// Use the test image, so that a demo on this machine is not
-				// affected.
-				b.script = strings.ReplaceAll(b.script, `"beckon-demo"`, `"`+image+`"`)
-				b.run(t, c)
+				b.run(t, c, dir)
 			}
 		})
 	}
+}
+
+var filePattern = regexp.MustCompile("(?m)^<!-- test: file (\\S+) -->\n```\\w+\n((?s:.*?))^```\n")
+
+// writeExampleFiles returns a new directory with the files that a document shows.
+func writeExampleFiles(t *testing.T, text string) string {
+	t.Helper()
+	dir, files := t.TempDir(), fstest.MapFS{}
+	for _, m := range filePattern.FindAllStringSubmatch(text, -1) {
+		files[m[1]] = &fstest.MapFile{Data: []byte(m[2])}
+	}
+	if err := os.CopyFS(dir, files); err != nil {
+		t.Fatal(err)
+	}
+	return dir
 }
 
 // TestBackupExample runs the blocks marked "test: backup" and "test: restore"
@@ -110,12 +127,12 @@ func parseExamples(text string) (all []example) {
 var fieldPattern = regexp.MustCompile("[(`]([a-z_]+(?:\\.[a-z_]+)*)[)`]")
 
 // run executes each line separately and checks its response. A trailing
-// backslash continues a line.
-func (e example) run(t *testing.T, c *cluster.Cluster) {
+// backslash or pipe continues a line.
+func (e example) run(t *testing.T, c *cluster.Cluster, dir string) {
 	t.Helper()
 	var fields []string
 	var resp any
-	for line := range strings.Lines(strings.ReplaceAll(e.script, "\\\n", "")) {
+	for line := range strings.Lines(strings.NewReplacer("\\\n", "", "|\n", "|").Replace(e.script)) {
 		line = strings.TrimSpace(line)
 		if line == "" || strings.HasPrefix(line, "#") {
 			for _, m := range fieldPattern.FindAllStringSubmatch(line, -1) {
@@ -123,7 +140,7 @@ func (e example) run(t *testing.T, c *cluster.Cluster) {
 			}
 			continue
 		}
-		resp = runLine(t, c, line)
+		resp = runLine(t, c, dir, line)
 		for _, field := range fields {
 			if !hasField(resp, strings.Split(field, ".")) {
 				t.Errorf("%s\nresponse has no field %s: %v", line, field, resp)
@@ -143,12 +160,17 @@ func (e example) run(t *testing.T, c *cluster.Cluster) {
 	}
 }
 
+// unsuccessfulState matches a deployment or command that has not succeeded,
+// which the HTTP status does not reveal.
+var unsuccessfulState = regexp.MustCompile(
+	`"state":\s*"(waiting|starting|degraded|unknown|queued|delivered|acked|failed|rejected|canceled)"`)
+
 // runLine runs a shell command and returns its decoded JSON output, or nil if
 // the output is plain text.
-func runLine(t *testing.T, c *cluster.Cluster, line string) (resp any) {
+func runLine(t *testing.T, c *cluster.Cluster, dir, line string) (resp any) {
 	t.Helper()
-	cmd := exec.Command("bash", "-c", line)
-	cmd.Dir = t.TempDir()
+	cmd := exec.Command("bash", "-o", "pipefail", "-c", line)
+	cmd.Dir = dir
 	cmd.Env = proc.Environ("BECKON_URL="+c.URL, "BECKON_TOKEN="+c.Token, "no_proxy=*")
 	out, err := cmd.Output()
 	if err != nil {
@@ -156,6 +178,9 @@ func runLine(t *testing.T, c *cluster.Cluster, line string) (resp any) {
 	}
 	if len(bytes.TrimSpace(out)) == 0 {
 		t.Errorf("%s\nno output", line)
+	}
+	if strings.Contains(line, "Prefer: wait") && unsuccessfulState.Match(out) {
+		t.Errorf("%s\noperation did not succeed: %s", line, out)
 	}
 	if !bytes.HasPrefix(out, []byte("{")) {
 		return nil

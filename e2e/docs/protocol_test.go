@@ -34,7 +34,7 @@ var protocolChecks = []struct {
 	{"operator codes", extractOperatorErrorCodes, [2]string{"| `not_found` | 404 |", "| `not_found` | 410 |"}},
 	{"agent codes", extractAgentErrorCodes, [2]string{"| 403 | `stop` |", "| 403 | `retry` |"}},
 	{"event kinds", extractEventKinds, [2]string{"| `node_offline` |", "| `node_down` |"}},
-	{"kinds", extractKinds, [2]string{"| 1 | 5 min |", "| 1 | 6 min |"}},
+	{"kinds", extractKinds, [2]string{"| 1 | 1 h |", "| 1 | 2 h |"}},
 	{"transitions", extractTransitions, [2]string{"| `queued` | `delivered`, ", "| `queued` | `acked`, `delivered`, "}},
 	{"endpoints", extractEndpoints, [2]string{"| `POST /agent/v1/join` | 201 |", "| `POST /agent/v1/join` | 200 |"}},
 	{
@@ -45,6 +45,7 @@ var protocolChecks = []struct {
 	{"enums", extractEnums, [2]string{"| `succeeded` |", "| `successful` |"}},
 	{"limits", extractLimits, [2]string{"| 7 d |", "| 8 d |"}},
 	{"tiers", extractTiers, [2]string{"| 2 | deploy |", "| 2 | manage |"}},
+	{"capabilities", extractCapabilities, [2]string{"| `app-volumes` |", "| `volumes` |"}},
 	{"crash points", extractCrashPoints, [2]string{"| agent | `journaled` |", "| agent | `logged` |"}},
 	{"wire constants", extractWireConstants, [2]string{"1.3.6.1.4.1.32473.2451.1", "1.3.6.1.4.1.32473.2451.2"}},
 	{"vector", extractEnvelopeVector, [2]string{"seq              1796029976715", "seq              1796029976716"}},
@@ -53,7 +54,8 @@ var protocolChecks = []struct {
 // Request and response fields are not checked here. They are documented in the
 // generated OpenAPI files.
 func TestProtocolMatchesCode(t *testing.T) {
-	text := repofile.Read(t, "PROTOCOL.md", "docs/operator-api.md", "docs/monitoring.md")
+	text := repofile.Read(t, "PROTOCOL.md", "docs/operator-api.md", "docs/monitoring.md",
+		"docs/apps.md", "docs/health.md")
 	source := parseAPI(t)
 	for _, c := range protocolChecks {
 		t.Run(c.name, func(t *testing.T) {
@@ -327,10 +329,23 @@ func extractTiers(d markdown.Document, _ apiSource) (document, code map[string]s
 	return document, code
 }
 
+func extractCapabilities(d markdown.Document, _ apiSource) (document, code map[string]string) {
+	document, code = map[string]string{}, map[string]string{}
+	for _, r := range d.Table("capabilities") {
+		document[r.Name()] = ""
+	}
+	for _, name := range api.Capabilities() {
+		code[name] = ""
+	}
+	return document, code
+}
+
 func extractCrashPoints(d markdown.Document, s apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
 	for _, r := range bothAPIs(d, "crash points") {
-		document[r.First+" "+strings.Trim(r.Cells["crash point"], "`")] = ""
+		for _, name := range markdown.CodeSpans(r.Cells["crash point"]) {
+			document[r.First+" "+name] = ""
+		}
 	}
 	for process, names := range s.crashPoints {
 		for _, name := range names {
@@ -347,7 +362,7 @@ func extractWireConstants(d markdown.Document, _ apiSource) (document, code map[
 		seal.SignerUsage.String(), string(seal.TagCommand), string(seal.TagTrust),
 		string(seal.TagConfig), string(seal.TagRevoked), string(seal.TagSecrets),
 		string(seal.TagAccess), string(seal.TagAudit), string(seal.TagAuditHead),
-		api.CapabilityConfigDigest, api.ServerName, api.HeaderProtocol, api.HeaderAgentVersion,
+		api.ServerName, api.HeaderProtocol, api.HeaderAgentVersion,
 		api.HeaderAgentSession, api.HeaderProtocolMin, api.HeaderProtocolMax, api.HeaderRequestID,
 		api.StreamOpening, api.StreamOpen, api.StreamReconnect,
 		api.StreamCursors, api.StreamReplaced, api.StreamRevoked,
