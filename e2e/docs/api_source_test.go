@@ -89,7 +89,7 @@ func (s apiSource) readEndpoint(t *testing.T, literal *ast.CompositeLit) {
 }
 
 func (s apiSource) readConst(spec *ast.ValueSpec) {
-	if len(spec.Names) != 1 || len(spec.Values) != 1 {
+	if len(spec.Names) != 1 || len(spec.Values) != 1 || !spec.Names[0].IsExported() {
 		return
 	}
 	typed, _ := spec.Type.(*ast.Ident)

@@ -163,11 +163,13 @@ func mentioned(tests string, d apiDecl) bool {
 // it.
 var cliCommandForKind = map[string]string{
 	"deploy":  "exec beckon deploy ",
+	"start":   "exec beckon app start ",
 	"restart": "exec beckon app restart ",
 	"stop":    "exec beckon app stop ",
 	"remove":  "exec beckon app remove ",
 
-	"diagnostics": "exec beckon node doctor ",
+	"remove_volume": "exec beckon volume remove ",
+	"diagnostics":   "exec beckon node doctor ",
 }
 
 func listedPaths() map[string]bool {

@@ -80,7 +80,7 @@ var moduleImporters = map[string][]string{
 	"github.com/containerd/errdefs":          {"agent/internal/docker"},
 	"github.com/distribution/reference":      {"server/internal/image", "agent/internal/docker"},
 	"github.com/go-chi/chi/v5":               {"server/internal/rest", "server/internal/httpapi"},
-	"github.com/google/go-containerregistry": {"server/internal/image"},
+	"github.com/google/go-containerregistry": {"server/internal/image", "e2e/app", "e2e/security"},
 	"github.com/google/uuid":                 {"server/internal/store"},
 	"github.com/jackc/pgx/v5":                {"server/internal/store"},
 	"github.com/moby/moby":                   {"agent/internal/docker"},
@@ -98,7 +98,7 @@ var moduleImporters = map[string][]string{
 	},
 	"go.opentelemetry.io/otel": {"server/internal/trace"},
 	"go.yaml.in/yaml":          {"schema/generate", "server/internal/compose"},
-	"golang.org/x/sync":        {"agent/internal/app"},
+	"golang.org/x/sync":        {"agent/internal/app", "agent/internal/docker"},
 	"golang.org/x/crypto":      {"api/seal", "server/internal/access", "e2e/security"},
 	"golang.org/x/sys": {
 		"agent/internal/hostinfo", "agent/internal/process", "agent/internal/localapi",

@@ -12,6 +12,7 @@ func agentEmbeddedTypes() []reflect.Type {
 	return append(commandTypes(),
 		reflect.TypeFor[api.TrustDocument](),
 		reflect.TypeFor[api.Command](),
+		reflect.TypeFor[api.RevisionContent](),
 		reflect.TypeFor[api.Config](),
 		reflect.TypeFor[api.SecretsDocument](),
 		reflect.TypeFor[api.SecretSets](),
