@@ -22,8 +22,9 @@ const (
 	// maxCrashLoopPeriod is the longest time between the crashes of a crash loop.
 	maxCrashLoopPeriod = time.Minute
 	// exitSettleTime delays storing the exit of a service, because it may turn out
-	// to be part of an engine shutdown.
-	exitSettleTime = 15 * time.Second
+	// to be part of an engine shutdown, during which the engine still responds.
+	// It exceeds the 90 seconds that systemd allows for stopping a unit.
+	exitSettleTime = 2 * time.Minute
 )
 
 // An observer adds history and probe results to what the runtimes report. It
@@ -202,7 +203,8 @@ func (w *worker) recordOutcomes(observed plan.Observed, busy map[string]plan.Ste
 				state.UpdateSlot(inst.Identity, func(s *desired.Slot) { requestNewRun(s, inst.Instance) })
 				continue
 			}
-			settled := inst.State == workload.Exited && (!slot.WasReady || time.Since(h.exitedAt) >= exitSettleTime)
+			oneShot := rev.Spec.IsJob(slot.Service) || phase == plan.Completed && !slot.WasReady
+			settled := inst.State == workload.Exited && (oneShot || time.Since(h.exitedAt) >= exitSettleTime)
 			state.UpdateSlot(inst.Identity, func(s *desired.Slot) {
 				s.WasReady = s.WasReady || phase == plan.Ready
 				if inst.Up() {

@@ -41,7 +41,7 @@ func TestRebootStartsServicesUnlessTheyHadCrashed(t *testing.T) {
 		f.wantChanges("start db.1@1, start web.1@1")
 
 		f.engine.each("web", func(i *fakeInstance) { i.exit(9) })
-		time.Sleep(time.Minute)
+		time.Sleep(exitSettleTime + time.Minute)
 		reboot()
 		f.wantChanges("start db.1@1")
 		f.wantState(api.DeploymentDegraded, "web.1: instance exited with code 9")

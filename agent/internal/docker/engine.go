@@ -101,16 +101,20 @@ func (d *Driver) Info(ctx context.Context) (info workload.Info, err error) {
 
 // readBootID combines the kernel's boot ID with the ID of the default bridge
 // network. Docker recreates that network on every start, unless live restore
-// kept the containers running. Without a bridge, the socket's age is used.
+// kept the containers running. For Podman, and for Docker without a bridge, the
+// creation time of the API socket takes the place of the network ID.
 func (d *Driver) readBootID(ctx context.Context) (string, error) {
 	kernel, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // Linux only
 	id := strings.TrimSpace(string(kernel)) + "/"
-	if f, err := d.detect(ctx); err != nil || f.podman {
-		return id, err // Podman's containers outlive its API service.
+	f, err := d.detect(ctx)
+	if err != nil {
+		return id, err
 	}
-	bridge, err := requestFor(ctx, d, (*client.Client).NetworkInspect, "bridge", client.NetworkInspectOptions{})
-	if !errors.Is(err, NotFound) {
-		return id + bridge.Network.ID, err
+	if !f.podman {
+		bridge, err := requestFor(ctx, d, (*client.Client).NetworkInspect, "bridge", client.NetworkInspectOptions{})
+		if !errors.Is(err, NotFound) {
+			return id + bridge.Network.ID, err
+		}
 	}
 	if socket, err := os.Stat(d.hostURL.Host); err == nil {
 		id += strconv.FormatInt(socket.ModTime().UnixNano(), 10)
