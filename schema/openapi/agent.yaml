@@ -4042,6 +4042,18 @@ components:
                 - ""
           description: State of the command. Empty if the server does not know the
             command.
+    RevisionContent:
+      description: RevisionContent is the complete spec of a revision.
+      type: object
+      required:
+        - salt
+        - spec
+      properties:
+        salt:
+          type: string
+          description: Random text that prevents guessing values from the digest.
+        spec:
+          $ref: '#/components/schemas/AppSpec'
     Runtime:
       description: |-
         Runtime identifies the driver that runs instances.
