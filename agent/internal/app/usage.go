@@ -37,7 +37,7 @@ func (m *Manager) Usage(ctx context.Context) (all []api.InstanceMetrics, omitted
 		usage := m.cfg.Runtimes[name].Usage(ctx, running)
 		for _, inst := range running {
 			if u, ok := usage[inst.ID]; ok {
-				m.lastUsage[inst.ID] = usageSample{u, time.Now()}
+				m.lastUsage[inst.ID] = usageSample{u, cmp.Or(u.At, time.Now())}
 				all = append(all, instanceMetrics(inst, previous[inst.ID], m.lastUsage[inst.ID]))
 			}
 		}

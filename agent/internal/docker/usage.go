@@ -38,6 +38,7 @@ func (d *Driver) Usage(ctx context.Context, instances []workload.Instance) map[s
 	all := map[string]workload.Usage{}
 	for _, instance := range instances {
 		if u, err := d.usage(ctx, instance.ID); err == nil {
+			u.At = time.Now() // Measuring the others may take seconds.
 			all[instance.ID] = u
 		}
 	}

@@ -53,7 +53,8 @@ func TestUsage(t *testing.T) {
 		"v2":            {CPU: 31000000, MemBytes: 1242880},
 		"no-accounting": {CPU: 7},
 	}
-	if got := d.Usage(t.Context(), instances); !maps.Equal(got, want) {
+	equal := func(a, b workload.Usage) bool { return a.CPU == b.CPU && a.MemBytes == b.MemBytes && !a.At.IsZero() }
+	if got := d.Usage(t.Context(), instances); !maps.EqualFunc(got, want, equal) {
 		t.Errorf("Usage() = %+v, want %+v", got, want)
 	}
 }

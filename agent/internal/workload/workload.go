@@ -151,4 +151,5 @@ type Exit struct {
 type Usage struct {
 	CPU      time.Duration // cumulative since the instance started
 	MemBytes int64
+	At       time.Time // when it was measured; zero means just now
 }
