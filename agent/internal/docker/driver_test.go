@@ -227,6 +227,7 @@ func TestRegistryError(t *testing.T) {
 		RegistryBusy: {
 			"toomanyrequests: You have reached your pull rate limit.",
 			"received unexpected HTTP status: 503 Service Unavailable",
+			"unexpected status from HEAD request to http://r.example/v2/x/manifests/1: 503 Service Unavailable",
 		},
 		RegistryUnreachable: {
 			`Get "https://r.example/v2/": dial tcp: lookup r.example on 10.0.0.1:53: no such host`,

@@ -134,7 +134,13 @@ func (d *Driver) cachedImage(
 func (d *Driver) pullImage(
 	ctx context.Context, req ImageRequest, source reference.Named,
 ) (img *image.InspectResponse, isNew bool, err error) {
-	before, err := request(ctx, d, (*client.Client).ImageList, client.ImageListOptions{})
+	var before client.ImageListResult
+	for range 5 { // With the containerd store, listing fails if an image is deleted meanwhile.
+		before, err = request(ctx, d, (*client.Client).ImageList, client.ImageListOptions{})
+		if !errors.Is(err, NotFound) {
+			break
+		}
+	}
 	if err != nil {
 		return nil, false, err
 	}

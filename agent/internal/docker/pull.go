@@ -100,7 +100,10 @@ func registryError(image, text string) *Error {
 		{
 			RegistryBusy,
 			"registry for image %s is temporarily unavailable: try again later",
-			[]string{"toomanyrequests", "too many requests", "rate limit", "http status: 5"},
+			[]string{
+				"toomanyrequests", "too many requests", "rate limit", "http status: 5",
+				": 500 ", ": 502 ", ": 503 ", ": 504 ",
+			},
 		},
 		{
 			ImageDenied,
