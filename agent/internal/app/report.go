@@ -34,10 +34,11 @@ func (m *Manager) Observe() Observation {
 			o.Progress = append(o.Progress, *progress)
 		}
 	}
-	volumesKnown := true
+	volumesKnown, scanned := true, true
 	for _, inv := range m.inventories {
 		s, sizes := inv.latest.Load(), *inv.sizes.Load()
 		fresh := s.generation == m.generation.Load()
+		scanned = scanned && s.done
 		o.Complete = o.Complete && s.done && s.err == nil && fresh
 		volumesKnown = volumesKnown && s.listed && (fresh || s.err != nil)
 		byApp := groupByApp(s.instances)
@@ -60,7 +61,10 @@ func (m *Manager) Observe() Observation {
 		}
 	}
 	for i, d := range o.Deployments {
-		if m.cfg.Commands.Busy(api.Stop.Lane(api.ServicesPayload{App: d.App})) {
+		// Wait for the first scan, so that one report has both the deployments
+		// that exist and those that are gone. Process apps never wait for Docker.
+		early := !scanned && slices.Contains(states[d.App].Runtimes, api.RuntimeDocker)
+		if early || m.cfg.Commands.Busy(api.Stop.Lane(api.ServicesPayload{App: d.App})) {
 			o.Deployments[i].State = ""
 		}
 	}

@@ -207,7 +207,7 @@ func (r *Runtime) Usage(_ context.Context, instances []workload.Instance) map[st
 	byPID, byID := r.driver.Usage(pids), map[string]workload.Usage{}
 	for _, inst := range instances {
 		if u, ok := byPID[inst.PID]; ok {
-			byID[inst.ID] = workload.Usage(u)
+			byID[inst.ID] = workload.Usage{CPU: u.CPU, MemBytes: u.MemBytes}
 		}
 	}
 	return byID
