@@ -143,11 +143,29 @@ func (p *planner) planStart(slot desired.Slot, reason string) {
 	}
 }
 
+// dependencies returns a service's dependencies, including those that it has
+// through completed jobs. A job is not run again, so it cannot itself make a web
+// service wait for the database that it migrated.
+func (p *planner) dependencies(service string) map[string]api.Dependency {
+	all := p.target.Spec.Services[service].Dependencies()
+	for i, slot := range slices.Backward(p.target.Slots) { // visits dependents first
+		if _, depends := all[slot.Service]; !depends || p.statuses[i].Phase != Completed {
+			continue
+		}
+		for name, indirect := range p.target.Spec.Services[slot.Service].Dependencies() {
+			if c := all[name].Condition; c != api.ServiceHealthy && c != api.ServiceCompleted {
+				all[name] = indirect
+			}
+		}
+	}
+	return all
+}
+
 // unmetDependency returns the name of a service that must be waited for, or "".
 // Outside a deploy, dependencies only determine the order: one that has failed
 // does not keep the rest of the app down.
 func (p *planner) unmetDependency(service string) string {
-	dependencies := p.target.Spec.Services[service].Dependencies()
+	dependencies := p.dependencies(service)
 	for i, slot := range p.target.Slots {
 		dependency, ok := dependencies[slot.Service]
 		switch status := p.statuses[i]; {
@@ -166,8 +184,10 @@ func (p *planner) unmetDependency(service string) string {
 
 func (p *planner) dependentIsStopping(service string) bool {
 	return slices.ContainsFunc(p.target.Slots, func(slot desired.Slot) bool {
-		_, depends := p.target.Spec.Services[slot.Service].Dependencies()[service]
-		inst, _ := p.observed.Find(slot)
-		return depends && slot.Stopped && inst.Up()
+		if inst, _ := p.observed.Find(slot); !slot.Stopped || !inst.Up() {
+			return false
+		}
+		_, depends := p.dependencies(slot.Service)[service]
+		return depends
 	})
 }

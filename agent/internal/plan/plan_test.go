@@ -87,6 +87,33 @@ func TestPlanFirstStepsOfADeploy(t *testing.T) {
 	}
 }
 
+func TestPlanOrdersThroughCompletedJobs(t *testing.T) {
+	rev := revision(t, services{
+		"db":      {},
+		"migrate": {DependsOn: map[string]api.Dependency{"db": {Condition: api.ServiceHealthy}}},
+		"seed":    {DependsOn: map[string]api.Dependency{"migrate": {Condition: api.ServiceCompleted}}},
+		"web":     {DependsOn: map[string]api.Dependency{"seed": {Condition: api.ServiceCompleted}}},
+	})
+	rev.Slots[1].Completed, rev.Slots[2].Completed = true, true
+	o := running(rev)
+	o.Instances = slices.Delete(o.Instances, 1, 3)
+	db, web := &o.Instances[0], &o.Instances[1]
+	expect := func(want string) {
+		t.Helper()
+		if got := format(Plan(desired.App{Current: rev}, o)); got != want {
+			t.Errorf("Plan() = %q, want %q", got, want)
+		}
+	}
+	db.State, web.State = workload.Created, workload.Created
+	expect("start db.1, wait web.1")
+	db.State, db.Health = workload.Running, api.HealthStarting
+	expect("wait db.1, wait web.1")
+	db.Health = api.Healthy
+	expect("start web.1")
+	web.State, rev.Slots[0].Stopped, rev.Slots[3].Stopped = workload.Running, true, true
+	expect("wait db.1, stop web.1")
+}
+
 func TestPlanAfterExit(t *testing.T) {
 	for name, tc := range map[string]struct {
 		service api.Service
