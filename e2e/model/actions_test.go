@@ -96,6 +96,12 @@ var actions = map[string]func(*machine, step) error{
 	},
 	"delete container": deleteContainers,
 	"engine outage":    engineOutage,
+	// Docker reserves a container's name before it lists the container, so a
+	// request from a killed agent can make the next attempt fail.
+	"reserve name": func(m *machine, _ step) error {
+		m.nameReserved.Store(true)
+		return nil
+	},
 	"restart engine": func(m *machine, _ step) error {
 		m.engine.Restart()
 		return nil

@@ -44,6 +44,10 @@ func (p *agentProcess) serveDocker(w http.ResponseWriter, r *http.Request) {
 	if p.killed() {
 		panic(http.ErrAbortHandler)
 	}
+	if action == "create" && p.nameReserved.Swap(false) {
+		http.Error(w, "The container name is already in use by another container", http.StatusConflict)
+		return
+	}
 	p.engine.ServeHTTP(w, r)
 	if p.afterEffect != nil {
 		p.afterEffect(p.engine, action)

@@ -70,6 +70,7 @@ type machine struct {
 	operations   []operation // on the stack, oldest first
 	volumes      []string    // that must always exist
 	outage       *time.Timer // ends the last engine outage; nil if there was none
+	nameReserved atomic.Bool // the next request to create a container fails
 	deletedEarly []string    // images of containers deleted before the agent may have seen them exit
 }
 

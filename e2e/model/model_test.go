@@ -294,7 +294,15 @@ var regressions = map[string]map[string][]step{
 			{action: "send", breakAt: "before ack"}, {action: "backup", pause: time.Minute}, {action: "backup"},
 		},
 	},
-	"stack": {},
+	"stack": {
+		"container deleted while it is being started": {
+			{action: "restart", breakAt: "before start"}, {action: "delete container"},
+		},
+		"container name still reserved": {{action: "reserve name"}, {action: "deploy"}},
+		"long engine outage while two revisions are running": {
+			{action: "deploy", variant: 1, breakAt: "after start", skip: 3}, {action: "engine outage", variant: 1},
+		},
+	},
 }
 
 func TestRegressionFaultScenarios(t *testing.T) {
@@ -305,4 +313,26 @@ func TestRegressionFaultScenarios(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Generated scenarios rarely reach the later steps of a deploy, so this injects
+// each fault after each of its changes to a container.
+func TestFaultAtEachDeployStep(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	t.Parallel()
+	b := newBaseline(t, stackModel)
+	faults := []step{
+		{action: "kill agent", variant: 1}, {action: "restart engine"}, {action: "engine outage", variant: 1},
+		{action: "delete container"}, {action: "delete container", variant: 2}, {action: "stop", variant: 3},
+	}
+	for action, changes := range map[string]int{"deploy": 21, "deploy broken": 15} {
+		for skip := range changes {
+			for _, fault := range faults {
+				steps := []step{{action: action, variant: 2, breakAt: "after effect", skip: skip}, fault}
+				if err := b.runScenario(t, scenario{1, steps}); err != nil {
+					t.Errorf("%v\nsteps: %+v", err, steps)
+				}
+			}
+		}
+	}
 }

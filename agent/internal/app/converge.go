@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/beckon-fleet/beckon/agent/internal/docker"
 	"github.com/beckon-fleet/beckon/agent/internal/plan"
 	"github.com/beckon-fleet/beckon/agent/internal/workload"
 )
@@ -168,12 +169,20 @@ func (e *executor) failure(step plan.Step) error {
 	switch _, busy := e.running[step.Slot.Name()]; {
 	case busy:
 		return nil
-	case a.err != nil && (!isTransient(a.err) || a.count >= maxRepeats):
+	case a.err != nil && (!isRetryable(step, a.err) || a.count >= maxRepeats):
 		return &stepError{message: fmt.Sprintf("%s %s: %v", step.Action, step.Slot.Name(), a.err)}
 	case step.Action != plan.Fail && a.count < maxRepeats:
 		return nil
 	}
 	return &stepError{step.Slot.Name() + ": " + step.Reason, e.w.lastLogLines(e.ctx, step.Instance)}
+}
+
+// isRetryable reports whether a step may have failed only because of an outage or
+// a stale observation. An instance can be deleted at any time, and the engine may
+// still be creating one for a request whose connection was lost.
+func isRetryable(step plan.Step, err error) bool {
+	return isTransient(err) || errors.Is(err, workload.ErrNotFound) ||
+		step.Action == plan.Create && errors.Is(err, docker.NameInUse)
 }
 
 func isTransient(err error) bool { return errors.Is(err, workload.ErrUnavailable) }

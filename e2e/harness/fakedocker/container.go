@@ -1,6 +1,7 @@
 package fakedocker
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -103,6 +104,7 @@ func (e *Engine) serveCreate(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	e.lastID++
+	c.Config.Image = cmp.Or(e.images[c.Config.Image], c.Config.Image) // resolve an image ID
 	c.ID, c.Image = fmt.Sprint("container", e.lastID), imageID(c.Config.Image)
 	if n, ok := e.networks[c.HostConfig.NetworkMode]; ok {
 		e.connect(&c, n)
