@@ -122,6 +122,7 @@ func TestReportReactivatesDeploymentUnlessStale(t *testing.T) {
 		asOf = f.Clock.Now()
 		f.report(report).must(t)
 		f.wantState(old.ID, api.DeploymentRunning, "was marked replaced")
+		f.wantState(current.ID, api.DeploymentRemoved, "reverted to revision 1")
 		equal(t, "active", f.activeIDs(), []string{old.ID})
 		equal(t, "commands", f.Count(t, `FROM commands`), 2)
 	})

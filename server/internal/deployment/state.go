@@ -133,6 +133,10 @@ func takeOver(tx *store.Tx, d Row, reported bool) error {
 	for _, other := range others {
 		if other.ID != d.ID && (Live(other.State) || other.Present() && other.Seq <= d.Seq) {
 			change := ReplacedBy(d)
+			if reported && other.Seq > d.Seq { // the node's state was rolled back
+				change.State = api.DeploymentRemoved
+				change.Message = fmt.Sprintf("the node has reverted to revision %d", d.Revision)
+			}
 			change.Reported = reported
 			if err := Update(tx, other, change); err != nil {
 				return err
