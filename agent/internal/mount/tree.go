@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -29,6 +30,47 @@ func openTree(dir string) (tree, error) {
 	root, err := os.OpenRoot(dir)
 	return tree{root}, err
 }
+
+// inParent calls fn with the directory that contains name, and the last element
+// of name. Every change to the tree goes through it.
+//
+// A Root follows symlinks to anywhere inside it, so a container could redirect a
+// write to the source of another mount. Opening each directory as a Root of its
+// own means that a symlink can only lead further down.
+func (t tree) inParent(name string, fn func(dir *os.Root, base string) error) error {
+	first, rest, nested := strings.Cut(name, "/")
+	if !nested {
+		return fn(t.Root, name)
+	}
+	dir, err := t.OpenRoot(first + "/.") // the suffix rules out a FIFO or device
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	return tree{dir}.inParent(rest, fn)
+}
+
+// OpenFile is like [os.Root.OpenFile], but resolves name with inParent.
+func (t tree) OpenFile(name string, flag int, mode fs.FileMode) (file *os.File, err error) {
+	err = t.inParent(name, func(dir *os.Root, base string) (err error) {
+		file, err = dir.OpenFile(base, flag, mode)
+		return err
+	})
+	return file, err
+}
+
+// Mkdir is like [os.Root.Mkdir], but resolves name with inParent.
+func (t tree) Mkdir(name string, mode fs.FileMode) error {
+	return t.inParent(name, func(dir *os.Root, base string) error { return dir.Mkdir(base, mode) })
+}
+
+// Symlink is like [os.Root.Symlink], but resolves name with inParent.
+func (t tree) Symlink(target, name string) error {
+	return t.inParent(name, func(dir *os.Root, base string) error { return dir.Symlink(target, base) })
+}
+
+// Remove is like [os.Root.Remove], but resolves name with inParent.
+func (t tree) Remove(name string) error { return t.inParent(name, (*os.Root).Remove) }
 
 // lookup walks to name without following symlinks. It stops early at a parent
 // that is not a directory, and returns the path it reached. The info is nil if
@@ -169,7 +211,7 @@ func (t tree) replace(name string, r io.Reader, mode fs.FileMode) error {
 	if err := errors.Join(err, file.Chmod(mode), file.Close()); err != nil {
 		return err
 	}
-	return t.Rename(temp, name)
+	return t.move(temp, t, name)
 }
 
 // overwrite rewrites an existing file without changing its inode.
@@ -193,7 +235,7 @@ func (t tree) overwrite(name string, r io.Reader, exec bool) error {
 	return errors.Join(err, file.Sync())
 }
 
-// move renames an entry into another tree.
+// move renames an entry, possibly into another tree.
 func (t tree) move(name string, dest tree, destName string) error {
 	from, err := t.openDir(path.Dir(name))
 	if err != nil {

@@ -58,6 +58,11 @@ func mountsConflict(prevSpec, spec api.AppSpec, from, to string) bool {
 		return true // all processes of an app share its data directory
 	}
 	for _, old := range prevSpec.Services[from].Mounts {
+		for _, m := range spec.Services[to].Mounts {
+			if canRedirect(old, m) || canRedirect(m, old) {
+				return true
+			}
+		}
 		held := storagePath(prevSpec, old)
 		if held == "" || old.ReadOnly {
 			continue
@@ -67,16 +72,20 @@ func mountsConflict(prevSpec, spec api.AppSpec, from, to string) bool {
 		})
 		for _, m := range spec.Services[to].Mounts {
 			wanted := storagePath(spec, m)
-			inside := api.PathContains(held, wanted)
-			if inside && wanted != held && m.Type == api.MountFile {
-				return true // the old instance could replace the source with a symlink
-			}
-			if !stillShared && (inside || api.PathContains(wanted, held)) {
+			if !stillShared && (api.PathContains(held, wanted) || api.PathContains(wanted, held)) {
 				return true
 			}
 		}
 	}
 	return false
+}
+
+// canRedirect reports whether a container with the mount outer can replace the
+// source of inner with a symlink. The engine would follow it on the host at the
+// next start, including a restart that the agent has no part in.
+func canRedirect(outer, inner api.Mount) bool {
+	return outer.Type == api.MountFile && inner.Type == api.MountFile && !outer.ReadOnly &&
+		outer.Source != inner.Source && api.PathContains(outer.Source, inner.Source)
 }
 
 // storagePath identifies the shareable storage behind a mount, or returns "".
