@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/beckon-fleet/beckon/agent/internal/workload"
 	"github.com/beckon-fleet/beckon/api"
@@ -234,6 +235,12 @@ func (p *containerPlan) addNetworks(ns namespace, spec workload.InstanceSpec) (e
 
 func (p *containerPlan) addMounts(ns namespace, spec workload.InstanceSpec, imageVolumes []string) error {
 	host := p.options.HostConfig
+	for _, target := range imageVolumes {
+		// The path becomes part of a volume key, which must be valid in a report.
+		if len(target) > 1024 || strings.ContainsFunc(target, unicode.IsControl) {
+			return errorf(Refused, "VOLUME %.100q is too long or has control characters: fix the image", target)
+		}
+	}
 	for _, m := range withImageVolumes(spec.Config, imageVolumes) {
 		out := mount.Mount{Type: mount.Type(m.Type), Source: m.Source, Target: m.Target, ReadOnly: m.ReadOnly}
 		switch {

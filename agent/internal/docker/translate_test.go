@@ -1,6 +1,7 @@
 package docker
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -79,6 +80,16 @@ func TestTranslateRejectsInvalidValues(t *testing.T) {
 		_, err := translateService(features{}, s)
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("translate() = %v, want an error about %s without the value", err, want)
+		}
+	}
+}
+
+// The server would reject the node's whole volume list because of such a path.
+func TestUnreportableImageVolumesAreRefused(t *testing.T) {
+	for _, target := range []string{"/a\nb", strings.Repeat("/a", 1100)} {
+		_, err := translate(namespace{}, features{}, workload.InstanceSpec{}, []string{target})
+		if !errors.Is(err, Refused) {
+			t.Errorf("translate() with VOLUME %.20q = %v, want it to be refused", target, err)
 		}
 	}
 }

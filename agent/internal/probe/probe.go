@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -84,7 +85,8 @@ func (p Probe) checkPort(ctx context.Context, d Dialer, id string, port int) err
 		return nil
 	}
 	if err := get(ctx, conn, fmt.Sprintf("http://localhost:%d%s", port, p.Path)); err != nil {
-		return fmt.Errorf("GET %s on port %d: %w", p.Path, port, withoutAddresses(err))
+		path, _, _ := strings.Cut(p.Path, "?") // the query may contain a token
+		return fmt.Errorf("GET %s on port %d: %w", path, port, withoutAddresses(err))
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -74,4 +75,13 @@ func TestOnlyExplicitProbesContinueAfterStartup(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestErrorsOmitTheQuery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		err := Probe{Ports: []int{80}, Path: "/ready?token=canary"}.Check(t.Context(), &portDialer{}, "")
+		if err == nil || !strings.Contains(err.Error(), "/ready") || strings.Contains(err.Error(), "canary") {
+			t.Errorf("Check() = %v, want an error with the path but not the query", err)
+		}
+	})
 }
