@@ -129,7 +129,7 @@ func wireWorkloads(
 	if err != nil {
 		return workloads{}, err
 	}
-	mountDir, err := filepath.Abs(dir.Path("mounts")) // the engine needs absolute paths
+	mountDir, err := filepath.Abs(dir.Path(state.MountsDir)) // the engine needs absolute paths
 	if err != nil {
 		return workloads{}, err
 	}

@@ -88,6 +88,21 @@ func (w *worker) finishDeploy(ctx context.Context, state desired.App) (err error
 	return nil
 }
 
+// pruneIfAbsent deletes the staged files and secrets of an app that has neither
+// desired state nor instances, as after a first deploy that could not begin.
+func (w *worker) pruneIfAbsent(ctx context.Context, runtime api.Runtime) {
+	if w.state().Managed() {
+		return
+	}
+	instances, err := w.list(ctx, runtime)
+	if err == nil && len(instances) == 0 {
+		err = w.m.cfg.Mounts.Prune(w.name)
+	}
+	if err != nil {
+		w.log.Warn("failed to remove staged files", "err", err)
+	}
+}
+
 // pruneFiles deletes the downloads and staged files of all other revisions.
 func (w *worker) pruneFiles(keep ...*desired.Revision) error {
 	var revisions []mount.Revision

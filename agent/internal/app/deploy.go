@@ -93,6 +93,7 @@ func (w *worker) prepareAndBegin(
 	}
 	if err == nil {
 		err = w.begin(ctx, rev)
+		w.pruneIfAbsent(ctx, spec.Runtime())
 	}
 	if err == nil {
 		fault.At("deploy begun")

@@ -17,6 +17,8 @@ const (
 	// AppKeysDir is the subdirectory with the keys that encrypt the desired
 	// state of apps. It is deleted when the node is revoked or leaves.
 	AppKeysDir = "app-keys"
+	// MountsDir is the subdirectory with the files that containers mount.
+	MountsDir = "mounts"
 
 	namespaceFile = "namespace.json"
 )

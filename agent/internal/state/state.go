@@ -255,7 +255,7 @@ func (r *Revocation) AppliesTo(id *Identity) bool {
 // node ID to a later join. No marker is written if the machine has left the
 // cluster.
 func (d *Dir) Revoke(node string) error {
-	if err := errors.Join(d.DeleteSecrets(), os.RemoveAll(d.Path(AppKeysDir))); err != nil {
+	if err := errors.Join(d.DeleteSecrets(), d.deleteAppSecrets()); err != nil {
 		return fmt.Errorf("delete secrets: %w", err)
 	}
 	id, err := d.Identity()
@@ -293,7 +293,19 @@ func (d *Dir) Revocation() (*Revocation, error) {
 // Reset removes the node's state, including quarantined identities. It retains
 // the journal, whose epoch belongs to the machine.
 func (d *Dir) Reset() error {
-	return d.removeIdentities(revokedFile, pendingJoinFile, cacheFile, secretsFile, AppKeysDir)
+	return errors.Join(d.deleteAppSecrets(),
+		d.removeIdentities(revokedFile, pendingJoinFile, cacheFile, secretsFile))
+}
+
+// deleteAppSecrets makes the stored revisions and encrypted downloads unreadable
+// and deletes Compose secrets. A container that mounts one keeps it until it
+// stops, and then cannot start again without a deploy.
+func (d *Dir) deleteAppSecrets() error {
+	names, err := fs.Glob(os.DirFS(d.path), MountsDir+"/*/content/secret-*")
+	for _, name := range append(names, AppKeysDir) {
+		err = errors.Join(err, os.RemoveAll(d.Path(name)))
+	}
+	return err
 }
 
 // removeIdentities removes every identity generation and the extra files.
