@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"iter"
 	"maps"
-	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -136,12 +135,12 @@ func (m Mount) confined(writable map[string]bool) bool {
 	case MountFile:
 		// A container that can write to a parent directory could replace the
 		// source with a symlink, which the engine would follow on the host.
-		for p := m.Source; p != path.Dir(p); p = path.Dir(p) {
-			if writable[path.Dir(p)] {
+		for i, c := range m.Source {
+			if c == '/' && writable[m.Source[:i]] {
 				return false
 			}
 		}
-		return true
+		return m.Source == "." || !writable["."]
 	}
 	return false
 }

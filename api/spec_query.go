@@ -83,7 +83,8 @@ func (s AppSpec) FileIsWritable(key string) bool {
 // PathContains reports whether path is dir or is inside it. Both must be clean,
 // relative and slash-separated.
 func PathContains(dir, path string) bool {
-	return dir == "." || path == dir || strings.HasPrefix(path, dir+"/")
+	rest, ok := strings.CutPrefix(path, dir)
+	return dir == "." || ok && (rest == "" || rest[0] == '/')
 }
 
 // ReplicaCount returns the number of instances per node.

@@ -77,6 +77,10 @@ func (c *converter) selectProfiles(services map[string]any, profiles []string) {
 	if len(profiles) == 0 {
 		profiles = splitList(c.env[consts.ComposeProfiles])
 	}
+	if len(profiles) > maxListItems { // each is compared with those of every service
+		c.refuse("profiles", "at most %d profiles can be enabled", maxListItems)
+		return
+	}
 	c.disabled = map[string]bool{}
 	for name, raw := range services {
 		var s types.ServiceConfig

@@ -47,6 +47,10 @@ type networkAlias struct{ network, alias string }
 // alias is visible to a whole network, so owners records the service of each.
 func (c *converter) addLinks(s types.ServiceConfig, owners map[networkAlias]string) {
 	at := "services." + s.Name + ".links"
+	if len(s.Links)*len(s.Networks) > maxListItems { // each pair can create an alias
+		c.refuse(at, "too many links for this many networks; use service names or network aliases")
+		return
+	}
 	for _, link := range s.Links {
 		name, alias, _ := strings.Cut(link, ":")
 		if !c.imply(at, s.Name, name, api.Dependency{Restart: true}) {

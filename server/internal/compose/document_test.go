@@ -66,6 +66,10 @@ func TestDocumentExpansionIsBounded(t *testing.T) {
 	for i := range 9 {
 		aliases += fmt.Sprintf("x-%d: &a%[1]d [%s]\n", i+1, strings.Repeat(fmt.Sprintf("*a%d, ", i), 9))
 	}
+	var links strings.Builder
+	for i := range 600 {
+		fmt.Fprintf(&links, `"db:a%d", `, i)
+	}
 	big := strings.Repeat("a", 100_000)
 	for _, test := range [][2]string{
 		{aliases, "too large"},
@@ -76,6 +80,7 @@ func TestDocumentExpansionIsBounded(t *testing.T) {
 		{"x-a: " + strings.Repeat("$BIG", 1000), "too large"},
 		{"x-a: " + strings.Repeat("${A:-", 9000) + strings.Repeat("}", 9000), "too large"},
 		{strings.Repeat("a: 1\n", 1000), "duplicate key"},
+		{withService(`networks: [a, b], links: [` + links.String() + `]`), "too many links"},
 		{withService(`ports: ["$RANGE"]`), "port ranges"},
 		{withService(`ports: [1-1500, 1-1500/udp]`), "port ranges"},
 		{`jobs: {a: {ports: [1-65535]}}`, "port ranges"},
@@ -84,6 +89,12 @@ func TestDocumentExpansionIsBounded(t *testing.T) {
 		_, err := LoadDocument(t.Context(), "app", test[0], variables)
 		wantError(t, err, test[1])
 	}
+}
+
+func TestEnabledProfilesAreBounded(t *testing.T) {
+	variables := map[string]string{"COMPOSE_PROFILES": strings.Repeat("a,", 2000)}
+	_, err := LoadDocument(t.Context(), "app", withService("profiles: [a]"), variables)
+	wantError(t, err, "profiles can be enabled")
 }
 
 func TestLibraryDoesNotLog(t *testing.T) {
