@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,6 +14,33 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
+
+// ExtractSecrets implements [command.SecretSealer]. It moves the spec of a raw
+// deploy into the vault, and returns a payload like that of any other deploy.
+func (h *CommandHooks) ExtractSecrets(
+	tx *store.Tx, owner string, kind api.AnyKind, payload json.RawMessage,
+) (json.RawMessage, error) {
+	if kind.Name() != api.Deploy.Name() {
+		return payload, nil
+	}
+	p, err := decodePayload[api.DeployPayload](string(payload))
+	if err != nil {
+		return nil, err
+	}
+	if p.RevisionSHA256 != "" {
+		return nil, api.Errorf(api.Invalid, "a raw deploy must have a complete spec and no revision_sha256")
+	}
+	auditSpec(tx, "raw deploy of "+p.App, p.Spec, nil)
+	if err := h.cfg.Secrets.CheckSets(tx, p.App, p.Spec.SecretSets()); err != nil {
+		return nil, err
+	}
+	if p.RevisionSHA256, err = h.cfg.Revisions.PutRawSpec(tx, owner, p.Spec); err != nil {
+		return nil, err
+	}
+	p.HostAccess = p.HostAccess || len(p.Spec.HostAccess()) > 0
+	p.Spec = p.Spec.Redact()
+	return json.Marshal(p)
+}
 
 // SealSecrets implements [command.SecretSealer]. It returns the confidential
 // input of a deploy command, encrypted for the calling agent. See PROTOCOL.md,
@@ -28,9 +56,6 @@ func (h *CommandHooks) SealSecrets(tx *store.Tx, c command.Command, to auth.Call
 	secrets, versions, err := h.commandSecrets(tx, c, p)
 	if err != nil {
 		return res, err
-	}
-	if len(secrets.Revision)+len(secrets.Registries)+len(secrets.FileKeys)+len(versions) == 0 {
-		return res, nil
 	}
 	key, err := node.EncryptionKey(tx, to.Node, to.Key)
 	if errors.Is(err, api.NoEncryptionKey) && !to.Signed && len(versions) == 0 {
@@ -59,15 +84,17 @@ func (h *CommandHooks) SealSecrets(tx *store.Tx, c command.Command, to auth.Call
 func (h *CommandHooks) commandSecrets(
 	tx *store.Tx, c command.Command, p api.DeployPayload,
 ) (secrets api.CommandSecrets, versions map[string]int64, err error) {
-	if p.RevisionSHA256 == "" {
+	d, err := commandDeployment(tx, c, p.DeploymentID)
+	if errors.Is(err, api.NotFound) {
 		versions = map[string]int64{}
 		for _, name := range p.Spec.SecretSets() {
 			versions[name] = 0 // a raw command gets the current version
 		}
-		secrets, err = h.cfg.specSecrets(tx, p.Spec)
+		if secrets, err = h.cfg.specSecrets(tx, p.Spec); err == nil {
+			secrets.Revision, err = h.cfg.Revisions.RawContent(tx, cmp.Or(c.BatchID, c.ID))
+		}
 		return secrets, versions, err
 	}
-	d, err := commandDeployment(tx, c, p.DeploymentID)
 	if err != nil {
 		return secrets, nil, err
 	}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/file"
+	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -67,6 +69,29 @@ func authorizeLeftovers(tx *store.Tx, appName, nodeID string) error {
 		nodeName, appName)
 }
 
+// authorizeUpload checks that the caller may use a file in an app, which amounts
+// to reading it. File IDs are visible to every token.
+func authorizeUpload(tx *store.Tx, appName, fileID string) error {
+	users, err := revision.AppsUsingFile(tx, fileID)
+	if err != nil || slices.Contains(users, appName) {
+		return err
+	}
+	if err := file.CheckAccess(tx, fileID); err != nil {
+		return err
+	}
+	if uploaded, err := file.UploadedByCaller(tx, fileID); err != nil || uploaded {
+		return err
+	}
+	for _, name := range users {
+		if a, err := lookup(tx, name); err != nil {
+			return err
+		} else if a.HostAccess {
+			return requireAdmin(tx, "file %s belongs to app %s, which has host access", fileID, name)
+		}
+	}
+	return nil
+}
+
 // commandTarget holds the payload fields that identify an app.
 type commandTarget struct {
 	AppID string `json:"app_id"`
@@ -101,7 +126,7 @@ func (h *CommandHooks) AuthorizeCommand(tx *store.Tx, kind api.AnyKind, payload 
 	}
 	switch kind.Name() {
 	case api.Deploy.Name():
-		return h.authorizeRawDeploy(tx, payload)
+		return requireAdmin(tx, "a raw deploy command bypasses the app's revisions")
 	case api.Remove.Name(), api.RemoveVolume.Name():
 		if err := authorizeChange(tx, a); err != nil {
 			return err
@@ -109,21 +134,6 @@ func (h *CommandHooks) AuthorizeCommand(tx *store.Tx, kind api.AnyKind, payload 
 		return authorizeLeftovers(tx, a.Name, "")
 	}
 	return nil
-}
-
-func (h *CommandHooks) authorizeRawDeploy(tx *store.Tx, payload json.RawMessage) error {
-	if err := requireAdmin(tx, "a raw deploy command bypasses the app's revisions"); err != nil {
-		return err
-	}
-	p, err := decodePayload[api.DeployPayload](string(payload))
-	if err != nil {
-		return err
-	}
-	if p.RevisionSHA256 != "" {
-		return api.Errorf(api.Invalid, "a raw deploy must have a complete spec and no revision_sha256")
-	}
-	auditSpec(tx, "raw deploy of "+p.App, p.Spec, nil)
-	return h.cfg.Secrets.CheckSets(tx, p.App, p.Spec.SecretSets())
 }
 
 // auditSpec adds the privileges that a spec uses to the request's audit entry.

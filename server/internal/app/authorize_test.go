@@ -2,11 +2,13 @@ package app_test
 
 import (
 	"encoding/base64"
+	"strings"
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
+	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
 func privileged() api.AppDefinition {
@@ -184,5 +186,76 @@ func TestNodeWithoutEncryptionKeyNeedsMutualTLS(t *testing.T) {
 		contains(t, "revision", string(res.Secrets.Revision), "web:1")
 		omits(t, "ack", res, "canary")
 		ack(true).wantError(t, api.CommandCanceled, "")
+	})
+}
+
+func TestRawDeploysAreConfidential(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		spec := define(api.Service{Image: "x", Env: map[string]string{"PW": "canary"}}).Spec
+		raw := api.DeployPayload{DeploymentID: "dep_1", AppID: "app_1", App: "raw", Revision: 1, Spec: *spec}
+		stored := func() int {
+			equal(t, "Prune()", f.Apps.Prune(f.ctx, store.Retention{}), nil)
+			return f.Count(t, `FROM vault WHERE id LIKE 'command/%'`)
+		}
+		run := func(f *fixture, result api.Result) {
+			equal(t, "stored specs", stored(), 1)
+			id := try(f.Commands.List(f.ctx, api.ListCommandsRequest{Node: f.agent.ID})).must(t).Items[0].ID
+			equal(t, "delivered spec", f.ack(api.Deployment{CommandID: id}).spec, *spec)
+			f.agent.Run(t, id, result)
+		}
+		f.sendRaw("deploy", raw).must(t)
+		run(f, deployed)
+
+		second := f.on(f.join("node-2"))
+		batch := try(f.Commands.CreateBatch(f.ctx, api.CreateBatchRequest{
+			Labels: everywhere.Labels, Kind: "deploy", Payload: toJSON(raw), MaxParallel: 1, MaxFailures: 1,
+		})).must(t)
+		run(f, failed)
+		equal(t, "stored specs while paused", stored(), 1)
+		resume := api.ChangeBatchRequest{ID: batch.ID}
+		try(f.Commands.ResumeBatch(f.as(api.ScopeDeploy).ctx, resume)).wantError(t, api.InsufficientScope, "")
+		try(f.Commands.ResumeBatch(f.ctx, resume)).must(t)
+		run(second, deployed)
+
+		equal(t, "stored specs at the end", stored(), 0)
+		for _, table := range []string{"commands", "batches"} {
+			equal(t, table, f.Count(t, `FROM `+table+` WHERE payload LIKE '%canary%'`), 0)
+		}
+	})
+}
+
+func TestLimitedTokenCannotRegainSecretSetByRollback(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		limited := f.as(api.ScopeDeploy, "web")
+		f.setSecret("one")
+		f.run(define(api.Service{Image: "x", Secrets: []string{"db"}}), deployed)
+		f.agent.Run(t, limited.rollback(1).must(t).Items[0].CommandID, deployed)
+		f.running() // an admin takes the set away
+		limited.rollback(1).wantError(t, api.SecretNotAllowed, "db")
+		f.rollback(1).must(t)
+	})
+}
+
+func TestUploadsOfHostAccessAppsNeedAdmin(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		deployer, vpn, own := f.as(api.ScopeDeploy), privileged(), withImage("x")
+		for _, spec := range []*api.AppSpec{vpn.Spec, own.Spec} {
+			service := spec.Services["web"]
+			service.Mounts = []api.Mount{{Type: api.MountFile, Source: "keys", Target: "/keys"}}
+			spec.Services["web"] = service
+			spec.Files = map[string]api.FileSource{"keys": {Archive: f.upload("private key", true)}}
+		}
+		try(f.Apps.Put(f.ctx, api.PutAppRequest{App: "vpn", AppDefinition: vpn})).must(t)
+		deployer.put(own).wantError(t, api.InsufficientScope, "vpn")
+		deployer.upload("private key", true) // proves that it has the content
+		deployer.put(own).must(t)
+	})
+}
+
+func TestUndeliverableSpecIsNotStored(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		def := fromCompose(`services: {a: &a {image: x, environment: [BIG]}, b: *a, c: *a}`)
+		def.Variables = map[string]string{"BIG": strings.Repeat("x", 500_000)}
+		f.put(def).wantError(t, api.SecretsTooLarge, "mounted files")
 	})
 }

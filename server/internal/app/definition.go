@@ -3,7 +3,9 @@ package app
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -11,7 +13,6 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/compose"
 	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/plan"
-	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -46,6 +47,12 @@ func parseDefinition(ctx context.Context, name string, in api.AppDefinition) (de
 	}
 	if err := def.spec.Validate(); err != nil {
 		return def, err
+	}
+	// A small document can expand to a spec that would hold up other writers.
+	if encoded, err := json.Marshal(def.spec); err != nil {
+		return def, fmt.Errorf("encode spec: %w", err)
+	} else if len(encoded) > maxCommandSecrets {
+		return def, ackTooLarge(name, len(encoded))
 	}
 	def.spec = new(compose.Normalize(*def.spec))
 	return def, nil
@@ -150,11 +157,7 @@ func keepExisting(section string, files, stored map[string]api.InlineFile) error
 
 // acquireUpload checks a reference from a request and fills in its hash and size.
 func acquireUpload(tx *store.Tx, appName string, archive *api.Archive) (api.File, error) {
-	users, err := revision.AppsUsingFile(tx, archive.FileID)
-	if err == nil && !slices.Contains(users, appName) {
-		err = file.CheckAccess(tx, archive.FileID)
-	}
-	if err != nil {
+	if err := authorizeUpload(tx, appName, archive.FileID); err != nil {
 		return api.File{}, err
 	}
 	f, err := file.Acquire(tx, archive.FileID)

@@ -166,8 +166,8 @@ func pruneRevisions(tx *store.Tx, appID, appName string) error {
 	return revision.Prune(tx, appID, inUse)
 }
 
-// Prune deletes the revisions that are no longer retained, and the finished
-// deployments that exceed the retention limits.
+// Prune deletes the revisions and specs that are no longer retained, and the
+// finished deployments that exceed the retention limits.
 func (s *Service) Prune(ctx context.Context, retention store.Retention) error {
 	var apps []record
 	err := s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
@@ -181,5 +181,6 @@ func (s *Service) Prune(ctx context.Context, retention store.Retention) error {
 			return pruneRevisions(tx, a.ID, a.Name)
 		}))
 	}
+	err = errors.Join(err, s.cfg.Store.Update(ctx, revision.PruneRawSpecs))
 	return errors.Join(err, deployment.Prune(ctx, s.cfg.Store, retention))
 }

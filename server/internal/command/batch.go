@@ -3,7 +3,6 @@ package command
 import (
 	"context"
 	"database/sql"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -39,12 +38,16 @@ func (s *Service) CreateBatch(
 			return err
 		}
 		id = tx.NewID("bat")
+		payload, err := s.secrets.ExtractSecrets(tx, id, k, req.Payload)
+		if err != nil {
+			return err
+		}
 		source := originFrom(tx.CallerContext())
-		_, err := tx.Exec(`
+		_, err = tx.Exec(`
 			INSERT INTO batches (id, kind, payload, labels, ttl_ms, max_parallel, max_failures, late_joiners,
 				state, created_at, requested_by, parent_trace, trace_state)
 			VALUES ($1, $2, $3, $4, $5, $6, $7, $8, 'running', $9, $10, $11, $12)`,
-			id, req.Kind, string(req.Payload), store.JSON(req.Labels), ttl.Milliseconds(),
+			id, req.Kind, string(payload), store.JSON(req.Labels), ttl.Milliseconds(),
 			req.MaxParallel, req.MaxFailures, req.LateJoiners, millis(tx.Now),
 			source.operator, source.trace.Parent, source.trace.State)
 		if err != nil {
@@ -214,10 +217,6 @@ func (s *Service) enqueueNext(tx *store.Tx, b api.Batch, n int, o options) error
 	if err != nil {
 		return err
 	}
-	var payload json.RawMessage // b.Payload is redacted
-	if err := tx.QueryRow(`SELECT payload FROM batches WHERE id = $1`, b.ID).Scan(store.JSON(&payload)); err != nil {
-		return fmt.Errorf("read batch payload: %w", err)
-	}
 	rows, err := tx.Query(`
 		SELECT n.id FROM batch_nodes b JOIN nodes n ON n.id = b.node_id WHERE b.batch_id = $1 AND b.state = ''
 		ORDER BY n.online DESC, n.name LIMIT $2`, b.ID, n)
@@ -234,7 +233,7 @@ func (s *Service) enqueueNext(tx *store.Tx, b api.Batch, n int, o options) error
 			return err
 		}
 		state := api.Queued
-		_, err = s.enqueue(tx, row, k, payload, o)
+		_, err = s.enqueue(tx, row, k, b.Payload, o)
 		if apiErr, ok := errors.AsType[*api.Error](err); ok { // for example, a revoked node or a tier too low
 			state = api.Rejected
 			err = event.Record(tx, api.Event{
@@ -293,9 +292,17 @@ func (s *Service) ListBatches(ctx context.Context, req api.ListBatchesRequest) (
 }
 
 // ResumeBatch implements [api.ResumeBatch]. Earlier failures no longer count
-// toward the batch's failure limit.
+// toward the batch's failure limit. The caller must be allowed to send the
+// batch's command.
 func (s *Service) ResumeBatch(ctx context.Context, req api.ChangeBatchRequest) (b api.Batch, err error) {
 	err = s.changeBatch(ctx, req.ID, api.BatchRunning, func(tx *store.Tx, b api.Batch) error {
+		k, err := api.LookupKind(b.Kind)
+		if err != nil {
+			return err
+		}
+		if err := s.authorizer.AuthorizeCommand(tx, k, b.Payload); err != nil {
+			return err
+		}
 		if _, err := tx.Exec(`UPDATE batches SET ignored_failures = $2 WHERE id = $1`, b.ID, b.Failures()); err != nil {
 			return fmt.Errorf("reset batch failure count: %w", err)
 		}

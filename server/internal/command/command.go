@@ -45,6 +45,10 @@ type Observer interface {
 
 // A SecretSealer supplies the secrets that a command needs.
 type SecretSealer interface {
+	// ExtractSecrets stores the confidential part of a valid payload from an
+	// operator, and returns the payload to queue in its place. owner is the ID of
+	// the new command or batch.
+	ExtractSecrets(tx *store.Tx, owner string, kind api.AnyKind, payload json.RawMessage) (json.RawMessage, error)
 	// SealSecrets encrypts the secrets of c for the agent that is acknowledging
 	// it, or returns the zero value if c needs none. An [*api.Error] that is not
 	// retryable terminates the command.
@@ -167,8 +171,8 @@ func getForOperator(tx *store.Tx, id string) (Command, error) {
 	return c, auth.RequireApp(tx.CallerContext(), c.App)
 }
 
-// redactPayload returns a payload as operators see it. Only a raw deploy command
-// contains confidential values.
+// redactPayload returns a payload as operators see it. Deploy commands that an
+// earlier version stored contain confidential values.
 func redactPayload(kind string, payload json.RawMessage) json.RawMessage {
 	if kind != api.Deploy.Name() {
 		return payload

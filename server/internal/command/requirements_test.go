@@ -74,8 +74,11 @@ func TestRawDeployWithHostAccess(t *testing.T) {
 			t.Fatalf("CreateBatch() = %+v, %v; want the tier 2 node to be skipped", batch.Commands, err)
 		}
 		_, commands := decodeCommands(t, high, high.Fetch(t))
-		if len(commands) != 1 || !strings.Contains(string(commands[0].Payload), "hunter2") {
-			t.Fatalf("the tier 3 node fetched %+v, want the complete spec", commands)
+		if len(commands) != 1 || strings.Contains(string(commands[0].Payload), "hunter2") {
+			t.Fatalf("the tier 3 node fetched %+v, want a redacted spec", commands)
+		}
+		if revision := high.AckSecrets(t, commands[0].ID).Revision; !strings.Contains(string(revision), "hunter2") {
+			t.Errorf("the sealed revision is %s, want the complete spec", revision)
 		}
 		for _, shown := range []json.RawMessage{batch.Payload, f.CommandStatus(t, commands[0].ID).Payload} {
 			if strings.Contains(string(shown), "hunter2") || !strings.Contains(string(shown), `"image":"x"`) {

@@ -16,10 +16,6 @@ import (
 // and records the uploads that it uses. It returns the hex SHA-256 of the stored
 // [api.RevisionContent].
 func (s *Store) PutSpec(tx *store.Tx, owner, appName string, spec api.AppSpec) (string, error) {
-	content, err := json.Marshal(api.RevisionContent{Salt: rand.Text(), Spec: spec})
-	if err != nil {
-		return "", fmt.Errorf("encode spec: %w", err)
-	}
 	if err := DeleteSpec(tx, owner); err != nil {
 		return "", err
 	}
@@ -31,8 +27,16 @@ func (s *Store) PutSpec(tx *store.Tx, owner, appName string, spec api.AppSpec) (
 			return "", fmt.Errorf("store file reference: %w", err)
 		}
 	}
+	return s.putContent(tx, vaultID(owner), spec)
+}
+
+func (s *Store) putContent(tx *store.Tx, id string, spec api.AppSpec) (string, error) {
+	content, err := json.Marshal(api.RevisionContent{Salt: rand.Text(), Spec: spec})
+	if err != nil {
+		return "", fmt.Errorf("encode spec: %w", err)
+	}
 	digest := sha256.Sum256(content)
-	return hex.EncodeToString(digest[:]), s.vault.Put(tx, vaultID(owner), content)
+	return hex.EncodeToString(digest[:]), s.vault.Put(tx, id, content)
 }
 
 // Content returns the exact bytes whose digest [Store.PutSpec] returned, along
