@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
@@ -194,7 +195,7 @@ func TestRawDeploysAreConfidential(t *testing.T) {
 		spec := define(api.Service{Image: "x", Env: map[string]string{"PW": "canary"}}).Spec
 		raw := api.DeployPayload{DeploymentID: "dep_1", AppID: "app_1", App: "raw", Revision: 1, Spec: *spec}
 		stored := func() int {
-			equal(t, "Prune()", f.Apps.Prune(f.ctx, store.Retention{}), nil)
+			equal(t, "Prune()", f.Apps.Prune(f.ctx, store.Retention{Age: time.Hour, Rows: 100}), nil)
 			return f.Count(t, `FROM vault WHERE id LIKE 'command/%'`)
 		}
 		run := func(f *fixture, result api.Result) {
