@@ -5,6 +5,7 @@ import (
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -60,8 +61,7 @@ func (s *Store) locate(rev Revision, m api.Mount) (c content, err error) {
 	if !defined {
 		return c, fmt.Errorf("the spec has no content for %s mount %q", m.Type, m.Source)
 	}
-	// Package state relies on the prefix to delete the secrets of a revoked node.
-	c.dir = filepath.Join(s.dir, rev.App, contentDir, fmt.Sprintf("%s-%x", m.Type, id.Sum(nil)[:16]))
+	c.dir = filepath.Join(s.dir, rev.App, contentDir, hex.EncodeToString(id.Sum(nil)[:16]))
 	return c, nil
 }
 

@@ -12,7 +12,8 @@
 //	base.json         the last uploaded version of each path in data
 //
 // Containers control everything in data and replaced, so those directories are
-// accessed only through a [tree].
+// accessed only through a [tree]. Package state deletes content when the node is
+// revoked or leaves.
 package mount
 
 import (

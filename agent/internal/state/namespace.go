@@ -59,3 +59,13 @@ func (d *Dir) Namespace() (Namespace, error) {
 	}
 	return ns, d.write(namespaceFile, ns)
 }
+
+// replaceHashKey makes the next deploy of each app replace all its instances.
+func (d *Dir) replaceHashKey() error {
+	ns, err := d.Namespace()
+	if err != nil {
+		return err
+	}
+	ns.HashKey = rand.Text()
+	return d.write(namespaceFile, ns)
+}

@@ -32,3 +32,18 @@ func TestLeaveAndRevocationDeleteAppKeysButNotTheNamespace(t *testing.T) {
 		}
 	}
 }
+
+func TestDeletingMountedFilesKeepsDataAndReplacesTheHashKey(t *testing.T) {
+	d := &Dir{path: t.TempDir(), clock: time.Now, log: slog.Default()}
+	content, data := d.Path("mounts/shop/content/1"), d.Path("mounts/shop/data/1")
+	before, err := d.Namespace()
+	if err := errors.Join(err, os.MkdirAll(content, 0o700), os.MkdirAll(data, 0o700), d.Reset()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(data); err != nil {
+		t.Errorf("writable data was deleted: %v", err)
+	}
+	if after, err := d.Namespace(); err != nil || after.Name != before.Name || after.HashKey == before.HashKey {
+		t.Errorf("Namespace() = %v, %v, want the same name and a new key", after, err)
+	}
+}

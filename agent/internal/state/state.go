@@ -298,10 +298,15 @@ func (d *Dir) Reset() error {
 }
 
 // deleteAppSecrets makes the stored revisions and encrypted downloads unreadable
-// and deletes Compose secrets. A container that mounts one keeps it until it
-// stops, and then cannot start again without a deploy.
+// and deletes read-only mounted files, configs and secrets. Writable data stays.
 func (d *Dir) deleteAppSecrets() error {
-	names, err := fs.Glob(os.DirFS(d.path), MountsDir+"/*/content/secret-*")
+	names, err := fs.Glob(os.DirFS(d.path), MountsDir+"/*/content/*")
+	if len(names) > 0 {
+		// A deploy after a rejoin must reuse neither the containers that have lost
+		// their files nor partly deleted content, whose IDs depend on the salt.
+		err = d.replaceHashKey()
+		names = slices.Insert(names, 0, MountsDir+"/.salt")
+	}
 	for _, name := range append(names, AppKeysDir) {
 		err = errors.Join(err, os.RemoveAll(d.Path(name)))
 	}
