@@ -11,8 +11,9 @@ type App struct {
 	ID   string `json:"id"`
 	Name string `json:"name"`
 	// Redacted spec. [ExportApp] returns it with its values.
-	Spec      AppSpec   `json:"spec"`
-	Placement Placement `json:"placement"`
+	Spec      AppSpec       `json:"spec"`
+	Placement Placement     `json:"placement"`
+	Rollout   RolloutPolicy `json:"rollout,omitzero"`
 	// Latest deployed revision, or 0 if the app has never been deployed.
 	Revision int64 `json:"revision"`
 	// Whether changing the app requires the admin scope because its spec, or a
@@ -58,6 +59,12 @@ type Placement struct {
 	Node string `json:"node,omitempty"`
 	// Selects every active node that has all of these labels.
 	Labels Labels `json:"labels,omitempty"`
+	// Selects only this many nodes, by capacity and spread. Without labels, it
+	// chooses among all nodes.
+	Count int `json:"count,omitempty" limit:"0.."`
+	// Label key, such as zone, across whose values to spread the nodes. Requires
+	// count.
+	Spread string `json:"spread,omitempty"`
 }
 
 // AppDefinition is an app as an operator supplies it: a typed spec, a Compose
@@ -69,6 +76,8 @@ type AppDefinition struct {
 	Compose string `json:"compose,omitempty"`
 	// Variables to interpolate into the Compose document.
 	Variables map[string]string `json:"variables,omitempty"`
+	// Fields that are set override the Compose document's. Default: the app's policy.
+	Rollout RolloutPolicy `json:"rollout,omitzero"`
 	SingleService
 	Placement
 }
@@ -247,6 +256,8 @@ const (
 
 // AppCommands is the list of commands queued by an app operation, one per node.
 type AppCommands struct {
+	// Progress on all nodes. Omitted if the operation needs at most one command.
+	Batch       *Batch          `json:"batch,omitempty"`
 	Items       []CommandStatus `json:"items"`
 	WaitApplied bool            `json:"-"`
 }
@@ -316,6 +327,7 @@ func (r RollbackAppRequest) Validate() error {
 
 // DeployAppResponse is the new revision and its deployments, one per node.
 type DeployAppResponse struct {
+	Rollout  Rollout      `json:"rollout"`
 	Revision int64        `json:"revision"`
 	Items    []Deployment `json:"items"`
 	// Revision that a rollback restored.

@@ -80,6 +80,9 @@ const (
 	SecretInUse          Code = "secret_in_use"
 	VolumeInUse          Code = "volume_in_use"
 	CapabilityMissing    Code = "capability_missing"
+	RolloutFinished      Code = "rollout_finished"
+	NodeInUse            Code = "node_in_use"
+	NoEligibleNode       Code = "no_eligible_node"
 	SecretMissing        Code = "secret_missing"
 	SecretNotAllowed     Code = "secret_not_allowed"
 	SecretsTooLarge      Code = "secrets_too_large"
@@ -379,6 +382,16 @@ var codes = map[Code]codeInfo{
 	CapabilityMissing: {
 		http.StatusConflict, ActionGiveUp, 5,
 		"The node's agent lacks a capability that the command requires. Upgrade the agent.",
+	},
+	RolloutFinished: {
+		http.StatusConflict, ActionGiveUp, 5, "The rollout has already finished.",
+	},
+	NodeInUse: {
+		http.StatusConflict, ActionGiveUp, 5, "The node still has apps. Drain it first, or force the removal.",
+	},
+	NoEligibleNode: {
+		http.StatusServiceUnavailable, ActionGiveUp, 5,
+		"No selected node can run the app. The detail names the missing requirement or the nodes to upgrade.",
 	},
 	SecretMissing: {
 		http.StatusConflict, ActionGiveUp, 5,

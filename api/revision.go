@@ -65,8 +65,9 @@ func (r ExportAppRequest) Validate() error {
 // AppExport holds either a spec or a Compose document. It is a valid request
 // body for [PutApp] and [DeployApp].
 type AppExport struct {
-	Spec    *AppSpec `json:"spec,omitempty"`
-	Compose string   `json:"compose,omitempty"`
+	Spec    *AppSpec      `json:"spec,omitempty"`
+	Compose string        `json:"compose,omitempty"`
+	Rollout RolloutPolicy `json:"rollout,omitzero"`
 	Placement
 }
 
@@ -151,6 +152,11 @@ type Plan struct {
 	// Names of up to 200 selected nodes.
 	Nodes     []string `json:"nodes"`
 	NodeCount int      `json:"node_count"`
+	// Names of up to 200 nodes that lose the app but keep its volumes.
+	RemovedNodes []string `json:"removed_nodes,omitempty"`
+	RemovedCount int      `json:"removed_count,omitempty"`
+	// Policy with its defaults filled in.
+	Rollout RolloutPolicy `json:"rollout"`
 	// Revision that a rollback would restore.
 	RestoredRevision int64         `json:"restored_revision,omitempty"`
 	Services         []ServicePlan `json:"services"`

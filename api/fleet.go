@@ -1,0 +1,53 @@
+package api
+
+import (
+	"net/http"
+	"time"
+)
+
+// Fleet reports whether the server may change nodes on its own. After a restore
+// its desired state may be stale, so it waits for an operator.
+type Fleet struct {
+	// Whether rollouts, placement changes and garbage collection are paused.
+	Paused   bool       `json:"paused"`
+	PausedAt *time.Time `json:"paused_at,omitempty"`
+	// Number of active nodes that have not reported their apps since the restore.
+	UnreportedNodes int `json:"unreported_nodes,omitempty"`
+}
+
+// GetFleet reports whether automatic changes are paused.
+var GetFleet = Endpoint[FleetRequest, Fleet]{
+	Method: http.MethodGet, Path: "/api/v1/fleet", Scope: ScopeRead,
+}
+
+// FleetRequest is empty.
+type FleetRequest struct{}
+
+// ListDifferences lists where the nodes differ from the server's desired state,
+// and what the server will do about it.
+var ListDifferences = Endpoint[ListDifferencesRequest, Page[Difference]]{
+	Method: http.MethodGet, Path: "/api/v1/fleet/differences", Scope: ScopeRead,
+}
+
+// ListDifferencesRequest holds the parameters of [ListDifferences].
+type ListDifferencesRequest struct{ PageRequest }
+
+// Difference is an app that is not in its desired state on a node.
+type Difference struct {
+	NodeID string `json:"node_id"`
+	// Node name.
+	Node string `json:"node"`
+	NodeApp
+	// Revision that the node should have, if any.
+	DesiredRevision int64 `json:"desired_revision,omitempty"`
+	// Revision that the node has, if any.
+	ActualRevision int64 `json:"actual_revision,omitempty"`
+}
+
+// ResumeFleet allows automatic changes again after a restore. It is idempotent.
+var ResumeFleet = Endpoint[ResumeFleetRequest, Fleet]{
+	Method: http.MethodPost, Path: "/api/v1/fleet/resume", Scope: ScopeAdmin,
+}
+
+// ResumeFleetRequest is empty.
+type ResumeFleetRequest struct{ WriteOptions }

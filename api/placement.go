@@ -1,0 +1,122 @@
+package api
+
+import (
+	"net/http"
+)
+
+// ListPlacement explains for each active node whether it should run an app.
+var ListPlacement = Endpoint[ListPlacementRequest, Page[NodePlacement]]{
+	Method: http.MethodGet, Path: "/api/v1/apps/{app}/placement", Scope: ScopeRead,
+	Errors: []Code{NotFound},
+}
+
+// ListPlacementRequest holds the parameters of [ListPlacement].
+type ListPlacementRequest struct {
+	PageRequest
+	// App ID or name.
+	App string `path:"app" json:"-"`
+}
+
+// NodePlacement is the scheduler's decision about one app and node.
+type NodePlacement struct {
+	NodeID string `json:"node_id"`
+	// Node name.
+	Node string `json:"node"`
+	// Whether the node should have the app.
+	Selected bool `json:"selected"`
+	// Why the node was or was not selected, and what it is waiting for.
+	Reason string `json:"reason"`
+	// Revision that the node has now, if any.
+	Revision int64 `json:"revision,omitempty"`
+}
+
+// Availability determines whether the scheduler may use a node.
+type Availability string
+
+// Node availabilities.
+const (
+	Schedulable Availability = "schedulable" // accepts apps
+	Cordoned    Availability = "cordoned"    // keeps and updates its apps, but gets no others
+	Draining    Availability = "draining"    // cordoned, and its apps are being moved away
+)
+
+// UpdateNode changes a node's name, labels or availability. Labels also select
+// secret sets and SSH grants, so changing them or the name requires the admin
+// scope.
+var UpdateNode = Endpoint[UpdateNodeRequest, NodeUpdate]{
+	Method: http.MethodPatch, Path: "/api/v1/nodes/{node}", Scope: ScopeDeploy,
+	Errors: []Code{NotFound, NodeInactive, NameTaken, SecretsTooLarge},
+}
+
+// UpdateNodeRequest describes changes to a node. Omitted fields are unchanged.
+type UpdateNodeRequest struct {
+	WriteOptions
+	// Node ID or name.
+	Node string `path:"node" json:"-"`
+	// New name.
+	Name string `json:"name,omitempty"`
+	// Labels to add or change.
+	SetLabels Labels `json:"set_labels,omitempty"`
+	// Keys of labels to delete.
+	UnsetLabels  []string     `json:"unset_labels,omitempty"`
+	Availability Availability `json:"availability,omitempty"`
+	// Report the effect without changing anything.
+	DryRun bool `json:"dry_run,omitempty"`
+}
+
+// NodeUpdate is a changed node and the effect on its apps.
+type NodeUpdate struct {
+	Node Node      `json:"node"`
+	Apps []NodeApp `json:"apps"`
+}
+
+// NodeApp describes what the server will do with one app on a node.
+type NodeApp struct {
+	// App name.
+	App    string          `json:"app"`
+	Action PlacementAction `json:"action"`
+	Reason string          `json:"reason,omitempty"`
+}
+
+// PlacementAction is a pending change to an app on a node.
+type PlacementAction string
+
+// Placement actions.
+const (
+	PlacementKeep    PlacementAction = "keep"    // nothing changes
+	PlacementAdd     PlacementAction = "add"     // the node gets the app
+	PlacementUpdate  PlacementAction = "update"  // the app is deployed again
+	PlacementMove    PlacementAction = "move"    // the app is removed once its replacement is healthy
+	PlacementRemove  PlacementAction = "remove"  // the app is removed; its volumes remain
+	PlacementBlocked PlacementAction = "blocked" // the app should leave the node but cannot
+)
+
+// ListNodeApps lists the apps that a node has or is about to get. A drain is
+// complete when the list is empty.
+var ListNodeApps = Endpoint[ListNodeAppsRequest, Page[NodeApp]]{
+	Method: http.MethodGet, Path: "/api/v1/nodes/{node}/apps", Scope: ScopeRead,
+	Errors: []Code{NotFound},
+}
+
+// ListNodeAppsRequest holds the parameters of [ListNodeApps].
+type ListNodeAppsRequest struct {
+	PageRequest
+	// Node ID or name.
+	Node string `path:"node" json:"-"`
+}
+
+// DeleteNode revokes a node if necessary and removes it from the list of nodes.
+// Unless forced, it fails with node_in_use if an active node has apps.
+var DeleteNode = Endpoint[DeleteNodeRequest, Node]{
+	Method: http.MethodDelete, Path: "/api/v1/nodes/{node}", Scope: ScopeAdmin,
+	Errors: []Code{NotFound, NodeInUse},
+}
+
+// DeleteNodeRequest identifies the node to remove.
+type DeleteNodeRequest struct {
+	WriteOptions
+	// Node ID or name.
+	Node string `path:"node" json:"-"`
+	// Remove the node even if it has apps. They keep running there, unmanaged.
+	Force bool `query:"force" json:"-"`
+}
