@@ -134,7 +134,12 @@ func (c Config) revisionSecrets(
 	if secrets, err = c.specSecrets(tx, spec); err != nil {
 		return secrets, err
 	}
-	recovery := revision.Recovery{Revision: r, Spec: spec}
+	recovery := revision.Recovery{Revision: r, Spec: spec, SecretFingerprints: map[string]string{}}
+	for name, version := range r.Secrets {
+		if recovery.SecretFingerprints[name], err = c.Secrets.Fingerprint(tx, name, version); err != nil {
+			return secrets, err
+		}
+	}
 	err = tx.QueryRow(`SELECT placement FROM apps WHERE id = $1`, r.AppID).Scan(store.JSON(&recovery.Placement))
 	if err != nil {
 		return secrets, fmt.Errorf("read placement: %w", err)

@@ -121,9 +121,10 @@ func (s *Service) recoverRevision(
 		return r, nil, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.Secrets)) {
-		err := s.cfg.Secrets.PinVersions(tx, r.ID, a.Name, map[string]int64{name: r.Secrets[name]})
+		err := s.pinRecoveredSet(tx, recovery, name)
 		if cause, ok := errors.AsType[*api.Error](err); ok && cause.NextAction() == api.ActionGiveUp {
 			warnings = append(warnings, cause.Detail)
+			delete(r.Secrets, name) // the version number may be reused for other values
 		} else if err != nil {
 			return r, nil, err
 		}
@@ -142,6 +143,27 @@ func (s *Service) recoverRevision(
 	r.AppID, r.Succeeded = a.ID, true
 	err = s.cfg.Revisions.Create(tx, &r, spec)
 	return r, warnings, err
+}
+
+// pinRecoveredSet pins the version of a secret set that a recovered revision
+// uses. It returns [api.SecretMissing] unless that version has the same values
+// as when the revision was deployed.
+func (s *Service) pinRecoveredSet(tx *store.Tx, recovery revision.Recovery, name string) error {
+	r := recovery.Revision
+	fingerprint, err := s.cfg.Secrets.Fingerprint(tx, name, r.Secrets[name])
+	if err != nil {
+		return err
+	}
+	if fingerprint != recovery.SecretFingerprints[name] {
+		return secretValuesLost(r.App, name)
+	}
+	return s.cfg.Secrets.PinVersions(tx, r.ID, r.App, map[string]int64{name: r.Secrets[name]})
+}
+
+func secretValuesLost(appName, set string) error {
+	return api.Errorf(api.SecretMissing,
+		"the server no longer has the values of secret set %s that the adopted revision used; "+
+			"check the set, then run `beckon deploy %s` to use its current values", set, appName)
 }
 
 // recoverApp restores an app's spec and placement. It backdates the change, so

@@ -175,6 +175,45 @@ func TestAdoptWithLostFileAndSecret(t *testing.T) {
 	})
 }
 
+// A restored server reuses the version numbers that its backup lacks.
+func TestAdoptedRevisionNeverGetsOtherSecretValues(t *testing.T) {
+	for _, tt := range []struct{ name, beforeAdoption, afterAdoption string }{
+		{name: "same values", beforeAdoption: "original"},
+		{name: "reused before adoption", beforeAdoption: "other"},
+		{name: "reused after adoption", afterAdoption: "other"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			eachDB(t, func(t *testing.T, f *fixture) {
+				f.setSecret("original")
+				found := f.recoverable(define(api.Service{Image: "web", Secrets: []string{"db"}}))
+				f.loseApps()
+				try(f.Secrets.Delete(f.ctx, api.DeleteSecretRequest{Secret: "db"})).must(t)
+				f.Exec(t, `DELETE FROM secret_tombstones`)
+				if tt.beforeAdoption != "" {
+					f.setSecret(tt.beforeAdoption)
+				}
+				f.reportUnexpected(found).must(t)
+				warnings := f.adopt(found.DeploymentID).must(t).Warnings
+				if tt.afterAdoption != "" {
+					f.setSecret(tt.afterAdoption)
+				}
+
+				if tt.beforeAdoption == "original" {
+					equal(t, "warnings", len(warnings), 0)
+					got := f.ack(f.rollback(1).must(t).Items[0])
+					equal(t, "value", got.secrets.Sets[0].Values["PW"], "original")
+					return
+				}
+				equal(t, "warnings", len(warnings), 1)
+				f.rollback(1).wantError(t, api.SecretMissing, "secret set db")
+				f.setEnv("A").wantError(t, api.SecretMissing, "secret set db")
+				plan := f.plan(api.AppDefinition{}).must(t)
+				equal(t, "action", plan.Services[0].Action, api.ServiceReplace)
+			})
+		})
+	}
+}
+
 func TestRejoinedMachineReportsOrphans(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		unverified, found := f.running(), f.recoverable(withImage("web:2"))

@@ -75,5 +75,10 @@ func (s *Service) draftRevision(tx *store.Tx, a record, r revision.Revision) (d 
 	if err := s.cfg.Secrets.CheckSets(tx, a.Name, d.Spec.SecretSets()); err != nil {
 		return d, err
 	}
+	for _, name := range d.Spec.SecretSets() {
+		if _, pinned := r.Secrets[name]; !pinned {
+			return d, secretValuesLost(a.Name, name)
+		}
+	}
 	return d, reacquireFiles(tx, a.Name, d.Spec)
 }

@@ -15,6 +15,8 @@ type Recovery struct {
 	Revision  Revision      `json:"revision"`
 	Spec      api.AppSpec   `json:"spec"`
 	Placement api.Placement `json:"placement"`
+	// SecretFingerprints identifies the values of each secret set, by set name.
+	SecretFingerprints map[string]string `json:"secret_fingerprints"`
 }
 
 // SealRecovery encrypts and authenticates r for one deployment.

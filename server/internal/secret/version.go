@@ -142,6 +142,26 @@ func (s *Service) PinVersions(tx *store.Tx, owner, app string, versions map[stri
 	return pin(tx, owner, sets)
 }
 
+// Fingerprint returns a keyed hash of the values in one version of a set. It
+// distinguishes versions that have the same number, which happens when a set
+// is changed after a restore. It returns [api.SecretMissing] if the version is
+// not stored.
+func (s *Service) Fingerprint(tx *store.Tx, name string, version int64) (string, error) {
+	item, err := findVersion(tx, name, version)
+	if err != nil {
+		return "", err
+	}
+	decrypted, err := s.decrypt(tx, []set{item})
+	if err != nil {
+		return "", err
+	}
+	values, err := encode(decrypted[0].Values)
+	if err != nil {
+		return "", err
+	}
+	return s.vault.Fingerprint(tx, "secret-set/"+name, values)
+}
+
 func pin(tx *store.Tx, owner string, sets []set) error {
 	for _, item := range sets {
 		if err := lockSet(tx, item.id); err != nil {
