@@ -69,6 +69,10 @@ func TestAppLimitedTokenOnEveryRoute(t *testing.T) {
 				for _, ref := range targets {
 					got := asCI(e.Method, pathParam.ReplaceAllString(e.Path, ref), bodies[route])
 					got.wantError(t, route+" with "+ref, api.InsufficientScope)
+					body := string(got.body)
+					if !strings.Contains(body, ref) || ref != d.App && strings.Contains(body, d.App) {
+						t.Errorf("%s = %s, want an error that names only %s", route, body, ref)
+					}
 				}
 			}
 		}

@@ -101,7 +101,7 @@ func lookup(tx *store.Tx, ref string) (record, error) {
 	if len(found) > 0 {
 		a = found[0]
 	}
-	return a, auth.RequireApp(tx.CallerContext(), a.Name)
+	return a, auth.RequireApp(tx.CallerContext(), a.Name, ref)
 }
 
 // find is like lookup, but returns [api.NotFound] for an unknown app.

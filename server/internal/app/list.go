@@ -37,7 +37,7 @@ func listFilter(tx *store.Tx, appRef, nodeRef string) (filter store.Filter, err 
 	if err != nil {
 		return filter, fmt.Errorf("find app: %w", err)
 	}
-	if err := auth.RequireApp(tx.CallerContext(), cmp.Or(name, appRef)); err != nil {
+	if err := auth.RequireApp(tx.CallerContext(), cmp.Or(name, appRef), appRef); err != nil {
 		return filter, err
 	}
 	if name == "" {
@@ -58,7 +58,7 @@ func (s *Service) GetDeployment(ctx context.Context, req api.DeploymentRequest) 
 
 func (s *Service) getDeployment(tx *store.Tx, id string) (api.Deployment, error) {
 	row, err := deployment.Get(tx, id)
-	if err := cmp.Or(err, auth.RequireApp(tx.CallerContext(), row.App)); err != nil {
+	if err := cmp.Or(err, auth.RequireApp(tx.CallerContext(), row.App, id)); err != nil {
 		return api.Deployment{}, err
 	}
 	return s.describeDeployment(tx, row)

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/node"
@@ -108,6 +109,9 @@ func (s *Service) DeleteVolume(ctx context.Context, req api.DeleteVolumeRequest)
 	return s.queueAndWait(ctx, req.WriteOptions, func(tx *store.Tx) ([]string, error) {
 		v, err := volume.Get(tx, req.ID)
 		if err != nil {
+			return nil, err
+		}
+		if err := auth.RequireApp(ctx, v.App, req.ID); err != nil {
 			return nil, err
 		}
 		_, n, err := findLeftoverOwner(tx, v.App, v.NodeID)

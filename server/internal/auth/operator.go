@@ -154,11 +154,13 @@ func HasScope(ctx context.Context, scope api.Scope) bool {
 func AllowedApps(ctx context.Context) []string { return OperatorFrom(ctx).Apps }
 
 // RequireApp returns [api.InsufficientScope] unless the operator in ctx may
-// access the named app. The error does not reveal the name.
-func RequireApp(ctx context.Context, name string) error {
+// access the named app. The error quotes ref, which is the name or ID in the
+// request, so that an ID does not reveal the name of another app.
+func RequireApp(ctx context.Context, name, ref string) error {
 	if apps := AllowedApps(ctx); apps != nil && !slices.Contains(apps, name) {
-		return api.Errorf(api.InsufficientScope, "the operator token is limited to these apps: %s",
-			strings.Join(apps, ", "))
+		return api.Errorf(api.InsufficientScope,
+			"the operator token cannot access %q because it is limited to these apps: %s",
+			api.Truncate(ref, 64), strings.Join(apps, ", "))
 	}
 	return nil
 }

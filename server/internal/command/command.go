@@ -168,7 +168,7 @@ func getForOperator(tx *store.Tx, id string) (Command, error) {
 	if err != nil {
 		return c, err
 	}
-	return c, auth.RequireApp(tx.CallerContext(), c.App)
+	return c, auth.RequireApp(tx.CallerContext(), c.App, id)
 }
 
 // redactPayload returns a payload as operators see it. Deploy commands that an
