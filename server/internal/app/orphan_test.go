@@ -47,6 +47,7 @@ func TestOrphanLifecycle(t *testing.T) {
 		other.reportStates(state("dep_1", api.DeploymentRemoved)).wantError(t, api.NotOwner, "")
 		other.reportUnexpected(unexpected("dep_1", "web")).wantError(t, api.NotOwner, "")
 
+		contains(t, "warnings", f.plan(withImage("web:1")).must(t).Warnings, "orphan of web on node-1, which")
 		f.running()
 		equal(t, "after a deploy of the name", f.orphanIDs(api.ListOrphansRequest{}), []string{"dep_3"})
 		other.revoke()

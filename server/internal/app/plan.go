@@ -85,10 +85,32 @@ func (s *Service) buildPlan(tx *store.Tx, d draft, nodes []node.Row) (p api.Plan
 		p.Warnings = append(p.Warnings, "the app stays at its current revision on nodes that the "+
 			"placement no longer selects: "+abbreviate(slices.Sorted(maps.Values(unselected))))
 	}
+	if err := warnAboutOrphans(tx, &p, d.app.Name, names); err != nil {
+		return p, err
+	}
 	if d.imagesFrom != "" {
 		err = planPinnedImages(tx, &p, d.imagesFrom, nodes, present)
 	}
 	return p, err
+}
+
+// warnAboutOrphans adds a warning if any of the named nodes has an orphan of the
+// app. After a restore, that orphan is usually newer than the stored spec.
+func warnAboutOrphans(tx *store.Tx, p *api.Plan, appName string, nodeNames []string) error {
+	orphans, err := queryOrphans(tx, `WHERE o.app = $1 ORDER BY n.name`, appName)
+	var affected []string
+	for _, o := range orphans {
+		if slices.Contains(nodeNames, o.Node) {
+			affected = append(affected, o.Node)
+		}
+	}
+	if len(affected) > 0 {
+		p.Warnings = append(p.Warnings, fmt.Sprintf(
+			"this replaces an orphan of %s on %s, which may be a newer revision and is not "+
+				"reflected in the plan; see `beckon orphan list`",
+			appName, abbreviate(slices.Compact(affected))))
+	}
+	return err
 }
 
 // planPinnedImages refines the plan for a revision in which each node reuses the

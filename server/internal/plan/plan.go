@@ -26,25 +26,26 @@ var byDisruption = []api.ServiceAction{
 
 // Build predicts the effect of deploying next. current must not be empty; a
 // zero Current stands for the nodes that do not have the app. Changes are
-// relative to its first element. If nodes differ, each service gets the most
-// disruptive of its actions. Services are in start order, then removed ones.
+// relative to the first revision in current that differs from next. If nodes
+// differ, each service gets the most disruptive of its actions. Services are
+// listed in start order, followed by the removed ones.
 func Build(current []Current, next Snapshot) (api.Plan, error) {
 	order, err := next.Spec.StartOrder()
 	if err != nil {
 		return api.Plan{}, err
 	}
 	p := api.Plan{HostAccess: next.Spec.HostAccess()}
-	if len(current[0].Spec.Services) > 0 {
-		p.Changes = Diff(current[0].Snapshot, next, false)
-	}
 	actions, downtime := map[string]api.ServiceAction{}, map[string]bool{}
 	for _, c := range current {
+		if len(p.Changes) == 0 && len(c.Spec.Services) > 0 {
+			p.Changes = Diff(c.Snapshot, next, false)
+		}
 		for name, action := range c.actions(next, order) {
 			if slices.Index(byDisruption, action) > slices.Index(byDisruption, actions[name]) {
 				actions[name] = action
 			}
 			stops := action == api.ServiceRestart ||
-				action == api.ServiceReplace && next.Spec.Services[name].UpdateOrder != api.StartFirst
+				action == api.ServiceReplace && !startsFirst(c.Spec, next.Spec, name)
 			downtime[name] = downtime[name] || stops && c.hasInstance(name, api.InstanceRunning)
 		}
 		p.Warnings = append(p.Warnings, detachedStorage(c.Spec, next.Spec)...)
@@ -67,6 +68,23 @@ func Build(current []Current, next Snapshot) (api.Plan, error) {
 	return p, nil
 }
 
+// startsFirst reports whether a service's new instances can start before the old
+// ones stop. The agent falls back to stop-first if they would compete for a port,
+// even an automatic one, or if their network has to be recreated.
+func startsFirst(from, to api.AppSpec, name string) bool {
+	old, next := from.Services[name], to.Services[name]
+	for key := range next.Attachments() {
+		_, shared := old.Attachments()[key]
+		if shared && !bytes.Equal(encode(from.Networks[key]), encode(to.Networks[key])) {
+			return false
+		}
+	}
+	sharePorts := len(old.Ports) > 0 && len(next.Ports) > 0 ||
+		old.Container.NetworkMode == "host" && next.Container.NetworkMode == "host"
+	return next.UpdateOrder == api.StartFirst && !sharePorts
+}
+
+// actions returns what deploying next does to each service of either revision.
 func (c Current) actions(next Snapshot, order []string) map[string]api.ServiceAction {
 	actions := map[string]api.ServiceAction{}
 	for name := range c.Spec.Services {
@@ -114,7 +132,7 @@ func (c Current) hasInstance(service string, states ...api.InstanceState) bool {
 // from the image digest.
 func (s Snapshot) config(name string) []byte {
 	service := s.Spec.Services[name]
-	parts := []any{service.InstanceConfig(), service.Image}
+	parts := []any{service.InstanceConfig()}
 	for _, set := range service.Secrets {
 		parts = append(parts, set, s.Secrets[set])
 	}
@@ -146,7 +164,8 @@ func publicPorts(service api.Service) (ports []api.Port) {
 	return ports
 }
 
-// detachedStorage warns about data that from mounts and to does not.
+// detachedStorage returns a warning for each volume or writable path that is
+// mounted in the old spec but not in the new one.
 func detachedStorage(from, to api.AppSpec) (warnings []string) {
 	attached := storage(to)
 	for _, description := range storage(from) {

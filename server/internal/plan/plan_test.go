@@ -65,6 +65,10 @@ func TestActions(t *testing.T) {
 		{"db:unchanged web:replace!", func(s Snapshot, _ *api.Service) { s.Secrets["payments"]++ }},
 		{"db:unchanged web:replace!", func(s Snapshot, _ *api.Service) { s.Spec.Files["site"].Archive.FileID = "f" }},
 		{"db:unchanged web:replace", func(_ Snapshot, web *api.Service) {
+			web.Ports, web.UpdateOrder = nil, api.StartFirst
+		}},
+		// Old and new instances cannot share their automatic ports.
+		{"db:unchanged web:replace!", func(_ Snapshot, web *api.Service) {
 			web.Image, web.UpdateOrder = "x", api.StartFirst
 		}},
 		{"db:replace! web:restart!", func(s Snapshot, _ *api.Service) { s.Digests["db"] = "sha256:2" }},
@@ -91,6 +95,15 @@ func TestMostDisruptiveActionWins(t *testing.T) {
 		if ports := p.Services[1].PublicPorts; !slices.Equal(ports, []api.Port{{Target: 80}}) {
 			t.Errorf("public ports = %v, want only 80", ports)
 		}
+	}
+}
+
+func TestChangesIncludeOutdatedNodes(t *testing.T) {
+	outdated := current(api.InstanceRunning)
+	outdated.Spec.Services["web"].Env["A"] = "older"
+	p, _ := build(t, stack(), current(api.InstanceRunning), outdated)
+	if len(p.Changes) != 1 || p.Changes[0].Path != "services.web.env.A" {
+		t.Errorf("changes = %+v, want only services.web.env.A", p.Changes)
 	}
 }
 
