@@ -195,6 +195,18 @@ func TestRevisionRetention(t *testing.T) {
 	})
 }
 
+func TestRollbackTargetOutlivesFailedDeploys(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.running()
+		for range api.RetainedRevisions {
+			f.run(withImage("broken"), failed)
+		}
+		f.run(withImage("web:2"), deployed)
+		equal(t, "Prune()", f.Apps.Prune(f.ctx, store.Retention{Age: time.Hour, Rows: 100}), nil)
+		equal(t, "rollback target", f.rollback(0).must(t).RestoredRevision, 1)
+	})
+}
+
 func TestHistoryIsPrunedByAgeAndCount(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		for range 7 {

@@ -112,8 +112,8 @@ func (h History) Number(number int64) (Revision, bool) {
 	return h.Newest(func(r Revision) bool { return r.Number == number })
 }
 
-// Previous returns the default target of a rollback: the newest revision before
-// the latest that succeeded. If the latest is a successful rollback to that very
+// Previous returns the default target of a rollback: the newest successful
+// revision other than the latest. If the latest is a successful rollback to that
 // revision, restoring it again would change nothing, so the search continues.
 func (h History) Previous() (Revision, bool) {
 	if len(h) == 0 {
@@ -137,15 +137,15 @@ func MarkSucceeded(tx *store.Tx, id string) error {
 }
 
 // Prune deletes an app's revisions, except for the last [api.RetainedRevisions],
-// the last one that succeeded, and those whose IDs are in inUse.
+// the default target of a rollback, and those whose IDs are in inUse.
 func Prune(tx *store.Tx, appID string, inUse []string) error {
 	history, err := List(tx, appID)
 	if err != nil || len(history) <= api.RetainedRevisions {
 		return err
 	}
-	lastGood, _ := history.Newest(func(r Revision) bool { return r.Succeeded })
+	rollbackTarget, _ := history.Previous()
 	return deleteEach(tx, slices.DeleteFunc(history[api.RetainedRevisions:], func(r Revision) bool {
-		return r.ID == lastGood.ID || slices.Contains(inUse, r.ID)
+		return r.ID == rollbackTarget.ID || slices.Contains(inUse, r.ID)
 	}))
 }
 
