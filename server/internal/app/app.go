@@ -79,15 +79,20 @@ func queryApps(tx *store.Tx, clause string, args ...any) ([]record, error) {
 		names = nil
 	}
 	summaries, err := deployment.Summaries(tx, names)
+	if err != nil {
+		return nil, err
+	}
 	for i := range apps {
 		a, summary := &apps[i], summaries[apps[i].Name]
 		a.Status, a.HostAccess = summary.Status, a.HostAccess || summary.HostAccess
 		a.Status.State = cmp.Or(a.Status.State, api.AppNotDeployed)
 		if a.removing {
-			a.Status.State = api.AppRemoving
+			if err := setRemovalStatus(tx, &a.App); err != nil {
+				return nil, err
+			}
 		}
 	}
-	return apps, err
+	return apps, nil
 }
 
 // lookup returns the app with the given ID or name, if the caller may use it.

@@ -78,6 +78,23 @@ func removalNodes(tx *store.Tx, a record, withVolumes bool) ([]node.Row, error) 
 	return loadNodes(tx, append(ids, started...))
 }
 
+// setRemovalStatus sets the status of an app that is being removed. If its
+// commands have failed or expired, the message asks the operator to try again.
+func setRemovalStatus(tx *store.Tx, a *api.App) error {
+	var inProgress bool
+	err := tx.QueryRow(`
+		SELECT COUNT(*) > 0 FROM commands
+		WHERE app_id = $1 AND state IN ('queued', 'delivered', 'acked')`, a.ID).Scan(&inProgress)
+	if err != nil {
+		return fmt.Errorf("check for unfinished commands: %w", err)
+	}
+	a.Status.State = api.AppRemoving
+	if !inProgress {
+		a.Status.Message = fmt.Sprintf("removal did not finish; run `beckon app remove %s` again", a.Name)
+	}
+	return nil
+}
+
 // finishRemoval deletes an app that is being removed once no active node has it.
 // Its deployments remain as history.
 func finishRemoval(tx *store.Tx, appName string) error {
