@@ -117,7 +117,7 @@ services:
 	wantYAML(t, p.Spec.Files,
 		`{conf: {}, link: {single_file: true}, _parent1/up: {}, new: {}, _home/conf: {}}`)
 	wantSame(t, p.Uploads, map[string]string{
-		"conf": dir + "/conf", "link": dir + "/file", "_parent1/up": filepath.Dir(dir) + "/up",
+		"conf": dir + "/conf", "link": dir + "/link", "_parent1/up": filepath.Dir(dir) + "/up",
 	})
 	mounts := p.Spec.Services["web"].Mounts
 	wantYAML(t, mounts[0], `{type: file, source: conf/a, target: /a, read_only: true}`)

@@ -94,11 +94,10 @@ func (c *converter) locate(s localSource, writable bool) (local string, isFile b
 		}
 		return "", false
 	}
-	var info fs.FileInfo
-	local, err := filepath.EvalSymlinks(filepath.Join(c.dir, s.name))
-	if err == nil {
-		info, err = os.Stat(local)
-	}
+	// Symbolic links are not resolved, because ignore patterns refer to the path
+	// within the project.
+	local = filepath.Join(c.dir, s.name)
+	info, err := os.Stat(local)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && writable && !s.mustExist:
 		c.warn(s.at, "%s does not exist locally; on a new node it starts as an empty directory", s.name)
