@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -59,10 +60,12 @@ func removeAppCommand() *urfave.Command {
 
 func removeApp(ctx context.Context, inv *invocation) error {
 	app, err := inv.appArg(ctx)
-	if err != nil {
+	name := app.Value.Name
+	if errors.Is(err, api.NotFound) && inv.Bool("volumes") {
+		name = inv.Args().First() // a removed app can still have volumes
+	} else if err != nil {
 		return err
 	}
-	name := app.Value.Name
 	err = runOperation(ctx, inv, "removal of "+name, "beckon command list --app "+name,
 		func(w api.WriteOptions) (withRawJSON[appCommands], error) {
 			e := api.Endpoint[api.DeleteAppRequest, appCommands](api.DeleteApp)

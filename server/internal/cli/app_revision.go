@@ -185,6 +185,14 @@ func diffProject(ctx context.Context, inv *invocation) error {
 		return err
 	}
 	changes := append([]api.Change{}, res.Value.Changes...)
+	if len(changes) == 0 {
+		// A plan lists no changes for nodes that do not have the app yet.
+		for _, service := range res.Value.Services {
+			if service.Action == api.ServiceCreate {
+				changes = append(changes, api.Change{Path: "services." + service.Name, Op: "add"})
+			}
+		}
+	}
 	return inv.print(map[string]any{"changes": changes}, func() error { return inv.printChanges(changes) })
 }
 

@@ -298,3 +298,14 @@ func TestProgressPrintsOnlyNewSteps(t *testing.T) {
 		t.Errorf("progress = %q, want %q", &out, want)
 	}
 }
+
+func TestDiffOfUndeployedAppListsItsServices(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.WriteFile("compose.yaml", []byte("services: {web: {image: nginx}}"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	f := newFakeServer(t)
+	stub(f, api.PlanApp, api.Plan{Services: []api.ServicePlan{{Name: "web", Action: api.ServiceCreate}}})
+	code, out, errOut := f.run("app diff shop -f compose.yaml")
+	checkOutput(t, "app diff", code, out, errOut, 0, "+ services.web\n", "")
+}

@@ -45,3 +45,13 @@ func TestRemoveVolumeFromSeveralNodes(t *testing.T) {
 		"beckon: in use on web-2",
 		"hint: deletion has already started on 1 node; check with: beckon volume list --app web"))
 }
+
+func TestRemoveVolumesOfRemovedApp(t *testing.T) {
+	f := newFakeServer(t)
+	stub(f, api.GetApp, api.Errorf(api.NotFound, "app not found"))
+	stub(f, api.DeleteApp, api.AppCommands{})
+	code, _, errOut := f.run("app remove web --volumes")
+	if code != 0 || !strings.Contains(f.lastRequest(), "/apps/web?volumes=true") {
+		t.Errorf("exit code %d (%q) after %q, want a request to delete the volumes", code, errOut, f.requests)
+	}
+}
