@@ -61,9 +61,9 @@ func parseDefinition(ctx context.Context, name string, in api.AppDefinition) (de
 // draft is the content of a revision that has been authorized but not stored.
 type draft struct {
 	plan.Snapshot        // nil Secrets select the current versions
-	app           record // with the placement to use
-	imagesFrom    string
-	restored      int64
+	app           record // includes the placement to deploy to
+	imagesFrom    string // ID of the revision whose images each node reuses
+	restored      int64  // number of the revision that a rollback restores
 	fileConflicts api.ConflictPolicy
 	redefined     bool // the request supplied a spec or placement
 	warnings      []string
@@ -172,9 +172,9 @@ func acquireUpload(tx *store.Tx, appName string, archive *api.Archive) (api.File
 	return f, nil
 }
 
-// reacquireFiles refreshes the upload references of a stored spec. A file that
-// was lost in a restore and uploaded again is found by its hash. It returns
-// [api.FileMissing] if any file is gone.
+// reacquireFiles refreshes the upload references of a stored spec. An
+// unencrypted file that was lost in a restore and uploaded again is found by its
+// hash. It returns [api.FileMissing] if any file is gone.
 func reacquireFiles(tx *store.Tx, appName string, spec api.AppSpec) (missing error) {
 	for _, archive := range spec.Archives() {
 		f, err := file.Acquire(tx, archive.FileID)

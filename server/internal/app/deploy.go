@@ -169,7 +169,7 @@ func (s *Service) checkNodes(tx *store.Tx, r revision.Revision, nodes []node.Row
 	}
 	requirements := api.Deploy.Requirements(payload)
 	for _, n := range nodes {
-		if err := s.commands.CheckNode(tx, n, requirements); err != nil {
+		if err := s.commands.CheckNode(n, requirements); err != nil {
 			return err
 		}
 		if err := authorizeLeftovers(tx, r.App, n.ID); err != nil {

@@ -40,8 +40,8 @@ func (s *Service) UpdateEnv(ctx context.Context, req api.UpdateAppEnvRequest) (a
 	})
 }
 
-// envBase returns the newest revision that has succeeded or still may. If all
-// have failed, it returns the latest, because the variable may be the fix.
+// envBase returns the newest revision that has succeeded or is in progress. If
+// all have failed, it returns the latest, because the change may be the fix.
 func envBase(
 	tx *store.Tx, a record, history revision.History,
 ) (base revision.Revision, warnings []string, err error) {
@@ -56,7 +56,7 @@ func envBase(
 		base = latest
 	} else if base.ID != latest.ID {
 		warnings = append(warnings, fmt.Sprintf(
-			"revision %d failed, so its changes are left out and this one is based on revision %d",
+			"revision %d failed, so its changes are left out and the new revision is based on revision %d",
 			latest.Number, base.Number))
 	}
 	counts, err := deployment.CountForRevision(tx, base.ID)

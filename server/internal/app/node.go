@@ -73,6 +73,7 @@ func PurgeNode(tx *store.Tx, nodeID string) (more bool, err error) {
 	return false, deleteReported(tx, nodeID)
 }
 
+// deleteReported deletes the orphans and volumes that a node has reported.
 func deleteReported(tx *store.Tx, nodeID string) error {
 	if _, err := tx.Exec(`DELETE FROM orphans WHERE node_id = $1`, nodeID); err != nil {
 		return fmt.Errorf("delete orphans: %w", err)

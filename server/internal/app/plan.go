@@ -147,6 +147,7 @@ func planPinnedImages(
 	return nil
 }
 
+// abbreviate joins the first few names and counts the rest.
 func abbreviate(names []string) string {
 	const limit = 5
 	if len(names) <= limit {

@@ -37,7 +37,7 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteAppRequest) (api.App
 		if req.Volumes {
 			tx.Note("delete all volumes of " + a.Name)
 		}
-		// Agents find the app by name, so any ID will do for a removed one.
+		// Agents find the app by name, so a removed app gets a placeholder ID.
 		p := api.RemovePayload{AppID: cmp.Or(a.ID, tx.NewID("app")), App: a.Name, Volumes: req.Volumes}
 		for _, n := range nodes {
 			if err := authorizeLeftovers(tx, a.Name, n.ID); err != nil {
@@ -98,8 +98,8 @@ func setRemovalStatus(tx *store.Tx, a *api.App) error {
 // finishRemoval deletes an app that is being removed once no active node has it.
 // Its deployments remain as history.
 func finishRemoval(tx *store.Tx, appName string) error {
-	// Writing the row serializes the results of different nodes. Otherwise each
-	// of the last two could see the other as unfinished.
+	// Writing the row serializes the results of different nodes. Otherwise the
+	// last two nodes to finish could each see the other as unfinished.
 	var a record
 	err := tx.QueryRow(`UPDATE apps SET removing = TRUE WHERE name = $1 AND removing RETURNING id, name`,
 		appName).Scan(&a.ID, &a.Name)

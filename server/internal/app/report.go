@@ -60,7 +60,7 @@ type nodeReport struct {
 	revisions    *revision.Store
 	nodeID       string
 	stale        map[string]bool // apps with a command result newer than the report
-	staleVolumes map[string]bool // those for which it was the result of a removal
+	staleVolumes map[string]bool // apps with a removal result newer than the report
 }
 
 func (r *nodeReport) findStaleApps(asOf *time.Time) error {
@@ -111,7 +111,7 @@ func (r *nodeReport) apply(item api.UnexpectedDeployment) error {
 	case item.App != "":
 		return r.applyUnexpected(d, o, item)
 	case d.NodeID == r.nodeID:
-		return nil // it ended after the node received its list of deployments
+		return nil // the deployment ended after the node last received the active list
 	}
 	return notOwner(item.DeploymentID)
 }
@@ -129,11 +129,11 @@ func (r *nodeReport) updateDeployment(d deployment.Row, item api.UnexpectedDeplo
 	case d.State == api.DeploymentStarting && item.State == api.DeploymentStarting:
 		return deployment.Update(r.tx, d, change)
 	case !d.State.Settled() || !item.State.Settled() || r.stale[d.App]:
-		return nil // only its command begins or ends a deploy
+		return nil // the report is stale, or the deploy command determines the state
 	case item.State != api.DeploymentRemoved:
 		return deployment.Update(r.tx, d, change)
 	}
-	// A deploy that has replaced d may have yet to deliver its result.
+	// A deploy that has replaced d may not have delivered its result yet.
 	active, err := deployment.Active(r.tx, d.App, d.NodeID)
 	starting := func(other deployment.Row) bool { return other.State == api.DeploymentStarting }
 	if err != nil || slices.ContainsFunc(active, starting) {

@@ -92,6 +92,8 @@ func deployChanged(tx *store.Tx, c command.Command, to api.State, result *api.Re
 	return finishRemoval(tx, d.App)
 }
 
+// unsuccessfulOutcome returns the state and message of a deployment whose command
+// finished in a state other than succeeded.
 func unsuccessfulOutcome(c command.Command, to api.State) (api.DeploymentState, string) {
 	const unchanged = "; nothing was changed"
 	switch to {

@@ -65,7 +65,7 @@ func push(ctx context.Context, inv *invocation) error {
 }
 
 // pushSpec returns a spec that runs archive, with the flags applied on top of
-// the app's current settings. Those of an image app do not carry over.
+// the app's current settings. A container app's settings are discarded.
 func (inv *invocation) pushSpec(app string, current api.AppSpec, archive *api.Archive) (api.AppSpec, error) {
 	if len(current.Services) > 1 {
 		return api.AppSpec{}, cmdline.Usagef(

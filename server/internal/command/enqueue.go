@@ -95,7 +95,7 @@ func (s *Service) enqueue(
 	tx *store.Tx, n node.Row, k api.AnyKind, payload json.RawMessage, o options,
 ) (id string, err error) {
 	requirements := k.Requirements(payload)
-	if err := s.CheckNode(tx, n, requirements); err != nil {
+	if err := s.CheckNode(n, requirements); err != nil {
 		return "", err
 	}
 	seq, err := nextSeq(tx, n.ID)

@@ -13,7 +13,7 @@ import (
 // [api.CapabilityMissing] if the node cannot accept a command with the given
 // requirements. If its tier is unknown, that check is left to the agent. If its
 // capabilities are unknown, they are checked when it acks the command.
-func (s *Service) CheckNode(_ *store.Tx, n node.Row, r api.Requirements) error {
+func (s *Service) CheckNode(n node.Row, r api.Requirements) error {
 	switch {
 	case n.Status == api.StatusAwaiting:
 		return api.Errorf(api.NodeInactive,

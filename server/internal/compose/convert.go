@@ -117,7 +117,7 @@ func (c *converter) checkTypes(model map[string]any) bool {
 	return len(c.problems) == before
 }
 
-// decode stores a value of the model in target and reports whether it fit.
+// decode stores a value of the model in target and reports whether it succeeded.
 func (c *converter) decode(at string, value, target any) bool {
 	_, err := catchPanic(func() (any, error) { return nil, loader.Transform(value, target) })
 	if err != nil {

@@ -19,7 +19,8 @@ func (c *converter) dependencies(at string, configs types.DependsOnConfig) map[s
 			continue
 		}
 		if !d.Required && d.Condition != types.ServiceConditionStarted {
-			c.warn(at+"."+name, "the optional service is enabled, so the deploy fails if it does")
+			c.warn(at+"."+name, "required: false is ignored because the service is enabled; "+
+				"the deploy fails if that service fails")
 		}
 		dependencies[name] = api.Dependency{
 			Condition: api.DependencyCondition(d.Condition), Restart: d.Restart,
@@ -28,9 +29,9 @@ func (c *converter) dependencies(at string, configs types.DependsOnConfig) map[s
 	return dependencies
 }
 
-// imply adds a dependency, unless it is already declared. It reports whether the
-// other service exists.
-func (c *converter) imply(at, from, to string, d api.Dependency) bool {
+// addDependency adds a dependency, unless it is already declared. It reports
+// whether the other service exists.
+func (c *converter) addDependency(at, from, to string, d api.Dependency) bool {
 	if _, ok := c.spec.Services[to]; !ok {
 		c.refuse(at, "service %q is not defined or not enabled", to)
 		return false
@@ -53,7 +54,7 @@ func (c *converter) addLinks(s types.ServiceConfig, owners map[networkAlias]stri
 	}
 	for _, link := range s.Links {
 		name, alias, _ := strings.Cut(link, ":")
-		if !c.imply(at, s.Name, name, api.Dependency{Restart: true}) {
+		if !c.addDependency(at, s.Name, name, api.Dependency{Restart: true}) {
 			continue
 		}
 		target, shared := c.spec.Services[name], false
@@ -94,7 +95,7 @@ func (c *converter) addVolumesFrom(s types.ServiceConfig, all types.Services) {
 			c.refuse(at, "only SERVICE, SERVICE:ro and SERVICE:rw are supported")
 			continue
 		}
-		if !c.imply(at, s.Name, name, api.Dependency{}) {
+		if !c.addDependency(at, s.Name, name, api.Dependency{}) {
 			continue
 		}
 		if len(all[name].Volumes) == 0 || len(all[name].VolumesFrom) > 0 {

@@ -85,7 +85,8 @@ func (c *converter) resolveSources() map[string]string {
 // locate returns the local path of a source, or "" if there is nothing to upload.
 func (c *converter) locate(s localSource, writable bool) (local string, isFile bool) {
 	if s.home {
-		// Uploading ~/.ssh or ~/Videos to every node would be a bad surprise.
+		// Home directories hold private or large data, such as ~/.ssh, that
+		// must not be copied to every node by accident.
 		const reason = "paths under ~ are not uploaded"
 		if writable && !s.mustExist {
 			c.warn(s.at, "%s; this is a persistent directory on the node that starts empty", reason)

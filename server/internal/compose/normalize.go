@@ -31,7 +31,7 @@ func Normalize(spec api.AppSpec) api.AppSpec {
 	spec.Files = retain(spec.Files, mountedKeys(spec, api.MountFile))
 	spec.Configs = retain(spec.Configs, mountedKeys(spec, api.MountConfig))
 	spec.SecretFiles = retain(spec.SecretFiles, mountedKeys(spec, api.MountSecret))
-	// The settings of an external resource are not Beckon's to apply.
+	// Beckon does not create external resources, so only their names matter.
 	for key, v := range spec.Volumes {
 		if v.External {
 			spec.Volumes[key] = api.VolumeSpec{External: true, Name: cmp.Or(v.Name, key)}

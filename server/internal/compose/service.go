@@ -67,7 +67,8 @@ func (c *converter) service(at string, s types.ServiceConfig, ext serviceExtensi
 	if s.Scale != nil && deploy.Replicas != nil && *s.Scale != *deploy.Replicas {
 		c.refuse(at+".scale", "conflicts with deploy.replicas; set only one")
 	}
-	// Files written for Swarm combine these, and Docker Compose ignores the order.
+	// Files written for Swarm often combine start-first with a fixed port. Docker
+	// Compose ignores the order, so this is only a warning.
 	if service.UpdateOrder == api.StartFirst && !canOverlap(service) {
 		service.UpdateOrder = ""
 		c.warn(at+".deploy.update_config.order",
@@ -195,25 +196,25 @@ func (c *converter) resources(at string, s types.ServiceConfig) api.Resources {
 	const defaultCPUPeriod = 100_000 // microseconds
 	deploy := deref(s.Deploy).Resources
 	limits, reserved := deref(deploy.Limits), deref(deploy.Reservations)
-	cpus := either(c, at+".cpus", s.CPUS, float32(limits.NanoCPUs))
+	cpus := mergeLimit(c, at+".cpus", s.CPUS, float32(limits.NanoCPUs))
 	quota := float32(max(s.CPUQuota, 0)) / float32(cmp.Or(s.CPUPeriod, defaultCPUPeriod))
 	if math.IsNaN(float64(cpus)) || math.IsInf(float64(cpus), 0) {
 		c.refuse(at+".cpus", "must be a finite number")
 	}
-	reservation := either(c, at+".mem_reservation", s.MemReservation, reserved.MemoryBytes)
+	reservation := mergeLimit(c, at+".mem_reservation", s.MemReservation, reserved.MemoryBytes)
 	return api.Resources{
-		CPUCores:            float64(either(c, at+".cpu_quota", quota, cpus)),
+		CPUCores:            float64(mergeLimit(c, at+".cpu_quota", quota, cpus)),
 		CPUShares:           s.CPUShares,
 		CPUSet:              s.CPUSet,
-		MemBytes:            int64(either(c, at+".mem_limit", s.MemLimit, limits.MemoryBytes)),
+		MemBytes:            int64(mergeLimit(c, at+".mem_limit", s.MemLimit, limits.MemoryBytes)),
 		MemReservationBytes: int64(reservation),
 		MemSwapBytes:        int64(s.MemSwapLimit),
-		Pids:                either(c, at+".pids_limit", s.PidsLimit, limits.Pids),
+		Pids:                mergeLimit(c, at+".pids_limit", s.PidsLimit, limits.Pids),
 	}
 }
 
-// either returns a limit that can be set with two keys, which must agree.
-func either[T ~int64 | ~float32](c *converter, at string, a, b T) T {
+// mergeLimit returns a limit that can be set with two keys, which must agree.
+func mergeLimit[T ~int64 | ~float32](c *converter, at string, a, b T) T {
 	if a != 0 && b != 0 && a != b {
 		c.refuse(at, "conflicts with another key for the same limit, such as deploy.resources")
 	}

@@ -48,7 +48,7 @@ type Change struct {
 	Instances []api.Instance
 	Images    map[string]api.NodeImage
 	Warnings  []string
-	Seq       int64 // of the command that caused the change, if any
+	Seq       int64 // sequence number of the command that caused the change, if any
 	Reported  bool  // the node initiated the change, so its events are rate limited
 }
 
@@ -93,6 +93,7 @@ func Update(tx *store.Tx, d Row, c Change) error {
 	return event.Record(tx, e)
 }
 
+// with returns a copy of d with the change applied.
 func (d Row) with(c Change) Row {
 	d.State, d.Message, d.Seq = c.State, c.Message, max(d.Seq, c.Seq)
 	switch {
@@ -184,9 +185,9 @@ func Problem(instances []api.Instance) string {
 	return ""
 }
 
-// NodeReverted handles a node whose disk was restored to the point where its
-// last command had the sequence number applied. Deployments that ended since
-// then may be running again, so they become unknown until the node reports.
+// NodeReverted handles a node whose disk was restored from a snapshot. applied is
+// the sequence number of the last command in that snapshot. Deployments that have
+// ended since may be running again, so they become unknown until the node reports.
 func NodeReverted(tx *store.Tx, nodeID string, applied int64) error {
 	ended, err := query(tx, `
 		WHERE d.node_id = $1 AND d.state IN ('replaced', 'removed') AND d.ran

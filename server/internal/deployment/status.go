@@ -101,7 +101,7 @@ func summarize(rows []statusRow) (s Summary) {
 }
 
 // problem describes what is wrong with a deployment. The severity is 0 if
-// nothing is.
+// there is no problem, and higher for more important problems.
 func (r statusRow) problem() (severity int, message string) {
 	firstLine, _, _ := strings.Cut(r.message, "\n")
 	switch {

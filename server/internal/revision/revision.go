@@ -30,7 +30,7 @@ type Revision struct {
 	FileConflicts api.ConflictPolicy `json:"-"`
 	ImagesFrom    string             `json:"-"` // ID of the revision whose images each node reuses
 	Restored      int64              `json:"-"` // number of the revision that a rollback restored
-	Succeeded     bool               `json:"-"` // on at least one node
+	Succeeded     bool               `json:"-"` // whether a deploy succeeded on any node
 
 	// These fields are derived from the spec by [Store.Create].
 	Redacted   api.AppSpec `json:"-"`
