@@ -48,6 +48,7 @@ func (s *Store) locate(rev Revision, m api.Mount) (c content, err error) {
 		source := rev.Spec.Files[c.key]
 		defined = defined && err == nil && fs.ValidPath(m.Source) && !(source.SingleFile && c.key == ".")
 		fmt.Fprintln(id, m.Type, c.key, source.SingleFile, valueOr(source.Archive, api.Archive{}).SHA256)
+		fmt.Fprintln(id, rev.keepsPrivateModes(c.key))
 	} else {
 		files := rev.Spec.Configs
 		if m.Type == api.MountSecret {
@@ -127,7 +128,7 @@ func (s *Store) create(ctx context.Context, rev Revision, m api.Mount, c content
 	}
 	defer os.RemoveAll(temp.dir)
 	if m.Type == api.MountFile {
-		err = s.extract(ctx, rev, rev.Spec.Files[c.key], temp.root())
+		err = s.extract(ctx, rev, c.key, temp.root())
 	} else {
 		err = writeInline(temp.root(), c.inline, m)
 	}
@@ -154,8 +155,9 @@ func writeInline(path string, data []byte, m api.Mount) error {
 	return os.Chmod(path, fs.FileMode(valueOr(m.Mode, 0o444)).Perm())
 }
 
-// extract writes an upload to dest and makes it readable by every user.
-func (s *Store) extract(ctx context.Context, rev Revision, source api.FileSource, dest string) error {
+// extract writes the upload with the given key to dest and normalizes its modes.
+func (s *Store) extract(ctx context.Context, rev Revision, key, dest string) error {
+	source, keepPrivate := rev.Spec.Files[key], rev.keepsPrivateModes(key)
 	dir := dest + ".extracted"
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return err
@@ -176,7 +178,7 @@ func (s *Store) extract(ctx context.Context, rev Revision, source api.FileSource
 		}
 	}
 	err := filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
-		if err != nil || info.Mode()&fs.ModeSymlink != 0 {
+		if err != nil || info.Mode()&fs.ModeSymlink != 0 || keepPrivate && isPrivate(info.Mode()) {
 			return err
 		}
 		return os.Chmod(path, withExec(0o644, info.Mode()&0o100 != 0))
@@ -196,6 +198,9 @@ func (s *Store) extract(ctx context.Context, rev Revision, source api.FileSource
 	}
 	return os.Rename(filepath.Join(dir, entries[0].Name()), dest)
 }
+
+// isPrivate reports whether mode is that of a file that only its owner can access.
+func isPrivate(mode fs.FileMode) bool { return mode.IsRegular() && mode&0o077 == 0 }
 
 // withExec returns mode with execute permission for all readers, or for none.
 func withExec(mode fs.FileMode, exec bool) fs.FileMode {

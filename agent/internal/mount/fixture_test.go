@@ -28,6 +28,7 @@ type fixture struct {
 	*Store
 	t       *testing.T
 	uploads map[string][]byte
+	mode    fs.FileMode // of uploaded files
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -35,7 +36,7 @@ func newFixture(t *testing.T) *fixture {
 	if err != nil {
 		dir = t.TempDir()
 	}
-	f := &fixture{t: t, uploads: map[string][]byte{}}
+	f := &fixture{t: t, uploads: map[string][]byte{}, mode: 0o640}
 	t.Cleanup(func() { f.must(os.RemoveAll(dir)) })
 	if _, err := disk.Available(dir, 64<<20); err != nil { // containers have a small /dev/shm
 		f.must(os.Remove(dir))
@@ -64,7 +65,7 @@ func (f *fixture) upload(files string) *api.Archive {
 	w := tar.NewWriter(&out)
 	for pair := range strings.FieldsSeq(files) {
 		name, text, _ := strings.Cut(pair, "=")
-		h := &tar.Header{Name: name, Mode: int64(withExec(0o600, strings.HasPrefix(text, "#!")))}
+		h := &tar.Header{Name: name, Mode: int64(withExec(f.mode, strings.HasPrefix(text, "#!")))}
 		if target, ok := strings.CutPrefix(text, "@"); ok {
 			h.Typeflag, h.Linkname, text = tar.TypeSymlink, target, ""
 		}

@@ -23,12 +23,15 @@ import (
 const dataDirMode = 0o777
 
 // dataFileMode returns the mode of a new file in a writable mount.
-func dataFileMode(name string, exec bool) fs.FileMode {
+func dataFileMode(name string, v version) fs.FileMode {
+	if v.Private {
+		return withExec(0o600, v.Exec)
+	}
 	if path.Ext(name) == ".cnf" {
 		// MySQL and MariaDB skip a world-writable option file and start anyway.
-		return withExec(0o644, exec)
+		return withExec(0o644, v.Exec)
 	}
-	return withExec(0o666, exec)
+	return withExec(0o666, v.Exec)
 }
 
 // A merge brings uploaded changes into an app's writable data. Its paths are
@@ -194,11 +197,16 @@ func (m *merge) execute(s step) error {
 	case kindSymlink:
 		return m.data.Symlink(want.Target, s.name)
 	}
-	return m.writeFile(s.name, want.Exec)
+	err := m.writeFile(s.name, want)
+	if change := s.record.Undo; err == nil && change.Base.Private != change.Merged.Private {
+		// A local change of mode overrides the mode that the node's file has.
+		err = m.data.setMode(s.name, dataFileMode(s.name, want))
+	}
+	return err
 }
 
 // writeFile copies a file from the upload to the data.
-func (m *merge) writeFile(name string, exec bool) error {
+func (m *merge) writeFile(name string, v version) error {
 	key, _ := m.spec.FileKey(name)
 	subpath, err := filepath.Rel(key, name)
 	if err != nil {
@@ -210,9 +218,9 @@ func (m *merge) writeFile(name string, exec bool) error {
 	}
 	defer file.Close()
 	if m.isMountedFile(name) {
-		return m.data.overwrite(name, file, exec)
+		return m.data.overwrite(name, file, v.Exec)
 	}
-	return m.data.replace(name, file, dataFileMode(name, exec))
+	return m.data.replace(name, file, dataFileMode(name, v))
 }
 
 // backUp moves an entry to replaced, or copies it if it must keep its inode.

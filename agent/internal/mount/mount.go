@@ -24,6 +24,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/beckon-fleet/beckon/agent/internal/disk"
@@ -84,6 +85,22 @@ func isManaged(m api.Mount) bool {
 func (r Revision) isData(m api.Mount) bool {
 	key, ok := r.Spec.FileKey(m.Source)
 	return m.Type == api.MountFile && ok && r.Spec.FileIsWritable(key)
+}
+
+// keepsPrivateModes reports whether the private files of an upload stay private,
+// as Traefik requires of acme.json. The agent's user owns them, so they would be
+// inaccessible to a service that selects a user other than root.
+func (r Revision) keepsPrivateModes(key string) bool {
+	for _, service := range r.Spec.Services {
+		user, _, _ := strings.Cut(service.Container.User, ":")
+		mountsUpload := slices.ContainsFunc(service.Mounts, func(m api.Mount) bool {
+			return m.Type == api.MountFile && api.PathContains(key, m.Source)
+		})
+		if mountsUpload && user != "" && user != "0" && user != "root" {
+			return false
+		}
+	}
+	return r.Spec.FileIsWritable(key)
 }
 
 // dataSources returns the paths in data that the named services mount.

@@ -16,6 +16,7 @@ import (
 
 func TestReadOnlyContent(t *testing.T) {
 	f := newFixture(t)
+	f.mode = 0o600
 	revision := func(files, secret string) Revision {
 		rev := f.revision("conf", files)
 		rev.Spec.SecretFiles = map[string]api.InlineFile{"key": {Content: []byte(secret)}}
@@ -74,6 +75,25 @@ func TestWritablePermissions(t *testing.T) {
 	if info, err := os.Stat(path); err != nil || int(info.Sys().(*syscall.Stat_t).Uid) != uid {
 		t.Errorf("the update changed the file's owner (error: %v)", err)
 	}
+}
+
+func TestPrivateWritableFileKeepsItsMode(t *testing.T) {
+	f := newFixture(t)
+	public := f.revision("acme.json", "file=1")
+	f.mode = 0o600
+	private := f.revision("acme.json", "file=1")
+	path := f.deploy(private)[0].Source
+	f.expectMode(path, 0o600)
+	f.apply(public, "")
+	f.expectMode(path, 0o666)
+	f.deploy(private) // undoes the change
+	f.expectMode(path, 0o600)
+
+	service := private.Spec.Services["web"]
+	service.Container.User = "1000:1000"
+	private.Spec.Services["web"] = service
+	f.deploy(private)
+	f.expectMode(path, 0o666)
 }
 
 func TestPlantedFilesAreNotFollowed(t *testing.T) {

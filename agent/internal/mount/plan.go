@@ -54,7 +54,7 @@ func decide(r record, want, node version, policy api.ConflictPolicy) (a action, 
 		return actionDelete, false
 	case undoing && (!r.Undo.Wrote || r.Undo.Absent), node == want:
 		return actionKeep, false
-	case node.sameContent(want) && want.Exec == r.Base.Exec && !r.Dirty:
+	case node.sameContent(want) && want.Exec == r.Base.Exec && want.Private == r.Base.Private && !r.Dirty:
 		return actionKeep, false
 	case unmodified:
 		return actionWrite, false

@@ -30,12 +30,13 @@ type version struct {
 	SHA256    string `json:"sha256,omitempty"`
 	SizeBytes int64  `json:"size_bytes,omitempty"`
 	Exec      bool   `json:"exec,omitempty"`
-	Target    string `json:"target,omitempty"` // of a symlink
+	Private   bool   `json:"private,omitempty"` // accessible only to its owner
+	Target    string `json:"target,omitempty"`  // of a symlink
 }
 
 // sameContent ignores permissions, which many images change on startup.
 func (v version) sameContent(other version) bool {
-	v.Exec = other.Exec
+	v.Exec, v.Private = other.Exec, other.Private
 	return v == other
 }
 

@@ -119,7 +119,7 @@ func (t tree) version(name string, info fs.FileInfo) (version, error) {
 	size, err := io.Copy(sum, io.LimitReader(file, info.Size()+1)) // the file may be growing
 	return version{
 		Kind: kindFile, SHA256: hex.EncodeToString(sum.Sum(nil)), SizeBytes: size,
-		Exec: info.Mode()&0o100 != 0,
+		Exec: info.Mode()&0o100 != 0, Private: isPrivate(info.Mode()),
 	}, err
 }
 
@@ -137,6 +137,15 @@ func (t tree) openChecked(name string, flag int) (*os.File, error) {
 		return nil, errors.Join(fmt.Errorf("%s is not a regular file", name), err, file.Close())
 	}
 	return file, nil
+}
+
+// setMode changes the permissions of a regular file.
+func (t tree) setMode(name string, mode fs.FileMode) error {
+	file, err := t.openRegular(name, os.O_RDONLY)
+	if err != nil {
+		return err
+	}
+	return errors.Join(file.Chmod(mode), file.Close())
 }
 
 // containsOnly reports whether every entry of a directory is in paths.
