@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -59,9 +58,9 @@ func (d *Driver) plan(ctx context.Context, spec workload.InstanceSpec) (*contain
 	if err != nil {
 		return nil, err
 	}
-	var imageVolumes []string
-	if img.Config != nil {
-		imageVolumes = slices.Sorted(maps.Keys(img.Config.Volumes))
+	imageVolumes, err := d.imageVolumes(ctx, f, img, parsePlatform(spec.Config.Platform))
+	if err != nil {
+		return nil, err
 	}
 	spec.ImageID, spec.Config.Image = img.ID, d.namespace.displayName(img, spec.Config.Image)
 	return translate(d.namespace, f, spec, imageVolumes)

@@ -37,6 +37,8 @@ type features struct {
 const (
 	apiEngine25 = "1.44"
 	apiEngine26 = "1.45"
+
+	apiInspectPlatform = "1.49" // Engine 28.1
 )
 
 func (f features) supports(apiVersion string) bool {

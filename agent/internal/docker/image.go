@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -39,6 +40,9 @@ type Image struct {
 // Without a pin, the tag is pulled unless the policy forbids it or the cached
 // image did not come from a registry. If a pull fails, the image cached under
 // the tag is returned with a warning, except with Exact or the policy always.
+//
+// If a pulled image is for the wrong platform, its ID is returned along with
+// the error, so that the caller can prune it.
 func (d *Driver) EnsureImage(ctx context.Context, req ImageRequest) (Image, error) {
 	ref, source, err := req.references()
 	if err != nil {
@@ -64,11 +68,13 @@ func (d *Driver) EnsureImage(ctx context.Context, req ImageRequest) (Image, erro
 	if err != nil {
 		return Image{}, err
 	}
-	// An index describes only one of its platforms. The engine selects the
-	// requested one when it creates the container.
-	isIndex := img.Descriptor != nil && !strings.Contains(img.Descriptor.MediaType, "manifest.v")
-	if err := checkPlatform(f, req, img); err != nil && (!isIndex || req.Platform == "") {
-		return Image{}, err
+	// Inspecting a multi-platform image describes only one of its platforms. The
+	// engine selects the requested one when it creates the container.
+	if err := checkPlatform(f, req, img); err != nil && (!isIndex(img) || req.Platform == "") {
+		if result.Pulled && d.tagImage(ctx, img, d.namespace.pinTag(ref, img.ID, true)) == nil {
+			result.ID = img.ID
+		}
+		return result, err
 	}
 	result.ID, result.Digest = img.ID, registryDigest(img, source)
 	pulled := result.Pulled || hasReference(img, d.namespace.pinTag(ref, img.ID, true))
@@ -124,7 +130,10 @@ func (d *Driver) cachedImage(
 		return img, nil
 	}
 	localOnly := registryDigest(img, source) == "" && req.Policy != api.PullAlways
-	if localOnly || (byDigest || req.Policy == api.PullMissing) && checkPlatform(f, req, img) == nil {
+	// An index has no architecture if the node's platform has not been pulled.
+	incomplete := isIndex(img) && img.Architecture == "" && req.Platform == ""
+	usable := !incomplete && checkPlatform(f, req, img) == nil
+	if localOnly || usable && (byDigest || req.Policy == api.PullMissing) {
 		return img, nil
 	}
 	return nil, nil
@@ -154,15 +163,40 @@ func (d *Driver) pullImage(
 }
 
 // findImage returns the local image with a name or ID, or nil if there is none.
-func (d *Driver) findImage(ctx context.Context, name string) (img *image.InspectResponse, err error) {
+func (d *Driver) findImage(
+	ctx context.Context, name string, options ...client.ImageInspectOption,
+) (img *image.InspectResponse, err error) {
 	err = d.call(ctx, requestTimeout, func(ctx context.Context, engine *client.Client) error {
-		resp, err := engine.ImageInspect(ctx, name)
+		resp, err := engine.ImageInspect(ctx, name, options...)
 		if err == nil {
 			img = &resp.InspectResponse
 		}
 		return err
 	})
 	return img, ignore(err, NotFound)
+}
+
+// isIndex reports whether img is a multi-platform image in the containerd store.
+func isIndex(img *image.InspectResponse) bool {
+	return img.Descriptor != nil && !strings.Contains(img.Descriptor.MediaType, "manifest.v")
+}
+
+// imageVolumes returns the paths of an image's VOLUME instructions. An index must
+// be inspected for the requested platform, or its configuration may be empty.
+func (d *Driver) imageVolumes(
+	ctx context.Context, f features, img *image.InspectResponse, platform *ocispec.Platform,
+) ([]string, error) {
+	if platform != nil && platform.Architecture != "" && isIndex(img) && f.supports(apiInspectPlatform) {
+		variant, err := d.findImage(ctx, img.ID, client.ImageInspectWithPlatform(platform))
+		if err != nil {
+			return nil, err
+		}
+		img = cmp.Or(variant, img)
+	}
+	if img.Config == nil {
+		return nil, nil
+	}
+	return slices.Sorted(maps.Keys(img.Config.Volumes)), nil
 }
 
 // registryDigest returns the digest of img in ref's repository, or "" if img is

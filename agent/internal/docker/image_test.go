@@ -155,8 +155,12 @@ func TestImagePlatform(t *testing.T) {
 	d, r := dockertest.Engine(t), newRegistry(t)
 	req := r.request()
 	r.push(t, "s390x")
-	_, err := d.EnsureImage(t.Context(), req)
+	refused, err := d.EnsureImage(t.Context(), req)
 	wantError(t, err, docker.WrongPlatform, "image is linux/s390x, node is linux/"+runtime.GOARCH)
+	must(t, d.RemoveImage(t.Context(), refused.ID))
+	if _, err := dockerenv.Docker("image", "inspect", req.Reference); err == nil {
+		t.Error("the refused image still exists after RemoveImage")
+	}
 	req.Platform = "linux/s390x"
 	wantImage(t, d, req, r.push(t, "s390x"), true)
 }
