@@ -89,9 +89,6 @@ func (w *worker) prepareAndBegin(
 	if err == nil {
 		fault.At("deploy prepared")
 		w.abortPending()
-		err = w.warnAboutLostVolumes(ctx, rev)
-	}
-	if err == nil {
 		err = w.begin(ctx, rev)
 		w.pruneIfAbsent(ctx, spec.Runtime())
 	}

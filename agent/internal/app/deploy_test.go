@@ -3,6 +3,7 @@ package app
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -78,6 +79,44 @@ func TestFailedDeployRestoresPreviousRevision(t *testing.T) {
 				if changes := f.takeChanges(); strings.Contains(changes, "job.1@1") {
 					t.Errorf("changes = %q, want the old job left alone", changes)
 				}
+			})
+		})
+	}
+}
+
+func TestDeployWaitsForSlowServices(t *testing.T) {
+	type env = map[string]string
+	for name, tc := range map[string]struct {
+		web     api.Service
+		changes map[time.Duration]env // applied to web at each time
+	}{
+		"crashes until its database is initialized": {
+			api.Service{Restart: api.RestartAlways, Env: env{"EXIT": "1"}},
+			map[time.Duration]env{time.Minute: {"EXIT": ""}},
+		},
+		"is unhealthy within its ready timeout": {
+			api.Service{ReadyTimeoutS: 300, Env: env{"HEALTH": "unhealthy"}},
+			map[time.Duration]env{time.Minute: {"HEALTH": "healthy"}},
+		},
+		"listens just after a slow health check passes": {
+			api.Service{Ports: []api.Port{{Target: 80}}, Env: env{"HEALTH": "starting", "CLOSED": "1"}},
+			map[time.Duration]env{180 * time.Second: {"HEALTH": "healthy"}, 185 * time.Second: {"CLOSED": ""}},
+		},
+		"has a slow health check after a crash": {
+			api.Service{Restart: api.RestartAlways, Env: env{"EXIT": "1", "HEALTH": "starting"}},
+			map[time.Duration]env{5 * time.Second: {"EXIT": ""}, 3 * time.Minute: {"HEALTH": "healthy"}},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFixture(t, func(f *fixture) {
+				for delay, change := range tc.changes {
+					time.AfterFunc(delay, func() {
+						f.engine.each("web", func(i *fakeInstance) { maps.Copy(i.config.Env, change) })
+					})
+				}
+				tc.web.Image = "web"
+				f.must(f.deploy(1, api.AppSpec{Services: map[string]api.Service{"web": tc.web, "db": {Image: "db"}}}))
+				f.wantState(api.DeploymentRunning)
 			})
 		})
 	}

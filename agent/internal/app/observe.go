@@ -49,6 +49,7 @@ type history struct {
 	healthOutput  string         // from when the instance turned unhealthy
 	logs          []string       // nil until read for this run and state
 	state         workload.State
+	health        api.InstanceHealth
 	probe         probe.Probe
 	monitor       *probe.Monitor
 }
@@ -127,9 +128,13 @@ func (o *observer) track(state desired.App, inst workload.Instance) plan.Instanc
 			h.exitedAt, o.bootIDValid = time.Now(), false
 		}
 	}
+	if h.health == api.HealthStarting && inst.Health == api.Healthy && inst.Restarts == 0 {
+		h.notReadySince = time.Now() // a slow health check must not use up the probe's time
+	}
+	h.health = inst.Health
 	if inst.Health != api.Unhealthy {
 		h.healthOutput = ""
-	} else if h.healthOutput == "" { // later output would differ in timestamps
+	} else if h.healthOutput == "" { // retain the first output, so that reports are stable
 		h.healthOutput = inst.HealthOutput
 	}
 	h.lastExit = cmp.Or(inst.Exit, h.lastExit)
@@ -142,6 +147,7 @@ func (o *observer) track(state desired.App, inst workload.Instance) plan.Instanc
 	}
 }
 
+// beginRun resets the history of an instance that has started or restarted.
 func (h *history) beginRun(inst workload.Instance) {
 	switch period := time.Since(h.runningSince); {
 	case inst.Restarts == 0:
@@ -162,7 +168,7 @@ func (o *observer) probeResult(rev *desired.Revision, inst workload.Instance, h 
 	}
 	p, wanted := probe.For(rev.Spec.Services[inst.Service])
 	wanted = wanted && !(p.Implicit && slot.WasReady)
-	if !wanted || !reflect.DeepEqual(p, h.probe) { // a deploy can change the probe alone
+	if !wanted || !reflect.DeepEqual(p, h.probe) { // a deploy can change the probe of a running instance
 		h.monitor.Stop()
 		h.monitor, h.probe = nil, p
 	}

@@ -103,6 +103,11 @@ func (w *worker) imageRequest(rev *desired.Revision, name string, pin api.NodeIm
 
 // begin stages a revision's files, assigns its ports and makes it pending.
 func (w *worker) begin(ctx context.Context, rev *desired.Revision) error {
+	lost, err := w.lostVolumes(ctx, w.state().Current)
+	if err != nil {
+		return err
+	}
+	w.warnAboutLostVolumes(rev, lost)
 	if err := w.m.cfg.Mounts.Prepare(ctx, w.mountRevision(rev), rev.FileConflicts); err != nil {
 		return err
 	}
@@ -129,6 +134,9 @@ func (w *worker) begin(ctx context.Context, rev *desired.Revision) error {
 			slot.Completed = inst.Exit.Code == 0 && current == nil // it ran before the state was lost
 		}
 		slot.Stopped = false
+		if len(lost) > 0 {
+			slot.Completed = false // a job's work, such as a migration, may have been lost too
+		}
 		neverHealthy := inst.Health == api.Unhealthy && !slot.WasReady
 		if (inst.State != workload.Running || neverHealthy) && !isFinishedTask(*slot) {
 			requestNewRun(slot, inst)

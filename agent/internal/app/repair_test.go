@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -65,6 +66,27 @@ func TestLostVolumeIsNotSilentlyReplaced(t *testing.T) {
 		res, err := f.deploy(2, stack())
 		f.must(nil, err)
 		f.wantText(res.Warnings, "volume data no longer exists")
+		f.wantChanges("start db.1@2, start job.1@1")
+	})
+}
+
+// Mounting ./data makes the volume ./data/db part of the volume ./data.
+func TestVolumeInsideNewMountIsNotLost(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		mounting := func(source string, env map[string]string) api.AppSpec {
+			mounts := []api.Mount{{Type: api.MountFile, Source: source, Target: "/data"}}
+			spec := single(api.Service{Image: "web", Env: env, Mounts: mounts})
+			spec.Files = map[string]api.FileSource{source: {}}
+			return spec
+		}
+		f.must(f.deploy(1, mounting("data/db", nil)))
+		_, err := f.deploy(2, mounting("data", map[string]string{"EXIT": "1"}))
+		f.wantText(err, "restored revision 1")
+
+		f.must(nil, os.RemoveAll(f.path("mounts/shop/data/data")))
+		f.deleteContainer("web")
+		time.Sleep(time.Minute)
+		f.wantState(api.DeploymentDegraded, "volume ./data/db no longer exists")
 	})
 }
 
@@ -103,6 +125,10 @@ func TestSidecarFollowsItsNamespaceOwner(t *testing.T) {
 		f.takeChanges()
 		f.must(f.Restart(f.command("restart"), selecting("web")))
 		f.wantChanges("stop web.1@1, start web.1@1, stop side.1@1, start side.1@1")
+
+		f.engine.each("web", func(i *fakeInstance) { i.exit(1); i.State = workload.Restarting })
+		time.Sleep(time.Minute)
+		f.wantChanges("stop side.1@1, start side.1@1")
 
 		f.deleteContainer("web")
 		time.Sleep(10 * time.Second)

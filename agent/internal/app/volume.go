@@ -136,12 +136,10 @@ func (w *worker) lostVolumes(ctx context.Context, rev *desired.Revision) ([]stri
 }
 
 // warnAboutLostVolumes reports the volumes that deploying rev may recreate.
-func (w *worker) warnAboutLostVolumes(ctx context.Context, rev *desired.Revision) error {
-	lost, err := w.lostVolumes(ctx, w.state().Current)
+func (w *worker) warnAboutLostVolumes(rev *desired.Revision, lost []string) {
 	for _, key := range lost {
 		warning := "volume " + key + " no longer exists; services that mount it start with an empty one"
 		rev.Warnings = append(rev.Warnings, warning)
 		w.event("app_volume_lost", warning)
 	}
-	return err
 }

@@ -18,8 +18,8 @@ const (
 	defaultMinReady     = 3 * time.Second
 	defaultReadyTimeout = 2 * time.Minute
 	defaultJobTimeout   = 15 * time.Minute
-	// crashTolerance is how long a service may keep crashing if the app has other
-	// services. Many rely on their restart policy to wait for a database.
+	// crashTolerance is how long a service may keep crashing when the other
+	// services of its app are already up.
 	crashTolerance = 20 * time.Second
 )
 
@@ -88,16 +88,17 @@ func Assess(rev *desired.Revision, slot desired.Slot, o Observed) Status {
 	case !exists:
 		return needsStart(slot, o, "instance does not exist")
 	case inst.State == workload.Created, slot.ObsoleteRun == desired.RunID(inst.Instance),
-		ownerReplaced(rev, slot, o):
+		ownerReplaced(rev, slot, o), ownerRestarted(rev, inst, o):
 		return needsStart(slot, o, "waiting to start")
 	case inst.State == workload.Exited:
 		return assessExited(rev, slot, inst, o)
 	}
-	status := assessUp(rev, slot, inst)
+	status := assessUp(rev, slot, inst, o)
 	if limit := readyTimeout(rev, inst); status.Phase == Starting && inst.NotReadyFor >= limit {
 		status.Phase, status.Message = Failed, fmt.Sprintf("not ready after %s: %s", limit, status.Message)
 		if status.Health == api.HealthStarting {
 			status.Health = api.Unhealthy
+			status.Message += "; if it needs more time, increase x-beckon.ready_timeout"
 		}
 	}
 	return status
@@ -126,10 +127,10 @@ func assessExited(rev *desired.Revision, slot desired.Slot, inst Instance, o Obs
 	return Status{Phase: Failed, State: api.InstanceFailed, Message: DescribeExit(inst.Instance)}
 }
 
-func assessUp(rev *desired.Revision, slot desired.Slot, inst Instance) Status {
+func assessUp(rev *desired.Revision, slot desired.Slot, inst Instance, o Observed) Status {
 	if inst.State == workload.Restarting || inst.Unstable {
 		status := Status{Phase: Starting, State: api.InstanceRestarting, Message: DescribeExit(inst.Instance)}
-		if inst.State == workload.Restarting && (len(rev.Spec.Services) == 1 || inst.NotReadyFor >= crashTolerance) {
+		if inst.State == workload.Restarting && !mayStopCrashing(rev, inst, o) {
 			status.Phase = Failed
 		}
 		return status
@@ -152,7 +153,9 @@ func assessUp(rev *desired.Revision, slot desired.Slot, inst Instance) Status {
 	case inst.Health == api.Unhealthy:
 		status.Health = api.Unhealthy
 		status.Message = strings.TrimSuffix("health check is failing: "+inst.HealthOutput, ": ")
-		if !slot.WasReady { // otherwise it may recover once a dependency is back
+		// An instance that was ready before may recover once a dependency is back.
+		// A slow one may need longer than its image's health check allows.
+		if !slot.WasReady && service.ReadyTimeoutS == 0 {
 			status.Phase = Failed
 		}
 	case inst.Health == api.HealthStarting:
@@ -170,6 +173,21 @@ func assessUp(rev *desired.Revision, slot desired.Slot, inst Instance) Status {
 	return status
 }
 
+// mayStopCrashing reports whether a crashing instance is worth waiting for. Many
+// services rely on their restart policy to wait for a database, which can take
+// a minute to initialize and often has no health check.
+func mayStopCrashing(rev *desired.Revision, inst Instance, o Observed) bool {
+	if len(rev.Spec.Services) == 1 {
+		return false
+	}
+	mayBeInitializing := func(other Instance) bool {
+		return other.Service != inst.Service && other.DeploymentID == rev.DeploymentID &&
+			other.State == workload.Running && other.Uptime < readyTimeout(rev, inst)
+	}
+	return inst.NotReadyFor < crashTolerance || slices.ContainsFunc(o.Instances, mayBeInitializing)
+}
+
+// readyTimeout returns how long an instance may take to become ready.
 func readyTimeout(rev *desired.Revision, inst Instance) time.Duration {
 	service := rev.Spec.Services[inst.Service]
 	minReady := time.Duration(service.MinReadyS) * time.Second
@@ -178,7 +196,7 @@ func readyTimeout(rev *desired.Revision, inst Instance) time.Duration {
 		return max(time.Duration(service.ReadyTimeoutS)*time.Second, minReady)
 	case rev.Spec.IsJob(inst.Service):
 		return defaultJobTimeout
-	case inst.Health == api.HealthStarting && inst.Restarts == 0:
+	case inst.Health == api.HealthStarting && !inst.Unstable:
 		return time.Hour // the health check's own retries normally end the wait
 	}
 	return defaultReadyTimeout + minReady
@@ -204,6 +222,18 @@ func OwnerIDs(rev *desired.Revision, service string, o Observed) map[string]stri
 // instance that no longer exists.
 func ownerReplaced(rev *desired.Revision, slot desired.Slot, o Observed) bool {
 	return len(slot.OwnerIDs) > 0 && !maps.Equal(slot.OwnerIDs, OwnerIDs(rev, slot.Service, o))
+}
+
+// ownerRestarted reports whether an instance has joined the namespace of one that
+// has restarted since. Docker leaves it in the old namespace, without a network.
+func ownerRestarted(rev *desired.Revision, inst Instance, o Observed) bool {
+	owners := OwnerIDs(rev, inst.Service, o)
+	return inst.State == workload.Running && slices.ContainsFunc(o.Instances, func(owner Instance) bool {
+		// Start times are precise but follow the wall clock. Also comparing the
+		// uptimes prevents repeated restarts after the clock is set back.
+		return owners[owner.Service] == owner.ID && owner.State == workload.Running && !owner.Unstable &&
+			owner.StartedAt.After(inst.StartedAt) && owner.Uptime < inst.Uptime
+	})
 }
 
 // DescribeExit explains why an instance is not running.
