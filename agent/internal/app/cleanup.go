@@ -59,7 +59,7 @@ func (w *worker) finishDeploy(ctx context.Context, state desired.App) (err error
 			return err
 		}
 	default:
-		// Undo file changes also for the services that did not have to restart.
+		// Undo the file changes of every service, including those still running.
 		volumes = rev.Volumes
 		for _, slot := range rev.Slots {
 			if slot.Replica > 1 || len(rev.Spec.Files) == 0 {
@@ -103,7 +103,7 @@ func (w *worker) pruneIfAbsent(ctx context.Context, runtime api.Runtime) {
 	}
 }
 
-// pruneFiles deletes the downloads and staged files of all other revisions.
+// pruneFiles deletes the downloads and staged files that no revision in keep uses.
 func (w *worker) pruneFiles(keep ...*desired.Revision) error {
 	var revisions []mount.Revision
 	var archives []api.Archive

@@ -20,7 +20,7 @@ const (
 	pollInterval = 100 * time.Millisecond
 	// outageTolerance is how long a command waits for an unavailable runtime.
 	outageTolerance = time.Minute
-	// maxRepeats is how often a command repeats a step that has no lasting effect.
+	// maxRepeats is how many times a command attempts the same step.
 	maxRepeats = 4
 	// maxBackoff bounds the delay before a step is repeated.
 	maxBackoff       = time.Minute
@@ -51,7 +51,7 @@ func keyOf(step plan.Step) stepKey { return stepKey{step.Action, step.Slot.Name(
 type attempt struct {
 	count      int
 	finishedAt time.Time
-	err        error // of the last execution
+	err        error // the result of the last execution
 }
 
 type stepResult struct {
@@ -220,6 +220,7 @@ func (e *executor) wait(timeout time.Duration) {
 	}
 }
 
+// finish records the result of a step and reports a repair as an event.
 func (e *executor) finish(r stepResult) {
 	step, last := r.step, e.attempts[keyOf(r.step)]
 	if time.Since(last.finishedAt) > 5*maxBackoff && last.err == nil {

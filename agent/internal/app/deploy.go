@@ -73,7 +73,7 @@ func (w *worker) prepareAndBegin(
 	if err != nil {
 		return nil, err
 	}
-	secrets.Revision = nil // duplicates spec
+	secrets.Revision = nil // it is already decoded into spec
 	rev := &desired.Revision{
 		CommandID: commandID, DeploymentID: p.DeploymentID, AppID: p.AppID, Number: p.Revision,
 		Spec: spec, Secrets: secrets, FileConflicts: p.FileConflicts,

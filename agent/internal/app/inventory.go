@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// measureDelay keeps measuring, which can be slow, out of a deploy's way.
+	// measureDelay postpones measuring volumes, which could slow down a deploy.
 	measureDelay    = 2 * time.Second
 	measureInterval = 10 * time.Minute
 )

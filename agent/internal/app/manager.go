@@ -41,7 +41,7 @@ type Config struct {
 	Commands CommandQueue
 	Changed  loop.Signal // notified when the result of Observe may have changed
 
-	HashKey string // keys configuration hashes
+	HashKey string // the HMAC key for configuration hashes
 	// DockerMarker is the path of a file that exists once the node has had a
 	// container. Until then, a missing engine is known to have no instances.
 	DockerMarker string
@@ -203,7 +203,8 @@ func (m *Manager) pruneImages(ctx context.Context) {
 	}
 }
 
-// imageInUse protects a revision that is older than many failed ones.
+// imageInUse reports whether a current or pending revision uses an image. Failed
+// deploys can push the current revision out of the image history.
 func (m *Manager) imageInUse(id string) bool {
 	for _, w := range m.allWorkers() {
 		for _, rev := range w.state().Revisions() {

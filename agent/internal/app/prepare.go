@@ -155,8 +155,8 @@ func (w *worker) begin(ctx context.Context, rev *desired.Revision) error {
 	})
 }
 
-// isFinishedTask distinguishes completed one-time work from a long-running
-// service that exited cleanly, which a deploy or start brings back.
+// isFinishedTask reports whether a slot has completed one-time work. It is false
+// for a long-running service that exited cleanly, which a deploy starts again.
 func isFinishedTask(slot desired.Slot) bool { return slot.Completed && !slot.WasReady }
 
 // findInstance returns the instance that fills a slot, or the zero value.

@@ -17,7 +17,7 @@ import (
 // A snapshot is the latest observation of a managed app.
 type snapshot struct {
 	observed plan.Observed
-	report   api.DeploymentReport // of the current revision
+	report   api.DeploymentReport // describes the current revision
 	// probing is true while the first probe after an agent restart is running.
 	probing bool
 }

@@ -82,7 +82,7 @@ func (m *Manager) listVolumes(ctx context.Context, runtime api.Runtime, sizes bo
 }
 
 // volumeInUse reports whether an app needs a volume, even if no instance mounts
-// it right now. Unmanaged instances are assumed to need all of their app's.
+// it right now. An app with unmanaged instances is assumed to need every volume.
 func volumeInUse(state desired.App, hasInstances bool, v api.VolumeStatus) bool {
 	for _, rev := range state.Revisions() {
 		if slices.Contains(rev.Volumes, v.Key) || specMountsVolume(rev.Spec, v.Key) {

@@ -50,7 +50,7 @@ type worker struct {
 	preparing  atomic.Bool // downloads must not be pruned
 	snapshot   atomic.Pointer[snapshot]
 	progress   atomic.Pointer[api.DeploymentReport] // nil unless deploying
-	generation atomic.Int64                         // of the last finished operation
+	generation atomic.Int64                         // Manager.generation after the last operation
 }
 
 func newWorker(m *Manager, name string, state desired.App) *worker {
@@ -220,7 +220,7 @@ func (w *worker) list(ctx context.Context, wanted api.Runtime) (all []workload.I
 }
 
 // discover searches every runtime for instances of an unmanaged app. A broken
-// engine does not get in the way of an app that runs as processes.
+// Docker engine is not an error for an app that runs as processes.
 func (w *worker) discover(ctx context.Context, wanted api.Runtime) ([]workload.Instance, error) {
 	processes, err := w.runtime(api.RuntimeProcess).List(ctx, w.name)
 	if err != nil {

@@ -57,12 +57,12 @@ type Slot struct {
 	ConfigHash string     `json:"config_hash"`
 	Ports      []api.Port `json:"ports,omitempty"`
 
-	Stopped   bool `json:"stopped,omitempty"`   // by an operator
+	Stopped   bool `json:"stopped,omitempty"`   // an operator stopped it
 	Completed bool `json:"completed,omitempty"` // exited successfully
 	Crashed   bool `json:"crashed,omitempty"`   // exited with an error and stays down
-	WasReady  bool `json:"was_ready,omitempty"` // since the agent last started it
+	WasReady  bool `json:"was_ready,omitempty"` // became ready after the agent last started it
 
-	// ObsoleteRun is a [RunID] that must be followed by a new run. Starting the
+	// ObsoleteRun requests a start or restart if it is the [RunID]. Starting the
 	// instance changes its run ID, so the request is fulfilled exactly once, no
 	// matter when the agent crashes.
 	ObsoleteRun string `json:"obsolete_run,omitempty"`
@@ -89,7 +89,7 @@ func (a App) Target() *Revision { return cmp.Or(a.Pending, a.Current) }
 // The instances of an unmanaged app are changed only by commands.
 func (a App) Managed() bool { return a.Target() != nil || a.NeedsCleanup || a.Removing }
 
-// Revisions returns those of Current and Pending that are set.
+// Revisions returns the current and pending revisions, omitting nil ones.
 func (a App) Revisions() []*Revision {
 	return slices.DeleteFunc([]*Revision{a.Current, a.Pending}, func(r *Revision) bool { return r == nil })
 }

@@ -188,8 +188,8 @@ func (d *Driver) unpause(ctx context.Context, c container.InspectResponse) (err 
 	return err
 }
 
-// setRestartPolicy does nothing on Podman, which cannot change the policy and
-// does not apply ours at boot.
+// setRestartPolicy updates a container's restart policy. It does nothing on Podman,
+// which cannot update the policy and does not apply it at boot.
 func (d *Driver) setRestartPolicy(
 	ctx context.Context, c container.InspectResponse, policy container.RestartPolicy,
 ) error {

@@ -23,7 +23,7 @@ import (
 const (
 	loopback = "127.0.0.1"
 
-	// directDialTimeout is shared by a container's addresses, which are local.
+	// directDialTimeout is the total time for trying all of a container's addresses.
 	directDialTimeout = 800 * time.Millisecond
 	// proxyCloseWait is the time that a port proxy gets to close a connection
 	// that the container refused.

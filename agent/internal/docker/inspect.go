@@ -81,7 +81,8 @@ func (d *Driver) listAny(ctx context.Context, filters client.Filters) ([]contain
 	return resp.Items, err
 }
 
-// inspect returns [NotFound] for a container that is dead or is not the agent's.
+// inspect inspects one of the agent's containers. It returns [NotFound] if the
+// container is dead or has another owner.
 func (d *Driver) inspect(ctx context.Context, id string) (container.InspectResponse, error) {
 	c, err := d.inspectAny(ctx, id)
 	if err == nil && (isDead(c.State.Status) || !d.namespace.ownsContainer("", c.Config.Labels, c.Image)) {

@@ -100,8 +100,8 @@ type metadata struct {
 	Warnings []string                `json:"warnings,omitempty"`
 }
 
-// metadataOf returns the zero value if the label is missing or invalid, so that
-// the container can still be listed, stopped and removed.
+// metadataOf decodes a container's metadata. It returns the zero value if the label
+// is missing or invalid, so that the container can still be stopped and removed.
 func metadataOf(labels map[string]string) (m metadata) {
 	if json.Unmarshal([]byte(labels[labelMetadata]), &m) != nil {
 		return metadata{}

@@ -18,7 +18,7 @@ import (
 
 // An attachment describes a network and a container's endpoint on it.
 type attachment struct {
-	Name     string                `json:"name"` // in the engine
+	Name     string                `json:"name"` // the network's name in the engine
 	Network  api.NetworkSpec       `json:"network,omitzero"`
 	Endpoint api.NetworkAttachment `json:"endpoint"`
 }
@@ -170,7 +170,7 @@ func (d *Driver) ensureNetwork(ctx context.Context, app string, a attachment, wa
 			return w.Name == n.Name && w.configHash() == n.Labels[labelConfigHash]
 		})
 		if d.namespace.owns(app, n.Labels) && a.obsoletes(n) && !retained {
-			if err := d.dismantleNetwork(ctx, app, n); err != nil {
+			if err := d.forceRemoveNetwork(ctx, app, n); err != nil {
 				return "", fmt.Errorf("replace network %s: %w", n.Name, err)
 			}
 		}
@@ -200,9 +200,9 @@ func (d *Driver) createNetwork(ctx context.Context, app string, a attachment) (i
 	return created.ID, err
 }
 
-// dismantleNetwork disconnects the app's containers from a network and removes
-// it. It changes nothing if any other container is on the network.
-func (d *Driver) dismantleNetwork(ctx context.Context, app string, n network.Summary) error {
+// forceRemoveNetwork disconnects the app's containers from a network and
+// removes it. It changes nothing if any other container is on the network.
+func (d *Driver) forceRemoveNetwork(ctx context.Context, app string, n network.Summary) error {
 	all, err := d.listAny(ctx, nil)
 	if err != nil {
 		return err

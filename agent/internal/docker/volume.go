@@ -21,7 +21,7 @@ const diskUsageTimeout = 5 * time.Minute
 
 // A volumePlan describes a volume that a container mounts.
 type volumePlan struct {
-	name string // in the engine
+	name string // the volume's name in the engine
 	key  string // see api.VolumeStatus
 	spec api.VolumeSpec
 }

@@ -42,8 +42,8 @@ type merge struct {
 	data, replaced tree
 
 	sources      []string // the mount sources to merge
-	allSources   []string // those of all services
-	knownSources []string // those in sources.json
+	allSources   []string // the mount sources of all services
+	knownSources []string // the sources recorded in sources.json
 
 	spec     api.AppSpec
 	contents map[string]content // by key of spec.Files

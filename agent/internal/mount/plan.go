@@ -195,7 +195,7 @@ func (m *merge) observe(name string, r record, cleared map[string]bool) (reached
 	default:
 		v, err = m.data.version(name, info)
 	}
-	if errors.Is(err, fs.ErrPermission) { // a container has taken the file over
+	if errors.Is(err, fs.ErrPermission) { // a container has made the file unreadable
 		return name, other, nil
 	}
 	return reached, v, err

@@ -32,7 +32,7 @@ func InUse(spec api.AppSpec, key string) bool {
 	})
 }
 
-// Includes reports whether the volume with the key outer has absorbed the one
+// Includes reports whether the volume with the key outer contains the one
 // with the key inner, which happens when a parent directory is mounted.
 func Includes(outer, inner string) bool {
 	return strings.HasPrefix(outer, "./") && strings.HasPrefix(inner, "./") &&

@@ -26,15 +26,15 @@ const (
 // Observed is the actual state of an app.
 type Observed struct {
 	Instances []Instance
-	BootID    string            // of the target revision's runtime
+	BootID    string            // the boot ID of the target revision's runtime
 	Errors    map[string]string // why the last create or start failed, by slot name
 }
 
 // Instance is an instance together with its recent history.
 type Instance struct {
 	workload.Instance
-	Uptime      time.Duration // of the current run
-	NotReadyFor time.Duration // since it was started or last ready
+	Uptime      time.Duration // time since the latest start
+	NotReadyFor time.Duration // time since it was started or last ready
 	Unstable    bool          // crashed too recently to count as running
 	Probe       probe.Result
 }
@@ -58,11 +58,11 @@ type Phase int
 // Phases.
 const (
 	NeedsStart Phase = iota // must be created, started or restarted
-	Starting                // may yet become ready or complete
+	Starting                // may still become ready or complete
 	Ready
 	Completed
 	Stopped
-	Failed // not worth waiting for
+	Failed // is not expected to become ready
 )
 
 // Status is the condition of a slot.

@@ -124,9 +124,9 @@ func mkdirShared(path string) error {
 	return os.Chmod(path, mode) // override the umask
 }
 
-// admitOnly lets one app, and no other, traverse a directory. The agent remains
+// restrictToApp lets only one app traverse a directory. The agent remains
 // its owner, so the app cannot expose its files by changing their modes.
-func admitOnly(dir string, owner Owner) error {
+func restrictToApp(dir string, owner Owner) error {
 	return errors.Join(os.Chown(dir, -1, owner.GID), os.Chmod(dir, 0o710))
 }
 

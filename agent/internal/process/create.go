@@ -123,7 +123,7 @@ func (d *Driver) build(staged instanceDir, s Spec, owner *Owner, populate func(s
 	}
 	if owner != nil {
 		err := os.Chown(staged.path(rootDir), owner.UID, owner.GID)
-		if err := errors.Join(err, admitOnly(string(staged), *owner)); err != nil {
+		if err := errors.Join(err, restrictToApp(string(staged), *owner)); err != nil {
 			return fmt.Errorf("change directory owner to user %d: %w", owner.UID, err)
 		}
 	}

@@ -49,7 +49,7 @@ func (d *Driver) ensureData(app string) (*Owner, error) {
 			return nil, err
 		}
 	}
-	return &owner, admitOnly(filepath.Dir(data), owner)
+	return &owner, restrictToApp(filepath.Dir(data), owner)
 }
 
 // appID returns the ID that an app's instances or data have, or else a new one.

@@ -27,7 +27,7 @@ const (
 // those of other agents that use the same engine. It survives a rejoin.
 type Namespace struct {
 	Name string `json:"name"`
-	// HashKey keys configuration hashes, so that they do not reveal secrets.
+	// HashKey is the HMAC key that keeps configuration hashes from revealing secrets.
 	HashKey string `json:"hash_key"`
 }
 
