@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"path/filepath"
 
 	"github.com/beckon-fleet/beckon/agent/internal/access"
 	"github.com/beckon-fleet/beckon/agent/internal/app"
@@ -129,10 +128,6 @@ func wireWorkloads(
 	if err != nil {
 		return workloads{}, err
 	}
-	mountDir, err := filepath.Abs(dir.Path(state.MountsDir)) // the engine needs absolute paths
-	if err != nil {
-		return workloads{}, err
-	}
 	engine, err := docker.New(docker.Config{Host: cfg.Docker, Dial: cfg.Dial, Namespace: ns.Name, NodeID: nodeID})
 	if err != nil {
 		return workloads{}, err
@@ -147,7 +142,7 @@ func wireWorkloads(
 		Runtimes: map[api.Runtime]workload.Runtime{
 			api.RuntimeDocker: engine, api.RuntimeProcess: process.NewRuntime(processes),
 		},
-		Store: store, Images: engine, Files: files, Mounts: mount.New(mountDir, files),
+		Store: store, Images: engine, Files: files, Mounts: mount.New(dir.Path(state.MountsDir), files),
 		Events: events, Commands: commands, Changed: events.Wakeup(),
 		HashKey: ns.HashKey, DockerMarker: dir.Path("containers"),
 		ReconcileInterval: cfg.Intervals.Reconcile, InventoryInterval: cfg.Intervals.Observe,
