@@ -82,7 +82,7 @@ func (m *Manager) listVolumes(ctx context.Context, runtime api.Runtime, sizes bo
 }
 
 // volumeInUse reports whether an app needs a volume, even if no instance mounts
-// it right now. Unmanaged instances are assumed to need all of their app's.
+// it right now. An app with unmanaged instances is assumed to need every volume.
 func volumeInUse(state desired.App, hasInstances bool, v api.VolumeStatus) bool {
 	for _, rev := range state.Revisions() {
 		if slices.Contains(rev.Volumes, v.Key) || specMountsVolume(rev.Spec, v.Key) {
@@ -136,12 +136,10 @@ func (w *worker) lostVolumes(ctx context.Context, rev *desired.Revision) ([]stri
 }
 
 // warnAboutLostVolumes reports the volumes that deploying rev may recreate.
-func (w *worker) warnAboutLostVolumes(ctx context.Context, rev *desired.Revision) error {
-	lost, err := w.lostVolumes(ctx, w.state().Current)
+func (w *worker) warnAboutLostVolumes(rev *desired.Revision, lost []string) {
 	for _, key := range lost {
 		warning := "volume " + key + " no longer exists; services that mount it start with an empty one"
 		rev.Warnings = append(rev.Warnings, warning)
 		w.event("app_volume_lost", warning)
 	}
-	return err
 }

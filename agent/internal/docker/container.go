@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -59,9 +58,9 @@ func (d *Driver) plan(ctx context.Context, spec workload.InstanceSpec) (*contain
 	if err != nil {
 		return nil, err
 	}
-	var imageVolumes []string
-	if img.Config != nil {
-		imageVolumes = slices.Sorted(maps.Keys(img.Config.Volumes))
+	imageVolumes, err := d.imageVolumes(ctx, f, img, parsePlatform(spec.Config.Platform))
+	if err != nil {
+		return nil, err
 	}
 	spec.ImageID, spec.Config.Image = img.ID, d.namespace.displayName(img, spec.Config.Image)
 	return translate(d.namespace, f, spec, imageVolumes)
@@ -189,8 +188,8 @@ func (d *Driver) unpause(ctx context.Context, c container.InspectResponse) (err 
 	return err
 }
 
-// setRestartPolicy does nothing on Podman, which cannot change the policy and
-// does not apply ours at boot.
+// setRestartPolicy updates a container's restart policy. It does nothing on Podman,
+// which cannot update the policy and does not apply it at boot.
 func (d *Driver) setRestartPolicy(
 	ctx context.Context, c container.InspectResponse, policy container.RestartPolicy,
 ) error {

@@ -54,7 +54,7 @@ func decide(r record, want, node version, policy api.ConflictPolicy) (a action, 
 		return actionDelete, false
 	case undoing && (!r.Undo.Wrote || r.Undo.Absent), node == want:
 		return actionKeep, false
-	case node.sameContent(want) && want.Exec == r.Base.Exec && !r.Dirty:
+	case node.sameContent(want) && want.Exec == r.Base.Exec && want.Private == r.Base.Private && !r.Dirty:
 		return actionKeep, false
 	case unmodified:
 		return actionWrite, false
@@ -195,7 +195,7 @@ func (m *merge) observe(name string, r record, cleared map[string]bool) (reached
 	default:
 		v, err = m.data.version(name, info)
 	}
-	if errors.Is(err, fs.ErrPermission) { // a container has taken the file over
+	if errors.Is(err, fs.ErrPermission) { // a container has made the file unreadable
 		return name, other, nil
 	}
 	return reached, v, err

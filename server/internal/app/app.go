@@ -79,15 +79,20 @@ func queryApps(tx *store.Tx, clause string, args ...any) ([]record, error) {
 		names = nil
 	}
 	summaries, err := deployment.Summaries(tx, names)
+	if err != nil {
+		return nil, err
+	}
 	for i := range apps {
 		a, summary := &apps[i], summaries[apps[i].Name]
 		a.Status, a.HostAccess = summary.Status, a.HostAccess || summary.HostAccess
 		a.Status.State = cmp.Or(a.Status.State, api.AppNotDeployed)
 		if a.removing {
-			a.Status.State = api.AppRemoving
+			if err := setRemovalStatus(tx, &a.App); err != nil {
+				return nil, err
+			}
 		}
 	}
-	return apps, err
+	return apps, nil
 }
 
 // lookup returns the app with the given ID or name, if the caller may use it.
@@ -101,7 +106,7 @@ func lookup(tx *store.Tx, ref string) (record, error) {
 	if len(found) > 0 {
 		a = found[0]
 	}
-	return a, auth.RequireApp(tx.CallerContext(), a.Name)
+	return a, auth.RequireApp(tx.CallerContext(), a.Name, ref)
 }
 
 // find is like lookup, but returns [api.NotFound] for an unknown app.

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/node"
@@ -36,7 +37,7 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteAppRequest) (api.App
 		if req.Volumes {
 			tx.Note("delete all volumes of " + a.Name)
 		}
-		// Agents find the app by name, so any ID will do for a removed one.
+		// Agents find the app by name, so a removed app gets a placeholder ID.
 		p := api.RemovePayload{AppID: cmp.Or(a.ID, tx.NewID("app")), App: a.Name, Volumes: req.Volumes}
 		for _, n := range nodes {
 			if err := authorizeLeftovers(tx, a.Name, n.ID); err != nil {
@@ -77,11 +78,28 @@ func removalNodes(tx *store.Tx, a record, withVolumes bool) ([]node.Row, error) 
 	return loadNodes(tx, append(ids, started...))
 }
 
+// setRemovalStatus sets the status of an app that is being removed. If its
+// commands have failed or expired, the message asks the operator to try again.
+func setRemovalStatus(tx *store.Tx, a *api.App) error {
+	var inProgress bool
+	err := tx.QueryRow(`
+		SELECT COUNT(*) > 0 FROM commands
+		WHERE app_id = $1 AND state IN ('queued', 'delivered', 'acked')`, a.ID).Scan(&inProgress)
+	if err != nil {
+		return fmt.Errorf("check for unfinished commands: %w", err)
+	}
+	a.Status.State = api.AppRemoving
+	if !inProgress {
+		a.Status.Message = fmt.Sprintf("removal did not finish; run `beckon app remove %s` again", a.Name)
+	}
+	return nil
+}
+
 // finishRemoval deletes an app that is being removed once no active node has it.
 // Its deployments remain as history.
 func finishRemoval(tx *store.Tx, appName string) error {
-	// Writing the row serializes the results of different nodes. Otherwise each
-	// of the last two could see the other as unfinished.
+	// Writing the row serializes the results of different nodes. Otherwise the
+	// last two nodes to finish could each see the other as unfinished.
 	var a record
 	err := tx.QueryRow(`UPDATE apps SET removing = TRUE WHERE name = $1 AND removing RETURNING id, name`,
 		appName).Scan(&a.ID, &a.Name)
@@ -108,6 +126,9 @@ func (s *Service) DeleteVolume(ctx context.Context, req api.DeleteVolumeRequest)
 	return s.queueAndWait(ctx, req.WriteOptions, func(tx *store.Tx) ([]string, error) {
 		v, err := volume.Get(tx, req.ID)
 		if err != nil {
+			return nil, err
+		}
+		if err := auth.RequireApp(ctx, v.App, req.ID); err != nil {
 			return nil, err
 		}
 		_, n, err := findLeftoverOwner(tx, v.App, v.NodeID)

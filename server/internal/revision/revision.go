@@ -23,14 +23,14 @@ type Revision struct {
 	App       string            `json:"app"`
 	Number    int64             `json:"number"`
 	Digests   map[string]string `json:"digests"` // image digests by service
-	Secrets   map[string]int64  `json:"secrets"` // versions by secret set
+	Secrets   map[string]int64  `json:"secrets"` // versions by secret set, unless lost in a restore
 	CreatedBy string            `json:"created_by"`
 	CreatedAt time.Time         `json:"created_at"`
 
 	FileConflicts api.ConflictPolicy `json:"-"`
 	ImagesFrom    string             `json:"-"` // ID of the revision whose images each node reuses
 	Restored      int64              `json:"-"` // number of the revision that a rollback restored
-	Succeeded     bool               `json:"-"` // on at least one node
+	Succeeded     bool               `json:"-"` // whether a deploy succeeded on any node
 
 	// These fields are derived from the spec by [Store.Create].
 	Redacted   api.AppSpec `json:"-"`
@@ -112,8 +112,8 @@ func (h History) Number(number int64) (Revision, bool) {
 	return h.Newest(func(r Revision) bool { return r.Number == number })
 }
 
-// Previous returns the default target of a rollback: the newest revision before
-// the latest that succeeded. If the latest is a successful rollback to that very
+// Previous returns the default target of a rollback: the newest successful
+// revision other than the latest. If the latest is a successful rollback to that
 // revision, restoring it again would change nothing, so the search continues.
 func (h History) Previous() (Revision, bool) {
 	if len(h) == 0 {
@@ -137,15 +137,15 @@ func MarkSucceeded(tx *store.Tx, id string) error {
 }
 
 // Prune deletes an app's revisions, except for the last [api.RetainedRevisions],
-// the last one that succeeded, and those whose IDs are in inUse.
+// the default target of a rollback, and those whose IDs are in inUse.
 func Prune(tx *store.Tx, appID string, inUse []string) error {
 	history, err := List(tx, appID)
 	if err != nil || len(history) <= api.RetainedRevisions {
 		return err
 	}
-	lastGood, _ := history.Newest(func(r Revision) bool { return r.Succeeded })
+	rollbackTarget, _ := history.Previous()
 	return deleteEach(tx, slices.DeleteFunc(history[api.RetainedRevisions:], func(r Revision) bool {
-		return r.ID == lastGood.ID || slices.Contains(inUse, r.ID)
+		return r.ID == rollbackTarget.ID || slices.Contains(inUse, r.ID)
 	}))
 }
 
