@@ -96,6 +96,15 @@ func (ns *Namespace) createVeth(holderPID int) error {
 	return nil
 }
 
+// AddRoute makes another address of the host reachable from the namespace.
+func (ns *Namespace) AddRoute(ip string) error {
+	cmd := exec.Command("nsenter", "--net="+ns.path, "ip", "route", "add", ip, "via", ns.GatewayIP)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w: %s", cmd, err, out)
+	}
+	return nil
+}
+
 func hostIP(base net.IP, n byte) string {
 	ip := base.To4()
 	return net.IPv4(ip[0], ip[1], ip[2], ip[3]+n).String()

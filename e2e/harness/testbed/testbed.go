@@ -25,7 +25,7 @@ import (
 // SIGTERM.
 const BusyBox = "example.test/busybox:1"
 
-// Testbed is a running cluster with one node.
+// Testbed is a running server and one of its nodes.
 type Testbed struct {
 	Server *cluster.Cluster
 	Node   *cluster.Node
@@ -40,10 +40,7 @@ func New(t testing.TB, binDir string, kind engine.Kind) *Testbed {
 	t.Helper()
 	// Cleanups run in reverse, so the containers exit before their files are removed.
 	stateRoot := t.TempDir()
-	e := engine.New(t, kind)
-	e.Import(engine.Image{
-		Name: BusyBox, Instructions: []string{`CMD ["sh", "-c", "trap exit TERM; sleep 86400 & wait"]`},
-	})
+	e := newEngine(t, kind)
 	agentAddr := strings.Replace(proc.FreeAddr(t), "127.0.0.1", e.Network.GatewayIP, 1)
 	server := cluster.New(t, cluster.Config{
 		BinDir: binDir, StateRoot: stateRoot, AgentAddr: agentAddr, OperatorAddr: proc.FreeAddr(t),
@@ -55,10 +52,39 @@ func New(t testing.TB, binDir string, kind engine.Kind) *Testbed {
 		}
 	})
 	server.Start("")
-	node := server.Join("node-1")
-	node.Network, node.Env = e.Network, []string{"DOCKER_HOST=" + e.Host}
-	node.Start("")
-	return &Testbed{Server: server, Node: node, Engine: e, Dir: t.TempDir(), t: t}
+	b := &Testbed{Server: server, Engine: e, Dir: t.TempDir(), t: t}
+	b.join("node-1")
+	return b
+}
+
+// AddNode joins another node, which has its own Docker engine. The returned
+// testbed shares b's server and project directory.
+func (b *Testbed) AddNode(name string) *Testbed {
+	b.t.Helper()
+	other := *b
+	other.Engine = newEngine(b.t, engine.Docker)
+	serverIP, _, _ := strings.Cut(b.Server.AgentAddr, ":")
+	if err := other.Engine.Network.AddRoute(serverIP); err != nil {
+		b.t.Fatal(err)
+	}
+	other.join(name)
+	return &other
+}
+
+func newEngine(t testing.TB, kind engine.Kind) *engine.Engine {
+	t.Helper()
+	e := engine.New(t, kind)
+	e.Import(engine.Image{
+		Name: BusyBox, Instructions: []string{`CMD ["sh", "-c", "trap exit TERM; sleep 86400 & wait"]`},
+	})
+	return e
+}
+
+func (b *Testbed) join(name string) {
+	b.t.Helper()
+	b.Node = b.Server.Join(name)
+	b.Node.Network, b.Node.Env = b.Engine.Network, []string{"DOCKER_HOST=" + b.Engine.Host}
+	b.Node.Start("")
 }
 
 // TryBeckon runs the CLI with the admin token and returns its combined output.

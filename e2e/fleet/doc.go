@@ -1,0 +1,3 @@
+// Package fleet tests rollouts and scheduling on several nodes, each with its own
+// container engine.
+package fleet
