@@ -16,7 +16,7 @@ import (
 var layers = map[string][][]string{
 	"server": {
 		{"store", "stream", "trace", "metric", "pki", "nudge", "blob", "compose", "plan"},
-		{"event", "audit", "idempotency", "volume"},
+		{"event", "audit", "idempotency", "volume", "hold"},
 		{"auth", "vault", "rest"},
 		{"presence", "file", "image"},
 		{"node"},

@@ -19,6 +19,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/file"
+	"github.com/beckon-fleet/beckon/server/internal/hold"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
@@ -124,8 +125,8 @@ func (t Target) retainNewerKeys(stagingDir string, l LostChanges) (KeyStatus, er
 	return KeysRetained, durable.Write(filepath.Join(stagingDir, keysFile), data, 0o600)
 }
 
-// prepare verifies the unpacked backup, migrates its database and starts a new
-// timeline in it.
+// prepare verifies the unpacked backup, migrates its database, starts a new
+// timeline in it and pauses automatic changes.
 func (t Target) prepare(ctx context.Context, stagingDir string, m Manifest) (timeline string, err error) {
 	if err := pki.BumpGeneration(stagingDir, t.Clock); err != nil {
 		return "", unpackError(err)
@@ -157,6 +158,9 @@ func (t Target) prepare(ctx context.Context, stagingDir string, m Manifest) (tim
 			}
 		}
 		if timeline, err = event.BeginTimeline(tx, m.At); err != nil {
+			return err
+		}
+		if err := hold.Set(tx); err != nil {
 			return err
 		}
 		return command.BumpCursorsAfterRestore(tx)

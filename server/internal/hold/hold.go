@@ -1,0 +1,46 @@
+// Package hold records whether the server's automatic changes are paused.
+//
+// A restored database may be older than what the nodes run, so acting on it could
+// remove or downgrade apps. A restore therefore sets the hold, and background work
+// that changes nodes or deletes data waits until an operator releases it.
+package hold
+
+import (
+	"database/sql"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// setting names the row of the settings table that exists during a hold.
+const setting = "fleet_paused_at"
+
+// Since returns when the hold was set, or the zero time if there is none.
+func Since(tx *store.Tx) (since time.Time, err error) {
+	err = tx.QueryRow(`SELECT value FROM settings WHERE name = $1`, setting).Scan(store.JSON(&since))
+	if err != nil && !errors.Is(err, sql.ErrNoRows) {
+		return since, fmt.Errorf("check whether the fleet is paused: %w", err)
+	}
+	return since, nil
+}
+
+// Set starts a hold at tx.Now, replacing any earlier one.
+func Set(tx *store.Tx) error {
+	_, err := tx.Exec(`
+		INSERT INTO settings (name, value) VALUES ($1, $2)
+		ON CONFLICT (name) DO UPDATE SET value = excluded.value`, setting, store.JSON(tx.Now))
+	if err != nil {
+		return fmt.Errorf("pause the fleet: %w", err)
+	}
+	return nil
+}
+
+// Release ends the hold, if there is one.
+func Release(tx *store.Tx) error {
+	if _, err := tx.Exec(`DELETE FROM settings WHERE name = $1`, setting); err != nil {
+		return fmt.Errorf("resume the fleet: %w", err)
+	}
+	return nil
+}
