@@ -202,7 +202,8 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 		dir: s.dir, publicDir: s.publicDir, node: s.node, journal: s.journal, link: s.link, dispatcher: s.dispatcher,
 		appStore: s.appStore,
 		tasks: []task{
-			heartbeats, watcher, fetcher, sampler, s.apps, processWatchdog{s.processes, log},
+			heartbeats, watcher, fetcher, sampler, s.apps,
+			processWatchdog{s.processes, log},
 			enroll.NewApprovalReminder(s.node, log),
 		},
 		approvedTasks: []task{

@@ -30,14 +30,20 @@ var killMatrix = []struct {
 	run    func(l *ledger, point string)
 	points []string
 }{
-	{"update", (*ledger).crashDuringUpdate,
-		append([]string{"deploy ready", "deploy committed", "deploy retired"}, deployCrashPoints...)},
-	{"failing update", (*ledger).crashDuringFailingUpdate,
-		append([]string{"deploy failed", "deploy reverted", "deploy restored"}, deployCrashPoints...)},
+	{
+		"update", (*ledger).crashDuringUpdate,
+		append([]string{"deploy ready", "deploy committed", "deploy retired"}, deployCrashPoints...),
+	},
+	{
+		"failing update", (*ledger).crashDuringFailingUpdate,
+		append([]string{"deploy failed", "deploy reverted", "deploy restored"}, deployCrashPoints...),
+	},
 	{"stop", (*ledger).crashDuringStop, []string{"stop stored", "after instance stop"}},
 	{"restart", (*ledger).crashDuringRestart, []string{"start stored", "after instance stop", "after instance start"}},
-	{"remove", (*ledger).crashDuringRemove,
-		[]string{"remove stored", "before instance remove", "after instance remove", "app cleanup"}},
+	{
+		"remove", (*ledger).crashDuringRemove,
+		[]string{"remove stored", "before instance remove", "after instance remove", "app cleanup"},
+	},
 	{"remove with volumes", (*ledger).crashDuringPurge, []string{"app removed", "volume removed"}},
 }
 

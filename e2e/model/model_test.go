@@ -322,8 +322,12 @@ func TestFaultAtEachDeployStep(t *testing.T) {
 	t.Parallel()
 	b := newBaseline(t, stackModel)
 	faults := []step{
-		{action: "kill agent", variant: 1}, {action: "restart engine"}, {action: "engine outage", variant: 1},
-		{action: "delete container"}, {action: "delete container", variant: 2}, {action: "stop", variant: 3},
+		{action: "kill agent", variant: 1},
+		{action: "restart engine"},
+		{action: "engine outage", variant: 1},
+		{action: "delete container"},
+		{action: "delete container", variant: 2},
+		{action: "stop", variant: 3},
 	}
 	for action, changes := range map[string]int{"deploy": 21, "deploy broken": 15} {
 		for skip := range changes {

@@ -10,8 +10,10 @@ func TestConfigHashCoversResolvedInputs(t *testing.T) {
 	hash := func(key string, change func(*Revision)) string {
 		r := &Revision{Slots: []Slot{{Service: "web", Replica: 1}}}
 		r.Spec.Services = map[string]api.Service{"web": {Mounts: []api.Mount{
-			{Type: api.MountConfig, Source: "k", Target: "/a"}, {Type: api.MountSecret, Source: "k", Target: "/b"},
-			{Type: api.MountVolume, Source: "k", Target: "/c"}, {Type: api.MountFile, Source: "k", Target: "/d"},
+			{Type: api.MountConfig, Source: "k", Target: "/a"},
+			{Type: api.MountSecret, Source: "k", Target: "/b"},
+			{Type: api.MountVolume, Source: "k", Target: "/c"},
+			{Type: api.MountFile, Source: "k", Target: "/d"},
 		}}}
 		r.Spec.Files = map[string]api.FileSource{"k": {}}
 		change(r)

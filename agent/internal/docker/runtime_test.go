@@ -60,10 +60,16 @@ func TestRuntime(t *testing.T) {
 				app string
 				run func(*testing.T, fixture)
 			}{
-				{"lifecycle", testLifecycle}, {"health", testHealth}, {"names", testContainerName},
-				{"volumes", testVolumes}, {"foreign", testForeignResources}, {"pins", testLocalImagePin},
-				{"networks", testNetworks}, {"subnets", testNetworkChange},
-				{"reboot", testEngineRestart}, {"pools", testExhaustedPools},
+				{"lifecycle", testLifecycle},
+				{"health", testHealth},
+				{"names", testContainerName},
+				{"volumes", testVolumes},
+				{"foreign", testForeignResources},
+				{"pins", testLocalImagePin},
+				{"networks", testNetworks},
+				{"subnets", testNetworkChange},
+				{"reboot", testEngineRestart},
+				{"pools", testExhaustedPools},
 			} {
 				t.Run(test.app, func(t *testing.T) {
 					f := fixture{d, t, daemon, kind, test.app}

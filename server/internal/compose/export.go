@@ -95,9 +95,13 @@ func exportService(s api.Service) object {
 	r := s.Resources
 	devices := exportList(s.Container.DeviceRequests, exportDeviceRequest)
 	return slices.Concat(object{
-		{"image", s.Image}, {"platform", s.Platform}, {"pull_policy", s.PullPolicy},
-		{"entrypoint", exportCommand(s.Entrypoint)}, {"command", exportCommand(s.Command)},
-		{"environment", s.Env}, {"restart", restart},
+		{"image", s.Image},
+		{"platform", s.Platform},
+		{"pull_policy", s.PullPolicy},
+		{"entrypoint", exportCommand(s.Entrypoint)},
+		{"command", exportCommand(s.Command)},
+		{"environment", s.Env},
+		{"restart", restart},
 		{"depends_on", exportMap(s.DependsOn, func(d api.Dependency) object {
 			return object{{"condition", d.Condition}, {"restart", d.Restart}}
 		})},
@@ -108,9 +112,13 @@ func exportService(s api.Service) object {
 		{"stop_grace_period", exportOptional(s.StopGracePeriodS, func(seconds int) string {
 			return fmt.Sprintf("%ds", seconds)
 		})},
-		{"cpus", r.CPUCores}, {"cpu_shares", r.CPUShares}, {"cpuset", r.CPUSet},
-		{"mem_limit", r.MemBytes}, {"mem_reservation", r.MemReservationBytes},
-		{"memswap_limit", r.MemSwapBytes}, {"pids_limit", r.Pids},
+		{"cpus", r.CPUCores},
+		{"cpu_shares", r.CPUShares},
+		{"cpuset", r.CPUSet},
+		{"mem_limit", r.MemBytes},
+		{"mem_reservation", r.MemReservationBytes},
+		{"memswap_limit", r.MemSwapBytes},
+		{"pids_limit", r.Pids},
 	}, exportMounts(s.Mounts), exportContainer(s.Container), object{
 		{"deploy", object{
 			{"replicas", s.Replicas},
@@ -118,7 +126,9 @@ func exportService(s api.Service) object {
 			{"resources", object{{"reservations", object{{"devices", devices}}}}},
 		}},
 		{extensionKey, object{
-			{"archive", exportArchive(s.Archive)}, {"secrets", s.Secrets}, {"job", s.Job},
+			{"archive", exportArchive(s.Archive)},
+			{"secrets", s.Secrets},
+			{"job", s.Job},
 			{"readiness", exportOptional(s.Readiness, func(r api.Readiness) object {
 				return object{{"http", r.HTTP}, {"port", r.Port}, {"disable", r.Disable}}
 			})},
@@ -137,22 +147,43 @@ func exportContainer(o api.ContainerOptions) object {
 		tmpfs = append(tmpfs, entry)
 	}
 	return object{
-		{"container_name", o.Name}, {"hostname", o.Hostname}, {"domainname", o.Domainname},
-		{"user", o.User}, {"group_add", o.GroupAdd}, {"working_dir", o.WorkingDir},
-		{"labels", o.Labels}, {"init", o.Init}, {"read_only", o.ReadOnly},
-		{"tty", o.TTY}, {"stdin_open", o.StdinOpen}, {"tmpfs", tmpfs}, {"shm_size", o.ShmSizeBytes},
+		{"container_name", o.Name},
+		{"hostname", o.Hostname},
+		{"domainname", o.Domainname},
+		{"user", o.User},
+		{"group_add", o.GroupAdd},
+		{"working_dir", o.WorkingDir},
+		{"labels", o.Labels},
+		{"init", o.Init},
+		{"read_only", o.ReadOnly},
+		{"tty", o.TTY},
+		{"stdin_open", o.StdinOpen},
+		{"tmpfs", tmpfs},
+		{"shm_size", o.ShmSizeBytes},
 		{"ulimits", exportMap(o.Ulimits, func(u api.Ulimit) object {
 			return object{{"soft", &u.Soft}, {"hard", &u.Hard}}
 		})},
-		{"sysctls", o.Sysctls}, {"oom_score_adj", o.OOMScoreAdj},
+		{"sysctls", o.Sysctls},
+		{"oom_score_adj", o.OOMScoreAdj},
 		{"logging", exportOptional(o.Logging, func(l api.Logging) object {
 			return object{{"driver", l.Driver}, {"options", l.Options}}
 		})},
-		{"expose", o.Expose}, {"dns", o.DNS}, {"dns_search", o.DNSSearch}, {"dns_opt", o.DNSOpt},
-		{"extra_hosts", o.ExtraHosts}, {"network_mode", o.NetworkMode},
-		{"pid", o.PID}, {"ipc", o.IPC}, {"uts", o.UTS}, {"cgroup", o.Cgroup},
-		{"userns_mode", o.UsernsMode}, {"privileged", o.Privileged}, {"runtime", o.Runtime},
-		{"cap_add", o.CapAdd}, {"cap_drop", o.CapDrop}, {"security_opt", o.SecurityOpt},
+		{"expose", o.Expose},
+		{"dns", o.DNS},
+		{"dns_search", o.DNSSearch},
+		{"dns_opt", o.DNSOpt},
+		{"extra_hosts", o.ExtraHosts},
+		{"network_mode", o.NetworkMode},
+		{"pid", o.PID},
+		{"ipc", o.IPC},
+		{"uts", o.UTS},
+		{"cgroup", o.Cgroup},
+		{"userns_mode", o.UsernsMode},
+		{"privileged", o.Privileged},
+		{"runtime", o.Runtime},
+		{"cap_add", o.CapAdd},
+		{"cap_drop", o.CapDrop},
+		{"security_opt", o.SecurityOpt},
 		{"devices", exportList(o.Devices, func(d api.Device) object {
 			return object{{"source", d.Source}, {"target", d.Target}, {"permissions", d.Permissions}}
 		})},
@@ -177,8 +208,10 @@ func exportMounts(mounts []api.Mount) object {
 
 func exportInlineMount(m api.Mount) object {
 	return object{
-		{"source", m.Source}, {"target", m.Target},
-		{"uid", exportOptional(m.UID, strconv.Itoa)}, {"gid", exportOptional(m.GID, strconv.Itoa)},
+		{"source", m.Source},
+		{"target", m.Target},
+		{"uid", exportOptional(m.UID, strconv.Itoa)},
+		{"gid", exportOptional(m.GID, strconv.Itoa)},
 		{"mode", exportOptional(m.Mode, func(mode int) string { return fmt.Sprintf("%04o", mode) })},
 	}
 }
@@ -192,7 +225,10 @@ func exportVolumeMount(m api.Mount) object {
 		m.Type, m.Source = api.MountBind, strings.TrimSuffix("./"+m.Source, "/.")
 	}
 	return object{
-		{"type", m.Type}, {"source", m.Source}, {"target", m.Target}, {"read_only", m.ReadOnly},
+		{"type", m.Type},
+		{"source", m.Source},
+		{"target", m.Target},
+		{"read_only", m.ReadOnly},
 		{"bind", bind},
 		{"volume", object{{"nocopy", m.NoCopy}, {"subpath", m.Subpath}}},
 		{"tmpfs", object{{"size", m.SizeBytes}, {"mode", m.Mode}}},
@@ -211,8 +247,11 @@ func exportPort(p api.Port) object {
 
 func exportAttachment(n api.NetworkAttachment) object {
 	return object{
-		{"aliases", n.Aliases}, {"ipv4_address", n.IPv4Address}, {"ipv6_address", n.IPv6Address},
-		{"mac_address", n.MACAddress}, {"priority", n.Priority},
+		{"aliases", n.Aliases},
+		{"ipv4_address", n.IPv4Address},
+		{"ipv6_address", n.IPv6Address},
+		{"mac_address", n.MACAddress},
+		{"priority", n.Priority},
 	}
 }
 
@@ -251,22 +290,32 @@ func exportInlineFile(f api.InlineFile) object {
 
 func exportVolume(v api.VolumeSpec) object {
 	return object{
-		{"name", v.Name}, {"external", v.External},
-		{"driver", v.Driver}, {"driver_opts", v.DriverOpts}, {"labels", v.Labels},
+		{"name", v.Name},
+		{"external", v.External},
+		{"driver", v.Driver},
+		{"driver_opts", v.DriverOpts},
+		{"labels", v.Labels},
 	}
 }
 
 func exportNetwork(n api.NetworkSpec) object {
 	pools := exportList(n.Subnets, func(s api.Subnet) object {
 		return object{
-			{"subnet", s.CIDR}, {"gateway", s.Gateway}, {"ip_range", s.IPRange},
+			{"subnet", s.CIDR},
+			{"gateway", s.Gateway},
+			{"ip_range", s.IPRange},
 			{"aux_addresses", s.AuxAddresses},
 		}
 	})
 	return object{
-		{"name", n.Name}, {"external", n.External},
-		{"driver", n.Driver}, {"driver_opts", n.DriverOpts}, {"labels", n.Labels},
-		{"internal", n.Internal}, {"attachable", n.Attachable}, {"enable_ipv6", n.EnableIPv6},
+		{"name", n.Name},
+		{"external", n.External},
+		{"driver", n.Driver},
+		{"driver_opts", n.DriverOpts},
+		{"labels", n.Labels},
+		{"internal", n.Internal},
+		{"attachable", n.Attachable},
+		{"enable_ipv6", n.EnableIPv6},
 		{"ipam", object{{"config", pools}}},
 	}
 }

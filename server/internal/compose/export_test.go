@@ -138,10 +138,15 @@ func drawSpec(t *rapid.T) api.AppSpec {
 		Network    api.NetworkSpec
 	}
 	mounts := []api.Mount{
-		{Type: api.MountSecret, Source: "key"}, {Type: api.MountConfig, Source: "binary"},
-		{Type: api.MountVolume, Source: "data"}, {Type: api.MountVolume}, {Type: api.MountTmpfs},
-		{Type: api.MountConfig, Source: "text"}, {Type: api.MountBind, Source: "/srv/$A"},
-		{Type: api.MountFile, Source: "conf/a"}, {Type: api.MountFile, Source: "~$A"},
+		{Type: api.MountSecret, Source: "key"},
+		{Type: api.MountConfig, Source: "binary"},
+		{Type: api.MountVolume, Source: "data"},
+		{Type: api.MountVolume},
+		{Type: api.MountTmpfs},
+		{Type: api.MountConfig, Source: "text"},
+		{Type: api.MountBind, Source: "/srv/$A"},
+		{Type: api.MountFile, Source: "conf/a"},
+		{Type: api.MountFile, Source: "~$A"},
 		{Type: api.MountFile, Source: "_parent1/a"},
 	}
 	for i := range mounts {
