@@ -63,7 +63,7 @@ type Service struct {
 	// check or probe, and otherwise 0.
 	MinReadyS int `json:"min_ready_s,omitempty" limit:"0..240"`
 	// Seconds allowed for becoming ready or, for a job, completing. Default: 900
-	// for a job; otherwise 120, or as long as the health check is `starting`.
+	// for a job; otherwise 300, or as long as the health check is `starting`.
 	ReadyTimeoutS int `json:"ready_timeout_s,omitempty" limit:"0..3600"`
 	// Default: no.
 	Restart RestartPolicy `json:"restart,omitempty"`

@@ -9376,7 +9376,7 @@ components:
           minimum: 0
           maximum: 3600
           description: 'Seconds allowed for becoming ready or, for a job, completing.
-            Default: 900 for a job; otherwise 120, or as long as the health check
+            Default: 900 for a job; otherwise 300, or as long as the health check
             is `starting`.'
         restart:
           $ref: '#/components/schemas/RestartPolicy'

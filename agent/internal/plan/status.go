@@ -16,7 +16,7 @@ import (
 
 const (
 	defaultMinReady     = 3 * time.Second
-	defaultReadyTimeout = 2 * time.Minute
+	defaultReadyTimeout = 5 * time.Minute
 	defaultJobTimeout   = 15 * time.Minute
 	// crashTolerance is how long a service may keep crashing when the other
 	// services of its app are already up.
