@@ -24,6 +24,9 @@ const (
 	CapabilityAppServices = "app-services"
 	// CapabilityAppVolumes means that the agent deletes volumes on request.
 	CapabilityAppVolumes = "app-volumes"
+	// CapabilityNodeValues means that the agent sets the variables of
+	// [Service.NodeEnv] from [DeployPayload.NodeValues].
+	CapabilityNodeValues = "node-values"
 )
 
 // Capabilities returns the names of all capabilities in this version of the
@@ -31,7 +34,7 @@ const (
 func Capabilities() []string {
 	return []string{
 		CapabilityConfigDigest, CapabilityDiagnostics, CapabilityReleaseInfo, CapabilitySelfStats,
-		CapabilityLinkCapabilities, CapabilityAppServices, CapabilityAppVolumes,
+		CapabilityLinkCapabilities, CapabilityAppServices, CapabilityAppVolumes, CapabilityNodeValues,
 	}
 }
 

@@ -14,7 +14,7 @@ func (d AppDefinition) HasSpec() bool {
 // validate checks the definition of the app with the given name or ID. The
 // server checks a Compose document when it translates it.
 func (d AppDefinition) validate(app string) error {
-	if err := d.Placement.Validate(); err != nil {
+	if err := cmp.Or(d.Placement.Validate(), d.Rollout.Validate()); err != nil {
 		return err
 	}
 	single := d.SingleService.isSet()
@@ -41,11 +41,23 @@ func invalidAppName() error {
 // Validate returns an [Invalid] error for the first invalid field. An empty
 // placement is valid.
 func (p Placement) Validate() error {
-	if p.Node != "" && len(p.Labels) > 0 {
+	switch {
+	case p.Node != "" && len(p.Labels) > 0:
 		return Errorf(Invalid, "placement must specify either node or labels, not both")
+	case p.Count < 0:
+		return Errorf(Invalid, "placement count must be positive")
+	case p.Node != "" && p.Count > 0:
+		return Errorf(Invalid, "placement must specify either node or count, not both")
+	case p.Spread != "" && p.Count == 0:
+		return Errorf(Invalid, "placement spread requires count")
+	case p.Spread != "" && !isLabelKey(p.Spread):
+		return Errorf(Invalid, "placement spread must be a label key (example: zone)")
 	}
 	return p.Labels.Validate()
 }
+
+// IsEmpty reports whether no selection criteria are set.
+func (p Placement) IsEmpty() bool { return p.Node == "" && len(p.Labels) == 0 && p.Count == 0 }
 
 func (s SingleService) isSet() bool { return len(fieldsExcept(s)) > 0 }
 

@@ -44,6 +44,8 @@ type DeployPayload struct {
 	ExactImages bool `json:"exact_images,omitempty"`
 	// Default: a conflict fails the deploy.
 	FileConflicts ConflictPolicy `json:"file_conflicts,omitempty"`
+	// This node's value for each source that a service's node_env refers to.
+	NodeValues map[string]string `json:"node_values,omitempty"`
 }
 
 // CommandSecrets is the confidential input of a deploy command. It is delivered
@@ -102,6 +104,9 @@ func (p DeployPayload) Validate() error {
 
 func (p DeployPayload) requirements() Requirements {
 	r := Requirements{Capabilities: []string{CapabilityAppServices}}
+	if p.Spec.usesNodeValues() {
+		r.Capabilities = append(r.Capabilities, CapabilityNodeValues)
+	}
 	if p.HostAccess || len(p.Spec.HostAccess()) > 0 {
 		r.Tier = TierManage
 	}
@@ -110,9 +115,18 @@ func (p DeployPayload) requirements() Requirements {
 
 // OpenSpec returns the complete, valid spec of the command. If the payload has a
 // digest, the spec comes from secrets: it must match the digest, contain no
-// unknown fields, and need host access only if the payload declares it. Errors
+// unknown fields, and need host access only if the payload declares it. In the
+// result, each service's NodeEnv has been resolved and merged into its Env. Errors
 // have the code [Invalid].
 func (p DeployPayload) OpenSpec(secrets CommandSecrets) (AppSpec, error) {
+	spec, err := p.verifiedSpec(secrets)
+	if err != nil {
+		return AppSpec{}, err
+	}
+	return spec.withNodeValues(p.NodeValues)
+}
+
+func (p DeployPayload) verifiedSpec(secrets CommandSecrets) (AppSpec, error) {
 	if p.RevisionSHA256 == "" {
 		return p.Spec, p.Spec.validateResolved()
 	}

@@ -10,6 +10,8 @@ type Health struct {
 	// as for capabilities.
 	Features []string     `json:"features,omitempty"`
 	State    *StateHealth `json:"state,omitempty"` // health of the agent's state directory
+	// Access to the cluster's image registry. Omitted if unknown.
+	Registry *RegistryHealth `json:"registry,omitempty"`
 
 	dropped []string
 }
@@ -19,6 +21,17 @@ type Health struct {
 type StateHealth struct {
 	Writable bool   `json:"writable"`
 	Message  string `json:"message,omitempty"` // the write error, if not writable
+}
+
+// RegistryHealth reports whether the node can reach the cluster's image registry.
+// A node that cannot reach a configured registry gets no new instances.
+type RegistryHealth struct {
+	// False if there is no registry to check.
+	Configured bool `json:"configured"`
+	// False only after two consecutive checks have failed.
+	Reachable bool `json:"reachable"`
+	// Why the last check failed. Truncated to 4 KiB.
+	Error string `json:"error,omitempty"`
 }
 
 // RuntimeHealth describes whether a runtime can currently run instances.
@@ -47,6 +60,9 @@ func (h *Health) UnmarshalJSON(data []byte) error {
 	}
 	if h.State != nil {
 		h.State.Message = Truncate(h.State.Message, MaxMessage)
+	}
+	if h.Registry != nil {
+		h.Registry.Error = Truncate(h.Registry.Error, MaxMessage)
 	}
 	h.Features, h.dropped = sanitizeCapabilities(h.Features), dropped
 	return nil

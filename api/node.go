@@ -52,6 +52,8 @@ type Node struct {
 	Status   NodeStatus `json:"status"`
 	Presence Presence   `json:"presence"`
 	Labels   Labels     `json:"labels"`
+	// Whether the node accepts new apps.
+	Availability Availability `json:"availability"`
 
 	// Time of the last heartbeat (server clock).
 	LastSeenAt *time.Time `json:"last_seen_at,omitempty"`

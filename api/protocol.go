@@ -235,8 +235,7 @@ func (l Labels) Validate() error {
 		return Errorf(Invalid, "labels has %d items (maximum: 32)", len(l))
 	}
 	for key, value := range l {
-		if len(key) > 63 || !isIdentifier(strings.NewReplacer(".", "", "/", "").Replace(key), 63) ||
-			len(value) > 63 || strings.ContainsAny(value, "\x00\n\r,=") {
+		if !isLabelKey(key) || len(value) > 63 || strings.ContainsAny(value, "\x00\n\r,=") {
 			return Errorf(Invalid,
 				"labels: invalid label %q=%q: keys must be 1 to 63 letters, digits or -_./ and "+
 					"values at most 63 characters without commas, = or line breaks",
@@ -244,4 +243,8 @@ func (l Labels) Validate() error {
 		}
 	}
 	return nil
+}
+
+func isLabelKey(key string) bool {
+	return len(key) <= 63 && isIdentifier(strings.NewReplacer(".", "", "/", "").Replace(key), 63)
 }

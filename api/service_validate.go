@@ -24,6 +24,7 @@ func (s Service) validate(v validator, spec AppSpec) {
 	v.text("entrypoint", s.Entrypoint...)
 	v.text("command", s.Command...)
 	v.env("env", s.Env)
+	s.validateNodeEnv(v)
 	v.check(len(s.Secrets) <= 20, "secrets", "at most 20 secret sets are allowed")
 	for i, name := range s.Secrets[:min(len(s.Secrets), 20)] {
 		v.check(ValidName(name) && !slices.Contains(s.Secrets[:i], name),
@@ -55,7 +56,7 @@ func (s Service) validateSource(v validator, spec AppSpec) {
 	v.check(len(s.Ports) <= 1, "ports", "a process can have only one port")
 	for _, field := range fieldsExcept(s, "archive", "command", "env", "secrets", "replicas", "job",
 		"depends_on", "ports", "readiness", "min_ready_s", "ready_timeout_s", "restart", "max_restarts",
-		"update_order", "stop_signal", "stop_grace_period_s", "resources") {
+		"update_order", "stop_signal", "stop_grace_period_s", "resources", "node_env") {
 		v.check(false, field, containersOnly)
 	}
 	for _, field := range fieldsExcept(s.Resources, "cpu_cores", "mem_bytes", "pids") {

@@ -40,8 +40,12 @@ type Service struct {
 	Command []string `json:"command,omitzero"`
 	// Environment variables.
 	Env map[string]string `json:"env,omitempty"`
+	// Up to 64 environment variables whose values come from the node. Each maps to
+	// a source: name, id or labels.KEY. They override env. A node that lacks one
+	// of the labels is not eligible for the app.
+	NodeEnv map[string]string `json:"node_env,omitempty"`
 	// Names of up to 20 secret sets to inject as environment variables. Later
-	// sets override earlier ones, and all of them override env.
+	// sets override earlier ones, and all of them override env and node_env.
 	Secrets []string `json:"secrets,omitempty"`
 	// Instances per node. Default: 1.
 	Replicas *int `json:"replicas,omitempty" limit:"0..100"`

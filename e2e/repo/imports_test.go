@@ -15,7 +15,7 @@ import (
 // A subpackage belongs to its parent. Add each new package here.
 var layers = map[string][][]string{
 	"server": {
-		{"store", "stream", "trace", "metric", "pki", "nudge", "blob", "compose", "plan"},
+		{"store", "stream", "trace", "metric", "pki", "nudge", "blob", "compose", "plan", "scheduler"},
 		{"event", "audit", "idempotency", "volume", "hold"},
 		{"auth", "vault", "rest"},
 		{"presence", "file", "image"},

@@ -117,7 +117,7 @@ func (s *Service) Export(ctx context.Context, req api.ExportAppRequest) (res api
 			res = api.AppExport{Spec: &spec, Placement: a.Placement}
 			return nil
 		}
-		document, err := compose.Export(a.Name, spec, a.Placement)
+		document, err := compose.Export(a.Name, spec, a.Placement, a.Rollout)
 		res = api.AppExport{Compose: string(document), Placement: a.Placement}
 		return err
 	})

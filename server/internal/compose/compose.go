@@ -24,6 +24,8 @@ type Project struct {
 	// been attached.
 	Spec      api.AppSpec
 	Placement api.Placement
+	// Rollout has only the fields that the file sets.
+	Rollout api.RolloutPolicy
 	// Uploads maps keys of Spec.Files to absolute local paths. The caller must
 	// upload each one and set the Archive of its entry.
 	Uploads map[string]string

@@ -57,7 +57,8 @@ func (c *converter) convert(model map[string]any, profiles []string) *Project {
 	c.spec.SecretFiles = c.inlineFiles("secrets", api.MountSecret, model)
 	p := &Project{
 		Name:      appName(c.env[consts.ComposeProjectName]),
-		Placement: api.Placement{Node: ext.Placement.Node, Labels: api.Labels(ext.Placement.Labels)},
+		Placement: c.placement(ext.Placement),
+		Rollout:   c.rollout(ext.Rollout),
 		Uploads:   c.resolveSources(),
 	}
 	if p.Name == "" {

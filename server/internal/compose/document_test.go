@@ -126,6 +126,6 @@ func FuzzLoadDocument(f *testing.F) {
 			return
 		}
 		wantYAML(t, p.Uploads, `{}`)
-		checkRoundTrip(t, p.Spec, p.Placement)
+		checkRoundTrip(t, p.Spec, p.Placement, p.Rollout)
 	})
 }

@@ -19,7 +19,7 @@ import (
 // any directory and environment, yields Normalize(spec), except that the content
 // of Compose secrets is replaced by keep_existing. Uploads are referenced by file
 // ID. The output is deterministic. A redacted spec is an error.
-func Export(name string, spec api.AppSpec, placement api.Placement) ([]byte, error) {
+func Export(name string, spec api.AppSpec, placement api.Placement, rollout api.RolloutPolicy) ([]byte, error) {
 	if spec.Redacted {
 		return nil, errors.New("cannot export a redacted spec")
 	}
@@ -27,7 +27,19 @@ func Export(name string, spec api.AppSpec, placement api.Placement) ([]byte, err
 	document := object{
 		{"name", name},
 		{extensionKey, object{
-			{"placement", object{{"node", placement.Node}, {"labels", placement.Labels}}},
+			{"placement", object{
+				{"node", placement.Node},
+				{"labels", placement.Labels},
+				{"count", placement.Count},
+				{"spread", placement.Spread},
+			}},
+			{"rollout", object{
+				{"canary", rollout.Canary},
+				{"max_parallel", rollout.MaxParallel},
+				{"max_failures", rollout.MaxFailures},
+				{"on_failure", rollout.OnFailure},
+				{"min_healthy", exportOptional(rollout.MinHealthyS, exportSeconds)},
+			}},
 			{"files", exportMap(spec.Files, func(f api.FileSource) object {
 				return append(exportArchive(f.Archive), field{"single_file", f.SingleFile})
 			})},
@@ -109,9 +121,7 @@ func exportService(s api.Service) object {
 		{"networks", exportMap(s.Networks, exportAttachment)},
 		{"healthcheck", exportOptional(s.HealthCheck, exportHealthCheck)},
 		{"stop_signal", s.StopSignal},
-		{"stop_grace_period", exportOptional(s.StopGracePeriodS, func(seconds int) string {
-			return fmt.Sprintf("%ds", seconds)
-		})},
+		{"stop_grace_period", exportOptional(s.StopGracePeriodS, exportSeconds)},
 		{"cpus", r.CPUCores},
 		{"cpu_shares", r.CPUShares},
 		{"cpuset", r.CPUSet},
@@ -128,6 +138,7 @@ func exportService(s api.Service) object {
 		{extensionKey, object{
 			{"archive", exportArchive(s.Archive)},
 			{"secrets", s.Secrets},
+			{"node_env", s.NodeEnv},
 			{"job", s.Job},
 			{"readiness", exportOptional(s.Readiness, func(r api.Readiness) object {
 				return object{{"http", r.HTTP}, {"port", r.Port}, {"disable", r.Disable}}
@@ -234,6 +245,8 @@ func exportVolumeMount(m api.Mount) object {
 		{"tmpfs", object{{"size", m.SizeBytes}, {"mode", m.Mode}}},
 	}
 }
+
+func exportSeconds(seconds int) string { return fmt.Sprintf("%ds", seconds) }
 
 func exportPort(p api.Port) object {
 	var published any = p.Published

@@ -13,12 +13,14 @@ import (
 )
 
 // checkRoundTrip exports a valid spec and loads the result with both loaders.
-func checkRoundTrip(t tester, spec api.AppSpec, placement api.Placement) {
+func checkRoundTrip(t tester, spec api.AppSpec, placement api.Placement, rollout api.RolloutPolicy) {
 	t.Helper()
 	must(t, spec.Validate())
-	document, err := Export("shop", spec, placement)
+	document, err := Export("shop", spec, placement, rollout)
 	must(t, err)
-	want := Project{Name: "shop", Spec: Normalize(spec), Placement: placement, Uploads: map[string]string{}}
+	want := Project{
+		Name: "shop", Spec: Normalize(spec), Placement: placement, Rollout: rollout, Uploads: map[string]string{},
+	}
 	for key := range want.Spec.SecretFiles {
 		want.Spec.SecretFiles[key] = api.InlineFile{KeepExisting: true}
 	}
@@ -187,7 +189,8 @@ func drawSpec(t *rapid.T) api.AppSpec {
 func TestExportRoundTrips(t *testing.T) {
 	enterProject(t, map[string]string{"conf/a": "must not replace the upload"})
 	rapid.Check(t, func(t *rapid.T) {
-		checkRoundTrip(t, drawSpec(t), api.Placement{Labels: api.Labels{"x-site": "$A", "gpu": "true"}})
+		placement := api.Placement{Labels: api.Labels{"x-site": "$A", "gpu": "true"}}
+		checkRoundTrip(t, drawSpec(t), placement, api.RolloutPolicy{})
 	})
 }
 
@@ -195,8 +198,8 @@ func TestExportProcessApp(t *testing.T) {
 	spec := api.AppSpec{Services: map[string]api.Service{"web": {
 		Archive: &api.Archive{FileID: "f"}, Command: []string{"./run", "$PORT"},
 	}}}
-	checkRoundTrip(t, spec, api.Placement{Node: "web-1"})
-	document, err := Export("shop", spec, api.Placement{})
+	checkRoundTrip(t, spec, api.Placement{Node: "web-1"}, api.RolloutPolicy{})
+	document, err := Export("shop", spec, api.Placement{}, api.RolloutPolicy{})
 	must(t, err)
 	wantSame(t, string(document), `name: shop
 services:
@@ -208,7 +211,7 @@ services:
       archive:
         file_id: f
 `)
-	if _, err := Export("shop", spec.Redact(), api.Placement{}); err == nil {
+	if _, err := Export("shop", spec.Redact(), api.Placement{}, api.RolloutPolicy{}); err == nil {
 		t.Error("Export() accepted a redacted spec")
 	}
 }

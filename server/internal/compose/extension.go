@@ -1,6 +1,9 @@
 package compose
 
 import (
+	"fmt"
+	"time"
+
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -11,20 +14,60 @@ import (
 const extensionKey = "x-beckon"
 
 type projectExtension struct {
-	Placement struct {
-		Node   string        `yaml:"node"`
-		Labels types.Mapping `yaml:"labels"`
-	} `yaml:"placement"`
-	Files map[string]upload `yaml:"files"`
+	Placement placementExtension `yaml:"placement"`
+	Rollout   rolloutExtension   `yaml:"rollout"`
+	Files     map[string]upload  `yaml:"files"`
+}
+
+type placementExtension struct {
+	Node   string        `yaml:"node"`
+	Labels types.Mapping `yaml:"labels"`
+	Count  *int          `yaml:"count"`
+	Spread string        `yaml:"spread"`
+}
+
+func (c *converter) placement(ext placementExtension) api.Placement {
+	// In the API, zero means unset, which would select every matching node.
+	if ext.Count != nil && *ext.Count < 1 {
+		c.refuse("x-beckon.placement.count", "must be at least 1; omit it to select every matching node")
+	}
+	return api.Placement{
+		Node: ext.Node, Labels: api.Labels(ext.Labels), Count: deref(ext.Count), Spread: ext.Spread,
+	}
+}
+
+type rolloutExtension struct {
+	Canary      *int            `yaml:"canary"`
+	MaxParallel any             `yaml:"max_parallel"` // a number or a percentage
+	MaxFailures *int            `yaml:"max_failures"`
+	OnFailure   string          `yaml:"on_failure"`
+	MinHealthy  *types.Duration `yaml:"min_healthy"`
+}
+
+func (c *converter) rollout(ext rolloutExtension) api.RolloutPolicy {
+	if ext.MaxFailures != nil && *ext.MaxFailures < 1 {
+		c.refuse("x-beckon.rollout.max_failures", "must be at least 1, which stops at the first failure")
+	}
+	policy := api.RolloutPolicy{
+		Canary: ext.Canary, MaxFailures: deref(ext.MaxFailures), OnFailure: api.FailureAction(ext.OnFailure),
+	}
+	if ext.MaxParallel != nil {
+		policy.MaxParallel = fmt.Sprint(ext.MaxParallel)
+	}
+	if ext.MinHealthy != nil {
+		policy.MinHealthyS = new(int(roundUp(*ext.MinHealthy, time.Second)))
+	}
+	return policy
 }
 
 type serviceExtension struct {
-	Secrets      []string       `yaml:"secrets"`
-	Readiness    *api.Readiness `yaml:"readiness"`
-	Job          bool           `yaml:"job"`
-	MinReady     types.Duration `yaml:"min_ready"`
-	ReadyTimeout types.Duration `yaml:"ready_timeout"`
-	Archive      upload         `yaml:"archive"`
+	NodeEnv      map[string]string `yaml:"node_env"`
+	Secrets      []string          `yaml:"secrets"`
+	Readiness    *api.Readiness    `yaml:"readiness"`
+	Job          bool              `yaml:"job"`
+	MinReady     types.Duration    `yaml:"min_ready"`
+	ReadyTimeout types.Duration    `yaml:"ready_timeout"`
+	Archive      upload            `yaml:"archive"`
 }
 
 type inlineFileExtension struct {

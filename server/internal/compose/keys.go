@@ -48,8 +48,9 @@ var keyTable = map[string][]rule{
 		{"models", refused, noModels},
 	},
 	"include":            {{"path env_file project_directory", localOnly, ""}},
-	"x-beckon":           {{"placement files", honored, ""}, {"rollout", refused, unsupported}},
-	"x-beckon.placement": {{"node labels", honored, ""}, {"count", refused, unsupported}},
+	"x-beckon":           {{"placement rollout files", honored, ""}},
+	"x-beckon.placement": {{"node labels count spread", honored, ""}},
+	"x-beckon.rollout":   {{"canary max_parallel max_failures on_failure min_healthy", honored, ""}},
 	"x-beckon.files.*":   {{"file_id sha256 size_bytes single_file", honored, ""}},
 
 	"services.*": {
@@ -98,7 +99,7 @@ var keyTable = map[string][]rule{
 		{"oom_kill_disable=false provider storage_opt umask", refused, unsupported},
 	},
 	"services.*.x-beckon": {
-		{"secrets readiness job min_ready ready_timeout archive", honored, ""},
+		{"secrets node_env readiness job min_ready ready_timeout archive", honored, ""},
 		{"routes databases", refused, unsupported},
 	},
 	"services.*.x-beckon.readiness": {{"http port disable", honored, ""}},

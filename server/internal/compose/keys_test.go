@@ -118,7 +118,7 @@ func TestSupportPageIsUpToDate(t *testing.T) {
 
 func TestAllProblemsAreReportedAtOnce(t *testing.T) {
 	_, err := LoadDocument(t.Context(), "app", `
-x-beckon: {placement: {count: 2}, x-typo: 1}
+x-beckon: {placement: {zone: a}, x-typo: 1}
 services:
   a: {build: ., imgae: a, pull_policy: build, x-beckon: {readiness: {path: /}, job: [1]}}
   b:
@@ -127,7 +127,7 @@ services:
     oom_kill_disable: true
     volumes: [{type: bind, source: /a, target: /a, bind: {recursive: disabled}}]
 networks: {n: {enable_ipv4: false}}`, nil)
-	wantError(t, err, "x-beckon.placement.count: not supported", "x-beckon.x-typo: unknown key",
+	wantError(t, err, "x-beckon.placement.zone: unknown key", "x-beckon.x-typo: unknown key",
 		"services.a.build: building images", "services.a.imgae: unknown key", "services.a.pull_policy:",
 		"services.a.x-beckon.readiness.path: unknown key", "services.a.x-beckon: 'job'",
 		"services.b.deploy.x-beckon: unknown key", "services.b.oom_kill_disable:",

@@ -44,6 +44,7 @@ func (c *converter) service(at string, s types.ServiceConfig, ext serviceExtensi
 		Entrypoint:    s.Entrypoint,
 		Command:       s.Command,
 		Env:           s.Environment.Resolve(c.env.Resolve).ToMapping(),
+		NodeEnv:       ext.NodeEnv,
 		Secrets:       ext.Secrets,
 		Replicas:      cmp.Or(s.Scale, deploy.Replicas),
 		Job:           ext.Job,

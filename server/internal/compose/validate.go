@@ -24,6 +24,10 @@ func (c *converter) validate(p *Project) {
 	if err := p.Placement.Validate(); err != nil {
 		c.refuse("x-beckon.placement", "%s", api.AsError(err).Detail)
 	}
+	if err := p.Rollout.Validate(); err != nil {
+		field, problem, _ := strings.Cut(api.AsError(err).Detail, ": ")
+		c.refuse(joinKey(extensionKey, unitSuffix.ReplaceAllString(field, "")), "%s", problem)
+	}
 }
 
 // The Compose keys of spec fields that have different names, by path prefix.
@@ -39,6 +43,7 @@ var (
 		{"archive", "x-beckon.archive"},
 		{"job", "x-beckon.job"},
 		{"min_ready", "x-beckon.min_ready"},
+		{"node_env", "x-beckon.node_env"},
 		{"readiness", "x-beckon.readiness"},
 		{"ready_timeout", "x-beckon.ready_timeout"},
 		{"secrets", "x-beckon.secrets"},

@@ -11,7 +11,7 @@ import (
 )
 
 const selectNodes = `
-	SELECT id, name, status, labels, hostname, os, arch, agent_version, tier,
+	SELECT id, name, status, labels, availability, hostname, os, arch, agent_version, tier,
 		cpu_cores, mem_bytes, disk_bytes, online, seen_at, created_at, joined_at, revoked_at,
 		certificate_expires_at, approval_attempts, duplicate_identity, duplicate_seen_at, allow_signed, ` +
 	settingsColumns + `
@@ -22,7 +22,7 @@ func (s *Service) List(ctx context.Context, req api.ListNodesRequest) (page api.
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		// The sort key includes the ID because names of removed nodes are reused.
 		rows, err := tx.Query(selectNodes+`
-			WHERE ($1 = '' OR name || ' ' || id > $1) AND ($2 = '' OR status = $2)
+			WHERE NOT deleted AND ($1 = '' OR name || ' ' || id > $1) AND ($2 = '' OR status = $2)
 			ORDER BY name || ' ' || id LIMIT $3`, req.After, req.Status, req.PageLimit()+1)
 		if err != nil {
 			return fmt.Errorf("list nodes: %w", err)
@@ -63,8 +63,8 @@ func (s *Service) scan(now time.Time) func(store.Scanner) (api.Node, error) {
 			attempts                                int
 			settings                                layeredSettings
 		)
-		err = row.Scan(&n.ID, &n.Name, &n.Status, store.JSON(&n.Labels), &n.Hostname, &n.OS, &n.Arch,
-			&n.AgentVersion, &n.Tier, &n.CPUCores, &n.MemBytes, &n.DiskBytes, &online,
+		err = row.Scan(&n.ID, &n.Name, &n.Status, store.JSON(&n.Labels), &n.Availability, &n.Hostname,
+			&n.OS, &n.Arch, &n.AgentVersion, &n.Tier, &n.CPUCores, &n.MemBytes, &n.DiskBytes, &online,
 			&seen, &created, &joined, &revoked, &expires, &attempts,
 			store.JSON(&duplicate), &duplicate.LastSeenMillis, &n.AllowSigned,
 			store.JSON(&settings.node), store.JSON(&settings.global))

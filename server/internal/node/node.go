@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
@@ -33,27 +34,41 @@ type Row struct {
 	Status   api.NodeStatus
 	Labels   api.Labels
 	Tier     *int // highest permitted command tier after applying settings; nil if unknown
+
+	Availability api.Availability
+	// Presence as last stored, which lags slightly behind heartbeats. LastSeen is
+	// zero if the node has never sent one.
+	Online   bool
+	LastSeen time.Time
 }
 
-const selectRows = `SELECT id, name, status, labels, tier, ` + settingsColumns + ` FROM nodes `
+const selectRows = `
+	SELECT id, name, status, labels, tier, availability, online, seen_at, ` + settingsColumns + `
+	FROM nodes `
+
+const findQuery = selectRows + `
+	WHERE id = $1 OR (name = $1 AND NOT deleted)
+	ORDER BY CASE WHEN id = $1 THEN 0 WHEN status NOT IN ('revoked', 'left') THEN 1 ELSE 2 END,
+		revoked_at DESC
+	LIMIT 1`
 
 func scanRow(row store.Scanner) (r Row, err error) {
 	var settings layeredSettings
-	err = row.Scan(&r.ID, &r.Name, &r.Status, store.JSON(&r.Labels), &r.Tier,
-		store.JSON(&settings.node), store.JSON(&settings.global))
+	var seen int64
+	err = row.Scan(&r.ID, &r.Name, &r.Status, store.JSON(&r.Labels), &r.Tier, &r.Availability,
+		&r.Online, &seen, store.JSON(&settings.node), store.JSON(&settings.global))
+	if seen != 0 {
+		r.LastSeen = *store.Time(seen)
+	}
 	r.Tier = settings.merged().EffectiveTier(r.Tier)
 	return r, err
 }
 
 // Find returns the node with the given ID or name, or [api.NotFound]. Names can
 // be reused: a name refers to the node that has it now or, if there is none, to
-// the most recently removed node that had it.
+// the most recently removed node that had it. A deleted node is found only by ID.
 func Find(tx *store.Tx, ref string) (Row, error) {
-	r, err := scanRow(tx.QueryRow(selectRows+`
-		WHERE id = $1 OR name = $1
-		ORDER BY CASE WHEN id = $1 THEN 0 WHEN status NOT IN ('revoked', 'left') THEN 1 ELSE 2 END,
-			revoked_at DESC
-		LIMIT 1`, ref))
+	r, err := scanRow(tx.QueryRow(findQuery, ref))
 	if errors.Is(err, sql.ErrNoRows) {
 		return r, api.Errorf(api.NotFound, "node %q not found", ref)
 	}

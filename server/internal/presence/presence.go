@@ -57,9 +57,15 @@ func (t *Tracker) Annotate(n *api.Node, storedOnline bool, now time.Time) {
 	if !n.Status.Joined() {
 		return
 	}
+	t.AnnotatePresence(n, storedOnline, now)
+	n.Conditions = t.evalConditions(*n, now)
+}
+
+// AnnotatePresence is like [Tracker.Annotate] for a joined node, but omits the
+// conditions. It reads only the node's ID and LastSeenAt.
+func (t *Tracker) AnnotatePresence(n *api.Node, storedOnline bool, now time.Time) {
 	t.applyLiveState(n, now)
 	n.Presence = t.presence(n.LastSeenAt, storedOnline, now)
-	n.Conditions = t.evalConditions(*n, now)
 }
 
 // applyLiveState copies the node's in-memory state, if any, to n.

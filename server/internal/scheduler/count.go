@@ -1,0 +1,149 @@
+package scheduler
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// rank is the strength of a node's claim to one of the copies of an app. Spread
+// and load decide only within a rank, so they never cause an app to move.
+type rank int
+
+const (
+	rankRunning  rank = iota // has the app and can be updated
+	rankImpaired             // has the app, but is ineligible or recently went offline
+	rankPinned               // would be replaced, but has the app and its data
+	rankVolumes              // has data from an earlier deployment
+	rankNew                  // can take the app now
+	rankDraining             // has the app until there is a replacement
+	rankLost                 // likewise, but may no longer be running it
+	rankOffline              // can take the app when it returns
+	rankExcluded
+)
+
+func (c candidate) rank(stateful bool) rank {
+	staying := c.HasApp && !c.draining() && !c.Lost
+	switch {
+	case staying && c.Online && c.obstacle == "":
+		return rankRunning
+	case staying:
+		return rankImpaired
+	case c.HasApp && (stateful || c.HasVolumes):
+		return rankPinned
+	case c.HasApp && c.Lost:
+		return rankLost
+	case c.HasApp:
+		return rankDraining
+	case c.HasVolumes:
+		return rankVolumes
+	case c.obstacle != "":
+		return rankExcluded
+	case c.Online:
+		return rankNew
+	}
+	return rankOffline
+}
+
+// hasWritableMount reports whether the spec stores data on its node.
+func hasWritableMount(spec api.AppSpec) bool {
+	for _, service := range spec.Services {
+		for _, m := range service.Mounts {
+			persistent := m.Type == api.MountVolume || m.Type == api.MountFile || m.Type == api.MountBind
+			if persistent && !m.ReadOnly {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// selectCount selects up to app.Placement.Count of the candidates.
+func selectCount(app App, candidates []candidate) {
+	p, stateful := app.Placement, hasWritableMount(app.Spec)
+	var byRank [rankExcluded + 1][]candidate
+	for _, c := range candidates {
+		r := c.rank(stateful)
+		byRank[r] = append(byRank[r], c)
+	}
+	remaining := p.Count
+	surplus := fmt.Sprintf("not needed: other nodes satisfy the count of %d", p.Count)
+	copies := map[string]int{} // by value of the spread label
+	for r := range rankExcluded {
+		if remaining > 0 {
+			sortByPreference(byRank[r], p.Spread, copies)
+		}
+		for _, c := range byRank[r] {
+			switch {
+			case remaining > 0:
+				c.chooseAs(r)
+				copies[c.Labels[p.Spread]]++
+				remaining--
+			case r == rankDraining:
+				c.decision.Reason = "draining"
+			case r == rankLost:
+				c.decision.Reason = "offline for too long; replaced by another node"
+			case r == rankOffline:
+				c.decision.Reason = "offline"
+			default:
+				c.decision.Reason = surplus
+			}
+		}
+	}
+}
+
+func (c candidate) chooseAs(r rank) {
+	const pinned = "has the app's data, which does not move " +
+		"(to start without it elsewhere, relabel or remove the node)"
+	switch {
+	case r == rankPinned && c.draining():
+		c.block(pinned)
+	case c.HasApp && c.draining():
+		c.block("no other node can take the app; add one, or lower the count")
+	case r == rankVolumes && c.Online && c.obstacle == "":
+		c.choose("has the app's volumes")
+	case r == rankPinned || r == rankVolumes:
+		c.choose(pinned)
+	case r == rankLost:
+		c.choose("no other node can take the app")
+	case c.HasApp:
+		c.choose("already has the app")
+	default:
+		c.choose("chosen by spread and free capacity")
+	}
+}
+
+// sortByPreference orders candidates so that every prefix is spread as evenly as
+// possible across the values of a label, given the copies that each value already
+// has. Nodes without the label count as one value. Ties go to the least loaded.
+func sortByPreference(candidates []candidate, label string, copies map[string]int) {
+	slices.SortFunc(candidates, compareLoad)
+	position := make(map[*Node]int, len(candidates)) // copies in its group if it is chosen
+	seen := map[string]int{}
+	for _, c := range candidates {
+		value := c.Labels[label]
+		seen[value]++
+		position[c.Node] = copies[value] + seen[value]
+	}
+	slices.SortFunc(candidates, func(a, b candidate) int {
+		return cmp.Or(cmp.Compare(position[a.Node], position[b.Node]), compareLoad(a, b))
+	})
+}
+
+// compareLoad orders two candidates of the same rank.
+func compareLoad(a, b candidate) int {
+	byID := strings.Compare(a.ID, b.ID)
+	if a.HasApp || a.HasVolumes {
+		return byID // which copy is surplus must not change as other apps come and go
+	}
+	return cmp.Or(cmp.Compare(a.reservedShare(), b.reservedShare()),
+		cmp.Compare(a.AppCount, b.AppCount), cmp.Compare(b.MemBytes, a.MemBytes), byID)
+}
+
+// reservedShare returns the reserved fraction of the node's scarcer resource.
+func (n *Node) reservedShare() float64 {
+	return max(n.ReservedCPU/float64(max(n.CPUCores, 1)), float64(n.ReservedMem)/float64(max(n.MemBytes, 1)))
+}

@@ -1,0 +1,141 @@
+package scheduler
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// maxQuotedBytes limits how much of an agent's message a reason includes.
+const maxQuotedBytes = 300
+
+// filter checks nodes against the needs of one app.
+type filter struct {
+	App
+	runtime  api.Runtime
+	services []string
+	cpuCores float64
+	memBytes int64
+}
+
+func newFilter(app App) *filter {
+	f := &filter{App: app, runtime: app.Spec.Runtime(), services: app.Spec.ServiceNames()}
+	f.cpuCores, f.memBytes = Reservation(app.Spec)
+	return f
+}
+
+// obstacle returns why n cannot be sent a deploy, or "" if it can. The text does
+// not name the node, so that nodes can be grouped by it.
+func (f *filter) obstacle(n *Node) string {
+	return cmp.Or(f.checkRequirements(n), f.checkPlatform(n), f.checkHealth(n),
+		f.checkAvailability(n), f.checkCapacity(n))
+}
+
+func (f *filter) checkRequirements(n *Node) string {
+	if n.Tier != nil && *n.Tier < int(f.Requirements.Tier) {
+		return fmt.Sprintf("allows tier %d, but the app requires tier %d", *n.Tier, f.Requirements.Tier)
+	}
+	// Without a hello, the capabilities are checked when the command is fetched.
+	if n.Hello != nil {
+		missing := api.MissingCapabilities(f.Requirements.Capabilities, n.Hello.Capabilities)
+		if len(missing) > 0 {
+			return "the agent does not support " + strings.Join(missing, ", ") + "; upgrade the agent"
+		}
+	}
+	if f.NeedsEncryptionKey && !n.HasEncryptionKey {
+		return "has no encryption key and cannot receive secrets; upgrade the agent"
+	}
+	if _, err := f.Spec.NodeValues(n.ID, n.Name, n.Labels); err != nil {
+		return api.AsError(err).Detail
+	}
+	return ""
+}
+
+// compatibleArchs lists the other image architectures, including aliases, that a
+// node's architecture runs natively.
+var compatibleArchs = map[string][]string{
+	"amd64": {"x86_64", "x86-64", "386", "i386"},
+	"386":   {"i386"},
+	"arm64": {"aarch64", "arm", "armhf", "armel"},
+	"arm":   {"armhf", "armel"},
+}
+
+// checkPlatform exempts a named node, which may be set up for emulation.
+func (f *filter) checkPlatform(n *Node) string {
+	if f.Placement.Node != "" || n.OS == "" || n.Arch == "" {
+		return ""
+	}
+	for _, name := range f.services {
+		if platform := f.Spec.Services[name].Platform; platform != "" && !n.supports(platform) {
+			return fmt.Sprintf("is %s/%s, but service %s requires %s", n.OS, n.Arch, name, platform)
+		}
+	}
+	return ""
+}
+
+// supports reports whether n runs a platform of the form OS, ARCH or
+// OS/ARCH[/VARIANT]. Nodes do not report their variant.
+func (n *Node) supports(platform string) bool {
+	runs := func(arch string) bool {
+		return arch == n.Arch || slices.Contains(compatibleArchs[n.Arch], arch)
+	}
+	parts := strings.Split(strings.ToLower(platform), "/")
+	if len(parts) == 1 {
+		return parts[0] == n.OS || runs(parts[0])
+	}
+	return parts[0] == n.OS && runs(parts[1])
+}
+
+func (f *filter) checkHealth(n *Node) string {
+	h := n.Health
+	if h == nil {
+		if len(f.Features) > 0 {
+			return "has no current health report to confirm the feature " + strings.Join(f.Features, ", ")
+		}
+		return ""
+	}
+	if missing := api.MissingCapabilities(f.Features, h.Features); len(missing) > 0 {
+		return "does not offer the feature " + strings.Join(missing, ", ") + "; enable it or upgrade the agent"
+	}
+	if r, ok := h.Runtimes[string(f.runtime)]; ok && !r.Available {
+		return degraded("the "+string(f.runtime)+" runtime is unavailable", cmp.Or(r.Message, r.Reason))
+	}
+	if h.State != nil && !h.State.Writable {
+		return degraded("the agent cannot write to its state directory", h.State.Message)
+	}
+	if r := h.Registry; r != nil && r.Configured && !r.Reachable {
+		return degraded("the cluster's image registry is unreachable", r.Error)
+	}
+	return ""
+}
+
+func degraded(problem, detail string) string {
+	if detail != "" {
+		problem += " (" + api.Truncate(detail, maxQuotedBytes) + ")"
+	}
+	return "degraded: " + problem
+}
+
+func (f *filter) checkAvailability(n *Node) string {
+	if !n.HasApp && (n.Availability == api.Cordoned || n.draining()) {
+		return string(n.Availability) + "; run `beckon node uncordon` to allow new apps"
+	}
+	return ""
+}
+
+// checkCapacity applies only when the scheduler picks a new node. Where the
+// operator chose the nodes, limits may overcommit them, as in Docker Compose.
+func (f *filter) checkCapacity(n *Node) string {
+	const rounding = 1e-6 // sums of fractional cores are inexact
+	switch {
+	case f.Placement.Count == 0 || n.HasApp:
+	case f.cpuCores > 0 && n.CPUCores > 0 && n.ReservedCPU+f.cpuCores > float64(n.CPUCores)+rounding:
+		return fmt.Sprintf("not enough unreserved CPU: the app needs %.6g cores", f.cpuCores)
+	case f.memBytes > 0 && n.MemBytes > 0 && f.memBytes > n.MemBytes-n.ReservedMem:
+		return fmt.Sprintf("not enough unreserved memory: the app needs %d MiB", (f.memBytes-1)>>20+1)
+	}
+	return ""
+}

@@ -1,0 +1,169 @@
+// Package scheduler decides which nodes should run an app. It does no I/O, and
+// its decisions do not depend on the order of its input.
+//
+// The scheduler describes only the goal. When it is safe to remove an app from a
+// node that is no longer selected is up to the caller.
+package scheduler
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// App is what the scheduler needs to know about a revision of an app.
+type App struct {
+	Placement          api.Placement
+	Spec               api.AppSpec // may be redacted
+	Requirements       api.Requirements
+	Features           []string // must appear in the node's current health report
+	NeedsEncryptionKey bool
+}
+
+// Node is an active node. An unknown platform, tier, capacity, hello or health
+// has its zero value and does not count against the node, except that a feature
+// is never assumed.
+type Node struct {
+	ID, Name         string
+	Labels           api.Labels
+	Availability     api.Availability
+	OS, Arch         string
+	Tier             *int
+	CPUCores         int
+	MemBytes         int64
+	HasEncryptionKey bool
+	Hello            *api.Hello
+	Health           *api.Health // nil once it has expired
+	Online           bool
+	LastSeen         time.Time     // time of the last heartbeat
+	SilentFor        time.Duration // server uptime since LastSeen; zero while online
+
+	HasApp     bool // the app is deployed or being deployed here
+	HasVolumes bool // the node has volumes with the app's data
+	Lost       bool // the node has been offline long enough to be replaced
+
+	// The number of apps on the node and the sum of their reservations, in cores
+	// and bytes. They are ignored if HasApp is set.
+	AppCount    int
+	ReservedCPU float64
+	ReservedMem int64
+}
+
+// Decision is the outcome for one node.
+type Decision struct {
+	NodeID, NodeName string
+
+	Matches  bool // the node has the placement's name or labels
+	Selected bool // the node should have the app
+	Eligible bool // the node is selected and may be sent a deploy once it is online
+	Blocked  bool // the node is draining, but stays selected because the app cannot leave
+	Reason   string
+}
+
+// candidate is a node that matches the placement.
+type candidate struct {
+	*Node
+	decision *Decision
+	obstacle string // why it cannot be sent a deploy, if anything prevents that
+}
+
+// Schedule returns one decision for each node, in the same order. It takes
+// O(n log n) time. An app stays on a node that merely becomes ineligible.
+func Schedule(app App, nodes []Node) []Decision {
+	decisions := make([]Decision, len(nodes))
+	labelKeys := slices.Sorted(maps.Keys(app.Placement.Labels))
+	filter := newFilter(app)
+	var candidates []candidate
+	for i := range nodes {
+		n, d := &nodes[i], &decisions[i]
+		*d = Decision{NodeID: n.ID, NodeName: n.Name, Reason: mismatch(app.Placement, labelKeys, n)}
+		if d.Reason == "" {
+			d.Matches, d.Reason = true, filter.obstacle(n)
+			candidates = append(candidates, candidate{Node: n, decision: d, obstacle: d.Reason})
+		}
+	}
+	if app.Placement.Count > 0 {
+		selectCount(app, candidates)
+	} else {
+		selectAll(app.Placement, candidates)
+	}
+	return decisions
+}
+
+// mismatch returns why n does not match p, or "" if it does.
+func mismatch(p api.Placement, labelKeys []string, n *Node) string {
+	switch {
+	case p.IsEmpty():
+		return "the app has no placement"
+	case p.Node != "" && p.Node != n.ID && p.Node != n.Name:
+		return "the app is placed on node " + p.Node
+	}
+	for _, key := range labelKeys {
+		if value, ok := n.Labels[key]; !ok || value != p.Labels[key] {
+			return fmt.Sprintf("does not have the label %s=%s", key, p.Labels[key])
+		}
+	}
+	return ""
+}
+
+// selectAll decides a placement by name or by labels.
+func selectAll(p api.Placement, candidates []candidate) {
+	reason := "has the labels " + p.Labels.String()
+	blocked := "no other matching node can run the app; add one, or remove the app"
+	if p.Node != "" {
+		reason = "named in the app's placement"
+		blocked = "the app is placed on this node by name; deploy it to another node, or remove it"
+	}
+	hasAlternative := slices.ContainsFunc(candidates, func(c candidate) bool {
+		return c.Online && !c.draining() && (c.HasApp || c.obstacle == "")
+	})
+	for _, c := range candidates {
+		switch {
+		case c.HasApp && c.draining() && hasAlternative:
+			c.decision.Reason = "draining"
+		case c.HasApp && c.draining():
+			c.block(blocked)
+		case c.HasApp || c.obstacle == "":
+			c.choose(reason)
+		}
+	}
+}
+
+func (n *Node) draining() bool { return n.Availability == api.Draining }
+
+// choose selects the node and adds what it is waiting for to the reason.
+func (c candidate) choose(reason string) {
+	if !c.Online {
+		reason += "; waiting for the node to come online"
+	}
+	if c.obstacle != "" {
+		reason += "; cannot be deployed to: " + c.obstacle
+	}
+	c.decision.Selected, c.decision.Eligible, c.decision.Reason = true, c.obstacle == "", reason
+}
+
+// block selects a draining node that the app cannot leave.
+func (c candidate) block(reason string) {
+	c.choose("cannot be drained: " + reason)
+	c.decision.Blocked = true
+}
+
+// Reservation returns the CPU cores and bytes of memory that an app claims on each
+// of its nodes. A replica claims its CPU limit and its memory reservation or, if it
+// has none, its memory limit. Jobs claim nothing, because they run only briefly.
+func Reservation(spec api.AppSpec) (cpuCores float64, memBytes int64) {
+	const maxReplicaBytes = 1 << 46 // keeps the sum from overflowing
+	for _, name := range spec.ServiceNames() {
+		if spec.IsJob(name) {
+			continue
+		}
+		r, replicas := spec.Services[name].Resources, spec.Services[name].ReplicaCount()
+		cpuCores += float64(replicas) * r.CPUCores
+		memBytes += int64(replicas) * min(cmp.Or(r.MemReservationBytes, r.MemBytes), maxReplicaBytes)
+	}
+	return cpuCores, memBytes
+}

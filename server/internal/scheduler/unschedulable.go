@@ -1,0 +1,56 @@
+package scheduler
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// Unschedulable returns nil if the app can be deployed to at least one node.
+// Otherwise it returns [api.NoNodeMatches] if the placement matches no node, or
+// [api.NoEligibleNode] with the most common reasons and some nodes for each.
+func Unschedulable(app App, decisions []Decision) error {
+	names := map[string][]string{} // by reason
+	for _, d := range decisions {
+		if d.Eligible {
+			return nil
+		}
+		if d.Matches {
+			names[d.Reason] = append(names[d.Reason], d.NodeName)
+		}
+	}
+	switch p := app.Placement; {
+	case len(names) > 0:
+		return api.Errorf(api.NoEligibleNode, "no node can run the app. %s", summarize(names))
+	case p.Node != "":
+		return api.Errorf(api.NoNodeMatches, "there is no active node %q", p.Node)
+	case len(p.Labels) > 0:
+		return api.Errorf(api.NoNodeMatches, "no active node has all of the labels %s", p.Labels)
+	}
+	return api.Errorf(api.NoNodeMatches, "there are no active nodes; join one first")
+}
+
+// summarize formats node names by reason as text of bounded length.
+func summarize(names map[string][]string) string {
+	const limit = 5 // reasons, and names per reason
+	reasons := slices.SortedFunc(maps.Keys(names), func(a, b string) int {
+		return cmp.Or(cmp.Compare(len(names[b]), len(names[a])), strings.Compare(a, b))
+	})
+	var parts []string
+	for _, reason := range reasons[:min(len(reasons), limit)] {
+		nodes := slices.Sorted(slices.Values(names[reason]))
+		list := strings.Join(nodes[:min(len(nodes), limit)], ", ")
+		if len(nodes) > limit {
+			list += fmt.Sprintf(" and %d more", len(nodes)-limit)
+		}
+		parts = append(parts, list+": "+reason)
+	}
+	if len(reasons) > limit {
+		parts = append(parts, "Other nodes have other reasons")
+	}
+	return strings.Join(parts, ". ")
+}
