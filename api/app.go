@@ -171,7 +171,7 @@ type ListAppsRequest struct{ PageRequest }
 var DeleteApp = Endpoint[DeleteAppRequest, AppCommands]{
 	Method: http.MethodDelete, Path: "/api/v1/apps/{app}", Scope: ScopeDeploy,
 	AltStatuses: []int{http.StatusAccepted},
-	Errors:      []Code{NotFound, TierTooLow, CapabilityMissing},
+	Errors:      []Code{NotFound, TierTooLow, CapabilityMissing, Conflict},
 	PerApp:      true,
 }
 
@@ -254,16 +254,22 @@ const (
 	PreferNode  ConflictPolicy = "node"  // keep the node's file
 )
 
-// AppCommands is the list of commands queued by an app operation, one per node.
+// AppCommands is the progress of an app operation, which queues one command per
+// node.
 type AppCommands struct {
 	// Progress on all nodes. Omitted if the operation needs at most one command.
-	Batch       *Batch          `json:"batch,omitempty"`
+	Batch *Batch `json:"batch,omitempty"`
+	// Up to 50 of the commands, failures first. [ListCommands] lists all commands
+	// of the batch.
 	Items       []CommandStatus `json:"items"`
 	WaitApplied bool            `json:"-"`
 }
 
 // HTTPStatus returns 202 if any command is unfinished and 200 otherwise.
 func (a AppCommands) HTTPStatus() int {
+	if a.Batch != nil && !a.Batch.State.Terminal() {
+		return http.StatusAccepted
+	}
 	for _, c := range a.Items {
 		if !c.State.Terminal() {
 			return http.StatusAccepted

@@ -63,6 +63,12 @@ type Batch struct {
 	MaxFailures int             `json:"max_failures,omitempty"`
 	LateJoiners bool            `json:"late_joiners,omitempty"`
 	State       BatchState      `json:"state"`
+	// App name, if the batch was created by starting, stopping, restarting or
+	// removing an app. Such a batch has no labels.
+	App string `json:"app,omitempty"`
+	// Whether the batch was restored from a backup, and queues no commands until
+	// it or the fleet is resumed.
+	Held bool `json:"held,omitempty"`
 	// Number of target nodes.
 	Nodes int `json:"nodes"`
 	// Number of nodes whose command has not been queued yet.
@@ -131,15 +137,19 @@ type ListBatchesRequest struct{ PageRequest }
 var GetBatch = Endpoint[BatchRequest, Batch]{
 	Method: http.MethodGet, Path: "/api/v1/batches/{id}", Scope: ScopeRead,
 	Errors: []Code{NotFound},
+	PerApp: true,
 }
 
 // BatchRequest identifies a batch.
 type BatchRequest struct {
 	ID string `path:"id" json:"-"`
+	// Seconds to wait for the batch to finish, in the form wait=30.
+	Wait Wait `header:"Prefer" json:"-"`
 }
 
-// ResumeBatch resumes a paused batch. Earlier failures no longer count toward
-// max_failures. It fails with batch_finished if the batch is done or canceled.
+// ResumeBatch resumes a paused or held batch. Earlier failures no longer count
+// toward max_failures. It fails with batch_finished if the batch is done or
+// canceled.
 var ResumeBatch = Endpoint[ChangeBatchRequest, Batch]{
 	Method: http.MethodPost, Path: "/api/v1/batches/{id}/resume", Scope: ScopeDeploy,
 	Errors: []Code{NotFound, BatchFinished},

@@ -38,6 +38,8 @@ type Status struct {
 	Orphans int `json:"orphans"`
 	// Number of unfinished commands by state.
 	Commands map[State]int `json:"commands"`
+	// When a restore paused automatic changes. Omitted after [ResumeFleet].
+	FleetPausedAt *time.Time `json:"fleet_paused_at,omitempty"`
 }
 
 // GetMetrics returns server and fleet metrics in Prometheus or OpenMetrics

@@ -13,6 +13,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/hold"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -146,6 +147,7 @@ func (s *Server) startJobs(ctx context.Context, wg *sync.WaitGroup) {
 		{"prune secret reads and deliveries", time.Hour, s.svc.Secrets.Sweep},
 		{"prune SSH grants", time.Hour, s.svc.Access.Sweep},
 		{"purge removed nodes", time.Hour, s.svc.Enroll.Purge},
+		{"warn about a paused fleet", time.Hour, s.warnIfPaused},
 		{"prune history", time.Hour, s.pruneHistory},
 	} {
 		wg.Go(func() {
@@ -164,6 +166,16 @@ func (s *Server) startJobs(ctx context.Context, wg *sync.WaitGroup) {
 			}
 		})
 	}
+}
+
+// warnIfPaused reminds the operator to resume the fleet after a restore.
+func (s *Server) warnIfPaused(ctx context.Context) error {
+	paused, err := hold.Active(ctx, s.store)
+	if paused {
+		s.cfg.Log.Warn("automatic changes are paused after a restore; " +
+			"review `beckon fleet diff`, then run `beckon fleet resume`")
+	}
+	return err
 }
 
 // pruneHistory applies the retention limits. Commands are pruned first because

@@ -113,7 +113,7 @@ func open(ctx context.Context, cfg Config) (*Server, error) {
 		ResolveImages:       !cfg.NoResolveImages,
 	})
 	if err == nil {
-		err = s.svc.Start(ctx)
+		err = errors.Join(s.svc.Start(ctx), s.warnIfPaused(ctx))
 	}
 	if err != nil {
 		s.tracer.Close()

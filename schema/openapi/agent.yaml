@@ -2229,6 +2229,9 @@ components:
         - secret_in_use
         - volume_in_use
         - capability_missing
+        - rollout_finished
+        - node_in_use
+        - no_eligible_node
         - secret_missing
         - secret_not_allowed
         - secrets_too_large

@@ -1090,8 +1090,8 @@ paths:
             type: boolean
       responses:
         "200":
-          description: 'OK: the list of commands queued by an app operation, one per
-            node'
+          description: 'OK: the progress of an app operation, which queues one command
+            per node'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -1108,8 +1108,8 @@ paths:
               schema:
                 $ref: '#/components/schemas/AppCommands'
         "202":
-          description: 'Accepted: the list of commands queued by an app operation,
-            one per node. The operation is still in progress'
+          description: 'Accepted: the progress of an app operation, which queues one
+            command per node. The operation is still in progress'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -1210,8 +1210,8 @@ paths:
               $ref: '#/components/schemas/ChangeAppRequest'
       responses:
         "200":
-          description: 'OK: the list of commands queued by an app operation, one per
-            node'
+          description: 'OK: the progress of an app operation, which queues one command
+            per node'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -1228,8 +1228,8 @@ paths:
               schema:
                 $ref: '#/components/schemas/AppCommands'
         "202":
-          description: 'Accepted: the list of commands queued by an app operation,
-            one per node. The operation is still in progress'
+          description: 'Accepted: the progress of an app operation, which queues one
+            command per node. The operation is still in progress'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -1296,8 +1296,8 @@ paths:
               $ref: '#/components/schemas/ChangeAppRequest'
       responses:
         "200":
-          description: 'OK: the list of commands queued by an app operation, one per
-            node'
+          description: 'OK: the progress of an app operation, which queues one command
+            per node'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -1314,8 +1314,8 @@ paths:
               schema:
                 $ref: '#/components/schemas/AppCommands'
         "202":
-          description: 'Accepted: the list of commands queued by an app operation,
-            one per node. The operation is still in progress'
+          description: 'Accepted: the progress of an app operation, which queues one
+            command per node. The operation is still in progress'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -1686,8 +1686,8 @@ paths:
               $ref: '#/components/schemas/ChangeAppRequest'
       responses:
         "200":
-          description: 'OK: the list of commands queued by an app operation, one per
-            node'
+          description: 'OK: the progress of an app operation, which queues one command
+            per node'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -1704,8 +1704,8 @@ paths:
               schema:
                 $ref: '#/components/schemas/AppCommands'
         "202":
-          description: 'Accepted: the list of commands queued by an app operation,
-            one per node. The operation is still in progress'
+          description: 'Accepted: the progress of an app operation, which queues one
+            command per node. The operation is still in progress'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -2144,8 +2144,8 @@ paths:
             type: string
       responses:
         "200":
-          description: 'OK: the list of commands queued by an app operation, one per
-            node'
+          description: 'OK: the progress of an app operation, which queues one command
+            per node'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -2162,8 +2162,8 @@ paths:
               schema:
                 $ref: '#/components/schemas/AppCommands'
         "202":
-          description: 'Accepted: the list of commands queued by an app operation,
-            one per node. The operation is still in progress'
+          description: 'Accepted: the progress of an app operation, which queues one
+            command per node. The operation is still in progress'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -3244,8 +3244,8 @@ paths:
             type: string
       responses:
         "200":
-          description: 'OK: the list of commands queued by an app operation, one per
-            node'
+          description: 'OK: the progress of an app operation, which queues one command
+            per node'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -3262,8 +3262,8 @@ paths:
               schema:
                 $ref: '#/components/schemas/AppCommands'
         "202":
-          description: 'Accepted: the list of commands queued by an app operation,
-            one per node. The operation is still in progress'
+          description: 'Accepted: the progress of an app operation, which queues one
+            command per node. The operation is still in progress'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -3787,10 +3787,16 @@ paths:
       security:
         - operatorToken:
             - read
+      x-app-limited-tokens: true
       parameters:
         - name: id
           in: path
           required: true
+          schema:
+            type: string
+        - name: Prefer
+          in: header
+          description: Seconds to wait for the batch to finish, in the form wait=30.
           schema:
             type: string
       responses:
@@ -3826,10 +3832,10 @@ paths:
       operationId: ResumeBatch
       tags:
         - batches
-      summary: Resumes a paused batch
-      description: ResumeBatch resumes a paused batch. Earlier failures no longer
-        count toward max_failures. It fails with batch_finished if the batch is done
-        or canceled.
+      summary: Resumes a paused or held batch
+      description: ResumeBatch resumes a paused or held batch. Earlier failures no
+        longer count toward max_failures. It fails with batch_finished if the batch
+        is done or canceled.
       security:
         - operatorToken:
             - deploy
@@ -5452,6 +5458,8 @@ components:
           description: Redacted spec. ExportApp returns it with its values.
         placement:
           $ref: '#/components/schemas/Placement'
+        rollout:
+          $ref: '#/components/schemas/RolloutPolicy'
         revision:
           type: integer
           format: int64
@@ -5469,16 +5477,22 @@ components:
           type: string
           format: date-time
     AppCommands:
-      description: AppCommands is the list of commands queued by an app operation,
-        one per node.
+      description: AppCommands is the progress of an app operation, which queues one
+        command per node.
       type: object
       required:
         - items
       properties:
+        batch:
+          $ref: '#/components/schemas/Batch'
+          description: Progress on all nodes. Omitted if the operation needs at most
+            one command.
         items:
           type: array
           items:
             $ref: '#/components/schemas/CommandStatus'
+          description: Up to 50 of the commands, failures first. ListCommands lists
+            all commands of the batch.
     AppDiff:
       description: AppDiff is the difference between two revisions.
       type: object
@@ -5506,12 +5520,23 @@ components:
           $ref: '#/components/schemas/AppSpec'
         compose:
           type: string
+        rollout:
+          $ref: '#/components/schemas/RolloutPolicy'
         node:
           type: string
           description: Node ID or name.
         labels:
           $ref: '#/components/schemas/Labels'
           description: Selects every active node that has all of these labels.
+        count:
+          type: integer
+          minimum: 0
+          description: Selects only this many nodes, by capacity and spread. Without
+            labels, it chooses among all nodes.
+        spread:
+          type: string
+          description: Label key, such as zone, across whose values to spread the
+            nodes. Requires count.
     AppLogLine:
       description: 'AppLogLine is a record in an app''s log stream: either a line
         or a note about missing lines.'
@@ -5829,6 +5854,14 @@ components:
           type: boolean
         state:
           $ref: '#/components/schemas/BatchState'
+        app:
+          type: string
+          description: App name, if the batch was created by starting, stopping, restarting
+            or removing an app. Such a batch has no labels.
+        held:
+          type: boolean
+          description: Whether the batch was restored from a backup, and queues no
+            commands until it or the fleet is resumed.
         nodes:
           type: integer
           description: Number of target nodes.
@@ -6030,6 +6063,9 @@ components:
         - secret_in_use
         - volume_in_use
         - capability_missing
+        - rollout_finished
+        - node_in_use
+        - no_eligible_node
         - secret_missing
         - secret_not_allowed
         - secrets_too_large
@@ -6407,6 +6443,14 @@ components:
           type: boolean
         state:
           $ref: '#/components/schemas/BatchState'
+        app:
+          type: string
+          description: App name, if the batch was created by starting, stopping, restarting
+            or removing an app. Such a batch has no labels.
+        held:
+          type: boolean
+          description: Whether the batch was restored from a backup, and queues no
+            commands until it or the fleet is resumed.
         nodes:
           type: integer
           description: Number of target nodes.
@@ -6663,6 +6707,10 @@ components:
           additionalProperties:
             type: string
           description: Variables to interpolate into the Compose document.
+        rollout:
+          $ref: '#/components/schemas/RolloutPolicy'
+          description: 'Fields that are set override the Compose document''s. Default:
+            the app''s policy.'
         image:
           type: string
           maxLength: 255
@@ -6704,6 +6752,15 @@ components:
         labels:
           $ref: '#/components/schemas/Labels'
           description: Selects every active node that has all of these labels.
+        count:
+          type: integer
+          minimum: 0
+          description: Selects only this many nodes, by capacity and spread. Without
+            labels, it chooses among all nodes.
+        spread:
+          type: string
+          description: Label key, such as zone, across whose values to spread the
+            nodes. Requires count.
         file_conflicts:
           $ref: '#/components/schemas/ConflictPolicy'
           description: 'Default: a conflict fails the deploy.'
@@ -6713,9 +6770,12 @@ components:
         per node.
       type: object
       required:
+        - rollout
         - revision
         - items
       properties:
+        rollout:
+          $ref: '#/components/schemas/Rollout'
         revision:
           type: integer
           format: int64
@@ -7217,6 +7277,33 @@ components:
           type: string
           description: Cursor to pass as the after parameter. Omitted on the last
             page.
+    FailureAction:
+      description: |-
+        FailureAction is what a rollout does when it reaches its failure limit.
+
+        * `pause`: wait for an operator
+        * `rollback`: return updated nodes to the last completed revision
+      type: string
+      enum:
+        - pause
+        - rollback
+    FailureGroup:
+      description: FailureGroup is a set of nodes that failed for the same reason.
+      type: object
+      required:
+        - cause
+        - count
+        - nodes
+      properties:
+        cause:
+          type: string
+        count:
+          type: integer
+        nodes:
+          type: array
+          items:
+            type: string
+          description: Names of up to 5 of the nodes.
     File:
       description: File is an uploaded archive. Files are immutable.
       type: object
@@ -8270,6 +8357,15 @@ components:
         labels:
           $ref: '#/components/schemas/Labels'
           description: Selects every active node that has all of these labels.
+        count:
+          type: integer
+          minimum: 0
+          description: Selects only this many nodes, by capacity and spread. Without
+            labels, it chooses among all nodes.
+        spread:
+          type: string
+          description: Label key, such as zone, across whose values to spread the
+            nodes. Requires count.
     Plan:
       description: Plan describes the effect of a deploy, relative to what the nodes
         run now. It contains no confidential values, so it is safe to print in CI
@@ -8278,6 +8374,7 @@ components:
       required:
         - nodes
         - node_count
+        - rollout
         - services
       properties:
         nodes:
@@ -8287,6 +8384,16 @@ components:
           description: Names of up to 200 selected nodes.
         node_count:
           type: integer
+        removed_nodes:
+          type: array
+          items:
+            type: string
+          description: Names of up to 200 nodes that lose the app but keep its volumes.
+        removed_count:
+          type: integer
+        rollout:
+          $ref: '#/components/schemas/RolloutPolicy'
+          description: Policy with its defaults filled in.
         restored_revision:
           type: integer
           format: int64
@@ -8322,6 +8429,10 @@ components:
           additionalProperties:
             type: string
           description: Variables to interpolate into the Compose document.
+        rollout:
+          $ref: '#/components/schemas/RolloutPolicy'
+          description: 'Fields that are set override the Compose document''s. Default:
+            the app''s policy.'
         image:
           type: string
           maxLength: 255
@@ -8363,6 +8474,15 @@ components:
         labels:
           $ref: '#/components/schemas/Labels'
           description: Selects every active node that has all of these labels.
+        count:
+          type: integer
+          minimum: 0
+          description: Selects only this many nodes, by capacity and spread. Without
+            labels, it chooses among all nodes.
+        spread:
+          type: string
+          description: Label key, such as zone, across whose values to spread the
+            nodes. Requires count.
         rollback_to:
           type: integer
           format: int64
@@ -8461,6 +8581,10 @@ components:
           additionalProperties:
             type: string
           description: Variables to interpolate into the Compose document.
+        rollout:
+          $ref: '#/components/schemas/RolloutPolicy'
+          description: 'Fields that are set override the Compose document''s. Default:
+            the app''s policy.'
         image:
           type: string
           maxLength: 255
@@ -8502,6 +8626,15 @@ components:
         labels:
           $ref: '#/components/schemas/Labels'
           description: Selects every active node that has all of these labels.
+        count:
+          type: integer
+          minimum: 0
+          description: Selects only this many nodes, by capacity and spread. Without
+            labels, it chooses among all nodes.
+        spread:
+          type: string
+          description: Label key, such as zone, across whose values to spread the
+            nodes. Requires count.
       additionalProperties: false
     PutAppResponse:
       description: PutAppResponse is the stored app.
@@ -8525,6 +8658,8 @@ components:
           description: Redacted spec. ExportApp returns it with its values.
         placement:
           $ref: '#/components/schemas/Placement'
+        rollout:
+          $ref: '#/components/schemas/RolloutPolicy'
         revision:
           type: integer
           format: int64
@@ -8911,6 +9046,129 @@ components:
           $ref: '#/components/schemas/ConflictPolicy'
           description: 'Default: a conflict fails the rollback.'
       additionalProperties: false
+    Rollout:
+      description: Rollout is the progress of one revision across its nodes. Its size
+        does not depend on their number; ListRolloutNodes lists them.
+      type: object
+      required:
+        - id
+        - app
+        - revision
+        - policy
+        - state
+        - batches
+        - nodes
+        - counts
+        - created_at
+      properties:
+        id:
+          type: string
+        app:
+          type: string
+          description: App name.
+        revision:
+          type: integer
+          format: int64
+        policy:
+          $ref: '#/components/schemas/RolloutPolicy'
+          description: Policy with its defaults filled in.
+        state:
+          $ref: '#/components/schemas/RolloutState'
+        message:
+          type: string
+          description: What the rollout is waiting for, or why it stopped.
+        batches:
+          type: integer
+          description: Number of batches started so far.
+        nodes:
+          type: integer
+          description: Number of selected nodes.
+        counts:
+          type: object
+          propertyNames:
+            $ref: '#/components/schemas/RolloutNodeState'
+          additionalProperties:
+            type: integer
+          description: Number of nodes by state. Zero counts are omitted.
+        failures:
+          type: array
+          items:
+            $ref: '#/components/schemas/FailureGroup'
+          description: Up to 10 causes of failure, most frequent first.
+        rollback_id:
+          type: string
+          description: ID of the rollout that undoes this one, if it was rolled back.
+        created_at:
+          type: string
+          format: date-time
+        ended_at:
+          type: string
+          format: date-time
+    RolloutNodeState:
+      description: |-
+        RolloutNodeState is the state of a node in a rollout.
+
+        * `pending`: waiting for its batch
+        * `updating`: its command has no result yet
+        * `succeeded`: running the revision
+        * `failed`: the update failed or became unhealthy
+        * `offline`: will be updated when it returns
+        * `skipped`: no longer selected or eligible
+      type: string
+      enum:
+        - pending
+        - updating
+        - succeeded
+        - failed
+        - offline
+        - skipped
+    RolloutPolicy:
+      description: RolloutPolicy controls how quickly a revision spreads across nodes.
+      type: object
+      properties:
+        canary:
+          type: integer
+          minimum: 0
+          description: 'Nodes in the first batch, at most max_parallel. Zero makes
+            it an ordinary batch. Default: 1.'
+        max_parallel:
+          type: string
+          description: 'Nodes per batch: a number, or a percentage of the selected
+            nodes, rounded up. Default: 10%.'
+        max_failures:
+          type: integer
+          minimum: 0
+          description: 'Number of failed nodes that triggers on_failure. A failed
+            canary always does. Default: 1.'
+        on_failure:
+          $ref: '#/components/schemas/FailureAction'
+          description: 'Default: pause.'
+        min_healthy_s:
+          type: integer
+          minimum: 0
+          maximum: 86400
+          description: 'Seconds that a batch must stay healthy before the next one
+            starts. Default: 10.'
+    RolloutState:
+      description: |-
+        RolloutState is the lifecycle state of a rollout.
+
+        * `running`: batches are being started
+        * `paused`: stopped by an operator, failures or a restore
+        * `completed`: finished; nodes that were left out catch up later
+        * `failed`: every node failed
+        * `rolled_back`: failures triggered an automatic rollback
+        * `canceled`: canceled by an operator, or the app was removed
+        * `superseded`: a newer rollout replaced it
+      type: string
+      enum:
+        - running
+        - paused
+        - completed
+        - failed
+        - rolled_back
+        - canceled
+        - superseded
     Runtime:
       description: |-
         Runtime identifies the driver that runs instances.
@@ -9696,6 +9954,10 @@ components:
           additionalProperties:
             type: integer
           description: Number of unfinished commands by state.
+        fleet_paused_at:
+          type: string
+          format: date-time
+          description: When a restore paused automatic changes. Omitted after ResumeFleet.
     Subnet:
       description: Subnet is an address pool of a network.
       type: object

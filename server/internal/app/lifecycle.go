@@ -31,46 +31,47 @@ func (s *Service) Restart(ctx context.Context, req api.ChangeAppRequest) (api.Ap
 func (s *Service) changeServices(
 	ctx context.Context, kind api.Kind[api.ServicesPayload, api.DeploymentReport], req api.ChangeAppRequest,
 ) (api.AppCommands, error) {
-	return s.queueAndWait(ctx, req.WriteOptions, func(tx *store.Tx) (ids []string, err error) {
+	return s.commands.RunOperation(ctx, req.Wait, func(tx *store.Tx) (op command.Operation, err error) {
 		a, err := find(tx, req.App)
 		if err != nil {
-			return nil, err
+			return op, err
 		}
 		deployed, err := servicesByNode(tx, a.Name)
 		if err != nil {
-			return nil, err
+			return op, err
 		}
 		if req.Node != "" {
 			n, err := node.Find(tx, req.Node)
 			if err != nil {
-				return nil, err
+				return op, err
 			}
 			maps.DeleteFunc(deployed, func(id string, _ []string) bool { return id != n.ID })
 			if len(deployed) == 0 {
-				return nil, api.Errorf(api.NotFound, "app %s is not deployed on node %s", a.Name, n.Name)
+				return op, api.Errorf(api.NotFound, "app %s is not deployed on node %s", a.Name, n.Name)
 			}
 		}
 		if err := checkServices(a.Name, req.Services, slices.Collect(maps.Values(deployed))...); err != nil {
-			return nil, err
+			return op, err
 		}
 		nodes, err := loadNodes(tx, slices.Collect(maps.Keys(deployed)))
 		if err != nil {
-			return nil, err
+			return op, err
 		}
+		payload := api.ServicesPayload{AppID: a.ID, App: a.Name, Services: req.Services}
+		op = command.Operation{Kind: kind, Payload: payload, Overrides: map[string]api.Payload{}}
 		for _, n := range nodes {
-			p := api.ServicesPayload{AppID: a.ID, App: a.Name}
+			p := payload
 			p.Services = slices.DeleteFunc(slices.Clone(req.Services), func(name string) bool {
 				return !slices.Contains(deployed[n.ID], name)
 			})
 			if len(req.Services) > 0 && len(p.Services) == 0 {
 				continue
 			}
-			id, err := command.Enqueue(tx, s.commands, n, kind, p)
-			if err != nil {
-				return nil, err
+			if len(p.Services) < len(req.Services) {
+				op.Overrides[n.ID] = p
 			}
-			ids = append(ids, id)
+			op.Nodes = append(op.Nodes, n)
 		}
-		return ids, nil
+		return op, nil
 	})
 }

@@ -22,38 +22,52 @@ import (
 // Delete implements [api.DeleteApp]. With req.Volumes, it also accepts the name
 // of a removed app that still has volumes.
 func (s *Service) Delete(ctx context.Context, req api.DeleteAppRequest) (api.AppCommands, error) {
-	return s.queueAndWait(ctx, req.WriteOptions, func(tx *store.Tx) (ids []string, err error) {
+	return s.commands.RunOperation(ctx, req.Wait, func(tx *store.Tx) (op command.Operation, err error) {
 		a, err := lookup(tx, req.App)
 		if err := cmp.Or(err, authorizeChange(tx, a)); err != nil {
-			return nil, err
+			return op, err
 		}
 		nodes, err := removalNodes(tx, a, req.Volumes)
 		if err != nil {
-			return nil, err
+			return op, err
 		}
 		if a.ID == "" && len(nodes) == 0 {
-			return nil, appNotFound(req.App)
+			return op, appNotFound(req.App)
 		}
-		if req.Volumes {
-			tx.Note("delete all volumes of " + a.Name)
+		for _, n := range nodes {
+			if err := authorizeLeftovers(tx, a.Name, n.ID); err != nil {
+				return op, err
+			}
 		}
 		// Agents find the app by name, so a removed app gets a placeholder ID.
 		p := api.RemovePayload{AppID: cmp.Or(a.ID, tx.NewID("app")), App: a.Name, Volumes: req.Volumes}
-		for _, n := range nodes {
-			if err := authorizeLeftovers(tx, a.Name, n.ID); err != nil {
-				return nil, err
-			}
-			id, err := command.Enqueue(tx, s.commands, n, api.Remove, p)
-			if err != nil {
-				return nil, err
-			}
-			ids = append(ids, id)
-		}
-		if _, err := tx.Exec(`UPDATE apps SET removing = TRUE WHERE id = $1`, a.ID); err != nil {
-			return nil, fmt.Errorf("mark app for removal: %w", err)
-		}
-		return ids, finishRemoval(tx, a.Name)
+		return command.Operation{
+			Kind: api.Remove, Payload: p, Nodes: nodes,
+			Commit: func(tx *store.Tx) error { return s.markForRemoval(tx, a, req.Volumes) },
+		}, nil
 	})
+}
+
+// markForRemoval records that an app is being removed. It returns [api.Conflict]
+// if the app has changed since a was read and the removal was authorized.
+func (s *Service) markForRemoval(tx *store.Tx, a record, withVolumes bool) error {
+	var changed bool
+	err := tx.QueryRow(`
+		SELECT COUNT(*) > 0 FROM apps WHERE name = $1 AND (id <> $2 OR revision <> $3 OR updated_at <> $4)`,
+		a.Name, a.ID, a.Revision, a.UpdatedAt.UnixMilli()).Scan(&changed)
+	if err != nil {
+		return fmt.Errorf("check for changes to the app: %w", err)
+	}
+	if changed {
+		return api.Errorf(api.Conflict, "app %s changed while its removal was being prepared; try again", a.Name)
+	}
+	if withVolumes {
+		tx.Note("delete all volumes of " + a.Name)
+	}
+	if _, err := tx.Exec(`UPDATE apps SET removing = TRUE WHERE id = $1`, a.ID); err != nil {
+		return fmt.Errorf("mark app for removal: %w", err)
+	}
+	return finishRemoval(tx, a.Name)
 }
 
 // removalNodes returns the active nodes that may have something to remove.
@@ -85,6 +99,9 @@ func setRemovalStatus(tx *store.Tx, a *api.App) error {
 	err := tx.QueryRow(`
 		SELECT COUNT(*) > 0 FROM commands
 		WHERE app_id = $1 AND state IN ('queued', 'delivered', 'acked')`, a.ID).Scan(&inProgress)
+	if err == nil && !inProgress {
+		inProgress, err = command.OperationPending(tx, a.Name)
+	}
 	if err != nil {
 		return fmt.Errorf("check for unfinished commands: %w", err)
 	}

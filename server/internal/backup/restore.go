@@ -163,6 +163,9 @@ func (t Target) prepare(ctx context.Context, stagingDir string, m Manifest) (tim
 		if err := hold.Set(tx); err != nil {
 			return err
 		}
+		if err := command.HoldBatchesAfterRestore(tx); err != nil {
+			return err
+		}
 		return command.BumpCursorsAfterRestore(tx)
 	})
 	return timeline, errors.Join(err, st.Close())

@@ -213,6 +213,8 @@ func (inv *invocation) printRestoreSummary(res backup.RestoreResult) error {
 		inv.infof("The CA was rotated after the backup and the new keys are lost. " +
 			"Nodes that use them must join again.")
 	}
+	inv.infof("Rollouts and other automatic changes are paused, because nodes may run newer revisions. " +
+		"Start the server, review `beckon fleet diff`, then run: beckon fleet resume")
 	return errors.Join(err, inv.printLostChanges(res.LostChanges))
 }
 

@@ -188,6 +188,12 @@ func (s *Service) ack(
 			state, err := s.abortUnacked(tx, c, api.Expired, "not_delivered")
 			return res, terminalAckError(state, c), err
 		}
+		if canceled, err := inCanceledBatch(tx, c); err != nil {
+			return res, nil, err
+		} else if canceled {
+			state, err := s.abortUnacked(tx, c, api.Canceled, "operator")
+			return res, terminalAckError(state, c), err
+		}
 	default:
 		return res, terminalAckError(c.State, c), nil
 	}

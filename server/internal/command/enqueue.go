@@ -23,6 +23,8 @@ type options struct {
 	startBy *time.Time
 	batchID string
 	origin  origin // defaults to the current request
+
+	operationSeq int64 // sequence number of the batch, if it is an [Operation]
 }
 
 // Send implements [api.SendCommand]. It queues a command and waits up to
@@ -67,14 +69,21 @@ func (s *Service) Send(ctx context.Context, req api.SendCommandRequest) (res api
 // [Service.CheckNode] if the node cannot accept the command, and [api.Invalid] or
 // [api.TooLarge] for a bad payload.
 func Enqueue[P api.Payload, R any](tx *store.Tx, s *Service, n node.Row, k api.Kind[P, R], p P) (id string, err error) {
-	payload, err := json.Marshal(p)
+	payload, err := encodePayload(k, p)
 	if err != nil {
-		return "", fmt.Errorf("encode payload: %w", err)
-	}
-	if _, err := validate(k.Name(), payload); err != nil {
 		return "", err
 	}
 	return s.enqueue(tx, n, k, payload, options{})
+}
+
+// encodePayload encodes and validates the payload of a new command.
+func encodePayload(k api.AnyKind, p api.Payload) (json.RawMessage, error) {
+	payload, err := json.Marshal(p)
+	if err != nil {
+		return nil, fmt.Errorf("encode payload: %w", err)
+	}
+	_, err = validate(k.Name(), payload)
+	return payload, err
 }
 
 // validate validates the kind and payload of a new command.
@@ -98,6 +107,10 @@ func (s *Service) enqueue(
 	if err := s.CheckNode(n, requirements); err != nil {
 		return "", err
 	}
+	appID, app := payloadApp(payload)
+	if err := s.enqueueEarlierOperations(tx, n.ID, app, o.operationSeq); err != nil {
+		return "", err
+	}
 	seq, err := nextSeq(tx, n.ID)
 	if err != nil {
 		return "", err
@@ -108,7 +121,6 @@ func (s *Service) enqueue(
 	if id = o.id; id == "" {
 		id = tx.NewID("cmd")
 	}
-	appID, app := payloadApp(payload)
 	c := Command{
 		ID: id, NodeID: n.ID, Seq: seq, Kind: k.Name(), Payload: string(payload), State: api.Queued,
 		CreatedAt: millis(tx.Now), ExpiresAt: millis(tx.Now.Add(o.ttl)), StartBy: store.Millis(o.startBy),

@@ -106,21 +106,21 @@ func (s *Service) Statuses(tx *store.Tx, ids []string) ([]api.CommandStatus, err
 	return list, nil
 }
 
-// anyOpen reports whether any of the commands is not in a terminal state.
-func anyOpen(tx *store.Tx, ids []string) (bool, error) {
-	for _, id := range ids {
+// skipFinished returns ids from the first command that is not in a terminal state.
+func skipFinished(tx *store.Tx, ids []string) ([]string, error) {
+	for i, id := range ids {
 		var state api.State
 		err := tx.QueryRow(`SELECT state FROM commands WHERE id = $1`, id).Scan(&state)
 		switch {
 		case errors.Is(err, sql.ErrNoRows):
-			return false, nil // Statuses reports the missing command
+			return nil, nil // Statuses reports the missing command
 		case err != nil:
-			return false, fmt.Errorf("read state: %w", err)
+			return nil, fmt.Errorf("read state: %w", err)
 		case !state.Terminal():
-			return true, nil
+			return ids[i:], nil
 		}
 	}
-	return false, nil
+	return nil, nil
 }
 
 // Await waits until all the commands have finished, wait has elapsed or ctx is
@@ -128,7 +128,11 @@ func anyOpen(tx *store.Tx, ids []string) (bool, error) {
 // remain queued, and the response may be stored for an idempotent retry.
 func (s *Service) Await(ctx context.Context, ids []string, wait time.Duration) (list []api.CommandStatus, err error) {
 	if wait > 0 {
-		err = s.waitWhile(ctx, wait, ids, func(tx *store.Tx) (bool, error) { return anyOpen(tx, ids) })
+		remaining := ids
+		err = s.waitWhile(ctx, wait, ids, func(tx *store.Tx) (open bool, err error) {
+			remaining, err = skipFinished(tx, remaining)
+			return len(remaining) > 0, err
+		})
 	}
 	if err != nil {
 		return nil, err

@@ -98,7 +98,16 @@ func (s *Service) Expire(ctx context.Context) error {
 // Prune deletes finished commands and batches beyond the retention limits. A
 // result that later arrives for a pruned command is recorded as an event.
 func (s *Service) Prune(ctx context.Context, retention store.Retention) error {
-	err := s.store.Prune(ctx, retention, `SELECT ended_at FROM batches WHERE ended_at > 0 ORDER BY ended_at DESC`, `
+	const batchTimes = `SELECT ended_at FROM batches WHERE ended_at > 0 ORDER BY ended_at DESC`
+	// Deleting a batch would delete all its nodes in one transaction.
+	err := s.store.Prune(ctx, retention, batchTimes, `
+		DELETE FROM batch_nodes WHERE (batch_id, node_id) IN (
+			SELECT batch_id, node_id FROM batch_nodes
+			WHERE batch_id IN (SELECT id FROM batches WHERE ended_at > 0 AND ended_at < $1) LIMIT $2)`)
+	if err != nil {
+		return err
+	}
+	err = s.store.Prune(ctx, retention, batchTimes, `
 		DELETE FROM batches
 		WHERE id IN (SELECT id FROM batches WHERE ended_at > 0 AND ended_at < $1 ORDER BY ended_at LIMIT $2)`)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/access"
 	"github.com/beckon-fleet/beckon/server/internal/app"
 	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/hold"
 	"github.com/beckon-fleet/beckon/server/internal/logs"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/secret"
@@ -18,8 +19,12 @@ import (
 // data except events, and join tokens that expired equally long ago.
 //
 // Until then a removed node's row serves as a tombstone, so that an agent whose
-// certificate is still usable gets [api.NodeRevoked].
+// certificate is still usable gets [api.NodeRevoked]. Purge does nothing while the
+// fleet is paused after a restore.
 func (s *Service) Purge(ctx context.Context) error {
+	if paused, err := hold.Active(ctx, s.store); err != nil || paused {
+		return err
+	}
 	var ids []string
 	err := s.store.View(ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(`

@@ -7,14 +7,19 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/blob"
+	"github.com/beckon-fleet/beckon/server/internal/hold"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
 // Sweep deletes files that have been unused for [api.UnusedFileTTL], and
-// blobs that have no database row.
+// blobs that have no database row. It does nothing while the fleet is paused
+// after a restore, because nodes may use files that appear to be unused.
 func (s *Service) Sweep(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if paused, err := hold.Active(ctx, s.store); err != nil || paused {
+		return err
+	}
 	known := map[string]bool{}
 	err := s.store.Update(ctx, func(tx *store.Tx) error {
 		clear(known) // the transaction may be retried

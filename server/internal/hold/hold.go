@@ -6,6 +6,7 @@
 package hold
 
 import (
+	"context"
 	"database/sql"
 	"errors"
 	"fmt"
@@ -24,6 +25,17 @@ func Since(tx *store.Tx) (since time.Time, err error) {
 		return since, fmt.Errorf("check whether the fleet is paused: %w", err)
 	}
 	return since, nil
+}
+
+// Active reports whether there is a hold. One cannot begin while the server is
+// running, so a false result remains valid.
+func Active(ctx context.Context, st *store.Store) (active bool, err error) {
+	err = st.View(ctx, func(tx *store.Tx) error {
+		since, err := Since(tx)
+		active = !since.IsZero()
+		return err
+	})
+	return active, err
 }
 
 // Set starts a hold at tx.Now, replacing any earlier one.

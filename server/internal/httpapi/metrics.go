@@ -10,6 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
+	"github.com/beckon-fleet/beckon/server/internal/hold"
 	"github.com/beckon-fleet/beckon/server/internal/metric"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/go-chi/chi/v5"
@@ -53,6 +54,11 @@ func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
 		if err := s.collectNodes(tx, snapshot); err != nil {
 			return err
 		}
+		pausedAt, err := hold.Since(tx)
+		if err != nil {
+			return err
+		}
+		snapshot.Add(metric.FleetPaused, boolToFloat(!pausedAt.IsZero()))
 		counts, since, err := command.Counts(tx)
 		if err != nil {
 			return err

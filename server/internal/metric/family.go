@@ -24,6 +24,8 @@ var (
 
 // Fleet metrics.
 var (
+	FleetPaused = gauge("beckon_fleet_paused",
+		"Whether automatic changes are paused after a restore (1) or not (0).")
 	Nodes = gauge("beckon_nodes",
 		"Nodes by status and presence, excluding those that left or were revoked.", "status", "presence")
 	NodesByTransport = gauge("beckon_nodes_by_transport",

@@ -1,0 +1,176 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"math"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/internal/fault"
+	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// An Operation sends a command for one app to any number of nodes. On several
+// nodes it is a batch, whose commands are queued over many transactions. Each
+// node still gets its command before any later command for the same app.
+type Operation struct {
+	Kind    api.AnyKind
+	Payload api.Payload // must name the app
+	Nodes   []node.Row
+	// Overrides replaces the payload on some nodes, by node ID.
+	Overrides map[string]api.Payload
+	// Commit, if set, runs in the transaction in which the operation takes effect.
+	// The plan may come from an earlier transaction.
+	Commit func(*store.Tx) error
+}
+
+// maxOperationItems limits the commands in the response to an operation.
+const maxOperationItems = 50
+
+// RunOperation carries out an audited request. It queues the commands of the
+// operation that plan returns, and waits up to wait for them to finish. plan must
+// not write, and may run more than once. If [Service.CheckNode] rejects any node,
+// RunOperation returns that error and changes nothing.
+func (s *Service) RunOperation(
+	ctx context.Context, wait api.Wait, plan func(*store.Tx) (Operation, error),
+) (res api.AppCommands, err error) {
+	batchID, commandIDs, err := s.startOperation(ctx, plan)
+	if err != nil {
+		return res, err
+	}
+	fault.At("stored")
+	res.WaitApplied = wait > 0
+	if batchID == "" {
+		res.Items, err = s.Await(ctx, commandIDs, wait.Duration())
+		return res, err
+	}
+	if err := s.advance(context.WithoutCancel(ctx), batchID); err != nil {
+		return res, err
+	}
+	b, err := s.GetBatch(ctx, api.BatchRequest{ID: batchID, Wait: wait})
+	if err != nil {
+		return res, err
+	}
+	res.Batch = &b
+	err = s.store.View(context.WithoutCancel(ctx), func(tx *store.Tx) (err error) {
+		res.Items, err = s.sampleCommands(tx, batchID)
+		return err
+	})
+	return res, err
+}
+
+// startOperation commits an operation, and returns its batch or else its only
+// command, if any. An operation that fits in one transaction is planned there.
+// A larger one is planned on a snapshot, so that it does not block other writers.
+func (s *Service) startOperation(
+	ctx context.Context, plan func(*store.Tx) (Operation, error),
+) (batchID string, commandIDs []string, err error) {
+	var op Operation
+	var d draftBatch
+	prepare := func(tx *store.Tx) (err error) {
+		if op, err = plan(tx); err == nil {
+			d, err = s.draftOperation(tx.NewID("bat"), op)
+		}
+		return err
+	}
+	if err := s.store.View(ctx, prepare); err != nil {
+		return "", nil, err
+	}
+	if err := s.stageMembers(ctx, &d); err != nil {
+		return "", nil, err
+	}
+	err = s.store.Mutate(ctx, func(tx *store.Tx) (err error) {
+		batchID, commandIDs = "", nil
+		if d.staged == 0 {
+			if err := prepare(tx); err != nil {
+				return err
+			}
+		}
+		if len(op.Nodes) > 1 {
+			batchID, err = d.id, d.start(tx)
+		} else if len(op.Nodes) == 1 {
+			commandIDs = make([]string, 1)
+			payload := cmp.Or(d.members[0].payload, string(d.settings.Payload))
+			commandIDs[0], err = s.enqueue(tx, op.Nodes[0], op.Kind, []byte(payload), options{})
+		}
+		if err != nil || op.Commit == nil {
+			return err
+		}
+		return op.Commit(tx)
+	})
+	return batchID, commandIDs, err
+}
+
+// draftOperation checks that every node can accept its command.
+func (s *Service) draftOperation(id string, op Operation) (d draftBatch, err error) {
+	shared, err := encodePayload(op.Kind, op.Payload)
+	if err != nil {
+		return d, err
+	}
+	d.id = id
+	d.settings = api.CreateBatchRequest{Kind: op.Kind.Name(), Payload: shared, Labels: api.Labels{}}
+	_, d.app = payloadApp(shared)
+	for _, n := range op.Nodes {
+		m, payload := member{nodeID: n.ID}, shared
+		if override, ok := op.Overrides[n.ID]; ok {
+			if payload, err = encodePayload(op.Kind, override); err != nil {
+				return d, err
+			}
+			m.payload = string(payload)
+		}
+		if err := s.CheckNode(n, op.Kind.Requirements(payload)); err != nil {
+			return d, err
+		}
+		d.members = append(d.members, m)
+	}
+	return d, nil
+}
+
+// sampleCommands returns as many of a batch's commands as a response may have:
+// first those that did not succeed, then unfinished ones, then the rest.
+func (s *Service) sampleCommands(tx *store.Tx, batchID string) ([]api.CommandStatus, error) {
+	ids, err := queryText(tx, `
+		SELECT c.id FROM commands c WHERE c.batch_id <> '' AND c.batch_id = $1
+		ORDER BY c.state = 'succeeded', `+isOpen+`, c.node_id LIMIT $2`, batchID, maxOperationItems)
+	if err != nil {
+		return nil, err
+	}
+	items, err := s.Statuses(tx, ids)
+	if err != nil {
+		return nil, err
+	}
+	page, err := store.Paginate(items, maxOperationItems, func(c api.CommandStatus) string { return c.ID })
+	return page.Items, err
+}
+
+// enqueueEarlierOperations queues a node's commands for the operations on an app
+// that have yet to reach it. If before is not 0, it considers only operations with
+// a lower sequence number.
+func (s *Service) enqueueEarlierOperations(tx *store.Tx, nodeID, app string, before int64) error {
+	if app == "" {
+		return nil
+	}
+	earlier, err := queryBatches(tx, selectBatches+`
+		WHERE state = 'running' AND app = $1 AND seq < $2
+			AND (SELECT state FROM batch_nodes WHERE batch_id = batches.id AND node_id = $3) = ''
+		ORDER BY seq`, app, cmp.Or(before, math.MaxInt64), nodeID)
+	if err != nil {
+		return err
+	}
+	for _, b := range earlier {
+		if err := s.enqueueMembers(tx, b, nodeID); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// OperationPending reports whether an [Operation] on the named app has commands
+// that are not queued yet.
+func OperationPending(tx *store.Tx, app string) (bool, error) {
+	ids, err := queryText(tx, `
+		SELECT id FROM batches WHERE state = 'running' AND app = $1
+			AND EXISTS (SELECT 1 FROM batch_nodes WHERE batch_id = batches.id AND state = '')`, app)
+	return len(ids) > 0, err
+}
