@@ -3,7 +3,7 @@ package api
 import "time"
 
 // Condition describes one aspect of a node's status. Conditions are computed on
-// demand and never block work. Their status is Unknown, with reason
+// demand and never block commands. Their status is Unknown, with reason
 // NotSeenSinceStart or NotReported, if the server has no recent report from the
 // node. See PROTOCOL.md, "Conditions".
 type Condition struct {

@@ -161,7 +161,7 @@ func (d *docBuilder) headers() (out object) {
 			object{{"type", "string"}, {"const", "true"}},
 			false,
 		},
-		{"Retry-After", "Seconds to wait before retrying.", number, true},
+		{"Retry-After", "Seconds to wait before retrying. Omitted only for `no_eligible_node`.", number, false},
 		{"WWW-Authenticate", "Authentication scheme required.", text, true},
 		{"Accept-Encoding", "Supported request encoding.", text, true},
 		{"Upgrade", "`beckon/` followed by the highest supported protocol version. HTTP/1.1 only.", text, false},

@@ -39,6 +39,26 @@ func TestDeployReplacesOnlyChangedServices(t *testing.T) {
 	})
 }
 
+func TestChangedNodeValueReplacesOnlyItsService(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		spec := edit(stack(), "web", func(s *api.Service) { s.NodeEnv = map[string]string{"SITE": "labels.site"} })
+		deploy := func(id, site string) {
+			f.takeChanges()
+			f.must(f.Deploy(f.command(id), api.DeployPayload{
+				DeploymentID: id, AppID: "app_1", App: "shop", Revision: 1, Spec: spec,
+				NodeValues: map[string]string{"labels.site": site},
+			}, f.secrets))
+		}
+		deploy("dep_1", "oslo")
+		f.restartAgent()
+		deploy("dep_2", "oslo")
+		f.wantChanges("")
+		deploy("dep_3", "lima")
+		f.wantChanges("stop web.1@1, start web.1@1")
+		f.wantState(api.DeploymentRunning)
+	})
+}
+
 func TestStartFirst(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.must(f.deploy(1, single(api.Service{Image: "a"})))

@@ -60,9 +60,10 @@ func (b *bucket) drain(elapsed time.Duration) { b.level = max(0, b.level-elapsed
 var quotedPattern = regexp.MustCompile(`"[^"]*"`)
 
 // RecordRejection records that action failed with a client error, subject to
-// rate limits. Server errors (5xx) are not recorded.
+// rate limits. Failures of the server itself are not recorded.
 func (s *Service) RecordRejection(ctx context.Context, action Action, e *api.Error) {
-	if e.Code.Status() >= http.StatusInternalServerError || !s.allowEntry(action.ActorID, e.Code) {
+	serverError := e.Code.Status() >= http.StatusInternalServerError && e.Code != api.NoEligibleNode
+	if serverError || !s.allowEntry(action.ActorID, e.Code) {
 		return
 	}
 	detail := e.Detail

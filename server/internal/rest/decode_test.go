@@ -392,9 +392,10 @@ func TestErrorHeadersMatchStatus(t *testing.T) {
 		}
 		for name, wanted := range map[string]bool{
 			"WWW-Authenticate": resp.StatusCode == 401,
-			"Retry-After":      resp.StatusCode == 429 || resp.StatusCode == 503 || resp.StatusCode == 507,
-			"Accept-Encoding":  resp.StatusCode == 415,
-			"Upgrade":          false, // set only if the error lists the supported versions
+			"Retry-After": resp.StatusCode == 429 || resp.StatusCode == 507 ||
+				resp.StatusCode == 503 && code != api.NoEligibleNode,
+			"Accept-Encoding": resp.StatusCode == 415,
+			"Upgrade":         false, // set only if the error lists the supported versions
 		} {
 			if got := resp.Header.Get(name); (got != "") != wanted {
 				t.Errorf("%s: %s = %q, want present: %v", code, name, got, wanted)

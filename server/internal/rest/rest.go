@@ -60,7 +60,9 @@ func NewRouter(strict bool, middleware ...func(http.Handler) http.Handler) *Rout
 
 // allowedMethods returns the value of the Allow header for path.
 func allowedMethods(r chi.Routes, path string) string {
-	methods := []string{http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodDelete}
+	methods := []string{
+		http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete,
+	}
 	return strings.Join(slices.DeleteFunc(methods, func(method string) bool {
 		return !r.Match(chi.NewRouteContext(), method, path)
 	}), ", ")
@@ -254,6 +256,9 @@ func WriteError(w http.ResponseWriter, r *http.Request, err error) {
 	case http.StatusUnauthorized:
 		w.Header().Set("WWW-Authenticate", authChallenge(e.Code))
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable, http.StatusInsufficientStorage:
+		if e.Code == api.NoEligibleNode { // an operator has to act first
+			break
+		}
 		w.Header().Set("Retry-After", strconv.Itoa(int(cmp.Or(e.RetryAfter, defaultRetryAfter).Seconds())))
 	case http.StatusUnsupportedMediaType:
 		w.Header().Set("Accept-Encoding", "gzip")
