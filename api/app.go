@@ -53,7 +53,7 @@ const (
 )
 
 // Placement selects the nodes that run an app. At most one of node and labels
-// may be set. It is evaluated on each deploy.
+// may be set. Once a rollout has completed, the server keeps enforcing it.
 type Placement struct {
 	// Node ID or name.
 	Node string `json:"node,omitempty"`
@@ -282,14 +282,13 @@ func (a AppCommands) HTTPStatus() int {
 func (a AppCommands) Waited() bool { return a.WaitApplied }
 
 // DeployApp deploys an app's current spec as a new revision. It atomically
-// creates a deployment and a command for each selected node, and returns 201.
-// With "Prefer: wait=N", it returns 200 once every deploy has finished,
-// successfully or not, or 202 after N seconds.
+// creates the revision and its rollout, and returns 201. With "Prefer: wait=N",
+// it returns 200 once the rollout has ended or paused, or 202 after N seconds.
 var DeployApp = Endpoint[DeployAppRequest, DeployAppResponse]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/deployments", Scope: ScopeDeploy, Status: http.StatusCreated,
 	AltStatuses: []int{http.StatusOK, http.StatusAccepted},
 	Errors: []Code{
-		NotFound, FileMissing, NoNodeMatches, NodeInactive,
+		NotFound, FileMissing, NoNodeMatches, NoEligibleNode, NodeInactive,
 		TierTooLow, SecretMissing, SecretNotAllowed, SecretsTooLarge, NoEncryptionKey,
 		CapabilityMissing,
 	},
@@ -305,7 +304,7 @@ var RollbackApp = Endpoint[RollbackAppRequest, DeployAppResponse]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/rollback", Scope: ScopeDeploy, Status: http.StatusCreated,
 	AltStatuses: []int{http.StatusOK, http.StatusAccepted},
 	Errors: []Code{
-		NotFound, NoEarlierRevision, FileMissing, NoNodeMatches, NodeInactive,
+		NotFound, NoEarlierRevision, FileMissing, NoNodeMatches, NoEligibleNode, NodeInactive,
 		TierTooLow, SecretMissing, SecretNotAllowed, SecretsTooLarge, NoEncryptionKey,
 		CapabilityMissing,
 	},
@@ -317,7 +316,7 @@ type RollbackAppRequest struct {
 	WriteOptions
 	// App ID or name.
 	App string `path:"app" json:"-"`
-	// Revision to restore. Default: the latest earlier revision that ran.
+	// Revision to restore. Default: the latest earlier one whose rollout completed.
 	Revision int64 `json:"revision,omitempty" limit:"0.."`
 	// Default: a conflict fails the rollback.
 	FileConflicts ConflictPolicy `json:"file_conflicts,omitempty"`
@@ -331,11 +330,12 @@ func (r RollbackAppRequest) Validate() error {
 	return r.FileConflicts.validate()
 }
 
-// DeployAppResponse is the new revision and its deployments, one per node.
+// DeployAppResponse is the new revision and its rollout.
 type DeployAppResponse struct {
-	Rollout  Rollout      `json:"rollout"`
-	Revision int64        `json:"revision"`
-	Items    []Deployment `json:"items"`
+	Rollout  Rollout `json:"rollout"`
+	Revision int64   `json:"revision"`
+	// Up to 50 of the deployments created so far, failures first.
+	Items []Deployment `json:"items"`
 	// Revision that a rollback restored.
 	RestoredRevision int64 `json:"restored_revision,omitempty"`
 	// Ignored Compose keys and other notices.
@@ -344,13 +344,17 @@ type DeployAppResponse struct {
 }
 
 // HTTPStatus returns 201 if the caller did not wait. Otherwise it returns 200
-// if all deployments have settled and 202 if not.
-func (r DeployAppResponse) HTTPStatus() int {
-	settled := true
+// if the deploy is done and 202 if not.
+func (r DeployAppResponse) HTTPStatus() int { return waitStatus(r.WaitApplied, r.Done()) }
+
+// Done reports whether the rollout has ended or paused and, if it has only one
+// node, whether that node's deployment has settled.
+func (r DeployAppResponse) Done() bool {
+	done := r.Rollout.State != RolloutRunning
 	for _, d := range r.Items {
-		settled = settled && d.State.Settled()
+		done = done && (r.Rollout.Nodes > 1 || d.State.Settled())
 	}
-	return waitStatus(r.WaitApplied, settled)
+	return done
 }
 
 // Waited reports whether the server honored "Prefer: wait".

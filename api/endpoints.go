@@ -162,6 +162,8 @@ var OperatorEndpoints = []AnyEndpoint{
 	GetSettings, PutSettings,
 	PutApp, ListApps, GetApp, DeleteApp, RestartApp, StopApp, DeployApp, RollbackApp, GetAppLogs,
 	StartApp, PlanApp, DiffApp, ExportApp, UpdateAppEnv, ListRevisions,
+	ListRollouts, GetRollout, ListRolloutNodes, PauseRollout, ResumeRollout, CancelRollout,
+	ListPlacement, ListNodeApps, GetFleet, ListDifferences, ResumeFleet,
 	ListVolumes, DeleteVolume,
 	PutRegistryLogin, ListRegistryLogins, DeleteRegistryLogin,
 	PutFile, ListFiles, DeleteFile,

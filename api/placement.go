@@ -8,6 +8,7 @@ import (
 var ListPlacement = Endpoint[ListPlacementRequest, Page[NodePlacement]]{
 	Method: http.MethodGet, Path: "/api/v1/apps/{app}/placement", Scope: ScopeRead,
 	Errors: []Code{NotFound},
+	PerApp: true,
 }
 
 // ListPlacementRequest holds the parameters of [ListPlacement].

@@ -113,6 +113,7 @@ const (
 var ListRollouts = Endpoint[ListRolloutsRequest, Page[Rollout]]{
 	Method: http.MethodGet, Path: "/api/v1/rollouts", Scope: ScopeRead,
 	Errors: []Code{NotFound},
+	PerApp: true,
 }
 
 // ListRolloutsRequest holds the parameters of [ListRollouts].
@@ -123,10 +124,17 @@ type ListRolloutsRequest struct {
 	State RolloutState `query:"state" json:"-"`
 }
 
+// Validate returns an [Invalid] error for an unknown state.
+func (r ListRolloutsRequest) Validate() error {
+	return oneOf("state", r.State, RolloutRunning, RolloutPaused, RolloutCompleted, RolloutFailed,
+		RolloutRolledBack, RolloutCanceled, RolloutSuperseded)
+}
+
 // GetRollout returns a rollout.
 var GetRollout = Endpoint[RolloutRequest, Rollout]{
 	Method: http.MethodGet, Path: "/api/v1/rollouts/{rollout}", Scope: ScopeRead,
 	Errors: []Code{NotFound},
+	PerApp: true,
 }
 
 // RolloutRequest identifies a rollout.
@@ -141,6 +149,7 @@ type RolloutRequest struct {
 var ListRolloutNodes = Endpoint[ListRolloutNodesRequest, Page[RolloutNode]]{
 	Method: http.MethodGet, Path: "/api/v1/rollouts/{rollout}/nodes", Scope: ScopeRead,
 	Errors: []Code{NotFound},
+	PerApp: true,
 }
 
 // ListRolloutNodesRequest holds the parameters of [ListRolloutNodes].
@@ -151,16 +160,26 @@ type ListRolloutNodesRequest struct {
 	State   RolloutNodeState `query:"state" json:"-"`
 }
 
+// Validate returns an [Invalid] error for an unknown state.
+func (r ListRolloutNodesRequest) Validate() error {
+	return oneOf("state", r.State, RolloutNodePending, RolloutNodeUpdating, RolloutNodeSucceeded,
+		RolloutNodeFailed, RolloutNodeOffline, RolloutNodeSkipped)
+}
+
 // PauseRollout stops starting batches. Updates that have begun continue.
 var PauseRollout = Endpoint[ChangeRolloutRequest, Rollout]{
 	Method: http.MethodPost, Path: "/api/v1/rollouts/{rollout}/pause", Scope: ScopeOperate,
 	Errors: []Code{NotFound, RolloutFinished},
+	PerApp: true,
 }
 
-// ResumeRollout continues a paused rollout, retrying its failed nodes first.
+// ResumeRollout continues a paused rollout, retrying its failed nodes first. It
+// requires the admin scope if the app has host access. A rollout from a backup
+// cannot be resumed before [ResumeFleet].
 var ResumeRollout = Endpoint[ResumeRolloutRequest, Rollout]{
 	Method: http.MethodPost, Path: "/api/v1/rollouts/{rollout}/resume", Scope: ScopeDeploy,
 	Errors: []Code{NotFound, RolloutFinished},
+	PerApp: true,
 }
 
 // CancelRollout ends a rollout and cancels its unacked commands. Nodes that were
@@ -168,6 +187,7 @@ var ResumeRollout = Endpoint[ResumeRolloutRequest, Rollout]{
 var CancelRollout = Endpoint[ChangeRolloutRequest, Rollout]{
 	Method: http.MethodPost, Path: "/api/v1/rollouts/{rollout}/cancel", Scope: ScopeOperate,
 	Errors: []Code{NotFound, RolloutFinished},
+	PerApp: true,
 }
 
 // ChangeRolloutRequest identifies the rollout to act on.

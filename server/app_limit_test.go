@@ -39,7 +39,7 @@ func TestAppLimitedTokenOnEveryRoute(t *testing.T) {
 		// References to the other app's resources, by the first path segment.
 		refs := map[string][]string{
 			"apps": {d.App, d.AppID}, "deployments": {d.ID}, "commands": {d.CommandID},
-			"volumes": {volumes.Items[0].ID},
+			"volumes": {volumes.Items[0].ID}, "rollouts": {other.Rollout.ID, d.App, d.AppID},
 		}
 		bodies := map[string]string{
 			"PUT " + api.PutApp.Path:          spec,

@@ -41,6 +41,9 @@ type Config struct {
 	// NoResolveImages stops the server from contacting image registries. Each
 	// node then resolves tags itself, and registry logins are not verified.
 	NoResolveImages bool
+	// RescheduleAfter is how long a node must be offline before stateless apps
+	// with a count move to another. The default is 5 minutes.
+	RescheduleAfter time.Duration
 
 	// RetentionDays is how long finished commands, finished deployments and
 	// events are retained. The default is 90.

@@ -133,6 +133,10 @@ func (m *mutationChecker) appRoutes(nodeID string) {
 	m.call("POST", "/apps/{app}/restart", "shop", `{}`)
 	m.call("POST", "/apps/{app}/stop", "shop", `{}`)
 	m.call("POST", "/apps/{app}/rollback", "shop", `{"revision": 1}`)
+	m.call("POST", "/rollouts/{rollout}/pause", "shop", `{}`)
+	m.call("POST", "/rollouts/{rollout}/resume", "shop", `{}`)
+	m.call("POST", "/rollouts/{rollout}/cancel", "shop", `{}`)
+	m.call("POST", "/fleet/resume", "", `{}`)
 	m.call("DELETE", "/apps/{app}", "shop", "")
 
 	// Turn the first deployment into an orphan, as a restore would.

@@ -55,6 +55,7 @@ func (s *Server) Run(ctx context.Context, listeners Listeners) error {
 	}
 	wg.Go(func() { failed <- s.lock.Maintain(ctx, s.cfg.Log) })
 	wg.Go(func() { s.svc.Hub.Streams.Run(ctx) })
+	wg.Go(func() { s.svc.Controller.Run(ctx, s.cfg.Intervals.Sweep) })
 	s.startJobs(ctx, &wg)
 
 	var err error

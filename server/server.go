@@ -107,6 +107,7 @@ func open(ctx context.Context, cfg Config) (*Server, error) {
 		AuditCheckpointFile: filepath.Join(cfg.DataDir, audit.CheckpointFile),
 		AgentURL:            cfg.AgentURL,
 		HeartbeatInterval:   cfg.Intervals.Heartbeat,
+		RescheduleAfter:     cfg.RescheduleAfter,
 		StreamMaxAge:        cfg.Intervals.StreamMaxAge,
 		Protocol:            cfg.Protocol,
 		AllowSigned:         cfg.AllowSigned,

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
@@ -81,6 +82,13 @@ func (s *Service) adopt(tx *store.Tx, a record, o api.Orphan) error {
 	if err != nil {
 		return fmt.Errorf("update app: %w", err)
 	}
+	// The rollouts on record predate this revision, and how far its own got is
+	// unknown, so neither is a safe goal for the other nodes.
+	if r.Number > a.Revision {
+		if err := controller.Suspend(tx, r.AppID, api.RolloutSuperseded, "a newer revision was adopted"); err != nil {
+			return err
+		}
+	}
 	err = event.Record(tx, api.Event{
 		Kind: "orphan_adopted", NodeID: o.NodeID, AppID: r.AppID, App: r.App, Subject: o.ID,
 		Message: fmt.Sprintf("adopted as revision %d of %s", r.Number, r.App),
@@ -88,7 +96,7 @@ func (s *Service) adopt(tx *store.Tx, a record, o api.Orphan) error {
 	if err != nil {
 		return err
 	}
-	if err := deployment.Create(tx, r, api.Deployment{ID: o.ID, NodeID: o.NodeID}); err != nil {
+	if err := deployment.Create(tx, r, api.Deployment{ID: o.ID, NodeID: o.NodeID}, nil); err != nil {
 		return err
 	}
 	d, err := deployment.Get(tx, o.ID)

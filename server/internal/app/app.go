@@ -1,5 +1,5 @@
 // Package app implements the API for apps, deployments, volumes and orphans. It
-// turns app definitions into revisions, queues the commands that run them, and
+// turns app definitions into revisions, hands them to package controller, and
 // applies the results and reports that nodes send back.
 package app
 
@@ -13,11 +13,13 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/image"
 	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/plan"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/secret"
@@ -27,6 +29,7 @@ import (
 // Config holds the dependencies of a [Service] and a [CommandHooks].
 type Config struct {
 	Store     *store.Store
+	Hub       *nudge.Hub
 	Nodes     *node.Service
 	Revisions *revision.Store
 	Secrets   *secret.Service
@@ -34,31 +37,38 @@ type Config struct {
 	Images    *image.Service
 }
 
+// wakeController notifies the controller and waiting requests once tx commits.
+func (c Config) wakeController(tx *store.Tx) {
+	tx.AfterCommit(func() { c.Hub.Nudge(controller.Topic) })
+}
+
 // Service implements the endpoints. Requests refer to apps by ID or name. They
 // fail with [api.InsufficientScope] if the token is limited to other apps, or if
 // they change an app with host access and the token is not an admin's.
 type Service struct {
-	cfg      Config
-	commands *command.Service
+	cfg        Config
+	commands   *command.Service
+	controller *controller.Controller
 }
 
 // New returns a Service. commands must have been created with [CommandHooks].
-func New(cfg Config, commands *command.Service) *Service {
-	return &Service{cfg: cfg, commands: commands}
+func New(cfg Config, commands *command.Service, c *controller.Controller) *Service {
+	return &Service{cfg: cfg, commands: commands, controller: c}
 }
 
 // record is a stored app. Its ID is empty if the app does not exist yet.
 type record struct {
 	api.App
 	removing   bool
-	undeployed bool // the spec has changed since the latest revision
+	undeployed bool   // the spec has changed since the latest revision
+	gap        string // how the nodes differ from the placement
 }
 
 // queryApps returns the apps that clause selects, with their status.
 func queryApps(tx *store.Tx, clause string, args ...any) ([]record, error) {
 	rows, err := tx.Query(`
 		SELECT id, name, spec, placement, revision, host_access, removing, undeployed,
-			created_at, updated_at
+			created_at, updated_at, rollout_policy, placement_gap
 		FROM apps `+clause, args...)
 	if err != nil {
 		return nil, fmt.Errorf("list apps: %w", err)
@@ -67,7 +77,7 @@ func queryApps(tx *store.Tx, clause string, args ...any) ([]record, error) {
 	apps, err := store.Collect(rows, func(row store.Scanner) (a record, err error) {
 		var created, updated int64
 		err = row.Scan(&a.ID, &a.Name, store.JSON(&a.Spec), store.JSON(&a.Placement), &a.Revision,
-			&a.HostAccess, &a.removing, &a.undeployed, &created, &updated)
+			&a.HostAccess, &a.removing, &a.undeployed, &created, &updated, store.JSON(&a.Rollout), &a.gap)
 		a.CreatedAt, a.UpdatedAt = time.UnixMilli(created).UTC(), time.UnixMilli(updated).UTC()
 		names = append(names, a.Name)
 		return a, err
@@ -87,9 +97,12 @@ func queryApps(tx *store.Tx, clause string, args ...any) ([]record, error) {
 		a.Status, a.HostAccess = summary.Status, a.HostAccess || summary.HostAccess
 		a.Status.State = cmp.Or(a.Status.State, api.AppNotDeployed)
 		if a.removing {
-			if err := setRemovalStatus(tx, &a.App); err != nil {
-				return nil, err
-			}
+			err = setRemovalStatus(tx, &a.App)
+		} else {
+			err = controller.AnnotateStatus(tx, &a.App, a.gap)
+		}
+		if err != nil {
+			return nil, err
 		}
 	}
 	return apps, nil
@@ -134,12 +147,12 @@ func (s *Service) save(tx *store.Tx, a *record, spec api.AppSpec) error {
 	a.ID = cmp.Or(a.ID, tx.NewID("app"))
 	_, err := tx.Exec(`
 		INSERT INTO apps (id, name, spec, placement, revision, host_access, undeployed,
-			created_at, updated_at)
-		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $8)
+			created_at, updated_at, rollout_policy)
+		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $8, $9)
 		ON CONFLICT (name) DO UPDATE SET spec = $3, placement = $4, revision = $5, host_access = $6,
-			undeployed = $7, updated_at = $8, removing = FALSE`,
+			undeployed = $7, updated_at = $8, rollout_policy = $9, removing = FALSE`,
 		a.ID, a.Name, store.JSON(spec.Redact()), store.JSON(a.Placement), a.Revision,
-		len(spec.HostAccess()) > 0, a.undeployed, tx.Now.UnixMilli())
+		len(spec.HostAccess()) > 0, a.undeployed, tx.Now.UnixMilli(), store.JSON(a.Rollout))
 	if err != nil {
 		return fmt.Errorf("store app: %w", err)
 	}

@@ -20,11 +20,12 @@ import (
 type definition struct {
 	spec      *api.AppSpec // nil selects the app's stored spec
 	placement api.Placement
+	rollout   api.RolloutPolicy
 	warnings  []string
 }
 
 func parseDefinition(ctx context.Context, name string, in api.AppDefinition) (definition, error) {
-	def := definition{spec: in.Spec, placement: in.Placement}
+	def := definition{spec: in.Spec, placement: in.Placement, rollout: in.Rollout}
 	switch {
 	case in.Compose != "":
 		project, err := compose.LoadDocument(ctx, name, in.Compose, in.Variables)
@@ -32,7 +33,8 @@ func parseDefinition(ctx context.Context, name string, in api.AppDefinition) (de
 			return def, err
 		}
 		def.spec, def.warnings = &project.Spec, project.Warnings
-		if !hasPlacement(def.placement) {
+		def.rollout = project.Rollout.Merge(in.Rollout)
+		if def.placement.IsEmpty() {
 			def.placement = project.Placement
 		}
 	case in.Spec == nil && in.HasSpec():
@@ -90,7 +92,8 @@ func (s *Service) draftDefinition(tx *store.Tx, ref string, def definition) (d d
 	if d.app, err = findForChange(tx, ref, def.spec != nil); err != nil {
 		return d, err
 	}
-	d.warnings, d.redefined = slices.Clone(def.warnings), def.spec != nil || hasPlacement(def.placement)
+	d.warnings, d.redefined = slices.Clone(def.warnings), def.spec != nil || !def.placement.IsEmpty()
+	d.app.Rollout = d.app.Rollout.Merge(def.rollout)
 	if def.spec != nil {
 		d.Spec, err = s.completeSpec(tx, d.app, def.spec.Clone())
 	} else if d.Spec, err = s.cfg.Revisions.Spec(tx, d.app.ID); err == nil {

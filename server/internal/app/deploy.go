@@ -3,18 +3,16 @@ package app
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
+	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/fault"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
-	"github.com/beckon-fleet/beckon/server/internal/command"
-	"github.com/beckon-fleet/beckon/server/internal/deployment"
-	"github.com/beckon-fleet/beckon/server/internal/event"
-	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
+	"github.com/beckon-fleet/beckon/server/internal/rollout"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -61,66 +59,95 @@ func (s *Service) deployDrafter(ctx context.Context, req api.DeployAppRequest) (
 	}, nil
 }
 
-// deploy atomically creates a revision and deploys it on every selected node,
-// then waits for the results if the request asks for that.
+// deploy atomically creates a revision and begins its rollout, then waits while
+// that is running if the request asks for it.
 func (s *Service) deploy(
 	ctx context.Context, opts api.WriteOptions, prepare drafter,
 ) (res api.DeployAppResponse, err error) {
-	_, err = s.queueAndWait(ctx, opts, func(tx *store.Tx) (commandIDs []string, err error) {
+	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
 		rel, err := s.createRelease(tx, prepare)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		res = api.DeployAppResponse{
 			Revision: rel.revision.Number, RestoredRevision: rel.revision.Restored,
 			Warnings: rel.plan.Warnings, WaitApplied: opts.Wait > 0,
 		}
-		for _, n := range rel.nodes {
-			d, err := s.deployOnNode(tx, rel.revision, n)
-			if err != nil {
-				return nil, err
-			}
-			res.Items, commandIDs = append(res.Items, d), append(commandIDs, d.CommandID)
+		if res.Rollout.ID, err = s.controller.Begin(tx, rel.selection, rel.plan.Rollout); err != nil {
+			return err
 		}
-		return commandIDs, pruneRevisions(tx, rel.revision.AppID, rel.revision.App)
+		return pruneRevisions(tx, rel.revision.AppID, rel.revision.App)
 	})
 	if err != nil {
 		return api.DeployAppResponse{}, err
 	}
-	// Finish even if the client has gone, because the response may be replayed.
-	err = s.cfg.Store.View(context.WithoutCancel(ctx), func(tx *store.Tx) (err error) {
-		for i := 0; i < len(res.Items) && err == nil; i++ {
-			res.Items[i], err = s.getDeployment(tx, res.Items[i].ID)
+	fault.At("stored")
+	deadline := time.Now().Add(opts.Wait.Duration())
+	if _, err := s.controller.Await(ctx, res.Rollout.ID, time.Until(deadline)); err != nil {
+		return res, err
+	}
+	if err := s.describeRollout(ctx, &res); err != nil {
+		return res, err
+	}
+	// A deploy to one node also waits for its result if the rollout was superseded.
+	if wait := time.Until(deadline); wait > 0 && !res.Done() && len(res.Items) == 1 {
+		if _, err = s.commands.Await(ctx, []string{res.Items[0].CommandID}, wait); err == nil {
+			err = s.describeRollout(ctx, &res)
 		}
+	}
+	return res, err
+}
+
+// maxDeployItems limits the deployments in the response to a deploy.
+const maxDeployItems = 50
+
+// describeRollout fills in the current state of res.Rollout and its deployments.
+// It finishes even if the client has gone, because the response may be replayed.
+func (s *Service) describeRollout(ctx context.Context, res *api.DeployAppResponse) error {
+	return s.cfg.Store.View(context.WithoutCancel(ctx), func(tx *store.Tx) (err error) {
+		if res.Rollout, err = controller.Describe(tx, res.Rollout.ID); err != nil {
+			return err
+		}
+		sample, err := rollout.Sample(tx, res.Rollout.ID, maxDeployItems)
+		items := make([]api.Deployment, len(sample))
+		for i := 0; i < len(items) && err == nil; i++ {
+			items[i], err = s.getDeployment(tx, sample[i].DeploymentID)
+		}
+		if err != nil {
+			return err
+		}
+		page, err := store.Paginate(items, maxDeployItems, func(d api.Deployment) string { return d.ID })
+		res.Items = page.Items
 		return err
 	})
-	return res, err
 }
 
 // release is a stored revision, the nodes that are able to run it, and its
 // predicted effect on them.
 type release struct {
-	revision revision.Revision
-	nodes    []node.Row
-	plan     api.Plan
+	revision  revision.Revision
+	selection controller.Selection
+	plan      api.Plan
 }
 
-// createRelease does everything that a deploy does, except queue commands.
+// createRelease does everything that a deploy does, except begin the rollout.
 func (s *Service) createRelease(tx *store.Tx, prepare drafter) (rel release, err error) {
 	d, err := prepare(tx)
 	if err != nil {
 		return rel, err
 	}
-	if rel.nodes, err = selectNodes(tx, d.app.Placement); err != nil {
-		return rel, err
-	}
 	if rel.revision, err = s.createRevision(tx, &d); err != nil {
 		return rel, err
 	}
-	if err := s.checkNodes(tx, rel.revision, rel.nodes); err != nil {
+	if rel.selection, err = s.controller.Select(tx, rel.revision, d.app.Placement); err != nil {
 		return rel, err
 	}
-	rel.plan, err = s.buildPlan(tx, d, rel.nodes)
+	for _, id := range rel.selection.Restricted {
+		if err := authorizeLeftovers(tx, d.app.Name, id); err != nil {
+			return rel, err
+		}
+	}
+	rel.plan, err = s.buildPlan(tx, d, rel.selection)
 	return rel, err
 }
 
@@ -159,66 +186,6 @@ func (s *Service) createRevision(tx *store.Tx, d *draft) (r revision.Revision, e
 		err = a.recordEvent(tx, "app_stored", a.Name)
 	}
 	return r, err
-}
-
-// checkNodes returns an error unless the caller can deploy r on every node.
-func (s *Service) checkNodes(tx *store.Tx, r revision.Revision, nodes []node.Row) error {
-	payload, err := json.Marshal(deployPayload(r, tx.NewID("dep")))
-	if err != nil {
-		return fmt.Errorf("encode payload: %w", err)
-	}
-	requirements := api.Deploy.Requirements(payload)
-	for _, n := range nodes {
-		if err := s.commands.CheckNode(n, requirements); err != nil {
-			return err
-		}
-		if err := authorizeLeftovers(tx, r.App, n.ID); err != nil {
-			return err
-		}
-		if len(r.Secrets) > 0 {
-			if _, err := node.EncryptionKey(tx, n.ID, ""); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-func deployPayload(r revision.Revision, deploymentID string) api.DeployPayload {
-	p := api.DeployPayload{
-		DeploymentID: deploymentID, AppID: r.AppID, App: r.App, Revision: r.Number,
-		Spec: r.Redacted, RevisionSHA256: r.SHA256, HostAccess: r.HostAccess,
-		Images: map[string]api.NodeImage{}, ExactImages: r.ImagesFrom != "",
-		FileConflicts: r.FileConflicts,
-	}
-	for service, digest := range r.Digests {
-		p.Images[service] = api.NodeImage{Digest: digest}
-	}
-	return p
-}
-
-// deployOnNode creates a deployment of a stored revision and queues its command.
-// It returns the IDs of both.
-func (s *Service) deployOnNode(tx *store.Tx, r revision.Revision, n node.Row) (d api.Deployment, err error) {
-	p := deployPayload(r, tx.NewID("dep"))
-	if r.ImagesFrom != "" {
-		own, err := deployment.Images(tx, r.ImagesFrom, n.ID)
-		if err != nil {
-			return d, err
-		}
-		maps.Copy(p.Images, own)
-	}
-	d = api.Deployment{ID: p.DeploymentID, NodeID: n.ID, Images: p.Images}
-	if d.CommandID, err = command.Enqueue(tx, s.commands, n, api.Deploy, p); err != nil {
-		return d, err
-	}
-	if err := deployment.Create(tx, r, d); err != nil {
-		return d, err
-	}
-	return d, event.Record(tx, api.Event{
-		Kind: "deployment_waiting", NodeID: n.ID, AppID: r.AppID, App: r.App, Subject: d.ID,
-		Message: fmt.Sprintf("revision %d on %s", r.Number, n.Name),
-	})
 }
 
 // queueAndWait runs the request's transaction, which returns the IDs of the

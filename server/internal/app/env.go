@@ -50,7 +50,7 @@ func envBase(
 		return base, nil, err
 	}
 	base, ok := history.Newest(func(r revision.Revision) bool {
-		return r.Succeeded || slices.Contains(inUse, r.ID)
+		return r.Completed() || slices.Contains(inUse, r.ID)
 	})
 	if latest := history[0]; !ok {
 		base = latest

@@ -12,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/plan"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
+	"github.com/beckon-fleet/beckon/server/internal/rollout"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -114,11 +115,11 @@ func (s *Service) Export(ctx context.Context, req api.ExportAppRequest) (res api
 			spec.SecretFiles[key] = api.InlineFile{KeepExisting: true}
 		}
 		if req.Format != "compose" {
-			res = api.AppExport{Spec: &spec, Placement: a.Placement}
+			res = api.AppExport{Spec: &spec, Placement: a.Placement, Rollout: a.Rollout}
 			return nil
 		}
 		document, err := compose.Export(a.Name, spec, a.Placement, a.Rollout)
-		res = api.AppExport{Compose: string(document), Placement: a.Placement}
+		res = api.AppExport{Compose: string(document), Placement: a.Placement, Rollout: a.Rollout}
 		return err
 	})
 	return res, err
@@ -163,11 +164,15 @@ func pruneRevisions(tx *store.Tx, appID, appName string) error {
 	if err != nil {
 		return err
 	}
-	return revision.Prune(tx, appID, inUse)
+	stable, err := rollout.LastCompleted(tx, appID)
+	if err != nil {
+		return err
+	}
+	return revision.Prune(tx, appID, append(inUse, stable.VersionID))
 }
 
 // Prune deletes the revisions and specs that are no longer retained, and the
-// finished deployments that exceed the retention limits.
+// finished rollouts and deployments that exceed the retention limits.
 func (s *Service) Prune(ctx context.Context, retention store.Retention) error {
 	var apps []record
 	err := s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
@@ -182,5 +187,6 @@ func (s *Service) Prune(ctx context.Context, retention store.Retention) error {
 		}))
 	}
 	err = errors.Join(err, s.cfg.Store.Update(ctx, revision.PruneRawSpecs))
+	err = errors.Join(err, rollout.Prune(ctx, s.cfg.Store, retention, `SELECT id FROM revisions`))
 	return errors.Join(err, deployment.Prune(ctx, s.cfg.Store, retention))
 }

@@ -72,6 +72,10 @@ func (s *Service) changeServices(
 			}
 			op.Nodes = append(op.Nodes, n)
 		}
+		// Any start lets convergence continue, which still skips stopped nodes.
+		if stop := kind.Name() == api.Stop.Name(); req.Node == "" && (!stop || len(req.Services) == 0) {
+			op.Commit = func(tx *store.Tx) error { return s.controller.SetStopped(tx, a.ID, stop) }
+		}
 		return op, nil
 	})
 }

@@ -12,8 +12,6 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-func hasPlacement(p api.Placement) bool { return p.Node != "" || len(p.Labels) > 0 }
-
 // choosePlacement returns the requested placement, or else the stored one, or
 // else the only active node.
 func choosePlacement(tx *store.Tx, requested, stored api.Placement) (api.Placement, error) {
@@ -21,9 +19,9 @@ func choosePlacement(tx *store.Tx, requested, stored api.Placement) (api.Placeme
 	case requested.Node != "":
 		_, err := node.Find(tx, requested.Node)
 		return requested, err
-	case hasPlacement(requested):
+	case !requested.IsEmpty():
 		return requested, nil
-	case hasPlacement(stored):
+	case !stored.IsEmpty():
 		return stored, nil
 	}
 	nodes, err := node.ListActive(tx)
@@ -37,20 +35,6 @@ func choosePlacement(tx *store.Tx, requested, stored api.Placement) (api.Placeme
 			"there are %d active nodes; specify a node or labels (--node or --label)", len(nodes))
 	}
 	return api.Placement{Node: nodes[0].Name}, nil
-}
-
-// selectNodes returns the nodes that a placement selects now, sorted by name.
-func selectNodes(tx *store.Tx, p api.Placement) ([]node.Row, error) {
-	if p.Node != "" {
-		n, err := node.Find(tx, p.Node)
-		return []node.Row{n}, err
-	}
-	nodes, err := node.ListActive(tx)
-	nodes = slices.DeleteFunc(nodes, func(n node.Row) bool { return !n.HasLabels(p.Labels) })
-	if err == nil && len(nodes) == 0 {
-		err = api.Errorf(api.NoNodeMatches, "no active node has all of the labels %s", p.Labels)
-	}
-	return nodes, err
 }
 
 // loadNodes returns the nodes with the given IDs, sorted and without duplicates.

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/plan"
@@ -44,14 +45,17 @@ func (s *Service) Plan(ctx context.Context, req api.PlanAppRequest) (res api.Pla
 }
 
 // buildPlan compares a draft with what the selected nodes run now.
-func (s *Service) buildPlan(tx *store.Tx, d draft, nodes []node.Row) (p api.Plan, err error) {
+func (s *Service) buildPlan(tx *store.Tx, d draft, selection controller.Selection) (p api.Plan, err error) {
+	nodes := selection.Nodes
 	active, err := deployment.Active(tx, d.app.Name, "")
 	if err != nil {
 		return p, err
 	}
 	present, unselected := map[string]deployment.Row{}, map[string]string{} // by node ID
 	for _, row := range active {
-		unselected[row.NodeID] = row.Node
+		if !selection.Selected[row.NodeID] {
+			unselected[row.NodeID] = row.Node
+		}
 		if row.Present() && !deployment.Live(present[row.NodeID].State) {
 			present[row.NodeID] = row
 		}
@@ -62,7 +66,6 @@ func (s *Service) buildPlan(tx *store.Tx, d draft, nodes []node.Row) (p api.Plan
 		row := present[n.ID]
 		instances[row.RevisionID] = append(instances[row.RevisionID], row.Instances...)
 		names = append(names, n.Name)
-		delete(unselected, n.ID)
 	}
 	var current []plan.Current
 	for _, id := range slices.Backward(slices.Sorted(maps.Keys(instances))) {
@@ -80,10 +83,12 @@ func (s *Service) buildPlan(tx *store.Tx, d draft, nodes []node.Row) (p api.Plan
 		return p, err
 	}
 	p.Nodes, p.NodeCount = names[:min(len(names), api.MaxPage)], len(names)
-	p.RestoredRevision, p.Warnings = d.restored, append(d.warnings, p.Warnings...)
-	if len(unselected) > 0 {
-		p.Warnings = append(p.Warnings, "the app stays at its current revision on nodes that the "+
-			"placement no longer selects: "+abbreviate(slices.Sorted(maps.Values(unselected))))
+	p.RestoredRevision, p.Rollout = d.restored, d.app.Rollout.WithDefaults()
+	p.Warnings = slices.Concat(d.warnings, p.Warnings, selection.Warnings)
+	if removed := slices.Sorted(maps.Values(unselected)); len(removed) > 0 {
+		p.RemovedNodes, p.RemovedCount = removed[:min(len(removed), api.MaxPage)], len(removed)
+		p.Warnings = append(p.Warnings, "once the rollout completes, the app (but not its volumes) is "+
+			"removed from nodes that the placement no longer selects: "+abbreviate(removed))
 	}
 	if err := warnAboutOrphans(tx, &p, d.app.Name, names); err != nil {
 		return p, err

@@ -12,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
@@ -64,8 +65,15 @@ func (s *Service) markForRemoval(tx *store.Tx, a record, withVolumes bool) error
 	if withVolumes {
 		tx.Note("delete all volumes of " + a.Name)
 	}
-	if _, err := tx.Exec(`UPDATE apps SET removing = TRUE WHERE id = $1`, a.ID); err != nil {
+	_, err = tx.Exec(`
+		UPDATE apps SET removing = TRUE, remove_volumes = $2, removal_restored = FALSE WHERE id = $1`,
+		a.ID, withVolumes)
+	if err != nil {
 		return fmt.Errorf("mark app for removal: %w", err)
+	}
+	s.cfg.wakeController(tx)
+	if err := controller.Suspend(tx, a.ID, api.RolloutCanceled, "the app was removed"); err != nil {
+		return err
 	}
 	return finishRemoval(tx, a.Name)
 }
@@ -93,7 +101,7 @@ func removalNodes(tx *store.Tx, a record, withVolumes bool) ([]node.Row, error) 
 }
 
 // setRemovalStatus sets the status of an app that is being removed. If its
-// commands have failed or expired, the message asks the operator to try again.
+// commands have failed or expired, the message says that they will be retried.
 func setRemovalStatus(tx *store.Tx, a *api.App) error {
 	var inProgress bool
 	err := tx.QueryRow(`
@@ -107,7 +115,8 @@ func setRemovalStatus(tx *store.Tx, a *api.App) error {
 	}
 	a.Status.State = api.AppRemoving
 	if !inProgress {
-		a.Status.Message = fmt.Sprintf("removal did not finish; run `beckon app remove %s` again", a.Name)
+		a.Status.Message = fmt.Sprintf(
+			"removal did not finish and will be retried; see `beckon app placement %s`", a.Name)
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/fault"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
@@ -40,6 +41,12 @@ func (s *Service) Report(ctx context.Context, req api.Report) (res api.ReportRes
 		}
 		for _, item := range items {
 			if err := r.apply(item); err != nil {
+				return err
+			}
+		}
+		if slices.ContainsFunc(items, func(d api.UnexpectedDeployment) bool { return d.State.Settled() }) {
+			s.cfg.wakeController(tx)
+			if err := controller.NodeReported(tx, r.nodeID, *cmp.Or(req.AsOf, &tx.Now)); err != nil {
 				return err
 			}
 		}

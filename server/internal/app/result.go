@@ -34,7 +34,10 @@ func decodePayload[P any](payload string) (p P, err error) {
 
 // CommandChanged implements [command.Observer]. A result only ever affects the
 // node that ran the command.
-func (*CommandHooks) CommandChanged(tx *store.Tx, c command.Command, to api.State, result *api.Result) error {
+func (h *CommandHooks) CommandChanged(tx *store.Tx, c command.Command, to api.State, result *api.Result) error {
+	if to.Terminal() {
+		h.cfg.wakeController(tx)
+	}
 	switch {
 	case to == api.Delivered:
 		return nil
@@ -109,6 +112,9 @@ func unsuccessfulOutcome(c command.Command, to api.State) (api.DeploymentState, 
 		}
 		return api.DeploymentFailed, "delivered, but the command expired before the node acknowledged it" + unchanged
 	case api.Canceled:
+		if c.Reason == command.ReasonWithdrawn {
+			return api.DeploymentReplaced, "withdrawn because the node is offline or the rollout was canceled" + unchanged
+		}
 		if reason := api.Code(c.Reason).Description(); reason != "" {
 			return api.DeploymentFailed, "not started" + unchanged + ": " + reason
 		}

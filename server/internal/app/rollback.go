@@ -27,7 +27,7 @@ func (s *Service) rollbackDrafter(req api.RollbackAppRequest) drafter {
 		}
 		d, err := s.draftRevision(tx, a, target)
 		d.restored, d.fileConflicts = target.Number, req.FileConflicts
-		if req.Revision == 0 && !history[0].Succeeded {
+		if req.Revision == 0 && !history[0].Completed() {
 			d.warnings = append(d.warnings, fmt.Sprintf(
 				"revision %d has not succeeded; restoring revision %d, the last one that did",
 				history[0].Number, target.Number))

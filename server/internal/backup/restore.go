@@ -17,6 +17,7 @@ import (
 	"github.com/beckon-fleet/beckon/internal/fault"
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/hold"
@@ -164,6 +165,9 @@ func (t Target) prepare(ctx context.Context, stagingDir string, m Manifest) (tim
 			return err
 		}
 		if err := command.HoldBatchesAfterRestore(tx); err != nil {
+			return err
+		}
+		if err := controller.HoldAfterRestore(tx); err != nil {
 			return err
 		}
 		return command.BumpCursorsAfterRestore(tx)

@@ -14,6 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/internal/cmdline"
 	"github.com/beckon-fleet/beckon/internal/version"
 	"github.com/beckon-fleet/beckon/server"
+	"github.com/beckon-fleet/beckon/server/internal/controller"
 	urfave "github.com/urfave/cli/v2"
 )
 
@@ -72,6 +73,11 @@ If --agent-listen and --operator-listen are the same, connections to the host na
 				Usage:   "Export command traces to the OTLP/HTTP endpoint at `URL`",
 				Action: cmdline.RejectPassword("otlp-endpoint",
 					"OTEL_EXPORTER_OTLP_ENDPOINT", "set OTEL_EXPORTER_OTLP_ENDPOINT instead"),
+			},
+			&urfave.DurationFlag{
+				Name:  "reschedule-after",
+				Value: controller.DefaultRescheduleAfter,
+				Usage: "Move stateless apps with a count off a node that is offline for `DURATION`",
 			},
 			&urfave.IntFlag{
 				Name:  "retention-days",
@@ -154,6 +160,9 @@ func runServer(c *urfave.Context) error {
 		return cmdline.Usagef("--retention-days must be at least 8 (agents retry results " +
 			"for a week) and --retention-rows at least 1000")
 	}
+	if c.Duration("reschedule-after") <= 0 {
+		return cmdline.Usagef("--reschedule-after must be positive")
+	}
 	if c.Duration("stream-max-age") < time.Minute {
 		return cmdline.Usagef("--stream-max-age must be at least 1m")
 	}
@@ -181,6 +190,7 @@ func runServer(c *urfave.Context) error {
 		SecretKeyFile:   c.String("secret-key-file"),
 		TrustedProxies:  trusted,
 		OTLPEndpoint:    otlpEndpoint,
+		RescheduleAfter: c.Duration("reschedule-after"),
 		RetentionDays:   c.Int("retention-days"),
 		RetentionRows:   c.Int("retention-rows"),
 		Log:             log,

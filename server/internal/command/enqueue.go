@@ -69,11 +69,20 @@ func (s *Service) Send(ctx context.Context, req api.SendCommandRequest) (res api
 // [Service.CheckNode] if the node cannot accept the command, and [api.Invalid] or
 // [api.TooLarge] for a bad payload.
 func Enqueue[P api.Payload, R any](tx *store.Tx, s *Service, n node.Row, k api.Kind[P, R], p P) (id string, err error) {
+	return EnqueueFor(tx, s, "", n, k, p)
+}
+
+// EnqueueFor is like [Enqueue], but outside a request it attributes the command to
+// the named operator.
+func EnqueueFor[P api.Payload, R any](
+	tx *store.Tx, s *Service, operator string, n node.Row, k api.Kind[P, R], p P,
+) (id string, err error) {
 	payload, err := encodePayload(k, p)
 	if err != nil {
 		return "", err
 	}
-	return s.enqueue(tx, n, k, payload, options{})
+	source := cmp.Or(originFrom(tx.CallerContext()), origin{operator: operator})
+	return s.enqueue(tx, n, k, payload, options{origin: source})
 }
 
 // encodePayload encodes and validates the payload of a new command.

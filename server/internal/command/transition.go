@@ -222,6 +222,18 @@ func (s *Service) cancel(tx *store.Tx, c Command) error {
 	return err
 }
 
+// ReasonWithdrawn is the reason of a command that [Service.Withdraw] canceled.
+const ReasonWithdrawn = "withdrawn"
+
+// Withdraw cancels an unacked command that the server no longer wants to run.
+func (s *Service) Withdraw(tx *store.Tx, id string) error {
+	c, err := get(tx, id)
+	if err == nil {
+		_, err = s.abortUnacked(tx, c, api.Canceled, ReasonWithdrawn)
+	}
+	return err
+}
+
 // Abandon implements [api.AbandonCommand], which stops waiting for the result
 // of an acked command. It is idempotent, and returns [api.CommandNotAcked] or
 // [api.CommandFinished] for commands in other states.

@@ -33,9 +33,9 @@ func Live(state api.DeploymentState) bool {
 // Present reports whether the deploy has finished and may have left instances.
 func (d Row) Present() bool { return Live(d.State) || d.State == api.DeploymentUnknown }
 
-// isActive matches deployments that are in progress or present. It must be
-// identical to the condition of deployments_active_idx.
-const isActive = `d.state IN ('waiting', 'starting', 'running', 'degraded', 'stopped', 'unknown')`
+// IsActive is the SQL condition that the deployment d is in progress or present.
+// It must be identical to the condition of deployments_active_idx.
+const IsActive = `d.state IN ('waiting', 'starting', 'running', 'degraded', 'stopped', 'unknown')`
 
 // isOffline matches nodes that have stopped sending heartbeats.
 const isOffline = `(NOT n.online AND n.seen_at > 0)`
@@ -99,13 +99,13 @@ func Active(tx *store.Tx, appName, nodeID string) ([]Row, error) {
 	if nodeID == "" {
 		filter.Add("n.status = ?", string(api.StatusActive))
 	}
-	clause, args := filter.Clause(`AND ` + isActive + ` ORDER BY d.id`)
+	clause, args := filter.Clause(`AND ` + IsActive + ` ORDER BY d.id`)
 	return query(tx, clause, args...)
 }
 
 // InProgress returns all deployments that are waiting or starting.
 func InProgress(tx *store.Tx) ([]Row, error) {
-	return query(tx, `WHERE `+isActive+` AND d.state IN ('waiting', 'starting')`)
+	return query(tx, `WHERE `+IsActive+` AND d.state IN ('waiting', 'starting')`)
 }
 
 // ActiveIDs returns the IDs of the deployments that are present on a node, and
@@ -113,7 +113,7 @@ func InProgress(tx *store.Tx) ([]Row, error) {
 func ActiveIDs(tx *store.Tx, nodeID string, inProgress bool) ([]string, error) {
 	return queryText(tx, `
 		SELECT d.id FROM deployments d
-		WHERE d.node_id = $1 AND `+isActive+` AND ($2 OR d.state NOT IN ('waiting', 'starting'))`,
+		WHERE d.node_id = $1 AND `+IsActive+` AND ($2 OR d.state NOT IN ('waiting', 'starting'))`,
 		nodeID, inProgress)
 }
 
@@ -121,7 +121,7 @@ func ActiveIDs(tx *store.Tx, nodeID string, inProgress bool) ([]string, error) {
 // present on an active node.
 func RevisionsInUse(tx *store.Tx, appName string) ([]string, error) {
 	return queryText(tx, `SELECT DISTINCT d.revision_id`+fromDeployments+`
-		WHERE d.app = $1 AND n.status = 'active' AND `+isActive, appName)
+		WHERE d.app = $1 AND n.status = 'active' AND `+IsActive, appName)
 }
 
 // StartedNodes returns the IDs of the active nodes that began to deploy an app
@@ -134,7 +134,7 @@ func StartedNodes(tx *store.Tx, appID string, minRevision int64) ([]string, erro
 
 // Images returns the images that a node used for a revision, by service.
 func Images(tx *store.Tx, revisionID, nodeID string) (map[string]api.NodeImage, error) {
-	found, err := query(tx, `WHERE d.revision_id = $1 AND d.node_id = $2 ORDER BY d.id DESC LIMIT 1`,
+	found, err := query(tx, `WHERE d.revision_id = $1 AND d.node_id = $2 ORDER BY d.ran DESC, d.id DESC LIMIT 1`,
 		revisionID, nodeID)
 	if err != nil || len(found) == 0 {
 		return nil, err
@@ -160,13 +160,22 @@ func HostAccessApps(tx *store.Tx, nodeID string) (map[string]bool, error) {
 func UsesFile(tx *store.Tx, nodeID, fileID string) (used bool, err error) {
 	err = tx.QueryRow(`
 		SELECT COUNT(*) > 0 FROM deployments d JOIN spec_files f ON f.owner_id = d.revision_id
-		WHERE d.node_id = $1 AND f.file_id = $2 AND `+isActive, nodeID, fileID).Scan(&used)
+		WHERE d.node_id = $1 AND f.file_id = $2 AND `+IsActive, nodeID, fileID).Scan(&used)
 	return used, err
 }
 
 // CountActive counts the deployments that are in progress or present, by state.
 func CountActive(tx *store.Tx) (map[api.DeploymentState]int, error) {
-	return count(tx, isActive)
+	return count(tx, IsActive)
+}
+
+// CountUpdatingNodes counts the nodes on which a deploy of an app is in progress,
+// except for those that went offline after they began it.
+func CountUpdatingNodes(tx *store.Tx, appName string) (n int, err error) {
+	err = tx.QueryRow(`SELECT COUNT(DISTINCT d.node_id)`+fromDeployments+`
+		WHERE d.app = $1 AND d.state IN ('waiting', 'starting')
+			AND (d.state = 'waiting' OR NOT `+isOffline+`)`, appName).Scan(&n)
+	return n, err
 }
 
 // CountForRevision counts the deployments of a revision by state.
@@ -194,7 +203,7 @@ func count(tx *store.Tx, condition string, args ...any) (map[api.DeploymentState
 // retained revisions are kept, because a rollback needs their images.
 func Prune(ctx context.Context, st *store.Store, retention store.Retention) error {
 	const expired = ` FROM deployments d
-		WHERE NOT ` + isActive + ` AND d.revision_id NOT IN (SELECT id FROM revisions) `
+		WHERE NOT ` + IsActive + ` AND d.revision_id NOT IN (SELECT id FROM revisions) `
 	return st.Prune(ctx, retention, `SELECT d.updated_at`+expired+`ORDER BY d.updated_at DESC`, `
 		DELETE FROM deployments
 		WHERE id IN (SELECT d.id`+expired+`AND d.updated_at < $1 ORDER BY d.updated_at LIMIT $2)`)
@@ -211,6 +220,6 @@ func PurgeNode(tx *store.Tx, nodeID string) (bool, error) {
 // AnyActive reports whether an app is in progress or present on an active node.
 func AnyActive(tx *store.Tx, appName string) (bool, error) {
 	ids, err := queryText(tx, `SELECT d.id`+fromDeployments+`
-		WHERE d.app = $1 AND n.status = 'active' AND `+isActive+` LIMIT 1`, appName)
+		WHERE d.app = $1 AND n.status = 'active' AND `+IsActive+` LIMIT 1`, appName)
 	return len(ids) > 0, err
 }

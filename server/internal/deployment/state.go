@@ -11,13 +11,14 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
+	"github.com/beckon-fleet/beckon/server/internal/rollout"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/volume"
 )
 
 // Create stores a waiting deployment of r. It uses the ID, NodeID, CommandID and
 // Images of d, and overwrites any history with the same ID.
-func Create(tx *store.Tx, r revision.Revision, d api.Deployment) error {
+func Create(tx *store.Tx, r revision.Revision, d api.Deployment, nodeValues map[string]string) error {
 	desired := 0
 	for name, service := range r.Redacted.Services {
 		if !r.Redacted.IsJob(name) {
@@ -29,12 +30,12 @@ func Create(tx *store.Tx, r revision.Revision, d api.Deployment) error {
 	}
 	_, err := tx.Exec(`
 		INSERT INTO deployments (id, node_id, command_id, images, app_id, app, revision, revision_id,
-			host_access, services, secrets, desired, created_at, updated_at, state, seq)
-		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $13, 'waiting',
+			host_access, services, secrets, desired, created_at, updated_at, state, node_values, seq)
+		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $13, 'waiting', $14,
 			COALESCE((SELECT seq FROM commands WHERE id = $3), 0))`,
 		d.ID, d.NodeID, d.CommandID, store.JSON(d.Images), r.AppID, r.App, r.Number, r.ID,
 		r.HostAccess, store.JSON(r.Redacted.ServiceNames()), store.JSON(r.Secrets), desired,
-		tx.Now.UnixMilli())
+		tx.Now.UnixMilli(), store.JSON(nodeValues))
 	if err != nil {
 		return fmt.Errorf("store deployment: %w", err)
 	}
@@ -88,9 +89,25 @@ func Update(tx *store.Tx, d Row, c Change) error {
 		e.Message = fmt.Sprintf("recovered: %d of %d instances ready", ready, next.Desired)
 	}
 	if c.Reported {
-		return event.RecordStateChange(tx, e)
+		err = event.RecordStateChange(tx, e)
+	} else {
+		err = event.Record(tx, e)
 	}
-	return event.Record(tx, e)
+	if err != nil {
+		return err
+	}
+	return updateRollout(tx, d.State, next)
+}
+
+// updateRollout passes a change of state on to the deployment's rollout.
+func updateRollout(tx *store.Tx, from api.DeploymentState, d Row) error {
+	switch {
+	case d.State == api.DeploymentRunning:
+		return rollout.Record(tx, d.NodeID, d.ID, "")
+	case d.State == api.DeploymentDegraded, d.State.Settled() && !from.Settled():
+		return rollout.Record(tx, d.NodeID, d.ID, cmp.Or(d.Message, string(d.State)))
+	}
+	return nil
 }
 
 // with returns a copy of d with the change applied.

@@ -30,8 +30,11 @@ type statusRow struct {
 func Summaries(tx *store.Tx, names []string) (map[string]Summary, error) {
 	var filter store.Filter
 	filter.In("a.name", names)
-	clause, args := filter.Clause(
-		`AND (` + isActive + ` OR d.state = 'failed' AND d.revision = a.revision) ORDER BY d.id`)
+	clause, args := filter.Clause(`
+		AND (` + IsActive + ` OR d.state = 'failed' AND d.revision = a.revision AND NOT EXISTS (
+			SELECT 1 FROM deployments retry
+			WHERE retry.revision_id = d.revision_id AND retry.node_id = d.node_id AND retry.id > d.id))
+		ORDER BY d.id`)
 	rows, err := tx.Query(`
 		SELECT a.name, n.name, d.message, d.state, d.revision, d.ready, d.desired, d.host_access,
 			n.status = 'active', `+isOffline+

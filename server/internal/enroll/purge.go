@@ -11,6 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/hold"
 	"github.com/beckon-fleet/beckon/server/internal/logs"
 	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/rollout"
 	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -63,6 +64,7 @@ func (s *Service) Purge(ctx context.Context) error {
 func purgeStep(tx *store.Tx, id string) (more bool, err error) {
 	for _, purge := range []func(*store.Tx, string) (bool, error){
 		command.PurgeNode, app.PurgeNode, logs.PurgeNode, secret.PurgeNode, access.PurgeNode,
+		rollout.PurgeNode,
 	} {
 		if deleted, err := purge(tx, id); err != nil || deleted {
 			return deleted, err

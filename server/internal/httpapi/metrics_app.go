@@ -8,11 +8,12 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/app"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/metric"
+	"github.com/beckon-fleet/beckon/server/internal/rollout"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/volume"
 )
 
-// collectApps adds app states, volume sizes and the number of orphans.
+// collectApps adds app states, rollouts, volume sizes and the number of orphans.
 func collectApps(tx *store.Tx, snapshot *metric.Snapshot) error {
 	states, err := app.States(tx)
 	if err != nil {
@@ -28,9 +29,30 @@ func collectApps(tx *store.Tx, snapshot *metric.Snapshot) error {
 	for _, u := range usage {
 		snapshot.Add(metric.AppVolumes, u.Bytes, u.App, u.Node)
 	}
+	if err := collectRollouts(tx, snapshot); err != nil {
+		return err
+	}
 	orphans, err := app.CountOrphans(tx)
 	snapshot.Add(metric.Orphans, float64(orphans))
 	return err
+}
+
+func collectRollouts(tx *store.Tx, snapshot *metric.Snapshot) error {
+	open, err := rollout.ListOpen(tx)
+	if err != nil {
+		return err
+	}
+	for _, r := range open {
+		status, err := r.Describe(tx)
+		if err != nil {
+			return err
+		}
+		snapshot.Add(metric.RolloutPaused, boolToFloat(r.State == api.RolloutPaused), r.Subject)
+		for state, count := range status.Counts {
+			snapshot.Add(metric.RolloutNodes, float64(count), r.Subject, string(state))
+		}
+	}
+	return nil
 }
 
 // collectDeployments adds the metrics of a node's active deployments.

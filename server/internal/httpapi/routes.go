@@ -112,6 +112,7 @@ func (s *Server) OperatorHandler() http.Handler {
 		rest.Bind(r, api.GetSettings, s.svc.NodeConfig.Settings)
 		rest.Bind(r, api.PutSettings, s.svc.NodeConfig.PutSettings)
 		s.bindAppRoutes(r)
+		s.bindControllerRoutes(r)
 		rest.BindRaw(r, api.PutFile, s.putFile)
 		rest.BindList(r, api.ListFiles, s.svc.Files.List)
 		rest.Bind(r, api.DeleteFile, s.svc.Files.Delete)
@@ -176,6 +177,21 @@ func (s *Server) bindAppRoutes(r *rest.Router) {
 	rest.BindList(r, api.ListOrphans, s.svc.Apps.ListOrphans)
 	rest.Bind(r, api.AdoptOrphan, s.svc.Apps.Adopt)
 	rest.Bind(r, api.RemoveOrphan, s.svc.Apps.RemoveOrphan)
+}
+
+// bindControllerRoutes binds the operator endpoints for rollouts and placement.
+func (s *Server) bindControllerRoutes(r *rest.Router) {
+	rest.BindList(r, api.ListRollouts, s.svc.Controller.ListRollouts)
+	rest.Bind(r, api.GetRollout, s.svc.Controller.GetRollout)
+	rest.BindList(r, api.ListRolloutNodes, s.svc.Controller.ListRolloutNodes)
+	rest.Bind(r, api.PauseRollout, s.svc.Controller.PauseRollout)
+	rest.Bind(r, api.ResumeRollout, s.svc.Controller.ResumeRollout)
+	rest.Bind(r, api.CancelRollout, s.svc.Controller.CancelRollout)
+	rest.BindList(r, api.ListPlacement, s.svc.Controller.ListPlacement)
+	rest.BindList(r, api.ListNodeApps, s.svc.Controller.ListNodeApps)
+	rest.Bind(r, api.GetFleet, s.svc.Controller.GetFleet)
+	rest.BindList(r, api.ListDifferences, s.svc.Controller.ListDifferences)
+	rest.Bind(r, api.ResumeFleet, s.svc.Controller.ResumeFleet)
 }
 
 // isAuditSeq reports whether s is a well-formed audit sequence number.

@@ -36,6 +36,10 @@ var (
 		"Earliest time at which an unfinished command entered its current state.", "state")
 	Deployments = gauge("beckon_deployments",
 		"Current deployments on active nodes, by state.", "app", "node", "state")
+	RolloutNodes = gauge("beckon_rollout_nodes",
+		"Nodes in an unfinished rollout, by state.", "app", "state")
+	RolloutPaused = gauge("beckon_rollout_paused",
+		"1 if an unfinished rollout is paused, and 0 if it is running.", "app")
 	Orphans = gauge("beckon_orphans",
 		"Instances on nodes that belong to no known deployment.")
 )

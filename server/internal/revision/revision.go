@@ -31,12 +31,16 @@ type Revision struct {
 	ImagesFrom    string             `json:"-"` // ID of the revision whose images each node reuses
 	Restored      int64              `json:"-"` // number of the revision that a rollback restored
 	Succeeded     bool               `json:"-"` // whether a deploy succeeded on any node
+	Partial       bool               `json:"-"` // whether its rollout to several nodes has not completed
 
 	// These fields are derived from the spec by [Store.Create].
 	Redacted   api.AppSpec `json:"-"`
 	SHA256     string      `json:"-"`
 	HostAccess bool        `json:"-"`
 }
+
+// Completed reports whether the revision succeeded and its rollout ran to the end.
+func (r Revision) Completed() bool { return r.Succeeded && !r.Partial }
 
 // Store provides the operations that need encryption keys.
 type Store struct{ vault *vault.Vault }
@@ -66,14 +70,16 @@ func (s *Store) Create(tx *store.Tx, r *Revision, spec api.AppSpec) (err error) 
 
 const selectRevisions = `
 	SELECT r.id, r.app_id, a.name, r.number, r.spec, r.sha256, r.host_access, r.digests, r.secrets,
-		r.file_conflicts, r.images_from, r.restored_revision, r.succeeded, r.created_by, r.created_at
+		r.file_conflicts, r.images_from, r.restored_revision, r.succeeded, r.created_by, r.created_at,
+		EXISTS (SELECT 1 FROM rollouts o WHERE o.version_id = r.id AND o.undoes = 0
+			AND (o.state = 'rolled_back' OR o.size > 1 AND o.state <> 'completed'))
 	FROM revisions r JOIN apps a ON a.id = r.app_id `
 
 func scan(row store.Scanner) (r Revision, err error) {
 	var created int64
 	err = row.Scan(&r.ID, &r.AppID, &r.App, &r.Number, store.JSON(&r.Redacted), &r.SHA256,
 		&r.HostAccess, store.JSON(&r.Digests), store.JSON(&r.Secrets), &r.FileConflicts,
-		&r.ImagesFrom, &r.Restored, &r.Succeeded, &r.CreatedBy, &created)
+		&r.ImagesFrom, &r.Restored, &r.Succeeded, &r.CreatedBy, &created, &r.Partial)
 	r.CreatedAt = time.UnixMilli(created).UTC()
 	return r, err
 }
@@ -112,8 +118,8 @@ func (h History) Number(number int64) (Revision, bool) {
 	return h.Newest(func(r Revision) bool { return r.Number == number })
 }
 
-// Previous returns the default target of a rollback: the newest successful
-// revision other than the latest. If the latest is a successful rollback to that
+// Previous returns the default target of a rollback: the newest completed
+// revision other than the latest. If the latest is a completed rollback to that
 // revision, restoring it again would change nothing, so the search continues.
 func (h History) Previous() (Revision, bool) {
 	if len(h) == 0 {
@@ -121,9 +127,9 @@ func (h History) Previous() (Revision, bool) {
 	}
 	current := h[0]
 	for _, r := range h[1:] {
-		if current.Succeeded && current.Restored == r.Number {
+		if current.Completed() && current.Restored == r.Number {
 			current = r
-		} else if r.Succeeded {
+		} else if r.Completed() {
 			return r, true
 		}
 	}

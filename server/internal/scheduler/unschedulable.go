@@ -14,18 +14,18 @@ import (
 // Otherwise it returns [api.NoNodeMatches] if the placement matches no node, or
 // [api.NoEligibleNode] with the most common reasons and some nodes for each.
 func Unschedulable(app App, decisions []Decision) error {
-	names := map[string][]string{} // by reason
+	var matching []Decision
 	for _, d := range decisions {
 		if d.Eligible {
 			return nil
 		}
 		if d.Matches {
-			names[d.Reason] = append(names[d.Reason], d.NodeName)
+			matching = append(matching, d)
 		}
 	}
 	switch p := app.Placement; {
-	case len(names) > 0:
-		return api.Errorf(api.NoEligibleNode, "no node can run the app. %s", summarize(names))
+	case len(matching) > 0:
+		return api.Errorf(api.NoEligibleNode, "no node can run the app. %s", Summarize(matching))
 	case p.Node != "":
 		return api.Errorf(api.NoNodeMatches, "there is no active node %q", p.Node)
 	case len(p.Labels) > 0:
@@ -34,8 +34,12 @@ func Unschedulable(app App, decisions []Decision) error {
 	return api.Errorf(api.NoNodeMatches, "there are no active nodes; join one first")
 }
 
-// summarize formats node names by reason as text of bounded length.
-func summarize(names map[string][]string) string {
+// Summarize formats node names by reason as text of bounded length.
+func Summarize(decisions []Decision) string {
+	names := map[string][]string{} // by reason
+	for _, d := range decisions {
+		names[d.Reason] = append(names[d.Reason], d.NodeName)
+	}
 	const limit = 5 // reasons, and names per reason
 	reasons := slices.SortedFunc(maps.Keys(names), func(a, b string) int {
 		return cmp.Or(cmp.Compare(len(names[b]), len(names[a])), strings.Compare(a, b))

@@ -16,6 +16,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/enroll"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/file"
@@ -52,6 +53,7 @@ type Config struct {
 
 	AgentURL          string // server URL shown in join commands
 	HeartbeatInterval time.Duration
+	RescheduleAfter   time.Duration     // 0 means controller.DefaultRescheduleAfter
 	StreamMaxAge      time.Duration     // maximum age of an agent's event stream; 0 means no limit
 	Protocol          api.ProtocolRange // supported protocol versions
 	AllowSigned       bool              // allow signed mode for every node
@@ -77,6 +79,7 @@ type Services struct {
 	Files      *file.Service
 	Images     *image.Service
 	Commands   *command.Service
+	Controller *controller.Controller
 	Apps       *app.Service
 	Logs       *logs.Service
 	Heartbeats *heartbeat.Service
@@ -108,7 +111,7 @@ func New(cfg Config) (*Services, error) {
 	s.Images = image.New(images)
 
 	apps := app.Config{
-		Store: st, Nodes: s.Nodes, Revisions: revision.NewStore(cfg.Vault),
+		Store: st, Hub: hub, Nodes: s.Nodes, Revisions: revision.NewStore(cfg.Vault),
 		Secrets: s.Secrets, Files: s.Files, Images: s.Images,
 	}
 	appHooks := app.NewCommandHooks(apps)
@@ -121,7 +124,11 @@ func New(cfg Config) (*Services, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.Apps = app.New(apps, s.Commands)
+	s.Controller = controller.New(controller.Config{
+		Store: st, Hub: hub, Nodes: s.Nodes, Commands: s.Commands, Log: cfg.Log,
+		RescheduleAfter: cfg.RescheduleAfter, ReportWithin: s.Presence.OfflineAfter(),
+	})
+	s.Apps = app.New(apps, s.Commands, s.Controller)
 	s.Logs = logs.New(st, hub, s.Nodes, cfg.Clock, cfg.Log, cfg.Stopping)
 
 	s.Heartbeats = heartbeat.New(heartbeat.Config{

@@ -1,0 +1,178 @@
+// Package controller keeps nodes in the desired state of their apps. It drives
+// the rollouts of new revisions, and afterward adds, updates and removes apps as
+// nodes come, go and change.
+//
+// It is level-triggered: it plans from a snapshot of the database and applies the
+// plan in small transactions that recheck what the plan relied on. A wakeup only
+// reduces latency, so nothing is lost in a crash.
+package controller
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"github.com/beckon-fleet/beckon/internal/fault"
+	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/nudge"
+	"github.com/beckon-fleet/beckon/server/internal/rollout"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// DefaultRescheduleAfter is the default of [Config.RescheduleAfter].
+const DefaultRescheduleAfter = 5 * time.Minute
+
+// Topic is nudged whenever a rollout or an app's deployments may have changed.
+const Topic = "controller"
+
+// Crash points. They are named constants to exclude them from the command crash
+// tests, which search for string literals passed to fault.At.
+const (
+	faultRolloutAdvanced = "rollout advanced"
+	faultNodesConverged  = "nodes converged"
+)
+
+// Config holds the dependencies and settings of a [Controller].
+type Config struct {
+	Store    *store.Store
+	Hub      *nudge.Hub
+	Nodes    *node.Service
+	Commands *command.Service
+	Log      *slog.Logger
+
+	// RescheduleAfter is how long a node must be offline, counting only server
+	// uptime, before stateless apps with a count move off it.
+	RescheduleAfter time.Duration
+	// ReportWithin is how soon a node that connects reports the apps it has.
+	ReportWithin time.Duration
+}
+
+// Controller runs rollouts and convergence, and implements their endpoints. It is
+// safe for concurrent use.
+type Controller struct{ cfg Config }
+
+// New returns a Controller. It acts in the background only during [Controller.Run].
+func New(cfg Config) *Controller {
+	cfg.RescheduleAfter = cmp.Or(cfg.RescheduleAfter, DefaultRescheduleAfter)
+	return &Controller{cfg: cfg}
+}
+
+// Wake asks for a pass soon. Call it after a change has been committed.
+func (c *Controller) Wake() { c.cfg.Hub.Nudge(Topic) }
+
+// Reconcile does everything that is possible now, once.
+func (c *Controller) Reconcile(ctx context.Context) error {
+	_, convergeErr := c.converge(ctx)
+	_, err := c.advance(ctx)
+	return errors.Join(convergeErr, err)
+}
+
+const (
+	// coalesceDelay is the minimum time between passes.
+	coalesceDelay = 20 * time.Millisecond
+	// healthPoll is how often a batch is checked while it proves its health.
+	healthPoll = 500 * time.Millisecond
+	// restPerNode is the pause after convergence for each node that it examined.
+	// It limits convergence to a few percent of a core in a fleet of any size.
+	restPerNode = 500 * time.Microsecond
+	// idleFactor is how many intervals, or pauses if those are longer, separate
+	// passes when nothing is known to have changed.
+	idleFactor = 6
+)
+
+// Run reconciles after each wakeup until ctx is done. Once per interval, it also
+// checks the event log for changes, such as a node that joined or went offline.
+func (c *Controller) Run(ctx context.Context, interval time.Duration) {
+	sub := c.cfg.Hub.Subscribe(Topic)
+	defer sub.Unsubscribe()
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	var (
+		dirty          = true // convergence has not seen the latest change
+		lastEvent      string
+		rested, resync time.Time // earliest and latest time of the next convergence
+		again          = time.After(0)
+	)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-again:
+		case <-sub.C():
+			dirty = true
+		case <-tick.C:
+			newest := c.newestEvent(ctx)
+			if newest == lastEvent && time.Now().Before(resync) {
+				continue
+			}
+			dirty, lastEvent = true, newest
+		}
+		if dirty && !time.Now().Before(rested) {
+			examined, err := c.converge(ctx)
+			c.logFailure(ctx, err)
+			rest := time.Duration(examined) * restPerNode
+			dirty, rested = false, time.Now().Add(rest)
+			resync = time.Now().Add(idleFactor * max(interval, rest))
+		}
+		poll, err := c.advance(ctx)
+		c.logFailure(ctx, err)
+		if poll || dirty {
+			again = time.After(min(healthPoll, interval))
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(coalesceDelay):
+		}
+	}
+}
+
+func (c *Controller) newestEvent(ctx context.Context) (id string) {
+	c.logFailure(ctx, c.cfg.Store.View(ctx, func(tx *store.Tx) error {
+		return tx.QueryRow(`SELECT COALESCE(MAX(id), '') FROM events`).Scan(&id)
+	}))
+	return id
+}
+
+func (c *Controller) logFailure(ctx context.Context, err error) {
+	if err != nil && ctx.Err() == nil {
+		c.cfg.Log.Error("background job failed; will retry", "job", "reconcile apps", "err", err)
+	}
+}
+
+// advance steps each running rollout as far as it can go. It reports whether any
+// of them is waiting for time to pass.
+func (c *Controller) advance(ctx context.Context) (poll bool, err error) {
+	var ids []string
+	err = c.cfg.Store.View(ctx, func(tx *store.Tx) error {
+		open, err := rollout.ListOpen(tx)
+		for _, r := range open {
+			due, waiting, dueErr := rollout.Due(tx, r)
+			if poll, err = poll || waiting, errors.Join(err, dueErr); due {
+				ids = append(ids, r.ID)
+			}
+		}
+		return err
+	})
+	for _, id := range ids {
+		err = errors.Join(err, c.advanceRollout(ctx, id))
+	}
+	return poll, err
+}
+
+func (c *Controller) advanceRollout(ctx context.Context, id string) error {
+	for {
+		var changed bool
+		err := c.cfg.Store.Update(ctx, func(tx *store.Tx) (err error) {
+			changed, err = rollout.Step(tx, id, driver{c})
+			return err
+		})
+		if err != nil || !changed {
+			return err
+		}
+		fault.At(faultRolloutAdvanced)
+		c.Wake()
+	}
+}

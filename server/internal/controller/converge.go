@@ -1,0 +1,287 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/internal/fault"
+	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/deployment"
+	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/rollout"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// converge plans and applies the changes for every app. It returns the number of
+// nodes that it examined, as a measure of its cost.
+func (c *Controller) converge(ctx context.Context) (examined int, err error) {
+	if err := c.expireUnreported(ctx); err != nil {
+		return 0, err
+	}
+	var apps []appRow
+	var f fleet
+	err = c.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
+		if apps, err = queryApps(tx, `ORDER BY name`); len(apps) > 0 {
+			f, err = c.loadFleet(tx)
+		}
+		return err
+	})
+	if err != nil {
+		return 0, err
+	}
+	const appOverhead = 20 // loading an app costs about as much as this many nodes
+	for _, a := range apps {
+		var p *planner
+		var members map[string]rollout.Member
+		appErr := c.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
+			p, members, err = loadPlanner(tx, f, a.id, false)
+			return err
+		})
+		if appErr == nil {
+			examined, appErr = examined+appOverhead+len(p.hosts), c.apply(ctx, p, members)
+		}
+		if appErr != nil && !errors.Is(appErr, errStale) {
+			err = errors.Join(err, fmt.Errorf("app %s: %w", a.name, appErr))
+		}
+	}
+	return examined + len(f.nodes), err
+}
+
+// loadPlanner reads the state of an app, and the members of its open rollout.
+// Unless allNodes is set, it omits the nodes that have nothing to do with the app.
+func loadPlanner(
+	tx *store.Tx, f fleet, appID string, allNodes bool,
+) (_ *planner, members map[string]rollout.Member, err error) {
+	d, err := loadDesired(tx, appID)
+	if err != nil {
+		return nil, nil, err
+	}
+	all, err := observeWithAttempts(tx, d)
+	if err == nil && d.next.Open() {
+		members, err = d.next.Members(tx)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	placements := []api.Placement{d.stable.Placement, d.next.Placement}
+	if allNodes {
+		placements = nil
+	}
+	hosts := f.hosts(all, placements...)
+	for i := range hosts {
+		hosts[i].member = members[hosts[i].ID].State
+	}
+	p := newPlanner(d, hosts)
+	// The load on nodes is costly to read, and matters only when choosing new ones.
+	for i, h := range hosts {
+		if !h.hasApp() && (d.stable.Placement.Count > 0 && p.byStable[i].Selected ||
+			d.next.Placement.Count > 0 && p.byNext[i].Selected) {
+			err = addLoad(tx, hosts)
+			return newPlanner(d, hosts), members, err
+		}
+	}
+	return p, members, nil
+}
+
+// errStale abandons a plan because the app has changed, which causes another pass.
+var errStale = errors.New("the plan is out of date")
+
+// inChunks calls fn for a few items at a time, each time in a transaction in which
+// the desired state is still d.
+func inChunks[T any](ctx context.Context, st *store.Store, d desired, items []T, fn func(*store.Tx, []T) error) error {
+	for chunk := range slices.Chunk(items, rollout.NodesPerStep) {
+		err := st.Update(ctx, func(tx *store.Tx) error {
+			if err := lockApp(tx, d.id); err != nil {
+				return err
+			}
+			if current, err := loadDesired(tx, d.id); err != nil {
+				return err
+			} else if !current.same(d) {
+				return errStale
+			}
+			return fn(tx, chunk)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// lockApp serializes the transactions that queue commands for an app.
+func lockApp(tx *store.Tx, id string) error {
+	_, err := tx.Exec(`UPDATE apps SET stopped = stopped WHERE id = $1`, id)
+	return err
+}
+
+func (c *Controller) apply(ctx context.Context, p *planner, members map[string]rollout.Member) error {
+	st := c.cfg.Store
+	if err := inChunks(ctx, st, p.desired, p.planWithdrawals(), c.withdraw); err != nil {
+		return err
+	}
+	if err := inChunks(ctx, st, p.desired, p.planMembers(members), p.next.updateMembers); err != nil {
+		return err
+	}
+	changes := p.plan()
+	err := inChunks(ctx, st, p.desired, p.runnable(changes), func(tx *store.Tx, chunk []change) error {
+		tx.AfterCommit(func() { fault.At(faultNodesConverged) })
+		return c.execute(tx, p, chunk)
+	})
+	gap := p.describeGap(changes)
+	if err != nil || gap == p.gap {
+		return err
+	}
+	return inChunks(ctx, st, p.desired, []string{gap}, func(tx *store.Tx, _ []string) error {
+		_, err := tx.Exec(`UPDATE apps SET placement_gap = $2 WHERE id = $1`, p.id, gap)
+		return err
+	})
+}
+
+// maxParallel returns the number of nodes that may catch up at once. A percentage
+// follows the fleet as it grows.
+func (p *planner) maxParallel() int { return p.stable.Policy.BatchSize(p.selected) }
+
+// runnable returns the changes that are ready and fit within max_parallel. Nodes
+// that keep failing go last, so that they cannot starve the others.
+func (p *planner) runnable(changes []change) (ready []change) {
+	free := p.maxParallel()
+	for _, c := range changes {
+		if c.deployingID != "" && c.Online {
+			free--
+		}
+		if c.ready {
+			ready = append(ready, c)
+		}
+	}
+	slices.SortStableFunc(ready, func(a, b change) int { return a.failures - b.failures })
+	return slices.DeleteFunc(ready, func(c change) bool {
+		if c.deploys() {
+			free--
+		}
+		return c.deploys() && free < 0
+	})
+}
+
+func (t target) updateMembers(tx *store.Tx, changes []memberChange) (err error) {
+	for _, c := range changes {
+		if c.old.NodeID == "" {
+			err = t.Add(tx, c.next.State, priorityLate, c.next.NodeID)
+		} else {
+			err = t.Swap(tx, c.old, c.next)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// withdraw cancels the deploys that hosts have not acknowledged.
+func (c *Controller) withdraw(tx *store.Tx, hosts []host) error {
+	for _, h := range hosts {
+		state := api.RolloutNodeOffline
+		if h.Online {
+			state = api.RolloutNodeSkipped
+		}
+		if err := c.withdrawDeploy(tx, h.deployingID, state); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// withdrawDeploy cancels a deploy unless it was acknowledged, and leaves its node
+// in the given state of the rollout.
+func (c *Controller) withdrawDeploy(tx *store.Tx, deploymentID string, state api.RolloutNodeState) error {
+	d, err := deployment.Get(tx, deploymentID)
+	if err != nil || d.State != api.DeploymentWaiting {
+		return err
+	}
+	if err := rollout.Withdraw(tx, d.NodeID, d.ID, state); err != nil {
+		return err
+	}
+	return c.cfg.Commands.Withdraw(tx, d.CommandID)
+}
+
+// execute queues the commands for those changes whose hosts are still as planned.
+func (c *Controller) execute(tx *store.Tx, p *planner, changes []change) error {
+	var planned []*host
+	for _, ch := range changes {
+		planned = append(append(planned, ch.host), ch.replacers...)
+	}
+	unchanged, err := c.recheck(tx, p.desired, planned)
+	if err != nil {
+		return err
+	}
+	updating, err := deployment.CountUpdatingNodes(tx, p.name)
+	if err != nil {
+		return err
+	}
+	changed := func(h *host) bool { return !unchanged[h.ID] }
+	for _, ch := range changes {
+		switch {
+		case changed(ch.host) || slices.ContainsFunc(ch.replacers, changed):
+			continue
+		case !ch.deploys():
+			err = c.remove(tx, p.appRow, ch.host)
+		case updating >= p.maxParallel():
+			continue
+		default:
+			updating++
+			var id string
+			if id, err = c.deploy(tx, p.stable, *ch.host); err == nil {
+				err = p.stable.CatchUp(tx, ch.ID, id)
+			}
+		}
+		if errors.Is(err, api.CapabilityMissing) {
+			continue // one outdated agent must not hold up the other nodes
+		}
+		if err == nil {
+			err = event.Record(tx, api.Event{
+				Kind: "placement_" + string(ch.action), NodeID: ch.ID, AppID: p.id, App: p.name, Message: ch.reason,
+			})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// recheck returns the IDs of the hosts that have not changed since they were read.
+func (c *Controller) recheck(tx *store.Tx, d desired, hosts []*host) (map[string]bool, error) {
+	before, unchanged := map[string]*host{}, map[string]bool{}
+	for _, h := range hosts {
+		before[h.ID] = h
+	}
+	for ids := range slices.Chunk(slices.Sorted(maps.Keys(before)), rollout.NodesPerStep) {
+		f, err := c.loadFleet(tx, ids...)
+		if err != nil {
+			return nil, err
+		}
+		all, err := observeWithAttempts(tx, d, ids...)
+		if err != nil {
+			return nil, err
+		}
+		for _, h := range f.hosts(all) {
+			old := before[h.ID]
+			unchanged[h.ID] = h.observed == old.observed && h.Online && h.Name == old.Name &&
+				h.Availability == old.Availability && maps.Equal(h.Labels, old.Labels)
+		}
+	}
+	return unchanged, nil
+}
+
+func (c *Controller) remove(tx *store.Tx, a appRow, h *host) error {
+	// Naming the deployment protects anything else that the node turns out to run.
+	p := api.RemovePayload{AppID: a.id, App: a.name, DeploymentID: h.deploymentID}
+	if a.removing {
+		p.DeploymentID, p.Volumes = "", a.removeVolumes
+	}
+	_, err := command.Enqueue(tx, c.cfg.Commands, h.row(), api.Remove, p)
+	return err
+}

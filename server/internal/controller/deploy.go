@@ -1,0 +1,294 @@
+package controller
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/deployment"
+	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/revision"
+	"github.com/beckon-fleet/beckon/server/internal/rollout"
+	"github.com/beckon-fleet/beckon/server/internal/scheduler"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// The order in which a rollout updates nodes. Starting with those that an earlier
+// rollout disturbed repairs them first and exposes no further nodes.
+const (
+	priorityDeploying = iota
+	priorityUnstable  // runs a revision whose rollout did not complete
+	priorityNormal
+	priorityLate // was selected after the rollout began
+)
+
+// Selection is the outcome of scheduling a new revision.
+type Selection struct {
+	Nodes      []node.Row      // nodes that will get the revision, sorted by name
+	Selected   map[string]bool // by ID; includes ineligible nodes that keep the app
+	Restricted []string        // IDs of those Nodes that have data restricted to admins
+	Warnings   []string
+
+	target target
+	hosts  []host // corresponds to Nodes
+}
+
+// Select chooses the nodes for a revision on behalf of the calling operator. It
+// returns [api.NoNodeMatches] or [api.NoEligibleNode] if there are none, or the
+// error of [command.Service.CheckNode] for a named node.
+func (c *Controller) Select(tx *store.Tx, r revision.Revision, p api.Placement) (s Selection, err error) {
+	operator := auth.OperatorFrom(tx.CallerContext())
+	s.target, err = newTarget(r, params{
+		Placement: p, Admin: operator.Scope.Includes(api.ScopeAdmin), Operator: cmp.Or(operator.Name, operator.ID),
+	})
+	var ids []string
+	if err == nil && p.Node != "" {
+		s.target.Placement.Node, err = c.checkNamedNode(tx, s.target)
+		ids = []string{s.target.Placement.Node}
+	}
+	if err != nil {
+		return s, err
+	}
+	hosts, err := c.loadHosts(tx, r.App, ids...)
+	if err == nil && p.Count > 0 {
+		err = addLoad(tx, hosts)
+	}
+	if err != nil {
+		return s, err
+	}
+	decisions := s.target.schedule(hosts)
+	s.Selected = map[string]bool{}
+	var ineligible []scheduler.Decision
+	for i, d := range decisions {
+		s.Selected[d.NodeID] = d.Selected
+		if d.Eligible {
+			s.Nodes, s.hosts = append(s.Nodes, hosts[i].row()), append(s.hosts, hosts[i])
+			if hosts[i].hostAccess {
+				s.Restricted = append(s.Restricted, d.NodeID)
+			}
+		} else if d.Selected || d.Matches && p.Count == 0 {
+			ineligible = append(ineligible, d)
+		}
+	}
+	if len(ineligible) > 0 {
+		s.Warnings = append(s.Warnings,
+			"some matching nodes are left out until they become eligible. "+scheduler.Summarize(ineligible))
+	}
+	if len(s.Nodes) < p.Count {
+		s.Warnings = append(s.Warnings, fmt.Sprintf(
+			"only %d of the %d requested nodes can run the app; see `beckon app placement %s`",
+			len(s.Nodes), p.Count, r.App))
+	}
+	return s, scheduler.Unschedulable(s.target.schedulerApp(), decisions)
+}
+
+// checkNamedNode returns the ID of the node that t names, if it accepts the deploy.
+func (c *Controller) checkNamedNode(tx *store.Tx, t target) (string, error) {
+	n, err := node.Find(tx, t.Placement.Node)
+	if err == nil {
+		err = c.cfg.Commands.CheckNode(n, t.requirements)
+	}
+	if err == nil && len(t.revision.Secrets) > 0 {
+		_, err = node.EncryptionKey(tx, n.ID, "")
+	}
+	return n.ID, err
+}
+
+func (c *Controller) loadHosts(tx *store.Tx, appName string, ids ...string) ([]host, error) {
+	f, err := c.loadFleet(tx, ids...)
+	if err != nil {
+		return nil, err
+	}
+	all, err := observe(tx, appName, ids...)
+	if err != nil {
+		return nil, err
+	}
+	return f.hosts(all), nil
+}
+
+// Begin creates the rollout of a selection, queues its first commands and returns
+// its ID. It supersedes the app's open rollout.
+func (c *Controller) Begin(tx *store.Tx, s Selection, policy api.RolloutPolicy) (string, error) {
+	s.target.Rollout = rollout.Rollout{Policy: policy, Size: len(s.hosts)}
+	return c.begin(tx, s.target, s.hosts)
+}
+
+func (c *Controller) begin(tx *store.Tx, t target, hosts []host) (id string, err error) {
+	r := t.revision
+	t.SubjectID, t.Subject, t.VersionID, t.Version = r.AppID, r.App, r.ID, r.Number
+	if t.Params, err = json.Marshal(t.params); err != nil {
+		return "", fmt.Errorf("encode rollout: %w", err)
+	}
+	stable, err := rollout.LastCompleted(tx, r.AppID)
+	if err != nil {
+		return "", err
+	}
+	if err := rollout.Create(tx, &t.Rollout); err != nil {
+		return "", err
+	}
+	type group struct {
+		state    api.RolloutNodeState
+		priority int
+	}
+	groups := map[group][]string{}
+	for _, h := range hosts {
+		g := group{t.admit(h, scheduler.Decision{Eligible: true}, t.explicit()).State, priorityNormal}
+		if h.deployingID != "" {
+			g.priority = priorityDeploying
+		} else if h.revision > stable.Version {
+			g.priority = priorityUnstable
+		}
+		groups[g] = append(groups[g], h.ID)
+	}
+	for g, ids := range groups {
+		if err := t.Add(tx, g.state, g.priority, ids...); err != nil {
+			return "", err
+		}
+	}
+	return t.ID, c.proceed(tx, t.Rollout)
+}
+
+// proceed takes the first step of a rollout that was just created or resumed.
+func (c *Controller) proceed(tx *store.Tx, r rollout.Rollout) error {
+	if err := c.SetStopped(tx, r.SubjectID, false); err != nil {
+		return err
+	}
+	_, err := rollout.Step(tx, r.ID, driver{c})
+	return err
+}
+
+// driver implements [rollout.Driver] for apps.
+type driver struct{ *Controller }
+
+// Start implements [rollout.Driver].
+func (c driver) Start(tx *store.Tx, r rollout.Rollout, ids []string) (members []rollout.Member, err error) {
+	t, err := loadTarget(tx, r)
+	if err != nil {
+		return nil, err
+	}
+	hosts, err := c.loadHosts(tx, r.Subject, ids...)
+	if err != nil {
+		return nil, err
+	}
+	// Deploys from earlier rollouts and from catching up count toward the limit.
+	updating := 0
+	if t.Placement.Node == "" && t.Policy.MaxParallel != "100%" {
+		if updating, err = deployment.CountUpdatingNodes(tx, r.Subject); err != nil {
+			return nil, err
+		}
+	}
+	active := map[string]bool{}
+	for _, h := range hosts {
+		active[h.ID] = true
+		// The node was chosen among all others earlier. Only recheck its eligibility.
+		m := t.admit(h, t.schedule([]host{h})[0], t.explicit())
+		if m.State == api.RolloutNodePending {
+			if h.deployingID == "" {
+				if updating >= r.MaxParallel() {
+					continue
+				}
+				updating++
+			}
+			m.State = api.RolloutNodeUpdating
+			m.TaskID, err = c.deploy(tx, t, h)
+			if cause, ok := errors.AsType[*api.Error](err); ok && r.Batches > 1 {
+				m.State, m.Message = api.RolloutNodeFailed, cause.Detail
+			} else if err != nil {
+				return nil, err
+			}
+		}
+		members = append(members, m)
+	}
+	for _, id := range ids {
+		if !active[id] {
+			members = append(members, notSelected(id))
+		}
+	}
+	return members, nil
+}
+
+// CanRollBack implements [rollout.Driver]. A revision from a backup is no safe
+// target until the restore has been reviewed.
+func (c driver) CanRollBack(tx *store.Tx, r rollout.Rollout) (bool, error) {
+	d, err := loadDesired(tx, r.SubjectID)
+	return d.stable.ID != "" && !d.held, err
+}
+
+// RollBack implements [rollout.Driver]. Updated nodes that the earlier placement
+// does not select lose the app through convergence.
+func (c driver) RollBack(tx *store.Tx, r rollout.Rollout) (string, error) {
+	d, err := loadDesired(tx, r.SubjectID)
+	if err != nil {
+		return "", err
+	}
+	hosts, err := c.loadHosts(tx, d.name)
+	if err != nil {
+		return "", err
+	}
+	t := d.stable
+	var touched []host
+	for i, decision := range t.schedule(hosts) {
+		if h := hosts[i]; decision.Selected && max(h.revision, h.deployingRevision) > t.Version {
+			touched = append(touched, h)
+		}
+	}
+	t.Admin = t.Admin || d.next.Admin // r may have marked the app's volumes
+	t.Rollout = rollout.Rollout{Size: r.Size, Undoes: r.Version, Policy: r.Policy.Merge(api.RolloutPolicy{
+		Canary: new(0), MinHealthyS: new(0), OnFailure: api.OnFailurePause,
+	})}
+	return c.begin(tx, t, touched)
+}
+
+func deployPayload(r revision.Revision, deploymentID string) api.DeployPayload {
+	p := api.DeployPayload{
+		DeploymentID: deploymentID, AppID: r.AppID, App: r.App, Revision: r.Number,
+		Spec: r.Redacted, RevisionSHA256: r.SHA256, HostAccess: r.HostAccess,
+		Images: map[string]api.NodeImage{}, ExactImages: r.ImagesFrom != "",
+		FileConflicts: r.FileConflicts,
+	}
+	for service, digest := range r.Digests {
+		p.Images[service] = api.NodeImage{Digest: digest}
+	}
+	return p
+}
+
+// deploy creates a deployment of t's revision, queues its command and returns the
+// deployment's ID.
+func (c *Controller) deploy(tx *store.Tx, t target, h host) (id string, err error) {
+	r := t.revision
+	p := deployPayload(r, tx.NewID("dep"))
+	if p.NodeValues, err = r.Redacted.NodeValues(h.ID, h.Name, h.Labels); err != nil {
+		return "", err
+	}
+	sources := []string{r.ImagesFrom}
+	if h.revision >= r.Number { // a tag may have moved since the node first ran r
+		sources, p.ExactImages = append(sources, r.ID), true
+	}
+	for _, source := range sources {
+		if source == "" {
+			continue
+		}
+		own, err := deployment.Images(tx, source, h.ID)
+		if err != nil {
+			return "", err
+		}
+		maps.Copy(p.Images, own)
+	}
+	d := api.Deployment{ID: p.DeploymentID, NodeID: h.ID, Images: p.Images}
+	if d.CommandID, err = command.EnqueueFor(tx, c.cfg.Commands, t.Operator, h.row(), api.Deploy, p); err != nil {
+		return "", err
+	}
+	if err := deployment.Create(tx, r, d, p.NodeValues); err != nil {
+		return "", err
+	}
+	return d.ID, event.Record(tx, api.Event{
+		Kind: "deployment_waiting", NodeID: h.ID, AppID: r.AppID, App: r.App, Subject: d.ID,
+		Message: fmt.Sprintf("revision %d on %s", r.Number, h.Name),
+	})
+}

@@ -1,0 +1,180 @@
+package controller
+
+import (
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/hold"
+	"github.com/beckon-fleet/beckon/server/internal/revision"
+	"github.com/beckon-fleet/beckon/server/internal/rollout"
+	"github.com/beckon-fleet/beckon/server/internal/scheduler"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// params is what a rollout stores about the request that began it.
+type params struct {
+	// A named node is stored by ID, so that another machine does not get the app
+	// by taking over the name.
+	Placement api.Placement `json:"placement"`
+	// Admin permits taking over volumes that an app with host access left behind.
+	Admin    bool   `json:"admin"`
+	Operator string `json:"operator"`
+}
+
+// target is a rollout with its revision and placement. The zero value stands for
+// none, and selects no nodes.
+type target struct {
+	rollout.Rollout
+	params
+	revision     revision.Revision
+	requirements api.Requirements
+}
+
+func newTarget(r revision.Revision, p params) (target, error) {
+	payload, err := json.Marshal(deployPayload(r, "dep"))
+	if err != nil {
+		return target{}, fmt.Errorf("encode payload: %w", err)
+	}
+	return target{params: p, revision: r, requirements: api.Deploy.Requirements(payload)}, nil
+}
+
+func loadTarget(tx *store.Tx, r rollout.Rollout) (t target, err error) {
+	if err := json.Unmarshal(r.Params, &t.params); err != nil {
+		return t, fmt.Errorf("decode rollout %s: %w", r.ID, err)
+	}
+	if t.revision, err = revision.Get(tx, r.VersionID); err != nil {
+		return t, err
+	}
+	t, err = newTarget(t.revision, t.params)
+	t.Rollout = r
+	return t, err
+}
+
+func (t target) schedulerApp() scheduler.App {
+	return scheduler.App{
+		Placement: t.Placement, Spec: t.revision.Redacted, Requirements: t.requirements,
+		NeedsEncryptionKey: len(t.revision.Secrets) > 0,
+	}
+}
+
+// explicit reports whether an operator asked for the rollout with current
+// knowledge, which lets it replace whatever its nodes run.
+func (t target) explicit() bool { return !t.Restored && t.Undoes == 0 }
+
+// appRow is the part of an app's record that the controller acts on.
+type appRow struct {
+	id, name                                 string
+	obsoleteSeq                              int64
+	stopped                                  bool
+	removing, removeVolumes, removalRestored bool
+	gap                                      string
+}
+
+func queryApps(tx *store.Tx, clause string, args ...any) ([]appRow, error) {
+	rows, err := tx.Query(`
+		SELECT id, name, obsolete_rollout_seq, stopped, removing, remove_volumes, removal_restored,
+			placement_gap
+		FROM apps `+clause, args...)
+	if err != nil {
+		return nil, fmt.Errorf("list apps: %w", err)
+	}
+	return store.Collect(rows, func(row store.Scanner) (a appRow, err error) {
+		err = row.Scan(&a.id, &a.name, &a.obsoleteSeq, &a.stopped, &a.removing, &a.removeVolumes,
+			&a.removalRestored, &a.gap)
+		return a, err
+	})
+}
+
+// findApp returns the app with the given ID or name, or the zero value.
+func findApp(tx *store.Tx, ref string) (appRow, error) {
+	found, err := queryApps(tx, `WHERE id = $1 OR name = $1`, ref)
+	if len(found) == 0 {
+		return appRow{}, err
+	}
+	return found[0], err
+}
+
+// desired is the desired state of an app.
+type desired struct {
+	appRow
+	stable    target // the last completed rollout
+	next      target // the latest rollout, if it has not completed
+	held      bool   // the state came from a backup and has not been reviewed
+	operating bool   // an operator's start, stop or removal is being queued
+	now       time.Time
+}
+
+func loadDesired(tx *store.Tx, ref string) (d desired, err error) {
+	if d.appRow, err = findApp(tx, ref); err != nil || d.id == "" {
+		return d, err
+	}
+	r, err := rollout.Latest(tx, d.id)
+	if err == nil && d.describedBy(r) && r.State != api.RolloutCompleted {
+		if d.next, err = loadTarget(tx, r); err == nil {
+			r, err = rollout.LastCompleted(tx, d.id)
+		}
+	}
+	if err == nil && d.describedBy(r) {
+		d.stable, err = loadTarget(tx, r)
+	}
+	if err != nil {
+		return d, err
+	}
+	since, err := hold.Since(tx)
+	if err != nil {
+		return d, err
+	}
+	d.held = !since.IsZero() && (d.stable.Restored || d.next.Restored || d.removing && d.removalRestored)
+	d.now = tx.Now
+	d.operating, err = command.OperationPending(tx, d.name)
+	return d, err
+}
+
+func (a appRow) describedBy(r rollout.Rollout) bool { return r.Seq > a.obsoleteSeq }
+
+// same reports whether a plan for d is also valid for other.
+func (d desired) same(other desired) bool {
+	return d.appRow == other.appRow && d.stable.ID == other.stable.ID && d.next.ID == other.next.ID &&
+		d.next.State == other.next.State && d.held == other.held && d.operating == other.operating
+}
+
+// Suspend ends an app's open rollout with the given state, and stops enforcing its
+// placement until it is deployed again.
+func Suspend(tx *store.Tx, appID string, state api.RolloutState, reason string) error {
+	_, err := tx.Exec(`
+		UPDATE apps SET placement_gap = '',
+			obsolete_rollout_seq = (SELECT COALESCE(MAX(seq), 0) FROM rollouts WHERE subject_id = $1)
+		WHERE id = $1`, appID)
+	if err != nil {
+		return fmt.Errorf("suspend convergence: %w", err)
+	}
+	return rollout.EndOpen(tx, appID, state, reason)
+}
+
+// SetStopped records whether an operator has stopped an app on all its nodes.
+// Stopping pauses its rollout, whose next batch would start the app again.
+func (c *Controller) SetStopped(tx *store.Tx, appID string, stopped bool) error {
+	tx.AfterCommit(c.Wake)
+	_, err := tx.Exec(`UPDATE apps SET stopped = $2, placement_gap = '' WHERE id = $1`, appID, stopped)
+	if err != nil || !stopped {
+		return err
+	}
+	r, err := rollout.Latest(tx, appID)
+	if err != nil || r.State != api.RolloutRunning && !r.Held() {
+		return err
+	}
+	return r.SetState(tx, api.RolloutPaused, "an operator stopped the app")
+}
+
+// NodeRenamed updates the apps whose placement refers to a node by name.
+func (c *Controller) NodeRenamed(tx *store.Tx, _, oldName, newName string) error {
+	_, err := tx.Exec(`UPDATE apps SET placement = $2 WHERE placement = $1`,
+		store.JSON(api.Placement{Node: oldName}), store.JSON(api.Placement{Node: newName}))
+	if err != nil {
+		return fmt.Errorf("update placements: %w", err)
+	}
+	return nil
+}

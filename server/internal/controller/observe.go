@@ -1,0 +1,250 @@
+package controller
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/deployment"
+	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/scheduler"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// fleet is a snapshot of active nodes, sorted by name.
+type fleet struct {
+	nodes      []scheduler.Node
+	unreported map[string]bool // nodes that have not reported since a restore
+}
+
+// loadFleet loads the nodes with the given IDs, or all nodes if there are none.
+func (c *Controller) loadFleet(tx *store.Tx, ids ...string) (f fleet, err error) {
+	if f.nodes, err = c.cfg.Nodes.SchedulerNodes(tx, ids...); err != nil {
+		return f, err
+	}
+	markLost(f.nodes, c.cfg.RescheduleAfter)
+	f.unreported = map[string]bool{}
+	var id string
+	err = scanEach(tx, `SELECT node_id FROM unreported_nodes WHERE TRUE`, nil, ids,
+		[]any{&id}, func() { f.unreported[id] = true })
+	return f, err
+}
+
+// scanEach runs a query, limited to the given node IDs if there are any, and calls
+// fn after scanning each row into dest.
+func scanEach(tx *store.Tx, query string, args []any, nodeIDs []string, dest []any, fn func()) error {
+	query += store.AndIn(&args, "node_id", nodeIDs)
+	rows, err := tx.Query(query, args...)
+	if err != nil {
+		return fmt.Errorf("read node state: %w", err)
+	}
+	defer rows.Close()
+	for rows.Next() {
+		if err := rows.Scan(dest...); err != nil {
+			return fmt.Errorf("read node state: %w", err)
+		}
+		fn()
+	}
+	return rows.Err()
+}
+
+// outageWindow is how close in time nodes must fall silent to count as one outage.
+const outageWindow = 2 * time.Minute
+
+// markLost marks the nodes that have been offline long enough to be replaced. If
+// several fell silent together and they are no fewer than the nodes still online,
+// the fault is probably on the server's side, and they are left alone.
+func markLost(nodes []scheduler.Node, after time.Duration) {
+	var silent []time.Time
+	for _, n := range nodes {
+		if !n.Online {
+			silent = append(silent, n.LastSeen)
+		}
+	}
+	slices.SortFunc(silent, time.Time.Compare)
+	for i, n := range nodes {
+		if !n.Online && n.SilentFor >= after {
+			from, _ := slices.BinarySearchFunc(silent, n.LastSeen.Add(-outageWindow), time.Time.Compare)
+			to, _ := slices.BinarySearchFunc(silent, n.LastSeen.Add(outageWindow), time.Time.Compare)
+			nodes[i].Lost = to-from < max(2, len(nodes)-len(silent))
+		}
+	}
+}
+
+// observed is what the server knows about one app on one node.
+type observed struct {
+	// The deployment that is present, if any.
+	deploymentID string
+	revision     int64
+	state        api.DeploymentState
+	stopped      bool      // an operator stopped some or all services
+	nodeValues   string    // JSON
+	adoptedAt    time.Time // zero unless it was an orphan
+
+	// The newest deploy in progress, if any.
+	deployingID       string
+	deployingRevision int64
+	unacked           bool
+
+	orphan         bool
+	orphanRevision int64
+	volumes        bool
+	hostAccess     bool // the volumes or the orphan are restricted to admins
+
+	busy         bool // a command for the app is unfinished
+	removeFailed bool // recently
+	failures     int  // failed deploys of the last completed revision
+	failedAt     time.Time
+}
+
+func (o observed) hasApp() bool { return o.deploymentID != "" || o.deployingID != "" }
+
+// observations holds the state of an app by node ID.
+type observations map[string]*observed
+
+func (all observations) on(nodeID string) *observed {
+	if all[nodeID] == nil {
+		all[nodeID] = &observed{}
+	}
+	return all[nodeID]
+}
+
+// observe loads an app's deployments, orphans and volumes on the nodes with the
+// given IDs, or on all nodes if there are none.
+func observe(tx *store.Tx, appName string, ids ...string) (observations, error) {
+	all, args := observations{}, []any{appName}
+	var (
+		nodeID, id, commandID, values string
+		number, created               int64
+		state                         api.DeploymentState
+		incomplete, hostAccess        bool
+	)
+	err := scanEach(tx, `
+		SELECT node_id, id, command_id, node_values, revision, created_at, state, ready < desired
+		FROM deployments d WHERE app = $1 AND `+deployment.IsActive, args, ids,
+		[]any{&nodeID, &id, &commandID, &values, &number, &created, &state, &incomplete}, func() {
+			switch o := all.on(nodeID); {
+			case !state.Settled() && id > o.deployingID:
+				o.deployingID, o.deployingRevision, o.unacked = id, number, state == api.DeploymentWaiting
+			case state.Settled() && id > o.deploymentID:
+				o.deploymentID, o.revision, o.state, o.nodeValues = id, number, state, values
+				o.stopped = state == api.DeploymentStopped || state == api.DeploymentRunning && incomplete
+				if commandID == "" {
+					o.adoptedAt = time.UnixMilli(created)
+				}
+			}
+		})
+	if err != nil {
+		return nil, err
+	}
+	err = scanEach(tx, `SELECT node_id, revision, host_access FROM orphans WHERE app = $1`, args, ids,
+		[]any{&nodeID, &number, &hostAccess}, func() {
+			o := all.on(nodeID)
+			o.orphan, o.orphanRevision, o.hostAccess = true, number, o.hostAccess || hostAccess
+		})
+	if err != nil {
+		return nil, err
+	}
+	return all, scanEach(tx, `SELECT node_id, host_access FROM volumes WHERE app = $1`, args, ids,
+		[]any{&nodeID, &hostAccess}, func() {
+			o := all.on(nodeID)
+			o.volumes, o.hostAccess = true, o.hostAccess || hostAccess
+		})
+}
+
+// observeWithAttempts is like observe, and adds unfinished and failed commands.
+func observeWithAttempts(tx *store.Tx, d desired, ids ...string) (observations, error) {
+	all, err := observe(tx, d.name, ids...)
+	if err != nil {
+		return nil, err
+	}
+	var nodeID string
+	var at int64
+	// The concatenation selects the index of unfinished commands instead of one
+	// over the app's whole history.
+	err = scanEach(tx, `
+		SELECT node_id FROM commands WHERE state IN ('queued', 'delivered', 'acked') AND app || '' = $1`,
+		[]any{d.name}, ids, []any{&nodeID}, func() { all.on(nodeID).busy = true })
+	if err != nil {
+		return nil, err
+	}
+	err = scanEach(tx, `
+		SELECT node_id FROM commands
+		WHERE kind = 'remove' AND state <> 'expired' AND app = $1 AND ended_at > $2
+			AND seq > (SELECT MAX(d.seq) FROM deployments d
+				WHERE d.app = $1 AND d.node_id = commands.node_id AND `+deployment.IsActive+`)`,
+		[]any{d.name, tx.Now.Add(-minRetryDelay).UnixMilli()}, ids,
+		[]any{&nodeID}, func() { all.on(nodeID).removeFailed = true })
+	if err != nil {
+		return nil, err
+	}
+	return all, scanEach(tx, `
+		SELECT node_id, updated_at FROM deployments
+		WHERE revision_id = $1 AND (state = 'failed' OR state = 'removed' AND NOT ran)`,
+		[]any{d.stable.VersionID}, ids, []any{&nodeID, &at}, func() {
+			o := all.on(nodeID)
+			o.failures, o.failedAt = o.failures+1, time.UnixMilli(max(at, o.failedAt.UnixMilli()))
+		})
+}
+
+// host is a node together with the state of one app on it.
+type host struct {
+	scheduler.Node
+	observed
+	unreported bool
+	member     api.RolloutNodeState // in the app's open rollout, if any
+}
+
+func (h host) row() node.Row {
+	return node.Row{ID: h.ID, Name: h.Name, Status: api.StatusActive, Labels: h.Labels, Tier: h.Tier}
+}
+
+// hosts combines the fleet with an app's state. If any placements are given, it
+// omits the nodes that match none of them and have no trace of the app.
+func (f fleet) hosts(all observations, placements ...api.Placement) (hosts []host) {
+	for i := range f.nodes {
+		n := &f.nodes[i]
+		matches := func(p api.Placement) bool {
+			return p.Node == n.ID || p.Node == "" && !p.IsEmpty() && node.Row{Labels: n.Labels}.HasLabels(p.Labels)
+		}
+		if all[n.ID] != nil || len(placements) == 0 || slices.ContainsFunc(placements, matches) {
+			hosts = append(hosts, host{Node: *n, observed: *all.on(n.ID), unreported: f.unreported[n.ID]})
+		}
+	}
+	return hosts
+}
+
+// addLoad fills in the number of apps on each host and what they reserve.
+func addLoad(tx *store.Tx, hosts []host) error {
+	type reservation struct {
+		cpuCores float64
+		memBytes int64
+	}
+	var nodeID, revisionID string
+	var spec api.AppSpec
+	reserved := map[string]reservation{} // by revision ID
+	err := scanEach(tx, `
+		SELECT id, spec FROM revisions
+		WHERE id IN (SELECT revision_id FROM deployments d WHERE `+deployment.IsActive+`)`, nil, nil,
+		[]any{&revisionID, store.JSON(&spec)}, func() {
+			cpuCores, memBytes := scheduler.Reservation(spec)
+			reserved[revisionID], spec = reservation{cpuCores, memBytes}, api.AppSpec{}
+		})
+	if err != nil {
+		return err
+	}
+	byID := make(map[string]*host, len(hosts))
+	for i := range hosts {
+		byID[hosts[i].ID] = &hosts[i]
+	}
+	return scanEach(tx, `
+		SELECT node_id, MAX(revision_id) FROM deployments d WHERE `+deployment.IsActive+`
+		GROUP BY app, node_id`, nil, nil, []any{&nodeID, &revisionID}, func() {
+		if h := byID[nodeID]; h != nil {
+			h.AppCount++
+			h.ReservedCPU += reserved[revisionID].cpuCores
+			h.ReservedMem += reserved[revisionID].memBytes
+		}
+	})
+}

@@ -1,0 +1,107 @@
+package controller
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/hold"
+	"github.com/beckon-fleet/beckon/server/internal/rollout"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// HoldAfterRestore marks the desired state in a restored database as unreviewed,
+// and what it records about each node as unconfirmed. Call it with [hold.Set].
+func HoldAfterRestore(tx *store.Tx) error {
+	_, err := tx.Exec(`
+		INSERT INTO unreported_nodes (node_id, restored_at) SELECT id, $1 FROM nodes WHERE status = 'active'
+		ON CONFLICT (node_id) DO UPDATE SET restored_at = excluded.restored_at, reconnected_at = 0`,
+		tx.Now.UnixMilli())
+	if err == nil {
+		_, err = tx.Exec(`UPDATE apps SET removal_restored = removing`)
+	}
+	if err != nil {
+		return fmt.Errorf("pause convergence: %w", err)
+	}
+	return rollout.Hold(tx)
+}
+
+// NodeReported records that a node has compared its apps with the deployments
+// that the server listed at asOf.
+func NodeReported(tx *store.Tx, nodeID string, asOf time.Time) error {
+	_, err := tx.Exec(`DELETE FROM unreported_nodes WHERE node_id = $1 AND restored_at <= $2`,
+		nodeID, asOf.UnixMilli())
+	return err
+}
+
+// expireUnreported stops waiting for the nodes that have nothing to report: they
+// should have no apps, and have been connected for a while without reporting any.
+func (c *Controller) expireUnreported(ctx context.Context) error {
+	const (
+		seenAt      = `(SELECT seen_at FROM nodes WHERE id = unreported_nodes.node_id)`
+		reconnected = `reconnected_at = 0 AND ` + seenAt + ` > restored_at`
+		empty       = `reconnected_at > 0 AND ` + seenAt + ` >= reconnected_at + $1 AND NOT EXISTS (
+			SELECT 1 FROM deployments d WHERE d.node_id = unreported_nodes.node_id
+				AND d.state IN ('running', 'degraded', 'stopped') AND d.created_at <= restored_at)`
+	)
+	var due bool
+	within := c.cfg.ReportWithin.Milliseconds()
+	err := c.cfg.Store.View(ctx, func(tx *store.Tx) error {
+		return tx.QueryRow(`SELECT COUNT(*) > 0 FROM unreported_nodes WHERE `+reconnected+` OR `+empty,
+			within).Scan(&due)
+	})
+	if err != nil || !due {
+		return err
+	}
+	return c.cfg.Store.Update(ctx, func(tx *store.Tx) error {
+		_, err := tx.Exec(`UPDATE unreported_nodes SET reconnected_at = ` + seenAt + ` WHERE ` + reconnected)
+		if err == nil {
+			_, err = tx.Exec(`DELETE FROM unreported_nodes WHERE `+empty, within)
+		}
+		return err
+	})
+}
+
+func describeFleet(tx *store.Tx) (f api.Fleet, err error) {
+	since, err := hold.Since(tx)
+	if err != nil {
+		return f, err
+	}
+	if !since.IsZero() {
+		f.Paused, f.PausedAt = true, &since
+	}
+	err = tx.QueryRow(`
+		SELECT COUNT(*) FROM unreported_nodes u JOIN nodes n ON n.id = u.node_id
+		WHERE n.status = 'active'`).Scan(&f.UnreportedNodes)
+	return f, err
+}
+
+// GetFleet implements [api.GetFleet].
+func (c *Controller) GetFleet(ctx context.Context, _ api.FleetRequest) (res api.Fleet, err error) {
+	err = c.cfg.Store.View(ctx, func(tx *store.Tx) error {
+		res, err = describeFleet(tx)
+		return err
+	})
+	return res, err
+}
+
+// ResumeFleet implements [api.ResumeFleet].
+func (c *Controller) ResumeFleet(ctx context.Context, _ api.ResumeFleetRequest) (res api.Fleet, err error) {
+	err = c.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
+		if res, err = describeFleet(tx); err != nil || !res.Paused {
+			return err
+		}
+		res.Paused, res.PausedAt = false, nil
+		tx.AfterCommit(c.Wake)
+		if err := hold.Release(tx); err != nil {
+			return err
+		}
+		if err := event.Record(tx, api.Event{Kind: "fleet_resumed"}); err != nil {
+			return err
+		}
+		return rollout.Release(tx)
+	})
+	return res, err
+}

@@ -1,0 +1,237 @@
+package controller
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/deployment"
+	"github.com/beckon-fleet/beckon/server/internal/rollout"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// authorizeApp returns the app with the given ID or name, if the caller may use it.
+func authorizeApp(tx *store.Tx, ref string) (appRow, error) {
+	a, err := findApp(tx, ref)
+	err = cmp.Or(err, auth.RequireApp(tx.CallerContext(), cmp.Or(a.name, ref), ref))
+	if err == nil && a.id == "" {
+		err = api.Errorf(api.NotFound, "app %q not found; see `beckon app list`", ref)
+	}
+	return a, err
+}
+
+// findRollout returns the rollout with the given ID or the latest one of an app,
+// if the caller may use it.
+func findRollout(tx *store.Tx, ref string) (rollout.Rollout, error) {
+	r, err := rollout.Get(tx, ref)
+	if err == nil && r.ID == "" {
+		var a appRow
+		if a, err = findApp(tx, ref); err == nil {
+			r, err = rollout.Latest(tx, a.id)
+		}
+	}
+	err = cmp.Or(err, auth.RequireApp(tx.CallerContext(), cmp.Or(r.Subject, ref), ref))
+	if err == nil && r.ID == "" {
+		err = api.Errorf(api.NotFound, "no rollout found for %q; see `beckon rollout list`", ref)
+	}
+	return r, err
+}
+
+// Describe returns the rollout with the given ID as the API shows it.
+func Describe(tx *store.Tx, id string) (api.Rollout, error) {
+	r, err := findRollout(tx, id)
+	if err != nil {
+		return api.Rollout{}, err
+	}
+	return r.Describe(tx)
+}
+
+// ListRollouts implements [api.ListRollouts].
+func (c *Controller) ListRollouts(
+	ctx context.Context, req api.ListRolloutsRequest,
+) (page api.Page[api.Rollout], err error) {
+	err = c.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
+		var filter store.Filter
+		filter.In("subject", auth.AllowedApps(ctx))
+		filter.Add("state = ?", string(req.State))
+		if req.App != "" {
+			a, err := authorizeApp(tx, req.App)
+			if err != nil {
+				return err
+			}
+			filter.Add("subject_id = ?", a.id)
+		}
+		page, err = rollout.List(tx, filter, req.PageRequest)
+		return err
+	})
+	return page, err
+}
+
+// GetRollout implements [api.GetRollout].
+func (c *Controller) GetRollout(ctx context.Context, req api.RolloutRequest) (res api.Rollout, err error) {
+	id, err := c.Await(ctx, req.Rollout, req.Wait.Duration())
+	if err != nil {
+		return res, err
+	}
+	err = c.cfg.Store.View(ctx, func(tx *store.Tx) error {
+		res, err = Describe(tx, id)
+		return err
+	})
+	return res, err
+}
+
+// Await waits until a rollout is no longer running, wait elapses, ctx is done or
+// the server shuts down. ref is a rollout ID or an app. It returns the rollout's ID.
+func (c *Controller) Await(ctx context.Context, ref string, wait time.Duration) (id string, err error) {
+	sub := c.cfg.Hub.Subscribe(Topic)
+	defer sub.Unsubscribe()
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	for {
+		var r rollout.Rollout
+		err := c.cfg.Store.View(context.WithoutCancel(ctx), func(tx *store.Tx) (err error) {
+			r, err = findRollout(tx, cmp.Or(id, ref))
+			return err
+		})
+		if id = r.ID; err != nil || r.State != api.RolloutRunning {
+			return id, err
+		}
+		select {
+		case <-ctx.Done():
+			return id, nil
+		case _, open := <-sub.C():
+			if !open {
+				return id, nil
+			}
+		}
+	}
+}
+
+// ListRolloutNodes implements [api.ListRolloutNodes].
+func (c *Controller) ListRolloutNodes(
+	ctx context.Context, req api.ListRolloutNodesRequest,
+) (page api.Page[api.RolloutNode], err error) {
+	err = c.cfg.Store.View(ctx, func(tx *store.Tx) error {
+		r, err := findRollout(tx, req.Rollout)
+		if err != nil {
+			return err
+		}
+		items, err := r.Nodes(tx, req.State, req.PageRequest)
+		for i, n := range items {
+			if err == nil && n.State == api.RolloutNodeUpdating {
+				items[i].Message, err = c.describeProgress(tx, n)
+			}
+		}
+		if err == nil {
+			page, err = store.Paginate(items, req.PageLimit(), func(n api.RolloutNode) string { return n.NodeID })
+		}
+		return err
+	})
+	return page, err
+}
+
+func (c *Controller) describeProgress(tx *store.Tx, n api.RolloutNode) (string, error) {
+	d, err := deployment.Get(tx, n.DeploymentID)
+	if err != nil || !d.NodeOffline {
+		return d.Message, err
+	}
+	presence, err := c.cfg.Nodes.DescribePresence(tx, n.NodeID)
+	return "waiting for " + presence, err
+}
+
+// modify applies an operator's request to move a rollout to a state. It does
+// nothing if an operator already did.
+func (c *Controller) modify(
+	ctx context.Context, ref string, to api.RolloutState, fn func(*store.Tx, *rollout.Rollout) error,
+) (res api.Rollout, err error) {
+	err = c.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
+		r, err := findRollout(tx, ref)
+		switch {
+		case err != nil || r.State == to && !r.Held():
+		case !r.Open():
+			err = api.Errorf(api.RolloutFinished,
+				"the rollout of revision %d of %s has already finished (%s); deploy or roll back to start another",
+				r.Version, r.Subject, r.State)
+		default:
+			tx.AfterCommit(c.Wake)
+			err = fn(tx, &r)
+		}
+		if err == nil {
+			res, err = Describe(tx, r.ID)
+		}
+		return err
+	})
+	return res, err
+}
+
+// PauseRollout implements [api.PauseRollout].
+func (c *Controller) PauseRollout(ctx context.Context, req api.ChangeRolloutRequest) (api.Rollout, error) {
+	return c.modify(ctx, req.Rollout, api.RolloutPaused, func(tx *store.Tx, r *rollout.Rollout) error {
+		return r.SetState(tx, api.RolloutPaused, "paused by an operator")
+	})
+}
+
+// ResumeRollout implements [api.ResumeRollout].
+func (c *Controller) ResumeRollout(ctx context.Context, req api.ResumeRolloutRequest) (api.Rollout, error) {
+	return c.modify(ctx, req.Rollout, api.RolloutRunning, func(tx *store.Tx, r *rollout.Rollout) error {
+		d, err := loadDesired(tx, r.SubjectID)
+		if err != nil {
+			return err
+		}
+		summaries, err := deployment.Summaries(tx, []string{d.name})
+		switch hostAccess := d.next.revision.HostAccess || summaries[d.name].HostAccess; {
+		case err != nil:
+			return err
+		case hostAccess && !auth.HasScope(ctx, api.ScopeAdmin):
+			return api.Errorf(api.InsufficientScope,
+				"app %s has host access; use a token with the admin scope", d.name)
+		case d.held && r.Restored:
+			return api.Errorf(api.Invalid, "the rollout was restored from a backup and may be out of date; "+
+				"review `beckon fleet diff` and run `beckon fleet resume`, or deploy the app again")
+		}
+		if err := r.Resume(tx, req.SkipFailed); err != nil {
+			return err
+		}
+		return c.proceed(tx, *r)
+	})
+}
+
+// CancelRollout implements [api.CancelRollout]. If there are many unacked
+// commands, convergence cancels the rest.
+func (c *Controller) CancelRollout(ctx context.Context, req api.ChangeRolloutRequest) (api.Rollout, error) {
+	return c.modify(ctx, req.Rollout, api.RolloutCanceled, func(tx *store.Tx, r *rollout.Rollout) error {
+		if err := r.SetState(tx, api.RolloutCanceled, "canceled by an operator"); err != nil {
+			return err
+		}
+		updating, err := r.Nodes(tx, api.RolloutNodeUpdating, api.PageRequest{Limit: rollout.NodesPerStep})
+		for i := 0; i < len(updating) && err == nil; i++ {
+			err = c.withdrawDeploy(tx, updating[i].DeploymentID, api.RolloutNodeSkipped)
+		}
+		return err
+	})
+}
+
+// AnnotateStatus adds to an app's status what its deployments do not show: an
+// unfinished rollout, or the gap that convergence last found.
+func AnnotateStatus(tx *store.Tx, a *api.App, gap string) error {
+	r, err := rollout.Latest(tx, a.ID)
+	switch s := &a.Status; {
+	case r.State == api.RolloutRunning:
+		if s.State != api.AppDeploying {
+			s.State, s.Message = api.AppDeploying, cmp.Or(s.Message, r.Message)
+		}
+	case r.State == api.RolloutPaused:
+		s.Message = fmt.Sprintf("the rollout of revision %d is paused: %s; see `beckon rollout status %s`",
+			r.Version, r.Message, a.Name)
+	case s.Message != "" || gap != "":
+		s.Message = cmp.Or(s.Message, gap)
+	case r.Undoes == a.Revision && r.Undoes > 0:
+		s.Message = fmt.Sprintf("revision %d was rolled back to revision %d", r.Undoes, r.Version)
+	case r.Version == a.Revision && r.State == api.RolloutCanceled:
+		s.Message = fmt.Sprintf("the rollout of revision %d was canceled", r.Version)
+	}
+	return err
+}

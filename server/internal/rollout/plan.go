@@ -1,0 +1,75 @@
+package rollout
+
+import (
+	"fmt"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// progress is what the planner needs to know about the nodes of a rollout.
+type progress struct {
+	// Whether any node is in each state.
+	pending, updating, succeeded, failed, offline bool
+	// Failed nodes, except for those that an operator skipped.
+	failures int
+	// Set only if no node is updating.
+	health
+}
+
+// health counts the nodes that were updated since the last batch that passed.
+type health struct {
+	healthy     int // heard from after the minimum healthy time
+	unconfirmed int // succeeded, but not yet healthy or silent
+	silent      int // went offline after they began the update
+}
+
+// suspicious reports whether the update itself seems to take nodes offline.
+func (h health) suspicious() bool { return h.silent >= 2 && h.silent > h.healthy+h.unconfirmed }
+
+// decision is the next step of a running rollout.
+type decision struct {
+	state    api.RolloutState
+	message  string
+	failed   bool // the failure policy applies; state is the alternative to a rollback
+	newBatch int  // size of the batch to begin, if any
+	start    bool // start pending nodes
+}
+
+const everyNodeFailed = "the update failed on every node"
+
+// decide plans the next step of a running rollout.
+func decide(r Rollout, p progress) decision {
+	canary := *r.Policy.Canary > 0 && !r.Proven
+	running := func(format string, args ...any) decision {
+		return decision{state: api.RolloutRunning, message: fmt.Sprintf(format, args...)}
+	}
+	switch {
+	case p.failed && !p.pending && !p.updating && !p.succeeded && !p.offline:
+		return decision{state: api.RolloutFailed, failed: true, message: everyNodeFailed}
+	case p.failures > 0 && canary:
+		return decision{state: api.RolloutPaused, failed: true, message: "the canary failed"}
+	case p.failures >= r.Policy.MaxFailures:
+		message := fmt.Sprintf("the update failed on %d of its nodes (max_failures is %d)",
+			p.failures, r.Policy.MaxFailures)
+		return decision{state: api.RolloutPaused, failed: true, message: message}
+	case p.suspicious():
+		message := fmt.Sprintf("%d nodes went offline after they began the update", p.silent)
+		return decision{state: api.RolloutPaused, message: message}
+	case p.updating, p.pending && r.Slots > 0:
+		d := running("updating batch %d", r.Batches)
+		d.start = p.pending && r.Slots > 0
+		return d
+	case !p.pending && (p.succeeded || r.Undoes > 0):
+		return decision{state: api.RolloutCompleted}
+	case !p.pending:
+		return running("waiting for an eligible node to come online")
+	case p.unconfirmed > 0:
+		return running("waiting for batch %d to stay healthy for %ds", r.Batches, *r.Policy.MinHealthyS)
+	}
+	d := running("updating batch %d", r.Batches+1)
+	d.start, d.newBatch = true, r.MaxParallel()
+	if canary && p.healthy == 0 {
+		d.newBatch = min(d.newBatch, *r.Policy.Canary)
+	}
+	return d
+}

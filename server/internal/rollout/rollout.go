@@ -1,0 +1,237 @@
+// Package rollout updates a set of nodes in batches that are gated on health.
+//
+// It does not know what is being updated. A [Driver] starts a task on each node,
+// and the owner of that task passes its outcome to [Record]. All state is in the
+// database, so any server can take the next [Step].
+package rollout
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// Rollout is a stored rollout. The zero value stands for none.
+type Rollout struct {
+	ID        string
+	SubjectID string // what is being updated, such as an app
+	Subject   string // its name
+	Seq       int64  // order within the subject, starting at 1
+	VersionID string // what it is being updated to, such as a revision
+	Version   int64
+	Policy    api.RolloutPolicy // with its defaults filled in
+	Params    json.RawMessage   // for the driver
+	Size      int               // number of nodes that a percentage refers to
+	Undoes    int64             // version that this rollout rolls back automatically, if any
+
+	State      api.RolloutState
+	Message    string
+	Batches    int  // batches started
+	Slots      int  // nodes that the current batch may still start
+	Checked    int  // batches whose health no longer has to be confirmed
+	Proven     bool // some batch has stayed healthy
+	Restored   bool // the rollout came from a backup
+	RollbackID string
+	CreatedAt  time.Time
+	EndedAt    *time.Time
+}
+
+// Open reports whether the rollout is running or paused.
+func (r Rollout) Open() bool { return !r.State.Terminal() }
+
+// MaxParallel returns the number of nodes that may be updated at once.
+func (r Rollout) MaxParallel() int { return max(1, r.Policy.BatchSize(r.Size)) }
+
+func query(tx *store.Tx, clause string, args ...any) ([]Rollout, error) {
+	rows, err := tx.Query(`
+		SELECT id, subject_id, subject, seq, version_id, version, policy, params, size, undoes, state,
+			message, batches, slots, checked, proven, restored, rollback_id, created_at, ended_at
+		FROM rollouts `+clause, args...)
+	if err != nil {
+		return nil, fmt.Errorf("list rollouts: %w", err)
+	}
+	return store.Collect(rows, func(row store.Scanner) (r Rollout, err error) {
+		var created, ended int64
+		err = row.Scan(&r.ID, &r.SubjectID, &r.Subject, &r.Seq, &r.VersionID, &r.Version,
+			store.JSON(&r.Policy), store.JSON(&r.Params), &r.Size, &r.Undoes, &r.State, &r.Message,
+			&r.Batches, &r.Slots, &r.Checked, &r.Proven, &r.Restored, &r.RollbackID, &created, &ended)
+		r.CreatedAt, r.EndedAt = time.UnixMilli(created).UTC(), store.Time(ended)
+		return r, err
+	})
+}
+
+func first(found []Rollout, err error) (Rollout, error) {
+	if len(found) == 0 {
+		return Rollout{}, err
+	}
+	return found[0], err
+}
+
+// Get returns the rollout with the given ID, if there is one.
+func Get(tx *store.Tx, id string) (Rollout, error) { return first(query(tx, `WHERE id = $1`, id)) }
+
+// Latest returns a subject's most recent rollout, if there is one.
+func Latest(tx *store.Tx, subjectID string) (Rollout, error) {
+	return first(query(tx, `WHERE subject_id = $1 ORDER BY seq DESC LIMIT 1`, subjectID))
+}
+
+// LastCompleted returns a subject's most recent completed rollout, if there is one.
+func LastCompleted(tx *store.Tx, subjectID string) (Rollout, error) {
+	return first(query(tx, `WHERE subject_id = $1 AND state = 'completed' ORDER BY seq DESC LIMIT 1`,
+		subjectID))
+}
+
+// ListOpen returns the rollouts that are running or paused.
+func ListOpen(tx *store.Tx) ([]Rollout, error) {
+	return query(tx, `WHERE ended_at = 0 ORDER BY subject_id`)
+}
+
+// Create stores r as a running rollout without nodes and assigns its ID. It
+// supersedes the subject's open rollout.
+func Create(tx *store.Tx, r *Rollout) error {
+	reason := fmt.Sprintf("superseded by revision %d", r.Version)
+	if err := EndOpen(tx, r.SubjectID, api.RolloutSuperseded, reason); err != nil {
+		return err
+	}
+	r.ID, r.State, r.CreatedAt = tx.NewID("rol"), api.RolloutRunning, tx.Now
+	r.Policy = r.Policy.WithDefaults()
+	_, err := tx.Exec(`
+		INSERT INTO rollouts (id, subject_id, subject, version_id, version, policy, params, size,
+			undoes, state, created_at, seq)
+		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11,
+			(SELECT COALESCE(MAX(seq), 0) + 1 FROM rollouts WHERE subject_id = $2))`,
+		r.ID, r.SubjectID, r.Subject, r.VersionID, r.Version, store.JSON(r.Policy),
+		store.JSON(r.Params), r.Size, r.Undoes, r.State, tx.Now.UnixMilli())
+	if err != nil {
+		return fmt.Errorf("store rollout: %w", err)
+	}
+	return r.recordEvent(tx, "rollout_started")
+}
+
+// Save stores the rollout's progress. Writing its row also serializes the
+// transactions that act on it.
+func (r Rollout) Save(tx *store.Tx) error {
+	_, err := tx.Exec(`
+		UPDATE rollouts SET state = $2, message = $3, batches = $4, slots = $5, checked = $6,
+			proven = $7, rollback_id = $8, ended_at = $9
+		WHERE id = $1`,
+		r.ID, r.State, r.Message, r.Batches, r.Slots, r.Checked, r.Proven, r.RollbackID,
+		store.Millis(r.EndedAt))
+	if err != nil {
+		return fmt.Errorf("update rollout: %w", err)
+	}
+	return nil
+}
+
+// SetState changes the state of an open rollout and records an event.
+func (r *Rollout) SetState(tx *store.Tx, state api.RolloutState, message string) error {
+	r.State, r.Message = state, message
+	if state.Terminal() {
+		r.EndedAt = new(tx.Now)
+	}
+	if err := r.Save(tx); err != nil {
+		return err
+	}
+	if state == api.RolloutRunning {
+		return r.recordEvent(tx, "rollout_resumed")
+	}
+	return r.recordEvent(tx, "rollout_"+string(state))
+}
+
+func (r Rollout) recordEvent(tx *store.Tx, kind string) error {
+	message := fmt.Sprintf("revision %d", r.Version)
+	if r.Message != "" {
+		message += ": " + r.Message
+	}
+	return event.Record(tx, api.Event{
+		Kind: kind, AppID: r.SubjectID, App: r.Subject, Subject: r.ID, Message: message,
+	})
+}
+
+// EndOpen moves a subject's open rollout, if there is one, to a final state.
+func EndOpen(tx *store.Tx, subjectID string, state api.RolloutState, message string) error {
+	r, err := Latest(tx, subjectID)
+	if err != nil || !r.Open() {
+		return err
+	}
+	return r.SetState(tx, state, message)
+}
+
+// Resume continues a paused rollout. Its failed nodes go first in the next batch,
+// or are left out if skipFailed is set.
+func (r *Rollout) Resume(tx *store.Tx, skipFailed bool) error {
+	change := `state = 'pending', priority = -1, batch = 0, task_id = '', message = ''`
+	if skipFailed {
+		change = `ignored = TRUE`
+	}
+	_, err := tx.Exec(`UPDATE rollout_nodes SET `+change+`
+		WHERE rollout_id = $1 AND state = 'failed' AND NOT ignored`, r.ID)
+	if err != nil {
+		return fmt.Errorf("reset failed nodes: %w", err)
+	}
+	h, err := batchHealth(tx, *r)
+	if err != nil {
+		return err
+	}
+	if h.suspicious() { // the operator has accepted the loss of these nodes
+		r.Checked = r.Batches
+	}
+	r.Slots = 0
+	return r.SetState(tx, api.RolloutRunning, "")
+}
+
+// pausedByRestore is the message of a rollout that [Hold] paused.
+const pausedByRestore = "the server was restored from a backup; " +
+	"review `beckon fleet diff`, then run `beckon fleet resume`"
+
+// Hold marks all rollouts as restored from a backup and pauses the running ones.
+func Hold(tx *store.Tx) error {
+	_, err := tx.Exec(`
+		UPDATE rollouts SET restored = TRUE,
+			message = CASE WHEN state = 'running' THEN $1 ELSE message END,
+			state = CASE WHEN state = 'running' THEN 'paused' ELSE state END`, pausedByRestore)
+	if err != nil {
+		return fmt.Errorf("pause rollouts: %w", err)
+	}
+	return nil
+}
+
+// Held reports whether the rollout is paused only because of [Hold].
+func (r Rollout) Held() bool { return r.State == api.RolloutPaused && r.Message == pausedByRestore }
+
+// Release continues the rollouts that [Hold] paused.
+func Release(tx *store.Tx) error {
+	open, err := ListOpen(tx)
+	for _, r := range open {
+		if err == nil && r.Held() {
+			err = r.SetState(tx, api.RolloutRunning, "")
+		}
+	}
+	return err
+}
+
+// Prune deletes the finished rollouts that exceed the retention limits, except
+// for those whose version IDs the SQL query retained selects.
+func Prune(ctx context.Context, st *store.Store, retention store.Retention, retained string) error {
+	expired := `o.ended_at > 0 AND o.version_id NOT IN (` + retained + `)`
+	members := ` FROM rollouts o JOIN rollout_nodes m ON m.rollout_id = o.id WHERE ` + expired
+	times := `SELECT o.ended_at` + members + ` ORDER BY o.ended_at DESC`
+	// Nodes go first, so that deleting a large rollout does not block other writers.
+	err := st.Prune(ctx, retention, times, `
+		DELETE FROM rollout_nodes WHERE (rollout_id, node_id) IN (
+			SELECT m.rollout_id, m.node_id`+members+` AND o.ended_at < $1 LIMIT $2)`)
+	if err != nil {
+		return err
+	}
+	return st.Update(ctx, func(tx *store.Tx) error {
+		_, err := tx.Exec(`
+			DELETE FROM rollouts WHERE id IN (SELECT o.id FROM rollouts o WHERE ` + expired + `
+				AND NOT EXISTS (SELECT 1 FROM rollout_nodes WHERE rollout_id = o.id))`)
+		return err
+	})
+}
