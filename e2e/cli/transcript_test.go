@@ -40,7 +40,7 @@ import (
 // $AGENTS, $OPERATORS and $PROXY are free listen addresses for the agent API,
 // the operator API and mitmproxy.
 func TestTranscripts(t *testing.T) {
-	testenv.Tools(t, "bash", "curl", "jq", "openssl")
+	testenv.Tools(t, "bash", "curl", "jq", "openssl", "script")
 	dir := suite.BinDir(t)
 	testscript.Run(t, testscript.Params{
 		Dir:                "testdata",

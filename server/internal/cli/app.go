@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -45,6 +46,7 @@ instance is one container or process of a service.`,
 				Flags:       []urfave.Flag{&urfave.StringFlag{Name: "node", Usage: "Filter instances by `NODE`"}},
 				Action:      apiAction(showApp),
 			},
+			placementCommand(),
 			validateCommand(),
 			diffCommand(),
 			exportCommand(),
@@ -81,7 +83,12 @@ func showApp(ctx context.Context, inv *invocation) error {
 		if err != nil {
 			return err
 		}
-		if err := inv.printFields(appFields(inv, app)...); err != nil {
+		rollout, err := call(ctx, inv, api.GetRollout, api.RolloutRequest{Rollout: app.Name})
+		if err != nil && !errors.Is(err, api.NotFound) {
+			return err
+		}
+		fields := append(appFields(inv, app), appRolloutFields(rollout.Value, deployments)...)
+		if err := inv.printFields(fields...); err != nil {
 			return err
 		}
 		if err := printSection(inv, "SERVICE | SOURCE | REPLICAS | PORTS | LIMITS", serviceRows(app.Spec)); err != nil {
@@ -93,6 +100,8 @@ func showApp(ctx context.Context, inv *invocation) error {
 			return inv.printDeployments(deployments)
 		case inv.IsSet("node"):
 			inv.infof("not deployed on %s", inv.String("node"))
+		case app.Revision > 0:
+			inv.infof("no node has the app; see: beckon app placement %s", app.Name)
 		default:
 			inv.infof("not deployed; deploy it with: beckon deploy %s", app.Name)
 		}
@@ -121,6 +130,26 @@ func appFields(inv *invocation, a api.App) []field {
 	}
 	fields = append(fields, field{"message", a.Status.Message})
 	return slices.DeleteFunc(fields, func(f field) bool { return f.value == "" })
+}
+
+// appRolloutFields describes an app's latest rollout, unless it completed or had
+// only one node, and the revisions in use if there is more than one.
+func appRolloutFields(r api.Rollout, deployments []api.Deployment) (fields []field) {
+	if r.Nodes > 1 && r.State != api.RolloutCompleted {
+		fields = append(fields, field{
+			"rollout", fmt.Sprintf("%s, %s; see: %s", r.State, rolloutSummary(r), rolloutStatusCmd(r.App)),
+		})
+	}
+	revisions := map[string]int{}
+	for _, d := range deployments {
+		if d.State.Settled() && d.State != api.DeploymentFailed {
+			revisions[fmt.Sprint("on revision ", d.Revision)]++
+		}
+	}
+	if len(revisions) > 1 {
+		fields = append(fields, field{"nodes", formatCounts(revisions)})
+	}
+	return fields
 }
 
 func serviceRows(spec api.AppSpec) (rows [][]string) {
@@ -177,16 +206,6 @@ func (inv *invocation) currentDeployments(ctx context.Context, app api.App, node
 		}
 	}
 	return slices.Collect(maps.Values(byID)), nil
-}
-
-func formatPlacement(p api.Placement) string {
-	if p.Node != "" {
-		return "node " + p.Node
-	}
-	if len(p.Labels) == 0 {
-		return placeholder
-	}
-	return "nodes with " + formatPairs(p.Labels, ", ")
 }
 
 // formatLimits returns text such as "0.5 CPU, 256 MiB".

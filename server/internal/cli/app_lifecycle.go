@@ -15,6 +15,7 @@ import (
 // appCommands is [api.AppCommands] with the original JSON of each item
 // preserved.
 type appCommands struct {
+	Batch *withRawJSON[api.Batch]          `json:"batch,omitempty"`
 	Items []withRawJSON[api.CommandStatus] `json:"items"`
 }
 
@@ -38,9 +39,14 @@ func lifecycleCommand(name, usage string, e api.Endpoint[api.ChangeAppRequest, a
 			}
 			return runOperation(ctx, inv, name+" of "+app, "beckon command list --app "+app,
 				func(w api.WriteOptions) (withRawJSON[appCommands], error) {
-					return call(ctx, inv, endpoint, api.ChangeAppRequest{
+					res, err := call(ctx, inv, endpoint, api.ChangeAppRequest{
 						WriteOptions: w, App: app, Services: inv.Args().Tail(), Node: inv.String("node"),
 					})
+					if err == nil && name != "stop" && res.Value.Batch == nil && len(res.Value.Items) == 0 {
+						err = cmdline.WithHint(cmdline.Failedf("app %s is not deployed on any active node", app),
+							"deploy it with: beckon deploy "+app)
+					}
+					return res, err
 				})
 		}),
 	}
@@ -117,8 +123,16 @@ func runOperation(
 func (inv *invocation) awaitOperation(
 	ctx context.Context, limit waitLimit, name, statusCmd string, queued appCommands,
 ) error {
+	if b := queued.Batch; b != nil && b.Value.Nodes > min(len(queued.Items), maxDetailedNodes) {
+		return inv.awaitFleetOperation(ctx, limit, name, queued)
+	}
 	if err := inv.awaitCommands(ctx, limit, queued.Items); err != nil {
 		return cmdline.WithHint(err, backgroundHint(statusCmd))
+	}
+	if queued.Batch != nil && inv.json { // bring the counts up to date with the items
+		if err := inv.awaitBatch(ctx, limit, queued.Batch, func(api.Batch) {}); err != nil {
+			return err
+		}
 	}
 	err := inv.print(queued, func() error {
 		if len(queued.Items) == 0 {
@@ -137,4 +151,42 @@ func (inv *invocation) awaitOperation(
 		return err
 	}
 	return inv.commandsError(limit, name, backgroundHint(statusCmd), queued.Items)
+}
+
+// awaitFleetOperation follows the batch of an operation that has too many
+// commands to list. It prints counts, and the problems grouped by cause.
+func (inv *invocation) awaitFleetOperation(
+	ctx context.Context, limit waitLimit, name string, queued appCommands,
+) (err error) {
+	if err := inv.awaitBatch(ctx, limit, queued.Batch, inv.batchProgress()); err != nil {
+		return err
+	}
+	b := queued.Batch.Value
+	problems := map[string][]string{} // node names by cause
+	if limit.timeout > 0 {
+		if queued.Items, err = inv.unsuccessfulCommands(ctx, b); err != nil {
+			return cmdline.WithHint(err, "for the result, run: beckon batch show "+b.ID)
+		}
+		for _, c := range values(queued.Items) {
+			cause := commandState(c)
+			if c.State.Terminal() {
+				cause += reasonSuffix(truncate(commandDetail(c), 200))
+			}
+			problems[cause] = append(problems[cause], commandNode(c))
+		}
+	}
+	heading := "Did not succeed"
+	if len(queued.Items) == maxResultItems {
+		heading += " (sample of " + pluralize(maxResultItems, "node") + ")"
+	}
+	err = inv.print(queued, func() error {
+		return inv.printf("%s: %s%s", name, batchSummary(b), formatList(heading, formatNodeGroups(problems)))
+	})
+	if err != nil {
+		return err
+	}
+	if b.Commands[api.Succeeded] < b.Nodes {
+		inv.infof("for each node's result, run: beckon command list --batch %s", b.ID)
+	}
+	return batchError(b, name, limit)
 }

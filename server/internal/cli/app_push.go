@@ -32,7 +32,7 @@ func push(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	placement, err := inv.placement()
+	placement, err := inv.placement(ctx, name, api.Placement{})
 	if err != nil {
 		return err
 	}

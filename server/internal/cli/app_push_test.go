@@ -338,7 +338,9 @@ func TestRollbackAndHistory(t *testing.T) {
 	f := newFakeServer(t)
 	current := deployment(idDep1, "web-1", api.DeploymentRunning, "")
 	stub(f, api.PlanApp, api.Plan{RestoredRevision: 3}, api.Errorf(api.NoEarlierRevision, "revision 9 never ran"))
-	stub(f, api.RollbackApp, api.DeployAppResponse{Revision: 4, RestoredRevision: 3, Items: []api.Deployment{current}})
+	res := deployResponse(current)
+	res.RestoredRevision = 3
+	stub(f, api.RollbackApp, res)
 	code, _, errOut := f.run("app rollback web")
 	if code != 0 || f.lastRequest() != `POST /api/v1/apps/web/rollback {"revision":3}` {
 		t.Errorf("exit %d, sent %q; want a rollback to the planned revision", code, f.requests)

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
@@ -14,17 +15,17 @@ func putAppCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "put",
 		Usage: "Create a single-service app or replace its spec",
-		Description: `Omitted options are reset to their defaults, except for the placement, and the
-changes are printed. Run "beckon deploy APP" to deploy the app. To change only an
-environment variable, use "beckon app env set".
+		Description: `Omitted options are reset to their defaults, except for the placement and rollout
+policy, and the changes are printed. Run "beckon deploy APP" to deploy the app. To
+change only an environment variable, use "beckon app env set".
 
 To define the app in JSON instead of with options, use --file. The format is that
 of "beckon app export -o json".`,
 		ArgsUsage: "APP",
-		Flags: append(putSpecFlags(), &urfave.StringFlag{
+		Flags: slices.Concat(putSpecFlags(), rolloutFlags(), []urfave.Flag{&urfave.StringFlag{
 			Name:  "file",
 			Usage: "Read the spec from a JSON `FILE` (\"-\" for stdin)",
-		}),
+		}}),
 		Action: apiAction(putApp),
 	}
 }
@@ -58,6 +59,9 @@ func putApp(ctx context.Context, inv *invocation) error {
 		req.AppDefinition, err = inv.definitionFromFlags(name)
 	}
 	if err != nil {
+		return err
+	}
+	if err := inv.applyFleetFlags(ctx, name, &req.AppDefinition); err != nil {
 		return err
 	}
 	if err := req.Validate(); err != nil {
@@ -107,7 +111,7 @@ func (inv *invocation) definitionFromJSON(ctx context.Context, app string) (def 
 		return def, err
 	}
 	inv.warn(project.Warnings...)
-	return api.AppDefinition{Spec: &project.Spec, Placement: project.Placement}, nil
+	return projectDefinition(project), nil
 }
 
 func (inv *invocation) definitionFromFlags(app string) (def api.AppDefinition, err error) {
@@ -135,6 +139,5 @@ func (inv *invocation) definitionFromFlags(app string) (def api.AppDefinition, e
 		service.Mounts = append(service.Mounts, m)
 	}
 	def.Spec = &api.AppSpec{Services: map[string]api.Service{app: service}, Volumes: volumes}
-	def.Placement, err = inv.placement()
-	return def, err
+	return def, nil
 }

@@ -29,8 +29,8 @@ func rollbackCommand() *urfave.Command {
 		Usage: "Roll an app back to an earlier revision",
 		Description: `Deploy the spec, images, files and secret versions of an earlier revision as a new
 revision, and wait as "beckon deploy" does. The default is the most recent earlier
-revision that ran, so a second rollback undoes the first. The app stays on its
-currently selected nodes. Data in volumes is not rolled back.`,
+revision whose rollout completed, so a second rollback undoes the first. The app keeps
+its current placement and rollout policy. Data in volumes is not rolled back.`,
 		ArgsUsage: "APP",
 		Flags: append([]urfave.Flag{
 			revisionFlag("revision", "Roll back to revision `N` (see \"beckon app history\")"),
@@ -69,15 +69,8 @@ func historyCommand() *urfave.Command {
 		row:          revisionRow,
 		emptyMessage: "the app has never been deployed; deploy it with: beckon deploy APP",
 	}
-	c := revisions.command()
-	c.Name, c.ArgsUsage = "history", "APP"
+	c := revisions.appCommand("history")
 	c.Description = `An image without a digest was resolved by each node; see "beckon deployment show".`
-	c.Action = apiAction(func(ctx context.Context, inv *invocation) error {
-		if _, err := inv.nameArg(); err != nil {
-			return err
-		}
-		return revisions.run(ctx, inv)
-	})
 	return c
 }
 

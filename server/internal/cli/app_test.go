@@ -179,6 +179,7 @@ func TestParseSize(t *testing.T) {
 func TestShowApp(t *testing.T) {
 	f := newFakeServer(t)
 	stub(f, api.ListApps, api.Page[api.App]{Items: []api.App{webApp()}})
+	stub(f, api.GetRollout, api.Errorf(api.NotFound, "no rollout"))
 	stub(f, api.GetApp, webApp())
 	oldFailure := deployment("dep_old", "web-1", api.DeploymentFailed, "")
 	oldFailure.Revision--
@@ -211,7 +212,7 @@ func TestShowApp(t *testing.T) {
 		"web-2  4         -        waiting            -",
 	), "")
 	code, out, errOut = f.run("app show web")
-	checkOutput(t, "app show", code, out, errOut, 0, details, "not deployed; deploy it with: beckon deploy web\n")
+	checkOutput(t, "app show", code, out, errOut, 0, details, "no node has the app; see: beckon app placement web\n")
 }
 
 func TestAppRestartStopRemove(t *testing.T) {

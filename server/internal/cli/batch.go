@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
@@ -23,7 +24,7 @@ func batchCommand() *urfave.Command {
 		header: "BATCH | KIND | NODES | STATE | CREATED | PROGRESS",
 		row: func(inv *invocation, b api.Batch) []string {
 			return []string{
-				b.ID, b.Kind, fmt.Sprint(b.Nodes), string(b.State), inv.relativeTime(&b.CreatedAt), batchSummary(b),
+				b.ID, b.Kind, fmt.Sprint(b.Nodes), batchState(b), inv.relativeTime(&b.CreatedAt), batchSummary(b),
 			}
 		},
 		emptyMessage: "no batches",
@@ -100,40 +101,86 @@ func sendBatch(ctx context.Context, inv *invocation, payload json.RawMessage, li
 	if err != nil {
 		return withInterruptHint(ctx, err, "beckon batch list")
 	}
-	statusCmd := "beckon batch show " + b.Value.ID
-	if limit.timeout > 0 && !batchStopped(b.Value) {
-		report := inv.batchProgress()
-		report(b.Value)
-		_, err = inv.poll(ctx, limit, func(ctx context.Context) (bool, error) {
-			latest, err := call(ctx, inv, api.GetBatch, api.BatchRequest{ID: b.Value.ID})
-			if err == nil {
-				b = latest
-				report(latest.Value)
-			}
-			return err == nil && batchStopped(latest.Value), err
-		})
-		if err != nil {
-			return cmdline.WithHint(err, backgroundHint(statusCmd))
-		}
+	if err := inv.awaitBatch(ctx, limit, &b, inv.batchProgress()); err != nil {
+		return err
 	}
 	if err := inv.print(b, func() error { return inv.printBatch(ctx, b.Value) }); err != nil {
 		return err
 	}
-	switch b := b.Value; {
+	return batchError(b.Value, b.Value.Kind, limit)
+}
+
+// awaitBatch refreshes b and passes it to report until the batch stops or the
+// wait times out.
+func (inv *invocation) awaitBatch(
+	ctx context.Context, limit waitLimit, b *withRawJSON[api.Batch], report func(api.Batch),
+) error {
+	if limit.timeout == 0 || batchStopped(b.Value) {
+		return nil
+	}
+	report(b.Value)
+	_, err := inv.poll(ctx, limit, func(ctx context.Context) (bool, error) {
+		latest, err := call(ctx, inv, api.GetBatch, api.BatchRequest{ID: b.Value.ID, Wait: longPollWait(time.Now())})
+		if err == nil {
+			*b = latest
+			report(latest.Value)
+		}
+		return batchStopped(b.Value), err
+	})
+	return cmdline.WithHint(err, backgroundHint("beckon batch show "+b.Value.ID))
+}
+
+// batchError returns an error if the batch did not succeed on every node or the
+// wait timed out.
+func batchError(b api.Batch, operation string, limit waitLimit) error {
+	nodes, resume := pluralize(b.Nodes, "node"), "resume it with: beckon batch resume "+b.ID
+	switch {
+	case b.Held:
+		return cmdline.WithHint(cmdline.Failedf("batch paused after a restore: %s", batchSummary(b)), resume)
 	case b.State == api.BatchPaused:
-		return cmdline.WithHint(cmdline.Failedf("batch paused: %d of %s failed", b.Failures(), pluralize(b.Nodes, "node")),
-			"resume it with: beckon batch resume "+b.ID)
+		return cmdline.WithHint(cmdline.Failedf("batch paused: %d of %s failed", b.Failures(), nodes), resume)
 	case b.Failures() > 0:
-		return cmdline.Failedf("%s failed on %d of %s", b.Kind, b.Failures(), pluralize(b.Nodes, "node"))
-	case limit.timeout > 0 && !b.State.Terminal():
-		return cmdline.WithHint(cmdline.TimedOutf("timed out after %s waiting for the batch: %s",
-			cmdline.TrimDuration(limit.timeout.String()), batchSummary(b)), backgroundHint(statusCmd))
+		return cmdline.Failedf("%s failed on %d of %s", operation, b.Failures(), nodes)
+	case !b.State.Terminal():
+		return limit.timeoutError("the batch: "+batchSummary(b), "beckon batch show "+b.ID)
+	case b.Commands[api.Succeeded] < b.Nodes:
+		return cmdline.Failedf("%s did not run on every node: %s", operation, batchSummary(b))
 	}
 	return nil
 }
 
+// unsuccessfulCommands returns a sample of the batch's commands that have not
+// succeeded, those that have finished first.
+func (inv *invocation) unsuccessfulCommands(
+	ctx context.Context, b api.Batch,
+) ([]withRawJSON[api.CommandStatus], error) {
+	commands := []withRawJSON[api.CommandStatus]{}
+	for _, state := range slices.Backward(api.States) {
+		if state == api.Succeeded || b.Commands[state] == 0 {
+			continue
+		}
+		request := func(pageReq api.PageRequest) api.ListCommandsRequest {
+			return api.ListCommandsRequest{PageRequest: pageReq, Batch: b.ID, State: state}
+		}
+		page, err := collect(ctx, inv, api.ListCommands, request, "", maxResultItems-len(commands))
+		if err != nil {
+			return nil, err
+		}
+		commands = append(commands, page.Items...)
+	}
+	return commands, nil
+}
+
 // batchStopped reports whether the batch has finished or paused.
-func batchStopped(b api.Batch) bool { return b.State != api.BatchRunning }
+func batchStopped(b api.Batch) bool { return b.State != api.BatchRunning || b.Held }
+
+// batchState returns the batch's state, and whether a restore has paused it.
+func batchState(b api.Batch) string {
+	if b.Held {
+		return "paused after a restore"
+	}
+	return string(b.State)
+}
 
 // batchProgress returns a function that reports progress, as a progress bar on
 // a terminal or otherwise as one line per change.
@@ -215,11 +262,15 @@ func formatBatchLimit(n int, unit, unlimited string) string {
 
 // printBatch prints a batch and its failed commands.
 func (inv *invocation) printBatch(ctx context.Context, b api.Batch) error {
+	target := field{"labels", formatPairs(b.Labels, ", ")}
+	if b.App != "" {
+		target = field{"app", b.App}
+	}
 	err := inv.printFields(
 		field{"id", b.ID},
 		field{"kind", b.Kind},
-		field{"labels", formatPairs(b.Labels, ", ")},
-		field{"state", string(b.State)},
+		target,
+		field{"state", batchState(b)},
 		field{"nodes", batchSummary(b)},
 		field{"max parallel", formatBatchLimit(b.MaxParallel, "node", "all")},
 		field{"pauses after", formatBatchLimit(b.MaxFailures, "failure", "never")},
@@ -230,15 +281,12 @@ func (inv *invocation) printBatch(ctx context.Context, b api.Batch) error {
 	if err != nil || b.Failures() == 0 {
 		return err
 	}
-	request := func(pageReq api.PageRequest) api.ListCommandsRequest {
-		return api.ListCommandsRequest{PageRequest: pageReq, Batch: b.ID}
-	}
-	page, err := collect(ctx, inv, api.ListCommands, request, "", 1000)
+	commands, err := inv.unsuccessfulCommands(ctx, b)
 	if err != nil {
 		return err
 	}
 	var rows [][]string
-	for _, c := range page.Items {
+	for _, c := range commands {
 		if c.Value.State.Failure() {
 			rows = append(rows, commandRow(inv, c.Value))
 		}
@@ -249,6 +297,9 @@ func (inv *invocation) printBatch(ctx context.Context, b api.Batch) error {
 	}
 	if err := inv.printf(""); err != nil {
 		return err
+	}
+	if more := b.Failures() - len(rows); more > 0 {
+		defer inv.infof("and %d more; see: beckon command list --batch %s", more, b.ID)
 	}
 	return inv.printTable(commandHeader, rows)
 }

@@ -58,6 +58,7 @@ func listSubcommand() *urfave.Command {
 		flags: []urfave.Flag{
 			&urfave.StringFlag{Name: "node", Usage: "Filter by `NODE`"},
 			&urfave.StringFlag{Name: "app", Usage: "Filter by `APP`"},
+			&urfave.StringFlag{Name: "batch", Usage: "Filter by batch `ID`"},
 			&urfave.StringFlag{
 				Name:  "state",
 				Usage: "Filter by `STATE`, such as queued, acked or failed",
@@ -67,6 +68,7 @@ func listSubcommand() *urfave.Command {
 		request: func(inv *invocation, pageReq api.PageRequest) api.ListCommandsRequest {
 			return api.ListCommandsRequest{
 				PageRequest: pageReq,
+				Batch:       inv.String("batch"),
 				Node:        inv.String("node"),
 				App:         inv.String("app"),
 				State:       api.State(inv.String("state")),

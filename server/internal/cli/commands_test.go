@@ -87,6 +87,7 @@ func TestNodes(t *testing.T) {
 		"name:                 web-1",
 		"id:                   node_019ad5a0-0000-7000-8000-000000000001",
 		"status:               active",
+		"availability:         schedulable",
 		"presence:             online",
 		"last seen:            2026-11-30 11:59:56 UTC (4s ago)",
 		"labels:               role=web, zone=a",
@@ -118,7 +119,7 @@ func TestNodes(t *testing.T) {
 	code, out, errOut = f.run("node show web-2")
 	wantDuplicate := "duplicate identity:   2026-11-30 11:00:00 UTC (1h ago), " +
 		"another machine is using this identity from 10.0.0.7\n"
-	if code != 0 || errOut != "" || strings.Count(out, ":  ") != 23 || !strings.Contains(out, wantDuplicate) ||
+	if code != 0 || errOut != "" || strings.Count(out, ":  ") != 24 || !strings.Contains(out, wantDuplicate) ||
 		!strings.Contains(out, "memory:               -\n") ||
 		!strings.Contains(out, "tier:                 not restricted at join time\n") {
 		t.Errorf("node with unknown values: exit %d, unexpected output:\n%s%s", code, out, errOut)
@@ -141,6 +142,7 @@ func TestApproval(t *testing.T) {
 	stub(f, api.ApproveNode, api.Errorf(api.ApprovalCodeWrong, "node web-1: incorrect approval code"), web1())
 	stub(f, api.GetStatus, api.Status{Awaiting: 2})
 	stub(f, api.ListApps, api.Page[api.App]{})
+	stub(f, api.ListRollouts, api.Page[api.Rollout]{})
 
 	for _, want := range []string{
 		"status:               awaiting_approval; read the code on the machine, " +
@@ -182,6 +184,7 @@ func TestStatus(t *testing.T) {
 	})
 	healthy := api.App{Name: "mail", Status: api.AppStatus{State: api.AppRunning}}
 	stub(f, api.ListApps, api.Page[api.App]{Items: []api.App{healthy, webApp()}})
+	stub(f, api.ListRollouts, api.Page[api.Rollout]{})
 	code, out, errOut := f.run("status")
 	checkOutput(t, "status", code, out, errOut, 0, lines(
 		"server:               "+f.URL,

@@ -19,7 +19,7 @@ func deployCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "deploy",
 		Usage: "Deploy a Compose file, or redeploy an app",
-		Description: `Print the plan, create a new revision, and wait until it runs on all of the app's
+		Description: `Print the plan, create a new revision, and follow its rollout to the app's
 nodes. Unchanged services keep running, and a node where the deploy fails keeps the
 previous revision. After a timeout (exit code 8), the deploy continues.
 
@@ -28,12 +28,16 @@ previous revision. After a timeout (exit code 8), the deploy continues.
   beckon deploy shop                  # the spec that the server has for shop
 
 Without --node or --label, use the placement in the file, then the app's current
-one, then the only active node.
+one, then the only active node. --count and --spread keep that placement's labels.
+
+Nodes are updated in batches, starting with a canary. Rollout options are saved with
+the app. The exit code is 1 if a node fails or the rollout stops early. Offline nodes
+that were selected by label catch up later and do not count as failures.
 
 Relative bind mounts are uploaded and stored encrypted, also with --dry-run. To
 exclude files, list them in .beckonignore in the project or mounted directory.`,
 		ArgsUsage: "[APP]",
-		Flags: slices.Concat(projectFlags(), placementFlags(),
+		Flags: slices.Concat(projectFlags(), placementFlags(), rolloutFlags(),
 			[]urfave.Flag{dryRunFlag(), fileConflictsFlag()}, waitFlags(deployTimeout)),
 		Action: apiAction(deploy),
 	}

@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"net/http"
 	"os"
 	"strings"
@@ -18,7 +17,7 @@ import (
 
 // The first messages of a deploy to [newDeployServer].
 const (
-	deployPlan  = "Deploy web on web-1, web-2:\n  replace  web  web:4  (brief downtime)\n"
+	deployPlan  = "Deploy web on web-1:\n  replace  web  web:4  (brief downtime)\n"
 	deployIntro = deployPlan + "\nweb: deploying revision 4"
 )
 
@@ -26,7 +25,7 @@ const (
 func newDeployServer(t *testing.T) *fakeServer {
 	f := newFakeServer(t)
 	stub(f, api.PlanApp, api.Plan{
-		Nodes: []string{"web-1", "web-2"}, NodeCount: 2,
+		Nodes: []string{"web-1"}, NodeCount: 1,
 		Services: []api.ServicePlan{{Name: "web", Action: api.ServiceReplace, Image: "web:4", Downtime: true}},
 	})
 	return f
@@ -37,7 +36,27 @@ func deploymentPage(items ...api.Deployment) api.Page[api.Deployment] {
 }
 
 func deployResponse(items ...api.Deployment) api.DeployAppResponse {
-	return api.DeployAppResponse{Revision: 4, Items: items, WaitApplied: true}
+	return api.DeployAppResponse{Revision: 4, Rollout: rolloutOf(items...), Items: items, WaitApplied: true}
+}
+
+// rolloutOf returns a rollout whose only batch has the given deployments.
+func rolloutOf(items ...api.Deployment) api.Rollout {
+	r := api.Rollout{
+		ID: "rol_1", App: "web", Revision: 4, State: api.RolloutCompleted, Batches: 1,
+		Nodes: len(items), Counts: nodeCounts{},
+	}
+	for _, d := range items {
+		switch d.State {
+		case api.DeploymentRunning:
+			r.Counts[api.RolloutNodeSucceeded]++
+		case api.DeploymentFailed:
+			r.Counts[api.RolloutNodeFailed]++
+		default:
+			r.Counts[api.RolloutNodeUpdating]++
+			r.State = api.RolloutRunning
+		}
+	}
+	return r
 }
 
 func TestDeploySucceeds(t *testing.T) {
@@ -49,8 +68,10 @@ func TestDeploySucceeds(t *testing.T) {
 	running2 := deployment(idDep2, "web-2", api.DeploymentRunning, "")
 	stub(f, api.DeployApp, deployResponse(running1, waiting), deployResponse(running1, running2))
 	newer := deployment("dep_newer", "web-1", api.DeploymentWaiting, "")
+	newer.Revision++
 	stub(f, api.ListDeployments, deploymentPage(waiting, running1),
 		deploymentPage(starting, running1), deploymentPage(newer, running1))
+	stub(f, api.GetRollout, rolloutOf(running1, waiting), rolloutOf(running1, starting), rolloutOf(running1, running2))
 	stub(f, api.GetDeployment, running2)
 	stub(f, api.GetNode, web2(), web2(), web1())
 
@@ -65,6 +86,7 @@ func TestDeploySucceeds(t *testing.T) {
 		deployIntro,
 		"web-1: running",
 		"web-2: waiting; node is offline, last seen 3m ago",
+		"batch 1: 1/2 updated, 1 updating",
 		"web-2: starting",
 		"web-2: running",
 		summary))
@@ -79,18 +101,15 @@ func TestDeploySucceeds(t *testing.T) {
 
 func TestDeployFails(t *testing.T) {
 	f := newDeployServer(t)
-	running := deployment(idDep1, "web-1", api.DeploymentRunning, "")
 	failed := deployment(idDep2, "web-2", api.DeploymentFailed,
 		"the instance exited with code 3\npanic: no\x1b[0m config\ngoroutine 1")
-	stub(f, api.DeployApp, deployResponse(running, failed))
+	stub(f, api.DeployApp, deployResponse(failed))
 	code, out, errOut := f.run("deploy web")
 	checkOutput(t, "deploy", code, out, errOut, 1, lines(
-		"NODE   REVISION  SERVICE  STATUS             PORTS",
-		"web-1  4         web      running (healthy)  127.0.0.1:34567->8080/tcp",
-		"web-2  4         -        failed             -",
+		"NODE   REVISION  SERVICE  STATUS  PORTS",
+		"web-2  4         -        failed  -",
 	), lines(
 		deployIntro,
-		"web-1: running",
 		"web-2: failed: the instance exited with code 3",
 		"    panic: no config",
 		"    goroutine 1",
@@ -100,8 +119,8 @@ func TestDeployFails(t *testing.T) {
 	code, out, errOut = f.run("deploy web -o json")
 	var doc api.DeployAppResponse
 	err := json.Unmarshal([]byte(out), &doc)
-	if err != nil || doc.Revision != 4 || len(doc.Items) != 2 || doc.Items[1].Message != failed.Message {
-		t.Errorf("stdout = %s (error: %v), want revision 4 with both deployments", out, err)
+	if err != nil || doc.Revision != 4 || len(doc.Items) != 1 || doc.Items[0].Message != failed.Message {
+		t.Errorf("stdout = %s (error: %v), want revision 4 with its deployment", out, err)
 	}
 	want := `{"code":"failed","detail":"revision 4 of web is not running on web-2 (failed)"}` + "\n"
 	if code != 1 || errOut != want {
@@ -115,6 +134,7 @@ func TestDeployTimesOut(t *testing.T) {
 	waiting := deployment(idDep2, "web-2", api.DeploymentWaiting, "")
 	stub(f, api.DeployApp, deployResponse(waiting))
 	stub(f, api.ListDeployments, deploymentPage(waiting))
+	stub(f, api.GetRollout, rolloutOf(waiting))
 	hang := func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
 	stub(f, api.GetNode, api.Node{ID: idWeb2, Presence: api.PresenceUnknown}, hang)
 	table := lines(
@@ -145,6 +165,7 @@ func TestDeployRetriesTransientErrors(t *testing.T) {
 	running := deployment(idDep1, "web-1", api.DeploymentRunning, "")
 	f := newDeployServer(t)
 	stub(f, api.DeployApp, deployResponse(waiting))
+	stub(f, api.GetRollout, rolloutOf(running))
 	stub(f, api.GetNode, badGateway)
 	stub(f, api.ListDeployments, badGateway,
 		api.Errorf(api.Unavailable, "the server is starting"), deploymentPage(running), badGateway)
@@ -159,7 +180,7 @@ func TestDeployRetriesTransientErrors(t *testing.T) {
 	g := newDeployServer(t)
 	stub(g, api.DeployApp, deployResponse(waiting), api.Errorf(api.NoNodeMatches, "no active node has role=web"))
 	stub(g, api.GetNode, web1())
-	stub(g, api.ListDeployments, api.Errorf(api.OperatorTokenInvalid, "the operator token was revoked"))
+	stub(g, api.GetRollout, api.Errorf(api.OperatorTokenInvalid, "the operator token was revoked"))
 	if code, _, errOut = g.run("deploy web"); code != 3 {
 		t.Errorf("revoked token: exit %d, want 3\n%s", code, errOut)
 	}
@@ -175,7 +196,7 @@ func TestDeployInterrupted(t *testing.T) {
 	}
 	stub(f, api.DeployApp, deployResponse(deployment(idDep1, "web-1", api.DeploymentStarting, "")), interrupt)
 	stub(f, api.GetNode, web1())
-	stub(f, api.ListDeployments, interrupt)
+	stub(f, api.GetRollout, interrupt)
 	code, out, errOut := f.run("deploy web")
 	checkOutput(t, "deploy", code, out, errOut, 130, "", lines(
 		deployIntro,
@@ -218,34 +239,6 @@ func TestPollDoesNotSleepBetweenLongPolls(t *testing.T) {
 	})
 }
 
-func TestDeploySummarizesManyNodes(t *testing.T) {
-	var items []api.Deployment
-	for i := range 500 {
-		d := deployment(fmt.Sprint("dep_", i), fmt.Sprintf("n%03d", i), api.DeploymentRunning, "")
-		d.Instances[0].Name = strings.Repeat("x", api.MaxBody/500) // the response is larger than any request
-		switch {
-		case i < 100:
-			d.State, d.Message, d.Images = api.DeploymentFailed, "out of memory", nil
-		case i < 102:
-			d.Images["web"], d.Warnings = api.NodeImage{ID: "sha256:0011"}, []string{"using a cached image"}
-		}
-		items = append(items, d)
-	}
-	f := newDeployServer(t)
-	stub(f, api.DeployApp, deployResponse(items...))
-	code, out, errOut := f.run("deploy web")
-	if code != 1 || len(out+errOut) > 2500 {
-		t.Errorf("exit %d, want 1 and about a screen of output:\n%s%s", code, out, errOut)
-	}
-	checkContains(t, out, "web      400 running (healthy)  127.0.0.1:34567->8080/tcp\n")
-	checkContains(t, errOut,
-		"n000: failed: out of memory\n",
-		"500 nodes: 100 failed, 400 running\n",
-		"warning: n100, n101: using a cached image\n",
-		"different images for service web of revision 4:\n  n100, n101: sha256:0011\n",
-		"n004 (failed) and 95 more\n")
-}
-
 func TestDeployReadsProject(t *testing.T) {
 	const document = "name: web\nx-beckon: {placement: {node: a}}\nservices: {s: {image: 'x:${WEB_TAG}'}}"
 	t.Chdir(writeTree(t, map[string]string{
@@ -268,6 +261,7 @@ func TestDeployReadsProject(t *testing.T) {
 		"-f - --label a=b":           {`"x:1"`, `},"labels":{"a":"b"}}`},
 		"shop -f compose.json":       {`"x:3"`},
 		"shop -f export.json":        {`"x:4"`, `"node":"b"`},
+		"--count 2 --canary 0":       {`"rollout":{"canary":0},"count":2}`},
 		"--dry-run":                  {"/web/plan"},
 
 		"-f compose.yaml -f extra.yaml --profile debug": {`"conf":{"archive":{"file_id":"` + idFile},

@@ -23,6 +23,7 @@ func web1() api.Node {
 		ID:                   idWeb1,
 		Name:                 "web-1",
 		Status:               api.StatusActive,
+		Availability:         api.Schedulable,
 		Presence:             api.Online,
 		Labels:               api.Labels{"zone": "a", "role": "web"},
 		LastSeenAt:           ago(4 * time.Second),

@@ -52,6 +52,7 @@ func TestCredentials(t *testing.T) {
 	f := newFakeServer(t)
 	stub(f, api.GetStatus, api.Status{Version: "9"})
 	stub(f, api.ListApps, api.Page[api.App]{})
+	stub(f, api.ListRollouts, api.Page[api.Rollout]{})
 	code, out, errOut := runCLI("status", "--url", f.URL+"/", "--token", "wrong")
 	if code != 3 || out != "" ||
 		!strings.HasPrefix(errOut, "beckon: unknown operator token\nhint: ") || !strings.Contains(errOut, tokenHint) {
@@ -130,6 +131,7 @@ func TestPin(t *testing.T) {
 	f, pin := newTLSServer(t)
 	stub(f, api.GetStatus, api.Status{Version: "9"})
 	stub(f, api.ListApps, api.Page[api.App]{})
+	stub(f, api.ListRollouts, api.Page[api.Rollout]{})
 	code, out, errOut := f.run("status")
 	if code != 6 || out != "" || !strings.Contains(errOut, "BECKON_CA_SHA256") {
 		t.Errorf("without a pin: exit %d, %s%s", code, out, errOut)

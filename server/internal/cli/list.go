@@ -36,6 +36,19 @@ func (l list[Req, T]) command() *urfave.Command {
 	}
 }
 
+// appCommand is like command, for a list that takes an app as its argument.
+func (l list[Req, T]) appCommand(name string) *urfave.Command {
+	c := l.command()
+	c.Name, c.ArgsUsage = name, "APP"
+	c.Action = apiAction(func(ctx context.Context, inv *invocation) error {
+		if _, err := inv.nameArg(); err != nil {
+			return err
+		}
+		return l.run(ctx, inv)
+	})
+	return c
+}
+
 func (l list[Req, T]) run(ctx context.Context, inv *invocation) error {
 	limit, err := inv.limit()
 	if err != nil {

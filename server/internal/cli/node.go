@@ -11,7 +11,7 @@ import (
 	urfave "github.com/urfave/cli/v2"
 )
 
-func nodeCommand() *urfave.Command {
+func listNodesCommand() *urfave.Command {
 	nodes := list[api.ListNodesRequest, api.Node]{
 		usage: "List nodes",
 		flags: []urfave.Flag{&urfave.StringFlag{
@@ -30,17 +30,21 @@ func nodeCommand() *urfave.Command {
 		row: func(inv *invocation, n api.Node) []string {
 			cpu, memory, disk := utilization(n)
 			return []string{
-				cmp.Or(n.Name, n.ID), string(n.Status), formatPresence(n), inv.relativeTime(n.LastSeenAt),
+				cmp.Or(n.Name, n.ID), statusWithAvailability(n), formatPresence(n), inv.relativeTime(n.LastSeenAt),
 				cpu, memory, disk, n.AgentVersion, platform(n), formatPairs(n.Labels, ", "),
 			}
 		},
 		emptyMessage: "no nodes; add one with: beckon token create --name NODE",
 	}
+	return nodes.command()
+}
+
+func nodeCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "node",
 		Usage: "Manage nodes (machines that run the agent)",
 		Subcommands: []*urfave.Command{
-			nodes.command(),
+			listNodesCommand(),
 			{
 				Name:      "show",
 				Usage:     "Show details of a node",
@@ -63,6 +67,12 @@ obtained the join token, is the one that joined.`,
 				Action: apiAction(approveNode),
 			},
 			setNodeCommand(),
+			labelNodeCommand(),
+			renameNodeCommand(),
+			availabilityCommand("cordon", "Stop placing new apps on a node; its apps still get updates", api.Cordoned),
+			availabilityCommand("uncordon", "Let a cordoned or drained node receive apps again", api.Schedulable),
+			drainNodeCommand(),
+			removeNodeCommand(),
 			{
 				Name:  "allow-signed",
 				Usage: "Allow request signatures instead of mutual TLS for a node",
@@ -166,6 +176,7 @@ func nodeFields(inv *invocation, n api.Node) []field {
 		{"name", n.Name},
 		{"id", n.ID},
 		{"status", nodeStatus(n)},
+		{"availability", string(n.Availability)},
 		{"presence", formatPresence(n)},
 		{"last seen", inv.timestamp(n.LastSeenAt)},
 		{"labels", formatPairs(n.Labels, ", ")},
@@ -220,6 +231,14 @@ func nodeStatus(n api.Node) string {
 	}
 	return fmt.Sprintf("%s; read the code on the machine, then run: beckon node approve %s --code CODE",
 		n.Status, cmp.Or(n.Name, n.ID))
+}
+
+// statusWithAvailability returns text such as "active" or "active,cordoned".
+func statusWithAvailability(n api.Node) string {
+	if n.Status == api.StatusActive && (n.Availability == api.Cordoned || n.Availability == api.Draining) {
+		return string(n.Status) + "," + string(n.Availability)
+	}
+	return string(n.Status)
 }
 
 // formatPresence returns the node's presence, which applies only to joined

@@ -53,7 +53,16 @@ func formatPlan(app string, plan api.Plan) string {
 	for line := range strings.Lines(table.String()) {
 		services = append(services, strings.TrimSpace(line))
 	}
+	var policy, removed []string
+	if plan.NodeCount > 1 {
+		policy = []string{formatPolicy(plan.Rollout)}
+	}
+	if plan.RemovedCount > 0 {
+		removed = []string{formatNodes(plan.RemovedNodes, plan.RemovedCount)}
+	}
 	return strings.TrimSpace(formatList(title+" on "+formatNodes(plan.Nodes, plan.NodeCount), services) +
+		formatList("Rollout", policy) +
+		formatList("Nodes that lose the app after the rollout (volumes are kept)", removed) +
 		formatList("Changes", formatChanges(modifications(plan))) +
 		formatList("Public ports", ports) +
 		formatList(hostAccessHeading, plan.HostAccess))

@@ -194,6 +194,9 @@ func formatArgs(args []string) string {
 // maxDetailedNodes is the number of nodes above which output is summarized.
 const maxDetailedNodes = 10
 
+// maxResultItems limits the deployments or commands in an operation's result.
+const maxResultItems = 50
+
 // formatNodes joins the first few names out of total, as in "a, b and 7 more".
 func formatNodes(names []string, total int) string {
 	names = names[:min(len(names), 5)]

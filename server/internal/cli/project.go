@@ -33,24 +33,6 @@ func projectFlags() []urfave.Flag {
 	}
 }
 
-// placementFlags returns the flags that [invocation.placement] reads.
-func placementFlags() []urfave.Flag {
-	return []urfave.Flag{
-		&urfave.StringFlag{Name: "node", Usage: "Run the app on `NODE`"},
-		labelFlag("Run the app on active nodes that match every given `KEY=VALUE` label"),
-	}
-}
-
-// placement returns the placement from --node or --label. It is empty if
-// neither is set.
-func (inv *invocation) placement() (api.Placement, error) {
-	if inv.IsSet("node") && inv.IsSet("label") {
-		return api.Placement{}, cmdline.Usagef("--node cannot be combined with --label")
-	}
-	labels, err := inv.keyValues("label")
-	return api.Placement{Node: inv.String("node"), Labels: labels}, err
-}
-
 // anySet reports whether any of the flags was given.
 func (inv *invocation) anySet(flags []urfave.Flag) bool {
 	return slices.ContainsFunc(flags, func(f urfave.Flag) bool { return inv.IsSet(f.Names()[0]) })
@@ -140,7 +122,8 @@ func parseAppDefinition(ctx context.Context, name, path string, data []byte) (*c
 		return nil, err
 	}
 	project.Name = name
-	if req.Node != "" || len(req.Labels) > 0 {
+	project.Rollout = project.Rollout.Merge(req.Rollout)
+	if !req.Placement.IsEmpty() {
 		project.Placement = req.Placement
 	}
 	return project, nil
@@ -149,11 +132,10 @@ func parseAppDefinition(ctx context.Context, name, path string, data []byte) (*c
 // definition returns the app that the command line describes, after uploading
 // its mounted files. For an app stored on the server, it has no spec.
 func (inv *invocation) definition(ctx context.Context) (name string, def api.AppDefinition, err error) {
-	if def.Placement, err = inv.placement(); err != nil {
-		return "", def, err
-	}
 	if !inv.usesProject() {
-		name, err = inv.nameArg()
+		if name, err = inv.nameArg(); err == nil {
+			err = inv.applyFleetFlags(ctx, name, &def)
+		}
 		return name, def, err
 	}
 	project, err := inv.loadProject(ctx, false)
@@ -163,11 +145,15 @@ func (inv *invocation) definition(ctx context.Context) (name string, def api.App
 	if project.Name == "" {
 		return "", def, cmdline.Usagef("a JSON app definition has no name; specify the APP argument")
 	}
-	if !inv.anySet(placementFlags()) {
-		def.Placement = project.Placement
+	def = projectDefinition(project)
+	if err := inv.applyFleetFlags(ctx, project.Name, &def); err != nil {
+		return "", def, err
 	}
-	def.Spec = &project.Spec
 	return project.Name, def, inv.uploadMounts(ctx, project)
+}
+
+func projectDefinition(p *compose.Project) api.AppDefinition {
+	return api.AppDefinition{Spec: &p.Spec, Placement: p.Placement, Rollout: p.Rollout}
 }
 
 func validateCommand() *urfave.Command {

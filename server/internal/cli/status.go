@@ -52,8 +52,28 @@ func showStatus(ctx context.Context, inv *invocation) error {
 		if s.Orphans > 0 {
 			fields = append(fields, field{"orphans", formatNonzero(s.Orphans) + ", see: beckon orphan list"})
 		}
+		paused, err := inv.pausedFields(ctx, s)
+		if err != nil {
+			return err
+		}
+		fields = append(fields, paused...)
 		return cmp.Or(inv.printFields(fields...), printSection(inv, "APP | STATUS | READY | MESSAGE", problems))
 	})
+}
+
+// pausedFields describes the work that is waiting for an operator to resume it.
+func (inv *invocation) pausedFields(ctx context.Context, s api.Status) (fields []field, err error) {
+	if s.FleetPausedAt != nil {
+		fields = append(fields, field{"automatic changes", "paused after a restore, see: beckon fleet diff"})
+	}
+	rollouts, err := collectAll(ctx, inv, api.ListRollouts, func(pageReq api.PageRequest) api.ListRolloutsRequest {
+		return api.ListRolloutsRequest{PageRequest: pageReq, State: api.RolloutPaused}
+	})
+	for _, r := range rollouts {
+		fields = append(fields, field{"paused rollout", fmt.Sprintf("%s revision %d (%s), see: %s",
+			r.App, r.Revision, rolloutSummary(r), rolloutStatusCmd(r.App))})
+	}
+	return fields, err
 }
 
 // summarizeApps counts apps by state and returns a table row for each one that

@@ -63,6 +63,16 @@ func (inv *invocation) optionalWaitLimit(flag string) (waitLimit, error) {
 // initial returns how long the server may hold the first request.
 func (limit waitLimit) initial() time.Duration { return min(limit.timeout, initialWait) }
 
+// timeoutError returns the error for an operation that is unfinished after the
+// wait, or nil if the command was not supposed to wait.
+func (limit waitLimit) timeoutError(operation, statusCmd string) error {
+	if limit.timeout == 0 {
+		return nil
+	}
+	err := cmdline.TimedOutf("timed out after %s waiting for %s", cmdline.TrimDuration(limit.timeout.String()), operation)
+	return cmdline.WithHint(err, backgroundHint(statusCmd))
+}
+
 // poll calls check with backoff until it reports done or the deadline passes.
 // It retries transient errors and returns the last one if it persists until the
 // deadline. Time spent in check counts toward the delay, so long polls follow

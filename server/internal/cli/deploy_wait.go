@@ -1,0 +1,253 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/internal/cmdline"
+)
+
+// deployResult is [api.DeployAppResponse] with the original JSON of its parts
+// preserved.
+type deployResult struct {
+	App              string                        `json:"app"`
+	Revision         int64                         `json:"revision"`
+	RestoredRevision int64                         `json:"restored_revision,omitempty"`
+	Rollout          withRawJSON[api.Rollout]      `json:"rollout"`
+	Items            []withRawJSON[api.Deployment] `json:"items"`
+	Warnings         []string                      `json:"warnings,omitempty"`
+}
+
+// runRollout sends a request that creates a revision, follows its rollout and
+// prints the result.
+func runRollout[Req any](
+	ctx context.Context, inv *invocation, app string, e api.Endpoint[Req, api.DeployAppResponse], req Req,
+) error {
+	limit, err := inv.waitLimit()
+	if err != nil {
+		return err
+	}
+	statusCmd := "beckon app show " + app
+	res, err := call(ctx, inv, api.Endpoint[Req, deployResult](e), req)
+	if err != nil {
+		return withInterruptHint(ctx, err, statusCmd)
+	}
+	r := res.Value
+	r.App = app
+	inv.warn(r.Warnings...)
+	r.Warnings = inv.warnings
+	inv.infof("%s: deploying revision %d", app, r.Revision)
+	if limit.timeout > 0 {
+		r.printProgress(ctx, inv)
+	}
+	if !r.singleNode() {
+		statusCmd = rolloutStatusCmd(app)
+	}
+	if limit.timeout > 0 && r.running() {
+		_, err = inv.poll(ctx, limit, func(ctx context.Context) (bool, error) {
+			if err := r.refresh(ctx, inv); err != nil {
+				return false, err
+			}
+			r.printProgress(ctx, inv)
+			return !r.running(), nil
+		})
+	}
+	if err != nil {
+		return cmdline.WithHint(err, backgroundHint(statusCmd))
+	}
+	if err := inv.print(r, func() error { return r.printResult(ctx, inv) }); err != nil {
+		return err
+	}
+	return r.resultError(limit, statusCmd)
+}
+
+func (r *deployResult) running() bool { return r.Rollout.Value.State == api.RolloutRunning }
+
+// detailed reports whether there are few enough nodes to show each of them.
+func (r *deployResult) detailed() bool { return r.Rollout.Value.Nodes <= maxDetailedNodes }
+
+// singleNode reports whether the rollout amounts to one deployment, in which
+// case the output does not mention rollouts or batches.
+func (r *deployResult) singleNode() bool {
+	rollout := r.Rollout.Value
+	return rollout.Nodes == 1 && len(r.Items) == 1 && rollout.Counts[api.RolloutNodeOffline] == 0 &&
+		rollout.State != api.RolloutPaused && rollout.State != api.RolloutRolledBack
+}
+
+// refresh reloads the rollout as soon as it stops, or when the next progress
+// update is due. With many nodes, it loads deployments only at the end.
+func (r *deployResult) refresh(ctx context.Context, inv *invocation) error {
+	rollout, err := inv.pollRollout(ctx, r.Rollout.Value.ID)
+	if err != nil {
+		return err
+	}
+	if !r.detailed() {
+		r.Items = r.Items[:0]
+	}
+	if r.detailed() || rollout.Value.State != api.RolloutRunning {
+		if err := r.loadDeployments(ctx, inv); err != nil {
+			return err
+		}
+	}
+	r.Rollout = rollout
+	return nil
+}
+
+// loadDeployments updates r.Items from the app's newest deployments, keeping
+// the latest attempt on each node.
+func (r *deployResult) loadDeployments(ctx context.Context, inv *invocation) error {
+	request := func(pageReq api.PageRequest) api.ListDeploymentsRequest {
+		return api.ListDeploymentsRequest{PageRequest: pageReq, App: r.App}
+	}
+	// A retry or a rollback gives a node a second deployment.
+	page, err := collect(ctx, inv, api.ListDeployments, request, "", min(2*r.Rollout.Value.Nodes, maxResultItems))
+	if err != nil {
+		return err
+	}
+	latest := map[string]withRawJSON[api.Deployment]{}
+	for _, d := range slices.Backward(page.Items) {
+		if d.Value.Revision == r.Revision {
+			latest[d.Value.NodeID] = d
+		}
+	}
+	for _, d := range r.Items {
+		if _, ok := latest[d.Value.NodeID]; ok {
+			continue
+		}
+		if !d.Value.State.Settled() { // newer revisions pushed it off the page
+			if d, err = call(ctx, inv, api.GetDeployment, api.DeploymentRequest{ID: d.Value.ID}); err != nil {
+				return err
+			}
+		}
+		latest[d.Value.NodeID] = d
+	}
+	r.Items = slices.AppendSeq(r.Items[:0], maps.Values(latest))
+	slices.SortFunc(r.Items, func(a, b withRawJSON[api.Deployment]) int {
+		return cmp.Compare(deploymentNode(a.Value), deploymentNode(b.Value))
+	})
+	return nil
+}
+
+// printProgress reports what has changed on each node and in the rollout. With
+// many nodes, it reports only the rollout.
+func (r *deployResult) printProgress(ctx context.Context, inv *invocation) {
+	if inv.json {
+		return
+	}
+	if r.detailed() {
+		for _, d := range values(r.Items) {
+			inv.reportDeployment(ctx, d)
+		}
+	}
+	if !r.singleNode() {
+		inv.reportRollout(ctx, r.Rollout.Value)
+	}
+}
+
+// reportDeployment reports a deployment's progress if it has changed.
+func (inv *invocation) reportDeployment(ctx context.Context, d api.Deployment) {
+	node, state := deploymentNode(d), string(d.State)
+	if d.State.Settled() {
+		inv.progress(node, state, state+reasonSuffix(d.Message))
+	} else if key, note := inv.nodeNote(ctx, d.NodeID); note != "" {
+		inv.progress(node, state+key, state+note)
+	} else if ctx.Err() == nil { // a canceled lookup says nothing about the node
+		inv.printSteps(d)
+	}
+}
+
+// printSteps reports the progress of an unsettled deployment. The agent's message
+// lists a step for each service, of which only the new ones are printed.
+func (inv *invocation) printSteps(d api.Deployment) {
+	const separator = "; "
+	node, message := deploymentNode(d), string(d.State)
+	if d.State == api.DeploymentStarting && d.Message != "" {
+		message = d.Message
+	}
+	previous := strings.Split(inv.lastProgress[node], separator)
+	inv.lastProgress[node] = message
+	for step := range strings.SplitSeq(message, separator) {
+		if !slices.Contains(previous, step) {
+			inv.infof("%s: %s", node, step)
+		}
+	}
+}
+
+// nodeNote returns a progress key and message suffix for a node that is not
+// online or cannot write its state. Errors are ignored because the note is only
+// informational.
+func (inv *invocation) nodeNote(ctx context.Context, id string) (key, text string) {
+	n, err := call(ctx, inv, api.GetNode, api.NodeRequest{Node: id})
+	switch presence := n.Value.Presence; {
+	case err != nil:
+		return "", ""
+	case presence == api.Online:
+		for _, c := range n.Value.Conditions {
+			if c.Type == api.ConditionStateWritable && c.Status == api.ConditionFalse {
+				return c.Reason, "; " + c.Message
+			}
+		}
+		return "", ""
+	case presence == api.PresenceUnknown:
+		return string(presence), "; node presence is unknown"
+	default:
+		lastSeen := inv.relativeTime(n.Value.LastSeenAt)
+		return string(presence), fmt.Sprintf("; node is %s, last seen %s", presence, lastSeen)
+	}
+}
+
+// printResult prints the instances, or the rollout if there are many nodes. If
+// the deploy succeeded, it adds a summary.
+func (r *deployResult) printResult(ctx context.Context, inv *invocation) (err error) {
+	inv.infof("")
+	rollout, deployments := r.Rollout.Value, values(r.Items)
+	if r.detailed() && len(deployments) > 0 {
+		err = inv.printDeployments(deployments)
+	} else {
+		err = inv.printFields(rolloutFields(inv, rollout)...)
+		inv.warn(slices.Concat(nodeWarnings(deployments), imageDifferences(deployments))...)
+	}
+	if err == nil && !r.singleNode() {
+		err = inv.printRolloutProblems(ctx, rollout)
+	}
+	if err != nil || r.running() || r.resultError(waitLimit{}, "") != nil {
+		return err
+	}
+	var names []string
+	for _, d := range deployments {
+		if d.State == api.DeploymentRunning {
+			names = append(names, deploymentNode(d))
+		}
+	}
+	nodes := fmt.Sprintf("%d of %s", rollout.Counts[api.RolloutNodeSucceeded], pluralize(rollout.Nodes, "node"))
+	if r.detailed() && len(names) == rollout.Nodes {
+		nodes = formatNodes(names, len(names))
+	}
+	restored := ""
+	if r.RestoredRevision > 0 {
+		restored = fmt.Sprintf(" (restored from revision %d)", r.RestoredRevision)
+	}
+	inv.infof("revision %d of %s%s is running on %s", r.Revision, r.App, restored, nodes)
+	return nil
+}
+
+// resultError returns an error if the deploy failed or the wait timed out.
+func (r *deployResult) resultError(limit waitLimit, statusCmd string) error {
+	if r.singleNode() {
+		d := r.Items[0].Value
+		switch node := fmt.Sprintf("%s (%s)", deploymentNode(d), d.State); {
+		case d.State.Settled() && d.State != api.DeploymentRunning:
+			return cmdline.Failedf("revision %d of %s is not running on %s", r.Revision, r.App, node)
+		case r.running():
+			return limit.timeoutError(fmt.Sprintf("revision %d of %s on %s", r.Revision, r.App, node), statusCmd)
+		}
+	}
+	return rolloutError(r.Rollout.Value, limit)
+}
+
+func deploymentNode(d api.Deployment) string { return cmp.Or(d.Node, d.NodeID) }
