@@ -159,6 +159,7 @@ var OperatorEndpoints = []AnyEndpoint{
 	GetCA, StageCA, FinishCA,
 	CreateJoinToken, ListJoinTokens, RevokeJoinToken,
 	ListNodes, GetNode, GetDiagnosis, ApproveNode, AllowSigned, RevokeNode, PutNodeSettings,
+	UpdateNode, DeleteNode,
 	GetSettings, PutSettings,
 	PutApp, ListApps, GetApp, DeleteApp, RestartApp, StopApp, DeployApp, RollbackApp, GetAppLogs,
 	StartApp, PlanApp, DiffApp, ExportApp, UpdateAppEnv, ListRevisions,

@@ -71,6 +71,7 @@ func EventKinds() []string {
 		"node_joined", "node_join_retried", "node_approved", "node_approval_failed",
 		"node_online", "node_offline", "node_revoked", "node_left",
 		"node_signing_changed", "node_state_reverted",
+		"node_renamed", "node_relabeled", "node_availability_changed", "node_deleted",
 		"duplicate_identity", "duplicate_identity_resolved",
 		"app_stored", "app_removed", "app_rolled_back", "file_stored", "file_removed",
 		"deployment_waiting", "deployment_starting", "deployment_running", "deployment_stopped",

@@ -43,7 +43,8 @@ const (
 
 // UpdateNode changes a node's name, labels or availability. Labels also select
 // secret sets and SSH grants, so changing them or the name requires the admin
-// scope.
+// scope. Apps placed on the node by name follow a rename. The node must be active
+// or awaiting approval. Apps are added and removed in the background.
 var UpdateNode = Endpoint[UpdateNodeRequest, NodeUpdate]{
 	Method: http.MethodPatch, Path: "/api/v1/nodes/{node}", Scope: ScopeDeploy,
 	Errors: []Code{NotFound, NodeInactive, NameTaken, SecretsTooLarge},
@@ -58,11 +59,36 @@ type UpdateNodeRequest struct {
 	Name string `json:"name,omitempty"`
 	// Labels to add or change.
 	SetLabels Labels `json:"set_labels,omitempty"`
-	// Keys of labels to delete.
+	// Keys of labels to delete. Keys that the node does not have are ignored.
 	UnsetLabels  []string     `json:"unset_labels,omitempty"`
 	Availability Availability `json:"availability,omitempty"`
 	// Report the effect without changing anything.
 	DryRun bool `json:"dry_run,omitempty"`
+}
+
+// ChangesNameOrLabels reports whether the request requires the admin scope.
+func (r UpdateNodeRequest) ChangesNameOrLabels() bool {
+	return r.Name != "" || len(r.SetLabels) > 0 || len(r.UnsetLabels) > 0
+}
+
+// Validate returns an [Invalid] error for the first invalid field.
+func (r UpdateNodeRequest) Validate() (err error) {
+	if !r.ChangesNameOrLabels() && r.Availability == "" {
+		return Errorf(Invalid, "specify at least one of name, set_labels, unset_labels and availability")
+	}
+	v := validator{err: &err}
+	v.check(r.Name == "" || ValidName(r.Name),
+		"name", "must be 1 to 40 lowercase letters, digits or hyphens (example: web-1)")
+	v.oneOf("availability", string(r.Availability), string(Schedulable), string(Cordoned), string(Draining))
+	for _, key := range r.UnsetLabels {
+		_, set := r.SetLabels[key]
+		v.check(isLabelKey(key), "unset_labels", "%q is not a label key (example: site)", Truncate(key, 70))
+		v.check(!set, "unset_labels", "label %s cannot be both set and unset", key)
+	}
+	if err != nil {
+		return err
+	}
+	return r.SetLabels.Validate()
 }
 
 // NodeUpdate is a changed node and the effect on its apps.
@@ -107,7 +133,9 @@ type ListNodeAppsRequest struct {
 }
 
 // DeleteNode revokes a node if necessary and removes it from the list of nodes.
-// Unless forced, it fails with node_in_use if an active node has apps.
+// Unless forced, it fails with node_in_use if an active node has apps. Its
+// record remains available by ID for 30 days, so that its agent learns of the
+// revocation.
 var DeleteNode = Endpoint[DeleteNodeRequest, Node]{
 	Method: http.MethodDelete, Path: "/api/v1/nodes/{node}", Scope: ScopeAdmin,
 	Errors: []Code{NotFound, NodeInUse},

@@ -136,6 +136,7 @@ func TestMetrics(t *testing.T) {
 			`beckon_nodes{presence="online",status="active"}`:                                      2,
 			`beckon_nodes{presence="offline",status="active"}`:                                     0,
 			`beckon_nodes{presence="unknown",status="pending"}`:                                    1,
+			`beckon_nodes_by_availability{availability="draining"}`:                                0,
 			`beckon_nodes_by_transport{transport="stream"}`:                                        0,
 			`beckon_nodes_by_transport{transport="long_poll"}`:                                     1,
 			`beckon_nodes_by_transport{transport="interval"}`:                                      0,

@@ -188,7 +188,9 @@ func (m *mutationChecker) adminRoutes() {
 
 	m.call("POST", "/operator-tokens", "", `{"name": "ci", "scope": "read"}`)
 	m.call("DELETE", "/operator-tokens/{token}", "ci", "")
+	m.call("PATCH", "/nodes/{node}", "web", `{"set_labels": {"site": "a"}}`)
 	m.call("POST", "/nodes/{node}/revoke", "web", `{}`)
+	m.call("DELETE", "/nodes/{node}", "web", "")
 	m.call("POST", "/ca/stage", "", `{}`)
 	m.call("POST", "/ca/finish", "", `{"force": true}`)
 }

@@ -275,6 +275,10 @@ func TestTooManyGrants(t *testing.T) {
 	if _, err := f.Access.Create(t.Context(), req); !errors.Is(err, api.TooLarge) {
 		t.Errorf("Create() = %v, want %s", err, api.TooLarge)
 	}
+	req.NodeSelector = api.NodeSelector{Labels: api.Labels{"site": "a"}}
+	grant(t, f, req)
+	_, err := f.Enroll.UpdateNode(servertest.Admin(t), api.UpdateNodeRequest{Node: "other", SetLabels: req.Labels})
+	servertest.WantCode(t, "label that selects another grant", err, api.TooLarge)
 	e, err := other.Access.Fetch(other.Context(t.Context()), api.DocumentRequest{})
 	if err != nil {
 		t.Fatal(err)
@@ -344,5 +348,24 @@ func TestRecordUses(t *testing.T) {
 		if n := f.Count(t, `FROM grant_uses`); n != 1000 {
 			t.Errorf("stored uses = %d, want 1000", n)
 		}
+	})
+}
+
+func TestRelabelingChangesGrants(t *testing.T) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		a, site := f.Join(t, "web"), api.Labels{"site": "a"}
+		for name, selector := range map[string]api.NodeSelector{"a": {Labels: site}, "b": {Nodes: []string{"web"}}} {
+			grant(t, f, api.CreateGrantRequest{User: name, NodeSelector: selector})
+		}
+		check := func(req api.UpdateNodeRequest, want int) {
+			t.Helper()
+			before := cursor(t, a)
+			f.UpdateNode(t, req)
+			if got := users(t, a); len(got) != want || cursor(t, a) == before {
+				t.Errorf("after %+v: node has %v, want %d items and a new cursor", req, got, want)
+			}
+		}
+		check(api.UpdateNodeRequest{Node: a.ID, SetLabels: site}, 2)
+		check(api.UpdateNodeRequest{Node: a.ID, Name: "front", UnsetLabels: []string{"site"}}, 1)
 	})
 }

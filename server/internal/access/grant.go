@@ -102,14 +102,37 @@ func checkSize(tx *store.Tx, added api.Grant) error {
 		if !n.Matches(added.NodeSelector) {
 			continue
 		}
-		size := encodedSize(grants, func(g api.Grant) bool { return n.Matches(g.NodeSelector) })
-		if size > api.MaxAccessBytes {
-			return api.Errorf(api.TooLarge,
-				"grants for node %s would total %d bytes; the limit is %d, so revoke some first",
-				n.Name, size, api.MaxAccessBytes)
+		if err := checkNodeSize(grants, n); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+func checkNodeSize(grants []api.Grant, n node.Row) error {
+	size := encodedSize(grants, func(g api.Grant) bool { return n.Matches(g.NodeSelector) })
+	if size > api.MaxAccessBytes {
+		return api.Errorf(api.TooLarge,
+			"grants for node %s would total %d bytes; the limit is %d, so revoke some first",
+			n.Name, size, api.MaxAccessBytes)
+	}
+	return nil
+}
+
+// NodeRelabeled makes a node fetch its grants again. It returns [api.TooLarge] if
+// the node gains a grant and would be over the size limit.
+func (s *Service) NodeRelabeled(tx *store.Tx, before, after node.Row) error {
+	grants, err := list(tx, `WHERE g.expires_at > $1`, tx.Now.UnixMilli())
+	if err != nil {
+		return err
+	}
+	gained := func(g api.Grant) bool { return after.Matches(g.NodeSelector) && !before.Matches(g.NodeSelector) }
+	if slices.ContainsFunc(grants, gained) {
+		if err := checkNodeSize(grants, after); err != nil {
+			return err
+		}
+	}
+	return node.Access.BumpCursor(tx, s.hub, after.ID)
 }
 
 // grantOverhead is an upper bound on a grant's encoded size in bytes, excluding

@@ -1,6 +1,6 @@
 // Package enroll manages cluster membership: join tokens, joining, approval,
-// certificate renewal, CA rotation, revocation and leaving. See PROTOCOL.md,
-// "Identity".
+// certificate renewal, CA rotation, renaming and relabeling, revocation and
+// leaving. See PROTOCOL.md, "Identity".
 package enroll
 
 import (
@@ -9,38 +9,47 @@ import (
 	"sync"
 	"time"
 
+	"github.com/beckon-fleet/beckon/server/internal/access"
 	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/presence"
+	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
 // Config holds the dependencies of a [Service]. All fields are required.
 type Config struct {
-	Store     *store.Store
-	Hub       *nudge.Hub
-	Authority *pki.Authority
-	Presence  *presence.Tracker
-	Nodes     *node.Service
-	Commands  *command.Service
-	Clock     func() time.Time
-	Log       *slog.Logger
-	AgentURL  string // server URL shown in join commands
+	Store      *store.Store
+	Hub        *nudge.Hub
+	Authority  *pki.Authority
+	Presence   *presence.Tracker
+	Nodes      *node.Service
+	Commands   *command.Service
+	Secrets    *secret.Service
+	Access     *access.Service
+	Controller *controller.Controller
+	Clock      func() time.Time
+	Log        *slog.Logger
+	AgentURL   string // server URL shown in join commands
 }
 
 // Service adds nodes to the cluster and removes them.
 type Service struct {
-	store     *store.Store
-	hub       *nudge.Hub
-	authority *pki.Authority
-	presence  *presence.Tracker
-	nodes     *node.Service
-	commands  *command.Service
-	clock     func() time.Time
-	log       *slog.Logger
-	agentURL  string
+	store      *store.Store
+	hub        *nudge.Hub
+	authority  *pki.Authority
+	presence   *presence.Tracker
+	nodes      *node.Service
+	commands   *command.Service
+	secrets    *secret.Service
+	access     *access.Service
+	controller *controller.Controller
+	clock      func() time.Time
+	log        *slog.Logger
+	agentURL   string
 
 	approveMu sync.Mutex // serializes approvals, because hashing a code takes 64 MiB
 }
@@ -50,6 +59,7 @@ func New(cfg Config) *Service {
 	return &Service{
 		store: cfg.Store, hub: cfg.Hub, authority: cfg.Authority, presence: cfg.Presence,
 		nodes: cfg.Nodes, commands: cfg.Commands, clock: cfg.Clock, log: cfg.Log, agentURL: cfg.AgentURL,
+		secrets: cfg.Secrets, access: cfg.Access, controller: cfg.Controller,
 	}
 }
 

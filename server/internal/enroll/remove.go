@@ -31,6 +31,44 @@ func (s *Service) Revoke(ctx context.Context, req api.RevokeNodeRequest) (n api.
 	return n, err
 }
 
+// DeleteNode implements [api.DeleteNode]. The node's row remains as a tombstone
+// until [Service.Purge] deletes it.
+func (s *Service) DeleteNode(ctx context.Context, req api.DeleteNodeRequest) (n api.Node, err error) {
+	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+		row, err := node.Find(tx, req.Node)
+		if err != nil {
+			return err
+		}
+		if row.Status == api.StatusActive && !req.Force {
+			if err := checkNotInUse(tx, row); err != nil {
+				return err
+			}
+		}
+		if err := s.remove(tx, row.ID, api.StatusRevoked, "node_revoked"); err != nil {
+			return err
+		}
+		deleted, err := tx.ExecAffected(`UPDATE nodes SET deleted = TRUE WHERE id = $1 AND NOT deleted`, row.ID)
+		if err != nil {
+			return fmt.Errorf("delete node: %w", err)
+		}
+		if n, err = s.nodes.Load(tx, row.ID); err != nil || !deleted {
+			return err
+		}
+		return event.Record(tx, api.Event{Kind: "node_deleted", NodeID: n.ID, Message: n.Name})
+	})
+	return n, err
+}
+
+func checkNotInUse(tx *store.Tx, n node.Row) error {
+	running, err := app.RunningDeployments(tx, n.ID)
+	if err != nil || len(running) == 0 {
+		return err
+	}
+	return api.Errorf(api.NodeInUse,
+		"node %s still has apps or orphans (deployments: %d); run `beckon node drain %s` first, "+
+			"or use --force to leave them running unmanaged", n.Name, len(running), n.Name)
+}
+
 // Leave implements [api.Leave], which removes the calling node. Unless req.Force
 // is set, it returns [api.DuplicateIdentity] if two agents share the node's
 // identity and [api.WorkloadsRunning] if apps may still be running on it.
@@ -94,6 +132,7 @@ func (s *Service) remove(tx *store.Tx, id string, status api.NodeStatus, reason 
 	tx.AfterCommit(func() {
 		s.presence.Remove(id)
 		s.hub.Revoke(id)
+		s.controller.Wake()
 	})
 	if err := s.commands.NodeRemoved(tx, id, reason); err != nil {
 		return err

@@ -121,6 +121,7 @@ func (s *Server) collectNodes(tx *store.Tx, snapshot *metric.Snapshot) error {
 		presence api.Presence
 	}
 	counts, byTransport := map[key]int{}, map[string]int{}
+	byAvailability := map[api.Availability]int{}
 	for _, n := range nodes {
 		counts[key{n.Status, n.Presence}]++
 		if n.Status != api.StatusActive {
@@ -130,6 +131,7 @@ func (s *Server) collectNodes(tx *store.Tx, snapshot *metric.Snapshot) error {
 			byTransport[n.TransportStatus.Transport]++
 			snapshot.AddTime(metric.NodeTransportSince, n.TransportStatus.Since, n.Name, n.TransportStatus.Transport)
 		}
+		byAvailability[n.Availability]++
 		collectNode(snapshot, n)
 		collectDeployments(snapshot, n, deployed[n.ID])
 	}
@@ -137,6 +139,9 @@ func (s *Server) collectNodes(tx *store.Tx, snapshot *metric.Snapshot) error {
 		for _, presence := range []api.Presence{api.Online, api.Offline, api.PresenceUnknown} {
 			snapshot.Add(metric.Nodes, float64(counts[key{status, presence}]), string(status), string(presence))
 		}
+	}
+	for _, a := range []api.Availability{api.Schedulable, api.Cordoned, api.Draining} {
+		snapshot.Add(metric.NodesByAvailability, float64(byAvailability[a]), string(a))
 	}
 	for _, transport := range api.Transports {
 		snapshot.Add(metric.NodesByTransport, float64(byTransport[transport]), transport)

@@ -108,6 +108,8 @@ func (s *Server) OperatorHandler() http.Handler {
 		rest.Bind(r, api.ApproveNode, s.svc.Enroll.Approve)
 		rest.Bind(r, api.AllowSigned, s.svc.Nodes.AllowSigned)
 		rest.Bind(r, api.RevokeNode, s.svc.Enroll.Revoke)
+		rest.Bind(r, api.UpdateNode, s.svc.Enroll.UpdateNode)
+		rest.Bind(r, api.DeleteNode, s.svc.Enroll.DeleteNode)
 		rest.Bind(r, api.PutNodeSettings, s.svc.NodeConfig.PutNodeSettings)
 		rest.Bind(r, api.GetSettings, s.svc.NodeConfig.Settings)
 		rest.Bind(r, api.PutSettings, s.svc.NodeConfig.PutSettings)

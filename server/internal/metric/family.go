@@ -30,6 +30,8 @@ var (
 		"Nodes by status and presence, excluding those that left or were revoked.", "status", "presence")
 	NodesByTransport = gauge("beckon_nodes_by_transport",
 		"Active online nodes, by the transport that notifies them of work.", "transport")
+	NodesByAvailability = gauge("beckon_nodes_by_availability",
+		"Active nodes, by whether they are schedulable, cordoned or draining.", "availability")
 	Commands = gauge("beckon_commands",
 		"Unfinished commands, by state.", "state")
 	OldestCommand = gauge("beckon_oldest_command_timestamp_seconds",

@@ -12,21 +12,23 @@ import (
 
 // session holds the latest data reported by one agent process.
 type session struct {
-	caller     auth.Caller
-	lastSeen   time.Time
-	sequence   sequenceTracker
-	journalSeq int64                // highest command seq in the agent's journal; math.MaxInt64 if unknown
-	capacity   api.HeartbeatRequest // only the CPU, memory and disk fields are set
-	hello      *api.Hello
-	process    *api.ProcessStats
-	transport  *api.TransportStatus
-	proxy      *api.Proxy // nil unless the node uses signed mode
-	dirty      bool       // changed since the last Flush
+	caller      auth.Caller
+	lastSeen    time.Time
+	sequence    sequenceTracker
+	journalSeq  int64                // highest command seq in the agent's journal; math.MaxInt64 if unknown
+	capacity    api.HeartbeatRequest // only the CPU, memory and disk fields are set
+	hello       *api.Hello
+	helloWanted bool // another hello was requested
+	process     *api.ProcessStats
+	transport   *api.TransportStatus
+	proxy       *api.Proxy // nil unless the node uses signed mode
+	dirty       bool       // changed since the last Flush
 }
 
 // FollowUp lists the actions that a recorded heartbeat requires.
 type FollowUp struct {
-	// RequestHello is set if this session has not sent an [api.Hello] yet.
+	// RequestHello is set if this session has not sent an [api.Hello] yet, or
+	// since [Tracker.RequestHello] was called.
 	RequestHello bool
 	// RequestNewSession is set if two processes appear to share the session ID.
 	RequestNewSession bool
@@ -52,7 +54,7 @@ func (t *Tracker) Record(caller auth.Caller, req api.HeartbeatRequest) FollowUp 
 		s.capacity = api.HeartbeatRequest{CPUCores: req.CPUCores, MemBytes: req.MemBytes, DiskBytes: req.DiskBytes}
 		s.process, s.transport, s.proxy = req.Process, sanitizeTransportStatus(req.TransportStatus), sanitizeProxy(caller, req.Proxy)
 		if req.Hello != nil {
-			s.hello = req.Hello
+			s.hello, s.helloWanted = req.Hello, false
 		}
 		if req.Applied != nil {
 			followUp.CheckJournal = req.Applied.Commands < s.journalSeq
@@ -60,8 +62,17 @@ func (t *Tracker) Record(caller auth.Caller, req api.HeartbeatRequest) FollowUp 
 		}
 		t.healthLocked(caller.Node).record(req, s.lastSeen)
 	}
-	followUp.RequestHello = s.hello == nil
+	followUp.RequestHello = s.hello == nil || s.helloWanted
 	return followUp
+}
+
+// RequestHello makes heartbeat responses ask the node for a new hello.
+func (t *Tracker) RequestHello(nodeID string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s := t.sessions[nodeID]; s != nil {
+		s.helloWanted = true
+	}
 }
 
 // Hello returns the hello and ID of the node's latest agent session. The hello is

@@ -217,6 +217,10 @@ func TestSecretsTooLarge(t *testing.T) {
 		}
 		_, err = f.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: "three", Values: half, NodeSelector: selector})
 		wantTooLarge("third set on the node", err)
+		site := &api.NodeSelector{Labels: api.Labels{"site": "a"}}
+		set(t, f, api.SetSecretRequest{Secret: "site", Values: half, NodeSelector: site})
+		_, err = f.Enroll.UpdateNode(servertest.Admin(t), api.UpdateNodeRequest{Node: "web", SetLabels: site.Labels})
+		wantTooLarge("label that selects a third set", err)
 		if sets, _, _ := fetch(t, a, 0); len(sets) != 2 || !maps.Equal(sets["two"].Values, half) {
 			t.Errorf("node has %d sets, want 2 intact", len(sets))
 		}
@@ -243,5 +247,24 @@ func TestSecretsTooLarge(t *testing.T) {
 		_, err = f.Secrets.Fetch(a.Context(t.Context()), api.DocumentRequest{})
 		wantTooLarge("fetch over the limit", err)
 		set(t, f, api.SetSecretRequest{Secret: "two", Unset: []string{"A"}}) // shrinking is always allowed
+	})
+}
+
+func TestRelabelingChangesSets(t *testing.T) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		a, site := f.Join(t, "web"), api.Labels{"site": "a"}
+		for name, selector := range map[string]api.NodeSelector{"a": {Labels: site}, "b": {Nodes: []string{"web"}}} {
+			set(t, f, api.SetSecretRequest{Secret: name, Values: map[string]string{"A": "1"}, NodeSelector: &selector})
+		}
+		check := func(req api.UpdateNodeRequest, want int) {
+			t.Helper()
+			before := cursor(t, a)
+			f.UpdateNode(t, req)
+			if got, _, _ := fetch(t, a, 0); len(got) != want || cursor(t, a) == before {
+				t.Errorf("after %+v: node has %v, want %d items and a new cursor", req, got, want)
+			}
+		}
+		check(api.UpdateNodeRequest{Node: a.ID, SetLabels: site}, 2)
+		check(api.UpdateNodeRequest{Node: a.ID, Name: "front", UnsetLabels: []string{"site"}}, 1)
 	})
 }

@@ -232,6 +232,22 @@ func (s *Service) notifyNodes(tx *store.Tx, nodes []node.Row, before, after set)
 	return nil
 }
 
+// NodeRelabeled makes a node fetch its secret sets again. It returns
+// [api.SecretsTooLarge] if the node gains a set and would be over the size limit.
+func (s *Service) NodeRelabeled(tx *store.Tx, before, after node.Row) error {
+	all, err := list(tx, ``)
+	if err != nil {
+		return err
+	}
+	sets := setsForNode(all, after)
+	if slices.ContainsFunc(sets, func(item set) bool { return !before.Matches(item.selector) }) {
+		if err := checkSize("node "+after.Name, sets); err != nil {
+			return err
+		}
+	}
+	return node.Secrets.BumpCursor(tx, s.hub, after.ID)
+}
+
 // checkGrowth rejects a change that adds to a node's or app's secrets and
 // leaves them over the size limit.
 func (s *Service) checkGrowth(tx *store.Tx, nodes []node.Row, before, after set) error {

@@ -45,3 +45,13 @@ func Condition(t testing.TB, n api.Node, kind api.ConditionType) (found api.Cond
 	}
 	return found
 }
+
+// UpdateNode changes a node as an admin.
+func (f *Fleet) UpdateNode(t testing.TB, req api.UpdateNodeRequest) api.NodeUpdate {
+	t.Helper()
+	res, err := f.Enroll.UpdateNode(Admin(t), req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return res
+}

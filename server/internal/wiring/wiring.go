@@ -138,6 +138,7 @@ func New(cfg Config) (*Services, error) {
 	s.Enroll = enroll.New(enroll.Config{
 		Store: st, Hub: hub, Authority: authority, Presence: s.Presence, Nodes: s.Nodes,
 		Commands: s.Commands, Clock: cfg.Clock, Log: cfg.Log, AgentURL: cfg.AgentURL,
+		Secrets: s.Secrets, Access: s.Access, Controller: s.Controller,
 	})
 	return s, nil
 }
