@@ -1349,8 +1349,7 @@ components:
         type: string
         const: "true"
     Retry-After:
-      description: Seconds to wait before retrying.
-      required: true
+      description: Seconds to wait before retrying. Omitted only for `no_eligible_node`.
       schema:
         type: integer
     WWW-Authenticate:
@@ -2650,6 +2649,12 @@ components:
         file_conflicts:
           $ref: '#/components/schemas/ConflictPolicy'
           description: 'Default: a conflict fails the deploy.'
+        node_values:
+          type: object
+          additionalProperties:
+            type: string
+          description: This node's value for each source that a service's node_env
+            refers to.
     DeployResult:
       description: DeployResult is the output of a successful deploy command.
       type: object
@@ -2979,6 +2984,9 @@ components:
         state:
           $ref: '#/components/schemas/StateHealth'
           description: health of the agent's state directory
+        registry:
+          $ref: '#/components/schemas/RegistryHealth'
+          description: Access to the cluster's image registry. Omitted if unknown.
     HealthCheck:
       description: HealthCheck is a command that the engine runs in the container.
         Omitted fields are inherited from the image.
@@ -3834,6 +3842,24 @@ components:
           type: string
         password:
           type: string
+    RegistryHealth:
+      description: RegistryHealth reports whether the node can reach the cluster's
+        image registry. A node that cannot reach a configured registry gets no new
+        instances.
+      type: object
+      required:
+        - configured
+        - reachable
+      properties:
+        configured:
+          type: boolean
+          description: False if there is no registry to check.
+        reachable:
+          type: boolean
+          description: False only after two consecutive checks have failed.
+        error:
+          type: string
+          description: Why the last check failed. Truncated to 4 KiB.
     Release:
       description: Release describes how the agent was installed.
       type: object
@@ -4221,12 +4247,19 @@ components:
           additionalProperties:
             type: string
           description: Environment variables.
+        node_env:
+          type: object
+          additionalProperties:
+            type: string
+          description: 'Up to 64 environment variables whose values come from the
+            node. Each maps to a source: name, id or labels.KEY. They override env.
+            A node that lacks one of the labels is not eligible for the app.'
         secrets:
           type: array
           items:
             type: string
           description: Names of up to 20 secret sets to inject as environment variables.
-            Later sets override earlier ones, and all of them override env.
+            Later sets override earlier ones, and all of them override env and node_env.
         replicas:
           type: integer
           minimum: 0

@@ -535,6 +535,131 @@ paths:
           $ref: '#/components/responses/Problem503.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
+    patch:
+      operationId: UpdateNode
+      tags:
+        - nodes
+      summary: Changes a node's name, labels or availability
+      description: UpdateNode changes a node's name, labels or availability. Labels
+        also select secret sets and SSH grants, so changing them or the name requires
+        the admin scope. Apps placed on the node by name follow a rename. The node
+        must be active or awaiting approval. Apps are added and removed in the background.
+      security:
+        - operatorToken:
+            - deploy
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: node
+          in: path
+          description: Node ID or name.
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/UpdateNodeRequest'
+      responses:
+        "200":
+          description: 'OK: a changed node and the effect on its apps'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/NodeUpdate'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.name_taken.node_inactive'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused.secrets_too_large'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    delete:
+      operationId: DeleteNode
+      tags:
+        - nodes
+      summary: Revokes a node if necessary and removes it from the list of nodes
+      description: DeleteNode revokes a node if necessary and removes it from the
+        list of nodes. Unless forced, it fails with node_in_use if an active node
+        has apps. Its record remains available by ID for 30 days, so that its agent
+        learns of the revocation.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: node
+          in: path
+          description: Node ID or name.
+          required: true
+          schema:
+            type: string
+        - name: force
+          in: query
+          description: Remove the node even if it has apps. They keep running there,
+            unmanaged.
+          schema:
+            type: boolean
+      responses:
+        "200":
+          description: 'OK: a machine that runs an agent'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Node'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.node_in_use'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/nodes/{node}/diagnosis:
     get:
       operationId: GetDiagnosis
@@ -1360,9 +1485,9 @@ paths:
         - apps
       summary: Deploys an app's current spec as a new revision
       description: 'DeployApp deploys an app''s current spec as a new revision. It
-        atomically creates a deployment and a command for each selected node, and
-        returns 201. With "Prefer: wait=N", it returns 200 once every deploy has finished,
-        successfully or not, or 202 after N seconds.'
+        atomically creates the revision and its rollout, and returns 201. With "Prefer:
+        wait=N", it returns 200 once the rollout has ended or paused, or 202 after
+        N seconds.'
       security:
         - operatorToken:
             - deploy
@@ -1383,7 +1508,7 @@ paths:
               $ref: '#/components/schemas/DeployAppRequest'
       responses:
         "200":
-          description: 'OK: the new revision and its deployments, one per node'
+          description: 'OK: the new revision and its rollout'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -1400,7 +1525,7 @@ paths:
               schema:
                 $ref: '#/components/schemas/DeployAppResponse'
         "201":
-          description: 'Created: the new revision and its deployments, one per node'
+          description: 'Created: the new revision and its rollout'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -1417,8 +1542,8 @@ paths:
               schema:
                 $ref: '#/components/schemas/DeployAppResponse'
         "202":
-          description: 'Accepted: the new revision and its deployments, one per node.
-            The operation is still in progress'
+          description: 'Accepted: the new revision and its rollout. The operation
+            is still in progress'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -1453,7 +1578,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.no_eligible_node.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/rollback:
@@ -1488,7 +1613,7 @@ paths:
               $ref: '#/components/schemas/RollbackAppRequest'
       responses:
         "200":
-          description: 'OK: the new revision and its deployments, one per node'
+          description: 'OK: the new revision and its rollout'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -1505,7 +1630,7 @@ paths:
               schema:
                 $ref: '#/components/schemas/DeployAppResponse'
         "201":
-          description: 'Created: the new revision and its deployments, one per node'
+          description: 'Created: the new revision and its rollout'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -1522,8 +1647,8 @@ paths:
               schema:
                 $ref: '#/components/schemas/DeployAppResponse'
         "202":
-          description: 'Accepted: the new revision and its deployments, one per node.
-            The operation is still in progress'
+          description: 'Accepted: the new revision and its rollout. The operation
+            is still in progress'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -1558,7 +1683,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.no_eligible_node.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/logs:
@@ -1801,7 +1926,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.no_eligible_node.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/diff:
@@ -1951,7 +2076,7 @@ paths:
               $ref: '#/components/schemas/UpdateAppEnvRequest'
       responses:
         "200":
-          description: 'OK: the new revision and its deployments, one per node'
+          description: 'OK: the new revision and its rollout'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -1968,7 +2093,7 @@ paths:
               schema:
                 $ref: '#/components/schemas/DeployAppResponse'
         "201":
-          description: 'Created: the new revision and its deployments, one per node'
+          description: 'Created: the new revision and its rollout'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -1985,8 +2110,8 @@ paths:
               schema:
                 $ref: '#/components/schemas/DeployAppResponse'
         "202":
-          description: 'Accepted: the new revision and its deployments, one per node.
-            The operation is still in progress'
+          description: 'Accepted: the new revision and its rollout. The operation
+            is still in progress'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -2021,7 +2146,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.no_eligible_node.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/revisions:
@@ -2065,6 +2190,569 @@ paths:
           $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
           $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/rollouts:
+    get:
+      operationId: ListRollouts
+      tags:
+        - rollouts
+      summary: Lists rollouts, newest first
+      security:
+        - operatorToken:
+            - read
+      x-app-limited-tokens: true
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+        - name: app
+          in: query
+          description: Filter by app ID or name.
+          schema:
+            type: string
+        - name: state
+          in: query
+          schema:
+            $ref: '#/components/schemas/RolloutState'
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/RolloutPage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/rollouts/{rollout}:
+    get:
+      operationId: GetRollout
+      tags:
+        - rollouts
+      summary: Returns a rollout
+      security:
+        - operatorToken:
+            - read
+      x-app-limited-tokens: true
+      parameters:
+        - name: rollout
+          in: path
+          description: Rollout ID, or an app name for that app's latest rollout.
+          required: true
+          schema:
+            type: string
+        - name: Prefer
+          in: header
+          description: Seconds to wait while the rollout is running, in the form wait=30.
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: the progress of one revision across its nodes'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Rollout'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/rollouts/{rollout}/nodes:
+    get:
+      operationId: ListRolloutNodes
+      tags:
+        - rollouts
+      summary: Lists the nodes of a rollout
+      security:
+        - operatorToken:
+            - read
+      x-app-limited-tokens: true
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+        - name: rollout
+          in: path
+          description: Rollout ID, or an app name for that app's latest rollout.
+          required: true
+          schema:
+            type: string
+        - name: state
+          in: query
+          schema:
+            $ref: '#/components/schemas/RolloutNodeState'
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/RolloutNodePage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/rollouts/{rollout}/pause:
+    post:
+      operationId: PauseRollout
+      tags:
+        - rollouts
+      summary: Stops starting batches
+      description: PauseRollout stops starting batches. Updates that have begun continue.
+      security:
+        - operatorToken:
+            - operate
+      x-app-limited-tokens: true
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: rollout
+          in: path
+          description: Rollout ID, or an app name for that app's latest rollout.
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/ChangeRolloutRequest'
+      responses:
+        "200":
+          description: 'OK: the progress of one revision across its nodes'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Rollout'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.rollout_finished'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/rollouts/{rollout}/resume:
+    post:
+      operationId: ResumeRollout
+      tags:
+        - rollouts
+      summary: Continues a paused rollout, retrying its failed nodes first
+      description: ResumeRollout continues a paused rollout, retrying its failed nodes
+        first. It requires the admin scope if the app has host access. A rollout from
+        a backup cannot be resumed before ResumeFleet.
+      security:
+        - operatorToken:
+            - deploy
+      x-app-limited-tokens: true
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - $ref: '#/components/parameters/ChangeRolloutRequest.Rollout'
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/ResumeRolloutRequest'
+      responses:
+        "200":
+          description: 'OK: the progress of one revision across its nodes'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Rollout'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.rollout_finished'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/rollouts/{rollout}/cancel:
+    post:
+      operationId: CancelRollout
+      tags:
+        - rollouts
+      summary: Ends a rollout and cancels its unacked commands
+      description: CancelRollout ends a rollout and cancels its unacked commands.
+        Nodes that were already updated keep the revision until the next deploy or
+        rollback.
+      security:
+        - operatorToken:
+            - operate
+      x-app-limited-tokens: true
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: rollout
+          in: path
+          description: Rollout ID, or an app name for that app's latest rollout.
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/ChangeRolloutRequest'
+      responses:
+        "200":
+          description: 'OK: the progress of one revision across its nodes'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Rollout'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.rollout_finished'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/apps/{app}/placement:
+    get:
+      operationId: ListPlacement
+      tags:
+        - apps
+      summary: Explains for each active node whether it should run an app
+      security:
+        - operatorToken:
+            - read
+      x-app-limited-tokens: true
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+        - name: app
+          in: path
+          description: App ID or name.
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/NodePlacementPage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/nodes/{node}/apps:
+    get:
+      operationId: ListNodeApps
+      tags:
+        - nodes
+      summary: Lists the apps that a node has or is about to get
+      description: ListNodeApps lists the apps that a node has or is about to get.
+        A drain is complete when the list is empty.
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+        - name: node
+          in: path
+          description: Node ID or name.
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/NodeAppPage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/fleet:
+    get:
+      operationId: GetFleet
+      tags:
+        - fleet
+      summary: Reports whether automatic changes are paused
+      security:
+        - operatorToken:
+            - read
+      responses:
+        "200":
+          description: 'OK: reports whether the server may change nodes on its own'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Fleet'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/fleet/differences:
+    get:
+      operationId: ListDifferences
+      tags:
+        - fleet
+      summary: Lists where the nodes differ from the server's desired state, and what
+        the server will do about it
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/DifferencePage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/fleet/resume:
+    post:
+      operationId: ResumeFleet
+      tags:
+        - fleet
+      summary: Allows automatic changes again after a restore
+      description: ResumeFleet allows automatic changes again after a restore. It
+        is idempotent.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/ResumeFleetRequest'
+      responses:
+        "200":
+          description: 'OK: reports whether the server may change nodes on its own'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Fleet'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -4258,6 +4946,13 @@ components:
         token --data DIR` on the server host. Each operation lists its required scope:
         read, operate, deploy or admin. A scope includes the preceding ones.'
   parameters:
+    ChangeRolloutRequest.Rollout:
+      name: rollout
+      in: path
+      description: Rollout ID, or an app name for that app's latest rollout.
+      required: true
+      schema:
+        type: string
     PageRequest.After:
       name: after
       in: query
@@ -4343,8 +5038,7 @@ components:
         type: string
         const: "true"
     Retry-After:
-      description: Seconds to wait before retrying.
-      required: true
+      description: Seconds to wait before retrying. Omitted only for `no_eligible_node`.
       schema:
         type: integer
     WWW-Authenticate:
@@ -4916,6 +5610,33 @@ components:
                       - conflict
                       - idempotency_key_in_use
                       - name_taken
+    Problem409.conflict.idempotency_key_in_use.name_taken.node_inactive:
+      description: |-
+        Conflict
+
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `name_taken`: The name is already in use. Choose a different one.
+        * `node_inactive`: The node is not active and cannot receive commands.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - conflict
+                      - idempotency_key_in_use
+                      - name_taken
+                      - node_inactive
     Problem409.conflict.idempotency_key_in_use.name_taken.node_inactive.token_used:
       description: |-
         Conflict
@@ -4997,6 +5718,31 @@ components:
                       - conflict
                       - idempotency_key_in_use
                       - no_node_matches
+    Problem409.conflict.idempotency_key_in_use.node_in_use:
+      description: |-
+        Conflict
+
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `node_in_use`: The node still has apps. Drain it first, or force the removal.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - conflict
+                      - idempotency_key_in_use
+                      - node_in_use
     Problem409.conflict.idempotency_key_in_use.node_inactive:
       description: |-
         Conflict
@@ -5049,6 +5795,31 @@ components:
                       - idempotency_key_in_use
                       - node_inactive
                       - tier_too_low
+    Problem409.conflict.idempotency_key_in_use.rollout_finished:
+      description: |-
+        Conflict
+
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `rollout_finished`: The rollout has already finished.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - conflict
+                      - idempotency_key_in_use
+                      - rollout_finished
     Problem409.conflict.idempotency_key_in_use.secret_in_use:
       description: |-
         Conflict
@@ -5348,6 +6119,31 @@ components:
                   code:
                     enum:
                       - internal
+    Problem503.no_eligible_node.unavailable:
+      description: |-
+        Service Unavailable
+
+        * `no_eligible_node`: No selected node can run the app. The detail names the missing requirement or the nodes to upgrade.
+        * `unavailable`: The server is temporarily unavailable. Retry after the delay in Retry-After.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+        Retry-After:
+          $ref: '#/components/headers/Retry-After'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - no_eligible_node
+                      - unavailable
     Problem503.unavailable:
       description: |-
         Service Unavailable
@@ -5825,6 +6621,18 @@ components:
         trust:
           $ref: '#/components/schemas/Envelope'
           description: Trust document, as returned by GET /agent/v1/trust.
+    Availability:
+      description: |-
+        Availability determines whether the scheduler may use a node.
+
+        * `schedulable`: accepts apps
+        * `cordoned`: keeps and updates its apps, but gets no others
+        * `draining`: cordoned, and its apps are being moved away
+      type: string
+      enum:
+        - schedulable
+        - cordoned
+        - draining
     Batch:
       description: Batch is a command sent to multiple nodes, with its progress.
       type: object
@@ -5995,6 +6803,10 @@ components:
       description: ChangeBatchRequest identifies the batch to act on.
       type: object
       additionalProperties: false
+    ChangeRolloutRequest:
+      description: ChangeRolloutRequest identifies the rollout to act on.
+      type: object
+      additionalProperties: false
     Code:
       description: A Code is a stable, machine-readable error identifier. Its HTTP
         status never changes, but the accompanying message may.
@@ -6161,9 +6973,9 @@ components:
             page.
     Condition:
       description: Condition describes one aspect of a node's status. Conditions are
-        computed on demand and never block work. Their status is Unknown, with reason
-        NotSeenSinceStart or NotReported, if the server has no recent report from
-        the node. See PROTOCOL.md, "Conditions".
+        computed on demand and never block commands. Their status is Unknown, with
+        reason NotSeenSinceStart or NotReported, if the server has no recent report
+        from the node. See PROTOCOL.md, "Conditions".
       type: object
       required:
         - type
@@ -6766,8 +7578,7 @@ components:
           description: 'Default: a conflict fails the deploy.'
       additionalProperties: false
     DeployAppResponse:
-      description: DeployAppResponse is the new revision and its deployments, one
-        per node.
+      description: DeployAppResponse is the new revision and its rollout.
       type: object
       required:
         - rollout
@@ -6783,6 +7594,7 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/Deployment'
+          description: Up to 50 of the deployments created so far, failures first.
         restored_revision:
           type: integer
           format: int64
@@ -6837,6 +7649,12 @@ components:
         file_conflicts:
           $ref: '#/components/schemas/ConflictPolicy'
           description: 'Default: a conflict fails the deploy.'
+        node_values:
+          type: object
+          additionalProperties:
+            type: string
+          description: This node's value for each source that a service's node_env
+            refers to.
     DeployResult:
       description: DeployResult is the output of a successful deploy command.
       type: object
@@ -7048,6 +7866,50 @@ components:
           minimum: 0
           maximum: 60
           description: 'Seconds to hold the test stream open. Default: 20.'
+    Difference:
+      description: Difference is an app that is not in its desired state on a node.
+      type: object
+      required:
+        - node_id
+        - node
+        - app
+        - action
+      properties:
+        node_id:
+          type: string
+        node:
+          type: string
+          description: Node name.
+        app:
+          type: string
+          description: App name.
+        action:
+          $ref: '#/components/schemas/PlacementAction'
+        reason:
+          type: string
+        desired_revision:
+          type: integer
+          format: int64
+          description: Revision that the node should have, if any.
+        actual_revision:
+          type: integer
+          format: int64
+          description: Revision that the node has, if any.
+    DifferencePage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/Difference'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     DuplicateAgent:
       description: DuplicateAgent describes a second agent using a node's identity,
         typically after a state directory or machine was cloned. It receives no commands,
@@ -7210,6 +8072,10 @@ components:
             - node_left
             - node_signing_changed
             - node_state_reverted
+            - node_renamed
+            - node_relabeled
+            - node_availability_changed
+            - node_deleted
             - duplicate_identity
             - duplicate_identity_resolved
             - app_stored
@@ -7396,6 +8262,24 @@ components:
           description: Lock out nodes that do not trust the new CA. They are listed
             in the response's pending_nodes and must rejoin.
       additionalProperties: false
+    Fleet:
+      description: Fleet reports whether the server may change nodes on its own. After
+        a restore its desired state may be stale, so it waits for an operator.
+      type: object
+      required:
+        - paused
+      properties:
+        paused:
+          type: boolean
+          description: Whether rollouts, placement changes and garbage collection
+            are paused.
+        paused_at:
+          type: string
+          format: date-time
+        unreported_nodes:
+          type: integer
+          description: Number of active nodes that have not reported their apps since
+            the restore.
     Grant:
       description: Grant is a time-limited authorization for an SSH key to log in
         to nodes as a local user.
@@ -7555,6 +8439,9 @@ components:
         state:
           $ref: '#/components/schemas/StateHealth'
           description: health of the agent's state directory
+        registry:
+          $ref: '#/components/schemas/RegistryHealth'
+          description: Access to the cluster's image registry. Omitted if unknown.
     HealthCheck:
       description: HealthCheck is a command that the engine runs in the container.
         Omitted fields are inherited from the image.
@@ -7956,6 +8843,7 @@ components:
         - status
         - presence
         - labels
+        - availability
         - created_at
         - allow_signed
       properties:
@@ -7970,6 +8858,9 @@ components:
           $ref: '#/components/schemas/Presence'
         labels:
           $ref: '#/components/schemas/Labels'
+        availability:
+          $ref: '#/components/schemas/Availability'
+          description: Whether the node accepts new apps.
         last_seen_at:
           type: string
           format: date-time
@@ -8062,6 +8953,35 @@ components:
         duplicate_agent:
           $ref: '#/components/schemas/DuplicateAgent'
           description: Set while a second agent is using the node's identity.
+    NodeApp:
+      description: NodeApp describes what the server will do with one app on a node.
+      type: object
+      required:
+        - app
+        - action
+      properties:
+        app:
+          type: string
+          description: App name.
+        action:
+          $ref: '#/components/schemas/PlacementAction'
+        reason:
+          type: string
+    NodeAppPage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/NodeApp'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     NodeImage:
       description: NodeImage identifies the image that a node uses for a service.
       type: object
@@ -8101,6 +9021,46 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/Node'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
+    NodePlacement:
+      description: NodePlacement is the scheduler's decision about one app and node.
+      type: object
+      required:
+        - node_id
+        - node
+        - selected
+        - reason
+      properties:
+        node_id:
+          type: string
+        node:
+          type: string
+          description: Node name.
+        selected:
+          type: boolean
+          description: Whether the node should have the app.
+        reason:
+          type: string
+          description: Why the node was or was not selected, and what it is waiting
+            for.
+        revision:
+          type: integer
+          format: int64
+          description: Revision that the node has now, if any.
+    NodePlacementPage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/NodePlacement'
         next:
           type: string
           description: Cursor to pass as the after parameter. Omitted on the last
@@ -8186,6 +9146,19 @@ components:
         - active
         - left
         - revoked
+    NodeUpdate:
+      description: NodeUpdate is a changed node and the effect on its apps.
+      type: object
+      required:
+        - node
+        - apps
+      properties:
+        node:
+          $ref: '#/components/schemas/Node'
+        apps:
+          type: array
+          items:
+            $ref: '#/components/schemas/NodeApp'
     OperatorToken:
       description: OperatorToken is the metadata of an operator token, without its
         secret.
@@ -8348,7 +9321,8 @@ components:
             node can no longer renew and stops blocking the rotation.
     Placement:
       description: Placement selects the nodes that run an app. At most one of node
-        and labels may be set. It is evaluated on each deploy.
+        and labels may be set. Once a rollout has completed, the server keeps enforcing
+        it.
       type: object
       properties:
         node:
@@ -8366,6 +9340,24 @@ components:
           type: string
           description: Label key, such as zone, across whose values to spread the
             nodes. Requires count.
+    PlacementAction:
+      description: |-
+        PlacementAction is a pending change to an app on a node.
+
+        * `keep`: nothing changes
+        * `add`: the node gets the app
+        * `update`: the app is deployed again
+        * `move`: the app is removed once its replacement is healthy
+        * `remove`: the app is removed; its volumes remain
+        * `blocked`: the app should leave the node but cannot
+      type: string
+      enum:
+        - keep
+        - add
+        - update
+        - move
+        - remove
+        - blocked
     Plan:
       description: Plan describes the effect of a deploy, relative to what the nodes
         run now. It contains no confidential values, so it is safe to print in CI
@@ -8794,6 +9786,24 @@ components:
         disable:
           type: boolean
           description: Run no probe, not even the default one.
+    RegistryHealth:
+      description: RegistryHealth reports whether the node can reach the cluster's
+        image registry. A node that cannot reach a configured registry gets no new
+        instances.
+      type: object
+      required:
+        - configured
+        - reachable
+      properties:
+        configured:
+          type: boolean
+          description: False if there is no registry to check.
+        reachable:
+          type: boolean
+          description: False only after two consecutive checks have failed.
+        error:
+          type: string
+          description: Why the last check failed. Truncated to 4 KiB.
     RegistryLogin:
       description: RegistryLogin is a stored registry credential, without its password.
       type: object
@@ -8961,6 +9971,18 @@ components:
           type: integer
           minimum: 0
           description: Number of times the command was started.
+    ResumeFleetRequest:
+      description: ResumeFleetRequest is empty.
+      type: object
+      additionalProperties: false
+    ResumeRolloutRequest:
+      description: ResumeRolloutRequest identifies the rollout to resume.
+      type: object
+      properties:
+        skip_failed:
+          type: boolean
+          description: Continue without the nodes that have failed so far.
+      additionalProperties: false
     Revision:
       description: Revision is an immutable snapshot of an app's spec, images, files
         and secret versions.
@@ -9040,8 +10062,8 @@ components:
           type: integer
           format: int64
           minimum: 0
-          description: 'Revision to restore. Default: the latest earlier revision
-            that ran.'
+          description: 'Revision to restore. Default: the latest earlier one whose
+            rollout completed.'
         file_conflicts:
           $ref: '#/components/schemas/ConflictPolicy'
           description: 'Default: a conflict fails the rollback.'
@@ -9104,6 +10126,45 @@ components:
         ended_at:
           type: string
           format: date-time
+    RolloutNode:
+      description: RolloutNode is the progress of a rollout on one node.
+      type: object
+      required:
+        - node_id
+        - node
+        - state
+      properties:
+        node_id:
+          type: string
+        node:
+          type: string
+          description: Node name.
+        state:
+          $ref: '#/components/schemas/RolloutNodeState'
+        batch:
+          type: integer
+          description: Batch number, starting at 1. Omitted until the node's update
+            starts.
+        deployment_id:
+          type: string
+        message:
+          type: string
+          description: Progress, or why the node failed or was skipped.
+    RolloutNodePage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/RolloutNode'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     RolloutNodeState:
       description: |-
         RolloutNodeState is the state of a node in a rollout.
@@ -9122,6 +10183,21 @@ components:
         - failed
         - offline
         - skipped
+    RolloutPage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/Rollout'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     RolloutPolicy:
       description: RolloutPolicy controls how quickly a revision spreads across nodes.
       type: object
@@ -9583,12 +10659,19 @@ components:
           additionalProperties:
             type: string
           description: Environment variables.
+        node_env:
+          type: object
+          additionalProperties:
+            type: string
+          description: 'Up to 64 environment variables whose values come from the
+            node. Each maps to a source: name, id or labels.KEY. They override env.
+            A node that lacks one of the labels is not eligible for the app.'
         secrets:
           type: array
           items:
             type: string
           description: Names of up to 20 secret sets to inject as environment variables.
-            Later sets override earlier ones, and all of them override env.
+            Later sets override earlier ones, and all of them override env and node_env.
         replicas:
           type: integer
           minimum: 0
@@ -10069,6 +11152,29 @@ components:
           items:
             type: string
           description: Names of variables to delete.
+      additionalProperties: false
+    UpdateNodeRequest:
+      description: UpdateNodeRequest describes changes to a node. Omitted fields are
+        unchanged.
+      type: object
+      properties:
+        name:
+          type: string
+          description: New name.
+        set_labels:
+          $ref: '#/components/schemas/Labels'
+          description: Labels to add or change.
+        unset_labels:
+          type: array
+          items:
+            type: string
+          description: Keys of labels to delete. Keys that the node does not have
+            are ignored.
+        availability:
+          $ref: '#/components/schemas/Availability'
+        dry_run:
+          type: boolean
+          description: Report the effect without changing anything.
       additionalProperties: false
     UpdateOrder:
       description: |-
