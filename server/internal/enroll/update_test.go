@@ -144,7 +144,8 @@ func TestUpdateNodePreviewsApps(t *testing.T) {
 		f.JoinUnapproved(t, api.CreateJoinTokenRequest{Name: "new"}, api.JoinRequest{})
 		f.UpdateNode(t, api.UpdateNodeRequest{Node: "web", SetLabels: site})
 		d := deployShop(t, f, api.Placement{Labels: site}).Items[0]
-		a.Run(t, d.CommandID, api.Result{Status: api.OutcomeSucceeded, Output: []byte(`{"instances": []}`)})
+		output := []byte(`{"instances": [{"id": "c1", "service": "shop", "replica": 1, "state": "running"}]}`)
+		a.Run(t, d.CommandID, api.Result{Status: api.OutcomeSucceeded, Output: output})
 		if err := f.Controller.Reconcile(t.Context()); err != nil {
 			t.Fatal(err)
 		}
