@@ -109,6 +109,7 @@ func TestRemovalFinishesWhenNoNodeHasTheApp(t *testing.T) {
 func TestRemovalFinishesAfterConcurrentResults(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		agents := map[string]*servertest.Agent{"node-1": f.agent, "node-2": f.join("node-2")}
+		f.markOnline()
 		for _, d := range f.deploy(placed(everywhere)).must(t).Items {
 			agents[d.Node].Run(t, d.CommandID, deployed)
 		}
@@ -125,11 +126,12 @@ func TestPlacement(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		equal(t, "default node", f.put(placed(api.Placement{})).must(t).Placement.Node, "node-1")
 		f.remove(false).must(t)
-		ssd, mixed := api.Labels{"site": "a", "disk": "ssd"}, api.Labels{"tier": "mixed"}
+		ssd, limited := api.Labels{"site": "a", "disk": "ssd"}, api.Labels{"tier": "limited"}
 		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "ssd", Labels: ssd}, api.JoinRequest{})
-		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "high", Labels: mixed}, api.JoinRequest{})
-		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "low", Labels: mixed}, api.JoinRequest{Tier: new(1)})
+		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "high"}, api.JoinRequest{})
+		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "low", Labels: limited}, api.JoinRequest{Tier: new(1)})
 		f.on(f.join("revoked")).revoke()
+		f.markOnline()
 		f.Token(t, api.CreateJoinTokenRequest{Name: "pending", Labels: ssd})
 		for _, tt := range []struct {
 			placement api.Placement
@@ -143,7 +145,8 @@ func TestPlacement(t *testing.T) {
 			{placement: api.Placement{Labels: api.Labels{"site": ""}}, code: api.NoNodeMatches},
 			{placement: api.Placement{Node: "revoked"}, code: api.NodeInactive},
 			{placement: api.Placement{Node: "pending"}, code: api.NodeInactive},
-			{placement: api.Placement{Labels: mixed}, code: api.TierTooLow},
+			{placement: api.Placement{Node: "low"}, code: api.TierTooLow},
+			{placement: api.Placement{Labels: limited}, code: api.NoEligibleNode},
 			{want: []string{"ssd"}}, // the last placement that was accepted
 		} {
 			def := placed(tt.placement)
@@ -205,6 +208,7 @@ func TestAppStatus(t *testing.T) {
 		f.run(withImage("web:1"), failed)
 		want("failed 0/1 on 1 revision 1 failed on node-1: no such image")
 		second := f.on(f.join("node-2"))
+		f.markOnline()
 		items := f.deploy(placed(everywhere)).must(t).Items
 		f.agent.Run(t, items[0].CommandID, deployed)
 		want("deploying 1/2 on 2")
@@ -224,6 +228,7 @@ func TestAppStatus(t *testing.T) {
 
 		second.activeIDs()
 		for range 3 {
+			f.activeIDs()
 			f.FlushAndSweep(t)
 			f.Clock.Advance(servertest.OfflineAfter / 2)
 		}

@@ -138,7 +138,7 @@ func TestValuesAreConfidential(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.running()
 		def := define(api.Service{
-			Image: "web:2", Env: map[string]string{"PW": "canary"}, Command: []string{"run", "canary"},
+			Image: "web:2", Env: map[string]string{"PW": "hunter2"}, Command: []string{"run", "hunter2"},
 			Mounts: []api.Mount{{Type: api.MountSecret, Source: "key", Target: "/run/secrets/key"}},
 		})
 		def.Spec.SecretFiles = map[string]api.InlineFile{"key": {KeepExisting: true}}
@@ -150,13 +150,13 @@ func TestValuesAreConfidential(t *testing.T) {
 		}
 		preview, stored, d := f.plan(def).must(t), f.put(def).must(t), f.deploy(def).must(t).Items[0]
 		public := []any{preview, stored, d, f.CommandStatus(t, d.CommandID), diff(api.ScopeOperate)}
-		omits(t, "responses", public, "canary")
-		contains(t, "diff", diff(api.ScopeDeploy), "canary")
+		omits(t, "responses", public, "hunter2")
+		contains(t, "diff", diff(api.ScopeDeploy), "hunter2")
 		omits(t, "responses", append(public, diff(api.ScopeAdmin)), encoded)
 		for _, column := range []string{
 			"apps WHERE spec", "revisions WHERE spec", "commands WHERE payload", "events WHERE message",
 		} {
-			equal(t, column, f.Count(t, `FROM `+column+` LIKE '%canary%'`), 0)
+			equal(t, column, f.Count(t, `FROM `+column+` LIKE '%hunter2%'`), 0)
 		}
 
 		want := f.ack(d).spec
@@ -173,9 +173,9 @@ func TestValuesAreConfidential(t *testing.T) {
 func TestNodeWithoutEncryptionKeyNeedsMutualTLS(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		agent := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "bash"}, api.JoinRequest{EncryptionKey: []byte{}})
-		login := api.PutRegistryLoginRequest{Host: "docker.io", Username: "ci", Password: "canary"}
+		login := api.PutRegistryLoginRequest{Host: "docker.io", Username: "ci", Password: "hunter2"}
 		try(f.Images.PutLogin(f.ctx, login)).must(t)
-		contains(t, "sealed credentials", f.ack(f.queue()).secrets.Registries, "canary")
+		contains(t, "sealed credentials", f.ack(f.queue()).secrets.Registries, "hunter2")
 		ack := func(signed bool) outcome[api.AckResponse] {
 			d := f.deploy(placed(api.Placement{Node: "bash"})).must(t).Items[0]
 			caller := auth.CallerFrom(agent.Context(t.Context()))
@@ -185,14 +185,14 @@ func TestNodeWithoutEncryptionKeyNeedsMutualTLS(t *testing.T) {
 		}
 		res := ack(false).must(t)
 		contains(t, "revision", string(res.Secrets.Revision), "web:1")
-		omits(t, "ack", res, "canary")
+		omits(t, "ack", res, "hunter2")
 		ack(true).wantError(t, api.CommandCanceled, "")
 	})
 }
 
 func TestRawDeploysAreConfidential(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		spec := define(api.Service{Image: "x", Env: map[string]string{"PW": "canary"}}).Spec
+		spec := define(api.Service{Image: "x", Env: map[string]string{"PW": "hunter2"}}).Spec
 		raw := api.DeployPayload{DeploymentID: "dep_1", AppID: "app_1", App: "raw", Revision: 1, Spec: *spec}
 		stored := func() int {
 			equal(t, "Prune()", f.Apps.Prune(f.ctx, store.Retention{Age: time.Hour, Rows: 100}), nil)
@@ -220,7 +220,7 @@ func TestRawDeploysAreConfidential(t *testing.T) {
 
 		equal(t, "stored specs at the end", stored(), 0)
 		for _, table := range []string{"commands", "batches"} {
-			equal(t, table, f.Count(t, `FROM `+table+` WHERE payload LIKE '%canary%'`), 0)
+			equal(t, table, f.Count(t, `FROM `+table+` WHERE payload LIKE '%hunter2%'`), 0)
 		}
 	})
 }

@@ -35,6 +35,14 @@ func eachDB(t *testing.T, test func(*testing.T, *fixture)) {
 // everywhere selects the nodes created by join.
 var everywhere = api.Placement{Labels: api.Labels{"site": "a"}}
 
+// atOnce updates all nodes in one batch.
+var atOnce = api.RolloutPolicy{Canary: new(0), MaxParallel: "100%"}
+
+// markOnline lets rollouts reach every node.
+func (f *fixture) markOnline() {
+	f.Exec(f.t, `UPDATE nodes SET online = TRUE, seen_at = $1`, f.Clock.Now().UnixMilli())
+}
+
 func (f *fixture) join(name string) *servertest.Agent {
 	return f.JoinWith(f.t, api.CreateJoinTokenRequest{Name: name, Labels: everywhere.Labels}, api.JoinRequest{})
 }
@@ -110,7 +118,7 @@ func define(service api.Service) api.AppDefinition {
 func withImage(ref string) api.AppDefinition { return define(api.Service{Image: ref}) }
 
 func placed(p api.Placement) api.AppDefinition {
-	return api.AppDefinition{Spec: withImage("web:1").Spec, Placement: p}
+	return api.AppDefinition{Spec: withImage("web:1").Spec, Placement: p, Rollout: atOnce}
 }
 
 func fromCompose(document string) api.AppDefinition { return api.AppDefinition{Compose: document} }

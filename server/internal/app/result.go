@@ -6,6 +6,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
@@ -73,6 +74,9 @@ func deployChanged(tx *store.Tx, c command.Command, to api.State, result *api.Re
 		return err
 	}
 	d, err := commandDeployment(tx, c, p.DeploymentID)
+	if err == nil && to == api.Expired {
+		err = controller.DeployExpired(tx, d, *store.Time(c.ExpiresAt))
+	}
 	switch {
 	case err != nil:
 		return ignoreNotFound(err)

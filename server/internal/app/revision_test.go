@@ -72,7 +72,8 @@ func TestRollbackRestoresImagesAndSecrets(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		nodes := []*fixture{f, f.on(f.join("node-2")), f.on(f.join("node-3"))}
 		def := define(api.Service{Image: "web:latest", Secrets: []string{"db"}})
-		def.Placement = everywhere
+		def.Placement, def.Rollout = everywhere, atOnce
+		f.markOnline()
 		for _, digits := range []string{"ab!", "ccc"} {
 			f.setSecret(digits)
 			for i, d := range f.deploy(def).must(t).Items {
@@ -80,6 +81,7 @@ func TestRollbackRestoresImagesAndSecrets(t *testing.T) {
 			}
 		}
 		nodes = append(nodes, f.on(f.join("node-4")))
+		f.markOnline()
 		res := f.rollback(0).must(t)
 		contains(t, "warnings", res.Warnings, "no recorded image on node-3, node-4")
 		for _, items := range [][]api.Deployment{res.Items, f.setEnv("A").must(t).Items} {

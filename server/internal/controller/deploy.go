@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
@@ -243,6 +244,20 @@ func (c driver) RollBack(tx *store.Tx, r rollout.Rollout) (string, error) {
 		Canary: new(0), MinHealthyS: new(0), OnFailure: api.OnFailurePause,
 	})}
 	return c.begin(tx, t, touched)
+}
+
+// DeployExpired is called before a deployment fails because its command expired at
+// the given time. If that went unnoticed for long, the server was down, so the node
+// gets another turn in its rollout. A deploy to a named node is never retried.
+func DeployExpired(tx *store.Tx, d deployment.Row, at time.Time) error {
+	if tx.Now.Sub(at) < time.Minute {
+		return nil
+	}
+	app, err := loadDesired(tx, d.AppID)
+	if err != nil || !app.next.Open() || app.next.Placement.Node != "" {
+		return err
+	}
+	return rollout.Withdraw(tx, d.NodeID, d.ID, api.RolloutNodePending)
 }
 
 func deployPayload(r revision.Revision, deploymentID string) api.DeployPayload {

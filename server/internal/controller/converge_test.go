@@ -1,0 +1,204 @@
+package controller_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/servertest"
+)
+
+func TestNodesFollowTheDeployedPlacement(t *testing.T) {
+	eachDB(t, "a b", func(f *fixture) {
+		f.install(siteA)
+		undeployed := f.definition(api.Placement{Node: "a"}, atOnce)
+		f.must(f.Apps.Put(f.ctx, api.PutAppRequest{App: "web", AppDefinition: undeployed}))
+		f.join("c")
+		f.setNode("a", "labels", "{}")
+		f.wantNodeApps("a", "Action:remove")
+		f.wantCommands("a:remove c:1")
+		var p api.RemovePayload
+		f.check(api.Unmarshal([]byte(f.commands("a")[0].raw), &p))
+		f.contains("removal", p, "Volumes:false")
+		f.fail("a")
+		f.complete("c:1")
+		f.elapse(5 * time.Minute)
+		f.complete("a:remove")
+		f.wantNodeApps("a", "[]")
+	})
+}
+
+func TestPlacementChangeRemovesOnlyAfterCompletion(t *testing.T) {
+	eachDB(t, "a b", func(f *fixture) {
+		f.install(api.Placement{Node: "a"})
+		onB := api.Placement{Node: "b"}
+		plan, err := f.Apps.Plan(f.ctx, api.PlanAppRequest{App: "web", AppDefinition: f.definition(onB, atOnce)})
+		f.check(err)
+		f.contains("plan", plan, "RemovedNodes:[a] RemovedCount:1")
+		f.deploy(onB, atOnce)
+		f.fail("b")
+		f.wantCommands("")
+		f.deploy(onB, atOnce)
+		f.complete("b:3")
+		f.complete("a:remove")
+	})
+}
+
+func TestIneligibleNodeIsExplainedAndCatchesUp(t *testing.T) {
+	eachDB(t, "a b", func(f *fixture) {
+		f.setNode("b", "tier", 1)
+		f.contains("warnings", f.deploy(siteA, atOnce).Warnings, "b: allows tier 1")
+		f.complete("a:1")
+		f.wantCommands("")
+		f.wantStatus("b: allows tier 1")
+		page, err := f.Controller.ListPlacement(f.ctx, api.ListPlacementRequest{App: "web"})
+		f.check(err)
+		f.contains("placement", page.Items, "Node:b Selected:false Reason:allows tier 1")
+		f.setNode("a", "tier", 1)
+		_, err = f.Apps.Deploy(f.ctx, api.DeployAppRequest{App: "web"})
+		servertest.WantCode(f.t, "Deploy()", err, api.NoEligibleNode)
+		f.setNode("b", "tier", 2)
+		f.wantCommands("b:1")
+	})
+}
+
+func TestChangedNodeValuesRedeploy(t *testing.T) {
+	eachDB(t, "a b", func(f *fixture) {
+		f.service.NodeEnv = map[string]string{"NODE": "name"}
+		f.install(siteA)
+		f.setNode("a", "name", "z")
+		f.agents["z"] = f.agents["a"]
+		f.wantCommands("z:1")
+		f.contains("values", f.commands("z")[0].payload.NodeValues, "name:z")
+		f.contains("images", f.commands("z")[0].payload.Images, imageID(1))
+		f.succeed("z")
+		f.wantCommands("")
+	})
+}
+
+func TestStoppedAppIsNotStarted(t *testing.T) {
+	eachDB(t, "a b", func(f *fixture) {
+		f.install(siteA)
+		f.deploy(siteA, oneByOne)
+		f.succeed("a")
+		f.must(f.Apps.Stop(f.ctx, api.ChangeAppRequest{App: "web"}))
+		f.join("c")
+		f.complete("a:stop b:stop")
+		f.wantRollout(api.RolloutPaused, "stopped the app")
+		f.must(f.Apps.Start(f.ctx, api.ChangeAppRequest{App: "web"}))
+		f.wantCommands("a:start b:start c:1")
+	})
+}
+
+func TestRemovalOutlastsItsCommand(t *testing.T) {
+	eachDB(t, "a", func(f *fixture) {
+		f.install(siteA)
+		f.setOffline("a")
+		f.must(f.Apps.Delete(f.ctx, api.DeleteAppRequest{App: "web", Volumes: true}))
+		f.Clock.Advance(api.DefaultCommandTTL)
+		f.check(f.Commands.Expire(f.ctx))
+		f.join("b")
+		f.wantCommands("")
+		f.setOffline("")
+		f.wantCommands("a:remove")
+		f.contains("removal", f.commands("a")[0].raw, `"volumes":true`)
+		f.succeed("a")
+		_, err := f.Apps.Get(f.ctx, api.AppRequest{App: "web"})
+		servertest.WantCode(f.t, "Get()", err, api.NotFound)
+	})
+}
+
+func TestLateJoinerKeepsRestrictedVolumesFromNonAdmins(t *testing.T) {
+	eachDB(t, "a", func(f *fixture) {
+		f.ctx = servertest.Operator(f.t, api.ScopeDeploy)
+		f.install(siteA)
+		f.join("b")
+		f.report("b", api.Report{Volumes: []api.VolumeStatus{{App: "web", Key: "data"}}})
+		f.Exec(f.t, `UPDATE volumes SET host_access = TRUE`)
+		f.wantCommands("")
+		f.wantNodeApps("b", "admin token")
+	})
+}
+
+func TestDisconnectedCopyStaysUntilReplacementIsHealthy(t *testing.T) {
+	eachDB(t, "a", func(f *fixture) {
+		f.install(oneOfSite)
+		f.setOffline("a")
+		f.elapse(rescheduleAfter)
+		f.wantCommands("")
+		f.setOffline("")
+		f.wantCommands("") // nothing replaced it, so it stays
+
+		f.join("b")
+		f.setOffline("a")
+		f.wantCommands("")
+		f.elapse(rescheduleAfter)
+		f.complete("b:1")
+		f.setOffline("")
+		f.reportState("a", api.DeploymentDegraded)
+		f.wantCommands("")
+		f.reportState("a", api.DeploymentRunning)
+		f.complete("b:remove")
+		f.wantCommands("")
+	})
+}
+
+func TestServerOutageMovesNothing(t *testing.T) {
+	eachDB(t, "a b c", func(f *fixture) {
+		f.install(oneOfSite)
+		f.Clock.Advance(time.Hour)
+		f.restart()
+		f.setOffline("a")
+		f.wantCommands("") // downtime does not count
+		f.setOffline("")
+		f.setOffline("a b")
+		f.elapse(2 * rescheduleAfter)
+		f.wantCommands("") // most nodes are silent
+		f.setOffline("a")
+		f.wantCommands("b:1")
+	})
+}
+
+func TestDrainStartsReplacementFirst(t *testing.T) {
+	eachDB(t, "a", func(f *fixture) {
+		f.install(oneOfSite)
+		f.setNode("a", "availability", api.Draining)
+		f.wantCommands("")
+		f.wantNodeApps("a", "Action:blocked")
+		f.join("b")
+		f.wantNodeApps("a", "Action:move")
+		f.complete("b:1")
+		f.complete("a:remove")
+		f.wantNodeApps("a", "[]")
+	})
+}
+
+func TestVolumesTieAppToItsNode(t *testing.T) {
+	eachDB(t, "a b", func(f *fixture) {
+		f.install(oneOfSite)
+		f.report("a", api.Report{Volumes: []api.VolumeStatus{{App: "web", Key: "data", InUse: true}}})
+		f.setOffline("a")
+		f.elapse(2 * rescheduleAfter)
+		f.wantCommands("")
+		f.wantNodeApps("a", "has the app's data")
+		f.deploy(oneOfSite, atOnce)
+		f.wantCommands("")
+		f.must(f.Enroll.Revoke(f.ctx, api.RevokeNodeRequest{Node: "a"}))
+		f.wantCommands("b:2")
+	})
+}
+
+func TestCountPrefersLessLoadedNodes(t *testing.T) {
+	eachDB(t, "a b", func(f *fixture) {
+		other := servertest.Definition("db", api.Placement{Node: "a"})
+		f.must(f.Apps.Deploy(f.ctx, api.DeployAppRequest{App: "db", AppDefinition: other}))
+		f.succeed("a")
+		f.deploy(oneOfSite, atOnce)
+		f.complete("b:1")
+		f.join("c")
+		f.wantCommands("")
+		f.setNode("b", "labels", "{}")
+		f.complete("c:1")
+		f.complete("b:remove")
+	})
+}

@@ -1,0 +1,95 @@
+package controller_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/servertest"
+)
+
+func TestRestoreWaitsForResumeAndReports(t *testing.T) {
+	eachDB(t, "a b c", func(f *fixture) {
+		f.install(siteA)
+		f.setNode("b", "labels", "{}")
+		f.join("d")
+		f.restore()
+		f.reportState("a", api.DeploymentRemoved)
+		f.reportState("c", api.DeploymentRemoved)
+		f.report("c", api.Report{UnexpectedDeployments: []api.UnexpectedDeployment{{
+			DeploymentReport: api.DeploymentReport{DeploymentID: "dep_new", State: api.DeploymentRunning},
+			App:              "web", Revision: 7,
+		}}})
+		f.elapse(time.Second)
+		f.wantCommands("")
+		diff, err := f.Controller.ListDifferences(f.ctx, api.ListDifferencesRequest{})
+		f.check(err)
+		for _, want := range []string{"Action:add", "Action:remove", "DesiredRevision:1 ActualRevision:7"} {
+			f.contains("differences", diff.Items, want)
+		}
+		fleet, err := f.Controller.ResumeFleet(f.ctx, api.ResumeFleetRequest{})
+		if want := (api.Fleet{UnreportedNodes: 2}); err != nil || fleet != want {
+			f.t.Errorf("ResumeFleet() = %+v, %v; want %+v", fleet, err, want)
+		}
+		f.complete("a:1")
+		f.elapse(servertest.OfflineAfter)
+		f.complete("d:1") // it has nothing to report
+		f.reportState("b", api.DeploymentRunning)
+		f.complete("b:remove")
+	})
+}
+
+func TestRestoredRolloutContinuesAfterResume(t *testing.T) {
+	eachDB(t, "a b", func(f *fixture) {
+		f.install(siteA)
+		f.deploy(siteA, oneByOne)
+		f.succeed("a")
+		f.restore()
+		f.reportState("b", api.DeploymentRunning)
+		f.wantRollout(api.RolloutPaused, "restored from a backup")
+		_, err := f.resume(false)
+		servertest.WantCode(f.t, "ResumeRollout()", err, api.Invalid)
+		f.wantCommands("")
+		f.must(f.Controller.ResumeFleet(f.ctx, api.ResumeFleetRequest{}))
+		f.complete("b:2")
+	})
+}
+
+func TestDeployAfterRestoreRunsButDoesNotRollBack(t *testing.T) {
+	eachDB(t, "a b", func(f *fixture) {
+		f.install(siteA)
+		f.restore()
+		f.deploy(siteA, oneByOne.Merge(api.RolloutPolicy{OnFailure: api.OnFailureRollback}))
+		f.complete("a:2")
+		f.wantCommands("b:2")
+		f.fail("b")
+		f.wantRollout(api.RolloutPaused, "Revision:2")
+		f.must(f.resume(false))
+		f.complete("b:2")
+		f.join("c")
+		f.complete("c:2")
+	})
+}
+
+func TestAdoptedRevisionIsLeftAlone(t *testing.T) {
+	eachDB(t, "a b", func(f *fixture) {
+		f.install(api.Placement{Node: "a"})
+		moved := f.deploy(api.Placement{Node: "b"}, atOnce).Items[0]
+		recovery := f.ack("b").RecoveryData
+		f.succeed("b")
+		f.Exec(f.t, `DELETE FROM rollouts WHERE version = 2`)
+		f.Exec(f.t, `DELETE FROM deployments WHERE revision = 2`)
+		f.Exec(f.t, `DELETE FROM revisions WHERE number = 2`)
+		f.Exec(f.t, `UPDATE apps SET revision = 1`)
+		f.restore()
+		f.reportState("a", api.DeploymentRemoved)
+		f.report("b", api.Report{UnexpectedDeployments: []api.UnexpectedDeployment{{
+			DeploymentReport: api.DeploymentReport{DeploymentID: moved.ID, State: api.DeploymentRunning},
+			App:              "web", RecoveryData: recovery,
+		}}})
+		f.must(f.Apps.Adopt(f.ctx, api.AdoptOrphanRequest{ID: moved.ID}))
+		f.must(f.Controller.ResumeFleet(f.ctx, api.ResumeFleetRequest{}))
+		f.wantCommands("")
+		f.wantNodeApps("b", "Action:keep")
+	})
+}

@@ -1,0 +1,82 @@
+package rollout
+
+import (
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+func TestDecide(t *testing.T) {
+	proven := Rollout{Proven: true}
+	after := func(h health) progress { return progress{pending: true, succeeded: true, health: h} }
+	failures := func(n int) progress { return progress{pending: true, failed: true, failures: n} }
+	canary := func(n int) Rollout { return Rollout{Policy: api.RolloutPolicy{Canary: &n}} }
+	for _, tt := range []struct {
+		name     string
+		rollout  Rollout
+		progress progress
+		want     string
+	}{
+		{"canary first", Rollout{}, progress{pending: true}, "running start 1"},
+		{"no canary", canary(0), progress{pending: true}, "running start 10"},
+		{"canary above max_parallel", canary(50), progress{pending: true}, "running start 10"},
+		{"batch has room", Rollout{Slots: 3}, progress{pending: true, updating: true}, "running start 0"},
+		{"batch is full", proven, progress{pending: true, updating: true}, "running"},
+		{"health unconfirmed", proven, after(health{healthy: 9, unconfirmed: 1}), "running"},
+		{"canary passed", Rollout{}, after(health{healthy: 1}), "running start 10"},
+		{"canary silent", Rollout{}, after(health{silent: 1}), "running start 1"},
+		{"two canaries silent", Rollout{}, after(health{silent: 2}), "paused"},
+		{"minority silent", proven, after(health{healthy: 8, silent: 2}), "running start 10"},
+		{"majority silent", proven, after(health{healthy: 2, silent: 8}), "paused"},
+		{"canary failed", Rollout{}, failures(1), "paused policy"},
+		{"failed canary skipped", Rollout{}, failures(0), "running start 1"},
+		{"below failure limit", proven, failures(2), "running start 10"},
+		{"at failure limit", proven, failures(3), "paused policy"},
+		{"all failed", proven, progress{failed: true, failures: 2}, "failed policy"},
+		{"last batch", proven, progress{succeeded: true, offline: true, health: health{unconfirmed: 1}}, "completed"},
+		{"all offline", Rollout{}, progress{offline: true}, "running"},
+		{"nothing to undo", Rollout{Undoes: 2}, progress{offline: true}, "completed"},
+	} {
+		r := tt.rollout
+		r.Size, r.Policy = 100, r.Policy.Merge(api.RolloutPolicy{MaxFailures: 3}).WithDefaults()
+		d := decide(r, tt.progress)
+		got := string(d.state)
+		if d.start {
+			got += fmt.Sprint(" start ", d.newBatch)
+		}
+		if d.failed {
+			got += " policy"
+		}
+		if got != tt.want {
+			t.Errorf("%s: decide() = %q, want %q", tt.name, got, tt.want)
+		}
+	}
+}
+
+func TestGroupFailures(t *testing.T) {
+	failed := []api.RolloutNode{
+		{Node: "a", Message: "exited with code 1\nlog line"},
+		{Node: "b", Message: "exited with code 137"},
+	}
+	for i := range 7 {
+		failed = append(failed, api.RolloutNode{Node: fmt.Sprint("n", i), Message: fmt.Sprintf(
+			"n%d: container 3f9a0c11d2e%[1]d: dial 10.0.0.%[1]d:80 timed out after 1m%[1]d.5s", i)})
+	}
+	want := []api.FailureGroup{
+		{Cause: failed[2].Message, Count: 7, Nodes: strings.Fields("n0 n1 n2 n3 n4")},
+		{Cause: "exited with code 1", Count: 1, Nodes: []string{"a"}},
+		{Cause: "exited with code 137", Count: 1, Nodes: []string{"b"}},
+	}
+	if got := groupFailures(failed); !reflect.DeepEqual(got, want) {
+		t.Errorf("groupFailures() = %+v, want %+v", got, want)
+	}
+	for i := range 20 {
+		failed = append(failed, api.RolloutNode{Message: fmt.Sprint("error ", i)})
+	}
+	if got := len(groupFailures(failed)); got != maxCauses {
+		t.Errorf("got %d groups, want %d", got, maxCauses)
+	}
+}
