@@ -111,7 +111,8 @@ func (r *deployResult) loadDeployments(ctx context.Context, inv *invocation) err
 	}
 	latest := map[string]withRawJSON[api.Deployment]{}
 	for _, d := range slices.Backward(page.Items) {
-		if d.Value.Revision == r.Revision {
+		// A removed app with the same name had the same revision numbers.
+		if d.Value.Revision == r.Revision && !d.Value.CreatedAt.Before(r.Rollout.Value.CreatedAt) {
 			latest[d.Value.NodeID] = d
 		}
 	}

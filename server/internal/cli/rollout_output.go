@@ -66,7 +66,7 @@ func (inv *invocation) reportRollout(ctx context.Context, r api.Rollout) {
 	if r.Batches > 0 {
 		subject = fmt.Sprintf("batch %d", r.Batches)
 	}
-	if r.Message != "" {
+	if r.Message != "" && r.Counts[api.RolloutNodeUpdating] == 0 {
 		line += "; " + r.Message
 	}
 	inv.progress(subject, line, line)

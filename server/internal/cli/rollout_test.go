@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 )
@@ -78,6 +79,21 @@ func TestRolloutExitCodes(t *testing.T) {
 			}
 			checkContains(t, out+errOut, tt.want)
 		}
+	}
+}
+
+func TestDeployIgnoresRemovedAppWithTheSameName(t *testing.T) {
+	f := newDeployServer(t)
+	running := deployment(idDep1, "web-1", api.DeploymentRunning, "")
+	old := deployment(idDep2, "web-2", api.DeploymentRemoved, "")
+	old.CreatedAt = *ago(time.Hour)
+	res := deployResponse(deployment(idDep1, "web-1", api.DeploymentWaiting, ""))
+	res.Rollout.CreatedAt = running.CreatedAt
+	stub(f, api.DeployApp, res)
+	stub(f, api.GetRollout, rolloutOf(running))
+	stub(f, api.ListDeployments, deploymentPage(running, old))
+	if code, out, errOut := f.run("deploy web"); code != 0 || strings.Contains(out+errOut, "web-2") {
+		t.Errorf("exit %d, want 0 and no mention of web-2:\n%s%s", code, out, errOut)
 	}
 }
 
