@@ -98,10 +98,10 @@ var sampleBodies = map[string][]string{
 		`{"name": "ci", "scope": "read"}`, `{"name": "ops", "scope": "admin", "expires_in_s": 60}`, `{"name": "ci"}`,
 	},
 	"POST /api/v1/secrets/{secret}": {
-		`{"values": {"PASSWORD": "canary-secret"}}`, `{"values": {"": "canary-secret"}}`,
+		`{"values": {"PASSWORD": "hunter2-secret"}}`, `{"values": {"": "hunter2-secret"}}`,
 	},
 	"PUT /api/v1/files":                      {"an archive", ""},
-	"POST /api/v1/apps/{app}/deployments":    {`{}`, `{"x": "canary-secret"}`},
+	"POST /api/v1/apps/{app}/deployments":    {`{}`, `{"x": "hunter2-secret"}`},
 	"POST /api/v1/nodes/{node}/allow-signed": {`{"allow": true}`},
 }
 
@@ -177,7 +177,7 @@ func TestEachRequestIsAuditedOnce(t *testing.T) {
 	if err != nil || len(report.Problems) > 0 || report.Entries != lastSeq {
 		t.Errorf("VerifyAudit() = %+v, %v; want %d entries and no problems", report, err, lastSeq)
 	}
-	if strings.Contains(export, "canary") {
+	if strings.Contains(export, "hunter2") {
 		t.Error("audit export contains a secret")
 	}
 }
@@ -206,13 +206,13 @@ func TestReadTokenCannotWriteOrSeeSecrets(t *testing.T) {
 		"files":           create("PUT", "/api/v1/files", "an archive").ID,
 	}
 	var deployed api.DeployAppResponse
-	s.asAdmin("POST", "/api/v1/apps/shop/deployments", `{"image": "shop:1", "env": {"A": "canary"}}`).
+	s.asAdmin("POST", "/api/v1/apps/shop/deployments", `{"image": "shop:1", "env": {"A": "hunter2"}}`).
 		decode(t, 201, &deployed)
 	// Cancel the deploy, because reading a deployed app's logs would block.
 	s.asAdmin("POST", "/api/v1/commands/"+deployed.Items[0].CommandID+"/cancel", `{}`)
 	ids["deployments"] = deployed.Items[0].ID
-	s.asAdmin("POST", "/api/v1/secrets/db", `{"values": {"PASSWORD": "canary-secret"}}`)
-	secrets := []string{"canary", join.Token, other.Token, reader.Token, s.token, "PRIVATE KEY"}
+	s.asAdmin("POST", "/api/v1/secrets/db", `{"values": {"PASSWORD": "hunter2-secret"}}`)
+	secrets := []string{"hunter2", join.Token, other.Token, reader.Token, s.token, "PRIVATE KEY"}
 
 	before, successes := s.databaseHash(), 0
 	for _, e := range api.OperatorEndpoints {

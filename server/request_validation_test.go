@@ -52,7 +52,7 @@ func TestListCursors(t *testing.T) {
 			VALUES ($1, $2, 'app_1', 'x', 1, '', 'running', '', '', 1)`, "dep_"+name, nodeID)
 		execSQL(t, s.store, `INSERT INTO volumes VALUES ($1, $2, 'x', 'data', '', 0, FALSE, FALSE, 1)`,
 			"vol_"+name, nodeID)
-		s.asAdmin("POST", "/api/v1/apps/web/deployments", `{}`)
+		s.asAdmin("POST", "/api/v1/apps/web/deployments", `{"labels": {"site": "a"}}`)
 	}
 	get := func(target string) (page api.Page[struct{ ID, Name, Seq any }]) {
 		s.asAdmin("GET", target, "").decode(t, 200, &page)

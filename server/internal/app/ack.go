@@ -140,7 +140,8 @@ func (c Config) revisionSecrets(
 			return secrets, err
 		}
 	}
-	err = tx.QueryRow(`SELECT placement FROM apps WHERE id = $1`, r.AppID).Scan(store.JSON(&recovery.Placement))
+	err = tx.QueryRow(`SELECT placement, rollout_policy FROM apps WHERE id = $1`, r.AppID).
+		Scan(store.JSON(&recovery.Placement), store.JSON(&recovery.Rollout))
 	if err != nil {
 		return secrets, fmt.Errorf("read placement: %w", err)
 	}

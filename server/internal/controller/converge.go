@@ -60,8 +60,8 @@ func loadPlanner(
 	if err != nil {
 		return nil, nil, err
 	}
-	all, err := observeWithAttempts(tx, d)
-	if err == nil && d.next.Open() {
+	all, err := observeWithAttempts(tx, d, f.ids...)
+	if err == nil && d.next.Open() && f.ids == nil {
 		members, err = d.next.Members(tx)
 	}
 	if err != nil {
@@ -78,7 +78,7 @@ func loadPlanner(
 	p := newPlanner(d, hosts)
 	// The load on nodes is costly to read, and matters only when choosing new ones.
 	for i, h := range hosts {
-		if !h.hasApp() && (d.stable.Placement.Count > 0 && p.byStable[i].Selected ||
+		if f.ids == nil && !h.hasApp() && (d.stable.Placement.Count > 0 && p.byStable[i].Selected ||
 			d.next.Placement.Count > 0 && p.byNext[i].Selected) {
 			err = addLoad(tx, hosts)
 			return newPlanner(d, hosts), members, err

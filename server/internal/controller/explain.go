@@ -48,23 +48,33 @@ func (c *Controller) ListPlacement(
 }
 
 // survey returns the plan for every app on the nodes that have it or will get it,
-// as far as include accepts it. It also covers the orphans of unknown apps.
-func (c *Controller) survey(tx *store.Tx, include func(api.Difference) bool) (items []api.Difference, err error) {
+// limited to the given node IDs if there are any. It also covers the orphans of
+// unknown apps.
+func (c *Controller) survey(tx *store.Tx, ids ...string) (items []api.Difference, err error) {
 	apps, err := queryApps(tx, `ORDER BY name`)
 	if err != nil {
 		return nil, err
 	}
-	f, err := c.loadFleet(tx)
+	f, err := c.loadFleet(tx, ids...)
 	if err != nil {
 		return nil, err
 	}
+	var whole fleet // loaded on demand
 	add := func(d api.Difference) {
-		if d.Action != "" && include(d) {
+		if d.Action != "" && (ids == nil || slices.Contains(ids, d.NodeID)) {
 			items = append(items, d)
 		}
 	}
 	for _, a := range apps {
 		p, _, err := loadPlanner(tx, f, a.id, false)
+		if err == nil && ids != nil && p.dependsOnOtherNodes() {
+			if whole.nodes == nil {
+				if whole, err = c.loadFleet(tx); err != nil {
+					return nil, err
+				}
+			}
+			p, _, err = loadPlanner(tx, whole, a.id, false)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -83,10 +93,18 @@ func (c *Controller) survey(tx *store.Tx, include func(api.Difference) bool) (it
 	return items, err
 }
 
+// dependsOnOtherNodes reports whether the plan for p's hosts needs the rest of
+// the fleet.
+func (p *planner) dependsOnOtherNodes() bool {
+	return slices.ContainsFunc(p.hosts, func(h host) bool {
+		return p.stable.Placement.Count > 0 || p.next.Placement.Count > 0 || h.Availability == api.Draining
+	})
+}
+
 // NodeApps returns the apps that a node has or is about to get, according to the
 // state in tx.
 func (c *Controller) NodeApps(tx *store.Tx, nodeID string) ([]api.NodeApp, error) {
-	items, err := c.survey(tx, func(d api.Difference) bool { return d.NodeID == nodeID })
+	items, err := c.survey(tx, nodeID)
 	apps := make([]api.NodeApp, len(items))
 	for i, item := range items {
 		apps[i] = item.NodeApp
@@ -117,8 +135,9 @@ func (c *Controller) ListDifferences(
 	ctx context.Context, req api.ListDifferencesRequest,
 ) (page api.Page[api.Difference], err error) {
 	err = c.cfg.Store.View(ctx, func(tx *store.Tx) error {
-		items, err := c.survey(tx, func(d api.Difference) bool {
-			return d.Action != api.PlacementKeep || d.DesiredRevision != 0 && d.DesiredRevision != d.ActualRevision
+		items, err := c.survey(tx)
+		items = slices.DeleteFunc(items, func(d api.Difference) bool {
+			return d.Action == api.PlacementKeep && (d.DesiredRevision == 0 || d.DesiredRevision == d.ActualRevision)
 		})
 		if err == nil {
 			page, err = paginate(items, req.PageRequest, func(d api.Difference) string { return d.App + " " + d.Node })

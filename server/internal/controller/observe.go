@@ -14,6 +14,7 @@ import (
 
 // fleet is a snapshot of active nodes, sorted by name.
 type fleet struct {
+	ids        []string // limits the snapshot to these nodes, if set
 	nodes      []scheduler.Node
 	unreported map[string]bool // nodes that have not reported since a restore
 }
@@ -24,7 +25,7 @@ func (c *Controller) loadFleet(tx *store.Tx, ids ...string) (f fleet, err error)
 		return f, err
 	}
 	markLost(f.nodes, c.cfg.RescheduleAfter)
-	f.unreported = map[string]bool{}
+	f.ids, f.unreported = ids, map[string]bool{}
 	var id string
 	err = scanEach(tx, `SELECT node_id FROM unreported_nodes WHERE TRUE`, nil, ids,
 		[]any{&id}, func() { f.unreported[id] = true })

@@ -23,6 +23,7 @@ func (f *fixture) deployToTwoNodes(name string) (web1, web2 *fakeNode) {
 	req := api.PutAppRequest{
 		App: name, AppDefinition: servertest.Definition("x", api.Placement{Labels: api.Labels{"role": "web"}}),
 	}
+	req.Rollout = api.RolloutPolicy{Canary: new(0), MaxParallel: "100%"}
 	if _, err := f.Apps.Put(f.t.Context(), req); err != nil {
 		f.t.Fatal(err)
 	}

@@ -12,9 +12,10 @@ import (
 // server that was restored from an older backup adopt a running app without
 // trusting the node.
 type Recovery struct {
-	Revision  Revision      `json:"revision"`
-	Spec      api.AppSpec   `json:"spec"`
-	Placement api.Placement `json:"placement"`
+	Revision  Revision          `json:"revision"`
+	Spec      api.AppSpec       `json:"spec"`
+	Placement api.Placement     `json:"placement"`
+	Rollout   api.RolloutPolicy `json:"rollout,omitzero"`
 	// SecretFingerprints identifies the values of each secret set, by set name.
 	SecretFingerprints map[string]string `json:"secret_fingerprints"`
 }
