@@ -8093,6 +8093,19 @@ components:
             - deployment_unknown
             - deployment_degraded
             - volume_removed
+            - rollout_started
+            - rollout_paused
+            - rollout_resumed
+            - rollout_completed
+            - rollout_failed
+            - rollout_rolled_back
+            - rollout_canceled
+            - rollout_superseded
+            - placement_add
+            - placement_update
+            - placement_move
+            - placement_remove
+            - fleet_resumed
             - orphan_found
             - orphan_removed
             - orphan_adopted

@@ -117,7 +117,8 @@ func unsuccessfulOutcome(c command.Command, to api.State) (api.DeploymentState, 
 		return api.DeploymentFailed, "delivered, but the command expired before the node acknowledged it" + unchanged
 	case api.Canceled:
 		if c.Reason == command.ReasonWithdrawn {
-			return api.DeploymentReplaced, "withdrawn because the node is offline or the rollout was canceled" + unchanged
+			return api.DeploymentReplaced,
+				"withdrawn because the node is offline or the rollout was canceled" + unchanged
 		}
 		if reason := api.Code(c.Reason).Description(); reason != "" {
 			return api.DeploymentFailed, "not started" + unchanged + ": " + reason

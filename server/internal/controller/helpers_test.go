@@ -87,7 +87,8 @@ func (f *fixture) restore() {
 
 func (f *fixture) join(nodes string) {
 	for name := range strings.FieldsSeq(nodes) {
-		f.agents[name] = f.JoinWith(f.t, api.CreateJoinTokenRequest{Name: name, Labels: siteA.Labels}, api.JoinRequest{})
+		token := api.CreateJoinTokenRequest{Name: name, Labels: siteA.Labels}
+		f.agents[name] = f.JoinWith(f.t, token, api.JoinRequest{})
 	}
 	f.heartbeat()
 }
@@ -237,7 +238,8 @@ func (f *fixture) wantRollout(state api.RolloutState, text string) api.Rollout {
 }
 
 func (f *fixture) resume(skipFailed bool) (api.Rollout, error) {
-	return f.Controller.ResumeRollout(f.ctx, api.ResumeRolloutRequest{ChangeRolloutRequest: latest, SkipFailed: skipFailed})
+	return f.Controller.ResumeRollout(f.ctx,
+		api.ResumeRolloutRequest{ChangeRolloutRequest: latest, SkipFailed: skipFailed})
 }
 
 func (f *fixture) wantStatus(text string) {

@@ -78,7 +78,8 @@ func TestDegradedNodeRollsBackTouchedNodes(t *testing.T) {
 		f.succeed("a")
 		undo := f.wantRollout(api.RolloutCompleted, "offline:1 succeeded:1")
 		page, err := f.Controller.ListRollouts(f.ctx, api.ListRolloutsRequest{App: "web", State: api.RolloutRolledBack})
-		if err != nil || len(page.Items) != 1 || page.Items[0].ID != bad.Rollout.ID || page.Items[0].RollbackID != undo.ID {
+		if err != nil || len(page.Items) != 1 ||
+			page.Items[0].ID != bad.Rollout.ID || page.Items[0].RollbackID != undo.ID {
 			f.t.Errorf("ListRollouts() = %+v, %v; want the rollout that %s undid", page, err, undo.ID)
 		}
 		f.setOffline("")
