@@ -390,6 +390,15 @@ func TestResponseSizeIsLimited(t *testing.T) {
 	}
 }
 
+func TestOperatorResponseSizeIsLimited(t *testing.T) {
+	for size, wantErr := range map[int]bool{api.MaxBody: false, 4 * api.MaxBody: true} {
+		c := stubClient(t, "200 OK", jsonHeader, `{"version": "`+strings.Repeat("x", size)+`"}`)
+		if _, err := client.Call(t.Context(), c, api.GetStatus, api.StatusRequest{}); (err != nil) != wantErr {
+			t.Errorf("Call() with more than %d bytes: error = %v, want error: %v", size, err, wantErr)
+		}
+	}
+}
+
 func asIntermediaryError(err error) *client.IntermediaryError {
 	proxyErr, _ := errors.AsType[*client.IntermediaryError](err)
 	return proxyErr
