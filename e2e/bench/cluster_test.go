@@ -89,10 +89,13 @@ type node struct {
 	cert tls.Certificate
 }
 
+// nodeLabels selects every benchmark node.
+var nodeLabels = api.Labels{"role": "bench"}
+
 // createJoinToken creates an auto-approving join token. It allows machine reuse
 // because all benchmark nodes run on one machine.
 func (s *server) createJoinToken() (api.CreatedJoinToken, error) {
-	req := api.CreateJoinTokenRequest{AllowMachineReuse: true, AutoApprove: true}
+	req := api.CreateJoinTokenRequest{AllowMachineReuse: true, AutoApprove: true, Labels: nodeLabels}
 	return client.Call(context.Background(), s.operator, api.CreateJoinToken, req)
 }
 
@@ -131,7 +134,7 @@ func (s *server) joinOne(hostname string) (n node, err error) {
 	conn := n.connect(s.agentURL, true)
 	defer conn.close()
 	res, err := client.Call(context.Background(), conn.client, api.Join, api.JoinRequest{
-		Token: token.Token, Hostname: hostname,
+		Token: token.Token, Hostname: hostname, EncryptionKey: seal.SealingKey(key).PublicKey().Bytes(),
 		CSR: string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: csr})),
 	})
 	if err != nil {

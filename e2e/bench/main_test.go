@@ -5,7 +5,7 @@
 //
 //	scripts/bench.sh                                  run all and print a table
 //	scripts/bench.sh -test.bench Wake -test.count 6   repeat one, for benchstat
-//	BENCH_NODES=100 scripts/bench.sh                  idle nodes (default: 1000)
+//	BENCH_NODES=100 scripts/bench.sh                  nodes (default: 1000; Rollout: 5000)
 package bench
 
 import (
@@ -15,6 +15,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 
@@ -44,6 +45,9 @@ func TestMain(m *testing.M) {
 func binaryPath(b *testing.B, name string) string {
 	b.Helper()
 	dir := binaries.Dir(b)
+	if !strings.HasPrefix(name, "baseline") {
+		return filepath.Join(dir, name)
+	}
 	buildBaselines.Do(func() {
 		cmd := exec.Command("go", "build", "-o", dir, "./baselineserver", "./baselineagent")
 		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
@@ -54,13 +58,15 @@ func binaryPath(b *testing.B, name string) string {
 	return filepath.Join(dir, name)
 }
 
-// idleNodeCount returns the number of idle nodes to simulate: BENCH_NODES, or
-// 1000 by default.
-func idleNodeCount(b *testing.B) int {
+// idleNodeCount returns the number of idle nodes to simulate.
+func idleNodeCount(b *testing.B) int { return nodeCount(b, 1000) }
+
+// nodeCount returns BENCH_NODES, or defaultCount if it is not set.
+func nodeCount(b *testing.B, defaultCount int) int {
 	b.Helper()
 	value := os.Getenv("BENCH_NODES")
 	if value == "" {
-		return 1000
+		return defaultCount
 	}
 	n, err := strconv.Atoi(value)
 	if err != nil || n < 1 {
