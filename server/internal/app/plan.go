@@ -103,9 +103,10 @@ func (s *Service) buildPlan(tx *store.Tx, d draft, selection controller.Selectio
 // app. After a restore, that orphan is usually newer than the stored spec.
 func warnAboutOrphans(tx *store.Tx, p *api.Plan, appName string, nodeNames []string) error {
 	orphans, err := queryOrphans(tx, `WHERE o.app = $1 ORDER BY n.name`, appName)
+	nodeNames = slices.Sorted(slices.Values(nodeNames))
 	var affected []string
 	for _, o := range orphans {
-		if slices.Contains(nodeNames, o.Node) {
+		if _, found := slices.BinarySearch(nodeNames, o.Node); found {
 			affected = append(affected, o.Node)
 		}
 	}

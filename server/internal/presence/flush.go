@@ -3,6 +3,7 @@ package presence
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -12,25 +13,29 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Flush stores the heartbeats recorded since the last flush in one transaction,
-// and records an event for each node that came online.
+// maxFlushPerTx limits the heartbeats that one transaction stores, so that a large
+// fleet does not block other writers for long.
+const maxFlushPerTx = 500
+
+// Flush stores the heartbeats recorded since the last flush, and records an event
+// for each node that came online.
 func (t *Tracker) Flush(ctx context.Context) error {
 	dirty := t.takeDirty()
-	if len(dirty) == 0 {
-		return nil
-	}
-	err := t.store.Update(ctx, func(tx *store.Tx) error {
-		for nodeID, s := range dirty {
-			if err := flushSession(tx, nodeID, s); err != nil {
-				return err
+	for nodeIDs := range slices.Chunk(slices.Sorted(maps.Keys(dirty)), maxFlushPerTx) {
+		err := t.store.Update(ctx, func(tx *store.Tx) error {
+			for _, nodeID := range nodeIDs {
+				if err := flushSession(tx, nodeID, dirty[nodeID]); err != nil {
+					return err
+				}
 			}
+			return nil
+		})
+		if err != nil {
+			t.markDirty(dirty)
+			return err
 		}
-		return nil
-	})
-	if err != nil {
-		t.markDirty(dirty)
 	}
-	return err
+	return nil
 }
 
 func flushSession(tx *store.Tx, nodeID string, s session) error {
