@@ -34,12 +34,17 @@ func TestAppLimitedTokenOnEveryRoute(t *testing.T) {
 			http.Header{api.HeaderProtocol: {"1"}, api.HeaderAgentSession: {"e1.1.r1"}}).decode(t, 200, &struct{}{})
 		var volumes api.Page[api.Volume]
 		s.asAdmin("GET", "/api/v1/volumes?app=payroll", "").decode(t, 200, &volumes)
+		var batch api.Batch
+		s.asAdmin("PATCH", "/api/v1/nodes/node-1", `{"set_labels": {"role": "web"}}`).decode(t, 200, &struct{}{})
+		s.asAdmin("POST", "/api/v1/batches", `{"labels": {"role": "web"}, "kind": "stop",
+			"payload": {"app": "payroll", "app_id": "`+other.Items[0].AppID+`"}}`).decode(t, 201, &batch)
 
 		d := other.Items[0]
 		// References to the other app's resources, by the first path segment.
 		refs := map[string][]string{
 			"apps": {d.App, d.AppID}, "deployments": {d.ID}, "commands": {d.CommandID},
 			"volumes": {volumes.Items[0].ID}, "rollouts": {other.Rollout.ID, d.App, d.AppID},
+			"batches": {batch.ID},
 		}
 		bodies := map[string]string{
 			"PUT " + api.PutApp.Path:          spec,

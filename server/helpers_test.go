@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -37,7 +38,7 @@ func startServer(t *testing.T, cfg Config) *testServer {
 
 func startServerOn(t *testing.T, cfg Config, listeners Listeners) *testServer {
 	t.Helper()
-	cfg.DataDir, cfg.Log = t.TempDir(), slog.New(slog.DiscardHandler)
+	cfg.DataDir, cfg.Log = cmp.Or(cfg.DataDir, t.TempDir()), slog.New(slog.DiscardHandler)
 	cfg.NoResolveImages = true
 	s, err := New(t.Context(), cfg)
 	if err != nil {

@@ -2,8 +2,10 @@ package store
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"io/fs"
+	"testing"
 	"time"
 )
 
@@ -36,4 +38,30 @@ func (l *Lock) AbandonConnection() (cleanup func()) {
 	conn := l.postgres.conn
 	l.postgres.conn = nil
 	return func() { conn.Close(context.Background()) }
+}
+
+// TakeStatements returns the SQLite statements that have run since the last call,
+// by emptying the statement caches. It limits the store to one reader.
+func (s *Store) TakeStatements(t *testing.T) (statements []string) {
+	t.Helper()
+	for _, db := range []*sql.DB{s.read, s.write} {
+		db.SetMaxOpenConns(1)
+		conn, err := db.Conn(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = conn.Raw(func(raw any) (err error) {
+			c := raw.(*cachingConn)
+			for _, stmt := range c.idle {
+				statements = append(statements, stmt.query)
+				err = errors.Join(err, stmt.driverStmt.Close())
+			}
+			c.idle = nil
+			return err
+		})
+		if err := errors.Join(err, conn.Close()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return statements
 }
