@@ -40,10 +40,13 @@ func measureFleet(b *testing.B, nodes int) []result {
 
 	// Other writes are timed apart from the CPU measurement, because their fixed
 	// cost would inflate the baseline.
-	rolloutWrite := f.longestWrite(func() { f.deploy("web:1", api.RolloutPolicy{MinHealthyS: new(0)}) })
+	rolloutWrite := f.longestWrite(func() {
+		f.deploy("web:1", api.RolloutPolicy{MinHealthyS: new(0)})
+		f.deploy("web:2", api.RolloutPolicy{MinHealthyS: new(0)})
+	})
 	time.Sleep(api.HeartbeatInterval) // let the last reports and background work finish
 	idleCPU, idleTime := f.measure(func() { time.Sleep(3 * api.HeartbeatInterval) })
-	cpu, elapsed := f.measure(func() { f.deploy("web:2", api.RolloutPolicy{}.WithDefaults()) })
+	cpu, elapsed := f.measure(func() { f.deploy("web:3", api.RolloutPolicy{}.WithDefaults()) })
 	var stopCPU float64
 	stopWrite := f.longestWrite(func() { stopCPU, _ = f.measure(f.stopApp) })
 

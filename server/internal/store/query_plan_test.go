@@ -19,7 +19,8 @@ var (
 	// boundedAccess matches a step whose rows do not grow with the fleet: it looks up
 	// one object or one node's rows, or its table has no rows per node.
 	boundedAccess = regexp.MustCompile(`\b(id|rowid|name|hash|node_id|command_id|deployment_id)=\?` +
-		`|^\w+ (CONSTANT|newest|apps|revisions|registry_logins|timelines|rollouts)\b|batches_running_idx`)
+		`|^\w+ (CONSTANT|newest|apps|revisions|registry_logins|timelines)\b` +
+		`|batches_running_idx|rollouts_version_id_idx|secret_values|secret_retained_values`)
 	// firstRows matches a statement that stops after the first rows of an index range.
 	firstRows = regexp.MustCompile(`(LIMIT 1|LIMIT \$\d|NOT EXISTS \([^()]*\))$`)
 )
