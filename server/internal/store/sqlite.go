@@ -16,12 +16,13 @@ type sqlite struct{ path string }
 // busy_timeout comes first because enabling WAL mode may need a lock. _dqs=0
 // rejects double-quoted strings, which PostgreSQL treats as identifiers. The
 // WAL is checkpointed every 8 MiB, and is truncated to 64 MiB after a
-// long-running reader has made it grow.
+// long-running reader has made it grow. temp_store keeps the savepoint journal
+// of a large group commit from spilling to a file.
 const (
 	commonPragmas = "?_dqs=0&_pragma=busy_timeout(10000)"
 	readPragmas   = "&_pragma=query_only(1)"
 	writePragmas  = "&_txlock=immediate&_pragma=journal_mode(WAL)&_pragma=synchronous(FULL)&_pragma=foreign_keys(1)" +
-		"&_pragma=wal_autocheckpoint(2000)&_pragma=journal_size_limit(67108864)"
+		"&_pragma=wal_autocheckpoint(2000)&_pragma=journal_size_limit(67108864)&_pragma=temp_store(MEMORY)"
 )
 
 func (d sqlite) dsn() string { return "file:" + (&url.URL{Path: d.path}).EscapedPath() + commonPragmas }
