@@ -21,7 +21,7 @@ const fleetTimeout = 10 * time.Minute
 //
 // The main result is all the CPU time that the server uses while it replaces an
 // app's revision with the default policy. Much of that goes to heartbeats, which
-// could hide other growth, so a second result subtracts the fleet's idle usage.
+// could hide other growth, so a second rollout does not wait between batches.
 func BenchmarkRollout(b *testing.B) {
 	nodes := nodeCount(b, 5000)
 	baselineNodes := max(nodes/10, 2)
@@ -38,24 +38,21 @@ func measureFleet(b *testing.B, nodes int) []result {
 	f := startFleet(b, nodes)
 	defer f.close()
 
-	// Other writes are timed apart from the CPU measurement, because their fixed
+	// Other writes are timed apart from the measured rollouts, because their fixed
 	// cost would inflate the baseline.
+	noWait := api.RolloutPolicy{MinHealthyS: new(0)}
 	rolloutWrite := f.longestWrite(func() {
-		f.deploy("web:1", api.RolloutPolicy{MinHealthyS: new(0)})
-		f.deploy("web:2", api.RolloutPolicy{MinHealthyS: new(0)})
+		f.deploy("web:1", noWait)
+		f.deploy("web:2", noWait)
 	})
-	time.Sleep(api.HeartbeatInterval) // let the last reports and background work finish
-	idleCPU, idleTime := f.measure(func() { time.Sleep(3 * api.HeartbeatInterval) })
-	cpu, elapsed := f.measure(func() { f.deploy("web:3", api.RolloutPolicy{}.WithDefaults()) })
+	noWaitCPU, _ := f.measure(func() { f.deploy("web:3", noWait) })
+	cpu, elapsed := f.measure(func() { f.deploy("web:4", api.RolloutPolicy{}.WithDefaults()) })
 	var stopCPU float64
 	stopWrite := f.longestWrite(func() { stopCPU, _ = f.measure(f.stopApp) })
 
 	return []result{
 		{name: "rollout CPU per node", unit: "ms", metric: "cpu-ms/node", value: cpu},
-		{
-			name: "rollout CPU per node above idle", unit: "ms", metric: "net-cpu-ms/node",
-			value: cpu - idleCPU/idleTime*elapsed,
-		},
+		{name: "rollout CPU per node without health waits", unit: "ms", metric: "no-wait-cpu-ms/node", value: noWaitCPU},
 		{name: "rollout duration", unit: "s", metric: "s/rollout", value: elapsed},
 		{name: "longest write during a rollout", unit: "ms", metric: "rollout-write-ms", value: rolloutWrite},
 		{name: "app stop CPU per node", unit: "ms", metric: "stop-cpu-ms/node", value: stopCPU},
