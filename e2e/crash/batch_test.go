@@ -57,10 +57,16 @@ func testBatchCrashes(t *testing.T, table *resultTable) {
 func (f *batchFixture) deploy() {
 	f.wantEvents = map[string][]string{"": {"app_stored"}}
 	f.app = cluster.Must(f.cluster, api.PutApp, api.PutAppRequest{
-		App:           "web",
-		AppDefinition: api.AppDefinition{SingleService: f.spec, Placement: api.Placement{Labels: cluster.Labels}},
+		App: "web",
+		AppDefinition: api.AppDefinition{
+			SingleService: f.spec,
+			// The count keeps the app off the node that joins later.
+			Placement: api.Placement{Labels: cluster.Labels, Count: 2},
+			Rollout:   api.RolloutPolicy{Canary: new(0), MaxParallel: "100%"},
+		},
 	}).App
-	cluster.Must(f.cluster, api.DeployApp, api.DeployAppRequest{App: "web"})
+	res := cluster.Must(f.cluster, api.DeployApp, api.DeployAppRequest{App: "web"})
+	f.wantEvents[res.Rollout.ID] = []string{"rollout_started", "rollout_completed"}
 	wait.For(f.t, "both deployments", func() error {
 		for _, d := range cluster.Must(f.cluster, api.ListDeployments, api.ListDeploymentsRequest{App: "web"}).Items {
 			if d.State != api.DeploymentRunning {
