@@ -298,6 +298,11 @@ var regressions = map[string]map[string][]step{
 		"container deleted while it is being started": {
 			{action: "restart", breakAt: "before start"}, {action: "delete container"},
 		},
+		"stop command interrupts a repair": {
+			{action: "wait", pause: 15 * time.Second},
+			{action: "restart engine", breakAt: "before start"},
+			{action: "stop", variant: 1, pause: time.Second},
+		},
 		"container name still reserved": {{action: "reserve name"}, {action: "deploy"}},
 		"long engine outage while two revisions are running": {
 			{action: "deploy", variant: 1, breakAt: "after start", skip: 3}, {action: "engine outage", variant: 1},

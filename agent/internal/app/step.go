@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/desired"
 	"github.com/beckon-fleet/beckon/agent/internal/mount"
@@ -73,6 +74,8 @@ func (w *worker) create(ctx context.Context, slot desired.Slot, observed plan.Ob
 	w.record(func(state *desired.App) {
 		state.UpdateSlot(slot.Identity(), func(s *desired.Slot) { s.OwnerIDs = owners })
 	})
+	ctx, cancel := withGracePeriod(ctx)
+	defer cancel()
 	_, err = w.runtime(rev.Spec.Runtime()).Create(ctx, spec)
 	return err
 }
@@ -150,7 +153,28 @@ func (w *worker) start(ctx context.Context, inst workload.Instance, observed pla
 			}
 		})
 	}
+	ctx, cancel := withGracePeriod(ctx)
+	defer cancel()
 	return w.runtime(inst.Runtime).Start(ctx, inst.ID)
+}
+
+// requestGracePeriod is how long an interrupted step waits for the runtime.
+const requestGracePeriod = 5 * time.Second
+
+// withGracePeriod returns a context that ends requestGracePeriod after parent,
+// or at once if parent is already done. An engine carries out a request even if
+// it is canceled, so the next command could otherwise start a job a second time,
+// or report as stopped an instance that is about to start.
+func withGracePeriod(parent context.Context) (context.Context, context.CancelFunc) {
+	if parent.Err() != nil {
+		return context.WithCancel(parent)
+	}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
+	stop := context.AfterFunc(parent, func() { time.AfterFunc(requestGracePeriod, cancel) })
+	return ctx, func() {
+		stop()
+		cancel()
+	}
 }
 
 // stop stops an instance. It records this first, so that the exit is not taken
