@@ -240,7 +240,8 @@ func (l *ledger) expectRunning() {
 	l.WaitForResponse(8080, l.version)
 	expectEqual(l.t, "start time of the unchanged service", l.inspect("db", "StartedAt"), l.dbStarted)
 	got := l.Exec("ledger", "web",
-		`echo migrations $(cat /data/migrations), starts $(cat /data/starts), files $(find /site -type f | sort | xargs cat)`)
+		`echo migrations $(cat /data/migrations), starts $(cat /data/starts), `+
+			`files $(find /site -type f | sort | xargs cat)`)
 	expectEqual(l.t, "data", got, fmt.Sprintf("migrations %s, starts %s, files %s %[3]s upload",
 		strings.Join(l.migrations, " "), strings.Join(l.starts, " "), l.version))
 }
@@ -261,7 +262,8 @@ func checkSoleDeployment(b *testbed.Testbed, id string) error {
 	actual := strings.Fields(b.Engine.Docker("ps", "--all", "--quiet", "--no-trunc"))
 	slices.Sort(reported)
 	if slices.Sort(actual); !slices.Equal(actual, reported) {
-		return fmt.Errorf("the server reports instances %v, but the engine has:\n%s", reported, b.Engine.Docker("ps", "--all"))
+		return fmt.Errorf("the server reports instances %v, but the engine has:\n%s",
+			reported, b.Engine.Docker("ps", "--all"))
 	}
 	return nil
 }

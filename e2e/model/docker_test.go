@@ -16,7 +16,8 @@ const dockerLatency = 100 * time.Millisecond
 // serveDocker wraps the fake Docker daemon. It drops the requests of a killed
 // agent. Those that change a container take dockerLatency and pass breakpoints.
 func (p *agentProcess) serveDocker(w http.ResponseWriter, r *http.Request) {
-	if p.killed() {
+	readsBootID := strings.HasSuffix(r.URL.Path, "/networks/bridge")
+	if p.killed() || readsBootID && p.reach(r.Context(), "before bridge") {
 		panic(http.ErrAbortHandler)
 	}
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {

@@ -101,7 +101,9 @@ func (m *machine) start() error {
 		DisableLocalAPI: true,
 		Clock:           m.now,
 		Log:             m.Log,
-		Intervals:       agent.Intervals{Observe: 3 * m.model.reconcile, Reconcile: m.model.reconcile, Metrics: time.Hour},
+		Intervals: agent.Intervals{
+			Observe: 3 * m.model.reconcile, Reconcile: m.model.reconcile, Metrics: time.Hour,
+		},
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			if network == "unix" {
 				return engine.Dial(ctx, network, address)

@@ -303,6 +303,11 @@ var regressions = map[string]map[string][]step{
 			{action: "restart engine", breakAt: "before start"},
 			{action: "stop", variant: 1, pause: time.Second},
 		},
+		"engine restarts between listing containers and reading its boot ID": {
+			{action: "wait", pause: 15 * time.Second},
+			{action: "start", breakAt: "before bridge"},
+			{action: "restart engine"},
+		},
 		"container name still reserved": {{action: "reserve name"}, {action: "deploy"}},
 		"long engine outage while two revisions are running": {
 			{action: "deploy", variant: 1, breakAt: "after start", skip: 3}, {action: "engine outage", variant: 1},

@@ -68,7 +68,9 @@ var (
 	changedServices  = [][]string{{"web"}, {stackJob, "web", "proxy"}, stackServices, nil}
 	selectedServices = [][]string{{"db"}, {"web"}, {"proxy"}, nil}
 	outageDurations  = []time.Duration{5 * time.Second, 90 * time.Second, 30 * time.Second, 90 * time.Second}
-	outageModes      = []fakedocker.Mode{fakedocker.Aborting, fakedocker.Aborting, fakedocker.Hanging, fakedocker.Hanging}
+	outageModes      = []fakedocker.Mode{
+		fakedocker.Aborting, fakedocker.Aborting, fakedocker.Hanging, fakedocker.Hanging,
+	}
 )
 
 // An operation is an accepted operator request for the stack.

@@ -102,7 +102,11 @@ func (w *worker) observe(ctx context.Context) (plan.Observed, error) {
 		if err != nil {
 			return plan.Observed{}, err
 		}
+		changed := info.BootID != o.bootID
 		o.bootID, o.bootIDValid = info.BootID, true
+		if changed { // the list may be from before the restart
+			return w.observe(ctx)
+		}
 	}
 	observed.BootID = o.bootID
 	return observed, nil
