@@ -32,6 +32,9 @@ type AppStatus struct {
 	Desired int `json:"desired"`
 	// Number of nodes that have the app.
 	Nodes int `json:"nodes"`
+	// Newest revision that the nodes still have, if the latest one has failed
+	// and is deployed on none of them.
+	FallbackRevision int64 `json:"fallback_revision,omitempty"`
 	// The most important problem, such as an unhealthy service or a failed deploy.
 	Message string `json:"message,omitempty"`
 }
@@ -44,6 +47,7 @@ const (
 	AppNotDeployed AppState = "not_deployed" // no node has the app
 	AppDeploying   AppState = "deploying"    // a deploy is in progress
 	AppRunning     AppState = "running"      // every instance is ready, completed or stopped on request
+	AppCompleted   AppState = "completed"    // nothing runs: every service has completed or has no replicas
 	AppDegraded    AppState = "degraded"     // some instances are not ready, or their node is offline
 	AppStopped     AppState = "stopped"      // an operator stopped the app
 	AppFailed      AppState = "failed"       // the deploy failed on every node, and no earlier revision runs

@@ -42,6 +42,10 @@ type DeployPayload struct {
 	Images map[string]NodeImage `json:"images,omitempty"`
 	// Forbids falling back to a cached image for the services in images.
 	ExactImages bool `json:"exact_images,omitempty"`
+	// Leaves services that an operator has stopped in that state.
+	KeepStopped bool `json:"keep_stopped,omitempty"`
+	// Fails the deploy instead of replacing a lost volume with an empty one.
+	RequireVolumes bool `json:"require_volumes,omitempty"`
 	// Default: a conflict fails the deploy.
 	FileConflicts ConflictPolicy `json:"file_conflicts,omitempty"`
 }

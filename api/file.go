@@ -4,6 +4,8 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"net/http"
+	"path"
+	"slices"
 	"strings"
 	"time"
 )
@@ -75,7 +77,8 @@ func Digest(sha256 []byte) string {
 // PutFileResponse is the stored file.
 type PutFileResponse struct {
 	File
-	Created bool `json:"-"`
+	// Omitted if the server already had the file.
+	Created bool `json:"created,omitempty"`
 }
 
 // HTTPStatus returns 201 if the file was created and 200 otherwise.
@@ -138,3 +141,16 @@ type HeadFileRequest struct {
 
 // FileETag returns the ETag of the file with the given hex hash.
 func FileETag(sha256 string) string { return `"sha256:` + sha256 + `"` }
+
+// SymlinkEscapes reports whether the symlink at the relative path name could
+// point outside its archive, which agents refuse. ".." is allowed only at the
+// start of the target: after an element that is itself a symlink, it could
+// resolve outside even though the cleaned path is inside.
+func SymlinkEscapes(name, target string) bool {
+	rest := strings.Split(target, "/")
+	for len(rest) > 0 && (rest[0] == ".." || rest[0] == "." || rest[0] == "") {
+		rest = rest[1:]
+	}
+	return path.IsAbs(target) || slices.Contains(rest, "..") ||
+		PathContains("..", path.Join(path.Dir(name), target))
+}

@@ -19,7 +19,7 @@ type Revision struct {
 	Succeeded bool `json:"succeeded"`
 	// Number of deployments in each state.
 	Deployments map[string]int `json:"deployments,omitempty"`
-	// Name of the operator token that created the revision.
+	// Name, or else ID, of the operator token that created the revision.
 	CreatedBy string    `json:"created_by,omitempty"`
 	CreatedAt time.Time `json:"created_at"`
 }
@@ -190,8 +190,8 @@ const (
 )
 
 // UpdateAppEnv changes environment variables of one service and deploys the
-// result as a new revision. Images and secret versions stay pinned. Statuses
-// are the same as for [DeployApp].
+// result as a new revision. Images and secret versions stay pinned, and stopped
+// services stay stopped. Statuses are the same as for [DeployApp].
 var UpdateAppEnv = Endpoint[UpdateAppEnvRequest, DeployAppResponse]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/env", Scope: ScopeDeploy, Status: http.StatusCreated,
 	AltStatuses: DeployApp.AltStatuses, Errors: DeployApp.Errors,

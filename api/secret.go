@@ -212,7 +212,9 @@ func isUserName(s string) bool {
 // SetSecretResponse is the metadata of the stored secret set.
 type SetSecretResponse struct {
 	Secret
-	Created bool `json:"-"`
+	// Names of the apps that use the set. They get changes on their next deploy.
+	Apps    []string `json:"apps,omitempty"`
+	Created bool     `json:"-"`
 }
 
 // HTTPStatus returns 201 if the set was created and 200 otherwise.

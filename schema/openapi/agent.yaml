@@ -2644,6 +2644,13 @@ components:
           type: boolean
           description: Forbids falling back to a cached image for the services in
             images.
+        keep_stopped:
+          type: boolean
+          description: Leaves services that an operator has stopped in that state.
+        require_volumes:
+          type: boolean
+          description: Fails the deploy instead of replacing a lost volume with an
+            empty one.
         file_conflicts:
           $ref: '#/components/schemas/ConflictPolicy'
           description: 'Default: a conflict fails the deploy.'

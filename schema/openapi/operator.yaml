@@ -1929,8 +1929,8 @@ paths:
       summary: Changes environment variables of one service and deploys the result
         as a new revision
       description: UpdateAppEnv changes environment variables of one service and deploys
-        the result as a new revision. Images and secret versions stay pinned. Statuses
-        are the same as for DeployApp.
+        the result as a new revision. Images and secret versions stay pinned, and
+        stopped services stay stopped. Statuses are the same as for DeployApp.
       security:
         - operatorToken:
             - deploy
@@ -5613,6 +5613,7 @@ components:
         * `not_deployed`: no node has the app
         * `deploying`: a deploy is in progress
         * `running`: every instance is ready, completed or stopped on request
+        * `completed`: nothing runs: every service has completed or has no replicas
         * `degraded`: some instances are not ready, or their node is offline
         * `stopped`: an operator stopped the app
         * `failed`: the deploy failed on every node, and no earlier revision runs
@@ -5623,6 +5624,7 @@ components:
         - not_deployed
         - deploying
         - running
+        - completed
         - degraded
         - stopped
         - failed
@@ -5649,6 +5651,11 @@ components:
         nodes:
           type: integer
           description: Number of nodes that have the app.
+        fallback_revision:
+          type: integer
+          format: int64
+          description: Newest revision that the nodes still have, if the latest one
+            has failed and is deployed on none of them.
         message:
           type: string
           description: The most important problem, such as an unhealthy service or
@@ -6774,6 +6781,13 @@ components:
           type: boolean
           description: Forbids falling back to a cached image for the services in
             images.
+        keep_stopped:
+          type: boolean
+          description: Leaves services that an operator has stopped in that state.
+        require_volumes:
+          type: boolean
+          description: Fails the deploy instead of replacing a lost volume with an
+            empty one.
         file_conflicts:
           $ref: '#/components/schemas/ConflictPolicy'
           description: 'Default: a conflict fails the deploy.'
@@ -8570,6 +8584,9 @@ components:
         created_at:
           type: string
           format: date-time
+        created:
+          type: boolean
+          description: Omitted if the server already had the file.
     PutNodeSettingsRequest:
       description: PutNodeSettingsRequest is the complete set of overrides for one
         node. Omitted fields inherit the cluster-wide settings.
@@ -8864,7 +8881,7 @@ components:
           description: Number of deployments in each state.
         created_by:
           type: string
-          description: Name of the operator token that created the revision.
+          description: Name, or else ID, of the operator token that created the revision.
         created_at:
           type: string
           format: date-time
@@ -9554,6 +9571,12 @@ components:
         updated_at:
           type: string
           format: date-time
+        apps:
+          type: array
+          items:
+            type: string
+          description: Names of the apps that use the set. They get changes on their
+            next deploy.
     Settings:
       description: Settings are the agent options that operators control. Per-node
         settings override the cluster-wide ones field by field.
