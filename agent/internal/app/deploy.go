@@ -89,7 +89,7 @@ func (w *worker) prepareAndBegin(
 	if err == nil {
 		fault.At("deploy prepared")
 		w.abortPending()
-		err = w.begin(ctx, rev)
+		err = w.begin(ctx, rev, p)
 		w.pruneIfAbsent(ctx, spec.Runtime())
 	}
 	if err == nil {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -265,4 +266,58 @@ func TestLargeInstanceListsAreBounded(t *testing.T) {
 	if data, _ := json.Marshal(got); len(data) > maxInstancesBytes || got[0].Ready() {
 		t.Errorf("limitInstances() has %d bytes and starts with %+v, want the failed instance", len(data), got[0])
 	}
+}
+
+func TestLongRunningServiceMustNotExitAtStartup(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		exits := map[string]string{"EXIT": "0"}
+		f.must(f.deploy(1, single(api.Service{Image: "a", Env: exits})))
+		f.must(f.deploy(2, single(api.Service{Image: "b", Env: exits})))
+		f.must(f.deploy(3, single(api.Service{Image: "b"})))
+		_, err := f.deploy(4, single(api.Service{Image: "b", Env: exits}))
+		f.wantText(err, "exited with code 0", "x-beckon.job", "restored revision 3")
+		f.must(f.deploy(5, single(api.Service{Image: "b", Env: exits, Job: true})))
+	})
+}
+
+func TestUpdateKeepsServicesStopped(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.deployStack()
+		f.must(f.Stop(f.ctx, selecting("web")))
+		f.must(f.update(2, stack("db.V=2")))
+		f.wantChanges("stop web.1@1, stop db.1@1, start db.1@2")
+
+		f.must(f.Stop(f.command("stop"), selecting()))
+		f.must(f.update(3, stack("db.V=2", "job.V=2", "web.V=2")))
+		f.wantChanges("stop db.1@2")
+		f.wantState(api.DeploymentStopped)
+		f.must(f.Start(f.command("start"), selecting()))
+		f.wantChanges("start db.1@2, start job.1@3, start web.1@3")
+	})
+}
+
+func TestPortClashFailsBeforeAnyChange(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	ports := []api.Port{{HostIP: "127.0.0.1", Published: listener.Addr().(*net.TCPAddr).Port, Target: 80}}
+	spec := edit(stack("db.V=2"), "web", func(s *api.Service) { s.Ports = ports })
+	withFixture(t, func(f *fixture) {
+		f.deployStack()
+		_, err := f.deploy(2, spec)
+		f.wantText(err, "service web: port", "in use by another program")
+		f.wantChanges("")
+
+		listener.Close()
+		f.must(f.deploy(3, spec))
+		f.takeChanges()
+		_, err = f.deployWith(api.DeployPayload{App: "copy"}, 4, spec)
+		f.wantText(err, "in use by app shop")
+		f.wantChanges("")
+
+		f.must(f.Stop(f.ctx, selecting()))
+		f.must(f.deployWith(api.DeployPayload{App: "copy"}, 5, spec))
+	})
 }

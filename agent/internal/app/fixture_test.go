@@ -114,8 +114,17 @@ func (f *fixture) archiveRef() *api.Archive {
 func (f *fixture) command(id string) context.Context { return dispatch.WithCommandID(f.ctx, id) }
 
 func (f *fixture) deploy(revision int64, spec api.AppSpec) (api.DeployResult, error) {
+	return f.deployWith(api.DeployPayload{App: "shop"}, revision, spec)
+}
+
+// update deploys as an environment change does.
+func (f *fixture) update(revision int64, spec api.AppSpec) (api.DeployResult, error) {
+	return f.deployWith(api.DeployPayload{App: "shop", KeepStopped: true, RequireVolumes: true}, revision, spec)
+}
+
+func (f *fixture) deployWith(p api.DeployPayload, revision int64, spec api.AppSpec) (api.DeployResult, error) {
 	id := fmt.Sprint("dep_", revision)
-	p := api.DeployPayload{DeploymentID: id, AppID: "app_1", App: "shop", Revision: revision, Spec: spec}
+	p.DeploymentID, p.AppID, p.Revision, p.Spec = id, "app_1", revision, spec
 	return f.Deploy(f.command(id), p, f.secrets)
 }
 

@@ -102,24 +102,33 @@ func (w *worker) imageRequest(rev *desired.Revision, name string, pin api.NodeIm
 }
 
 // begin stages a revision's files, assigns its ports and makes it pending.
-func (w *worker) begin(ctx context.Context, rev *desired.Revision) error {
+func (w *worker) begin(ctx context.Context, rev *desired.Revision, p api.DeployPayload) error {
 	lost, err := w.lostVolumes(ctx, w.state().Current)
 	if err != nil {
 		return err
 	}
+	if p.RequireVolumes {
+		if err := requireVolumes(rev.Spec, lost); err != nil {
+			return err
+		}
+	}
 	w.warnAboutLostVolumes(rev, lost)
-	if err := w.m.cfg.Mounts.Prepare(ctx, w.mountRevision(rev), rev.FileConflicts); err != nil {
+	warnings, err := w.m.cfg.Mounts.Prepare(ctx, w.mountRevision(rev), rev.FileConflicts)
+	if err != nil {
 		return err
 	}
+	rev.Warnings = append(rev.Warnings, warnings...)
 	instances, err := w.list(ctx, rev.Spec.Runtime())
 	if err != nil {
 		return err
 	}
 	current := w.state().Current
+	rev.LongRunning = longRunningServices(current, instances)
 
 	w.m.portsMu.Lock()
 	defer w.m.portsMu.Unlock()
-	if rev.Slots, err = plan.Slots(rev.Spec, w.portUsage(instances), portIsFree); err != nil {
+	usage := w.portUsage(instances)
+	if rev.Slots, err = plan.Slots(rev.Spec, usage, portIsFree); err != nil {
 		return err
 	}
 	if err := rev.SetConfigHashes(w.m.cfg.HashKey); err != nil {
@@ -133,7 +142,7 @@ func (w *worker) begin(ctx context.Context, rev *desired.Revision) error {
 		} else if rev.Spec.IsJob(slot.Service) && inst.State == workload.Exited && inst.Exit != nil {
 			slot.Completed = inst.Exit.Code == 0 && current == nil // it ran before the state was lost
 		}
-		slot.Stopped = false
+		slot.Stopped = p.KeepStopped && isStopped(current, slot.Service)
 		if len(lost) > 0 {
 			slot.Completed = false // a job's work, such as a migration, may have been lost too
 		}
@@ -141,6 +150,10 @@ func (w *worker) begin(ctx context.Context, rev *desired.Revision) error {
 		if (inst.State != workload.Running || neverHealthy) && !isFinishedTask(*slot) {
 			requestNewRun(slot, inst)
 		}
+	}
+	isFree := func(port api.Port) bool { return portIsFree(port) || mayHoldAnyPort(current, instances) }
+	if err := plan.CheckPorts(rev.Slots, usage, isFree); err != nil {
+		return err
 	}
 	defer w.updateMasker()
 	return w.commit(func(state *desired.App) {
@@ -152,6 +165,43 @@ func (w *worker) begin(ctx context.Context, rev *desired.Revision) error {
 		}
 		state.Runtimes = addRuntimes(append([]api.Runtime{rev.Spec.Runtime()}, state.Runtimes...), instances)
 		state.Pending, state.Failure, state.NeedsCleanup, state.Removing = rev, nil, true, false
+	})
+}
+
+// longRunningServices returns the services of rev that are not jobs and have not
+// run to completion. The revision may be nil.
+func longRunningServices(rev *desired.Revision, instances []workload.Instance) (services []string) {
+	if rev == nil {
+		return nil
+	}
+	for _, slot := range rev.Slots {
+		inst := findInstance(instances, slot)
+		finished := !slot.Stopped && inst.State == workload.Exited && inst.Exit != nil && inst.Exit.Code == 0
+		if !rev.Spec.IsJob(slot.Service) && !slot.Completed && !finished {
+			services = append(services, slot.Service)
+		}
+	}
+	return slices.Compact(services)
+}
+
+// isStopped reports whether an operator has stopped a service of rev, or the whole
+// app. The revision may be nil.
+func isStopped(rev *desired.Revision, service string) bool {
+	if rev == nil {
+		return false
+	}
+	active := slices.ContainsFunc(rev.Slots, func(s desired.Slot) bool { return !s.Stopped && !s.Completed })
+	return slices.ContainsFunc(rev.Slots, func(s desired.Slot) bool {
+		return s.Stopped && (!active || s.Service == service && !s.Completed)
+	})
+}
+
+// mayHoldAnyPort reports whether an instance could be listening on a port of the
+// node that it does not publish. current is nil if the instances are unmanaged.
+func mayHoldAnyPort(current *desired.Revision, instances []workload.Instance) bool {
+	return slices.ContainsFunc(instances, func(inst workload.Instance) bool {
+		return current == nil || inst.Runtime == api.RuntimeProcess ||
+			current.Spec.Services[inst.Service].Container.NetworkMode == "host"
 	})
 }
 
@@ -170,7 +220,9 @@ func findInstance(instances []workload.Instance, slot desired.Slot) workload.Ins
 }
 
 func (w *worker) portUsage(instances []workload.Instance) plan.PortUsage {
-	usage := plan.PortUsage{Previous: map[string][]api.Port{}, Seed: rand.IntN(1 << 16)}
+	usage := plan.PortUsage{
+		Previous: map[string][]api.Port{}, Active: map[string][]api.Port{}, Seed: rand.IntN(1 << 16),
+	}
 	for _, inst := range instances {
 		usage.Previous[desired.Slot{Service: inst.Service, Replica: inst.Replica}.Name()] = inst.Ports
 		if (plan.Instance{Instance: inst}).Up() {
@@ -182,8 +234,11 @@ func (w *worker) portUsage(instances []workload.Instance) plan.PortUsage {
 			for _, slot := range rev.Slots {
 				if other == w {
 					usage.Previous[slot.Name()] = slot.Ports
-				} else {
-					usage.Reserved = append(usage.Reserved, slot.Ports...)
+					continue
+				}
+				usage.Reserved = append(usage.Reserved, slot.Ports...)
+				if !slot.Stopped && !slot.Completed && !slot.Crashed {
+					usage.Active[other.name] = append(usage.Active[other.name], slot.Ports...)
 				}
 			}
 		}

@@ -63,6 +63,8 @@ func TestLostVolumeIsNotSilentlyReplaced(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		f.wantState(api.DeploymentDegraded, "volume data no longer exists")
 		f.wantEvents("app_repair_failed", 1)
+		_, err := f.update(2, stack("web.V=2"))
+		f.wantText(err, "volume data no longer exists", "revision 1 was not changed")
 		res, err := f.deploy(2, stack())
 		f.must(nil, err)
 		f.wantText(res.Warnings, "volume data no longer exists")

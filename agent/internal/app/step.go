@@ -128,7 +128,7 @@ func (w *worker) prepareStorage(ctx context.Context, slot desired.Slot) error {
 	}
 	for _, key := range lost {
 		if mountsVolume(rev.Spec, slot.Service, key) || strings.HasPrefix(key, slot.Name()+":") {
-			return fmt.Errorf("volume %s no longer exists; restore it, or deploy again to start with an empty one", key)
+			return lostVolumeError(key)
 		}
 	}
 	return w.m.cfg.Mounts.Apply(ctx, w.mountRevision(rev), slot.Service, api.PreferNode)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/beckon-fleet/beckon/agent/internal/desired"
 	"github.com/beckon-fleet/beckon/agent/internal/mount"
@@ -133,6 +134,23 @@ func (w *worker) lostVolumes(ctx context.Context, rev *desired.Revision) ([]stri
 			return v.App == w.name && (v.Key == key || mount.Includes(v.Key, key))
 		})
 	}), nil
+}
+
+// requireVolumes returns an error if spec needs one of the lost volumes.
+func requireVolumes(spec api.AppSpec, lost []string) error {
+	for _, key := range lost {
+		for service := range spec.Services {
+			anonymous := strings.HasPrefix(key, service+".") && strings.Contains(key, ":")
+			if anonymous || mountsVolume(spec, service, key) {
+				return lostVolumeError(key)
+			}
+		}
+	}
+	return nil
+}
+
+func lostVolumeError(key string) error {
+	return fmt.Errorf("volume %s no longer exists; restore it, or run `beckon deploy` to start with an empty one", key)
 }
 
 // warnAboutLostVolumes reports the volumes that deploying rev may recreate.

@@ -9,6 +9,8 @@ import (
 	"os"
 	"path"
 	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
 )
 
 // extractEntry validates and writes one entry.
@@ -117,20 +119,12 @@ func (x extractor) writeFile(name string, h *tar.Header, content io.Reader) erro
 	return errors.Join(err, file.Close())
 }
 
-// symlink creates a symlink whose target is inside the root. ".." is allowed
-// only at the start of the target: after an element that is itself a symlink,
-// it could resolve outside the root even though the cleaned path is inside.
+// symlink creates a symlink whose target is inside the root.
 func (x extractor) symlink(name, target string) error {
-	rest := target
-	for strings.HasPrefix(rest, "../") || strings.HasPrefix(rest, "./") {
-		_, rest, _ = strings.Cut(rest, "/")
-		rest = strings.TrimLeft(rest, "/")
-	}
-	resolved := path.Join(path.Dir(name), target)
 	switch {
 	case target == "" || strings.ContainsRune(target, 0):
 		return errors.New("link target is empty or invalid")
-	case path.IsAbs(target) || hasDotDot(resolved) || rest != ".." && hasDotDot(rest):
+	case api.SymlinkEscapes(name, target):
 		return fmt.Errorf("link target %.200q escapes the destination directory", target)
 	}
 	return x.root.Symlink(target, name)

@@ -80,7 +80,10 @@ func (s *ResultSender) step(ctx context.Context) (time.Duration, error) {
 		fault.At("result confirmed")
 	}
 	if len(unsent) > 0 {
-		s.cfg.Heartbeat.RequestHello() // results change the list of active deployments
+		// Results change the list of active deployments, and reports of instances
+		// and volumes are held back until a hello has refreshed it.
+		s.cfg.Heartbeat.RequestHello()
+		s.cfg.Heartbeat.Wakeup.Notify()
 	}
 	return s.cfg.Interval, nil
 }

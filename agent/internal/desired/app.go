@@ -46,6 +46,9 @@ type Revision struct {
 	FileConflicts api.ConflictPolicy       `json:"file_conflicts,omitempty"`
 	Warnings      []string                 `json:"warnings,omitempty"`
 	Slots         []Slot                   `json:"slots"` // in dependency order
+	// LongRunning names the services that were meant to keep running before this
+	// revision. Unless they are now jobs, exiting at startup is a failure.
+	LongRunning []string `json:"long_running,omitempty"`
 	// Volumes holds the keys of the volumes that were in use after the deploy.
 	Volumes []string `json:"volumes,omitempty"`
 }

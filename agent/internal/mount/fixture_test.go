@@ -95,10 +95,15 @@ func (f *fixture) revision(key, files string, nested ...string) Revision {
 	}}
 }
 
+func (f *fixture) prepare(rev Revision, policy api.ConflictPolicy) error {
+	_, err := f.Prepare(f.t.Context(), rev, policy)
+	return err
+}
+
 // apply applies a revision twice, which must be the same as once.
 func (f *fixture) apply(rev Revision, policy api.ConflictPolicy) {
 	f.t.Helper()
-	f.must(f.Prepare(f.t.Context(), rev, policy))
+	f.must(f.prepare(rev, policy))
 	f.must(f.Apply(f.t.Context(), rev, "web", policy))
 	f.must(f.Apply(f.t.Context(), rev, "web", ""))
 }

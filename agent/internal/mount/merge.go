@@ -177,7 +177,7 @@ func (m *merge) execute(s step) error {
 		}
 	}
 	want := s.record.Base
-	if s.action == actionDelete || s.action == actionWrite && want.Kind == kindAbsent {
+	if s.action == actionDelete {
 		return m.data.remove(s.name)
 	}
 	if err := m.data.mkdirAll(path.Dir(s.name), dataDirMode); err != nil {

@@ -21,11 +21,14 @@ type mergeCase struct {
 var mergeCases = map[string]mergeCase{
 	"separate changes":  {base: "a=1 b=1", edits: "b=n c=n", upload: "a=2 b=1 d/e=2", want: "a=2 b=n c=n d/e=2"},
 	"identical changes": {base: "a=1", edits: "a=2 b=2", upload: "a=2 b=2", want: "a=2 b=2"},
-	"deleted locally":   {base: "a=1 b=1 d/e=1 k=1", edits: "b=n d/f=n", upload: "k=1", want: "b=n d/f=n k=1"},
+	"deleted locally":   {base: "a=1 b=1 d/e=1 k=1", edits: "b=n d/f=n", upload: "k=1", want: "a=1 b=n d/e=1 d/f=n k=1"},
 	"deleted on node":   {base: "a=1 b=1", edits: "a", upload: "a=1 b=2", want: "b=2"},
 	"source missing":    {base: "a=1 d/e=1", edits: "b=n", want: "a=1 b=n d/e=1"},
 	"source was empty":  {edits: "b=n", upload: "a=2", want: "a=2 b=n"},
-	"types change":      {base: "a=1 d/e=1 l=@a", upload: "a/b=2 d=2 l=@d", want: "a/b=2 d=2 l=@d"},
+	"types change": {
+		base: "a=1 d/e=1 l=@a", upload: "a/b=2 d=2 l=@d",
+		conflicts: "data/d", want: "a/b=2 d=2 l=@d", wantNode: "a/b=2 d/e=1 l=@d",
+	},
 	"both changed": {
 		base: "a=1 b=1", edits: "a=n c=node", upload: "a=2 b=2 c=2",
 		conflicts: "data/a data/c", want: "a=2 b=2 c=2", wantNode: "a=n b=2 c=node",
@@ -36,7 +39,7 @@ var mergeCases = map[string]mergeCase{
 	},
 	"file replaces node data": {
 		base: "d/e=1", edits: "d/f=n", upload: "d=2",
-		conflicts: "data/d", want: "d=2", wantNode: "d/f=n",
+		conflicts: "data/d", want: "d=2", wantNode: "d/e=1 d/f=n",
 	},
 	"directory replaces node data": {
 		base: "d=1", edits: "d=n", upload: "d/e=2",
@@ -69,7 +72,7 @@ func TestMergeAndUndo(t *testing.T) {
 			for policy, want := range map[api.ConflictPolicy]string{
 				api.PreferLocal: c.want, api.PreferNode: cmp.Or(c.wantNode, c.want),
 			} {
-				if got := conflictsOf(f.Prepare(t.Context(), next, "")); got != c.conflicts {
+				if got := conflictsOf(f.prepare(next, "")); got != c.conflicts {
 					t.Errorf("conflicts = %q, want %q", got, c.conflicts)
 				}
 				if c.conflicts != "" && conflictsOf(f.Apply(t.Context(), next, "web", "")) != c.conflicts {
@@ -166,7 +169,7 @@ func TestRegroupedSourcesKeepData(t *testing.T) {
 	last := f.revision("srv/db", "a=3")
 	f.deploy(last)
 	f.expect(dir, "a=3 b=n")
-	f.expectVolumes("./")
+	f.expectVolumes("./", ReplacedVolume) // a=2 was no longer part of any upload
 	if !Includes("./", "./srv/db") || Includes("./srv/db", "./") || Includes("./", "named") {
 		t.Error("Includes() must hold only for a path inside another")
 	}
@@ -183,7 +186,35 @@ func TestLargeNodeFilesAreNotRead(t *testing.T) {
 	for _, name := range []string{"a", "b", "c"} {
 		f.must(os.Truncate(filepath.Join(dir, name), 8<<40))
 	}
-	if got := conflictsOf(f.Prepare(t.Context(), next, "")); got != "data/a" {
+	if got := conflictsOf(f.prepare(next, "")); got != "data/a" {
 		t.Errorf("conflicts = %q, want data/a", got)
 	}
+}
+
+func TestFilesOutliveTheirUpload(t *testing.T) {
+	f, dir, _, without := mergeCase{base: "a=1 b=1 c=1 k=1", upload: "k=1"}.setUp(t)
+	expectWarning := func(rev Revision, suffix string) {
+		t.Helper()
+		warnings, err := f.Prepare(t.Context(), rev, "")
+		f.must(err)
+		if got := strings.Join(warnings, "; "); !strings.HasSuffix(got, suffix) || (got == "") != (suffix == "") {
+			t.Errorf("warnings = %q, want %q", got, suffix)
+		}
+	}
+	expectWarning(without, "writable mount: ./data/a, ./data/b, ./data/c")
+	f.deploy(without)
+	f.expect(dir, "a=1 b=1 c=1 k=1")
+	expectWarning(without, "")
+
+	// Uploading the files again causes no conflict and can be undone.
+	f.write(dir, "b=n c")
+	again := f.revision("data", "a=22 b=1 c=1 k=1")
+	expectWarning(again, "files:replaced: ./data/a")
+	f.apply(again, "")
+	f.deploy(without)
+	f.expect(dir, "a=1 b=n k=1")
+
+	f.deploy(again)
+	f.deploy(without) // a rollback
+	f.expect(dir, "a=22 b=n c=1 k=1")
 }

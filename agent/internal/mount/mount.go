@@ -157,12 +157,14 @@ func (s *Store) Resolve(rev Revision, service string) ([]api.Mount, error) {
 // Prepare extracts a revision's content and checks that it can be applied,
 // without changing anything that a container uses. If policy is empty, it
 // returns a [*ConflictError] for files that changed both in the upload and on
-// the node. It is idempotent.
-func (s *Store) Prepare(ctx context.Context, rev Revision, policy api.ConflictPolicy) error {
-	return s.withMerge(ctx, rev, rev.Spec.ServiceNames(), func(m *merge) error {
-		_, err := m.plan(ctx, policy)
+// the node. The warnings describe the outcome of applying it. It is idempotent.
+func (s *Store) Prepare(ctx context.Context, rev Revision, policy api.ConflictPolicy) (warnings []string, err error) {
+	err = s.withMerge(ctx, rev, rev.Spec.ServiceNames(), func(m *merge) error {
+		steps, err := m.plan(ctx, policy)
+		warnings = describeSteps(steps)
 		return err
 	})
+	return warnings, err
 }
 
 // Apply merges a revision's uploads into the writable data that a service

@@ -131,7 +131,7 @@ func TestInvalidUploads(t *testing.T) {
 		"mount its target": f.revision("data", "d/a=1 l=@d", "data/l"),
 		"no content":       f.revision("../data", ""),
 	} {
-		if err := f.Prepare(t.Context(), rev, ""); err == nil || !strings.Contains(err.Error(), want) {
+		if err := f.prepare(rev, ""); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Prepare() = %v, want %q", err, want)
 		}
 	}

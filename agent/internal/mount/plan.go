@@ -20,13 +20,17 @@ type ConflictError struct {
 
 // Error names the first 20 files and explains how to proceed.
 func (e *ConflictError) Error() string {
-	shown := e.Paths[:min(len(e.Paths), 20)]
-	list := "./" + strings.Join(shown, ", ./")
-	if more := len(e.Paths) - len(shown); more > 0 {
-		list += fmt.Sprintf(" and %d more", more)
-	}
-	return "files changed both locally and on the node: " + list + "; deploy with " +
+	return "files changed both locally and on the node: " + listPaths(e.Paths, 20) + "; deploy with " +
 		"--file-conflicts local to overwrite them, or --file-conflicts node to keep them"
+}
+
+// listPaths joins up to limit project-relative paths and counts the rest.
+func listPaths(paths []string, limit int) string {
+	list := "./" + strings.Join(paths[:min(len(paths), limit)], ", ./")
+	if len(paths) > limit {
+		list += fmt.Sprintf(" and %d more", len(paths)-limit)
+	}
+	return list
 }
 
 // action is what a merge does with one path.
@@ -34,7 +38,7 @@ type action string
 
 const (
 	actionKeep     action = "keep"     // leave the node's version
-	actionWrite    action = "write"    // write the uploaded version, or delete if there is none
+	actionWrite    action = "write"    // write the uploaded version
 	actionDelete   action = "delete"   // delete a file that the last merge created
 	actionRestore  action = "restore"  // bring back the node's version from its backup
 	actionConflict action = "conflict" // refuse the deploy
@@ -56,9 +60,13 @@ func decide(r record, want, node version, policy api.ConflictPolicy) (a action, 
 		return actionKeep, false
 	case node.sameContent(want) && want.Exec == r.Base.Exec && want.Private == r.Base.Private && !r.Dirty:
 		return actionKeep, false
+	case want.Kind == kindAbsent: // only undoing deletes files
+		return actionKeep, false
 	case unmodified:
 		return actionWrite, false
-	case want.Kind == kindAbsent:
+	case r.Base.Kind == kindAbsent && node.sameContent(r.Dropped):
+		return actionWrite, backup // the previous revision could not restore it
+	case r.Base.Kind == kindAbsent && want == r.Dropped:
 		return actionKeep, false
 	case r.Dirty: // the file may be half written
 		return actionWrite, backup
@@ -72,10 +80,34 @@ func decide(r record, want, node version, policy api.ConflictPolicy) (a action, 
 
 // step is the planned change to one path.
 type step struct {
-	name   string
-	action action
-	backup string // path to back up first: name, a parent that is in its way, or ""
-	record record // to store before making the change
+	name    string
+	action  action
+	backup  string // path to back up first: name, a parent that is in its way, or ""
+	record  record // to store before making the change
+	dropped bool   // the node has the file, but it is no longer uploaded
+}
+
+// describeSteps returns warnings about the files that steps keep or back up.
+func describeSteps(steps []step) (warnings []string) {
+	var dropped, replaced []string
+	for _, s := range steps {
+		if s.dropped {
+			dropped = append(dropped, s.name)
+		}
+		if s.backup != "" {
+			replaced = append(replaced, s.backup)
+		}
+	}
+	dropped = slices.DeleteFunc(dropped, func(name string) bool { return within(replaced, name) })
+	if len(dropped) > 0 {
+		warnings = append(warnings,
+			"files that are no longer uploaded stay in their writable mount: "+listPaths(sortedSet(dropped), 5))
+	}
+	if len(replaced) > 0 {
+		warnings = append(warnings,
+			"overwritten files were saved in the volume "+ReplacedVolume+": "+listPaths(replaced, 5))
+	}
+	return warnings
 }
 
 // plan returns the steps of the merge in order. It changes nothing on disk.
@@ -115,11 +147,11 @@ func (m *merge) plan(ctx context.Context, policy api.ConflictPolicy) (steps []st
 	return steps, nil
 }
 
-// changedPaths returns the paths to merge: deletions with children first, then
-// the rest with parents first. No other file on the node is ever read.
+// changedPaths returns the paths to merge: those that the upload lacks, children
+// first, then the rest, parents first. No other file on the node is ever read.
 func (m *merge) changedPaths() []string {
-	// A source without files usually means a fresh checkout that lacks the data
-	// directory, not a request to delete the data.
+	// A source that is missing locally is uploaded as an empty directory, which
+	// must not replace a file.
 	empty := slices.Clone(m.allSources)
 	for name, v := range m.upload {
 		if v.Kind != kindDir {
@@ -131,7 +163,8 @@ func (m *merge) changedPaths() []string {
 		r, want := m.records[name], m.upload[name]
 		switch {
 		case name == ".", !within(m.sources, name), want == r.Base && !r.Dirty:
-		case within(empty, name) && r.Base.Kind != kindAbsent && want != r.Base && !r.undoneBy(want):
+		case want.Kind == kindDir && within(empty, name) &&
+			r.Base.Kind != kindAbsent && want != r.Base && !r.undoneBy(want):
 		case want.Kind == kindAbsent:
 			deleted = append(deleted, name)
 		default:
@@ -165,6 +198,10 @@ func (m *merge) planPath(name string, policy api.ConflictPolicy, cleared map[str
 	}
 	a, backup := decide(r, want, node, policy)
 	s := step{name: name, action: a, record: record{Base: want, Dirty: a != actionKeep, Undo: &undo}}
+	s.record.Dropped = r.Dropped
+	if want.Kind == kindAbsent && !r.undoneBy(want) && node.Kind != kindAbsent && r.Base.Kind != kindDir {
+		s.record.Dropped, s.dropped = r.Base, true
+	}
 	if backup {
 		s.backup = reached
 		// Undoing restores only what was there before the first write.
@@ -190,7 +227,7 @@ func (m *merge) observe(name string, r record, cleared map[string]bool) (reached
 		v = other
 	case info.IsDir() && want.Kind != kindDir && !m.data.containsOnly(name, cleared):
 		v = other
-	case info.Mode().IsRegular() && !slices.ContainsFunc(append(r.uploaded(), want), sameSize):
+	case info.Mode().IsRegular() && !slices.ContainsFunc(append(r.uploaded(), want, r.Dropped), sameSize):
 		v = other // no need to read what may be a large database
 	default:
 		v, err = m.data.version(name, info)

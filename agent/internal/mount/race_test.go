@@ -12,7 +12,8 @@ import (
 func TestContainerCannotRedirectMergeOutOfItsMount(t *testing.T) {
 	for _, change := range []string{"", "a/sub/b=2", "a/sub/b=@a/host", "a/sub/b=1 a/sub/c/d=1"} {
 		f := newFixture(t)
-		site := f.deploy(f.revision("site", "a/sub/keep=1 a/sub/b=1 b=1"))[0].Source
+		site := f.deploy(f.revision("site", "a/sub/keep=1 b=1"))[0].Source
+		f.apply(f.revision("site", "a/sub/keep=1 a/sub/b=1 b=1"), "") // undoing this deletes a/sub/b
 		next := f.revision("site", "a/sub/keep=1 b=1 "+change)
 		err := f.withMerge(t.Context(), next, []string{"web"}, func(m *merge) error {
 			steps, err := m.plan(t.Context(), "")

@@ -44,6 +44,9 @@ func (v version) sameContent(other version) bool {
 type record struct {
 	// Base is the last uploaded version, whether or not the node's file has it.
 	Base version `json:"base,omitzero"`
+	// Dropped is the last version before the path stopped being uploaded. It is
+	// the base of the merge if the path is uploaded again.
+	Dropped version `json:"dropped,omitzero"`
 	// Dirty is set while the node's file is being changed.
 	Dirty bool `json:"dirty,omitempty"`
 	// Undo is set from the time Base changes until the deploy is final.
@@ -87,7 +90,7 @@ func commit(dir string) error {
 	changed := false
 	for name, r := range rs {
 		if r.Undo != nil && !r.Dirty {
-			rs.set(name, record{Base: r.Base})
+			rs.set(name, record{Base: r.Base, Dropped: r.Dropped})
 			changed = true
 		}
 	}

@@ -22,6 +22,7 @@ type PortUsage struct {
 	Previous map[string][]api.Port // the app's earlier assignments, by slot name
 	Held     []api.Port            // bound by the app's running instances
 	Reserved []api.Port            // assigned to other apps, running or not
+	Active   map[string][]api.Port // the part of Reserved that is in use, by app
 	Seed     int                   // nonnegative offset at which to start searching
 }
 
@@ -71,6 +72,36 @@ func Slots(spec api.AppSpec, usage PortUsage, isFree func(api.Port) bool) ([]des
 		}
 	}
 	return slots, nil
+}
+
+// CheckPorts returns an error if a slot that is going to run needs a port that
+// another app or program is using.
+func CheckPorts(slots []desired.Slot, usage PortUsage, isFree func(api.Port) bool) error {
+	for _, slot := range slots {
+		for _, port := range slot.Ports {
+			if slot.Stopped || slot.Completed || overlapsAny(port, usage.Held) {
+				continue
+			}
+			if user := usage.userOf(port, isFree); user != "" {
+				return fmt.Errorf("service %s: port %d/%s is already in use by %s; stop it or publish another port",
+					slot.Service, port.Published, cmp.Or(port.Protocol, "tcp"), user)
+			}
+		}
+	}
+	return nil
+}
+
+// userOf describes what is using a port, or returns "" if nothing is.
+func (u PortUsage) userOf(port api.Port, isFree func(api.Port) bool) string {
+	for app, ports := range u.Active {
+		if overlapsAny(port, ports) {
+			return "app " + app
+		}
+	}
+	if !isFree(port) {
+		return "another program on the node"
+	}
+	return ""
 }
 
 // automaticPorts yields the ports that have no number yet.

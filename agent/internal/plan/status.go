@@ -121,6 +121,9 @@ func assessExited(rev *desired.Revision, slot desired.Slot, inst Instance, o Obs
 	case policy == api.RestartAlways, policy == api.RestartUnlessStopped, inst.Error != "",
 		slot.BootID != o.BootID && !slot.Crashed:
 		return needsStart(slot, o, DescribeExit(inst.Instance))
+	case succeeded && !slot.WasReady && slices.Contains(rev.LongRunning, slot.Service):
+		return Status{Phase: Failed, State: api.InstanceFailed, Message: DescribeExit(inst.Instance) +
+			", but the service used to keep running; if it should run to completion, set x-beckon.job"}
 	case succeeded && (slot.WasReady || len(service.Ports) == 0 && !hasProbe):
 		return Status{Phase: Completed, State: api.InstanceCompleted}
 	}
