@@ -2,6 +2,7 @@ package compose
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 )
 
@@ -223,6 +224,8 @@ func findRule(parent, key string) (r rule, exempt string, ok bool) {
 	return rule{support: refused, note: "unknown key"}, "", false
 }
 
+var misspelledExtension = regexp.MustCompile(`(?i)^x-b[aceko]{3,5}no?$`)
+
 // checkKeys reports and deletes the keys in value that are not honored. The
 // value's position is pattern in keyTable and at in messages.
 func (c *converter) checkKeys(value any, pattern, at string) {
@@ -240,6 +243,9 @@ func (c *converter) checkKeys(value any, pattern, at string) {
 			return // The keys are data, such as variable names.
 		case strings.HasPrefix(key, "x-") && !strings.Contains(pattern+key, extensionKey):
 			// Other extensions hold YAML anchors or belong to other tools.
+			if misspelledExtension.MatchString(key) {
+				c.warn(joinKey(at, key), "ignored: did you mean %s?", extensionKey)
+			}
 		case c.checkKey(pattern, key, joinKey(at, key), child):
 			c.checkKeys(child, joinKey(pattern, key), joinKey(at, key))
 		default:

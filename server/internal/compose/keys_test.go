@@ -148,3 +148,17 @@ services:
 	wantWarnings(t, p, `"SUFFIX" variable is not set`, "services.a.deploy.placement: ignored",
 		"services.a.deploy.update_config.order: ignored", "version: ignored")
 }
+
+func TestTyposAreReported(t *testing.T) {
+	p, err := LoadDocument(t.Context(), "app", `
+x-backend: {}
+services:
+  a: {image: a, x-becon: {}, volumes: ["/q:/q:r0", "/r:/r:ro,z"], network_mode: host}`, nil)
+	must(t, err)
+	wantWarnings(t, p, `mount at /q: ignored unknown option "r0"`, "services.a.x-becon: ignored: did you mean")
+	wantSame(t, HostAccess(p.Spec),
+		[]string{"services.a.network_mode", "services.a.volumes[0] (/q)", "services.a.volumes[1] (/r)"})
+
+	_, err = LoadDocument(t.Context(), "app", `services: {a: {image: a, ports: ["99999:80"], volumes: ["d:/d"]}}`, nil)
+	wantError(t, err, "services.a.ports: invalid hostPort", `services.a.volumes: the volume name "d"`)
+}

@@ -43,7 +43,7 @@ func withLibrary(ctx context.Context, load func(*report) (*Project, error)) (*Pr
 
 	project, err := catchPanic(func() (*Project, error) { return load(&r) })
 	if err != nil {
-		r.problems = append(r.problems, err.Error())
+		r.problems = append(r.problems, castErrorPrefix.ReplaceAllString(err.Error(), "$1: "))
 	}
 	if len(r.problems) > 0 {
 		// An unset variable is often the cause of a problem.
@@ -57,6 +57,10 @@ func withLibrary(ctx context.Context, load func(*report) (*Project, error)) (*Pr
 	project.Warnings = summarize(r.warnings)
 	return project, nil
 }
+
+// castErrorPrefix matches the text that the library adds to the error of a cast.
+var castErrorPrefix = regexp.MustCompile(
+	`error while interpolating (\S+?)(?:\.\[\])?: failed to cast to expected type: `)
 
 type warningHook struct{ report *report }
 
@@ -94,7 +98,7 @@ func loadModel(
 				// also in included and extended files.
 				casts := maps.Clone(o.Interpolate.TypeCastMapping)
 				casts["*.*.ports.*"] = limitPorts()
-				casts["services.*.volumes.*"] = markHome
+				casts["services.*.volumes.*"] = checkShortMount
 				casts["services.*.volumes.*.source"] = markHome
 				o.Interpolate.TypeCastMapping = casts
 			}, configure)
@@ -130,6 +134,28 @@ func markHome(source string) (any, error) {
 	return source, nil
 }
 
+var (
+	driveLetter = regexp.MustCompile(`^[a-zA-Z]:/[^:]*(:[^/]*)?$`)
+	mountOption = regexp.MustCompile(`^(r[ow]|[zZ]|nocopy|r?(private|shared|slave)|cached|delegated|consistent)$`)
+)
+
+// checkShortMount is a cast for SOURCE:TARGET:OPTIONS that reports mistakes which
+// the library accepts.
+func checkShortMount(mount string) (any, error) {
+	if driveLetter.MatchString(mount) {
+		return nil, fmt.Errorf("the volume name %q is read as a Windows drive; use a longer name", mount[:1])
+	}
+	if parts := strings.Split(mount, ":"); len(parts) == 3 {
+		for option := range strings.SplitSeq(parts[2], ",") {
+			if !mountOption.MatchString(option) {
+				logrus.Warnf("mount at %.100s: ignored unknown option %.40q", parts[1], option)
+				break
+			}
+		}
+	}
+	return markHome(mount)
+}
+
 // maxRangePorts bounds the total number of ports in a project's port ranges.
 const maxRangePorts = 2000
 
@@ -148,7 +174,8 @@ func limitPorts() interpolation.Cast {
 					maxRangePorts)
 			}
 		}
-		return port, nil
+		_, err := types.ParsePortConfig(port) // a later error would not name the service
+		return port, err
 	}
 }
 

@@ -26,6 +26,21 @@ func (c *converter) validate(p *Project) {
 	}
 }
 
+// HostAccess is like [api.AppSpec.HostAccess], but returns Compose keys for
+// display, each mount followed by its source in parentheses.
+func HostAccess(spec api.AppSpec) (keys []string) {
+	for _, field := range spec.HostAccess() {
+		key := composeKey(spec, field)
+		if m := serviceField.FindStringSubmatch(field); m != nil {
+			if i, err := strconv.Atoi(m[4]); err == nil {
+				key += " (" + spec.Services[m[2]].Mounts[i].Source + ")"
+			}
+		}
+		keys = append(keys, key)
+	}
+	return keys
+}
+
 // The Compose keys of spec fields that have different names, by path prefix.
 var (
 	topLevelKeys = [][2]string{{"secret_files", "secrets"}, {"files", "x-beckon.files"}}
