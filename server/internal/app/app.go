@@ -86,6 +86,11 @@ func queryApps(tx *store.Tx, clause string, args ...any) ([]record, error) {
 		a, summary := &apps[i], summaries[apps[i].Name]
 		a.Status, a.HostAccess = summary.Status, a.HostAccess || summary.HostAccess
 		a.Status.State = cmp.Or(a.Status.State, api.AppNotDeployed)
+		if a.Status.State == api.AppNotDeployed {
+			if a.Status.Message, err = orphanHint(tx, a.Name); err != nil {
+				return nil, err
+			}
+		}
 		if a.removing {
 			if err := setRemovalStatus(tx, &a.App); err != nil {
 				return nil, err

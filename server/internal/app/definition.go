@@ -99,6 +99,11 @@ func (s *Service) draftDefinition(tx *store.Tx, ref string, def definition) (d d
 	if err != nil {
 		return d, err
 	}
+	if fallback := d.app.Status.FallbackRevision; def.spec == nil && !d.app.undeployed && fallback > 0 {
+		d.warnings = append(d.warnings, fmt.Sprintf(
+			"the stored spec is that of revision %d, which failed; to return to revision %d, "+
+				"run `beckon app rollback %s --revision %[2]d`", d.app.Revision, fallback, d.app.Name))
+	}
 	if d.app.Placement, err = choosePlacement(tx, def.placement, d.app.Placement); err != nil {
 		return d, err
 	}

@@ -143,7 +143,7 @@ func (s *Service) createRevision(tx *store.Tx, d *draft) (r revision.Revision, e
 	r = revision.Revision{
 		ID: id, AppID: a.ID, App: a.Name, Number: a.Revision, Digests: d.Digests, Secrets: d.Secrets,
 		ImagesFrom: d.imagesFrom, Restored: d.restored, FileConflicts: d.fileConflicts,
-		CreatedBy: auth.OperatorFrom(tx.CallerContext()).Name, CreatedAt: tx.Now,
+		CreatedBy: auth.OperatorFrom(tx.CallerContext()).DisplayName(), CreatedAt: tx.Now,
 	}
 	if err := s.cfg.Revisions.Create(tx, &r, d.Spec); err != nil {
 		return r, err
@@ -189,7 +189,7 @@ func deployPayload(r revision.Revision, deploymentID string) api.DeployPayload {
 		DeploymentID: deploymentID, AppID: r.AppID, App: r.App, Revision: r.Number,
 		Spec: r.Redacted, RevisionSHA256: r.SHA256, HostAccess: r.HostAccess,
 		Images: map[string]api.NodeImage{}, ExactImages: r.ImagesFrom != "",
-		FileConflicts: r.FileConflicts,
+		FileConflicts: r.FileConflicts, KeepStopped: r.IsEnvUpdate(), RequireVolumes: r.ImagesFrom != "",
 	}
 	for service, digest := range r.Digests {
 		p.Images[service] = api.NodeImage{Digest: digest}

@@ -65,10 +65,10 @@ func (s *Service) getDeployment(tx *store.Tx, id string) (api.Deployment, error)
 }
 
 // describeDeployment explains what an unfinished deployment is waiting for,
-// unless its node is online and has reported progress.
+// unless its node is online and has started it.
 func (s *Service) describeDeployment(tx *store.Tx, row deployment.Row) (api.Deployment, error) {
 	d := row.Deployment
-	if d.State.Settled() || d.Message != "" && !row.NodeOffline {
+	if d.State.Settled() || (d.Message != "" || d.State == api.DeploymentStarting) && !row.NodeOffline {
 		return d, nil
 	}
 	description, err := s.cfg.Nodes.DescribePresence(tx, d.NodeID)

@@ -42,6 +42,15 @@ func getOrphan(tx *store.Tx, id string) (api.Orphan, error) {
 	return found[0], nil
 }
 
+// orphanHint returns a status message if a node has an orphan of the app.
+func orphanHint(tx *store.Tx, appName string) (string, error) {
+	found, err := queryOrphans(tx, `WHERE o.app = $1 ORDER BY n.name LIMIT 1`, appName)
+	if err != nil || len(found) == 0 {
+		return "", err
+	}
+	return fmt.Sprintf("orphaned on %s; see `beckon orphan list`", found[0].Node), nil
+}
+
 // CountOrphans returns the number of orphans on all nodes.
 func CountOrphans(tx *store.Tx) (n int, err error) {
 	err = tx.QueryRow(`SELECT COUNT(*) FROM orphans`).Scan(&n)

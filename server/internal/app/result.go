@@ -3,6 +3,7 @@ package app
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/command"
@@ -79,9 +80,11 @@ func deployChanged(tx *store.Tx, c command.Command, to api.State, result *api.Re
 		return nil // a late result, and the outcome is already known
 	case to == api.Succeeded:
 		err = deploySucceeded(tx, d, result)
+	case to == api.Superseded:
+		err = deploySuperseded(tx, d)
 	default:
 		state, message := unsuccessfulOutcome(c, to)
-		if result != nil && to != api.Superseded {
+		if result != nil {
 			message = cmp.Or(result.Error, message)
 		}
 		err = deployment.Update(tx, d, deployment.Change{State: state, Message: message})
@@ -93,12 +96,10 @@ func deployChanged(tx *store.Tx, c command.Command, to api.State, result *api.Re
 }
 
 // unsuccessfulOutcome returns the state and message of a deployment whose command
-// finished in a state other than succeeded.
+// finished in a state other than succeeded or superseded.
 func unsuccessfulOutcome(c command.Command, to api.State) (api.DeploymentState, string) {
 	const unchanged = "; nothing was changed"
 	switch to {
-	case api.Superseded:
-		return api.DeploymentReplaced, "superseded by a newer revision or command before it finished"
 	case api.Lost:
 		return api.DeploymentUnknown, "the deploy command was lost: " + c.Reason
 	case api.Abandoned:
@@ -115,6 +116,22 @@ func unsuccessfulOutcome(c command.Command, to api.State) (api.DeploymentState, 
 		return api.DeploymentFailed, "canceled before the node acknowledged it" + unchanged
 	}
 	return api.DeploymentFailed, "the node reported no error message"
+}
+
+func deploySuperseded(tx *store.Tx, d deployment.Row) error {
+	active, err := deployment.Active(tx, d.App, d.NodeID)
+	if err != nil {
+		return err
+	}
+	successor := "a newer revision or command"
+	for _, other := range active {
+		if other.Revision > d.Revision {
+			successor = fmt.Sprint("revision ", other.Revision)
+		}
+	}
+	return deployment.Update(tx, d, deployment.Change{
+		State: api.DeploymentReplaced, Message: "superseded by " + successor + " before it finished",
+	})
 }
 
 func deploySucceeded(tx *store.Tx, d deployment.Row, result *api.Result) error {
@@ -141,8 +158,11 @@ func deploySucceeded(tx *store.Tx, d deployment.Row, result *api.Result) error {
 	change := deployment.Change{
 		State: api.DeploymentRunning, Instances: out.Instances, Images: out.Images, Warnings: out.Warnings,
 	}
+	stopped := func(i api.Instance) bool { return i.State == api.InstanceStopped }
 	if deployment.Problem(out.Instances) != "" {
 		change.State = api.DeploymentDegraded
+	} else if slices.ContainsFunc(out.Instances, stopped) && !slices.ContainsFunc(out.Instances, api.Instance.Ready) {
+		change.State = api.DeploymentStopped
 	}
 	if err := deployment.Update(tx, d, change); err != nil {
 		return err

@@ -26,7 +26,7 @@ func TestDeploymentStateFollowsCommand(t *testing.T) {
 		crashed.State = api.InstanceFailed
 
 		check(api.DeploymentWaiting, "waiting for node node-1, not seen yet", func(string) { f.agent.Fetch(t) })
-		check(api.DeploymentStarting, "waiting for", func(id string) { f.agent.AckSecrets(t, id) })
+		check(api.DeploymentStarting, "", func(id string) { f.agent.AckSecrets(t, id) })
 		check(api.DeploymentRunning, "", result(deployed))
 		check(api.DeploymentDegraded, "web: failed",
 			result(success(api.DeployResult{Instances: []api.Instance{crashed}})))

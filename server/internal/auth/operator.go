@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -143,6 +144,9 @@ func OperatorFrom(ctx context.Context) Operator {
 	operator, _ := ctx.Value(operatorKey{}).(Operator)
 	return operator
 }
+
+// DisplayName returns the name of the token, or its ID if it has none.
+func (o Operator) DisplayName() string { return cmp.Or(o.Name, o.ID) }
 
 // HasScope reports whether the operator in ctx has at least the given scope.
 func HasScope(ctx context.Context, scope api.Scope) bool {

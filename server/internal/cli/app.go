@@ -23,7 +23,7 @@ func appCommand() *urfave.Command {
 		row: func(inv *invocation, a api.App) []string {
 			return []string{
 				a.Name, string(a.Status.State), formatFraction(a.Status.Ready, a.Status.Desired),
-				formatNonzero(a.Revision), formatPlacement(a.Placement), inv.relativeTime(&a.UpdatedAt),
+				formatRevision(a), formatPlacement(a.Placement), inv.relativeTime(&a.UpdatedAt),
 				truncate(a.Status.Message, 60),
 			}
 		},
@@ -84,6 +84,9 @@ func showApp(ctx context.Context, inv *invocation) error {
 		if err := inv.printFields(appFields(inv, app)...); err != nil {
 			return err
 		}
+		if app.Status.FallbackRevision > 0 {
+			inv.warn(fmt.Sprintf("revision %d failed; the services listed are those of the stored spec", app.Revision))
+		}
 		if err := printSection(inv, "SERVICE | SOURCE | REPLICAS | PORTS | LIMITS", serviceRows(app.Spec)); err != nil {
 			return err
 		}
@@ -110,7 +113,7 @@ func appFields(inv *invocation, a api.App) []field {
 		{"id", a.ID},
 		{"status", status},
 		{"placement", formatPlacement(a.Placement)},
-		{"revision", formatNonzero(a.Revision)},
+		{"revision", formatRevision(a)},
 		{"created", inv.timestamp(&a.CreatedAt)},
 		{"updated", inv.timestamp(&a.UpdatedAt)},
 		{"volumes", strings.Join(slices.Sorted(maps.Keys(a.Spec.Volumes)), ", ")},
@@ -177,6 +180,14 @@ func (inv *invocation) currentDeployments(ctx context.Context, app api.App, node
 		}
 	}
 	return slices.Collect(maps.Values(byID)), nil
+}
+
+// formatRevision returns text such as "7" or "7 (8 failed)".
+func formatRevision(a api.App) string {
+	if a.Status.FallbackRevision > 0 {
+		return fmt.Sprintf("%d (%d failed)", a.Status.FallbackRevision, a.Revision)
+	}
+	return formatNonzero(a.Revision)
 }
 
 func formatPlacement(p api.Placement) string {

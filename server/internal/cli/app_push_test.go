@@ -98,7 +98,6 @@ func TestArchiveIsReproducible(t *testing.T) {
 		"b/c/":          "",
 		"a.txt":         "2",
 		"link":          "->b/a",
-		"out":           "->/etc/passwd",
 		".beckonignore": "# build output\n\n**/*.log\n**/build/\n/doc/*.md\nb/x",
 		"x.log":         "-",
 		"b/y.log":       "-",
@@ -114,7 +113,7 @@ func TestArchiveIsReproducible(t *testing.T) {
 	data := packDir(t, first)
 	want := lines(
 		"644 a.txt 2", "755 b/", "644 b/a 1", "755 b/c/", "755 c/", "644 c/builder 5", "755 doc/", "644 doc/b.txt 3",
-		"777 link b/a", "777 out /etc/passwd", "755 run #!/bin/sh", "644 x 4")
+		"777 link b/a", "755 run #!/bin/sh", "644 x 4")
 	if got := lines(archiveEntries(t, data)...); got != want {
 		t.Errorf("archive entries:\n%s\nwant:\n%s", got, want)
 	}

@@ -114,6 +114,9 @@ func exportApp(ctx context.Context, inv *invocation) error {
 	req := api.ExportAppRequest{App: app, Revision: inv.Int64("revision")}
 	if !inv.json {
 		req.Format = "compose"
+		if req.Revision == 0 {
+			inv.warnAboutFailedSpec(ctx)
+		}
 	}
 	res, err := call(ctx, inv, api.ExportApp, req)
 	if err != nil {
@@ -127,6 +130,15 @@ func exportApp(ctx context.Context, inv *invocation) error {
 		_, err := io.WriteString(inv.out, document)
 		return err
 	})
+}
+
+// warnAboutFailedSpec warns if the app's latest revision is not the one that
+// runs. It leaves errors for the export to report.
+func (inv *invocation) warnAboutFailedSpec(ctx context.Context) {
+	if res, err := inv.appArg(ctx); err == nil && res.Value.Status.FallbackRevision > 0 {
+		inv.warn(fmt.Sprintf("revision %d failed, so this spec is not deployed; for the one that is, add: --revision %d",
+			res.Value.Revision, res.Value.Status.FallbackRevision))
+	}
 }
 
 // exportSpec returns an app's current spec, including its values.
@@ -160,7 +172,7 @@ func diffApp(ctx context.Context, inv *invocation) error {
 	if inv.usesProject() {
 		return diffProject(ctx, inv)
 	}
-	app, err := inv.nameArg()
+	app, err := inv.projectArg()
 	if err != nil {
 		return err
 	}

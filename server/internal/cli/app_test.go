@@ -346,3 +346,42 @@ func TestFormatArgs(t *testing.T) {
 		t.Errorf("formatArgs() = %s, want %s", got, want)
 	}
 }
+
+func TestProjectMistakesAreReportedLocally(t *testing.T) {
+	f := newFakeServer(t)
+	t.Chdir(writeTree(t, map[string]string{
+		"compose.yaml": `services: {a: {image: a, volumes: ["./l:/d:ro"]}}`, "l/x": "->/etc/passwd",
+	}))
+	for line, want := range map[string]string{
+		"app validate":          "add it to .beckonignore",
+		"deploy --dry-run":      "symbolic link x points to /etc/passwd",
+		"deploy compose.yaml":   "write: -f compose.yaml",
+		"app diff compose.yaml": "write: -f compose.yaml",
+	} {
+		if code, _, stderr := f.run(line); code == 0 || !strings.Contains(stderr, want) || len(f.requests) > 0 {
+			t.Errorf("%s: exit %d, stderr %q, requests %q; want a local error with %q",
+				line, code, stderr, f.requests, want)
+		}
+	}
+}
+
+func TestFailedRevisionIsNotShownAsDeployed(t *testing.T) {
+	f := newFakeServer(t)
+	app := api.App{Name: "web", Revision: 8, Status: api.AppStatus{FallbackRevision: 7}}
+	stub(f, api.GetApp, app)
+	stub(f, api.ListApps, api.Page[api.App]{Items: []api.App{app}})
+	stub(f, api.ExportApp, api.AppExport{})
+	_, stdout, _ := f.run("app list")
+	checkContains(t, stdout, "7 (8 failed)")
+	_, _, stderr := f.run("app export web")
+	checkContains(t, stderr, "revision 8 failed", "--revision 7")
+}
+
+func TestEnvChangeOfStoppedApp(t *testing.T) {
+	f := newFakeServer(t)
+	stub(f, api.UpdateAppEnv, deployResponse(api.Deployment{Node: "web-1", State: api.DeploymentStopped}))
+	const want = "is deployed, but no service is running on web-1"
+	if code, _, stderr := f.run("app env set web A=1"); code != 0 || !strings.Contains(stderr, want) {
+		t.Errorf("exit %d, stderr %q; want success with %q", code, stderr, want)
+	}
+}

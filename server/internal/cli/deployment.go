@@ -115,3 +115,19 @@ func formatVersions(m map[string]int64) string {
 	}
 	return strings.Join(parts, ", ")
 }
+
+// deploySucceeded reports whether a deploy reached its desired state. Changing
+// the environment of a stopped app leaves it stopped.
+func deploySucceeded(d api.Deployment) bool {
+	return d.State == api.DeploymentRunning || d.State == api.DeploymentStopped
+}
+
+// describeOutcome summarizes successful deployments in words that precede "on NODE".
+func describeOutcome(deployments []api.Deployment) string {
+	for _, d := range deployments {
+		if slices.ContainsFunc(d.Instances, api.Instance.Ready) {
+			return "running"
+		}
+	}
+	return "deployed, but no service is running"
+}

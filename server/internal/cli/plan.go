@@ -81,7 +81,7 @@ func serviceNotes(s api.ServicePlan) string {
 		notes = append(notes, "brief downtime")
 	}
 	if s.ResolvedOnNode && s.Action == api.ServiceUnchanged {
-		notes = append(notes, "replaced if the node finds a newer image")
+		notes = append(notes, "unless the tag now refers to another image")
 	}
 	if len(notes) == 0 {
 		return ""

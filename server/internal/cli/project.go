@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -62,12 +63,20 @@ func (inv *invocation) usesProject() bool {
 	return !inv.Args().Present() || inv.anySet(projectFlags())
 }
 
+// projectArg returns the APP argument of a command that also accepts --file.
+func (inv *invocation) projectArg() (string, error) {
+	if name := inv.Args().First(); slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(name)) {
+		return "", cmdline.Usagef("%q is not an app name; to use a file, write: -f %[1]s", name)
+	}
+	return inv.nameArg()
+}
+
 // loadProject loads the files that the project flags select and prints their
 // warnings. The name is empty for JSON input without an APP argument. With
 // allowMissing, a missing local file is a warning rather than an error.
 func (inv *invocation) loadProject(ctx context.Context, allowMissing bool) (*compose.Project, error) {
 	if inv.Args().Present() {
-		if _, err := inv.nameArg(); err != nil {
+		if _, err := inv.projectArg(); err != nil {
 			return nil, err
 		}
 	}
@@ -153,7 +162,7 @@ func (inv *invocation) definition(ctx context.Context) (name string, def api.App
 		return "", def, err
 	}
 	if !inv.usesProject() {
-		name, err = inv.nameArg()
+		name, err = inv.projectArg()
 		return name, def, err
 	}
 	project, err := inv.loadProject(ctx, false)
@@ -187,6 +196,9 @@ func validateApp(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
+	if err := checkMounts(ctx, project); err != nil {
+		return err
+	}
 	result := struct {
 		Name       string   `json:"name,omitempty"`
 		Services   []string `json:"services"`
@@ -196,6 +208,6 @@ func validateApp(ctx context.Context, inv *invocation) error {
 	return inv.print(result, func() error {
 		return inv.printf("%s is valid: %s (%s)%s", cmp.Or(result.Name, "the app"),
 			pluralize(len(result.Services), "service"), strings.Join(result.Services, ", "),
-			formatList(hostAccessHeading, result.HostAccess))
+			formatList(hostAccessHeading, compose.HostAccess(project.Spec)))
 	})
 }

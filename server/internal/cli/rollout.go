@@ -130,7 +130,7 @@ func (r *rollout) printProgress(ctx context.Context, inv *invocation) {
 		states[d.State]++
 		node, status := deploymentNode(d), string(d.State)+reasonSuffix(d.Message)
 		switch {
-		case d.State.Settled() && d.State != api.DeploymentRunning:
+		case d.State.Settled() && !deploySucceeded(d):
 			if len(r.failures) < maxDetailedNodes && !slices.Contains(r.failures, d.ID) {
 				r.failures = append(r.failures, d.ID)
 				inv.infof("%s: %s", node, status)
@@ -201,7 +201,7 @@ func (r *rollout) printResult(inv *invocation) error {
 	}
 	var nodes []string
 	for _, d := range deployments {
-		if d.State != api.DeploymentRunning {
+		if !deploySucceeded(d) {
 			return nil
 		}
 		nodes = append(nodes, deploymentNode(d))
@@ -210,7 +210,8 @@ func (r *rollout) printResult(inv *invocation) error {
 	if r.RestoredRevision > 0 {
 		restored = fmt.Sprintf(" (restored from revision %d)", r.RestoredRevision)
 	}
-	inv.infof("revision %d of %s%s is running on %s", r.Revision, r.App, restored, formatNodes(nodes, len(nodes)))
+	inv.infof("revision %d of %s%s is %s on %s",
+		r.Revision, r.App, restored, describeOutcome(deployments), formatNodes(nodes, len(nodes)))
 	return nil
 }
 
@@ -222,7 +223,9 @@ func (r *rollout) resultError(limit waitLimit, statusCmd string) error {
 		switch node := fmt.Sprintf("%s (%s)", deploymentNode(d), d.State); {
 		case !d.State.Settled():
 			pending = append(pending, node)
-		case d.State != api.DeploymentRunning:
+		case d.State == api.DeploymentReplaced && d.Message != "":
+			failed = append(failed, fmt.Sprintf("%s (%s)", deploymentNode(d), d.Message))
+		case !deploySucceeded(d):
 			failed = append(failed, node)
 		}
 	}

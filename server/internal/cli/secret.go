@@ -146,6 +146,10 @@ func setSecret(ctx context.Context, inv *invocation) error {
 		if err != nil {
 			return err
 		}
+		if apps := res.Value.Apps; len(apps) > 0 {
+			inv.infof("deploy these apps again to give them changed values: %s", strings.Join(apps, ", "))
+			return nil
+		}
 		inv.infof("to use it in an app, add `x-beckon: {secrets: [%s]}` to a service and deploy", s.Name)
 		return nil
 	})

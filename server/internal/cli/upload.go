@@ -28,10 +28,24 @@ func (inv *invocation) uploadMounts(ctx context.Context, project *compose.Projec
 		if err != nil {
 			return err
 		}
-		inv.infof("uploaded %s (%s, %s)", key, pluralize(archive.FileCount, "file"), formatSize(archive.Size))
+		if file.Created {
+			inv.infof("uploaded %s (%s, %s)", key, pluralize(archive.FileCount, "file"), formatSize(archive.Size))
+		}
 		source := project.Spec.Files[key]
 		source.Archive = &api.Archive{FileID: file.ID}
 		project.Spec.Files[key] = source
+	}
+	return nil
+}
+
+// checkMounts returns an error if the project's local files cannot be archived.
+func checkMounts(ctx context.Context, project *compose.Project) error {
+	for _, key := range slices.Sorted(maps.Keys(project.Uploads)) {
+		archive, err := pack.Mount(ctx, project.Uploads[key], key)
+		if err != nil {
+			return packError(err)
+		}
+		archive.Remove()
 	}
 	return nil
 }
@@ -46,7 +60,9 @@ func packError(err error) error {
 
 // upload sends an archive to the server, which verifies its digest and stores it
 // encrypted. Messages refer to it by name.
-func (inv *invocation) upload(ctx context.Context, name string, archive *pack.Archive) (f api.File, err error) {
+func (inv *invocation) upload(
+	ctx context.Context, name string, archive *pack.Archive,
+) (f api.PutFileResponse, err error) {
 	if archive.Size > api.MaxFile {
 		return f, cmdline.Usagef("the archive of %s is %s and the limit is %s; exclude files with %s",
 			name, formatSize(archive.Size), formatSize(api.MaxFile), pack.IgnoreFile)
@@ -60,7 +76,7 @@ func (inv *invocation) upload(ctx context.Context, name string, archive *pack.Ar
 	if _, isAPIError := errors.AsType[*api.Error](err); err != nil && !isAPIError && ctx.Err() == nil {
 		return f, cmdline.WithHint(cmdline.Unreachable(err), "the partial upload was discarded; run the command again")
 	}
-	return res.File, err
+	return res, err
 }
 
 // progressReader displays upload progress on a terminal.

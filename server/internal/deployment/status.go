@@ -82,12 +82,14 @@ func summarize(rows []statusRow) (s Summary) {
 		s.Status.Desired += r.desired
 		nodes[r.state]++
 	}
-	s.Status.Nodes = len(current)
+	s.Status.Nodes, s.Status.FallbackRevision = len(current), fallbackRevision(rows)
 	switch all := len(current); {
 	case deploying:
 		s.Status.State = api.AppDeploying
 	case nodes[api.DeploymentStopped] == all:
 		s.Status.State = api.AppStopped
+	case nodes[api.DeploymentRunning] == all && s.Status.Desired == 0:
+		s.Status.State = api.AppCompleted
 	case nodes[api.DeploymentRunning]+nodes[api.DeploymentStopped] == all:
 		s.Status.State = api.AppRunning
 	case nodes[api.DeploymentUnknown] == all:
@@ -100,12 +102,30 @@ func summarize(rows []statusRow) (s Summary) {
 	return s
 }
 
+// fallbackRevision returns the newest active revision if a later one has failed,
+// and otherwise 0.
+func fallbackRevision(rows []statusRow) int64 {
+	var active, failed int64
+	for _, r := range rows {
+		if r.state == api.DeploymentFailed {
+			failed = max(failed, r.number)
+		} else {
+			active = max(active, r.number)
+		}
+	}
+	if failed > active {
+		return active
+	}
+	return 0
+}
+
 // problem describes what is wrong with a deployment. The severity is 0 if
 // there is no problem, and higher for more important problems.
 func (r statusRow) problem() (severity int, message string) {
 	firstLine, _, _ := strings.Cut(r.message, "\n")
 	switch {
 	case r.state == api.DeploymentFailed:
+		firstLine = strings.TrimPrefix(firstLine, fmt.Sprintf("revision %d of %s failed: ", r.number, r.appName))
 		return 1, fmt.Sprintf("revision %d failed on %s: %s", r.number, r.nodeName, firstLine)
 	case r.offline && r.nodeActive:
 		return 2, fmt.Sprintf("node %s is offline", r.nodeName)

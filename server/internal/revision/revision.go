@@ -38,6 +38,9 @@ type Revision struct {
 	HostAccess bool        `json:"-"`
 }
 
+// IsEnvUpdate reports whether r only changes variables of an earlier revision.
+func (r Revision) IsEnvUpdate() bool { return r.ImagesFrom != "" && r.Restored == 0 }
+
 // Store provides the operations that need encryption keys.
 type Store struct{ vault *vault.Vault }
 

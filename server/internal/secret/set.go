@@ -47,7 +47,11 @@ func (s *Service) Set(ctx context.Context, req api.SetSecretRequest) (res api.Se
 		if err := s.notifyNodes(tx, nodes, before, after); err != nil {
 			return err
 		}
-		res.Created = created
+		consumers, err := s.consumers.SecretConsumers(tx, after.name)
+		if err != nil {
+			return err
+		}
+		res.Created, res.Apps = created, slices.Sorted(maps.Keys(consumers))
 		if res.Secret, err = after.toAPI(tx); err != nil {
 			return err
 		}

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/beckon-fleet/beckon/api"
 	"github.com/moby/patternmatcher"
 	"github.com/moby/patternmatcher/ignorefile"
 )
@@ -202,6 +203,10 @@ func (w *walker) visit(name, path string, entry fs.DirEntry) error {
 		target, err := os.Readlink(path)
 		if err != nil {
 			return err
+		}
+		if api.SymlinkEscapes(name, target) {
+			return fmt.Errorf("symbolic link %s points to %s, which may be outside the directory; "+
+				"replace it with a copy or add it to %s", name, target, IgnoreFile)
 		}
 		return w.tw.WriteHeader(&tar.Header{Typeflag: tar.TypeSymlink, Name: name, Linkname: target, Mode: 0o777})
 	case kind.IsRegular():
