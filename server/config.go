@@ -54,8 +54,8 @@ type Config struct {
 	Clock     func() time.Time // source of all timestamps; default: time.Now
 	Log       *slog.Logger     // default: slog.Default()
 
-	// AgentMiddleware, if set, wraps the agent API. The conformance checks use
-	// it to record requests and inject faults.
+	// AgentMiddleware, if set, wraps the agent API. The conformance suite uses it
+	// to record requests and inject faults.
 	AgentMiddleware func(http.Handler) http.Handler
 }
 

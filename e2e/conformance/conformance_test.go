@@ -15,7 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// Both beckon-agent and the curl agent must pass beckon-conformance. The checks
+// Both beckon-agent and the curl agent must pass beckon-conformance. The tests
 // mostly wait in real time, so they are split into parallel shards.
 func TestConformance(t *testing.T) {
 	testenv.SkipUnlessFull(t)

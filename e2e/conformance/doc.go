@@ -1,3 +1,3 @@
-// Package conformance runs the protocol conformance checks against beckon-agent
+// Package conformance runs the protocol conformance suite against beckon-agent
 // and tests the reference agent in scripts/curl-agent.sh.
 package conformance

@@ -316,8 +316,8 @@ func (a *agentFixture) checkResultConflict(ctx context.Context) error {
 		next.ServeHTTP(&bufferedResponse{header: http.Header{}}, r)
 		errorResponse(api.ResultConflict)(w, r, next)
 	})
-	// Keep a heartbeat sent between the ack and the result from requesting the
-	// result again.
+	// If a heartbeat arrives between the ack and the result, the server requests
+	// the result. Suppress that request, which would cause a legitimate resend.
 	a.setStub(api.Heartbeat, a.rewriteHeartbeat(func(res *api.HeartbeatResponse) { res.ResultsRequested = nil }))
 	c, err := a.enqueue(ctx)
 	if err != nil {

@@ -1,9 +1,9 @@
 // Package conformance checks any server or agent implementation against
 // PROTOCOL.md.
 //
-// Each rule is a row in serverRules or agentRules. Its function acts as the
-// other side of the protocol and returns an error if the implementation
-// misbehaves.
+// A rule is one requirement of the protocol, listed in serverRules or
+// agentRules. Its check function acts as the other side of the protocol and
+// returns an error if the implementation misbehaves.
 package conformance
 
 import (

@@ -33,7 +33,7 @@ func (s *serverFixture) join(ctx context.Context) (*node, error) {
 	return s.joinWith(ctx, api.CreateJoinTokenRequest{AutoApprove: true}, api.JoinRequest{})
 }
 
-// withNode adapts a check that needs a newly joined node.
+// withNode joins a new node and passes it to a rule's check function.
 func withNode(check func(*serverFixture, context.Context, *node) error) func(*serverFixture, context.Context) error {
 	return func(s *serverFixture, ctx context.Context) error {
 		n, err := s.join(ctx)

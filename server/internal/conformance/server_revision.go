@@ -94,7 +94,8 @@ func (s *serverFixture) checkRevisionWithoutKey(ctx context.Context) error {
 }
 
 // expectRevisionInAck deploys an app with a password, and checks that the
-// password is in the secrets that open extracts but not in the command.
+// password is in the ack response but not in the command. The open function
+// extracts the secrets from that response.
 func (n *node) expectRevisionInAck(
 	ctx context.Context, open func(commandID string, res api.AckResponse) (api.CommandSecrets, error),
 ) error {

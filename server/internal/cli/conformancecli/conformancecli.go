@@ -1,5 +1,6 @@
 // Package conformancecli implements the beckon-conformance command. It is
-// separate from package cli so that the checks are not linked into the server.
+// separate from package cli so that the test suite is not linked into the
+// server.
 package conformancecli
 
 import (
@@ -42,16 +43,16 @@ and BECKON_AGENT_STATE set. See PROTOCOL.md, "Conformance".`,
 			&urfave.StringFlag{
 				Name:  "profile",
 				Value: string(conformance.Core),
-				Usage: "`PROFILE` to test: core (identity, heartbeats and commands) or full (all checks)",
+				Usage: "`PROFILE` to test: core (identity, heartbeats and commands) or full (all protocol rules)",
 			},
 			&urfave.StringSliceFlag{
 				Name:  "section",
-				Usage: "Run only the checks for the PROTOCOL.md section with this `TITLE`",
+				Usage: "Test only the rules in the PROTOCOL.md section with this `TITLE`",
 			},
 			&urfave.DurationFlag{
 				Name:  "timeout",
 				Value: time.Minute,
-				Usage: "Maximum `DURATION` of each check, plus 37.5s so that an idle event stream can time out",
+				Usage: "Maximum `DURATION` to test each rule, in addition to the protocol's 37.5s stream idle timeout",
 			},
 			cmdline.OutputFlag(),
 		}, apiclient.Flags()...),
@@ -86,7 +87,7 @@ func checkServer(c *urfave.Context) error {
 	if err != nil {
 		return cmdline.Unreachable(fmt.Errorf("--target: %w", err))
 	}
-	return runChecks(c, "server at "+target.String(), func(opts conformance.Options) error {
+	return runRules(c, "server at "+target.String(), func(opts conformance.Options) error {
 		err := conformance.Server(c.Context, conformance.Target{URL: target.String(), Operator: operator}, opts)
 		if err == nil {
 			fmt.Fprintf(cmdline.InfoWriter(c),
@@ -99,7 +100,7 @@ func checkServer(c *urfave.Context) error {
 
 func checkAgent(c *urfave.Context) error {
 	cmd := conformance.Command{Line: c.String("agent"), Output: cmdline.InfoWriter(c)}
-	return runChecks(c, "agent", func(opts conformance.Options) error {
+	return runRules(c, "agent", func(opts conformance.Options) error {
 		return conformance.Agent(c.Context, cmd, opts)
 	})
 }
@@ -107,13 +108,13 @@ func checkAgent(c *urfave.Context) error {
 // report is the JSON output of a run.
 type report struct {
 	Profile  conformance.Profile  `json:"profile"`
-	Conforms bool                 `json:"conforms"` // no check failed
+	Conforms bool                 `json:"conforms"` // no rule failed
 	Rules    []conformance.Result `json:"rules"`
 }
 
-// runChecks calls run and prints each result as it arrives, then a summary. It
-// returns an error if any check failed.
-func runChecks(c *urfave.Context, subject string, run func(conformance.Options) error) error {
+// runRules calls run and prints each result as it arrives, then a summary. It
+// returns an error if any rule failed.
+func runRules(c *urfave.Context, subject string, run func(conformance.Options) error) error {
 	r := report{Profile: conformance.Profile(c.String("profile"))}
 	if r.Profile != conformance.Core && r.Profile != conformance.Full {
 		return cmdline.Usagef("--profile: invalid profile %q (expected core or full)", r.Profile)
@@ -136,7 +137,7 @@ func runChecks(c *urfave.Context, subject string, run func(conformance.Options) 
 		return err
 	}
 	if len(r.Rules) == 0 {
-		return cmdline.Usagef("--section: profile %s has no checks for %s", r.Profile, strings.Join(sections, " or "))
+		return cmdline.Usagef("--section: profile %s has no rules for %s", r.Profile, strings.Join(sections, " or "))
 	}
 	failed := counts[conformance.Failed]
 	r.Conforms = failed == 0
@@ -147,7 +148,7 @@ func runChecks(c *urfave.Context, subject string, run func(conformance.Options) 
 			counts[conformance.OK], failed, counts[conformance.Skipped])
 	}
 	if err == nil && failed > 0 {
-		return cmdline.Failedf("%s failed %d of %d checks", subject, failed, len(r.Rules))
+		return cmdline.Failedf("%s failed %d of %d rules", subject, failed, len(r.Rules))
 	}
 	return err
 }
