@@ -10,7 +10,7 @@ import (
 type App struct {
 	ID   string `json:"id"`
 	Name string `json:"name"`
-	// Redacted spec. [ExportApp] returns it with its values.
+	// Redacted spec. [ExportApp] returns it unredacted.
 	Spec      AppSpec   `json:"spec"`
 	Placement Placement `json:"placement"`
 	// Latest deployed revision, or 0 if the app has never been deployed.
@@ -65,8 +65,9 @@ type Placement struct {
 }
 
 // AppDefinition is an app as an operator supplies it: a typed spec, a Compose
-// document, or the fields of a single service. Without a placement, it uses the
-// one in the Compose document, then the app's, then the only active node.
+// document, or the fields of a single service. The placement defaults to the one
+// in the Compose document, or else the app's current one. If neither is set and
+// only one node is active, that node is used.
 type AppDefinition struct {
 	Spec *AppSpec `json:"spec,omitempty"`
 	// Self-contained Compose document. It cannot refer to local files.
@@ -189,7 +190,7 @@ var StopApp = Endpoint[ChangeAppRequest, AppCommands]{
 	PerApp:      true,
 }
 
-// StartApp starts an app's instances that are not running. Statuses are the
+// StartApp starts an app's instances that are not running. HTTP statuses are the
 // same as for [StopApp].
 var StartApp = Endpoint[ChangeAppRequest, AppCommands]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/start", Scope: ScopeOperate,
@@ -286,8 +287,8 @@ var DeployApp = Endpoint[DeployAppRequest, DeployAppResponse]{
 // RollbackApp redeploys an earlier revision with its exact images, files and
 // secret versions. Volume data is not restored. The revision's spec replaces the
 // app's and is deployed as a new revision with the current placement, so a
-// second rollback undoes the first. Statuses are the same as for [DeployApp].
-// It fails with no_earlier_revision if the revision never ran.
+// second rollback undoes the first. HTTP statuses are the same as for
+// [DeployApp]. It fails with no_earlier_revision if the revision never ran.
 var RollbackApp = Endpoint[RollbackAppRequest, DeployAppResponse]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/rollback", Scope: ScopeDeploy, Status: http.StatusCreated,
 	AltStatuses: []int{http.StatusOK, http.StatusAccepted},

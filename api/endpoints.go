@@ -107,7 +107,7 @@ func (e EndpointInfo) Codes() []Code {
 	default:
 		codes = append(codes, OperatorTokenMissing, OperatorTokenInvalid)
 	}
-	if e.Scope != "" { // even a read can be outside of a token's apps
+	if e.Scope != "" { // even reads fail if the token is limited to other apps
 		codes = append(codes, InsufficientScope)
 	}
 	if agent && !e.AnyProtocol {

@@ -37,8 +37,9 @@ type ListRevisionsRequest struct {
 	App string `path:"app" json:"-"`
 }
 
-// ExportApp returns an app with its values, in forms that [DeployApp] accepts.
-// The content of each Compose secret is replaced by keep_existing.
+// ExportApp returns an app, including confidential values, in forms that
+// [DeployApp] accepts. The content of each Compose secret is replaced by the
+// placeholder keep_existing.
 var ExportApp = Endpoint[ExportAppRequest, AppExport]{
 	Method: http.MethodGet, Path: "/api/v1/apps/{app}/export", Scope: ScopeDeploy, Errors: []Code{NotFound},
 	PerApp: true,
@@ -70,8 +71,8 @@ type AppExport struct {
 	Placement
 }
 
-// DiffApp compares two revisions. Values are included only for tokens that may
-// export the app.
+// DiffApp compares two revisions. Confidential values are included only for
+// tokens that may export the app.
 var DiffApp = Endpoint[DiffAppRequest, AppDiff]{
 	Method: http.MethodGet, Path: "/api/v1/apps/{app}/diff", Scope: ScopeRead, Errors: []Code{NotFound},
 	PerApp: true,
@@ -191,7 +192,7 @@ const (
 
 // UpdateAppEnv changes environment variables of one service and deploys the
 // result as a new revision. Images and secret versions stay pinned, and stopped
-// services stay stopped. Statuses are the same as for [DeployApp].
+// services stay stopped. HTTP statuses are the same as for [DeployApp].
 var UpdateAppEnv = Endpoint[UpdateAppEnvRequest, DeployAppResponse]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/env", Scope: ScopeDeploy, Status: http.StatusCreated,
 	AltStatuses: DeployApp.AltStatuses, Errors: DeployApp.Errors,

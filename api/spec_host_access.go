@@ -17,7 +17,8 @@ import (
 // This is an allow-list: a setting needs host access unless it is known to be
 // harmless.
 func (s AppSpec) HostAccess() (paths []string) {
-	// add reports the fields of v that are neither in always nor true in confined.
+	// add reports the fields of v that are set, except those that are always
+	// harmless (listed in always) or have a harmless value (true in confined).
 	add := func(prefix string, v any, confined map[string]bool, always ...string) {
 		for _, field := range fieldsExcept(v, always...) {
 			if !confined[field] {
@@ -78,8 +79,8 @@ var (
 	confinedNamespace = anyOf("none", "private", "shareable", "service:.+")
 )
 
-// Names and labels with which a resource could pass for someone else's. The
-// engine prefers a container name to an ID prefix.
+// Names and labels that could impersonate another owner's resource. The engine
+// prefers a container name to an ID prefix.
 var (
 	reservedName  = anyOf(`(?i)beckon[-_].*`, `[0-9a-f]{12,64}`)
 	reservedLabel = anyOf(`(?is)(beckon\.|com\.docker\.|io\.podman\.|io\.containers\.|podman_).*`)

@@ -36,7 +36,8 @@ func TestAppLimitedTokenOnEveryRoute(t *testing.T) {
 		s.asAdmin("GET", "/api/v1/volumes?app=payroll", "").decode(t, 200, &volumes)
 
 		d := other.Items[0]
-		// References to the other app's resources, by the first path segment.
+		// Names or IDs of the other app's resources, keyed by the first path segment
+		// of the routes that take them.
 		refs := map[string][]string{
 			"apps": {d.App, d.AppID}, "deployments": {d.ID}, "commands": {d.CommandID},
 			"volumes": {volumes.Items[0].ID},

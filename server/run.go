@@ -181,7 +181,7 @@ func (s *Server) newHTTPServer(h http.Handler, config *tls.Config) *http.Server 
 	srv := &http.Server{
 		Handler:           s.realIP(h),
 		TLSConfig:         config,
-		ReadHeaderTimeout: 10 * time.Second, // package rest sets the body deadlines
+		ReadHeaderTimeout: 10 * time.Second, // body deadlines are set in internal/rest
 		IdleTimeout:       120 * time.Second,
 		MaxHeaderBytes:    32 << 10,
 		ConnContext:       func(ctx context.Context, _ net.Conn) context.Context { return auth.WithCertificateCache(ctx) },

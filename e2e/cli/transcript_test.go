@@ -35,7 +35,7 @@ import (
 //	start-server                   start a server with --data srv and set BECKON_TOKEN
 //	start-node NAME [FLAG...]      join a node and start its agent as the process NAME
 //	docker-image VAR               require Docker and set VAR to the test image
-//	start-proxy                    start mitmproxy, recording to mitm.flows (full tier only)
+//	start-proxy                    start mitmproxy, recording to mitm.flows (make test-full only)
 //
 // $AGENTS, $OPERATORS and $PROXY are free listen addresses for the agent API,
 // the operator API and mitmproxy.

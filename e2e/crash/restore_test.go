@@ -41,8 +41,8 @@ func TestBackupAndRestoreAreAtomic(t *testing.T) {
 	dir := t.TempDir()
 	r := crashRunner{t, filepath.Join(suite.BinDir(t), "beckon"), filepath.Join(dir, "fault"), ""}
 	old := server.Config{DataDir: filepath.Join(dir, "old")}
-	backup := filepath.Join(dir, "backup") // initializes the data directory with one token
-	r.countTokens(old)
+	backup := filepath.Join(dir, "backup")
+	r.countTokens(old) // initializes the data directory with one token
 	for _, point := range []string{"backup copied", "backup finished"} {
 		r.run(point, "backup", backup, "--data", old.DataDir)
 		if _, err := os.Stat(backup); !errors.Is(err, os.ErrNotExist) {

@@ -14,7 +14,8 @@ import (
 const dockerLatency = 100 * time.Millisecond
 
 // serveDocker wraps the fake Docker daemon. It drops the requests of a killed
-// agent. Those that change a container take dockerLatency and pass breakpoints.
+// agent. Those that change a container take dockerLatency and can be paused at a
+// breakpoint.
 func (p *agentProcess) serveDocker(w http.ResponseWriter, r *http.Request) {
 	readsBootID := strings.HasSuffix(r.URL.Path, "/networks/bridge")
 	if p.killed() || readsBootID && p.reach(r.Context(), "before bridge") {

@@ -68,7 +68,7 @@ type machine struct {
 	usedApps    int // see send
 
 	operations   []operation // on the stack, oldest first
-	volumes      []string    // that must always exist
+	volumes      []string    // volumes that must always exist
 	outage       *time.Timer // ends the last engine outage; nil if there was none
 	nameReserved atomic.Bool // the next request to create a container fails
 	deletedEarly []string    // images of containers deleted before the agent may have seen them exit

@@ -35,7 +35,7 @@ const (
 // trackedCommand is the test's own record of a command.
 type trackedCommand struct {
 	id, kind     string
-	image        string // of the container that it affects
+	image        string // image of the container that it affects
 	resumed      bool   // the machine was reverted to a time when it may have been running
 	machine      *machine
 	undone       int // effects erased by reverting the machine
@@ -204,7 +204,7 @@ func (f *fleet) settle() (violations error) {
 		}
 	}
 	if len(f.machines[0].operations) > 0 {
-		time.Sleep(2 * f.model.reconcile) // a wrong repair needs time to happen
+		time.Sleep(2 * f.model.reconcile) // give the agent time to make any incorrect repair
 	}
 	for range 40 {
 		list, err := f.listCommands()
@@ -228,7 +228,7 @@ func (f *fleet) checkSettled(list []api.CommandStatus) error {
 		}
 		i := slices.IndexFunc(f.machines, func(m *machine) bool { return m.node == s.NodeID })
 		if i < 0 {
-			continue // from the baseline of an unused machine
+			continue // a setup command for a machine that this scenario does not use
 		}
 		if m := f.machines[i]; !m.reverted && !m.revoked && missingResult(s, f.acceptedBeforeRestore) {
 			return fmt.Errorf("%w: %s was %s before the restore and is now %s",

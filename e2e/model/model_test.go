@@ -229,8 +229,9 @@ func (f *fleet) run(steps []step) error {
 
 // The scenarios combine operator actions with crashes, dropped requests and
 // responses, disk rollbacks, restores and clock jumps. Every command must
-// finish, and its reported state must always match its effects. The stack also
-// meets engine faults, and must converge without needless disruption.
+// finish, and its reported state must always match its effects. Scenarios for
+// the multi-service app (stackModel) also inject Docker faults, and the app must
+// converge without unnecessary restarts.
 //
 // Seeds are fixed except under make soak, where rapid shrinks a failure and
 // prints its seed. A seed determines the scenario but not goroutine scheduling,

@@ -20,8 +20,8 @@ const (
 	errJobRerun     violation = "a job was run again"
 )
 
-// expectation is what the results of the operations imply about the stack. An
-// operation with an unknown outcome weakens it.
+// expectation is what the results of the operations imply about the stack. If an
+// operation's outcome is unknown, so are the fields that it could have changed.
 type expectation struct {
 	known       bool            // current is valid
 	current     operation       // the deploy in effect; zero after a removal
@@ -171,7 +171,7 @@ func (m *machine) checkConverged(commands []api.CommandStatus) error {
 		if run, known := e.running[instance.Service]; known && run != instance.Ready() {
 			return fmt.Errorf("%w: %s is %s", errWrongResult, instance.Service, instance.State)
 		}
-		if instance.ID != "" || instance.Ready() { // deleted containers are recreated only to run
+		if instance.ID != "" || instance.Ready() { // a stopped service's deleted container is not recreated
 			reported = append(reported, fmt.Sprint(images[instance.Service], "/", instance.ID, "/", instance.Ready()))
 		}
 	}

@@ -11,7 +11,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
 
-// stackModel manages one multi-service app through the app endpoints.
+// stackModel manages one multi-service app, called the stack, through the app
+// endpoints.
 var stackModel = model{
 	machines: []int{1},
 	actions: []string{
@@ -163,7 +164,7 @@ func deleteContainers(m *machine, s step) error {
 }
 
 // engineOutage makes the engine unreachable for a while. Its containers keep
-// running, and so does the scenario.
+// running, and the scenario continues during the outage.
 func engineOutage(m *machine, s step) error {
 	if m.outage != nil {
 		m.outage.Stop()

@@ -11,8 +11,9 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 )
 
-// A Compose app is deployed through a proxy that decrypts and records all of
-// the agent's traffic. The proxy learns the app's structure but no value.
+// A Compose app is deployed through a proxy that decrypts and records all of the
+// agent's traffic. The proxy learns the app's structure but none of its
+// confidential values.
 func TestInterceptingProxySeesNoAppValues(t *testing.T) {
 	dockerenv.Require(t)
 	t.Parallel()
@@ -33,7 +34,8 @@ func TestInterceptingProxySeesNoAppValues(t *testing.T) {
 	fx.setSecret("shop", api.SetSecretRequest{Values: map[string]string{"A": fx.newCanary("app secret")}})
 	d := fx.deployCompose(fx.startRegistry())
 
-	// The visible items prove that the recording includes the whole deploy.
+	// Finding these non-confidential strings proves that the recording includes the
+	// whole deploy.
 	want := map[string][]string{}
 	for name, text := range map[string]string{
 		"mount target":   "/run/secrets/key",

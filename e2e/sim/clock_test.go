@@ -78,7 +78,7 @@ func TestReplayedTrustDocumentCannotSetClock(t *testing.T) {
 			r.URL.RawQuery = "nonce=stale"
 			resp, err := next.RoundTrip(r)
 			if err != nil {
-				panic(http.ErrAbortHandler) // the agent's dialer is backing off
+				panic(http.ErrAbortHandler) // the agent limits its dials after repeated failures
 			}
 			replays++
 			defer resp.Body.Close()

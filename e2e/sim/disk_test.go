@@ -20,7 +20,8 @@ import (
 )
 
 // deployLargeApp queues a command that does not fit in the journal's free pages.
-// Commands include the names of variables but not their values.
+// It is padded with environment variable names, because commands omit the
+// values.
 func deployLargeApp(sc *simcluster.Cluster) api.Deployment {
 	sc.T.Helper()
 	env := map[string]string{}

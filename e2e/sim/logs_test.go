@@ -139,9 +139,10 @@ func (lr *leaseRecorder) takeLeases() (leases []string) {
 	return leases
 }
 
-// Followers of an app share one lease. It survives agent and server restarts
-// without losing or repeating lines, and expires after the last follower
-// leaves.
+// Clients that follow an app's logs share one lease (the server's time-limited
+// request that the node upload them). The lease survives agent and server
+// restarts without losing or repeating lines, and expires after the last
+// follower leaves.
 func TestLogFollowersSurviveRestarts(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -154,7 +155,7 @@ func TestLogFollowersSurviveRestarts(t *testing.T) {
 		running := sc.StartAgent(cfg)
 		sc.Deploy("shop", "shop:1")
 		time.Sleep(deployTime)
-		sc.Docker.WriteLog("shop:1", 19) // Starting wrote the first line.
+		sc.Docker.WriteLog("shop:1", 19) // the container logged one line at startup
 		time.Sleep(time.Second)
 
 		one := followLogs(sc, "shop/logs?follow=true&tail=5")
@@ -209,7 +210,7 @@ func TestLogFollowersSurviveRestarts(t *testing.T) {
 func TestBadLogUploadResponses(t *testing.T) {
 	testBadResponses(t, api.PostLog, agent.Config{}, func(fx *faultFixture) faultHooks {
 		fx.Docker = fakedocker.Start(fx.T)
-		written := 1 // by starting the container
+		written := 1 // the container logs one line at startup
 		var reader *logFollower
 		setUp := func() {
 			fx.Deploy("shop", "shop:1")

@@ -40,8 +40,9 @@ func deployStack(sc *simcluster.Cluster, webImage string) api.Deployment {
 	})
 }
 
-// runWithStack runs test in parallel, on a cluster whose node runs the stack.
-// Whatever the test does, the job must run only once.
+// runWithStack runs test in parallel, on a cluster whose node runs the app in
+// stackCompose. Whatever the test does, the app's migrate job must run only
+// once.
 func runWithStack(t *testing.T, test func(*testing.T, *simcluster.Cluster, api.Deployment)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -36,8 +36,8 @@ func TestCommandLatencyByTransport(t *testing.T) {
 	})
 }
 
-// The fetch triggered by the initial cursors must not use up the rate limit and
-// delay the first real command.
+// The command fetch that an agent makes when it connects must not use up the
+// rate limit and delay the first real command.
 func TestCommandRightAfterStartupIsNotDelayed(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -238,7 +238,7 @@ func TestBrokenLongPollFallsBackToHeartbeat(t *testing.T) {
 					time.Sleep(time.Minute)
 					sc.ExpectAck("web-1", "broken", 11*time.Second)
 				}
-				time.Sleep(time.Minute) // without commands, no poll returns early enough to succeed
+				time.Sleep(time.Minute) // with no commands to end them early, all long polls hit the fault
 				sc.ExpectTransport("web-1", "broken", "interval", "long poll failed: ")
 				faults.Reset()
 				time.Sleep(2 * time.Minute)

@@ -15,7 +15,7 @@ everything that lower-numbered tiers allow:
   0 (observe)  Read status, logs and diagnostics
   1 (operate)  Start, stop and restart apps
   2 (deploy)   Deploy and remove apps
-  3 (manage)   Deploy apps that need host access, which is equivalent to root`
+  3 (manage)   Deploy apps with root-equivalent host access, such as privileged containers`
 
 // helpTemplate is the urfave/cli help template for every command. Unlike the
 // default templates, it lists global options for subcommands too.

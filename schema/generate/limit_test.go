@@ -13,7 +13,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// serviceRequest exposes the limits of a service, which real requests hold in a map.
+// serviceRequest lets the test reach the limit tags of api.Service. Real
+// requests hold services in a map, which eachLimit does not traverse.
 type serviceRequest struct{ api.Service }
 
 func (r serviceRequest) Validate() error {
@@ -108,7 +109,7 @@ func validate(request reflect.Value) error {
 }
 
 // eachLimit calls visit for each field with a limit tag. It skips
-// api.WriteOptions, whose limits package rest enforces.
+// api.WriteOptions, whose limits are enforced by the server's rest package.
 func eachLimit(v reflect.Value, path string, visit func(name, tag string, field reflect.Value)) {
 	for i := range v.NumField() {
 		decl, field := v.Type().Field(i), v.Field(i)

@@ -65,7 +65,8 @@ func hasBegun(state desired.App, commandID, deploymentID string) bool {
 }
 
 // prepareAndBegin makes the revision in p pending and returns with the app
-// acquired. Drift repair continues while images and files are downloaded.
+// locked (see acquire). Drift repair continues while images and files are
+// downloaded.
 func (w *worker) prepareAndBegin(
 	ctx context.Context, commandID string, p api.DeployPayload, secrets api.CommandSecrets,
 ) (release func(), err error) {

@@ -37,7 +37,7 @@ type fixture struct {
 	images   ImageStore
 	archive  []byte
 	secrets  api.CommandSecrets
-	skew     atomic.Int64 // of the wall clock
+	skew     atomic.Int64 // offset added to the wall clock
 
 	ctx    context.Context
 	cancel context.CancelFunc

@@ -57,7 +57,7 @@ func (m *Manager) Remove(ctx context.Context, p api.RemovePayload) (api.RemoveRe
 	})
 }
 
-// runCommand calls fn with the app acquired and makes its error safe to report.
+// runCommand calls fn with the app locked and makes its error safe to report.
 func runCommand[R any](ctx context.Context, w *worker, verb string, fn func(*worker) (R, error)) (res R, err error) {
 	release, err := w.acquire(ctx)
 	if err != nil {

@@ -2,8 +2,8 @@
 //
 // A command changes an app's desired state and waits for it to converge. Between
 // commands, a worker per app runs the same loop to finish interrupted operations
-// and repair drift, with or without the server. Package plan makes the
-// decisions. See PROTOCOL.md, "Command kinds" and "Reports".
+// and repair drift, with or without the server. The plan package decides which
+// steps to take. See PROTOCOL.md, "Command kinds" and "Reports".
 package app
 
 import (

@@ -9,8 +9,9 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Size limits. A message has up to two summaries, and a result has instances,
-// warnings and images. Together they fit in api.MaxMessage and api.MaxOutput.
+// Size limits. They ensure that an error message, which can contain two one-line
+// summaries, fits in api.MaxMessage, and that a command result with its
+// instances, warnings and images fits in api.MaxOutput.
 const (
 	maxMessageBytes   = api.MaxMessage - 256
 	maxSummaryBytes   = 1200
@@ -22,7 +23,8 @@ const (
 
 // sanitize turns text into one printable line of limited length without secrets.
 func (w *worker) sanitize(text string) string {
-	// Removing control characters can both break up and assemble a secret.
+	// Mask both before and after removing control characters. Removing them can
+	// alter a secret so that it no longer matches, or join fragments into one.
 	masker := w.masker.Load()
 	text = masker.Mask(api.Printable(strings.ToValidUTF8(masker.Mask(text), "")))
 	text = strings.NewReplacer("\n", " ", "\t", " ").Replace(text)
@@ -36,8 +38,9 @@ func (w *worker) sanitizeWarnings(warnings []string) (safe []string) {
 	return safe
 }
 
-// lastLogLines returns the sanitized end of an observed instance's log. It reads
-// the log only once per run and state, so that reports are stable.
+// lastLogLines returns the sanitized end of an observed instance's log. The
+// lines are cached until the instance restarts or changes state, so that new
+// output does not keep changing the report.
 func (w *worker) lastLogLines(ctx context.Context, inst plan.Instance) []string {
 	h := w.observer.histories[inst.ID]
 	if h == nil || inst.StartedAt.IsZero() {

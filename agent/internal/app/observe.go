@@ -28,7 +28,7 @@ const (
 )
 
 // An observer adds history and probe results to what the runtimes report. It
-// measures with the monotonic clock, so steps of the wall clock have no effect.
+// measures with the monotonic clock, so wall clock adjustments have no effect.
 type observer struct {
 	cfg          Config
 	probeChanged loop.Signal
@@ -47,7 +47,7 @@ type history struct {
 	stableAfter   time.Duration  // required uptime; zero unless the run follows a crash
 	lastExit      *workload.Exit // retained across automatic restarts
 	healthOutput  string         // from when the instance turned unhealthy
-	logs          []string       // nil until read for this run and state
+	logs          []string       // cached by lastLogLines; nil until read
 	state         workload.State
 	health        api.InstanceHealth
 	probe         probe.Probe

@@ -209,7 +209,7 @@ func mayHoldAnyPort(current *desired.Revision, instances []workload.Instance) bo
 // for a long-running service that exited cleanly, which a deploy starts again.
 func isFinishedTask(slot desired.Slot) bool { return slot.Completed && !slot.WasReady }
 
-// findInstance returns the instance that fills a slot, or the zero value.
+// findInstance returns the instance that belongs to a slot, or the zero value.
 func findInstance(instances []workload.Instance, slot desired.Slot) workload.Instance {
 	for _, inst := range instances {
 		if slot.Matches(inst.Identity) {

@@ -61,8 +61,9 @@ func (m *Manager) Observe() Observation {
 		}
 	}
 	for i, d := range o.Deployments {
-		// Wait for the first scan, so that one report has both the deployments
-		// that exist and those that are gone. Process apps never wait for Docker.
+		// Wait for the first scan, so that one report has both the deployments that
+		// exist and those that are gone. Apps without containers never wait for
+		// Docker.
 		early := !scanned && slices.Contains(states[d.App].Runtimes, api.RuntimeDocker)
 		if early || m.cfg.Commands.Busy(api.Stop.Lane(api.ServicesPayload{App: d.App})) {
 			o.Deployments[i].State = ""

@@ -12,8 +12,8 @@ func leaveCommand() *urfave.Command {
 		Name:  "leave",
 		Usage: "Remove this machine from the cluster",
 		Description: `The server must be reachable. If apps are deployed on this node, remove them first
-or use --force, which leaves them running but unmanaged. Their read-only mounted files,
-configs and secrets are deleted.`,
+or use --force, which leaves them running but unmanaged. With --force, the apps'
+read-only mounted files, configs and secrets are deleted.`,
 		Flags: append(proxyFlags(),
 			stateFlag(),
 			&urfave.BoolFlag{Name: "force", Usage: "Leave even if apps are deployed on this node"},

@@ -109,8 +109,8 @@ func (d *Dispatcher) runLane(ctx context.Context, name string) {
 			d.runWithRetry(ctx, &j)
 		}
 		<-d.slots
-		// A lane never runs two handlers at once. A stuck handler may never
-		// return, so wait for it without holding a slot.
+		// A lane never runs two handlers at once. A stuck handler may never return, so
+		// wait for it without holding a concurrency slot.
 		j.waitIfStuck(ctx)
 	}
 }
@@ -145,8 +145,8 @@ func (d *Dispatcher) runWithRetry(ctx context.Context, j *job) {
 	}
 }
 
-// next dequeues the lane's first job. Call it only while holding a slot, so
-// that a job can still be superseded while it waits for one.
+// next dequeues the lane's first job. Call it only while holding a concurrency
+// slot, so that a job can still be superseded while it waits for one.
 func (d *Dispatcher) next(l *lane) (j job, ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

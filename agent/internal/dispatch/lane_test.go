@@ -211,7 +211,7 @@ func TestStuckHandlerBlocksOnlyItsLane(t *testing.T) {
 			return nil, nil
 		}
 		var items []json.RawMessage
-		for i := range 8 { // occupy every slot
+		for i := range 8 { // reach the concurrency limit
 			items = append(items, f.stopItem(fmt.Sprint("cmd_", i), fmt.Sprint("lane-", i), "stuck"))
 		}
 		f.receive(append(items, f.stopItem("cmd_other", "other", "other"), f.stopItem("cmd_next", "lane-0", "next"))...)

@@ -43,9 +43,10 @@ func (p *preemption) preempt(newer job) {
 	}
 }
 
-// Interruptible returns a context for a long wait that follows changes, such as
-// waiting for readiness. It is canceled, with a cause to report, once a stop or
-// remove that preempts the command is queued. A newer deploy waits its turn.
+// Interruptible returns a context that a handler uses for a long wait after it
+// has made its changes, such as waiting for readiness. The context is canceled
+// once a stop or remove that preempts the command is queued, and [context.Cause]
+// gives the error to report. A newer deploy does not cancel it.
 func Interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup

@@ -35,7 +35,7 @@ func (d *Driver) Create(ctx context.Context, spec workload.InstanceSpec) (worklo
 		return workload.Instance{}, err
 	}
 	instance, err := d.create(ctx, p.options)
-	if errors.Is(err, NotFound) { // The tag has moved or was removed since plan.
+	if errors.Is(err, NotFound) { // The tag has moved or was removed since d.plan ran.
 		p.options.Config.Image = spec.ImageID
 		instance, err = d.create(ctx, p.options)
 	}
@@ -177,7 +177,8 @@ func (d *Driver) Stop(ctx context.Context, id string) error {
 	if err != nil || c.HostConfig.RestartPolicy.IsNone() {
 		return err
 	}
-	// When Docker starts, it applies on-failure even to stopped containers.
+	// When Docker starts, it applies the on-failure restart policy even to stopped
+	// containers.
 	return d.setRestartPolicy(ctx, c, container.RestartPolicy{Name: container.RestartPolicyDisabled})
 }
 

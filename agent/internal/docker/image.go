@@ -23,7 +23,7 @@ type ImageRequest struct {
 	Platform    string // such as linux/arm64; empty for the node's
 	Policy      api.PullPolicy
 	Pin         api.NodeImage // takes precedence over the tag
-	Exact       bool          // never substitute a cached image, and leave the local tag alone if pinned
+	Exact       bool          // never substitute a cached image, and do not move the local tag if Pin is set
 	Credentials []api.RegistryCredential
 }
 
@@ -39,7 +39,8 @@ type Image struct {
 //
 // Without a pin, the tag is pulled unless the policy forbids it or the cached
 // image did not come from a registry. If a pull fails, the image cached under
-// the tag is returned with a warning, except with Exact or the policy always.
+// the tag is returned with a warning, unless Exact is set or the pull policy is
+// "always".
 //
 // If a pulled image is for the wrong platform, its ID is returned along with
 // the error, so that the caller can prune it.
@@ -82,7 +83,8 @@ func (d *Driver) EnsureImage(ctx context.Context, req ImageRequest) (Image, erro
 		return Image{}, err
 	}
 	if source.String() != ref.String() && !req.Exact {
-		// Pulling by digest does not update the tag, which a later fallback needs.
+		// Pulling by digest does not update the tag, so update it here. If a later
+		// pull fails, the cached image is found by its tag.
 		err = d.tagImage(ctx, img, ref.String())
 	}
 	return result, err

@@ -101,7 +101,7 @@ func (a attachment) obsoletes(n network.Summary) bool {
 	if n.Name == a.Name {
 		return true
 	}
-	// A network whose key has changed still holds its fixed subnet.
+	// A network that was renamed in the spec still holds its fixed subnet.
 	return slices.ContainsFunc(a.Network.Subnets, func(subnet api.Subnet) bool {
 		prefix, err := netip.ParsePrefix(subnet.CIDR)
 		return err == nil && slices.ContainsFunc(subnetsOf(n), prefix.Overlaps)

@@ -44,7 +44,7 @@ func TestListensOnLoopbackOnly(t *testing.T) {
 	}
 }
 
-func TestPortProxyThatClosesIsARefusal(t *testing.T) {
+func TestPortProxyCloseIsReportedAsConnectionRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		conn, proxy := net.Pipe()
 		time.AfterFunc(50*time.Millisecond, func() { _ = proxy.Close() })

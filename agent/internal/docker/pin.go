@@ -12,7 +12,8 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// pinPrefix starts every pin tag. It cannot refer to a public registry.
+// pinPrefix returns the prefix of the tags that pinTag generates. It cannot
+// refer to a public registry.
 func (n namespace) pinPrefix() string { return "localhost/" + n.name + "/" }
 
 // pinTag returns a tag such as localhost/beckon/pulled/nginx:1.27-0123456789ab.
@@ -86,8 +87,8 @@ func (d *Driver) RemoveImage(ctx context.Context, id string) error {
 			pulled = nil
 		}
 	}
-	// The engine deletes the image with its last reference. Pins go last, so
-	// that an interrupted removal can be repeated.
+	// The engine deletes the image with its last reference. Pin tags are removed
+	// last, so that an interrupted removal can be repeated.
 	for _, name := range append(pulled, pins...) {
 		_, err := requestFor(ctx, d, (*client.Client).ImageRemove, name, client.ImageRemoveOptions{})
 		if err := ignore(err, NotFound, Conflict); err != nil {

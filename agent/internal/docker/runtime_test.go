@@ -251,7 +251,8 @@ func testVolumes(t *testing.T, f fixture) {
 	wantError(t, f.RemoveVolume(ctx, "other", "data"), workload.ErrNotFound, "")
 	must(t, f.RemoveVolume(ctx, f.app, "data"))
 
-	// A spec without host access must not inherit a path on the node.
+	// A spec without host access must not reuse an existing volume that points to a
+	// host path.
 	privileged := f.spec("db", service)
 	privileged.Volumes = map[string]api.VolumeSpec{
 		"data": {DriverOpts: map[string]string{"type": "none", "o": "bind", "device": t.TempDir()}},
@@ -347,7 +348,7 @@ func testNetworks(t *testing.T, f fixture) {
 	f.cli("", "network", "disconnect", "beckon_networks_b", ids[0]) // as after a crash in Create
 	startAndResolve()
 	if f.kind == engine.Podman {
-		return // It does not delete the networks of stopped containers.
+		return // Podman does not delete the networks of stopped containers.
 	}
 	for _, id := range ids {
 		must(t, f.Stop(ctx, id))

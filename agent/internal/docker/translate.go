@@ -36,7 +36,7 @@ type containerPlan struct {
 
 // translate converts an instance to the configuration that Docker Compose would
 // use, with three deliberate differences: there is a default pids limit, logs
-// are rotated, and the restart policy always becomes unless-stopped.
+// are rotated, and the restart policy "always" is replaced by "unless-stopped".
 // imageVolumes lists the paths of the image's VOLUME instructions.
 //
 // Errors name the setting but not its value, which may be confidential.
@@ -112,7 +112,7 @@ func hostConfig(f features, s api.Service) *container.HostConfig {
 	}
 	for _, option := range o.SecurityOpt {
 		if option == "systempaths=unconfined" || option == "systempaths:unconfined" {
-			// Clients implement this option. The engine rejects it.
+			// The Docker CLI translates this option itself, and the engine rejects it.
 			host.MaskedPaths, host.ReadonlyPaths = []string{}, []string{}
 		} else {
 			host.SecurityOpt = append(host.SecurityOpt, option)
@@ -236,7 +236,8 @@ func (p *containerPlan) addNetworks(ns namespace, spec workload.InstanceSpec) (e
 func (p *containerPlan) addMounts(ns namespace, spec workload.InstanceSpec, imageVolumes []string) error {
 	host := p.options.HostConfig
 	for _, target := range imageVolumes {
-		// The path becomes part of a volume key, which must be valid in a report.
+		// The path becomes part of a volume key, which the server validates when the
+		// agent reports its volumes.
 		if len(target) > 1024 || strings.ContainsFunc(target, unicode.IsControl) {
 			return errorf(Refused, "VOLUME %.100q is too long or has control characters: fix the image", target)
 		}

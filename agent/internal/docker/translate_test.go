@@ -85,7 +85,7 @@ func TestTranslateRejectsInvalidValues(t *testing.T) {
 }
 
 // The server would reject the node's whole volume list because of such a path.
-func TestUnreportableImageVolumesAreRefused(t *testing.T) {
+func TestInvalidImageVolumePathsAreRejected(t *testing.T) {
 	for _, target := range []string{"/a\nb", strings.Repeat("/a", 1100)} {
 		_, err := translate(namespace{}, features{}, workload.InstanceSpec{}, []string{target})
 		if !errors.Is(err, Refused) {

@@ -33,8 +33,8 @@ type Renewer struct {
 	retryAt  time.Time
 
 	mu       sync.Mutex
-	cursor   int64     // last trust cursor observed
-	rotateAt time.Time // when to adopt that trust generation; zero if up to date
+	cursor   int64     // latest version of the server's CAs and keys
+	rotateAt time.Time // when to switch to that version; zero if up to date
 }
 
 // NewRenewer returns a Renewer that installs new certificates in node and l.
@@ -42,8 +42,9 @@ func NewRenewer(node *state.Node, l *link.Link, runner *loop.Runner, jitter *ret
 	return &Renewer{node: node, link: l, runner: runner, jitter: jitter, log: log}
 }
 
-// ObserveCursor schedules an early renewal if the trust generation has changed.
-// It does so once per change, so that a rejected document is not fetched forever.
+// ObserveCursor schedules an early renewal if the trust generation (the version
+// number of the server's CAs and keys, given by cursor) has changed. It does so
+// once per change, so that a rejected document is not fetched forever.
 func (r *Renewer) ObserveCursor(cursor int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -92,7 +93,7 @@ func (r *Renewer) due() bool {
 }
 
 // Renew obtains a certificate for a new key from the newest trusted CA. The CAs,
-// key and certificate are saved together as one identity generation.
+// key and certificate are saved together atomically.
 func (r *Renewer) Renew(ctx context.Context) error {
 	id, err := r.fetchTrust(ctx)
 	if err != nil {

@@ -33,7 +33,8 @@ func (f *failover) candidates() []string {
 }
 
 // recordFailure selects the server for the next heartbeat. usedHTTP1 is the
-// setting that the failed request used; the wake loop may have changed it since.
+// setting that the failed request used; the loop that waits for nudges may have
+// changed it since.
 func (f *failover) recordFailure(err error, usedHTTP1 bool) {
 	if f.healthy { // most failures are transient, so try the same server once more
 		f.healthy, f.attempts = false, 0

@@ -51,7 +51,7 @@ type Entry struct {
 	EndedAt     time.Time   `json:"ended_at,omitzero"`
 	ConfirmedAt time.Time   `json:"confirmed_at,omitzero"`
 	Attempt     int         `json:"attempt,omitempty"`
-	Fingerprint string      `json:"fingerprint,omitempty"` // probed state before the last attempt
+	Fingerprint string      `json:"fingerprint,omitempty"` // see Journal.Start
 	Result      *api.Result `json:"result,omitempty"`
 }
 
@@ -71,7 +71,8 @@ func (j *Journal) NewSession() api.AgentSession {
 // otherwise. The error gives the cause and the quarantined file's path.
 func (j *Journal) Corruption() error { return j.corruption }
 
-// HighestSeq returns the highest sequence number received in this epoch.
+// HighestSeq returns the highest sequence number received since the journal was
+// created.
 func (j *Journal) HighestSeq() (seq int64, err error) {
 	err = j.db.View(func(tx *bbolt.Tx) error {
 		if raw := tx.Bucket(metaBucket).Get([]byte("highest")); len(raw) == 8 {
@@ -110,8 +111,10 @@ func (j *Journal) Accept(id string) error {
 	})
 }
 
-// Start records that a command is about to run, along with its probe's
-// fingerprint, if any. It returns the attempt number, starting at 1.
+// Start records that a command is about to run. The optional fingerprint
+// describes the state that the command will change, so that after a crash the
+// agent can tell whether it took effect. Start returns the attempt number,
+// starting at 1.
 func (j *Journal) Start(id, fingerprint string) (attempt int, err error) {
 	err = j.update(id, func(e *Entry) {
 		e.Step, e.StartedAt, e.Fingerprint = Started, j.now(), fingerprint

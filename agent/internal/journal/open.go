@@ -32,8 +32,8 @@ type Journal struct {
 }
 
 // Open opens the journal at path and increments its start counter. If there is
-// no journal, it creates one with a new epoch. It fails if another process has
-// the journal open.
+// no journal, it creates one with a new random ID, called its epoch. It fails if
+// another process has the journal open.
 //
 // A corrupt journal is quarantined and replaced, which [Journal.Corruption]
 // reports. The server sees the new epoch and marks acked commands as lost.

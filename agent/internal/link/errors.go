@@ -27,9 +27,9 @@ func IsNoResponse(err error) bool {
 
 var errConnectionCut = errors.New("the connection was cut")
 
-// explainCut adds the likely cause to errors, such as a bare EOF, that occur
-// when the connection is closed during a request.
-func explainCut(err error) error {
+// explainClosedConn adds the likely cause to errors, such as a bare EOF, that
+// occur when the connection is closed during a request.
+func explainClosedConn(err error) error {
 	cut := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET)
 	if !cut || errors.Is(err, errConnectionCut) {
 		return err

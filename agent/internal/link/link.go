@@ -207,7 +207,7 @@ func Call[Req, Res any](
 		conns.closeSilent(start)
 	}
 	conns.recordResult(err)
-	return res, explainCut(err)
+	return res, explainClosedConn(err)
 }
 
 // Listen opens the event stream once and returns when it ends. opened reports

@@ -30,7 +30,8 @@ type signingTransport struct {
 	key  ed25519.PrivateKey
 }
 
-// maxResends is enough to get past every stale connection in the idle pool.
+// maxResends allows a retry for every connection in the idle pool, since all of
+// them may be stale.
 const maxResends = http.DefaultMaxIdleConnsPerHost
 
 // RoundTrip signs each attempt separately. It retries whenever net/http would,
@@ -130,9 +131,10 @@ func needsNewSignature(resp *http.Response) bool {
 	return errors.Is(err, api.Replayed) || errors.Is(err, api.StaleSignature) || errors.Is(err, api.ClockSkew)
 }
 
-// clampOffset corrects the clock offset using a response's signature time,
-// which has one-second resolution and lies between sent and now. An offset
-// within that range is retained, because the range is wide for a long poll.
+// clampOffset corrects the clock offset using a response's signature time, which
+// has one-second resolution and lies between sent and now. That gives a lower
+// and an upper bound for the offset. The bounds are far apart for a long poll,
+// so the offset changes only if it is outside them.
 func (l *Link) clampOffset(signed, sent time.Time) {
 	now := l.cfg.Clock()
 	l.mu.Lock()
@@ -204,7 +206,8 @@ func (s sealingTransport) seal(r *http.Request, doc api.TrustDocument, join []by
 }
 
 // fetchTrust fetches the trust document and verifies it against the CA pin.
-// Error responses are unauthenticated, so they are deliberately not wrapped.
+// Error responses are unauthenticated, so they are not wrapped with %w: callers
+// must not act on their error codes.
 func (s sealingTransport) fetchTrust(ctx context.Context) (t seal.TrustStore, doc api.TrustDocument, err error) {
 	nonce := rand.Text()
 	c := client.New(s.link.cfg.Server, s.RoundTripper, s.link.cfg.header())

@@ -20,8 +20,9 @@ import (
 	"github.com/beckon-fleet/beckon/internal/durable"
 )
 
-// saltFile holds the key for content IDs. Paths appear in engine errors, where
-// a plain hash would let a reader guess a weak secret.
+// saltFile holds the HMAC key from which content directory names are derived.
+// Those names appear in container engine errors, and a plain hash would allow
+// brute-forcing a weak secret.
 const saltFile = ".salt"
 
 // content locates the immutable content behind a mount.
@@ -107,7 +108,8 @@ func (s *Store) stage(ctx context.Context, rev Revision, m api.Mount, c content)
 		return nil
 	}
 	// As in Compose, a source that does not exist is an empty directory. The
-	// symlinks of an upload are safe to follow, because they cannot leave it.
+	// symlinks of an upload are safe to follow, because they cannot point outside
+	// it.
 	t, err := openTree(c.root())
 	if err != nil {
 		return err

@@ -82,8 +82,9 @@ func (f *fixture) upload(files string) *api.Archive {
 	return &a
 }
 
-// revision uploads files as the source key, and mounts it and the nested
-// sources writable. A tree that starts with "file=" is a single file.
+// revision uploads files under the given key, and creates writable mounts for
+// that key and the nested paths. A tree that starts with "file=" is a single
+// file.
 func (f *fixture) revision(key, files string, nested ...string) Revision {
 	var service api.Service
 	for _, source := range append([]string{key}, nested...) {

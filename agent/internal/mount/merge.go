@@ -38,7 +38,7 @@ func dataFileMode(name string, v version) fs.FileMode {
 // relative to the project directory.
 type merge struct {
 	dir            string // the app's directory
-	id             string // the directory in replaced for this merge's backups
+	id             string // the subdirectory of replacedDir for this merge's backups
 	data, replaced tree
 
 	sources      []string // the mount sources to merge
@@ -199,13 +199,13 @@ func (m *merge) execute(s step) error {
 	}
 	err := m.writeFile(s.name, want)
 	if change := s.record.Undo; err == nil && change.Base.Private != change.Merged.Private {
-		// A local change of mode overrides the mode that the node's file has.
+		// If the upload changes the file's mode, that overrides its mode on the node.
 		err = m.data.setMode(s.name, dataFileMode(s.name, want))
 	}
 	return err
 }
 
-// writeFile copies a file from the upload to the data.
+// writeFile copies a file from the upload to dataDir.
 func (m *merge) writeFile(name string, v version) error {
 	key, _ := m.spec.FileKey(name)
 	subpath, err := filepath.Rel(key, name)
@@ -223,7 +223,7 @@ func (m *merge) writeFile(name string, v version) error {
 	return m.data.replace(name, file, dataFileMode(name, v))
 }
 
-// backUp moves an entry to replaced, or copies it if it must keep its inode.
+// backUp moves an entry to replacedDir, or copies it if it must keep its inode.
 func (m *merge) backUp(name string, keepInode bool) error {
 	backup := path.Join(m.id, name)
 	if err := m.replaced.mkdirAll(path.Dir(backup), 0o700); err != nil {

@@ -2,18 +2,19 @@
 // mount, and merges uploads into the data of writable mounts. See
 // docs/volumes.md.
 //
-// Each app has a directory that only the agent's user can enter. The engine
-// mounts paths below it, so their own modes can admit any container user:
+// Each app has a directory that only the agent's user can enter. The container
+// engine mounts paths inside it directly, so those paths can be open to any
+// container user without being exposed to other users on the host:
 //
 //	content/ID/       an extracted upload, config or secret; immutable
 //	data/PATH         writable data, by project-relative path
 //	replaced/ID/PATH  node files that a merge had to overwrite
-//	sources.json      the paths in data that have been mounted
-//	base.json         the last uploaded version of each path in data
+//	sources.json      the paths in data/ that have been mounted
+//	base.json         the last uploaded version of each path in data/
 //
-// Containers control everything in data and replaced, so those directories are
-// accessed only through a [tree]. Package state deletes content when the node is
-// revoked or leaves.
+// Containers control everything in data/ and replaced/, so those directories are
+// accessed only through a [tree]. When the node is revoked or leaves, the state
+// package deletes content/.
 package mount
 
 import (
@@ -87,9 +88,10 @@ func (r Revision) isData(m api.Mount) bool {
 	return m.Type == api.MountFile && ok && r.Spec.FileIsWritable(key)
 }
 
-// keepsPrivateModes reports whether the private files of an upload stay private,
-// as Traefik requires of acme.json. The agent's user owns them, so they would be
-// inaccessible to a service that selects a user other than root.
+// keepsPrivateModes reports whether uploaded files with owner-only permissions
+// retain them. Some software requires that, such as Traefik for acme.json. It
+// applies only to writable mounts, and not if a service sets a non-root user,
+// who could not read files owned by the agent's user.
 func (r Revision) keepsPrivateModes(key string) bool {
 	for _, service := range r.Spec.Services {
 		user, _, _ := strings.Cut(service.Container.User, ":")
@@ -103,7 +105,7 @@ func (r Revision) keepsPrivateModes(key string) bool {
 	return r.Spec.FileIsWritable(key)
 }
 
-// dataSources returns the paths in data that the named services mount.
+// dataSources returns the paths in dataDir that the named services mount.
 func (r Revision) dataSources(services ...string) (sources []string) {
 	for _, m := range r.mounts(services...) {
 		if r.isData(m) {

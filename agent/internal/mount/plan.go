@@ -215,8 +215,9 @@ func (m *merge) planPath(name string, policy api.ConflictPolicy, cleared map[str
 	return s, nil
 }
 
-// observe returns the node's version of a path once the cleared paths are gone.
-// If a parent is in the way, reached is that parent.
+// observe returns the node's version of a path as it will be after earlier steps
+// have deleted the paths in cleared. If a parent exists but is not a directory,
+// that parent is returned as reached.
 func (m *merge) observe(name string, r record, cleared map[string]bool) (reached string, v version, err error) {
 	want, other := m.upload[name], version{Kind: kindOther}
 	reached, info, err := m.data.lookup(name)

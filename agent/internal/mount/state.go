@@ -49,7 +49,7 @@ type record struct {
 	Dropped version `json:"dropped,omitzero"`
 	// Dirty is set while the node's file is being changed.
 	Dirty bool `json:"dirty,omitempty"`
-	// Undo is set from the time Base changes until the deploy is final.
+	// Undo is set from the time Base changes until Store.Prune commits the merge.
 	Undo *undoRecord `json:"undo,omitempty"`
 }
 
@@ -59,10 +59,10 @@ type undoRecord struct {
 	Merged version `json:"merged,omitzero"`  // after the change
 	Wrote  bool    `json:"wrote,omitempty"`  // the merge changed the node's file
 	Absent bool    `json:"absent,omitempty"` // the node had no such file
-	Backup string  `json:"backup,omitempty"` // path of the node's own version in replaced
+	Backup string  `json:"backup,omitempty"` // backup of the node's file, in replacedDir
 }
 
-// undoneBy reports whether merging want reverts the last change.
+// undoneBy reports whether merging the given version reverts the last change.
 func (r record) undoneBy(want version) bool { return r.Undo != nil && r.Undo.Base == want }
 
 // uploaded returns the versions that a merge may have left on the node.
@@ -124,7 +124,8 @@ func save[T any](path string, v T) error {
 }
 
 // loadSources returns the paths that the app in dir has mounted. If the list is
-// lost, it returns the top-level entries of the data, so that none is hidden.
+// lost, it returns the top-level entries of dataDir, so that all data is still
+// listed as volumes.
 func loadSources(dir string) ([]string, error) {
 	sources, err := load[[]string](filepath.Join(dir, sourcesFile))
 	if err != nil || len(sources) > 0 {

@@ -42,7 +42,7 @@ func (t tree) inParent(name string, fn func(dir *os.Root, base string) error) er
 	if !nested {
 		return fn(t.Root, name)
 	}
-	dir, err := t.OpenRoot(first + "/.") // the suffix rules out a FIFO or device
+	dir, err := t.OpenRoot(first + "/.") // "/." makes this fail on a FIFO or device
 	if err != nil {
 		return err
 	}

@@ -49,8 +49,9 @@ func networksConflict(prevSpec, spec api.AppSpec, prev, next api.Service) bool {
 	return false
 }
 
-// mountsConflict reports whether storage passes from one service to another.
-// Storage that they also share in the new revision is meant for concurrent use.
+// mountsConflict reports whether a new instance would use storage that an old
+// one can write to. Storage that their services also share in the new revision
+// is meant for concurrent use.
 func mountsConflict(prevSpec, spec api.AppSpec, from, to string) bool {
 	successor, retained := spec.Services[from]
 	retained = retained && successor.ReplicaCount() > 0
@@ -82,7 +83,7 @@ func mountsConflict(prevSpec, spec api.AppSpec, from, to string) bool {
 
 // canRedirect reports whether a container with the mount outer can replace the
 // source of inner with a symlink. The engine would follow it on the host at the
-// next start, including a restart that the agent has no part in.
+// next start, including an automatic restart by the engine.
 func canRedirect(outer, inner api.Mount) bool {
 	return outer.Type == api.MountFile && inner.Type == api.MountFile && !outer.ReadOnly &&
 		outer.Source != inner.Source && api.PathContains(outer.Source, inner.Source)

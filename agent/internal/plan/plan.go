@@ -1,5 +1,6 @@
 // Package plan decides how to bring an app from its observed state to its
-// desired state. It performs no I/O.
+// desired state. It performs no I/O. A slot is the desired state of one replica
+// of a service, and an instance is the container or process that runs for it.
 package plan
 
 import (
@@ -71,7 +72,7 @@ type planner struct {
 	app      desired.App
 	target   *desired.Revision
 	observed Observed
-	old      []Instance // instances that fill none of the target's slots
+	old      []Instance // instances that are not part of the target revision
 	statuses []Status   // parallel to target.Slots
 	steps    []Step
 }
@@ -89,7 +90,8 @@ func (p *planner) addForInstance(action Action, inst Instance, reason string) {
 	}
 }
 
-// restoreInherited undoes a failed attempt to take over unmanaged instances.
+// restoreInherited restarts the unmanaged instances that a failed deploy stopped
+// while trying to replace them.
 func (p *planner) restoreInherited() {
 	for _, inst := range p.observed.Instances {
 		if len(p.old) == 0 && p.app.Inherited[inst.ID] && !inst.Up() {
@@ -126,7 +128,7 @@ func (p *planner) planStart(slot desired.Slot, reason string) {
 	joinsNamespace := len(p.target.Spec.Services[slot.Service].NamespaceOwners()) > 0
 	switch dependency := p.unmetDependency(slot.Service); {
 	case !exists && len(blockers) == 0 && (dependency == "" || !joinsNamespace):
-		p.add(Create, slot, reason) // overlaps with the wait for dependencies
+		p.add(Create, slot, reason) // only starting has to wait for dependencies
 	case dependency != "":
 		p.add(Wait, slot, "waiting for "+dependency)
 	case len(blockers) > 0:
@@ -135,7 +137,7 @@ func (p *planner) planStart(slot desired.Slot, reason string) {
 		}
 		p.add(Wait, slot, "waiting for the old instance to stop")
 	case ownerReplaced(p.target, slot, p.observed):
-		p.addForInstance(Remove, inst, "the owner of its namespace was replaced")
+		p.addForInstance(Remove, inst, "the container whose namespace it shares was replaced")
 	case inst.Up():
 		p.addForInstance(Stop, inst, "instance must be restarted")
 	default:
@@ -143,9 +145,9 @@ func (p *planner) planStart(slot desired.Slot, reason string) {
 	}
 }
 
-// dependencies returns a service's dependencies, including those that it has
-// through completed jobs. A job is not run again, so it cannot itself make a web
-// service wait for the database that it migrated.
+// dependencies returns a service's dependencies, including indirect ones through
+// completed jobs. For example, if web depends on a migration job that depends on
+// db, web must still wait for db when the job does not run again.
 func (p *planner) dependencies(service string) map[string]api.Dependency {
 	all := p.target.Spec.Services[service].Dependencies()
 	for i, slot := range slices.Backward(p.target.Slots) { // visits dependents first

@@ -42,7 +42,7 @@ type Instance struct {
 // Up reports whether the instance is running or will be restarted by its runtime.
 func (i Instance) Up() bool { return i.State == workload.Running || i.State == workload.Restarting }
 
-// Find returns the instance that fills a slot, if there is one.
+// Find returns the instance that belongs to a slot, if there is one.
 func (o Observed) Find(slot desired.Slot) (Instance, bool) {
 	for _, inst := range o.Instances {
 		if slot.Matches(inst.Identity) {
@@ -156,8 +156,9 @@ func assessUp(rev *desired.Revision, slot desired.Slot, inst Instance, o Observe
 	case inst.Health == api.Unhealthy:
 		status.Health = api.Unhealthy
 		status.Message = strings.TrimSuffix("health check is failing: "+inst.HealthOutput, ": ")
-		// An instance that was ready before may recover once a dependency is back.
-		// A slow one may need longer than its image's health check allows.
+		// An instance that was ready before may recover once a dependency is back. An
+		// instance that starts slowly may need longer than its image's health check
+		// allows.
 		if !slot.WasReady && service.ReadyTimeoutS == 0 {
 			status.Phase = Failed
 		}

@@ -250,8 +250,8 @@ func (dir instanceDir) alive() (bool, error) {
 }
 
 // acquireLock locks the instance on behalf of a new supervisor, which inherits
-// the file as stdin. The instance therefore counts as supervised during
-// startup, even if the agent crashes. It retries until timeout because alive
+// the file as stdin. The instance therefore counts as supervised during startup,
+// even if the agent crashes. It retries until timeout because the alive method
 // holds the lock briefly.
 func (dir instanceDir) acquireLock(timeout time.Duration) (*os.File, error) {
 	file, err := os.OpenFile(dir.path(lockFile), os.O_RDWR|os.O_CREATE, 0o600)

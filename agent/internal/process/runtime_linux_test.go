@@ -46,7 +46,7 @@ func TestEnvironmentAndPorts(t *testing.T) {
 			t.Errorf("presence of %q in %q = %t, want %t", line, lines, !want, want)
 		}
 	}
-	f.listen(l.Addr().String()) // on behalf of the script
+	f.listen(l.Addr().String()) // the script itself does not listen on the port
 	f.must(f.Start(t.Context(), id))
 	conn, err := f.Dial(t.Context(), id, 80)
 	f.must(err)
@@ -119,7 +119,7 @@ func TestDataAndUserOutliveInstances(t *testing.T) {
 	}
 	f.must(chownTree(filepath.Dir(all[0].Location), Owner{os.Geteuid(), os.Getegid()}))
 	if got := appendUID(); len(got) != 3 || strings.Contains(fmt.Sprint(got), "denied") {
-		t.Errorf("data after a restore without owners = %q, want three IDs", got)
+		t.Errorf("data after a restore that lost file ownership = %q, want three IDs", got)
 	}
 	f.expectError(f.RemoveVolume(t.Context(), "shop", "other"), "not found")
 	f.must(f.RemoveVolume(t.Context(), "shop", DataVolume))

@@ -19,8 +19,9 @@ const (
 
 	// dataEnv is the environment variable that names the data directory.
 	dataEnv = "BECKON_DATA_DIR"
-	// volumesDir holds the data directories as APP/data. The group of APP
-	// records the app's user ID, which thus lasts exactly as long as the data.
+	// volumesDir holds the data directories as APP/data. The group ID of the APP
+	// directory is also the app's user ID, so that ID stays allocated exactly as
+	// long as the data exists.
 	volumesDir = ".volumes"
 )
 

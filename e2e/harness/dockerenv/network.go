@@ -72,12 +72,12 @@ func (n *Network) mustDocker(args ...string) string {
 }
 
 // StartMachine starts a machine that runs beckon-agent join with joinArgs. Its
-// port 8080 is published at the host address publish.
-func (n *Network) StartMachine(name, publish string, joinArgs ...string) *Machine {
+// port 8080 is published at hostAddr.
+func (n *Network) StartMachine(name, hostAddr string, joinArgs ...string) *Machine {
 	n.t.Helper()
 	m := &Machine{network: n, name: n.name + "-" + name}
 	m.createArgs = append([]string{
-		"create", "--name", m.name, "--hostname", name, "--network", n.name, "--publish", publish + ":8080",
+		"create", "--name", m.name, "--hostname", name, "--network", n.name, "--publish", hostAddr + ":8080",
 		n.image, "join", "--state", dataDir + "/state", "--docker", "unix:///none.sock",
 	}, joinArgs...)
 	n.t.Cleanup(func() {

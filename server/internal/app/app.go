@@ -1,6 +1,8 @@
 // Package app implements the API for apps, deployments, volumes and orphans. It
 // turns app definitions into revisions, queues the commands that run them, and
-// applies the results and reports that nodes send back.
+// applies the results and reports that nodes send back. It also handles raw
+// commands, which an operator sends directly (as with "beckon command send") and
+// which have no revision or deployment.
 package app
 
 import (

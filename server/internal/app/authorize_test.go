@@ -231,7 +231,7 @@ func TestLimitedTokenCannotRegainSecretSetByRollback(t *testing.T) {
 		f.setSecret("one")
 		f.run(define(api.Service{Image: "x", Secrets: []string{"db"}}), deployed)
 		f.agent.Run(t, limited.rollback(1).must(t).Items[0].CommandID, deployed)
-		f.running() // an admin takes the set away
+		f.running() // an admin removes the secret set from the app
 		limited.rollback(1).wantError(t, api.SecretNotAllowed, "db")
 		f.rollback(1).must(t)
 	})

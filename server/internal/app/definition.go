@@ -48,7 +48,8 @@ func parseDefinition(ctx context.Context, name string, in api.AppDefinition) (de
 	if err := def.spec.Validate(); err != nil {
 		return def, err
 	}
-	// A small document can expand to a spec that would hold up other writers.
+	// A small document can expand to a spec so large that storing it would block
+	// other database writers.
 	if encoded, err := json.Marshal(def.spec); err != nil {
 		return def, fmt.Errorf("encode spec: %w", err)
 	} else if len(encoded) > maxCommandSecrets {
@@ -65,7 +66,7 @@ type draft struct {
 	imagesFrom    string // ID of the revision whose images each node reuses
 	restored      int64  // number of the revision that a rollback restores
 	fileConflicts api.ConflictPolicy
-	redefined     bool // the request supplied a spec or placement
+	updatesApp    bool // the request supplied a spec or placement
 	warnings      []string
 }
 
@@ -90,7 +91,7 @@ func (s *Service) draftDefinition(tx *store.Tx, ref string, def definition) (d d
 	if d.app, err = findForChange(tx, ref, def.spec != nil); err != nil {
 		return d, err
 	}
-	d.warnings, d.redefined = slices.Clone(def.warnings), def.spec != nil || hasPlacement(def.placement)
+	d.warnings, d.updatesApp = slices.Clone(def.warnings), def.spec != nil || hasPlacement(def.placement)
 	if def.spec != nil {
 		d.Spec, err = s.completeSpec(tx, d.app, def.spec.Clone())
 	} else if d.Spec, err = s.cfg.Revisions.Spec(tx, d.app.ID); err == nil {

@@ -87,7 +87,8 @@ func (s *Service) deploy(
 	if err != nil {
 		return api.DeployAppResponse{}, err
 	}
-	// Finish even if the client has gone, because the response may be replayed.
+	// Finish even if the client has disconnected, because the response may be
+	// stored for an idempotent retry.
 	err = s.cfg.Store.View(context.WithoutCancel(ctx), func(tx *store.Tx) (err error) {
 		for i := 0; i < len(res.Items) && err == nil; i++ {
 			res.Items[i], err = s.getDeployment(tx, res.Items[i].ID)
@@ -155,7 +156,7 @@ func (s *Service) createRevision(tx *store.Tx, d *draft) (r revision.Revision, e
 	if d.restored > 0 {
 		message := fmt.Sprintf("rolled back %s to revision %d", a.Name, d.restored)
 		err = a.recordEvent(tx, "app_rolled_back", message)
-	} else if d.redefined {
+	} else if d.updatesApp {
 		err = a.recordEvent(tx, "app_stored", a.Name)
 	}
 	return r, err

@@ -35,7 +35,7 @@ func (s *Service) UpdateEnv(ctx context.Context, req api.UpdateAppEnvRequest) (a
 		if err != nil {
 			return d, err
 		}
-		d.warnings, d.redefined = warnings, true
+		d.warnings, d.updatesApp = warnings, true
 		return d, editEnv(a.Name, d.Spec, req)
 	})
 }

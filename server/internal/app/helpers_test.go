@@ -18,7 +18,7 @@ import (
 type fixture struct {
 	*servertest.Fleet
 	t     *testing.T
-	ctx   context.Context // an admin's
+	ctx   context.Context // authenticated as an admin
 	agent *servertest.Agent
 }
 

@@ -176,7 +176,8 @@ func TestAdoptWithLostFileAndSecret(t *testing.T) {
 	})
 }
 
-// A restored server reuses the version numbers that its backup lacks.
+// A restored server reuses secret version numbers that were assigned after the
+// backup.
 func TestAdoptedRevisionNeverGetsOtherSecretValues(t *testing.T) {
 	for _, tt := range []struct{ name, beforeAdoption, afterAdoption string }{
 		{name: "same values", beforeAdoption: "original"},

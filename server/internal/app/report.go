@@ -102,7 +102,7 @@ func (r *nodeReport) apply(item api.UnexpectedDeployment) error {
 	case d.NodeID == r.nodeID && (d.Present() || !d.State.Settled()):
 		return r.updateDeployment(d, item)
 	case item.State == api.DeploymentStarting && cmp.Or(d.NodeID, r.nodeID) == r.nodeID:
-		return nil // progress of a deploy that has finished, or has no record
+		return nil // ignore progress for a finished or unknown deploy
 	case o.NodeID == r.nodeID:
 		if r.stale[o.App] {
 			return nil
@@ -111,7 +111,7 @@ func (r *nodeReport) apply(item api.UnexpectedDeployment) error {
 	case item.App != "":
 		return r.applyUnexpected(d, o, item)
 	case d.NodeID == r.nodeID:
-		return nil // the deployment ended after the node last received the active list
+		return nil // the deployment ended after the node last received its list of active deployments
 	}
 	return notOwner(item.DeploymentID)
 }
@@ -183,8 +183,9 @@ func (r *nodeReport) applyUnexpected(d deployment.Row, o api.Orphan, item api.Un
 }
 
 // requireSameMachine returns [api.NotOwner] unless the reporting node claims to
-// be on the owner's machine. A machine that rejoins as a new node still has its
-// old instances. They become orphans, which has no effect on the owner.
+// be on the same machine as the node that owns the deployment. A machine that
+// rejoins as a new node still has its old instances. They become orphans, which
+// has no effect on the old node's records.
 func (r *nodeReport) requireSameMachine(owner, deploymentID string) error {
 	var same bool
 	err := r.tx.QueryRow(`

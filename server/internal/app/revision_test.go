@@ -179,7 +179,7 @@ func TestRevisionRetention(t *testing.T) {
 		for range api.RetainedRevisions {
 			f.run(withImage("broken"), failed)
 		}
-		want := []int64{14, 13, 12, 11, 10, 9, 8, 7, 6, 5, 4, 1} // 4 succeeded last, and 1 still runs
+		want := []int64{14, 13, 12, 11, 10, 9, 8, 7, 6, 5, 4, 1} // revision 4 succeeded last; revision 1 still runs
 		equal(t, "revisions", retained(), want)
 		equal(t, "secret pins", f.Count(t, `FROM secret_pins`), 0)
 		try(f.Files.Delete(f.ctx, deleteFile)).must(t)

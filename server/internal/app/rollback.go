@@ -71,7 +71,7 @@ func (s *Service) draftRevision(tx *store.Tx, a record, r revision.Revision) (d 
 	if err := cmp.Or(authorizeChange(tx, a), authorizeSpec(tx, d.Spec)); err != nil {
 		return d, err
 	}
-	// An admin may have taken a set away from the app since this revision.
+	// An admin may have removed a secret set from the app since this revision.
 	if err := s.cfg.Secrets.CheckSets(tx, a.Name, d.Spec.SecretSets()); err != nil {
 		return d, err
 	}

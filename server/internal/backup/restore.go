@@ -124,8 +124,8 @@ func (t Target) retainNewerKeys(stagingDir string, l LostChanges) (KeyStatus, er
 	return KeysRetained, durable.Write(filepath.Join(stagingDir, keysFile), data, 0o600)
 }
 
-// prepare verifies the unpacked backup, migrates its database and starts a new
-// timeline in it.
+// prepare verifies the unpacked backup, migrates its database and records the
+// restore in it. It returns the restore's unique ID, called its timeline.
 func (t Target) prepare(ctx context.Context, stagingDir string, m Manifest) (timeline string, err error) {
 	if err := pki.BumpGeneration(stagingDir, t.Clock); err != nil {
 		return "", unpackError(err)

@@ -19,7 +19,7 @@ import (
 // either the old state or the new one, never a mixture.
 const (
 	unpackingDir     = ".restore-unpacking"  // incomplete; safe to delete
-	pendingDirPrefix = ".restore-pending-"   // awaiting the PostgreSQL commit; suffixed with the timeline ID
+	pendingDirPrefix = ".restore-pending-"   // awaiting the PostgreSQL commit; suffixed with the restore's ID
 	committedDir     = ".restore-committed"  // existing files are being archived
 	installingDir    = ".restore-installing" // new files are being moved into place
 
@@ -57,7 +57,8 @@ func Interrupted(dir string) (bool, error) {
 
 // Recover completes an interrupted restore if it had committed, and discards it
 // otherwise. The caller must hold the lock on dir. hasTimeline reports whether
-// the server's database contains a timeline; see [TimelineChecker].
+// the server's database contains the restore with the given ID (its timeline);
+// see [TimelineChecker].
 func Recover(dir string, hasTimeline func(timeline string) (bool, error)) error {
 	if err := os.RemoveAll(filepath.Join(dir, unpackingDir)); err != nil {
 		return fmt.Errorf("discard incomplete restore: %w", err)

@@ -15,7 +15,8 @@ import (
 // Namespace separates the blobs of different owners.
 type Namespace string
 
-// Files holds uploads: process archives and mounted files.
+// Files holds uploads: mounted files, and the archives of apps that run without
+// containers.
 const Files Namespace = "files"
 
 // namespaces lists every Namespace.

@@ -25,10 +25,11 @@ const operationTimeout = 5 * time.Minute
 func lifecycleCommand(name, usage string, e api.Endpoint[api.ChangeAppRequest, api.AppCommands]) *urfave.Command {
 	endpoint := api.Endpoint[api.ChangeAppRequest, appCommands](e)
 	return &urfave.Command{
-		Name:        name,
-		Usage:       usage,
-		Description: "The default is every service except completed jobs, on all of the app's nodes.",
-		ArgsUsage:   "APP [SERVICE...]",
+		Name:  name,
+		Usage: usage,
+		Description: `By default, this affects every service on all of the app's nodes, except one-time
+jobs that have completed.`,
+		ArgsUsage: "APP [SERVICE...]",
 		Flags: append(waitFlags(operationTimeout),
 			&urfave.StringFlag{Name: "node", Usage: "Affect only the instances on `NODE`"}),
 		Action: apiAction(func(ctx context.Context, inv *invocation) error {

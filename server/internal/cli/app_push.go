@@ -14,7 +14,7 @@ import (
 func pushCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "push",
-		Usage: "Create or update a process app from a directory",
+		Usage: "Create or update an app that runs from a directory, without a container",
 		Description: `Upload DIR as the app's archive. Run "beckon deploy APP" to deploy it. Settings from
 an earlier push are kept unless you override them. Symbolic links are preserved.
 

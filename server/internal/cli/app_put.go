@@ -71,7 +71,8 @@ func putApp(ctx context.Context, inv *invocation) error {
 }
 
 // saveApp stores an app and prints how it differs from the previous spec, if
-// there was one. The detail follows the app's source in the output.
+// there was one. The detail string is printed after the app's image or archive
+// ID.
 func (inv *invocation) saveApp(ctx context.Context, req api.PutAppRequest, previous api.AppSpec, detail string) error {
 	req.WriteOptions = writeOptions(0)
 	res, err := call(ctx, inv, api.PutApp, req)

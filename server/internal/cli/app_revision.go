@@ -71,7 +71,8 @@ func historyCommand() *urfave.Command {
 	}
 	c := revisions.command()
 	c.Name, c.ArgsUsage = "history", "APP"
-	c.Description = `An image without a digest was resolved by each node; see "beckon deployment show".`
+	c.Description = `If an image is listed without a digest, each node resolved its tag separately.
+Run "beckon deployment show" to see which image a node used.`
 	c.Action = apiAction(func(ctx context.Context, inv *invocation) error {
 		if _, err := inv.nameArg(); err != nil {
 			return err
@@ -124,7 +125,7 @@ func exportApp(ctx context.Context, inv *invocation) error {
 	}
 	return inv.print(res, func() error {
 		document := res.Value.Compose
-		if cmdline.IsTerminal(inv.out) { // a file must get the exact values
+		if cmdline.IsTerminal(inv.out) { // redirected output must not be sanitized
 			document = cmdline.Printable(document)
 		}
 		_, err := io.WriteString(inv.out, document)
@@ -141,7 +142,7 @@ func (inv *invocation) warnAboutFailedSpec(ctx context.Context) {
 	}
 }
 
-// exportSpec returns an app's current spec, including its values.
+// exportSpec returns an app's current spec, including confidential values.
 func (inv *invocation) exportSpec(ctx context.Context, app string) (api.AppSpec, error) {
 	res, err := call(ctx, inv, api.ExportApp, api.ExportAppRequest{App: app})
 	if err != nil || res.Value.Spec == nil {

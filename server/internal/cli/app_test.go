@@ -61,7 +61,8 @@ func TestPutApp(t *testing.T) {
 }
 
 // putRequestLine returns the request that stores the app web with the given
-// service fields. The rest closes the spec and adds the placement.
+// service fields. The rest argument is the JSON that follows them: the end of
+// the spec and the placement.
 func putRequestLine(service, rest string) string {
 	return `PUT /api/v1/apps/web {"spec":{"services":{"web":{` + service + `}}` + rest + `}`
 }

@@ -219,7 +219,8 @@ func (inv *invocation) payload(ctx context.Context) (json.RawMessage, error) {
 		if err != nil {
 			return nil, err
 		}
-		// A remove payload identifies the app with the same fields.
+		// This payload also works for remove, which identifies the app with the same
+		// fields.
 		return json.Marshal(api.ServicesPayload{AppID: a.Value.ID, App: a.Value.Name})
 	}
 	text := inv.String("payload")

@@ -23,14 +23,15 @@ func deployCommand() *urfave.Command {
 nodes. Unchanged services keep running, and a node where the deploy fails keeps the
 previous revision. After a timeout (exit code 8), the deploy continues.
 
-  beckon deploy                       # compose.yaml, named after its project
-  beckon deploy shop -f prod.yaml     # prod.yaml, as the app shop
-  beckon deploy shop                  # the spec that the server has for shop
+  beckon deploy                       # deploy compose.yaml under its project name
+  beckon deploy shop -f prod.yaml     # deploy prod.yaml as the app "shop"
+  beckon deploy shop                  # redeploy "shop" from its stored spec
 
-Without --node or --label, use the placement in the file, then the app's current
-one, then the only active node.
+Without --node or --label, the nodes are selected by x-beckon.placement in the file,
+or else by the app's previous --node or --label. If neither is set and the cluster
+has only one active node, that node is used.
 
-Relative bind mounts are uploaded and stored encrypted, also with --dry-run. To
+Relative bind mounts are uploaded and stored encrypted, even with --dry-run. To
 exclude files, list them in .beckonignore in the project or mounted directory.`,
 		ArgsUsage: "[APP]",
 		Flags: slices.Concat(projectFlags(), placementFlags(),

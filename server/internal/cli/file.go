@@ -23,8 +23,8 @@ func fileCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "file",
 		Usage: "Manage uploaded files",
-		Description: `"beckon deploy" uploads each relative bind mount, and "beckon app push" a directory,
-as a single .tar.gz file. The server stores them encrypted.`,
+		Description: `"beckon deploy" uploads each relative bind mount, and "beckon app push" uploads a
+directory. Each upload is one .tar.gz file, which the server stores encrypted.`,
 		Subcommands: []*urfave.Command{
 			files.command(),
 			{

@@ -154,7 +154,7 @@ func imageDifferences(deployments []api.Deployment) (warnings []string) {
 	return warnings
 }
 
-// formatNodeGroups returns a "NODES: KEY" line for each of the first keys.
+// formatNodeGroups returns a "NODES: KEY" line for each of the first few keys.
 func formatNodeGroups(nodes map[string][]string) (lines []string) {
 	for i, key := range slices.Sorted(maps.Keys(nodes)) {
 		if i == maxDetailedNodes {

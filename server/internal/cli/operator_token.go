@@ -43,7 +43,7 @@ least to most privileged, and each includes the permissions of the previous one:
   read     View nodes, apps, logs and secret metadata, but not the audit log
   operate  Start, stop and restart apps, cancel commands and approve nodes
   deploy   Create, update and deploy apps
-  admin    Full access, including apps that need host access`,
+  admin    Full access, including apps with host access, such as privileged containers`,
 				Flags: []urfave.Flag{
 					&urfave.StringFlag{
 						Name:     "scope",

@@ -46,8 +46,8 @@ after the backup keep running. They are left alone until you adopt or remove the
 			{
 				Name:  "adopt",
 				Usage: "Create a deployment record for an orphan",
-				Description: `Its instances are not restarted. The orphan joins the app of the same name. If there
-is none, the app is created from the revision that the node runs.`,
+				Description: `Its instances are not restarted. The orphan is added to the app of the same name. If
+there is none, the app is created from the revision that the node runs.`,
 				ArgsUsage: "ORPHAN",
 				Action:    apiAction(adoptOrphan),
 			},

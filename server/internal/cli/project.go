@@ -183,8 +183,9 @@ func validateCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "validate",
 		Usage: "Check a Compose file without contacting the server",
-		Description: `Report unsupported keys and the settings that need host access. Missing local files,
-such as an env_file, are only warnings. The default file is compose.yaml.`,
+		Description: `Report unsupported keys and settings that give root-equivalent host access, such as
+privileged. Missing local files, such as an env_file, are only warnings.
+The default file is compose.yaml.`,
 		ArgsUsage: "[APP]",
 		Flags:     projectFlags(),
 		Action:    localAction(validateApp),

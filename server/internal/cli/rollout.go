@@ -89,7 +89,7 @@ func (r *rollout) awaitCommands(ctx context.Context, inv *invocation) {
 	}
 }
 
-// refresh reloads the unsettled deployments.
+// refresh reloads the deployments that are still in progress.
 func (r *rollout) refresh(ctx context.Context, inv *invocation) error {
 	request := func(pageReq api.PageRequest) api.ListDeploymentsRequest {
 		return api.ListDeploymentsRequest{PageRequest: pageReq, App: r.App}
@@ -152,8 +152,8 @@ func (r *rollout) printProgress(ctx context.Context, inv *invocation) {
 	}
 }
 
-// printSteps reports the progress of an unsettled deployment. The agent's message
-// lists a step for each service, of which only the new ones are printed.
+// printSteps reports the progress of an unfinished deployment. The agent's
+// message lists a step for each service, of which only the new ones are printed.
 func (inv *invocation) printSteps(d api.Deployment) {
 	const separator = "; "
 	node, message := deploymentNode(d), string(d.State)

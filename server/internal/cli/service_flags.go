@@ -40,7 +40,7 @@ func specFlags(commandUsage string) []urfave.Flag {
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
 			Name: "publish",
 			Usage: "Publish a port on the node; `MAPPING` is [IP:]NODE_PORT:PORT[/udp], " +
-				"or IP:NODE_PORT for the next --port; \"\" restores the default",
+				"or IP:NODE_PORT to publish the first unmapped --port; \"\" restores the default",
 		}),
 		&urfave.Float64Flag{Name: "cpu", Usage: "CPU limit in `CORES`, such as 0.5"},
 		&urfave.StringFlag{Name: "memory", Usage: "Memory limit `SIZE`, such as 256m or 2g"},
@@ -174,9 +174,9 @@ func (inv *invocation) applyPortFlags(s *api.Service) (err error) {
 // loopback is the node address of a port that has no --publish.
 const loopback = "127.0.0.1"
 
-// publishPorts assigns node addresses to ports. An address without a target
-// applies to the first port that has none yet. The ports that are left over get
-// a free port on the loopback address.
+// publishPorts assigns node addresses to ports. An address that names no
+// container port applies to the first port that has no address yet. The ports
+// that are left over get a free port on the loopback address.
 func publishPorts(ports []api.Port, addresses []string) (result []api.Port, err error) {
 	remaining := slices.Clone(ports)
 	for _, text := range addresses {

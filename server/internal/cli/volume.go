@@ -30,15 +30,16 @@ func volumeCommand() *urfave.Command {
 		Name:  "volume",
 		Usage: "Manage the persistent data of apps",
 		Description: `A volume belongs to one app on one node. It survives deploys, rollbacks and the
-removal of the app. Writable file mounts and the data directories of process apps
-are listed as volumes too.`,
+removal of the app. Writable file mounts and the data directories of apps that run
+without containers are listed as volumes too.`,
 		Subcommands: []*urfave.Command{
 			volumes.command(),
 			{
-				Name:        "remove",
-				Usage:       "Delete an unused volume and its data",
-				Description: "If more than one node has the volume, --node or --all-nodes is required.",
-				ArgsUsage:   "APP KEY",
+				Name:  "remove",
+				Usage: "Delete an unused volume and its data",
+				Description: `KEY is the volume's name within the app, as shown by "beckon volume list". If more
+than one node has the volume, --node or --all-nodes is required.`,
+				ArgsUsage: "APP KEY",
 				Flags: append([]urfave.Flag{
 					&urfave.StringFlag{Name: "node", Usage: "Delete the volume on `NODE`"},
 					&urfave.BoolFlag{Name: "all-nodes", Usage: "Delete the volume on every node that has it"},

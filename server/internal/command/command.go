@@ -55,7 +55,8 @@ type SecretSealer interface {
 	SealSecrets(tx *store.Tx, c Command, to auth.Caller) (api.AckResponse, error)
 }
 
-// An Authorizer decides whether an operator may send a raw command or batch.
+// An Authorizer decides whether an operator may send a batch or a raw command
+// (one sent directly, as with "beckon command send").
 type Authorizer interface {
 	// AuthorizeCommand returns an error if the operator in tx.CallerContext may
 	// not send the command. The payload has been validated.
@@ -162,7 +163,8 @@ func getForNode(tx *store.Tx, id, nodeID string) (Command, error) {
 	return c, err
 }
 
-// getForOperator is like get but enforces the app limit of the calling operator.
+// getForOperator is like get but fails if the caller's token is limited to other
+// apps.
 func getForOperator(tx *store.Tx, id string) (Command, error) {
 	c, err := get(tx, id)
 	if err != nil {

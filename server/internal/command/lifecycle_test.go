@@ -74,9 +74,9 @@ func TestTwoProcessesRaceForAnAck(t *testing.T) {
 	})
 }
 
-// A session with the same journal inherits an ack if its start count is higher,
-// but not if it is lower.
-func TestAckIsInherited(t *testing.T) {
+// An agent process may repeat the ack of an earlier process that used the same
+// journal, but not that of a later one.
+func TestRestartedAgentCanRepeatAck(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		id := a.SendStop(t).ID

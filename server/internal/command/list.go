@@ -60,7 +60,8 @@ func (s *Service) List(ctx context.Context, req api.ListCommandsRequest) (page a
 }
 
 // listQuery builds the query for List. The cursor, state and batch conditions
-// are added only when set, because the "unset OR equal" form cannot use an index.
+// are added only when set, because a condition of the form "parameter is empty
+// OR column = parameter" cannot use an index.
 func listQuery(req api.ListCommandsRequest, nodeID string, apps []string) (query string, args []any) {
 	query = selectCommands + `
 		WHERE ($1 = '' OR c.node_id = $1)
@@ -73,7 +74,7 @@ func listQuery(req api.ListCommandsRequest, nodeID string, apps []string) (query
 		}
 	}
 	filter(`c.id <`, req.After)
-	// The <> conditions select the partial indexes.
+	// The redundant <> conditions let the database use the partial indexes.
 	filter(`c.state <> '' AND c.state =`, string(req.State))
 	filter(`c.batch_id <> '' AND c.batch_id =`, req.Batch)
 	query += store.AndIn(&args, "c.app", apps)

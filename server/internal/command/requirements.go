@@ -46,8 +46,8 @@ func checkCapabilities(nodeName string, required, declared []string) error {
 }
 
 // unsupportedBy returns a function that reports whether the caller is known to
-// lack a capability that a command needs. A hello from an earlier session does
-// not count, because the agent may have been upgraded since.
+// lack a capability that a command needs. Capabilities reported by an earlier
+// agent process are ignored, because the agent may have been upgraded since.
 func (s *Service) unsupportedBy(caller auth.Caller) func(Command) bool {
 	hello, session := s.nodes.Hello(caller.Node)
 	return func(c Command) bool {

@@ -16,7 +16,8 @@ func asOperator(t *testing.T, scope api.Scope, apps ...string) context.Context {
 	return auth.WithOperator(t.Context(), auth.Operator{Scope: scope, Apps: apps})
 }
 
-// stopService needs a capability: an older agent would stop the whole app.
+// stopService stops a single service. That requires an agent capability, because
+// an older agent would ignore the service list and stop the whole app.
 var stopService = api.SendCommandRequest{
 	Node: "web", Kind: "stop", Payload: json.RawMessage(`{"app_id": "app_1", "app": "web", "services": ["db"]}`),
 }

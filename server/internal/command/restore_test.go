@@ -54,7 +54,9 @@ func TestUnackedCommandsAreLostAfterRestore(t *testing.T) {
 				t.Errorf("%s: cursor moved from %d to %d, want a large jump", name, cursor, got)
 			}
 			hello := api.HeartbeatRequest{Hello: &api.Hello{}}
-			// The result is requested now, since the command may expire before the next hello.
+			// The server must request the result even though the command is unfinished.
+			// It only does so in response to a hello, and the command may expire before
+			// the agent sends another.
 			if requested := a.Heartbeat(t, hello).ResultsRequested; !slices.Equal(requested, []string{old}) {
 				t.Errorf("%s: ResultsRequested = %v, want the open command", name, requested)
 			}

@@ -159,12 +159,15 @@ func (s *Service) SessionReplaced(tx *store.Tx, nodeID string, next api.AgentSes
 // before the ack may still arrive.
 const heartbeatReorderWindow = 15 * time.Second
 
-// JournalReverted reports whether the journal with the given ID (epoch), which now
-// ends at journalSeq, previously acked a later command.
+// JournalReverted reports whether an agent's journal was rolled back, for
+// example by restoring a disk snapshot. epoch is the journal's ID, and
+// journalSeq is the highest command sequence number in it. A rollback is
+// detected if the server has an ack from that journal with a higher sequence
+// number.
 //
-// Acks from before the last detected rollback are ignored unless the command is
-// still in the acked state. That happens if another process ran between the one
-// that acked the command and the one that lost it.
+// To avoid reporting a rollback twice, it ignores acks that predate the last
+// detected one. Commands that are still in the acked state always count, because
+// they have not been marked as lost yet.
 func JournalReverted(tx *store.Tx, nodeID, epoch string, journalSeq int64) (reverted bool, err error) {
 	err = tx.QueryRow(`
 		SELECT COUNT(*) > 0 FROM commands c JOIN nodes n ON n.id = c.node_id

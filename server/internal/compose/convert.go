@@ -14,7 +14,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// converter turns a model into a project.
+// converter turns a model (the parsed Compose files, as nested maps) into a
+// [Project].
 type converter struct {
 	*report
 	env types.Mapping
@@ -31,7 +32,8 @@ type converter struct {
 // isLocal reports whether the project may refer to local files.
 func (c *converter) isLocal() bool { return c.dir != "" }
 
-// convert consumes model. The result is usable only if no problem was reported.
+// convert builds a project from model, which it modifies. The result is usable
+// only if no problem was reported.
 func (c *converter) convert(model map[string]any, profiles []string) *Project {
 	services := asMap(model["services"])
 	c.selectProfiles(services, profiles)
@@ -105,7 +107,8 @@ func (c *converter) checkTypes(model map[string]any) bool {
 	for _, part := range parts {
 		err := schema.Validate(part)
 		if err == nil {
-			// The library does not know keep_existing, so inlineFile checks these.
+			// compose-go would reject a config or secret that has only Beckon's
+			// keep_existing extension, so inlineFile validates them instead.
 			delete(part, "configs")
 			delete(part, "secrets")
 			err = validation.Validate(part)

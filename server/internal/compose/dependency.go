@@ -45,7 +45,8 @@ func (c *converter) addDependency(at, from, to string, d api.Dependency) bool {
 type networkAlias struct{ network, alias string }
 
 // addLinks turns links into dependencies and network aliases. Unlike a link, an
-// alias is visible to a whole network, so owners records the service of each.
+// alias is visible to a whole network, so the owners map records which service
+// each alias refers to.
 func (c *converter) addLinks(s types.ServiceConfig, owners map[networkAlias]string) {
 	at := "services." + s.Name + ".links"
 	if len(s.Links)*len(s.Networks) > maxListItems { // each pair can create an alias

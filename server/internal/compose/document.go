@@ -22,7 +22,7 @@ const (
 	maxListItems     = 1000
 	maxDepth         = 32
 	maxMappingKeys   = 2000
-	maxPathBytes     = 1200 // total length of the keys above a value
+	maxPathBytes     = 1200 // total length of a value's parent keys
 )
 
 var errTooLarge = errors.New("the document is too large after expanding aliases and variables")
@@ -142,8 +142,8 @@ func (s *yamlSize) add(n *yaml.Node, depth, pathBytes int) error {
 	return nil
 }
 
-// checkMapping protects the decoder, which compares every pair of keys and
-// creates an error for each match.
+// checkMapping rejects mappings that would be expensive to decode. The decoder
+// compares every pair of keys and creates an error for each duplicate.
 func checkMapping(n *yaml.Node) error {
 	if len(n.Content) > 2*maxMappingKeys {
 		return fmt.Errorf("line %d: mapping has more than %d keys", n.Line, maxMappingKeys)

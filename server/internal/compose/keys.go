@@ -16,8 +16,8 @@ const (
 	localOnly         // honored by LoadFiles and refused by LoadDocument
 )
 
-// rule classifies sibling keys. Ignoring or refusing a key covers everything
-// below it.
+// rule gives the support level of one or more keys that have the same parent.
+// Ignoring or refusing a key covers everything below it.
 type rule struct {
 	// Key names, separated by spaces. NAME=VALUE exempts a value, typically the
 	// default, from being ignored or refused.
@@ -227,7 +227,8 @@ func findRule(parent, key string) (r rule, exempt string, ok bool) {
 var misspelledExtension = regexp.MustCompile(`(?i)^x-b[aceko]{3,5}no?$`)
 
 // checkKeys reports and deletes the keys in value that are not honored. The
-// value's position is pattern in keyTable and at in messages.
+// pattern argument is the value's path in keyTable, and at is the path to show
+// in messages.
 func (c *converter) checkKeys(value any, pattern, at string) {
 	if list, ok := value.([]any); ok {
 		for i, item := range list {

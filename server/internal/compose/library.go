@@ -94,8 +94,8 @@ func loadModel(
 			return loader.LoadModelWithContext(ctx, details, func(o *loader.Options) {
 				o.SkipValidation, o.SkipNormalization, o.ResolvePaths = !validate, true, false
 				o.Interpolate.Substitute = substitute
-				// Casts see each value after interpolation and before it is parsed,
-				// also in included and extended files.
+				// compose-go calls these cast functions on each value after interpolation
+				// and before parsing, even in included and extended files.
 				casts := maps.Clone(o.Interpolate.TypeCastMapping)
 				casts["*.*.ports.*"] = limitPorts()
 				casts["services.*.volumes.*"] = checkShortMount
@@ -161,7 +161,8 @@ const maxRangePorts = 2000
 
 var portRange = regexp.MustCompile(`(\d+)-\+?(\d+)`)
 
-// limitPorts returns a cast that counts ports before the library expands ranges.
+// limitPorts returns a compose-go cast function that counts ports before the
+// library expands ranges.
 func limitPorts() interpolation.Cast {
 	total := 0
 	return func(port string) (any, error) {

@@ -59,7 +59,8 @@ func (c *converter) addSource(at, source string, mustExist bool) string {
 	return s.key
 }
 
-// resolveSources adds the outermost sources to the spec and returns their paths.
+// resolveSources adds the bind mount sources to the spec, except those nested in
+// another source, and returns their local paths.
 func (c *converter) resolveSources() map[string]string {
 	depth := func(s localSource) int { return len(path.Join("/", s.key)) }
 	slices.SortFunc(c.sources, func(a, b localSource) int { return cmp.Compare(depth(a), depth(b)) })

@@ -138,7 +138,8 @@ func (c *converter) inlineFile(at string, raw map[string]any) (file api.InlineFi
 	c.decode(joinKey(at, extensionKey), raw[extensionKey], &ext)
 	name, hasFile := raw["file"].(string)
 	variable, hasVariable := raw["environment"].(string)
-	// If the library knew the variable, it has stored the value in one of these.
+	// If the variable was set, compose-go has stored its value in one of these
+	// fields.
 	content, hasContent := cmp.Or(raw["content"], raw[types.SecretConfigXValue]).(string)
 	inline := hasVariable || hasContent
 	switch {

@@ -9,8 +9,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// idleTimeout is how long a follow lease outlives its last reader, so that a
-// reconnecting reader can reuse it.
+// idleTimeout is how long a follow lease (a request that a node stream new log
+// lines) outlives its last reader, so that a reconnecting reader can reuse it.
 const idleTimeout = 30 * time.Second
 
 // Start loads the stored follow leases. They expire unless a reader reconnects.

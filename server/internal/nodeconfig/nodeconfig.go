@@ -81,9 +81,9 @@ func (s *Service) PutSettings(ctx context.Context, req api.PutSettingsRequest) (
 	})
 }
 
-// PutNodeSettings implements [api.PutNodeSettings]. It returns [api.NodeInactive]
-// for a removed node, and [api.TierTooLow] if the requested tier exceeds the one
-// the agent was installed with.
+// PutNodeSettings implements [api.PutNodeSettings]. It returns
+// [api.NodeInactive] for a removed node, and [api.TierTooLow] if the requested
+// tier exceeds the one that the node joined with.
 func (s *Service) PutNodeSettings(ctx context.Context, req api.PutNodeSettingsRequest) (n api.Node, err error) {
 	data, err := json.Marshal(req.Settings)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 )
 
 // fetchConfig fetches and verifies the config for an agent whose current config
-// has sequence number after.
+// has the given sequence number.
 func fetchConfig(t *testing.T, a *servertest.Agent, after int64) (c api.Config, seq int64) {
 	t.Helper()
 	e, err := a.NodeConfig.Config(a.Context(t.Context()), api.DocumentRequest{After: after})
@@ -95,7 +95,7 @@ func TestNodeSettingsOverrideGlobal(t *testing.T) {
 	})
 }
 
-func TestTierCannotExceedInstalledTier(t *testing.T) {
+func TestTierCannotExceedTierSetAtJoin(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		deploy := api.SendCommandRequest{
 			Kind: "deploy",
@@ -112,12 +112,12 @@ func TestTierCannotExceedInstalledTier(t *testing.T) {
 				t.Errorf("%s: Send() = %v, want allowed = %v", desc, err, want)
 			}
 		}
-		wantDeployAllowed("as installed", a, true)
+		wantDeployAllowed("tier set at join", a, true)
 		if err := putNodeSettings(t, a, api.Settings{Tier: new(1)}); err != nil {
 			t.Fatal(err)
 		}
 		wantDeployAllowed("lowered", a, false)
-		servertest.WantCode(t, "above the installed tier",
+		servertest.WantCode(t, "above the tier set at join",
 			putNodeSettings(t, a, api.Settings{Tier: new(3)}), api.TierTooLow)
 		wantDeployAllowed("after a rejected change", a, false)
 		if err := putNodeSettings(t, a, api.Settings{Tier: new(2)}); err != nil {
@@ -128,7 +128,7 @@ func TestTierCannotExceedInstalledTier(t *testing.T) {
 		wantDeployAllowed("node tier overrides global tier", a, true)
 		wantDeployAllowed("global tier", unrestricted, false)
 		putGlobalSettings(t, f, api.Settings{Tier: new(3)})
-		wantDeployAllowed("global tier above the installed tier",
+		wantDeployAllowed("global tier above the tier set at join",
 			f.JoinWith(t, api.CreateJoinTokenRequest{}, api.JoinRequest{Tier: new(1)}), false)
 
 		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
@@ -166,7 +166,7 @@ func TestUnapprovedNodeGetsConfigCursor(t *testing.T) {
 	}
 }
 
-func TestConfigInForce(t *testing.T) {
+func TestConfigCondition(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
 	check := func(desc, status, reason string) {

@@ -22,7 +22,7 @@ import (
 )
 
 // serverNames returns the sorted names for the server certificate: the built-in
-// ones, the host name and extra.
+// ones, the host name and the given extra names.
 func serverNames(extra []string) ([]string, error) {
 	names := []string{api.ServerName, "localhost", "127.0.0.1", "::1"}
 	if host, err := os.Hostname(); err == nil {

@@ -66,7 +66,7 @@ func allowedMethods(r chi.Routes, path string) string {
 	}), ", ")
 }
 
-// Group applies middleware to the endpoints that register binds.
+// Group calls register with a router that applies middleware to its endpoints.
 func (r *Router) Group(register func(*Router), middleware ...func(http.Handler) http.Handler) {
 	r.Router.Group(func(inner chi.Router) {
 		inner.Use(middleware...)
@@ -74,7 +74,7 @@ func (r *Router) Group(register func(*Router), middleware ...func(http.Handler) 
 	})
 }
 
-// Guarded applies guard to the endpoints that register binds.
+// Guarded calls register with a router that applies guard to its endpoints.
 func (r *Router) Guarded(guard Guard, register func(*Router)) {
 	register(&Router{r.Router, r.strict, r.idempotency, r.callerID, guard})
 }
