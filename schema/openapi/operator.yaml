@@ -1466,7 +1466,7 @@ paths:
       description: RollbackApp redeploys an earlier revision with its exact images,
         files and secret versions. Volume data is not restored. The revision's spec
         replaces the app's and is deployed as a new revision with the current placement,
-        so a second rollback undoes the first. Statuses are the same as for DeployApp.
+        so a second rollback undoes the first. HTTP statuses are the same as for DeployApp.
         It fails with no_earlier_revision if the revision never ran.
       security:
         - operatorToken:
@@ -1664,7 +1664,7 @@ paths:
       tags:
         - apps
       summary: Starts an app's instances that are not running
-      description: StartApp starts an app's instances that are not running. Statuses
+      description: StartApp starts an app's instances that are not running. HTTP statuses
         are the same as for StopApp.
       security:
         - operatorToken:
@@ -1810,8 +1810,8 @@ paths:
       tags:
         - apps
       summary: Compares two revisions
-      description: DiffApp compares two revisions. Values are included only for tokens
-        that may export the app.
+      description: DiffApp compares two revisions. Confidential values are included
+        only for tokens that may export the app.
       security:
         - operatorToken:
             - read
@@ -1868,9 +1868,11 @@ paths:
       operationId: ExportApp
       tags:
         - apps
-      summary: Returns an app with its values, in forms that DeployApp accepts
-      description: ExportApp returns an app with its values, in forms that DeployApp
-        accepts. The content of each Compose secret is replaced by keep_existing.
+      summary: Returns an app, including confidential values, in forms that DeployApp
+        accepts
+      description: ExportApp returns an app, including confidential values, in forms
+        that DeployApp accepts. The content of each Compose secret is replaced by
+        the placeholder keep_existing.
       security:
         - operatorToken:
             - deploy
@@ -1930,7 +1932,7 @@ paths:
         as a new revision
       description: UpdateAppEnv changes environment variables of one service and deploys
         the result as a new revision. Images and secret versions stay pinned, and
-        stopped services stay stopped. Statuses are the same as for DeployApp.
+        stopped services stay stopped. HTTP statuses are the same as for DeployApp.
       security:
         - operatorToken:
             - deploy
@@ -5449,7 +5451,7 @@ components:
           type: string
         spec:
           $ref: '#/components/schemas/AppSpec'
-          description: Redacted spec. ExportApp returns it with its values.
+          description: Redacted spec. ExportApp returns it unredacted.
         placement:
           $ref: '#/components/schemas/Placement'
         revision:
@@ -8536,7 +8538,7 @@ components:
           type: string
         spec:
           $ref: '#/components/schemas/AppSpec'
-          description: Redacted spec. ExportApp returns it with its values.
+          description: Redacted spec. ExportApp returns it unredacted.
         placement:
           $ref: '#/components/schemas/Placement'
         revision:
