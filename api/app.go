@@ -10,7 +10,7 @@ import (
 type App struct {
 	ID   string `json:"id"`
 	Name string `json:"name"`
-	// Redacted spec. [ExportApp] returns it with its values.
+	// Redacted spec. [ExportApp] returns it unredacted.
 	Spec      AppSpec       `json:"spec"`
 	Placement Placement     `json:"placement"`
 	Rollout   RolloutPolicy `json:"rollout,omitzero"`
@@ -33,6 +33,9 @@ type AppStatus struct {
 	Desired int `json:"desired"`
 	// Number of nodes that have the app.
 	Nodes int `json:"nodes"`
+	// Newest revision that the nodes still have, if the latest one has failed
+	// and is deployed on none of them.
+	FallbackRevision int64 `json:"fallback_revision,omitempty"`
 	// The most important problem, such as an unhealthy service or a failed deploy.
 	Message string `json:"message,omitempty"`
 }
@@ -45,6 +48,7 @@ const (
 	AppNotDeployed AppState = "not_deployed" // no node has the app
 	AppDeploying   AppState = "deploying"    // a deploy is in progress
 	AppRunning     AppState = "running"      // every instance is ready, completed or stopped on request
+	AppCompleted   AppState = "completed"    // nothing runs: every service has completed or has no replicas
 	AppDegraded    AppState = "degraded"     // some instances are not ready, or their node is offline
 	AppStopped     AppState = "stopped"      // an operator stopped the app
 	AppFailed      AppState = "failed"       // the deploy failed on every node, and no earlier revision runs
@@ -68,8 +72,9 @@ type Placement struct {
 }
 
 // AppDefinition is an app as an operator supplies it: a typed spec, a Compose
-// document, or the fields of a single service. Without a placement, it uses the
-// one in the Compose document, then the app's, then the only active node.
+// document, or the fields of a single service. The placement defaults to the one
+// in the Compose document, or else the app's current one. If neither is set and
+// only one node is active, that node is used.
 type AppDefinition struct {
 	Spec *AppSpec `json:"spec,omitempty"`
 	// Self-contained Compose document. It cannot refer to local files.
@@ -194,7 +199,7 @@ var StopApp = Endpoint[ChangeAppRequest, AppCommands]{
 	PerApp:      true,
 }
 
-// StartApp starts an app's instances that are not running. Statuses are the
+// StartApp starts an app's instances that are not running. HTTP statuses are the
 // same as for [StopApp].
 var StartApp = Endpoint[ChangeAppRequest, AppCommands]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/start", Scope: ScopeOperate,
@@ -298,8 +303,8 @@ var DeployApp = Endpoint[DeployAppRequest, DeployAppResponse]{
 // RollbackApp redeploys an earlier revision with its exact images, files and
 // secret versions. Volume data is not restored. The revision's spec replaces the
 // app's and is deployed as a new revision with the current placement, so a
-// second rollback undoes the first. Statuses are the same as for [DeployApp].
-// It fails with no_earlier_revision if the revision never ran.
+// second rollback undoes the first. HTTP statuses are the same as for
+// [DeployApp]. It fails with no_earlier_revision if the revision never ran.
 var RollbackApp = Endpoint[RollbackAppRequest, DeployAppResponse]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/rollback", Scope: ScopeDeploy, Status: http.StatusCreated,
 	AltStatuses: []int{http.StatusOK, http.StatusAccepted},

@@ -40,7 +40,8 @@ func TestAppLimitedTokenOnEveryRoute(t *testing.T) {
 			"payload": {"app": "payroll", "app_id": "`+other.Items[0].AppID+`"}}`).decode(t, 201, &batch)
 
 		d := other.Items[0]
-		// References to the other app's resources, by the first path segment.
+		// Names or IDs of the other app's resources, keyed by the first path segment
+		// of the routes that take them.
 		refs := map[string][]string{
 			"apps": {d.App, d.AppID}, "deployments": {d.ID}, "commands": {d.CommandID},
 			"volumes": {volumes.Items[0].ID}, "rollouts": {other.Rollout.ID, d.App, d.AppID},

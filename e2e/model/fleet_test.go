@@ -68,7 +68,7 @@ type machine struct {
 	usedApps    int // see send
 
 	operations   []operation // on the stack, oldest first
-	volumes      []string    // that must always exist
+	volumes      []string    // volumes that must always exist
 	outage       *time.Timer // ends the last engine outage; nil if there was none
 	nameReserved atomic.Bool // the next request to create a container fails
 	deletedEarly []string    // images of containers deleted before the agent may have seen them exit
@@ -101,7 +101,9 @@ func (m *machine) start() error {
 		DisableLocalAPI: true,
 		Clock:           m.now,
 		Log:             m.Log,
-		Intervals:       agent.Intervals{Observe: 3 * m.model.reconcile, Reconcile: m.model.reconcile, Metrics: time.Hour},
+		Intervals: agent.Intervals{
+			Observe: 3 * m.model.reconcile, Reconcile: m.model.reconcile, Metrics: time.Hour,
+		},
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			if network == "unix" {
 				return engine.Dial(ctx, network, address)

@@ -229,8 +229,9 @@ func (f *fleet) run(steps []step) error {
 
 // The scenarios combine operator actions with crashes, dropped requests and
 // responses, disk rollbacks, restores and clock jumps. Every command must
-// finish, and its reported state must always match its effects. The stack also
-// meets engine faults, and must converge without needless disruption.
+// finish, and its reported state must always match its effects. Scenarios for
+// the multi-service app (stackModel) also inject Docker faults, and the app must
+// converge without unnecessary restarts.
 //
 // Seeds are fixed except under make soak, where rapid shrinks a failure and
 // prints its seed. A seed determines the scenario but not goroutine scheduling,
@@ -297,6 +298,16 @@ var regressions = map[string]map[string][]step{
 	"stack": {
 		"container deleted while it is being started": {
 			{action: "restart", breakAt: "before start"}, {action: "delete container"},
+		},
+		"stop command interrupts a repair": {
+			{action: "wait", pause: 15 * time.Second},
+			{action: "restart engine", breakAt: "before start"},
+			{action: "stop", variant: 1, pause: time.Second},
+		},
+		"engine restarts between listing containers and reading its boot ID": {
+			{action: "wait", pause: 15 * time.Second},
+			{action: "start", breakAt: "before bridge"},
+			{action: "restart engine"},
 		},
 		"container name still reserved": {{action: "reserve name"}, {action: "deploy"}},
 		"long engine outage while two revisions are running": {

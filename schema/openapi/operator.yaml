@@ -1591,7 +1591,7 @@ paths:
       description: RollbackApp redeploys an earlier revision with its exact images,
         files and secret versions. Volume data is not restored. The revision's spec
         replaces the app's and is deployed as a new revision with the current placement,
-        so a second rollback undoes the first. Statuses are the same as for DeployApp.
+        so a second rollback undoes the first. HTTP statuses are the same as for DeployApp.
         It fails with no_earlier_revision if the revision never ran.
       security:
         - operatorToken:
@@ -1789,7 +1789,7 @@ paths:
       tags:
         - apps
       summary: Starts an app's instances that are not running
-      description: StartApp starts an app's instances that are not running. Statuses
+      description: StartApp starts an app's instances that are not running. HTTP statuses
         are the same as for StopApp.
       security:
         - operatorToken:
@@ -1935,8 +1935,8 @@ paths:
       tags:
         - apps
       summary: Compares two revisions
-      description: DiffApp compares two revisions. Values are included only for tokens
-        that may export the app.
+      description: DiffApp compares two revisions. Confidential values are included
+        only for tokens that may export the app.
       security:
         - operatorToken:
             - read
@@ -1993,9 +1993,11 @@ paths:
       operationId: ExportApp
       tags:
         - apps
-      summary: Returns an app with its values, in forms that DeployApp accepts
-      description: ExportApp returns an app with its values, in forms that DeployApp
-        accepts. The content of each Compose secret is replaced by keep_existing.
+      summary: Returns an app, including confidential values, in forms that DeployApp
+        accepts
+      description: ExportApp returns an app, including confidential values, in forms
+        that DeployApp accepts. The content of each Compose secret is replaced by
+        the placeholder keep_existing.
       security:
         - operatorToken:
             - deploy
@@ -2054,8 +2056,8 @@ paths:
       summary: Changes environment variables of one service and deploys the result
         as a new revision
       description: UpdateAppEnv changes environment variables of one service and deploys
-        the result as a new revision. Images and secret versions stay pinned. Statuses
-        are the same as for DeployApp.
+        the result as a new revision. Images and secret versions stay pinned, and
+        stopped services stay stopped. HTTP statuses are the same as for DeployApp.
       security:
         - operatorToken:
             - deploy
@@ -6251,7 +6253,7 @@ components:
           type: string
         spec:
           $ref: '#/components/schemas/AppSpec'
-          description: Redacted spec. ExportApp returns it with its values.
+          description: Redacted spec. ExportApp returns it unredacted.
         placement:
           $ref: '#/components/schemas/Placement'
         rollout:
@@ -6434,6 +6436,7 @@ components:
         * `not_deployed`: no node has the app
         * `deploying`: a deploy is in progress
         * `running`: every instance is ready, completed or stopped on request
+        * `completed`: nothing runs: every service has completed or has no replicas
         * `degraded`: some instances are not ready, or their node is offline
         * `stopped`: an operator stopped the app
         * `failed`: the deploy failed on every node, and no earlier revision runs
@@ -6444,6 +6447,7 @@ components:
         - not_deployed
         - deploying
         - running
+        - completed
         - degraded
         - stopped
         - failed
@@ -6470,6 +6474,11 @@ components:
         nodes:
           type: integer
           description: Number of nodes that have the app.
+        fallback_revision:
+          type: integer
+          format: int64
+          description: Newest revision that the nodes still have, if the latest one
+            has failed and is deployed on none of them.
         message:
           type: string
           description: The most important problem, such as an unhealthy service or
@@ -7646,6 +7655,13 @@ components:
           type: boolean
           description: Forbids falling back to a cached image for the services in
             images.
+        keep_stopped:
+          type: boolean
+          description: Leaves services that an operator has stopped in that state.
+        require_volumes:
+          type: boolean
+          description: Fails the deploy instead of replacing a lost volume with an
+            empty one.
         file_conflicts:
           $ref: '#/components/schemas/ConflictPolicy'
           description: 'Default: a conflict fails the deploy.'
@@ -9660,7 +9676,7 @@ components:
           type: string
         spec:
           $ref: '#/components/schemas/AppSpec'
-          description: Redacted spec. ExportApp returns it with its values.
+          description: Redacted spec. ExportApp returns it unredacted.
         placement:
           $ref: '#/components/schemas/Placement'
         rollout:
@@ -9710,6 +9726,9 @@ components:
         created_at:
           type: string
           format: date-time
+        created:
+          type: boolean
+          description: Omitted if the server already had the file.
     PutNodeSettingsRequest:
       description: PutNodeSettingsRequest is the complete set of overrides for one
         node. Omitted fields inherit the cluster-wide settings.
@@ -10034,7 +10053,7 @@ components:
           description: Number of deployments in each state.
         created_by:
           type: string
-          description: Name of the operator token that created the revision.
+          description: Name, or else ID, of the operator token that created the revision.
         created_at:
           type: string
           format: date-time
@@ -10908,6 +10927,12 @@ components:
         updated_at:
           type: string
           format: date-time
+        apps:
+          type: array
+          items:
+            type: string
+          description: Names of the apps that use the set. They get changes on their
+            next deploy.
     Settings:
       description: Settings are the agent options that operators control. Per-node
         settings override the cluster-wide ones field by field.

@@ -82,8 +82,9 @@ func (f *fixture) upload(files string) *api.Archive {
 	return &a
 }
 
-// revision uploads files as the source key, and mounts it and the nested
-// sources writable. A tree that starts with "file=" is a single file.
+// revision uploads files under the given key, and creates writable mounts for
+// that key and the nested paths. A tree that starts with "file=" is a single
+// file.
 func (f *fixture) revision(key, files string, nested ...string) Revision {
 	var service api.Service
 	for _, source := range append([]string{key}, nested...) {
@@ -95,10 +96,15 @@ func (f *fixture) revision(key, files string, nested ...string) Revision {
 	}}
 }
 
+func (f *fixture) prepare(rev Revision, policy api.ConflictPolicy) error {
+	_, err := f.Prepare(f.t.Context(), rev, policy)
+	return err
+}
+
 // apply applies a revision twice, which must be the same as once.
 func (f *fixture) apply(rev Revision, policy api.ConflictPolicy) {
 	f.t.Helper()
-	f.must(f.Prepare(f.t.Context(), rev, policy))
+	f.must(f.prepare(rev, policy))
 	f.must(f.Apply(f.t.Context(), rev, "web", policy))
 	f.must(f.Apply(f.t.Context(), rev, "web", ""))
 }

@@ -1,6 +1,8 @@
 // Package app implements the API for apps, deployments, volumes and orphans. It
 // turns app definitions into revisions, hands them to package controller, and
-// applies the results and reports that nodes send back.
+// applies the results and reports that nodes send back. It also handles raw
+// commands, which an operator sends directly (as with "beckon command send") and
+// which have no revision or deployment.
 package app
 
 import (
@@ -96,6 +98,11 @@ func queryApps(tx *store.Tx, clause string, args ...any) ([]record, error) {
 		a, summary := &apps[i], summaries[apps[i].Name]
 		a.Status, a.HostAccess = summary.Status, a.HostAccess || summary.HostAccess
 		a.Status.State = cmp.Or(a.Status.State, api.AppNotDeployed)
+		if a.Status.State == api.AppNotDeployed {
+			if a.Status.Message, err = orphanHint(tx, a.Name); err != nil {
+				return nil, err
+			}
+		}
 		if a.removing {
 			err = setRemovalStatus(tx, &a.App)
 		} else {

@@ -50,7 +50,8 @@ func parseDefinition(ctx context.Context, name string, in api.AppDefinition) (de
 	if err := def.spec.Validate(); err != nil {
 		return def, err
 	}
-	// A small document can expand to a spec that would hold up other writers.
+	// A small document can expand to a spec so large that storing it would block
+	// other database writers.
 	if encoded, err := json.Marshal(def.spec); err != nil {
 		return def, fmt.Errorf("encode spec: %w", err)
 	} else if len(encoded) > maxCommandSecrets {
@@ -67,7 +68,7 @@ type draft struct {
 	imagesFrom    string // ID of the revision whose images each node reuses
 	restored      int64  // number of the revision that a rollback restores
 	fileConflicts api.ConflictPolicy
-	redefined     bool // the request supplied a spec or placement
+	updatesApp    bool // the request supplied a spec or placement
 	warnings      []string
 }
 
@@ -92,7 +93,7 @@ func (s *Service) draftDefinition(tx *store.Tx, ref string, def definition) (d d
 	if d.app, err = findForChange(tx, ref, def.spec != nil); err != nil {
 		return d, err
 	}
-	d.warnings, d.redefined = slices.Clone(def.warnings), def.spec != nil || !def.placement.IsEmpty()
+	d.warnings, d.updatesApp = slices.Clone(def.warnings), def.spec != nil || !def.placement.IsEmpty()
 	d.app.Rollout = d.app.Rollout.Merge(def.rollout)
 	if def.spec != nil {
 		d.Spec, err = s.completeSpec(tx, d.app, def.spec.Clone())
@@ -101,6 +102,11 @@ func (s *Service) draftDefinition(tx *store.Tx, ref string, def definition) (d d
 	}
 	if err != nil {
 		return d, err
+	}
+	if fallback := d.app.Status.FallbackRevision; def.spec == nil && !d.app.undeployed && fallback > 0 {
+		d.warnings = append(d.warnings, fmt.Sprintf(
+			"the stored spec is that of revision %d, which failed; to return to revision %d, "+
+				"run `beckon app rollback %s --revision %[2]d`", d.app.Revision, fallback, d.app.Name))
 	}
 	if d.app.Placement, err = choosePlacement(tx, def.placement, d.app.Placement); err != nil {
 		return d, err

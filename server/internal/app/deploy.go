@@ -170,7 +170,7 @@ func (s *Service) createRevision(tx *store.Tx, d *draft) (r revision.Revision, e
 	r = revision.Revision{
 		ID: id, AppID: a.ID, App: a.Name, Number: a.Revision, Digests: d.Digests, Secrets: d.Secrets,
 		ImagesFrom: d.imagesFrom, Restored: d.restored, FileConflicts: d.fileConflicts,
-		CreatedBy: auth.OperatorFrom(tx.CallerContext()).Name, CreatedAt: tx.Now,
+		CreatedBy: auth.OperatorFrom(tx.CallerContext()).DisplayName(), CreatedAt: tx.Now,
 	}
 	if err := s.cfg.Revisions.Create(tx, &r, d.Spec); err != nil {
 		return r, err
@@ -182,7 +182,7 @@ func (s *Service) createRevision(tx *store.Tx, d *draft) (r revision.Revision, e
 	if d.restored > 0 {
 		message := fmt.Sprintf("rolled back %s to revision %d", a.Name, d.restored)
 		err = a.recordEvent(tx, "app_rolled_back", message)
-	} else if d.redefined {
+	} else if d.updatesApp {
 		err = a.recordEvent(tx, "app_stored", a.Name)
 	}
 	return r, err

@@ -14,8 +14,9 @@ import (
 )
 
 // listFilter returns a filter on the columns app and node_id that also applies
-// the token's app limit. It returns [api.NotFound] for an unknown app or node. A
-// removed app is known for as long as it has history, orphans or volumes.
+// the token's restriction to certain apps. It returns [api.NotFound] for an
+// unknown app or node. A removed app is known for as long as it has history,
+// orphans or volumes.
 func listFilter(tx *store.Tx, appRef, nodeRef string) (filter store.Filter, err error) {
 	filter.In("app", auth.AllowedApps(tx.CallerContext()))
 	if nodeRef != "" {
@@ -65,10 +66,10 @@ func (s *Service) getDeployment(tx *store.Tx, id string) (api.Deployment, error)
 }
 
 // describeDeployment explains what an unfinished deployment is waiting for,
-// unless its node is online and has reported progress.
+// unless its node is online and has started it.
 func (s *Service) describeDeployment(tx *store.Tx, row deployment.Row) (api.Deployment, error) {
 	d := row.Deployment
-	if d.State.Settled() || d.Message != "" && !row.NodeOffline {
+	if d.State.Settled() || (d.Message != "" || d.State == api.DeploymentStarting) && !row.NodeOffline {
 		return d, nil
 	}
 	description, err := s.cfg.Nodes.DescribePresence(tx, d.NodeID)

@@ -126,8 +126,9 @@ func (t Target) retainNewerKeys(stagingDir string, l LostChanges) (KeyStatus, er
 	return KeysRetained, durable.Write(filepath.Join(stagingDir, keysFile), data, 0o600)
 }
 
-// prepare verifies the unpacked backup, migrates its database, starts a new
-// timeline in it and pauses automatic changes.
+// prepare verifies the unpacked backup, migrates its database, records the
+// restore in it and pauses automatic changes. It returns the restore's unique
+// ID, called its timeline.
 func (t Target) prepare(ctx context.Context, stagingDir string, m Manifest) (timeline string, err error) {
 	if err := pki.BumpGeneration(stagingDir, t.Clock); err != nil {
 		return "", unpackError(err)

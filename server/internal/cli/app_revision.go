@@ -70,7 +70,8 @@ func historyCommand() *urfave.Command {
 		emptyMessage: "the app has never been deployed; deploy it with: beckon deploy APP",
 	}
 	c := revisions.appCommand("history")
-	c.Description = `An image without a digest was resolved by each node; see "beckon deployment show".`
+	c.Description = `If an image is listed without a digest, each node resolved its tag separately.
+Run "beckon deployment show" to see which image a node used.`
 	return c
 }
 
@@ -107,6 +108,9 @@ func exportApp(ctx context.Context, inv *invocation) error {
 	req := api.ExportAppRequest{App: app, Revision: inv.Int64("revision")}
 	if !inv.json {
 		req.Format = "compose"
+		if req.Revision == 0 {
+			inv.warnAboutFailedSpec(ctx)
+		}
 	}
 	res, err := call(ctx, inv, api.ExportApp, req)
 	if err != nil {
@@ -114,7 +118,7 @@ func exportApp(ctx context.Context, inv *invocation) error {
 	}
 	return inv.print(res, func() error {
 		document := res.Value.Compose
-		if cmdline.IsTerminal(inv.out) { // a file must get the exact values
+		if cmdline.IsTerminal(inv.out) { // redirected output must not be sanitized
 			document = cmdline.Printable(document)
 		}
 		_, err := io.WriteString(inv.out, document)
@@ -122,7 +126,16 @@ func exportApp(ctx context.Context, inv *invocation) error {
 	})
 }
 
-// exportSpec returns an app's current spec, including its values.
+// warnAboutFailedSpec warns if the app's latest revision is not the one that
+// runs. It leaves errors for the export to report.
+func (inv *invocation) warnAboutFailedSpec(ctx context.Context) {
+	if res, err := inv.appArg(ctx); err == nil && res.Value.Status.FallbackRevision > 0 {
+		inv.warn(fmt.Sprintf("revision %d failed, so this spec is not deployed; for the one that is, add: --revision %d",
+			res.Value.Revision, res.Value.Status.FallbackRevision))
+	}
+}
+
+// exportSpec returns an app's current spec, including confidential values.
 func (inv *invocation) exportSpec(ctx context.Context, app string) (api.AppSpec, error) {
 	res, err := call(ctx, inv, api.ExportApp, api.ExportAppRequest{App: app})
 	if err != nil || res.Value.Spec == nil {
@@ -153,7 +166,7 @@ func diffApp(ctx context.Context, inv *invocation) error {
 	if inv.usesProject() {
 		return diffProject(ctx, inv)
 	}
-	app, err := inv.nameArg()
+	app, err := inv.projectArg()
 	if err != nil {
 		return err
 	}

@@ -221,7 +221,7 @@ func (r *deployResult) printResult(ctx context.Context, inv *invocation) (err er
 	}
 	var names []string
 	for _, d := range deployments {
-		if d.State == api.DeploymentRunning {
+		if deploySucceeded(d) {
 			names = append(names, deploymentNode(d))
 		}
 	}
@@ -242,7 +242,7 @@ func (r *deployResult) resultError(limit waitLimit, statusCmd string) error {
 	if r.singleNode() {
 		d := r.Items[0].Value
 		switch node := fmt.Sprintf("%s (%s)", deploymentNode(d), d.State); {
-		case d.State.Settled() && d.State != api.DeploymentRunning:
+		case d.State.Settled() && !deploySucceeded(d):
 			return cmdline.Failedf("revision %d of %s is not running on %s", r.Revision, r.App, node)
 		case r.running():
 			return limit.timeoutError(fmt.Sprintf("revision %d of %s on %s", r.Revision, r.App, node), statusCmd)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -44,12 +45,20 @@ func (inv *invocation) usesProject() bool {
 	return !inv.Args().Present() || inv.anySet(projectFlags())
 }
 
+// projectArg returns the APP argument of a command that also accepts --file.
+func (inv *invocation) projectArg() (string, error) {
+	if name := inv.Args().First(); slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(name)) {
+		return "", cmdline.Usagef("%q is not an app name; to use a file, write: -f %[1]s", name)
+	}
+	return inv.nameArg()
+}
+
 // loadProject loads the files that the project flags select and prints their
 // warnings. The name is empty for JSON input without an APP argument. With
 // allowMissing, a missing local file is a warning rather than an error.
 func (inv *invocation) loadProject(ctx context.Context, allowMissing bool) (*compose.Project, error) {
 	if inv.Args().Present() {
-		if _, err := inv.nameArg(); err != nil {
+		if _, err := inv.projectArg(); err != nil {
 			return nil, err
 		}
 	}
@@ -133,7 +142,7 @@ func parseAppDefinition(ctx context.Context, name, path string, data []byte) (*c
 // its mounted files. For an app stored on the server, it has no spec.
 func (inv *invocation) definition(ctx context.Context) (name string, def api.AppDefinition, err error) {
 	if !inv.usesProject() {
-		if name, err = inv.nameArg(); err == nil {
+		if name, err = inv.projectArg(); err == nil {
 			err = inv.applyFleetFlags(ctx, name, &def)
 		}
 		return name, def, err
@@ -160,8 +169,9 @@ func validateCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "validate",
 		Usage: "Check a Compose file without contacting the server",
-		Description: `Report unsupported keys and the settings that need host access. Missing local files,
-such as an env_file, are only warnings. The default file is compose.yaml.`,
+		Description: `Report unsupported keys and settings that give root-equivalent host access, such as
+privileged. Missing local files, such as an env_file, are only warnings.
+The default file is compose.yaml.`,
 		ArgsUsage: "[APP]",
 		Flags:     projectFlags(),
 		Action:    localAction(validateApp),
@@ -173,6 +183,9 @@ func validateApp(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
+	if err := checkMounts(ctx, project); err != nil {
+		return err
+	}
 	result := struct {
 		Name       string   `json:"name,omitempty"`
 		Services   []string `json:"services"`
@@ -182,6 +195,6 @@ func validateApp(ctx context.Context, inv *invocation) error {
 	return inv.print(result, func() error {
 		return inv.printf("%s is valid: %s (%s)%s", cmp.Or(result.Name, "the app"),
 			pluralize(len(result.Services), "service"), strings.Join(result.Services, ", "),
-			formatList(hostAccessHeading, result.HostAccess))
+			formatList(hostAccessHeading, compose.HostAccess(project.Spec)))
 	})
 }

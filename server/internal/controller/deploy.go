@@ -265,7 +265,7 @@ func deployPayload(r revision.Revision, deploymentID string) api.DeployPayload {
 		DeploymentID: deploymentID, AppID: r.AppID, App: r.App, Revision: r.Number,
 		Spec: r.Redacted, RevisionSHA256: r.SHA256, HostAccess: r.HostAccess,
 		Images: map[string]api.NodeImage{}, ExactImages: r.ImagesFrom != "",
-		FileConflicts: r.FileConflicts,
+		FileConflicts: r.FileConflicts, KeepStopped: r.IsEnvUpdate(), RequireVolumes: r.ImagesFrom != "",
 	}
 	for service, digest := range r.Digests {
 		p.Images[service] = api.NodeImage{Digest: digest}

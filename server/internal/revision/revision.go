@@ -42,6 +42,9 @@ type Revision struct {
 // Completed reports whether the revision succeeded and its rollout ran to the end.
 func (r Revision) Completed() bool { return r.Succeeded && !r.Partial }
 
+// IsEnvUpdate reports whether r only changes variables of an earlier revision.
+func (r Revision) IsEnvUpdate() bool { return r.ImagesFrom != "" && r.Restored == 0 }
+
 // Store provides the operations that need encryption keys.
 type Store struct{ vault *vault.Vault }
 
