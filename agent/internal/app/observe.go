@@ -43,6 +43,7 @@ type history struct {
 	restarts      int
 	runningSince  time.Time
 	notReadySince time.Time
+	healthySince  time.Time      // zero unless the health check passes
 	exitedAt      time.Time      // zero unless the instance has exited
 	stableAfter   time.Duration  // required uptime; zero unless the run follows a crash
 	lastExit      *workload.Exit // retained across automatic restarts
@@ -144,9 +145,16 @@ func (o *observer) track(state desired.App, inst workload.Instance) plan.Instanc
 	h.lastExit = cmp.Or(inst.Exit, h.lastExit)
 	inst.Exit, inst.HealthOutput = h.lastExit, h.healthOutput
 
+	var healthyFor time.Duration
+	if inst.Health == api.Healthy {
+		h.healthySince = cmp.Or(h.healthySince, time.Now())
+		healthyFor = time.Since(h.healthySince)
+	} else {
+		h.healthySince = time.Time{}
+	}
 	uptime := time.Since(h.runningSince)
 	return plan.Instance{
-		Instance: inst, Uptime: uptime, NotReadyFor: time.Since(h.notReadySince),
+		Instance: inst, Uptime: uptime, NotReadyFor: time.Since(h.notReadySince), HealthyFor: healthyFor,
 		Unstable: uptime < h.stableAfter, Probe: o.probeResult(state.Target(), inst, h),
 	}
 }

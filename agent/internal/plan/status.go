@@ -35,6 +35,7 @@ type Instance struct {
 	workload.Instance
 	Uptime      time.Duration // time since the latest start
 	NotReadyFor time.Duration // time since it was started or last ready
+	HealthyFor  time.Duration // time since its health check began to pass; otherwise 0
 	Unstable    bool          // crashed too recently to count as running
 	Probe       probe.Result
 }
@@ -186,7 +187,8 @@ func mayStopCrashing(rev *desired.Revision, inst Instance, o Observed) bool {
 	}
 	mayBeInitializing := func(other Instance) bool {
 		return other.Service != inst.Service && other.DeploymentID == rev.DeploymentID &&
-			other.State == workload.Running && other.Uptime < readyTimeout(rev, inst)
+			other.State == workload.Running && other.Uptime < readyTimeout(rev, inst) &&
+			other.HealthyFor <= inst.Uptime // not yet healthy when the crashed run began
 	}
 	return inst.NotReadyFor < crashTolerance || slices.ContainsFunc(o.Instances, mayBeInitializing)
 }

@@ -100,7 +100,8 @@ func TestTierCannotExceedTierSetAtJoin(t *testing.T) {
 		deploy := api.SendCommandRequest{
 			Kind: "deploy",
 			Payload: json.RawMessage(
-				`{"deployment_id": "d", "app_id": "a", "app": "a", "revision": 1, "image": "a:1"}`),
+				`{"deployment_id": "d", "app_id": "a", "app": "a", "revision": 1,
+				"spec": {"services": {"a": {"image": "a:1"}}}}`),
 		}
 		a := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "web"}, api.JoinRequest{Tier: new(2)})
 		unrestricted := f.Join(t, "free") // reports no tier
