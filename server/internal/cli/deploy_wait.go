@@ -233,7 +233,7 @@ func (r *deployResult) printResult(ctx context.Context, inv *invocation) (err er
 	if r.RestoredRevision > 0 {
 		restored = fmt.Sprintf(" (restored from revision %d)", r.RestoredRevision)
 	}
-	inv.infof("revision %d of %s%s is running on %s", r.Revision, r.App, restored, nodes)
+	inv.infof("revision %d of %s%s is %s on %s", r.Revision, r.App, restored, describeOutcome(deployments), nodes)
 	return nil
 }
 
@@ -241,7 +241,11 @@ func (r *deployResult) printResult(ctx context.Context, inv *invocation) (err er
 func (r *deployResult) resultError(limit waitLimit, statusCmd string) error {
 	if r.singleNode() {
 		d := r.Items[0].Value
-		switch node := fmt.Sprintf("%s (%s)", deploymentNode(d), d.State); {
+		status := string(d.State)
+		if d.State == api.DeploymentReplaced {
+			status = cmp.Or(d.Message, status)
+		}
+		switch node := fmt.Sprintf("%s (%s)", deploymentNode(d), status); {
 		case d.State.Settled() && !deploySucceeded(d):
 			return cmdline.Failedf("revision %d of %s is not running on %s", r.Revision, r.App, node)
 		case r.running():

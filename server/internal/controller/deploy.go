@@ -157,10 +157,15 @@ func (c *Controller) begin(tx *store.Tx, t target, hosts []host) (id string, err
 
 // proceed takes the first step of a rollout that was just created or resumed.
 func (c *Controller) proceed(tx *store.Tx, r rollout.Rollout) error {
-	if err := c.SetStopped(tx, r.SubjectID, false); err != nil {
+	t, err := loadTarget(tx, r)
+	if err == nil && !t.revision.IsEnvUpdate() { // which leaves a stopped app stopped
+		err = c.SetStopped(tx, r.SubjectID, false)
+	}
+	if err != nil {
 		return err
 	}
-	_, err := rollout.Step(tx, r.ID, driver{c})
+	tx.AfterCommit(c.Wake)
+	_, err = rollout.Step(tx, r.ID, driver{c})
 	return err
 }
 
@@ -283,7 +288,7 @@ func (c *Controller) deploy(tx *store.Tx, t target, h host) (id string, err erro
 	}
 	sources := []string{r.ImagesFrom}
 	if h.revision >= r.Number { // a tag may have moved since the node first ran r
-		sources, p.ExactImages = append(sources, r.ID), true
+		sources, p.ExactImages, p.RequireVolumes = append(sources, r.ID), true, true
 	}
 	for _, source := range sources {
 		if source == "" {
