@@ -82,6 +82,7 @@ func TestDockerConditionTracksDaemonState(t *testing.T) {
 					t.Fatalf("%s: no heartbeat for %v", step.mode, age)
 				}
 			}
+			synctest.Wait() // a heartbeat may be due at this very instant
 			n := sc.Node("web-1")
 			c := conditionOf(t, n, api.ConditionDocker)
 			if c.Reason != step.reason || !strings.Contains(c.Message, step.message) ||

@@ -107,8 +107,11 @@ func TestNodeSnapshotRestoreIsReconciled(t *testing.T) {
 		sc.Docker.SetContainers(containers)
 		time.Sleep(time.Minute)
 		sc.StartAgent(snapshot)
+		time.Sleep(time.Minute)
+		// The server notices that the node lost revision 2 and deploys it again.
+		expectRunning(sc, "web:2")
 		expectReconciled(sc, "restored from snapshot", map[string]api.DeploymentState{
-			first.ID: api.DeploymentRunning, second.ID: api.DeploymentRemoved,
+			first.ID: api.DeploymentReplaced, second.ID: api.DeploymentRemoved,
 		})
 		if events := sc.Events(""); !slices.Contains(events, "node_state_reverted") {
 			t.Errorf("events = %v, want node_state_reverted", events)

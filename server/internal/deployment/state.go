@@ -102,7 +102,8 @@ func Update(tx *store.Tx, d Row, c Change) error {
 // updateRollout passes a change of state on to the deployment's rollout.
 func updateRollout(tx *store.Tx, from api.DeploymentState, d Row) error {
 	switch {
-	case d.State == api.DeploymentRunning:
+	case d.State == api.DeploymentRunning,
+		d.State == api.DeploymentStopped && !from.Settled(): // an environment change of a stopped app
 		return rollout.Record(tx, d.NodeID, d.ID, "")
 	case d.State == api.DeploymentDegraded, d.State.Settled() && !from.Settled():
 		return rollout.Record(tx, d.NodeID, d.ID, cmp.Or(d.Message, string(d.State)))

@@ -100,7 +100,9 @@ func (f *filter) checkHealth(n *Node) string {
 	if missing := api.MissingCapabilities(f.Features, h.Features); len(missing) > 0 {
 		return "does not offer the feature " + strings.Join(missing, ", ") + "; enable it or upgrade the agent"
 	}
-	if r, ok := h.Runtimes[string(f.runtime)]; ok && !r.Available {
+	// There is no alternative to a named node, and its runtime may have recovered
+	// since the report, so the agent decides.
+	if r, ok := h.Runtimes[string(f.runtime)]; ok && !r.Available && f.Placement.Node == "" {
 		return degraded("the "+string(f.runtime)+" runtime is unavailable", cmp.Or(r.Message, r.Reason))
 	}
 	if h.State != nil && !h.State.Writable {
