@@ -61,7 +61,7 @@ func TestFailurePausesUntilResumed(t *testing.T) {
 		f.elapse(time.Minute)
 		f.complete("a:2")
 		f.wantRollout(api.RolloutCompleted, "[succeeded:3]")
-		f.wantStatus("State:running Ready:3 Desired:3 Nodes:3 Message:}")
+		f.wantStatus("State:running Ready:3 Desired:3 Nodes:3 FallbackRevision:0 Message:}")
 	})
 }
 

@@ -108,7 +108,7 @@ func TestTierCannotExceedTierSetAtJoin(t *testing.T) {
 		wantDeployAllowed := func(desc string, a *servertest.Agent, want bool) {
 			t.Helper()
 			deploy.Node = a.ID
-			_, err := f.Commands.Send(t.Context(), deploy)
+			_, err := f.Commands.Send(servertest.Admin(t), deploy)
 			if want && err != nil || !want && api.AsError(err).Code != api.TierTooLow {
 				t.Errorf("%s: Send() = %v, want allowed = %v", desc, err, want)
 			}
