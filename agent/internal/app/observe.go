@@ -137,6 +137,11 @@ func (o *observer) track(state desired.App, inst workload.Instance) plan.Instanc
 		h.notReadySince = time.Now() // a slow health check must not use up the probe's time
 	}
 	h.health = inst.Health
+	// The exit may be part of an engine restart that is over before the next
+	// observation, so keep checking the boot ID until the outcome is stored.
+	if s := state.Target().Slot(inst.Identity); s != nil && inst.State == workload.Exited {
+		o.bootIDValid = o.bootIDValid && (s.Completed || s.Crashed || s.Stopped)
+	}
 	if inst.Health != api.Unhealthy {
 		h.healthOutput = ""
 	} else if h.healthOutput == "" { // retain the first output, so that reports are stable

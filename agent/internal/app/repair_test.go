@@ -214,3 +214,16 @@ func TestLostStateLeavesInstancesUnmanaged(t *testing.T) {
 		})
 	}
 }
+
+// The agent sees the exit while the engine is shutting down, but no request
+// fails before the engine is back.
+func TestQuickEngineRestartStartsExitedServices(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.deployStack()
+		f.engine.each("web", func(i *fakeInstance) { i.exit(143) })
+		time.Sleep(30 * time.Second)
+		f.engine.each("web", func(*fakeInstance) { f.engine.boots++ })
+		time.Sleep(time.Minute)
+		f.wantChanges("start web.1@1")
+	})
+}
