@@ -51,6 +51,7 @@ func TestRevisionsPinImages(t *testing.T) {
 }
 
 func TestStopAndRemoveInterruptAPull(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	b := newProject(t, "")
 	r := startRegistry(t, b)
 	r.login(b)

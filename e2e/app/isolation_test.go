@@ -6,6 +6,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 func TestAppsCannotReachEachOther(t *testing.T) {
@@ -85,6 +86,7 @@ func filesContaining(t *testing.T, text, dir string) string {
 }
 
 func TestHostAccessRequiresAdminScopeAndTier3(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	b := newProject(t, `
 name: monitor
 services:

@@ -12,6 +12,7 @@ import (
 )
 
 func TestReplicasKeepTheirAutomaticPorts(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	b := newProject(t, `
 name: site
 services:
@@ -48,6 +49,7 @@ services:
 }
 
 func TestServicesAreOperatedIndividually(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	b := newProject(t, `
 name: site
 services:
@@ -106,6 +108,7 @@ services:
 }
 
 func TestDeployFailsIfAServiceIsNeverReady(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	b := newProject(t, `
 name: site
 services:

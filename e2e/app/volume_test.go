@@ -9,6 +9,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -61,6 +62,7 @@ volumes:
 }
 
 func TestWritableMountMergesChanges(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	b := newProject(t, `
 name: wiki
 services:

@@ -412,6 +412,7 @@ func testEngineRestart(t *testing.T, f fixture) {
 
 func testExhaustedPools(t *testing.T, f fixture) {
 	testenv.SkipUnlessFull(t)
+	testenv.SkipUnlessFull(t)
 	if f.kind == engine.Podman {
 		t.Skip("Podman's pools hold thousands of networks")
 	}

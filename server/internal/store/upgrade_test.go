@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 	"github.com/beckon-fleet/beckon/schema"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -109,6 +110,9 @@ func TestOpenAfterInterruptedUpgrade(t *testing.T) {
 		"test schema": schemaV2(), "production schema": productionMigrations(t),
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "production schema" {
+				testenv.SkipUnlessFull(t) // repeats all migrations for each statement
+			}
 			path := filepath.Join(t.TempDir(), "state.db")
 			url := "sqlite:" + path
 			names := slices.Sorted(maps.Keys(migrations))
