@@ -47,7 +47,7 @@ func rolloutOf(items ...api.Deployment) api.Rollout {
 	}
 	for _, d := range items {
 		switch d.State {
-		case api.DeploymentRunning:
+		case api.DeploymentRunning, api.DeploymentStopped:
 			r.Counts[api.RolloutNodeSucceeded]++
 		case api.DeploymentFailed:
 			r.Counts[api.RolloutNodeFailed]++

@@ -79,8 +79,12 @@ func TestUpdateNodeRejections(t *testing.T) {
 			api.NodeInactive: {{Node: "pending", Name: "x"}},
 			api.NameTaken:    {{Node: "web", Name: "pending"}, {Node: "web", Name: "pending", DryRun: true}},
 			api.Invalid: {
-				{}, {Name: "Web"}, {Availability: "paused"}, {UnsetLabels: []string{"a=b"}},
-				{SetLabels: full, UnsetLabels: []string{"k1"}}, {Node: "web", SetLabels: api.Labels{"extra": ""}},
+				{},
+				{Name: "Web"},
+				{Availability: "paused"},
+				{UnsetLabels: []string{"a=b"}},
+				{SetLabels: full, UnsetLabels: []string{"k1"}},
+				{Node: "web", SetLabels: api.Labels{"extra": ""}},
 			},
 		} {
 			for _, req := range requests {
