@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
@@ -40,7 +41,8 @@ type ResultSenderConfig struct {
 // ResultSender delivers journaled results in order, including those left by an
 // earlier process. See PROTOCOL.md, "Result".
 type ResultSender struct {
-	cfg ResultSenderConfig
+	cfg       ResultSenderConfig
+	resending atomic.Bool // the next step was requested by Resend
 }
 
 // NewResultSender returns a ResultSender.
@@ -55,6 +57,7 @@ func (s *ResultSender) Run(ctx context.Context) error {
 func (s *ResultSender) Resend(commandIDs []string) error {
 	found, err := s.cfg.Journal.RequeueResults(commandIDs)
 	if found {
+		s.resending.Store(true)
 		s.cfg.Wakeup.Notify()
 	}
 	return err
@@ -83,7 +86,11 @@ func (s *ResultSender) step(ctx context.Context) (time.Duration, error) {
 		// Results change the list of active deployments, and reports of instances
 		// and volumes are held back until a hello has refreshed it.
 		s.cfg.Heartbeat.RequestHello()
-		s.cfg.Heartbeat.Wakeup.Notify()
+		// After a resend, an immediate heartbeat could ask for the same result
+		// again, in a busy loop.
+		if !s.resending.Swap(false) {
+			s.cfg.Heartbeat.Wakeup.Notify()
+		}
 	}
 	return s.cfg.Interval, nil
 }
