@@ -158,7 +158,7 @@ func (c *Controller) begin(tx *store.Tx, t target, hosts []host) (id string, err
 // proceed takes the first step of a rollout that was just created or resumed.
 func (c *Controller) proceed(tx *store.Tx, r rollout.Rollout) error {
 	t, err := loadTarget(tx, r)
-	if err == nil && !t.revision.IsEnvUpdate() { // which leaves a stopped app stopped
+	if err == nil && !t.revision.IsEnvUpdate() && r.Undoes == 0 { // both leave a stopped app stopped
 		err = c.SetStopped(tx, r.SubjectID, false)
 	}
 	if err != nil {
@@ -286,6 +286,7 @@ func (c *Controller) deploy(tx *store.Tx, t target, h host) (id string, err erro
 	if p.NodeValues, err = r.Redacted.NodeValues(h.ID, h.Name, h.Labels); err != nil {
 		return "", err
 	}
+	p.KeepStopped = p.KeepStopped || t.Undoes > 0
 	sources := []string{r.ImagesFrom}
 	if h.revision >= r.Number { // a tag may have moved since the node first ran r
 		sources, p.ExactImages, p.RequireVolumes = append(sources, r.ID), true, true

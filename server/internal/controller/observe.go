@@ -97,6 +97,8 @@ type observed struct {
 	removeFailed bool // recently
 	failures     int  // failed deploys of the last completed revision
 	failedAt     time.Time
+
+	oldestVolumeID string
 }
 
 func (o observed) hasApp() bool { return o.deploymentID != "" || o.deployingID != "" }
@@ -147,9 +149,12 @@ func observe(tx *store.Tx, appName string, ids ...string) (observations, error) 
 	if err != nil {
 		return nil, err
 	}
-	return all, scanEach(tx, `SELECT node_id, host_access FROM volumes WHERE app = $1`, args, ids,
-		[]any{&nodeID, &hostAccess}, func() {
+	return all, scanEach(tx, `SELECT node_id, id, host_access FROM volumes WHERE app = $1`, args, ids,
+		[]any{&nodeID, &id, &hostAccess}, func() {
 			o := all.on(nodeID)
+			if !o.volumes || id < o.oldestVolumeID {
+				o.oldestVolumeID = id
+			}
 			o.volumes, o.hostAccess = true, o.hostAccess || hostAccess
 		})
 }

@@ -38,6 +38,7 @@ func (t target) schedule(hosts []host) []scheduler.Decision {
 			(h.member == api.RolloutNodePending || h.member == api.RolloutNodeFailed)
 		nodes[i] = h.Node
 		nodes[i].HasApp, nodes[i].HasVolumes = h.hasApp() || h.orphan || chosen, h.volumes
+		nodes[i].OldestVolumeID = h.oldestVolumeID
 		if h.ID == t.Placement.Node {
 			app.Placement.Node = h.Name // for readable reasons
 		}

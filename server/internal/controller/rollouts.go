@@ -228,6 +228,8 @@ func AnnotateStatus(tx *store.Tx, a *api.App, gap string) error {
 			r.Version, r.Message, a.Name)
 	case s.Message != "" || gap != "":
 		s.Message = cmp.Or(s.Message, gap)
+	case r.Undoes == a.Revision && r.Undoes > 0 && r.State != api.RolloutCompleted:
+		s.Message = fmt.Sprintf("the rollback of revision %d did not complete (%s)", r.Undoes, r.State)
 	case r.Undoes == a.Revision && r.Undoes > 0:
 		s.Message = fmt.Sprintf("revision %d was rolled back to revision %d", r.Undoes, r.Version)
 	case r.Version == a.Revision && r.State == api.RolloutCanceled:

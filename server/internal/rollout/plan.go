@@ -23,8 +23,8 @@ type health struct {
 	silent      int // went offline after they began the update
 }
 
-// suspicious reports whether the update itself seems to take nodes offline.
-func (h health) suspicious() bool { return h.silent >= 2 && h.silent > h.healthy+h.unconfirmed }
+// tooManyWentOffline reports whether the update itself seems to take nodes offline.
+func (h health) tooManyWentOffline() bool { return h.silent >= 2 && h.silent > h.healthy+h.unconfirmed }
 
 // decision is the next step of a running rollout.
 type decision struct {
@@ -52,7 +52,7 @@ func decide(r Rollout, p progress) decision {
 		message := fmt.Sprintf("the update failed on %d of its nodes (max_failures is %d)",
 			p.failures, r.Policy.MaxFailures)
 		return decision{state: api.RolloutPaused, failed: true, message: message}
-	case p.suspicious():
+	case p.tooManyWentOffline():
 		message := fmt.Sprintf("%d nodes went offline after they began the update", p.silent)
 		return decision{state: api.RolloutPaused, message: message}
 	case p.updating, p.pending && r.Slots > 0:

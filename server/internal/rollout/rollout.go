@@ -178,7 +178,7 @@ func (r *Rollout) Resume(tx *store.Tx, skipFailed bool) error {
 	if err != nil {
 		return err
 	}
-	if h.suspicious() { // the operator has accepted the loss of these nodes
+	if h.tooManyWentOffline() { // the operator has accepted the loss of these nodes
 		r.Checked = r.Batches
 	}
 	r.Slots = 0

@@ -137,7 +137,9 @@ func sortByPreference(candidates []candidate, label string, copies map[string]in
 func compareLoad(a, b candidate) int {
 	byID := strings.Compare(a.ID, b.ID)
 	if a.HasApp || a.HasVolumes {
-		return byID // which copy is surplus must not change as other apps come and go
+		// Which copy is surplus must not change as other apps come and go. Prefer
+		// the one with the oldest data; "~" sorts after every ID.
+		return cmp.Or(strings.Compare(cmp.Or(a.OldestVolumeID, "~"), cmp.Or(b.OldestVolumeID, "~")), byID)
 	}
 	return cmp.Or(cmp.Compare(a.reservedShare(), b.reservedShare()),
 		cmp.Compare(a.AppCount, b.AppCount), cmp.Compare(b.MemBytes, a.MemBytes), byID)

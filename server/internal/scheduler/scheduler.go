@@ -46,6 +46,9 @@ type Node struct {
 	HasVolumes bool // the node has volumes with the app's data
 	Lost       bool // the node has been offline long enough to be replaced
 
+	// OldestVolumeID is the lowest of the time-ordered IDs of those volumes.
+	OldestVolumeID string
+
 	// The number of apps on the node and the sum of their reservations, in cores
 	// and bytes. They are ignored if HasApp is set.
 	AppCount    int

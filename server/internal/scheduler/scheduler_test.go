@@ -249,3 +249,11 @@ func BenchmarkSchedule(b *testing.B) {
 		})
 	}
 }
+
+func TestScalingDownKeepsTheOldestData(t *testing.T) {
+	nodes := parseNodes("a app volumes, b app volumes")
+	nodes[0].OldestVolumeID, nodes[1].OldestVolumeID = "vol_2", "vol_1"
+	if got := Schedule(App{Placement: api.Placement{Count: 1}}, nodes); got[0].Selected || !got[1].Selected {
+		t.Errorf("Schedule() = %+v, want only b to be selected", got)
+	}
+}
