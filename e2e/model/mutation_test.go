@@ -27,16 +27,21 @@ func forgeResponse(endpoint api.AnyEndpoint, handler faultnet.Handler) func(*fle
 	}
 }
 
-// hideFirstCommand removes the first command from the first fetch response that
-// contains more than one.
+// hideFirstCommand hides the first of several queued commands for two seconds.
+// If it reappeared at once, it could supersede the others before they ran.
 func hideFirstCommand() faultnet.Handler {
-	hidden := false
+	var until time.Time
 	return faultnet.RewriteBody(func(body []byte) []byte {
 		var list api.CommandsResponse
-		if json.Unmarshal(body, &list) != nil || len(list.Commands) < 2 || hidden {
+		if json.Unmarshal(body, &list) != nil || len(list.Commands) == 0 {
 			return body
 		}
-		hidden = true
+		if until.IsZero() && len(list.Commands) > 1 {
+			until = time.Now().Add(2 * time.Second)
+		}
+		if time.Now().After(until) {
+			return body
+		}
 		list.Commands = list.Commands[1:]
 		body, _ = json.Marshal(list) // cannot fail: list was just decoded
 		return body
@@ -161,8 +166,8 @@ var commandMutationTests = map[violation]mutationTest{
 		[]step{
 			{action: "kill agent"},
 			{action: "send", variant: 1},
-			{action: "kill agent", pause: 5 * time.Second},
-			{action: "send", pause: time.Minute},
+			{action: "kill agent", pause: 20 * time.Second},  // restarts it, and outlasts its startup delay
+			{action: "send", variant: 3, pause: time.Minute}, // prompts a fetch without superseding
 		},
 		[]func(*fleet){forgeResponse(api.FetchCommands, hideFirstCommand())},
 	},
@@ -195,9 +200,11 @@ func TestInvariantsDetectInjectedBugs(t *testing.T) {
 	tests := map[string]map[violation]mutationTest{"commands": commandMutationTests, "stack": stackMutationTests}
 	forEachModel(t, func(t *testing.T, model string, b baseline) {
 		for want, tc := range tests[model] {
-			if err := b.runScenario(t, scenario{1, tc.steps}, tc.mutations...); !errors.Is(err, want) {
-				t.Errorf("runScenario() = %v, want violation %q", err, want)
-			}
+			t.Run(string(want), func(t *testing.T) {
+				if err := b.runScenario(t, scenario{1, tc.steps}, tc.mutations...); !errors.Is(err, want) {
+					t.Errorf("runScenario() = %v, want violation %q", err, want)
+				}
+			})
 		}
 	})
 }
