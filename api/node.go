@@ -136,6 +136,14 @@ var ListNodes = Endpoint[ListNodesRequest, Page[Node]]{
 type ListNodesRequest struct {
 	PageRequest
 	Status NodeStatus `query:"status" json:"-"`
+	// Only nodes whose name or hostname contains this text, ignoring case.
+	Search string `query:"q" json:"-"`
+	// Only nodes that have all of these labels, as key=value pairs separated by
+	// commas.
+	Label    string   `query:"label" json:"-"`
+	Presence Presence `query:"presence" json:"-"`
+	// Only nodes that are active or awaiting approval.
+	Joined bool `query:"joined" json:"-"`
 }
 
 // Validate rejects an unknown status, for which an empty list would be
