@@ -27,6 +27,9 @@ type Config struct {
 	// AgentURL is the URL at which nodes reach the agent API. The default is
 	// https://localhost:8443.
 	AgentURL string
+	// PublicURL is the origin at which browsers reach the console, such as
+	// https://beckon.example.com. It is optional, and has no path.
+	PublicURL string
 	// TLSNames are extra host names and IP addresses for the server certificate.
 	TLSNames []string
 	// AllowSigned lets every node authenticate by signing its requests, for

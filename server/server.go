@@ -106,6 +106,7 @@ func open(ctx context.Context, cfg Config) (*Server, error) {
 		Stopping:            s.stopping,
 		AuditCheckpointFile: filepath.Join(cfg.DataDir, audit.CheckpointFile),
 		AgentURL:            cfg.AgentURL,
+		PublicURL:           cfg.PublicURL,
 		HeartbeatInterval:   cfg.Intervals.Heartbeat,
 		RescheduleAfter:     cfg.RescheduleAfter,
 		StreamMaxAge:        cfg.Intervals.StreamMaxAge,

@@ -52,6 +52,7 @@ type Config struct {
 	AuditCheckpointFile string
 
 	AgentURL          string // server URL shown in join commands
+	PublicURL         string // origin of the console, without a trailing slash; may be empty
 	HeartbeatInterval time.Duration
 	RescheduleAfter   time.Duration     // 0 means controller.DefaultRescheduleAfter
 	StreamMaxAge      time.Duration     // maximum age of an agent's event stream; 0 means no limit
