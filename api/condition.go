@@ -38,7 +38,7 @@ const (
 	ConditionConnected ConditionType = "Connected"
 	// The agent has applied the latest configuration. Reasons: Applied,
 	// NotApplied, NotReported, NotConnected.
-	ConditionConfig ConditionType = "ConfigInForce"
+	ConditionConfig ConditionType = "ConfigApplied"
 	// The server supports the agent's protocol version. Reasons: Current,
 	// LegacyAgent, ProtocolTooNew, ProtocolTooOld.
 	ConditionCompatible ConditionType = "Compatible"

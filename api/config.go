@@ -186,7 +186,7 @@ type PutSettingsRequest struct {
 }
 
 // PutNodeSettings replaces a node's settings and notifies the node immediately.
-// The ConfigInForce condition shows when they have been applied. It fails with
+// The ConfigApplied condition shows when they have been applied. It fails with
 // tier_too_low if the tier exceeds the one set at join time.
 var PutNodeSettings = Endpoint[PutNodeSettingsRequest, Node]{
 	Method: http.MethodPut, Path: "/api/v1/nodes/{node}/settings", Scope: ScopeAdmin,

@@ -910,7 +910,7 @@ paths:
         - nodes
       summary: Replaces a node's settings and notifies the node immediately
       description: PutNodeSettings replaces a node's settings and notifies the node
-        immediately. The ConfigInForce condition shows when they have been applied.
+        immediately. The ConfigApplied condition shows when they have been applied.
         It fails with tier_too_low if the tier exceeds the one set at join time.
       security:
         - operatorToken:
@@ -7018,7 +7018,7 @@ components:
         ConditionType identifies a node condition.
 
         * `Connected`: The server can notify the agent of new work immediately. Reasons: Open, Polling, NoStream.
-        * `ConfigInForce`: The agent has applied the latest configuration. Reasons: Applied, NotApplied, NotReported, NotConnected.
+        * `ConfigApplied`: The agent has applied the latest configuration. Reasons: Applied, NotApplied, NotReported, NotConnected.
         * `Compatible`: The server supports the agent's protocol version. Reasons: Current, LegacyAgent, ProtocolTooNew, ProtocolTooOld.
         * `DockerAvailable`: The node can run containers. Reasons: Available, Absent, PermissionDenied, Unresponsive, TooOld, Unusable.
         * `ClockSynchronized`: The node's clock is within 5 seconds of the server's. Reasons: Synchronized, Ahead, Behind.
@@ -7027,7 +7027,7 @@ components:
       type: string
       enum:
         - Connected
-        - ConfigInForce
+        - ConfigApplied
         - Compatible
         - DockerAvailable
         - ClockSynchronized

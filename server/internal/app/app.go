@@ -63,7 +63,7 @@ type record struct {
 	api.App
 	removing   bool
 	undeployed bool   // the spec has changed since the latest revision
-	gap        string // how the nodes differ from the placement
+	drift      string // how the nodes differ from the placement
 }
 
 // queryApps returns the apps that clause selects, with their status.
@@ -79,7 +79,7 @@ func queryApps(tx *store.Tx, clause string, args ...any) ([]record, error) {
 	apps, err := store.Collect(rows, func(row store.Scanner) (a record, err error) {
 		var created, updated int64
 		err = row.Scan(&a.ID, &a.Name, store.JSON(&a.Spec), store.JSON(&a.Placement), &a.Revision,
-			&a.HostAccess, &a.removing, &a.undeployed, &created, &updated, store.JSON(&a.Rollout), &a.gap)
+			&a.HostAccess, &a.removing, &a.undeployed, &created, &updated, store.JSON(&a.Rollout), &a.drift)
 		a.CreatedAt, a.UpdatedAt = time.UnixMilli(created).UTC(), time.UnixMilli(updated).UTC()
 		names = append(names, a.Name)
 		return a, err
@@ -106,7 +106,7 @@ func queryApps(tx *store.Tx, clause string, args ...any) ([]record, error) {
 		if a.removing {
 			err = setRemovalStatus(tx, &a.App)
 		} else {
-			err = controller.AnnotateStatus(tx, &a.App, a.gap)
+			err = controller.AnnotateStatus(tx, &a.App, a.drift)
 		}
 		if err != nil {
 			return nil, err

@@ -73,12 +73,12 @@ func (c *Controller) Reconcile(ctx context.Context) error {
 const (
 	// coalesceDelay is the minimum time between passes.
 	coalesceDelay = 20 * time.Millisecond
-	// healthPoll is how often a batch is checked while it proves its health.
+	// healthPoll is how often a batch is checked during its minimum healthy time.
 	healthPoll = 500 * time.Millisecond
-	// restPerNode is the pause after convergence for each node that it examined.
+	// cooldownPerNode is the pause after convergence for each node that it examined.
 	// It limits convergence to a few percent of a core in a fleet of any size.
-	restPerNode = 500 * time.Microsecond
-	// idleFactor is how many intervals, or pauses if those are longer, separate
+	cooldownPerNode = 500 * time.Microsecond
+	// idleFactor is how many intervals, or cooldowns if those are longer, separate
 	// passes when nothing is known to have changed.
 	idleFactor = 6
 )
@@ -91,10 +91,10 @@ func (c *Controller) Run(ctx context.Context, interval time.Duration) {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	var (
-		dirty          = true // convergence has not seen the latest change
-		lastEvent      string
-		rested, resync time.Time // earliest and latest time of the next convergence
-		again          = time.After(0)
+		dirty               = true // convergence has not seen the latest change
+		lastEvent           string
+		cooldownEnd, resync time.Time // earliest and latest time of the next convergence
+		again               = time.After(0)
 	)
 	for {
 		select {
@@ -110,12 +110,12 @@ func (c *Controller) Run(ctx context.Context, interval time.Duration) {
 			}
 			dirty, lastEvent = true, newest
 		}
-		if dirty && !time.Now().Before(rested) {
+		if dirty && !time.Now().Before(cooldownEnd) {
 			examined, err := c.converge(ctx)
 			c.logFailure(ctx, err)
-			rest := time.Duration(examined) * restPerNode
-			dirty, rested = false, time.Now().Add(rest)
-			resync = time.Now().Add(idleFactor * max(interval, rest))
+			cooldown := time.Duration(examined) * cooldownPerNode
+			dirty, cooldownEnd = false, time.Now().Add(cooldown)
+			resync = time.Now().Add(idleFactor * max(interval, cooldown))
 		}
 		poll, err := c.advance(ctx)
 		c.logFailure(ctx, err)

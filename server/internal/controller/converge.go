@@ -131,12 +131,12 @@ func (c *Controller) apply(ctx context.Context, p *planner, members map[string]r
 		tx.AfterCommit(func() { fault.At(faultNodesConverged) })
 		return c.execute(tx, p, chunk)
 	})
-	gap := p.describeGap(changes)
-	if err != nil || gap == p.gap {
+	drift := p.describeDrift(changes)
+	if err != nil || drift == p.drift {
 		return err
 	}
-	return inChunks(ctx, st, p.desired, []string{gap}, func(tx *store.Tx, _ []string) error {
-		_, err := tx.Exec(`UPDATE apps SET placement_gap = $2 WHERE id = $1`, p.id, gap)
+	return inChunks(ctx, st, p.desired, []string{drift}, func(tx *store.Tx, _ []string) error {
+		_, err := tx.Exec(`UPDATE apps SET placement_gap = $2 WHERE id = $1`, p.id, drift)
 		return err
 	})
 }

@@ -60,8 +60,9 @@ func (t target) schedulerApp() scheduler.App {
 	}
 }
 
-// explicit reports whether an operator asked for the rollout with current
-// knowledge, which lets it replace whatever its nodes run.
+// explicit reports whether the rollout is neither an automatic rollback nor
+// restored from a backup. Only an explicit rollout may replace orphans or update
+// nodes that have not reported since a restore.
 func (t target) explicit() bool { return !t.Restored && t.Undoes == 0 }
 
 // appRow is the part of an app's record that the controller acts on.
@@ -70,7 +71,7 @@ type appRow struct {
 	obsoleteSeq                              int64
 	stopped                                  bool
 	removing, removeVolumes, removalRestored bool
-	gap                                      string
+	drift                                    string
 }
 
 func queryApps(tx *store.Tx, clause string, args ...any) ([]appRow, error) {
@@ -83,7 +84,7 @@ func queryApps(tx *store.Tx, clause string, args ...any) ([]appRow, error) {
 	}
 	return store.Collect(rows, func(row store.Scanner) (a appRow, err error) {
 		err = row.Scan(&a.id, &a.name, &a.obsoleteSeq, &a.stopped, &a.removing, &a.removeVolumes,
-			&a.removalRestored, &a.gap)
+			&a.removalRestored, &a.drift)
 		return a, err
 	})
 }
@@ -112,12 +113,12 @@ func loadDesired(tx *store.Tx, ref string) (d desired, err error) {
 		return d, err
 	}
 	r, err := rollout.Latest(tx, d.id)
-	if err == nil && d.describedBy(r) && r.State != api.RolloutCompleted {
+	if err == nil && !d.isObsolete(r) && r.State != api.RolloutCompleted {
 		if d.next, err = loadTarget(tx, r); err == nil {
 			r, err = rollout.LastCompleted(tx, d.id)
 		}
 	}
-	if err == nil && d.describedBy(r) {
+	if err == nil && !d.isObsolete(r) {
 		d.stable, err = loadTarget(tx, r)
 	}
 	if err != nil {
@@ -133,7 +134,8 @@ func loadDesired(tx *store.Tx, ref string) (d desired, err error) {
 	return d, err
 }
 
-func (a appRow) describedBy(r rollout.Rollout) bool { return r.Seq > a.obsoleteSeq }
+// isObsolete reports whether r is the zero value or predates the last [Suspend].
+func (a appRow) isObsolete(r rollout.Rollout) bool { return r.Seq <= a.obsoleteSeq }
 
 // same reports whether a plan for d is also valid for other.
 func (d desired) same(other desired) bool {

@@ -327,8 +327,8 @@ func (p *planner) planWithdrawals() (hosts []host) {
 	return hosts
 }
 
-// describeGap summarizes how the hosts differ from the stable placement.
-func (p *planner) describeGap(changes []change) (gap string) {
+// describeDrift summarizes how the hosts differ from the stable placement.
+func (p *planner) describeDrift(changes []change) (drift string) {
 	if p.stable.ID == "" || p.next.Open() || p.stopped {
 		return ""
 	}
@@ -340,18 +340,18 @@ func (p *planner) describeGap(changes []change) (gap string) {
 			continue
 		}
 		if count++; count == 1 {
-			gap = c.Name + ": " + c.reason
+			drift = c.Name + ": " + c.reason
 		}
 	}
 	switch want := p.stable.Placement.Count; {
 	case p.selected < want:
-		gap = fmt.Sprintf("only %d of %d nodes could be selected", p.selected, want)
+		drift = fmt.Sprintf("only %d of %d nodes could be selected", p.selected, want)
 	case count == 0:
 		return ""
 	case count > 1:
-		gap = fmt.Sprintf("%d nodes are not up to date, such as %s", count, gap)
+		drift = fmt.Sprintf("%d nodes are not up to date, such as %s", count, drift)
 	default:
-		gap = "not up to date on " + gap
+		drift = "not up to date on " + drift
 	}
-	return fmt.Sprintf("%s; see `beckon app placement %s`", gap, p.name)
+	return fmt.Sprintf("%s; see `beckon app placement %s`", drift, p.name)
 }

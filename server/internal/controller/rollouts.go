@@ -215,8 +215,8 @@ func (c *Controller) CancelRollout(ctx context.Context, req api.ChangeRolloutReq
 }
 
 // AnnotateStatus adds to an app's status what its deployments do not show: an
-// unfinished rollout, or the gap that convergence last found.
-func AnnotateStatus(tx *store.Tx, a *api.App, gap string) error {
+// unfinished rollout, or the drift that convergence last found.
+func AnnotateStatus(tx *store.Tx, a *api.App, drift string) error {
 	r, err := rollout.Latest(tx, a.ID)
 	switch s := &a.Status; {
 	case r.State == api.RolloutRunning:
@@ -226,8 +226,8 @@ func AnnotateStatus(tx *store.Tx, a *api.App, gap string) error {
 	case r.State == api.RolloutPaused:
 		s.Message = fmt.Sprintf("the rollout of revision %d is paused: %s; see `beckon rollout status %s`",
 			r.Version, r.Message, a.Name)
-	case s.Message != "" || gap != "":
-		s.Message = cmp.Or(s.Message, gap)
+	case s.Message != "" || drift != "":
+		s.Message = cmp.Or(s.Message, drift)
 	case r.Undoes == a.Revision && r.Undoes > 0 && r.State != api.RolloutCompleted:
 		s.Message = fmt.Sprintf("the rollback of revision %d did not complete (%s)", r.Undoes, r.State)
 	case r.Undoes == a.Revision && r.Undoes > 0:

@@ -17,7 +17,7 @@ var conditions = []struct {
 	eval func(conditionInput) api.Condition
 }{
 	{api.ConditionConnected, connected},
-	{api.ConditionConfig, configInForce},
+	{api.ConditionConfig, configApplied},
 	{api.ConditionCompatible, compatible},
 	{api.ConditionDocker, dockerAvailable},
 	{api.ConditionClock, clockSynchronized},
@@ -112,7 +112,7 @@ func connected(in conditionInput) api.Condition {
 		cmp.Or(transport.Reason, "commands are delayed until the next heartbeat"))
 }
 
-func configInForce(in conditionInput) api.Condition {
+func configApplied(in conditionInput) api.Condition {
 	switch {
 	case in.Presence != api.Online:
 		c := condition(api.ConditionUnknown, "NotConnected", "the agent will fetch its config when it reconnects")

@@ -39,7 +39,7 @@ const everyNodeFailed = "the update failed on every node"
 
 // decide plans the next step of a running rollout.
 func decide(r Rollout, p progress) decision {
-	canary := *r.Policy.Canary > 0 && !r.Proven
+	canary := *r.Policy.Canary > 0 && !r.CanaryPassed
 	running := func(format string, args ...any) decision {
 		return decision{state: api.RolloutRunning, message: fmt.Sprintf(format, args...)}
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 func TestDecide(t *testing.T) {
-	proven := Rollout{Proven: true}
+	pastCanary := Rollout{CanaryPassed: true}
 	after := func(h health) progress { return progress{pending: true, succeeded: true, health: h} }
 	failures := func(n int) progress { return progress{pending: true, failed: true, failures: n} }
 	canary := func(n int) Rollout { return Rollout{Policy: api.RolloutPolicy{Canary: &n}} }
@@ -24,19 +24,19 @@ func TestDecide(t *testing.T) {
 		{"no canary", canary(0), progress{pending: true}, "running start 10"},
 		{"canary above max_parallel", canary(50), progress{pending: true}, "running start 10"},
 		{"batch has room", Rollout{Slots: 3}, progress{pending: true, updating: true}, "running start 0"},
-		{"batch is full", proven, progress{pending: true, updating: true}, "running"},
-		{"health unconfirmed", proven, after(health{healthy: 9, unconfirmed: 1}), "running"},
+		{"batch is full", pastCanary, progress{pending: true, updating: true}, "running"},
+		{"health unconfirmed", pastCanary, after(health{healthy: 9, unconfirmed: 1}), "running"},
 		{"canary passed", Rollout{}, after(health{healthy: 1}), "running start 10"},
 		{"canary silent", Rollout{}, after(health{silent: 1}), "running start 1"},
 		{"two canaries silent", Rollout{}, after(health{silent: 2}), "paused"},
-		{"minority silent", proven, after(health{healthy: 8, silent: 2}), "running start 10"},
-		{"majority silent", proven, after(health{healthy: 2, silent: 8}), "paused"},
+		{"minority silent", pastCanary, after(health{healthy: 8, silent: 2}), "running start 10"},
+		{"majority silent", pastCanary, after(health{healthy: 2, silent: 8}), "paused"},
 		{"canary failed", Rollout{}, failures(1), "paused policy"},
 		{"failed canary skipped", Rollout{}, failures(0), "running start 1"},
-		{"below failure limit", proven, failures(2), "running start 10"},
-		{"at failure limit", proven, failures(3), "paused policy"},
-		{"all failed", proven, progress{failed: true, failures: 2}, "failed policy"},
-		{"last batch", proven, progress{succeeded: true, offline: true, health: health{unconfirmed: 1}}, "completed"},
+		{"below failure limit", pastCanary, failures(2), "running start 10"},
+		{"at failure limit", pastCanary, failures(3), "paused policy"},
+		{"all failed", pastCanary, progress{failed: true, failures: 2}, "failed policy"},
+		{"last batch", pastCanary, progress{succeeded: true, offline: true, health: health{unconfirmed: 1}}, "completed"},
 		{"all offline", Rollout{}, progress{offline: true}, "running"},
 		{"nothing to undo", Rollout{Undoes: 2}, progress{offline: true}, "completed"},
 	} {

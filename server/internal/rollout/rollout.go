@@ -29,16 +29,16 @@ type Rollout struct {
 	Size      int               // number of nodes that a percentage refers to
 	Undoes    int64             // version that this rollout rolls back automatically, if any
 
-	State      api.RolloutState
-	Message    string
-	Batches    int  // batches started
-	Slots      int  // nodes that the current batch may still start
-	Checked    int  // batches whose health no longer has to be confirmed
-	Proven     bool // some batch has stayed healthy
-	Restored   bool // the rollout came from a backup
-	RollbackID string
-	CreatedAt  time.Time
-	EndedAt    *time.Time
+	State             api.RolloutState
+	Message           string
+	Batches           int  // batches started
+	Slots             int  // nodes that the current batch may still start
+	LastVerifiedBatch int  // last batch that passed the health check
+	CanaryPassed      bool // some batch has stayed healthy
+	Restored          bool // the rollout came from a backup
+	RollbackID        string
+	CreatedAt         time.Time
+	EndedAt           *time.Time
 }
 
 // Open reports whether the rollout is running or paused.
@@ -59,7 +59,8 @@ func query(tx *store.Tx, clause string, args ...any) ([]Rollout, error) {
 		var created, ended int64
 		err = row.Scan(&r.ID, &r.SubjectID, &r.Subject, &r.Seq, &r.VersionID, &r.Version,
 			store.JSON(&r.Policy), store.JSON(&r.Params), &r.Size, &r.Undoes, &r.State, &r.Message,
-			&r.Batches, &r.Slots, &r.Checked, &r.Proven, &r.Restored, &r.RollbackID, &created, &ended)
+			&r.Batches, &r.Slots, &r.LastVerifiedBatch, &r.CanaryPassed, &r.Restored,
+			&r.RollbackID, &created, &ended)
 		r.CreatedAt, r.EndedAt = time.UnixMilli(created).UTC(), store.Time(ended)
 		return r, err
 	})
@@ -120,7 +121,7 @@ func (r Rollout) Save(tx *store.Tx) error {
 		UPDATE rollouts SET state = $2, message = $3, batches = $4, slots = $5, checked = $6,
 			proven = $7, rollback_id = $8, ended_at = $9
 		WHERE id = $1`,
-		r.ID, r.State, r.Message, r.Batches, r.Slots, r.Checked, r.Proven, r.RollbackID,
+		r.ID, r.State, r.Message, r.Batches, r.Slots, r.LastVerifiedBatch, r.CanaryPassed, r.RollbackID,
 		store.Millis(r.EndedAt))
 	if err != nil {
 		return fmt.Errorf("update rollout: %w", err)
@@ -179,7 +180,7 @@ func (r *Rollout) Resume(tx *store.Tx, skipFailed bool) error {
 		return err
 	}
 	if h.tooManyWentOffline() { // the operator has accepted the loss of these nodes
-		r.Checked = r.Batches
+		r.LastVerifiedBatch = r.Batches
 	}
 	r.Slots = 0
 	return r.SetState(tx, api.RolloutRunning, "")

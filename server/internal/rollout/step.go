@@ -55,7 +55,7 @@ func Step(tx *store.Tx, id string, driver Driver) (changed bool, err error) {
 	r.Message = d.message
 	if d.newBatch > 0 {
 		if p.healthy > 0 {
-			r.Checked, r.Proven = r.Batches, true
+			r.LastVerifiedBatch, r.CanaryPassed = r.Batches, true
 		}
 		r.Batches, r.Slots = r.Batches+1, d.newBatch
 	}
@@ -129,7 +129,7 @@ func loadProgress(tx *store.Tx, r Rollout) (p progress, err error) {
 	if err != nil {
 		return p, fmt.Errorf("read rollout progress: %w", err)
 	}
-	if !p.updating && r.Batches > r.Checked {
+	if !p.updating && r.Batches > r.LastVerifiedBatch {
 		p.health, err = batchHealth(tx, r)
 	}
 	return p, err
@@ -144,7 +144,7 @@ func batchHealth(tx *store.Tx, r Rollout) (h health, err error) {
 		SELECT m.state, m.updated_at, n.seen_at, n.online
 		FROM rollout_nodes m JOIN nodes n ON n.id = m.node_id
 		WHERE m.rollout_id = $1 AND m.batch > $2 AND m.task_id <> '' AND m.state <> 'failed'`,
-		r.ID, r.Checked)
+		r.ID, r.LastVerifiedBatch)
 	if err != nil {
 		return h, fmt.Errorf("read batch health: %w", err)
 	}
