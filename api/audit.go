@@ -12,9 +12,9 @@ type AuditEntry struct {
 	// Sequence number, starting at 1 with no gaps.
 	Seq int64     `json:"seq"`
 	At  time.Time `json:"at"`
-	// ID of the operator token or node. Empty if the actor was neither.
+	// ID of the operator token, OpenID Connect user or node. Empty for other actors.
 	ActorID string `json:"actor_id"`
-	// Name of the operator token.
+	// Name of the operator token or user.
 	Actor string `json:"actor"`
 	// Client address as seen by the server.
 	Address string `json:"address"`

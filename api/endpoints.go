@@ -176,4 +176,5 @@ var OperatorEndpoints = []AnyEndpoint{
 	CreateBatch, ListBatches, GetBatch, ResumeBatch, CancelBatch,
 	ListEvents, ListAudit,
 	CreateOperatorToken, ListOperatorTokens, RevokeOperatorToken,
+	GetIdentity, CreateSignInLink, ListSessions, RevokeSession,
 }

@@ -67,6 +67,7 @@ func EventKinds() []string {
 	kinds := []string{
 		"ca_staged", "ca_finished", "settings_stored", "server_restored",
 		"operator_token_created", "operator_token_replaced", "operator_token_revoked",
+		"session_started", "session_ended",
 		"join_token_created", "join_token_replaced", "machine_already_enrolled",
 		"node_joined", "node_join_retried", "node_approved", "node_approval_failed",
 		"node_online", "node_offline", "node_revoked", "node_left",

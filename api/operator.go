@@ -27,6 +27,11 @@ func (s Scope) Includes(required Scope) bool {
 	return slices.Contains(scopes, required) && slices.Index(scopes, s) >= slices.Index(scopes, required)
 }
 
+// PinnedALPN is a TLS application protocol name that a client offers, in
+// addition to HTTP, to ask the operator listener for the certificate issued by
+// the cluster CA. The server never selects it.
+const PinnedALPN = "beckon-pinned"
+
 // MaxOperatorTokenTTL is the maximum lifetime of an expiring operator token.
 const MaxOperatorTokenTTL = 10 * 365 * 24 * time.Hour
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/backup"
+	"github.com/beckon-fleet/beckon/server/internal/signin"
 )
 
 // Config configures a [Server]. Only DataDir is required.
@@ -30,6 +31,12 @@ type Config struct {
 	// PublicURL is the origin at which browsers reach the console, such as
 	// https://beckon.example.com. It is optional, and has no path.
 	PublicURL string
+	// TLSCertFile and TLSKeyFile are optional PEM files with a certificate that
+	// browsers trust. Only the operator listener uses them, and only if it serves
+	// TLS. They are reloaded when they change.
+	TLSCertFile, TLSKeyFile string
+	// OIDC, if set, enables sign-in with OpenID Connect. It requires PublicURL.
+	OIDC *OIDCConfig
 	// TLSNames are extra host names and IP addresses for the server certificate.
 	TLSNames []string
 	// AllowSigned lets every node authenticate by signing its requests, for
@@ -64,6 +71,9 @@ type Config struct {
 	// to record requests and inject faults.
 	AgentMiddleware func(http.Handler) http.Handler
 }
+
+// OIDCConfig configures sign-in with OpenID Connect.
+type OIDCConfig = signin.OIDCConfig
 
 // Intervals configures periodic work. A zero field selects the default.
 type Intervals struct {
@@ -107,5 +117,9 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Log == nil {
 		c.Log = slog.Default()
 	}
-	return c, nil
+	var err error
+	if c.PublicURL, err = signin.ParsePublicURL(c.PublicURL); err != nil {
+		return c, err
+	}
+	return c, c.OIDC.Validate(c.PublicURL)
 }

@@ -186,6 +186,12 @@ func (m *mutationChecker) adminRoutes() {
 	grant := m.call("POST", "/access", "", `{"user": "deploy", "all_nodes": true, "key": "`+sshKey+`"}`)
 	m.call("DELETE", "/access/{grant}", grant.ID, "")
 
+	m.wantAudited("POST "+api.CreateSignInLink.Path, func() response {
+		return m.asAdmin("POST", api.CreateSignInLink.Path, "")
+	})
+	_, sessionID := m.signIn(m.token)
+	m.call("DELETE", "/sessions/{id}", sessionID, "")
+
 	m.call("POST", "/operator-tokens", "", `{"name": "ci", "scope": "read"}`)
 	m.call("DELETE", "/operator-tokens/{token}", "ci", "")
 	m.call("PATCH", "/nodes/{node}", "web", `{"set_labels": {"site": "a"}}`)

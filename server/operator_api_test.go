@@ -217,6 +217,9 @@ func TestReadTokenCannotWriteOrSeeSecrets(t *testing.T) {
 	before, successes := s.databaseHash(), 0
 	for _, e := range api.OperatorEndpoints {
 		endpoint := e.Describe()
+		if endpoint.Path == api.CreateSignInLink.Path {
+			continue // every token may sign in to the console
+		}
 		resource := strings.Split(endpoint.Path+"///", "/")[3]
 		id, exists := ids[resource]
 		target := pathParam.ReplaceAllString(endpoint.Path, cmp.Or(id, "none"))

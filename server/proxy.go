@@ -106,7 +106,7 @@ func (s *Server) routeBySNI(agents, operators http.Handler) http.Handler {
 // sharedTLSConfig requests a client certificate only for the agent host name,
 // because the request would make a browser prompt its user.
 func (s *Server) sharedTLSConfig() *tls.Config {
-	agents, operators := s.tlsConfig(tls.RequestClientCert), s.tlsConfig(tls.NoClientCert)
+	agents, operators := s.tlsConfig(tls.RequestClientCert), s.operatorTLSConfig()
 	operators.NextProtos = []string{"h2", "http/1.1"}
 	if !hasHTTP2CrashFix(runtime.Version()) {
 		operators.NextProtos = operators.NextProtos[1:]

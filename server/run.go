@@ -21,7 +21,7 @@ import (
 type Listeners struct {
 	Agents       net.Listener
 	Operators    net.Listener // if equal to Agents, the TLS server name selects the API
-	OperatorsTLS bool         // serve the operator API over TLS with the cluster's certificate
+	OperatorsTLS bool         // serve the operator API over TLS
 }
 
 // shutdownTimeout is how long in-flight requests may take at shutdown. It is
@@ -107,7 +107,7 @@ func (s *Server) httpServers(listeners Listeners) []boundServer {
 	}
 	var operatorTLS *tls.Config
 	if listeners.OperatorsTLS {
-		operatorTLS = s.tlsConfig(tls.NoClientCert)
+		operatorTLS = s.operatorTLSConfig()
 	}
 	return []boundServer{
 		// Package httpapi verifies the client certificate on each request.
@@ -143,6 +143,8 @@ func (s *Server) startJobs(ctx context.Context, wg *sync.WaitGroup) {
 		{"checkpoint audit log", time.Second, s.svc.Audit.Checkpoint},
 		{"flush audit rejection counts", audit.TickInterval, s.svc.Audit.Tick},
 		{"flush operator token usage", time.Minute, s.svc.Operators.Flush},
+		{"reload the TLS certificate", s.cfg.Intervals.Sweep, s.reloadCertificate},
+		{"prune console sessions", time.Hour, s.svc.Operators.PruneSessions},
 		{"prune idempotency keys", time.Hour, s.svc.Idempotency.Sweep},
 		{"prune unused files", time.Hour, s.svc.Files.Sweep},
 		{"prune secret reads and deliveries", time.Hour, s.svc.Secrets.Sweep},

@@ -37,6 +37,8 @@ type Server struct {
 	tracer    *trace.Tracer
 	api       *httpapi.Server
 	stopping  chan struct{}
+
+	certificate *pki.ExternalCertificate // nil without Config.TLSCertFile
 }
 
 // New opens and locks the data directory. On first start it creates the
@@ -49,6 +51,12 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, err
+	}
+	var certificate *pki.ExternalCertificate
+	if cfg.TLSCertFile != "" {
+		if certificate, err = pki.LoadExternal(cfg.TLSCertFile, cfg.TLSKeyFile, cfg.Log); err != nil {
+			return nil, err
+		}
 	}
 	// Check this first, so that a rejected data directory is left untouched.
 	if err := store.CheckNotLegacy(ctx, cfg.Database); err != nil {
@@ -63,7 +71,7 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	}
 	var s *Server
 	if err = recoverDataDir(ctx, cfg); err == nil {
-		s, err = open(ctx, cfg)
+		s, err = open(ctx, cfg, certificate)
 	}
 	if err != nil {
 		lock.Release()
@@ -80,7 +88,7 @@ func recoverDataDir(ctx context.Context, cfg Config) error {
 		backup.Recover(cfg.DataDir, backup.TimelineChecker(ctx, cfg.Database)))
 }
 
-func open(ctx context.Context, cfg Config) (*Server, error) {
+func open(ctx context.Context, cfg Config, certificate *pki.ExternalCertificate) (*Server, error) {
 	st, authority, err := openStoreAndKeys(ctx, cfg)
 	if err != nil {
 		return nil, err
@@ -93,7 +101,7 @@ func open(ctx context.Context, cfg Config) (*Server, error) {
 	if err := blobs.Init(); err != nil {
 		return nil, errors.Join(fmt.Errorf("prepare blob storage: %w", err), st.Close())
 	}
-	s := &Server{cfg: cfg, store: st, authority: authority, stopping: make(chan struct{})}
+	s := &Server{cfg: cfg, store: st, authority: authority, certificate: certificate, stopping: make(chan struct{})}
 	s.tracer = trace.New(cfg.OTLPEndpoint, cfg.Version, cfg.Log)
 	s.svc, err = wiring.New(wiring.Config{
 		Store:               st,
@@ -107,6 +115,7 @@ func open(ctx context.Context, cfg Config) (*Server, error) {
 		AuditCheckpointFile: filepath.Join(cfg.DataDir, audit.CheckpointFile),
 		AgentURL:            cfg.AgentURL,
 		PublicURL:           cfg.PublicURL,
+		OIDC:                cfg.OIDC,
 		HeartbeatInterval:   cfg.Intervals.Heartbeat,
 		RescheduleAfter:     cfg.RescheduleAfter,
 		StreamMaxAge:        cfg.Intervals.StreamMaxAge,
@@ -128,6 +137,7 @@ func open(ctx context.Context, cfg Config) (*Server, error) {
 		Clock:              cfg.Clock,
 		Log:                cfg.Log,
 		Stopping:           s.stopping,
+		Certificate:        certificate,
 		TokenCheckInterval: cfg.Intervals.Sweep,
 	})
 	return s, nil

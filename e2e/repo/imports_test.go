@@ -18,7 +18,7 @@ var layers = map[string][][]string{
 		{"store", "stream", "trace", "metric", "pki", "nudge", "blob", "compose", "plan", "scheduler"},
 		{"event", "audit", "idempotency", "volume", "hold"},
 		{"auth", "vault", "rest"},
-		{"presence", "file", "image"},
+		{"presence", "file", "image", "signin"},
 		{"node"},
 		{"command", "nodeconfig", "access", "secret"},
 		{"revision", "rollout"},
@@ -79,6 +79,8 @@ var packageImporters = map[string][]string{
 var moduleImporters = map[string][]string{
 	"filippo.io/age":                         {"server/internal/backup", "server/internal/file", "agent/internal/file"},
 	"github.com/containerd/errdefs":          {"agent/internal/docker"},
+	"github.com/coreos/go-oidc/v3":           {"server/internal/signin"},
+	"golang.org/x/oauth2":                    {"server/internal/signin"},
 	"github.com/distribution/reference":      {"server/internal/image", "agent/internal/docker"},
 	"github.com/go-chi/chi/v5":               {"server/internal/rest", "server/internal/httpapi"},
 	"github.com/google/go-containerregistry": {"server/internal/image", "e2e/app", "e2e/security"},

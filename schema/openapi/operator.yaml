@@ -465,6 +465,27 @@ paths:
           in: query
           schema:
             $ref: '#/components/schemas/NodeStatus'
+        - name: q
+          in: query
+          description: Only nodes whose name or hostname contains this text, ignoring
+            case.
+          schema:
+            type: string
+        - name: label
+          in: query
+          description: Only nodes that have all of these labels, as key=value pairs
+            separated by commas.
+          schema:
+            type: string
+        - name: presence
+          in: query
+          schema:
+            $ref: '#/components/schemas/Presence'
+        - name: joined
+          in: query
+          description: Only nodes that are active or awaiting approval.
+          schema:
+            type: boolean
       responses:
         "200":
           description: 'OK: one page of a list'
@@ -4939,6 +4960,185 @@ paths:
           $ref: '#/components/responses/Problem503.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/whoami:
+    get:
+      operationId: GetIdentity
+      tags:
+        - whoami
+      summary: Returns the caller's name and permissions
+      description: GetIdentity returns the caller's name and permissions. It accepts
+        every operator token.
+      security:
+        - operatorToken:
+            - read
+      x-app-limited-tokens: true
+      responses:
+        "200":
+          description: 'OK: describes an authenticated operator'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Identity'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/sign-in-links:
+    post:
+      operationId: CreateSignInLink
+      tags:
+        - sign-in-links
+      summary: Creates a single-use link that signs a browser in to the console with
+        the permissions of the calling token
+      description: CreateSignInLink creates a single-use link that signs a browser
+        in to the console with the permissions of the calling token. The link expires
+        after 10 minutes. A console session cannot create one. The request takes no
+        idempotency key; to retry, create another link.
+      security:
+        - operatorToken:
+            - read
+      x-app-limited-tokens: true
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/CreateSignInLinkRequest'
+      responses:
+        "201":
+          description: 'Created: a new sign-in link'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/SignInLink'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/sessions:
+    get:
+      operationId: ListSessions
+      tags:
+        - sessions
+      summary: Lists active console sessions, newest first
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/SessionPage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/sessions/{id}:
+    delete:
+      operationId: RevokeSession
+      tags:
+        - sessions
+      summary: Signs a browser out
+      description: RevokeSession signs a browser out. New requests fail immediately,
+        and open streams close within seconds.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: id
+          in: path
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: a browser''s sign-in to the console, without its secret'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Session'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
 components:
   securitySchemes:
     operatorToken:
@@ -6560,10 +6760,11 @@ components:
           format: date-time
         actor_id:
           type: string
-          description: ID of the operator token or node. Empty if the actor was neither.
+          description: ID of the operator token, OpenID Connect user or node. Empty
+            for other actors.
         actor:
           type: string
-          description: Name of the operator token.
+          description: Name of the operator token or user.
         address:
           type: string
           description: Client address as seen by the server.
@@ -7401,6 +7602,10 @@ components:
           maximum: 315360000
           description: 'Lifetime in seconds. Default: no expiry. Maximum: 10 years.'
       additionalProperties: false
+    CreateSignInLinkRequest:
+      description: CreateSignInLinkRequest is the empty request of CreateSignInLink.
+      type: object
+      additionalProperties: false
     CreatedJoinToken:
       description: CreatedJoinToken is a new join token with everything needed to
         use it.
@@ -8075,6 +8280,8 @@ components:
             - operator_token_created
             - operator_token_replaced
             - operator_token_revoked
+            - session_started
+            - session_ended
             - join_token_created
             - join_token_replaced
             - machine_already_enrolled
@@ -8538,6 +8745,34 @@ components:
           additionalProperties:
             type: string
           description: Versions of up to 8 available runtimes, by runtime name.
+    Identity:
+      description: Identity describes an authenticated operator.
+      type: object
+      required:
+        - name
+        - scope
+        - method
+      properties:
+        name:
+          type: string
+          description: Name of the operator token or OpenID Connect user. For an unnamed
+            token, its ID.
+        scope:
+          $ref: '#/components/schemas/Scope'
+        apps:
+          type: array
+          items:
+            type: string
+          description: Names of the apps that the caller is limited to. Omitted if
+            there is no limit.
+        method:
+          type: string
+          description: '"bearer" for an operator token. For a console session, how
+            it started: "token", "link" or "oidc".'
+        expires_at:
+          type: string
+          format: date-time
+          description: Expiry of the token or session. Omitted if it does not expire.
     InlineFile:
       description: InlineFile is the content of a Compose config or secret.
       type: object
@@ -10840,6 +11075,72 @@ components:
           items:
             type: string
           description: 'Service names. Default: all services, except completed jobs.'
+    Session:
+      description: Session is a browser's sign-in to the console, without its secret.
+      type: object
+      required:
+        - id
+        - name
+        - actor_id
+        - scope
+        - method
+        - address
+        - user_agent
+        - created_at
+        - expires_at
+        - current
+      properties:
+        id:
+          type: string
+        name:
+          type: string
+          description: Name of the operator token or OpenID Connect user. For an unnamed
+            token, its ID.
+        actor_id:
+          type: string
+          description: ID of the operator token or user, as it appears in the audit
+            log.
+        scope:
+          $ref: '#/components/schemas/Scope'
+        apps:
+          type: array
+          items:
+            type: string
+          description: Names of the apps that the session is limited to. Omitted if
+            there is no limit.
+        method:
+          type: string
+          description: 'How the session started: "token", "link" or "oidc".'
+        address:
+          type: string
+          description: Client address at sign-in.
+        user_agent:
+          type: string
+          description: User-Agent header at sign-in.
+        created_at:
+          type: string
+          format: date-time
+        expires_at:
+          type: string
+          format: date-time
+        current:
+          type: boolean
+          description: Whether this session made the request.
+    SessionPage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/Session'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     SetSecretRequest:
       description: SetSecretRequest describes changes to a secret set. Omitted fields
         and values are left unchanged, because clients cannot read values back to
@@ -10961,6 +11262,23 @@ components:
           maxItems: 8
           description: HTTPS URLs of the agent listener in failover order, without
             a trailing slash.
+    SignInLink:
+      description: SignInLink is a new sign-in link.
+      type: object
+      required:
+        - code
+        - expires_at
+      properties:
+        code:
+          type: string
+          description: Secret (`bkn_link_…`). It cannot be retrieved later.
+        url:
+          type: string
+          description: Link to open. Omitted if the server has no public URL; then
+            append "/sign-in/link#" and the code to the URL of the operator API.
+        expires_at:
+          type: string
+          format: date-time
     StageCARequest:
       description: StageCARequest is empty.
       type: object

@@ -24,6 +24,8 @@ import (
 const (
 	OperatorPrefix = "bkn_op_"
 	JoinPrefix     = "bkn_join_"
+	SessionPrefix  = "bkn_ses_"
+	LinkPrefix     = "bkn_link_"
 )
 
 // NewToken generates a token with at least 256 bits of randomness. Only its
@@ -40,7 +42,7 @@ func TokenHash(token string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Operators manages and authenticates operator tokens.
+// Operators manages and authenticates operator tokens and console sessions.
 type Operators struct {
 	store *store.Store
 
@@ -72,12 +74,16 @@ func (o *Operators) HasTokens(ctx context.Context) (exists bool, err error) {
 	return exists, err
 }
 
-// Operator identifies the token that authenticated a request.
+// Operator identifies the token or user that authenticated a request.
 type Operator struct {
-	ID    string // token ID
+	ID    string // token ID, or the ID of an OpenID Connect user
 	Name  string // empty for tokens from CreateAdminToken
 	Scope api.Scope
 	Apps  []string // names of the apps that the token is limited to; nil for no limit
+
+	ExpiresAt *time.Time // of the token or session; nil for no expiry
+	SessionID string     // empty without a console session
+	Method    string     // how the session started, such as api.AuthLink
 }
 
 // Authorize returns [api.InsufficientScope] unless the token may use the
@@ -100,27 +106,37 @@ func (o Operator) RequireScope(required api.Scope) error {
 		"this request requires an operator token with scope %s, but the token has %s", required, o.Scope)
 }
 
-// Authenticate returns the operator for the request's bearer token, or
-// [api.OperatorTokenMissing]. Unknown, revoked and expired tokens all yield the
-// same [api.OperatorTokenInvalid] after the same query, so a client cannot
-// distinguish them.
+// Authenticate returns the operator for the request's bearer token, which is an
+// operator token or a session credential. It returns [api.OperatorTokenMissing]
+// or [api.OperatorTokenInvalid] if there is no valid one.
 func (o *Operators) Authenticate(r *http.Request) (Operator, error) {
 	scheme, token, ok := strings.Cut(r.Header.Get("Authorization"), " ")
 	if !ok || !strings.EqualFold(scheme, "Bearer") { // RFC 9110 section 11.1
 		return Operator{}, api.Errorf(api.OperatorTokenMissing,
 			"missing operator token; send the header Authorization: Bearer bkn_op_…")
 	}
+	if token = strings.TrimSpace(token); strings.HasPrefix(token, SessionPrefix) {
+		return o.AuthenticateSession(r.Context(), token)
+	}
+	return o.AuthenticateToken(r.Context(), token)
+}
+
+// AuthenticateToken returns the operator for an operator token. Unknown, revoked
+// and expired tokens all yield the same [api.OperatorTokenInvalid] after the
+// same query, so a client cannot distinguish them.
+func (o *Operators) AuthenticateToken(ctx context.Context, token string) (Operator, error) {
 	var operator Operator
+	var expires int64
 	var now time.Time
 	var storedHash string
-	hash := TokenHash(strings.TrimSpace(token))
-	err := o.store.View(r.Context(), func(tx *store.Tx) error {
+	hash := TokenHash(token)
+	err := o.store.View(ctx, func(tx *store.Tx) error {
 		now = tx.Now
 		return tx.QueryRow(`
-			SELECT hash, id, name, scope, apps FROM operator_tokens
+			SELECT hash, id, name, scope, apps, expires_at FROM operator_tokens
 			WHERE hash = $1 AND revoked_at = 0 AND (expires_at = 0 OR expires_at > $2)`,
 			hash, now.UnixMilli()).
-			Scan(&storedHash, &operator.ID, &operator.Name, &operator.Scope, store.JSON(&operator.Apps))
+			Scan(&storedHash, &operator.ID, &operator.Name, &operator.Scope, store.JSON(&operator.Apps), &expires)
 	})
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {
 		return Operator{}, err
@@ -128,6 +144,7 @@ func (o *Operators) Authenticate(r *http.Request) (Operator, error) {
 	if subtle.ConstantTimeCompare([]byte(hash), []byte(storedHash)) != 1 {
 		return Operator{}, api.Errorf(api.OperatorTokenInvalid, "the operator token is unknown, expired or revoked")
 	}
+	operator.ExpiresAt = store.Time(expires)
 	o.recordUse(operator.ID, now)
 	return operator, nil
 }

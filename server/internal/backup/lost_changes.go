@@ -41,6 +41,9 @@ func isCARotation(e api.AuditEntry) bool {
 
 // affectsAccess reports whether an audited operation changes access control.
 func affectsAccess(operation string) bool {
+	if operation == api.RevokeSession.Method+" "+api.RevokeSession.Path {
+		return false // a restore ends all sessions
+	}
 	membershipPaths := []string{api.Join.Path, api.Leave.Path, api.ApproveNode.Path}
 	return slices.ContainsFunc(slices.Concat(api.OperatorEndpoints, api.AgentEndpoints), func(e api.AnyEndpoint) bool {
 		d := e.Describe()

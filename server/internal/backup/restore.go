@@ -16,6 +16,7 @@ import (
 	"github.com/beckon-fleet/beckon/internal/durable"
 	"github.com/beckon-fleet/beckon/internal/fault"
 	"github.com/beckon-fleet/beckon/server/internal/audit"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/event"
@@ -160,6 +161,9 @@ func (t Target) prepare(ctx context.Context, stagingDir string, m Manifest) (tim
 			}
 		}
 		if timeline, err = event.BeginTimeline(tx, m.At); err != nil {
+			return err
+		}
+		if err := auth.EndSessionsAfterRestore(tx); err != nil {
 			return err
 		}
 		if err := hold.Set(tx); err != nil {

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,84 +24,91 @@ func serverCommand() *urfave.Command {
 		Name:  "server",
 		Usage: "Run the server",
 		Description: `The first start creates the data directory, keys and database, and prints an admin
-API token once. Agents always connect over TLS. The operator API, which the CLI uses,
-is served over plain HTTP on a loopback address and TLS on any other address.
+API token once. Agents always connect over TLS. The web console and the operator API,
+which the CLI uses, are served over plain HTTP on a loopback address, and over TLS on
+any other address or with --tls-cert.
 
 If --agent-listen and --operator-listen are the same, connections to the host name in
---agent-url reach the agent API, and all others reach the operator API.`,
-		Flags: append(dataFlags(),
-			&urfave.StringFlag{
-				Name:  "agent-listen",
-				Value: ":8443",
-				Usage: "Serve the agent API on `ADDR:PORT`",
-			},
-			&urfave.StringFlag{
-				Name:  "operator-listen",
-				Value: "127.0.0.1:8080",
-				Usage: "Serve the operator API on `ADDR:PORT`",
-			},
-			&urfave.StringFlag{
-				Name:  "agent-url",
-				Usage: "`URL` that agents use to reach the server (default: https://HOSTNAME:PORT)",
-			},
-			&urfave.StringSliceFlag{
-				Name:  "tls-san",
-				Usage: "Add a DNS `NAME` or IP address to the server certificate",
-			},
-			&urfave.StringFlag{
-				Name: "trusted-proxies",
-				Usage: "Comma-separated `LIST` of IPs or CIDRs of reverse proxies " +
-					"trusted to report client addresses",
-			},
-			&urfave.BoolFlag{
-				Name:  "no-resolve-images",
-				Usage: "Never contact image registries; each node resolves image tags itself",
-			},
-			&urfave.BoolFlag{
-				Name: "allow-signed",
-				Usage: "Allow all nodes to use request signatures instead of mutual TLS, for " +
-					"TLS-intercepting proxies",
-			},
-			&urfave.DurationFlag{
-				Name:  "stream-max-age",
-				Value: 5 * time.Minute,
-				Usage: "Have agents reopen their event streams after `DURATION`; " +
-					"set this below any proxy's connection time limit",
-			},
-			&urfave.StringFlag{
-				Name:    "otlp-endpoint",
-				EnvVars: []string{"OTEL_EXPORTER_OTLP_ENDPOINT"},
-				Usage:   "Export command traces to the OTLP/HTTP endpoint at `URL`",
-				Action: cmdline.RejectPassword("otlp-endpoint",
-					"OTEL_EXPORTER_OTLP_ENDPOINT", "set OTEL_EXPORTER_OTLP_ENDPOINT instead"),
-			},
-			&urfave.DurationFlag{
-				Name:  "reschedule-after",
-				Value: controller.DefaultRescheduleAfter,
-				Usage: "Move stateless apps with a count off a node that is offline for `DURATION`",
-			},
-			&urfave.IntFlag{
-				Name:  "retention-days",
-				Value: 90,
-				Usage: "Retain command, deployment and event history for `N` days, at least 8",
-			},
-			&urfave.IntFlag{
-				Name:  "retention-rows",
-				Value: 1_000_000,
-				Usage: "Retain at most `N` rows of each kind of history, at least 1000",
-			},
-			&urfave.BoolFlag{
-				Name:  "insecure-dev",
-				Usage: "Serve the operator API over plain HTTP on any address, exposing tokens to the network",
-			},
-		),
+--agent-url reach the agent API, and all others reach the operator API.
+
+The environment variable of a repeatable flag takes a comma-separated list.`,
+		Flags:       withEnvVars(slices.Concat(dataFlags(), serverFlags(), consoleFlags())),
 		Action:      runServer,
 		Subcommands: []*urfave.Command{serverTokenCommand()},
 	}
 }
 
-func dataFlags() []urfave.Flag {
+func serverFlags() []urfave.Flag {
 	return []urfave.Flag{
+		&urfave.StringFlag{
+			Name:  "agent-listen",
+			Value: ":8443",
+			Usage: "Serve the agent API on `ADDR:PORT`",
+		},
+		&urfave.StringFlag{
+			Name:  "operator-listen",
+			Value: "127.0.0.1:8080",
+			Usage: "Serve the console and operator API on `ADDR:PORT`",
+		},
+		&urfave.StringFlag{
+			Name:  "agent-url",
+			Usage: "`URL` that agents use to reach the server (default: https://HOSTNAME:PORT)",
+		},
+		&urfave.StringSliceFlag{
+			Name:  "tls-san",
+			Usage: "Add a DNS `NAME` or IP address to the server certificate",
+		},
+		&urfave.StringFlag{
+			Name: "trusted-proxies",
+			Usage: "Comma-separated `LIST` of IPs or CIDRs of reverse proxies " +
+				"trusted to report client addresses",
+		},
+		&urfave.BoolFlag{
+			Name:  "no-resolve-images",
+			Usage: "Never contact image registries; each node resolves image tags itself",
+		},
+		&urfave.BoolFlag{
+			Name: "allow-signed",
+			Usage: "Allow all nodes to use request signatures instead of mutual TLS, for " +
+				"TLS-intercepting proxies",
+		},
+		&urfave.DurationFlag{
+			Name:  "stream-max-age",
+			Value: 5 * time.Minute,
+			Usage: "Have agents reopen their event streams after `DURATION`; " +
+				"set this below any proxy's connection time limit",
+		},
+		&urfave.StringFlag{
+			Name:    "otlp-endpoint",
+			EnvVars: []string{"OTEL_EXPORTER_OTLP_ENDPOINT"},
+			Usage:   "Export command traces to the OTLP/HTTP endpoint at `URL`",
+			Action: cmdline.RejectPassword("otlp-endpoint",
+				"OTEL_EXPORTER_OTLP_ENDPOINT", "set OTEL_EXPORTER_OTLP_ENDPOINT instead"),
+		},
+		&urfave.DurationFlag{
+			Name:  "reschedule-after",
+			Value: controller.DefaultRescheduleAfter,
+			Usage: "Move stateless apps with a count off a node that is offline for `DURATION`",
+		},
+		&urfave.IntFlag{
+			Name:  "retention-days",
+			Value: 90,
+			Usage: "Retain command, deployment and event history for `N` days, at least 8",
+		},
+		&urfave.IntFlag{
+			Name:  "retention-rows",
+			Value: 1_000_000,
+			Usage: "Retain at most `N` rows of each kind of history, at least 1000",
+		},
+		&urfave.BoolFlag{
+			Name:  "insecure-dev",
+			Usage: "Serve the operator API over plain HTTP on any address, exposing tokens to the network",
+		},
+	}
+}
+
+func dataFlags() []urfave.Flag {
+	return withEnvVars([]urfave.Flag{
 		&urfave.StringFlag{Name: "data", Required: true, Usage: "Use `DIR` as the server's data directory"},
 		&urfave.StringFlag{
 			Name:    "database",
@@ -114,7 +122,7 @@ func dataFlags() []urfave.Flag {
 			Usage:       "`FILE` containing the key that encrypts secrets",
 			DefaultText: "secret.key in the data directory",
 		},
-	}
+	})
 }
 
 func serverTokenCommand() *urfave.Command {
@@ -146,7 +154,12 @@ func maintenanceConfig(c *urfave.Context) server.Config {
 	}
 }
 
-func runServer(c *urfave.Context) error {
+func checkServerFlags(c *urfave.Context) error {
+	for _, name := range []string{"agent-listen", "operator-listen"} {
+		if c.String(name) == "" { // would listen on all interfaces
+			return cmdline.Usagef("%s must not be empty", envName(name))
+		}
+	}
 	if text := c.String("agent-url"); text != "" && !strings.HasPrefix(text, "https://") {
 		return cmdline.Usagef(
 			"--agent-url must start with https://, got %q (example: https://beckon.example.com:8443)", text)
@@ -166,6 +179,17 @@ func runServer(c *urfave.Context) error {
 	if c.Duration("stream-max-age") < time.Minute {
 		return cmdline.Usagef("--stream-max-age must be at least 1m")
 	}
+	return nil
+}
+
+func runServer(c *urfave.Context) error {
+	if err := checkServerFlags(c); err != nil {
+		return err
+	}
+	publicURL, oidc, err := parseConsoleFlags(c)
+	if err != nil {
+		return err
+	}
 	trusted, err := parseTrustedProxies(c.String("trusted-proxies"))
 	if err != nil {
 		return err
@@ -183,13 +207,17 @@ func runServer(c *urfave.Context) error {
 		DataDir:         c.String("data"),
 		Database:        c.String("database"),
 		AgentURL:        strings.TrimSuffix(agentURL, "/"),
-		TLSNames:        c.StringSlice("tls-san"),
+		TLSNames:        listFlag(c, "tls-san"),
+		TLSCertFile:     c.String("tls-cert"),
+		TLSKeyFile:      c.String("tls-key"),
+		PublicURL:       publicURL,
+		OIDC:            oidc,
 		Version:         version.String(),
 		AllowSigned:     c.Bool("allow-signed"),
 		NoResolveImages: c.Bool("no-resolve-images"),
 		SecretKeyFile:   c.String("secret-key-file"),
 		TrustedProxies:  trusted,
-		OTLPEndpoint:    otlpEndpoint,
+		OTLPEndpoint:    c.String("otlp-endpoint"),
 		RescheduleAfter: c.Duration("reschedule-after"),
 		RetentionDays:   c.Int("retention-days"),
 		RetentionRows:   c.Int("retention-rows"),
@@ -199,13 +227,14 @@ func runServer(c *urfave.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := printInitialToken(c, s, listeners); err != nil {
+	if err := printInitialToken(c, s, listeners, publicURL); err != nil {
 		s.Close()
 		return err
 	}
 	log.Info("serving", "version", version.String(), "agents", listeners.Agents.Addr().String(), "agent_url", agentURL,
 		"operators", listeners.Operators.Addr().String(),
 		"operators_tls", listeners.OperatorsTLS, "ca_sha256", string(s.Pin()))
+	log.Info("run `beckon console` for a sign-in link", "console_url", consoleURL(publicURL, listeners))
 	err = s.Run(c.Context, listeners)
 	log.Info("stopped")
 	return err
@@ -246,6 +275,11 @@ func listen(c *urfave.Context) (listeners server.Listeners, err error) {
 		return listeners, cmdline.Usagef("a shared listen address requires a dedicated host name in --agent-url " +
 			"(example: https://agents.example.com)")
 	}
+	public, err := url.Parse(c.String("public-url"))
+	if shared && err == nil && strings.EqualFold(public.Hostname(), u.Hostname()) {
+		return listeners, cmdline.Usagef(
+			"a shared listen address requires different host names in --agent-url and --public-url")
+	}
 	if listeners.Agents, err = net.Listen("tcp", c.String("agent-listen")); err != nil {
 		return listeners, cmdline.Failedf("listen for agents: %v; choose another address with --agent-listen", err)
 	}
@@ -258,7 +292,8 @@ func listen(c *urfave.Context) (listeners server.Listeners, err error) {
 		return listeners, cmdline.Failedf("listen for operators: %v; choose another address with --operator-listen", err)
 	}
 	address, ok := listeners.Operators.Addr().(*net.TCPAddr)
-	listeners.OperatorsTLS = !(ok && address.IP.IsLoopback()) && !c.Bool("insecure-dev")
+	listeners.OperatorsTLS = c.String("tls-cert") != "" ||
+		!(ok && address.IP.IsLoopback()) && !c.Bool("insecure-dev")
 	return listeners, nil
 }
 
@@ -280,7 +315,7 @@ func defaultAgentURL(listenAddr net.Addr) string {
 }
 
 // printInitialToken prints the initial operator token on the first start.
-func printInitialToken(c *urfave.Context, s *server.Server, listeners server.Listeners) error {
+func printInitialToken(c *urfave.Context, s *server.Server, listeners server.Listeners, publicURL string) error {
 	token, err := s.FirstToken(context.WithoutCancel(c.Context))
 	if err != nil || token == "" {
 		return err
@@ -297,7 +332,11 @@ This token will not be shown again. To use it:
   export BECKON_TOKEN=%s
 %s  beckon token create --name web-1
 
+The web console is at %s. To sign in, enter the token or run:
+
+  beckon console
+
 `,
-		token, scheme, listeners.Operators.Addr(), token, pin)
+		token, scheme, listeners.Operators.Addr(), token, pin, consoleURL(publicURL, listeners))
 	return err
 }

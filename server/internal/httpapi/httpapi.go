@@ -17,7 +17,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
 
-// Config configures a [Server]. All fields are required.
+// Config configures a [Server]. All fields are required unless noted.
 type Config struct {
 	Version  string            // server version, for status and metrics
 	AgentURL string            // URL at which nodes reach the agent API
@@ -29,6 +29,8 @@ type Config struct {
 	// TokenCheckInterval is how often a long-running request rechecks its
 	// operator token.
 	TokenCheckInterval time.Duration
+	// Certificate is the operator listener's own certificate. It may be nil.
+	Certificate *pki.ExternalCertificate
 }
 
 // Server provides the HTTP handlers of both APIs.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/hold"
@@ -54,6 +55,11 @@ func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
 		if err := s.collectNodes(tx, snapshot); err != nil {
 			return err
 		}
+		sessions, err := auth.CountSessions(tx)
+		if err != nil {
+			return err
+		}
+		snapshot.Add(metric.Sessions, float64(sessions))
 		pausedAt, err := hold.Since(tx)
 		if err != nil {
 			return err
@@ -81,6 +87,9 @@ func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
 func (s *Server) collectServer(snapshot *metric.Snapshot) {
 	snapshot.Add(metric.BuildInfo, 1, s.cfg.Version)
 	snapshot.AddTime(metric.CAExpires, &s.authority.CAs()[0].NotAfter)
+	if s.cfg.Certificate != nil {
+		snapshot.AddTime(metric.TLSCertificateExpires, new(s.cfg.Certificate.ExpiresAt()))
+	}
 	snapshot.Add(metric.Streams, float64(s.svc.Hub.Streams.Count()))
 	resolved, failed := s.svc.Images.Lookups()
 	snapshot.Add(metric.ImageLookups, float64(resolved), "resolved")

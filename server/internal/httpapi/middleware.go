@@ -195,7 +195,7 @@ func (s *Server) requireOperator(endpoint api.EndpointInfo) func(http.Handler) h
 }
 
 // watchToken returns a context that is canceled soon after the request's
-// operator token expires or is revoked. Otherwise an event or log stream could
+// token or session expires or is revoked. Otherwise an event or log stream could
 // stay open for days on a single authentication. The caller must call stop.
 func (s *Server) watchToken(r *http.Request) (ctx context.Context, stop func()) {
 	ctx, cancel := context.WithCancel(r.Context())

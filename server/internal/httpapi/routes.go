@@ -144,15 +144,24 @@ func (s *Server) OperatorHandler() http.Handler {
 			rest.WithResumeKey[api.ListEventsRequest, api.Page[api.Event]](event.ValidID),
 			rest.WithContentType[api.ListEventsRequest, api.Page[api.Event]]("application/x-ndjson", s.svc.Events.NDJSON),
 			rest.WithContentType[api.ListEventsRequest, api.Page[api.Event]]("text/event-stream", s.svc.Events.SSE))
-		rest.Bind(r, api.CreateOperatorToken, s.svc.Operators.Create,
-			rest.WithReplay[api.CreateOperatorTokenRequest](s.svc.Operators.Reissue))
-		rest.BindList(r, api.ListOperatorTokens, s.svc.Operators.List)
-		rest.Bind(r, api.RevokeOperatorToken, s.svc.Operators.Revoke)
+		s.bindAuthRoutes(r)
 		rest.BindList(r, api.ListAudit, s.svc.Audit.List,
 			rest.WithResumeKey[api.ListAuditRequest, api.Page[api.AuditEntry]](isAuditSeq),
 			rest.WithContentType[api.ListAuditRequest, api.Page[api.AuditEntry]]("application/x-ndjson", s.svc.Audit.NDJSON))
 	})
 	return r
+}
+
+// bindAuthRoutes binds the endpoints for operator tokens and console sessions.
+func (s *Server) bindAuthRoutes(r *rest.Router) {
+	rest.Bind(r, api.CreateOperatorToken, s.svc.Operators.Create,
+		rest.WithReplay[api.CreateOperatorTokenRequest](s.svc.Operators.Reissue))
+	rest.BindList(r, api.ListOperatorTokens, s.svc.Operators.List)
+	rest.Bind(r, api.RevokeOperatorToken, s.svc.Operators.Revoke)
+	rest.Bind(r, api.GetIdentity, s.svc.Operators.Identity)
+	rest.Bind(r, api.CreateSignInLink, s.svc.SignIn.CreateLink)
+	rest.BindList(r, api.ListSessions, s.svc.Operators.ListSessions)
+	rest.Bind(r, api.RevokeSession, s.svc.Operators.RevokeSession)
 }
 
 // bindAppRoutes binds the operator endpoints for apps and their deployments.

@@ -10,6 +10,10 @@ var (
 		"Always 1, labeled with the server version.", "version")
 	CAExpires = gauge("beckon_ca_expires_timestamp_seconds",
 		"Expiry time of the cluster CA.")
+	TLSCertificateExpires = gauge("beckon_tls_certificate_expires_timestamp_seconds",
+		"Expiry time of the --tls-cert certificate that is being served.")
+	Sessions = gauge("beckon_console_sessions",
+		"Number of active console sessions.")
 	Streams = gauge("beckon_streams",
 		"Number of open agent event streams.")
 	Updates = counter("beckon_database_updates_total",

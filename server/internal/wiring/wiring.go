@@ -31,6 +31,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/presence"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/secret"
+	"github.com/beckon-fleet/beckon/server/internal/signin"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/trace"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
@@ -51,8 +52,9 @@ type Config struct {
 	MaxFileSize         int64 // in bytes; 0 means api.MaxFile
 	AuditCheckpointFile string
 
-	AgentURL          string // server URL shown in join commands
-	PublicURL         string // origin of the console, without a trailing slash; may be empty
+	AgentURL          string             // server URL shown in join commands
+	PublicURL         string             // origin of the console, without a trailing slash; may be empty
+	OIDC              *signin.OIDCConfig // nil disables OpenID Connect
 	HeartbeatInterval time.Duration
 	RescheduleAfter   time.Duration     // 0 means controller.DefaultRescheduleAfter
 	StreamMaxAge      time.Duration     // maximum age of an agent's event stream; 0 means no limit
@@ -68,6 +70,7 @@ type Services struct {
 	Verifier    *auth.Verifier
 	ReplayCache *auth.ReplayCache
 	Operators   *auth.Operators
+	SignIn      *signin.Service
 	Events      *event.Service
 	Audit       *audit.Service
 	Idempotency *idempotency.Service
@@ -98,6 +101,10 @@ func New(cfg Config) (*Services, error) {
 	s.Events = event.New(st, cfg.Stopping, cfg.Log)
 	s.Audit = audit.New(st, authority, cfg.AuditCheckpointFile, cfg.Log)
 	s.Idempotency = idempotency.New(st)
+	s.SignIn = signin.New(signin.Config{
+		Store: st, Operators: s.Operators, Audit: s.Audit, Clock: cfg.Clock, Log: cfg.Log,
+		PublicURL: cfg.PublicURL, OIDC: cfg.OIDC,
+	})
 
 	s.Presence = presence.New(st, hub.Streams, cfg.Clock, cfg.HeartbeatInterval, cfg.Protocol)
 	s.Nodes = node.New(st, authority, s.Presence, cfg.AllowSigned)
@@ -147,5 +154,5 @@ func New(cfg Config) (*Services, error) {
 // Start loads stored state and cleans up work that a previous process left
 // unfinished. Call it once, before serving requests.
 func (s *Services) Start(ctx context.Context) error {
-	return errors.Join(s.Logs.Start(ctx), s.Vault.Start(ctx), s.Audit.Start(ctx))
+	return errors.Join(s.Logs.Start(ctx), s.Vault.Start(ctx), s.Audit.Start(ctx), s.SignIn.Start(ctx))
 }

@@ -98,5 +98,6 @@ func newTransport(base *url.URL) (*http.Transport, error) {
 		return nil, cmdline.Usagef("%s: %s", PinEnv, api.AsError(err).Detail)
 	}
 	t.TLSClientConfig = client.PinnedTLS(time.Now, pin)
+	t.TLSClientConfig.NextProtos = []string{"h2", "http/1.1", api.PinnedALPN}
 	return t, nil
 }
