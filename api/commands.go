@@ -220,6 +220,8 @@ type CommandStatus struct {
 	NeverRan bool `json:"never_ran"`
 	// Human-readable description of what an unfinished command is waiting for.
 	WaitingOn string `json:"waiting_on,omitempty"`
+	// Last heartbeat of the node, if it is offline and the command is unfinished.
+	NodeOfflineSince *time.Time `json:"node_offline_since,omitempty"`
 	// Position among the node's unacked commands, starting at 1. Omitted once
 	// acked.
 	Position int `json:"queue_position,omitempty"`

@@ -18,6 +18,9 @@ type Deployment struct {
 	State    DeploymentState `json:"state"`
 	// Human-readable explanation of the state.
 	Message string `json:"message,omitempty"`
+	// Last heartbeat of the node, if it is offline. The state and instances are
+	// then the last ones reported.
+	NodeOfflineSince *time.Time `json:"node_offline_since,omitempty"`
 	// ID of the deploy command. Empty for an adopted orphan.
 	CommandID string     `json:"command_id"`
 	Instances []Instance `json:"instances,omitempty"`
@@ -135,6 +138,8 @@ type ListDeploymentsRequest struct {
 	// Filter by node ID or name.
 	Node  string          `query:"node" json:"-"`
 	State DeploymentState `query:"state" json:"-"`
+	// Omit deployments that failed, were replaced or were removed.
+	Active bool `query:"active" json:"-"`
 }
 
 // Validate returns an [Invalid] error for the first invalid field.

@@ -3749,6 +3749,11 @@ paths:
           in: query
           schema:
             $ref: '#/components/schemas/DeploymentState'
+        - name: active
+          in: query
+          description: Omit deployments that failed, were replaced or were removed.
+          schema:
+            type: boolean
       responses:
         "200":
           description: 'OK: one page of a list'
@@ -7136,6 +7141,11 @@ components:
           type: string
           description: Human-readable description of what an unfinished command is
             waiting for.
+        node_offline_since:
+          type: string
+          format: date-time
+          description: Last heartbeat of the node, if it is offline and the command
+            is unfinished.
         queue_position:
           type: integer
           description: Position among the node's unacked commands, starting at 1.
@@ -7931,6 +7941,11 @@ components:
         message:
           type: string
           description: Human-readable explanation of the state.
+        node_offline_since:
+          type: string
+          format: date-time
+          description: Last heartbeat of the node, if it is offline. The state and
+            instances are then the last ones reported.
         command_id:
           type: string
           description: ID of the deploy command. Empty for an adopted orphan.
@@ -10861,6 +10876,11 @@ components:
           type: string
           description: Human-readable description of what an unfinished command is
             waiting for.
+        node_offline_since:
+          type: string
+          format: date-time
+          description: Last heartbeat of the node, if it is offline and the command
+            is unfinished.
         queue_position:
           type: integer
           description: Position among the node's unacked commands, starting at 1.

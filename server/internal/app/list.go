@@ -87,6 +87,9 @@ func (s *Service) ListDeployments(
 			return err
 		}
 		filter.Add("state = ?", string(req.State))
+		if req.Active {
+			filter.Require(deployment.IsActive)
+		}
 		if !api.ValidName(req.App) {
 			filter.Add("app_id = ?", req.App) // exclude earlier apps of the same name
 		}

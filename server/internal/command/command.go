@@ -231,8 +231,16 @@ func (s *Service) status(tx *store.Tx, c Command) (api.CommandStatus, error) {
 		}
 		return status, err
 	}
-	if status.WaitingOn, err = s.nodes.DescribePresence(tx, c.NodeID); err != nil || c.State == api.Acked {
+	n, err := s.nodes.Load(tx, c.NodeID)
+	if err != nil {
 		return status, err
+	}
+	status.WaitingOn = node.FormatPresence(n)
+	if n.Presence == api.Offline {
+		status.NodeOfflineSince = n.LastSeenAt
+	}
+	if c.State == api.Acked {
+		return status, nil
 	}
 	err = tx.QueryRow(`SELECT COUNT(*) FROM commands c WHERE c.node_id = $1 AND `+isOpen+
 		` AND c.state <> 'acked' AND c.seq <= $2`, c.NodeID, c.Seq).Scan(&status.Position)

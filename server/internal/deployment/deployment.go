@@ -47,17 +47,20 @@ func query(tx *store.Tx, clause string, args ...any) ([]Row, error) {
 		SELECT d.id, d.app_id, d.app, d.node_id, n.name, n.status = 'active', d.revision,
 			d.revision_id, d.state, d.message, d.command_id, d.seq, d.host_access, d.desired,
 			d.services, d.instances, d.images, d.warnings, d.secrets, d.created_at, d.updated_at,
-			`+isOffline+
+			n.seen_at, `+isOffline+
 		fromDeployments+clause, args...)
 	if err != nil {
 		return nil, fmt.Errorf("list deployments: %w", err)
 	}
 	return store.Collect(rows, func(row store.Scanner) (d Row, err error) {
-		var created, updated int64
+		var created, updated, seen int64
 		err = row.Scan(&d.ID, &d.AppID, &d.App, &d.NodeID, &d.Node, &d.NodeActive, &d.Revision,
 			&d.RevisionID, &d.State, &d.Message, &d.CommandID, &d.Seq, &d.HostAccess, &d.Desired,
 			store.JSON(&d.Services), store.JSON(&d.Instances), store.JSON(&d.Images),
-			store.JSON(&d.Warnings), store.JSON(&d.Secrets), &created, &updated, &d.NodeOffline)
+			store.JSON(&d.Warnings), store.JSON(&d.Secrets), &created, &updated, &seen, &d.NodeOffline)
+		if d.NodeOffline {
+			d.NodeOfflineSince = store.Time(seen)
+		}
 		d.CreatedAt, d.UpdatedAt = time.UnixMilli(created).UTC(), time.UnixMilli(updated).UTC()
 		return d, err
 	})

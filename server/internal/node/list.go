@@ -142,16 +142,22 @@ func (s *Service) NotUsingCA(tx *store.Tx, pin seal.Pin) ([]api.Node, error) {
 		ORDER BY name`, pin, tx.Now.Add(-api.RenewGrace).UnixMilli())
 }
 
-// DescribePresence returns a summary for display, such as "node web-1, online".
+// DescribePresence loads a node and calls [FormatPresence].
 func (s *Service) DescribePresence(tx *store.Tx, id string) (string, error) {
 	n, err := s.Load(tx, id)
-	switch {
-	case err != nil:
+	if err != nil {
 		return "", err
-	case n.Presence == api.Online:
-		return "node " + n.Name + ", online", nil
-	case n.LastSeenAt == nil:
-		return "node " + n.Name + ", not seen yet", nil
 	}
-	return fmt.Sprintf("node %s, %s, last seen %s", n.Name, n.Presence, n.LastSeenAt.Format(time.RFC3339)), nil
+	return FormatPresence(n), nil
+}
+
+// FormatPresence returns a summary for display, such as "node web-1, online".
+func FormatPresence(n api.Node) string {
+	switch {
+	case n.Presence == api.Online:
+		return "node " + n.Name + ", online"
+	case n.LastSeenAt == nil:
+		return "node " + n.Name + ", not seen yet"
+	}
+	return fmt.Sprintf("node %s, %s, last seen %s", n.Name, n.Presence, n.LastSeenAt.Format(time.RFC3339))
 }

@@ -21,6 +21,9 @@ func (f *Filter) Add(condition, value string) {
 	}
 }
 
+// Require adds a condition that has no arguments.
+func (f *Filter) Require(condition string) { f.conditions = append(f.conditions, condition) }
+
 // In requires column to have one of the values. It does nothing if values is empty.
 func (f *Filter) In(column string, values []string) {
 	if condition, ok := strings.CutPrefix(AndIn(&f.args, column, values), " AND "); ok {
