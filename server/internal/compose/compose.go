@@ -46,6 +46,8 @@ func (r *report) warn(key, format string, args ...any) {
 	r.warnings = append(r.warnings, key+": "+fmt.Sprintf(format, args...))
 }
 
+const severalProblems = "the Compose file has several problems:"
+
 // err returns an [api.Invalid] error that lists the problems, or nil.
 func (r *report) err() error {
 	switch problems := summarize(r.problems); len(problems) {
@@ -54,8 +56,7 @@ func (r *report) err() error {
 	case 1:
 		return api.Errorf(api.Invalid, "%s", problems[0])
 	default:
-		return api.Errorf(api.Invalid, "the Compose file has several problems:\n  %s",
-			strings.Join(problems, "\n  "))
+		return api.Errorf(api.Invalid, "%s\n  %s", severalProblems, strings.Join(problems, "\n  "))
 	}
 }
 
