@@ -1,0 +1,129 @@
+// Package form describes HTML form fields and parses their submitted values.
+package form
+
+import (
+	"cmp"
+	"encoding/json"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// Field describes a form control and its label.
+type Field struct {
+	Name, Label string
+	Type        string   // "textarea" or an HTML input type; default: text
+	Options     []Option // if set, the control is a drop-down list
+	Value       string   // initial value; "true" checks a checkbox
+	Placeholder string
+	Help        string
+	Required    bool
+}
+
+// Option is an entry in a drop-down list.
+type Option struct{ Value, Label string }
+
+// Options builds a list from alternating values and labels.
+func Options(pairs ...string) (options []Option) {
+	for i := 0; i < len(pairs); i += 2 {
+		options = append(options, Option{pairs[i], pairs[i+1]})
+	}
+	return options
+}
+
+// Values reads a submitted form. It checks only syntax, because the API
+// validates the request. Call [Values.Err] after reading the fields.
+type Values struct {
+	Form   url.Values
+	Redact bool // replace secrets with a placeholder
+
+	err error
+}
+
+// Err returns an [api.Invalid] error for the first malformed field, or nil.
+func (v *Values) Err() error { return v.err }
+
+// Fail records that a field is malformed.
+func (v *Values) Fail(format string, args ...any) {
+	v.err = cmp.Or[error](v.err, api.Errorf(api.Invalid, format, args...))
+}
+
+// String returns a field without surrounding whitespace.
+func (v *Values) String(name string) string { return strings.TrimSpace(v.Form.Get(name)) }
+
+// Text returns a field with its whitespace intact and Unix line endings.
+func (v *Values) Text(name string) string { return strings.ReplaceAll(v.Form.Get(name), "\r\n", "\n") }
+
+// Secret is like [Values.Text] but honors Redact.
+func (v *Values) Secret(name string) string {
+	if v.Redact {
+		return "YOUR_" + strings.ToUpper(name)
+	}
+	return v.Text(name)
+}
+
+// Bool reports whether a checkbox is checked.
+func (v *Values) Bool(name string) bool { return v.Form.Get(name) == "true" }
+
+// Int returns an integer field, or 0 if it is empty.
+func (v *Values) Int(name string) int {
+	n, err := strconv.Atoi(cmp.Or(v.String(name), "0"))
+	if err != nil {
+		v.Fail("%s must be a whole number", name)
+	}
+	return n
+}
+
+// OptionalInt returns an integer field, or nil if it is empty.
+func (v *Values) OptionalInt(name string) *int {
+	if v.String(name) == "" {
+		return nil
+	}
+	return new(v.Int(name))
+}
+
+// List splits a field at commas. It returns nil if there are no items.
+func (v *Values) List(name string) []string { return v.split(name, ",") }
+
+// Lines returns the non-empty lines of a field.
+func (v *Values) Lines(name string) []string { return v.split(name, "\n") }
+
+func (v *Values) split(name, separator string) (items []string) {
+	for item := range strings.SplitSeq(v.Form.Get(name), separator) {
+		if item = strings.TrimSpace(item); item != "" {
+			items = append(items, item)
+		}
+	}
+	return items
+}
+
+// Labels parses comma-separated key=value pairs. It returns nil if there are none.
+func (v *Values) Labels(name string) api.Labels {
+	pairs := v.List(name)
+	if pairs == nil {
+		return nil
+	}
+	labels := api.Labels{}
+	for _, pair := range pairs {
+		key, value, ok := strings.Cut(pair, "=")
+		if !ok {
+			v.Fail("invalid label %q (example: site=berlin)", pair)
+		}
+		if _, duplicate := labels[key]; duplicate {
+			v.Fail("label %q is given more than once", key)
+		}
+		labels[key] = value
+	}
+	return labels
+}
+
+// JSON returns a field that holds a JSON document, or {} if it is empty.
+func (v *Values) JSON(name string) json.RawMessage {
+	var doc json.RawMessage
+	if err := json.Unmarshal([]byte(cmp.Or(v.String(name), "{}")), &doc); err != nil {
+		v.Fail("%s is not valid JSON: %v", name, err)
+	}
+	return doc
+}
