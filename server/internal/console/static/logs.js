@@ -1,0 +1,99 @@
+// The log viewer. Pausing closes the stream, and resuming continues after the
+// last line received from each instance.
+
+import { $, element, errorText, request, sleep, timeFormats } from "./dom.js";
+
+const maxLines = 5000;
+const maxPositions = 60; // keeps the URL within the limits of common proxies
+const silenceTimeoutMs = 45_000; // the server sends a keepalive every 15 seconds
+
+const view = $("#log-lines");
+const filter = $("#log-filter");
+const positions = new Map(); // time of the last line by instance ID, most recently active last
+let controller;
+let paused = false;
+
+export function startLogs() {
+  filter.addEventListener("input", () => [...view.children].forEach(applyFilter));
+  $("#log-pause").addEventListener("click", () => setPaused(!paused));
+  document.addEventListener("visibilitychange", follow);
+  follow();
+}
+
+function setPaused(value) {
+  paused = value;
+  $("#log-pause").textContent = paused ? "Resume" : "Pause";
+  follow();
+}
+
+function setStatus(text) {
+  $("#log-status").textContent = text;
+}
+
+async function follow() {
+  controller?.abort();
+  if (paused || document.hidden) return setStatus("Paused");
+  controller = new AbortController();
+  const { signal } = controller;
+  while (!signal.aborted) {
+    try {
+      const response = await request(streamURL(), { signal });
+      if (response.status >= 400 && response.status < 500) {
+        append([{ note: await errorText(response) }]);
+        return setPaused(true);
+      }
+      if (response.ok) await read(response);
+    } catch {
+      // A network error or an abort. The status below reports the former.
+    }
+    if (signal.aborted) return;
+    setStatus("Connection lost. Reconnecting…");
+    await sleep(3000);
+  }
+}
+
+function streamURL() {
+  const query = new URLSearchParams(location.search);
+  query.set("after", [...positions].slice(-maxPositions).map((entry) => entry.join("@")).join());
+  return `${location.pathname}/stream?${query}`;
+}
+
+async function read(response) {
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+  let partial = "";
+  while (!paused) {
+    setStatus(view.hasChildNodes() ? "Following" : "Waiting for output…");
+    const timer = setTimeout(() => reader.cancel(), silenceTimeoutMs);
+    const { value, done } = await reader.read().finally(() => clearTimeout(timer));
+    if (done) return;
+    const lines = (partial + value).split("\n");
+    partial = lines.pop();
+    append(lines.filter(Boolean).map((line) => JSON.parse(line)));
+  }
+}
+
+function append(records) {
+  const atBottom = view.scrollHeight - view.scrollTop - view.clientHeight < 30;
+  for (const record of records) {
+    if (record.note) {
+      view.append(element("div", "warning", record.note));
+      continue;
+    }
+    positions.delete(record.instance_id);
+    positions.set(record.instance_id, record.at);
+    const source = `${timeFormats.seconds.format(new Date(record.at))} ${record.node} ${record.service}.${record.replica}`;
+    const row = element("div", "", element("span", "source", source), element("span", "", record.line));
+    applyFilter(row);
+    view.append(row);
+  }
+  if (atBottom) {
+    while (view.childElementCount > maxLines) view.firstChild.remove();
+    view.scrollTop = view.scrollHeight;
+  } else if (view.childElementCount > 2 * maxLines) {
+    setPaused(true); // rather than discard the lines that the user is reading
+  }
+}
+
+function applyFilter(row) {
+  row.hidden = !row.textContent.toLowerCase().includes(filter.value.toLowerCase());
+}
