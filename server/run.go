@@ -13,6 +13,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/console"
 	"github.com/beckon-fleet/beckon/server/internal/hold"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -99,7 +100,11 @@ type boundServer struct {
 }
 
 func (s *Server) httpServers(listeners Listeners) []boundServer {
-	agents, operators := s.cfg.AgentMiddleware(s.api.AgentHandler()), s.api.OperatorHandler()
+	agents := s.cfg.AgentMiddleware(s.api.AgentHandler())
+	operators := console.New(console.Config{
+		API: s.api.OperatorHandler(), SignIn: s.svc.SignIn,
+		PublicURL: s.cfg.PublicURL, Clock: s.cfg.Clock, Log: s.cfg.Log,
+	})
 	if listeners.Operators == listeners.Agents {
 		return []boundServer{
 			{s.newHTTPServer(s.routeBySNI(agents, operators), s.sharedTLSConfig()), s.withProxyProtocol(listeners.Agents)},

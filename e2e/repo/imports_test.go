@@ -28,7 +28,7 @@ var layers = map[string][][]string{
 		{"logs"},
 		{"heartbeat", "enroll", "backup"},
 		{"wiring"},
-		{"httpapi"},
+		{"httpapi", "console"},
 		{"."},
 		{"conformance"},
 		{"cli"},
@@ -65,6 +65,7 @@ var packageImporters = map[string][]string{
 	"api/client": append([]string{
 		"agent/internal/doctor", "agent/internal/enroll", "agent/internal/retry", "agent/internal/nudge",
 		"agent/internal/link", "agent/internal/localapi", "agent/internal/probe", "server/internal/conformance",
+		"server/internal/console",
 	}, cliPackages...),
 	"internal/cmdline":     cliPackages,
 	"internal/durable":     {"..."},
@@ -82,6 +83,7 @@ var moduleImporters = map[string][]string{
 	"github.com/coreos/go-oidc/v3":           {"server/internal/signin"},
 	"golang.org/x/oauth2":                    {"server/internal/signin"},
 	"github.com/distribution/reference":      {"server/internal/image", "agent/internal/docker"},
+	"github.com/dustin/go-humanize":          {"server/internal/console/..."},
 	"github.com/go-chi/chi/v5":               {"server/internal/rest", "server/internal/httpapi"},
 	"github.com/google/go-containerregistry": {"server/internal/image", "e2e/app", "e2e/security"},
 	"github.com/google/uuid":                 {"server/internal/store"},
@@ -115,6 +117,7 @@ var moduleImporters = map[string][]string{
 var testOnlyModules = []string{
 	"github.com/anishathalye/porcupine/...",
 	"github.com/getkin/kin-openapi/...",
+	"github.com/jba/templatecheck",
 	"github.com/prometheus/common/...",
 	"github.com/rogpeppe/go-internal/...",
 	"github.com/tmaxmax/go-sse/...",

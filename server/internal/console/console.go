@@ -1,0 +1,133 @@
+// Package console serves the web console.
+//
+// The console has no access to the database or the services. It calls the
+// operator API in process with the user's credential, so the API's
+// authorization, validation and audit apply to everything it does.
+package console
+
+import (
+	"cmp"
+	"errors"
+	"html/template"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// Config holds the console's dependencies. All fields but PublicURL are required.
+type Config struct {
+	API       http.Handler // the operator API
+	SignIn    SignIn
+	PublicURL string // shown in curl commands; default: the request's origin
+	Clock     func() time.Time
+	Log       *slog.Logger
+}
+
+// Console is the handler of the operator listener.
+type Console struct {
+	cfg       Config
+	mux       *http.ServeMux
+	actions   map[string]anyAction
+	templates map[string]func() *template.Template // by page name; parsed on first use
+}
+
+// New returns a handler that serves the console and passes all other requests
+// to cfg.API.
+func New(cfg Config) *Console {
+	c := &Console{cfg: cfg, mux: http.NewServeMux(), actions: allActions(), templates: loadTemplates(cfg.Clock)}
+	c.mux.HandleFunc("GET /static/{version}/{file}", serveStatic)
+	c.public("GET /sign-in", showSignIn)
+	c.public("POST /sign-in", signInWithToken)
+	c.public("GET /sign-in/link", showSignInLink)
+	c.public("POST /sign-in/link", signInWithLink)
+	c.public("GET /sign-in/oidc", startOIDC)
+	c.public("GET /sign-in/oidc/callback", finishOIDC)
+	c.public("POST /sign-out", signOut)
+	c.authenticated("GET /live", streamChanges)
+	c.authenticated("GET /apps/{app}/logs/stream", streamLogs)
+	c.authenticated("GET /apps/{app}/logs/download", downloadLogs)
+	c.authenticated("GET /audit/download", downloadAudit)
+	c.authenticated("GET /actions/{action...}", serveAction)
+	c.authenticated("POST /actions/{action...}", serveAction)
+	for _, p := range allPages() {
+		c.authenticated("GET "+p.pattern, p.serve)
+	}
+	return c
+}
+
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; " +
+	"connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
+
+func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	_, pattern := c.mux.Handler(r)
+	if pattern == "" && (isAPIPath(r.URL.Path) || !strings.Contains(r.Header.Get("Accept"), "text/html")) {
+		c.cfg.API.ServeHTTP(w, r)
+		return
+	}
+	h := w.Header()
+	h.Set("Content-Security-Policy", contentSecurityPolicy)
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Referrer-Policy", "same-origin")
+	h.Set("Cache-Control", "no-store, no-transform")
+	if pattern == "" {
+		c.newRequest(w, r).renderError(api.Errorf(api.NotFound, "there is no page at this address"))
+		return
+	}
+	c.mux.ServeHTTP(w, r)
+}
+
+func isAPIPath(path string) bool {
+	for _, prefix := range []string{"/api/", "/agent/", "/problems", "/openapi", "/metrics", "/healthz", "/readyz"} {
+		if strings.HasPrefix(path, prefix) {
+			return true
+		}
+	}
+	return false
+}
+
+// public registers a route that requires no sign-in. A handler that returns an
+// error must not have written a response.
+func (c *Console) public(pattern string, handle func(*request) error) {
+	c.mux.HandleFunc(pattern, func(w http.ResponseWriter, req *http.Request) {
+		r := c.newRequest(w, req)
+		err := r.parseForm()
+		if err == nil {
+			err = handle(r)
+		}
+		if err != nil {
+			r.renderError(err)
+		}
+	})
+}
+
+// authenticated registers a route that requires a sign-in.
+func (c *Console) authenticated(pattern string, handle func(*request) error) {
+	c.public(pattern, func(r *request) error {
+		if c.cfg.SignIn.Credential(r.Request) != "" {
+			r.identity = get(r, api.GetIdentity, api.IdentityRequest{})
+			if r.err == nil {
+				return handle(r)
+			}
+			if !errors.Is(r.err, api.OperatorTokenInvalid) {
+				return r.err
+			}
+		}
+		if r.Header.Get("Accept") == eventStream {
+			return reportSignedOut(r)
+		}
+		if r.fromScript() {
+			return api.Errorf(api.OperatorTokenInvalid,
+				"you are signed out; sign in again in another tab to keep what you entered here")
+		}
+		return r.redirect("/sign-in?next=" + url.QueryEscape(r.URL.RequestURI()))
+	})
+}
+
+// origin returns the URL at which the user reaches the server.
+func (r *request) origin() string {
+	return strings.TrimSuffix(cmp.Or(r.console.cfg.PublicURL, r.Header.Get("Origin"), "http://"+r.Host), "/")
+}

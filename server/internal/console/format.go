@@ -1,0 +1,114 @@
+package console
+
+import (
+	"encoding/json"
+	"encoding/json/jsontext"
+	"fmt"
+	"html/template"
+	"regexp"
+	"strings"
+	"time"
+	"uuid"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
+)
+
+func templateFuncs(clock func() time.Time) template.FuncMap {
+	return template.FuncMap{
+		"static":   func(file string) string { return "/static/" + staticVersion() + "/" + file },
+		"relative": func(t time.Time) string { return relativeTime(t, clock()) },
+		"rfc3339":  func(t time.Time) string { return t.UTC().Format(time.RFC3339) },
+		"bytes":    func(n int64) string { return humanize.IBytes(uint64(max(n, 0))) },
+		"count":    count,
+		"join":     func(items []string) string { return strings.Join(items, ", ") },
+		"names":    listNames,
+		"title":    titleFor,
+		"short":    func(s string) string { return digestPattern.ReplaceAllString(s, "$1") },
+		"code":     markCode,
+		"actor":    actorName,
+		"excerpt":  excerpt,
+		"json":     indentJSON,
+		"tier":     describeTier,
+		"empty":    func(icon, title, text string) emptyState { return emptyState{icon, title, text} },
+
+		"status":          statusOf,
+		"progressStatus":  progressStatus,
+		"commandApp":      commandApp,
+		"nodeStatus":      nodeStatus,
+		"nodeProblems":    nodeProblems,
+		"nodeUsage":       nodeUsage,
+		"conditionStatus": conditionStatus,
+		"instanceStatus":  instanceStatus,
+		"rolloutProgress": rolloutProgress,
+		"batchProgress":   batchProgress,
+	}
+}
+
+type emptyState struct{ Icon, Title, Text string }
+
+var digestPattern = regexp.MustCompile(`(sha256:[0-9a-f]{12})[0-9a-f]{52}`)
+
+var backtickPattern = regexp.MustCompile("`([^`]+)`")
+
+func relativeTime(t, now time.Time) string {
+	switch d := now.Sub(t); {
+	case d.Abs() < 10*time.Second:
+		return "just now"
+	case d < 0:
+		return "in " + strings.TrimSpace(humanize.RelTime(t, now, "", ""))
+	}
+	return humanize.RelTime(t, now, "ago", "")
+}
+
+// count returns a phrase such as "1 node" or "5,000 nodes".
+func count(n int, noun string) string { return english.Plural(n, noun, "") }
+
+// listNames joins the first few of total names and counts the rest.
+func listNames(names []string, total int) string {
+	names = names[:min(len(names), 10)]
+	if total > len(names) {
+		return fmt.Sprintf("%s and %d more", strings.Join(names, ", "), total-len(names))
+	}
+	return strings.Join(names, ", ")
+}
+
+// titleFor converts an API constant such as rolled_back to "Rolled back".
+func titleFor(constant any) string {
+	s := strings.ReplaceAll(fmt.Sprint(constant), "_", " ")
+	if s == "" {
+		return ""
+	}
+	return strings.ToUpper(s[:1]) + s[1:]
+}
+
+// excerpt shortens a message for a table cell.
+func excerpt(s string) string {
+	if short := api.Truncate(s, 300); short != s {
+		return short + "…"
+	}
+	return s
+}
+
+func indentJSON(data json.RawMessage) string {
+	value := jsontext.Value(data).Clone()
+	if err := value.Format(jsontext.WithIndent("  ")); err != nil {
+		return string(data)
+	}
+	return string(value)
+}
+
+// markCode escapes s and formats the parts between backticks as code. Use it
+// only for the server's own messages, since text from nodes must stay literal.
+func markCode(s string) template.HTML {
+	return template.HTML(backtickPattern.ReplaceAllString(template.HTMLEscapeString(s), "<code>$1</code>"))
+}
+
+// actorName abbreviates the ID that the API uses in place of a missing name.
+func actorName(nameOrID string) string {
+	if _, err := uuid.Parse(nameOrID); err != nil {
+		return nameOrID
+	}
+	return "unnamed-" + nameOrID[len(nameOrID)-6:]
+}

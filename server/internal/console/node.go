@@ -1,0 +1,182 @@
+package console
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/console/chart"
+	"github.com/beckon-fleet/beckon/server/internal/console/form"
+)
+
+func loadNodes(r *request) api.Page[api.Node] {
+	req := api.ListNodesRequest{
+		PageRequest: r.pageRequest(),
+		Search:      strings.TrimSpace(r.FormValue("q")),
+		Label:       strings.TrimSpace(r.FormValue("label")),
+	}
+	switch state := r.FormValue("status"); api.Presence(state) {
+	case "":
+		req.Joined = true
+	case api.Online, api.Offline, api.PresenceUnknown:
+		req.Status, req.Presence = api.StatusActive, api.Presence(state)
+	default:
+		req.Status = api.NodeStatus(state)
+	}
+	return get(r, api.ListNodes, req)
+}
+
+// nodeHeader is the data that all tabs of a node share.
+type nodeHeader struct{ Node api.Node }
+
+func loadNodeHeader(r *request) nodeHeader {
+	return nodeHeader{get(r, api.GetNode, api.NodeRequest{Node: r.PathValue("node")})}
+}
+
+type nodePage struct {
+	nodeHeader
+	Charts      []chart.Chart
+	Deployments api.Page[api.Deployment]
+	Drain       []api.NodeApp // apps that a draining node still has
+}
+
+func loadNode(r *request) nodePage {
+	p := nodePage{nodeHeader: loadNodeHeader(r)}
+	p.Charts = nodeCharts(r, p.Node)
+	p.Deployments = loadDeployments(r, api.ListDeploymentsRequest{Node: p.Node.ID})
+	if p.Node.Availability == api.Draining {
+		p.Drain = get(r, api.ListNodeApps, api.ListNodeAppsRequest{Node: p.Node.ID}).Items
+	}
+	return p
+}
+
+type nodeCommandsPage struct {
+	nodeHeader
+	Commands api.Page[api.CommandStatus]
+}
+
+func loadNodeCommands(r *request) nodeCommandsPage {
+	h := loadNodeHeader(r)
+	req := api.ListCommandsRequest{PageRequest: r.pageRequest(), Node: h.Node.ID}
+	return nodeCommandsPage{h, get(r, api.ListCommands, req)}
+}
+
+type nodeDiagnosticsPage struct {
+	nodeHeader
+	Diagnosis *api.Diagnosis
+	Pending   []api.CommandStatus
+}
+
+func loadNodeDiagnostics(r *request) nodeDiagnosticsPage {
+	p := loadNodeCommands(r)
+	return nodeDiagnosticsPage{
+		nodeHeader: p.nodeHeader,
+		Diagnosis:  getOptional(r, api.GetDiagnosis, api.NodeRequest{Node: p.Node.ID}),
+		Pending: slices.DeleteFunc(p.Commands.Items, func(c api.CommandStatus) bool {
+			return c.Kind != api.Diagnostics.Name() || c.State.Terminal()
+		}),
+	}
+}
+
+type updateNodeAction = action[api.UpdateNodeRequest, api.NodeUpdate]
+
+var nodeActions = map[string]anyAction{
+	"node/label": updateNodeAction{
+		endpoint: api.UpdateNode, bulkParam: "node", preview: previewNodeUpdate,
+		label: "Edit labels", submitLabel: "Save", title: "Edit labels of $node", message: "Labels saved",
+		help: "Labels determine which apps, secrets and SSH grants a node receives.",
+		fields: []form.Field{
+			{Name: "set", Label: "Add or change", Placeholder: "site=berlin, role=web"},
+			{Name: "unset", Label: "Remove", Help: "Label keys, separated by commas."},
+		},
+		build: func(v *form.Values) api.UpdateNodeRequest {
+			return api.UpdateNodeRequest{Node: v.String("node"), SetLabels: v.Labels("set"), UnsetLabels: v.List("unset")}
+		},
+	},
+	"node/rename": updateNodeAction{
+		endpoint: api.UpdateNode, preview: previewNodeUpdate,
+		label: "Rename", title: "Rename $node", message: "Renamed $node to $name",
+		fields: []form.Field{{Name: "name", Label: "New name", Help: nameHelp, Required: true}},
+		build: func(v *form.Values) api.UpdateNodeRequest {
+			return api.UpdateNodeRequest{Node: v.String("node"), Name: v.String("name")}
+		},
+		redirect: func(res api.NodeUpdate) string { return "/nodes/" + res.Node.Name },
+	},
+	"node/cordon": availabilityAction(api.Cordoned, "Cordon", "Cordoned $node",
+		"A cordoned node keeps and updates its apps, but receives no new ones."),
+	"node/uncordon": availabilityAction(api.Schedulable, "Uncordon", "Uncordoned $node",
+		"An uncordoned node receives apps again."),
+	"node/drain": availabilityAction(api.Draining, "Drain", "Draining $node",
+		"Apps are moved to other nodes or removed. Their volumes are kept."),
+	"node/diagnose": action[api.SendCommandRequest, api.SendCommandResponse]{
+		endpoint: api.SendCommand, bulkParam: "node",
+		label: "Run diagnostics", title: "Run diagnostics on $node?", message: "Diagnostics queued",
+		help: "The agent tests its network path to the server. This takes about half a minute.",
+		build: func(v *form.Values) api.SendCommandRequest {
+			return api.SendCommandRequest{Node: v.String("node"), Kind: api.Diagnostics.Name(), Payload: []byte("{}")}
+		},
+	},
+	"node/settings": action[api.PutNodeSettingsRequest, api.Node]{
+		endpoint: api.PutNodeSettings, fields: settingsFields,
+		label: "Edit settings", submitLabel: "Save", title: "Agent settings of $node", message: "Settings saved",
+		help:    "Empty fields use the cluster's settings.",
+		prepare: func(r *request, d *dialog) { fillSettings(d, targetNode(r).Settings) },
+		build: func(v *form.Values) api.PutNodeSettingsRequest {
+			return api.PutNodeSettingsRequest{Node: v.String("node"), Settings: parseSettings(v)}
+		},
+	},
+	"node/signed": action[api.AllowSignedRequest, api.Node]{
+		endpoint: api.AllowSigned, fields: []form.Field{allowSignedField},
+		label: "Change", submitLabel: "Save", title: "Authentication of $node", message: "Authentication saved",
+		prepare: func(r *request, d *dialog) { d.set("signed", targetNode(r).AllowSigned) },
+		build: func(v *form.Values) api.AllowSignedRequest {
+			return api.AllowSignedRequest{Node: v.String("node"), Allow: v.Bool("signed")}
+		},
+	},
+	"node/revoke": action[api.RevokeNodeRequest, api.Node]{
+		endpoint: api.RevokeNode, bulkParam: "node", destructive: true,
+		label: "Revoke", title: "Revoke $node?", message: "Revoked $node",
+		help: "A revoked machine loses access immediately and needs a new token to join again. " +
+			"Beckon can no longer manage its apps.",
+		build: func(v *form.Values) api.RevokeNodeRequest { return api.RevokeNodeRequest{Node: v.String("node")} },
+	},
+	"node/remove": action[api.DeleteNodeRequest, api.Node]{
+		endpoint: api.DeleteNode, destructive: true,
+		label: "Remove", title: "Remove $name?", message: "Removed $name",
+		help: "This revokes the node and deletes its record. It cannot be undone.",
+		fields: []form.Field{{
+			Name: "force", Type: "checkbox", Label: "Remove even if it has apps", Help: "They keep running, unmanaged.",
+		}},
+		build: func(v *form.Values) api.DeleteNodeRequest {
+			return api.DeleteNodeRequest{Node: v.String("id"), Force: v.Bool("force")}
+		},
+		redirect: func(api.Node) string { return "/nodes" },
+	},
+}
+
+func targetNode(r *request) api.Node {
+	return get(r, api.GetNode, api.NodeRequest{Node: r.FormValue("node")})
+}
+
+func availabilityAction(to api.Availability, label, message, help string) updateNodeAction {
+	return updateNodeAction{
+		endpoint: api.UpdateNode, bulkParam: "node", preview: previewNodeUpdate, destructive: to == api.Draining,
+		label: label, title: label + " $node?", message: message, help: help,
+		build: func(v *form.Values) api.UpdateNodeRequest {
+			return api.UpdateNodeRequest{Node: v.String("node"), Availability: to}
+		},
+	}
+}
+
+// previewNodeUpdate lists what a change would do to the node's apps.
+func previewNodeUpdate(r *request, req api.UpdateNodeRequest) (effects []string) {
+	req.DryRun = true
+	update := get(r, api.UpdateNode, req)
+	for _, a := range update.Apps {
+		if a.Action != api.PlacementKeep {
+			effects = append(effects, fmt.Sprintf("%s: %s on %s (%s)", titleFor(a.Action), a.App, update.Node.Name, a.Reason))
+		}
+	}
+	return effects
+}

@@ -1,0 +1,106 @@
+package console
+
+import (
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/api/client"
+	"github.com/beckon-fleet/beckon/server/internal/console/inprocess"
+)
+
+const (
+	// scriptHeader marks requests from the console's script. Other sites cannot
+	// make a browser send it.
+	scriptHeader = "Console-Request"
+
+	maxFormBytes = 3 * api.MaxBody // URL encoding can triple the size
+	ioTimeout    = 30 * time.Second
+)
+
+// request is a browser request together with an API client for its user.
+type request struct {
+	*http.Request
+	w        http.ResponseWriter
+	console  *Console
+	client   *client.Client
+	identity api.Identity // zero on public routes
+	err      error        // first error of get
+}
+
+func (c *Console) newRequest(w http.ResponseWriter, r *http.Request) *request {
+	transport := inprocess.Transport{Handler: c.cfg.API, RemoteAddr: r.RemoteAddr}
+	header := http.Header{"Authorization": {"Bearer " + c.cfg.SignIn.Credential(r)}}
+	return &request{Request: r, w: w, console: c, client: client.New("http://localhost", transport, header)}
+}
+
+// parseForm reads the query and, after checking its origin, the body of a POST.
+func (r *request) parseForm() error {
+	controller := http.NewResponseController(r.w)
+	if r.ContentLength != 0 {
+		controller.SetReadDeadline(time.Now().Add(ioTimeout))
+	}
+	if r.Method == http.MethodPost {
+		if err := r.console.cfg.SignIn.CheckOrigin(r.Request); err != nil {
+			return err
+		}
+	}
+	r.Body = http.MaxBytesReader(r.w, r.Body, maxFormBytes)
+	if err := r.ParseForm(); err != nil {
+		return api.Errorf(api.Invalid, "cannot read the form: %v", err)
+	}
+	if len(r.PostForm) > 0 {
+		// The body has been read. An expired deadline would cancel a slow action.
+		controller.SetReadDeadline(time.Time{})
+	}
+	return nil
+}
+
+func (r *request) fromScript() bool { return r.Header.Get(scriptHeader) != "" }
+
+func (r *request) redirect(location string) error {
+	http.Redirect(r.w, r.Request, location, http.StatusSeeOther)
+	return nil
+}
+
+// allowed predicts whether the API lets the user call e. It only decides what
+// to display; the API enforces permissions.
+func (r *request) allowed(e api.AnyEndpoint) bool {
+	info := e.Describe()
+	return r.identity.Scope.Includes(info.Scope) && (len(r.identity.Apps) == 0 || info.PerApp)
+}
+
+// pageRequest selects the page of a list that the browser asked for.
+func (r *request) pageRequest() api.PageRequest { return api.PageRequest{After: r.FormValue("after")} }
+
+// get calls the API. After a failure, which it stores in r.err, it only returns
+// zero values, so a page can load all its data and be checked once.
+func get[Req, Res any](r *request, e api.Endpoint[Req, Res], req Req) (res Res) {
+	if r.err == nil {
+		res, r.err = client.Call(r.Context(), r.client, e, req)
+	}
+	return res
+}
+
+// getOptional is like get, but returns nil if the resource does not exist or
+// the user may not read it.
+func getOptional[Req, Res any](r *request, e api.Endpoint[Req, Res], req Req) *Res {
+	if r.err != nil || !r.allowed(e) {
+		return nil
+	}
+	res := get(r, e, req)
+	if errors.Is(r.err, api.NotFound) {
+		r.err = nil
+		return nil
+	}
+	return &res
+}
+
+// require stores an error in r unless the user may call e. A page calls it so
+// that nobody fills in a form that the API would reject.
+func (r *request) require(e api.AnyEndpoint) {
+	if r.err == nil && !r.allowed(e) {
+		r.err = api.Errorf(api.InsufficientScope, "your sign-in does not permit this; it requires the %s scope", e.Describe().Scope)
+	}
+}

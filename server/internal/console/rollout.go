@@ -1,0 +1,45 @@
+package console
+
+import (
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/console/form"
+)
+
+type rolloutPage struct {
+	Rollout api.Rollout
+	Nodes   api.Page[api.RolloutNode]
+}
+
+func loadRollout(r *request) rolloutPage {
+	rollout := get(r, api.GetRollout, api.RolloutRequest{Rollout: r.PathValue("id")})
+	return rolloutPage{rollout, get(r, api.ListRolloutNodes, api.ListRolloutNodesRequest{
+		PageRequest: r.pageRequest(), Rollout: rollout.ID, State: api.RolloutNodeState(r.FormValue("state")),
+	})}
+}
+
+func targetRollout(v *form.Values) api.ChangeRolloutRequest {
+	return api.ChangeRolloutRequest{Rollout: v.String("id")}
+}
+
+var rolloutActions = map[string]anyAction{
+	"rollout/pause": action[api.ChangeRolloutRequest, api.Rollout]{
+		endpoint: api.PauseRollout, build: targetRollout,
+		label: "Pause", title: "Pause the rollout of $app?", message: "Rollout paused",
+		help: "Nodes that are updating finish, but no more are started.",
+	},
+	"rollout/resume": action[api.ResumeRolloutRequest, api.Rollout]{
+		endpoint: api.ResumeRollout,
+		label:    "Resume", title: "Resume the rollout of $app?", message: "Rollout resumed",
+		fields: []form.Field{{
+			Name: "skip", Type: "checkbox", Label: "Skip the nodes that failed", Help: "Otherwise they are retried.",
+		}},
+		build: func(v *form.Values) api.ResumeRolloutRequest {
+			return api.ResumeRolloutRequest{ChangeRolloutRequest: targetRollout(v), SkipFailed: v.Bool("skip")}
+		},
+	},
+	"rollout/cancel": action[api.ChangeRolloutRequest, api.Rollout]{
+		endpoint: api.CancelRollout, build: targetRollout, destructive: true,
+		label: "Cancel rollout", title: "Cancel the rollout of $app?", message: "Rollout canceled",
+		help: "Nodes that were already updated keep the new revision.",
+	},
+}
