@@ -68,9 +68,9 @@ type MetricsRange struct {
 	// End of the range. Default: now.
 	Until time.Time `query:"until" json:"-"`
 	// Seconds per value. It is raised if there would be more than 3,000 values,
-	// and to whole hours if the range starts more than a day ago. Default: a step
-	// that yields at most about 240 values and is longer than the sampling
-	// interval.
+	// and rounded up to a multiple of 10, or to whole hours if the range starts
+	// more than a day ago. Default: a step that yields at most about 240 values and
+	// is longer than the sampling interval.
 	StepS int `query:"step_s" json:"-" limit:"0..2592000"`
 }
 

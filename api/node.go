@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 	"time"
 )
@@ -146,10 +147,13 @@ type ListNodesRequest struct {
 	Joined bool `query:"joined" json:"-"`
 }
 
-// Validate rejects an unknown status, for which an empty list would be
+// Validate rejects an invalid filter, for which an empty list would be
 // misleading.
 func (r ListNodesRequest) Validate() error {
-	return oneOf("status", r.Status, StatusPending, StatusAwaiting, StatusActive, StatusLeft, StatusRevoked)
+	_, err := ParseLabels(r.Label)
+	return cmp.Or(err,
+		oneOf("status", r.Status, StatusPending, StatusAwaiting, StatusActive, StatusLeft, StatusRevoked),
+		oneOf("presence", r.Presence, Online, Offline, PresenceUnknown))
 }
 
 // GetNode returns a node.

@@ -245,6 +245,26 @@ func (l Labels) Validate() error {
 	return nil
 }
 
+// ParseLabels parses key=value pairs that are separated by commas, ignoring spaces
+// before a key. It returns an [Invalid] error for an invalid or repeated label.
+func ParseLabels(text string) (Labels, error) {
+	labels := Labels{}
+	if text == "" {
+		return labels, nil
+	}
+	for pair := range strings.SplitSeq(text, ",") {
+		key, value, ok := strings.Cut(strings.TrimLeft(pair, " "), "=")
+		if !ok {
+			return nil, Errorf(Invalid, "invalid label %q (example: site=berlin)", Truncate(pair, 128))
+		}
+		if _, duplicate := labels[key]; duplicate {
+			return nil, Errorf(Invalid, "duplicate label %q", Truncate(key, 64))
+		}
+		labels[key] = value
+	}
+	return labels, labels.Validate()
+}
+
 func isLabelKey(key string) bool {
 	return len(key) <= 63 && isIdentifier(strings.NewReplacer(".", "", "/", "").Replace(key), 63)
 }

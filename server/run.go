@@ -14,6 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/console"
+	"github.com/beckon-fleet/beckon/server/internal/history"
 	"github.com/beckon-fleet/beckon/server/internal/hold"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -29,6 +30,10 @@ type Listeners struct {
 // below the five seconds that net/http would wait for a connection that never
 // sent a request.
 const shutdownTimeout = 3 * time.Second
+
+// flushTimeout is how long storing buffered state may take at shutdown. With
+// shutdownTimeout, it stays below the ten seconds that Docker allows.
+const flushTimeout = 6 * time.Second
 
 // maxInitialJobDelay bounds the wait before a job's first run, so that history
 // is pruned even on a server that restarts often.
@@ -80,13 +85,14 @@ func (s *Server) Run(ctx context.Context, listeners Listeners) error {
 // flushBuffers stores the state that services buffer in memory. It has its own
 // timeout, because a stalled client can use up the one for in-flight requests.
 func (s *Server) flushBuffers() {
-	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 	defer cancel()
 	err := errors.Join(
 		s.svc.Presence.Flush(ctx),
 		s.svc.Logs.Sweep(ctx),
 		s.svc.Audit.Flush(ctx),
 		s.svc.Operators.Flush(ctx),
+		s.svc.History.FlushAll(ctx), // last, because it takes longest and matters least
 	)
 	if err != nil {
 		s.cfg.Log.Warn("failed to flush buffered state at shutdown", "err", err)
@@ -150,6 +156,8 @@ func (s *Server) startJobs(ctx context.Context, wg *sync.WaitGroup) {
 		{"flush operator token usage", time.Minute, s.svc.Operators.Flush},
 		{"reload the TLS certificate", s.cfg.Intervals.Sweep, s.reloadCertificate},
 		{"prune console sessions", time.Hour, s.svc.Operators.PruneSessions},
+		{"flush metrics history", history.FlushInterval, s.svc.History.Flush},
+		{"prune metrics history", time.Hour, s.svc.History.Prune},
 		{"prune idempotency keys", time.Hour, s.svc.Idempotency.Sweep},
 		{"prune unused files", time.Hour, s.svc.Files.Sweep},
 		{"prune secret reads and deliveries", time.Hour, s.svc.Secrets.Sweep},

@@ -25,7 +25,7 @@ var layers = map[string][][]string{
 		{"deployment"},
 		{"controller"},
 		{"app"},
-		{"logs"},
+		{"history", "logs"},
 		{"heartbeat", "enroll", "backup"},
 		{"wiring"},
 		{"httpapi", "console"},

@@ -74,6 +74,8 @@ func validRequests() []any {
 		&api.PlanAppRequest{App: "web", AppDefinition: app},
 		&serviceRequest{api.Service{Image: "i", Restart: api.RestartOnFailure, Ports: []api.Port{{Target: 1}}}},
 		&api.RollbackAppRequest{},
+		&api.NodeMetricsRequest{},
+		&api.AppMetricsRequest{},
 		&api.CreateBatchRequest{Labels: api.Labels{"a": "b"}, Kind: "stop", Payload: json.RawMessage(`{}`)},
 		&api.SendCommandRequest{Node: "n", Kind: "stop", Payload: json.RawMessage(`{}`)},
 	}

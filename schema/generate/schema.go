@@ -32,11 +32,14 @@ func (s *schemaBuilder) errorf(format string, args ...any) {
 }
 
 // override returns the schema of a field whose Go type does not describe it
-// accurately: raw JSON with a known shape, or an enum with extra values.
+// accurately: raw JSON with a known shape, an enum with extra values, or an array
+// that contains nulls.
 func (s *schemaBuilder) override(fieldName string) (object, bool) {
 	switch fieldName {
 	case "CommandsResponse.Commands":
 		return object{{"type", "array"}, {"items", s.schemaFor(reflect.TypeFor[api.CommandItem]())}}, true
+	case "MetricSeries.Values":
+		return object{{"type", "array"}, {"items", object{{"type", list{"number", "null"}}}}}, true
 	case "Event.Kind":
 		return s.eventKind(), true
 	case "ResultResponse.State":

@@ -989,6 +989,117 @@ paths:
           $ref: '#/components/responses/Problem503.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/nodes/{node}/metrics:
+    get:
+      operationId: GetNodeMetrics
+      tags:
+        - nodes
+      summary: Returns the history of a node's resource usage
+      description: 'GetNodeMetrics returns the history of a node''s resource usage.
+        The response always has three series: cpu_pct, mem_used and disk_used.'
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - name: node
+          in: path
+          description: Node ID or name.
+          required: true
+          schema:
+            type: string
+        - $ref: '#/components/parameters/MetricsRange.Since'
+        - $ref: '#/components/parameters/MetricsRange.Until'
+        - $ref: '#/components/parameters/MetricsRange.StepS'
+      responses:
+        "200":
+          description: 'OK: a set of time series with the same start, step and length'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/MetricsHistory'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/apps/{app}/metrics:
+    get:
+      operationId: GetAppMetrics
+      tags:
+        - apps
+      summary: 'Returns the history of an app''s resource usage: the series cpu_cores
+        and mem_bytes for each of up to 20 instances that have data in the range'
+      description: 'GetAppMetrics returns the history of an app''s resource usage:
+        the series cpu_cores and mem_bytes for each of up to 20 instances that have
+        data in the range. A series continues when a deploy replaces its instance.'
+      security:
+        - operatorToken:
+            - read
+      x-app-limited-tokens: true
+      parameters:
+        - name: app
+          in: path
+          description: App ID or name.
+          required: true
+          schema:
+            type: string
+        - name: node
+          in: query
+          description: 'Node ID or name. Default: the nodes that have the app.'
+          schema:
+            type: string
+        - name: service
+          in: query
+          description: 'Service name. Default: all services.'
+          schema:
+            type: string
+        - $ref: '#/components/parameters/MetricsRange.Since'
+        - $ref: '#/components/parameters/MetricsRange.Until'
+        - $ref: '#/components/parameters/MetricsRange.StepS'
+      responses:
+        "200":
+          description: 'OK: a set of time series with the same start, step and length'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/MetricsHistory'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/settings:
     get:
       operationId: GetSettings
@@ -5160,6 +5271,31 @@ components:
       required: true
       schema:
         type: string
+    MetricsRange.Since:
+      name: since
+      in: query
+      description: 'Start of the range. Default: one hour before until.'
+      schema:
+        type: string
+        format: date-time
+    MetricsRange.StepS:
+      name: step_s
+      in: query
+      description: 'Seconds per value. It is raised if there would be more than 3,000
+        values, and rounded up to a multiple of 10, or to whole hours if the range
+        starts more than a day ago. Default: a step that yields at most about 240
+        values and is longer than the sampling interval.'
+      schema:
+        type: integer
+        minimum: 0
+        maximum: 2592000
+    MetricsRange.Until:
+      name: until
+      in: query
+      description: 'End of the range. Default: now.'
+      schema:
+        type: string
+        format: date-time
     PageRequest.After:
       name: after
       in: query
@@ -8995,6 +9131,62 @@ components:
           type: object
           additionalProperties:
             type: string
+    MetricSeries:
+      description: MetricSeries is the history of one metric of a node or an instance.
+      type: object
+      required:
+        - metric
+        - node
+        - values
+      properties:
+        metric:
+          type: string
+          description: 'For a node: cpu_pct (0 to 100), mem_used or disk_used (bytes).
+            For an instance: cpu_cores or mem_bytes.'
+        node:
+          type: string
+          description: Node name.
+        app:
+          type: string
+          description: App name. Omitted for a node's own series, as are service and
+            replica.
+        service:
+          type: string
+        replica:
+          type: integer
+          description: Replica number, starting at 1.
+        values:
+          type: array
+          items:
+            type:
+              - number
+              - "null"
+          description: Average of each step, oldest first, or null if the step has
+            no data.
+    MetricsHistory:
+      description: MetricsHistory is a set of time series with the same start, step
+        and length.
+      type: object
+      required:
+        - start
+        - step_s
+        - series
+      properties:
+        start:
+          type: string
+          format: date-time
+          description: Start of the first step.
+        step_s:
+          type: integer
+          description: Seconds per value.
+        series:
+          type: array
+          items:
+            $ref: '#/components/schemas/MetricSeries'
+        omitted:
+          type: integer
+          description: Number of nodes whose instances are partly or entirely left
+            out because of the limit on series. Filter by node or service to see them.
     Mount:
       description: Mount attaches storage to a container.
       type: object

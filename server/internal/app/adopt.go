@@ -77,6 +77,7 @@ func (s *Service) adopt(tx *store.Tx, a record, o api.Orphan) error {
 		return err
 	}
 	auditSpec(tx, fmt.Sprintf("revision %d of %s", r.Number, r.App), recovery.Spec, r.Secrets)
+	tx.InvalidateCache()
 	_, err = tx.Exec(`UPDATE apps SET removing = FALSE, revision = $2 WHERE id = $1`,
 		r.AppID, max(a.Revision, r.Number))
 	if err != nil {

@@ -138,6 +138,19 @@ func find(tx *store.Tx, ref string) (record, error) {
 	return a, err
 }
 
+// Name returns the name of the app with the given ID or name. It returns
+// [api.InsufficientScope] if the caller may not use the app, or [api.NotFound].
+func Name(tx *store.Tx, ref string) (name string, err error) {
+	err = tx.QueryRow(`SELECT COALESCE(MAX(name), '') FROM apps WHERE id = $1 OR name = $1`, ref).Scan(&name)
+	if err != nil {
+		return "", fmt.Errorf("find app: %w", err)
+	}
+	if err = auth.RequireApp(tx.CallerContext(), cmp.Or(name, ref), ref); err == nil && name == "" {
+		err = appNotFound(ref)
+	}
+	return name, err
+}
+
 func appNotFound(ref string) error {
 	return api.Errorf(api.NotFound, "app %q not found; see `beckon app list`", ref)
 }
@@ -152,6 +165,7 @@ func ignoreNotFound(err error) error {
 // save creates or updates an app with the given spec and cancels its removal.
 func (s *Service) save(tx *store.Tx, a *record, spec api.AppSpec) error {
 	a.ID = cmp.Or(a.ID, tx.NewID("app"))
+	tx.InvalidateCache()
 	_, err := tx.Exec(`
 		INSERT INTO apps (id, name, spec, placement, revision, host_access, undeployed,
 			created_at, updated_at, rollout_policy)

@@ -141,6 +141,7 @@ func finishRemoval(tx *store.Tx, appName string) error {
 	if err := revision.DeleteAll(tx, a.ID); err != nil {
 		return err
 	}
+	tx.InvalidateCache()
 	if _, err := tx.Exec(`DELETE FROM apps WHERE id = $1`, a.ID); err != nil {
 		return fmt.Errorf("delete app: %w", err)
 	}

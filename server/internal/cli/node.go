@@ -14,16 +14,26 @@ import (
 func listNodesCommand() *urfave.Command {
 	nodes := list[api.ListNodesRequest, api.Node]{
 		usage: "List nodes",
-		flags: []urfave.Flag{&urfave.StringFlag{
-			Name: "status",
-			Usage: "Filter by `STATUS`: pending (not joined yet), awaiting_approval, active," +
-				" left or revoked",
-		}},
+		flags: []urfave.Flag{
+			&urfave.StringFlag{
+				Name: "status",
+				Usage: "Filter by `STATUS`: pending (not joined yet), awaiting_approval, active," +
+					" left or revoked",
+			},
+			&urfave.StringFlag{Name: "search", Usage: "Filter by `TEXT` in the name or hostname, ignoring case"},
+			labelFlag("Show only nodes that match every `KEY=VALUE` label"),
+			&urfave.StringFlag{Name: "presence", Usage: "Filter by `PRESENCE`: online, offline or unknown"},
+			&urfave.BoolFlag{Name: "joined", Usage: "Show only nodes that are active or awaiting approval"},
+		},
 		endpoint: api.ListNodes,
 		request: func(inv *invocation, pageReq api.PageRequest) api.ListNodesRequest {
 			return api.ListNodesRequest{
 				PageRequest: pageReq,
 				Status:      api.NodeStatus(inv.String("status")),
+				Search:      inv.String("search"),
+				Label:       strings.Join(inv.StringSlice("label"), ","),
+				Presence:    api.Presence(inv.String("presence")),
+				Joined:      inv.Bool("joined"),
 			}
 		},
 		header: "NODE | STATUS | PRESENCE | LAST SEEN | CPU | MEMORY | DISK | AGENT | PLATFORM | LABELS",
@@ -52,6 +62,7 @@ func nodeCommand() *urfave.Command {
 				Action:    apiAction(showNode),
 			},
 			doctorCommand(),
+			nodeMetricsCommand(),
 			{
 				Name:  "approve",
 				Usage: "Approve a node so that it can receive commands",

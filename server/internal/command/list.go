@@ -59,26 +59,25 @@ func (s *Service) List(ctx context.Context, req api.ListCommandsRequest) (page a
 	return page, err
 }
 
-// listQuery builds the query for List. The cursor, state and batch conditions
+// listQuery builds the query for List. Conditions on indexed columns
 // are added only when set, because a condition of the form "parameter is empty
 // OR column = parameter" cannot use an index.
 func listQuery(req api.ListCommandsRequest, nodeID string, apps []string) (query string, args []any) {
-	query = selectCommands + `
-		WHERE ($1 = '' OR c.node_id = $1)
-			AND ($2 = '' OR c.app_id = $2 OR c.app = $2)`
-	args = []any{nodeID, req.App, req.PageLimit() + 1}
+	query = selectCommands + ` WHERE ($1 = '' OR c.app_id = $1 OR c.app = $1)`
+	args = []any{req.App, req.PageLimit() + 1}
 	filter := func(condition, value string) {
 		if value != "" {
 			args = append(args, value)
 			query += fmt.Sprintf(" AND %s $%d", condition, len(args))
 		}
 	}
+	filter(`c.node_id =`, nodeID)
 	filter(`c.id <`, req.After)
 	// The redundant <> conditions let the database use the partial indexes.
 	filter(`c.state <> '' AND c.state =`, string(req.State))
 	filter(`c.batch_id <> '' AND c.batch_id =`, req.Batch)
 	query += store.AndIn(&args, "c.app", apps)
-	return query + ` ORDER BY c.id DESC LIMIT $3`, args
+	return query + ` ORDER BY c.id DESC LIMIT $2`, args
 }
 
 func (s *Service) statusPage(tx *store.Tx, raw api.Page[Command]) (page api.Page[api.CommandStatus], err error) {

@@ -5,7 +5,10 @@ package deployment
 
 import (
 	"context"
+	"database/sql"
+	"errors"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -89,7 +92,8 @@ func Get(tx *store.Tx, id string) (Row, error) {
 // List returns the rows for a page of deployments, newest first.
 func List(tx *store.Tx, filter store.Filter, req api.PageRequest) ([]Row, error) {
 	filter.Add("d.id < ?", req.After)
-	clause, args := filter.PageClause("d.id DESC", req.PageLimit())
+	// The redundant condition reserves deployments_list_idx for this query.
+	clause, args := filter.Clause(fmt.Sprintf(`AND d.id <> '' ORDER BY d.id DESC LIMIT %d`, req.PageLimit()+1))
 	return query(tx, clause, args...)
 }
 
@@ -104,6 +108,39 @@ func Active(tx *store.Tx, appName, nodeID string) ([]Row, error) {
 	}
 	clause, args := filter.Clause(`AND ` + IsActive + ` ORDER BY d.id`)
 	return query(tx, clause, args...)
+}
+
+// Node identifies a node that has an app.
+type Node struct{ ID, Name string }
+
+// Nodes returns the active nodes on which an app is in progress or present, sorted
+// by name with offline nodes last. The result is cached and must not be modified.
+func Nodes(tx *store.Tx, appName string) ([]Node, error) {
+	return store.Cached(tx, "nodes of app "+appName, func() ([]Node, error) {
+		rows, err := tx.Query(`
+			SELECT n.id, n.name FROM nodes n
+			WHERE n.status = 'active'
+				AND n.id IN (SELECT d.node_id FROM deployments d WHERE d.app = $1 AND `+IsActive+`)
+			ORDER BY `+isOffline+`, n.name`, appName)
+		if err != nil {
+			return nil, fmt.Errorf("list nodes of app: %w", err)
+		}
+		return store.Collect(rows, func(row store.Scanner) (n Node, err error) {
+			err = row.Scan(&n.ID, &n.Name)
+			return n, err
+		})
+	})
+}
+
+// Services returns the names of a deployment's app and services. They are empty
+// unless the deployment exists and belongs to the node.
+func Services(tx *store.Tx, nodeID, id string) (app string, services []string, err error) {
+	err = tx.QueryRow(`SELECT app, services FROM deployments WHERE id = $1 AND node_id = $2`,
+		id, nodeID).Scan(&app, store.JSON(&services))
+	if err != nil && !errors.Is(err, sql.ErrNoRows) {
+		return "", nil, fmt.Errorf("read services of deployment: %w", err)
+	}
+	return app, services, nil
 }
 
 // InProgress returns all deployments that are waiting or starting.
@@ -169,7 +206,10 @@ func UsesFile(tx *store.Tx, nodeID, fileID string) (used bool, err error) {
 
 // CountActive counts the deployments that are in progress or present, by state.
 func CountActive(tx *store.Tx) (map[api.DeploymentState]int, error) {
-	return count(tx, IsActive)
+	counts, err := store.Cached(tx, "active deployments", func() (map[api.DeploymentState]int, error) {
+		return count(tx, IsActive)
+	})
+	return maps.Clone(counts), err
 }
 
 // CountUpdatingNodes counts the nodes on which a deploy of an app is in progress,
@@ -215,6 +255,7 @@ func Prune(ctx context.Context, st *store.Store, retention store.Retention) erro
 // PurgeNode deletes one batch of a node's deployments and reports whether there
 // were any.
 func PurgeNode(tx *store.Tx, nodeID string) (bool, error) {
+	tx.InvalidateCache()
 	return tx.ExecAffected(`
 		DELETE FROM deployments
 		WHERE id IN (SELECT id FROM deployments WHERE node_id = $1 LIMIT 500)`, nodeID)

@@ -26,8 +26,15 @@ type statusRow struct {
 }
 
 // Summaries summarizes the named apps, or all apps if names is nil, with one
-// query. Apps that no node has are omitted.
+// query. Apps that no node has are omitted. The result is cached and must not be
+// modified.
 func Summaries(tx *store.Tx, names []string) (map[string]Summary, error) {
+	return store.Cached(tx, "summaries of apps "+strings.Join(names, " "), func() (map[string]Summary, error) {
+		return querySummaries(tx, names)
+	})
+}
+
+func querySummaries(tx *store.Tx, names []string) (map[string]Summary, error) {
 	var filter store.Filter
 	filter.In("a.name", names)
 	clause, args := filter.Clause(`

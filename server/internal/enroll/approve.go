@@ -155,6 +155,7 @@ func (s *Service) activate(tx *store.Tx, id string) error {
 			return err
 		}
 	}
+	tx.InvalidateCache()
 	updated, err := tx.ExecAffected(`
 		UPDATE nodes SET status = 'active', name = $2, approval_hash = '', approval_key = ''
 		WHERE id = $1 AND status = 'awaiting_approval'`, id, name)

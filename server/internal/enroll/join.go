@@ -161,6 +161,7 @@ func (j *joinAttempt) admit(tx *store.Tx) error {
 		return fmt.Errorf("encode public key: %w", err)
 	}
 	encode := base64.StdEncoding.EncodeToString
+	tx.InvalidateCache()
 	updated, err := tx.ExecAffected(`
 		UPDATE nodes SET name = $2, labels = $3, machine_id = $4, machine_lock = $5, hostname = $6,
 			os = $7, arch = $8, agent_version = $9, tier = $10, joined_at = $11, status = $12,

@@ -8,6 +8,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/access"
 	"github.com/beckon-fleet/beckon/server/internal/app"
 	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/history"
 	"github.com/beckon-fleet/beckon/server/internal/hold"
 	"github.com/beckon-fleet/beckon/server/internal/logs"
 	"github.com/beckon-fleet/beckon/server/internal/node"
@@ -64,7 +65,7 @@ func (s *Service) Purge(ctx context.Context) error {
 func purgeStep(tx *store.Tx, id string) (more bool, err error) {
 	for _, purge := range []func(*store.Tx, string) (bool, error){
 		command.PurgeNode, app.PurgeNode, logs.PurgeNode, secret.PurgeNode, access.PurgeNode,
-		rollout.PurgeNode,
+		rollout.PurgeNode, history.PurgeNode,
 	} {
 		if deleted, err := purge(tx, id); err != nil || deleted {
 			return deleted, err

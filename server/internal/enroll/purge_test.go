@@ -46,6 +46,7 @@ func TestPurgeDeletesRemovedNodes(t *testing.T) {
 			VALUES ('use_1', $1, 'e.1.r.1', 'grant_1', 0, 0)`, purged.ID)
 		f.Exec(t, `INSERT INTO orphans (id, node_id, app_id, app, revision, spec, state, message, instances, found_at)
 			VALUES ('dep_1', $1, 'app_1', 'web', 1, 'null', 'running', '', '', 0)`, purged.ID)
+		f.Exec(t, `INSERT INTO metric_chunks VALUES ($1, 10, 0, 30, $2)`, purged.ID, []byte{1})
 		f.Exec(t, `INSERT INTO volumes VALUES ('vol_1', $1, 'web', 'data', '', 0, FALSE, FALSE, 0)`, purged.ID)
 		f.Exec(t, `INSERT INTO unreported_nodes VALUES ($1, 0, 0)`, purged.ID)
 		for _, a := range []*servertest.Agent{former, purged} {
@@ -77,8 +78,8 @@ func TestPurgeDeletesRemovedNodes(t *testing.T) {
 		purge(api.DefaultJoinTokenTTL) // a token's retention period starts when it expires
 		for _, table := range []string{
 			"batch_nodes", "commands", "deployments", "events", "grant_uses",
-			"join_tokens", "log_leases", "node_keys", "orphans", "rollout_nodes", "secret_deliveries",
-			"secret_reads", "unreported_nodes", "volumes",
+			"join_tokens", "log_leases", "metric_chunks", "node_keys", "orphans", "rollout_nodes",
+			"secret_deliveries", "secret_reads", "unreported_nodes", "volumes",
 		} {
 			if n := f.Count(t, `FROM `+table+` WHERE node_id = $1`, purged.ID); (n > 0) != (table == "events") {
 				t.Errorf("table %s has %d rows for the purged node; only events should remain", table, n)
@@ -105,8 +106,8 @@ func TestPurgeCoversAllNodeTables(t *testing.T) {
 	})
 	want := []string{
 		"batch_nodes", "commands", "deployments", "events", "grant_uses",
-		"join_tokens", "log_leases", "node_keys", "orphans", "rollout_nodes", "secret_deliveries",
-		"secret_reads", "unreported_nodes", "volumes",
+		"join_tokens", "log_leases", "metric_chunks", "node_keys", "orphans", "rollout_nodes",
+		"secret_deliveries", "secret_reads", "unreported_nodes", "volumes",
 	}
 	if err != nil || !slices.Equal(tables, want) {
 		t.Errorf("tables with node_id = %v, want %v (%v); add new ones to purgeStep and TestPurgeDeletesRemovedNodes",

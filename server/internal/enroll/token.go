@@ -109,6 +109,7 @@ func createPendingNode(tx *store.Tx, req api.CreateJoinTokenRequest) (id, name s
 	if req.Labels == nil {
 		req.Labels = api.Labels{}
 	}
+	tx.InvalidateCache()
 	_, err = tx.Exec(`
 		INSERT INTO nodes (id, name, status, labels, allow_signed, created_at)
 		VALUES ($1, $2, 'pending', $3, $4, $5)`,
@@ -205,6 +206,7 @@ func (s *Service) Sweep(ctx context.Context) error {
 }
 
 func deleteUnjoinable(tx *store.Tx) error {
+	tx.InvalidateCache()
 	if _, err := tx.Exec(`DELETE FROM nodes WHERE `+unjoinable, tx.Now.UnixMilli()); err != nil {
 		return fmt.Errorf("delete pending nodes: %w", err)
 	}

@@ -132,18 +132,23 @@ func (s *Service) List(ctx context.Context, req api.ListEventsRequest) (page api
 		if req.NewestFirst {
 			direction, order = "<", "DESC"
 		}
-		args := []any{req.After, req.Node, req.App, req.Subject, req.PageLimit() + 1, millisOrZero(req.Since)}
+		var filter store.Filter
+		filter.Add("e.id "+direction+" ?", req.After)
+		filter.Add("e.node_id IN (SELECT id FROM nodes WHERE name = ? UNION ALL SELECT ?)", req.Node)
+		if api.ValidName(req.App) {
+			filter.Add("e.app <> '' AND e.app = ?", req.App) // <> selects the partial index
+		} else {
+			filter.Add("e.app_id = ?", req.App)
+		}
+		filter.Add("e.subject = ?", req.Subject)
+		filter.Since("e.at", req.Since)
 		apps, _ := ctx.Value(appsKey{}).([]string)
-		appLimit := store.AndIn(&args, "e.app", apps)
+		filter.In("e.app", apps)
+		clause, args := filter.PageClause("e.id "+order, req.PageLimit())
 		rows, err := tx.Query(`
 			SELECT e.id, e.at, e.kind, e.node_id, COALESCE(n.name, ''), e.app_id, e.app, e.subject, e.message
 			FROM events e
-			LEFT JOIN nodes n ON n.id = e.node_id
-			WHERE ($1 = '' OR e.id `+direction+` $1)
-				AND ($2 = '' OR e.node_id = $2 OR n.name = $2)
-				AND ($3 = '' OR e.app_id = $3 OR e.app = $3)
-				AND ($4 = '' OR e.subject = $4) AND e.at >= $6`+appLimit+`
-			ORDER BY e.id `+order+` LIMIT $5`, args...)
+			LEFT JOIN nodes n ON n.id = e.node_id `+clause, args...)
 		if err != nil {
 			return fmt.Errorf("list events: %w", err)
 		}
@@ -151,14 +156,6 @@ func (s *Service) List(ctx context.Context, req api.ListEventsRequest) (page api
 		return err
 	})
 	return page, err
-}
-
-// millisOrZero returns t in Unix milliseconds, or 0 for the zero time.
-func millisOrZero(t time.Time) int64 {
-	if t.IsZero() {
-		return 0
-	}
-	return t.UnixMilli()
 }
 
 func scan(row store.Scanner) (e api.Event, err error) {

@@ -16,6 +16,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/history"
 	"github.com/beckon-fleet/beckon/server/internal/logs"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
@@ -33,6 +34,7 @@ type Config struct {
 	Nodes     *node.Service
 	Commands  *command.Service
 	AppLogs   *logs.Service
+	History   *history.Service
 	Clock     func() time.Time
 	Log       *slog.Logger
 }
@@ -46,6 +48,7 @@ type Service struct {
 	nodes     *node.Service
 	commands  *command.Service
 	appLogs   *logs.Service
+	history   *history.Service
 	clock     func() time.Time
 	log       *slog.Logger
 }
@@ -54,7 +57,8 @@ type Service struct {
 func New(cfg Config) *Service {
 	return &Service{
 		store: cfg.Store, hub: cfg.Hub, authority: cfg.Authority, presence: cfg.Presence,
-		nodes: cfg.Nodes, commands: cfg.Commands, appLogs: cfg.AppLogs, clock: cfg.Clock, log: cfg.Log,
+		nodes: cfg.Nodes, commands: cfg.Commands, appLogs: cfg.AppLogs, history: cfg.History,
+		clock: cfg.Clock, log: cfg.Log,
 	}
 }
 
@@ -68,6 +72,9 @@ const faultActiveRead = "active read"
 func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res api.HeartbeatResponse, err error) {
 	caller := auth.CallerFrom(ctx)
 	followUp := s.presence.Record(caller, req)
+	if followUp.RecordMetrics {
+		s.history.Record(caller.Node, *req.Metrics)
+	}
 	if followUp.CheckJournal {
 		if err := s.detectJournalRollback(ctx, caller, req.Applied.Commands); err != nil {
 			return res, err

@@ -90,6 +90,7 @@ func (s *Server) collectServer(snapshot *metric.Snapshot) {
 	if s.cfg.Certificate != nil {
 		snapshot.AddTime(metric.TLSCertificateExpires, new(s.cfg.Certificate.ExpiresAt()))
 	}
+	snapshot.Add(metric.DroppedSamples, float64(s.svc.History.Dropped()))
 	snapshot.Add(metric.Streams, float64(s.svc.Hub.Streams.Count()))
 	resolved, failed := s.svc.Images.Lookups()
 	snapshot.Add(metric.ImageLookups, float64(resolved), "resolved")

@@ -22,6 +22,8 @@ var (
 		"Total time spent in committed writes, including queueing.")
 	Events = counter("beckon_events_total",
 		"Events recorded by this server process, by kind.", "kind")
+	DroppedSamples = counter("beckon_history_dropped_samples_total",
+		"Samples left out of the metrics history because a node's buffer was full.")
 	ImageLookups = counter("beckon_image_lookups_total",
 		"Attempts by the server to resolve an image tag to a digest, by result.", "result")
 )

@@ -1,8 +1,10 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -17,18 +19,38 @@ const selectNodes = `
 	settingsColumns + `
 	FROM nodes `
 
+const listQuery = selectNodes + `
+	WHERE NOT deleted AND name || ' ' || id > $1 AND (NOT $2 OR status IN ('active', 'awaiting_approval'))
+	ORDER BY name || ' ' || id LIMIT $3`
+
 // List implements [api.ListNodes].
 func (s *Service) List(ctx context.Context, req api.ListNodesRequest) (page api.Page[api.Node], err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		// The sort key includes the ID because names of removed nodes are reused.
-		rows, err := tx.Query(selectNodes+`
-			WHERE NOT deleted AND ($1 = '' OR name || ' ' || id > $1) AND ($2 = '' OR status = $2)
-			ORDER BY name || ' ' || id LIMIT $3`, req.After, req.Status, req.PageLimit()+1)
+		sortKey := func(n api.Node) string { return n.Name + " " + n.ID }
+		query, args := listQuery, []any{req.After, req.Joined, req.PageLimit() + 1}
+		filtered := req.Status != "" || req.Search != "" || req.Label != "" || req.Presence != ""
+		if filtered {
+			ids, err := s.search(tx, req)
+			if err != nil || len(ids) == 0 {
+				page.Items = []api.Node{}
+				return err
+			}
+			args = nil
+			query = selectNodes + `WHERE TRUE` + store.AndIn(&args, "id", ids)
+		}
+		rows, err := tx.Query(query, args...)
 		if err != nil {
 			return fmt.Errorf("list nodes: %w", err)
 		}
-		sortKey := func(n api.Node) string { return n.Name + " " + n.ID }
-		page, err = store.Page(rows, req.PageLimit(), s.scanSummary(tx.Now), sortKey)
+		nodes, err := store.Collect(rows, s.scanSummary(tx.Now))
+		if err != nil {
+			return err
+		}
+		if filtered { // in the order of the search, whatever the database's collation
+			slices.SortFunc(nodes, func(a, b api.Node) int { return cmp.Compare(sortKey(a), sortKey(b)) })
+		}
+		page, err = store.Paginate(nodes, req.PageLimit(), sortKey)
 		return err
 	})
 	return page, err
@@ -105,26 +127,6 @@ func (s *Service) query(tx *store.Tx, where string, args ...any) ([]api.Node, er
 		return nil, fmt.Errorf("read nodes: %w", err)
 	}
 	return store.Collect(rows, s.scan(tx.Now))
-}
-
-// Count counts the active nodes by presence, and the online ones by transport.
-func (s *Service) Count(tx *store.Tx) (byPresence map[api.Presence]int, byTransport map[string]int, err error) {
-	nodes, err := s.query(tx, `WHERE status = 'active'`)
-	byPresence = map[api.Presence]int{api.Online: 0, api.Offline: 0, api.PresenceUnknown: 0}
-	byTransport = map[string]int{}
-	for _, n := range nodes {
-		byPresence[n.Presence]++
-		if n.Presence == api.Online && n.TransportStatus != nil {
-			byTransport[n.TransportStatus.Transport]++
-		}
-	}
-	return byPresence, byTransport, err
-}
-
-// CountAwaiting counts the nodes that are awaiting approval.
-func CountAwaiting(tx *store.Tx) (n int, err error) {
-	err = tx.QueryRow(`SELECT COUNT(*) FROM nodes WHERE status = 'awaiting_approval'`).Scan(&n)
-	return n, err
 }
 
 // ListNotRemoved returns the nodes that are pending, awaiting approval or active,

@@ -107,6 +107,7 @@ func Delete(tx *store.Tx, id string) error {
 	if _, err := tx.Exec(`DELETE FROM node_keys WHERE node_id = $1`, id); err != nil {
 		return fmt.Errorf("delete node keys: %w", err)
 	}
+	tx.InvalidateCache()
 	if _, err := tx.Exec(`DELETE FROM nodes WHERE id = $1`, id); err != nil {
 		return fmt.Errorf("delete node: %w", err)
 	}

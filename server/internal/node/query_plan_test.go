@@ -12,6 +12,8 @@ import (
 
 // Fleet operations look up each node, so a table scan would make them quadratic.
 func TestLookupsUseIndexes(t *testing.T) {
+	// Without statistics, PostgreSQL expects a full page to be half of the matches.
+	smallPage := strings.NewReplacer("$2", "FALSE", "$3", "2").Replace(listQuery)
 	check := func(t *testing.T, url, explain, tableScan string, unusedColumns ...any) {
 		err := storetest.Open(t, url, time.Now).Update(t.Context(), func(tx *store.Tx) error {
 			_, err := tx.Exec(`
@@ -22,6 +24,7 @@ func TestLookupsUseIndexes(t *testing.T) {
 				return err
 			}
 			for query, want := range map[string]string{
+				smallPage: "nodes_list_idx",
 				findQuery: "nodes_name_lookup_idx",
 				selectSchedulerNodes + ` AND id IN ($1) ORDER BY name`: "node_keys_node_id_idx",
 			} {

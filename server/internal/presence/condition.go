@@ -55,7 +55,9 @@ func (t *transition) update(c api.Condition, now time.Time) time.Time {
 func (t *Tracker) RefreshConditions(nodeID string) {
 	now := t.clock()
 	n := api.Node{ID: nodeID, Status: api.StatusActive, Presence: api.Online}
-	t.applyLiveState(&n, now)
+	t.mu.Lock()
+	t.applyLiveStateLocked(&n, now)
+	t.mu.Unlock()
 	t.evalConditions(n, now)
 }
 

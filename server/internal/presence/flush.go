@@ -54,6 +54,7 @@ func flushSession(tx *store.Tx, nodeID string, s session) error {
 	if err != nil || !cameOnline {
 		return err
 	}
+	tx.InvalidateCache()
 	return event.Record(tx, api.Event{Kind: "node_online", NodeID: nodeID})
 }
 
@@ -101,7 +102,9 @@ func (t *Tracker) Sweep(ctx context.Context) error {
 // onlineRange returns the range of last-seen times, in Unix milliseconds, for
 // which a node stays online.
 func (t *Tracker) onlineRange(now time.Time) (from, to int64) {
-	if t.inGracePeriod(now) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.inGracePeriodLocked(now) {
 		return math.MinInt64, math.MaxInt64
 	}
 	return now.Add(-t.OfflineAfter()).UnixMilli(), now.Add(t.OfflineAfter()).UnixMilli()
@@ -109,6 +112,7 @@ func (t *Tracker) onlineRange(now time.Time) (from, to int64) {
 
 func (t *Tracker) markOffline(tx *store.Tx) error {
 	from, to := t.onlineRange(tx.Now)
+	tx.InvalidateCache()
 	rows, err := tx.Query(`UPDATE nodes SET online = FALSE WHERE `+timedOut+` RETURNING id`, from, to)
 	if err != nil {
 		return fmt.Errorf("mark nodes offline: %w", err)

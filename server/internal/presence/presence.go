@@ -64,14 +64,37 @@ func (t *Tracker) Annotate(n *api.Node, storedOnline bool, now time.Time) {
 // AnnotatePresence is like [Tracker.Annotate] for a joined node, but omits the
 // conditions. It reads only the node's ID and LastSeenAt.
 func (t *Tracker) AnnotatePresence(n *api.Node, storedOnline bool, now time.Time) {
-	t.applyLiveState(n, now)
-	n.Presence = t.presence(n.LastSeenAt, storedOnline, now)
-}
-
-// applyLiveState copies the node's in-memory state, if any, to n.
-func (t *Tracker) applyLiveState(n *api.Node, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.applyLiveStateLocked(n, now)
+	n.Presence = t.presenceLocked(n.LastSeenAt, storedOnline, now)
+}
+
+// Stored is the presence of a node according to the database.
+type Stored struct {
+	ID       string
+	Online   bool
+	LastSeen *time.Time
+}
+
+// Lookup returns the presence of a joined node, and its transport if it is known.
+type Lookup func(Stored) (api.Presence, *api.TransportStatus)
+
+// Inspect lets fn look up many nodes at once. Heartbeats wait until fn returns,
+// so it must not do I/O or call other methods of t.
+func (t *Tracker) Inspect(now time.Time, fn func(Lookup)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	fn(func(n Stored) (api.Presence, *api.TransportStatus) {
+		if s := t.sessions[n.ID]; s != nil {
+			return t.presenceLocked(&s.lastSeen, n.Online, now), s.transport
+		}
+		return t.presenceLocked(n.LastSeen, n.Online, now), nil
+	})
+}
+
+// applyLiveStateLocked copies the node's in-memory state, if any, to n.
+func (t *Tracker) applyLiveStateLocked(n *api.Node, now time.Time) {
 	s := t.sessions[n.ID]
 	if s == nil {
 		return
@@ -82,14 +105,14 @@ func (t *Tracker) applyLiveState(n *api.Node, now time.Time) {
 	n.Hello, n.Process, n.TransportStatus, n.Proxy = s.hello, s.process, s.transport, s.proxy
 }
 
-// presence classifies a joined node using only the server's clock.
-func (t *Tracker) presence(lastSeen *time.Time, storedOnline bool, now time.Time) api.Presence {
+// presenceLocked classifies a joined node using only the server's clock.
+func (t *Tracker) presenceLocked(lastSeen *time.Time, storedOnline bool, now time.Time) api.Presence {
 	switch {
 	case lastSeen == nil:
 		return api.PresenceUnknown
 	case now.Sub(*lastSeen).Abs() < t.OfflineAfter():
 		return api.Online
-	case storedOnline && t.inGracePeriod(now):
+	case storedOnline && t.inGracePeriodLocked(now):
 		return api.PresenceUnknown
 	}
 	return api.Offline
@@ -98,25 +121,25 @@ func (t *Tracker) presence(lastSeen *time.Time, storedOnline bool, now time.Time
 // IdleTime returns the time since lastSeen, counting only the period in which
 // this server could have received a heartbeat.
 func (t *Tracker) IdleTime(lastSeen, now time.Time) time.Duration {
-	if since := t.observeClock(now); lastSeen.Before(since) || lastSeen.After(now) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if since := t.observeClockLocked(now); lastSeen.Before(since) || lastSeen.After(now) {
 		lastSeen = since
 	}
 	return max(now.Sub(lastSeen), 0)
 }
 
-// inGracePeriod reports whether the server has been listening too briefly to
-// conclude that a node is offline.
-func (t *Tracker) inGracePeriod(now time.Time) bool {
-	return now.Sub(t.observeClock(now)) < t.OfflineAfter()
+// inGracePeriodLocked reports whether the server has been listening too briefly
+// to conclude that a node is offline.
+func (t *Tracker) inGracePeriodLocked(now time.Time) bool {
+	return now.Sub(t.observeClockLocked(now)) < t.OfflineAfter()
 }
 
-// observeClock records a clock reading and returns the time since which the
+// observeClockLocked records a clock reading and returns the time since which the
 // server has been listening continuously. A jump resets that time: either the
 // clock was changed and older timestamps are not comparable, or the machine was
 // suspended and could not receive heartbeats.
-func (t *Tracker) observeClock(now time.Time) (listeningSince time.Time) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+func (t *Tracker) observeClockLocked(now time.Time) (listeningSince time.Time) {
 	if step := now.Sub(t.latestTime); step.Abs() > t.OfflineAfter() {
 		t.listeningSince, t.latestTime = now, now
 	} else if step > 0 {

@@ -35,6 +35,8 @@ type FollowUp struct {
 	// CheckJournal is set if the reported journal position is the session's first
 	// or is lower than before, so the journal may have been rolled back.
 	CheckJournal bool
+	// RecordMetrics is set if the heartbeat has a sample and arrived in order.
+	RecordMetrics bool
 }
 
 // Record records a heartbeat in memory. A heartbeat that arrives out of order
@@ -49,7 +51,7 @@ func (t *Tracker) Record(caller auth.Caller, req api.HeartbeatRequest) FollowUp 
 	}
 	s.lastSeen, s.caller, s.dirty = t.clock(), caller, true
 	newest, cloned := s.sequence.observe(req.Seq, s.lastSeen, t.OfflineAfter())
-	followUp := FollowUp{RequestNewSession: cloned}
+	followUp := FollowUp{RequestNewSession: cloned, RecordMetrics: newest && req.Metrics != nil}
 	if newest {
 		s.capacity = api.HeartbeatRequest{CPUCores: req.CPUCores, MemBytes: req.MemBytes, DiskBytes: req.DiskBytes}
 		s.process, s.transport, s.proxy = req.Process, sanitizeTransportStatus(req.TransportStatus), sanitizeProxy(caller, req.Proxy)

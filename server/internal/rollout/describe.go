@@ -3,6 +3,7 @@ package rollout
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -19,11 +20,24 @@ const (
 
 // Describe returns a rollout as the API shows it.
 func (r Rollout) Describe(tx *store.Tx) (api.Rollout, error) {
-	res := api.Rollout{
+	p, err := store.Cached(tx, "summary of "+r.ID, func() (summary, error) { return r.summarize(tx) })
+	return api.Rollout{
 		ID: r.ID, App: r.Subject, Revision: r.Version, Policy: r.Policy, State: r.State,
 		Message: r.Message, Batches: r.Batches, RollbackID: r.RollbackID,
-		CreatedAt: r.CreatedAt, EndedAt: r.EndedAt, Counts: map[api.RolloutNodeState]int{},
-	}
+		CreatedAt: r.CreatedAt, EndedAt: r.EndedAt,
+		Nodes: p.nodes, Counts: maps.Clone(p.counts), Failures: slices.Clone(p.failures),
+	}, err
+}
+
+// summary describes the nodes of a rollout.
+type summary struct {
+	nodes    int
+	counts   map[api.RolloutNodeState]int
+	failures []api.FailureGroup
+}
+
+func (r Rollout) summarize(tx *store.Tx) (summary, error) {
+	res := summary{counts: map[api.RolloutNodeState]int{}}
 	rows, err := tx.Query(`
 		SELECT state, COUNT(*) FROM rollout_nodes WHERE rollout_id = $1 GROUP BY state`, r.ID)
 	if err != nil {
@@ -32,14 +46,14 @@ func (r Rollout) Describe(tx *store.Tx) (api.Rollout, error) {
 	_, err = store.Collect(rows, func(row store.Scanner) (n int, err error) {
 		var state api.RolloutNodeState
 		err = row.Scan(&state, &n)
-		res.Counts[state], res.Nodes = n, res.Nodes+n
+		res.counts[state], res.nodes = n, res.nodes+n
 		return n, err
 	})
-	if err != nil || res.Counts[api.RolloutNodeFailed] == 0 {
+	if err != nil || res.counts[api.RolloutNodeFailed] == 0 {
 		return res, err
 	}
 	failed, err := queryNodes(tx, `WHERE m.rollout_id = $1 AND m.state = 'failed' ORDER BY n.name`, r.ID)
-	res.Failures = groupFailures(failed)
+	res.failures = groupFailures(failed)
 	return res, err
 }
 

@@ -24,6 +24,7 @@ func (r Rollout) Add(tx *store.Tx, state api.RolloutNodeState, priority int, nod
 	for ids := range slices.Chunk(nodeIDs, 100) {
 		args := []any{r.ID, state, priority, tx.Now.UnixMilli()}
 		selected := store.AndIn(&args, "id", ids)
+		tx.InvalidateCache()
 		_, err := tx.Exec(`
 			INSERT INTO rollout_nodes (rollout_id, state, priority, updated_at, node_id, sort_name)
 			SELECT $1, $2, $3, $4, id, name FROM nodes WHERE TRUE`+selected+`
@@ -53,6 +54,7 @@ func (r Rollout) Members(tx *store.Tx) (map[string]Member, error) {
 
 // Swap replaces a member, unless it has changed since old was read.
 func (r Rollout) Swap(tx *store.Tx, old, next Member) error {
+	tx.InvalidateCache()
 	_, err := tx.Exec(`
 		UPDATE rollout_nodes SET state = $5, task_id = $6, message = $7, updated_at = $8,
 			batch = CASE WHEN task_id = $6 THEN batch ELSE $9 END
@@ -67,6 +69,7 @@ func (r Rollout) Swap(tx *store.Tx, old, next Member) error {
 
 // CatchUp records that a node that a completed rollout left behind has a new task.
 func (r Rollout) CatchUp(tx *store.Tx, nodeID, taskID string) error {
+	tx.InvalidateCache()
 	_, err := tx.Exec(`
 		UPDATE rollout_nodes SET state = 'updating', task_id = $3, message = '', batch = 0
 		WHERE rollout_id = $1 AND node_id = $2 AND state <> 'succeeded'`, r.ID, nodeID, taskID)
@@ -75,6 +78,7 @@ func (r Rollout) CatchUp(tx *store.Tx, nodeID, taskID string) error {
 
 // Withdraw records that a task was canceled before it began, which is no failure.
 func Withdraw(tx *store.Tx, nodeID, taskID string, state api.RolloutNodeState) error {
+	tx.InvalidateCache()
 	_, err := tx.Exec(`
 		UPDATE rollout_nodes SET state = $3, task_id = '', batch = 0
 		WHERE node_id = $1 AND task_id = $2`, nodeID, taskID, state)
@@ -93,6 +97,7 @@ func Record(tx *store.Tx, nodeID, taskID, failure string) error {
 		state = api.RolloutNodeFailed
 	}
 	var id string
+	tx.InvalidateCache()
 	err := tx.QueryRow(`
 		UPDATE rollout_nodes SET state = $3, message = $4, updated_at = $5
 		WHERE node_id = $1 AND task_id = $2 AND (state IN ('updating', 'offline')
@@ -130,6 +135,7 @@ func endIfUnanimous(tx *store.Tx, id string, state api.RolloutNodeState) error {
 
 // PurgeNode deletes one batch of a node's rows and reports whether there were any.
 func PurgeNode(tx *store.Tx, nodeID string) (bool, error) {
+	tx.InvalidateCache()
 	return tx.ExecAffected(`
 		DELETE FROM rollout_nodes WHERE node_id = $1
 			AND rollout_id IN (SELECT rollout_id FROM rollout_nodes WHERE node_id = $1 LIMIT 500)`, nodeID)

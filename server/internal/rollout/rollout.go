@@ -170,6 +170,7 @@ func (r *Rollout) Resume(tx *store.Tx, skipFailed bool) error {
 	if skipFailed {
 		change = `ignored = TRUE`
 	}
+	tx.InvalidateCache()
 	_, err := tx.Exec(`UPDATE rollout_nodes SET `+change+`
 		WHERE rollout_id = $1 AND state = 'failed' AND NOT ignored`, r.ID)
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Filter builds a WHERE clause from optional conditions. The zero value matches
@@ -28,6 +29,13 @@ func (f *Filter) Require(condition string) { f.conditions = append(f.conditions,
 func (f *Filter) In(column string, values []string) {
 	if condition, ok := strings.CutPrefix(AndIn(&f.args, column, values), " AND "); ok {
 		f.conditions = append(f.conditions, condition)
+	}
+}
+
+// Since requires the time in column to be t or later. It does nothing if t is zero.
+func (f *Filter) Since(column string, t time.Time) {
+	if !t.IsZero() {
+		f.conditions = append(f.conditions, column+" >= "+f.bind(t.UnixMilli()))
 	}
 }
 

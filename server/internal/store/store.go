@@ -29,6 +29,7 @@ type Store struct {
 	read, write *sql.DB
 	committer   *groupCommitter // nil if the database supports concurrent writers
 	stats       statsRecorder
+	cache       cache
 
 	mu       sync.Mutex
 	closed   bool
@@ -213,7 +214,9 @@ func (s *Store) commit(ctx context.Context, fn func(*Tx) error) error {
 	}
 	defer s.inFlight.Done()
 	start := time.Now()
+	fn, done := s.cache.writing(fn)
 	tx, err := s.update(ctx, fn)
+	done()
 	if err != nil {
 		return toAPIError(err)
 	}
@@ -244,6 +247,7 @@ func (s *Store) View(ctx context.Context, fn func(*Tx) error) error {
 		return toAPIError(err)
 	}
 	defer s.inFlight.Done()
+	fn = s.cache.reading(fn)
 	_, err := s.run(ctx, s.read, &sql.TxOptions{ReadOnly: true, Isolation: sql.LevelRepeatableRead}, fn)
 	return toAPIError(err)
 }

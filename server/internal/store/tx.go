@@ -24,6 +24,10 @@ type Tx struct {
 	notes     []string
 
 	counters []string
+
+	cache        *cache // nil in a write transaction
+	cacheVersion int64  // from before the snapshot was taken
+	invalidates  bool
 }
 
 // newTx wraps tx. Statements run with ctx; callerCtx only provides values.

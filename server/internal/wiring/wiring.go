@@ -21,6 +21,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/heartbeat"
+	"github.com/beckon-fleet/beckon/server/internal/history"
 	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/image"
 	"github.com/beckon-fleet/beckon/server/internal/logs"
@@ -86,6 +87,7 @@ type Services struct {
 	Controller *controller.Controller
 	Apps       *app.Service
 	Logs       *logs.Service
+	History    *history.Service
 	Heartbeats *heartbeat.Service
 	Enroll     *enroll.Service
 }
@@ -137,11 +139,12 @@ func New(cfg Config) (*Services, error) {
 		RescheduleAfter: cfg.RescheduleAfter, ReportWithin: s.Presence.OfflineAfter(),
 	})
 	s.Apps = app.New(apps, s.Commands, s.Controller)
+	s.History = history.New(st, cfg.Clock, cfg.HeartbeatInterval, cfg.Log)
 	s.Logs = logs.New(st, hub, s.Nodes, cfg.Clock, cfg.Log, cfg.Stopping)
 
 	s.Heartbeats = heartbeat.New(heartbeat.Config{
 		Store: st, Hub: hub, Authority: authority, Presence: s.Presence, Nodes: s.Nodes,
-		Commands: s.Commands, AppLogs: s.Logs, Clock: cfg.Clock, Log: cfg.Log,
+		Commands: s.Commands, AppLogs: s.Logs, History: s.History, Clock: cfg.Clock, Log: cfg.Log,
 	})
 	s.Enroll = enroll.New(enroll.Config{
 		Store: st, Hub: hub, Authority: authority, Presence: s.Presence, Nodes: s.Nodes,

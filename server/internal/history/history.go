@@ -1,0 +1,154 @@
+// Package history stores and queries the resource usage of nodes and instances
+// over time.
+//
+// [Service.Record] buffers samples in memory, and [Service.Flush] merges them into
+// chunks in the database. Queries read both.
+package history
+
+import (
+	"cmp"
+	"log/slog"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// maxBufferedPoints limits a buffered series while the database rejects writes.
+// At the shortest sampling interval it lasts twice as long as a flush cycle.
+const maxBufferedPoints = 2 * flushesPerCycle * int(FlushInterval/time.Second) / rawResolution
+
+// Service records samples and implements the metrics history endpoints. It is
+// safe for concurrent use.
+type Service struct {
+	store             *store.Store
+	clock             func() time.Time
+	heartbeatInterval time.Duration
+	log               *slog.Logger
+	dropped           atomic.Int64
+
+	mu      sync.Mutex
+	buffers map[string]*buffer // by node ID
+	created int64              // number of buffers created so far
+}
+
+// A buffer holds the samples of one node that are not stored yet.
+type buffer struct {
+	*chunk
+	order    int64 // position in the flush queue
+	latestAt int64 // time of the latest sample
+}
+
+// New returns a Service for agents that send a heartbeat every heartbeatInterval.
+func New(st *store.Store, clock func() time.Time, heartbeatInterval time.Duration, log *slog.Logger) *Service {
+	return &Service{
+		store: st, clock: clock, heartbeatInterval: heartbeatInterval, log: log,
+		buffers: map[string]*buffer{},
+	}
+}
+
+// Record buffers a sample under the current time, without using the database. It
+// ignores a node's further samples in the same 10-second period.
+func (s *Service) Record(nodeID string, m api.Metrics) {
+	at := roundDown(s.clock().Unix(), rawResolution)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	b := s.buffers[nodeID]
+	if b == nil {
+		s.created++
+		b = &buffer{chunk: newChunk(), order: s.created}
+		s.buffers[nodeID] = b
+	}
+	if b.latestAt == at {
+		return
+	}
+	b.latestAt = at
+	b.intervalS = max(b.intervalS, cmp.Or(int64(m.IntervalS), int64(api.MetricsInterval.Seconds())))
+	add := func(key seriesKey, values [3]int64) {
+		if len(b.series[key]) >= maxBufferedPoints || !b.put(key, point{at, values}) {
+			s.dropped.Add(1)
+		}
+	}
+	if n := m.Node; n != nil {
+		add(seriesKey{}, [3]int64{
+			scaled(n.CPUPct, nodeColumns[0]),
+			scaled(n.MemUsed, nodeColumns[1]),
+			scaled(n.DiskUsed, nodeColumns[2]),
+		})
+	}
+	for _, i := range m.Instances {
+		add(seriesKey{i.DeploymentID, i.Service, max(i.Replica, 1)}, [3]int64{
+			scaled(i.CPUCores, instanceColumns[0]),
+			scaled(i.MemBytes, instanceColumns[1]),
+		})
+	}
+}
+
+func scaled[T int64 | float64](value *T, c column) int64 {
+	if value == nil {
+		return missing
+	}
+	return int64(math.Round(float64(*value) * c.scale))
+}
+
+// Dropped returns the number of node and instance samples that were discarded
+// because a node's buffer was full.
+func (s *Service) Dropped() int64 { return s.dropped.Load() }
+
+// buffered returns a copy of each node's buffer. To see every sample, call it
+// before starting the transaction that reads the stored ones.
+func (s *Service) buffered(nodeIDs []string) []*chunk {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	copies := make([]*chunk, len(nodeIDs))
+	for i, id := range nodeIDs {
+		copies[i] = newChunk()
+		if b := s.buffers[id]; b != nil {
+			copies[i].intervalS = b.intervalS
+			for key, points := range b.series {
+				copies[i].series[key] = slices.Clone(points)
+			}
+		}
+	}
+	return copies
+}
+
+// release removes stored points from a node's buffer.
+func (s *Service) release(nodeID string, stored *chunk) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	b := s.buffers[nodeID]
+	if b == nil {
+		return
+	}
+	for key, points := range stored.series {
+		b.series[key] = slices.DeleteFunc(b.series[key], func(p point) bool {
+			_, found := search(points, p.at)
+			return found
+		})
+		if len(b.series[key]) == 0 {
+			delete(b.series, key)
+		}
+	}
+	if len(b.series) == 0 {
+		delete(s.buffers, nodeID)
+	}
+}
+
+// queue returns the IDs of the nodes that have a buffer, oldest buffer first.
+func (s *Service) queue() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.SortedFunc(maps.Keys(s.buffers), func(a, b string) int {
+		return cmp.Compare(s.buffers[a].order, s.buffers[b].order)
+	})
+}
+
+func roundDown(n, unit int64) int64 { return n - n%unit }
+
+func roundUp(n, unit int64) int64 { return roundDown(n+unit-1, unit) }

@@ -1,0 +1,96 @@
+package store
+
+import (
+	"sync"
+	"time"
+)
+
+const (
+	maxCacheEntries = 1000
+	// maxCacheAge limits how long a write by another process can go unnoticed.
+	maxCacheAge = time.Minute
+)
+
+// cache holds query results until the next invalidating write.
+type cache struct {
+	mu      sync.Mutex
+	version int64 // changes whenever an invalidating write begins or ends
+	writers int   // invalidating writes that may or may not have committed yet
+	entries map[string]cacheEntry
+}
+
+type cacheEntry struct {
+	value any
+	at    time.Time
+}
+
+// Cached returns the result of query, or reuses the result stored under key. It is
+// for summaries of the whole fleet, which are read far more often than they change.
+// Callers must not modify the result.
+//
+// Every write that affects the result must call [Tx.InvalidateCache]. A write
+// transaction never uses the cache.
+func Cached[T any](tx *Tx, key string, query func() (T, error)) (T, error) {
+	c := tx.cache
+	if c == nil {
+		return query()
+	}
+	c.mu.Lock()
+	entry, found := c.entries[key]
+	found = found && c.version == tx.cacheVersion && tx.Now.Sub(entry.at).Abs() < maxCacheAge
+	c.mu.Unlock()
+	if found {
+		return entry.value.(T), nil
+	}
+	value, err := query()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err == nil && c.version == tx.cacheVersion && c.writers == 0 {
+		if c.entries == nil || len(c.entries) >= maxCacheEntries {
+			c.entries = map[string]cacheEntry{}
+		}
+		c.entries[key] = cacheEntry{value, tx.Now}
+	}
+	return value, err
+}
+
+// InvalidateCache discards all results of [Cached] when the transaction commits.
+func (t *Tx) InvalidateCache() { t.invalidates = true }
+
+// reading wraps the function of a read-only transaction so that it can use the
+// cache. It must be called before the transaction takes its snapshot.
+func (c *cache) reading(fn func(*Tx) error) func(*Tx) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	version := c.version
+	return func(tx *Tx) error {
+		tx.cache, tx.cacheVersion = c, version
+		return fn(tx)
+	}
+}
+
+// writing wraps the function of a write transaction. If it invalidates the cache,
+// the cache stays empty from before the commit until done is called, so that no
+// reader sees the write together with an older result.
+func (c *cache) writing(fn func(*Tx) error) (wrapped func(*Tx) error, done func()) {
+	invalidated := false
+	wrapped = func(tx *Tx) error {
+		err := fn(tx)
+		if err == nil && tx.invalidates && !invalidated {
+			invalidated = true
+			c.addWriters(1)
+		}
+		return err
+	}
+	return wrapped, func() {
+		if invalidated {
+			c.addWriters(-1)
+		}
+	}
+}
+
+func (c *cache) addWriters(n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.version, c.writers, c.entries = c.version+1, c.writers+n, nil
+}
