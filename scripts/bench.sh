@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Benchmarks the binaries against baselines from the same run and prints a
-# table. It takes about fifteen minutes. The process under test is pinned to the
+# table. It takes about twenty minutes. The process under test is pinned to the
 # first CPU and the load generator to the rest. Arguments go to the test binary.
 #
 #   scripts/bench.sh -test.bench Wake -test.count 6   repeat one, for benchstat
-#   BENCH_NODES=100 scripts/bench.sh                  nodes (default: 1000; Rollout: 5000)
+#   BENCH_NODES=100 scripts/bench.sh                  nodes (default: 1000; Rollout, Console: 5000)
 set -euo pipefail
 # shellcheck source=scripts/env.sh
 source "$(dirname "${BASH_SOURCE[0]}")/env.sh"
@@ -24,4 +24,4 @@ if ((last > 0)) && have taskset && taskset -c "0-$last" true 2>/dev/null; then
 	pin=(taskset -c "1-$last")
 fi
 cd e2e/bench
-"${pin[@]}" "$dir/bench.test" -test.run '^$' -test.bench . -test.benchtime 1x -test.timeout 30m "$@"
+"${pin[@]}" "$dir/bench.test" -test.run '^$' -test.bench . -test.benchtime 1x -test.timeout 40m "$@"
