@@ -93,7 +93,8 @@ func Get(tx *store.Tx, id string) (Row, error) {
 func List(tx *store.Tx, filter store.Filter, req api.PageRequest) ([]Row, error) {
 	filter.Add("d.id < ?", req.After)
 	// The redundant condition reserves deployments_list_idx for this query.
-	clause, args := filter.Clause(fmt.Sprintf(`AND d.id <> '' ORDER BY d.id DESC LIMIT %d`, req.PageLimit()+1))
+	filter.Require("d.id <> ''")
+	clause, args := filter.PageClause("d.id DESC", req.PageLimit())
 	return query(tx, clause, args...)
 }
 
