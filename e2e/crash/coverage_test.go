@@ -16,7 +16,7 @@ func TestEveryCrashPointIsTested(t *testing.T) {
 			declared = append(declared, crashPoint{process, name})
 		}
 	}
-	tested := slices.Concat(commandCrashPoints, batchCrashPoints)
+	tested := slices.Concat(commandCrashPoints, batchCrashPoints, controllerCrashPoints)
 	for _, name := range repofile.ReconcilerCrashPoints(t) { // see TestKillMatrixCoversReconciler in e2e/app
 		tested = append(tested, crashPoint{"agent", name})
 	}

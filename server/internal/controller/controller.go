@@ -28,13 +28,6 @@ const DefaultRescheduleAfter = 5 * time.Minute
 // Topic is nudged whenever a rollout or an app's deployments may have changed.
 const Topic = "controller"
 
-// Crash points. They are named constants to exclude them from the command crash
-// tests, which search for string literals passed to fault.At.
-const (
-	faultRolloutAdvanced = "rollout advanced"
-	faultNodesConverged  = "nodes converged"
-)
-
 // Config holds the dependencies and settings of a [Controller].
 type Config struct {
 	Store    *store.Store
@@ -172,7 +165,7 @@ func (c *Controller) advanceRollout(ctx context.Context, id string) error {
 		if err != nil || !changed {
 			return err
 		}
-		fault.At(faultRolloutAdvanced)
+		fault.At("rollout advanced")
 		c.Wake()
 	}
 }

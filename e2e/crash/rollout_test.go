@@ -1,0 +1,109 @@
+package crash
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
+)
+
+var (
+	rolloutAdvanced       = crashPoint{"server", "rollout advanced"}
+	nodesConverged        = crashPoint{"server", "nodes converged"}
+	controllerCrashPoints = []crashPoint{rolloutAdvanced, nodesConverged}
+)
+
+// The server is killed in the middle of a rollout, and as it removes and adds the
+// app on a relabeled node. Each time, it finishes the work without another
+// request, and no node gets a command twice.
+func TestControllerSurvivesCrashes(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	t.Parallel()
+	f := fixture{newRuntime: newProcessRuntime}
+	f.start(t)
+	f.cluster.Join("web-2").Start("")
+	f.cluster.Join("web-3").Start("")
+	wait.For(t, "all nodes to be online", func() error {
+		for _, n := range cluster.Must(f.cluster, api.ListNodes, api.ListNodesRequest{}).Items {
+			if n.Presence != api.Online {
+				return fmt.Errorf("%s is offline", n.Name)
+			}
+		}
+		return nil
+	})
+
+	// The request starts the first batch, so the crash follows the start of the second.
+	crashAfter(&f, rolloutAdvanced, api.DeployApp, api.DeployAppRequest{
+		App: "web",
+		AppDefinition: api.AppDefinition{
+			SingleService: f.spec, Placement: api.Placement{Labels: cluster.Labels},
+			Rollout: api.RolloutPolicy{MaxParallel: "1", MinHealthyS: new(0)},
+		},
+	})
+	want := map[string][]string{"web-1": {"deploy"}, "web-2": {"deploy"}, "web-3": {"deploy"}}
+	f.expectSerialCommands(want, 3, 0)
+	r := cluster.Must(f.cluster, api.GetRollout, api.RolloutRequest{Rollout: "web"})
+	if r.State != api.RolloutCompleted || r.Batches != 3 || r.Counts[api.RolloutNodeSucceeded] != 3 {
+		t.Errorf("rollout = %+v, want it completed on 3 nodes in 3 batches", r)
+	}
+	expectEvents(t, f.label(), f.cluster, api.ListEventsRequest{Subject: r.ID},
+		map[string][]string{r.ID: {"rollout_started", "rollout_completed"}})
+
+	crashAfter(&f, nodesConverged, api.UpdateNode,
+		api.UpdateNodeRequest{Node: "web-2", UnsetLabels: []string{"machine"}})
+	want["web-2"] = []string{"deploy", "remove"}
+	f.expectSerialCommands(want, 3, 1)
+
+	crashAfter(&f, nodesConverged, api.UpdateNode, api.UpdateNodeRequest{Node: "web-2", SetLabels: cluster.Labels})
+	want["web-2"] = []string{"deploy", "remove", "deploy"}
+	f.expectSerialCommands(want, 4, 1)
+}
+
+// crashAfter sends a request that leads the server to point, and restarts the
+// server. It ignores the response, which the crash may cut off.
+func crashAfter[Req, Res any](f *fixture, point crashPoint, e api.Endpoint[Req, Res], req Req) {
+	f.t.Helper()
+	f.crash = point
+	triggerCrash(f.t, point, f.cluster, f.node, func() error {
+		_, err := cluster.Call(f.cluster, e, req)
+		return err
+	})
+	restartExited(f.cluster)
+}
+
+// expectSerialCommands waits until the app "web" has exactly the given kinds of
+// commands on each node, and all have succeeded. It verifies that they ran one at
+// a time, and how many processes have started and exited on all nodes together.
+func (f *fixture) expectSerialCommands(want map[string][]string, starts, exits int) {
+	f.t.Helper()
+	var commands []api.CommandStatus
+	wait.For(f.t, "the commands after "+f.label(), func() error {
+		commands = cluster.Must(f.cluster, api.ListCommands, api.ListCommandsRequest{App: "web"}).Items
+		slices.Reverse(commands)
+		got := map[string][]string{}
+		for _, c := range commands {
+			if c.State != api.Succeeded {
+				return fmt.Errorf("%s on %s is %s", c.Kind, c.Node, c.State)
+			}
+			got[c.Node] = append(got[c.Node], c.Kind)
+		}
+		if !reflect.DeepEqual(got, want) {
+			return fmt.Errorf("commands = %v, want %v", got, want)
+		}
+		return nil
+	})
+	for i, c := range commands[1:] {
+		if previous := commands[i]; c.CreatedAt.Before(*previous.EndedAt) {
+			f.t.Errorf("%s: %s got its command before %s had finished", f.label(), c.Node, previous.Node)
+		}
+	}
+	if got := f.runtime.eventCounts(); got["start"] != starts || got["die"] != exits {
+		f.t.Errorf("%s: %d processes started and %d exited, want %d and %d",
+			f.label(), got["start"], got["die"], starts, exits)
+	}
+}
