@@ -82,7 +82,7 @@ var actions = map[string]func(*machine, step) error{
 		return ignoreAPIError(err)
 	},
 
-	// The remaining actions apply to stackModel.
+	// These actions apply to stackModel.
 	"deploy":        func(m *machine, s step) error { return m.deployStack(changedServices[s.variant], "") },
 	"deploy broken": breakStack,
 	"rollback": func(m *machine, _ step) error {
@@ -106,6 +106,22 @@ var actions = map[string]func(*machine, step) error{
 		m.engine.Restart()
 		return nil
 	},
+
+	// These actions apply to rolloutModel.
+	"roll out":        rollOut(false),
+	"roll out broken": rollOut(true),
+	"set policy": func(m *machine, s step) error {
+		m.policy = m.policy.Merge(policyChanges[s.variant])
+		return nil
+	},
+	"pause rollout":  func(m *machine, _ step) error { return m.pauseRollout() },
+	"resume rollout": func(m *machine, s step) error { return m.resumeRollout(s.variant%2 == 1) },
+	"cancel rollout": func(m *machine, _ step) error { return m.cancelRollout() },
+	"relabel":        func(m *machine, s step) error { return m.relabel(labelSets[s.variant]) },
+	"drain":          drain,
+	"join":           join,
+	"partition":      partition,
+	"fail deploys":   failDeploys,
 }
 
 // commandSequences holds the commands of the "send" action, by step.variant.

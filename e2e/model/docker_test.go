@@ -63,7 +63,7 @@ func (p *agentProcess) serveDocker(w http.ResponseWriter, r *http.Request) {
 func (m *machine) recordEngineViolation() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.engineViolation = cmp.Or(m.engineViolation, m.checkEngine())
+	m.engineViolation = cmp.Or(m.engineViolation, m.checkEngine(), m.checkParallel())
 }
 
 func (p *agentProcess) killed() bool {

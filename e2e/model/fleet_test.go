@@ -34,11 +34,12 @@ type fleet struct {
 	backup     []byte       // pending backup, if any
 	restored   bool         // the server has been restored from a backup
 
+	rolloutRecord
 	mutation // zero except in TestInvariantsDetectInjectedBugs
 
 	mu                    sync.Mutex
 	breakpoint            *breakpoint
-	engineViolation       error           // first error from checkEngine
+	engineViolation       error           // first error from checkEngine or checkParallel
 	acked                 map[string]bool // IDs of the commands whose ack an agent has received
 	commands              []*trackedCommand
 	accepted              map[string]api.Outcome // first result that the server accepted, by command ID
@@ -51,6 +52,7 @@ type mutation struct {
 	afterDockerChange func(c *fakedocker.Container, action string) // alters a container after each change
 	afterEffect       func(e *fakedocker.Engine, action string)    // alters the engine after each change
 	tamperDir         func(dir string) (replacement string)        // alters the directory of a killed process
+	policyOverride    api.RolloutPolicy                            // alters the policy sent to the server
 }
 
 // machine is a node with its disk, Docker daemon and agent process.
@@ -72,6 +74,10 @@ type machine struct {
 	outage       *time.Timer // ends the last engine outage; nil if there was none
 	nameReserved atomic.Bool // the next request to create a container fails
 	deletedEarly []string    // images of containers deleted before the agent may have seen them exit
+
+	nodeRecord
+	partitioned atomic.Bool               // requests to the server fail
+	crashSince  atomic.Pointer[time.Time] // containers first started after this time crash
 }
 
 // diskSnapshot is a copy of a machine's persistent state.
@@ -246,7 +252,7 @@ var errConnectionLost = errors.New("connection lost")
 
 func (t agentTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	endpoint := r.URL.Path[strings.LastIndexByte(r.URL.Path, '/')+1:]
-	if t.reach(r.Context(), "before "+endpoint) {
+	if t.reach(r.Context(), "before "+endpoint) || t.partitioned.Load() {
 		return nil, errConnectionLost
 	}
 	generation := t.generation.Load()
@@ -256,7 +262,8 @@ func (t agentTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	if t.generation.Load() == generation { // drop responses from a server that has been killed
 		t.recordResult(endpoint, r, res)
-		if !t.reach(r.Context(), "after "+endpoint) {
+		t.recordContact(endpoint, r, res)
+		if !t.reach(r.Context(), "after "+endpoint) && !t.partitioned.Load() {
 			t.recordAck(endpoint, r, res)
 			return res, nil
 		}

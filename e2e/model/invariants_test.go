@@ -203,6 +203,11 @@ func (f *fleet) settle() (violations error) {
 			}
 		}
 	}
+	if f.model.finish != nil {
+		if err := f.model.finish(f); err != nil {
+			return errors.Join(err, f.check())
+		}
+	}
 	if len(f.machines[0].operations) > 0 {
 		time.Sleep(2 * f.model.reconcile) // give the agent time to make any incorrect repair
 	}

@@ -21,8 +21,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// scenario is a sequence of operator actions and faults for one to three
-// machines.
+// scenario is a sequence of operator actions and faults for a few machines.
 type scenario struct {
 	machines int
 	steps    []step
@@ -43,19 +42,25 @@ type step struct {
 // A model describes a family of scenarios. Its slices repeat each choice in
 // proportion to its probability.
 type model struct {
-	machines []int
-	actions  []string
+	machines           []int
+	minSteps, maxSteps int
+	seeds, fullSeeds   int // scenarios in make test and make test-full
+	actions            []string
 	// breakpoints lists where a request can be held: before or after a request to
 	// the server or to Docker, named by its last path segment. "effect" matches
 	// any change to a container. The empty entries set no breakpoint.
 	breakpoints []string
 	reconcile   time.Duration        // how often the agent checks for drift
 	install     func(*machine) error // deploys the apps that a machine starts with
+	prepare     func(*fleet)         // optional; runs before the first step
+	finish      func(*fleet) error   // optional; runs after the last, with all agents started
 }
 
 // commandModel sends raw commands and counts their effects.
 var commandModel = model{
 	machines: []int{1, 1, 1, 1, 2, 2, 3},
+	minSteps: 2, maxSteps: 8,
+	seeds: 12, fullSeeds: 250,
 	actions: []string{
 		"send", "send", "send", "send", "send", "send",
 		"kill agent", "kill agent", "kill agent",
@@ -78,7 +83,7 @@ var commandModel = model{
 func forEachModel(t *testing.T, test func(t *testing.T, name string, b baseline)) {
 	testenv.SkipIfShort(t)
 	t.Parallel()
-	for name, m := range map[string]model{"commands": commandModel, "stack": stackModel} {
+	for name, m := range map[string]model{"commands": commandModel, "stack": stackModel, "rollouts": rolloutModel} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			test(t, name, newBaseline(t, m))
@@ -103,7 +108,7 @@ func (m model) drawScenario(rt *rapid.T) scenario {
 		}
 		return next
 	})
-	s.steps = rapid.SliceOfN(stepGen, 2, 8).Draw(rt, "steps")
+	s.steps = rapid.SliceOfN(stepGen, m.minSteps, m.maxSteps).Draw(rt, "steps")
 	return s
 }
 
@@ -136,7 +141,7 @@ func newFleet(t *testing.T, m model, dir string) *fleet {
 func (f *fleet) addMachine(name, node, stateDir string) *machine {
 	m := &machine{fleet: f, name: name, node: node, stateDir: stateDir}
 	m.engine = fakedocker.New(m.now)
-	m.engine.AfterChange = f.afterDockerChange
+	m.engine.AfterChange = m.afterContainerChange
 	f.machines = append(f.machines, m)
 	return m
 }
@@ -201,6 +206,8 @@ func (f *fleet) setUp(b baseline, machines int) error {
 		m := f.addMachine(original.name, original.node, stateDir)
 		m.engine.Restore(original.engine.Snapshot())
 		m.operations, m.volumes = slices.Clone(original.operations), m.engine.Volumes()
+	}
+	for _, m := range f.machines {
 		if err := m.start(); err != nil {
 			return err
 		}
@@ -210,6 +217,9 @@ func (f *fleet) setUp(b baseline, machines int) error {
 
 // run executes the steps and checks the invariants after each one.
 func (f *fleet) run(steps []step) error {
+	if f.model.prepare != nil {
+		f.model.prepare(f)
+	}
 	awaitHit := f.machines[0].setBreakpoint(step{})
 	for i, s := range steps {
 		m := f.machines[s.machine]
@@ -231,7 +241,8 @@ func (f *fleet) run(steps []step) error {
 // responses, disk rollbacks, restores and clock jumps. Every command must
 // finish, and its reported state must always match its effects. Scenarios for
 // the multi-service app (stackModel) also inject Docker faults, and the app must
-// converge without unnecessary restarts.
+// converge without unnecessary restarts. In those for a fleet (rolloutModel), every
+// node must converge once the faults stop, and max_parallel must always hold.
 //
 // Seeds are fixed except under make soak, where rapid shrinks a failure and
 // prints its seed. A seed determines the scenario but not goroutine scheduling,
@@ -247,9 +258,9 @@ func TestGeneratedFaultScenarios(t *testing.T) {
 }
 
 func (b baseline) runSeededScenarios(t *testing.T) {
-	seeds := 12
+	seeds := b.model.seeds
 	if testenv.IsFull() {
-		seeds = 250
+		seeds = b.model.fullSeeds
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
@@ -319,7 +330,7 @@ var regressions = map[string]map[string][]step{
 func TestRegressionFaultScenarios(t *testing.T) {
 	forEachModel(t, func(t *testing.T, model string, b baseline) {
 		for name, steps := range regressions[model] {
-			if err := b.runScenario(t, scenario{1, steps}); err != nil {
+			if err := b.runScenario(t, scenario{b.model.machines[0], steps}); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
 		}

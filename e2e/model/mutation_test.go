@@ -132,6 +132,18 @@ var stackMutationTests = map[violation]mutationTest{
 	errJobRerun: {[]step{{action: "deploy", variant: 1}}, []func(*fleet){startTwice}},
 }
 
+var rolloutMutationTests = map[violation]mutationTest{
+	errTooParallel: {
+		[]step{{action: "roll out", pause: time.Second}},
+		[]func(*fleet){func(f *fleet) { f.policyOverride = api.RolloutPolicy{Canary: new(0), MaxParallel: "2"} }},
+	},
+	errNotConverged: {[]step{{action: "relabel"}}, []func(*fleet){func(f *fleet) {
+		f.afterDockerChange = func(c *fakedocker.Container, _ string) {
+			c.Removed, c.State.Running, c.Config.Labels = false, true, nil
+		}
+	}}},
+}
+
 var commandMutationTests = map[violation]mutationTest{
 	errRanTwice: {[]step{{action: "send", pause: time.Minute}}, []func(*fleet){startTwice}},
 	errNoEffect: {[]step{{action: "send", variant: 3, pause: time.Minute}}, []func(*fleet){disownRemoved}},
@@ -197,11 +209,14 @@ var commandMutationTests = map[violation]mutationTest{
 
 // This verifies the checker itself: every invariant must be able to fail.
 func TestInvariantsDetectInjectedBugs(t *testing.T) {
-	tests := map[string]map[violation]mutationTest{"commands": commandMutationTests, "stack": stackMutationTests}
+	tests := map[string]map[violation]mutationTest{
+		"commands": commandMutationTests, "stack": stackMutationTests, "rollouts": rolloutMutationTests,
+	}
 	forEachModel(t, func(t *testing.T, model string, b baseline) {
 		for want, tc := range tests[model] {
 			t.Run(string(want), func(t *testing.T) {
-				if err := b.runScenario(t, scenario{1, tc.steps}, tc.mutations...); !errors.Is(err, want) {
+				s := scenario{b.model.machines[0], tc.steps}
+				if err := b.runScenario(t, s, tc.mutations...); !errors.Is(err, want) {
 					t.Errorf("runScenario() = %v, want violation %q", err, want)
 				}
 			})

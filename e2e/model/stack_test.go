@@ -15,6 +15,8 @@ import (
 // endpoints.
 var stackModel = model{
 	machines: []int{1},
+	minSteps: 2, maxSteps: 8,
+	seeds: 12, fullSeeds: 250,
 	actions: []string{
 		"deploy", "deploy", "deploy", "deploy broken", "deploy broken", "rollback",
 		"stop", "stop", "start", "restart", "remove",

@@ -1,0 +1,225 @@
+package model
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent"
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
+	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+)
+
+// rolloutModel lets the controller manage one stateless app on a changing fleet.
+var rolloutModel = model{
+	machines: []int{4},
+	minSteps: 5, maxSteps: 14,
+	seeds: 4, fullSeeds: 60,
+	actions: []string{
+		"roll out", "roll out", "roll out", "roll out", "roll out broken", "roll out broken",
+		"set policy", "set policy", "pause rollout", "resume rollout", "cancel rollout",
+		"relabel", "relabel", "drain", "join",
+		"partition", "partition", "fail deploys", "kill agent", "kill agent", "kill server",
+	},
+	breakpoints: []string{
+		"", "", "", "", "before commands", "before ack", "after ack", "after start",
+		"before result", "after result",
+	},
+	reconcile: time.Hour,
+	install:   installFleetApp,
+	prepare:   prepareRollouts,
+	finish:    convergeFleet,
+}
+
+const (
+	fleetApp = "kiosk"
+	// minReady is how long each update takes at least.
+	minReady = 8 * time.Second
+)
+
+// These tables are indexed by step.variant.
+var (
+	placements = []api.Placement{
+		{Labels: api.Labels{"role": "web"}},
+		{Labels: api.Labels{"role": "web"}, Count: 2},
+		{Labels: api.Labels{"zone": "a"}},
+		{Count: 3, Spread: "zone"},
+	}
+	labelSets = []api.Labels{
+		{"role": "db", "zone": "b"}, {"role": "web", "zone": "a"},
+		{"role": "db", "zone": "a"}, {"role": "web", "zone": "b"},
+	}
+	policyChanges = []api.RolloutPolicy{
+		{OnFailure: api.OnFailureRollback},
+		{MaxParallel: "2", Canary: new(0), MaxFailures: 2},
+		{MaxParallel: "2", OnFailure: api.OnFailureRollback},
+		{MaxParallel: "50%", MinHealthyS: new(0)},
+	}
+)
+
+// A release is a revision of fleetApp as the operator requested it.
+type release struct {
+	image     string
+	placement api.Placement
+	policy    api.RolloutPolicy
+	broken    bool // it fails on every machine
+	canceled  bool
+}
+
+var firstRelease = release{image: "kiosk:1", placement: placements[0], policy: api.RolloutPolicy{MaxParallel: "1"}}
+
+// rolloutRecord is the part of a fleet that only rolloutModel uses.
+type rolloutRecord struct {
+	releases    []release         // revision N is at index N-1; written under fleet.mu
+	policy      api.RolloutPolicy // for the next release
+	failedNodes bool              // "fail deploys" was used, so any release may have failed
+}
+
+// nodeRecord is the part of a machine that only rolloutModel uses.
+type nodeRecord struct {
+	labels   api.Labels
+	draining bool
+
+	// Guarded by fleet.mu.
+	lastHeartbeat time.Time
+	unfinished    []string // IDs of the commands that are acked and have no accepted result
+	wentOffline   bool     // at some point since unfinished was last empty
+}
+
+// initialLabels puts the even machines in zone a and the odd ones in zone b.
+func initialLabels(i int) api.Labels { return labelSets[1+i%2*2] }
+
+// installFleetApp deploys the app to the first machine. The others catch up.
+func installFleetApp(m *machine) error {
+	if err := m.relabel(initialLabels(len(m.machines) - 1)); err != nil || len(m.machines) > 1 {
+		return err
+	}
+	return m.deployRelease(firstRelease)
+}
+
+// prepareRollouts records the state of the baseline and lets its nodes connect.
+func prepareRollouts(f *fleet) {
+	f.mu.Lock()
+	f.releases, f.policy = []release{firstRelease}, firstRelease.policy
+	f.mu.Unlock()
+	for i, m := range f.machines {
+		m.labels = initialLabels(i)
+	}
+	time.Sleep(15 * time.Second)
+}
+
+func rollOut(broken bool) func(*machine, step) error {
+	return func(m *machine, s step) error {
+		r := release{
+			image: imageName(fleetApp, len(m.releases)+1, broken), broken: broken,
+			placement: placements[s.variant], policy: m.policy,
+		}
+		err := m.deployRelease(r)
+		if !slices.ContainsFunc(m.machines, r.fits) {
+			return ignoreCodes(err, api.NoNodeMatches, api.NoEligibleNode)
+		}
+		return err
+	}
+}
+
+func (f *fleet) deployRelease(r release) error {
+	_, err := simcluster.Call(f.Cluster, api.DeployApp, api.DeployAppRequest{
+		App: fleetApp,
+		AppDefinition: api.AppDefinition{
+			SingleService: api.SingleService{Image: r.image, MinReadyS: int(minReady.Seconds())},
+			Placement:     r.placement, Rollout: r.policy.Merge(f.policyOverride),
+		},
+	})
+	if err == nil {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.releases = append(f.releases, r)
+	}
+	return err
+}
+
+var latestRollout = api.ChangeRolloutRequest{Rollout: fleetApp}
+
+func (f *fleet) pauseRollout() error {
+	_, err := simcluster.Call(f.Cluster, api.PauseRollout, latestRollout)
+	return ignoreCodes(err, api.RolloutFinished)
+}
+
+func (f *fleet) resumeRollout(skipFailed bool) error {
+	_, err := simcluster.Call(f.Cluster, api.ResumeRollout,
+		api.ResumeRolloutRequest{ChangeRolloutRequest: latestRollout, SkipFailed: skipFailed})
+	return ignoreCodes(err, api.RolloutFinished)
+}
+
+func (f *fleet) cancelRollout() error {
+	_, err := simcluster.Call(f.Cluster, api.CancelRollout, latestRollout)
+	if err == nil {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.releases[len(f.releases)-1].canceled = true
+	}
+	return ignoreCodes(err, api.RolloutFinished)
+}
+
+func (m *machine) relabel(labels api.Labels) error {
+	m.labels = labels
+	_, err := simcluster.Call(m.Cluster, api.UpdateNode, api.UpdateNodeRequest{Node: m.node, SetLabels: labels})
+	return err
+}
+
+// drain alternately drains and uncordons the machine.
+func drain(m *machine, _ step) error {
+	req := api.UpdateNodeRequest{Node: m.node, Availability: api.Schedulable}
+	if m.draining = !m.draining; m.draining {
+		req.Availability = api.Draining
+	}
+	_, err := simcluster.Call(m.Cluster, api.UpdateNode, req)
+	return err
+}
+
+// join adds a machine. It takes over the step's machine index, so that later
+// steps can refer to it.
+func join(m *machine, s step) error {
+	last := len(m.machines)
+	req := api.CreateJoinTokenRequest{
+		Name: fmt.Sprint("m", last), Labels: initialLabels(s.variant), AllowMachineReuse: true, AutoApprove: true,
+	}
+	cfg, joined := m.JoinWithToken(req, agent.Config{})
+	m.mu.Lock()
+	added := m.addMachine(req.Name, joined.NodeID, cfg.StateDir)
+	added.labels = req.Labels
+	m.machines[s.machine], m.machines[last] = added, m
+	m.mu.Unlock()
+	return added.start()
+}
+
+// partition alternately cuts the machine off from the server and reconnects it.
+// Variant 3 then waits until the server would replace the node.
+func partition(m *machine, s step) error {
+	cut := !m.partitioned.Load()
+	m.partitioned.Store(cut)
+	if cut && s.variant == 3 {
+		time.Sleep(6 * time.Minute)
+	}
+	return nil
+}
+
+// failDeploys alternately makes the machine's new containers crash, and stops that.
+func failDeploys(m *machine, _ step) error {
+	m.failedNodes = true
+	if m.crashSince.Swap(nil) == nil {
+		m.crashSince.Store(new(time.Now()))
+	}
+	return nil
+}
+
+// afterContainerChange applies failDeploys and any mutation.
+func (m *machine) afterContainerChange(c *fakedocker.Container, action string) {
+	if since := m.crashSince.Load(); since != nil && action == "start" && c.Starts[0].After(*since) {
+		c.State.Running, c.State.ExitCode, c.State.FinishedAt = false, 1, m.now()
+	}
+	if m.afterDockerChange != nil {
+		m.afterDockerChange(c, action)
+	}
+}
