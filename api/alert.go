@@ -135,7 +135,8 @@ type AlertChannel struct {
 	Service string `json:"service"`
 	// Number of notifications waiting for delivery.
 	Pending int `json:"pending"`
-	// Number of notifications discarded because too many were waiting.
+	// Number of notifications discarded because too many were waiting, or
+	// because they could not be delivered for 24 hours.
 	Dropped int `json:"dropped"`
 	// Time of the last successful delivery or test.
 	LastSuccessAt *time.Time `json:"last_success_at,omitempty"`
@@ -156,8 +157,8 @@ var PutAlertChannel = Endpoint[PutAlertChannelRequest, AlertChannel]{
 type PutAlertChannelRequest struct {
 	WriteOptions
 	Name string `path:"name" json:"-"`
-	// Shoutrrr URL with the scheme generic (a webhook), slack, ntfy or smtp. It
-	// is stored encrypted and never returned.
+	// Shoutrrr URL with the scheme generic+https (a webhook), slack, ntfy or
+	// smtp. It is stored encrypted and never returned.
 	URL string `json:"url" limit:"1..4096"`
 }
 

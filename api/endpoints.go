@@ -168,6 +168,8 @@ var OperatorEndpoints = []AnyEndpoint{
 	ListPlacement, ListNodeApps, GetFleet, ListDifferences, ResumeFleet,
 	ListVolumes, DeleteVolume,
 	PutRegistryLogin, ListRegistryLogins, DeleteRegistryLogin,
+	ListAlerts, ListAlertRules, UpdateAlertRule,
+	PutAlertChannel, ListAlertChannels, DeleteAlertChannel, TestAlertChannel,
 	PutFile, ListFiles, DeleteFile,
 	SetSecret, ListSecrets, GetSecret, DeleteSecret, RekeySecrets,
 	CreateGrant, ListGrants, RevokeGrant, ListAccessLog,

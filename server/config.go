@@ -67,6 +67,9 @@ type Config struct {
 	Clock     func() time.Time // source of all timestamps; default: time.Now
 	Log       *slog.Logger     // default: slog.Default()
 
+	// NotifyTransport sends the HTTP requests of alert notifications. The default
+	// is http.DefaultTransport.
+	NotifyTransport http.RoundTripper
 	// AgentMiddleware, if set, wraps the agent API. The conformance suite uses it
 	// to record requests and inject faults.
 	AgentMiddleware func(http.Handler) http.Handler

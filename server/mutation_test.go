@@ -181,6 +181,10 @@ func (m *mutationChecker) adminRoutes() {
 	m.call("POST", "/secret-key", "", `{}`)
 	m.call("PUT", "/registry-logins/{host}", "registry.test", `{"username": "ci", "password": "x"}`)
 	m.call("DELETE", "/registry-logins/{host}", "registry.test", "")
+	m.call("PATCH", "/alert-rules/{kind}", "node_offline", `{"delay_s": 60}`)
+	m.call("PUT", "/alert-channels/{name}", "ops", `{"url": "ntfy://127.0.0.1:1/topic"}`)
+	m.call("POST", "/alert-channels/{name}/test", "ops", `{}`)
+	m.call("DELETE", "/alert-channels/{name}", "ops", "")
 	m.call("DELETE", "/secrets/{secret}", "db", "")
 
 	grant := m.call("POST", "/access", "", `{"user": "deploy", "all_nodes": true, "key": "`+sshKey+`"}`)

@@ -36,6 +36,9 @@ func TestListCursors(t *testing.T) {
 		s.asAdmin("POST", "/api/v1/secrets/"+name, `{"values": {"A": "1"}}`)
 		s.asAdmin("POST", "/api/v1/operator-tokens", `{"name": "`+name+`", "scope": "read"}`)
 		s.asAdmin("PUT", "/api/v1/registry-logins/"+name+".test", `{"username": "ci", "password": "x"}`)
+		s.asAdmin("PUT", "/api/v1/alert-channels/"+name, `{"url": "ntfy://127.0.0.1:1/topic"}`)
+		execSQL(t, s.store, `INSERT INTO alerts (id, kind, started_at, fired_at) VALUES ($1, 'node_offline', 1, 1)`,
+			"alr_"+name)
 		s.upload(name, nil)
 
 		execSQL(t, s.store, `UPDATE nodes SET labels = '{"site": "a"}'`)

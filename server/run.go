@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/beckon-fleet/beckon/server/internal/alert"
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/console"
@@ -62,6 +63,7 @@ func (s *Server) Run(ctx context.Context, listeners Listeners) error {
 	wg.Go(func() { failed <- s.lock.Maintain(ctx, s.cfg.Log) })
 	wg.Go(func() { s.svc.Hub.Streams.Run(ctx) })
 	wg.Go(func() { s.svc.Controller.Run(ctx, s.cfg.Intervals.Sweep) })
+	wg.Go(func() { s.svc.Notifier.Run(ctx) })
 	s.startJobs(ctx, &wg)
 
 	var err error
@@ -151,6 +153,7 @@ func (s *Server) startJobs(ctx context.Context, wg *sync.WaitGroup) {
 		{"expire commands", s.cfg.Intervals.Sweep, s.svc.Commands.Expire},
 		{"advance batches", s.cfg.Intervals.Sweep, s.svc.Commands.Advance},
 		{"sweep log leases", s.cfg.Intervals.Sweep, s.svc.Logs.Sweep},
+		{"evaluate alerts", alert.Interval, s.svc.Alerts.Evaluate},
 		{"checkpoint audit log", time.Second, s.svc.Audit.Checkpoint},
 		{"flush audit rejection counts", audit.TickInterval, s.svc.Audit.Tick},
 		{"flush operator token usage", time.Minute, s.svc.Operators.Flush},
@@ -201,6 +204,7 @@ func (s *Server) pruneHistory(ctx context.Context) error {
 	return errors.Join(
 		s.svc.Commands.Prune(ctx, retention),
 		s.svc.Apps.Prune(ctx, retention),
+		s.svc.Alerts.Prune(ctx, retention),
 		s.svc.Events.Prune(ctx, retention),
 	)
 }

@@ -122,6 +122,7 @@ func open(ctx context.Context, cfg Config, certificate *pki.ExternalCertificate)
 		Protocol:            cfg.Protocol,
 		AllowSigned:         cfg.AllowSigned,
 		ResolveImages:       !cfg.NoResolveImages,
+		NotifyTransport:     cfg.NotifyTransport,
 	})
 	if err == nil {
 		err = errors.Join(s.svc.Start(ctx), s.warnIfPaused(ctx))

@@ -3171,6 +3171,365 @@ paths:
           $ref: '#/components/responses/Problem503.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/alerts:
+    get:
+      operationId: ListAlerts
+      tags:
+        - alerts
+      summary: Lists alerts, newest first
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+        - name: state
+          in: query
+          description: 'Filter by state. Default: all alerts.'
+          schema:
+            $ref: '#/components/schemas/AlertState'
+        - name: app
+          in: query
+          description: Filter by app name.
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/AlertPage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/alert-rules:
+    get:
+      operationId: ListAlertRules
+      tags:
+        - alert-rules
+      summary: Lists alert rules, sorted by kind
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/AlertRulePage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/alert-rules/{kind}:
+    patch:
+      operationId: UpdateAlertRule
+      tags:
+        - alert-rules
+      summary: Changes a rule
+      description: UpdateAlertRule changes a rule. Disabling a rule resolves its alerts.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: kind
+          in: path
+          required: true
+          schema:
+            $ref: '#/components/schemas/AlertKind'
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/UpdateAlertRuleRequest'
+      responses:
+        "200":
+          description: 'OK: holds the settings of one kind of alert'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/AlertRule'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/alert-channels/{name}:
+    put:
+      operationId: PutAlertChannel
+      tags:
+        - alert-channels
+      summary: Creates a notification channel or replaces its URL
+      description: PutAlertChannel creates a notification channel or replaces its
+        URL. It checks the URL's format but does not contact the service; see TestAlertChannel.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: name
+          in: path
+          required: true
+          schema:
+            type: string
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/PutAlertChannelRequest'
+      responses:
+        "200":
+          description: 'OK: a destination for notifications'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/AlertChannel'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    delete:
+      operationId: DeleteAlertChannel
+      tags:
+        - alert-channels
+      summary: Deletes a channel and its pending notifications
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: name
+          in: path
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: a destination for notifications'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/AlertChannel'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/alert-channels:
+    get:
+      operationId: ListAlertChannels
+      tags:
+        - alert-channels
+      summary: Lists notification channels, sorted by name
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/AlertChannelPage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/alert-channels/{name}/test:
+    post:
+      operationId: TestAlertChannel
+      tags:
+        - alert-channels
+      summary: Sends a test notification and waits up to 15 seconds for the outcome
+      description: TestAlertChannel sends a test notification and waits up to 15 seconds
+        for the outcome. A failed delivery is reported in the response, with status
+        200, and is not retried.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: name
+          in: path
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/AlertChannelRequest'
+      responses:
+        "200":
+          description: 'OK: the outcome of TestAlertChannel'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/AlertChannelTest'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/files:
     put:
       operationId: PutFile
@@ -6564,6 +6923,205 @@ components:
       description: AdoptOrphanRequest identifies the orphan to adopt.
       type: object
       additionalProperties: false
+    Alert:
+      description: Alert is a problem that needs attention. Nodes that develop the
+        same problem at about the same time share one alert.
+      type: object
+      required:
+        - id
+        - kind
+        - state
+        - summary
+        - remedy
+        - node_count
+        - started_at
+        - fired_at
+      properties:
+        id:
+          type: string
+          description: Time-ordered ID.
+        kind:
+          $ref: '#/components/schemas/AlertKind'
+        state:
+          $ref: '#/components/schemas/AlertState'
+        summary:
+          type: string
+          description: One-line description of the problem.
+        remedy:
+          type: string
+          description: What to do about it. Commands are enclosed in backticks.
+        app:
+          type: string
+          description: App name, if the alert concerns an app.
+        node_count:
+          type: integer
+          description: Number of nodes that are still affected or, once the alert
+            is resolved, that were affected. Zero if the alert does not concern particular
+            nodes.
+        nodes:
+          type: array
+          items:
+            type: string
+          description: Names of up to 10 of those nodes, sorted.
+        started_at:
+          type: string
+          format: date-time
+          description: Time at which the server first observed the problem.
+        fired_at:
+          type: string
+          format: date-time
+          description: Time at which the alert fired, after its rule's delay.
+        resolved_at:
+          type: string
+          format: date-time
+        resolution:
+          type: string
+          description: Why the alert was resolved, if the problem did not simply go
+            away. For example, its rule was disabled or its node was removed.
+    AlertChannel:
+      description: AlertChannel is a destination for notifications. Its URL is write-only.
+      type: object
+      required:
+        - name
+        - service
+        - pending
+        - dropped
+        - updated_at
+      properties:
+        name:
+          type: string
+        service:
+          type: string
+          description: One of webhook, slack, ntfy or email. New values may be added.
+        pending:
+          type: integer
+          description: Number of notifications waiting for delivery.
+        dropped:
+          type: integer
+          description: Number of notifications discarded because too many were waiting,
+            or because they could not be delivered for 24 hours.
+        last_success_at:
+          type: string
+          format: date-time
+          description: Time of the last successful delivery or test.
+        last_error:
+          type: string
+          description: Why the last attempt failed. Omitted if it succeeded.
+        last_error_at:
+          type: string
+          format: date-time
+        updated_at:
+          type: string
+          format: date-time
+          description: Time at which the URL was last set.
+    AlertChannelPage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/AlertChannel'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
+    AlertChannelRequest:
+      description: AlertChannelRequest identifies a channel.
+      type: object
+      additionalProperties: false
+    AlertChannelTest:
+      description: AlertChannelTest is the outcome of TestAlertChannel.
+      type: object
+      required:
+        - delivered
+      properties:
+        delivered:
+          type: boolean
+          description: Whether the service accepted the notification.
+        error:
+          type: string
+          description: Why delivery failed.
+    AlertKind:
+      description: |-
+        AlertKind identifies the problem that an alert reports. New kinds may be added.
+
+        * `node_offline`: a node stopped sending heartbeats
+        * `app_unhealthy`: a deployed app is not running properly
+        * `rollout_failed`: failures stopped an app's latest rollout
+        * `disk_nearly_full`: a node's disk usage reached the threshold
+      type: string
+      enum:
+        - node_offline
+        - app_unhealthy
+        - rollout_failed
+        - disk_nearly_full
+    AlertPage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/Alert'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
+    AlertRule:
+      description: AlertRule holds the settings of one kind of alert. All rules are
+        enabled by default.
+      type: object
+      required:
+        - kind
+        - title
+        - description
+        - enabled
+        - delay_s
+      properties:
+        kind:
+          $ref: '#/components/schemas/AlertKind'
+        title:
+          type: string
+          description: Display name, such as "Node offline".
+        description:
+          type: string
+          description: One sentence that states when the rule fires.
+        enabled:
+          type: boolean
+        delay_s:
+          type: integer
+          description: Seconds that a problem must last before an alert fires.
+        threshold_percent:
+          type: integer
+          description: Usage at which the rule fires. Omitted if the rule has no threshold.
+    AlertRulePage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/AlertRule'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
+    AlertState:
+      description: AlertState indicates whether an alert's problem persists.
+      type: string
+      enum:
+        - firing
+        - resolved
     AllowSignedRequest:
       description: AllowSignedRequest sets whether a node may use signed mode.
       type: object
@@ -8493,6 +9051,12 @@ components:
             - file_replaced
             - registry_login_stored
             - registry_login_removed
+            - alert_firing
+            - alert_resolved
+            - alert_rule_changed
+            - alert_channel_stored
+            - alert_channel_removed
+            - alert_channel_tested
             - batch_created
             - batch_node_skipped
             - batch_running
@@ -10029,6 +10593,19 @@ components:
         - always
         - missing
         - never
+    PutAlertChannelRequest:
+      description: PutAlertChannelRequest carries a channel's URL.
+      type: object
+      required:
+        - url
+      properties:
+        url:
+          type: string
+          minLength: 1
+          maxLength: 4096
+          description: Shoutrrr URL with the scheme generic+https (a webhook), slack,
+            ntfy or smtp. It is stored encrypted and never returned.
+      additionalProperties: false
     PutAppRequest:
       description: PutAppRequest is the complete desired state of an app. Omitted
         fields are reset to their defaults.
@@ -11703,6 +12280,24 @@ components:
         hard:
           type: integer
           format: int64
+    UpdateAlertRuleRequest:
+      description: UpdateAlertRuleRequest holds the settings to change. Omitted fields
+        keep their values.
+      type: object
+      properties:
+        enabled:
+          type: boolean
+        delay_s:
+          type: integer
+          minimum: 0
+          maximum: 86400
+          description: Seconds that a problem must last before an alert fires.
+        threshold_percent:
+          type: integer
+          minimum: 10
+          maximum: 99
+          description: Only for rules that have a threshold.
+      additionalProperties: false
     UpdateAppEnvRequest:
       description: UpdateAppEnvRequest lists the variables to change.
       type: object

@@ -38,6 +38,7 @@ type Cluster struct {
 	Log         *slog.Logger
 	Contract    *contract.Contract // validates all traffic; may be nil
 	Docker      *fakedocker.Engine // shared by all agents; nil if Docker is not installed
+	Notify      http.RoundTripper  // sends alert notifications
 
 	joins atomic.Int64 // gives each node its own jitter seed
 
@@ -78,7 +79,7 @@ func (sc *Cluster) StartServer() {
 	s, err := server.New(sc.T.Context(), server.Config{
 		NoResolveImages: true,
 		DataDir:         sc.DataDir, AgentURL: "https://server", Protocol: sc.Protocol, Log: sc.Log,
-		Clock: sc.Now, Intervals: sc.Intervals,
+		Clock: sc.Now, Intervals: sc.Intervals, NotifyTransport: sc.Notify,
 	})
 	if err != nil {
 		sc.T.Fatal(err)

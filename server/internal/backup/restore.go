@@ -22,6 +22,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/hold"
+	"github.com/beckon-fleet/beckon/server/internal/notify"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
@@ -164,6 +165,9 @@ func (t Target) prepare(ctx context.Context, stagingDir string, m Manifest) (tim
 			return err
 		}
 		if err := auth.EndSessionsAfterRestore(tx); err != nil {
+			return err
+		}
+		if err := notify.DiscardAfterRestore(tx); err != nil {
 			return err
 		}
 		if err := hold.Set(tx); err != nil {

@@ -168,7 +168,7 @@ func (c *Controller) SetStopped(tx *store.Tx, appID string, stopped bool) error 
 	if err != nil || r.State != api.RolloutRunning && !r.Held() {
 		return err
 	}
-	return r.SetState(tx, api.RolloutPaused, "an operator stopped the app")
+	return r.SetState(tx, api.RolloutPaused, rollout.PausedByStop)
 }
 
 // NodeRenamed updates the apps whose placement refers to a node by name.

@@ -170,7 +170,7 @@ func (c *Controller) modify(
 // PauseRollout implements [api.PauseRollout].
 func (c *Controller) PauseRollout(ctx context.Context, req api.ChangeRolloutRequest) (api.Rollout, error) {
 	return c.modify(ctx, req.Rollout, api.RolloutPaused, func(tx *store.Tx, r *rollout.Rollout) error {
-		return r.SetState(tx, api.RolloutPaused, "paused by an operator")
+		return r.SetState(tx, api.RolloutPaused, rollout.PausedByOperator)
 	})
 }
 

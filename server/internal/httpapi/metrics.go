@@ -60,6 +60,9 @@ func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 		snapshot.Add(metric.Sessions, float64(sessions))
+		if err := s.collectAlerts(tx, snapshot); err != nil {
+			return err
+		}
 		pausedAt, err := hold.Since(tx)
 		if err != nil {
 			return err

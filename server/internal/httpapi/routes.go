@@ -116,6 +116,7 @@ func (s *Server) OperatorHandler() http.Handler {
 		rest.Bind(r, api.PutSettings, s.svc.NodeConfig.PutSettings)
 		s.bindAppRoutes(r)
 		s.bindControllerRoutes(r)
+		s.bindAlertRoutes(r)
 		rest.BindRaw(r, api.PutFile, s.putFile)
 		rest.BindList(r, api.ListFiles, s.svc.Files.List)
 		rest.Bind(r, api.DeleteFile, s.svc.Files.Delete)
@@ -190,6 +191,17 @@ func (s *Server) bindAppRoutes(r *rest.Router) {
 	rest.BindList(r, api.ListOrphans, s.svc.Apps.ListOrphans)
 	rest.Bind(r, api.AdoptOrphan, s.svc.Apps.Adopt)
 	rest.Bind(r, api.RemoveOrphan, s.svc.Apps.RemoveOrphan)
+}
+
+// bindAlertRoutes binds the operator endpoints for alerts and notifications.
+func (s *Server) bindAlertRoutes(r *rest.Router) {
+	rest.BindList(r, api.ListAlerts, s.svc.Alerts.List)
+	rest.BindList(r, api.ListAlertRules, s.svc.Alerts.ListRules)
+	rest.Bind(r, api.UpdateAlertRule, s.svc.Alerts.UpdateRule)
+	rest.Bind(r, api.PutAlertChannel, s.svc.Notifier.Put)
+	rest.BindList(r, api.ListAlertChannels, s.svc.Notifier.List)
+	rest.Bind(r, api.DeleteAlertChannel, s.svc.Notifier.Delete)
+	rest.Bind(r, api.TestAlertChannel, s.svc.Notifier.Test)
 }
 
 // bindControllerRoutes binds the operator endpoints for rollouts and placement.

@@ -48,6 +48,12 @@ var (
 		"Nodes in an unfinished rollout, by state.", "app", "state")
 	RolloutPaused = gauge("beckon_rollout_paused",
 		"1 if an unfinished rollout is paused, and 0 if it is running.", "app")
+	AlertsFiring = gauge("beckon_alerts_firing",
+		"Firing alerts, by kind.", "kind")
+	NotificationsPending = gauge("beckon_alert_notifications_pending",
+		"Notifications waiting for delivery, across all channels.")
+	ChannelsFailing = gauge("beckon_alert_channels_failing",
+		"Notification channels whose last delivery attempt failed.")
 	Orphans = gauge("beckon_orphans",
 		"Instances on nodes that belong to no known deployment.")
 )

@@ -206,6 +206,19 @@ func Hold(tx *store.Tx) error {
 // Held reports whether the rollout is paused only because of [Hold].
 func (r Rollout) Held() bool { return r.State == api.RolloutPaused && r.Message == pausedByRestore }
 
+// Messages of rollouts that are paused because of an operator's request.
+const (
+	PausedByOperator = "paused by an operator"
+	PausedByStop     = "an operator stopped the app"
+)
+
+// PausedByFailures reports whether the rollout paused itself because nodes failed
+// or went offline.
+func (r Rollout) PausedByFailures() bool {
+	return r.State == api.RolloutPaused && !r.Held() &&
+		r.Message != PausedByOperator && r.Message != PausedByStop
+}
+
 // Release continues the rollouts that [Hold] paused.
 func Release(tx *store.Tx) error {
 	open, err := ListOpen(tx)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/access"
+	"github.com/beckon-fleet/beckon/server/internal/alert"
 	"github.com/beckon-fleet/beckon/server/internal/app"
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
@@ -27,6 +28,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/logs"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nodeconfig"
+	"github.com/beckon-fleet/beckon/server/internal/notify"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/presence"
@@ -62,6 +64,7 @@ type Config struct {
 	Protocol          api.ProtocolRange // supported protocol versions
 	AllowSigned       bool              // allow signed mode for every node
 	ResolveImages     bool              // contact image registries
+	NotifyTransport   http.RoundTripper // sends notifications; nil means http.DefaultTransport
 }
 
 // Services holds the services of one server.
@@ -83,6 +86,8 @@ type Services struct {
 	Secrets    *secret.Service
 	Files      *file.Service
 	Images     *image.Service
+	Notifier   *notify.Service
+	Alerts     *alert.Service
 	Commands   *command.Service
 	Controller *controller.Controller
 	Apps       *app.Service
@@ -119,6 +124,11 @@ func New(cfg Config) (*Services, error) {
 		images.Transport = http.DefaultTransport // honors HTTPS_PROXY and NO_PROXY
 	}
 	s.Images = image.New(images)
+	s.Notifier = notify.New(notify.Config{
+		Store: st, Vault: cfg.Vault, Hub: hub, Log: cfg.Log,
+		PublicURL: cfg.PublicURL, Transport: cfg.NotifyTransport,
+	})
+	s.Alerts = alert.New(st, s.Presence, s.Notifier)
 
 	apps := app.Config{
 		Store: st, Hub: hub, Nodes: s.Nodes, Revisions: revision.NewStore(cfg.Vault),

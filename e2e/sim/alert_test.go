@@ -1,0 +1,83 @@
+package sim
+
+import (
+	"encoding/json"
+	"net/http"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent"
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
+	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+)
+
+func TestOfflineAlertSurvivesRestartAndRestore(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var available atomic.Bool
+		titles, network := make(chan string, 100), memnet.New()
+		webhook := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			var m struct{ Title string }
+			if json.NewDecoder(r.Body).Decode(&m) != nil || !available.Load() {
+				w.WriteHeader(http.StatusServiceUnavailable)
+				return
+			}
+			titles <- m.Title
+		})}
+		go webhook.Serve(network)
+		defer webhook.Close()
+		expect := func(wait time.Duration, want ...string) {
+			t.Helper()
+			time.Sleep(wait)
+			var got []string
+			for len(titles) > 0 {
+				got = append(got, <-titles)
+			}
+			if !slices.Equal(got, want) {
+				t.Fatalf("notifications = %q, want %q", got, want)
+			}
+		}
+
+		sc := simcluster.New(t)
+		sc.Notify = &http.Transport{DialContext: network.Dial}
+		sc.StartServer()
+		simcluster.Must(sc, api.PutAlertChannel, api.PutAlertChannelRequest{Name: "ops", URL: "generic+http://hook"})
+		// The agent measures the real disk, which may be full.
+		simcluster.Must(sc, api.UpdateAlertRule,
+			api.UpdateAlertRuleRequest{Kind: api.AlertDiskNearlyFull, Enabled: new(false)})
+		cfg, _ := sc.Join("web-1", agent.Config{})
+		running := sc.StartAgent(cfg)
+		time.Sleep(time.Minute)
+		running.Stop()
+		time.Sleep(3 * time.Minute)
+		c := simcluster.Must(sc, api.ListAlertChannels, api.ListAlertChannelsRequest{}).Items[0]
+		if c.Pending != 1 || c.LastError != "the service returned HTTP 503 Service Unavailable" {
+			t.Fatalf("channel = %+v, want one pending notification and a failed attempt", c)
+		}
+		backup := sc.Backup()
+
+		sc.StopServer()
+		available.Store(true)
+		sc.StartServer()
+		expect(4*time.Minute, "[Beckon] Node web-1 is offline")
+
+		sc.Restore(backup) // contains the notification that has since been delivered
+		expect(4 * time.Minute)
+
+		sc.StartAgent(cfg)
+		expect(2*time.Minute, "[Beckon] Resolved: Node web-1 is offline")
+
+		sc.StopServer()
+		time.Sleep(10 * time.Minute)
+		sc.StartServer()
+		expect(4 * time.Minute)
+		alerts := simcluster.Must(sc, api.ListAlerts, api.ListAlertsRequest{}).Items
+		if len(alerts) != 1 || alerts[0].State != api.AlertResolved {
+			t.Errorf("alerts = %+v, want one that is resolved", alerts)
+		}
+	})
+}

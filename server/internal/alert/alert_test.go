@@ -1,0 +1,257 @@
+package alert_test
+
+import (
+	"encoding/json"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/alert"
+	"github.com/beckon-fleet/beckon/server/internal/controller"
+	"github.com/beckon-fleet/beckon/server/internal/hold"
+	"github.com/beckon-fleet/beckon/server/internal/notify"
+	"github.com/beckon-fleet/beckon/server/internal/servertest"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/wiring"
+)
+
+// fixture is a fleet with the nodes a and b, one channel and no alert delays.
+type fixture struct {
+	*servertest.Fleet
+	t      *testing.T
+	a, b   *servertest.Agent
+	online []*servertest.Agent
+	disk   int64 // percent used on node a; 0 means no measurement
+}
+
+func eachDB(t *testing.T, fn func(*testing.T, *fixture)) {
+	t.Helper()
+	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) {
+		f := &fixture{Fleet: fleet, t: t}
+		labels := api.Labels{"role": "web"}
+		f.a = f.JoinWith(t, api.CreateJoinTokenRequest{Name: "a", Labels: labels}, api.JoinRequest{})
+		f.b = f.JoinWith(t, api.CreateJoinTokenRequest{Name: "b", Labels: labels}, api.JoinRequest{})
+		f.online = []*servertest.Agent{f.a, f.b}
+		f.must(f.Notifier.Put(t.Context(), api.PutAlertChannelRequest{Name: "ops", URL: "ntfy://ntfy.test/x"}))
+		for _, kind := range []api.AlertKind{api.AlertNodeOffline, api.AlertAppUnhealthy, api.AlertDiskNearlyFull} {
+			f.must(f.Alerts.UpdateRule(t.Context(), api.UpdateAlertRuleRequest{Kind: kind, DelayS: new(0)}))
+		}
+		f.expect()
+		fn(t, f)
+	})
+}
+
+func (f *fixture) must(_ any, err error) {
+	f.t.Helper()
+	if err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+// tick advances the clock and runs the heartbeats and background jobs.
+func (f *fixture) tick() {
+	f.t.Helper()
+	f.Clock.Advance(2 * alert.Interval)
+	for _, a := range f.online {
+		req := api.HeartbeatRequest{Hello: &api.Hello{Capabilities: api.Capabilities()}}
+		if a == f.a && f.disk > 0 {
+			req.Metrics = &api.Metrics{Node: &api.NodeMetrics{DiskUsed: new(f.disk*(512<<30)/100 + 1)}}
+		}
+		a.Heartbeat(f.t, req)
+	}
+	f.FlushAndSweep(f.t)
+	f.must(nil, f.Controller.Reconcile(f.t.Context()))
+	f.must(nil, f.Alerts.Evaluate(f.t.Context()))
+}
+
+// expect runs for two minutes, then checks and removes the queued notifications.
+func (f *fixture) expect(titles ...string) {
+	f.t.Helper()
+	for range 4 {
+		f.tick()
+	}
+	var got []string
+	f.must(nil, f.Store.View(f.t.Context(), func(tx *store.Tx) error {
+		rows, err := tx.Query(`SELECT message FROM notifications ORDER BY seq`)
+		if err != nil {
+			return err
+		}
+		got, err = store.Collect(rows, func(row store.Scanner) (string, error) {
+			var m notify.Message
+			err := row.Scan(store.JSON(&m))
+			return m.Title, err
+		})
+		return err
+	}))
+	if !slices.Equal(got, titles) {
+		f.t.Fatalf("notifications = %q, want %q", got, titles)
+	}
+	f.Exec(f.t, `DELETE FROM notifications`)
+}
+
+func (f *fixture) list(state api.AlertState) []api.Alert {
+	f.t.Helper()
+	page, err := f.Alerts.List(f.t.Context(), api.ListAlertsRequest{State: state})
+	f.must(nil, err)
+	return page.Items
+}
+
+func (f *fixture) restart() { f.Reconfigure(func(*wiring.Config) {}) }
+
+func (f *fixture) markRestored() {
+	f.must(nil, f.Store.Update(f.t.Context(), func(tx *store.Tx) error {
+		return errors.Join(hold.Set(tx), controller.HoldAfterRestore(tx))
+	}))
+	f.restart()
+}
+
+// deploy starts a rollout and reports its outcome on node a.
+func (f *fixture) deploy(def api.AppDefinition, outcome api.Outcome) (deploymentID string) {
+	f.t.Helper()
+	res, err := f.Apps.Deploy(servertest.Admin(f.t), api.DeployAppRequest{App: "shop", AppDefinition: def})
+	f.must(nil, err)
+	f.a.Run(f.t, res.Items[0].CommandID, api.Result{Status: outcome, Output: json.RawMessage(
+		`{"instances": [{"service": "shop", "replica": 1, "id": "c1", "runtime": "docker", "state": "running"}]}`)})
+	return res.Items[0].ID
+}
+
+func onNodeA(image string) api.AppDefinition {
+	return servertest.Definition(image, api.Placement{Node: "a"})
+}
+
+func TestNodeOffline(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.online = nil
+		f.expect("2 nodes are offline")
+		f.restart()
+		f.online = []*servertest.Agent{f.a}
+		f.expect()
+		if got := f.list(api.AlertFiring); len(got) != 1 || got[0].Summary != "Node b is offline" {
+			t.Fatalf("firing alerts = %+v, want one for b", got)
+		}
+		before := f.Store.Stats().Updates
+		f.must(nil, f.Alerts.Evaluate(t.Context()))
+		if n := f.Store.Stats().Updates - before; n != 0 {
+			t.Errorf("an evaluation without changes made %d writes", n)
+		}
+		f.must(f.Enroll.Revoke(servertest.Admin(t), api.RevokeNodeRequest{Node: "b"}))
+		f.online = nil
+		f.expect("Closed: 2 nodes are offline", "Node a is offline")
+		if got := f.list(api.AlertResolved); len(got) != 1 || got[0].Resolution == "" {
+			t.Fatalf("resolved alerts = %+v, want one with a resolution", got)
+		}
+		f.must(nil, f.Alerts.Prune(t.Context(), store.Retention{Age: time.Second, Rows: 10}))
+		if got := f.list(""); len(got) != 1 || got[0].State != api.AlertFiring {
+			t.Fatalf("alerts after pruning = %+v, want only the firing one", got)
+		}
+		f.must(f.Alerts.UpdateRule(t.Context(),
+			api.UpdateAlertRuleRequest{Kind: api.AlertNodeOffline, Enabled: new(false)}))
+		f.expect("Closed: Node a is offline")
+	})
+}
+
+func TestStaleStateDoesNotFireAfterDowntime(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		for _, restart := range []bool{true, false} { // false: the machine was suspended
+			f.Exec(t, `UPDATE nodes SET online = FALSE WHERE name = 'a'`)
+			f.Clock.Advance(time.Hour)
+			if restart {
+				f.restart()
+			}
+			f.online = nil
+			f.tick()
+			f.online = []*servertest.Agent{f.a, f.b}
+			f.expect()
+		}
+	})
+}
+
+func TestDiskNearlyFull(t *testing.T) {
+	eachDB(t, func(_ *testing.T, f *fixture) {
+		f.disk = 89
+		f.expect()
+		f.disk = 90
+		f.expect("Disk is nearly full on a (90% used)")
+		f.disk = 85
+		f.expect()
+		f.disk = 0
+		f.restart()
+		f.expect()
+		f.disk = 84
+		f.expect("Resolved: Disk is nearly full on a")
+	})
+}
+
+func TestAppUnhealthy(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		id := f.deploy(onNodeA("shop:1"), api.OutcomeSucceeded)
+		f.expect()
+		report := func(state api.DeploymentState) {
+			f.must(f.Apps.Report(f.a.Context(t.Context()), api.Report{
+				AsOf: new(f.Clock.Now()),
+				Deployments: []api.DeploymentReport{{
+					DeploymentID: id, State: state, Message: "text from the node",
+					Instances: []api.Instance{
+						{Service: "invented", Replica: 1, State: api.InstanceFailed},
+						{Service: "shop", Replica: 1, State: api.InstanceFailed},
+					},
+				}},
+			}))
+		}
+		report(api.DeploymentDegraded)
+		f.markRestored()
+		f.expect()
+		report(api.DeploymentDegraded)
+		f.expect("App shop is unhealthy on a (service shop)")
+		report(api.DeploymentUnknown)
+		f.expect()
+		report(api.DeploymentRunning)
+		f.online = f.online[1:]
+		f.expect("Node a is offline")
+		f.online = append(f.online, f.a)
+		f.expect("Resolved: App shop is unhealthy on a", "Resolved: Node a is offline")
+	})
+}
+
+func TestRolloutFailed(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		const (
+			failed     = "Rollout of shop revision 1 failed: the update failed on every node"
+			rolledBack = "Rollout of shop revision 3 failed and triggered a rollback to revision 2"
+			paused     = "Rollout of shop revision 4 is paused: the canary failed"
+		)
+		f.deploy(onNodeA("shop:1"), api.OutcomeFailed)
+		f.expect(failed)
+		f.deploy(onNodeA("shop:2"), api.OutcomeSucceeded)
+		f.expect("Resolved: " + failed)
+
+		def := servertest.Definition("shop:3", api.Placement{Labels: api.Labels{"role": "web"}})
+		def.Rollout.OnFailure = api.OnFailureRollback
+		f.deploy(def, api.OutcomeFailed)
+		f.expect(rolledBack)
+
+		def.Image, def.Rollout.OnFailure = "shop:4", api.OnFailurePause
+		f.deploy(def, api.OutcomeFailed)
+		f.expect("Closed: "+rolledBack, paused)
+		f.must(f.Controller.CancelRollout(servertest.Admin(t), api.ChangeRolloutRequest{Rollout: "shop"}))
+		f.expect("Closed: " + paused)
+
+		def.Image = "shop:5"
+		f.deploy(def, api.OutcomeSucceeded)
+		f.must(f.Controller.PauseRollout(servertest.Admin(t), api.ChangeRolloutRequest{Rollout: "shop"}))
+		f.expect()
+	})
+}
+
+func TestRestoredRolloutFiresOnlyAfterReview(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.deploy(onNodeA("shop:1"), api.OutcomeFailed)
+		f.must(nil, f.Controller.Reconcile(t.Context()))
+		f.markRestored()
+		f.expect()
+		f.must(f.Controller.ResumeFleet(servertest.Admin(t), api.ResumeFleetRequest{}))
+		f.expect("Rollout of shop revision 1 failed: the update failed on every node")
+	})
+}

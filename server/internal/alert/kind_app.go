@@ -1,0 +1,171 @@
+package alert
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/deployment"
+	"github.com/beckon-fleet/beckon/server/internal/hold"
+	"github.com/beckon-fleet/beckon/server/internal/rollout"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// appUnhealthy detects degraded deployments. A target is an app on a node, so an
+// alert lasts across revisions. The stored state is not trusted while the node
+// is offline or has not reported since a restore.
+type appUnhealthy struct{}
+
+func (appUnhealthy) defaults() api.AlertRule {
+	return api.AlertRule{
+		Kind: api.AlertAppUnhealthy, Title: "App unhealthy", Enabled: true, DelayS: 120,
+		Description: "An instance of a deployed app is down or failing its health checks.",
+	}
+}
+
+func (appUnhealthy) scan(tx *store.Tx, _ api.AlertRule) (map[target]finding, error) {
+	rows, err := tx.Query(`
+		SELECT d.app, n.id, n.name, d.services, d.instances
+		FROM deployments d JOIN nodes n ON n.id = d.node_id
+		WHERE d.state = 'degraded' AND n.status = 'active' AND n.online
+			AND NOT EXISTS (SELECT 1 FROM unreported_nodes u WHERE u.node_id = n.id)`)
+	if err != nil {
+		return nil, err
+	}
+	found := map[target]finding{}
+	_, err = store.Collect(rows, func(row store.Scanner) (t target, err error) {
+		var d deployment.Row
+		err = row.Scan(&t.App, &t.ID, &d.Node, store.JSON(&d.Services), store.JSON(&d.Instances))
+		found[t] = finding{status: failing, node: d.Node, detail: failingService(d)}
+		return t, err
+	})
+	return found, err
+}
+
+// failingService names the first service of the spec that has a problem.
+func failingService(d deployment.Row) string {
+	for _, i := range d.Instances {
+		if deployment.Problem([]api.Instance{i}) != "" && slices.Contains(d.Services, i.Service) {
+			return "service " + i.Service
+		}
+	}
+	return ""
+}
+
+func (appUnhealthy) check(tx *store.Tx, _ api.AlertRule, t target) (finding, error) {
+	f, err := checkNode(tx, t.ID)
+	if err != nil || f.status == obsolete {
+		return f, err
+	}
+	var stale bool
+	err = tx.QueryRow(`SELECT COUNT(*) > 0 FROM unreported_nodes WHERE node_id = $1`, t.ID).Scan(&stale)
+	if err != nil || stale {
+		return finding{}, err
+	}
+	active, err := deployment.Active(tx, t.App, t.ID)
+	if len(active) == 0 {
+		return finding{status: obsolete, detail: "the app is no longer deployed on an affected node"}, err
+	}
+	for _, d := range active {
+		if d.State == api.DeploymentStopped {
+			return finding{status: obsolete, detail: "the app was stopped"}, err
+		}
+		if d.State == api.DeploymentRunning {
+			return f, err
+		}
+	}
+	return finding{}, err
+}
+
+func (appUnhealthy) describe(a api.Alert, detail string) (summary, remedy string) {
+	return fmt.Sprintf("App %s is unhealthy on %s", a.App, location(a, detail)),
+		fmt.Sprintf("Find the cause with `beckon app show %s` and `beckon logs %[1]s`.", a.App)
+}
+
+// rolloutFailed detects apps whose latest rollout was stopped or undone by
+// failures. Each rollout is a separate target, so every failure is reported.
+type rolloutFailed struct{}
+
+func (rolloutFailed) defaults() api.AlertRule {
+	return api.AlertRule{
+		Kind: api.AlertRolloutFailed, Title: "Rollout failed", Enabled: true,
+		Description: "A rollout has failed, been paused by failures or been rolled back automatically.",
+	}
+}
+
+// latestRollouts returns the latest rollout of each app that should be running,
+// if it matches an SQL condition. It sets only the fields that alerts need.
+func latestRollouts(tx *store.Tx, condition string, args ...any) ([]rollout.Rollout, error) {
+	rows, err := tx.Query(`
+		SELECT o.id, a.name, o.version, o.undoes, o.state, o.message, o.restored
+		FROM apps a JOIN rollouts o
+			ON o.id = (SELECT id FROM rollouts WHERE subject_id = a.id ORDER BY seq DESC LIMIT 1)
+		WHERE NOT a.removing AND NOT a.stopped AND o.seq > a.obsolete_rollout_seq AND `+condition, args...)
+	if err != nil {
+		return nil, err
+	}
+	return store.Collect(rows, func(row store.Scanner) (r rollout.Rollout, err error) {
+		err = row.Scan(&r.ID, &r.Subject, &r.Version, &r.Undoes, &r.State, &r.Message, &r.Restored)
+		return r, err
+	})
+}
+
+// rolloutFailure identifies and describes the failure that an app's latest
+// rollout shows. detail is empty if there is none.
+func rolloutFailure(r rollout.Rollout) (id, detail string) {
+	stopped := r.State == api.RolloutFailed || r.PausedByFailures()
+	switch {
+	case stopped && r.Undoes > 0:
+		return r.ID, fmt.Sprintf("revision %d failed, and so did its rollback: %s", r.Undoes, r.Message)
+	case r.State == api.RolloutFailed:
+		return r.ID, fmt.Sprintf("revision %d failed: %s", r.Version, r.Message)
+	case stopped:
+		return r.ID, fmt.Sprintf("revision %d is paused: %s", r.Version, r.Message)
+	case r.Undoes > 0 && r.State != api.RolloutCanceled:
+		return r.ID + "/cause",
+			fmt.Sprintf("revision %d failed and triggered a rollback to revision %d", r.Undoes, r.Version)
+	}
+	return "", ""
+}
+
+func (rolloutFailed) scan(tx *store.Tx, _ api.AlertRule) (map[target]finding, error) {
+	found := map[target]finding{}
+	latest, err := latestRollouts(tx, `(o.state IN ('failed', 'paused') OR o.undoes > 0)`)
+	if err != nil || len(latest) == 0 {
+		return found, err
+	}
+	heldSince, err := hold.Since(tx)
+	for _, r := range latest {
+		if id, detail := rolloutFailure(r); detail != "" {
+			f := finding{status: failing, detail: detail}
+			if r.Restored && !heldSince.IsZero() { // it may have been fixed since the backup
+				f.status = unknown
+			}
+			found[target{App: r.Subject, ID: id}] = f
+		}
+	}
+	return found, err
+}
+
+func (rolloutFailed) check(tx *store.Tx, _ api.AlertRule, t target) (finding, error) {
+	latest, err := latestRollouts(tx, `a.name = $1`, t.App)
+	if len(latest) == 0 {
+		return finding{status: obsolete, detail: "the app was stopped, removed or replaced"}, err
+	}
+	r := latest[0]
+	switch _, detail := rolloutFailure(r); {
+	case detail != "":
+		return finding{status: obsolete, detail: "a newer alert replaces it"}, err
+	case r.State == api.RolloutCanceled:
+		return finding{status: obsolete, detail: "the rollout was canceled"}, err
+	case r.State == api.RolloutCompleted:
+		return finding{status: healthy}, err
+	}
+	return finding{}, err // another attempt is in progress
+}
+
+func (rolloutFailed) describe(a api.Alert, detail string) (summary, remedy string) {
+	return fmt.Sprintf("Rollout of %s %s", a.App, detail),
+		fmt.Sprintf("Find the cause with `beckon rollout list --app %s` and `beckon rollout status ID`, "+
+			"then deploy a fix or roll back.", a.App)
+}
