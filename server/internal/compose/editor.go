@@ -21,7 +21,7 @@ var (
 	linePattern       = regexp.MustCompile(`\b(?:line |L)(\d+)[:.,]`)
 	keyPathPattern    = regexp.MustCompile(`\b(?:services|volumes|networks|configs|secrets|include|x-beckon)\b[\w.\[\]-]*`)
 	servicePattern    = regexp.MustCompile(`\bservice "([^"]+)"`)
-	unknownKeyPattern = regexp.MustCompile(`additional properties '([^']+)'`)
+	leadingKeyPattern = regexp.MustCompile(`^ *([^ :]+): `)
 )
 
 // Locate splits an error message about a document into its problems, and finds
@@ -53,8 +53,8 @@ func mentionedPath(message string) string {
 	if m := servicePattern.FindStringSubmatch(message); m != nil && !strings.Contains(path, ".") {
 		path = "services." + m[1]
 	}
-	if m := unknownKeyPattern.FindStringSubmatch(message); m != nil {
-		path = strings.TrimPrefix(path+"."+m[1], ".")
+	if m := leadingKeyPattern.FindStringSubmatch(message); m != nil {
+		path = m[1]
 	}
 	return strings.NewReplacer("[", ".", "]", "").Replace(path)
 }
