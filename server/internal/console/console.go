@@ -8,7 +8,6 @@ package console
 import (
 	"cmp"
 	"errors"
-	"html/template"
 	"log/slog"
 	"net/http"
 	"net/url"
@@ -32,13 +31,18 @@ type Console struct {
 	cfg       Config
 	mux       *http.ServeMux
 	actions   map[string]anyAction
-	templates map[string]func() *template.Template // by page name; parsed on first use
+	templates templateSets
+	// appLimitedTemplates omit links that an app-limited token cannot follow.
+	appLimitedTemplates templateSets
 }
 
 // New returns a handler that serves the console and passes all other requests
 // to cfg.API.
 func New(cfg Config) *Console {
-	c := &Console{cfg: cfg, mux: http.NewServeMux(), actions: allActions(), templates: loadTemplates(cfg.Clock)}
+	c := &Console{
+		cfg: cfg, mux: http.NewServeMux(), actions: allActions(),
+		templates: loadTemplates(cfg.Clock, false), appLimitedTemplates: loadTemplates(cfg.Clock, true),
+	}
 	c.mux.HandleFunc("GET /static/{version}/{file}", serveStatic)
 	c.public("GET /sign-in", showSignIn)
 	c.public("POST /sign-in", signInWithToken)

@@ -15,8 +15,10 @@ import (
 	"github.com/dustin/go-humanize/english"
 )
 
-func templateFuncs(clock func() time.Time) template.FuncMap {
+func templateFuncs(clock func() time.Time, appLimited bool) template.FuncMap {
 	return template.FuncMap{
+		"appLimited": func() bool { return appLimited },
+
 		"static":   func(file string) string { return "/static/" + staticVersion() + "/" + file },
 		"relative": func(t time.Time) string { return relativeTime(t, clock()) },
 		"rfc3339":  func(t time.Time) string { return t.UTC().Format(time.RFC3339) },
@@ -107,8 +109,12 @@ func markCode(s string) template.HTML {
 
 // actorName abbreviates the ID that the API uses in place of a missing name.
 func actorName(nameOrID string) string {
-	if _, err := uuid.Parse(nameOrID); err != nil {
+	kind, id, _ := strings.Cut(nameOrID, "_")
+	if _, err := uuid.Parse(id); err != nil {
 		return nameOrID
 	}
-	return "unnamed-" + nameOrID[len(nameOrID)-6:]
+	if kind == "opt" {
+		kind = "token"
+	}
+	return kind + " " + id[len(id)-6:]
 }

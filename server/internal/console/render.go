@@ -42,14 +42,17 @@ func serveStatic(w http.ResponseWriter, r *http.Request) {
 // sharedTemplates names the template set that has the components but no page.
 const sharedTemplates = ""
 
+// templateSets maps page names to their templates, which are parsed on first use.
+type templateSets map[string]func() *template.Template
+
 // loadTemplates returns a template set for each file in templates/pages.
-func loadTemplates(clock func() time.Time) map[string]func() *template.Template {
+func loadTemplates(clock func() time.Time, appLimited bool) templateSets {
 	parse := func(patterns ...string) func() *template.Template {
 		return sync.OnceValue(func() *template.Template {
-			return template.Must(template.New("").Funcs(templateFuncs(clock)).ParseFS(files, patterns...))
+			return template.Must(template.New("").Funcs(templateFuncs(clock, appLimited)).ParseFS(files, patterns...))
 		})
 	}
-	sets := map[string]func() *template.Template{sharedTemplates: parse("templates/*.html")}
+	sets := templateSets{sharedTemplates: parse("templates/*.html")}
 	pages, _ := fs.Glob(files, "templates/pages/*.html")
 	for _, file := range pages {
 		sets[strings.TrimSuffix(path.Base(file), ".html")] = parse("templates/*.html", file)
@@ -68,8 +71,12 @@ func (r *request) renderFragment(status int, name string, data any) error {
 }
 
 func (r *request) render(status int, set, name string, data any) error {
+	sets := r.console.templates
+	if len(r.identity.Apps) > 0 {
+		sets = r.console.appLimitedTemplates
+	}
 	var body bytes.Buffer
-	if err := r.console.templates[set]().ExecuteTemplate(&body, name, data); err != nil {
+	if err := sets[set]().ExecuteTemplate(&body, name, data); err != nil {
 		return fmt.Errorf("render template: %w", err)
 	}
 	http.NewResponseController(r.w).SetWriteDeadline(time.Now().Add(ioTimeout))

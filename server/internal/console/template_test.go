@@ -13,7 +13,7 @@ import (
 
 // Type checking also covers the branches that no other test renders.
 func TestTemplatesMatchTheirData(t *testing.T) {
-	sets := loadTemplates(time.Now)
+	sets := loadTemplates(time.Now, false)
 	pages := map[string]any{"error": view[*api.Error]{}, "sign-in": view[signInPage]{}}
 	for _, p := range allPages() {
 		pages[p.template] = p.zeroView

@@ -1,0 +1,284 @@
+package console_test
+
+import (
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent"
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/server/internal/console"
+)
+
+const (
+	publicKey   = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOu/CcNEkOOdvTPaQvbTZX2rpWEKzYSyDPlkN+3mSIH7 ana"
+	shopCompose = `services:
+  web: {image: "web:1", environment: {PASSWORD: hunter2-in-env}, volumes: ["data:/data"]}
+volumes: {data: {}}
+`
+)
+
+// TestEveryAction performs each action from its page and checks the effect. It
+// first sends the same request with a read token and from another origin, and
+// asks for its curl command. None of these may change anything.
+func TestEveryAction(t *testing.T) {
+	t.Parallel()
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		agents := startNodes(sc, "web-1", "web-2")
+		a := &actionTester{t: t, sc: sc, untested: console.ActionNames()}
+		a.admin, a.reader = signIn(sc, sc.Token), signInWithScope(sc, "reader", api.ScopeRead)
+		a.testNodes()
+		a.testApps()
+		a.testCredentials()
+		a.testSettings()
+		a.testCommands(agents[1])
+		a.testRecovery()
+		if len(a.untested) > 0 {
+			t.Errorf("untested actions: %v", a.untested)
+		}
+	})
+}
+
+type actionTester struct {
+	t             *testing.T
+	sc            *simcluster.Cluster
+	admin, reader user
+	untested      []string
+}
+
+// do opens the first button for an action on page, or else uses the page's own
+// form. It sets the fields, given as name=value, and submits.
+func (a *actionTester) do(page, action string, fields ...string) response {
+	a.t.Helper()
+	a.untested = slices.DeleteFunc(a.untested, func(name string) bool { return name == action })
+	target, form := "/actions/"+action, a.admin.get(page).expect(http.StatusOK, "")
+	if buttons := form.attributes("data-dialog", target+"?"); len(buttons) > 0 {
+		form = a.admin.get(buttons[0]).expect(http.StatusOK, "")
+		target = form.attributes("action", "/actions/")[0]
+	} else if len(form.attributes("data-form", "")) == 0 {
+		a.t.Fatalf("%s does not offer %s: %s", page, action, textOf(form.doc))
+	}
+	values := form.formValues()
+	for _, field := range fields {
+		name, value, _ := strings.Cut(field, "=")
+		if !values.Has(name) {
+			a.t.Fatalf("the form of %s has no field %q", action, name)
+		}
+		values.Set(name, value)
+	}
+	values.Set("confirmed", "")
+
+	before := a.lastChange()
+	a.reader.post(target, values).expect(http.StatusForbidden, "scope")
+	a.admin.send(http.MethodPost, target, values, "Origin", origin+":8081").expect(http.StatusForbidden, "")
+	values.Set("curl", "")
+	if curl := a.admin.post(target, values).expect(http.StatusOK, origin+"/api/v1/"); strings.Contains(curl.body, "s3cret") {
+		a.t.Errorf("the curl command of %s contains a secret: %s", action, curl.body)
+	}
+	if a.lastChange() != before {
+		a.t.Fatalf("a rejected request for %s made a change", action)
+	}
+
+	values.Del("curl")
+	res := a.admin.post(target, values).expect(http.StatusOK, "")
+	if audited := a.lastChange() != before; audited != (action != "app/plan") {
+		a.t.Errorf("%s: audited = %t, want %t", action, audited, !audited)
+	}
+	return res
+}
+
+// lastChange returns the sequence number of the last successful audited request.
+func (a *actionTester) lastChange() int64 {
+	entries := simcluster.Must(a.sc, api.ListAudit, api.ListAuditRequest{NewestFirst: true}).Items
+	return entries[slices.IndexFunc(entries, func(e api.AuditEntry) bool { return e.Outcome == api.AuditOK })].Seq
+}
+
+func (a *actionTester) expectText(page, want string) {
+	a.t.Helper()
+	a.admin.get(page).expect(http.StatusOK, want)
+}
+
+// firstLink returns the first link on page that starts with prefix.
+func (a *actionTester) firstLink(page, prefix string) string {
+	return a.admin.get(page).attributes("href", prefix)[0]
+}
+
+// waitForAgents advances the fake clock until queued commands have finished.
+func waitForAgents() { time.Sleep(40 * time.Second) }
+
+func (a *actionTester) testNodes() {
+	a.do("/connect", "join-token/create", "name=spare").expect(http.StatusOK, "beckon-agent join")
+	a.do("/tokens/join", "join-token/revoke")
+	a.expectText("/nodes?status=pending", "No matches")
+
+	_, joined := a.sc.JoinWithToken(api.CreateJoinTokenRequest{Name: "new", AllowMachineReuse: true}, agent.Config{})
+	a.expectText("/", "1 node awaiting approval")
+	a.do("/nodes", "node/approve", "code="+joined.ApprovalCode)
+	a.do("/nodes/new/settings", "node/rename", "name=edge")
+	const node, settings = "/nodes/edge", "/nodes/edge/settings"
+	a.do(node, "node/label", "set=role=db, zone=1")
+	a.do(node, "node/cordon")
+	a.expectText(node, "Cordoned role=db zone=1")
+	a.do(node, "node/drain")
+	a.expectText(node, "Draining")
+	a.do(node, "node/uncordon")
+	a.expectText(node, "Cordon Drain")
+	a.do(settings, "node/settings", "tier=0", "interval=60")
+	a.do(settings, "node/settings", "level=debug")
+	a.expectText(settings, "0: read-only Log level Debug Metrics interval 60")
+	a.do(settings, "node/signed", "signed=true")
+	a.expectText(settings, "TLS interception Allowed")
+	a.do(settings, "node/revoke")
+	a.expectText(settings, "edge Revoked")
+	a.do(settings, "node/remove")
+	a.admin.get(node).expect(http.StatusNotFound, "")
+}
+
+func (a *actionTester) testApps() {
+	const app = "/apps/shop"
+	definition := []string{"app=shop", "compose=" + shopCompose, "labels=site=a"}
+	a.do("/deploy", "app/plan", definition...).expect(http.StatusOK, "Deploy to 2 nodes")
+	a.do("/deploy", "app/deploy", definition...)
+	a.do(app, "rollout/pause")
+	a.expectText("/", "The rollout of shop is paused")
+	a.do(app, "rollout/resume")
+	waitForAgents()
+	a.expectText(app, "2 of 2 instances ready on 2 nodes")
+
+	a.do(app+"/edit", "app/plan").expect(http.StatusOK, "No settings changed")
+	a.do(app+"/edit", "app/deploy", "compose="+strings.Replace(shopCompose, "hunter2", "$NEW", 1), "variables=NEW=v2")
+	a.expectText(app+"/edit", "v2-in-env")
+	a.do(app, "rollout/cancel")
+	a.expectText(app, "Rollout of revision 2 Canceled")
+	a.do(app+"/revisions", "app/rollback")
+	waitForAgents()
+	a.expectText(app+"/revisions", "Revision 3 Rollback to revision 1 2 running")
+
+	for _, step := range []struct{ action, state string }{{"stop", "Stopped"}, {"start", "Running"}} {
+		a.do(app, "app/"+step.action)
+		waitForAgents()
+		a.expectText(app, "shop "+step.state)
+	}
+	a.do(app, "app/restart", "service=web", "node=web-2")
+	waitForAgents()
+	a.expectText(a.firstLink("/commands", "/commands/"), "Restart shop on web-2 Status Succeeded")
+	a.do(app, "app/remove")
+	waitForAgents()
+	a.expectText("/apps", "No apps yet")
+	a.do("/volumes?node=web-1", "volume/delete")
+	waitForAgents()
+	a.expectText("/volumes?node=web-1", "No matches")
+}
+
+func (a *actionTester) testCredentials() {
+	const secret = "/secrets/db"
+	a.do("/secrets", "secret/set", "secret=db", "key=KEY", "value= s3cret\r\n")
+	a.expectText(secret, "KEY 8 B")
+	a.do(secret, "secret/access", "apps=shop, blog", "nodes=web-1")
+	a.do(secret, "secret/access", "apps=")
+	a.expectText(secret, "Any app Used by No app Assigned nodes web-1")
+	a.do(secret, "secret/set", "key=OTHER", "value=s3cret")
+	a.do(secret, "secret/unset")
+	a.expectText(secret, "Changed in OTHER")
+	a.do(secret, "secret/delete")
+	a.expectText("/secrets", "No secrets yet")
+
+	a.do("/access", "access/grant", "user=deploy", "key="+publicKey, "all=true")
+	a.expectText("/access", "deploy All nodes in 8 hours")
+	a.do("/access", "access/revoke")
+	a.expectText("/access", "No active grants")
+
+	words := strings.Fields(textOf(a.do("/tokens", "token/create", "name=ci", "scope=deploy").doc))
+	token := words[slices.IndexFunc(words, func(w string) bool { return strings.HasPrefix(w, "bkn_op_") })]
+	for _, step := range []struct{ page, action string }{{"/tokens/sessions", "session/revoke"}, {"/tokens", "token/revoke"}} {
+		ci := signIn(a.sc, token)
+		ci.get("/apps").expect(http.StatusOK, "ci Deploy scope")
+		a.do(step.page, step.action)
+		ci.get("/apps").expect(http.StatusOK, "Sign in Operator token")
+	}
+}
+
+func (a *actionTester) testSettings() {
+	a.do("/settings", "settings/edit", "level=warn")
+	a.expectText("/settings", "Log level Warn")
+	a.do("/settings", "registry/login", "host=example.test", "username=ana", "password=s3cret")
+	a.expectText("/settings", "example.test ana Not verified")
+	a.do("/settings", "registry/logout")
+	a.expectText("/settings", "No registry logins")
+
+	const alerts = "/alerts/settings"
+	a.do(alerts, "alert-rule/edit", "enabled=", "delay=77")
+	a.expectText(alerts, "Disabled After 77 seconds")
+	a.do(alerts, "alert-channel/add", "name=ops", "url=generic://127.0.0.1:1/s3cret")
+	a.do(alerts, "alert-channel/test").expect(http.StatusOK, "refused")
+	a.expectText(alerts, "ops webhook Failed")
+	a.do(alerts, "alert-channel/remove")
+	a.expectText(alerts, "No channels yet")
+}
+
+func (a *actionTester) testCommands(web2 *simcluster.Agent) {
+	a.do("/nodes/web-2/diagnostics", "node/diagnose")
+	time.Sleep(2 * time.Second)
+	web2.Stop()
+	waitForAgents()
+	command := a.firstLink("/commands?state=acked", "/commands/")
+	a.expectText(command, "Waiting for web-2 (offline since")
+	a.expectText("/nodes?status=offline", "% (stale)")
+	a.do(command, "command/abandon", "reason=powered off")
+	a.expectText(command, "Abandoned powered off")
+
+	a.do("/commands", "command/send", "node=web-2")
+	command = a.firstLink("/commands", "/commands/")
+	a.do(command, "command/cancel")
+	a.expectText(command, "The command never ran")
+
+	a.do("/batches", "batch/create", "labels=site=a", "parallel=1")
+}
+
+func (a *actionTester) testRecovery() {
+	backup := a.sc.Backup()
+	a.sc.Deploy("blog", "web:1")
+	a.sc.Deploy("wiki", "web:1")
+	waitForAgents()
+	a.sc.Restore(backup)
+	waitForAgents()
+	a.admin, a.reader = signIn(a.sc, a.sc.Token), signInWithScope(a.sc, "reader-2", api.ScopeRead)
+	a.expectText("/", "paused after a restore")
+
+	batch := a.firstLink("/batches", "/batches/")
+	a.do(batch, "batch/resume")
+	a.do(batch, "batch/cancel")
+	a.expectText(batch, "Batch Canceled")
+
+	a.do("/recovery", "orphan/adopt")
+	a.do("/recovery", "orphan/remove")
+	waitForAgents()
+	a.expectText("/recovery", "No orphans")
+	a.do("/recovery", "fleet/resume")
+	a.expectText("/", "Needs attention 1 node offline")
+}
+
+func TestBulkActions(t *testing.T) {
+	t.Parallel()
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		startNodes(sc, "web-1", "web-2")
+		admin := signIn(sc, sc.Token)
+		admin.post("/actions/app/deploy", url.Values{"app": {"shop"}, "compose": {shopCompose}, "labels": {"site=a"}})
+		waitForAgents()
+
+		admin.post("/actions/node/label?node=web-1&node=web-2", url.Values{"unset": {"site"}}).
+			expect(http.StatusOK, "Remove: shop on web-1").expect(http.StatusOK, "Remove: shop on web-2")
+		if labels := sc.Node("web-1").Labels; labels["site"] != "a" {
+			t.Errorf("labels before confirmation = %v, want site=a", labels)
+		}
+
+		const revoke = "/actions/node/revoke?node=web-1&node=missing&node=web-2"
+		admin.get(revoke).expect(http.StatusOK, "Revoke web-1, missing, web-2?")
+		admin.post(revoke, nil).expect(http.StatusNotFound, "2 succeeded and 1 failed: missing:")
+		admin.get("/nodes").expect(http.StatusOK, "No nodes yet")
+	})
+}

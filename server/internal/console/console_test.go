@@ -1,0 +1,111 @@
+package console_test
+
+import (
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/server/internal/console"
+)
+
+// crawl follows every link from the home page and returns the pages by URL.
+func (u user) crawl() map[string]response {
+	u.t.Helper()
+	pages := map[string]response{}
+	for queue := []string{"/"}; len(queue) > 0; queue = queue[1:] {
+		if _, visited := pages[queue[0]]; visited || queue[0] == "/openapi.json" {
+			continue
+		}
+		page := u.get(queue[0]).expect(http.StatusOK, "")
+		pages[queue[0]] = page
+		queue = append(queue, page.attributes("href", "/")...)
+	}
+	return pages
+}
+
+func TestPagesRespectScopes(t *testing.T) {
+	t.Parallel()
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		startNodes(sc, "web-1")
+		sc.DeployDefinition("shop", api.AppDefinition{Compose: shopCompose})
+		sc.Deploy("payroll", "web:1")
+		sc.SetSecret("db", "hunter2-in-secret", "web-1")
+		waitForAgents()
+		sc.DeployDefinition("shop", api.AppDefinition{Compose: strings.Replace(shopCompose, "-env", "-diff", 1)})
+		waitForAgents()
+
+		for path, page := range signIn(sc, sc.Token).crawl() {
+			if strings.Contains(page.body, "hunter2-in-secret") {
+				t.Errorf("%s shows a secret value", path)
+			}
+			if csp := page.Header.Get("Content-Security-Policy"); !strings.HasPrefix(csp, "default-src 'none'") {
+				t.Errorf("%s: Content-Security-Policy = %q, want a default of none", path, csp)
+			}
+		}
+
+		reader := signInWithScope(sc, "reader", api.ScopeRead)
+		for path, page := range reader.crawl() {
+			if strings.Contains(page.body, "hunter2") || len(page.attributes("data-dialog", "")) > 0 {
+				t.Errorf("%s shows a confidential value or an action to a read token", path)
+			}
+		}
+		for _, path := range []string{"/apps/shop/edit", "/actions/app/rollback?app=shop", "/audit/download", "/tokens"} {
+			reader.get(path).expect(http.StatusForbidden, "scope")
+		}
+
+		limited := signInWithScope(sc, "limited", api.ScopeDeploy, "shop")
+		for path, page := range limited.crawl() {
+			if strings.Contains(page.body, "payroll") {
+				t.Errorf("%s shows another app to a limited token", path)
+			}
+		}
+		limited.get("/apps/payroll/logs/stream").expect(http.StatusForbidden, "limited")
+	})
+}
+
+func TestSignOutClosesEveryRoute(t *testing.T) {
+	t.Parallel()
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		u := signIn(sc, sc.Token)
+		u.get("/api/v1/nodes").expect(http.StatusUnauthorized, "operator_token_missing")
+
+		time.AfterFunc(25*time.Second, func() { u.post("/sign-out", nil) })
+		start := time.Now()
+		u.get("/live").expect(http.StatusOK, "data: refresh data: refresh")
+		if elapsed := time.Since(start); elapsed > 31*time.Second {
+			t.Errorf("the stream closed after %v, want within a token check of the sign-out at 25s", elapsed)
+		}
+
+		streams := []string{"/live", "/apps/x/logs/stream", "/apps/x/logs/download", "/audit/download"}
+		for _, pattern := range slices.Concat(console.PagePatterns(), streams) {
+			path := regexp.MustCompile(`\{\w+\}`).ReplaceAllString(strings.TrimSuffix(pattern, "{$}"), "x")
+			if next := u.get(path).expect(http.StatusOK, "Operator token").formValues().Get("next"); next != path {
+				t.Errorf("the sign-in form returns to %q, want %q", next, path)
+			}
+		}
+		for _, name := range console.ActionNames() {
+			u.post("/actions/"+name, nil).expect(http.StatusUnauthorized, "signed out")
+		}
+	})
+}
+
+func TestSignInRedirectsOnlyToLocalPaths(t *testing.T) {
+	t.Parallel()
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		u := signIn(sc, sc.Token)
+		for next, want := range map[string]string{
+			"/nodes?q=a": "/nodes?q=a", "//evil.test": "/", `/\evil.test`: "/", "/\t/evil.test": "/",
+			"http://evil.test": "/", `/a/../\evil.test`: "/",
+		} {
+			if got := u.post("/sign-in", url.Values{"token": {sc.Token}, "next": {next}}).Request.URL; got.String() != origin+want {
+				t.Errorf("sign-in with next=%q led to %s, want %s", next, got, origin+want)
+			}
+		}
+	})
+}
