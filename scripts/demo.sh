@@ -116,6 +116,7 @@ start_server() {
 	export BECKON_URL=http://127.0.0.1:$operator_port
 	unset BECKON_CA_SHA256
 	log "starting the server (operator API: $BECKON_URL, agent API: https://127.0.0.1:$agent_port)"
+	install -m 600 /dev/null "$dir/server.out" # receives the admin token
 	# setsid prevents Ctrl-C from reaching the server before cleanup has run.
 	setsid bin/beckon server --data "$dir/server" --agent-listen "127.0.0.1:$agent_port" \
 		--operator-listen "127.0.0.1:$operator_port" --agent-url "https://127.0.0.1:$agent_port" \
@@ -125,6 +126,7 @@ start_server() {
 	BECKON_TOKEN=$(sed -n 's/^operator token: *//p' "$dir/server.out")
 	[[ -n $BECKON_TOKEN ]] || die "the server printed no operator token"
 	export BECKON_TOKEN
+	install -m 600 /dev/null "$dir/env"
 	cat >"$dir/env" <<-ENV
 		export BECKON_URL=$BECKON_URL
 		export BECKON_TOKEN=$BECKON_TOKEN
@@ -204,6 +206,9 @@ summary() {
 		  Logs      $dir/server.log and $dir/agent.log
 		  Binaries  $root/bin/beckon and $root/bin/beckon-agent
 
+		  Console   $2
+		            the link works once; run beckon console for another
+
 	TEXT
 }
 
@@ -218,20 +223,24 @@ main() {
 	trap cleanup EXIT
 	trap interrupted INT TERM HUP
 	dir=$(mktemp -d "${TMPDIR:-/tmp}/beckon-demo.XXXXXX")
+	chmod o+x "$dir" # a process app runs as another user
 	log "building the binaries"
 	make -s build
 	build_app
 	[[ $runtime != docker ]] || build_image
 	start_server
+	# Sample more often than by default, so that the charts fill quickly.
+	bin/beckon node set --all --metrics-interval 10s >>"$dir/cli.log" 2>&1 || die "cannot change the settings"
 	start_agent
 	deploy
-	local ms
+	local ms link
 	ms=$(ack_latency_ms)
+	link=$(bin/beckon console --no-browser 2>>"$dir/cli.log") || die "cannot create a sign-in link"
 	if [[ ${DEMO_ONCE:-} == 1 ]]; then
 		log "the app responded at $url; the agent acknowledged the command after $ms ms"
 		return
 	fi
-	summary "$ms"
+	summary "$ms" "$link"
 	log "press Ctrl-C to stop the demo and delete its data"
 	wait -n "$server" "$agent" || true
 	die "the server or the agent exited unexpectedly"
