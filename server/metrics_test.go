@@ -193,7 +193,8 @@ func TestMetrics(t *testing.T) {
 // labels, and examples there and in the README must use only metrics that exist.
 func TestMetricsAreDocumented(t *testing.T) {
 	t.Parallel()
-	s := startServer(t, Config{})
+	certFile, keyFile := writeCertificate(t, "console")
+	s := startServer(t, Config{TLSCertFile: certFile, TLSKeyFile: keyFile})
 	s.populateFleet()
 	scraped := s.scrape()
 	doc, err := os.ReadFile("../docs/monitoring.md")

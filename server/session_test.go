@@ -1,14 +1,19 @@
 package server
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/servertest"
+	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
 // signIn starts a console session with an operator token.
@@ -61,4 +66,47 @@ func TestEndingSessionClosesStreams(t *testing.T) {
 		}
 		resp.Body.Close()
 	}
+}
+
+func TestOIDCUsersAreAuditedAndIdempotent(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, Config{})
+	for _, name := range []string{"ann@corp.test", "bob@corp.test"} { // the same key for both
+		var credential string
+		err := s.store.Update(t.Context(), func(tx *store.Tx) (err error) {
+			credential, _, err = auth.CreateSession(tx, auth.SessionParams{
+				Operator: auth.Operator{ID: "usr_" + name, Name: name, Scope: api.ScopeAdmin}, Method: api.AuthOIDC,
+			})
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		before := len(s.auditAfter(0))
+		header := http.Header{"Authorization": {"Bearer " + credential}, api.HeaderIdempotencyKey: {"key"}}
+		for range 2 {
+			s.send(http.DefaultClient, "PUT", s.operatorURL+api.PutSettings.Path, `{}`, header).
+				decode(t, 200, &struct{}{})
+		}
+		if entries := s.auditAfter(int64(before)); len(entries) != 1 || entries[0].Actor != name {
+			t.Errorf("audit entries = %+v, want one by %s", entries, name)
+		}
+	}
+}
+
+func TestRestoreEndsSessions(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, Config{})
+	credential, _ := s.signIn(s.token)
+	var link api.SignInLink
+	s.asAdmin("POST", api.CreateSignInLink.Path, "").decode(t, 201, &link)
+	cfg := Config{DataDir: filepath.Join(t.TempDir(), "data")}
+	if _, err := Restore(t.Context(), cfg, bytes.NewReader(createBackup(t, s.cfg, "")), RestoreOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	restored := startServer(t, cfg).svc.Operators
+	_, err := restored.AuthenticateSession(t.Context(), credential)
+	servertest.WantCode(t, "restored session", err, api.OperatorTokenInvalid)
+	_, err = restored.AuthenticateLink(t.Context(), link.Code)
+	servertest.WantCode(t, "restored link", err, api.OperatorTokenInvalid)
 }

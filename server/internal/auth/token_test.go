@@ -49,7 +49,8 @@ func TestOperatorTokenLifecycle(t *testing.T) {
 		}
 		ci := create("ci", api.ScopeDeploy, new(60))
 		operator, err := o.Authenticate(bearer(ci.Token))
-		if err != nil || !reflect.DeepEqual(operator, auth.Operator{ID: ci.ID, Name: "ci", Scope: api.ScopeDeploy}) {
+		wantOperator := auth.Operator{ID: ci.ID, Name: "ci", Scope: api.ScopeDeploy, ExpiresAt: ci.ExpiresAt}
+		if err != nil || !reflect.DeepEqual(operator, wantOperator) {
 			t.Errorf("Authenticate() = %+v, %v; want token ci with scope deploy", operator, err)
 		}
 		_, err = o.Create(t.Context(), api.CreateOperatorTokenRequest{Name: "ci", Scope: api.ScopeRead})

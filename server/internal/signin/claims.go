@@ -5,10 +5,8 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"net/url"
-	"slices"
 	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -115,13 +113,18 @@ func (c claims) name() string {
 }
 
 // values returns a string claim, the strings in an array, or the keys of an
-// object. If no claim has the exact name, dots in it select nested claims.
+// object that are not false or null. If no claim has the exact name,
+// dots in it select nested claims.
 func (c claims) values(name string) (values []string) {
 	switch v := c[name].(type) {
 	case string:
 		return []string{v}
 	case map[string]any:
-		return slices.Collect(maps.Keys(v))
+		for key, value := range v {
+			if value != nil && value != false {
+				values = append(values, key)
+			}
+		}
 	case []any:
 		for _, item := range v {
 			if s, ok := item.(string); ok {
