@@ -18,8 +18,8 @@ type AuditEntry struct {
 	Actor string `json:"actor"`
 	// Client address as seen by the server.
 	Address string `json:"address"`
-	// Route, such as "POST /api/v1/nodes/{node}/revoke", or the CLI command
-	// that was run on the server host.
+	// Route, such as "POST /api/v1/nodes/{node}/revoke", the CLI command that
+	// was run on the server host, "automatic pause" or "automatic rollback".
 	Operation string `json:"operation"`
 	// Values of the route's path parameters.
 	Target string `json:"target"`

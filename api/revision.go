@@ -1,7 +1,9 @@
 package api
 
 import (
+	"fmt"
 	"net/http"
+	"strings"
 	"time"
 )
 
@@ -165,6 +167,18 @@ type Plan struct {
 	// Paths of the settings that need host access.
 	HostAccess []string `json:"host_access,omitempty"`
 	Warnings   []string `json:"warnings,omitempty"`
+}
+
+// RemovalWarning returns the warning with which the response to a deploy reports
+// p.RemovedNodes.
+func (p Plan) RemovalWarning() string {
+	names := p.RemovedNodes[:min(len(p.RemovedNodes), 5)]
+	text := "once the rollout completes, the app (but not its volumes) is removed from nodes " +
+		"that the placement no longer selects: " + strings.Join(names, ", ")
+	if more := p.RemovedCount - len(names); more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text
 }
 
 // ServicePlan describes the effect of a deploy on one service.

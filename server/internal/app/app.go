@@ -51,44 +51,57 @@ type Service struct {
 	cfg        Config
 	commands   *command.Service
 	controller *controller.Controller
+
+	// scheduling admits one deploy with a count at a time, so that each sees the
+	// capacity that the previous one took.
+	scheduling chan struct{}
 }
 
 // New returns a Service. commands must have been created with [CommandHooks].
 func New(cfg Config, commands *command.Service, c *controller.Controller) *Service {
-	return &Service{cfg: cfg, commands: commands, controller: c}
+	return &Service{cfg: cfg, commands: commands, controller: c, scheduling: make(chan struct{}, 1)}
 }
 
 // record is a stored app. Its ID is empty if the app does not exist yet.
 type record struct {
 	api.App
 	removing   bool
+	stopped    bool   // an operator stopped it on all nodes
 	undeployed bool   // the spec has changed since the latest revision
 	drift      string // how the nodes differ from the placement
 }
 
-// queryApps returns the apps that clause selects, with their status.
-func queryApps(tx *store.Tx, clause string, args ...any) ([]record, error) {
+// queryRecords returns the rows of the apps table that clause selects.
+func queryRecords(tx *store.Tx, clause string, args ...any) ([]record, error) {
 	rows, err := tx.Query(`
 		SELECT id, name, spec, placement, revision, host_access, removing, undeployed,
-			created_at, updated_at, rollout_policy, placement_gap
+			created_at, updated_at, rollout_policy, placement_drift, stopped
 		FROM apps `+clause, args...)
 	if err != nil {
 		return nil, fmt.Errorf("list apps: %w", err)
 	}
-	var names []string
-	apps, err := store.Collect(rows, func(row store.Scanner) (a record, err error) {
+	return store.Collect(rows, func(row store.Scanner) (a record, err error) {
 		var created, updated int64
 		err = row.Scan(&a.ID, &a.Name, store.JSON(&a.Spec), store.JSON(&a.Placement), &a.Revision,
-			&a.HostAccess, &a.removing, &a.undeployed, &created, &updated, store.JSON(&a.Rollout), &a.drift)
+			&a.HostAccess, &a.removing, &a.undeployed, &created, &updated, store.JSON(&a.Rollout),
+			&a.drift, &a.stopped)
 		a.CreatedAt, a.UpdatedAt = time.UnixMilli(created).UTC(), time.UnixMilli(updated).UTC()
-		names = append(names, a.Name)
 		return a, err
 	})
+}
+
+// queryApps returns the apps that clause selects, with their status. It reads all
+// their active deployments.
+func queryApps(tx *store.Tx, clause string, args ...any) ([]record, error) {
+	apps, err := queryRecords(tx, clause, args...)
 	if err != nil || len(apps) == 0 {
 		return nil, err
 	}
-	if clause == "" {
-		names = nil
+	var names []string
+	if clause != "" {
+		for _, a := range apps {
+			names = append(names, a.Name)
+		}
 	}
 	summaries, err := deployment.Summaries(tx, names)
 	if err != nil {
@@ -116,15 +129,21 @@ func queryApps(tx *store.Tx, clause string, args ...any) ([]record, error) {
 }
 
 // lookup returns the app with the given ID or name, if the caller may use it.
-// For an unknown app, it returns a record that has only a name.
+// For an unknown app, it returns a record that has only a name. It omits the
+// status, so its cost does not depend on the number of nodes.
 func lookup(tx *store.Tx, ref string) (record, error) {
-	found, err := queryApps(tx, `WHERE id = $1 OR name = $1`, ref)
+	found, err := queryRecords(tx, `WHERE id = $1 OR name = $1`, ref)
 	if err != nil {
 		return record{}, err
 	}
 	a := record{App: api.App{Name: ref}}
 	if len(found) > 0 {
 		a = found[0]
+	}
+	if a.ID != "" && !a.HostAccess {
+		if a.HostAccess, err = deployment.AnyHostAccess(tx, a.ID); err != nil {
+			return record{}, err
+		}
 	}
 	return a, auth.RequireApp(tx.CallerContext(), a.Name, ref)
 }
@@ -149,6 +168,19 @@ func Name(tx *store.Tx, ref string) (name string, err error) {
 		err = appNotFound(ref)
 	}
 	return name, err
+}
+
+// findWithStatus is like find, and includes the status.
+func findWithStatus(tx *store.Tx, ref string) (record, error) {
+	a, err := find(tx, ref)
+	if err != nil {
+		return a, err
+	}
+	found, err := queryApps(tx, `WHERE id = $1`, a.ID)
+	if err != nil {
+		return a, err
+	}
+	return found[0], nil
 }
 
 func appNotFound(ref string) error {
@@ -204,7 +236,7 @@ func (s *Service) Put(ctx context.Context, req api.PutAppRequest) (res api.PutAp
 			return err
 		}
 		auditSpec(tx, "spec of "+d.app.Name, d.Spec, nil)
-		stored, err := find(tx, d.app.ID)
+		stored, err := findWithStatus(tx, d.app.ID)
 		if err != nil {
 			return err
 		}
@@ -226,7 +258,7 @@ func (s *Service) differsFromLatest(tx *store.Tx, a record, spec api.AppSpec) (b
 // Get implements [api.GetApp].
 func (s *Service) Get(ctx context.Context, req api.AppRequest) (res api.App, err error) {
 	err = s.cfg.Store.View(ctx, func(tx *store.Tx) error {
-		a, err := find(tx, req.App)
+		a, err := findWithStatus(tx, req.App)
 		res = a.App
 		return err
 	})

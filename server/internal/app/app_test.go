@@ -67,6 +67,8 @@ func TestUndeployedApp(t *testing.T) {
 		equal(t, "created", res.Created, true)
 		equal(t, "state", res.Status.State, api.AppNotDeployed)
 		equal(t, "stop commands", try(f.Apps.Stop(f.ctx, wholeApp)).must(t).Items, []api.CommandStatus{})
+		try(f.Apps.Start(f.ctx, wholeApp)).wantError(t, api.NotFound, "not deployed")
+		try(f.Apps.Restart(f.ctx, wholeApp)).wantError(t, api.NotFound, "not deployed")
 		equal(t, "remove commands", f.remove(false).must(t).Items, []api.CommandStatus{})
 		f.remove(false).wantError(t, api.NotFound, "")
 		f.deploy(api.AppDefinition{}).wantError(t, api.NotFound, "")

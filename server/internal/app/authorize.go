@@ -116,7 +116,7 @@ func (h *CommandHooks) AuthorizeCommand(tx *store.Tx, kind api.AnyKind, payload 
 		return err
 	}
 	if target.AppID != "" && target.AppID != a.ID {
-		others, err := queryApps(tx, `WHERE id = $1`, target.AppID)
+		others, err := queryRecords(tx, `WHERE id = $1`, target.AppID)
 		if err != nil {
 			return err
 		}

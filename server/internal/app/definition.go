@@ -67,8 +67,10 @@ type draft struct {
 	app           record // includes the placement to deploy to
 	imagesFrom    string // ID of the revision whose images each node reuses
 	restored      int64  // number of the revision that a rollback restores
+	envBase       int64  // number of the revision that an environment change builds on
 	fileConflicts api.ConflictPolicy
 	updatesApp    bool // the request supplied a spec or placement
+	redeploy      bool // the request reuses the spec of the latest revision
 	warnings      []string
 }
 
@@ -103,11 +105,7 @@ func (s *Service) draftDefinition(tx *store.Tx, ref string, def definition) (d d
 	if err != nil {
 		return d, err
 	}
-	if fallback := d.app.Status.FallbackRevision; def.spec == nil && !d.app.undeployed && fallback > 0 {
-		d.warnings = append(d.warnings, fmt.Sprintf(
-			"the stored spec is that of revision %d, which failed; to return to revision %d, "+
-				"run `beckon app rollback %s --revision %[2]d`", d.app.Revision, fallback, d.app.Name))
-	}
+	d.redeploy = def.spec == nil && !d.app.undeployed
 	if d.app.Placement, err = choosePlacement(tx, def.placement, d.app.Placement); err != nil {
 		return d, err
 	}

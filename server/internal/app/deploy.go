@@ -17,7 +17,8 @@ import (
 )
 
 // A drafter prepares the content of a new revision. It runs in the transaction
-// that stores the revision, so it cannot overwrite a concurrent change.
+// that stores the revision, so it cannot overwrite a concurrent change. It also
+// runs for the preview.
 type drafter func(*store.Tx) (draft, error)
 
 // Deploy implements [api.DeployApp].
@@ -64,22 +65,16 @@ func (s *Service) deployDrafter(ctx context.Context, req api.DeployAppRequest) (
 func (s *Service) deploy(
 	ctx context.Context, opts api.WriteOptions, prepare drafter,
 ) (res api.DeployAppResponse, err error) {
-	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
-		rel, err := s.createRelease(tx, prepare)
-		if err != nil {
-			return err
-		}
-		res = api.DeployAppResponse{
-			Revision: rel.revision.Number, RestoredRevision: rel.revision.Restored,
-			Warnings: rel.plan.Warnings, WaitApplied: opts.Wait > 0,
-		}
-		if res.Rollout.ID, err = s.controller.Begin(tx, rel.selection, rel.plan.Rollout); err != nil {
-			return err
-		}
-		return pruneRevisions(tx, rel.revision.AppID, rel.revision.App)
-	})
+	rel, rolloutID, err := s.commitRelease(ctx, prepare)
 	if err != nil {
-		return api.DeployAppResponse{}, err
+		return res, err
+	}
+	res = api.DeployAppResponse{
+		Revision: rel.revision.Number, RestoredRevision: rel.revision.Restored,
+		Rollout: api.Rollout{ID: rolloutID}, Warnings: rel.plan.Warnings, WaitApplied: opts.Wait > 0,
+	}
+	if rel.plan.RemovedCount > 0 {
+		res.Warnings = append(res.Warnings, rel.plan.RemovalWarning())
 	}
 	fault.At("stored")
 	deadline := time.Now().Add(opts.Wait.Duration())
@@ -120,35 +115,6 @@ func (s *Service) describeRollout(ctx context.Context, res *api.DeployAppRespons
 		res.Items = page.Items
 		return err
 	})
-}
-
-// release is a stored revision, the nodes that are able to run it, and its
-// predicted effect on them.
-type release struct {
-	revision  revision.Revision
-	selection controller.Selection
-	plan      api.Plan
-}
-
-// createRelease does everything that a deploy does, except begin the rollout.
-func (s *Service) createRelease(tx *store.Tx, prepare drafter) (rel release, err error) {
-	d, err := prepare(tx)
-	if err != nil {
-		return rel, err
-	}
-	if rel.revision, err = s.createRevision(tx, &d); err != nil {
-		return rel, err
-	}
-	if rel.selection, err = s.controller.Select(tx, rel.revision, d.app.Placement); err != nil {
-		return rel, err
-	}
-	for _, id := range rel.selection.Restricted {
-		if err := authorizeLeftovers(tx, d.app.Name, id); err != nil {
-			return rel, err
-		}
-	}
-	rel.plan, err = s.buildPlan(tx, d, rel.selection)
-	return rel, err
 }
 
 // createRevision makes a draft the app's spec and latest revision.

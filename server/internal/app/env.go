@@ -35,7 +35,7 @@ func (s *Service) UpdateEnv(ctx context.Context, req api.UpdateAppEnvRequest) (a
 		if err != nil {
 			return d, err
 		}
-		d.warnings, d.updatesApp = warnings, true
+		d.warnings, d.updatesApp, d.envBase = warnings, true, base.Number
 		return d, editEnv(a.Name, d.Spec, req)
 	})
 }
@@ -59,12 +59,7 @@ func envBase(
 			"revision %d failed, so its changes are left out and the new revision is based on revision %d",
 			latest.Number, base.Number))
 	}
-	counts, err := deployment.CountForRevision(tx, base.ID)
-	if failed := counts[api.DeploymentFailed]; failed > 0 {
-		warnings = append(warnings, fmt.Sprintf(
-			"this change is based on revision %d, which failed on %d of its nodes", base.Number, failed))
-	}
-	return base, warnings, err
+	return base, warnings, nil
 }
 
 func editEnv(appName string, spec api.AppSpec, req api.UpdateAppEnvRequest) error {

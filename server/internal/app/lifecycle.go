@@ -50,6 +50,12 @@ func (s *Service) changeServices(
 				return op, api.Errorf(api.NotFound, "app %s is not deployed on node %s", a.Name, n.Name)
 			}
 		}
+		// Starting a stopped app has an effect even without nodes: new ones can get it.
+		stop := kind.Name() == api.Stop.Name()
+		if len(deployed) == 0 && !stop && (!a.stopped || a.Revision == 0) {
+			return op, api.Errorf(api.NotFound,
+				"app %s is not deployed on any active node; run `beckon deploy %[1]s`", a.Name)
+		}
 		if err := checkServices(a.Name, req.Services, slices.Collect(maps.Values(deployed))...); err != nil {
 			return op, err
 		}
@@ -73,7 +79,7 @@ func (s *Service) changeServices(
 			op.Nodes = append(op.Nodes, n)
 		}
 		// Any start lets convergence continue, which still skips stopped nodes.
-		if stop := kind.Name() == api.Stop.Name(); req.Node == "" && (!stop || len(req.Services) == 0) {
+		if req.Node == "" && (!stop || len(req.Services) == 0) {
 			op.Commit = func(tx *store.Tx) error { return s.controller.SetStopped(tx, a.ID, stop) }
 		}
 		return op, nil

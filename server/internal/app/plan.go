@@ -1,9 +1,7 @@
 package app
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,11 +16,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// errDryRun rolls back the transaction of a plan.
-var errDryRun = errors.New("dry run")
-
 // Plan implements [api.PlanApp]. It runs the same code as a deploy or rollback,
-// in a transaction that is never committed.
+// but commits nothing.
 func (s *Service) Plan(ctx context.Context, req api.PlanAppRequest) (res api.Plan, err error) {
 	var prepare drafter
 	if req.RollbackTo != nil {
@@ -33,15 +28,11 @@ func (s *Service) Plan(ctx context.Context, req api.PlanAppRequest) (res api.Pla
 	if err != nil {
 		return res, err
 	}
-	err = s.cfg.Store.Update(store.WithoutHooks(ctx), func(tx *store.Tx) error {
-		rel, err := s.createRelease(tx, prepare)
-		res = rel.plan
-		return cmp.Or(err, errDryRun)
-	})
-	if !errors.Is(err, errDryRun) {
-		return api.Plan{}, err
+	rel, err := s.previewRelease(ctx, prepare)
+	if err == nil {
+		err = s.cfg.Store.View(ctx, func(tx *store.Tx) error { return s.planRelease(tx, &rel) })
 	}
-	return res, nil
+	return rel.plan, err
 }
 
 // buildPlan compares a draft with what the selected nodes run now.
@@ -87,8 +78,9 @@ func (s *Service) buildPlan(tx *store.Tx, d draft, selection controller.Selectio
 	p.Warnings = slices.Concat(d.warnings, p.Warnings, selection.Warnings)
 	if removed := slices.Sorted(maps.Values(unselected)); len(removed) > 0 {
 		p.RemovedNodes, p.RemovedCount = removed[:min(len(removed), api.MaxPage)], len(removed)
-		p.Warnings = append(p.Warnings, "once the rollout completes, the app (but not its volumes) is "+
-			"removed from nodes that the placement no longer selects: "+abbreviate(removed))
+	}
+	if err := warnAboutFailedBase(tx, &p, d); err != nil {
+		return p, err
 	}
 	if err := warnAboutOrphans(tx, &p, d.app.Name, names); err != nil {
 		return p, err
@@ -97,6 +89,29 @@ func (s *Service) buildPlan(tx *store.Tx, d draft, selection controller.Selectio
 		err = planPinnedImages(tx, &p, d.imagesFrom, nodes, present)
 	}
 	return p, err
+}
+
+// warnAboutFailedBase adds a warning if a redeploy or an environment change builds
+// on a revision that failed.
+func warnAboutFailedBase(tx *store.Tx, p *api.Plan, d draft) error {
+	switch {
+	case d.redeploy:
+		a, err := findWithStatus(tx, d.app.ID)
+		if fallback := a.Status.FallbackRevision; fallback > 0 {
+			p.Warnings = append(p.Warnings, fmt.Sprintf(
+				"the stored spec is that of revision %d, which failed; to return to revision %d, "+
+					"run `beckon app rollback %s --revision %[2]d`", a.Revision, fallback, a.Name))
+		}
+		return err
+	case d.envBase > 0:
+		counts, err := deployment.CountForRevision(tx, d.imagesFrom)
+		if failed := counts[api.DeploymentFailed]; failed > 0 {
+			p.Warnings = append(p.Warnings, fmt.Sprintf(
+				"this change is based on revision %d, which failed on %d of its nodes", d.envBase, failed))
+		}
+		return err
+	}
+	return nil
 }
 
 // warnAboutOrphans adds a warning if any of the named nodes has an orphan of the

@@ -68,6 +68,17 @@ func (s *Service) WithAction(ctx context.Context, action Action) context.Context
 	})
 }
 
+// WithOptionalAction is like [Service.WithAction] for a transaction that fills in
+// the action itself. There is no entry if it leaves the operation empty.
+func (s *Service) WithOptionalAction(ctx context.Context, action *Action) context.Context {
+	return store.WithPreCommitHook(ctx, func(tx *store.Tx) error {
+		if action.Operation == "" {
+			return nil
+		}
+		return s.append(tx, *action, api.AuditOK, summarize(tx.Notes()), 1)
+	})
+}
+
 // write appends an entry in a separate transaction, even if ctx is canceled.
 func (s *Service) write(ctx context.Context, action Action, outcome, summary string, count int64) error {
 	ctx = store.WithPreCommitHook(store.WithoutHooks(context.WithoutCancel(ctx)), func(tx *store.Tx) error {

@@ -14,7 +14,9 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/fault"
+	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
@@ -34,6 +36,7 @@ type Config struct {
 	Hub      *nudge.Hub
 	Nodes    *node.Service
 	Commands *command.Service
+	Audit    *audit.Service
 	Log      *slog.Logger
 
 	// RescheduleAfter is how long a node must be offline, counting only server
@@ -157,15 +160,32 @@ func (c *Controller) advance(ctx context.Context) (poll bool, err error) {
 
 func (c *Controller) advanceRollout(ctx context.Context, id string) error {
 	for {
-		var changed bool
-		err := c.cfg.Store.Update(ctx, func(tx *store.Tx) (err error) {
-			changed, err = rollout.Step(tx, id, driver{c})
-			return err
-		})
+		changed, err := c.step(ctx, id)
 		if err != nil || !changed {
 			return err
 		}
 		fault.At("rollout advanced")
 		c.Wake()
 	}
+}
+
+// step takes one step of a rollout. A pause or rollback commits together with an
+// audit entry.
+func (c *Controller) step(ctx context.Context, id string) (changed bool, err error) {
+	var action audit.Action
+	err = c.cfg.Store.Mutate(c.cfg.Audit.WithOptionalAction(ctx, &action), func(tx *store.Tx) (err error) {
+		action = audit.Action{}
+		if changed, err = rollout.Step(tx, id, driver{c}); err != nil || !changed {
+			return err
+		}
+		r, err := rollout.Get(tx, id)
+		switch r.State {
+		case api.RolloutPaused:
+			action = audit.Action{Operation: "automatic pause", Target: r.Subject}
+		case api.RolloutRolledBack:
+			action = audit.Action{Operation: "automatic rollback", Target: r.Subject}
+		}
+		return err
+	})
+	return changed, err
 }

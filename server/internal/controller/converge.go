@@ -136,7 +136,7 @@ func (c *Controller) apply(ctx context.Context, p *planner, members map[string]r
 		return err
 	}
 	return inChunks(ctx, st, p.desired, []string{drift}, func(tx *store.Tx, _ []string) error {
-		_, err := tx.Exec(`UPDATE apps SET placement_gap = $2 WHERE id = $1`, p.id, drift)
+		_, err := tx.Exec(`UPDATE apps SET placement_drift = $2 WHERE id = $1`, p.id, drift)
 		return err
 	})
 }

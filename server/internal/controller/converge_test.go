@@ -35,6 +35,7 @@ func TestPlacementChangeRemovesOnlyAfterCompletion(t *testing.T) {
 		plan, err := f.Apps.Plan(f.ctx, api.PlanAppRequest{App: "web", AppDefinition: f.definition(onB, atOnce)})
 		f.check(err)
 		f.contains("plan", plan, "RemovedNodes:[a] RemovedCount:1")
+		f.contains("plan", plan, "Warnings:[]")
 		f.deploy(onB, atOnce)
 		f.fail("b")
 		f.wantCommands("")
@@ -200,5 +201,42 @@ func TestCountPrefersLessLoadedNodes(t *testing.T) {
 		f.setNode("b", "labels", "{}")
 		f.complete("c:1")
 		f.complete("b:remove")
+	})
+}
+
+func TestCatchUpStopsAtMaxFailures(t *testing.T) {
+	eachDB(t, "a b c d", func(f *fixture) {
+		f.install(siteA)
+		f.setOffline("c d")
+		f.deploy(siteA, oneByOne)
+		f.fail("a")
+		f.wantRollout(api.RolloutPaused, "")
+		f.must(f.resume(true))
+		f.complete("b:2")
+		f.wantRollout(api.RolloutCompleted, "offline:2")
+		f.setOffline("a")
+		f.wantCommands("c:2") // the skipped failure does not count
+		f.fail("c")
+		f.wantCommands("")
+		diff, err := f.Controller.ListDifferences(f.ctx, api.ListDifferencesRequest{})
+		f.check(err)
+		f.contains("differences", diff.Items, "to succeed on c (max_failures is 1)")
+		f.join("e")
+		f.complete("e:2")
+		f.elapse(5 * time.Minute)
+		f.complete("c:2")
+		f.complete("d:2")
+	})
+}
+
+func TestStartWithoutNodesLetsNewOnesGetTheApp(t *testing.T) {
+	eachDB(t, "a", func(f *fixture) {
+		f.install(siteA)
+		f.must(f.Apps.Stop(f.ctx, api.ChangeAppRequest{App: "web"}))
+		f.join("b")
+		f.must(f.Enroll.Revoke(f.ctx, api.RevokeNodeRequest{Node: "a"}))
+		f.wantCommands("")
+		f.must(f.Apps.Start(f.ctx, api.ChangeAppRequest{App: "web"}))
+		f.wantCommands("b:1")
 	})
 }

@@ -113,9 +113,18 @@ func (c *Controller) loadHosts(tx *store.Tx, appName string, ids ...string) ([]h
 	return f.hosts(all), nil
 }
 
-// Begin creates the rollout of a selection, queues its first commands and returns
-// its ID. It supersedes the app's open rollout.
-func (c *Controller) Begin(tx *store.Tx, s Selection, policy api.RolloutPolicy) (string, error) {
+// Begin creates the rollout of a revision, queues its first commands and returns
+// its ID. It supersedes the app's open rollout. The selection may come from an
+// earlier transaction, for a revision with the same content.
+func (c *Controller) Begin(
+	tx *store.Tx, r revision.Revision, s Selection, policy api.RolloutPolicy,
+) (string, error) {
+	s.target.revision = r
+	if s.target.Placement.Node != "" {
+		if _, err := c.checkNamedNode(tx, s.target); err != nil {
+			return "", err
+		}
+	}
 	s.target.Rollout = rollout.Rollout{Policy: policy, Size: len(s.hosts)}
 	return c.begin(tx, s.target, s.hosts)
 }
@@ -240,7 +249,8 @@ func (c driver) RollBack(tx *store.Tx, r rollout.Rollout) (string, error) {
 	t := d.stable
 	var touched []host
 	for i, decision := range t.schedule(hosts) {
-		if h := hosts[i]; decision.Selected && max(h.revision, h.deployingRevision) > t.Version {
+		h := hosts[i]
+		if decision.Selected && d.reverts(r.Version, max(h.revision, h.deployingRevision)) {
 			touched = append(touched, h)
 		}
 	}

@@ -77,7 +77,7 @@ type appRow struct {
 func queryApps(tx *store.Tx, clause string, args ...any) ([]appRow, error) {
 	rows, err := tx.Query(`
 		SELECT id, name, obsolete_rollout_seq, stopped, removing, remove_volumes, removal_restored,
-			placement_gap
+			placement_drift
 		FROM apps `+clause, args...)
 	if err != nil {
 		return nil, fmt.Errorf("list apps: %w", err)
@@ -106,6 +106,10 @@ type desired struct {
 	held      bool   // the state came from a backup and has not been reviewed
 	operating bool   // an operator's start, stop or removal is being queued
 	now       time.Time
+
+	// canceled has the revisions after the stable one that an operator left on their
+	// nodes by canceling a rollout, each with that rollout's placement.
+	canceled map[int64]api.Placement
 }
 
 func loadDesired(tx *store.Tx, ref string) (d desired, err error) {
@@ -124,6 +128,11 @@ func loadDesired(tx *store.Tx, ref string) (d desired, err error) {
 	if err != nil {
 		return d, err
 	}
+	if d.next.ID != "" || d.stable.Undoes > 0 {
+		if d.canceled, err = loadCanceled(tx, d.id, d.stable.Version); err != nil {
+			return d, err
+		}
+	}
 	since, err := hold.Since(tx)
 	if err != nil {
 		return d, err
@@ -132,6 +141,27 @@ func loadDesired(tx *store.Tx, ref string) (d desired, err error) {
 	d.now = tx.Now
 	d.operating, err = command.OperationPending(tx, d.name)
 	return d, err
+}
+
+func loadCanceled(tx *store.Tx, appID string, after int64) (map[int64]api.Placement, error) {
+	rollouts, err := rollout.ListCanceled(tx, appID, after)
+	canceled := map[int64]api.Placement{}
+	for _, r := range rollouts {
+		var p params
+		if err := json.Unmarshal(r.Params, &p); err != nil {
+			return nil, fmt.Errorf("decode rollout %s: %w", r.ID, err)
+		}
+		canceled[max(r.Version, r.Undoes)] = p.Placement
+	}
+	return canceled, err
+}
+
+// reverts reports whether the automatic rollback of the failed revision applies to
+// a node that has the given one. It covers the rollouts that the failed one
+// superseded, but not canceled ones.
+func (d desired) reverts(failed, number int64) bool {
+	_, canceled := d.canceled[number]
+	return d.stable.Version < number && number <= failed && !canceled
 }
 
 // isObsolete reports whether r is the zero value or predates the last [Suspend].
@@ -147,7 +177,7 @@ func (d desired) same(other desired) bool {
 // placement until it is deployed again.
 func Suspend(tx *store.Tx, appID string, state api.RolloutState, reason string) error {
 	_, err := tx.Exec(`
-		UPDATE apps SET placement_gap = '',
+		UPDATE apps SET placement_drift = '',
 			obsolete_rollout_seq = (SELECT COALESCE(MAX(seq), 0) FROM rollouts WHERE subject_id = $1)
 		WHERE id = $1`, appID)
 	if err != nil {
@@ -160,7 +190,7 @@ func Suspend(tx *store.Tx, appID string, state api.RolloutState, reason string) 
 // Stopping pauses its rollout, whose next batch would start the app again.
 func (c *Controller) SetStopped(tx *store.Tx, appID string, stopped bool) error {
 	tx.AfterCommit(c.Wake)
-	_, err := tx.Exec(`UPDATE apps SET stopped = $2, placement_gap = '' WHERE id = $1`, appID, stopped)
+	_, err := tx.Exec(`UPDATE apps SET stopped = $2, placement_drift = '' WHERE id = $1`, appID, stopped)
 	if err != nil || !stopped {
 		return err
 	}

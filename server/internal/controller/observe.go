@@ -79,9 +79,9 @@ type observed struct {
 	deploymentID string
 	revision     int64
 	state        api.DeploymentState
-	stopped      bool      // an operator stopped some or all services
-	nodeValues   string    // JSON
-	adoptedAt    time.Time // zero unless it was an orphan
+	stopped      bool   // an operator stopped some or all services
+	nodeValues   string // JSON
+	adopted      bool   // it was an orphan
 
 	// The newest deploy in progress, if any.
 	deployingID       string
@@ -97,6 +97,8 @@ type observed struct {
 	removeFailed bool // recently
 	failures     int  // failed deploys of the last completed revision
 	failedAt     time.Time
+	skipped      bool // an operator accepted those failures
+	adoptedLater bool // an orphan was adopted after that revision was created
 
 	oldestVolumeID string
 }
@@ -119,23 +121,21 @@ func observe(tx *store.Tx, appName string, ids ...string) (observations, error) 
 	all, args := observations{}, []any{appName}
 	var (
 		nodeID, id, commandID, values string
-		number, created               int64
+		number                        int64
 		state                         api.DeploymentState
 		incomplete, hostAccess        bool
 	)
 	err := scanEach(tx, `
-		SELECT node_id, id, command_id, node_values, revision, created_at, state, ready < desired
+		SELECT node_id, id, command_id, node_values, revision, state, ready < desired
 		FROM deployments d WHERE app = $1 AND `+deployment.IsActive, args, ids,
-		[]any{&nodeID, &id, &commandID, &values, &number, &created, &state, &incomplete}, func() {
+		[]any{&nodeID, &id, &commandID, &values, &number, &state, &incomplete}, func() {
 			switch o := all.on(nodeID); {
 			case !state.Settled() && id > o.deployingID:
 				o.deployingID, o.deployingRevision, o.unacked = id, number, state == api.DeploymentWaiting
 			case state.Settled() && id > o.deploymentID:
 				o.deploymentID, o.revision, o.state, o.nodeValues = id, number, state, values
 				o.stopped = state == api.DeploymentStopped || state == api.DeploymentRunning && incomplete
-				if commandID == "" {
-					o.adoptedAt = time.UnixMilli(created)
-				}
+				o.adopted = commandID == ""
 			}
 		})
 	if err != nil {
@@ -159,7 +159,8 @@ func observe(tx *store.Tx, appName string, ids ...string) (observations, error) 
 		})
 }
 
-// observeWithAttempts is like observe, and adds unfinished and failed commands.
+// observeWithAttempts is like observe, and adds unfinished and failed commands
+// and adoptions.
 func observeWithAttempts(tx *store.Tx, d desired, ids ...string) (observations, error) {
 	all, err := observe(tx, d.name, ids...)
 	if err != nil {
@@ -185,11 +186,25 @@ func observeWithAttempts(tx *store.Tx, d desired, ids ...string) (observations, 
 	if err != nil {
 		return nil, err
 	}
+	// An adoption still counts after a rollout that did not complete has replaced it.
+	err = scanEach(tx, `
+		SELECT node_id FROM deployments
+		WHERE command_id = '' AND app_id = $1 AND created_at >= $2 AND state <> 'removed'`,
+		[]any{d.id, d.stable.revision.CreatedAt.UnixMilli()}, ids,
+		[]any{&nodeID}, func() { all.on(nodeID).adoptedLater = true })
+	if err != nil {
+		return nil, err
+	}
+	var skipped bool
 	return all, scanEach(tx, `
-		SELECT node_id, updated_at FROM deployments
+		SELECT node_id, updated_at, EXISTS (
+			SELECT 1 FROM rollouts r JOIN rollout_nodes m ON m.rollout_id = r.id
+			WHERE r.version_id = $1 AND m.node_id = deployments.node_id AND m.ignored)
+		FROM deployments
 		WHERE revision_id = $1 AND (state = 'failed' OR state = 'removed' AND NOT ran)`,
-		[]any{d.stable.VersionID}, ids, []any{&nodeID, &at}, func() {
+		[]any{d.stable.VersionID}, ids, []any{&nodeID, &at, &skipped}, func() {
 			o := all.on(nodeID)
+			o.skipped = skipped
 			o.failures, o.failedAt = o.failures+1, time.UnixMilli(max(at, o.failedAt.UnixMilli()))
 		})
 }
@@ -211,9 +226,7 @@ func (h host) row() node.Row {
 func (f fleet) hosts(all observations, placements ...api.Placement) (hosts []host) {
 	for i := range f.nodes {
 		n := &f.nodes[i]
-		matches := func(p api.Placement) bool {
-			return p.Node == n.ID || p.Node == "" && !p.IsEmpty() && node.Row{Labels: n.Labels}.HasLabels(p.Labels)
-		}
+		matches := func(p api.Placement) bool { return matchesPlacement(n, p) }
 		if all[n.ID] != nil || len(placements) == 0 || slices.ContainsFunc(placements, matches) {
 			hosts = append(hosts, host{Node: *n, observed: *all.on(n.ID), unreported: f.unreported[n.ID]})
 		}
@@ -221,11 +234,16 @@ func (f fleet) hosts(all observations, placements ...api.Placement) (hosts []hos
 	return hosts
 }
 
+func matchesPlacement(n *scheduler.Node, p api.Placement) bool {
+	return p.Node == n.ID || p.Node == "" && !p.IsEmpty() && node.Row{Labels: n.Labels}.HasLabels(p.Labels)
+}
+
 // addLoad fills in the number of apps on each host and what they reserve.
 func addLoad(tx *store.Tx, hosts []host) error {
 	type reservation struct {
 		cpuCores float64
 		memBytes int64
+		ports    []api.Port
 	}
 	var nodeID, revisionID string
 	var spec api.AppSpec
@@ -235,7 +253,8 @@ func addLoad(tx *store.Tx, hosts []host) error {
 		WHERE id IN (SELECT revision_id FROM deployments d WHERE `+deployment.IsActive+`)`, nil, nil,
 		[]any{&revisionID, store.JSON(&spec)}, func() {
 			cpuCores, memBytes := scheduler.Reservation(spec)
-			reserved[revisionID], spec = reservation{cpuCores, memBytes}, api.AppSpec{}
+			reserved[revisionID] = reservation{cpuCores, memBytes, scheduler.FixedPorts(spec)}
+			spec = api.AppSpec{}
 		})
 	if err != nil {
 		return err
@@ -251,6 +270,7 @@ func addLoad(tx *store.Tx, hosts []host) error {
 			h.AppCount++
 			h.ReservedCPU += reserved[revisionID].cpuCores
 			h.ReservedMem += reserved[revisionID].memBytes
+			h.ReservedPorts = append(h.ReservedPorts, reserved[revisionID].ports...)
 		}
 	})
 }

@@ -78,6 +78,7 @@ type planner struct {
 	byStable, byNext []scheduler.Decision
 	selected         int     // hosts that the stable placement selects
 	healthy          []*host // those of them that are up to date and running
+	failed           []*host // those of them whose failed update counts toward max_failures
 }
 
 func newPlanner(d desired, hosts []host) *planner {
@@ -87,6 +88,9 @@ func newPlanner(d desired, hosts []host) *planner {
 			continue
 		}
 		p.selected++
+		if p.behind(&h) && h.failures > 0 && !h.skipped {
+			p.failed = append(p.failed, &hosts[i])
+		}
 		if h.Online && h.state == api.DeploymentRunning && !h.stopped && !h.busy && !h.unreported &&
 			!p.outdated(&h) {
 			p.healthy = append(p.healthy, &hosts[i])
@@ -152,13 +156,16 @@ func (p *planner) leaveToRollout(c change, next scheduler.Decision) change {
 	return c.as(api.PlacementUpdate, reason)
 }
 
+// behind reports whether h has a revision older than the stable one.
+func (p *planner) behind(h *host) bool { return h.deploymentID != "" && h.revision < p.stable.Version }
+
 // outdated reports whether h needs a deploy of the stable revision. A newer
 // revision is replaced only if it was rolled back.
 func (p *planner) outdated(h *host) bool {
 	if h.revision != p.stable.Version {
-		return h.revision < p.stable.Version || h.revision <= p.stable.Undoes
+		return h.revision < p.stable.Version || p.reverts(p.stable.Undoes, h.revision)
 	}
-	if !h.adoptedAt.IsZero() { // its values are unknown
+	if h.adopted { // its values are unknown
 		return false
 	}
 	var have map[string]string
@@ -195,6 +202,10 @@ func (p *planner) catchUp(c change, stable scheduler.Decision) change {
 		return c.wait("waiting for the node to report the app's state")
 	case c.failures > 0 && p.now.Before(retryAt):
 		return c.wait(fmt.Sprintf("revision %d failed; retrying at %s", c.want, retryAt.UTC().Format(time.RFC3339)))
+	case c.failures == 0 && p.behind(c.host) && len(p.failed) >= max(p.stable.Policy.MaxFailures, 1):
+		// A node without the app has nothing to lose, and may be needed for a failover.
+		return c.wait(fmt.Sprintf("waiting for revision %d to succeed on %s (max_failures is %d)",
+			c.want, p.failed[0].Name, p.stable.Policy.MaxFailures))
 	}
 	c.ready = true
 	return c
@@ -205,8 +216,11 @@ func (p *planner) evict(c change, stable, next scheduler.Decision) change {
 	switch {
 	case p.stable.ID == "" && (next.Matches || c.revision != p.next.Version):
 		return c.as(api.PlacementBlocked, c.reason+"; waiting for a rollout of the app to complete")
-	case !c.adoptedAt.IsZero() && !c.adoptedAt.Before(p.stable.CreatedAt):
+	case c.adoptedLater:
 		return c.as(api.PlacementBlocked, "adopted after the last deploy; "+reasonUnmanaged)
+	case !stable.Matches && c.revision != p.next.Version && c.Availability != api.Draining &&
+		matchesPlacement(&c.Node, p.canceled[c.revision]):
+		return c.as(api.PlacementKeep, fmt.Sprintf("the rollout of revision %d was canceled", c.revision))
 	}
 	// A node that still matches is draining or surplus, and must be replaced. One
 	// that an operator relabeled waits only for the replacements that are possible.

@@ -50,7 +50,7 @@ func TestPlan(t *testing.T) {
 		{"command in progress", siteB, 2, func(_ *desired, h *host) { h.busy = true }, "remove"},
 		{"operation being queued", siteA, 1, func(d *desired, _ *host) { d.operating = true }, "update"},
 		{"orphan", siteA, 0, func(_ *desired, h *host) { h.orphan = true }, "blocked"},
-		{"adopted elsewhere", siteB, 2, func(_ *desired, h *host) { h.adoptedAt = now }, "blocked"},
+		{"adopted elsewhere", siteB, 2, func(_ *desired, h *host) { h.adoptedLater = true }, "blocked"},
 		{"backing off", siteA, 1, failed(3, 19*time.Minute), "update"},
 		{"backoff over", siteA, 1, failed(3, 20*time.Minute), "update now"},
 		{"backoff is capped", siteA, 1, failed(99, maxRetryDelay), "update now"},

@@ -283,3 +283,19 @@ func TestRunReactsToChangesAndIdlesWithoutWrites(t *testing.T) {
 		}
 	})
 }
+
+func TestOfflineNodesDoNotSkipTheHealthWait(t *testing.T) {
+	eachDB(t, "a b", func(f *fixture) {
+		f.install(siteA)
+		f.setOffline("b")
+		f.deploy(siteA, oneByOne.Merge(api.RolloutPolicy{MinHealthyS: new(10)}))
+		f.complete("a:2")
+		f.wantRollout(api.RolloutRunning, "to stay healthy")
+		f.reportState("a", api.DeploymentDegraded)
+		f.wantRollout(api.RolloutPaused, "the canary failed")
+		f.must(f.resume(false))
+		f.complete("a:2")
+		f.elapse(10 * time.Second)
+		f.wantRollout(api.RolloutCompleted, "offline:1 succeeded:1")
+	})
+}

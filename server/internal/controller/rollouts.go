@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -181,8 +182,8 @@ func (c *Controller) ResumeRollout(ctx context.Context, req api.ResumeRolloutReq
 		if err != nil {
 			return err
 		}
-		summaries, err := deployment.Summaries(tx, []string{d.name})
-		switch hostAccess := d.next.revision.HostAccess || summaries[d.name].HostAccess; {
+		running, err := deployment.AnyHostAccess(tx, d.id)
+		switch hostAccess := d.next.revision.HostAccess || running; {
 		case err != nil:
 			return err
 		case hostAccess && !auth.HasScope(ctx, api.ScopeAdmin):
@@ -224,12 +225,16 @@ func AnnotateStatus(tx *store.Tx, a *api.App, drift string) error {
 			s.State, s.Message = api.AppDeploying, cmp.Or(s.Message, r.Message)
 		}
 	case r.State == api.RolloutPaused:
-		s.Message = fmt.Sprintf("the rollout of revision %d is paused: %s; see `beckon rollout status %s`",
-			r.Version, r.Message, a.Name)
+		name := fmt.Sprintf("rollout of revision %d", r.Version)
+		if r.Undoes > 0 {
+			name = fmt.Sprintf("rollback of revision %d", r.Undoes)
+		}
+		s.Message = fmt.Sprintf("the %s is paused: %s; see `beckon rollout status %s`", name, r.Message, a.Name)
+	case r.Undoes == a.Revision && r.Undoes > 0 && r.State != api.RolloutCompleted:
+		unfinished := fmt.Sprintf("the rollback of revision %d did not complete (%s)", r.Undoes, r.State)
+		s.Message = strings.TrimSuffix(unfinished+"; "+cmp.Or(s.Message, drift), "; ")
 	case s.Message != "" || drift != "":
 		s.Message = cmp.Or(s.Message, drift)
-	case r.Undoes == a.Revision && r.Undoes > 0 && r.State != api.RolloutCompleted:
-		s.Message = fmt.Sprintf("the rollback of revision %d did not complete (%s)", r.Undoes, r.State)
 	case r.Undoes == a.Revision && r.Undoes > 0:
 		s.Message = fmt.Sprintf("revision %d was rolled back to revision %d", r.Undoes, r.Version)
 	case r.Version == a.Revision && r.State == api.RolloutCanceled:

@@ -161,8 +161,18 @@ func ActiveIDs(tx *store.Tx, nodeID string, inProgress bool) ([]string, error) {
 // RevisionsInUse returns the IDs of an app's revisions that are in progress or
 // present on an active node.
 func RevisionsInUse(tx *store.Tx, appName string) ([]string, error) {
-	return queryText(tx, `SELECT DISTINCT d.revision_id`+fromDeployments+`
-		WHERE d.app = $1 AND n.status = 'active' AND `+IsActive, appName)
+	return queryText(tx, `
+		SELECT r.id FROM revisions r JOIN apps a ON a.id = r.app_id
+		WHERE a.name = $1 AND EXISTS (SELECT 1`+fromDeployments+`
+			WHERE d.app = $1 AND d.revision_id = r.id AND n.status = 'active' AND `+IsActive+`)`, appName)
+}
+
+// AnyHostAccess reports whether a revision of an app that has host access may be
+// running on an active node.
+func AnyHostAccess(tx *store.Tx, appID string) (bool, error) {
+	ids, err := queryText(tx, `SELECT d.id`+fromDeployments+`
+		WHERE d.app_id = $1 AND d.host_access AND n.status = 'active' AND `+IsActive+` LIMIT 1`, appID)
+	return len(ids) > 0, err
 }
 
 // StartedNodes returns the IDs of the active nodes that began to deploy an app

@@ -40,6 +40,9 @@ const everyNodeFailed = "the update failed on every node"
 // decide plans the next step of a running rollout.
 func decide(r Rollout, p progress) decision {
 	canary := *r.Policy.Canary > 0 && !r.CanaryPassed
+	// Offline nodes get the version as soon as the rollout completes, so they need the
+	// same evidence of health as another batch.
+	verified := p.unconfirmed == 0 && (p.healthy > 0 || r.CanaryPassed)
 	running := func(format string, args ...any) decision {
 		return decision{state: api.RolloutRunning, message: fmt.Sprintf(format, args...)}
 	}
@@ -59,12 +62,12 @@ func decide(r Rollout, p progress) decision {
 		d := running("updating batch %d", r.Batches)
 		d.start = p.pending && r.Slots > 0
 		return d
-	case !p.pending && (p.succeeded || r.Undoes > 0):
+	case !p.pending && (r.Undoes > 0 || p.succeeded && (verified || !p.offline)):
 		return decision{state: api.RolloutCompleted}
-	case !p.pending:
-		return running("waiting for an eligible node to come online")
 	case p.unconfirmed > 0:
 		return running("waiting for batch %d to stay healthy for %ds", r.Batches, *r.Policy.MinHealthyS)
+	case !p.pending:
+		return running("waiting for an eligible node to come online")
 	}
 	d := running("updating batch %d", r.Batches+1)
 	d.start, d.newBatch = true, r.MaxParallel()

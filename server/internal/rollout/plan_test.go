@@ -12,6 +12,7 @@ import (
 func TestDecide(t *testing.T) {
 	pastCanary := Rollout{CanaryPassed: true}
 	after := func(h health) progress { return progress{pending: true, succeeded: true, health: h} }
+	restOffline := func(h health) progress { return progress{succeeded: true, offline: true, health: h} }
 	failures := func(n int) progress { return progress{pending: true, failed: true, failures: n} }
 	canary := func(n int) Rollout { return Rollout{Policy: api.RolloutPolicy{Canary: &n}} }
 	for _, tt := range []struct {
@@ -36,7 +37,10 @@ func TestDecide(t *testing.T) {
 		{"below failure limit", pastCanary, failures(2), "running start 10"},
 		{"at failure limit", pastCanary, failures(3), "paused policy"},
 		{"all failed", pastCanary, progress{failed: true, failures: 2}, "failed policy"},
-		{"last batch", pastCanary, progress{succeeded: true, offline: true, health: health{unconfirmed: 1}}, "completed"},
+		{"last batch", pastCanary, progress{succeeded: true, health: health{unconfirmed: 1}}, "completed"},
+		{"rest offline, unconfirmed", pastCanary, restOffline(health{unconfirmed: 1}), "running"},
+		{"rest offline, canary silent", Rollout{}, restOffline(health{silent: 1}), "running"},
+		{"rest offline, canary passed", Rollout{}, restOffline(health{healthy: 1}), "completed"},
 		{"all offline", Rollout{}, progress{offline: true}, "running"},
 		{"nothing to undo", Rollout{Undoes: 2}, progress{offline: true}, "completed"},
 	} {

@@ -50,7 +50,8 @@ func (r Rollout) MaxParallel() int { return max(1, r.Policy.BatchSize(r.Size)) }
 func query(tx *store.Tx, clause string, args ...any) ([]Rollout, error) {
 	rows, err := tx.Query(`
 		SELECT id, subject_id, subject, seq, version_id, version, policy, params, size, undoes, state,
-			message, batches, slots, checked, proven, restored, rollback_id, created_at, ended_at
+			message, batches, slots, last_verified_batch, canary_passed, restored, rollback_id,
+			created_at, ended_at
 		FROM rollouts `+clause, args...)
 	if err != nil {
 		return nil, fmt.Errorf("list rollouts: %w", err)
@@ -87,6 +88,14 @@ func LastCompleted(tx *store.Tx, subjectID string) (Rollout, error) {
 		subjectID))
 }
 
+// ListCanceled returns a subject's canceled rollouts that applied or undid a
+// version newer than the given one, oldest first.
+func ListCanceled(tx *store.Tx, subjectID string, after int64) ([]Rollout, error) {
+	return query(tx, `
+		WHERE subject_id = $1 AND state = 'canceled' AND (version > $2 OR undoes > $2) ORDER BY seq`,
+		subjectID, after)
+}
+
 // ListOpen returns the rollouts that are running or paused.
 func ListOpen(tx *store.Tx) ([]Rollout, error) {
 	return query(tx, `WHERE ended_at = 0 ORDER BY subject_id`)
@@ -118,8 +127,8 @@ func Create(tx *store.Tx, r *Rollout) error {
 // transactions that act on it.
 func (r Rollout) Save(tx *store.Tx) error {
 	_, err := tx.Exec(`
-		UPDATE rollouts SET state = $2, message = $3, batches = $4, slots = $5, checked = $6,
-			proven = $7, rollback_id = $8, ended_at = $9
+		UPDATE rollouts SET state = $2, message = $3, batches = $4, slots = $5,
+			last_verified_batch = $6, canary_passed = $7, rollback_id = $8, ended_at = $9
 		WHERE id = $1`,
 		r.ID, r.State, r.Message, r.Batches, r.Slots, r.LastVerifiedBatch, r.CanaryPassed, r.RollbackID,
 		store.Millis(r.EndedAt))

@@ -19,11 +19,13 @@ type filter struct {
 	services []string
 	cpuCores float64
 	memBytes int64
+	ports    []api.Port
 }
 
 func newFilter(app App) *filter {
 	f := &filter{App: app, runtime: app.Spec.Runtime(), services: app.Spec.ServiceNames()}
 	f.cpuCores, f.memBytes = Reservation(app.Spec)
+	f.ports = FixedPorts(app.Spec)
 	return f
 }
 
@@ -138,6 +140,8 @@ func (f *filter) checkCapacity(n *Node) string {
 		return fmt.Sprintf("not enough unreserved CPU: the app needs %.6g cores", f.cpuCores)
 	case f.memBytes > 0 && n.MemBytes > 0 && f.memBytes > n.MemBytes-n.ReservedMem:
 		return fmt.Sprintf("not enough unreserved memory: the app needs %d MiB", (f.memBytes-1)>>20+1)
+	default:
+		return f.checkPorts(n)
 	}
 	return ""
 }

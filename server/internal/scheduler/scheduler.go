@@ -51,9 +51,10 @@ type Node struct {
 
 	// The number of apps on the node and the sum of their reservations, in cores
 	// and bytes. They are ignored if HasApp is set.
-	AppCount    int
-	ReservedCPU float64
-	ReservedMem int64
+	AppCount      int
+	ReservedCPU   float64
+	ReservedMem   int64
+	ReservedPorts []api.Port // see [FixedPorts]
 }
 
 // Decision is the outcome for one node.

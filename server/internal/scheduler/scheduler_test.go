@@ -257,3 +257,25 @@ func TestScalingDownKeepsTheOldestData(t *testing.T) {
 		t.Errorf("Schedule() = %+v, want only b to be selected", got)
 	}
 }
+
+func TestPortConflicts(t *testing.T) {
+	spec := func(p api.Port) api.AppSpec {
+		return api.AppSpec{Services: map[string]api.Service{"web": {Image: "web", Ports: []api.Port{p}}}}
+	}
+	app := App{Placement: api.Placement{Count: 1}, Spec: spec(api.Port{Published: 80, HostIP: "10.0.0.1"})}
+	for used, want := range map[api.Port]bool{
+		{Published: 80, Protocol: "tcp"}:    false,
+		{Published: 80, HostIP: "0.0.0.0"}:  false,
+		{Published: 80, HostIP: "10.0.0.1"}: false,
+		{Published: 80, HostIP: "10.0.0.2"}: true,
+		{Published: 80, Protocol: "udp"}:    true,
+		{Published: 80, PublishedEnd: 90}:   true,
+		{Published: 81}:                     true,
+	} {
+		nodes := parseNodes("a")
+		nodes[0].ReservedPorts = FixedPorts(spec(used))
+		if d := Schedule(app, nodes)[0]; d.Eligible != want {
+			t.Errorf("with %v in use, Eligible = %v (%s), want %v", used, d.Eligible, d.Reason, want)
+		}
+	}
+}

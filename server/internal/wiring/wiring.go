@@ -145,7 +145,7 @@ func New(cfg Config) (*Services, error) {
 		return nil, err
 	}
 	s.Controller = controller.New(controller.Config{
-		Store: st, Hub: hub, Nodes: s.Nodes, Commands: s.Commands, Log: cfg.Log,
+		Store: st, Hub: hub, Nodes: s.Nodes, Commands: s.Commands, Audit: s.Audit, Log: cfg.Log,
 		RescheduleAfter: cfg.RescheduleAfter, ReportWithin: s.Presence.OfflineAfter(),
 	})
 	s.Apps = app.New(apps, s.Commands, s.Controller)

@@ -1,0 +1,108 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"reflect"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/controller"
+	"github.com/beckon-fleet/beckon/server/internal/revision"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// release is a new revision, the nodes that are able to run it, and its predicted
+// effect on them.
+//
+// Choosing the nodes reads the whole fleet, which must not block other writers. A
+// deploy therefore previews the revision, plans on a read-only snapshot, and only
+// then commits. The rollout rechecks each node before it updates it.
+type release struct {
+	draft     draft
+	revision  revision.Revision
+	selection controller.Selection
+	plan      api.Plan
+}
+
+// createRelease stores a revision. The release has no selection or plan yet.
+func (s *Service) createRelease(tx *store.Tx, prepare drafter) (rel release, err error) {
+	if rel.draft, err = prepare(tx); err == nil {
+		rel.revision, err = s.createRevision(tx, &rel.draft)
+	}
+	return rel, err
+}
+
+// errDryRun rolls back the transaction of a preview.
+var errDryRun = errors.New("dry run")
+
+// previewRelease runs createRelease in a transaction that is never committed.
+func (s *Service) previewRelease(ctx context.Context, prepare drafter) (rel release, err error) {
+	err = s.cfg.Store.Update(store.WithoutHooks(ctx), func(tx *store.Tx) (err error) {
+		rel, err = s.createRelease(tx, prepare)
+		return cmp.Or(err, errDryRun)
+	})
+	if !errors.Is(err, errDryRun) {
+		return release{}, err
+	}
+	return rel, nil
+}
+
+// planRelease fills in the selection and the plan. It does not write.
+func (s *Service) planRelease(tx *store.Tx, rel *release) (err error) {
+	a := rel.draft.app
+	if rel.selection, err = s.controller.Select(tx, rel.revision, a.Placement); err != nil {
+		return err
+	}
+	for _, id := range rel.selection.Restricted {
+		if err := authorizeLeftovers(tx, a.Name, id); err != nil {
+			return err
+		}
+	}
+	rel.plan, err = s.buildPlan(tx, rel.draft, rel.selection)
+	return err
+}
+
+// matches reports whether the selection and plan of other are also valid for rel.
+func (rel release) matches(other release) bool {
+	inputs := func(d draft) []any {
+		return []any{d.Snapshot, d.imagesFrom, d.app.Revision, d.app.Placement, d.app.Rollout}
+	}
+	return reflect.DeepEqual(inputs(rel.draft), inputs(other.draft))
+}
+
+// commitRelease atomically creates a revision and begins its rollout.
+func (s *Service) commitRelease(
+	ctx context.Context, prepare drafter,
+) (rel release, rolloutID string, err error) {
+	preview, err := s.previewRelease(ctx, prepare)
+	if err != nil {
+		return rel, "", err
+	}
+	if preview.draft.app.Placement.Count > 0 {
+		s.scheduling <- struct{}{}
+		defer func() { <-s.scheduling }()
+	}
+	err = s.cfg.Store.View(ctx, func(tx *store.Tx) error { return s.planRelease(tx, &preview) })
+	if err != nil {
+		return rel, "", err
+	}
+	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) (err error) {
+		if rel, err = s.createRelease(tx, prepare); err != nil {
+			return err
+		}
+		// If another request has changed the app, plan again in this transaction,
+		// where that cannot happen a second time.
+		if rel.matches(preview) {
+			rel.selection, rel.plan = preview.selection, preview.plan
+		} else if err := s.planRelease(tx, &rel); err != nil {
+			return err
+		}
+		rolloutID, err = s.controller.Begin(tx, rel.revision, rel.selection, rel.plan.Rollout)
+		if err != nil {
+			return err
+		}
+		return pruneRevisions(tx, rel.revision.AppID, rel.revision.App)
+	})
+	return rel, rolloutID, err
+}

@@ -1,0 +1,60 @@
+package controller_test
+
+import (
+	"errors"
+	"sync"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/servertest"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// execHook returns a transaction hook that runs a statement.
+func execHook(statement string, args ...any) func(*store.Tx) error {
+	return func(tx *store.Tx) error {
+		_, err := tx.Exec(statement, args...)
+		return err
+	}
+}
+
+func TestDeployDoesNotReadTheFleetWhileWriting(t *testing.T) {
+	eachDB(t, "a b", func(f *fixture) {
+		f.install(siteA)
+		// During the write transaction, reading the second node fails.
+		const setLabels = `UPDATE nodes SET labels = $1 WHERE name = 'b'`
+		ctx := store.WithBeginHook(f.ctx, execHook(setLabels, "invalid"))
+		ctx = store.WithPreCommitHook(ctx, execHook(setLabels, store.JSON(siteA.Labels)))
+		f.must(f.Apps.Deploy(ctx, api.DeployAppRequest{App: "web", AppDefinition: f.definition(siteA, oneByOne)}))
+		f.complete("a:2")
+		f.complete("b:2")
+	})
+}
+
+func TestDeploySeesChangesMadeAfterItsPlan(t *testing.T) {
+	eachDB(t, "a b", func(f *fixture) {
+		f.install(siteA)
+		ctx := store.WithBeginHook(f.ctx, execHook(`UPDATE apps SET placement = '{"node":"b"}'`))
+		f.must(f.Apps.Deploy(ctx, api.DeployAppRequest{App: "web"}))
+		f.complete("b:2")
+
+		ctx = store.WithBeginHook(f.ctx, execHook(`UPDATE nodes SET tier = 1`))
+		_, err := f.Apps.Deploy(ctx, api.DeployAppRequest{App: "web"})
+		servertest.WantCode(f.t, "Deploy()", err, api.TierTooLow)
+	})
+}
+
+func TestConcurrentDeploysDoNotShareAHostPort(t *testing.T) {
+	eachDB(t, "a b", func(f *fixture) {
+		f.service.Ports = []api.Port{{Target: 80, Published: 8080}}
+		var wg sync.WaitGroup
+		errs := make([]error, 3)
+		for i, name := range []string{"web", "blog", "shop"} {
+			req := api.DeployAppRequest{App: name, AppDefinition: f.definition(oneOfSite, atOnce)}
+			wg.Go(func() { _, errs[i] = f.Apps.Deploy(f.ctx, req) })
+		}
+		wg.Wait()
+		f.wantCommands("a:1 b:1")
+		f.contains("errors", errors.Join(errs...), "another app publishes port 8080/tcp")
+	})
+}

@@ -1,0 +1,119 @@
+package controller_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/audit"
+)
+
+var withRollback = oneByOne.Merge(api.RolloutPolicy{OnFailure: api.OnFailureRollback})
+
+func TestRollbackLeavesCanceledRolloutAlone(t *testing.T) {
+	for name, tt := range map[string]struct {
+		first  api.Placement
+		cancel bool
+		want   string // for node b
+	}{
+		"canceled":                       {siteA, true, ""},
+		"canceled outside the placement": {api.Placement{Node: "a"}, true, ""},
+		"superseded":                     {siteA, false, "b:1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachDB(t, "a b c", func(f *fixture) {
+				f.install(tt.first)
+				f.deploy(siteA, oneByOne)
+				f.complete("a:2")
+				f.complete("b:2")
+				if tt.cancel {
+					f.must(f.Controller.CancelRollout(f.ctx, latest))
+				}
+				f.deploy(siteA, withRollback)
+				f.complete("a:3")
+				f.reportState("a", api.DeploymentDegraded)
+				f.complete("a:1")
+				f.complete(tt.want)
+				f.wantRollout(api.RolloutCompleted, "Revision:1")
+				f.setNode("b", "labels", "{}")
+				f.wantCommands("b:remove")
+			})
+		})
+	}
+}
+
+func TestOfflineNodeCatchesUpWithEarlierRollback(t *testing.T) {
+	eachDB(t, "a b c", func(f *fixture) {
+		f.install(siteA)
+		f.deploy(siteA, withRollback)
+		f.complete("a:2")
+		f.wantCommands("b:2")
+		f.setOffline("a")
+		f.fail("b")
+		f.wantRollout(api.RolloutCompleted, "Revision:1")
+		f.deploy(siteA, withRollback)
+		f.fail("b")
+		f.wantRollout(api.RolloutCompleted, "Revision:1")
+		f.setOffline("")
+		f.wantCommands("a:1")
+	})
+}
+
+func TestRollbackKeepsAdoptedCopy(t *testing.T) {
+	eachDB(t, "a b", func(f *fixture) {
+		onB := api.Placement{Node: "b"}
+		lost := f.deploy(api.Placement{Node: "a"}, atOnce).Items[0]
+		recovery := f.ack("a").RecoveryData
+		f.succeed("a")
+		f.Exec(f.t, `DELETE FROM deployments`)
+		f.install(onB)
+		f.report("a", api.Report{UnexpectedDeployments: []api.UnexpectedDeployment{{
+			DeploymentReport: api.DeploymentReport{DeploymentID: lost.ID, State: api.DeploymentRunning},
+			App:              "web", RecoveryData: recovery,
+		}}})
+		f.must(f.Apps.Adopt(f.ctx, api.AdoptOrphanRequest{ID: lost.ID}))
+		f.elapse(time.Second)
+
+		f.deploy(onB, withRollback)
+		f.fail("b")
+		f.wantRollout(api.RolloutCompleted, "Revision:2")
+		f.wantCommands("")
+
+		// The copy also stays if the failed rollout has updated it.
+		f.deploy(siteA, withRollback)
+		f.complete("a:4")
+		f.wantCommands("b:4")
+		f.fail("b")
+		f.wantRollout(api.RolloutCompleted, "Revision:2")
+		f.wantCommands("")
+
+		f.install(onB)
+		f.wantCommands("a:remove")
+	})
+}
+
+func TestUnfinishedRollbackIsReportedAndAudited(t *testing.T) {
+	eachDB(t, "a b c", func(f *fixture) {
+		f.install(siteA)
+		f.deploy(siteA, withRollback)
+		f.complete("a:2")
+		f.complete("b:2")
+		f.wantCommands("c:2")
+		f.fail("c")
+		f.wantCommands("a:1")
+		f.wantStatus("State:deploying")
+		f.fail("a")
+		f.wantCommands("")
+		f.wantStatus("the rollback of revision 2 is paused")
+		f.must(f.Controller.CancelRollout(f.ctx, latest))
+		f.wantStatus("the rollback of revision 2 did not complete (canceled); revision 2 failed on c")
+
+		log, err := audit.List(f.ctx, f.Store, api.ListAuditRequest{})
+		if err != nil || len(log.Items) != 2 {
+			f.t.Fatalf("audit.List() = %+v, %v; want 2 entries", log.Items, err)
+		}
+		f.contains("first entry", log.Items[0], "Operation:automatic rollback Target:web")
+		f.contains("its summary", log.Items[0].Summary, "revision 2: the update failed")
+		f.contains("second entry", log.Items[1], "Operation:automatic pause Target:web")
+	})
+}

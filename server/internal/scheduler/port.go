@@ -1,0 +1,48 @@
+package scheduler
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// FixedPorts returns the host ports that an app claims on each of its nodes. It
+// omits jobs, and ports that the agent chooses.
+func FixedPorts(spec api.AppSpec) (ports []api.Port) {
+	for _, name := range spec.ServiceNames() {
+		service := spec.Services[name]
+		if spec.IsJob(name) || service.ReplicaCount() == 0 {
+			continue
+		}
+		for _, p := range service.Ports {
+			if p.Published > 0 && p.PublishedEnd <= p.Published {
+				p.Protocol = cmp.Or(p.Protocol, "tcp")
+				ports = append(ports, p)
+			}
+		}
+	}
+	return ports
+}
+
+func (f *filter) checkPorts(n *Node) string {
+	for _, want := range f.ports {
+		for _, used := range n.ReservedPorts {
+			if want.Published == used.Published && want.Protocol == used.Protocol &&
+				addressesOverlap(want.HostIP, used.HostIP) {
+				return fmt.Sprintf("another app publishes port %d/%s", want.Published, want.Protocol)
+			}
+		}
+	}
+	return ""
+}
+
+// addressesOverlap reports whether two bind addresses conflict. An empty one
+// stands for all interfaces.
+func addressesOverlap(a, b string) bool {
+	x, errX := netip.ParseAddr(a)
+	y, errY := netip.ParseAddr(b)
+	return errX != nil || errY != nil || x == y ||
+		x.Is4() == y.Is4() && (x.IsUnspecified() || y.IsUnspecified())
+}
