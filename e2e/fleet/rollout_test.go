@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -46,7 +47,9 @@ func TestFleetConverges(t *testing.T) {
 	}
 
 	// A narrower placement removes the app elsewhere, and follows a rename.
-	expectContains(t, one.Beckon("deploy", "--node", "node-3"), "node-1", "node-2")
+	if out := one.Beckon("deploy", "--node", "node-3"); strings.Count(out, "node-1, node-2") != 1 {
+		t.Errorf("want the nodes that lose the app to be listed once:\n%s", out)
+	}
 	waitForRemoval(t, one)
 	waitForRemoval(t, two)
 	one.Beckon("node", "rename", "node-3", "berlin")

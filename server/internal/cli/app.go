@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 
@@ -80,7 +79,7 @@ func showApp(ctx context.Context, inv *invocation) error {
 	}
 	app := res.Value
 	return inv.print(res, func() error {
-		deployments, err := inv.currentDeployments(ctx, app, inv.String("node"))
+		deployments, partial, err := inv.currentDeployments(ctx, app, inv.String("node"))
 		if err != nil {
 			return err
 		}
@@ -88,7 +87,11 @@ func showApp(ctx context.Context, inv *invocation) error {
 		if err != nil && !errors.Is(err, api.NotFound) {
 			return err
 		}
-		fields := append(appFields(inv, app), appRolloutFields(rollout.Value, deployments)...)
+		if partial {
+			defer inv.infof("the instances shown are from a sample of %d deployments; "+
+				"for all, run: beckon deployment list --app %s", len(deployments), app.Name)
+		}
+		fields := append(appFields(inv, app), appRolloutFields(rollout.Value, deployments, partial)...)
 		if err := inv.printFields(fields...); err != nil {
 			return err
 		}
@@ -137,8 +140,9 @@ func appFields(inv *invocation, a api.App) []field {
 }
 
 // appRolloutFields describes an app's latest rollout, unless it completed or had
-// only one node, and the revisions in use if there is more than one.
-func appRolloutFields(r api.Rollout, deployments []api.Deployment) (fields []field) {
+// only one node, and the revisions in use if there is more than one and the list
+// of deployments is complete.
+func appRolloutFields(r api.Rollout, deployments []api.Deployment, partial bool) (fields []field) {
 	if r.Nodes > 1 && r.State != api.RolloutCompleted {
 		fields = append(fields, field{
 			"rollout", fmt.Sprintf("%s, %s; see: %s", r.State, rolloutSummary(r), rolloutStatusCmd(r.App)),
@@ -150,7 +154,7 @@ func appRolloutFields(r api.Rollout, deployments []api.Deployment) (fields []fie
 			revisions[fmt.Sprint("on revision ", d.Revision)]++
 		}
 	}
-	if len(revisions) > 1 {
+	if len(revisions) > 1 && !partial {
 		fields = append(fields, field{"nodes", formatCounts(revisions)})
 	}
 	return fields
@@ -185,31 +189,31 @@ func appSource(spec api.AppSpec) string {
 }
 
 // currentDeployments returns the app's live deployments and the failures of its
-// latest revision. It queries by state so that it does not read the history.
-func (inv *invocation) currentDeployments(ctx context.Context, app api.App, node string) ([]api.Deployment, error) {
+// latest revision. It reads one page for each state, so that healthy nodes cannot
+// crowd out the others, and reports whether there are more.
+func (inv *invocation) currentDeployments(
+	ctx context.Context, app api.App, node string,
+) (_ []api.Deployment, partial bool, _ error) {
 	byID := map[string]api.Deployment{} // a deployment can change state between requests
 	for _, state := range []api.DeploymentState{
 		api.DeploymentWaiting, api.DeploymentStarting, api.DeploymentRunning, api.DeploymentDegraded,
 		api.DeploymentStopped, api.DeploymentUnknown, api.DeploymentFailed,
 	} {
-		limit := math.MaxInt
-		if state == api.DeploymentFailed {
-			limit = max(app.Status.Nodes, api.MaxPage)
-		}
 		request := func(pageReq api.PageRequest) api.ListDeploymentsRequest {
 			return api.ListDeploymentsRequest{PageRequest: pageReq, App: app.Name, Node: node, State: state}
 		}
-		page, err := collect(ctx, inv, api.ListDeployments, request, "", limit)
+		page, err := collect(ctx, inv, api.ListDeployments, request, "", api.MaxPage)
 		if err != nil {
-			return nil, err
+			return nil, false, err
 		}
-		for _, d := range values(page.Items) {
+		for i, d := range values(page.Items) {
 			if d.AppID == app.ID && (d.State != api.DeploymentFailed || d.Revision == app.Revision) {
 				byID[d.ID] = d
+				partial = partial || i == len(page.Items)-1 && page.Next != ""
 			}
 		}
 	}
-	return slices.Collect(maps.Values(byID)), nil
+	return slices.Collect(maps.Values(byID)), partial, nil
 }
 
 // formatRevision returns text such as "7" or "7 (8 failed)".

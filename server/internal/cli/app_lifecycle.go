@@ -40,14 +40,9 @@ jobs that have completed.`,
 			}
 			return runOperation(ctx, inv, name+" of "+app, "beckon command list --app "+app,
 				func(w api.WriteOptions) (withRawJSON[appCommands], error) {
-					res, err := call(ctx, inv, endpoint, api.ChangeAppRequest{
+					return call(ctx, inv, endpoint, api.ChangeAppRequest{
 						WriteOptions: w, App: app, Services: inv.Args().Tail(), Node: inv.String("node"),
 					})
-					if err == nil && name != "stop" && res.Value.Batch == nil && len(res.Value.Items) == 0 {
-						err = cmdline.WithHint(cmdline.Failedf("app %s is not deployed on any active node", app),
-							"deploy it with: beckon deploy "+app)
-					}
-					return res, err
 				})
 		}),
 	}

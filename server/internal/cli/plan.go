@@ -27,6 +27,9 @@ func (inv *invocation) showPlan(ctx context.Context, req api.PlanAppRequest) (ap
 	inv.warn(plan.Warnings...)
 	if !inv.Bool("dry-run") {
 		inv.infof("%s\n", formatPlan(req.App, plan))
+		if plan.RemovedCount > 0 { // already listed, so do not print the deploy's warning too
+			inv.warnings = append(inv.warnings, plan.RemovalWarning())
+		}
 		return plan, nil
 	}
 	plan.Warnings = inv.warnings

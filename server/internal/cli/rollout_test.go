@@ -138,6 +138,19 @@ func TestAppShowSummarizesManyNodes(t *testing.T) {
 		"paused, 4900/5000 updated", "100 on revision 3, 4900 on revision 4", "5000 running (healthy)")
 }
 
+func TestAppShowReadsOnePagePerState(t *testing.T) {
+	f, items := newFakeServer(t), manyDeployments(api.MaxPage)
+	items[0].Revision = 3
+	stub(f, api.GetApp, webApp())
+	stub(f, api.GetRollout, fleetRollout(api.RolloutCompleted, nodeCounts{"succeeded": 5000}))
+	stub(f, api.ListDeployments, api.Page[api.Deployment]{Items: items, Next: "more"}, deploymentPage())
+	code, out, errOut := f.run("app show web")
+	if code != 0 || strings.Contains(out, "on revision") {
+		t.Errorf("exit %d, want 0 and no totals by revision:\n%s%s", code, out, errOut)
+	}
+	checkContains(t, errOut, "a sample of 200 deployments")
+}
+
 // The first response contains only a sample of the commands, all successful.
 func TestOperationResultComesFromItsBatch(t *testing.T) {
 	for state, want := range map[api.State]string{
