@@ -7469,8 +7469,9 @@ components:
           description: Client address as seen by the server.
         operation:
           type: string
-          description: Route, such as "POST /api/v1/nodes/{node}/revoke", or the CLI
-            command that was run on the server host.
+          description: Route, such as "POST /api/v1/nodes/{node}/revoke", the CLI
+            command that was run on the server host, "automatic pause" or "automatic
+            rollback".
         target:
           type: string
           description: Values of the route's path parameters.
