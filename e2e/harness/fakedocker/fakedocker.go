@@ -54,6 +54,7 @@ type Engine struct {
 	clock         func() time.Time                  // the machine's wall clock
 	mode          atomic.Value                      // holds a Mode
 	StatsRequests atomic.Int64                      // number of container stats requests
+	ImagesMissing atomic.Bool                       // treat every image as missing
 	AfterChange   func(c *Container, action string) // optional; runs after start, stop and remove
 
 	mu         sync.Mutex

@@ -34,7 +34,7 @@ func (e *Engine) serveImage(w http.ResponseWriter, r *http.Request, path string)
 	name, inspect := strings.CutSuffix(path, "/json")
 	name = strings.TrimPrefix(cmp.Or(e.images[name], r.FormValue("fromImage"), name), "docker.io/library/")
 	switch {
-	case strings.Contains(name, "unreachable") || strings.Contains(name, "missing"):
+	case strings.Contains(name, "unreachable") || strings.Contains(name, "missing") || e.ImagesMissing.Load():
 		writeError(w, http.StatusNotFound, "image not found")
 	case inspect:
 		e.images[imageID(name)] = name
