@@ -216,7 +216,7 @@ need_suite() {
 		need_sshd
 		need_packages testssl=testssl.sh
 		;;
-	cli) need_packages mitmdump=mitmproxy ;;
+	cli) need_packages mitmdump=mitmproxy tmux=tmux zsh=zsh fish=fish ;;
 	docs)
 		/usr/bin/python3 -c 'import argon2, cryptography' 2>/dev/null ||
 			install python3-cryptography python3-argon2

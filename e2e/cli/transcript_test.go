@@ -36,6 +36,7 @@ import (
 //	start-node NAME [FLAG...]      join a node and start its agent as the process NAME
 //	docker-image VAR               require Docker and set VAR to the test image
 //	start-proxy                    start mitmproxy, recording to mitm.flows (make test-full only)
+//	require-full TOOL...           run only in make test-full, and require the tools
 //
 // $AGENTS, $OPERATORS and $PROXY are free listen addresses for the agent API,
 // the operator API and mitmproxy.
@@ -58,6 +59,7 @@ func TestTranscripts(t *testing.T) {
 			"start-node":   cmdStartNode,
 			"docker-image": cmdDockerImage,
 			"start-proxy":  cmdStartProxy,
+			"require-full": cmdRequireFull,
 		},
 	})
 }
@@ -262,10 +264,15 @@ func cmdDockerImage(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Setenv(args[0], suite.Image(stateOf(ts).t))
 }
 
+func cmdRequireFull(ts *testscript.TestScript, neg bool, args []string) {
+	checkArgs(ts, neg, args, 0, "require-full TOOL...")
+	testenv.SkipUnlessFull(stateOf(ts).t)
+	testenv.Tools(stateOf(ts).t, args...)
+}
+
 func cmdStartProxy(ts *testscript.TestScript, neg bool, args []string) {
 	checkArgs(ts, neg, args, 0, "start-proxy")
-	testenv.SkipUnlessFull(stateOf(ts).t)
-	testenv.Tools(stateOf(ts).t, "mitmdump")
+	cmdRequireFull(ts, false, []string{"mitmdump"})
 	host, port, err := net.SplitHostPort(ts.Getenv("PROXY"))
 	ts.Check(err)
 	launch(ts, "proxy", "mitmdump", "--mode", "reverse:https://"+ts.Getenv("AGENTS"),

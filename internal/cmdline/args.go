@@ -16,6 +16,7 @@ type commandLine struct {
 	flags         []string // each is "--name" or "--name=value"
 	args          []string
 	help, version bool
+	incomplete    cli.Flag // the last flag, if its value is missing
 }
 
 // splitArgs finds the selected command and separates flags from arguments. On
@@ -71,6 +72,7 @@ func (l *commandLine) addFlag(arg string, rest []string) ([]string, error) {
 		l.flags = append(l.flags, name)
 		return rest, nil
 	case len(rest) == 0:
+		l.incomplete = flag
 		return nil, fmt.Errorf("%s requires a value", name)
 	default:
 		value, rest = rest[0], rest[1:]

@@ -3,7 +3,6 @@ package cmdline
 import (
 	"context"
 	"crypto/x509"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -112,7 +111,8 @@ func networkHint(err error) string {
 	case unresolved:
 		return "check the host name and this machine's DNS settings"
 	case isCertificateError(err):
-		return "the server certificate is not trusted; set BECKON_CA_SHA256 to the cluster CA fingerprint"
+		return "the server certificate is not trusted; set BECKON_CA_SHA256 to the cluster CA fingerprint, " +
+			"or pass it to `beckon login --ca-sha256`"
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return "the server does not use TLS; use http:// instead of https://"
 	case netErr != nil && netErr.Timeout():
@@ -183,7 +183,8 @@ func isNetworkError(err error) bool {
 func apiErrorHint(c api.Code) string {
 	switch c {
 	case api.OperatorTokenMissing, api.OperatorTokenInvalid:
-		return "run `beckon server token --data DIR` on the server host to create a token, then set BECKON_TOKEN"
+		return "run `beckon server token --data DIR` on the server host to create a token, " +
+			"then run `beckon login` or set BECKON_TOKEN"
 	}
 	return ""
 }
@@ -196,9 +197,7 @@ func (e *Error) print(w io.Writer, binary string, asJSON bool) {
 		if e.problem != nil {
 			document = e.problem
 		}
-		encoder := json.NewEncoder(w)
-		encoder.SetEscapeHTML(false)
-		encoder.Encode(document)
+		_ = writeJSON(w, document, "") // there is nowhere to report a failure
 		return
 	}
 	fmt.Fprintf(w, "%s: %s\n", binary, Printable(e.Detail))

@@ -24,6 +24,8 @@ const helpTemplate = `Usage: {{.Synopsis}}
 {{.Usage}}
 {{with .Description}}
 {{.}}
+{{end}}{{with .Aliases}}
+Aliases: {{join . ", "}}
 {{end}}{{with .VisibleCommands}}
 Commands:
 {{range .}}  {{.Name}}{{"\t"}}{{.Usage}}

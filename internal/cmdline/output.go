@@ -3,10 +3,13 @@ package cmdline
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"strings"
 	"syscall"
+	"unicode"
+	"unicode/utf16"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/urfave/cli/v2"
@@ -52,11 +55,36 @@ func InfoWriter(c *cli.Context) io.Writer {
 }
 
 // WriteJSON writes v as indented JSON followed by a newline.
-func WriteJSON(w io.Writer, v any) error {
-	encoder := json.NewEncoder(w)
+func WriteJSON(w io.Writer, v any) error { return writeJSON(w, v, "  ") }
+
+func writeJSON(w io.Writer, v any, indent string) error {
+	var document strings.Builder
+	encoder := json.NewEncoder(&document)
 	encoder.SetEscapeHTML(false)
-	encoder.SetIndent("", "  ")
-	return encoder.Encode(v)
+	encoder.SetIndent("", indent)
+	if err := encoder.Encode(v); err != nil {
+		return err
+	}
+	_, err := io.WriteString(w, PrintableJSON(document.String()))
+	return err
+}
+
+// PrintableJSON makes valid JSON safe to write to a terminal without changing
+// its value. JSON itself requires escaping only characters below U+0020, but
+// terminals also act on others, such as U+009B.
+func PrintableJSON(document string) string {
+	var b strings.Builder
+	b.Grow(len(document))
+	for _, r := range document {
+		if r <= '~' || unicode.IsPrint(r) {
+			b.WriteRune(r)
+			continue
+		}
+		for _, unit := range utf16.AppendRune(nil, r) {
+			fmt.Fprintf(&b, `\u%04x`, unit)
+		}
+	}
+	return b.String()
 }
 
 // Printable makes text safe to write to a terminal. Use it on all text received
@@ -75,14 +103,21 @@ func TrimDuration(text string) string {
 	return text
 }
 
-// IsTerminal reports whether w, the app's Writer or ErrWriter, writes to a
-// character device such as a terminal.
-func IsTerminal(w io.Writer) bool {
+// File returns the file behind w, the app's Writer or ErrWriter, or nil if w
+// does not write to a file.
+func File(w io.Writer) *os.File {
 	if o, ok := w.(*output); ok {
 		w = o.w
 	}
-	file, ok := w.(*os.File)
-	if !ok {
+	file, _ := w.(*os.File)
+	return file
+}
+
+// IsTerminal reports whether w, the app's Writer or ErrWriter, writes to a
+// character device such as a terminal.
+func IsTerminal(w io.Writer) bool {
+	file := File(w)
+	if file == nil {
 		return false
 	}
 	info, err := file.Stat()

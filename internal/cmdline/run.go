@@ -54,13 +54,14 @@ func Run(app *cli.App, args []string, stdout, stderr io.Writer) int {
 }
 
 func run(ctx context.Context, app *cli.App, args []string) error {
+	if len(args) > 0 && args[0] == completeCommand {
+		for _, candidate := range completions(ctx, app, args[1:]) {
+			fmt.Fprintln(app.Writer, candidate)
+		}
+		return nil
+	}
 	line, err := splitArgs(rootCommand(app), args)
 	switch {
-	case len(args) > 0 && args[len(args)-1] == completionFlag:
-		// App.EnableBashCompletion is not used because it runs the command when
-		// the line contains "--", as in "beckon node revoke web-1 --<Tab>".
-		cli.DefaultCompleteWithFlags(line.cmd.flatten())(cli.NewContext(app, nil, nil))
-		return nil
 	case err != nil:
 		// Reported below as a usage error.
 	case line.version:

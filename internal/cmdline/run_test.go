@@ -186,25 +186,6 @@ func TestFlagValuesKeepWhitespaceAndCommas(t *testing.T) {
 	}
 }
 
-func TestCompletionNeverRunsCommand(t *testing.T) {
-	originalArgs := os.Args
-	t.Cleanup(func() { os.Args = originalArgs })
-	for line, want := range map[string]string{
-		"":                 "node\nrun\nserve\n",
-		"node":             "list\nshow\n",
-		"node show a":      "",
-		"node show a --fo": "--force\n",
-		"node show a --":   "--force\n--label\n--wait\n--output\n--url\n",
-		"node show -- a":   "",
-	} {
-		// urfave/cli reads the word to complete from os.Args.
-		os.Args = strings.Fields("sample " + line + " " + completionFlag)
-		if code, out, errOut := runApp(sampleApp(nil), os.Args[1:]...); code != 0 || out != want || errOut != "" {
-			t.Errorf("%q: exit %d, stdout %q, stderr %q; want stdout %q", line, code, out, errOut, want)
-		}
-	}
-}
-
 func TestRequiredFlagFromEnvironment(t *testing.T) {
 	t.Setenv("SAMPLE_SET", "s")
 	if code, out, errOut := runApp(sampleApp(nil), "run", "a"); code != 0 || !strings.HasPrefix(out, `run args=["a"]`) {

@@ -38,7 +38,7 @@ func printStatus(c *urfave.Context, s agent.Status) error {
 		if value == "" {
 			value = "-"
 		}
-		fmt.Fprintf(w, "%s\t%s\n", name, value)
+		fmt.Fprintf(w, "%s\t%s\n", name, cmdline.Printable(value))
 	}
 	row("node", s.Name)
 	row("id", s.NodeID)

@@ -154,7 +154,7 @@ func (inv *invocation) awaitOperation(
 func (inv *invocation) awaitFleetOperation(
 	ctx context.Context, limit waitLimit, name string, queued appCommands,
 ) (err error) {
-	if err := inv.awaitBatch(ctx, limit, queued.Batch, inv.batchProgress()); err != nil {
+	if err := inv.awaitBatch(ctx, limit, queued.Batch, inv.reportBatch); err != nil {
 		return err
 	}
 	b := queued.Batch.Value

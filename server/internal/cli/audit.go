@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -90,7 +91,7 @@ follow. To check an export for tampering offline, run "beckon audit verify FILE"
 						return err
 					}
 					defer export.Close()
-					if _, err := io.Copy(inv.out, export); err != nil {
+					if err := inv.copyJSONLines(export); err != nil {
 						return cmdline.Unreachable(err)
 					}
 					return nil
@@ -131,6 +132,23 @@ func (inv *invocation) exportAudit(ctx context.Context) (io.ReadCloser, error) {
 	return body, err
 }
 
+// copyJSONLines copies r to stdout, which gets the exact bytes unless it is a
+// terminal.
+func (inv *invocation) copyJSONLines(r io.Reader) error {
+	if !cmdline.IsTerminal(inv.out) {
+		_, err := io.Copy(inv.out, r)
+		return err
+	}
+	lines := bufio.NewScanner(r)
+	lines.Buffer(nil, api.MaxBody)
+	for lines.Scan() {
+		if err := inv.printf("%s", cmdline.PrintableJSON(lines.Text())); err != nil {
+			return err
+		}
+	}
+	return lines.Err()
+}
+
 func verifyAudit(c *urfave.Context) error {
 	file := c.Args().First()
 	if file == "" {
@@ -154,7 +172,7 @@ func verifyAudit(c *urfave.Context) error {
 func (inv *invocation) verifyExport(export io.Reader) error {
 	var pin seal.Pin
 	var err error
-	if text := inv.String("ca-sha256"); text != "" {
+	if text := cmp.Or(inv.String("ca-sha256"), inv.target.CASHA256); text != "" {
 		if pin, err = seal.ParsePin(text); err != nil {
 			return cmdline.Usagef("--ca-sha256: %s", api.AsError(err).Detail)
 		}

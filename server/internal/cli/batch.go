@@ -101,7 +101,7 @@ func sendBatch(ctx context.Context, inv *invocation, payload json.RawMessage, li
 	if err != nil {
 		return withInterruptHint(ctx, err, "beckon batch list")
 	}
-	if err := inv.awaitBatch(ctx, limit, &b, inv.batchProgress()); err != nil {
+	if err := inv.awaitBatch(ctx, limit, &b, inv.reportBatch); err != nil {
 		return err
 	}
 	if err := inv.print(b, func() error { return inv.printBatch(ctx, b.Value) }); err != nil {
@@ -182,31 +182,21 @@ func batchState(b api.Batch) string {
 	return string(b.State)
 }
 
-// batchProgress returns a function that reports progress, as a progress bar on
-// a terminal or otherwise as one line per change.
-func (inv *invocation) batchProgress() func(api.Batch) {
-	if cmdline.IsTerminal(inv.info) {
-		return func(b api.Batch) {
-			end := ""
-			if batchStopped(b) {
-				end = "\n"
-			}
-			fmt.Fprintf(inv.info, "\r%s %s\x1b[K%s", progressBar(b, 30), batchSummary(b), end)
-		}
+// reportBatch reports progress, as a progress bar on a terminal or otherwise as
+// one line per change.
+func (inv *invocation) reportBatch(b api.Batch) {
+	if inv.bar == nil || batchStopped(b) {
+		inv.bar.Clear()
+		inv.progress(b.ID, batchSummary(b), batchSummary(b))
+		return
 	}
-	return func(b api.Batch) { inv.progress(b.ID, batchSummary(b), batchSummary(b)) }
-}
-
-// progressBar renders the fraction of finished commands, such as [####----].
-func progressBar(b api.Batch, width int) string {
 	finished := 0
 	for state, n := range b.Commands {
 		if state.Terminal() {
 			finished += n
 		}
 	}
-	filled := width * finished / max(b.Nodes, 1)
-	return "[" + strings.Repeat("#", filled) + strings.Repeat("-", width-filled) + "]"
+	inv.bar.Set(int64(finished), int64(b.Nodes), batchSummary(b))
 }
 
 // batchSummary counts a batch's nodes by command state.

@@ -7,24 +7,30 @@ import (
 	"github.com/beckon-fleet/beckon/internal/cmdline"
 	"github.com/beckon-fleet/beckon/internal/version"
 	"github.com/beckon-fleet/beckon/server/internal/cli/apiclient"
+	"github.com/beckon-fleet/beckon/server/internal/cli/complete"
 	urfave "github.com/urfave/cli/v2"
 )
 
 // NewApp returns the beckon command tree, to be run with [cmdline.Run].
 func NewApp() *urfave.App {
-	return &urfave.App{
+	app := &urfave.App{
 		Name:    "beckon",
 		Usage:   "Deploy and manage software on machines behind NAT and proxies",
 		Version: version.String(),
 		Description: `The server, backup, restore and check commands run on the server host. The other
-commands use the API at BECKON_URL with the API token in BECKON_TOKEN. For an
-HTTPS URL, set BECKON_CA_SHA256 to trust the cluster CA by its fingerprint.`,
+commands use the API of the server that you saved with "beckon login". In scripts,
+set BECKON_URL and BECKON_TOKEN instead, and BECKON_CA_SHA256 to trust the cluster
+CA by its fingerprint. Flags override the environment, which overrides the
+current context.`,
 		Flags: append([]urfave.Flag{cmdline.OutputFlag()}, apiclient.Flags()...),
 		Commands: []*urfave.Command{
 			serverCommand(),
 			backupCommand(),
 			restoreCommand(),
 			checkCommand(),
+			loginCommand(),
+			logoutCommand(),
+			contextCommand(),
 			statusCommand(),
 			tokenCommand(),
 			nodeCommand(),
@@ -49,6 +55,10 @@ HTTPS URL, set BECKON_CA_SHA256 to trust the cluster CA by its fingerprint.`,
 			sessionCommand(),
 			auditCommand(),
 			cmdline.CompletionCommand(),
+			versionCommand(),
 		},
 	}
+	applyConventions("", app.Commands)
+	cmdline.SetCompleter(app, complete.Names)
+	return app
 }

@@ -28,8 +28,14 @@ func eventCommand() *urfave.Command {
 		emptyMessage: "no events",
 	}
 	c := events.command()
-	c.Description = "With --after, list the events that follow the cursor instead of the latest ones."
+	c.Description = `With --after, list the events that follow the cursor instead of the latest ones.
+With --follow, JSON output has one event per line.`
+	c.Flags = append(c.Flags,
+		&urfave.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "Print new events until interrupted"})
 	c.Action = apiAction(func(ctx context.Context, inv *invocation) error {
+		if inv.Bool("follow") {
+			return followEvents(ctx, inv, events)
+		}
 		if inv.IsSet("after") {
 			return events.run(ctx, inv)
 		}

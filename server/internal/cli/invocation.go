@@ -18,6 +18,7 @@ import (
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
 	"github.com/beckon-fleet/beckon/server/internal/cli/apiclient"
+	"github.com/beckon-fleet/beckon/server/internal/cli/terminal"
 	urfave "github.com/urfave/cli/v2"
 )
 
@@ -25,10 +26,13 @@ import (
 // command.
 type invocation struct {
 	*urfave.Context
+	target       apiclient.Target
 	client       *client.Client
 	clock        *serverClock
-	out          io.Writer // results
-	info         io.Writer // progress and notices; discarded with JSON output
+	out          io.Writer      // results
+	info         io.Writer      // progress and notices; discarded with JSON output
+	style        terminal.Style // for out
+	bar          *terminal.Bar  // nil unless info is a terminal
 	json         bool
 	lastProgress map[string]string // last progress key reported for each subject
 	warnings     []string          // warnings printed so far
@@ -37,18 +41,23 @@ type invocation struct {
 // apiAction adapts a command that uses the operator API.
 func apiAction(fn func(context.Context, *invocation) error) urfave.ActionFunc {
 	return func(c *urfave.Context) error {
-		inv, err := newInvocation(c)
-		if err != nil {
+		inv := newLocalInvocation(c)
+		if err := inv.connectSelected(); err != nil {
 			return err
 		}
 		defer inv.client.HTTP.CloseIdleConnections()
-		return fn(c.Context, inv)
+		err := inv.run(c.Context, fn)
+		if _, mismatch := errors.AsType[*client.PinError](err); mismatch && inv.target.Name != "" {
+			return cmdline.WithHint(err,
+				"after a CA rotation, run: beckon login --context "+inv.target.Name+" --ca-sha256 FINGERPRINT")
+		}
+		return err
 	}
 }
 
 // localAction adapts a command that does not need an API client.
 func localAction(fn func(context.Context, *invocation) error) urfave.ActionFunc {
-	return func(c *urfave.Context) error { return fn(c.Context, newLocalInvocation(c)) }
+	return func(c *urfave.Context) error { return newLocalInvocation(c).run(c.Context, fn) }
 }
 
 // newLocalInvocation returns an invocation with no API client.
@@ -58,21 +67,32 @@ func newLocalInvocation(c *urfave.Context) *invocation {
 		clock:        new(serverClock),
 		out:          c.App.Writer,
 		info:         cmdline.InfoWriter(c),
+		style:        terminal.StyleFor(c.App.Writer),
+		bar:          terminal.NewBar(cmdline.InfoWriter(c)),
 		json:         cmdline.JSON(c),
 		lastProgress: map[string]string{},
 	}
 }
 
-func newInvocation(c *urfave.Context) (*invocation, error) {
-	apiClient, err := apiclient.New(c)
+// connectSelected creates the API client for the server that the user selected.
+func (inv *invocation) connectSelected() error {
+	target, err := apiclient.Resolve(inv.Context)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	inv := newLocalInvocation(c)
+	return inv.connect(target)
+}
+
+// connect creates the API client for target. It sends no request.
+func (inv *invocation) connect(target apiclient.Target) error {
+	apiClient, err := target.Client(inv.App)
+	if err != nil {
+		return err
+	}
 	inv.clock.next = apiClient.HTTP.Transport
 	apiClient.HTTP.Transport = inv.clock
-	inv.client = apiClient
-	return inv, nil
+	inv.target, inv.client = target, apiClient
+	return nil
 }
 
 // serverClock is an [http.RoundTripper] that tracks the server's time, so that
@@ -163,6 +183,7 @@ func writeOptions(wait time.Duration) api.WriteOptions {
 
 // print writes v if JSON output is selected and calls printText otherwise.
 func (inv *invocation) print(v any, printText func() error) error {
+	inv.bar.Clear()
 	if !inv.json {
 		return printText()
 	}
@@ -171,14 +192,13 @@ func (inv *invocation) print(v any, printText func() error) error {
 
 // printf writes one sanitized line to stdout.
 func (inv *invocation) printf(format string, args ...any) error {
-	_, err := fmt.Fprintln(inv.out, cmdline.Printable(fmt.Sprintf(format, args...)))
-	return err
+	return inv.bar.Println(inv.out, cmdline.Printable(fmt.Sprintf(format, args...)))
 }
 
 // infof writes one sanitized line to stderr, unless JSON output is selected. It
 // ignores write errors.
 func (inv *invocation) infof(format string, args ...any) {
-	fmt.Fprintln(inv.info, cmdline.Printable(fmt.Sprintf(format, args...)))
+	_ = inv.bar.Println(inv.info, cmdline.Printable(fmt.Sprintf(format, args...)))
 }
 
 // warn prints the warnings that have not been printed yet.
@@ -186,7 +206,8 @@ func (inv *invocation) warn(warnings ...string) {
 	for _, w := range warnings {
 		if !slices.Contains(inv.warnings, w) {
 			inv.warnings = append(inv.warnings, w)
-			inv.infof("warning: %s", w)
+			label := terminal.StyleFor(inv.info).Paint(terminal.Yellow, "warning:")
+			_ = inv.bar.Println(inv.info, label+" "+cmdline.Printable(w))
 		}
 	}
 }

@@ -32,8 +32,7 @@ func runCLI(args ...string) (code int, stdout, stderr string) {
 }
 
 func TestCredentials(t *testing.T) {
-	t.Setenv("BECKON_URL", "")
-	t.Setenv("BECKON_TOKEN", "")
+	isolateCredentials(t)
 	tokenHint := "`beckon server token --data DIR` on the server host to create a token"
 	for _, args := range [][]string{
 		{"status"}, {"node", "list"}, {"deploy", "web"}, {"status", "--token", " "}, {"status", "--token", "a\nb"},

@@ -179,7 +179,7 @@ func (v *logView) printLine(out *bufio.Writer, data []byte) error {
 	line := ""
 	switch {
 	case v.json:
-		line = string(data)
+		line = cmdline.PrintableJSON(string(data))
 	case l.LogLine == nil:
 		v.infof("%s", l.Note)
 		return nil

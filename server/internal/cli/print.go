@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bufio"
 	"cmp"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/internal/cmdline"
+	"github.com/beckon-fleet/beckon/server/internal/cli/terminal"
 )
 
 const (
@@ -23,15 +25,24 @@ const (
 // printTable prints aligned rows under header, whose columns are separated
 // by " | ".
 func (inv *invocation) printTable(header string, rows [][]string) error {
-	w := newTabWriter(inv.out)
-	fmt.Fprintln(w, strings.ReplaceAll(header, " | ", "\t"))
+	for i, row := range rows {
+		rows[i] = cells(row)
+	}
+	table := terminal.NewTable(inv.style, strings.Split(cmdline.Printable(header), " | "), rows)
+	w := bufio.NewWriter(inv.out)
+	fmt.Fprintln(w, table.Header())
 	for _, row := range rows {
-		for i := range row {
-			row[i] = cell(row[i])
-		}
-		fmt.Fprintln(w, strings.Join(row, "\t"))
+		fmt.Fprintln(w, table.Row(row))
 	}
 	return w.Flush()
+}
+
+// cells applies [cell] to each element of row, in place.
+func cells(row []string) []string {
+	for i := range row {
+		row[i] = cell(row[i])
+	}
+	return row
 }
 
 // field is one labeled value in a detail view.
@@ -42,13 +53,14 @@ type field struct{ name, value string }
 func (inv *invocation) printFields(fields ...field) error {
 	w := newTabWriter(inv.out)
 	for _, f := range fields {
+		name := cmdline.Printable(f.name)
 		value := strings.TrimRight(cmdline.Printable(f.value), "\n")
 		if strings.Contains(value, "\n") {
 			w.Flush() // multiline values are not aligned
-			fmt.Fprintf(inv.out, "%s:\n%s\n", f.name, indent(value))
+			fmt.Fprintf(inv.out, "%s:\n%s\n", name, indent(value))
 			continue
 		}
-		fmt.Fprintf(w, "%s:\t%s\n", f.name, cell(value))
+		fmt.Fprintf(w, "%s:\t%s\n", name, inv.style.Value(name, cell(value)))
 	}
 	return w.Flush()
 }

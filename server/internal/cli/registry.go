@@ -2,16 +2,11 @@ package cli
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"io"
-	"os"
 	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
 	urfave "github.com/urfave/cli/v2"
-	"golang.org/x/term"
 )
 
 func registryCommand() *urfave.Command {
@@ -77,7 +72,7 @@ func registryLogin(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	password, err := inv.readPassword()
+	password, err := inv.readSecret("password", "Password: ")
 	if err != nil {
 		return err
 	}
@@ -96,34 +91,6 @@ func registryLogin(ctx context.Context, inv *invocation) error {
 	return inv.print(res, func() error {
 		return inv.printf("login for %s saved (user %s)", res.Value.Host, res.Value.Username)
 	})
-}
-
-// readPassword reads stdin for --password-stdin, and otherwise prompts on the
-// terminal without echo.
-func (inv *invocation) readPassword() (string, error) {
-	if inv.Bool("password-stdin") {
-		data, err := inv.readInput("-")
-		return strings.TrimRight(string(data), "\r\n"), err
-	}
-	stdin, ok := inv.App.Reader.(*os.File)
-	if !ok || !term.IsTerminal(int(stdin.Fd())) {
-		return "", cmdline.Usagef("cannot prompt for a password without a terminal; use --password-stdin")
-	}
-	// In raw mode, Ctrl-C ends the read, so the terminal is always restored.
-	state, err := term.MakeRaw(int(stdin.Fd()))
-	if err != nil {
-		return "", fmt.Errorf("configure terminal: %w", err)
-	}
-	defer term.Restore(int(stdin.Fd()), state)
-	password, err := term.NewTerminal(struct {
-		io.Reader
-		io.Writer
-	}{stdin, inv.App.ErrWriter}, "").ReadPassword("Password: ")
-	if errors.Is(err, io.EOF) {
-		fmt.Fprint(inv.App.ErrWriter, "\r\n")
-		return "", cmdline.Failedf("login canceled")
-	}
-	return password, err
 }
 
 func registryLogout(ctx context.Context, inv *invocation) error {

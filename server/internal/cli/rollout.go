@@ -81,7 +81,7 @@ func rolloutStatusCommand() *urfave.Command {
 		Description: "With --watch, the exit code is 0 only if the rollout completes without failures.",
 		ArgsUsage:   "APP|ID",
 		Flags: []urfave.Flag{
-			&urfave.BoolFlag{Name: "watch", Usage: "Wait until the rollout finishes or pauses"},
+			&urfave.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "Wait until the rollout finishes or pauses"},
 			&urfave.DurationFlag{Name: "timeout", Value: deployTimeout, Usage: "Maximum `DURATION` to watch"},
 			&urfave.BoolFlag{Name: "nodes", Usage: "List every node instead of the summary"},
 		},

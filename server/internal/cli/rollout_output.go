@@ -69,7 +69,12 @@ func (inv *invocation) reportRollout(ctx context.Context, r api.Rollout) {
 	if r.Message != "" && r.Counts[api.RolloutNodeUpdating] == 0 {
 		line += "; " + r.Message
 	}
-	inv.progress(subject, line, line)
+	if inv.bar == nil {
+		inv.progress(subject, line, line)
+	} else {
+		finished := r.Counts[api.RolloutNodeSucceeded] + r.Counts[api.RolloutNodeFailed] + r.Counts[api.RolloutNodeSkipped]
+		inv.bar.Set(int64(finished), int64(r.Nodes), subject+": "+line)
+	}
 
 	const offlineSubject = "offline nodes"
 	offline := r.Counts[api.RolloutNodeOffline]

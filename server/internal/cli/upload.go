@@ -7,7 +7,6 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
@@ -67,8 +66,10 @@ func (inv *invocation) upload(
 		return f, cmdline.Usagef("the archive of %s is %s and the limit is %s; exclude files with %s",
 			name, formatSize(archive.Size), formatSize(api.MaxFile), pack.IgnoreFile)
 	}
-	body := &progressReader{Reader: archive.File, inv: inv, total: archive.Size, enabled: cmdline.IsTerminal(inv.info)}
-	defer body.clear()
+	body := inv.bar.Track(archive.File, archive.Size, func(sent int64) string {
+		return fmt.Sprintf("uploading %s: %s of %s", name, formatSize(sent), formatSize(archive.Size))
+	})
+	defer body.Close()
 	e := api.PutFile
 	target, header := e.Encode(api.PutFileRequest{Digest: api.Digest(archive.SHA256), Encrypt: true})
 	e.Path = target
@@ -77,33 +78,4 @@ func (inv *invocation) upload(
 		return f, cmdline.WithHint(cmdline.Unreachable(err), "the partial upload was discarded; run the command again")
 	}
 	return res, err
-}
-
-// progressReader displays upload progress on a terminal.
-type progressReader struct {
-	io.Reader
-	inv     *invocation
-	total   int64
-	enabled bool
-
-	sent       int64
-	lastUpdate time.Time
-}
-
-// Read implements [io.Reader] and updates the display.
-func (p *progressReader) Read(b []byte) (int, error) {
-	n, err := p.Reader.Read(b)
-	p.sent += int64(n)
-	if p.enabled && time.Since(p.lastUpdate) > 200*time.Millisecond {
-		p.lastUpdate = time.Now()
-		fmt.Fprintf(p.inv.info, "\r\x1b[Kuploading: %s of %s", formatSize(p.sent), formatSize(p.total))
-	}
-	return n, err
-}
-
-// clear erases the progress line.
-func (p *progressReader) clear() {
-	if p.enabled {
-		fmt.Fprint(p.inv.info, "\r\x1b[K")
-	}
 }

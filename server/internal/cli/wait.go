@@ -82,6 +82,7 @@ func (inv *invocation) poll(
 ) (bool, error) {
 	waitCtx, cancel := context.WithDeadline(ctx, limit.deadline)
 	defer cancel()
+	defer inv.bar.Clear()
 	var lastErr error
 	for delay := initialRetryDelay; ; delay = min(2*delay, maxPollDelay) {
 		next := time.After(delay)
