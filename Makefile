@@ -6,10 +6,10 @@ version := $(shell git describe --tags --always --dirty 2>/dev/null)
 ldflags := -X github.com/beckon-fleet/beckon/internal/version.version=$(version)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo build check fmt test test-full soak fuzz bench generate clean
+.PHONY: help demo build check fmt test test-full soak fuzz bench screenshots generate clean
 
 help: ## List the targets
-	@awk -F ': ## ' '/^[a-z-]+: ## / { printf "  make %-10s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+	@awk -F ': ## ' '/^[a-z-]+: ## / { printf "  make %-12s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
 
 demo: ## Start a server and an agent and deploy an app (DEMO_ONCE=1 exits after the deploy)
 	@scripts/demo.sh
@@ -38,9 +38,12 @@ fuzz: ## Run each fuzz target for FUZZ_TIME (default: 1m)
 bench: ## Benchmark the binaries against baselines
 	@scripts/bench.sh
 
+screenshots: ## Capture the console's pages (SCREENSHOTS=regexp selects some; SCREENSHOTS_DIR)
+	@scripts/screenshots.sh
+
 generate: ## Regenerate the OpenAPI documents and the CLI reference
 	@go run ./schema/generate
 	@go generate ./...
 
 clean: ## Remove the build output
-	rm -rf bin
+	rm -rf bin screenshots

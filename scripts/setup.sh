@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs what a make target needs, if it is missing, and logs what it installs.
 #
-#   scripts/setup.sh demo|check|test|test-full [SUITE]|soak|bench
+#   scripts/setup.sh demo|check|test|test-full [SUITE]|soak|bench|screenshots
 set -euo pipefail
 # shellcheck source=scripts/env.sh
 source "$(dirname "${BASH_SOURCE[0]}")/env.sh"
@@ -211,6 +211,7 @@ need_suite() {
 		need_unpacked docker26 trixie docker.io
 		need_packages podman=podman /usr/lib/podman/netavark=netavark /usr/lib/podman/aardvark-dns=aardvark-dns
 		;;
+	console) need_packages chromium=chromium ;;
 	proxy) need_proxies ;;
 	security)
 		need_sshd
@@ -233,6 +234,7 @@ main() {
 		;;
 	test)
 		need_test_basics
+		need_suite console
 		;;
 	test-full)
 		need_test_basics
@@ -247,11 +249,15 @@ main() {
 		need_test_basics
 		need_compose
 		;;
+	screenshots)
+		need_suite console
+		need_packages /usr/share/fonts/opentype/inter=fonts-inter
+		;;
 	check)
 		need_packages shellcheck=shellcheck
 		;;
 	*)
-		die "unknown target \"$1\" (must be demo, check, test, test-full, soak or bench)"
+		die "unknown target \"$1\" (must be demo, check, test, test-full, soak, bench or screenshots)"
 		;;
 	esac
 }

@@ -79,6 +79,7 @@ var packageImporters = map[string][]string{
 // module to few packages keeps it replaceable.
 var moduleImporters = map[string][]string{
 	"filippo.io/age":                         {"server/internal/backup", "server/internal/file", "agent/internal/file"},
+	"github.com/chromedp":                    {"e2e/harness/browser"},
 	"github.com/containerd/errdefs":          {"agent/internal/docker"},
 	"github.com/coreos/go-oidc/v3":           {"server/internal/signin"},
 	"golang.org/x/oauth2":                    {"server/internal/signin"},

@@ -29,6 +29,7 @@ type Config struct {
 	AgentAddr    string   // listen address of the agent API, such as 127.0.0.1:8443
 	OperatorAddr string   // listen address of the operator API
 	Flags        []string // additional server flags
+	Env          []string // additional environment of the server
 }
 
 // Cluster is a server process that can be killed and restarted.
@@ -124,7 +125,7 @@ func (c *Cluster) run() *proc.Process {
 			"server", "--data", c.DataDir, "--agent-listen", c.AgentAddr, "--operator-listen", c.OperatorAddr,
 			"--no-resolve-images", // Flags can override this with --no-resolve-images=false
 		}, c.Flags...),
-		Env: proc.Environ("BECKON_FAULT=" + c.faultFile),
+		Env: append(proc.Environ(c.Env...), "BECKON_FAULT="+c.faultFile),
 	})
 	if err != nil {
 		c.t.Fatal(err)

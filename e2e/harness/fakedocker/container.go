@@ -43,7 +43,7 @@ type Container struct {
 	Removed       bool
 	RefusesProbes bool // connections to its ports are refused
 
-	log []time.Time // when each line was written
+	log []logLine
 }
 
 // Endpoint is a container's connection to a network.
@@ -171,7 +171,7 @@ func (c *Container) apply(action string, now time.Time) {
 // run starts the container, which behaves as the package comment describes.
 func (c *Container) run(now time.Time) {
 	c.State.Running, c.State.StartedAt, c.State.ExitCode = true, now, 0
-	c.writeLine(now)
+	c.writeLine(now, "")
 	switch {
 	case strings.Contains(c.Config.Image, "job"):
 		c.exit(0, now)

@@ -15,14 +15,26 @@ import (
 func (e *Engine) WriteLog(image string, n int) {
 	e.Modify(image, func(c *Container) {
 		for range n {
-			c.writeLine(e.clock())
+			c.writeLine(e.clock(), "")
 		}
 	})
 }
 
-func (c *Container) writeLine(now time.Time) {
+// Print appends a line of text to the log of each container of an image.
+func (e *Engine) Print(image, text string) {
+	e.Modify(image, func(c *Container) { c.writeLine(e.clock(), text) })
+}
+
+type logLine struct {
+	at   time.Time
+	text string
+}
+
+// writeLine logs text or, if it is empty, the line's number.
+func (c *Container) writeLine(now time.Time, text string) {
+	text = cmp.Or(text, strconv.Itoa(len(c.log)+1))
 	// Timestamps must differ even if the clock stands still.
-	c.log = append(slices.Clip(c.log), now.Add(time.Duration(len(c.log))))
+	c.log = append(slices.Clip(c.log), logLine{now.Add(time.Duration(len(c.log))), text})
 }
 
 // notify wakes log followers. The caller must hold e.mu.
@@ -45,7 +57,7 @@ func (e *Engine) serveLogs(w http.ResponseWriter, r *http.Request, id string) {
 	}
 	for {
 		for ; next < len(c.log); next++ {
-			line := fmt.Sprintf("%s %d\n", c.log[next].UTC().Format(time.RFC3339Nano), next+1)
+			line := fmt.Sprintf("%s %s\n", c.log[next].at.UTC().Format(time.RFC3339Nano), c.log[next].text)
 			w.Write(binary.BigEndian.AppendUint32([]byte{1, 0, 0, 0}, uint32(len(line)))) // stdout frame header
 			fmt.Fprint(w, line)
 		}

@@ -1,0 +1,201 @@
+package console
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent"
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
+	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
+)
+
+// fleet is a real server and real agents in this process. Only Docker and the
+// machines' hardware are simulated.
+type fleet struct {
+	*simcluster.Cluster
+	dir      string
+	machines map[string]*machine
+}
+
+type machine struct {
+	name, site, role  string
+	cores             int
+	cpu, memory, disk float64 // typical usage, from 0 to 1
+
+	docker *fakedocker.Engine
+	agent  *simcluster.Agent // nil while the machine is off
+}
+
+// newFleet runs history in fake time, starting age ago. It then restarts the
+// server and the running agents in real time, which a browser needs.
+func newFleet(t *testing.T, age time.Duration, history func(*fleet)) *fleet {
+	f := &fleet{Cluster: &simcluster.Cluster{}, dir: t.TempDir(), machines: map[string]*machine{}}
+	now := time.Now()
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(now.Add(-age)))
+		f.startServer(t)
+		history(f)
+		if time.Now().After(now) {
+			t.Fatalf("history took %v longer than %v", time.Since(now), age)
+		}
+		time.Sleep(time.Until(now))
+	})
+	f.startServer(t)
+	for name, m := range f.machines {
+		state := m.docker.Snapshot()
+		m.docker = fakedocker.Start(t)
+		m.docker.Restore(state)
+		if m.agent != nil {
+			f.powerOn(name)
+		}
+	}
+	f.waitForUsage()
+	return f
+}
+
+func (f *fleet) startServer(t *testing.T) {
+	sc := simcluster.New(t)
+	sc.DataDir, sc.Token, sc.Contract = filepath.Join(f.dir, "server"), f.Token, nil
+	f.Cluster = sc
+	sc.StartServer()
+}
+
+// waitForUsage waits until every running machine has reported its usage.
+func (f *fleet) waitForUsage() {
+	wait.For(f.T, "the agents", func() error {
+		for name, m := range f.machines {
+			if m.agent != nil && f.Node(name).Metrics == nil {
+				return fmt.Errorf("%s has not reported", name)
+			}
+		}
+		return nil
+	})
+}
+
+// add joins, approves and starts a machine.
+func (f *fleet) add(m machine) {
+	m.docker = fakedocker.Start(f.T)
+	f.machines[m.name] = &m
+	f.JoinWithToken(api.CreateJoinTokenRequest{
+		Name: m.name, Labels: api.Labels{"site": m.site, "role": m.role}, AutoApprove: true, AllowMachineReuse: true,
+	}, agent.Config{StateDir: filepath.Join(f.dir, m.name)})
+	f.powerOn(m.name)
+}
+
+func (f *fleet) powerOn(name string) {
+	m := f.machines[name]
+	m.agent = f.StartAgent(agent.Config{
+		StateDir: filepath.Join(f.dir, name), Log: f.Log, Proxy: "none", DisableLocalAPI: true,
+		JitterSeed:    simcluster.JitterSeed(name),
+		Intervals:     agent.Intervals{Observe: 5 * time.Minute, Reconcile: 5 * time.Minute, Metrics: time.Minute},
+		WrapTransport: func(next http.RoundTripper) http.RoundTripper { return hardware{m, next} },
+		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+			switch {
+			case network == "unix":
+				return m.docker.Dial(ctx)
+			case fakedocker.IsContainerAddress(address):
+				return m.docker.DialContainer(address)
+			}
+			return f.DialFromAgent(ctx, network, address)
+		},
+	})
+}
+
+func (f *fleet) powerOff(name string) {
+	m := f.machines[name]
+	if err := m.agent.Stop(); err != nil {
+		f.T.Fatalf("stop %s: %v", name, err)
+	}
+	m.agent = nil
+}
+
+// powerOffDuringRestart leaves a node offline with an acked command, whose ID it
+// returns. It requires fake time.
+func (f *fleet) powerOffDuringRestart(name, app string) string {
+	f.machines[name].docker.SetMode(fakedocker.Hanging)
+	id := simcluster.Must(f.Cluster, api.RestartApp, api.ChangeAppRequest{App: app, Node: name}).Items[0].ID
+	time.Sleep(2 * time.Second)
+	f.powerOff(name)
+	if state := f.Command(id).State; state != "acked" {
+		f.T.Fatalf("command state = %s, want acked", state)
+	}
+	return id
+}
+
+// deploy deploys an app to the machines with a role, and lets two minutes of
+// fake time pass.
+func (f *fleet) deploy(app, role, compose string) api.Rollout {
+	res := simcluster.Must(f.Cluster, api.DeployApp, api.DeployAppRequest{App: app, AppDefinition: api.AppDefinition{
+		Compose: compose, Placement: api.Placement{Labels: api.Labels{"role": role}},
+	}})
+	time.Sleep(2 * time.Minute)
+	return res.Rollout
+}
+
+// hardware makes an agent's heartbeats describe a machine instead of this host.
+type hardware struct {
+	*machine
+	next http.RoundTripper
+}
+
+func (h hardware) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.URL.Path != api.Heartbeat.Path {
+		return h.next.RoundTrip(r)
+	}
+	defer r.Body.Close()
+	var beat api.HeartbeatRequest
+	if err := json.NewDecoder(r.Body).Decode(&beat); err != nil {
+		return nil, err
+	}
+	h.describe(&beat)
+	body, err := json.Marshal(beat)
+	if err != nil {
+		return nil, err
+	}
+	r = r.Clone(r.Context())
+	r.Body, r.GetBody, r.ContentLength = io.NopCloser(bytes.NewReader(body)), nil, int64(len(body))
+	return h.next.RoundTrip(r)
+}
+
+func (m *machine) describe(beat *api.HeartbeatRequest) {
+	beat.CPUCores, beat.MemBytes, beat.DiskBytes = m.cores, int64(m.cores)<<31, int64(m.cores)<<36
+	if beat.Hello != nil {
+		beat.Hello.Hostname, beat.Hello.Kernel = m.name+".example.net", "6.12.48"
+	}
+	if beat.Metrics == nil {
+		return
+	}
+	beat.Metrics.Node = &api.NodeMetrics{
+		CPUPct:   new(100 * m.cpu * fluctuate(m.name, 0.6)),
+		MemUsed:  new(int64(float64(beat.MemBytes) * m.memory * fluctuate(m.name+"memory", 0.15))),
+		DiskUsed: new(int64(float64(beat.DiskBytes) * m.disk * fluctuate(m.name+"disk", 0.005))),
+	}
+	for i := range beat.Metrics.Instances {
+		instance := &beat.Metrics.Instances[i]
+		series := m.name + instance.Service
+		size := float64(1+simcluster.JitterSeed(instance.Service)%4) * m.cpu
+		instance.CPUCores = new(size * fluctuate(series, 0.4))
+		instance.MemBytes = new(int64(size * 4e8 * fluctuate(series, 0.1)))
+	}
+}
+
+// fluctuate returns a factor within amplitude of 1 that varies over time.
+func fluctuate(series string, amplitude float64) float64 {
+	seed, now := simcluster.JitterSeed(series), time.Now().Unix()
+	minutes := float64(now)/60 + float64(seed%1000)
+	noise := 2*rand.New(rand.NewPCG(seed, uint64(now))).Float64() - 1
+	return 1 + amplitude*(0.5*math.Sin(minutes/9)+0.25*math.Sin(minutes/2.3)+0.25*noise)
+}

@@ -1,0 +1,175 @@
+package console
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/e2e/harness/browser"
+	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
+	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+)
+
+// A scene is a page in a state that is worth a screenshot.
+type scene struct {
+	name, path string
+	prepare    func(*browser.Browser) // optional; runs after the page has loaded
+}
+
+func (s *showcase) scenes() []scene {
+	return []scene{
+		{"overview", "/", nil},
+		{"nodes", "/nodes", nil},
+		{"nodes-selected", "/nodes", func(b *browser.Browser) { selectNodes(b, "web-1", "web-2") }},
+		{"node", "/nodes/web-1", nil},
+		{"node-offline", "/nodes/store-osaka", nil},
+		{"node-commands", "/nodes/store-osaka/commands", nil},
+		{"node-diagnostics", "/nodes/web-1/diagnostics", nil},
+		{"node-settings", "/nodes/web-1/settings", nil},
+		{"apps", "/apps", nil},
+		{"app", "/apps/shop", nil},
+		{"app-paused", "/apps/checkout", nil},
+		{"app-logs", "/apps/shop/logs", func(b *browser.Browser) { b.Until(`$$("#log-lines > *", "ms").length >= 45`) }},
+		{"app-metrics", "/apps/shop/metrics", nil},
+		{"app-revisions", "/apps/shop/revisions", nil},
+		{"app-placement", "/apps/shop/placement", nil},
+		{"rollout", "/rollouts/" + s.rolloutID, nil},
+		{"volumes", "/volumes", nil},
+		{"alerts", "/alerts", nil},
+		{"alert-settings", "/alerts/settings", nil},
+		{"commands", "/commands", nil},
+		{"command", "/commands/" + s.commandID, nil},
+		{"batches", "/batches", nil},
+		{"batch", "/batches/" + s.batchID, nil},
+		{"events", "/events", nil},
+		{"audit", "/audit", nil},
+		{"audit-verify", "/audit/verify", nil},
+		{"secrets", "/secrets", nil},
+		{"secret", "/secrets/payments", nil},
+		{"access", "/access", nil},
+		{"tokens", "/tokens", nil},
+		{"sessions", "/tokens/sessions", nil},
+		{"settings", "/settings", nil},
+		{"dialog", "/tokens", clickFor("Create token", "#dialog")},
+		{"dialog-rollback", "/apps/shop", clickFor("Roll back", "#dialog")},
+		{"connect", "/connect", nil},
+		{"connect-command", "/connect", clickFor("Create join command", "#join-progress > *")},
+		{"connect-approve", "/connect/store-oslo", nil},
+		{"connect-done", "/connect/web-1", nil},
+		{"join-tokens", "/tokens/join", nil},
+		{"editor", "/deploy", nil},
+		{"editor-plan", "/apps/shop/edit", review(shopCompose("2.5.0"), "[data-preview]")},
+		{"editor-errors", "/apps/shop/edit", review(strings.Replace(shopCompose("2.5.0"), "ports", "prots", 1), "[data-line]")},
+		{"error", "/nodes/missing", nil},
+		{"recovery", "/recovery", s.restore}, // last, because it discards history
+	}
+}
+
+func clickFor(label, result string) func(*browser.Browser) {
+	return func(b *browser.Browser) {
+		b.Click(label)
+		b.WaitForText(result, "")
+	}
+}
+
+func review(compose, result string) func(*browser.Browser) {
+	return func(b *browser.Browser) {
+		b.Allow("/actions/app/plan", "beforeunload")
+		b.Fill("#compose", compose)
+		clickFor("Review changes", result)(b)
+	}
+}
+
+func (s *showcase) restore(b *browser.Browser) {
+	b.Open("/sign-in?next=/recovery")
+	s.Restore(s.backup)
+	signIn(b, s.Token)
+	b.WaitForText("td", "grafana")
+}
+
+func TestEveryPageHasAScene(t *testing.T) {
+	source := repofile.Read(t, "server/internal/console/page.go")
+	mux, missing := http.NewServeMux(), map[string]bool{}
+	for _, match := range regexp.MustCompile(`newPage\("(.*?)"`).FindAllStringSubmatch(source, -1) {
+		mux.Handle(match[1], http.NotFoundHandler())
+		missing[match[1]] = true
+	}
+	for _, s := range (&showcase{rolloutID: "id", commandID: "id", batchID: "id"}).scenes() {
+		_, pattern := mux.Handler(httptest.NewRequest(http.MethodGet, s.path, nil))
+		if pattern == "" {
+			t.Errorf("scene %s matches no page", s.name)
+		}
+		delete(missing, pattern)
+	}
+	for pattern := range missing {
+		t.Errorf("page %s has no screenshot: add it to scenes", pattern)
+	}
+}
+
+// TestScenes displays every page at both widths. Under make screenshots, it also
+// captures them.
+func TestScenes(t *testing.T) {
+	dir := os.Getenv("SCREENSHOTS_DIR")
+	if dir == "" {
+		testenv.SkipUnlessFull(t)
+	}
+	t.Parallel()
+	selected, err := regexp.Compile("^(" + os.Getenv("SCREENSHOTS") + ")")
+	if err != nil {
+		t.Fatalf("SCREENSHOTS: %v", err)
+	}
+	shown := 0
+	show := func(b *browser.Browser, scenes ...scene) {
+		for _, s := range scenes {
+			if selected.MatchString(s.name) {
+				s.show(b, dir)
+				shown++
+			}
+		}
+	}
+	t.Run("empty", func(t *testing.T) {
+		sc := simcluster.New(t)
+		sc.StartServer()
+		b := browser.New(t, expose(t, sc))
+		show(b, scene{"sign-in", "/sign-in", nil}, scene{"sign-in-link", "/sign-in/link", nil})
+		b.Open("/")
+		signIn(b, sc.Token)
+		show(b, scene{"overview-empty", "/", nil}, scene{"nodes-empty", "/nodes", nil})
+	})
+	t.Run("populated", func(t *testing.T) {
+		s := newShowcase(t)
+		b := browser.New(t, expose(t, s.Cluster))
+		b.Allow("/nodes/missing")
+		b.Open("/")
+		signIn(b, s.Token)
+		show(b, s.scenes()...)
+	})
+	if shown == 0 {
+		t.Errorf("no scene matches %s", selected)
+	}
+}
+
+// show displays the scene, and saves screenshots if dir is not empty.
+func (s scene) show(b *browser.Browser, dir string) {
+	b.Open(s.path)
+	b.Until(`!$("#connection") || $$("#connection", "Live").length`)
+	if s.prepare != nil {
+		s.prepare(b)
+	}
+	for _, width := range []int64{browser.DesktopWidth, browser.PhoneWidth} {
+		b.SetWidth(width)
+		if dir == "" {
+			continue
+		}
+		for _, theme := range []string{"light", "dark"} {
+			b.SetColorScheme(theme)
+			b.Screenshot(filepath.Join(dir, fmt.Sprintf("%s-%s-%d.png", s.name, theme, width)))
+		}
+	}
+}

@@ -1,0 +1,157 @@
+package console
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent"
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
+	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+)
+
+var showcaseMachines = []machine{
+	{name: "web-1", site: "frankfurt", role: "web", cores: 8, cpu: 0.42, memory: 0.58, disk: 0.31},
+	{name: "web-2", site: "frankfurt", role: "web", cores: 8, cpu: 0.33, memory: 0.51, disk: 0.28},
+	{name: "web-3", site: "virginia", role: "web", cores: 4, cpu: 0.55, memory: 0.66, disk: 0.44},
+	{name: "db-1", site: "frankfurt", role: "database", cores: 16, cpu: 0.24, memory: 0.74, disk: 0.93},
+	{name: "ops-1", site: "virginia", role: "ops", cores: 4, cpu: 0.17, memory: 0.39, disk: 0.57},
+	{name: "store-austin", site: "austin", role: "store", cores: 2, cpu: 0.12, memory: 0.35, disk: 0.18},
+	{name: "store-berlin", site: "berlin", role: "store", cores: 2, cpu: 0.21, memory: 0.42, disk: 0.22},
+	{name: "store-lisbon", site: "lisbon", role: "store", cores: 2, cpu: 0.09, memory: 0.31, disk: 0.16},
+	{name: "store-osaka", site: "osaka", role: "store", cores: 2, cpu: 0.15, memory: 0.37, disk: 0.25},
+}
+
+func shopCompose(version string) string {
+	return `name: shop
+services:
+  web:
+    image: example/shop:` + version + `
+    restart: unless-stopped
+    ports: ["8080:8080"]
+    depends_on: [cache]
+    environment:
+      CACHE_URL: redis://cache:6379
+    x-beckon:
+      secrets: [payments]
+  cache:
+    image: redis:8-alpine
+    restart: unless-stopped
+    volumes: ["sessions:/data"]
+volumes:
+  sessions:
+`
+}
+
+func statefulCompose(service, image string) string {
+	return fmt.Sprintf(`x-beckon: {rollout: {max_parallel: 1}}
+services: {%s: {image: %q, restart: unless-stopped, volumes: ["data:/data"]}}
+volumes: {data: {}}`, service, image)
+}
+
+// showcase is a fleet with something to show on every page.
+type showcase struct {
+	*fleet
+	rolloutID, commandID, batchID string
+	backup                        []byte // predates some of the deployments
+}
+
+func newShowcase(t *testing.T) *showcase {
+	s := &showcase{}
+	newFleet(t, 2*time.Hour, func(f *fleet) {
+		s.fleet = f
+		for _, m := range showcaseMachines {
+			f.add(m)
+			time.Sleep(10 * time.Second)
+		}
+		s.addCredentials()
+		s.runHistory()
+	})
+	webhook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	t.Cleanup(webhook.Close)
+	simcluster.Must(s.Cluster, api.PutAlertChannel, api.PutAlertChannelRequest{Name: "on-call", URL: "generic+" + webhook.URL})
+	simcluster.Must(s.Cluster, api.TestAlertChannel, api.AlertChannelRequest{Name: "on-call"})
+	return s
+}
+
+func (s *showcase) addCredentials() {
+	const day = 24 * 3600
+	for _, req := range []api.CreateOperatorTokenRequest{
+		{Name: "ci", Scope: api.ScopeDeploy, Apps: []string{"shop"}, ExpiresInS: new(90 * day)},
+		{Name: "help-desk", Scope: api.ScopeOperate, ExpiresInS: new(30 * day)},
+		{Name: "prometheus", Scope: api.ScopeRead},
+	} {
+		simcluster.Must(s.Cluster, api.CreateOperatorToken, req)
+	}
+	stores := api.NodeSelector{Labels: api.Labels{"role": "store"}}
+	for _, req := range []api.SetSecretRequest{
+		{Secret: "payments", Values: map[string]string{"API_KEY": "a", "WEBHOOK_SECRET": "b"}, NodeSelector: &stores},
+		{Secret: "smtp", Values: map[string]string{"SMTP_PASSWORD": "c"}, AllowedApps: &[]string{"grafana"}},
+	} {
+		simcluster.Must(s.Cluster, api.SetSecret, req)
+	}
+	key := "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI" + strings.Repeat("B", 42)
+	for _, req := range []api.CreateGrantRequest{
+		{User: "support", Key: key + "a maria@laptop", NodeSelector: stores, ExpiresInS: 7 * day},
+		{User: "postgres", Key: key + "b kenji@desktop", NodeSelector: api.NodeSelector{Nodes: []string{"db-1"}}},
+	} {
+		simcluster.Must(s.Cluster, api.CreateGrant, req)
+	}
+	simcluster.Must(s.Cluster, api.PutRegistryLogin, api.PutRegistryLoginRequest{
+		Host: "registry.example.com", Username: "deploy", Password: "example-password",
+	})
+}
+
+func (s *showcase) runHistory() {
+	s.deploy("orders", "database", statefulCompose("postgres", "postgres:18"))
+	s.deploy("shop", "web", shopCompose("2.3.0"))
+	s.deploy("checkout", "store", statefulCompose("register", "example/checkout:5.1"))
+	time.Sleep(20 * time.Minute)
+	s.deploy("shop", "web", shopCompose("2.3.1"))
+	s.backup = s.Backup()
+	s.deploy("grafana", "ops", statefulCompose("grafana", "grafana/grafana:12.2"))
+	time.Sleep(40 * time.Minute)
+
+	s.powerOff("web-1") // leaves a gap in its charts and a resolved alert
+	time.Sleep(7 * time.Minute)
+	s.powerOn("web-1")
+	time.Sleep(10 * time.Minute)
+	simcluster.Must(s.Cluster, api.SendCommand, api.SendCommandRequest{
+		Node: "web-1", Kind: api.Diagnostics.Name(), Payload: []byte("{}"),
+	})
+	s.batchID = simcluster.Must(s.Cluster, api.RestartApp, api.ChangeAppRequest{App: "checkout"}).Batch.ID
+	time.Sleep(10 * time.Minute)
+
+	const brokenImage = "example/checkout:5.2"
+	s.machines["store-lisbon"].docker.AfterChange = func(c *fakedocker.Container, _ string) {
+		if c.Config.Image == brokenImage {
+			c.State.Running, c.State.ExitCode = false, 1
+		}
+	}
+	s.rolloutID = s.deploy("checkout", "store", statefulCompose("register", brokenImage)).ID
+	time.Sleep(5 * time.Minute)
+	s.commandID = s.powerOffDuringRestart("store-osaka", "checkout")
+	time.Sleep(7 * time.Minute)
+	s.deploy("shop", "web", shopCompose("2.4.0"))
+	s.JoinWithToken(api.CreateJoinTokenRequest{
+		Name: "store-oslo", Labels: api.Labels{"site": "oslo", "role": "store"}, AllowMachineReuse: true,
+	}, agent.Config{})
+	s.printLogs("example/shop:2.4.0")
+}
+
+func (s *showcase) printLogs(image string) {
+	messages := []string{
+		"INFO GET /products 200", "INFO GET /products/espresso-cups 200", "INFO POST /cart 201",
+		"INFO GET /search?q=grinder 200", "WARN payment provider is slow, retrying after",
+		"INFO POST /orders 201", "INFO GET /account/orders 200",
+	}
+	for i := range 45 {
+		m := s.machines[fmt.Sprint("web-", 1+i%3)]
+		m.docker.Print(image, fmt.Sprintf("%s %dms", messages[i%len(messages)], 4+i*37%90))
+		time.Sleep(1700 * time.Millisecond)
+	}
+}
