@@ -163,6 +163,9 @@ func (a *actionTester) testApps() {
 		waitForAgents()
 		a.expectText(app, "shop "+step.state)
 	}
+	a.do(app, "app/stop", "service=web", "node=web-1")
+	waitForAgents()
+	a.do(app, "app/start")
 	a.do(app, "app/restart", "service=web", "node=web-2")
 	waitForAgents()
 	a.expectText(a.firstLink("/commands", "/commands/"), "Restart shop on web-2 Status Succeeded")

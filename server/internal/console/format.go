@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"strings"
 	"time"
-	"uuid"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/dustin/go-humanize"
@@ -29,7 +28,8 @@ func templateFuncs(clock func() time.Time, appLimited bool) template.FuncMap {
 		"title":    titleFor,
 		"short":    func(s string) string { return digestPattern.ReplaceAllString(s, "$1") },
 		"code":     markCode,
-		"actor":    actorName,
+		"shortIDs": shortIDs,
+"omitIDs": func(s string) string { return spacedIDPattern.ReplaceAllString(s, "") },
 		"excerpt":  excerpt,
 		"json":     indentJSON,
 		"tier":     describeTier,
@@ -50,9 +50,12 @@ func templateFuncs(clock func() time.Time, appLimited bool) template.FuncMap {
 
 type emptyState struct{ Icon, Title, Text string }
 
-var digestPattern = regexp.MustCompile(`(sha256:[0-9a-f]{12})[0-9a-f]{52}`)
-
-var backtickPattern = regexp.MustCompile("`([^`]+)`")
+var (
+digestPattern = regexp.MustCompile(`(sha256:[0-9a-f]{12})[0-9a-f]{52}`)
+backtickPattern = regexp.MustCompile("`([^`]+)`")
+idPattern = regexp.MustCompile(`\b([a-z]+_)[0-9a-f]{8}-[0-9a-f-]{21}([0-9a-f]{6})\b`)
+spacedIDPattern = regexp.MustCompile(" " + idPattern.String())
+)
 
 func relativeTime(t, now time.Time) string {
 	switch d := now.Sub(t); {
@@ -85,12 +88,11 @@ func titleFor(constant any) string {
 	return strings.ToUpper(s[:1]) + s[1:]
 }
 
-// excerpt shortens a message for a table cell.
+// excerpt returns the start of a message's first line, for a table cell.
 func excerpt(s string) string {
-	if short := api.Truncate(s, 300); short != s {
-		return short + "…"
-	}
-	return s
+line, _, _ := strings.Cut(s, "
+")
+return api.Truncate(line, 300)
 }
 
 func indentJSON(data json.RawMessage) string {
@@ -107,14 +109,8 @@ func markCode(s string) template.HTML {
 	return template.HTML(backtickPattern.ReplaceAllString(template.HTMLEscapeString(s), "<code>$1</code>"))
 }
 
-// actorName abbreviates the ID that the API uses in place of a missing name.
-func actorName(nameOrID string) string {
-	kind, id, _ := strings.Cut(nameOrID, "_")
-	if _, err := uuid.Parse(id); err != nil {
-		return nameOrID
-	}
-	if kind == "opt" {
-		kind = "token"
-	}
-	return kind + " " + id[len(id)-6:]
+// shortIDs abbreviates the IDs in a server message. A token without a name reads
+// "token 9feb79".
+func shortIDs(s string) string {
+	return strings.ReplaceAll(idPattern.ReplaceAllString(s, "${1}…$2"), "opt_…", "token ")
 }

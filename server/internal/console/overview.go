@@ -92,9 +92,9 @@ func needsAttention(fleet api.Status, alerts []api.Alert, apps []api.App, paused
 	for _, a := range alerts {
 		switch {
 		case a.App != "":
-			add(severityError, a.Summary, a.Remedy, "/apps/"+a.App)
+			add(severityError, a.Summary, "Open the app to see the cause.", "/apps/"+a.App)
 		case a.Kind != api.AlertNodeOffline:
-			add(severityError, a.Summary, a.Remedy, "/alerts?state=firing#"+a.ID)
+			add(severityError, a.Summary, strings.ReplaceAll(a.Remedy, "`", `"`), "/alerts?state=firing#"+a.ID)
 		}
 	}
 	for _, rollout := range paused {

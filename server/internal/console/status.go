@@ -146,7 +146,11 @@ func segments[S ~string](counts map[S]int, total int, order []S) (bar []segment)
 	for _, state := range order {
 		if n := counts[state]; n > 0 {
 			width := 100 * float64(n) / float64(max(total, n))
-			bar = append(bar, segment{statusOf(state), n, offset, width})
+			s := statusOf(state)
+			if string(state) == string(api.RolloutNodeOffline) {
+				s.Severity = severityUnknown // the node catches up later
+			}
+			bar = append(bar, segment{s, n, offset, width})
 			offset += width
 		}
 	}

@@ -84,7 +84,7 @@ function append(records) {
     const source = `${timeFormats.seconds.format(new Date(record.at))} ${record.node} ${record.service}.${record.replica}`;
     const row = element("div", "", element("span", "source", source), element("span", "", record.line));
     applyFilter(row);
-    view.append(row);
+    insertByTime(row, record);
   }
   if (atBottom) {
     while (view.childElementCount > maxLines) view.firstChild.remove();
@@ -92,6 +92,15 @@ function append(records) {
   } else if (view.childElementCount > 2 * maxLines) {
     setPaused(true); // rather than discard the lines that the user is reading
   }
+}
+
+// insertByTime interleaves the batches of different instances. It never reorders
+// the lines of one instance.
+function insertByTime(row, record) {
+  Object.assign(row, { time: Date.parse(record.at), instance: record.instance_id });
+  let previous = view.lastChild;
+  while (previous?.time > row.time && previous.instance !== row.instance) previous = previous.previousSibling;
+  view.insertBefore(row, previous ? previous.nextSibling : view.firstChild);
 }
 
 function applyFilter(row) {
