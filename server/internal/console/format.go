@@ -29,7 +29,7 @@ func templateFuncs(clock func() time.Time, appLimited bool) template.FuncMap {
 		"short":    func(s string) string { return digestPattern.ReplaceAllString(s, "$1") },
 		"code":     markCode,
 		"shortIDs": shortIDs,
-"omitIDs": func(s string) string { return spacedIDPattern.ReplaceAllString(s, "") },
+		"omitIDs":  func(s string) string { return spacedIDPattern.ReplaceAllString(s, "") },
 		"excerpt":  excerpt,
 		"json":     indentJSON,
 		"tier":     describeTier,
@@ -51,10 +51,10 @@ func templateFuncs(clock func() time.Time, appLimited bool) template.FuncMap {
 type emptyState struct{ Icon, Title, Text string }
 
 var (
-digestPattern = regexp.MustCompile(`(sha256:[0-9a-f]{12})[0-9a-f]{52}`)
-backtickPattern = regexp.MustCompile("`([^`]+)`")
-idPattern = regexp.MustCompile(`\b([a-z]+_)[0-9a-f]{8}-[0-9a-f-]{21}([0-9a-f]{6})\b`)
-spacedIDPattern = regexp.MustCompile(" " + idPattern.String())
+	digestPattern   = regexp.MustCompile(`(sha256:[0-9a-f]{12})[0-9a-f]{52}`)
+	backtickPattern = regexp.MustCompile("`([^`]+)`")
+	idPattern       = regexp.MustCompile(`\b([a-z]+_)[0-9a-f]{8}-[0-9a-f-]{21}([0-9a-f]{6})\b`)
+	spacedIDPattern = regexp.MustCompile(" " + idPattern.String())
 )
 
 func relativeTime(t, now time.Time) string {
@@ -90,9 +90,8 @@ func titleFor(constant any) string {
 
 // excerpt returns the start of a message's first line, for a table cell.
 func excerpt(s string) string {
-line, _, _ := strings.Cut(s, "
-")
-return api.Truncate(line, 300)
+	line, _, _ := strings.Cut(s, "\n")
+	return api.Truncate(line, 300)
 }
 
 func indentJSON(data json.RawMessage) string {
