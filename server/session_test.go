@@ -38,7 +38,7 @@ func TestEndingSessionClosesStreams(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for _, tt := range []struct{ credential, revoke string }{
-		{first, "/api/v1/sessions/" + firstID},
+		{first, pathParam.ReplaceAllString(api.RevokeSession.Path, firstID)},
 		{second, "/api/v1/operator-tokens/ann"},
 	} {
 		header := http.Header{"Authorization": {"Bearer " + tt.credential}}
