@@ -306,6 +306,15 @@ var regressions = map[string]map[string][]step{
 			{action: "send", breakAt: "before ack"}, {action: "backup", pause: time.Minute}, {action: "backup"},
 		},
 	},
+	"rollouts": {
+		"node that cannot be drained misses a rollout": {
+			{action: "roll out", variant: 2, pause: time.Minute},
+			{action: "partition", pause: time.Minute},
+			{action: "drain"},
+			{action: "drain", machine: 2},
+			{action: "roll out", variant: 2, pause: time.Minute},
+		},
+	},
 	"stack": {
 		"container deleted while it is being started": {
 			{action: "restart", breakAt: "before start"}, {action: "delete container"},

@@ -133,6 +133,12 @@ func (p *planner) goal(h *host, stable, next scheduler.Decision) change {
 		return c
 	case next.Selected && (rolling || !stable.Selected && (p.next.Open() || touched)):
 		return p.leaveToRollout(c, next)
+	case stable.Blocked:
+		// An app that cannot leave a draining node still gets its updates.
+		if update := p.postpone(p.catchUp(c, stable)); update.ready {
+			return update
+		}
+		return c.as(api.PlacementBlocked, stable.Reason)
 	case stable.Selected:
 		return p.catchUp(c, stable)
 	case h.hasApp():
@@ -177,8 +183,6 @@ func (p *planner) outdated(h *host) bool {
 // catchUp plans for a host that the stable placement selects.
 func (p *planner) catchUp(c change, stable scheduler.Decision) change {
 	switch {
-	case stable.Blocked:
-		return c.as(api.PlacementBlocked, stable.Reason)
 	case !p.outdated(c.host):
 		return c.as(api.PlacementKeep, stable.Reason)
 	case c.deploymentID == "":
