@@ -121,6 +121,7 @@ var actions = map[string]func(*machine, step) error{
 	"drain":          drain,
 	"join":           join,
 	"partition":      partition,
+	"partition zone": partitionZone,
 	"fail deploys":   failDeploys,
 }
 

@@ -307,6 +307,17 @@ var regressions = map[string]map[string][]step{
 		},
 	},
 	"rollouts": {
+		"two nodes start to match at once": {
+			{action: "relabel"},
+			{action: "relabel", machine: 1, pause: 5 * time.Second},
+			{action: "relabel", variant: 1},
+			{action: "relabel", machine: 1, variant: 1},
+		},
+		"rollout begins while a node outside it is catching up": {
+			{action: "relabel", machine: 1, pause: 15 * time.Second},
+			{action: "relabel", machine: 1, variant: 3, breakAt: "after start"},
+			{action: "roll out", variant: 2},
+		},
 		"node that cannot be drained misses a rollout": {
 			{action: "roll out", variant: 2, pause: time.Minute},
 			{action: "partition", pause: time.Minute},

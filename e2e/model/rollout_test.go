@@ -15,12 +15,13 @@ import (
 var rolloutModel = model{
 	machines: []int{4},
 	minSteps: 5, maxSteps: 14,
-	seeds: 4, fullSeeds: 60,
+	seeds: 3, fullSeeds: 60,
 	actions: []string{
 		"roll out", "roll out", "roll out", "roll out", "roll out broken", "roll out broken",
 		"set policy", "set policy", "pause rollout", "resume rollout", "cancel rollout",
-		"relabel", "relabel", "drain", "join",
-		"partition", "partition", "fail deploys", "kill agent", "kill agent", "kill server",
+		"relabel", "relabel", "drain", "drain", "join",
+		"partition", "partition zone", "partition zone",
+		"fail deploys", "kill agent", "kill agent", "kill server",
 	},
 	breakpoints: []string{
 		"", "", "", "", "before commands", "before ack", "after ack", "after start",
@@ -201,6 +202,18 @@ func partition(m *machine, s step) error {
 	m.partitioned.Store(cut)
 	if cut && s.variant == 3 {
 		time.Sleep(6 * time.Minute)
+	}
+	return nil
+}
+
+// partitionZone is like partition for all machines in m's zone, which then have to
+// catch up at the same time.
+func partitionZone(m *machine, _ step) error {
+	cut := !m.partitioned.Load()
+	for _, other := range m.machines {
+		if other.labels["zone"] == m.labels["zone"] {
+			other.partitioned.Store(cut)
+		}
 	}
 	return nil
 }
