@@ -147,7 +147,7 @@ func (inv *invocation) readSecret(kind, prompt string) (string, error) {
 	case errors.Is(err, terminal.ErrNoTerminal):
 		return "", cmdline.Usagef("cannot prompt for a %s without a terminal; use --%[1]s-stdin", kind)
 	case errors.Is(err, io.EOF):
-		return "", cmdline.Failedf("login canceled")
+		return "", cmdline.Failedf("canceled")
 	}
 	return secret, err
 }
