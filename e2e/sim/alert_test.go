@@ -75,6 +75,11 @@ func TestOfflineAlertSurvivesRestartAndRestore(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		sc.StartServer()
 		expect(4 * time.Minute)
+		for _, rule := range simcluster.Must(sc, api.ListAlertRules, api.ListAlertRulesRequest{}).Items {
+			if want := rule.Kind != api.AlertDiskNearlyFull; rule.Enabled != want {
+				t.Errorf("restored rule %s: enabled = %t, want %t", rule.Kind, rule.Enabled, want)
+			}
+		}
 		alerts := simcluster.Must(sc, api.ListAlerts, api.ListAlertsRequest{}).Items
 		if len(alerts) != 1 || alerts[0].State != api.AlertResolved {
 			t.Errorf("alerts = %+v, want one that is resolved", alerts)
