@@ -50,7 +50,7 @@ var alertActions = map[string]anyAction{
 		help: "The URL is stored encrypted and cannot be displayed again.",
 		fields: []form.Field{
 			{Name: "name", Label: "Name", Help: nameHelp + " An existing name replaces that channel.", Required: true},
-			{Name: "url", Label: "URL", Required: true, Help: "Webhook: generic://example.com/hook\n" +
+			{Name: "url", Label: "URL", Required: true, Help: "Webhook: generic+https://example.com/hook\n" +
 				"Slack: slack://hook:T000-B000-XXXX@webhook\n" +
 				"ntfy: ntfy://ntfy.sh/topic\n" +
 				"Email: smtp://user:password@host:587/?from=a@example.com&to=b@example.com"},

@@ -38,7 +38,7 @@ func statusOf(state any) status {
 	case "failure", "failed", "rejected", "unhealthy", "offline", "firing", "denied":
 		s.Severity = severityError
 	case "stopped", "not_deployed", "canceled", "superseded", "replaced", "removed", "revoked", "left",
-		"skipped", "used", "done", "disabled":
+		"skipped", "used", "done", "disabled", "closed":
 		s.Severity = severityInactive
 	}
 	if s.Text == "Ok" {
