@@ -20,6 +20,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/client"
 	"golang.org/x/sync/semaphore"
+	"golang.org/x/sync/singleflight"
 )
 
 // Request timeouts.
@@ -58,9 +59,10 @@ type Driver struct {
 
 	// setup serializes changes to resources that containers share. Engines
 	// before 25 would otherwise create several networks with the same name.
-	setup  *semaphore.Weighted
-	checks *healthChecker
-	cache  instanceCache
+	setup     *semaphore.Weighted
+	checks    *healthChecker
+	cache     instanceCache
+	detection singleflight.Group
 
 	mu       sync.Mutex
 	engine   *client.Client // nil until an API version is negotiated
@@ -109,10 +111,16 @@ func (d *Driver) Close() error {
 func (d *Driver) Version(ctx context.Context) (version string, err error) {
 	err = d.call(ctx, connectTimeout, func(ctx context.Context, engine *client.Client) error {
 		v, err := engine.ServerVersion(ctx, client.ServerVersionOptions{})
-		version, _, _ = strings.Cut(v.Version, "+") // drop distribution suffixes such as +dfsg1
+		version = trimVersion(v.Version)
 		return err
 	})
 	return version, err
+}
+
+// trimVersion removes a distribution's suffix, such as +dfsg1.
+func trimVersion(version string) string {
+	version, _, _ = strings.Cut(version, "+")
+	return version
 }
 
 // call runs fn with a timeout and translates its error. If an upgraded engine

@@ -122,6 +122,40 @@ func TestRenegotiatesAfterEngineUpgrade(t *testing.T) {
 	}
 }
 
+// Version requests are expensive on Podman, even if the client abandons them.
+func TestInfoRequestsVersionOncePerBoot(t *testing.T) {
+	var requests, boots atomic.Int32
+	ctx, cancel := context.WithCancel(t.Context())
+	release := make(chan struct{})
+	d := fakeEngine(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Api-Version", "1.41")
+		if r.URL.Path != "/v1.41/version" {
+			fmt.Fprintf(w, `{"Id":"bridge-%d"}`, boots.Load())
+			return
+		}
+		n := requests.Add(1)
+		cancel()
+		<-release
+		fmt.Fprintf(w, `{"Version":"%d+dfsg1"}`, n)
+	})
+	if _, err := d.Info(ctx); !errors.Is(err, context.Canceled) {
+		t.Errorf("Info() = %v, want context.Canceled", err)
+	}
+	close(release)
+	wantVersion := func(want string) {
+		t.Helper()
+		if info, err := d.Info(t.Context()); err != nil || info.Version != want {
+			t.Fatalf("Info() = %+v, %v; want version %s", info, err, want)
+		}
+	}
+	wantVersion("1")
+	wantVersion("1")
+	boots.Add(1)
+	wantVersion("2")
+	d.features.detectedAt = time.Now().Add(-featuresTTL)
+	wantVersion("3")
+}
+
 // A request to a hung engine must not keep other requests from timing out.
 func TestHungEngineHonorsContext(t *testing.T) {
 	release := make(chan struct{})

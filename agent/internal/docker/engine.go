@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/workload"
 	"github.com/beckon-fleet/beckon/api"
@@ -20,8 +21,13 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
+// featuresTTL bounds how long an engine upgrade goes unnoticed if it leaves the
+// boot ID unchanged, as with live restore or socket activation.
+const featuresTTL = 15 * time.Minute
+
 // features holds the properties of an engine that change only when it restarts.
 type features struct {
+	detectedAt          time.Time
 	version, apiVersion string
 	platform            ocispec.Platform
 	podman              bool
@@ -74,10 +80,8 @@ func (f features) check(s api.Service) (warnings []string, err error) {
 }
 
 // Info returns the engine's version, health and boot ID.
-func (d *Driver) Info(ctx context.Context) (info workload.Info, err error) {
-	if info.Version, err = d.Version(ctx); err == nil {
-		info.BootID, err = d.readBootID(ctx)
-	}
+func (d *Driver) Info(ctx context.Context) (workload.Info, error) {
+	info, err := d.readInfo(ctx)
 	if err != nil {
 		health := api.RuntimeHealth{Reason: string(Unresponsive), Message: err.Error()}
 		if e, ok := errors.AsType[*Error](err); ok {
@@ -89,16 +93,37 @@ func (d *Driver) Info(ctx context.Context) (info workload.Info, err error) {
 		return workload.Info{Health: health}, err
 	}
 	info.Health.Available = true
+	return info, nil
+}
 
+// readInfo is called often, so it pings the engine and uses the cached version.
+func (d *Driver) readInfo(ctx context.Context) (info workload.Info, err error) {
+	err = d.call(ctx, connectTimeout, func(ctx context.Context, engine *client.Client) error {
+		_, err := engine.Ping(ctx, client.PingOptions{})
+		return err
+	})
+	if err != nil {
+		return info, err
+	}
+	if info.BootID, err = d.readBootID(ctx); err != nil {
+		return info, err
+	}
+	d.setBootID(info.BootID)
+	f, err := d.detect(ctx)
+	info.Version = trimVersion(f.version)
+	return info, err
+}
+
+// setBootID discards the client and the features after a restart, because the
+// engine may have been upgraded or reconfigured.
+func (d *Driver) setBootID(id string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.bootID != "" && d.bootID != info.BootID && d.engine != nil {
-		// The engine may have been upgraded or reconfigured.
+	if d.bootID != "" && d.bootID != id && d.engine != nil {
 		_ = d.engine.Close()
 		d.engine, d.features = nil, nil
 	}
-	d.bootID = info.BootID
-	return info, nil
+	d.bootID = id
 }
 
 // readBootID combines the kernel's boot ID with the ID of the default bridge
@@ -124,13 +149,31 @@ func (d *Driver) readBootID(ctx context.Context) (string, error) {
 	return id, nil
 }
 
-// detect returns the engine's features, which are cached until it restarts.
-func (d *Driver) detect(ctx context.Context) (f features, err error) {
-	d.mu.Lock()
-	cached := d.features
-	d.mu.Unlock()
-	if cached != nil {
-		return *cached, nil
+// detect returns the engine's features, which are cached until it restarts or
+// featuresTTL has passed.
+//
+// Podman searches the package database to report its version. That takes about
+// a second of CPU time and continues after the client disconnects, so retries
+// would pile up on a slow node. Callers therefore share one request, which runs
+// for up to requestTimeout even if they stop waiting.
+func (d *Driver) detect(ctx context.Context) (features, error) {
+	if f, ok := d.cachedFeatures(); ok {
+		return f, nil
+	}
+	load := func() (any, error) { return d.loadFeatures(context.WithoutCancel(ctx)) }
+	select {
+	case result := <-d.detection.DoChan("", load):
+		f, _ := result.Val.(features)
+		return f, result.Err
+	case <-ctx.Done():
+		return features{}, d.translateError(ctx, ctx.Err())
+	}
+}
+
+// loadFeatures returns the cached features, or requests and caches them.
+func (d *Driver) loadFeatures(ctx context.Context) (f features, err error) {
+	if f, ok := d.cachedFeatures(); ok { // another request has just finished
+		return f, nil
 	}
 	err = d.call(ctx, requestTimeout, func(ctx context.Context, engine *client.Client) error {
 		v, err := engine.ServerVersion(ctx, client.ServerVersionOptions{})
@@ -140,7 +183,7 @@ func (d *Driver) detect(ctx context.Context) (f features, err error) {
 		resp, err := engine.Info(ctx, client.InfoOptions{})
 		info := resp.Info
 		f = features{
-			version: v.Version, apiVersion: engine.ClientVersion(),
+			detectedAt: time.Now(), version: v.Version, apiVersion: engine.ClientVersion(),
 			platform: ocispec.Platform{OS: v.Os, Architecture: v.Arch},
 			podman: slices.ContainsFunc(v.Components, func(c system.ComponentVersion) bool {
 				return strings.HasPrefix(c.Name, "Podman")
@@ -155,6 +198,15 @@ func (d *Driver) detect(ctx context.Context) (f features, err error) {
 		d.setFeatures(f)
 	}
 	return f, err
+}
+
+func (d *Driver) cachedFeatures() (f features, ok bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.features == nil {
+		return f, false
+	}
+	return *d.features, time.Since(d.features.detectedAt) < featuresTTL
 }
 
 func (d *Driver) setFeatures(f features) {
