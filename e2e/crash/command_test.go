@@ -177,10 +177,24 @@ func (f *fixture) runOperations(point crashPoint, table *resultTable) {
 			maps.Copy(changed.Env, f.spec.Env)
 			f.putApp(changed)
 		}
+		if op.name == "remove" {
+			f.expectRollouts()
+		}
 		table.add(f.runOperation(op))
 	}
 	f.wantEvents[""] = []string{"app_stored", "app_stored", "app_rolled_back", "app_removed"}
 	expectEvents(f.t, f.label(), f.cluster, api.ListEventsRequest{App: f.app.ID}, f.wantEvents)
+}
+
+// expectRollouts verifies that retries started no additional rollouts.
+func (f *fixture) expectRollouts() {
+	rollouts := cluster.Must(f.cluster, api.ListRollouts, api.ListRolloutsRequest{App: f.app.ID}).Items
+	if len(rollouts) != 3 {
+		f.t.Errorf("%s: got %d rollouts, want one each for deploy, update and rollback", f.label(), len(rollouts))
+	}
+	for _, r := range rollouts {
+		f.wantEvents[r.ID] = []string{"rollout_started", "rollout_completed"}
+	}
 }
 
 // putApp creates or updates the app for the current crash point.
