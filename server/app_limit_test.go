@@ -15,7 +15,7 @@ import (
 func TestAppLimitedTokenOnEveryRoute(t *testing.T) {
 	testenv.SkipIfShort(t)
 	t.Parallel()
-	storetest.EachURL(t, func(t *testing.T, url string) {
+	storetest.EachMigratedURL(t, func(t *testing.T, url string) {
 		s := startServer(t, Config{Database: url})
 		_, agent := s.join("node-1")
 		var token api.CreatedOperatorToken

@@ -43,7 +43,7 @@ func parseAudit(t *testing.T, export string, afterSeq int64) (all []api.AuditEnt
 
 func TestAuditRecordsChangesAndRejections(t *testing.T) {
 	t.Parallel()
-	storetest.EachURL(t, func(t *testing.T, url string) {
+	storetest.EachMigratedURL(t, func(t *testing.T, url string) {
 		s := startServer(t, Config{Database: url})
 		id, _ := s.join("web")
 		s.asAdmin("GET", "/api/v1/nodes/web", "")

@@ -23,7 +23,7 @@ const stopWeb = `{"node": "web", "kind": "stop", "payload": {"app_id": "app_1", 
 
 func TestIdempotencyKeyReplaysResponse(t *testing.T) {
 	t.Parallel()
-	storetest.EachURL(t, func(t *testing.T, url string) {
+	storetest.EachMigratedURL(t, func(t *testing.T, url string) {
 		s := startServer(t, Config{Database: url})
 		s.join("web")
 		first := s.sendWithKey("k1", "POST", "/api/v1/commands", stopWeb)
@@ -62,7 +62,7 @@ func TestIdempotencyKeyReplaysResponse(t *testing.T) {
 
 func TestConcurrentRetriesTakeEffectOnce(t *testing.T) {
 	t.Parallel()
-	storetest.EachURL(t, func(t *testing.T, url string) {
+	storetest.EachMigratedURL(t, func(t *testing.T, url string) {
 		s := startServer(t, Config{Database: url})
 		s.join("web")
 		var mu sync.Mutex
@@ -114,7 +114,7 @@ func TestFailedApprovalReleasesIdempotencyKey(t *testing.T) {
 // Secrets are not stored, so a retry gets a new secret for the same token ID.
 func TestReplayReissuesSecret(t *testing.T) {
 	t.Parallel()
-	storetest.EachURL(t, func(t *testing.T, url string) {
+	storetest.EachMigratedURL(t, func(t *testing.T, url string) {
 		s := startServer(t, Config{Database: url})
 		var first, retry api.CreatedJoinToken
 		s.sendWithKey("k1", "POST", "/api/v1/join-tokens", `{"name": "web", "auto_approve": true}`).decode(t, 201, &first)

@@ -127,7 +127,7 @@ func (s *testServer) execSQL(statement string, args ...any) {
 
 func TestMetrics(t *testing.T) {
 	t.Parallel()
-	storetest.EachURL(t, func(t *testing.T, url string) {
+	storetest.EachMigratedURL(t, func(t *testing.T, url string) {
 		s := startServer(t, Config{Database: url, Version: "1.2.3"})
 		s.populateFleet()
 		scraped := s.scrape()

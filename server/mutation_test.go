@@ -19,7 +19,7 @@ import (
 // writes the audit entry and claims the idempotency key.
 func TestEveryMutatingRouteIsAudited(t *testing.T) {
 	t.Parallel()
-	storetest.EachURL(t, func(t *testing.T, url string) {
+	storetest.EachMigratedURL(t, func(t *testing.T, url string) {
 		m := &mutationChecker{startServer(t, Config{Database: url}), map[string]bool{}}
 		m.enrollmentRoutes()
 		nodeID, _ := m.join("web")

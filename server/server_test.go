@@ -117,7 +117,7 @@ var malformedParams = []string{
 func TestMalformedInputNeverCauses5xx(t *testing.T) {
 	testenv.SkipIfShort(t)
 	t.Parallel()
-	storetest.EachURL(t, func(t *testing.T, url string) {
+	storetest.EachMigratedURL(t, func(t *testing.T, url string) {
 		s := startServer(t, Config{Database: url})
 		_, certificate := s.join("web")
 		node := s.client(true, certificate)

@@ -55,7 +55,7 @@ type Fleet struct {
 func EachDB(t *testing.T, fn func(*testing.T, *Fleet)) {
 	t.Helper()
 	t.Parallel()
-	storetest.EachURL(t, func(t *testing.T, url string) { fn(t, New(t, url)) })
+	storetest.EachMigratedURL(t, func(t *testing.T, url string) { fn(t, New(t, url)) })
 }
 
 // EachDBSynctest is like [EachDB] but runs fn under [synctest.Test], so that it
@@ -63,7 +63,7 @@ func EachDB(t *testing.T, fn func(*testing.T, *Fleet)) {
 func EachDBSynctest(t *testing.T, fn func(*testing.T, *Fleet)) {
 	t.Helper()
 	t.Parallel()
-	storetest.EachURL(t, func(t *testing.T, url string) {
+	storetest.EachMigratedURL(t, func(t *testing.T, url string) {
 		synctest.Test(t, func(t *testing.T) { fn(t, New(t, url)) })
 	})
 }

@@ -27,7 +27,7 @@ func Each(t *testing.T, fn func(*testing.T, *store.Store)) {
 // EachAt is like [Each] with a custom clock.
 func EachAt(t *testing.T, clock func() time.Time, fn func(*testing.T, *store.Store)) {
 	t.Helper()
-	EachURL(t, func(t *testing.T, url string) { fn(t, Open(t, url, clock)) })
+	EachMigratedURL(t, func(t *testing.T, url string) { fn(t, Open(t, url, clock)) })
 }
 
 // Open opens the database at url and closes it when the test finishes. A new
@@ -35,15 +35,9 @@ func EachAt(t *testing.T, clock func() time.Time, fn func(*testing.T, *store.Sto
 func Open(t *testing.T, url string, clock func() time.Time) *store.Store {
 	t.Helper()
 	if path, ok := strings.CutPrefix(url, "sqlite:"); ok && store.CheckExists(url) != nil {
-		data, err := sqliteTemplate()
-		if err == nil {
-			err = os.WriteFile(path, data, 0o600)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		copyTemplate(t, path)
 	}
-	s, err := store.Open(t.Context(), url, clock)
+	s, err := open(t.Context(), url, clock)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,6 +47,25 @@ func Open(t *testing.T, url string, clock func() time.Time) *store.Store {
 		}
 	})
 	return s
+}
+
+// open does not verify a pooled schema, which was verified when it was created.
+func open(ctx context.Context, url string, clock func() time.Time) (*store.Store, error) {
+	if strings.Contains(url, "search_path="+pooledPrefix) {
+		return store.OpenUnchecked(url, clock)
+	}
+	return store.Open(ctx, url, clock)
+}
+
+func copyTemplate(t *testing.T, path string) {
+	t.Helper()
+	data, err := sqliteTemplate()
+	if err == nil {
+		err = os.WriteFile(path, data, 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 // sqliteTemplate returns the contents of a migrated, empty SQLite database.
@@ -83,10 +96,28 @@ func EachURL(t *testing.T, fn func(t *testing.T, url string)) {
 	t.Run("postgres", func(t *testing.T) { fn(t, Postgres(t)) })
 }
 
+// EachMigratedURL is like [EachURL], but the database already has its tables,
+// which is much faster.
+func EachMigratedURL(t *testing.T, fn func(t *testing.T, url string)) {
+	t.Helper()
+	t.Run("sqlite", func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "state.db")
+		copyTemplate(t, path)
+		fn(t, "sqlite:"+path)
+	})
+	t.Run("postgres", func(t *testing.T) { fn(t, pooledPostgres(t)) })
+}
+
 // Postgres returns the URL of a new, empty schema on the server named by
 // BECKON_TEST_POSTGRES. It skips the test under -short and, except in CI, when
 // the variable is unset.
 func Postgres(t *testing.T) string {
+	t.Helper()
+	serverURL := postgresServer(t)
+	return withSchema(t, serverURL, createSchema(t, serverURL))
+}
+
+func postgresServer(t *testing.T) string {
 	t.Helper()
 	testenv.SkipIfShort(t)
 	serverURL := os.Getenv("BECKON_TEST_POSTGRES")
@@ -94,12 +125,17 @@ func Postgres(t *testing.T) string {
 		testenv.SkipOrFailInCI(t, "set BECKON_TEST_POSTGRES to a PostgreSQL URL "+
 			"(example: postgres://user@127.0.0.1/postgres?sslmode=disable)")
 	}
+	return serverURL
+}
+
+func withSchema(t *testing.T, serverURL, name string) string {
+	t.Helper()
 	u, err := url.Parse(serverURL)
 	if err != nil {
 		t.Fatal(err)
 	}
 	query := u.Query()
-	query.Set("search_path", createSchema(t, serverURL))
+	query.Set("search_path", name)
 	u.RawQuery = query.Encode()
 	return u.String()
 }
