@@ -257,6 +257,7 @@ func cmdStartNode(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(ts.Exec("beckon", append(tokenArgs, args[1:]...)...))
 	argv := strings.Fields(ts.ReadFile("stdout"))
 	launch(ts, args[0], argv[0], append(argv[1:], "--state", args[0]+".state")...)
+	cmdWaitMatch(ts, false, []string{`msg="agent started"`, args[0] + ".err"}) // cheaper than the CLI
 	cmdEventually(ts, false, []string{`presence: +online`, "beckon", "node", "show", args[0]})
 }
 

@@ -12,6 +12,7 @@ import (
 const Timeout = 2 * time.Minute
 
 // Polling backs off exponentially to leave CPU time for the process under test.
+// For the same reason, a slow check is followed by a longer pause.
 const (
 	minInterval = 20 * time.Millisecond
 	maxInterval = 500 * time.Millisecond
@@ -22,12 +23,13 @@ func Until(timeout time.Duration, check func() error) error {
 	deadline := time.NewTimer(timeout)
 	defer deadline.Stop()
 	for interval := minInterval; ; interval = min(2*interval, maxInterval) {
+		start := time.Now()
 		err := check()
 		if err == nil {
 			return nil
 		}
 		select {
-		case <-time.After(interval):
+		case <-time.After(max(interval, min(2*time.Since(start), maxInterval))):
 		case <-deadline.C:
 			return fmt.Errorf("timed out after %v: %w", timeout, err)
 		}
