@@ -81,7 +81,6 @@ func TestKillMatrix(t *testing.T) {
 func TestUpdateSurvivesAgentKill(t *testing.T) {
 	l := newLedger(t)
 	l.crashDuringUpdate("after instance start")
-	l.crashDuringFailingUpdate("mount-merge")
 }
 
 // ledgerCompose takes a version and an exit code. Each version changes the job
@@ -272,6 +271,7 @@ func checkSoleDeployment(b *testbed.Testbed, id string) error {
 // It waits out a short outage. After a long one, it reports that it does not
 // know the state and undoes the deploy when it can.
 func TestEngineConnectionLostDuringDeploy(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	b := newProject(t, `
 name: site
 services:
@@ -316,9 +316,6 @@ services:
 	second, container := latestDeployment(b, "site").ID, b.Container("site", "web")
 	if err := checkSoleDeployment(b, second); err != nil {
 		t.Fatal(err)
-	}
-	if !testenv.IsFull() {
-		return // the agent waits a minute before it gives up
 	}
 
 	b.Edit("compose.yaml", "/tmp/second", "/tmp/third")

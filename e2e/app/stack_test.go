@@ -29,7 +29,9 @@ func TestStackKeepsItsData(t *testing.T) {
 			s.checkUpdates()
 			s.checkFailedDeploys()
 			s.checkRecovery()
-			s.checkRemoval()
+			if testenv.IsFull() { // TestDataIsDeletedOnlyOnRequest also covers removal
+				s.checkRemoval()
+			}
 		})
 	}
 }
@@ -51,6 +53,9 @@ func (s stack) checkUpdates() {
 	s.expectRestarts([]string{"web"}, func() { s.Beckon("app", "rollback", "shop") })
 	s.expectServing("v1")
 	s.Edit("compose.yaml", "VERSION: v2", "VERSION: v1")
+	if !testenv.IsFull() {
+		return
+	}
 
 	s.Edit("nginx.conf", "access_log off;", "access_log off; server_tokens off;")
 	s.expectRestarts([]string{"proxy"}, func() { s.Beckon("deploy") })
@@ -84,9 +89,11 @@ func (s stack) checkRecovery() {
 	s.Engine.Docker("rm", "--force", s.Container("shop", "redis"))
 	s.WaitForResponse(8080, response)
 
-	s.Engine.Stop()
-	s.Engine.Start()
-	s.WaitForResponse(8080, response)
+	if testenv.IsFull() {
+		s.Engine.Stop()
+		s.Engine.Start()
+		s.WaitForResponse(8080, response)
+	}
 
 	// Simulate a power failure.
 	s.Node.Process.Kill()

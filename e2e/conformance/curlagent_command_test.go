@@ -15,6 +15,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 // stubServer accepts all requests except those to one endpoint.
@@ -111,6 +112,9 @@ func TestCurlAgentRunsCommandAtMostOnce(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "valid" && name != "forged" && name != "crashed while running" {
+				testenv.SkipUnlessFull(t)
+			}
 			t.Parallel()
 			dir, server := t.TempDir(), newStubServer(t, c.reject)
 			for _, subdir := range []string{"trust", "results"} {

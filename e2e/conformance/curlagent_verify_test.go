@@ -27,6 +27,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 func writeJSON(t *testing.T, path string, v any) string {
@@ -209,6 +210,9 @@ func TestCurlAgentSendsTokenOnlyToPinnedServer(t *testing.T) {
 		"copied CA first in bundle": {attacker, []string{ca + other}, retries},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if !strings.HasSuffix(name, " CA") {
+				testenv.SkipUnlessFull(t)
+			}
 			t.Parallel()
 			dir := t.TempDir()
 			address, joins := c.server.startServer(t, c.cas)
@@ -225,6 +229,7 @@ func TestCurlAgentSendsTokenOnlyToPinnedServer(t *testing.T) {
 // The agent acts only on well-formed problem responses, according to their code
 // and action. It retries anything else.
 func TestCurlAgentHandlesErrorCodes(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	const problem = "application/problem+json"
 	problemBody := func(status int, code, action string) string {

@@ -62,7 +62,10 @@ func TestBackupAndRestoreAreAtomic(t *testing.T) {
 	latest := filepath.Join(dir, "latest")
 	r.run("", "backup", latest, "--data", old.DataDir)
 	t.Run("sqlite", func(t *testing.T) { r.testRestore(t, "", old.DataDir, backup, latest) })
-	t.Run("postgres", func(t *testing.T) { r.testRestore(t, newPostgresDatabase(t), old.DataDir, backup, latest) })
+	t.Run("postgres", func(t *testing.T) {
+		testenv.SkipUnlessFull(t)
+		r.testRestore(t, newPostgresDatabase(t), old.DataDir, backup, latest)
+	})
 }
 
 // testRestore restores backup (one token) over the data of latest (two tokens),

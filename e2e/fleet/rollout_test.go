@@ -35,6 +35,9 @@ func TestFleetConverges(t *testing.T) {
 	waitForVersion("v1", three)
 	three.Node.Start("")
 	waitForVersion("v2", three)
+	if !testenv.IsFull() {
+		return // the placement transcript covers changes of placement
+	}
 
 	// A relabeled node loses the app and keeps its volume.
 	two.Exec("shop", "web", "echo 42 >/data/order")

@@ -18,7 +18,7 @@ import (
 // renews and still receives commands within a second. The intervals are longer
 // than in production to keep the test fast.
 func TestNodeStaysOnlineAcrossCertificateRenewal(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := simcluster.New(t)

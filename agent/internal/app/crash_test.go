@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 // The agent is killed before and after each runtime call of a command. It must
@@ -51,6 +52,9 @@ func TestCrashAtEveryRuntimeCall(t *testing.T) {
 	} {
 		for _, serverDelay := range []time.Duration{0, 30 * time.Second} {
 			t.Run(fmt.Sprint(name, " repeated after ", serverDelay), func(t *testing.T) {
+				if serverDelay > 0 && name != "deploy" {
+					testenv.SkipUnlessFull(t)
+				}
 				t.Parallel()
 				for point, crashed := 1, true; crashed; point++ {
 					withFixture(t, func(f *fixture) {

@@ -210,6 +210,7 @@ func testHealth(t *testing.T, f fixture) {
 }
 
 func testContainerName(t *testing.T, f fixture) {
+	testenv.SkipUnlessFull(t)
 	named := api.Service{Container: api.ContainerOptions{Name: "db"}}
 	old, next := f.create(f.spec("db", named)), f.create(f.spec("db", named))
 	for _, id := range []string{old, next, old} {
@@ -386,6 +387,7 @@ func testNetworkChange(t *testing.T, f fixture) {
 }
 
 func testEngineRestart(t *testing.T, f fixture) {
+	testenv.SkipUnlessFull(t)
 	if f.kind == engine.Podman {
 		t.Skip("Podman has no daemon that runs containers")
 	}
@@ -411,7 +413,6 @@ func testEngineRestart(t *testing.T, f fixture) {
 }
 
 func testExhaustedPools(t *testing.T, f fixture) {
-	testenv.SkipUnlessFull(t)
 	testenv.SkipUnlessFull(t)
 	if f.kind == engine.Podman {
 		t.Skip("Podman's pools hold thousands of networks")
