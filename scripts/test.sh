@@ -18,6 +18,7 @@ if [[ -n $suite ]] && ! compgen -G "e2e/$suite/*_test.go" >/dev/null; then
 	die "unknown suite \"$suite\": docs/testing.md lists the suites"
 fi
 scripts/setup.sh "$@"
+if [[ $level == test && -z ${TMPDIR:-} ]]; then exec scripts/tmpfs.sh scripts/test.sh "$@"; fi
 [[ -n ${BECKON_TEST_POSTGRES:-} ]] || exec scripts/postgres.sh run scripts/test.sh "$@"
 
 # The faults tag compiles in the crash points. Omitting DWARF speeds up linking.
@@ -60,11 +61,13 @@ case $level in
 test)
 	export RAPID_SEED=1
 	build_binaries
-	run_tests "unit and integration tests" -p 3 ./e2e/... ./...
-	# The most concurrent packages. make test-full checks all of them for races.
-	run_tests "race detector tests" "${race[@]}" -short ./e2e/sim ./server \
+	run_tests "unit and integration tests" -p 4 ./e2e/... ./...
+	# The most concurrent code. make test-full checks everything for races.
+	run_tests "race detector tests" "${race[@]}" -short \
 		./server/internal/{command,event,heartbeat,logs,nudge,store} \
 		./agent/internal/{dispatch,journal,link,logs,loop}
+	run_tests "race detector scenarios" "${race[@]}" -short ./e2e/sim ./server \
+		-run 'Concurrent|Hung|Restart|StreamResumes|CommandLatency|SecretChanges|SettingsApply|CARotation'
 	;;
 test-full)
 	export RAPID_SEED=1 BECKON_TEST_FULL=1
