@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/beckon-fleet/beckon/api"
 	"github.com/compose-spec/compose-go/v2/dotenv"
 	"go.yaml.in/yaml/v4"
 )
@@ -29,7 +30,7 @@ var (
 // from the YAML parser, the Compose library and spec validation.
 func Locate(document, message string) (problems []Problem) {
 	var root yaml.Node
-	if yaml.Unmarshal([]byte(document), &root) != nil || len(root.Content) == 0 {
+	if len(document) > api.MaxBody || yaml.Unmarshal([]byte(document), &root) != nil || len(root.Content) == 0 {
 		root.Content = []*yaml.Node{{}}
 	}
 	for text := range strings.Lines(strings.TrimPrefix(message, severalProblems)) {

@@ -141,7 +141,7 @@ func (a action[Req, Res]) submit(r *request) error {
 	}
 	res, err := client.Call(r.Context(), r.client, a.endpoint, requests[0])
 	switch {
-	case err != nil && r.Form.Has("compose"):
+	case err != nil && r.Form.Has("compose") && r.allowed(api.DeployApp):
 		e := r.publicError(err)
 		return r.renderFragment(e.Status, "compose-errors", compose.Locate(r.FormValue("compose"), e.Detail))
 	case err != nil:
@@ -164,6 +164,10 @@ func (a action[Req, Res]) buildRequests(r *request) (requests []Req, err error) 
 	targets := r.Form[a.bulkParam]
 	if len(targets) == 0 || len(targets) > api.MaxPage {
 		return nil, api.Errorf(api.Invalid, "select 1 to %d items", api.MaxPage)
+	}
+	values.Form.Del(a.bulkParam)
+	if len(targets)*len(values.Form.Encode()) > api.MaxBody { // each request has its own copy
+		return nil, api.Errorf(api.Invalid, "the form is too large for %s", count(len(targets), "item"))
 	}
 	for _, target := range targets {
 		values.Form.Set(a.bulkParam, target)

@@ -219,6 +219,7 @@ func (a *actionTester) testSettings() {
 	a.do(alerts, "alert-channel/add", "name=ops", "url=generic://127.0.0.1:1/s3cret")
 	a.do(alerts, "alert-channel/test").expect(http.StatusOK, "refused")
 	a.expectText(alerts, "ops webhook Failed")
+	a.expectText("/", "Notifications to ops are failing")
 	a.do(alerts, "alert-channel/remove")
 	a.expectText(alerts, "No channels yet")
 }

@@ -72,6 +72,10 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		c.cfg.API.ServeHTTP(w, r)
 		return
 	}
+	if r.ContentLength != 0 {
+		// Even if no handler reads the body, net/http drains it before responding.
+		http.NewResponseController(w).SetReadDeadline(time.Now().Add(ioTimeout))
+	}
 	h := w.Header()
 	h.Set("Content-Security-Policy", contentSecurityPolicy)
 	h.Set("X-Content-Type-Options", "nosniff")
@@ -93,24 +97,36 @@ func isAPIPath(path string) bool {
 	return false
 }
 
-// public registers a route that requires no sign-in. A handler that returns an
-// error must not have written a response.
-func (c *Console) public(pattern string, handle func(*request) error) {
+// route registers a handler. If it returns an error, it must not have written a
+// response.
+func (c *Console) route(pattern string, handle func(*request) error) {
 	c.mux.HandleFunc(pattern, func(w http.ResponseWriter, req *http.Request) {
 		r := c.newRequest(w, req)
-		err := r.parseForm()
-		if err == nil {
-			err = handle(r)
-		}
-		if err != nil {
+		if err := handle(r); err != nil {
 			r.renderError(err)
 		}
 	})
 }
 
+// withForm parses the form before calling handle.
+func withForm(handle func(*request) error) func(*request) error {
+	return func(r *request) error {
+		if err := r.parseForm(); err != nil {
+			return err
+		}
+		return handle(r)
+	}
+}
+
+// public registers a route that requires no sign-in.
+func (c *Console) public(pattern string, handle func(*request) error) {
+	c.route(pattern, withForm(handle))
+}
+
 // authenticated registers a route that requires a sign-in.
 func (c *Console) authenticated(pattern string, handle func(*request) error) {
-	c.public(pattern, func(r *request) error {
+	handle = withForm(handle)
+	c.route(pattern, func(r *request) error {
 		if c.cfg.SignIn.Credential(r.Request) != "" {
 			r.identity = get(r, api.GetIdentity, api.IdentityRequest{})
 			if r.err == nil {

@@ -41,6 +41,7 @@ func loadOverview(r *request) overviewPage {
 		Apps:      apps.Items[:min(len(apps.Items), overviewRows)],
 		Events:    get(r, api.ListEvents, api.ListEventsRequest{PageRequest: short, NewestFirst: true}).Items,
 	}
+	p.Attention = append(p.Attention, failingChannels(r)...)
 	running := 0
 	for _, app := range apps.Items {
 		if app.Status.State == api.AppRunning {
@@ -54,6 +55,22 @@ func loadOverview(r *request) overviewPage {
 		{"Unfinished commands", strconv.Itoa(sum(fleet.Commands)), "", "/commands"},
 	}
 	return p
+}
+
+// failingChannels lists the channels that cannot deliver alerts, if the user may
+// see them. No notification can report this problem.
+func failingChannels(r *request) (items []attentionItem) {
+	channels := getOptional(r, api.ListAlertChannels, api.ListAlertChannelsRequest{})
+	if channels == nil {
+		return nil
+	}
+	for _, c := range channels.Items {
+		if c.LastError != "" {
+			title := "Notifications to " + c.Name + " are failing"
+			items = append(items, attentionItem{status{severityWarning, title}, c.LastError, "/alerts/settings"})
+		}
+	}
+	return items
 }
 
 func sum[K comparable](counts map[K]int) (total int) {

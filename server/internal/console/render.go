@@ -36,6 +36,7 @@ func serveStatic(w http.ResponseWriter, r *http.Request) {
 	if r.PathValue("version") == staticVersion() {
 		w.Header().Set("Cache-Control", "public, max-age=31536000, immutable")
 	}
+	http.NewResponseController(w).SetWriteDeadline(time.Now().Add(ioTimeout))
 	http.ServeFileFS(w, r, files, "static/"+r.PathValue("file"))
 }
 

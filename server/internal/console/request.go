@@ -16,7 +16,10 @@ const (
 	scriptHeader = "Console-Request"
 
 	maxFormBytes = 3 * api.MaxBody // URL encoding can triple the size
-	ioTimeout    = 30 * time.Second
+	// maxSmallFormBytes applies to anonymous and read-only users.
+	maxSmallFormBytes = 16 << 10
+
+	ioTimeout = 30 * time.Second
 )
 
 // request is a browser request together with an API client for its user.
@@ -36,23 +39,24 @@ func (c *Console) newRequest(w http.ResponseWriter, r *http.Request) *request {
 }
 
 // parseForm reads the query and, after checking its origin, the body of a POST.
+// The size limit depends on r.identity.
 func (r *request) parseForm() error {
-	controller := http.NewResponseController(r.w)
-	if r.ContentLength != 0 {
-		controller.SetReadDeadline(time.Now().Add(ioTimeout))
-	}
 	if r.Method == http.MethodPost {
 		if err := r.console.cfg.SignIn.CheckOrigin(r.Request); err != nil {
 			return err
 		}
 	}
-	r.Body = http.MaxBytesReader(r.w, r.Body, maxFormBytes)
+	limit := int64(maxSmallFormBytes)
+	if r.identity.Scope.Includes(api.ScopeOperate) {
+		limit = maxFormBytes
+	}
+	r.Body = http.MaxBytesReader(r.w, r.Body, limit)
 	if err := r.ParseForm(); err != nil {
 		return api.Errorf(api.Invalid, "cannot read the form: %v", err)
 	}
 	if len(r.PostForm) > 0 {
 		// The body has been read. An expired deadline would cancel a slow action.
-		controller.SetReadDeadline(time.Time{})
+		http.NewResponseController(r.w).SetReadDeadline(time.Time{})
 	}
 	return nil
 }

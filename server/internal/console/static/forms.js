@@ -21,7 +21,9 @@ on("click", "[data-dialog]", async (button) => {
   try {
     const response = await request(url);
     if (!response.ok) throw new Error(await errorText(response));
-    dialog.replaceChildren(...(await parseResponse(response)).childNodes);
+    const content = await parseResponse(response);
+    if (dialog.open) return; // a slow response must not replace the dialog that the user is confirming
+    dialog.replaceChildren(...content.childNodes);
     dialog.showModal();
   } catch (error) {
     toast(`${button.textContent} is unavailable: ${error.message}`);
@@ -35,6 +37,11 @@ dialog?.addEventListener("close", () => {
 
 // A preview is valid only for the values that produced it.
 on("input", "[data-form]", (form) => $("[data-preview]", form)?.remove());
+
+// The second click of a double-click must not confirm effects that nobody has read.
+on("click", "[data-form] button.primary", (_, event) => {
+  if (event.detail > 1) event.preventDefault();
+});
 
 on("submit", "[data-form]", async (form, event) => {
   event.preventDefault();
@@ -63,6 +70,7 @@ async function submit(form, submitter) {
   if ($("[data-preview]", content) && `${encode()}` !== `${body}`) return; // edited in the meantime
   const result = $("[data-replace-form]", content);
   if (!result) return showFeedback(form, content.childNodes);
+  if (!form.isConnected) return toast("The token was created after you closed the dialog. Revoke it and create another.");
   form.replaceWith(result);
   $("button", result).focus();
   refresh();
