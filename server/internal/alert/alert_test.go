@@ -184,6 +184,17 @@ func TestDiskNearlyFull(t *testing.T) {
 	})
 }
 
+func TestLostSamplesDoNotRestartDiskDelay(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.must(f.Alerts.UpdateRule(t.Context(),
+			api.UpdateAlertRuleRequest{Kind: api.AlertDiskNearlyFull, DelayS: new(90)}))
+		for _, f.disk = range []int64{95, 0, 0, 95, 0} {
+			f.tick()
+		}
+		f.expect("Disk is nearly full on a (95% used)")
+	})
+}
+
 func TestAppUnhealthy(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		id := f.deploy(onNodeA("shop:1"), api.OutcomeSucceeded)
@@ -212,6 +223,11 @@ func TestAppUnhealthy(t *testing.T) {
 		f.expect("Node a is offline")
 		f.online = append(f.online, f.a)
 		f.expect("Resolved: App shop is unhealthy on a", "Resolved: Node a is offline")
+
+		report(api.DeploymentUnknown) // Docker is down
+		f.expect("App shop is unhealthy on a (state unknown)")
+		report(api.DeploymentRunning)
+		f.expect("Resolved: App shop is unhealthy on a")
 	})
 }
 

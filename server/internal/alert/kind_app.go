@@ -11,7 +11,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// appUnhealthy detects degraded deployments. A target is an app on a node, so an
+// appUnhealthy detects deployments that are degraded, or that their node can no
+// longer observe, as when Docker is down. A target is an app on a node, so an
 // alert lasts across revisions. The stored state is not trusted while the node
 // is offline or has not reported since a restore.
 type appUnhealthy struct{}
@@ -19,15 +20,18 @@ type appUnhealthy struct{}
 func (appUnhealthy) defaults() api.AlertRule {
 	return api.AlertRule{
 		Kind: api.AlertAppUnhealthy, Title: "App unhealthy", Enabled: true, DelayS: 120,
-		Description: "An instance of a deployed app is down or failing its health checks.",
+		Description: "An instance of a deployed app is down, failing its health checks or in an unknown state.",
 	}
 }
 
 func (appUnhealthy) scan(tx *store.Tx, _ api.AlertRule) (map[target]finding, error) {
 	rows, err := tx.Query(`
-		SELECT d.app, n.id, n.name, d.services, d.instances
+		SELECT d.app, n.id, n.name, d.state, d.services, d.instances
 		FROM deployments d JOIN nodes n ON n.id = d.node_id
-		WHERE d.state = 'degraded' AND n.status = 'active' AND n.online
+		WHERE d.state IN ('degraded', 'unknown') AND n.status = 'active' AND n.online
+			AND (d.state = 'degraded' OR d.ran AND NOT EXISTS (
+				SELECT 1 FROM deployments live WHERE live.node_id = d.node_id AND live.app = d.app
+					AND live.state IN ('running', 'degraded', 'stopped')))
 			AND NOT EXISTS (SELECT 1 FROM unreported_nodes u WHERE u.node_id = n.id)`)
 	if err != nil {
 		return nil, err
@@ -35,15 +39,18 @@ func (appUnhealthy) scan(tx *store.Tx, _ api.AlertRule) (map[target]finding, err
 	found := map[target]finding{}
 	_, err = store.Collect(rows, func(row store.Scanner) (t target, err error) {
 		var d deployment.Row
-		err = row.Scan(&t.App, &t.ID, &d.Node, store.JSON(&d.Services), store.JSON(&d.Instances))
-		found[t] = finding{status: failing, node: d.Node, detail: failingService(d)}
+		err = row.Scan(&t.App, &t.ID, &d.Node, &d.State, store.JSON(&d.Services), store.JSON(&d.Instances))
+		found[t] = finding{status: failing, node: d.Node, detail: failureDetail(d)}
 		return t, err
 	})
 	return found, err
 }
 
-// failingService names the first service of the spec that has a problem.
-func failingService(d deployment.Row) string {
+// failureDetail names the first service of the spec that has a problem, if known.
+func failureDetail(d deployment.Row) string {
+	if d.State == api.DeploymentUnknown {
+		return "state unknown"
+	}
 	for _, i := range d.Instances {
 		if deployment.Problem([]api.Instance{i}) != "" && slices.Contains(d.Services, i.Service) {
 			return "service " + i.Service

@@ -25,7 +25,11 @@ func (t *Tracker) FullDisks(minPercent int, now time.Time) (nodeIDs []string) {
 
 func (t *Tracker) diskPercentLocked(nodeID string, now time.Time) (percent int, known bool) {
 	s, h := t.sessions[nodeID], t.health[nodeID]
-	if s == nil || h == nil || h.sample == nil || now.Sub(h.sample.TakenAt).Abs() >= h.sampleTTL {
+	if s == nil || h == nil || h.sample == nil {
+		return 0, false
+	}
+	// Samples arrive with heartbeats. A late or lost one must not restart an alert's delay.
+	if now.Sub(h.sample.TakenAt).Abs() >= h.sampleTTL+t.OfflineAfter() {
 		return 0, false
 	}
 	usage := h.sample.Node
