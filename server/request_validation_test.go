@@ -40,6 +40,7 @@ func TestListCursors(t *testing.T) {
 		execSQL(t, s.store, `INSERT INTO alerts (id, kind, started_at, fired_at) VALUES ($1, 'node_offline', 1, 1)`,
 			"alr_"+name)
 		s.upload(name, nil)
+		s.signIn(s.token)
 
 		execSQL(t, s.store, `UPDATE nodes SET labels = '{"site": "a"}'`)
 		s.asAdmin("POST", "/api/v1/batches",
