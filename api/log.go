@@ -40,7 +40,7 @@ type LogLease struct {
 	// Send only lines at or after this time (server clock).
 	Since *time.Time `json:"since,omitempty"`
 	// Timestamp (node clock) of the last line received, by instance ID.
-	// Overrides since for those instances.
+	// Overrides since and tail for those instances.
 	After map[string]time.Time `json:"after,omitempty"`
 	// Send only this many of each instance's most recent lines. Default: all.
 	Tail *int `json:"tail,omitempty"`

@@ -3450,7 +3450,7 @@ components:
             type: string
             format: date-time
           description: Timestamp (node clock) of the last line received, by instance
-            ID. Overrides since for those instances.
+            ID. Overrides since and tail for those instances.
         tail:
           type: integer
           description: 'Send only this many of each instance''s most recent lines.

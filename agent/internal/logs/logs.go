@@ -145,7 +145,7 @@ func (l *lease) serve(ctx context.Context) error {
 	for _, inst := range instances {
 		after := l.startTime(inst.ID)
 		_, readErr := l.pump(ctx, inst, after, func(emit func(api.LogLine) error) error {
-			return l.source(inst).Read(ctx, inst.ID, after, l.tailLines(), emit)
+			return l.source(inst).Read(ctx, inst.ID, after, l.tailLines(inst.ID), emit)
 		})
 		err = errors.Join(err, readErr)
 	}
@@ -181,9 +181,10 @@ func (l *lease) note(err error) string {
 
 func (l *lease) source(inst workload.Instance) Source { return l.cfg.Sources[inst.Runtime] }
 
-// tailLines returns the tail argument for Source.Read.
-func (l *lease) tailLines() int {
-	if l.Tail == nil {
+// tailLines returns the tail argument for Source.Read. A reader that resumes gets
+// every line that it missed.
+func (l *lease) tailLines(instance string) int {
+	if _, resumes := l.After[instance]; resumes || l.Tail == nil {
 		return -1
 	}
 	return *l.Tail
