@@ -43,5 +43,7 @@ on("keydown", "[data-chart]", (svg, event) => {
   const steps = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
   if (steps) show(svg, steps);
 });
-on("pointerout", "[data-chart]", hide);
+on("pointerout", "[data-chart]", (svg, event) => {
+  if (!svg.contains(event.relatedTarget)) hide(svg); // the cursor line itself appears under the pointer
+});
 on("focusout", "[data-chart]", hide);

@@ -63,8 +63,9 @@ export function patchChildren(current, next) {
   });
   for (const node of [...unused.values()].flat()) node.remove();
   children.forEach((node, i) => {
-    // Moving an element would take its focus away, so move text out of its way instead.
+    // Moving an element would reset its focus and scroll position, so move its siblings instead.
     while (node instanceof Element && current.childNodes[i] instanceof Text) current.childNodes[i].remove();
+    while (node.contains(document.activeElement) && current.childNodes[i] !== node) current.childNodes[i].remove();
     if (current.childNodes[i] !== node) current.insertBefore(node, current.childNodes[i] ?? null);
   });
 }
