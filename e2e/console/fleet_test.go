@@ -87,20 +87,27 @@ func (f *fleet) waitForUsage() {
 
 // add joins, approves and starts a machine.
 func (f *fleet) add(m machine) {
-	m.docker = fakedocker.Start(f.T)
-	f.machines[m.name] = &m
-	f.JoinWithToken(api.CreateJoinTokenRequest{
-		Name: m.name, Labels: api.Labels{"site": m.site, "role": m.role}, AutoApprove: true, AllowMachineReuse: true,
-	}, agent.Config{StateDir: filepath.Join(f.dir, m.name)})
+	f.join(m, true)
 	f.powerOn(m.name)
 }
 
-func (f *fleet) powerOn(name string) {
-	m := f.machines[name]
-	m.agent = f.StartAgent(agent.Config{
-		StateDir: filepath.Join(f.dir, name), Log: f.Log, Proxy: "none", DisableLocalAPI: true,
-		JitterSeed:    simcluster.JitterSeed(name),
-		Intervals:     agent.Intervals{Observe: 5 * time.Minute, Reconcile: 5 * time.Minute, Metrics: time.Minute},
+func (f *fleet) join(m machine, approve bool) {
+	m.docker = fakedocker.Start(f.T)
+	f.machines[m.name] = &m
+	token := simcluster.Must(f.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{
+		Name: m.name, Labels: api.Labels{"site": m.site, "role": m.role}, AutoApprove: approve, AllowMachineReuse: true,
+	})
+	options := agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}
+	if _, err := agent.Join(f.T.Context(), f.agentConfig(&m), options); err != nil {
+		f.T.Fatalf("join %s: %v", m.name, err)
+	}
+}
+
+func (f *fleet) agentConfig(m *machine) agent.Config {
+	return agent.Config{
+		StateDir: filepath.Join(f.dir, m.name), Log: f.Log, Proxy: "none", DisableLocalAPI: true,
+		JitterSeed:    simcluster.JitterSeed(m.name),
+		Intervals:     agent.Intervals{Observe: 5 * time.Minute, Reconcile: 5 * time.Minute},
 		WrapTransport: func(next http.RoundTripper) http.RoundTripper { return hardware{m, next} },
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			switch {
@@ -111,7 +118,12 @@ func (f *fleet) powerOn(name string) {
 			}
 			return f.DialFromAgent(ctx, network, address)
 		},
-	})
+	}
+}
+
+func (f *fleet) powerOn(name string) {
+	m := f.machines[name]
+	m.agent = f.StartAgent(f.agentConfig(m))
 }
 
 func (f *fleet) powerOff(name string) {
@@ -145,35 +157,45 @@ func (f *fleet) deploy(app, role, compose string) api.Rollout {
 	return res.Rollout
 }
 
-// hardware makes an agent's heartbeats describe a machine instead of this host.
+// hardware makes an agent describe a machine instead of this host.
 type hardware struct {
 	*machine
 	next http.RoundTripper
 }
 
 func (h hardware) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.URL.Path != api.Heartbeat.Path {
-		return h.next.RoundTrip(r)
+	switch r.URL.Path {
+	case api.Join.Path:
+		return rewrite(r, h.next, func(join *api.JoinRequest) { join.Hostname = h.hostname() })
+	case api.Heartbeat.Path:
+		return rewrite(r, h.next, h.describe)
 	}
+	return h.next.RoundTrip(r)
+}
+
+// rewrite edits the JSON body of a request and sends it.
+func rewrite[T any](r *http.Request, next http.RoundTripper, edit func(*T)) (*http.Response, error) {
 	defer r.Body.Close()
-	var beat api.HeartbeatRequest
-	if err := json.NewDecoder(r.Body).Decode(&beat); err != nil {
+	var value T
+	if err := json.NewDecoder(r.Body).Decode(&value); err != nil {
 		return nil, err
 	}
-	h.describe(&beat)
-	body, err := json.Marshal(beat)
+	edit(&value)
+	body, err := json.Marshal(value)
 	if err != nil {
 		return nil, err
 	}
 	r = r.Clone(r.Context())
 	r.Body, r.GetBody, r.ContentLength = io.NopCloser(bytes.NewReader(body)), nil, int64(len(body))
-	return h.next.RoundTrip(r)
+	return next.RoundTrip(r)
 }
+
+func (m *machine) hostname() string { return m.name + ".example.net" }
 
 func (m *machine) describe(beat *api.HeartbeatRequest) {
 	beat.CPUCores, beat.MemBytes, beat.DiskBytes = m.cores, int64(m.cores)<<31, int64(m.cores)<<36
 	if beat.Hello != nil {
-		beat.Hello.Hostname, beat.Hello.Kernel = m.name+".example.net", "6.12.48"
+		beat.Hello.Hostname, beat.Hello.Kernel = m.hostname(), "6.12.48"
 	}
 	if beat.Metrics == nil {
 		return

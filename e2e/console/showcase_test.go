@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
@@ -64,6 +63,8 @@ func newShowcase(t *testing.T) *showcase {
 	s := &showcase{}
 	newFleet(t, 2*time.Hour, func(f *fleet) {
 		s.fleet = f
+		f.Token = simcluster.Must(f.Cluster, api.CreateOperatorToken,
+			api.CreateOperatorTokenRequest{Name: "maria", Scope: api.ScopeAdmin}).Token
 		for _, m := range showcaseMachines {
 			f.add(m)
 			time.Sleep(10 * time.Second)
@@ -137,9 +138,7 @@ func (s *showcase) runHistory() {
 	s.commandID = s.powerOffDuringRestart("store-osaka", "checkout")
 	time.Sleep(7 * time.Minute)
 	s.deploy("shop", "web", shopCompose("2.4.0"))
-	s.JoinWithToken(api.CreateJoinTokenRequest{
-		Name: "store-oslo", Labels: api.Labels{"site": "oslo", "role": "store"}, AllowMachineReuse: true,
-	}, agent.Config{})
+	s.join(machine{name: "store-oslo", site: "oslo", role: "store"}, false)
 	s.printLogs("example/shop:2.4.0")
 }
 
