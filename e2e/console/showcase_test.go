@@ -31,7 +31,7 @@ services:
   web:
     image: example/shop:` + version + `
     restart: unless-stopped
-    ports: ["8080:8080"]
+    ports: ["8080"]
     depends_on: [cache]
     environment:
       CACHE_URL: redis://cache:6379
