@@ -109,7 +109,7 @@ var moduleImporters = map[string][]string{
 	"golang.org/x/crypto":      {"api/seal", "server/internal/access", "e2e/security"},
 	"golang.org/x/sys": {
 		"agent/internal/hostinfo", "agent/internal/process", "agent/internal/localapi",
-		"agent/internal/disk", "agent/internal/mount",
+		"agent/internal/disk", "agent/internal/mount", "e2e/harness/browser/launcher",
 	},
 	"gopkg.in/cenkalti/backoff.v1": {"agent/internal/link"}, // to disable reconnects in r3labs/sse
 	"modernc.org/sqlite":           {"server/internal/store", "e2e/bench"},

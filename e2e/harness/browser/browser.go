@@ -8,11 +8,14 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
+	goruntime "runtime"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 
+	"github.com/beckon-fleet/beckon/e2e/harness/build"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 	"github.com/chromedp/cdproto/cdp"
@@ -49,10 +52,10 @@ type Browser struct {
 // server, so that the browser closes first.
 func New(t testing.TB, origin string) *Browser {
 	t.Helper()
-	testenv.Tools(t, "chromium")
 	ctx, stop := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
-		chromedp.ExecPath("chromium"), chromedp.StartTimeout(wait.Timeout),
+		chromedp.ExecPath(executable(t)), chromedp.StartTimeout(wait.Timeout),
 		chromedp.DisableGPU, chromedp.IgnoreCertErrors,
+		chromedp.NoSandbox, // its setuid helper cannot run under the launcher
 		chromedp.Flag("no-proxy-server", true),
 		chromedp.Flag("host-resolver-rules", "MAP * 127.0.0.1"), // nothing leaves the machine
 		chromedp.Flag("force-prefers-reduced-motion", true),
@@ -73,6 +76,20 @@ func New(t testing.TB, origin string) *Browser {
 	}
 	b.SetWidth(PhoneWidth)
 	return b
+}
+
+// executable returns the command that starts Chromium.
+func executable(t testing.TB) string {
+	t.Helper()
+	testenv.Tools(t, "chromium")
+	if goruntime.GOOS != "linux" {
+		return "chromium"
+	}
+	path := filepath.Join(t.TempDir(), "launcher")
+	if err := build.Static("./e2e/harness/browser/launcher", path); err != nil {
+		t.Fatal(err)
+	}
+	return path
 }
 
 // Allow ignores later problems whose description contains one of texts. Chromium

@@ -6,8 +6,11 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/beckon-fleet/beckon/e2e/harness/netns"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/chromedp/chromedp"
 )
 
 type errorRecorder struct {
@@ -47,5 +50,26 @@ func TestProblemsFailTheTest(t *testing.T) {
 		if got := recorder.errors.String(); !strings.Contains(got, want) {
 			t.Errorf("no error mentions %q:\n%s", want, got)
 		}
+	}
+}
+
+func TestNewInterfacesDoNotAbortRequests(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	// The TLS handshake stalls until the server starts.
+	site := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	t.Cleanup(site.Close)
+	b := New(t, "https://"+site.Listener.Addr().String())
+	done := make(chan error, 1)
+	go func() {
+		_, err := try(b, chromedp.Navigate(b.origin))
+		done <- err
+	}()
+	for range 3 {
+		netns.New(t)
+		time.Sleep(500 * time.Millisecond) // nothing signals that a change was ignored
+	}
+	site.StartTLS()
+	if err := <-done; err != nil {
+		t.Errorf("Navigate() = %v, want success", err)
 	}
 }
