@@ -49,7 +49,7 @@ func TestRestoreChangesNothingUntilResumed(t *testing.T) {
 		t.Fatalf("the server acted while paused; want only the 2 commands in the backup, got %+v", commands)
 	}
 
-	// Resuming fills the gap, but leaves the newer revision alone.
+	// Resuming deploys the app where it is missing, but downgrades no node.
 	one.Beckon("fleet", "resume")
 	waitForVersion("v1", two)
 	waitForVersion("v2", one, three)

@@ -1,10 +1,11 @@
-// Package controller keeps nodes in the desired state of their apps. It drives
-// the rollouts of new revisions, and afterward adds, updates and removes apps as
-// nodes come, go and change.
+// Package controller reconciles nodes with the desired state of their apps. It has
+// two jobs. A rollout deploys a new revision in batches. Convergence then
+// maintains the stable revision, which is that of the last completed rollout: it
+// adds, updates and removes the app as nodes join, reconnect or change.
 //
-// It is level-triggered: it plans from a snapshot of the database and applies the
-// plan in small transactions that recheck what the plan relied on. A wakeup only
-// reduces latency, so nothing is lost in a crash.
+// The controller is level-triggered. It plans from a snapshot of the database and
+// applies the plan in small transactions that recheck the plan's assumptions. A
+// wakeup only reduces latency, so nothing is lost in a crash.
 package controller
 
 import (
@@ -42,8 +43,10 @@ type Config struct {
 	// RescheduleAfter is how long a node must be offline, counting only server
 	// uptime, before stateless apps with a count move off it.
 	RescheduleAfter time.Duration
-	// ReportWithin is how soon a node that connects reports the apps it has.
-	ReportWithin time.Duration
+	// ReportTimeout is how long after a node reconnects to a restored server the
+	// controller waits for its report. It applies only to nodes that are not
+	// expected to have any apps.
+	ReportTimeout time.Duration
 }
 
 // Controller runs rollouts and convergence, and implements their endpoints. It is
@@ -56,10 +59,11 @@ func New(cfg Config) *Controller {
 	return &Controller{cfg: cfg}
 }
 
-// Wake asks for a pass soon. Call it after a change has been committed.
+// Wake schedules a reconciliation. Call it after a change has been committed.
 func (c *Controller) Wake() { c.cfg.Hub.Nudge(Topic) }
 
-// Reconcile does everything that is possible now, once.
+// Reconcile converges every app and advances every rollout once, without waiting
+// for nodes.
 func (c *Controller) Reconcile(ctx context.Context) error {
 	_, convergeErr := c.converge(ctx)
 	_, err := c.advance(ctx)
@@ -69,14 +73,15 @@ func (c *Controller) Reconcile(ctx context.Context) error {
 const (
 	// coalesceDelay is the minimum time between passes.
 	coalesceDelay = 20 * time.Millisecond
-	// healthPoll is how often a batch is checked during its minimum healthy time.
-	healthPoll = 500 * time.Millisecond
+	// healthPollInterval is how often a batch is checked during its minimum healthy time.
+	healthPollInterval = 500 * time.Millisecond
 	// cooldownPerNode is the pause after convergence for each node that it examined.
 	// It limits convergence to a few percent of a core in a fleet of any size.
 	cooldownPerNode = 500 * time.Microsecond
-	// idleFactor is how many intervals, or cooldowns if those are longer, separate
-	// passes when nothing is known to have changed.
-	idleFactor = 6
+	// resyncFactor sets the resync period, after which convergence runs even if no
+	// change was detected. It is a multiple of the interval or the cooldown,
+	// whichever is longer.
+	resyncFactor = 6
 )
 
 // Run reconciles after each wakeup until ctx is done. Once per interval, it also
@@ -90,13 +95,13 @@ func (c *Controller) Run(ctx context.Context, interval time.Duration) {
 		dirty               = true // convergence has not seen the latest change
 		lastEvent           string
 		cooldownEnd, resync time.Time // earliest and latest time of the next convergence
-		again               = time.After(0)
+		requeue             = time.After(0)
 	)
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-again:
+		case <-requeue:
 		case <-sub.C():
 			dirty = true
 		case <-tick.C:
@@ -111,12 +116,12 @@ func (c *Controller) Run(ctx context.Context, interval time.Duration) {
 			c.logFailure(ctx, err)
 			cooldown := time.Duration(examined) * cooldownPerNode
 			dirty, cooldownEnd = false, time.Now().Add(cooldown)
-			resync = time.Now().Add(idleFactor * max(interval, cooldown))
+			resync = time.Now().Add(resyncFactor * max(interval, cooldown))
 		}
 		poll, err := c.advance(ctx)
 		c.logFailure(ctx, err)
 		if poll || dirty {
-			again = time.After(min(healthPoll, interval))
+			requeue = time.After(min(healthPollInterval, interval))
 		}
 		select {
 		case <-ctx.Done():

@@ -44,7 +44,7 @@ func (c *Controller) converge(ctx context.Context) (examined int, err error) {
 		if appErr == nil {
 			examined, appErr = examined+appOverhead+len(p.hosts), c.apply(ctx, p, members)
 		}
-		if appErr != nil && !errors.Is(appErr, errStale) {
+		if appErr != nil && !errors.Is(appErr, errStalePlan) {
 			err = errors.Join(err, fmt.Errorf("app %s: %w", a.name, appErr))
 		}
 	}
@@ -52,7 +52,7 @@ func (c *Controller) converge(ctx context.Context) (examined int, err error) {
 }
 
 // loadPlanner reads the state of an app, and the members of its open rollout.
-// Unless allNodes is set, it omits the nodes that have nothing to do with the app.
+// Unless allNodes is set, it omits the nodes that are unrelated to the app.
 func loadPlanner(
 	tx *store.Tx, f fleet, appID string, allNodes bool,
 ) (_ *planner, members map[string]rollout.Member, err error) {
@@ -78,8 +78,8 @@ func loadPlanner(
 	p := newPlanner(d, hosts)
 	// The load on nodes is costly to read, and matters only when choosing new ones.
 	for i, h := range hosts {
-		if f.ids == nil && !h.hasApp() && (d.stable.Placement.Count > 0 && p.byStable[i].Selected ||
-			d.next.Placement.Count > 0 && p.byNext[i].Selected) {
+		if f.ids == nil && !h.hasApp() && (d.stable.Placement.Count > 0 && p.stableDecisions[i].Selected ||
+			d.next.Placement.Count > 0 && p.nextDecisions[i].Selected) {
 			err = addLoad(tx, hosts)
 			return newPlanner(d, hosts), members, err
 		}
@@ -87,11 +87,12 @@ func loadPlanner(
 	return p, members, nil
 }
 
-// errStale abandons a plan because the app has changed, which causes another pass.
-var errStale = errors.New("the plan is out of date")
+// errStalePlan means that the app changed after its plan was computed. The change
+// triggers another reconciliation, so the plan can be discarded.
+var errStalePlan = errors.New("the plan is out of date")
 
-// inChunks calls fn for a few items at a time, each time in a transaction in which
-// the desired state is still d.
+// inChunks calls fn for each chunk of items in a separate transaction. It returns
+// errStalePlan if the desired state no longer matches d.
 func inChunks[T any](ctx context.Context, st *store.Store, d desired, items []T, fn func(*store.Tx, []T) error) error {
 	for chunk := range slices.Chunk(items, rollout.NodesPerStep) {
 		err := st.Update(ctx, func(tx *store.Tx) error {
@@ -100,8 +101,8 @@ func inChunks[T any](ctx context.Context, st *store.Store, d desired, items []T,
 			}
 			if current, err := loadDesired(tx, d.id); err != nil {
 				return err
-			} else if !current.same(d) {
-				return errStale
+			} else if !current.equivalent(d) {
+				return errStalePlan
 			}
 			return fn(tx, chunk)
 		})
@@ -118,6 +119,8 @@ func lockApp(tx *store.Tx, id string) error {
 	return err
 }
 
+// apply carries out one app's plan: it cancels obsolete deploys, updates the open
+// rollout's members, queues commands and stores the remaining drift.
 func (c *Controller) apply(ctx context.Context, p *planner, members map[string]rollout.Member) error {
 	st := c.cfg.Store
 	if err := inChunks(ctx, st, p.desired, p.planWithdrawals(), c.withdraw); err != nil {
@@ -141,8 +144,8 @@ func (c *Controller) apply(ctx context.Context, p *planner, members map[string]r
 	})
 }
 
-// maxParallel returns the number of nodes that may catch up at once. A percentage
-// follows the fleet as it grows.
+// maxParallel returns the number of nodes that convergence may update at once. A
+// percentage refers to the number of nodes that are currently selected.
 func (p *planner) maxParallel() int { return p.stable.Policy.BatchSize(p.selected) }
 
 // runnable returns the changes that are ready and fit within max_parallel. Nodes
@@ -171,7 +174,7 @@ func (t target) updateMembers(tx *store.Tx, changes []memberChange) (err error) 
 		if c.old.NodeID == "" {
 			err = t.Add(tx, c.next.State, priorityLate, c.next.NodeID)
 		} else {
-			err = t.Swap(tx, c.old, c.next)
+			err = t.CompareAndSwap(tx, c.old, c.next)
 		}
 		if err != nil {
 			return err
@@ -207,11 +210,12 @@ func (c *Controller) withdrawDeploy(tx *store.Tx, deploymentID string, state api
 	return c.cfg.Commands.Withdraw(tx, d.CommandID)
 }
 
-// execute queues the commands for those changes whose hosts are still as planned.
+// execute queues the command for each change. It skips a change if its host or a
+// replacement has changed since the plan was computed.
 func (c *Controller) execute(tx *store.Tx, p *planner, changes []change) error {
 	var planned []*host
 	for _, ch := range changes {
-		planned = append(append(planned, ch.host), ch.replacers...)
+		planned = append(append(planned, ch.host), ch.replacements...)
 	}
 	unchanged, err := c.recheck(tx, p.desired, planned)
 	if err != nil {
@@ -224,7 +228,7 @@ func (c *Controller) execute(tx *store.Tx, p *planner, changes []change) error {
 	changed := func(h *host) bool { return !unchanged[h.ID] }
 	for _, ch := range changes {
 		switch {
-		case changed(ch.host) || slices.ContainsFunc(ch.replacers, changed):
+		case changed(ch.host) || slices.ContainsFunc(ch.replacements, changed):
 			continue
 		case !ch.deploys():
 			err = c.remove(tx, p.appRow, ch.host)
@@ -234,7 +238,7 @@ func (c *Controller) execute(tx *store.Tx, p *planner, changes []change) error {
 			updating++
 			var id string
 			if id, err = c.deploy(tx, p.stable, *ch.host); err == nil {
-				err = p.stable.CatchUp(tx, ch.ID, id)
+				err = p.stable.RecordCatchUp(tx, ch.ID, id)
 			}
 		}
 		if errors.Is(err, api.CapabilityMissing) {
@@ -277,7 +281,8 @@ func (c *Controller) recheck(tx *store.Tx, d desired, hosts []*host) (map[string
 }
 
 func (c *Controller) remove(tx *store.Tx, a appRow, h *host) error {
-	// Naming the deployment protects anything else that the node turns out to run.
+	// With a deployment ID, the agent does not remove a different deployment of the
+	// app that the server has no record of.
 	p := api.RemovePayload{AppID: a.id, App: a.name, DeploymentID: h.deploymentID}
 	if a.removing {
 		p.DeploymentID, p.Volumes = "", a.removeVolumes

@@ -154,7 +154,7 @@ func TestServerOutageMovesNothing(t *testing.T) {
 		f.setOffline("")
 		f.setOffline("a b")
 		f.elapse(2 * rescheduleAfter)
-		f.wantCommands("") // most nodes are silent
+		f.wantCommands("") // most nodes are offline
 		f.setOffline("a")
 		f.wantCommands("b:1")
 	})

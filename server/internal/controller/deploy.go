@@ -20,8 +20,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// The order in which a rollout updates nodes. Starting with those that an earlier
-// rollout disturbed repairs them first and exposes no further nodes.
+// Priorities determine the order in which a rollout updates nodes. Nodes affected
+// by an earlier, incomplete rollout go first, so that they are repaired before any
+// other node is put at risk.
 const (
 	priorityDeploying = iota
 	priorityUnstable  // runs a revision whose rollout did not complete
@@ -148,7 +149,7 @@ func (c *Controller) begin(tx *store.Tx, t target, hosts []host) (id string, err
 	}
 	groups := map[group][]string{}
 	for _, h := range hosts {
-		g := group{t.admit(h, scheduler.Decision{Eligible: true}, t.explicit()).State, priorityNormal}
+		g := group{t.initialMember(h, scheduler.Decision{Eligible: true}, t.userInitiated()).State, priorityNormal}
 		if h.deployingID != "" {
 			g.priority = priorityDeploying
 		} else if h.revision > stable.Version {
@@ -161,11 +162,11 @@ func (c *Controller) begin(tx *store.Tx, t target, hosts []host) (id string, err
 			return "", err
 		}
 	}
-	return t.ID, c.proceed(tx, t.Rollout)
+	return t.ID, c.takeFirstStep(tx, t.Rollout)
 }
 
-// proceed takes the first step of a rollout that was just created or resumed.
-func (c *Controller) proceed(tx *store.Tx, r rollout.Rollout) error {
+// takeFirstStep takes the first step of a rollout that was just created or resumed.
+func (c *Controller) takeFirstStep(tx *store.Tx, r rollout.Rollout) error {
 	t, err := loadTarget(tx, r)
 	if err == nil && !t.revision.IsEnvUpdate() && r.Undoes == 0 { // both leave a stopped app stopped
 		err = c.SetStopped(tx, r.SubjectID, false)
@@ -201,8 +202,8 @@ func (c driver) Start(tx *store.Tx, r rollout.Rollout, ids []string) (members []
 	active := map[string]bool{}
 	for _, h := range hosts {
 		active[h.ID] = true
-		// The node was chosen among all others earlier. Only recheck its eligibility.
-		m := t.admit(h, t.schedule([]host{h})[0], t.explicit())
+		// The scheduler has already selected this node. Only recheck its eligibility.
+		m := t.initialMember(h, t.schedule([]host{h})[0], t.userInitiated())
 		if m.State == api.RolloutNodePending {
 			if h.deployingID == "" {
 				if updating >= r.MaxParallel() {
@@ -228,8 +229,8 @@ func (c driver) Start(tx *store.Tx, r rollout.Rollout, ids []string) (members []
 	return members, nil
 }
 
-// CanRollBack implements [rollout.Driver]. A revision from a backup is no safe
-// target until the restore has been reviewed.
+// CanRollBack implements [rollout.Driver]. A revision from a backup is not a safe
+// target until an operator has reviewed the restore.
 func (c driver) CanRollBack(tx *store.Tx, r rollout.Rollout) (bool, error) {
 	d, err := loadDesired(tx, r.SubjectID)
 	return d.stable.ID != "" && !d.held, err
@@ -247,23 +248,23 @@ func (c driver) RollBack(tx *store.Tx, r rollout.Rollout) (string, error) {
 		return "", err
 	}
 	t := d.stable
-	var touched []host
+	var affected []host
 	for i, decision := range t.schedule(hosts) {
 		h := hosts[i]
 		if decision.Selected && d.reverts(r.Version, max(h.revision, h.deployingRevision)) {
-			touched = append(touched, h)
+			affected = append(affected, h)
 		}
 	}
-	t.Admin = t.Admin || d.next.Admin // r may have marked the app's volumes
+	t.Admin = t.Admin || d.next.Admin // r may have restricted the app's volumes to admins
 	t.Rollout = rollout.Rollout{Size: r.Size, Undoes: r.Version, Policy: r.Policy.Merge(api.RolloutPolicy{
 		Canary: new(0), MinHealthyS: new(0), OnFailure: api.OnFailurePause,
 	})}
-	return c.begin(tx, t, touched)
+	return c.begin(tx, t, affected)
 }
 
 // DeployExpired is called before a deployment fails because its command expired at
-// the given time. If that went unnoticed for long, the server was down, so the node
-// gets another turn in its rollout. A deploy to a named node is never retried.
+// the given time. If that was a minute or more ago, the server was probably down,
+// so the rollout retries the node. A deploy to a named node is never retried.
 func DeployExpired(tx *store.Tx, d deployment.Row, at time.Time) error {
 	if tx.Now.Sub(at) < time.Minute {
 		return nil
@@ -305,11 +306,11 @@ func (c *Controller) deploy(tx *store.Tx, t target, h host) (id string, err erro
 		if source == "" {
 			continue
 		}
-		own, err := deployment.Images(tx, source, h.ID)
+		pinned, err := deployment.Images(tx, source, h.ID)
 		if err != nil {
 			return "", err
 		}
-		maps.Copy(p.Images, own)
+		maps.Copy(p.Images, pinned)
 	}
 	d := api.Deployment{ID: p.DeploymentID, NodeID: h.ID, Images: p.Images}
 	if d.CommandID, err = command.EnqueueFor(tx, c.cfg.Commands, t.Operator, h.row(), api.Deploy, p); err != nil {

@@ -24,8 +24,8 @@ type params struct {
 	Operator string `json:"operator"`
 }
 
-// target is a rollout with its revision and placement. The zero value stands for
-// none, and selects no nodes.
+// target is a rollout with its revision and placement. The zero value means that
+// there is no such rollout, and selects no nodes.
 type target struct {
 	rollout.Rollout
 	params
@@ -60,10 +60,10 @@ func (t target) schedulerApp() scheduler.App {
 	}
 }
 
-// explicit reports whether the rollout is neither an automatic rollback nor
-// restored from a backup. Only an explicit rollout may replace orphans or update
-// nodes that have not reported since a restore.
-func (t target) explicit() bool { return !t.Restored && t.Undoes == 0 }
+// userInitiated reports whether the rollout is neither an automatic rollback nor
+// restored from a backup. Only such a rollout may replace orphans or update nodes
+// that have not reported since a restore.
+func (t target) userInitiated() bool { return !t.Restored && t.Undoes == 0 }
 
 // appRow is the part of an app's record that the controller acts on.
 type appRow struct {
@@ -101,14 +101,14 @@ func findApp(tx *store.Tx, ref string) (appRow, error) {
 // desired is the desired state of an app.
 type desired struct {
 	appRow
-	stable    target // the last completed rollout
-	next      target // the latest rollout, if it has not completed
-	held      bool   // the state came from a backup and has not been reviewed
-	operating bool   // an operator's start, stop or removal is being queued
-	now       time.Time
+	stable           target // the last completed rollout
+	next             target // the latest rollout, if it has not completed
+	held             bool   // the state came from a backup and has not been reviewed
+	operationPending bool   // an operator's start, stop or removal is being queued
+	now              time.Time
 
-	// canceled has the revisions after the stable one that an operator left on their
-	// nodes by canceling a rollout, each with that rollout's placement.
+	// canceled maps the revision number of each canceled rollout to its placement.
+	// It includes only revisions that are newer than the stable one.
 	canceled map[int64]api.Placement
 }
 
@@ -139,7 +139,7 @@ func loadDesired(tx *store.Tx, ref string) (d desired, err error) {
 	}
 	d.held = !since.IsZero() && (d.stable.Restored || d.next.Restored || d.removing && d.removalRestored)
 	d.now = tx.Now
-	d.operating, err = command.OperationPending(tx, d.name)
+	d.operationPending, err = command.OperationPending(tx, d.name)
 	return d, err
 }
 
@@ -156,9 +156,9 @@ func loadCanceled(tx *store.Tx, appID string, after int64) (map[int64]api.Placem
 	return canceled, err
 }
 
-// reverts reports whether the automatic rollback of the failed revision applies to
-// a node that has the given one. It covers the rollouts that the failed one
-// superseded, but not canceled ones.
+// reverts reports whether the automatic rollback of revision failed also reverts
+// revision number. A rollback reverts every revision after the stable one, up to
+// and including failed, unless its rollout was canceled.
 func (d desired) reverts(failed, number int64) bool {
 	_, canceled := d.canceled[number]
 	return d.stable.Version < number && number <= failed && !canceled
@@ -167,10 +167,10 @@ func (d desired) reverts(failed, number int64) bool {
 // isObsolete reports whether r is the zero value or predates the last [Suspend].
 func (a appRow) isObsolete(r rollout.Rollout) bool { return r.Seq <= a.obsoleteSeq }
 
-// same reports whether a plan for d is also valid for other.
-func (d desired) same(other desired) bool {
+// equivalent reports whether a plan for d is also valid for other.
+func (d desired) equivalent(other desired) bool {
 	return d.appRow == other.appRow && d.stable.ID == other.stable.ID && d.next.ID == other.next.ID &&
-		d.next.State == other.next.State && d.held == other.held && d.operating == other.operating
+		d.next.State == other.next.State && d.held == other.held && d.operationPending == other.operationPending
 }
 
 // Suspend ends an app's open rollout with the given state, and stops enforcing its

@@ -47,10 +47,10 @@ func (c *Controller) ListPlacement(
 	return page, err
 }
 
-// survey returns the plan for every app on the nodes that have it or will get it,
-// limited to the given node IDs if there are any. It also covers the orphans of
-// unknown apps.
-func (c *Controller) survey(tx *store.Tx, ids ...string) (items []api.Difference, err error) {
+// planAllApps returns the planned action for every app on each node that has it or
+// will get it, and lists the orphans of unknown apps. If node IDs are given, it
+// returns only the results for those nodes.
+func (c *Controller) planAllApps(tx *store.Tx, ids ...string) (items []api.Difference, err error) {
 	apps, err := queryApps(tx, `ORDER BY name`)
 	if err != nil {
 		return nil, err
@@ -104,7 +104,7 @@ func (p *planner) dependsOnOtherNodes() bool {
 // NodeApps returns the apps that a node has or is about to get, according to the
 // state in tx.
 func (c *Controller) NodeApps(tx *store.Tx, nodeID string) ([]api.NodeApp, error) {
-	items, err := c.survey(tx, nodeID)
+	items, err := c.planAllApps(tx, nodeID)
 	apps := make([]api.NodeApp, len(items))
 	for i, item := range items {
 		apps[i] = item.NodeApp
@@ -135,7 +135,7 @@ func (c *Controller) ListDifferences(
 	ctx context.Context, req api.ListDifferencesRequest,
 ) (page api.Page[api.Difference], err error) {
 	err = c.cfg.Store.View(ctx, func(tx *store.Tx) error {
-		items, err := c.survey(tx)
+		items, err := c.planAllApps(tx)
 		items = slices.DeleteFunc(items, func(d api.Difference) bool {
 			return d.Action == api.PlacementKeep && (d.DesiredRevision == 0 || d.DesiredRevision == d.ActualRevision)
 		})

@@ -50,25 +50,25 @@ func scanEach(tx *store.Tx, query string, args []any, nodeIDs []string, dest []a
 	return rows.Err()
 }
 
-// outageWindow is how close in time nodes must fall silent to count as one outage.
+// Nodes that go offline within outageWindow of each other count as one outage.
 const outageWindow = 2 * time.Minute
 
-// markLost marks the nodes that have been offline long enough to be replaced. If
-// several fell silent together and they are no fewer than the nodes still online,
-// the fault is probably on the server's side, and they are left alone.
+// markLost marks the nodes that have been offline long enough to be replaced. It
+// excludes an outage of several nodes that affects at least as many nodes as
+// remain online, because the fault is then probably on the server's side.
 func markLost(nodes []scheduler.Node, after time.Duration) {
-	var silent []time.Time
+	var offlineSince []time.Time
 	for _, n := range nodes {
 		if !n.Online {
-			silent = append(silent, n.LastSeen)
+			offlineSince = append(offlineSince, n.LastSeen)
 		}
 	}
-	slices.SortFunc(silent, time.Time.Compare)
+	slices.SortFunc(offlineSince, time.Time.Compare)
 	for i, n := range nodes {
-		if !n.Online && n.SilentFor >= after {
-			from, _ := slices.BinarySearchFunc(silent, n.LastSeen.Add(-outageWindow), time.Time.Compare)
-			to, _ := slices.BinarySearchFunc(silent, n.LastSeen.Add(outageWindow), time.Time.Compare)
-			nodes[i].Lost = to-from < max(2, len(nodes)-len(silent))
+		if !n.Online && n.OfflineFor >= after {
+			from, _ := slices.BinarySearchFunc(offlineSince, n.LastSeen.Add(-outageWindow), time.Time.Compare)
+			to, _ := slices.BinarySearchFunc(offlineSince, n.LastSeen.Add(outageWindow), time.Time.Compare)
+			nodes[i].Lost = to-from < max(2, len(nodes)-len(offlineSince))
 		}
 	}
 }
@@ -80,7 +80,7 @@ type observed struct {
 	revision     int64
 	state        api.DeploymentState
 	stopped      bool   // an operator stopped some or all services
-	nodeValues   string // JSON
+	nodeValues   string // values of node_env, as JSON
 	adopted      bool   // it was an orphan
 
 	// The newest deploy in progress, if any.
@@ -94,10 +94,10 @@ type observed struct {
 	hostAccess     bool // the volumes or the orphan are restricted to admins
 
 	busy         bool // a command for the app is unfinished
-	removeFailed bool // recently
+	removeFailed bool // a removal failed within the last minRetryDelay
 	failures     int  // failed deploys of the last completed revision
 	failedAt     time.Time
-	skipped      bool // an operator accepted those failures
+	skipped      bool // an operator resumed the rollout with --skip-failed
 	adoptedLater bool // an orphan was adopted after that revision was created
 
 	oldestVolumeID string
@@ -108,7 +108,7 @@ func (o observed) hasApp() bool { return o.deploymentID != "" || o.deployingID !
 // observations holds the state of an app by node ID.
 type observations map[string]*observed
 
-func (all observations) on(nodeID string) *observed {
+func (all observations) forNode(nodeID string) *observed {
 	if all[nodeID] == nil {
 		all[nodeID] = &observed{}
 	}
@@ -129,7 +129,7 @@ func observe(tx *store.Tx, appName string, ids ...string) (observations, error) 
 		SELECT node_id, id, command_id, node_values, revision, state, ready < desired
 		FROM deployments d WHERE app = $1 AND `+deployment.IsActive, args, ids,
 		[]any{&nodeID, &id, &commandID, &values, &number, &state, &incomplete}, func() {
-			switch o := all.on(nodeID); {
+			switch o := all.forNode(nodeID); {
 			case !state.Settled() && id > o.deployingID:
 				o.deployingID, o.deployingRevision, o.unacked = id, number, state == api.DeploymentWaiting
 			case state.Settled() && id > o.deploymentID:
@@ -143,7 +143,7 @@ func observe(tx *store.Tx, appName string, ids ...string) (observations, error) 
 	}
 	err = scanEach(tx, `SELECT node_id, revision, host_access FROM orphans WHERE app = $1`, args, ids,
 		[]any{&nodeID, &number, &hostAccess}, func() {
-			o := all.on(nodeID)
+			o := all.forNode(nodeID)
 			o.orphan, o.orphanRevision, o.hostAccess = true, number, o.hostAccess || hostAccess
 		})
 	if err != nil {
@@ -151,7 +151,7 @@ func observe(tx *store.Tx, appName string, ids ...string) (observations, error) 
 	}
 	return all, scanEach(tx, `SELECT node_id, id, host_access FROM volumes WHERE app = $1`, args, ids,
 		[]any{&nodeID, &id, &hostAccess}, func() {
-			o := all.on(nodeID)
+			o := all.forNode(nodeID)
 			if !o.volumes || id < o.oldestVolumeID {
 				o.oldestVolumeID = id
 			}
@@ -168,11 +168,11 @@ func observeWithAttempts(tx *store.Tx, d desired, ids ...string) (observations, 
 	}
 	var nodeID string
 	var at int64
-	// The concatenation selects the index of unfinished commands instead of one
-	// over the app's whole history.
+	// Appending '' to app makes the database use the index of unfinished commands,
+	// instead of scanning the app's whole command history.
 	err = scanEach(tx, `
 		SELECT node_id FROM commands WHERE state IN ('queued', 'delivered', 'acked') AND app || '' = $1`,
-		[]any{d.name}, ids, []any{&nodeID}, func() { all.on(nodeID).busy = true })
+		[]any{d.name}, ids, []any{&nodeID}, func() { all.forNode(nodeID).busy = true })
 	if err != nil {
 		return nil, err
 	}
@@ -182,16 +182,16 @@ func observeWithAttempts(tx *store.Tx, d desired, ids ...string) (observations, 
 			AND seq > (SELECT MAX(d.seq) FROM deployments d
 				WHERE d.app = $1 AND d.node_id = commands.node_id AND `+deployment.IsActive+`)`,
 		[]any{d.name, tx.Now.Add(-minRetryDelay).UnixMilli()}, ids,
-		[]any{&nodeID}, func() { all.on(nodeID).removeFailed = true })
+		[]any{&nodeID}, func() { all.forNode(nodeID).removeFailed = true })
 	if err != nil {
 		return nil, err
 	}
-	// An adoption still counts after a rollout that did not complete has replaced it.
+	// Include adopted deployments that an incomplete rollout has since replaced.
 	err = scanEach(tx, `
 		SELECT node_id FROM deployments
 		WHERE command_id = '' AND app_id = $1 AND created_at >= $2 AND state <> 'removed'`,
 		[]any{d.id, d.stable.revision.CreatedAt.UnixMilli()}, ids,
-		[]any{&nodeID}, func() { all.on(nodeID).adoptedLater = true })
+		[]any{&nodeID}, func() { all.forNode(nodeID).adoptedLater = true })
 	if err != nil {
 		return nil, err
 	}
@@ -203,7 +203,7 @@ func observeWithAttempts(tx *store.Tx, d desired, ids ...string) (observations, 
 		FROM deployments
 		WHERE revision_id = $1 AND (state = 'failed' OR state = 'removed' AND NOT ran)`,
 		[]any{d.stable.VersionID}, ids, []any{&nodeID, &at, &skipped}, func() {
-			o := all.on(nodeID)
+			o := all.forNode(nodeID)
 			o.skipped = skipped
 			o.failures, o.failedAt = o.failures+1, time.UnixMilli(max(at, o.failedAt.UnixMilli()))
 		})
@@ -222,13 +222,13 @@ func (h host) row() node.Row {
 }
 
 // hosts combines the fleet with an app's state. If any placements are given, it
-// omits the nodes that match none of them and have no trace of the app.
+// omits the nodes that match none of them and have no observed state for the app.
 func (f fleet) hosts(all observations, placements ...api.Placement) (hosts []host) {
 	for i := range f.nodes {
 		n := &f.nodes[i]
 		matches := func(p api.Placement) bool { return matchesPlacement(n, p) }
 		if all[n.ID] != nil || len(placements) == 0 || slices.ContainsFunc(placements, matches) {
-			hosts = append(hosts, host{Node: *n, observed: *all.on(n.ID), unreported: f.unreported[n.ID]})
+			hosts = append(hosts, host{Node: *n, observed: *all.forNode(n.ID), unreported: f.unreported[n.ID]})
 		}
 	}
 	return hosts

@@ -33,7 +33,8 @@ func (t target) schedule(hosts []host) []scheduler.Decision {
 	}
 	app, nodes := t.schedulerApp(), make([]scheduler.Node, len(hosts))
 	for i, h := range hosts {
-		// A node that an open rollout has chosen keeps its place.
+		// Treat a node that an open rollout has selected as if it had the app, so that
+		// the scheduler does not replace it.
 		chosen := t.Open() && t.Placement.Count > 0 && h.Online &&
 			(h.member == api.RolloutNodePending || h.member == api.RolloutNodeFailed)
 		nodes[i] = h.Node
@@ -49,22 +50,24 @@ func (t target) schedule(hosts []host) []scheduler.Decision {
 // change is the plan for one app on one node.
 type change struct {
 	*host
-	action    api.PlacementAction // empty if the node neither has nor gets the app
-	reason    string
-	selected  bool
-	want      int64   // desired revision, if any
-	ready     bool    // convergence may carry out the action now
-	replacers []*host // healthy copies that a removal relies on
+	action       api.PlacementAction // empty if the node neither has nor gets the app
+	reason       string
+	selected     bool
+	want         int64   // desired revision, if any
+	ready        bool    // convergence may carry out the action now
+	replacements []*host // healthy copies that a removal relies on
 }
 
-func (c change) wait(reason string) change {
+// notReady returns c with its action postponed for the given reason.
+func (c change) notReady(reason string) change {
 	c.reason, c.ready = reason, false
 	return c
 }
 
-func (c change) as(action api.PlacementAction, reason string) change {
+// withAction returns c with an action that is reported but not executed.
+func (c change) withAction(action api.PlacementAction, reason string) change {
 	c.action = action
-	return c.wait(reason)
+	return c.notReady(reason)
 }
 
 func (c change) deploys() bool {
@@ -74,17 +77,20 @@ func (c change) deploys() bool {
 // planner compares an app's desired state with its hosts. It does no I/O.
 type planner struct {
 	desired
-	hosts            []host
-	byStable, byNext []scheduler.Decision
-	selected         int     // hosts that the stable placement selects
-	healthy          []*host // those of them that are up to date and running
-	failed           []*host // those of them whose failed update counts toward max_failures
+	hosts                          []host
+	stableDecisions, nextDecisions []scheduler.Decision
+	selected                       int     // hosts that the stable placement selects
+	healthy                        []*host // selected hosts that are up to date and running
+	failed                         []*host // selected hosts whose failed update counts toward max_failures
 }
 
 func newPlanner(d desired, hosts []host) *planner {
-	p := &planner{desired: d, hosts: hosts, byStable: d.stable.schedule(hosts), byNext: d.next.schedule(hosts)}
+	p := &planner{
+		desired: d, hosts: hosts,
+		stableDecisions: d.stable.schedule(hosts), nextDecisions: d.next.schedule(hosts),
+	}
 	for i, h := range hosts {
-		if !p.byStable[i].Selected {
+		if !p.stableDecisions[i].Selected {
 			continue
 		}
 		p.selected++
@@ -103,13 +109,13 @@ func newPlanner(d desired, hosts []host) *planner {
 func (p *planner) plan() []change {
 	changes := make([]change, len(p.hosts))
 	for i := range p.hosts {
-		changes[i] = p.postpone(p.goal(&p.hosts[i], p.byStable[i], p.byNext[i]))
+		changes[i] = p.checkPreconditions(p.planHost(&p.hosts[i], p.stableDecisions[i], p.nextDecisions[i]))
 	}
 	return changes
 }
 
-// goal decides what should happen on a host, now or later.
-func (p *planner) goal(h *host, stable, next scheduler.Decision) change {
+// planHost decides what should happen on a host, now or later.
+func (p *planner) planHost(h *host, stable, next scheduler.Decision) change {
 	c := change{host: h, reason: stable.Reason, selected: stable.Selected}
 	if stable.Selected {
 		c.want = p.stable.Version
@@ -117,10 +123,10 @@ func (p *planner) goal(h *host, stable, next scheduler.Decision) change {
 		c.reason = next.Reason
 	}
 	rolling := p.next.State == api.RolloutRunning || p.next.Held()
-	touched := h.hasApp() && max(h.revision, h.deployingRevision) > p.stable.Version
+	hasNewerRevision := h.hasApp() && max(h.revision, h.deployingRevision) > p.stable.Version
 	switch {
 	case h.orphan:
-		return c.as(api.PlacementBlocked, reasonOrphan)
+		return c.withAction(api.PlacementBlocked, reasonOrphan)
 	case p.removing:
 		if c.reason = "the app is being removed"; h.hasApp() {
 			c.action, c.ready = api.PlacementRemove, true
@@ -131,35 +137,35 @@ func (p *planner) goal(h *host, stable, next scheduler.Decision) change {
 			c.action, c.selected = api.PlacementKeep, true
 		}
 		return c
-	case next.Selected && (rolling || !stable.Selected && (p.next.Open() || touched)):
-		return p.leaveToRollout(c, next)
+	case next.Selected && (rolling || !stable.Selected && (p.next.Open() || hasNewerRevision)):
+		return p.deferToRollout(c, next)
 	case stable.Blocked:
 		// An app that cannot leave a draining node still gets its updates.
-		if update := p.postpone(p.catchUp(c, stable)); update.ready {
+		if update := p.checkPreconditions(p.planCatchUp(c, stable)); update.ready {
 			return update
 		}
-		return c.as(api.PlacementBlocked, stable.Reason)
+		return c.withAction(api.PlacementBlocked, stable.Reason)
 	case stable.Selected:
-		return p.catchUp(c, stable)
+		return p.planCatchUp(c, stable)
 	case h.hasApp():
-		return p.evict(c, stable, next)
+		return p.planEviction(c, stable, next)
 	}
 	return c
 }
 
-// leaveToRollout describes a host that only the latest rollout may change.
-func (p *planner) leaveToRollout(c change, next scheduler.Decision) change {
+// deferToRollout describes a host that only the latest rollout may change.
+func (p *planner) deferToRollout(c change, next scheduler.Decision) change {
 	c.selected, c.want = true, p.next.Version
 	reason := fmt.Sprintf("%s; the rollout of revision %d is %s", next.Reason, c.want, p.next.State)
 	switch {
 	case next.Blocked:
-		return c.as(api.PlacementBlocked, next.Reason)
+		return c.withAction(api.PlacementBlocked, next.Reason)
 	case c.revision == c.want || !p.next.Open():
-		return c.as(api.PlacementKeep, reason)
+		return c.withAction(api.PlacementKeep, reason)
 	case c.deploymentID == "":
-		return c.as(api.PlacementAdd, reason)
+		return c.withAction(api.PlacementAdd, reason)
 	}
-	return c.as(api.PlacementUpdate, reason)
+	return c.withAction(api.PlacementUpdate, reason)
 }
 
 // behind reports whether h has a revision older than the stable one.
@@ -171,7 +177,7 @@ func (p *planner) outdated(h *host) bool {
 	if h.revision != p.stable.Version {
 		return h.revision < p.stable.Version || p.reverts(p.stable.Undoes, h.revision)
 	}
-	if h.adopted { // its values are unknown
+	if h.adopted { // its node_env values are unknown
 		return false
 	}
 	var have map[string]string
@@ -180,11 +186,11 @@ func (p *planner) outdated(h *host) bool {
 		(json.Unmarshal([]byte(h.nodeValues), &have) != nil || !maps.Equal(have, want))
 }
 
-// catchUp plans for a host that the stable placement selects.
-func (p *planner) catchUp(c change, stable scheduler.Decision) change {
+// planCatchUp plans for a host that the stable placement selects.
+func (p *planner) planCatchUp(c change, stable scheduler.Decision) change {
 	switch {
 	case !p.outdated(c.host):
-		return c.as(api.PlacementKeep, stable.Reason)
+		return c.withAction(api.PlacementKeep, stable.Reason)
 	case c.deploymentID == "":
 		c.action = api.PlacementAdd
 	case c.revision == p.stable.Version:
@@ -195,39 +201,41 @@ func (p *planner) catchUp(c change, stable scheduler.Decision) change {
 	retryAt := c.failedAt.Add(min(minRetryDelay<<min(max(c.failures-1, 0), 10), maxRetryDelay))
 	switch {
 	case !stable.Eligible || !c.Online:
-		return c.wait(stable.Reason)
+		return c.notReady(stable.Reason)
 	case c.hostAccess && !p.stable.Admin:
-		return c.wait(reasonHostAccess)
+		return c.notReady(reasonHostAccess)
 	case p.stopped || c.stopped:
-		return c.wait("an operator stopped the app; waiting for `beckon app start`")
+		return c.notReady("an operator stopped the app; waiting for `beckon app start`")
 	case p.next.State == api.RolloutRunning:
-		return c.wait("waiting for the running rollout")
+		return c.notReady("waiting for the running rollout")
 	case c.state == api.DeploymentUnknown:
-		return c.wait("waiting for the node to report the app's state")
+		return c.notReady("waiting for the node to report the app's state")
 	case c.failures > 0 && p.now.Before(retryAt):
-		return c.wait(fmt.Sprintf("revision %d failed; retrying at %s", c.want, retryAt.UTC().Format(time.RFC3339)))
+		return c.notReady(fmt.Sprintf("revision %d failed; retrying at %s", c.want, retryAt.UTC().Format(time.RFC3339)))
 	case c.failures == 0 && p.behind(c.host) && len(p.failed) >= max(p.stable.Policy.MaxFailures, 1):
-		// A node without the app has nothing to lose, and may be needed for a failover.
-		return c.wait(fmt.Sprintf("waiting for revision %d to succeed on %s (max_failures is %d)",
+		// This limit does not apply to nodes without the app, where a failure breaks
+		// nothing and a failover may be waiting.
+		return c.notReady(fmt.Sprintf("waiting for revision %d to succeed on %s (max_failures is %d)",
 			c.want, p.failed[0].Name, p.stable.Policy.MaxFailures))
 	}
 	c.ready = true
 	return c
 }
 
-// evict plans for a host that has the app but is not selected.
-func (p *planner) evict(c change, stable, next scheduler.Decision) change {
+// planEviction plans for a host that has the app but is not selected.
+func (p *planner) planEviction(c change, stable, next scheduler.Decision) change {
 	switch {
 	case p.stable.ID == "" && (next.Matches || c.revision != p.next.Version):
-		return c.as(api.PlacementBlocked, c.reason+"; waiting for a rollout of the app to complete")
+		return c.withAction(api.PlacementBlocked, c.reason+"; waiting for a rollout of the app to complete")
 	case c.adoptedLater:
-		return c.as(api.PlacementBlocked, "adopted after the last deploy; "+reasonUnmanaged)
+		return c.withAction(api.PlacementBlocked, "adopted after the last deploy; "+reasonUnmanaged)
 	case !stable.Matches && c.revision != p.next.Version && c.Availability != api.Draining &&
 		matchesPlacement(&c.Node, p.canceled[c.revision]):
-		return c.as(api.PlacementKeep, fmt.Sprintf("the rollout of revision %d was canceled", c.revision))
+		return c.withAction(api.PlacementKeep, fmt.Sprintf("the rollout of revision %d was canceled", c.revision))
 	}
-	// A node that still matches is draining or surplus, and must be replaced. One
-	// that an operator relabeled waits only for the replacements that are possible.
+	// If the node still matches the placement, it is draining or exceeds the count,
+	// so the full number of healthy copies must exist elsewhere first. Otherwise,
+	// require only as many copies as the scheduler could place.
 	needed := min(p.stable.Placement.Count, p.selected)
 	if stable.Matches {
 		needed = max(p.stable.Placement.Count, 1)
@@ -238,39 +246,41 @@ func (p *planner) evict(c change, stable, next scheduler.Decision) change {
 	}
 	switch {
 	case len(p.healthy) >= needed:
-		c.ready, c.replacers = true, p.healthy[:needed]
+		c.ready, c.replacements = true, p.healthy[:needed]
 		return c
 	case p.stopped:
-		return c.as(api.PlacementBlocked, c.reason+"; the app is stopped, so nothing can replace this copy")
+		return c.withAction(api.PlacementBlocked, c.reason+"; the app is stopped, so nothing can replace this copy")
 	case c.action == api.PlacementRemove:
 		c.action = api.PlacementBlocked
 	}
-	return c.wait(c.reason + "; waiting for a healthy copy on another node")
+	return c.notReady(c.reason + "; waiting for a healthy copy on another node")
 }
 
-// postpone applies the conditions that every automatic change has to meet.
-func (p *planner) postpone(c change) change {
+// checkPreconditions marks c as not ready unless it meets the conditions that
+// apply to every automatic change.
+func (p *planner) checkPreconditions(c change) change {
 	switch {
 	case !c.ready:
 	case p.held:
-		return c.wait(c.reason + "; " + reasonHeld)
+		return c.notReady(c.reason + "; " + reasonHeld)
 	case !c.Online:
-		return c.wait(c.reason + "; waiting for the node to come online")
+		return c.notReady(c.reason + "; waiting for the node to come online")
 	case c.unreported:
-		return c.wait(reasonUnreported)
-	case c.busy || c.deployingID != "" || p.operating:
-		return c.wait(c.reason + "; a command is in progress")
+		return c.notReady(reasonUnreported)
+	case c.busy || c.deployingID != "" || p.operationPending:
+		return c.notReady(c.reason + "; a command is in progress")
 	case c.deploys():
 	case c.Tier != nil && *c.Tier < int(api.TierDeploy):
-		return c.as(api.PlacementBlocked, fmt.Sprintf("allows tier %d, which does not permit removing apps", *c.Tier))
+		return c.withAction(api.PlacementBlocked,
+			fmt.Sprintf("allows tier %d, which does not permit removing apps", *c.Tier))
 	case c.removeFailed:
-		return c.wait("the removal did not succeed and will be retried; see `beckon command list`")
+		return c.notReady("the removal did not succeed and will be retried; see `beckon command list`")
 	}
 	return c
 }
 
-// admit returns the state of a host whose update in t's rollout has not begun.
-func (t target) admit(h host, d scheduler.Decision, replaceOrphan bool) rollout.Member {
+// initialMember returns the state of a host whose update in t's rollout has not begun.
+func (t target) initialMember(h host, d scheduler.Decision, replaceOrphan bool) rollout.Member {
 	m := rollout.Member{NodeID: h.ID, State: api.RolloutNodeSkipped}
 	switch {
 	case !d.Eligible:
@@ -279,7 +289,7 @@ func (t target) admit(h host, d scheduler.Decision, replaceOrphan bool) rollout.
 		m.Message = reasonOrphan
 	case h.hostAccess && !t.Admin:
 		m.Message = reasonHostAccess
-	case h.unreported && !t.explicit():
+	case h.unreported && !t.userInitiated():
 		m.State, m.Message = api.RolloutNodeOffline, reasonUnreported
 	case !h.Online && t.Placement.Node == "":
 		m.State = api.RolloutNodeOffline
@@ -292,7 +302,8 @@ func (t target) admit(h host, d scheduler.Decision, replaceOrphan bool) rollout.
 // memberChange updates a node of a rollout, or adds it if old is the zero value.
 type memberChange struct{ old, next rollout.Member }
 
-// planMembers keeps the nodes of the open rollout in step with the fleet.
+// planMembers returns the changes that synchronize the open rollout's members with
+// the current state of the fleet.
 func (p *planner) planMembers(members map[string]rollout.Member) (changes []memberChange) {
 	if !p.next.Open() {
 		return nil
@@ -305,7 +316,7 @@ func (p *planner) planMembers(members map[string]rollout.Member) (changes []memb
 		switch {
 		case old.State == api.RolloutNodeSucceeded || old.State == api.RolloutNodeFailed:
 		case old.TaskID == "":
-			next = p.next.admit(h, p.byNext[i], known && p.next.explicit())
+			next = p.next.initialMember(h, p.nextDecisions[i], known && p.next.userInitiated())
 		case h.Online || p.next.Placement.Node != "":
 			next.State = api.RolloutNodeUpdating
 		default:
@@ -352,7 +363,7 @@ func (p *planner) describeDrift(changes []change) (drift string) {
 	}
 	count := 0
 	for i, c := range changes {
-		ineligible := c.action == "" && p.byStable[i].Matches && p.stable.Placement.Count == 0 &&
+		ineligible := c.action == "" && p.stableDecisions[i].Matches && p.stable.Placement.Count == 0 &&
 			c.Availability == api.Schedulable
 		if !ineligible && (c.action == "" || c.action == api.PlacementKeep || c.ready || c.busy) {
 			continue

@@ -48,7 +48,7 @@ func TestPlan(t *testing.T) {
 		{"stopped on the node", siteA, 1, func(_ *desired, h *host) { h.stopped = true }, "update"},
 		{"state unknown", siteA, 1, func(_ *desired, h *host) { h.state = api.DeploymentUnknown }, "update"},
 		{"command in progress", siteB, 2, func(_ *desired, h *host) { h.busy = true }, "remove"},
-		{"operation being queued", siteA, 1, func(d *desired, _ *host) { d.operating = true }, "update"},
+		{"operation being queued", siteA, 1, func(d *desired, _ *host) { d.operationPending = true }, "update"},
 		{"orphan", siteA, 0, func(_ *desired, h *host) { h.orphan = true }, "blocked"},
 		{"adopted elsewhere", siteB, 2, func(_ *desired, h *host) { h.adoptedLater = true }, "blocked"},
 		{"backing off", siteA, 1, failed(3, 19*time.Minute), "update"},
@@ -84,9 +84,9 @@ func TestPlan(t *testing.T) {
 
 func TestMarkLost(t *testing.T) {
 	for _, tt := range []struct {
-		name          string
-		silentMinutes []time.Duration // by node; 0 means online
-		want          bool            // for the first node
+		name           string
+		offlineMinutes []time.Duration // by node; 0 means online
+		want           bool            // for the first node
 	}{
 		{"too early", []time.Duration{4, 0}, false},
 		{"one of two", []time.Duration{5, 0}, true},
@@ -95,9 +95,9 @@ func TestMarkLost(t *testing.T) {
 		{"others long gone", []time.Duration{5, 900, 900, 0}, true},
 	} {
 		var nodes []scheduler.Node
-		for _, minutes := range tt.silentMinutes {
+		for _, minutes := range tt.offlineMinutes {
 			d := minutes * time.Minute
-			nodes = append(nodes, scheduler.Node{Online: d == 0, SilentFor: d, LastSeen: time.Unix(0, 0).Add(-d)})
+			nodes = append(nodes, scheduler.Node{Online: d == 0, OfflineFor: d, LastSeen: time.Unix(0, 0).Add(-d)})
 		}
 		if markLost(nodes, DefaultRescheduleAfter); nodes[0].Lost != tt.want {
 			t.Errorf("%s: Lost = %v, want %v", tt.name, nodes[0].Lost, tt.want)

@@ -36,8 +36,8 @@ func NodeReported(tx *store.Tx, nodeID string, asOf time.Time) error {
 	return err
 }
 
-// expireUnreported stops waiting for the nodes that have nothing to report: they
-// should have no apps, and have been connected for a while without reporting any.
+// expireUnreported stops waiting for a report after a restore from nodes that are
+// not expected to have any apps and have been connected for ReportTimeout.
 func (c *Controller) expireUnreported(ctx context.Context) error {
 	const (
 		seenAt      = `(SELECT seen_at FROM nodes WHERE id = unreported_nodes.node_id)`
@@ -47,7 +47,7 @@ func (c *Controller) expireUnreported(ctx context.Context) error {
 				AND d.state IN ('running', 'degraded', 'stopped') AND d.created_at <= restored_at)`
 	)
 	var due bool
-	within := c.cfg.ReportWithin.Milliseconds()
+	within := c.cfg.ReportTimeout.Milliseconds()
 	err := c.cfg.Store.View(ctx, func(tx *store.Tx) error {
 		return tx.QueryRow(`SELECT COUNT(*) > 0 FROM unreported_nodes WHERE `+reconnected+` OR `+empty,
 			within).Scan(&due)

@@ -13,7 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-func TestBatchesWaitForEvidenceOfHealth(t *testing.T) {
+func TestBatchesWaitUntilHealthIsConfirmed(t *testing.T) {
 	eachDB(t, "a b c d", func(f *fixture) {
 		res := f.deploy(siteA, api.RolloutPolicy{MaxParallel: "50%"})
 		f.complete("a:1")
@@ -65,7 +65,7 @@ func TestFailurePausesUntilResumed(t *testing.T) {
 	})
 }
 
-func TestDegradedNodeRollsBackTouchedNodes(t *testing.T) {
+func TestDegradedNodeRollsBackUpdatedNodes(t *testing.T) {
 	eachDB(t, "a b c d", func(f *fixture) {
 		f.install(siteA)
 		bad := f.deploy(siteA, oneByOne.Merge(api.RolloutPolicy{OnFailure: api.OnFailureRollback}))
@@ -138,7 +138,7 @@ func TestCommandThatExpiresDuringDowntimeIsSentAgain(t *testing.T) {
 	})
 }
 
-func TestNodesThatVanishAfterAckingPause(t *testing.T) {
+func TestNodesGoingOfflineAfterAckPauseRollout(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
 		f.deploy(siteA, oneByOne)
 		f.ack("a")
@@ -184,7 +184,7 @@ func TestSupersedingRespectsMaxParallel(t *testing.T) {
 	})
 }
 
-func TestCanceledRolloutsAreNoRollbackTarget(t *testing.T) {
+func TestCanceledRolloutsAreNotRollbackTargets(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
 		f.install(siteA)
 		for range api.RetainedRevisions + 1 {

@@ -41,7 +41,7 @@ func findRollout(tx *store.Tx, ref string) (rollout.Rollout, error) {
 	return r, err
 }
 
-// Describe returns the rollout with the given ID as the API shows it.
+// Describe returns the API representation of the rollout with the given ID.
 func Describe(tx *store.Tx, id string) (api.Rollout, error) {
 	r, err := findRollout(tx, id)
 	if err != nil {
@@ -143,9 +143,10 @@ func (c *Controller) describeProgress(tx *store.Tx, n api.RolloutNode) (string, 
 	return "waiting for " + presence, err
 }
 
-// modify applies an operator's request to move a rollout to a state. It does
-// nothing if an operator already did.
-func (c *Controller) modify(
+// transition calls fn to move an open rollout to a state. It does nothing if the
+// rollout is already in that state, unless a restore paused it. Otherwise, it
+// returns [api.RolloutFinished] for a rollout that has finished.
+func (c *Controller) transition(
 	ctx context.Context, ref string, to api.RolloutState, fn func(*store.Tx, *rollout.Rollout) error,
 ) (res api.Rollout, err error) {
 	err = c.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
@@ -170,14 +171,14 @@ func (c *Controller) modify(
 
 // PauseRollout implements [api.PauseRollout].
 func (c *Controller) PauseRollout(ctx context.Context, req api.ChangeRolloutRequest) (api.Rollout, error) {
-	return c.modify(ctx, req.Rollout, api.RolloutPaused, func(tx *store.Tx, r *rollout.Rollout) error {
+	return c.transition(ctx, req.Rollout, api.RolloutPaused, func(tx *store.Tx, r *rollout.Rollout) error {
 		return r.SetState(tx, api.RolloutPaused, rollout.PausedByOperator)
 	})
 }
 
 // ResumeRollout implements [api.ResumeRollout].
 func (c *Controller) ResumeRollout(ctx context.Context, req api.ResumeRolloutRequest) (api.Rollout, error) {
-	return c.modify(ctx, req.Rollout, api.RolloutRunning, func(tx *store.Tx, r *rollout.Rollout) error {
+	return c.transition(ctx, req.Rollout, api.RolloutRunning, func(tx *store.Tx, r *rollout.Rollout) error {
 		d, err := loadDesired(tx, r.SubjectID)
 		if err != nil {
 			return err
@@ -196,14 +197,14 @@ func (c *Controller) ResumeRollout(ctx context.Context, req api.ResumeRolloutReq
 		if err := r.Resume(tx, req.SkipFailed); err != nil {
 			return err
 		}
-		return c.proceed(tx, *r)
+		return c.takeFirstStep(tx, *r)
 	})
 }
 
 // CancelRollout implements [api.CancelRollout]. If there are many unacked
 // commands, convergence cancels the rest.
 func (c *Controller) CancelRollout(ctx context.Context, req api.ChangeRolloutRequest) (api.Rollout, error) {
-	return c.modify(ctx, req.Rollout, api.RolloutCanceled, func(tx *store.Tx, r *rollout.Rollout) error {
+	return c.transition(ctx, req.Rollout, api.RolloutCanceled, func(tx *store.Tx, r *rollout.Rollout) error {
 		if err := r.SetState(tx, api.RolloutCanceled, "canceled by an operator"); err != nil {
 			return err
 		}
@@ -215,8 +216,8 @@ func (c *Controller) CancelRollout(ctx context.Context, req api.ChangeRolloutReq
 	})
 }
 
-// AnnotateStatus adds to an app's status what its deployments do not show: an
-// unfinished rollout, or the drift that convergence last found.
+// AnnotateStatus updates an app's status to reflect its latest rollout and any
+// placement drift, neither of which can be derived from its deployments.
 func AnnotateStatus(tx *store.Tx, a *api.App, drift string) error {
 	r, err := rollout.Latest(tx, a.ID)
 	switch s := &a.Status; {

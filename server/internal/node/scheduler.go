@@ -45,7 +45,7 @@ func (s *Service) SchedulerNodes(tx *store.Tx, ids ...string) ([]scheduler.Node,
 			n.LastSeen, n.Online = *live.LastSeenAt, live.Presence != api.Offline
 		}
 		if !n.Online {
-			n.SilentFor = s.presence.IdleTime(n.LastSeen, tx.Now)
+			n.OfflineFor = s.presence.IdleTime(n.LastSeen, tx.Now)
 		}
 		return n, nil
 	})

@@ -42,11 +42,11 @@ func TestSchedulerNodes(t *testing.T) {
 
 		// Server downtime does not count against the node.
 		f = f.Restarted()
-		if n := list(a.ID)[0]; !n.Online || n.SilentFor != 0 {
+		if n := list(a.ID)[0]; !n.Online || n.OfflineFor != 0 {
 			t.Errorf("after a restart: node = %+v, want it online", n)
 		}
 		f.Clock.Advance(servertest.OfflineAfter)
-		if n := list(a.ID)[0]; n.Online || n.SilentFor != servertest.OfflineAfter {
+		if n := list(a.ID)[0]; n.Online || n.OfflineFor != servertest.OfflineAfter {
 			t.Errorf("after the grace period: node = %+v, want it silent since the restart", n)
 		}
 	})

@@ -18,7 +18,7 @@ const (
 	maxNodesPerCause = 5
 )
 
-// Describe returns a rollout as the API shows it.
+// Describe returns the API representation of a rollout.
 func (r Rollout) Describe(tx *store.Tx) (api.Rollout, error) {
 	p, err := store.Cached(tx, "summary of "+r.ID, func() (summary, error) { return r.summarize(tx) })
 	return api.Rollout{

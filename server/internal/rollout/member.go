@@ -52,8 +52,8 @@ func (r Rollout) Members(tx *store.Tx) (map[string]Member, error) {
 	return members, err
 }
 
-// Swap replaces a member, unless it has changed since old was read.
-func (r Rollout) Swap(tx *store.Tx, old, next Member) error {
+// CompareAndSwap replaces a member, unless it has changed since old was read.
+func (r Rollout) CompareAndSwap(tx *store.Tx, old, next Member) error {
 	tx.InvalidateCache()
 	_, err := tx.Exec(`
 		UPDATE rollout_nodes SET state = $5, task_id = $6, message = $7, updated_at = $8,
@@ -67,8 +67,9 @@ func (r Rollout) Swap(tx *store.Tx, old, next Member) error {
 	return nil
 }
 
-// CatchUp records that a node that a completed rollout left behind has a new task.
-func (r Rollout) CatchUp(tx *store.Tx, nodeID, taskID string) error {
+// RecordCatchUp records a new task for a node that had not been updated when the
+// rollout completed.
+func (r Rollout) RecordCatchUp(tx *store.Tx, nodeID, taskID string) error {
 	tx.InvalidateCache()
 	_, err := tx.Exec(`
 		UPDATE rollout_nodes SET state = 'updating', task_id = $3, message = '', batch = 0
@@ -76,7 +77,8 @@ func (r Rollout) CatchUp(tx *store.Tx, nodeID, taskID string) error {
 	return err
 }
 
-// Withdraw records that a task was canceled before it began, which is no failure.
+// Withdraw records that a task was canceled before it began, and moves its node to
+// the given state. This does not count as a failure.
 func Withdraw(tx *store.Tx, nodeID, taskID string, state api.RolloutNodeState) error {
 	tx.InvalidateCache()
 	_, err := tx.Exec(`
@@ -111,12 +113,13 @@ func Record(tx *store.Tx, nodeID, taskID, failure string) error {
 	if err != nil {
 		return fmt.Errorf("record rollout result: %w", err)
 	}
-	return endIfUnanimous(tx, id, state)
+	return finishIfAllInState(tx, id, state)
 }
 
-// endIfUnanimous ends a rollout if all its nodes are in the given state, so that
-// the usual outcomes commit with the last result. [Step] handles all others.
-func endIfUnanimous(tx *store.Tx, id string, state api.RolloutNodeState) error {
+// finishIfAllInState finishes a rollout if all its nodes are in the given state,
+// in the same transaction as the last result. [Step] handles mixed outcomes and
+// rollbacks.
+func finishIfAllInState(tx *store.Tx, id string, state api.RolloutNodeState) error {
 	r, err := first(query(tx, `
 		WHERE id = $1 AND ended_at = 0
 			AND NOT EXISTS (SELECT 1 FROM rollout_nodes WHERE rollout_id = $1 AND state < $2)

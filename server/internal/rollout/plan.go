@@ -18,19 +18,21 @@ type progress struct {
 
 // health counts the nodes that were updated since the last batch that passed.
 type health struct {
-	healthy     int // heard from after the minimum healthy time
-	unconfirmed int // succeeded, but not yet healthy or silent
-	silent      int // went offline after they began the update
+	healthy     int // sent a heartbeat after the minimum healthy time
+	unconfirmed int // succeeded, but not yet confirmed healthy
+	wentOffline int // went offline after they began the update
 }
 
 // tooManyWentOffline reports whether the update itself seems to take nodes offline.
-func (h health) tooManyWentOffline() bool { return h.silent >= 2 && h.silent > h.healthy+h.unconfirmed }
+func (h health) tooManyWentOffline() bool {
+	return h.wentOffline >= 2 && h.wentOffline > h.healthy+h.unconfirmed
+}
 
 // decision is the next step of a running rollout.
 type decision struct {
 	state    api.RolloutState
 	message  string
-	failed   bool // the failure policy applies; state is the alternative to a rollback
+	failed   bool // roll back if the policy requires it; otherwise enter state
 	newBatch int  // size of the batch to begin, if any
 	start    bool // start pending nodes
 }
@@ -40,8 +42,8 @@ const everyNodeFailed = "the update failed on every node"
 // decide plans the next step of a running rollout.
 func decide(r Rollout, p progress) decision {
 	canary := *r.Policy.Canary > 0 && !r.CanaryPassed
-	// Offline nodes get the version as soon as the rollout completes, so they need the
-	// same evidence of health as another batch.
+	// Once the rollout completes, offline nodes are updated when they reconnect. If
+	// there are any, the last batch must therefore pass its health check too.
 	verified := p.unconfirmed == 0 && (p.healthy > 0 || r.CanaryPassed)
 	running := func(format string, args ...any) decision {
 		return decision{state: api.RolloutRunning, message: fmt.Sprintf(format, args...)}
@@ -56,7 +58,7 @@ func decide(r Rollout, p progress) decision {
 			p.failures, r.Policy.MaxFailures)
 		return decision{state: api.RolloutPaused, failed: true, message: message}
 	case p.tooManyWentOffline():
-		message := fmt.Sprintf("%d nodes went offline after they began the update", p.silent)
+		message := fmt.Sprintf("%d nodes went offline after they began the update", p.wentOffline)
 		return decision{state: api.RolloutPaused, message: message}
 	case p.updating, p.pending && r.Slots > 0:
 		d := running("updating batch %d", r.Batches)

@@ -16,7 +16,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Rollout is a stored rollout. The zero value stands for none.
+// Rollout is a stored rollout. Lookups return the zero value if there is none.
 type Rollout struct {
 	ID        string
 	SubjectID string // what is being updated, such as an app
@@ -189,7 +189,7 @@ func (r *Rollout) Resume(tx *store.Tx, skipFailed bool) error {
 	if err != nil {
 		return err
 	}
-	if h.tooManyWentOffline() { // the operator has accepted the loss of these nodes
+	if h.tooManyWentOffline() { // do not pause again for the same nodes
 		r.LastVerifiedBatch = r.Batches
 	}
 	r.Slots = 0

@@ -22,8 +22,8 @@ type Driver interface {
 	RollBack(tx *store.Tx, r Rollout) (string, error)
 }
 
-// Due reports whether [Step] has anything to do, without writing. Otherwise, poll
-// reports whether that can change just because time passes.
+// Due reports whether [Step] has work to do, without writing. poll is true while a
+// batch's health is unconfirmed, in which case the caller should check again soon.
 func Due(tx *store.Tx, r Rollout) (due, poll bool, err error) {
 	if r.State != api.RolloutRunning {
 		return false, false, nil
@@ -90,7 +90,7 @@ func (r *Rollout) startNodes(tx *store.Tx, driver Driver) (changed bool, err err
 		return false, err
 	}
 	for _, m := range members {
-		if err := r.Swap(tx, Member{NodeID: m.NodeID, State: api.RolloutNodePending}, m); err != nil {
+		if err := r.CompareAndSwap(tx, Member{NodeID: m.NodeID, State: api.RolloutNodePending}, m); err != nil {
 			return false, err
 		}
 		if m.State == api.RolloutNodeUpdating {
@@ -117,8 +117,9 @@ func rollBack(tx *store.Tx, r Rollout, d decision, driver Driver) error {
 	return r.Save(tx)
 }
 
-// loadProgress reads only the failed nodes and, once it has finished, the
-// current batch.
+// loadProgress summarizes the states of a rollout's nodes. To stay cheap in a
+// large fleet, it scans only the failed nodes and, when no node is updating, the
+// unverified batches.
 func loadProgress(tx *store.Tx, r Rollout) (p progress, err error) {
 	const inState = ` FROM rollout_nodes WHERE rollout_id = $1 AND state = `
 	err = tx.QueryRow(`
@@ -155,7 +156,7 @@ func batchHealth(tx *store.Tx, r Rollout) (h health, err error) {
 		err = row.Scan(&state, &updated, &seen, &online)
 		switch {
 		case state == api.RolloutNodeOffline, !online && tx.Now.Sub(time.UnixMilli(updated)) > presenceLag:
-			h.silent++
+			h.wentOffline++
 		case state == api.RolloutNodeSucceeded && (minHealthy == 0 || seen >= updated+minHealthy):
 			h.healthy++
 		default:

@@ -9,18 +9,19 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// rank is the strength of a node's claim to one of the copies of an app. Spread
-// and load decide only within a rank, so they never cause an app to move.
+// rank is a node's priority in a placement with a count. Lower ranks are selected
+// first. Spread and load only break ties within a rank, so they never cause an app
+// to move.
 type rank int
 
 const (
 	rankRunning  rank = iota // has the app and can be updated
 	rankImpaired             // has the app, but is ineligible or recently went offline
-	rankPinned               // would be replaced, but has the app and its data
+	rankPinned               // draining or lost, but has the app and its data
 	rankVolumes              // has data from an earlier deployment
 	rankNew                  // can take the app now
-	rankDraining             // has the app until there is a replacement
-	rankLost                 // likewise, but may no longer be running it
+	rankDraining             // draining; keeps the app until there is a replacement
+	rankLost                 // has the app, but has been offline for too long
 	rankOffline              // can take the app when it returns
 	rankExcluded
 )
@@ -28,7 +29,7 @@ const (
 func (c candidate) rank(stateful bool) rank {
 	staying := c.HasApp && !c.draining() && !c.Lost
 	switch {
-	case staying && c.Online && c.obstacle == "":
+	case staying && c.Online && c.ineligibleReason == "":
 		return rankRunning
 	case staying:
 		return rankImpaired
@@ -40,7 +41,7 @@ func (c candidate) rank(stateful bool) rank {
 		return rankDraining
 	case c.HasVolumes:
 		return rankVolumes
-	case c.obstacle != "":
+	case c.ineligibleReason != "":
 		return rankExcluded
 	case c.Online:
 		return rankNew
@@ -79,7 +80,7 @@ func selectCount(app App, candidates []candidate) {
 		for _, c := range byRank[r] {
 			switch {
 			case remaining > 0:
-				c.chooseAs(r)
+				c.chooseWithRank(r)
 				copies[c.Labels[p.Spread]]++
 				remaining--
 			case r == rankDraining:
@@ -95,7 +96,7 @@ func selectCount(app App, candidates []candidate) {
 	}
 }
 
-func (c candidate) chooseAs(r rank) {
+func (c candidate) chooseWithRank(r rank) {
 	const pinned = "has the app's data, which does not move " +
 		"(to start without it elsewhere, relabel or remove the node)"
 	switch {
@@ -103,7 +104,7 @@ func (c candidate) chooseAs(r rank) {
 		c.block(pinned)
 	case c.HasApp && c.draining():
 		c.block("no other node can take the app; add one, or lower the count")
-	case r == rankVolumes && c.Online && c.obstacle == "":
+	case r == rankVolumes && c.Online && c.ineligibleReason == "":
 		c.choose("has the app's volumes")
 	case r == rankPinned || r == rankVolumes:
 		c.choose(pinned)
@@ -137,8 +138,8 @@ func sortByPreference(candidates []candidate, label string, copies map[string]in
 func compareLoad(a, b candidate) int {
 	byID := strings.Compare(a.ID, b.ID)
 	if a.HasApp || a.HasVolumes {
-		// Which copy is surplus must not change as other apps come and go. Prefer
-		// the one with the oldest data; "~" sorts after every ID.
+		// Ignore load, so that deploying other apps does not change which copy is
+		// removed. Prefer the copy with the oldest data; "~" sorts after every ID.
 		return cmp.Or(strings.Compare(cmp.Or(a.OldestVolumeID, "~"), cmp.Or(b.OldestVolumeID, "~")), byID)
 	}
 	return cmp.Or(cmp.Compare(a.reservedShare(), b.reservedShare()),

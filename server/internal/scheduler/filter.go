@@ -29,9 +29,9 @@ func newFilter(app App) *filter {
 	return f
 }
 
-// obstacle returns why n cannot be sent a deploy, or "" if it can. The text does
-// not name the node, so that nodes can be grouped by it.
-func (f *filter) obstacle(n *Node) string {
+// ineligibleReason returns why n cannot be sent a deploy, or "" if it can. The
+// text does not name the node, so that nodes can be grouped by it.
+func (f *filter) ineligibleReason(n *Node) string {
 	return cmp.Or(f.checkRequirements(n), f.checkPlatform(n), f.checkHealth(n),
 		f.checkAvailability(n), f.checkCapacity(n))
 }
@@ -40,7 +40,8 @@ func (f *filter) checkRequirements(n *Node) string {
 	if n.Tier != nil && *n.Tier < int(f.Requirements.Tier) {
 		return fmt.Sprintf("allows tier %d, but the app requires tier %d", *n.Tier, f.Requirements.Tier)
 	}
-	// Without a hello, the capabilities are checked when the command is fetched.
+	// If the agent has not reported its capabilities yet, they are checked when it
+	// fetches the command.
 	if n.Hello != nil {
 		missing := api.MissingCapabilities(f.Requirements.Capabilities, n.Hello.Capabilities)
 		if len(missing) > 0 {

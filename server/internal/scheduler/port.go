@@ -8,7 +8,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// FixedPorts returns the host ports that an app claims on each of its nodes. It
+// FixedPorts returns the host ports that an app reserves on each of its nodes. It
 // omits jobs, and ports that the agent chooses.
 func FixedPorts(spec api.AppSpec) (ports []api.Port) {
 	for _, name := range spec.ServiceNames() {

@@ -1,8 +1,8 @@
 // Package scheduler decides which nodes should run an app. It does no I/O, and
 // its decisions do not depend on the order of its input.
 //
-// The scheduler describes only the goal. When it is safe to remove an app from a
-// node that is no longer selected is up to the caller.
+// The scheduler computes only the desired placement. The caller decides when it is
+// safe to remove an app from a node that is no longer selected.
 package scheduler
 
 import (
@@ -24,9 +24,9 @@ type App struct {
 	NeedsEncryptionKey bool
 }
 
-// Node is an active node. An unknown platform, tier, capacity, hello or health
-// has its zero value and does not count against the node, except that a feature
-// is never assumed.
+// Node is an active node. Fields that the node has not reported have their zero
+// value and do not make it ineligible, except that required features must appear
+// in Health.
 type Node struct {
 	ID, Name         string
 	Labels           api.Labels
@@ -40,7 +40,7 @@ type Node struct {
 	Health           *api.Health // nil once it has expired
 	Online           bool
 	LastSeen         time.Time     // time of the last heartbeat
-	SilentFor        time.Duration // server uptime since LastSeen; zero while online
+	OfflineFor       time.Duration // server uptime since LastSeen; zero while online
 
 	HasApp     bool // the app is deployed or being deployed here
 	HasVolumes bool // the node has volumes with the app's data
@@ -71,8 +71,8 @@ type Decision struct {
 // candidate is a node that matches the placement.
 type candidate struct {
 	*Node
-	decision *Decision
-	obstacle string // why it cannot be sent a deploy, if anything prevents that
+	decision         *Decision
+	ineligibleReason string // empty if the node can be sent a deploy
 }
 
 // Schedule returns one decision for each node, in the same order. It takes
@@ -84,10 +84,10 @@ func Schedule(app App, nodes []Node) []Decision {
 	var candidates []candidate
 	for i := range nodes {
 		n, d := &nodes[i], &decisions[i]
-		*d = Decision{NodeID: n.ID, NodeName: n.Name, Reason: mismatch(app.Placement, labelKeys, n)}
+		*d = Decision{NodeID: n.ID, NodeName: n.Name, Reason: mismatchReason(app.Placement, labelKeys, n)}
 		if d.Reason == "" {
-			d.Matches, d.Reason = true, filter.obstacle(n)
-			candidates = append(candidates, candidate{Node: n, decision: d, obstacle: d.Reason})
+			d.Matches, d.Reason = true, filter.ineligibleReason(n)
+			candidates = append(candidates, candidate{Node: n, decision: d, ineligibleReason: d.Reason})
 		}
 	}
 	if app.Placement.Count > 0 {
@@ -98,8 +98,8 @@ func Schedule(app App, nodes []Node) []Decision {
 	return decisions
 }
 
-// mismatch returns why n does not match p, or "" if it does.
-func mismatch(p api.Placement, labelKeys []string, n *Node) string {
+// mismatchReason returns why n does not match p, or "" if it does.
+func mismatchReason(p api.Placement, labelKeys []string, n *Node) string {
 	switch {
 	case p.IsEmpty():
 		return "the app has no placement"
@@ -123,7 +123,7 @@ func selectAll(p api.Placement, candidates []candidate) {
 		blocked = "the app is placed on this node by name; deploy it to another node, or remove it"
 	}
 	hasAlternative := slices.ContainsFunc(candidates, func(c candidate) bool {
-		return c.Online && !c.draining() && (c.HasApp || c.obstacle == "")
+		return c.Online && !c.draining() && (c.HasApp || c.ineligibleReason == "")
 	})
 	for _, c := range candidates {
 		switch {
@@ -131,7 +131,7 @@ func selectAll(p api.Placement, candidates []candidate) {
 			c.decision.Reason = "draining"
 		case c.HasApp && c.draining():
 			c.block(blocked)
-		case c.HasApp || c.obstacle == "":
+		case c.HasApp || c.ineligibleReason == "":
 			c.choose(reason)
 		}
 	}
@@ -139,15 +139,16 @@ func selectAll(p api.Placement, candidates []candidate) {
 
 func (n *Node) draining() bool { return n.Availability == api.Draining }
 
-// choose selects the node and adds what it is waiting for to the reason.
+// choose selects the node. If it is offline or ineligible, that is appended to the
+// reason.
 func (c candidate) choose(reason string) {
 	if !c.Online {
 		reason += "; waiting for the node to come online"
 	}
-	if c.obstacle != "" {
-		reason += "; cannot be deployed to: " + c.obstacle
+	if c.ineligibleReason != "" {
+		reason += "; cannot be deployed to: " + c.ineligibleReason
 	}
-	c.decision.Selected, c.decision.Eligible, c.decision.Reason = true, c.obstacle == "", reason
+	c.decision.Selected, c.decision.Eligible, c.decision.Reason = true, c.ineligibleReason == "", reason
 }
 
 // block selects a draining node that the app cannot leave.
@@ -156,9 +157,9 @@ func (c candidate) block(reason string) {
 	c.decision.Blocked = true
 }
 
-// Reservation returns the CPU cores and bytes of memory that an app claims on each
-// of its nodes. A replica claims its CPU limit and its memory reservation or, if it
-// has none, its memory limit. Jobs claim nothing, because they run only briefly.
+// Reservation returns the CPU cores and bytes of memory that an app reserves on each
+// of its nodes. A replica reserves its CPU limit and its memory reservation or, if it
+// has none, its memory limit. Jobs reserve nothing, because they run only briefly.
 func Reservation(spec api.AppSpec) (cpuCores float64, memBytes int64) {
 	const maxReplicaBytes = 1 << 46 // keeps the sum from overflowing
 	for _, name := range spec.ServiceNames() {

@@ -146,7 +146,7 @@ func New(cfg Config) (*Services, error) {
 	}
 	s.Controller = controller.New(controller.Config{
 		Store: st, Hub: hub, Nodes: s.Nodes, Commands: s.Commands, Audit: s.Audit, Log: cfg.Log,
-		RescheduleAfter: cfg.RescheduleAfter, ReportWithin: s.Presence.OfflineAfter(),
+		RescheduleAfter: cfg.RescheduleAfter, ReportTimeout: s.Presence.OfflineAfter(),
 	})
 	s.Apps = app.New(apps, s.Commands, s.Controller)
 	s.History = history.New(st, cfg.Clock, cfg.HeartbeatInterval, cfg.Log)
