@@ -35,7 +35,9 @@ func (s *showcase) scenes() []scene {
 		{"apps", "/apps", nil},
 		{"app", "/apps/shop", nil},
 		{"app-paused", "/apps/checkout", nil},
-		{"app-logs", "/apps/shop/logs", func(b *browser.Browser) { b.Until(`$$("#log-lines > *", "ms").length >= 45`) }},
+		{"app-logs", "/apps/shop/logs", func(b *browser.Browser) {
+			b.Until(`$$("#log-lines > *", "ms").length >= 45`)
+		}},
 		{"app-metrics", "/apps/shop/metrics", nil},
 		{"app-revisions", "/apps/shop/revisions", nil},
 		{"app-placement", "/apps/shop/placement", nil},
@@ -65,7 +67,8 @@ func (s *showcase) scenes() []scene {
 		{"join-tokens", "/tokens/join", nil},
 		{"editor", "/deploy", nil},
 		{"editor-plan", "/apps/shop/edit", review(shopCompose("2.5.0"), "[data-preview]")},
-		{"editor-errors", "/apps/shop/edit", review(strings.Replace(shopCompose("2.5.0"), "ports", "prots", 1), "[data-line]")},
+		{"editor-errors", "/apps/shop/edit", review(
+			strings.Replace(shopCompose("2.5.0"), "ports", "prots", 1), "[data-line]")},
 		{"error", "/nodes/missing", nil},
 		{"recovery", "/recovery", s.restore}, // last, because it discards history
 	}

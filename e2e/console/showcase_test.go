@@ -74,7 +74,9 @@ func newShowcase(t *testing.T) *showcase {
 	})
 	webhook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	t.Cleanup(webhook.Close)
-	simcluster.Must(s.Cluster, api.PutAlertChannel, api.PutAlertChannelRequest{Name: "on-call", URL: "generic+" + webhook.URL})
+	simcluster.Must(s.Cluster, api.PutAlertChannel, api.PutAlertChannelRequest{
+		Name: "on-call", URL: "generic+" + webhook.URL,
+	})
 	simcluster.Must(s.Cluster, api.TestAlertChannel, api.AlertChannelRequest{Name: "on-call"})
 	return s
 }

@@ -10,7 +10,8 @@ import (
 )
 
 func completionApp(t *testing.T, complete Completer) *cli.App {
-	app := &cli.App{Name: "tool", Flags: []cli.Flag{OutputFlag(), &cli.StringFlag{Name: "url"}}, Commands: []*cli.Command{
+	globals := []cli.Flag{OutputFlag(), &cli.StringFlag{Name: "url"}}
+	app := &cli.App{Name: "tool", Flags: globals, Commands: []*cli.Command{
 		{Name: "hidden", Hidden: true},
 		{
 			Name: "remove", Aliases: []string{"rm"}, ArgsUsage: "APP|ID [SERVICE...]",

@@ -61,7 +61,8 @@ func poll[T any](b *Browser, expression string, args ...any) T {
 		return err
 	})
 	if err != nil {
-		b.t.Fatalf("waiting for %s: %v\n%s shows:\n%s", expression, err, s.Path, Eval[string](b, "document.body.innerText"))
+		b.t.Fatalf("waiting for %s: %v\n%s shows:\n%s",
+			expression, err, s.Path, Eval[string](b, "document.body.innerText"))
 	}
 	if s.Overflow > 0 {
 		b.report("%s scrolls horizontally by %d px at a width of %d px", s.Path, s.Overflow, b.width)

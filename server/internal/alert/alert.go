@@ -105,7 +105,7 @@ func (s *Service) plan(tx *store.Tx) (changed []record, next map[api.AlertKind]t
 		var records []record
 		records, next[rule.Kind] = evaluate(observed, s.timers[rule.Kind])
 		for _, r := range records {
-			changed = append(changed, r.described(s.kinds[i]))
+			changed = append(changed, r.withDescription(s.kinds[i]))
 		}
 	}
 	return changed, next, nil

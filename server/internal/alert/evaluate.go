@@ -17,8 +17,8 @@ const (
 	resolveAfter = time.Minute
 )
 
-// A target is something that can have a problem. Targets of the same app, or of
-// none, can share an alert.
+// A target is the subject of an alert, such as a node or an app on a node. Targets
+// with the same App, which may be empty, can share an alert.
 type target struct {
 	App string `json:"app,omitempty"`
 	ID  string `json:"id"` // defined by the kind; usually a node ID
@@ -55,8 +55,8 @@ type record struct {
 	members []member
 }
 
-// timers holds the time since which each target has been failing without an
-// alert, or healthy in spite of one.
+// timers holds the debounce state: when each target without an alert began to
+// fail, and when each target with an alert became healthy.
 type timers struct{ failing, healthy map[target]time.Time }
 
 // snapshot is the input for evaluating one rule.

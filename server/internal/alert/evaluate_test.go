@@ -39,7 +39,7 @@ func TestEvaluate(t *testing.T) {
 			}
 			changed, state = evaluate(s, state)
 			for _, r := range changed {
-				r = r.described(nodeOffline{})
+				r = r.withDescription(nodeOffline{})
 				got = append(got, fmt.Sprintf("%d %s %v", step, r.State, r.Nodes))
 				s.firing = slices.DeleteFunc(s.firing, func(old record) bool { return old.FiredAt.Equal(r.FiredAt) })
 				if r.State == api.AlertFiring {
@@ -66,7 +66,7 @@ func TestLargeOutageIsOneShortMessagePerApp(t *testing.T) {
 	if len(changed) != 2 {
 		t.Fatalf("got %d alerts, want 2", len(changed))
 	}
-	m := message(changed[0].described(appUnhealthy{}).Alert)
+	m := message(changed[0].withDescription(appUnhealthy{}).Alert)
 	if m.Title != "App shop is unhealthy on 10000 nodes" || m.Path != "/apps/shop" ||
 		!strings.Contains(m.Body, "and 9990 more") {
 		t.Errorf("message = %.300v, want a summary of 10000 nodes", m)

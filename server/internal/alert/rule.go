@@ -114,7 +114,7 @@ func (s *Service) resolveDisabled(tx *store.Tx, k kind) error {
 	}
 	for _, r := range firing[k.defaults().Kind] {
 		r.resolve(tx.Now, "the rule was disabled")
-		if err := s.save(tx, r.described(k)); err != nil {
+		if err := s.save(tx, r.withDescription(k)); err != nil {
 			return err
 		}
 	}

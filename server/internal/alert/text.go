@@ -10,8 +10,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/notify"
 )
 
-// described returns r with its kind, nodes and text derived from its members.
-func (r record) described(k kind) record {
+// withDescription returns r with its kind, nodes and text derived from its members.
+func (r record) withDescription(k kind) record {
 	var nodes []string
 	var detail string
 	resolved := r.State == api.AlertResolved
@@ -23,7 +23,8 @@ func (r record) described(k kind) record {
 			nodes = append(nodes, m.Node)
 		}
 	}
-	// A node's detail is its current state, so it does not outlast the alert.
+	// The detail describes one node's current state, so omit it for a group of nodes
+	// and after the alert is resolved.
 	if len(nodes) > 1 || len(nodes) == 1 && resolved {
 		detail = ""
 	}

@@ -52,8 +52,8 @@ type Service struct {
 	commands   *command.Service
 	controller *controller.Controller
 
-	// scheduling admits one deploy with a count at a time, so that each sees the
-	// capacity that the previous one took.
+	// scheduling is a semaphore that serializes deploys whose placement has a count,
+	// so that each accounts for the capacity that the previous one reserved.
 	scheduling chan struct{}
 }
 

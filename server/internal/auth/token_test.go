@@ -23,7 +23,9 @@ func TestOperatorTokenLifecycle(t *testing.T) {
 		o := auth.NewOperators(f.Store)
 		create := func(name string, scope api.Scope, seconds *int) api.CreatedOperatorToken {
 			t.Helper()
-			token, err := o.Create(t.Context(), api.CreateOperatorTokenRequest{Name: name, Scope: scope, ExpiresInS: seconds})
+			token, err := o.Create(t.Context(), api.CreateOperatorTokenRequest{
+				Name: name, Scope: scope, ExpiresInS: seconds,
+			})
 			if err != nil {
 				t.Fatal(err)
 			}

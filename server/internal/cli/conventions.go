@@ -32,7 +32,9 @@ func applyConventions(path string, commands []*urfave.Command) {
 		if slices.Contains(watchable, c.Name) && len(c.Subcommands) == 0 && !hasFlag(c, "watch") {
 			c.Flags = append(slices.Clip(c.Flags),
 				&urfave.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "Refresh the output until interrupted"},
-				&urfave.DurationFlag{Name: watchIntervalFlag, Value: 2 * time.Second, Usage: "Refresh every `DURATION`"},
+				&urfave.DurationFlag{
+					Name: watchIntervalFlag, Value: 2 * time.Second, Usage: "Refresh every `DURATION`",
+				},
 			)
 		}
 		applyConventions(c.HelpName, c.Subcommands)

@@ -26,7 +26,8 @@ func TestLoginSavesPin(t *testing.T) {
 	for _, untrusted := range []string{"", strings.Repeat("0", 64)} {
 		code, _, errOut := f.runArgs("", "login", "--ca-sha256", untrusted)
 		if _, err := os.Stat(contexts.Path()); code != 6 || err == nil || len(f.requests) > 0 {
-			t.Fatalf("pin %q: exit %d, requests %q, %s; want nothing sent or saved", untrusted, code, f.requests, errOut)
+			t.Fatalf("pin %q: exit %d, requests %q, %s; want nothing sent or saved",
+				untrusted, code, f.requests, errOut)
 		}
 	}
 	for _, args := range [][]string{

@@ -73,7 +73,7 @@ func metricsRange(ctx context.Context, inv *invocation) (r api.MetricsRange, err
 	if err != nil || since == 0 {
 		return r, err
 	}
-	_, err = call(ctx, inv, api.Healthz, api.HealthRequest{}) // learn the server's time
+	_, err = call(ctx, inv, api.Healthz, api.HealthRequest{}) // synchronizes inv.clock with the server
 	r.Since = inv.clock.now().Add(-since)
 	return r, err
 }

@@ -68,7 +68,8 @@ func rolloutFlags() []urfave.Flag {
 		},
 		&urfave.IntFlag{Name: "max-failures", Usage: "Stop the rollout once `N` nodes have failed", DefaultText: "1"},
 		&urfave.StringFlag{
-			Name: "on-failure", Usage: "`ACTION` when failures stop the rollout: pause or rollback", DefaultText: "pause",
+			Name: "on-failure", Usage: "`ACTION` when failures stop the rollout: pause or rollback",
+			DefaultText: "pause",
 		},
 	}
 }

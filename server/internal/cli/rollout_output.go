@@ -72,7 +72,8 @@ func (inv *invocation) reportRollout(ctx context.Context, r api.Rollout) {
 	if inv.bar == nil {
 		inv.progress(subject, line, line)
 	} else {
-		finished := r.Counts[api.RolloutNodeSucceeded] + r.Counts[api.RolloutNodeFailed] + r.Counts[api.RolloutNodeSkipped]
+		finished := r.Counts[api.RolloutNodeSucceeded] + r.Counts[api.RolloutNodeFailed] +
+			r.Counts[api.RolloutNodeSkipped]
 		inv.bar.Set(int64(finished), int64(r.Nodes), subject+": "+line)
 	}
 

@@ -19,8 +19,9 @@ type Problem struct {
 }
 
 var (
-	linePattern       = regexp.MustCompile(`\b(?:line |L)(\d+)[:.,]`)
-	keyPathPattern    = regexp.MustCompile(`\b(?:services|volumes|networks|configs|secrets|include|x-beckon)\b[\w.\[\]-]*`)
+	linePattern    = regexp.MustCompile(`\b(?:line |L)(\d+)[:.,]`)
+	keyPathPattern = regexp.MustCompile(
+		`\b(?:services|volumes|networks|configs|secrets|include|x-beckon)\b[\w.\[\]-]*`)
 	servicePattern    = regexp.MustCompile(`\bservice "([^"]+)"`)
 	leadingKeyPattern = regexp.MustCompile(`^ *([^ :]+): `)
 )

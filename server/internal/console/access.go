@@ -42,7 +42,8 @@ var accessActions = map[string]anyAction{
 		}, selectorFields...),
 		build: func(v *form.Values) api.CreateGrantRequest {
 			return api.CreateGrantRequest{
-				User: v.String("user"), Key: v.String("key"), NodeSelector: parseSelector(v), ExpiresInS: v.Int("lifetime"),
+				User: v.String("user"), Key: v.String("key"),
+				NodeSelector: parseSelector(v), ExpiresInS: v.Int("lifetime"),
 			}
 		},
 	},

@@ -56,6 +56,7 @@ type action[Req, Res any] struct {
 	resultTemplate string
 }
 
+// anyAction is an [action] with any request and response types.
 type anyAction interface {
 	describe() (button, api.AnyEndpoint)
 	dialog(r *request, target string) dialog

@@ -76,7 +76,8 @@ func (a *actionTester) do(page, action string, fields ...string) response {
 	a.reader.post(target, values).expect(http.StatusForbidden, "scope")
 	a.admin.send(http.MethodPost, target, values, "Origin", origin+":8081").expect(http.StatusForbidden, "")
 	values.Set("curl", "")
-	if curl := a.admin.post(target, values).expect(http.StatusOK, origin+"/api/v1/"); strings.Contains(curl.body, "s3cret") {
+	curl := a.admin.post(target, values).expect(http.StatusOK, origin+"/api/v1/")
+	if strings.Contains(curl.body, "s3cret") {
 		a.t.Errorf("the curl command of %s contains a secret: %s", action, curl.body)
 	}
 	if a.lastChange() != before {
@@ -197,7 +198,8 @@ func (a *actionTester) testCredentials() {
 
 	words := strings.Fields(textOf(a.do("/tokens", "token/create", "name=ci", "scope=deploy").doc))
 	token := words[slices.IndexFunc(words, func(w string) bool { return strings.HasPrefix(w, "bkn_op_") })]
-	for _, step := range []struct{ page, action string }{{"/tokens/sessions", "session/revoke"}, {"/tokens", "token/revoke"}} {
+	steps := []struct{ page, action string }{{"/tokens/sessions", "session/revoke"}, {"/tokens", "token/revoke"}}
+	for _, step := range steps {
 		ci := signIn(a.sc, token)
 		ci.get("/apps").expect(http.StatusOK, "ci Deploy scope")
 		a.do(step.page, step.action)

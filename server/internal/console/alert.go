@@ -79,7 +79,9 @@ func fillAlertRule(r *request, d *dialog) {
 		d.set("enabled", rule.Enabled)
 		d.set("delay", rule.DelayS)
 		if rule.ThresholdPercent > 0 {
-			d.Fields = append(d.Fields, form.Field{Name: "threshold", Label: "Threshold (%)", Type: "number", Required: true})
+			d.Fields = append(d.Fields, form.Field{
+				Name: "threshold", Label: "Threshold (%)", Type: "number", Required: true,
+			})
 			d.set("threshold", rule.ThresholdPercent)
 		}
 	}

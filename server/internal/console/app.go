@@ -98,7 +98,8 @@ var appActions = map[string]anyAction{
 		label: "Remove", title: "Remove $app?", message: "Removing $app",
 		help: "The app stops and is removed from all of its nodes.",
 		fields: []form.Field{{
-			Name: "volumes", Type: "checkbox", Label: "Also delete its volumes", Help: "Their data is lost permanently.",
+			Name: "volumes", Type: "checkbox", Label: "Also delete its volumes",
+			Help: "Their data is lost permanently.",
 		}},
 		build: func(v *form.Values) api.DeleteAppRequest {
 			return api.DeleteAppRequest{App: v.String("app"), Volumes: v.Bool("volumes")}

@@ -43,18 +43,25 @@ var connectActions = map[string]anyAction{
 		label: "Create join command", title: "Connect a machine",
 		fields: []form.Field{
 			{Name: "name", Label: "Name", Help: nameHelp + " Default: the machine's hostname."},
-			{Name: "labels", Label: "Labels", Placeholder: "site=berlin, role=web", Help: "Apps can select nodes by label."},
+			{
+				Name: "labels", Label: "Labels", Placeholder: "site=berlin, role=web",
+				Help: "Apps can select nodes by label.",
+			},
 			allowSignedField,
 		},
 		build: func(v *form.Values) api.CreateJoinTokenRequest {
-			return api.CreateJoinTokenRequest{Name: v.String("name"), Labels: v.Labels("labels"), AllowSigned: v.Bool("signed")}
+			return api.CreateJoinTokenRequest{
+				Name: v.String("name"), Labels: v.Labels("labels"), AllowSigned: v.Bool("signed"),
+			}
 		},
 	},
 	"join-token/revoke": action[api.RevokeJoinTokenRequest, api.JoinToken]{
 		endpoint: api.RevokeJoinToken, destructive: true,
 		label: "Revoke", title: "Revoke the join token for $name?", message: "Join token revoked",
-		help:  "Its join command stops working.",
-		build: func(v *form.Values) api.RevokeJoinTokenRequest { return api.RevokeJoinTokenRequest{ID: v.String("id")} },
+		help: "Its join command stops working.",
+		build: func(v *form.Values) api.RevokeJoinTokenRequest {
+			return api.RevokeJoinTokenRequest{ID: v.String("id")}
+		},
 	},
 	"node/approve": action[api.ApproveNodeRequest, api.Node]{
 		endpoint: api.ApproveNode,

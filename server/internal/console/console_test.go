@@ -55,7 +55,8 @@ func TestPagesRespectScopes(t *testing.T) {
 				t.Errorf("%s shows a confidential value or an action to a read token", path)
 			}
 		}
-		for _, path := range []string{"/apps/shop/edit", "/actions/app/rollback?app=shop", "/audit/download", "/tokens"} {
+		paths := []string{"/apps/shop/edit", "/actions/app/rollback?app=shop", "/audit/download", "/tokens"}
+		for _, path := range paths {
 			reader.get(path).expect(http.StatusForbidden, "scope")
 		}
 
@@ -103,7 +104,8 @@ func TestSignInRedirectsOnlyToLocalPaths(t *testing.T) {
 			"/nodes?q=a": "/nodes?q=a", "//evil.test": "/", `/\evil.test`: "/", "/\t/evil.test": "/",
 			"http://evil.test": "/", `/a/../\evil.test`: "/",
 		} {
-			if got := u.post("/sign-in", url.Values{"token": {sc.Token}, "next": {next}}).Request.URL; got.String() != origin+want {
+			got := u.post("/sign-in", url.Values{"token": {sc.Token}, "next": {next}}).Request.URL
+			if got.String() != origin+want {
 				t.Errorf("sign-in with next=%q led to %s, want %s", next, got, origin+want)
 			}
 		}

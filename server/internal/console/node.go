@@ -91,7 +91,9 @@ var nodeActions = map[string]anyAction{
 			{Name: "unset", Label: "Remove", Help: "Label keys, separated by commas."},
 		},
 		build: func(v *form.Values) api.UpdateNodeRequest {
-			return api.UpdateNodeRequest{Node: v.String("node"), SetLabels: v.Labels("set"), UnsetLabels: v.List("unset")}
+			return api.UpdateNodeRequest{
+				Node: v.String("node"), SetLabels: v.Labels("set"), UnsetLabels: v.List("unset"),
+			}
 		},
 	},
 	"node/rename": updateNodeAction{
@@ -175,7 +177,8 @@ func previewNodeUpdate(r *request, req api.UpdateNodeRequest) (effects []string)
 	update := get(r, api.UpdateNode, req)
 	for _, a := range update.Apps {
 		if a.Action != api.PlacementKeep {
-			effects = append(effects, fmt.Sprintf("%s: %s on %s (%s)", titleFor(a.Action), a.App, update.Node.Name, a.Reason))
+			effects = append(effects,
+				fmt.Sprintf("%s: %s on %s (%s)", titleFor(a.Action), a.App, update.Node.Name, a.Reason))
 		}
 	}
 	return effects

@@ -90,7 +90,9 @@ func pageCount[T any](page api.Page[T]) string {
 
 // needsAttention lists current problems, most urgent first. It does not rely on
 // alerts alone, because they are delayed and can be disabled.
-func needsAttention(fleet api.Status, alerts []api.Alert, apps []api.App, paused []api.Rollout) (items []attentionItem) {
+func needsAttention(
+	fleet api.Status, alerts []api.Alert, apps []api.App, paused []api.Rollout,
+) (items []attentionItem) {
 	// Several problems that lead to the same page are listed once.
 	add := func(s severity, title, detail, target string) {
 		if !slices.ContainsFunc(items, func(i attentionItem) bool { return i.URL == target }) {
@@ -103,9 +105,11 @@ func needsAttention(fleet api.Status, alerts []api.Alert, apps []api.App, paused
 		}
 	}
 	if fleet.FleetPausedAt != nil {
-		add(severityError, "Automatic changes are paused after a restore", "Review the differences, then resume.", "/recovery")
+		add(severityError, "Automatic changes are paused after a restore",
+			"Review the differences, then resume.", "/recovery")
 	}
-	addNodes(severityError, fleet.Nodes[api.Offline], string(api.Offline), "Check power, the network and the agent service.")
+	addNodes(severityError, fleet.Nodes[api.Offline], string(api.Offline),
+		"Check power, the network and the agent service.")
 	for _, a := range alerts {
 		switch {
 		case a.App != "":
@@ -120,7 +124,8 @@ func needsAttention(fleet api.Status, alerts []api.Alert, apps []api.App, paused
 	for _, app := range apps {
 		switch state := app.Status.State; {
 		case state == api.AppFailed, state == api.AppDegraded, state == api.AppUnknown:
-			add(statusOf(state).Severity, fmt.Sprintf("App %s: %s", app.Name, state), app.Status.Message, "/apps/"+app.Name)
+			add(statusOf(state).Severity, fmt.Sprintf("App %s: %s", app.Name, state),
+				app.Status.Message, "/apps/"+app.Name)
 		case app.Status.FallbackRevision > 0:
 			add(severityWarning, "The last deploy of "+app.Name+" failed", app.Status.Message, "/apps/"+app.Name)
 		}

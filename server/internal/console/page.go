@@ -87,8 +87,9 @@ type page struct {
 	serve    func(*request) error
 }
 
-// newPage returns a page that renders templates/pages/NAME.html with the result
-// of load. If load leaves an error in the request, that is shown instead.
+// newPage returns a page that renders templates/pages/NAME.html with the result of
+// load, or an error page if load sets r.err. section is the URL of the sidebar
+// link to highlight.
 func newPage[T any](pattern, name, section string, load func(*request) T) page {
 	return page{pattern, name, view[T]{}, func(r *request) error {
 		data := load(r)
@@ -155,7 +156,8 @@ func (l layout) Tab(label, path string) link { return link{label, path, path == 
 // Ranges returns the links of the charts' range picker.
 func (l layout) Ranges() (links []link) {
 	for _, c := range chartRanges {
-		links = append(links, link{c.name, l.withQuery("range", c.name), c.name == cmp.Or(l.Query("range"), defaultRange)})
+		current := c.name == cmp.Or(l.Query("range"), defaultRange)
+		links = append(links, link{c.name, l.withQuery("range", c.name), current})
 	}
 	return links
 }

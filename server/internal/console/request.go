@@ -78,8 +78,9 @@ func (r *request) allowed(e api.AnyEndpoint) bool {
 // pageRequest selects the page of a list that the browser asked for.
 func (r *request) pageRequest() api.PageRequest { return api.PageRequest{After: r.FormValue("after")} }
 
-// get calls the API. After a failure, which it stores in r.err, it only returns
-// zero values, so a page can load all its data and be checked once.
+// get calls the API and stores any error in r.err. Once r.err is set, it returns
+// zero values without sending requests, so callers need to check for errors only
+// once.
 func get[Req, Res any](r *request, e api.Endpoint[Req, Res], req Req) (res Res) {
 	if r.err == nil {
 		res, r.err = client.Call(r.Context(), r.client, e, req)
@@ -105,6 +106,7 @@ func getOptional[Req, Res any](r *request, e api.Endpoint[Req, Res], req Req) *R
 // that nobody fills in a form that the API would reject.
 func (r *request) require(e api.AnyEndpoint) {
 	if r.err == nil && !r.allowed(e) {
-		r.err = api.Errorf(api.InsufficientScope, "your sign-in does not permit this; it requires the %s scope", e.Describe().Scope)
+		r.err = api.Errorf(api.InsufficientScope,
+			"your sign-in does not permit this; it requires the %s scope", e.Describe().Scope)
 	}
 }

@@ -68,7 +68,9 @@ var settingsActions = map[string]anyAction{
 		label: "Edit settings", submitLabel: "Save", title: "Agent settings", message: "Settings saved",
 		help:    "These apply to every node that does not override them.",
 		prepare: func(r *request, d *dialog) { fillSettings(d, get(r, api.GetSettings, api.SettingsRequest{})) },
-		build:   func(v *form.Values) api.PutSettingsRequest { return api.PutSettingsRequest{Settings: parseSettings(v)} },
+		build: func(v *form.Values) api.PutSettingsRequest {
+			return api.PutSettingsRequest{Settings: parseSettings(v)}
+		},
 	},
 	"registry/login": action[api.PutRegistryLoginRequest, api.RegistryLogin]{
 		endpoint: api.PutRegistryLogin,

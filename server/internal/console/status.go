@@ -31,7 +31,8 @@ func statusOf(state any) status {
 	switch fmt.Sprint(state) {
 	case "ok", "online", "active", "running", "healthy", "completed", "succeeded", "resolved", "verified":
 		s.Severity = severityOK
-	case "pending", "waiting", "queued", "delivered", "acked", "starting", "deploying", "updating", "removing", "unused":
+	case "pending", "waiting", "queued", "delivered", "acked",
+		"starting", "deploying", "updating", "removing", "unused":
 		s.Severity = severityPending
 	case "warning", "degraded", "paused", "restarting", "awaiting_approval", "rolled_back", "expired":
 		s.Severity = severityWarning

@@ -80,17 +80,17 @@ func logsRequest(r *request) api.AppLogsRequest {
 func streamLogs(r *request) error {
 	req := logsRequest(r)
 	req.Follow, req.Tail, req.After = true, "200", r.FormValue("after")
-	return r.relay(api.GetAppLogs, req, ndjson, "")
+	return r.proxyStream(api.GetAppLogs, req, ndjson, "")
 }
 
 func downloadLogs(r *request) error {
 	req := logsRequest(r)
 	req.Tail = "all"
-	return r.relay(api.GetAppLogs, req, "text/plain", req.App+".log")
+	return r.proxyStream(api.GetAppLogs, req, "text/plain", req.App+".log")
 }
 
 func downloadAudit(r *request) error {
-	return r.relay(api.ListAudit, api.ListAuditRequest{}, ndjson, "audit.ndjson")
+	return r.proxyStream(api.ListAudit, api.ListAuditRequest{}, ndjson, "audit.ndjson")
 }
 
 func (r *request) openStream(e api.AnyEndpoint, params any, mediaType string) (io.ReadCloser, error) {
@@ -98,15 +98,16 @@ func (r *request) openStream(e api.AnyEndpoint, params any, mediaType string) (i
 	return client.Stream(r.Context(), r.client, raw, params, mediaType)
 }
 
-// relay copies an API stream to the browser, as a download if filename is set.
-func (r *request) relay(e api.AnyEndpoint, params any, mediaType, filename string) error {
+// proxyStream copies an API stream to the browser, as a download if filename is set.
+func (r *request) proxyStream(e api.AnyEndpoint, params any, mediaType, filename string) error {
 	body, err := r.openStream(e, params, mediaType)
 	if err != nil {
 		return err
 	}
 	defer body.Close()
 	if filename != "" {
-		r.w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": filename}))
+		r.w.Header().Set("Content-Disposition",
+			mime.FormatMediaType("attachment", map[string]string{"filename": filename}))
 	}
 	w := stream.Start(r.w, mediaType)
 	if err = w.Flush(); err == nil {

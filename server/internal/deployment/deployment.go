@@ -92,7 +92,8 @@ func Get(tx *store.Tx, id string) (Row, error) {
 // List returns the rows for a page of deployments, newest first.
 func List(tx *store.Tx, filter store.Filter, req api.PageRequest) ([]Row, error) {
 	filter.Add("d.id < ?", req.After)
-	// The redundant condition reserves deployments_list_idx for this query.
+	// This condition is always true. It matches the partial index
+	// deployments_list_idx, which other queries must not use.
 	filter.Require("d.id <> ''")
 	clause, args := filter.PageClause("d.id DESC", req.PageLimit())
 	return query(tx, clause, args...)

@@ -118,8 +118,8 @@ func (s *Service) buffered(nodeIDs []string) []*chunk {
 	return copies
 }
 
-// release removes stored points from a node's buffer.
-func (s *Service) release(nodeID string, stored *chunk) {
+// discardStored removes stored points from a node's buffer.
+func (s *Service) discardStored(nodeID string, stored *chunk) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	b := s.buffers[nodeID]
@@ -140,8 +140,8 @@ func (s *Service) release(nodeID string, stored *chunk) {
 	}
 }
 
-// queue returns the IDs of the nodes that have a buffer, oldest buffer first.
-func (s *Service) queue() []string {
+// flushOrder returns the IDs of the nodes that have a buffer, oldest buffer first.
+func (s *Service) flushOrder() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.SortedFunc(maps.Keys(s.buffers), func(a, b string) int {

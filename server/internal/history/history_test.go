@@ -256,7 +256,7 @@ func TestHostileNodeIsContained(t *testing.T) {
 	}
 }
 
-func TestFlushTakesTurns(t *testing.T) {
+func TestFlushRotatesThroughNodes(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	for _, want := range []int{100, 150} {
 		for i := range 150 {

@@ -38,7 +38,7 @@ var (
 const FlushInterval = time.Minute
 
 const (
-	flushesPerCycle  = 10 // flushes until every node has had its turn
+	flushesPerCycle  = 10 // flushes needed to store every node's buffer
 	minNodesPerFlush = 100
 
 	// These limits keep a transaction from blocking other writers for long.
@@ -50,13 +50,13 @@ const (
 // Flush stores the oldest buffers: all of them in a small fleet, and a tenth in a
 // large one. After a failure, the samples remain buffered.
 func (s *Service) Flush(ctx context.Context) error {
-	nodeIDs := s.queue()
+	nodeIDs := s.flushOrder()
 	n := max(minNodesPerFlush, len(nodeIDs)/flushesPerCycle+1)
 	return s.flush(ctx, nodeIDs[:min(n, len(nodeIDs))])
 }
 
 // FlushAll stores all buffers. Call it at shutdown.
-func (s *Service) FlushAll(ctx context.Context) error { return s.flush(ctx, s.queue()) }
+func (s *Service) FlushAll(ctx context.Context) error { return s.flush(ctx, s.flushOrder()) }
 
 func (s *Service) flush(ctx context.Context, nodeIDs []string) error {
 	for len(nodeIDs) > 0 {
@@ -77,7 +77,7 @@ func (s *Service) flush(ctx context.Context, nodeIDs []string) error {
 			return fmt.Errorf("store metrics: %w", err)
 		}
 		for i := range done {
-			s.release(nodeIDs[i], buffers[i])
+			s.discardStored(nodeIDs[i], buffers[i])
 		}
 		nodeIDs = nodeIDs[done:]
 	}
@@ -113,7 +113,7 @@ type chunkSet map[int64]*chunk
 // merge returns the chunks that a node's buffered samples change, without storing
 // them. Merging a sample that is already stored has no effect.
 func (s *Service) merge(tx *store.Tx, nodeID string, buffered *chunk) (map[level]chunkSet, error) {
-	verified, err := attribute(tx, nodeID, buffered)
+	verified, err := resolveApps(tx, nodeID, buffered)
 	if err != nil {
 		return nil, err
 	}
@@ -155,10 +155,10 @@ func (s *Service) mergeLevel(tx *store.Tx, nodeID string, l level, src *chunk) (
 
 func anySeries(seriesKey) bool { return true }
 
-// attribute replaces the deployment IDs in a buffer with app names. It drops
+// resolveApps replaces the deployment IDs in a buffer with app names. It drops
 // series of services that were not deployed to the node. While two deployments
 // run the same replica, the newer one counts.
-func attribute(tx *store.Tx, nodeID string, buffered *chunk) (*chunk, error) {
+func resolveApps(tx *store.Tx, nodeID string, buffered *chunk) (*chunk, error) {
 	verified := newChunk()
 	verified.intervalS = buffered.intervalS
 	var id, app string

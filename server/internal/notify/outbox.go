@@ -14,9 +14,9 @@ const (
 	maxAge     = 24 * time.Hour // older messages are dropped when a delivery fails
 	minBackoff = 10 * time.Second
 	maxBackoff = 10 * time.Minute
-	// lease is how long a sender has a channel to itself. If it crashes, the
-	// message is sent again after that time.
-	lease = 4 * sendTimeout
+	// leaseDuration is how long a sender has exclusive use of a channel. If it
+	// crashes, the message is sent again after that time.
+	leaseDuration = 4 * sendTimeout
 
 	outboxTopic = "notifications"
 )
@@ -199,7 +199,7 @@ func (s *Service) deliverNext(ctx context.Context, name string) error {
 		leased, err = tx.ExecAffected(`
 			UPDATE alert_channels SET next_attempt_at = $3
 			WHERE name = $4 AND `+isDue+` AND `+hasPending,
-			tx.Now.UnixMilli(), maxBackoff.Milliseconds(), tx.Now.Add(lease).UnixMilli(), name)
+			tx.Now.UnixMilli(), maxBackoff.Milliseconds(), tx.Now.Add(leaseDuration).UnixMilli(), name)
 		if err != nil || !leased {
 			return err
 		}

@@ -36,7 +36,7 @@ func (s *Service) StartOIDC(w http.ResponseWriter, r *http.Request, next string)
 	}
 	provider, err := s.oidc.discover(r.Context())
 	if err != nil {
-		return "", s.report(r, "GET "+startPath, auth.Operator{}, err)
+		return "", s.recordFailure(r, "GET "+startPath, auth.Operator{}, err)
 	}
 	// The flow's secrets are stored in a cookie, which binds them to this
 	// browser and gives anonymous requests no way to fill the database.
@@ -55,7 +55,7 @@ func (s *Service) FinishOIDC(w http.ResponseWriter, r *http.Request) (next strin
 	}
 	flow, err := url.ParseQuery(s.cookie(r, flowCookie))
 	if err != nil || !secretsMatch(flow.Get("state"), r.URL.Query().Get("state")) {
-		return "", s.report(r, opOIDC, auth.Operator{}, api.Errorf(api.Invalid,
+		return "", s.recordFailure(r, opOIDC, auth.Operator{}, api.Errorf(api.Invalid,
 			"the sign-in expired or was started elsewhere; start again at %s", s.cfg.PublicURL))
 	}
 	s.deleteCookie(w, r, flowCookie)
@@ -65,7 +65,7 @@ func (s *Service) FinishOIDC(w http.ResponseWriter, r *http.Request) (next strin
 		err = s.startSession(w, r, opOIDC, params, "")
 	}
 	if err != nil {
-		return "", s.report(r, opOIDC, operator, err)
+		return "", s.recordFailure(r, opOIDC, operator, err)
 	}
 	return localPath(flow.Get("next")), nil
 }

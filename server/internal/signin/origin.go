@@ -50,7 +50,7 @@ func (s *Service) CheckOrigin(r *http.Request) error {
 	if allowed {
 		return nil
 	}
-	return s.report(r, opOrigin, auth.Operator{}, api.Errorf(api.InsufficientScope,
+	return s.recordFailure(r, opOrigin, auth.Operator{}, api.Errorf(api.InsufficientScope,
 		"the request came from %s, but the console is at %s; open the console there, or set the "+
 			"server's --public-url to the address that browsers use, including the port",
 		cmp.Or(sanitize(origin), "an unknown origin"), sanitize(s.origin(r))))

@@ -85,7 +85,7 @@ func (s *Service) Credential(r *http.Request) string {
 
 // CreateLink implements [api.CreateSignInLink].
 func (s *Service) CreateLink(ctx context.Context, _ api.CreateSignInLinkRequest) (api.SignInLink, error) {
-	if err := s.limitRate(auth.OperatorFrom(ctx)); err != nil {
+	if err := s.checkRateLimit(auth.OperatorFrom(ctx)); err != nil {
 		return api.SignInLink{}, err
 	}
 	link, err := s.cfg.Operators.CreateLink(ctx)
@@ -102,7 +102,7 @@ func (s *Service) WithToken(w http.ResponseWriter, r *http.Request, token string
 	if err == nil {
 		err = s.startSession(w, r, opToken, auth.SessionParams{Operator: operator, Method: api.AuthToken}, "")
 	}
-	return s.report(r, opToken, operator, err)
+	return s.recordFailure(r, opToken, operator, err)
 }
 
 // WithLink consumes a sign-in link and starts a session for its token. It
@@ -112,7 +112,7 @@ func (s *Service) WithLink(w http.ResponseWriter, r *http.Request, code string) 
 	if err == nil {
 		err = s.startSession(w, r, opLink, auth.SessionParams{Operator: operator, Method: api.AuthLink}, code)
 	}
-	return s.report(r, opLink, operator, err)
+	return s.recordFailure(r, opLink, operator, err)
 }
 
 // SignOut ends the browser's session, if it has one, and deletes the cookie. On
@@ -124,7 +124,7 @@ func (s *Service) SignOut(w http.ResponseWriter, r *http.Request) error {
 		_, err = s.cfg.Operators.RevokeSession(ctx, api.RevokeSessionRequest{ID: operator.SessionID})
 	}
 	if err != nil && !errors.Is(err, api.OperatorTokenInvalid) && !errors.Is(err, api.NotFound) {
-		return s.report(r, opSignOut, operator, err)
+		return s.recordFailure(r, opSignOut, operator, err)
 	}
 	s.deleteCookie(w, r, sessionCookie)
 	return nil
@@ -135,7 +135,7 @@ func (s *Service) SignOut(w http.ResponseWriter, r *http.Request) error {
 func (s *Service) startSession(
 	w http.ResponseWriter, r *http.Request, operation string, p auth.SessionParams, linkCode string,
 ) error {
-	if err := s.limitRate(p.Operator); err != nil {
+	if err := s.checkRateLimit(p.Operator); err != nil {
 		return err
 	}
 	action := newAction(r, operation, p.Operator)
@@ -157,8 +157,8 @@ func (s *Service) startSession(
 	return err
 }
 
-// limitRate returns [api.Unavailable] once operator exceeds [MaxPerHour].
-func (s *Service) limitRate(operator auth.Operator) error {
+// checkRateLimit returns [api.Unavailable] once operator exceeds [MaxPerHour].
+func (s *Service) checkRateLimit(operator auth.Operator) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.cfg.Clock()
@@ -175,9 +175,9 @@ func (s *Service) limitRate(operator auth.Operator) error {
 	return e
 }
 
-// report audits a rejection, logs its internal cause, and returns err as an
+// recordFailure audits a rejection, logs its internal cause, and returns err as an
 // [*api.Error]. It returns nil if err is nil.
-func (s *Service) report(r *http.Request, operation string, operator auth.Operator, err error) error {
+func (s *Service) recordFailure(r *http.Request, operation string, operator auth.Operator, err error) error {
 	if err == nil {
 		return nil
 	}

@@ -57,9 +57,9 @@ func Cached[T any](tx *Tx, key string, query func() (T, error)) (T, error) {
 // InvalidateCache discards all results of [Cached] when the transaction commits.
 func (t *Tx) InvalidateCache() { t.invalidates = true }
 
-// reading wraps the function of a read-only transaction so that it can use the
+// wrapRead wraps the function of a read-only transaction so that it can use the
 // cache. It must be called before the transaction takes its snapshot.
-func (c *cache) reading(fn func(*Tx) error) func(*Tx) error {
+func (c *cache) wrapRead(fn func(*Tx) error) func(*Tx) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	version := c.version
@@ -69,10 +69,10 @@ func (c *cache) reading(fn func(*Tx) error) func(*Tx) error {
 	}
 }
 
-// writing wraps the function of a write transaction. If it invalidates the cache,
+// wrapWrite wraps the function of a write transaction. If it invalidates the cache,
 // the cache stays empty from before the commit until done is called, so that no
 // reader sees the write together with an older result.
-func (c *cache) writing(fn func(*Tx) error) (wrapped func(*Tx) error, done func()) {
+func (c *cache) wrapWrite(fn func(*Tx) error) (wrapped func(*Tx) error, done func()) {
 	invalidated := false
 	wrapped = func(tx *Tx) error {
 		err := fn(tx)

@@ -214,7 +214,7 @@ func (s *Store) commit(ctx context.Context, fn func(*Tx) error) error {
 	}
 	defer s.inFlight.Done()
 	start := time.Now()
-	fn, done := s.cache.writing(fn)
+	fn, done := s.cache.wrapWrite(fn)
 	tx, err := s.update(ctx, fn)
 	done()
 	if err != nil {
@@ -247,7 +247,7 @@ func (s *Store) View(ctx context.Context, fn func(*Tx) error) error {
 		return toAPIError(err)
 	}
 	defer s.inFlight.Done()
-	fn = s.cache.reading(fn)
+	fn = s.cache.wrapRead(fn)
 	_, err := s.run(ctx, s.read, &sql.TxOptions{ReadOnly: true, Isolation: sql.LevelRepeatableRead}, fn)
 	return toAPIError(err)
 }

@@ -24,7 +24,9 @@ const (
 func Flags() []urfave.Flag {
 	return []urfave.Flag{
 		&urfave.StringFlag{Name: "context", Usage: "Use the server and token saved as `CONTEXT` [$" + ContextEnv + "]"},
-		&urfave.StringFlag{Name: "url", Usage: "`URL` of the operator API (default: " + defaultURL + ") [$" + URLEnv + "]"},
+		&urfave.StringFlag{
+			Name: "url", Usage: "`URL` of the operator API (default: " + defaultURL + ") [$" + URLEnv + "]",
+		},
 		&urfave.StringFlag{
 			Name: "token",
 			Usage: "Operator API `TOKEN`; prefer the environment variable, because other " +

@@ -32,7 +32,8 @@ type Config struct {
 func (c Config) Get(name string) (Context, error) {
 	found, ok := c.Contexts[name]
 	if !ok {
-		return found, cmdline.WithHint(api.Errorf(api.NotFound, "context %q not found", name), "see: beckon context list")
+		return found, cmdline.WithHint(api.Errorf(api.NotFound, "context %q not found", name),
+			"see: beckon context list")
 	}
 	return found, nil
 }
@@ -60,7 +61,8 @@ func Load() (Config, error) {
 		err = json.Unmarshal(data, &c)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return c, cmdline.WithHint(fmt.Errorf("read %s: %w", Path(), err), "fix the file, or delete it and log in again")
+		return c, cmdline.WithHint(fmt.Errorf("read %s: %w", Path(), err),
+			"fix the file, or delete it and log in again")
 	}
 	if c.Contexts == nil {
 		c.Contexts = map[string]Context{}

@@ -59,7 +59,7 @@ func (b *Bar) Println(w io.Writer, text string) error {
 }
 
 // Track returns a reader that displays how many of r's total bytes have been
-// read. Closing it erases the bar for good, even if another goroutine is still
+// read. Closing it erases the bar permanently, even if another goroutine is still
 // reading, and does not close r.
 func (b *Bar) Track(r io.Reader, total int64, label func(read int64) string) io.ReadCloser {
 	return &trackedReader{r: r, total: total, label: label, bar: b}

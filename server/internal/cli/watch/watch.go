@@ -12,7 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/cli/terminal"
 )
 
-// refreshTimeout limits how long old output can pass for current when the
+// refreshTimeout limits each run, so that the output is marked as stale when the
 // server stops responding.
 const refreshTimeout = 20 * time.Second
 
