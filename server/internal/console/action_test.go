@@ -150,7 +150,7 @@ func (a *actionTester) testApps() {
 	waitForAgents()
 	a.expectText(app, "2 of 2 instances ready on 2 nodes")
 
-	a.do(app+"/edit", "app/plan").expect(http.StatusOK, "No settings changed")
+	a.do(app+"/edit", "app/plan").expect(http.StatusOK, "Service web Unchanged")
 	a.do(app+"/edit", "app/deploy", "compose="+strings.Replace(shopCompose, "hunter2", "$NEW", 1), "variables=NEW=v2")
 	a.expectText(app+"/edit", "v2-in-env")
 	a.do(app, "rollout/cancel")
@@ -169,7 +169,7 @@ func (a *actionTester) testApps() {
 	a.do(app, "app/start")
 	a.do(app, "app/restart", "service=web", "node=web-2")
 	waitForAgents()
-	a.expectText(a.firstLink("/commands", "/commands/"), "Restart shop on web-2 Status Succeeded")
+	a.expectText(a.firstLink("/commands", "/commands/"), "Restart shop on web-2 View app Status Succeeded")
 	a.do(app, "app/remove")
 	waitForAgents()
 	a.expectText("/apps", "No apps yet")
@@ -286,5 +286,24 @@ func TestBulkActions(t *testing.T) {
 		admin.get(revoke).expect(http.StatusOK, "Revoke web-1, missing, web-2?")
 		admin.post(revoke, nil).expect(http.StatusNotFound, "2 succeeded and 1 failed: missing:")
 		admin.get("/nodes").expect(http.StatusOK, "No nodes yet")
+	})
+}
+
+func TestEditorDoesNotOverwriteOtherDeploys(t *testing.T) {
+	t.Parallel()
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		startNodes(sc, "web-1")
+		sc.DeployDefinition("shop", api.AppDefinition{Compose: shopCompose})
+		waitForAgents()
+		admin := signIn(sc, sc.Token)
+		edit := admin.get("/apps/shop/edit").formValues()
+		edit.Set("compose", strings.Replace(shopCompose, "hunter2", "new", 1))
+		admin.post("/actions/app/plan", edit).expect(http.StatusOK, "new-in-env")
+
+		sc.Deploy("shop", "web:2")
+		admin.post("/actions/app/deploy", edit).expect(http.StatusConflict, "changed from revision 1 to 2")
+		admin.post("/actions/app/deploy", url.Values{"app": {"shop"}, "compose": {shopCompose}}).
+			expect(http.StatusConflict, "already exists")
+		admin.get("/apps/shop/edit").expect(http.StatusOK, "web:2")
 	})
 }

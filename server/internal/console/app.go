@@ -84,7 +84,7 @@ var appActions = map[string]anyAction{
 		fields: []form.Field{{Name: "revision", Type: "hidden"}},
 		prepare: func(r *request, d *dialog) {
 			v := form.Values{Form: r.Form}
-			req := api.PlanAppRequest{App: v.String("app"), RollbackTo: new(int64(v.Int("to")))}
+			req := api.PlanAppRequest{App: v.String("app"), RollbackTo: new(int64(v.Int("to"))), ShowValues: true}
 			d.Plan = new(get(r, api.PlanApp, req))
 			d.Title = fmt.Sprintf("Roll back %s to revision %d?", req.App, d.Plan.RestoredRevision)
 			d.set("revision", d.Plan.RestoredRevision)

@@ -48,10 +48,15 @@ var connectActions = map[string]anyAction{
 				Help: "Apps can select nodes by label.",
 			},
 			allowSignedField,
+			{
+				Name: "reuse", Type: "checkbox", Label: "Allow a second agent on a connected machine",
+				Help: "Add --state with a new directory to the command.",
+			},
 		},
 		build: func(v *form.Values) api.CreateJoinTokenRequest {
 			return api.CreateJoinTokenRequest{
-				Name: v.String("name"), Labels: v.Labels("labels"), AllowSigned: v.Bool("signed"),
+				Name: v.String("name"), Labels: v.Labels("labels"),
+				AllowSigned: v.Bool("signed"), AllowMachineReuse: v.Bool("reuse"),
 			}
 		},
 	},

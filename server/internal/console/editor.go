@@ -7,16 +7,18 @@ import (
 )
 
 type editorPage struct {
-	App     string // empty for a new app
-	Compose string
-	Nodes   []api.Node // suggestions for the placement
+	App      string // empty for a new app
+	Revision int64  // the revision being edited
+	Compose  string
+	Nodes    []api.Node // suggestions for the placement
 }
 
 func loadEditor(r *request) editorPage {
 	r.require(api.DeployApp)
 	var p editorPage
 	if r.PathValue("app") != "" {
-		p.App = loadAppHeader(r).App.Name
+		app := loadAppHeader(r).App
+		p.App, p.Revision = app.Name, app.Revision
 		p.Compose = get(r, api.ExportApp, api.ExportAppRequest{App: p.App, Format: "compose"}).Compose
 	}
 	if nodes := getOptional(r, api.ListNodes, api.ListNodesRequest{Status: api.StatusActive}); nodes != nil {
@@ -30,7 +32,7 @@ var editorActions = map[string]anyAction{
 	"app/plan": action[api.PlanAppRequest, api.Plan]{
 		endpoint: api.PlanApp, resultTemplate: "review",
 		build: func(v *form.Values) api.PlanAppRequest {
-			return api.PlanAppRequest{App: v.String("app"), AppDefinition: parseDefinition(v)}
+			return api.PlanAppRequest{App: v.String("app"), AppDefinition: parseDefinition(v), ShowValues: true}
 		},
 	},
 	"app/deploy": action[api.DeployAppRequest, api.DeployAppResponse]{
@@ -50,8 +52,9 @@ func parseDefinition(v *form.Values) api.AppDefinition {
 		v.Fail("variables: %v", err)
 	}
 	return api.AppDefinition{
-		Compose:   v.Text("compose"),
-		Variables: variables,
-		Placement: api.Placement{Node: v.String("node"), Labels: v.Labels("labels"), Count: v.Int("count")},
+		Compose:          v.Text("compose"),
+		Variables:        variables,
+		ExpectedRevision: new(int64(v.Int("revision"))),
+		Placement:        api.Placement{Node: v.String("node"), Labels: v.Labels("labels"), Count: v.Int("count")},
 	}
 }

@@ -54,7 +54,7 @@ var (
 	digestPattern   = regexp.MustCompile(`(sha256:[0-9a-f]{12})[0-9a-f]{52}`)
 	backtickPattern = regexp.MustCompile("`([^`]+)`")
 	idPattern       = regexp.MustCompile(`\b([a-z]+_)[0-9a-f]{8}-[0-9a-f-]{21}([0-9a-f]{6})\b`)
-	spacedIDPattern = regexp.MustCompile(" " + idPattern.String())
+	spacedIDPattern = regexp.MustCompile(`\b ` + idPattern.String())
 )
 
 func relativeTime(t, now time.Time) string {

@@ -27,7 +27,9 @@ export function startEditor(form) {
   input.addEventListener("input", drawGutter);
   input.addEventListener("scroll", () => (gutter.scrollTop = input.scrollTop));
   input.addEventListener("change", () => {
-    form.elements.app.value ||= input.value.match(/^name: *["']?([a-z0-9-]+)["']? *$/m)?.[1] ?? "";
+    // The default value is displayed only until the user types a name.
+    const name = form.elements.app;
+    if (!name.readOnly) name.defaultValue = input.value.match(/^name: *["']?([a-z0-9-]+)["']? *$/m)?.[1] ?? "";
   });
   form.addEventListener("feedback", drawGutter);
   form.addEventListener("saved", () => (savedText = input.value));

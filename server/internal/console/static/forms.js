@@ -18,8 +18,9 @@ on("click", "[data-dialog]", async (button) => {
   if (button.closest("#bulk-actions")) {
     for (const box of selectedRows()) url.searchParams.append(box.name, box.value);
   }
+  button.ariaBusy = "true";
   try {
-    const response = await request(url);
+    const response = await request(url, { signal: AbortSignal.timeout(20_000) });
     if (!response.ok) throw new Error(await errorText(response));
     const content = await parseResponse(response);
     if (dialog.open) return; // a slow response must not replace the dialog that the user is confirming
@@ -27,6 +28,8 @@ on("click", "[data-dialog]", async (button) => {
     dialog.showModal();
   } catch (error) {
     toast(`${button.textContent} is unavailable: ${error.message}`);
+  } finally {
+    button.ariaBusy = null;
   }
 });
 
