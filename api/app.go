@@ -83,6 +83,9 @@ type AppDefinition struct {
 	Variables map[string]string `json:"variables,omitempty"`
 	// Fields that are set override the Compose document's. Default: the app's policy.
 	Rollout RolloutPolicy `json:"rollout,omitzero"`
+	// If set, the request fails with conflict unless this is the app's latest
+	// revision, or is 0 and the app has never been deployed.
+	ExpectedRevision *int64 `json:"expected_revision,omitempty"`
 	SingleService
 	Placement
 }

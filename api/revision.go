@@ -123,7 +123,8 @@ type Change struct {
 // PlanApp previews a deploy or rollback without changing anything. It fails
 // with the errors that the operation itself would return.
 var PlanApp = Endpoint[PlanAppRequest, Plan]{
-	Method: http.MethodPost, Path: "/api/v1/apps/{app}/plan", Scope: ScopeDeploy, Errors: RollbackApp.Errors,
+	Method: http.MethodPost, Path: "/api/v1/apps/{app}/plan", Scope: ScopeDeploy,
+	Errors: append([]Code{Conflict}, RollbackApp.Errors...),
 	PerApp: true, ReadOnly: true,
 }
 
@@ -134,6 +135,9 @@ type PlanAppRequest struct {
 	AppDefinition
 	// Preview a rollback to this revision, or to the previous one if 0.
 	RollbackTo *int64 `json:"rollback_to,omitempty"`
+	// Include confidential values in the changes, as [DiffApp] does. They are
+	// omitted by default because plans often appear in CI logs.
+	ShowValues bool `json:"show_values,omitempty"`
 }
 
 // Validate returns an [Invalid] error for the first invalid field.
@@ -145,6 +149,8 @@ func (r PlanAppRequest) Validate() error {
 		return Errorf(Invalid, "rollback_to must be positive, or 0 for the previous revision")
 	case r.HasSpec() || r.Node != "" || len(r.Labels) > 0:
 		return Errorf(Invalid, "rollback_to cannot be combined with a spec or a placement")
+	case r.ExpectedRevision != nil:
+		return Errorf(Invalid, "rollback_to cannot be combined with expected_revision")
 	}
 	return nil
 }

@@ -22,10 +22,12 @@ type definition struct {
 	placement api.Placement
 	rollout   api.RolloutPolicy
 	warnings  []string
+
+	expectedRevision *int64
 }
 
 func parseDefinition(ctx context.Context, name string, in api.AppDefinition) (definition, error) {
-	def := definition{spec: in.Spec, placement: in.Placement, rollout: in.Rollout}
+	def := definition{spec: in.Spec, placement: in.Placement, rollout: in.Rollout, expectedRevision: in.ExpectedRevision}
 	switch {
 	case in.Compose != "":
 		project, err := compose.LoadDocument(ctx, name, in.Compose, in.Variables)
@@ -71,6 +73,7 @@ type draft struct {
 	fileConflicts api.ConflictPolicy
 	updatesApp    bool // the request supplied a spec or placement
 	redeploy      bool // the request reuses the spec of the latest revision
+	showValues    bool // the plan includes confidential values
 	warnings      []string
 }
 
@@ -95,6 +98,9 @@ func (s *Service) draftDefinition(tx *store.Tx, ref string, def definition) (d d
 	if d.app, err = findForChange(tx, ref, def.spec != nil); err != nil {
 		return d, err
 	}
+	if err := checkExpectedRevision(d.app, def.expectedRevision); err != nil {
+		return d, err
+	}
 	d.warnings, d.updatesApp = slices.Clone(def.warnings), def.spec != nil || !def.placement.IsEmpty()
 	d.app.Rollout = d.app.Rollout.Merge(def.rollout)
 	if def.spec != nil {
@@ -110,6 +116,19 @@ func (s *Service) draftDefinition(tx *store.Tx, ref string, def definition) (d d
 		return d, err
 	}
 	return d, s.cfg.Secrets.CheckSets(tx, d.app.Name, d.Spec.SecretSets())
+}
+
+func checkExpectedRevision(a record, expected *int64) error {
+	switch {
+	case expected == nil || *expected == a.Revision:
+		return nil
+	case *expected == 0:
+		return api.Errorf(api.Conflict, "app %s already exists; edit that app or choose another name", a.Name)
+	case a.ID == "":
+		return api.Errorf(api.Conflict, "app %s no longer exists; deploy it as a new app", a.Name)
+	}
+	return api.Errorf(api.Conflict, "app %s has changed from revision %d to %d; reload it and reapply your changes",
+		a.Name, *expected, a.Revision)
 }
 
 // completeSpec authorizes a spec from a request and fills in what the server

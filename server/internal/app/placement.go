@@ -32,7 +32,7 @@ func choosePlacement(tx *store.Tx, requested, stored api.Placement) (api.Placeme
 		return requested, api.Errorf(api.NoNodeMatches, "there are no active nodes; join one first")
 	case len(nodes) > 1:
 		return requested, api.Errorf(api.Invalid,
-			"there are %d active nodes; specify a node or labels (--node or --label)", len(nodes))
+			"there are %d active nodes; specify a node or labels (in the CLI, --node or --label)", len(nodes))
 	}
 	return api.Placement{Node: nodes[0].Name}, nil
 }

@@ -30,6 +30,7 @@ func (s *Service) Plan(ctx context.Context, req api.PlanAppRequest) (res api.Pla
 	}
 	rel, err := s.previewRelease(ctx, prepare)
 	if err == nil {
+		rel.draft.showValues = req.ShowValues
 		err = s.cfg.Store.View(ctx, func(tx *store.Tx) error { return s.planRelease(tx, &rel) })
 	}
 	return rel.plan, err
@@ -64,13 +65,14 @@ func (s *Service) buildPlan(tx *store.Tx, d draft, selection controller.Selectio
 		r, err := revision.Get(tx, id)
 		if err == nil {
 			c.Snapshot, err = s.snapshot(tx, r)
+			d.showValues = d.showValues && authorizeSpec(tx, c.Spec) == nil
 		}
 		if ignoreNotFound(err) != nil {
 			return p, err
 		}
 		current = append(current, c)
 	}
-	if p, err = plan.Build(current, d.Snapshot); err != nil {
+	if p, err = plan.Build(current, d.Snapshot, d.showValues); err != nil {
 		return p, err
 	}
 	p.Nodes, p.NodeCount = names[:min(len(names), api.MaxPage)], len(names)

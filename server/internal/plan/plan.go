@@ -29,7 +29,8 @@ var byDisruption = []api.ServiceAction{
 // relative to the first revision in current that differs from next. If nodes
 // differ, each service gets the most disruptive of its actions. Services are
 // listed in start order, followed by the removed ones.
-func Build(current []Current, next Snapshot) (api.Plan, error) {
+// For showValues, see [Diff].
+func Build(current []Current, next Snapshot, showValues bool) (api.Plan, error) {
 	order, err := next.Spec.StartOrder()
 	if err != nil {
 		return api.Plan{}, err
@@ -38,7 +39,7 @@ func Build(current []Current, next Snapshot) (api.Plan, error) {
 	actions, downtime := map[string]api.ServiceAction{}, map[string]bool{}
 	for _, c := range current {
 		if len(p.Changes) == 0 && len(c.Spec.Services) > 0 {
-			p.Changes = Diff(c.Snapshot, next, false)
+			p.Changes = Diff(c.Snapshot, next, showValues)
 		}
 		for name, action := range c.actions(next, order) {
 			if slices.Index(byDisruption, action) > slices.Index(byDisruption, actions[name]) {

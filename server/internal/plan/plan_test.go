@@ -40,7 +40,7 @@ func current(state api.InstanceState) Current {
 // build returns a plan and a summary of its actions, in which "!" marks downtime.
 func build(t *testing.T, next Snapshot, current ...Current) (api.Plan, string) {
 	t.Helper()
-	p, err := Build(current, next)
+	p, err := Build(current, next, false)
 	if err != nil {
 		t.Fatal(err)
 	}
