@@ -63,7 +63,8 @@ func handler(getenv func(string) string) http.Handler {
 	tmpl := template.Must(template.New("page").Parse(page))
 	started := time.Now().UTC()
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
+	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) {
+		fmt.Println("GET / from", r.RemoteAddr)
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
 		if err := tmpl.Execute(w, newPageData(getenv, started)); err != nil {
 			fmt.Fprintln(os.Stderr, "demoweb: write page:", err)
