@@ -43,7 +43,8 @@ func withLibrary(ctx context.Context, load func(*report) (*Project, error)) (*Pr
 
 	project, err := catchPanic(func() (*Project, error) { return load(&r) })
 	if err != nil {
-		r.problems = append(r.problems, castErrorPrefix.ReplaceAllString(err.Error(), "$1: "))
+		message := castErrorPrefix.ReplaceAllString(err.Error(), "$1: ")
+		r.problems = append(r.problems, portTypeError.ReplaceAllString(message, `must be a list, such as ["8080:80"]`))
 	}
 	if len(r.problems) > 0 {
 		// An unset variable is often the cause of a problem.
@@ -61,6 +62,8 @@ func withLibrary(ctx context.Context, load func(*report) (*Project, error)) (*Pr
 // castErrorPrefix matches the text that the library adds to the error of a cast.
 var castErrorPrefix = regexp.MustCompile(
 	`error while interpolating (\S+?)(?:\.\[\])?: failed to cast to expected type: `)
+
+var portTypeError = regexp.MustCompile(`invalid type (?:string|int) for port`)
 
 type warningHook struct{ report *report }
 

@@ -203,7 +203,8 @@ func checkNotEnrolled(tx *store.Tx, machineID, priorNodeID, replacedID string) e
 	}
 	return api.Errorf(api.MachineEnrolled,
 		"this machine is already enrolled as node %s (%s); run `beckon node revoke %s` or create a "+
-			"token with --replaces %s; cloned machines each need their own machine-id", name, id, name, name)
+			"token with --replaces %s; cloned machines each need their own machine-id, and a second agent "+
+			"on one machine needs a token with --allow-machine-reuse", name, id, name, name)
 }
 
 // nameAndLabels returns the new node's name and labels, and whether any label

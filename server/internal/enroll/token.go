@@ -53,7 +53,8 @@ func (s *Service) CreateToken(
 	})
 	if s.store.IsUniqueViolation(err) && req.Name != "" {
 		err = api.Errorf(api.NameTaken,
-			"a node named %q already exists; choose another name, or revoke that node first", req.Name).WithCause(err)
+			"a node named %q already exists; choose another name, or revoke that node or its unused join token",
+			req.Name).WithCause(err)
 	}
 	return res, err
 }
