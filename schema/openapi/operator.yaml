@@ -2048,7 +2048,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.capability_missing.file_missing.no_earlier_revision.no_node_matches.node_inactive.secret_missing.tier_too_low'
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.file_missing.no_earlier_revision.no_node_matches.node_inactive.secret_missing.tier_too_low'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -6044,6 +6044,41 @@ components:
                       - node_inactive
                       - secret_missing
                       - tier_too_low
+    ? Problem409.capability_missing.conflict.file_missing.no_earlier_revision.no_node_matches.node_inactive.secret_missing.tier_too_low
+    : description: |-
+        Conflict
+
+        * `capability_missing`: The node's agent lacks a capability that the command requires. Upgrade the agent.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `file_missing`: The app's archive no longer exists. Upload it again and update the app.
+        * `no_earlier_revision`: There is no matching revision that ran successfully, so the app cannot be rolled back.
+        * `no_node_matches`: No active node has all of the labels.
+        * `node_inactive`: The node is not active and cannot receive commands.
+        * `secret_missing`: The app refers to a secret set that does not exist. Create the set or remove it from the app.
+        * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - capability_missing
+                      - conflict
+                      - file_missing
+                      - no_earlier_revision
+                      - no_node_matches
+                      - node_inactive
+                      - secret_missing
+                      - tier_too_low
     Problem409.capability_missing.conflict.idempotency_key_in_use.node_inactive.tier_too_low:
       description: |-
         Conflict
@@ -6130,39 +6165,6 @@ components:
                       - capability_missing
                       - conflict
                       - idempotency_key_in_use
-                      - tier_too_low
-    Problem409.capability_missing.file_missing.no_earlier_revision.no_node_matches.node_inactive.secret_missing.tier_too_low:
-      description: |-
-        Conflict
-
-        * `capability_missing`: The node's agent lacks a capability that the command requires. Upgrade the agent.
-        * `file_missing`: The app's archive no longer exists. Upload it again and update the app.
-        * `no_earlier_revision`: There is no matching revision that ran successfully, so the app cannot be rolled back.
-        * `no_node_matches`: No active node has all of the labels.
-        * `node_inactive`: The node is not active and cannot receive commands.
-        * `secret_missing`: The app refers to a secret set that does not exist. Create the set or remove it from the app.
-        * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
-      headers:
-        X-Protocol-Min:
-          $ref: '#/components/headers/X-Protocol-Min'
-        X-Protocol-Max:
-          $ref: '#/components/headers/X-Protocol-Max'
-        X-Request-Id:
-          $ref: '#/components/headers/X-Request-Id'
-      content:
-        application/problem+json:
-          schema:
-            allOf:
-              - $ref: '#/components/schemas/Error'
-              - properties:
-                  code:
-                    enum:
-                      - capability_missing
-                      - file_missing
-                      - no_earlier_revision
-                      - no_node_matches
-                      - node_inactive
-                      - secret_missing
                       - tier_too_low
     Problem409.command_acked.conflict.idempotency_key_in_use:
       description: |-
@@ -8442,6 +8444,11 @@ components:
           $ref: '#/components/schemas/RolloutPolicy'
           description: 'Fields that are set override the Compose document''s. Default:
             the app''s policy.'
+        expected_revision:
+          type: integer
+          format: int64
+          description: If set, the request fails with conflict unless this is the
+            app's latest revision, or is 0 and the app has never been deployed.
         image:
           type: string
           maxLength: 255
@@ -10461,6 +10468,11 @@ components:
           $ref: '#/components/schemas/RolloutPolicy'
           description: 'Fields that are set override the Compose document''s. Default:
             the app''s policy.'
+        expected_revision:
+          type: integer
+          format: int64
+          description: If set, the request fails with conflict unless this is the
+            app's latest revision, or is 0 and the app has never been deployed.
         image:
           type: string
           maxLength: 255
@@ -10516,6 +10528,10 @@ components:
           format: int64
           description: Preview a rollback to this revision, or to the previous one
             if 0.
+        show_values:
+          type: boolean
+          description: Include confidential values in the changes, as DiffApp does.
+            They are omitted by default because plans often appear in CI logs.
       additionalProperties: false
     Port:
       description: Port publishes a port of an instance on the node.
@@ -10626,6 +10642,11 @@ components:
           $ref: '#/components/schemas/RolloutPolicy'
           description: 'Fields that are set override the Compose document''s. Default:
             the app''s policy.'
+        expected_revision:
+          type: integer
+          format: int64
+          description: If set, the request fails with conflict unless this is the
+            app's latest revision, or is 0 and the app has never been deployed.
         image:
           type: string
           maxLength: 255
