@@ -1,6 +1,6 @@
 // Package console serves the web console.
 //
-// The console has no access to the database or the services. It calls the
+// Apart from sign-in, the console has no access to the services. It calls the
 // operator API in process with the user's credential, so the API's
 // authorization, validation and audit apply to everything it does.
 package console
@@ -15,12 +15,13 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/signin"
 )
 
 // Config holds the console's dependencies. All fields but PublicURL are required.
 type Config struct {
 	API       http.Handler // the operator API
-	SignIn    SignIn
+	SignIn    *signin.Service
 	PublicURL string // shown in curl commands; default: the request's origin
 	Clock     func() time.Time
 	Log       *slog.Logger

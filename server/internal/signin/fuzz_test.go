@@ -12,9 +12,9 @@ func FuzzLocalPath(f *testing.F) {
 	}
 	asBrowser := strings.NewReplacer(`\`, "/", "\t", "", "\n", "", "\r", "")
 	f.Fuzz(func(t *testing.T, next string) {
-		got := asBrowser.Replace(localPath(next))
+		got := asBrowser.Replace(LocalPath(next))
 		if u, err := url.Parse(got); err != nil || u.IsAbs() || strings.HasPrefix(got, "//") {
-			t.Errorf("localPath(%q) leads to %q, want a local path", next, got)
+			t.Errorf("LocalPath(%q) leads to %q, want a local path", next, got)
 		}
 	})
 }

@@ -41,7 +41,7 @@ func (s *Service) StartOIDC(w http.ResponseWriter, r *http.Request, next string)
 	// The flow's secrets are stored in a cookie, which binds them to this
 	// browser and gives anonymous requests no way to fill the database.
 	state, nonce, verifier := rand.Text(), rand.Text(), oauth2.GenerateVerifier()
-	flow := url.Values{"state": {state}, "nonce": {nonce}, "verifier": {verifier}, "next": {localPath(next)}}
+	flow := url.Values{"state": {state}, "nonce": {nonce}, "verifier": {verifier}, "next": {LocalPath(next)}}
 	s.setCookie(w, r, flowCookie, flow.Encode(), flowTTL)
 	return s.oidc.oauth(provider).AuthCodeURL(state, oidc.Nonce(nonce), oauth2.S256ChallengeOption(verifier)), nil
 }
@@ -67,7 +67,7 @@ func (s *Service) FinishOIDC(w http.ResponseWriter, r *http.Request) (next strin
 	if err != nil {
 		return "", s.recordFailure(r, opOIDC, operator, err)
 	}
-	return localPath(flow.Get("next")), nil
+	return LocalPath(flow.Get("next")), nil
 }
 
 func oidcDisabled() error {

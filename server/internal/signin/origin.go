@@ -67,9 +67,9 @@ func (s *Service) origin(r *http.Request) string {
 	return "http://" + r.Host
 }
 
-// localPath returns next if it is a short path on this server, and "/"
+// LocalPath returns next if it is a short path on this server, and "/"
 // otherwise. Browsers treat a backslash as a slash.
-func localPath(next string) string {
+func LocalPath(next string) string {
 	_, err := url.Parse(next)
 	if err != nil || len(next) > 1024 || !strings.HasPrefix(next, "/") ||
 		strings.HasPrefix(next, "//") || strings.Contains(next, `\`) {

@@ -105,17 +105,8 @@ func (v *Values) Labels(name string) api.Labels {
 	if pairs == nil {
 		return nil
 	}
-	labels := api.Labels{}
-	for _, pair := range pairs {
-		key, value, ok := strings.Cut(pair, "=")
-		if !ok {
-			v.Fail("invalid label %q (example: site=berlin)", pair)
-		}
-		if _, duplicate := labels[key]; duplicate {
-			v.Fail("label %q is given more than once", key)
-		}
-		labels[key] = value
-	}
+	labels, err := api.ParseLabels(strings.Join(pairs, ","))
+	v.err = cmp.Or(v.err, err)
 	return labels
 }
 
