@@ -98,9 +98,12 @@ function append(records) {
 // the lines of one instance.
 function insertByTime(row, record) {
   Object.assign(row, { time: Date.parse(record.at), instance: record.instance_id });
-  let previous = view.lastChild;
-  while (previous?.time > row.time && previous.instance !== row.instance) previous = previous.previousSibling;
-  view.insertBefore(row, previous ? previous.nextSibling : view.firstChild);
+  let next = null;
+  for (let other = view.lastChild; other; other = other.previousSibling) {
+    if (other.time <= row.time || other.instance === row.instance) break;
+    if (other.time) next = other; // a note has no time
+  }
+  view.insertBefore(row, next);
 }
 
 function applyFilter(row) {
