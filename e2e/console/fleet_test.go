@@ -39,6 +39,11 @@ type machine struct {
 	agent  *simcluster.Agent // nil while the machine is off
 }
 
+func (m *machine) startDocker(t *testing.T) {
+	m.docker = fakedocker.Start(t)
+	m.docker.IDPrefix = m.name
+}
+
 // newFleet runs history in fake time, starting age ago. It then restarts the
 // server and the running agents in real time, which a browser needs.
 func newFleet(t *testing.T, age time.Duration, history func(*fleet)) *fleet {
@@ -56,7 +61,7 @@ func newFleet(t *testing.T, age time.Duration, history func(*fleet)) *fleet {
 	f.startServer(t)
 	for name, m := range f.machines {
 		state := m.docker.Snapshot()
-		m.docker = fakedocker.Start(t)
+		m.startDocker(t)
 		m.docker.Restore(state)
 		if m.agent != nil {
 			f.powerOn(name)
@@ -92,7 +97,7 @@ func (f *fleet) add(m machine) {
 }
 
 func (f *fleet) join(m machine, approve bool) {
-	m.docker = fakedocker.Start(f.T)
+	m.startDocker(f.T)
 	f.machines[m.name] = &m
 	token := simcluster.Must(f.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{
 		Name: m.name, Labels: api.Labels{"site": m.site, "role": m.role}, AutoApprove: approve, AllowMachineReuse: true,

@@ -105,7 +105,7 @@ func (e *Engine) serveCreate(w http.ResponseWriter, r *http.Request) {
 	}
 	e.lastID++
 	c.Config.Image = cmp.Or(e.images[c.Config.Image], c.Config.Image) // resolve an image ID
-	c.ID, c.Image = fmt.Sprint("container", e.lastID), imageID(c.Config.Image)
+	c.ID, c.Image = fmt.Sprint(e.IDPrefix, "container", e.lastID), imageID(c.Config.Image)
 	if n, ok := e.networks[c.HostConfig.NetworkMode]; ok {
 		e.connect(&c, n)
 	}

@@ -56,6 +56,7 @@ type Engine struct {
 	StatsRequests atomic.Int64                      // number of container stats requests
 	ImagesMissing atomic.Bool                       // treat every image as missing
 	AfterChange   func(c *Container, action string) // optional; runs after start, stop and remove
+	IDPrefix      string                            // optional; makes container IDs unique among engines
 
 	mu         sync.Mutex
 	containers []Container         // includes removed containers
