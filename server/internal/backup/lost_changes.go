@@ -15,14 +15,16 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server/internal/audit"
+	"github.com/beckon-fleet/beckon/server/internal/signin"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
 // LostChanges describes the changes made after a backup was taken, which
 // restoring it undoes.
 type LostChanges struct {
-	// AccessChanges lists the changes to access control, oldest first. Until an
-	// operator repeats them, revoked nodes, tokens and keys are valid again.
+	// AccessChanges lists the changes that may affect access control, oldest first.
+	// Until an operator repeats them, revoked nodes, tokens and keys are valid again,
+	// and removed labels grant secrets and SSH access again.
 	AccessChanges []api.AuditEntry `json:"access_changes"`
 	// OtherChanges counts the remaining changes, such as deploys and commands.
 	OtherChanges int `json:"other_changes"`
@@ -39,26 +41,42 @@ func isCARotation(e api.AuditEntry) bool {
 		e.Operation == api.FinishCA.Method+" "+api.FinishCA.Path
 }
 
-// affectsAccess reports whether an audited operation changes access control.
-func affectsAccess(operation string) bool {
-	if operation == api.RevokeSession.Method+" "+api.RevokeSession.Path {
-		return false // a restore ends all sessions
+// routineEndpoints are known not to change access control or the cluster's
+// configuration. An endpoint's scope does not show that, because some requests
+// need a higher one.
+var routineEndpoints = []api.AnyEndpoint{
+	api.PutApp, api.DeleteApp, api.DeployApp, api.RollbackApp, api.UpdateAppEnv,
+	api.StartApp, api.StopApp, api.RestartApp,
+	api.PauseRollout, api.ResumeRollout, api.CancelRollout, api.ResumeFleet,
+	api.PutFile, api.DeleteFile, api.DeleteVolume, api.AdoptOrphan, api.RemoveOrphan,
+	api.SendCommand, api.CancelCommand, api.AbandonCommand,
+	api.CreateBatch, api.ResumeBatch, api.CancelBatch,
+	api.TestAlertChannel,
+	api.CreateSignInLink, api.RevokeSession, // a restore ends all sessions
+}
+
+// isRoutine reports whether a lost operation only needs to be counted. It returns
+// false for an unknown one, so that new kinds of revocation are listed by default.
+func isRoutine(operation string) bool {
+	switch operation {
+	case "automatic pause", "automatic rollback", "beckon server", "beckon restore":
+		return true
 	}
-	membershipPaths := []string{api.Join.Path, api.Leave.Path, api.ApproveNode.Path}
-	return slices.ContainsFunc(slices.Concat(api.OperatorEndpoints, api.AgentEndpoints), func(e api.AnyEndpoint) bool {
-		d := e.Describe()
-		return d.Method+" "+d.Path == operation && (d.Scope == api.ScopeAdmin || slices.Contains(membershipPaths, d.Path))
-	})
+	return signin.IsSessionOperation(operation) ||
+		slices.ContainsFunc(routineEndpoints, func(e api.AnyEndpoint) bool {
+			d := e.Describe()
+			return d.Method+" "+d.Path == operation
+		})
 }
 
 func (l *LostChanges) add(e api.AuditEntry, since time.Time) {
 	switch {
 	case e.At.Before(since) || e.Outcome != api.AuditOK:
-	case affectsAccess(e.Operation):
+	case isRoutine(e.Operation):
+		l.OtherChanges++
+	default:
 		l.AccessChanges = append(l.AccessChanges, e)
 		l.caRotated = l.caRotated || isCARotation(e)
-	default:
-		l.OtherChanges++
 	}
 }
 

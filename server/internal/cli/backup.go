@@ -248,7 +248,7 @@ func (inv *invocation) printAccessChanges(changes []api.AuditEntry) error {
 			}
 		}
 		rows = append(rows, []string{
-			e.At.Format("2006-01-02 15:04:05"), cmp.Or(e.Actor, e.ActorID), operation, truncate(e.Summary, 80),
+			e.At.Format("2006-01-02 15:04:05"), cmp.Or(e.Actor, e.ActorID), operation, e.Summary,
 		})
 	}
 	return inv.printTable("TIME (UTC) | ACTOR | OPERATION | SUMMARY", rows)

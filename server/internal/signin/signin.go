@@ -32,6 +32,15 @@ const (
 	opOrigin  = "console origin check"
 )
 
+// IsSessionOperation reports whether an audited operation is a sign-in or sign-out.
+func IsSessionOperation(operation string) bool {
+	switch operation {
+	case opToken, opLink, opOIDC, opSignOut:
+		return true
+	}
+	return false
+}
+
 // MaxPerHour limits the sign-ins and links of one token or user. Each adds a
 // permanent audit entry, and even a read-only token can request them.
 const MaxPerHour = 120
