@@ -64,7 +64,7 @@ func hasWritableMount(spec api.AppSpec) bool {
 
 // selectCount selects up to app.Placement.Count of the candidates.
 func selectCount(app App, candidates []candidate) {
-	p, stateful := app.Placement, hasWritableMount(app.Spec)
+	p, stateful, pinned := app.Placement, hasWritableMount(app.Spec), pinnedReason(app.Spec)
 	var byRank [rankExcluded + 1][]candidate
 	for _, c := range candidates {
 		r := c.rank(stateful)
@@ -80,7 +80,7 @@ func selectCount(app App, candidates []candidate) {
 		for _, c := range byRank[r] {
 			switch {
 			case remaining > 0:
-				c.chooseWithRank(r)
+				c.chooseWithRank(r, pinned)
 				copies[c.Labels[p.Spread]]++
 				remaining--
 			case r == rankDraining:
@@ -96,9 +96,20 @@ func selectCount(app App, candidates []candidate) {
 	}
 }
 
-func (c candidate) chooseWithRank(r rank) {
-	const pinned = "has the app's data, which does not move " +
-		"(to start without it elsewhere, relabel or remove the node)"
+// pinnedReason explains why an app stays on the node that has its data. A directory
+// that was empty when last measured still counts, because the app may write to it
+// at any time.
+func pinnedReason(spec api.AppSpec) string {
+	const remedy = " (to start without it elsewhere, relabel or remove the node)"
+	for _, service := range spec.Services {
+		if service.Archive != nil {
+			return "has the process app's data directory, which does not move even if it is empty" + remedy
+		}
+	}
+	return "has the app's data, which does not move" + remedy
+}
+
+func (c candidate) chooseWithRank(r rank, pinned string) {
 	switch {
 	case r == rankPinned && c.draining():
 		c.block(pinned)

@@ -79,6 +79,9 @@ func TestSchedule(t *testing.T) {
 	named, labeled := newApp(api.Placement{Node: "a"}), newApp(api.Placement{Labels: site})
 	one, two := newApp(api.Placement{Labels: site, Count: 1}), newApp(api.Placement{Count: 2, Spread: "zone"})
 	stateful := newApp(one.Placement, api.Mount{Type: api.MountVolume})
+	process := App{Placement: one.Placement, Spec: api.AppSpec{
+		Services: map[string]api.Service{"web": {Archive: &api.Archive{}}},
+	}.Redact()}
 	readOnly := newApp(one.Placement, api.Mount{Type: api.MountFile, ReadOnly: true}, api.Mount{Type: api.MountTmpfs})
 	for _, tc := range []struct {
 		app                 App
@@ -95,6 +98,9 @@ func TestSchedule(t *testing.T) {
 		{labeled, "a cordoned, b app cordoned, c draining", "b", "cordoned"},
 		{labeled, "a app draining, b app", "b", "draining"},
 		{labeled, "a app draining, b app draining, c lost", "a:blocked b:blocked c", "no other"},
+
+		{process, "a app volumes draining, b", "a:blocked", "even if it is empty"},
+		{process, "a app volumes lost, b", "a", "data directory"},
 
 		{one, "a half, b busy", "b", "not needed"},
 		{one, "a busy, b", "b", "not needed"},
