@@ -219,3 +219,12 @@ func (s *testServer) joinWithText(t *testing.T, text string) response {
 		`, "hostname": "?", "os": "?", "arch": "?", "agent_version": "?", "prior_node_id": "?"}`
 	return s.send(s.client(true, nil), "POST", s.agentURL+"/agent/v1/join", strings.ReplaceAll(body, "?", text), nil)
 }
+
+func TestOperatorRequestToAgentPort(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, Config{})
+	p := s.send(s.client(false, nil), "GET", s.agentURL+api.GetIdentity.Path, "", nil).problem(t)
+	if p.Code != api.NotFound || !strings.Contains(p.Detail, "--operator-listen") {
+		t.Errorf("error = %+v, want not_found with a hint about the operator address", p)
+	}
+}

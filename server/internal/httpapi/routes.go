@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"strconv"
+	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/app"
@@ -23,6 +24,7 @@ func (s *Server) AgentHandler() http.Handler {
 	r := rest.NewRouter(false, s.instrument, s.CommonHeaders, s.signedMode)
 	rest.BindProblemDocs(r)
 	bindOpenAPI(r, agentDocument)
+	r.NotFound(agentNotFound)
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.GetTrust, s.svc.Enroll.Trust)
 	}, s.optionalNode, s.agentHeaders(true))
@@ -80,6 +82,15 @@ func (s *Server) appLogs(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	return s.svc.Logs.Read(w, r, req)
+}
+
+// agentNotFound reports an unknown path, and helps operators who used the wrong port.
+func agentNotFound(w http.ResponseWriter, r *http.Request) {
+	var hint string
+	if strings.HasPrefix(r.URL.Path, "/api/") {
+		hint = ": this address serves only agents; use the operator API's address (the server's --operator-listen)"
+	}
+	rest.WriteError(w, r, api.Errorf(api.NotFound, "no endpoint at %s%s", r.URL.Path, hint))
 }
 
 // OperatorHandler returns the handler for the operator API.
