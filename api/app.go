@@ -34,7 +34,7 @@ type AppStatus struct {
 	// Number of nodes that have the app.
 	Nodes int `json:"nodes"`
 	// Newest revision that the nodes still have, if the latest one has failed
-	// and is deployed on none of them.
+	// and is deployed on none of them, or was rolled back automatically.
 	FallbackRevision int64 `json:"fallback_revision,omitempty"`
 	// The most important problem, such as an unhealthy service or a failed deploy.
 	Message string `json:"message,omitempty"`

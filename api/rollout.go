@@ -44,6 +44,9 @@ type Rollout struct {
 	State  RolloutState  `json:"state"`
 	// What the rollout is waiting for, or why it stopped.
 	Message string `json:"message,omitempty"`
+	// Whether the rollout was restored from a backup and cannot be resumed before
+	// [ResumeFleet].
+	NeedsFleetResume bool `json:"needs_fleet_resume,omitempty"`
 	// Number of batches started so far.
 	Batches int `json:"batches"`
 	// Number of selected nodes.

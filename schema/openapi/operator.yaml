@@ -7379,7 +7379,7 @@ components:
           type: integer
           format: int64
           description: Newest revision that the nodes still have, if the latest one
-            has failed and is deployed on none of them.
+            has failed and is deployed on none of them, or was rolled back automatically.
         message:
           type: string
           description: The most important problem, such as an unhealthy service or
@@ -11172,6 +11172,10 @@ components:
         message:
           type: string
           description: What the rollout is waiting for, or why it stopped.
+        needs_fleet_resume:
+          type: boolean
+          description: Whether the rollout was restored from a backup and cannot be
+            resumed before ResumeFleet.
         batches:
           type: integer
           description: Number of batches started so far.

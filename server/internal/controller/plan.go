@@ -136,6 +136,9 @@ func (p *planner) planHost(h *host, stable, next scheduler.Decision) change {
 		if c.reason = reasonUnmanaged; h.hasApp() {
 			c.action, c.selected = api.PlacementKeep, true
 		}
+		if h.hasApp() && h.Availability == api.Draining {
+			return c.withAction(api.PlacementBlocked, "cannot be drained: "+reasonUnmanaged)
+		}
 		return c
 	case next.Selected && (rolling || !stable.Selected && (p.next.Open() || hasNewerRevision)):
 		return p.deferToRollout(c, next)

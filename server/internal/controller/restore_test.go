@@ -91,5 +91,20 @@ func TestAdoptedRevisionIsLeftAlone(t *testing.T) {
 		f.must(f.Controller.ResumeFleet(f.ctx, api.ResumeFleetRequest{}))
 		f.wantCommands("")
 		f.wantNodeApps("b", "Action:keep")
+		f.setNode("b", "availability", "draining")
+		f.wantNodeApps("b", "Action:blocked")
+		f.wantCommands("")
+	})
+}
+
+func TestPausedRolloutReportsFleetPause(t *testing.T) {
+	eachDB(t, "a b", func(f *fixture) {
+		f.deploy(siteA, oneByOne)
+		f.must(f.Controller.PauseRollout(f.ctx, latest))
+		f.restore()
+		f.wantRollout(api.RolloutPaused, "NeedsFleetResume:true")
+		f.must(f.Controller.ResumeFleet(f.ctx, api.ResumeFleetRequest{}))
+		f.wantRollout(api.RolloutPaused, "NeedsFleetResume:false")
+		f.must(f.resume(false))
 	})
 }

@@ -117,3 +117,50 @@ func TestUnfinishedRollbackIsReportedAndAudited(t *testing.T) {
 		f.contains("second entry", log.Items[1], "Operation:automatic pause Target:web")
 	})
 }
+
+func TestStatusOmitsDrainedCanary(t *testing.T) {
+	eachDB(t, "a b c", func(f *fixture) {
+		two := api.Placement{Count: 2}
+		f.install(two)
+		canary := f.deploy(two, withRollback).Items[0].Node
+		f.fail(canary)
+		f.wantRollout(api.RolloutCompleted, "Revision:1")
+		f.elapse(time.Second)
+		f.setNode(canary, "availability", "draining")
+		f.reconcile()
+		f.succeed(f.commands("")[0].node)
+		f.complete(canary + ":remove")
+		f.wantStatus("State:running Ready:2 Desired:2 Nodes:2 FallbackRevision:1")
+		f.must(f.Enroll.UpdateNode(f.ctx, api.UpdateNodeRequest{Node: canary, Availability: api.Schedulable}))
+		f.wantStatus("State:running Ready:2 Desired:2 Nodes:2 FallbackRevision:1")
+	})
+}
+
+func TestStatusOmitsFailedNodeThatIsNoLongerSelected(t *testing.T) {
+	eachDB(t, "a", func(f *fixture) {
+		f.install(siteA)
+		for _, req := range []api.UpdateNodeRequest{
+			{Node: "b", Availability: api.Draining},
+			{Node: "c", UnsetLabels: []string{"site"}},
+		} {
+			f.join(req.Node)
+			f.wantCommands(req.Node + ":1")
+			f.fail(req.Node)
+			f.wantStatus("State:degraded Ready:1 Desired:2 Nodes:2")
+			f.must(f.Enroll.UpdateNode(f.ctx, req))
+			f.wantStatus("State:running Ready:1 Desired:1 Nodes:1")
+		}
+	})
+}
+
+func TestRollbackOfUnhealthyRevisionSetsFallback(t *testing.T) {
+	eachDB(t, "a b", func(f *fixture) {
+		f.install(siteA)
+		f.deploy(siteA, withRollback)
+		f.complete("a:2")
+		f.reportState("a", api.DeploymentDegraded)
+		f.complete("a:1")
+		f.wantRollout(api.RolloutCompleted, "Revision:1")
+		f.wantStatus("FallbackRevision:1")
+	})
+}

@@ -220,6 +220,10 @@ func (c *Controller) CancelRollout(ctx context.Context, req api.ChangeRolloutReq
 // placement drift, neither of which can be derived from its deployments.
 func AnnotateStatus(tx *store.Tx, a *api.App, drift string) error {
 	r, err := rollout.Latest(tx, a.ID)
+	if r.Undoes > 0 && r.Undoes == a.Revision && r.State == api.RolloutCompleted {
+		// A revision that became unhealthy after it started leaves no failed deployment.
+		a.Status.FallbackRevision = cmp.Or(a.Status.FallbackRevision, r.Version)
+	}
 	switch s := &a.Status; {
 	case r.State == api.RolloutRunning:
 		if s.State != api.AppDeploying {

@@ -3,10 +3,12 @@ package deployment
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -23,6 +25,10 @@ type statusRow struct {
 	number                          int64
 	ready, desired                  int
 	hostAccess, nodeActive, offline bool
+
+	// vacated means that the deploy failed on a node that has since been drained or
+	// relabeled, or has had the app removed.
+	vacated bool
 }
 
 // Summaries summarizes the named apps, or all apps if names is nil, with one
@@ -44,15 +50,25 @@ func querySummaries(tx *store.Tx, names []string) (map[string]Summary, error) {
 		ORDER BY d.id`)
 	rows, err := tx.Query(`
 		SELECT a.name, n.name, d.message, d.state, d.revision, d.ready, d.desired, d.host_access,
-			n.status = 'active', `+isOffline+
+			n.status = 'active', `+isOffline+`,
+			CASE WHEN d.state = 'failed' THEN n.labels ELSE '{}' END,
+			CASE WHEN d.state = 'failed' THEN a.placement ELSE '{}' END,
+			CASE WHEN d.state = 'failed' THEN n.availability = 'draining' OR EXISTS (
+				SELECT 1 FROM deployments gone
+				WHERE gone.app_id = d.app_id AND gone.node_id = d.node_id
+					AND gone.state = 'removed' AND gone.updated_at > d.updated_at) ELSE FALSE END`+
 		fromDeployments+`JOIN apps a ON a.id = d.app_id `+clause, args...)
 	if err != nil {
 		return nil, fmt.Errorf("summarize deployments: %w", err)
 	}
 	byApp := map[string][]statusRow{}
 	_, err = store.Collect(rows, func(row store.Scanner) (r statusRow, err error) {
+		var n node.Row
+		var placement api.Placement
 		err = row.Scan(&r.appName, &r.nodeName, &r.message, &r.state, &r.number, &r.ready,
-			&r.desired, &r.hostAccess, &r.nodeActive, &r.offline)
+			&r.desired, &r.hostAccess, &r.nodeActive, &r.offline,
+			store.JSON(&n.Labels), store.JSON(&placement), &r.vacated)
+		r.vacated = r.vacated || !n.HasLabels(placement.Labels)
 		byApp[r.appName] = append(byApp[r.appName], r)
 		return r, err
 	})
@@ -80,6 +96,10 @@ func summarize(rows []statusRow) (s Summary) {
 		if severity, message := r.problem(); severity > worst {
 			worst, s.Status.Message = severity, message
 		}
+	}
+	// A vacated node does not count either, but its failure still explains the status.
+	if slices.ContainsFunc(rows, func(r statusRow) bool { return Live(r.state) }) {
+		maps.DeleteFunc(current, func(_ string, r statusRow) bool { return r.vacated })
 	}
 	nodes := map[api.DeploymentState]int{}
 	for _, r := range current {
