@@ -29,8 +29,11 @@ Deploying a Compose file later replaces the variables with those in the file.`,
 				Name:      "list",
 				Usage:     "List environment variables, except those from secret sets",
 				ArgsUsage: "APP",
-				Flags:     []urfave.Flag{&urfave.StringFlag{Name: "service", Usage: "Filter by `SERVICE`"}},
-				Action:    apiAction(listEnv),
+				Flags: []urfave.Flag{
+					&urfave.StringFlag{Name: "service", Usage: "Filter by `SERVICE`"},
+					revisionFlag("revision", "List the variables of revision `N` instead of the current spec"),
+				},
+				Action: apiAction(listEnv),
 			},
 			{
 				Name:        "set",
@@ -58,7 +61,11 @@ func listEnv(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	spec, err := inv.exportSpec(ctx, app)
+	revision := inv.Int64("revision")
+	if revision == 0 {
+		inv.warnAboutFailedSpec(ctx)
+	}
+	spec, err := inv.exportSpec(ctx, app, revision)
 	if err != nil {
 		return err
 	}

@@ -36,7 +36,7 @@ func push(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	current, err := inv.exportSpec(ctx, name)
+	current, err := inv.exportSpec(ctx, name, 0)
 	if err != nil && !errors.Is(err, api.NotFound) {
 		return err
 	}

@@ -67,7 +67,7 @@ func putApp(ctx context.Context, inv *invocation) error {
 	if err := req.Validate(); err != nil {
 		return err
 	}
-	current, err := inv.exportSpec(ctx, name)
+	current, err := inv.exportSpec(ctx, name, 0)
 	if err != nil && !errors.Is(err, api.NotFound) {
 		return err
 	}

@@ -135,9 +135,10 @@ func (inv *invocation) warnAboutFailedSpec(ctx context.Context) {
 	}
 }
 
-// exportSpec returns an app's current spec, including confidential values.
-func (inv *invocation) exportSpec(ctx context.Context, app string) (api.AppSpec, error) {
-	res, err := call(ctx, inv, api.ExportApp, api.ExportAppRequest{App: app})
+// exportSpec returns the spec of a revision, including confidential values.
+// Revision 0 stands for the app's current spec.
+func (inv *invocation) exportSpec(ctx context.Context, app string, revision int64) (api.AppSpec, error) {
+	res, err := call(ctx, inv, api.ExportApp, api.ExportAppRequest{App: app, Revision: revision})
 	if err != nil || res.Value.Spec == nil {
 		return api.AppSpec{}, err
 	}

@@ -27,8 +27,8 @@ func loginCommand() *urfave.Command {
 		Usage:     "Log in to a server and save it as the current context",
 		ArgsUsage: "[URL]",
 		Description: `Prompt for an operator token, verify it and save it in ~/.config/beckon/config.json.
-The context is named after the host unless you pass --context. Without URL, log in
-to the server that other commands would use.`,
+The context is named after the host and port unless you pass --context. Without URL,
+log in to the server that other commands would use.`,
 		Flags: []urfave.Flag{
 			&urfave.BoolFlag{Name: "token-stdin", Usage: "Read the token from stdin"},
 			cmdline.AllowEmpty(&urfave.StringFlag{

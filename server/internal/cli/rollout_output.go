@@ -151,6 +151,9 @@ func rolloutHint(r api.Rollout) string {
 	case api.RolloutRunning:
 		return "follow it with: " + rolloutStatusCmd(r.App) + " --watch"
 	case api.RolloutPaused:
+		if r.NeedsFleetResume {
+			return `the fleet is paused after a restore; review "beckon fleet diff", then run: beckon fleet resume`
+		}
 		if r.Counts[api.RolloutNodeFailed] == 0 {
 			return "continue with: beckon rollout resume " + r.App
 		}

@@ -185,3 +185,13 @@ func TestDrainFailsIfNodeIsUncordoned(t *testing.T) {
 	code, out, errOut := f.run("node drain web-1")
 	checkOutput(t, "node drain", code, out, errOut, 1, "", "beckon: the drain stopped because node web-1 is active\n")
 }
+
+func TestRestoredRolloutSuggestsFleetResume(t *testing.T) {
+	f, r := newFakeServer(t), fleetRollout(api.RolloutPaused, nil)
+	r.NeedsFleetResume = true
+	stub(f, api.GetRollout, r)
+	_, _, errOut := f.run("rollout status web")
+	if !strings.Contains(errOut, "beckon fleet resume") || strings.Contains(errOut, "rollout resume") {
+		t.Errorf("stderr = %q, want it to suggest only resuming the fleet", errOut)
+	}
+}
