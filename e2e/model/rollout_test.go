@@ -48,8 +48,10 @@ var (
 		{Count: 3, Spread: "zone"},
 	}
 	labelSets = []api.Labels{
-		{"role": "db", "zone": "b"}, {"role": "web", "zone": "a"},
-		{"role": "db", "zone": "a"}, {"role": "web", "zone": "b"},
+		{"role": "db", "zone": "b"},
+		{"role": "web", "zone": "a"},
+		{"role": "db", "zone": "a"},
+		{"role": "web", "zone": "b"},
 	}
 	policyChanges = []api.RolloutPolicy{
 		{OnFailure: api.OnFailureRollback},

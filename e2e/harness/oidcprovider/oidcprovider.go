@@ -22,9 +22,11 @@ const (
 	ClientID     = "web"
 	ClientSecret = "secret"
 
-	User, Email           = "test-user@localhost", "test-user@zitadel.ch"
-	OtherUser, OtherEmail = "test-user2", "test-user2@zitadel.ch"
-	Password              = "verysecure"
+	User       = "test-user@localhost"
+	Email      = "test-user@zitadel.ch"
+	OtherUser  = "test-user2"
+	OtherEmail = "test-user2@zitadel.ch"
+	Password   = "verysecure"
 )
 
 // Provider is a running provider.
