@@ -43,7 +43,7 @@ var tokenActions = map[string]anyAction{
 	"token/revoke": action[api.RevokeOperatorTokenRequest, api.OperatorToken]{
 		endpoint: api.RevokeOperatorToken, destructive: true,
 		label: "Revoke", title: "Revoke the token $name?", message: "Revoked $name",
-		help: "It stops working immediately, and browsers that used it are signed out.",
+		help: "Browsers that used it are signed out. Its open streams close within seconds.",
 		build: func(v *form.Values) api.RevokeOperatorTokenRequest {
 			return api.RevokeOperatorTokenRequest{Token: v.String("id")}
 		},
@@ -51,7 +51,7 @@ var tokenActions = map[string]anyAction{
 	"session/revoke": action[api.RevokeSessionRequest, api.Session]{
 		endpoint: api.RevokeSession, destructive: true,
 		label: "Revoke", title: "Revoke this session of $name?", message: "Session revoked",
-		help:  "That browser is signed out immediately.",
+		help:  "That browser is signed out. Its open streams close within seconds.",
 		build: func(v *form.Values) api.RevokeSessionRequest { return api.RevokeSessionRequest{ID: v.String("id")} },
 	},
 }
