@@ -71,16 +71,16 @@ type Hello struct {
 	Capabilities []string `json:"capabilities,omitempty"`
 	// Highest privilege level that the node grants the server, chosen when it
 	// joined: 0 (read-only) to 3 (full control).
-	Tier    *int     `json:"tier,omitempty"`
-	Release *Release `json:"release,omitempty"`
+	Tier         *int          `json:"tier,omitempty"`
+	Installation *Installation `json:"installation,omitempty"`
 	// Versions of up to 8 available runtimes, by runtime name.
 	Runtimes map[string]string `json:"runtimes,omitempty"`
 
 	dropped []string
 }
 
-// Release describes how the agent was installed.
-type Release struct {
+// Installation describes how the agent was installed.
+type Installation struct {
 	// One of systemd, container or manual.
 	Kind string `json:"kind"`
 }

@@ -57,7 +57,7 @@ func TestHeartbeatDropsInvalidFields(t *testing.T) {
 		`"hello": {"tier": 4}`:                                                    "hello.tier",
 		`"hello": {"tier": -1}`:                                                   "hello.tier",
 		`"hello": {"tier": "2", "os": "linux", "boot_id": 7}`:                     "hello.boot_id hello.tier",
-		`"hello": {"release": {"kind": 7}}`:                                       "hello.release",
+		`"hello": {"installation": {"kind": 7}}`:                                  "hello.installation",
 		`"hello": {"runtimes": {"docker": 28}}`:                                   "hello.runtimes",
 		`"hello": {"runtimes": ` + runtimesJSON(9) + `}`:                          "hello.runtimes",
 		`"hello": {"capabilities": "config-digest"}`:                              "hello.capabilities",
@@ -77,7 +77,7 @@ func TestHeartbeatDropsInvalidFields(t *testing.T) {
 			t.Errorf("%s: invalid field was partially decoded: %s, %v", fields, data, err)
 		}
 		if hello != nil && (hello.Tier != nil || hello.Runtimes != nil ||
-			hello.Release != nil || hello.Capabilities != nil || hello.BootID != "") {
+			hello.Installation != nil || hello.Capabilities != nil || hello.BootID != "") {
 			t.Errorf("%s: invalid hello field was partially decoded: %+v", fields, hello)
 		}
 	}

@@ -236,7 +236,7 @@ func heartbeatBody(b *testing.B, hello bool) []byte {
 		req.Hello = &api.Hello{
 			BootID:   "6d0f0f38-9b0c-4a5c-8a1e-3f2d1a0b9c8d",
 			Hostname: "web-1", OS: "linux", Arch: "amd64", Kernel: "6.1.0-28-amd64",
-			Release: &api.Release{Kind: "systemd"}, Runtimes: map[string]string{"docker": "28.2.2"},
+			Installation: &api.Installation{Kind: "systemd"}, Runtimes: map[string]string{"docker": "28.2.2"},
 		}
 	}
 	body, err := json.Marshal(req)

@@ -38,12 +38,12 @@ func Capacity(dir string) (api.HeartbeatRequest, error) {
 // Hello returns the host properties that rarely change.
 func Hello() *api.Hello {
 	return &api.Hello{
-		BootID:   readTrimmed("/proc/sys/kernel/random/boot_id"),
-		Hostname: Hostname(),
-		OS:       runtime.GOOS,
-		Arch:     runtime.GOARCH,
-		Kernel:   readTrimmed("/proc/sys/kernel/osrelease"),
-		Release:  &api.Release{Kind: installation()},
+		BootID:       readTrimmed("/proc/sys/kernel/random/boot_id"),
+		Hostname:     Hostname(),
+		OS:           runtime.GOOS,
+		Arch:         runtime.GOARCH,
+		Kernel:       readTrimmed("/proc/sys/kernel/osrelease"),
+		Installation: &api.Installation{Kind: installation()},
 	}
 }
 

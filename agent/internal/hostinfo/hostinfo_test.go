@@ -104,7 +104,7 @@ func TestHelloAndProcessStatsAreValid(t *testing.T) {
 	}
 	h := got.Hello
 	if h.OS != runtime.GOOS || h.Arch != runtime.GOARCH ||
-		h.Hostname != hostinfo.Hostname() || h.Release == nil || h.Tier != nil {
+		h.Hostname != hostinfo.Hostname() || h.Installation == nil || h.Tier != nil {
 		t.Errorf("hello = %+v, want this host's details and no tier", h)
 	}
 	if got.Process.Goroutines < 1 {
@@ -117,11 +117,11 @@ func TestHelloAndProcessStatsAreValid(t *testing.T) {
 
 func TestInstallation(t *testing.T) {
 	t.Setenv("INVOCATION_ID", "0123")
-	if kind := hostinfo.Hello().Release.Kind; kind != "systemd" {
+	if kind := hostinfo.Hello().Installation.Kind; kind != "systemd" {
 		t.Errorf("kind = %s, want systemd", kind)
 	}
 	t.Setenv("INVOCATION_ID", "")
-	if kind := hostinfo.Hello().Release.Kind; kind != "container" && kind != "manual" {
+	if kind := hostinfo.Hello().Installation.Kind; kind != "container" && kind != "manual" {
 		t.Errorf("kind = %s, want container or manual", kind)
 	}
 }
