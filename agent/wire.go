@@ -171,7 +171,8 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 		Events: s.events, Heartbeat: s.trigger, Link: s.link, Runner: s.runner, Log: log,
 	})
 
-	// Loops that fetch from the server when a cursor changes.
+	// Loops that fetch a resource from the server when its cursor (version)
+	// changes.
 	docs := docsync.Config{Interval: refetch, Node: s.node, Events: s.events, Link: s.link, Runner: s.runner, Log: log}
 	fetcher := command.NewFetcher(command.FetcherConfig{
 		NodeConfig: docsync.NewConfigSyncer(docs, cfg.Level, s.trigger, sampler),
@@ -182,7 +183,7 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 	leases := logs.NewLeasePoller(s.appLogs, s.link, s.runner, refetch)
 	renewer := enroll.NewRenewer(s.node, s.link, s.runner, s.jitter.Fork("renew"), log)
 
-	// Loops that receive cursors.
+	// Loops that receive cursors from the server and wake the loops above.
 	router := nudge.Router{
 		Node: s.node, Heartbeat: s.trigger, Commands: fetcher,
 		Secrets: secretsSyncer, Access: accessSyncer, Logs: leases, Trust: renewer,

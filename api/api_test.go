@@ -101,7 +101,7 @@ func TestParseAgentSession(t *testing.T) {
 }
 
 // A different process with the same or a lower start count indicates a cloned
-// machine, and must not inherit acks.
+// machine, and must not take over the commands that the original acknowledged.
 func TestAgentSessionCanTakeOverFrom(t *testing.T) {
 	holder := api.AgentSession{Epoch: "e1", Starts: 5, Random: "a"}
 	for name, c := range map[string]struct {
@@ -293,6 +293,7 @@ func TestKinds(t *testing.T) {
 	}
 }
 
+// All commands for an app share one queue (lane), so they run one at a time.
 func TestEachAppHasOneLane(t *testing.T) {
 	deploy := api.DeployPayload{App: "web"}
 	lanes := []string{

@@ -17,7 +17,8 @@ type App struct {
 	// Latest deployed revision, or 0 if the app has never been deployed.
 	Revision int64 `json:"revision"`
 	// Whether changing the app requires the admin scope because its spec, or a
-	// revision that may still be running, has host access.
+	// revision that may still be running, has host access, such as a privileged
+	// container or a bind mount.
 	HostAccess bool      `json:"host_access,omitempty"`
 	Status     AppStatus `json:"status"`
 	CreatedAt  time.Time `json:"created_at"`
@@ -33,8 +34,8 @@ type AppStatus struct {
 	Desired int `json:"desired"`
 	// Number of nodes that have the app.
 	Nodes int `json:"nodes"`
-	// Newest revision that the nodes still have, if the latest one has failed
-	// and is deployed on none of them, or was rolled back automatically.
+	// Newest revision that the nodes still have, if the latest revision has failed
+	// and is not deployed on any node, or was rolled back automatically.
 	FallbackRevision int64 `json:"fallback_revision,omitempty"`
 	// The most important problem, such as an unhealthy service or a failed deploy.
 	Message string `json:"message,omitempty"`
@@ -63,11 +64,11 @@ type Placement struct {
 	Node string `json:"node,omitempty"`
 	// Selects every active node that has all of these labels.
 	Labels Labels `json:"labels,omitempty"`
-	// Selects only this many nodes, by capacity and spread. Without labels, it
-	// chooses among all nodes.
+	// Number of nodes to run the app on. The server chooses them by their capacity
+	// and the spread setting. Without labels, it chooses among all nodes.
 	Count int `json:"count,omitempty" limit:"0.."`
-	// Label key, such as zone, across whose values to spread the nodes. Requires
-	// count.
+	// Label key, such as zone. The chosen nodes are spread across the values of
+	// this label. Requires count.
 	Spread string `json:"spread,omitempty"`
 }
 
@@ -81,7 +82,8 @@ type AppDefinition struct {
 	Compose string `json:"compose,omitempty"`
 	// Variables to interpolate into the Compose document.
 	Variables map[string]string `json:"variables,omitempty"`
-	// Fields that are set override the Compose document's. Default: the app's policy.
+	// Rollout policy. Fields that are set override those in the Compose document.
+	// Default: the app's current policy.
 	Rollout RolloutPolicy `json:"rollout,omitzero"`
 	// If set, the request fails with conflict unless this is the app's latest
 	// revision, or is 0 and the app has never been deployed.
@@ -243,7 +245,8 @@ type DeployAppRequest struct {
 	// App name, or the ID of an existing app.
 	App string `path:"app" json:"-"`
 	AppDefinition
-	// Default: a conflict fails the deploy.
+	// How to resolve a mounted file that changed both in the upload and on the
+	// node. Default: a conflict fails the deploy.
 	FileConflicts ConflictPolicy `json:"file_conflicts,omitempty"`
 }
 
@@ -326,7 +329,8 @@ type RollbackAppRequest struct {
 	App string `path:"app" json:"-"`
 	// Revision to restore. Default: the latest earlier one whose rollout completed.
 	Revision int64 `json:"revision,omitempty" limit:"0.."`
-	// Default: a conflict fails the rollback.
+	// How to resolve a mounted file that changed both in the upload and on the
+	// node. Default: a conflict fails the rollback.
 	FileConflicts ConflictPolicy `json:"file_conflicts,omitempty"`
 }
 
@@ -356,7 +360,7 @@ type DeployAppResponse struct {
 func (r DeployAppResponse) HTTPStatus() int { return waitStatus(r.WaitApplied, r.Done()) }
 
 // Done reports whether the rollout has ended or paused and, if it has only one
-// node, whether that node's deployment has settled.
+// node, whether that node's deployment has succeeded or failed.
 func (r DeployAppResponse) Done() bool {
 	done := r.Rollout.State != RolloutRunning
 	for _, d := range r.Items {

@@ -66,8 +66,8 @@ type Batch struct {
 	// App name, if the batch was created by starting, stopping, restarting or
 	// removing an app. Such a batch has no labels.
 	App string `json:"app,omitempty"`
-	// Whether the batch was restored from a backup, and queues no commands until
-	// it or the fleet is resumed.
+	// Whether the batch was restored from a backup. If so, it queues no commands
+	// until an operator calls [ResumeBatch] or [ResumeFleet].
 	Held bool `json:"held,omitempty"`
 	// Number of target nodes.
 	Nodes int `json:"nodes"`
@@ -147,9 +147,9 @@ type BatchRequest struct {
 	Wait Wait `header:"Prefer" json:"-"`
 }
 
-// ResumeBatch resumes a paused or held batch. Earlier failures no longer count
-// toward max_failures. It fails with batch_finished if the batch is done or
-// canceled.
+// ResumeBatch resumes a batch that is paused or was restored from a backup.
+// Earlier failures no longer count toward max_failures. It fails with
+// batch_finished if the batch is done or canceled.
 var ResumeBatch = Endpoint[ChangeBatchRequest, Batch]{
 	Method: http.MethodPost, Path: "/api/v1/batches/{id}/resume", Scope: ScopeDeploy,
 	Errors: []Code{NotFound, BatchFinished},

@@ -3,8 +3,8 @@ package api
 import "slices"
 
 // Capabilities that an agent can declare in [Hello]. A capability describes what
-// the agent implements; its tier determines what it allows. See PROTOCOL.md,
-// "Compatibility".
+// the agent implements; its [Tier] (privilege level) determines what it allows.
+// See PROTOCOL.md, "Compatibility".
 const (
 	// CapabilityConfigDigest means that the agent applies a [Config] and reports
 	// its digest in heartbeats.
@@ -15,12 +15,13 @@ const (
 	CapabilityReleaseInfo = "release-info"
 	// CapabilitySelfStats means that the agent reports its own resource usage.
 	CapabilitySelfStats = "self-stats"
-	// CapabilityLinkCapabilities means that the agent reports which nudge
-	// transport works on its network path.
+	// CapabilityLinkCapabilities means that the agent reports which of the
+	// [Transports] for receiving notifications works on its network path.
 	CapabilityLinkCapabilities = "link-capabilities"
 	// CapabilityAppServices means that the agent understands apps that consist of
-	// services: it obtains an [AppSpec] from the ack, fails on any setting that it
-	// does not implement, and honors the services of a [ServicesPayload].
+	// services: it obtains an [AppSpec] from the [AckResponse], fails on any
+	// setting that it does not implement, and honors the services of a
+	// [ServicesPayload].
 	CapabilityAppServices = "app-services"
 	// CapabilityAppVolumes means that the agent deletes volumes on request.
 	CapabilityAppVolumes = "app-volumes"

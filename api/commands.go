@@ -76,9 +76,9 @@ type Command struct {
 	Payload json.RawMessage `json:"payload"`
 }
 
-// Ack requests permission to run a command that the agent has journaled. A 200
-// response grants it for one minute, and the command can no longer expire or be
-// canceled. After any other response the command must not run. Ack is
+// Ack requests permission to run a command that the agent has saved in its journal
+// on disk. A 200 response grants it for one minute, and the command can no longer
+// expire or be canceled. After any other response the command must not run. Ack is
 // idempotent for the same agent session and for later sessions on the same
 // journal. See PROTOCOL.md, "Acknowledgement".
 var Ack = Endpoint[AckRequest, AckResponse]{
@@ -94,7 +94,7 @@ type AckRequest struct {
 	Capabilities []string `json:"capabilities,omitempty"`
 }
 
-// AckResponse is the confirmation that the calling session holds the ack.
+// AckResponse is the confirmation that the calling session may run the command.
 type AckResponse struct {
 	State State `json:"state"`
 

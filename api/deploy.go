@@ -9,10 +9,11 @@ import (
 	"time"
 )
 
-// Deploy makes a revision the desired state of an app on a node. It succeeds
-// once every service is ready and every job has completed. Unchanged services
-// are left alone, and on failure the previous revision is restored. A spec with
-// host access needs tier 3. See PROTOCOL.md, "Command kinds".
+// Deploy makes a revision the desired state of an app on a node. It succeeds once
+// every service is ready and every job has completed. Unchanged services are left
+// alone, and on failure the previous revision is restored. A spec with host
+// access, such as a privileged container, needs the highest privilege level (tier
+// 3). See PROTOCOL.md, "Command kinds".
 var Deploy = Kind[DeployPayload, DeployResult]{
 	name:       "deploy",
 	tier:       TierDeploy,
@@ -37,8 +38,8 @@ type DeployPayload struct {
 	RevisionSHA256 string `json:"revision_sha256,omitempty"`
 	// Whether the complete spec needs host access, and therefore tier 3.
 	HostAccess bool `json:"host_access,omitempty"`
-	// Resolved images, by service name. The node resolves the others itself. If
-	// an entry has an ID, the node must use exactly that image.
+	// Resolved images, by service name. The node resolves the images of the other
+	// services itself. If an entry has an ID, the node must use exactly that image.
 	Images map[string]NodeImage `json:"images,omitempty"`
 	// Forbids falling back to a cached image for the services in images.
 	ExactImages bool `json:"exact_images,omitempty"`
@@ -46,9 +47,11 @@ type DeployPayload struct {
 	KeepStopped bool `json:"keep_stopped,omitempty"`
 	// Fails the deploy instead of replacing a lost volume with an empty one.
 	RequireVolumes bool `json:"require_volumes,omitempty"`
-	// Default: a conflict fails the deploy.
+	// How to resolve a mounted file that changed both in the upload and on the
+	// node. Default: a conflict fails the deploy.
 	FileConflicts ConflictPolicy `json:"file_conflicts,omitempty"`
-	// This node's value for each source that a service's node_env refers to.
+	// This node's value for each source (name, id or labels.KEY) that a service's
+	// node_env refers to.
 	NodeValues map[string]string `json:"node_values,omitempty"`
 }
 
@@ -61,7 +64,8 @@ type CommandSecrets struct {
 	Sets []SecretSet `json:"sets,omitempty"`
 	// Current credentials for the registries that the spec refers to.
 	Registries []RegistryCredential `json:"registries,omitempty"`
-	// The age identity that decrypts each encrypted upload, by file ID.
+	// The private key (an age identity) that decrypts each encrypted upload, by
+	// file ID.
 	FileKeys map[string]string `json:"file_keys,omitempty"`
 	// Copy of the revision that only the server can decrypt. The agent returns it
 	// in an [UnexpectedDeployment], so that a restored server can adopt the app.

@@ -21,7 +21,8 @@ type Deployment struct {
 	// Last heartbeat of the node, if it is offline. The state and instances are
 	// then the last ones reported.
 	NodeOfflineSince *time.Time `json:"node_offline_since,omitempty"`
-	// ID of the deploy command. Empty for an adopted orphan.
+	// ID of the deploy command. Empty if the deployment was found on the node and
+	// adopted with [AdoptOrphan].
 	CommandID string     `json:"command_id"`
 	Instances []Instance `json:"instances,omitempty"`
 	// Image that the node uses for each service, by service name.

@@ -64,8 +64,9 @@ func (e Endpoint[Req, Res]) HasBody() bool {
 	return e.Method != http.MethodGet && e.Method != http.MethodDelete
 }
 
-// RequiresBody reports whether an empty body is an error. Other endpoints treat
-// it as {}, but here a body omitted by mistake would erase stored values.
+// RequiresBody reports whether an empty body is an error. Most endpoints treat it
+// as {}. Endpoints that replace stored values do not, because a body omitted by
+// mistake would erase them.
 func (e Endpoint[Req, Res]) RequiresBody() bool {
 	return e.Method == http.MethodPut || e.ReplacesState
 }

@@ -202,7 +202,8 @@ var codes = map[Code]codeInfo{
 		http.StatusUnauthorized, ActionRetrySlowly, 3,
 		"The client certificate is not a node certificate issued by this cluster.",
 	},
-	// The agent attempts a renewal before slowing down.
+	// The agent tries to renew its certificate before it falls back to slow
+	// retries.
 	CertificateExpired: {
 		http.StatusUnauthorized, ActionRetrySlowly, 3,
 		"The client certificate has expired. It can be renewed for 7 days after expiry; " +

@@ -6,7 +6,7 @@ import (
 )
 
 // Fleet reports whether the server may change nodes on its own. After a restore
-// its desired state may be stale, so it waits for an operator.
+// from a backup, its desired state may be stale, so it waits for an operator.
 type Fleet struct {
 	// Whether rollouts, placement changes and garbage collection are paused.
 	Paused   bool       `json:"paused"`

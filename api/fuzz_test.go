@@ -66,7 +66,8 @@ func FuzzDecodeHeartbeat(f *testing.F) {
 	for _, seed := range []string{
 		`{"cpu_cores": 8, "mem_bytes": 33554432000, "disk_bytes": 512000000000}`,
 		`{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1, "seq": 812, ` +
-			`"hello": {"boot_id": "b", "capabilities": ["config-digest"], "tier": 2, "installation": {"kind": "systemd"}}}`,
+			`"hello": {"boot_id": "b", "capabilities": ["config-digest"], "tier": 2, ` +
+			`"installation": {"kind": "systemd"}}}`,
 		`{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1, ` +
 			`"process": {"rss_bytes": 11534336, "goroutines": "x"}, ` +
 			`"transport_status": {"transport": "stream"}, "applied": {"commands": 41}}`,

@@ -14,7 +14,7 @@ var Join = Endpoint[JoinRequest, JoinResponse]{
 	Errors: []Code{
 		CSRInvalid, TokenInvalid, TokenExpired, TokenUsed, ApprovalRequired, MachineEnrolled,
 		NodeUnknown, NodeRevoked, // when a join is retried
-		SigningNotAllowed, // when a join is sealed
+		SigningNotAllowed, // when the request is encrypted (see JoinRequest.Sealed)
 		Unavailable, StorageFull,
 	},
 }

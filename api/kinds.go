@@ -13,7 +13,7 @@ type Kind[P Payload, R any] struct {
 	tier       Tier
 	timeout    time.Duration
 	recovery   RecoveryPolicy
-	lane       func(P) string
+	lane       func(P) string // names the queue; see [Kind.Lane]
 	supersedes bool
 	preempts   func(P) bool                // optional
 	requires   func(P) Requirements        // optional; can only raise the tier

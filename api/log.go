@@ -10,8 +10,9 @@ import (
 )
 
 // ListLogLeases lists the app logs that the server currently wants from the
-// calling node. Leases are desired state rather than commands: the agent sends
-// logs for as long as a lease is listed. See PROTOCOL.md, "Logs".
+// calling node. Each entry is a lease: a request for logs that expires unless it
+// is renewed. Leases are desired state rather than commands: the agent sends logs
+// for as long as a lease is listed. See PROTOCOL.md, "Logs".
 var ListLogLeases = Endpoint[LogLeasesRequest, LogLeasesResponse]{
 	Method: http.MethodGet, Path: "/agent/v1/logs",
 }
@@ -46,8 +47,8 @@ type LogLease struct {
 	Tail *int `json:"tail,omitempty"`
 	// Seq of the last batch that the server accepted.
 	Seq int64 `json:"seq"`
-	// Time (server clock) at which the agent must stop. Each listing extends it
-	// to one minute from then.
+	// Time (server clock) at which the agent must stop. Each call to
+	// [ListLogLeases] extends it to one minute after that call.
 	ExpiresAt time.Time `json:"expires_at"`
 }
 

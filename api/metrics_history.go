@@ -63,7 +63,7 @@ type AppMetricsRequest struct {
 // MetricsRange selects the time range and resolution of a [MetricsHistory]. The
 // range is limited to the last 30 days and extended to whole steps.
 type MetricsRange struct {
-	// Start of the range. Default: one hour before until.
+	// Start of the range. Default: one hour before the end of the range.
 	Since time.Time `query:"since" json:"-"`
 	// End of the range. Default: now.
 	Until time.Time `query:"until" json:"-"`

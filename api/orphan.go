@@ -21,8 +21,8 @@ type UnexpectedDeployment struct {
 	RecoveryData []byte `json:"recovery_data,omitempty"`
 }
 
-// MaxOrphans limits the orphans stored per node, so that a compromised node
-// cannot fill the database.
+// MaxOrphans limits the [Orphan] records stored per node, so that a compromised
+// node cannot fill the database.
 const MaxOrphans = 100
 
 // Validate returns an [Invalid] error for the first invalid field.

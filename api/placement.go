@@ -43,8 +43,9 @@ const (
 
 // UpdateNode changes a node's name, labels or availability. Labels also select
 // secret sets and SSH grants, so changing them or the name requires the admin
-// scope. Apps placed on the node by name follow a rename. The node must be active
-// or awaiting approval. Apps are added and removed in the background.
+// scope. Apps whose placement names the node stay on it after a rename. The node
+// must be active or awaiting approval. Apps are added and removed in the
+// background.
 var UpdateNode = Endpoint[UpdateNodeRequest, NodeUpdate]{
 	Method: http.MethodPatch, Path: "/api/v1/nodes/{node}", Scope: ScopeDeploy,
 	Errors: []Code{NotFound, NodeInactive, NameTaken, SecretsTooLarge},

@@ -161,7 +161,8 @@ type Plan struct {
 	// Names of up to 200 selected nodes.
 	Nodes     []string `json:"nodes"`
 	NodeCount int      `json:"node_count"`
-	// Names of up to 200 nodes that lose the app but keep its volumes.
+	// Names of up to 200 nodes from which the app will be removed. Its volumes
+	// remain.
 	RemovedNodes []string `json:"removed_nodes,omitempty"`
 	RemovedCount int      `json:"removed_count,omitempty"`
 	// Policy with its defaults filled in.
@@ -175,8 +176,8 @@ type Plan struct {
 	Warnings   []string `json:"warnings,omitempty"`
 }
 
-// RemovalWarning returns the warning with which the response to a deploy reports
-// p.RemovedNodes.
+// RemovalWarning returns the warning, included in the response to a deploy, that
+// the app will be removed from p.RemovedNodes.
 func (p Plan) RemovalWarning() string {
 	names := p.RemovedNodes[:min(len(p.RemovedNodes), 5)]
 	text := "once the rollout completes, the app (but not its volumes) is removed from nodes " +
@@ -193,7 +194,8 @@ type ServicePlan struct {
 	Action ServiceAction `json:"action"`
 	// Image reference, with @DIGEST if the server resolved it.
 	Image string `json:"image,omitempty"`
-	// Each node resolves the tag itself, and replaces the service if it moved.
+	// Each node resolves the tag itself, and replaces the service if the tag now
+	// refers to a different image.
 	ResolvedOnNode bool `json:"resolved_on_node,omitempty"`
 	Job            bool `json:"job,omitempty"`
 	// Whether a running service will be briefly unavailable.

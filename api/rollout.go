@@ -7,14 +7,14 @@ import (
 
 // RolloutPolicy controls how quickly a revision spreads across nodes.
 type RolloutPolicy struct {
-	// Nodes in the first batch, at most max_parallel. Zero makes it an ordinary
-	// batch. Default: 1.
+	// Nodes in the first batch, at most max_parallel. Zero disables the canary, so
+	// the first batch is like any other. Default: 1.
 	Canary *int `json:"canary,omitempty" limit:"0.."`
 	// Nodes per batch: a number, or a percentage of the selected nodes, rounded
 	// up. Default: 10%.
 	MaxParallel string `json:"max_parallel,omitempty"`
-	// Number of failed nodes that triggers on_failure. A failed canary always
-	// does. Default: 1.
+	// Number of failed nodes that triggers on_failure. A failed canary node always
+	// triggers it. Default: 1.
 	MaxFailures int `json:"max_failures,omitempty" limit:"0.."`
 	// Default: pause.
 	OnFailure FailureAction `json:"on_failure,omitempty"`
@@ -33,7 +33,7 @@ const (
 )
 
 // Rollout is the progress of one revision across its nodes. Its size does not
-// depend on their number; [ListRolloutNodes] lists them.
+// depend on the number of nodes; [ListRolloutNodes] lists them.
 type Rollout struct {
 	ID string `json:"id"`
 	// App name.
@@ -76,7 +76,7 @@ type RolloutState string
 const (
 	RolloutRunning    RolloutState = "running"     // batches are being started
 	RolloutPaused     RolloutState = "paused"      // stopped by an operator, failures or a restore
-	RolloutCompleted  RolloutState = "completed"   // finished; nodes that were left out catch up later
+	RolloutCompleted  RolloutState = "completed"   // finished; nodes that were left out are updated later
 	RolloutFailed     RolloutState = "failed"      // every node failed
 	RolloutRolledBack RolloutState = "rolled_back" // failures triggered an automatic rollback
 	RolloutCanceled   RolloutState = "canceled"    // canceled by an operator, or the app was removed

@@ -304,8 +304,8 @@ type Mount struct {
 	GID *int `json:"gid,omitempty"`
 }
 
-// FileSource is an uploaded file or directory. If every mount of it is
-// read-only, it belongs to the revision. Otherwise it persists on the node, and
+// FileSource is an uploaded file or directory. If every mount of it is read-only,
+// each revision has its own immutable copy. Otherwise it persists on the node, and
 // each deploy merges the uploaded changes into it.
 type FileSource struct {
 	// Contents of the directory. Default: an empty directory.
@@ -321,8 +321,8 @@ type InlineFile struct {
 	KeepExisting bool `json:"keep_existing,omitempty"`
 }
 
-// VolumeSpec declares a named volume. A name, a driver other than local, driver
-// options and external each require host access.
+// VolumeSpec declares a named volume. Setting name, external, driver_opts or a
+// driver other than local counts as host access, which requires the admin scope.
 type VolumeSpec struct {
 	// Name in the engine. Default: derived from the app name and the key.
 	Name string `json:"name,omitempty"`
@@ -333,8 +333,9 @@ type VolumeSpec struct {
 	Labels     map[string]string `json:"labels,omitempty"`
 }
 
-// NetworkSpec declares a network. A name, a driver other than bridge, driver
-// options, subnets and external each require host access.
+// NetworkSpec declares a network. Setting name, external, driver_opts, subnets or
+// a driver other than bridge counts as host access, which requires the admin
+// scope.
 type NetworkSpec struct {
 	// Name in the engine. Default: derived from the app name and the key.
 	Name string `json:"name,omitempty"`

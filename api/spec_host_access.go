@@ -67,7 +67,8 @@ var (
 	// Locked memory counts toward the container's memory like any other.
 	confinedUlimit = anyOf("as", "core", "cpu", "data", "fsize", "locks", "memlock", "msgqueue",
 		"nofile", "nproc", "rss", "sigpending", "stack")
-	// The engine also accepts options such as dev, bind and rshared.
+	// This excludes unsafe options that the engine accepts, such as dev, bind and
+	// rshared.
 	confinedTmpfsOption = anyOf("", "defaults", "rw", "ro", "exec", "noexec", "nosuid", "nodev",
 		"noatime", "nodiratime", "relatime", `(size|mode|uid|gid|nr_inodes|nr_blocks)=[\w.%]+`)
 	confinedSecurityOpt = anyOf(`no-new-privileges([:=]true)?`)
@@ -79,8 +80,9 @@ var (
 	confinedNamespace = anyOf("none", "private", "shareable", "service:.+")
 )
 
-// Names and labels that could impersonate another owner's resource. The engine
-// prefers a container name to an ID prefix.
+// Names and labels that could impersonate another owner's resource. Hex names are
+// included because the engine matches names before ID prefixes, so such a name
+// could shadow another container's ID.
 var (
 	reservedName  = anyOf(`(?i)beckon[-_].*`, `[0-9a-f]{12,64}`)
 	reservedLabel = anyOf(`(?is)(beckon\.|com\.docker\.|io\.podman\.|io\.containers\.|podman_).*`)
@@ -126,6 +128,8 @@ func (s AppSpec) writableSources() map[string]bool {
 	return sources
 }
 
+// confined reports whether the mount is safe without host access. writable is the
+// result of [AppSpec.writableSources].
 func (m Mount) confined(writable map[string]bool) bool {
 	if m.Propagation != "" && m.Propagation != "private" && m.Propagation != "rprivate" {
 		return false

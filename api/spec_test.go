@@ -36,6 +36,8 @@ func specWith(t *testing.T, fields string) (spec api.AppSpec) {
 	return spec
 }
 
+// These helpers build JSON fragments of the service "web" for specWith.
+
 func web(fields string) string       { return `"services": {"web": {` + fields + `}}` }
 func container(fields string) string { return web(`"container": {` + fields + `}`) }
 func mount(fields string) string     { return web(`"mounts": [{"target": "/x", ` + fields + `}]`) }

@@ -58,7 +58,8 @@ func (s AppSpec) Validate() (err error) {
 	return err
 }
 
-// validateSize checks that a node can describe every instance in one result.
+// validateSize checks that a [DeployResult] that lists every instance fits the
+// size limit for command results.
 func (s AppSpec) validateSize(v validator) {
 	// JSON sizes of the parts of a DeployResult, excluding names and addresses.
 	const perService, perInstance, perPort = 175, 300, 75
@@ -240,6 +241,8 @@ func validateServiceNames(field string, names []string) (err error) {
 	return err
 }
 
+// isKey reports whether s consists of 1 to limit letters, digits, "-", "_" or "."
+// and is safe to use as a file name.
 func isKey(s string, limit int) bool {
 	return len(s) <= limit && keyPattern.MatchString(s) && s != "." && s != ".."
 }

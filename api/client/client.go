@@ -38,8 +38,9 @@ func New(base string, transport http.RoundTripper, header http.Header) *Client {
 }
 
 // maxOperatorResponse is the size limit in bytes for responses of the operator
-// API. None grows with the number of nodes, but one can combine a full page of
-// items with a summary, or describe both sides of a change to a large app.
+// API. No response grows with the number of nodes, but a response can combine a
+// full page of items with a summary, or describe both sides of a change to a large
+// app.
 const maxOperatorResponse = 4 * api.MaxBody
 
 // Call sends req to e and returns the decoded response. The error is an

@@ -27,27 +27,30 @@ var deployCrashPoints = []string{
 // killMatrix lists each operation with the crash points that it reaches.
 var killMatrix = []struct {
 	name   string
-	run    func(l *ledger, point string)
+	run    func(f *crashFixture, point string)
 	points []string
 }{
 	{
-		"update", (*ledger).crashDuringUpdate,
+		"update", (*crashFixture).crashDuringUpdate,
 		append([]string{"deploy ready", "deploy committed", "deploy retired"}, deployCrashPoints...),
 	},
 	{
-		"failing update", (*ledger).crashDuringFailingUpdate,
+		"failing update", (*crashFixture).crashDuringFailingUpdate,
 		append([]string{"deploy failed", "deploy reverted", "deploy restored"}, deployCrashPoints...),
 	},
-	{"stop", (*ledger).crashDuringStop, []string{"stop stored", "after instance stop"}},
-	{"restart", (*ledger).crashDuringRestart, []string{"start stored", "after instance stop", "after instance start"}},
+	{"stop", (*crashFixture).crashDuringStop, []string{"stop stored", "after instance stop"}},
 	{
-		"remove", (*ledger).crashDuringRemove,
+		"restart", (*crashFixture).crashDuringRestart,
+		[]string{"start stored", "after instance stop", "after instance start"},
+	},
+	{
+		"remove", (*crashFixture).crashDuringRemove,
 		[]string{"remove stored", "before instance remove", "after instance remove", "app cleanup"},
 	},
-	{"remove with volumes", (*ledger).crashDuringPurge, []string{"app removed", "volume removed"}},
+	{"remove with volumes", (*crashFixture).crashDuringVolumeRemoval, []string{"app removed", "volume removed"}},
 }
 
-// The suite "crash" covers the crash points outside the reconciler.
+// The package e2e/crash covers the crash points outside the reconciler.
 func TestKillMatrixCoversReconciler(t *testing.T) {
 	var tested []string
 	for _, row := range killMatrix {
@@ -67,9 +70,9 @@ func TestKillMatrix(t *testing.T) {
 	t.Parallel()
 	for _, row := range killMatrix {
 		t.Run(row.name, func(t *testing.T) {
-			l := newLedger(t)
+			f := newCrashFixture(t)
 			for _, point := range row.points {
-				if row.run(l, point); t.Failed() {
+				if row.run(f, point); t.Failed() {
 					return // later cases build on this one
 				}
 			}
@@ -77,15 +80,16 @@ func TestKillMatrix(t *testing.T) {
 	}
 }
 
-// This is a sample of TestKillMatrix.
+// This runs one case of TestKillMatrix, which runs only in the full test suite.
 func TestUpdateSurvivesAgentKill(t *testing.T) {
-	l := newLedger(t)
-	l.crashDuringUpdate("after instance start")
+	f := newCrashFixture(t)
+	f.crashDuringUpdate("after instance start")
 }
 
-// ledgerCompose takes a version and an exit code. Each version changes the job
-// and the web service, which log their runs to the volume, but not the database.
-const ledgerCompose = `
+// crashCompose is a format string for a Compose file. It takes a version and an
+// exit code. Each version changes the job and the web service, which log their
+// runs to the volume, but not the database.
+const crashCompose = `
 name: ledger
 services:
   db: {image: $BUSYBOX, command: [sh, -c, $SERVE], ports: [80], volumes: ["data:/data"]}
@@ -104,8 +108,8 @@ volumes:
   data:
 `
 
-// ledger is a deployed app together with the state that it should have.
-type ledger struct {
+// crashFixture is a deployed app together with the state that it should have.
+type crashFixture struct {
 	*testbed.Testbed
 	t *testing.T
 
@@ -116,33 +120,35 @@ type ledger struct {
 	starts     []string // version of each run of the web service
 }
 
-func newLedger(t *testing.T) *ledger {
-	l := &ledger{Testbed: newProject(t, ""), t: t}
-	l.install()
-	l.writeUpload()
-	return l
+func newCrashFixture(t *testing.T) *crashFixture {
+	f := &crashFixture{Testbed: newProject(t, ""), t: t}
+	f.install()
+	f.writeUpload()
+	return f
 }
 
 // install deploys the app to a node that does not have it.
-func (l *ledger) install() {
-	l.version = l.writeNextVersion(0)
-	l.Beckon("deploy")
-	l.deployment, l.dbStarted = latestDeployment(l.Testbed, "ledger").ID, l.inspect("db", "StartedAt")
+func (f *crashFixture) install() {
+	f.version = f.writeNextVersion(0)
+	f.Beckon("deploy")
+	f.deployment, f.dbStarted = latestDeployment(f.Testbed, "ledger").ID, f.inspect("db", "StartedAt")
 }
 
-func (l *ledger) writeUpload() { l.Exec("ledger", "web", "echo upload >/site/upload") }
+// writeUpload makes the container create a file in its writable mount, as a user
+// upload would. Later deploys must preserve the file.
+func (f *crashFixture) writeUpload() { f.Exec("ledger", "web", "echo upload >/site/upload") }
 
-func (l *ledger) inspect(service, stateField string) string {
-	return l.Engine.Docker("inspect", "--format", "{{.State."+stateField+"}}", l.Container("ledger", service))
+func (f *crashFixture) inspect(service, stateField string) string {
+	return f.Engine.Docker("inspect", "--format", "{{.State."+stateField+"}}", f.Container("ledger", service))
 }
 
 // writeNextVersion prepares a deploy, which fails unless exitCode is 0.
-func (l *ledger) writeNextVersion(exitCode int) string {
-	version := strconv.Itoa(len(l.migrations) + 1)
-	l.Write("compose.yaml", fmt.Sprintf(ledgerCompose, version, exitCode))
-	l.Write("site/a", version+"\n") // two files, so that a merge can be half done
-	l.Write("site/b", version+"\n")
-	l.migrations, l.starts = append(l.migrations, version), append(l.starts, version)
+func (f *crashFixture) writeNextVersion(exitCode int) string {
+	version := strconv.Itoa(len(f.migrations) + 1)
+	f.Write("compose.yaml", fmt.Sprintf(crashCompose, version, exitCode))
+	f.Write("site/a", version+"\n") // two files, so that a merge can be half done
+	f.Write("site/b", version+"\n")
+	f.migrations, f.starts = append(f.migrations, version), append(f.starts, version)
 	return version
 }
 
@@ -167,82 +173,82 @@ func startCLI(t *testing.T, b *testbed.Testbed, args ...string) func(wantSuccess
 }
 
 // crash runs the CLI while the agent is killed at point and restarted.
-func (l *ledger) crash(point string, wantSuccess bool, args ...string) (output string) {
-	l.t.Logf("beckon %v with a crash at %q", args, point)
-	l.Node.CrashAt(point)
-	finish := startCLI(l.t, l.Testbed, args...)
-	if code, err := l.Node.Process.Wait(wait.Timeout); err != nil || code != 137 {
-		l.t.Fatalf("agent did not crash: exit code %d (error: %v)\n%s", code, err, finish(wantSuccess))
+func (f *crashFixture) crash(point string, wantSuccess bool, args ...string) (output string) {
+	f.t.Logf("beckon %v with a crash at %q", args, point)
+	f.Node.CrashAt(point)
+	finish := startCLI(f.t, f.Testbed, args...)
+	if code, err := f.Node.Process.Wait(wait.Timeout); err != nil || code != 137 {
+		f.t.Fatalf("agent did not crash: exit code %d (error: %v)\n%s", code, err, finish(wantSuccess))
 	}
-	l.Node.Start("")
+	f.Node.Start("")
 	return finish(wantSuccess)
 }
 
-func (l *ledger) crashDuringUpdate(point string) {
-	l.version = l.writeNextVersion(0)
-	l.crash(point, true, "deploy")
-	l.deployment = latestDeployment(l.Testbed, "ledger").ID
-	l.expectRunning()
+func (f *crashFixture) crashDuringUpdate(point string) {
+	f.version = f.writeNextVersion(0)
+	f.crash(point, true, "deploy")
+	f.deployment = latestDeployment(f.Testbed, "ledger").ID
+	f.expectRunning()
 }
 
-func (l *ledger) crashDuringFailingUpdate(point string) {
-	l.writeNextVersion(7)
-	expectContains(l.t, l.crash(point, false, "deploy"), "exited with code 7", "restored revision")
-	expectEqual(l.t, "state of the update", latestDeployment(l.Testbed, "ledger").State, api.DeploymentFailed)
-	l.starts = append(l.starts, l.version)
-	l.expectRunning()
+func (f *crashFixture) crashDuringFailingUpdate(point string) {
+	f.writeNextVersion(7)
+	expectContains(f.t, f.crash(point, false, "deploy"), "exited with code 7", "restored revision")
+	expectEqual(f.t, "state of the update", latestDeployment(f.Testbed, "ledger").State, api.DeploymentFailed)
+	f.starts = append(f.starts, f.version)
+	f.expectRunning()
 }
 
-func (l *ledger) crashDuringStop(point string) {
-	l.crash(point, true, "app", "stop", "ledger")
-	expectEqual(l.t, "running containers", l.Engine.Docker("ps", "--quiet"), "")
-	l.WaitForStatus("ledger", api.AppStopped, 0)
-	l.Beckon("app", "start", "ledger")
-	l.starts, l.dbStarted = append(l.starts, l.version), l.inspect("db", "StartedAt")
-	l.expectRunning()
+func (f *crashFixture) crashDuringStop(point string) {
+	f.crash(point, true, "app", "stop", "ledger")
+	expectEqual(f.t, "running containers", f.Engine.Docker("ps", "--quiet"), "")
+	f.WaitForStatus("ledger", api.AppStopped, 0)
+	f.Beckon("app", "start", "ledger")
+	f.starts, f.dbStarted = append(f.starts, f.version), f.inspect("db", "StartedAt")
+	f.expectRunning()
 }
 
-func (l *ledger) crashDuringRestart(point string) {
-	l.crash(point, true, "app", "restart", "ledger", "web")
-	l.starts = append(l.starts, l.version)
-	l.expectRunning()
+func (f *crashFixture) crashDuringRestart(point string) {
+	f.crash(point, true, "app", "restart", "ledger", "web")
+	f.starts = append(f.starts, f.version)
+	f.expectRunning()
 }
 
-func (l *ledger) crashDuringRemove(point string) {
-	l.crash(point, true, "app", "remove", "ledger")
-	l.expectRemoved()
-	l.install()
-	l.expectRunning()
+func (f *crashFixture) crashDuringRemove(point string) {
+	f.crash(point, true, "app", "remove", "ledger")
+	f.expectRemoved()
+	f.install()
+	f.expectRunning()
 }
 
-func (l *ledger) crashDuringPurge(point string) {
-	l.crash(point, true, "app", "remove", "ledger", "--volumes")
-	l.expectRemoved()
-	expectEqual(l.t, "volumes", l.Engine.Docker("volume", "ls", "--quiet"), "")
-	l.migrations, l.starts = nil, nil
-	l.install()
-	expectEqual(l.t, "files", l.Exec("ledger", "web", "ls -A /site | xargs"), "a b")
-	l.writeUpload()
-	l.expectRunning()
+func (f *crashFixture) crashDuringVolumeRemoval(point string) {
+	f.crash(point, true, "app", "remove", "ledger", "--volumes")
+	f.expectRemoved()
+	expectEqual(f.t, "volumes", f.Engine.Docker("volume", "ls", "--quiet"), "")
+	f.migrations, f.starts = nil, nil
+	f.install()
+	expectEqual(f.t, "files", f.Exec("ledger", "web", "ls -A /site | xargs"), "a b")
+	f.writeUpload()
+	f.expectRunning()
 }
 
-func (l *ledger) expectRemoved() {
-	expectEqual(l.t, "containers", l.Engine.Docker("ps", "--all", "--quiet"), "")
-	expectEqual(l.t, "networks", l.Engine.Docker("network", "ls", "--quiet", "--filter", "type=custom"), "")
-	expectEqual(l.t, "number of apps", len(cluster.Must(l.Server, api.ListApps, api.ListAppsRequest{}).Items), 0)
+func (f *crashFixture) expectRemoved() {
+	expectEqual(f.t, "containers", f.Engine.Docker("ps", "--all", "--quiet"), "")
+	expectEqual(f.t, "networks", f.Engine.Docker("network", "ls", "--quiet", "--filter", "type=custom"), "")
+	expectEqual(f.t, "number of apps", len(cluster.Must(f.Server, api.ListApps, api.ListAppsRequest{}).Items), 0)
 }
 
-func (l *ledger) expectRunning() {
-	if err := checkSoleDeployment(l.Testbed, l.deployment); err != nil {
-		l.t.Fatal(err)
+func (f *crashFixture) expectRunning() {
+	if err := checkSoleDeployment(f.Testbed, f.deployment); err != nil {
+		f.t.Fatal(err)
 	}
-	l.WaitForResponse(8080, l.version)
-	expectEqual(l.t, "start time of the unchanged service", l.inspect("db", "StartedAt"), l.dbStarted)
-	got := l.Exec("ledger", "web",
+	f.WaitForResponse(8080, f.version)
+	expectEqual(f.t, "start time of the unchanged service", f.inspect("db", "StartedAt"), f.dbStarted)
+	got := f.Exec("ledger", "web",
 		`echo migrations $(cat /data/migrations), starts $(cat /data/starts), `+
 			`files $(find /site -type f | sort | xargs cat)`)
-	expectEqual(l.t, "data", got, fmt.Sprintf("migrations %s, starts %s, files %s %[3]s upload",
-		strings.Join(l.migrations, " "), strings.Join(l.starts, " "), l.version))
+	expectEqual(f.t, "data", got, fmt.Sprintf("migrations %s, starts %s, files %s %[3]s upload",
+		strings.Join(f.migrations, " "), strings.Join(f.starts, " "), f.version))
 }
 
 // checkSoleDeployment returns an error unless only the given deployment is

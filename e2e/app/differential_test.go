@@ -17,9 +17,9 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// deliberateDefaults lists the fields in which Beckon may differ from Docker
+// intendedDifferences lists the fields in which Beckon may differ from Docker
 // Compose, with the value that each of them sets. See docs/compose.md.
-var deliberateDefaults = map[string]struct{ compose, beckon string }{
+var intendedDifferences = map[string]struct{ compose, beckon string }{
 	"HostConfig.PidsLimit":                 {"", "4096"},
 	"HostConfig.RestartPolicy.Name":        {"always", "unless-stopped"},
 	"HostConfig.LogConfig.Config.max-size": {"", "10m"},
@@ -50,7 +50,7 @@ func TestMatchesDockerCompose(t *testing.T) {
 			maps.Copy(all, got)
 			for _, key := range slices.Sorted(maps.Keys(all)) {
 				_, field, _ := strings.Cut(key, ": ")
-				allowed := deliberateDefaults[field]
+				allowed := intendedDifferences[field]
 				if got[key] != want[key] && (got[key] != allowed.beckon || want[key] != allowed.compose) {
 					t.Errorf("%s = %q, want %q", key, got[key], want[key])
 				}

@@ -21,7 +21,8 @@ const fleetTimeout = 10 * time.Minute
 //
 // The main result is all the CPU time that the server uses while it replaces an
 // app's revision with the default policy. Much of that goes to heartbeats, which
-// could hide other growth, so a second rollout does not wait between batches.
+// could hide other costs that grow with the fleet, so a second rollout does not
+// wait between batches.
 func BenchmarkRollout(b *testing.B) {
 	nodes := nodeCount(b, 5000)
 	baselineNodes := max(nodes/10, 2)
@@ -38,8 +39,8 @@ func measureFleet(b *testing.B, nodes int) []result {
 	f := startFleet(b, nodes)
 	defer f.close()
 
-	// Other writes are timed apart from the measured rollouts, because their fixed
-	// cost would inflate the baseline.
+	// Write latency is measured in separate rollouts, because the fixed CPU cost of
+	// the extra requests would inflate the small fleet's CPU time per node.
 	noWait := api.RolloutPolicy{MinHealthyS: new(0)}
 	rolloutWrite := f.longestWrite(func() {
 		f.deploy("web:1", noWait)

@@ -24,9 +24,9 @@ const (
 // BenchmarkWake measures the time from an operator's POST until a real agent
 // has fetched, verified, journaled and acked the command.
 //
-// The baseline is three network round trips: the POST plus the nudge, the
-// fetch, and the ack. It excludes the server's three commits and the agent's
-// one.
+// The baseline is three network round trips: the POST plus the server's
+// notification to the agent, the fetch, and the ack. It excludes the server's
+// three commits and the agent's one.
 func BenchmarkWake(b *testing.B) {
 	s := startServer(b)
 	baselineSrv := startBaselineServer(b, s)

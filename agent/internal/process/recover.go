@@ -43,6 +43,8 @@ func (d *Driver) Recover() (started []string, err error) {
 	return started, errs
 }
 
+// sweepOnce deletes the directories left by an interrupted Create or Remove. Only
+// the first call has an effect.
 func (d *Driver) sweepOnce() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

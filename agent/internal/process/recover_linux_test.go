@@ -34,7 +34,7 @@ func TestProcessSurvivesAgentCrash(t *testing.T) {
 }
 
 // An agent that crashes in Start leaves a supervisor that has not run yet. The
-// next agent must use that one.
+// next agent must use that supervisor instead of launching another.
 func TestCrashDuringStartDoesNotDuplicateProcess(t *testing.T) {
 	f := newFixture(t)
 	id := f.create(f.spec("shop", "echo >>runs; wc -l <runs; "+idle, api.Service{Restart: api.RestartAlways}))
@@ -70,13 +70,15 @@ func TestCrashDuringStartDoesNotDuplicateProcess(t *testing.T) {
 
 func TestRecoverAfterReboot(t *testing.T) {
 	f := newFixture(t)
-	lose := func(policy api.RestartPolicy) string {
+	runAndKill := func(policy api.RestartPolicy) string {
 		id := f.run("shop", idle, api.Service{Restart: policy})
 		f.killSupervisor(id)
 		return id
 	}
-	want := []string{lose(api.RestartAlways), lose(api.RestartUnlessStopped), lose(api.RestartOnFailure)}
-	never, stopped := lose(api.RestartNo), lose(api.RestartAlways)
+	want := []string{
+		runAndKill(api.RestartAlways), runAndKill(api.RestartUnlessStopped), runAndKill(api.RestartOnFailure),
+	}
+	never, stopped := runAndKill(api.RestartNo), runAndKill(api.RestartAlways)
 	f.must(f.Stop(t.Context(), stopped))
 	leftover := filepath.Join(f.driver.dir, newPrefix+"x")
 	f.must(os.Mkdir(leftover, 0o700))

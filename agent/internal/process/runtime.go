@@ -29,7 +29,8 @@ var _ workload.Runtime = (*Runtime)(nil)
 // NewRuntime returns a Runtime that manages the instances of d.
 func NewRuntime(d *Driver) *Runtime { return &Runtime{driver: d} }
 
-// Info reports the kernel as the version. The runtime is always available.
+// Info reports the kernel version as the runtime's version. The runtime is always
+// available.
 func (r *Runtime) Info(context.Context) (workload.Info, error) {
 	bootID, _ := hostinfo.Uptime()
 	return workload.Info{Version: kernel(), Health: api.RuntimeHealth{Available: true}, BootID: bootID}, nil
@@ -66,8 +67,8 @@ func (p Process) instance() workload.Instance {
 	}
 	switch {
 	case p.State == Starting:
-		// The recorded outcome is that of an earlier run. A caller that responds
-		// by calling Start waits for the supervisor that is already starting.
+		// The recorded outcome is that of an earlier run. If the caller sees Created
+		// and calls Start, Start waits for the supervisor that is already starting.
 		inst.State, inst.Exit, inst.Error, inst.Restarts = workload.Created, nil, "", 0
 	case p.Lost && !p.Stopped:
 		inst.Error = cmp.Or(inst.Error, "the process lost its supervisor")
@@ -91,7 +92,8 @@ func (r *Runtime) Create(ctx context.Context, in workload.InstanceSpec) (workloa
 	if err != nil {
 		return workload.Instance{}, err
 	}
-	// The ID marks processes and cgroups, so it must be unique on the host.
+	// The ID is used to find the instance's processes and cgroups, so it must be
+	// unique on the host.
 	s.Identity, s.ID = in.Identity, strings.ToLower(rand.Text())
 	err = r.driver.Create(s, func(root string, owner *Owner) error {
 		limits, err := archive.DefaultLimits(root, in.Config.Archive.SizeBytes)

@@ -75,6 +75,7 @@ func (d *Driver) Start(ctx context.Context, id string) error {
 	return d.waitForStart(ctx, inst, runID)
 }
 
+// mustFind returns an instance's directory, or [workload.ErrNotFound].
 func (d *Driver) mustFind(id string) (instanceDir, error) {
 	inst, found, err := d.find(id)
 	if err == nil && !found {

@@ -23,7 +23,7 @@ import (
 func Supervise(dir string, log *slog.Logger) error {
 	runtime.LockOSThread() // Pdeathsig fires when the parent thread exits
 	signals := make(chan os.Signal, 1)
-	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT) // before the PID is published
+	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT) // before adoptLock writes the PID
 	defer signal.Stop(signals)
 	if err := restrictChildren(); err != nil {
 		return fmt.Errorf("restrict child privileges: %w", err)

@@ -37,8 +37,9 @@ func restrictChildren() error {
 // dieWithParent kills the child when the thread that started it exits.
 func dieWithParent(a *syscall.SysProcAttr) { a.Pdeathsig = syscall.SIGKILL }
 
-// killAll kills every process of an instance. It finds them by environment,
-// which includes those that left the process group or outlived the supervisor.
+// killAll kills every process of an instance. It finds them by the instance ID in
+// their environment, so it also finds processes that left the process group or
+// outlived the supervisor.
 func killAll(ctx context.Context, id string) error {
 	return pollUntil(ctx, func() bool {
 		pids := instancePIDs(id)

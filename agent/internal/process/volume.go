@@ -53,7 +53,8 @@ func (d *Driver) ensureData(app string) (*Owner, error) {
 	return &owner, restrictToApp(filepath.Dir(data), owner)
 }
 
-// appID returns the ID that an app's instances or data have, or else a new one.
+// appID returns the Unix user and group ID of an app. It reuses the ID of the
+// app's existing instances or data directory, or else allocates a new one.
 func (d *Driver) appID(app string) (int, error) {
 	instances, err := d.instanceDirs(app)
 	if err != nil {

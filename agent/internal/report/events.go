@@ -39,7 +39,7 @@ func (e *Events) Record(kind, message string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	event := api.EventReport{Kind: kind, Message: api.Truncate(message, api.MaxMessage), At: e.clock().UTC()}
-	e.queue = newest(append(e.queue, event))
+	e.queue = dropOldest(append(e.queue, event))
 	e.wakeup.Notify()
 }
 
@@ -71,9 +71,10 @@ func (e *Events) take() []api.EventReport {
 func (e *Events) requeue(events []api.EventReport) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.queue = newest(slices.Concat(events, e.queue))
+	e.queue = dropOldest(slices.Concat(events, e.queue))
 }
 
-func newest(events []api.EventReport) []api.EventReport {
+// dropOldest shortens events to at most maxEvents by dropping the oldest.
+func dropOldest(events []api.EventReport) []api.EventReport {
 	return events[max(len(events)-maxEvents, 0):]
 }

@@ -23,7 +23,8 @@ import (
 const (
 	// progressInterval is the minimum time between reports of deploy progress.
 	progressInterval = time.Second
-	// maxRejections bounds the rejected requests in one iteration.
+	// maxRejections is the number of rejected requests after which send stops
+	// splitting a report.
 	maxRejections = 50
 )
 
@@ -73,8 +74,9 @@ func (r *Reporter) step(ctx context.Context) (time.Duration, error) {
 
 	asOf := r.view.timestamp()
 	observed := r.cfg.Apps.Observe()
-	// Check for running commands first: one that finishes in between then shows
-	// up as an unsent result. It reports its own changes in that result.
+	// Check for running commands first: a command that finishes before the call to
+	// viewIsCurrent then shows up there as an unsent result. A command reports the
+	// changes it made in its own result.
 	delay := r.cfg.Interval
 	if !r.cfg.Dispatcher.Idle() {
 		observed.Complete, delay = false, min(delay, progressInterval)
@@ -94,8 +96,9 @@ func (r *Reporter) step(ctx context.Context) (time.Duration, error) {
 	return delay, r.send(ctx, report)
 }
 
-// viewIsCurrent reports whether no unsent result or pending hello is about to
-// change the server's view.
+// viewIsCurrent reports whether r.view can be compared with the node's state. It
+// cannot while a command result or a hello (a heartbeat that fully describes the
+// node) is waiting to be sent, because either changes what the server knows.
 func (r *Reporter) viewIsCurrent() bool {
 	unsent, err := r.cfg.Journal.List(journal.Finished)
 	return err == nil && len(unsent) == 0 && !r.cfg.Heartbeat.HelloPending()

@@ -27,18 +27,19 @@ func itemCount(r api.Report) int {
 // removed. It never removes events.
 func truncate(r *api.Report) (truncated bool) {
 	before, budget := itemCount(*r), maxReportBytes
-	take(r.Events, maxEvents, &budget)
-	r.Deployments = take(r.Deployments, maxDeployments, &budget)
-	r.UnexpectedDeployments = take(r.UnexpectedDeployments, maxDeployments, &budget)
-	if len(take(r.Volumes, maxVolumes, &budget)) < len(r.Volumes) {
+	takeWithinBudget(r.Events, maxEvents, &budget)
+	r.Deployments = takeWithinBudget(r.Deployments, maxDeployments, &budget)
+	r.UnexpectedDeployments = takeWithinBudget(r.UnexpectedDeployments, maxDeployments, &budget)
+	if len(takeWithinBudget(r.Volumes, maxVolumes, &budget)) < len(r.Volumes) {
 		r.Volumes = nil
 	}
 	return itemCount(*r) < before
 }
 
-// take returns up to limit leading items that fit in budget, and deducts their
-// encoded size. The first item of a report is taken whatever its size.
-func take[T any](items []T, limit int, budget *int) []T {
+// takeWithinBudget returns up to limit leading items that fit in budget, and
+// deducts their encoded size from it. The first item of a report is taken whatever
+// its size.
+func takeWithinBudget[T any](items []T, limit int, budget *int) []T {
 	for i, item := range items {
 		data, _ := json.Marshal(item) // an error surfaces when the report is sent
 		if i == limit || len(data) > *budget && *budget < maxReportBytes {

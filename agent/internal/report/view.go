@@ -22,7 +22,7 @@ type serverView struct {
 	progressAt time.Time
 
 	volumes    []api.VolumeStatus // nil if unreported
-	hadVolumes bool               // some report has listed a volume
+	hadVolumes bool               // an earlier report listed at least one volume
 }
 
 // reset marks everything as unreported.
@@ -86,7 +86,7 @@ func (v *serverView) diff(asOf time.Time, observed app.Observation) (r api.Repor
 		}
 	}
 	budget := maxReportBytes
-	if volumes := take(observed.Volumes, maxVolumes, &budget); !reflect.DeepEqual(volumes, v.volumes) {
+	if volumes := takeWithinBudget(observed.Volumes, maxVolumes, &budget); !reflect.DeepEqual(volumes, v.volumes) {
 		r.Volumes = volumes
 	}
 	return r

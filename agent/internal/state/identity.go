@@ -234,7 +234,8 @@ func (d *Dir) CompleteJoin(id *Identity) error {
 	if err := d.SaveIdentity(id); err != nil {
 		return err
 	}
-	// Order matters: the join must remain retryable while the marker exists.
+	// Order matters: the join must remain retryable while the revocation marker
+	// exists.
 	for _, name := range []string{revokedFile, pendingJoinFile} {
 		if err := os.Remove(d.Path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("clear %s: %w", name, err)

@@ -60,7 +60,8 @@ func (d *Dir) Namespace() (Namespace, error) {
 	return ns, d.write(namespaceFile, ns)
 }
 
-// replaceHashKey makes the next deploy of each app replace all its instances.
+// replaceHashKey generates a new HashKey. That changes every configuration hash,
+// so the next deploy of each app replaces all its instances.
 func (d *Dir) replaceHashKey() error {
 	ns, err := d.Namespace()
 	if err != nil {

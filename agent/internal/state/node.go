@@ -52,8 +52,9 @@ func (n *Node) Identity() *Identity { return n.identity.Load() }
 // SigningKeys returns the keys that currently verify the server's signatures.
 func (n *Node) SigningKeys() seal.Keys { return n.Identity().SigningKeys() }
 
-// Tier returns the highest command tier allowed, or nil if there is no limit.
-// The server can lower the tier chosen at join time but never raise it.
+// Tier returns the highest privilege level that commands may have on this node, or
+// nil if there is no limit. The server can lower the tier chosen at join time but
+// never raise it.
 func (n *Node) Tier() *int { return n.Cached().Config.EffectiveTier(n.Identity().Tier) }
 
 // Approved returns a channel that is closed once the node may receive work.

@@ -195,8 +195,8 @@ func (d *Dir) quarantine(name string, cause error) error {
 	return nil
 }
 
-// SaveIdentity writes a new generation. Older ones remain until
-// [Dir.PruneIdentities].
+// SaveIdentity writes id to a new numbered file, called a generation. Older
+// generations remain until [Dir.PruneIdentities].
 func (d *Dir) SaveIdentity(id *Identity) error {
 	names, err := d.generations()
 	if err != nil {
@@ -290,8 +290,9 @@ func (d *Dir) Revocation() (*Revocation, error) {
 	return r, nil
 }
 
-// Reset removes the node's state, including quarantined identities. It retains
-// the journal, whose epoch belongs to the machine.
+// Reset removes the node's state, including quarantined identities. It retains the
+// command journal, whose random ID (the epoch) belongs to the machine rather than
+// to the node.
 func (d *Dir) Reset() error {
 	return errors.Join(d.deleteAppSecrets(),
 		d.removeIdentities(revokedFile, pendingJoinFile, cacheFile, secretsFile))
@@ -302,8 +303,9 @@ func (d *Dir) Reset() error {
 func (d *Dir) deleteAppSecrets() error {
 	names, err := fs.Glob(os.DirFS(d.path), MountsDir+"/*/content/*")
 	if len(names) > 0 {
-		// A deploy after a rejoin must reuse neither the containers that have lost
-		// their files nor partly deleted content, whose IDs depend on the salt.
+		// Prepare for a deploy after a rejoin. The new hash key makes it replace the
+		// containers whose files are deleted here. Deleting the salt changes the
+		// names of the content directories, so it cannot reuse a partly deleted one.
 		err = d.replaceHashKey()
 		names = slices.Insert(names, 0, MountsDir+"/.salt")
 	}

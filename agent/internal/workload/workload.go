@@ -34,7 +34,8 @@ type Runtime interface {
 	Inspect(ctx context.Context, id string) (Instance, error)
 
 	// Create creates an instance, along with any missing networks and volumes,
-	// without starting it. A stopped instance of the same app never blocks it.
+	// without starting it. A stopped instance of the same app never prevents the
+	// creation.
 	Create(ctx context.Context, spec InstanceSpec) (Instance, error)
 	// Start starts an instance and enables its restart policy. It is idempotent.
 	Start(ctx context.Context, id string) error
@@ -88,7 +89,8 @@ type Identity struct {
 	Replica    int    `json:"replica"`     // starts at 1
 	ConfigHash string `json:"config_hash"` // in hex; changes when the instance must be replaced
 
-	// The deployment that created the instance. Later ones may reuse it.
+	// The deployment that created the instance. Later deployments may reuse the
+	// instance.
 	AppID        string `json:"app_id"`
 	DeploymentID string `json:"deployment_id"`
 	Revision     int64  `json:"revision"`
@@ -101,8 +103,8 @@ type InstanceSpec struct {
 	// secret sets, every port has a Published number, file, config and secret
 	// mounts are bind mounts, and service:NAME namespaces are container:ID.
 	Config   api.Service
-	Volumes  map[string]api.VolumeSpec  // the app's, by key
-	Networks map[string]api.NetworkSpec // the app's, by key
+	Volumes  map[string]api.VolumeSpec  // the app's volumes, by key
+	Networks map[string]api.NetworkSpec // the app's networks, by key
 
 	ImageID string    // local image to run, for a container
 	Archive io.Reader // verified tar or tar.gz to extract, for a process
