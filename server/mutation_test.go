@@ -21,12 +21,12 @@ func TestEveryMutatingRouteIsAudited(t *testing.T) {
 	t.Parallel()
 	storetest.EachMigratedURL(t, func(t *testing.T, url string) {
 		m := &mutationChecker{startServer(t, Config{Database: url}), map[string]bool{}}
-		m.enrollmentRoutes()
+		m.checkEnrollmentRoutes()
 		nodeID, _ := m.join("web")
-		m.commandRoutes()
-		m.appRoutes(nodeID)
-		m.adminRoutes()
-		m.planRoute()
+		m.checkCommandRoutes()
+		m.checkAppRoutes(nodeID)
+		m.checkAdminRoutes()
+		m.checkPlanRoute()
 		for _, e := range api.OperatorEndpoints {
 			if d := e.Describe(); d.Method != http.MethodGet && !m.covered[d.Method+" "+d.Path] {
 				t.Errorf("%s %s is not covered by this test", d.Method, d.Path)
@@ -35,6 +35,7 @@ func TestEveryMutatingRouteIsAudited(t *testing.T) {
 	})
 }
 
+// mutationChecker sends state-changing requests and checks that they are audited.
 type mutationChecker struct {
 	*testServer
 	covered map[string]bool // by method and route
@@ -82,7 +83,7 @@ func (m *mutationChecker) call(method, route, param, body string) (result mutati
 	return result
 }
 
-func (m *mutationChecker) enrollmentRoutes() {
+func (m *mutationChecker) checkEnrollmentRoutes() {
 	unused := m.call("POST", "/join-tokens", "", `{}`)
 	m.call("DELETE", "/join-tokens/{id}", unused.ID, "")
 
@@ -107,7 +108,7 @@ func (m *mutationChecker) enrollmentRoutes() {
 	})
 }
 
-func (m *mutationChecker) commandRoutes() {
+func (m *mutationChecker) checkCommandRoutes() {
 	queued := m.call("POST", "/commands", "", stopWeb)
 	m.call("POST", "/commands/{id}/cancel", queued.ID, `{}`)
 	acked := m.call("POST", "/commands", "", stopWeb)
@@ -121,7 +122,7 @@ func (m *mutationChecker) commandRoutes() {
 	m.call("POST", "/batches/{id}/cancel", batch.ID, `{}`)
 }
 
-func (m *mutationChecker) appRoutes(nodeID string) {
+func (m *mutationChecker) checkAppRoutes(nodeID string) {
 	upload := m.call("PUT", "/files", "", "an archive")
 	m.call("DELETE", "/files/{id}", upload.ID, "")
 
@@ -139,7 +140,8 @@ func (m *mutationChecker) appRoutes(nodeID string) {
 	m.call("POST", "/fleet/resume", "", `{}`)
 	m.call("DELETE", "/apps/{app}", "shop", "")
 
-	// Turn the first deployment into an orphan, as a restore would.
+	// Turn the first deployment into an orphan (running on the node but unknown to
+	// the server), as a restore would.
 	ctx := auth.WithCaller(m.t.Context(), auth.Caller{
 		Node: nodeID, Session: api.AgentSession{Epoch: "e1", Starts: 1, Random: "r1"},
 	})
@@ -162,8 +164,8 @@ func (m *mutationChecker) appRoutes(nodeID string) {
 	m.call("DELETE", "/volumes/{id}", "vol_1", "")
 }
 
-// planRoute checks that a plan, although it is a POST, leaves no audit entry.
-func (m *mutationChecker) planRoute() {
+// checkPlanRoute checks that a plan, although it is a POST, leaves no audit entry.
+func (m *mutationChecker) checkPlanRoute() {
 	lastSeq := int64(countRows(m.t, m.store, "audit"))
 	m.asAdmin("POST", "/api/v1/apps/new/plan", `{"image": "x", "node": "db"}`).decode(m.t, 200, &api.Plan{})
 	if entries := m.auditAfter(lastSeq); len(entries) > 0 {
@@ -172,7 +174,7 @@ func (m *mutationChecker) planRoute() {
 	m.covered["POST "+api.PlanApp.Path] = true
 }
 
-func (m *mutationChecker) adminRoutes() {
+func (m *mutationChecker) checkAdminRoutes() {
 	m.call("PUT", "/settings", "", `{"log_level": "debug"}`)
 	m.call("PUT", "/nodes/{node}/settings", "web", `{"tier": 1}`)
 	m.call("POST", "/nodes/{node}/allow-signed", "web", `{"allow": true}`)

@@ -7,13 +7,14 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Although its status is 503, no_eligible_node is a decision and not an outage.
+// Although its status is 503, no_eligible_node means that the server refused the
+// deploy, not that it is unavailable. It is audited and has no Retry-After.
 func TestNoEligibleNodeIsARejection(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{})
 	s.join("web")
 	lastSeq := int64(countRows(t, s.store, "audit"))
-	// A dry run uses up neither its idempotency key nor an audit entry.
+	// A dry run does not store its idempotency key or add an audit entry.
 	for _, body := range []string{`{"availability": "cordoned", "dry_run": true}`, `{"availability": "cordoned"}`} {
 		s.sendWithKey("k1", "PATCH", "/api/v1/nodes/web", body).decode(t, 200, &api.NodeUpdate{})
 	}

@@ -117,8 +117,9 @@ func TestSignedRequests(t *testing.T) {
 	expect("a revoked node", s.sign(certificate, "GET", "/agent/v1/cursors", ""), 403, api.NodeRevoked, true)
 }
 
-// The response to a sealed join is signed only if the request was decrypted.
-// Earlier errors are unsigned, because an intermediary could have caused them.
+// The response to a sealed (encrypted) join request is signed only if the request
+// was decrypted. Earlier errors are unsigned, because an intermediary could have
+// caused them.
 func TestSealedJoins(t *testing.T) {
 	s := startServer(t, Config{AllowSigned: true})
 	noCertClient := s.client(true, nil)

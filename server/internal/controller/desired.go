@@ -195,7 +195,7 @@ func (c *Controller) SetStopped(tx *store.Tx, appID string, stopped bool) error 
 		return err
 	}
 	r, err := rollout.Latest(tx, appID)
-	if err != nil || r.State != api.RolloutRunning && !r.Held() {
+	if err != nil || r.State != api.RolloutRunning && !r.PausedByRestore() {
 		return err
 	}
 	return r.SetState(tx, api.RolloutPaused, rollout.PausedByStop)

@@ -122,7 +122,7 @@ func (p *planner) planHost(h *host, stable, next scheduler.Decision) change {
 	} else if p.stable.ID == "" {
 		c.reason = next.Reason
 	}
-	rolling := p.next.State == api.RolloutRunning || p.next.Held()
+	rolling := p.next.State == api.RolloutRunning || p.next.PausedByRestore()
 	hasNewerRevision := h.hasApp() && max(h.revision, h.deployingRevision) > p.stable.Version
 	switch {
 	case h.orphan:

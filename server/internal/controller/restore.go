@@ -25,7 +25,7 @@ func HoldAfterRestore(tx *store.Tx) error {
 	if err != nil {
 		return fmt.Errorf("pause convergence: %w", err)
 	}
-	return rollout.Hold(tx)
+	return rollout.PauseAfterRestore(tx)
 }
 
 // NodeReported records that a node has compared its apps with the deployments
@@ -101,7 +101,7 @@ func (c *Controller) ResumeFleet(ctx context.Context, _ api.ResumeFleetRequest) 
 		if err := event.Record(tx, api.Event{Kind: "fleet_resumed"}); err != nil {
 			return err
 		}
-		return rollout.Release(tx)
+		return rollout.ResumeAfterRestore(tx)
 	})
 	return res, err
 }

@@ -152,7 +152,7 @@ func (c *Controller) transition(
 	err = c.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
 		r, err := findRollout(tx, ref)
 		switch {
-		case err != nil || r.State == to && !r.Held():
+		case err != nil || r.State == to && !r.PausedByRestore():
 		case !r.Open():
 			err = api.Errorf(api.RolloutFinished,
 				"the rollout of revision %d of %s has already finished (%s); deploy or roll back to start another",

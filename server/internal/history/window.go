@@ -14,7 +14,7 @@ var defaultSteps = []int64{
 }
 
 // timeRange returns the requested range, limited to the retention period. It
-// returns [api.Invalid] if nothing of it remains.
+// returns [api.Invalid] if the whole range is outside that period.
 func timeRange(r api.MetricsRange, now time.Time) (from, to int64, err error) {
 	to = now.Unix() + 1 // include a sample from this second
 	if !r.Until.IsZero() {
@@ -30,7 +30,8 @@ func timeRange(r api.MetricsRange, now time.Time) (from, to int64, err error) {
 	return from, to, nil
 }
 
-// levelFor returns the finest level that still has points from the given time.
+// levelFor returns the highest storage resolution whose retention period still
+// covers the given time.
 func levelFor(from int64, now time.Time) level {
 	if from >= now.Unix()-raw.retention {
 		return raw

@@ -1,8 +1,9 @@
 // Package hold records whether the server's automatic changes are paused.
 //
 // A restored database may be older than what the nodes run, so acting on it could
-// remove or downgrade apps. A restore therefore sets the hold, and background work
-// that changes nodes or deletes data waits until an operator releases it.
+// remove or downgrade apps. A restore therefore pauses these changes. The pause is
+// called a hold: background work that changes nodes or deletes data waits until an
+// operator releases it.
 package hold
 
 import (
@@ -27,7 +28,7 @@ func Since(tx *store.Tx) (since time.Time, err error) {
 	return since, nil
 }
 
-// Active reports whether there is a hold. One cannot begin while the server is
+// Active reports whether there is a hold. A hold cannot begin while the server is
 // running, so a false result remains valid.
 func Active(ctx context.Context, st *store.Store) (active bool, err error) {
 	err = st.View(ctx, func(tx *store.Tx) error {

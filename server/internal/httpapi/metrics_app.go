@@ -13,7 +13,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/volume"
 )
 
-// collectApps adds app states, rollouts, volume sizes and the number of orphans.
+// collectApps adds app states, rollouts, volume sizes and the number of orphans
+// (deployments found on nodes that the server has no record of).
 func collectApps(tx *store.Tx, snapshot *metric.Snapshot) error {
 	states, err := app.States(tx)
 	if err != nil {

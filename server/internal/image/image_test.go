@@ -217,11 +217,11 @@ func TestCredentialsAndResponsesDoNotLeak(t *testing.T) {
 	t.Parallel()
 	reg := newRegistry()
 	digest := push(t, reg, "shop:1")
-	plain := func(_ http.ResponseWriter, r *http.Request) { t.Errorf("unexpected request to %s", r.URL) }
+	failIfRequested := func(_ http.ResponseWriter, r *http.Request) { t.Errorf("unexpected request to %s", r.URL) }
 	s := image.New(config(t, sqlite(t), network{
-		"http://10.0.0.1":         plain,
-		"http://downgrade.test":   plain,
-		"http://localhost":        plain,
+		"http://10.0.0.1":         failIfRequested,
+		"http://downgrade.test":   failIfRequested,
+		"http://localhost":        failIfRequested,
 		"https://downgrade.test":  redirect("http://downgrade.test"),
 		"https://loopback.test":   redirect("http://localhost"),
 		"https://http-realm.test": tokenAuth("http://downgrade.test", reg),

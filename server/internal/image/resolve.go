@@ -16,10 +16,10 @@ import (
 // For a multi-platform image, that is the digest of the index. Resolve takes at
 // most 5 seconds and must not be called in a transaction.
 //
-// Services that are absent from the result are left to each node: those whose
-// image already has a digest, whose pull policy is missing or never, whose
-// registry the server does not contact, or whose lookup failed. There is one
-// warning per failed lookup.
+// Each node resolves the image itself for a service that is absent from the
+// result. These are the services whose image already has a digest, whose pull
+// policy is "missing" or "never", whose registry the server does not contact, or
+// whose lookup failed. There is one warning per failed lookup.
 func (s *Service) Resolve(ctx context.Context, spec api.AppSpec) (digests map[string]string, warnings []string) {
 	ctx, cancel := context.WithTimeout(ctx, registryTimeout)
 	defer cancel()
@@ -49,8 +49,8 @@ func (s *Service) Resolve(ctx context.Context, spec api.AppSpec) (digests map[st
 // Lookups returns the number of tag lookups that have succeeded and failed.
 func (s *Service) Lookups() (resolved, failed int64) { return s.resolved.Load(), s.failed.Load() }
 
-// lookup is one tag to resolve. Services that share a tag share a lookup, so
-// they get the same digest even if the tag is moving.
+// lookup is one tag to resolve. Services that share a tag share a lookup, so they
+// get the same digest even if a new image is pushed to the tag during the deploy.
 type lookup struct {
 	tag      reference.NamedTagged
 	services []string

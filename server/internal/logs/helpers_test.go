@@ -177,7 +177,7 @@ func line(seconds int, text string) api.LogLine {
 	return api.LogLine{At: time.Date(2026, 11, 30, 12, 0, seconds, 0, time.UTC), Stream: "stdout", Line: text}
 }
 
-func series(first, last int) (lines []api.LogLine) {
+func numberedLines(first, last int) (lines []api.LogLine) {
 	for i := first; i <= last; i++ {
 		lines = append(lines, line(i, fmt.Sprint(i)))
 	}

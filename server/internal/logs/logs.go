@@ -56,7 +56,8 @@ type lease struct {
 	stored    bool
 }
 
-// maxPositions limits the number of positions stored per lease.
+// maxPositions limits the number of instances for which a lease stores the
+// timestamp of the latest line.
 const maxPositions = 2 * api.MaxInstances
 
 // Cursor returns a value that changes whenever a node's leases change, or 0 if
@@ -98,8 +99,8 @@ func (s *Service) Post(ctx context.Context, req api.PostLogRequest) (res api.Pos
 	return res, err
 }
 
-// receive passes a post to the lease's subscribers and reports whether it
-// completed the lease.
+// receive passes the lines that an agent posted to the lease's subscribers and
+// reports whether it completed the lease.
 func (s *Service) receive(ctx context.Context, node string, req api.PostLogRequest) (done bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

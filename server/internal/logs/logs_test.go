@@ -23,12 +23,12 @@ func TestHistoryMergesWithLiveLines(t *testing.T) {
 			history[0].Since != nil || !follow[0].Since.Equal(f.Clock.Now()) {
 			t.Fatalf("leases = %+v and %+v, want history with tail 3 and follow from now", history, follow)
 		}
-		web.mustPost(follow[0], api.PostLogRequest{Lines: series(1, 4)})
+		web.mustPost(follow[0], api.PostLogRequest{Lines: numberedLines(1, 4)})
 		reader.expect("before history", "")
-		web.mustPost(history[0], api.PostLogRequest{Lines: series(4, 6)})
+		web.mustPost(history[0], api.PostLogRequest{Lines: numberedLines(4, 6)})
 		web.mustPost(history[0], api.PostLogRequest{End: true})
 		reader.expect("history", "4, 5, 6")
-		web.mustPost(follow[0], api.PostLogRequest{Lines: series(5, 7)})
+		web.mustPost(follow[0], api.PostLogRequest{Lines: numberedLines(5, 7)})
 		web.mustPost(follow[0], api.PostLogRequest{Lines: []api.LogLine{line(2, "the clock was set back")}})
 		reader.expect("live lines", "7, the clock was set back")
 	})
@@ -43,22 +43,22 @@ func TestOverflowDuringHistoryRefetches(t *testing.T) {
 		fx.deployTo("shop", web.Agent)
 		reader := fx.read(acceptText, "shop/logs?follow=true&tail=0")
 		history, follow := web.leases()
-		long := series(1, 500)
+		long := numberedLines(1, 500)
 		for i := range long {
 			long[i].Line += strings.Repeat("x", 1000)
 		}
 		for range 2 {
 			web.mustPost(follow[0], api.PostLogRequest{Lines: long})
 		}
-		web.mustPost(follow[0], api.PostLogRequest{Lines: series(501, 502)})
+		web.mustPost(follow[0], api.PostLogRequest{Lines: numberedLines(501, 502)})
 		web.mustPost(history[0], api.PostLogRequest{End: true})
 		next, _ := web.leases()
 		if len(next) != 1 || next[0].ID == history[0].ID || next[0].Tail != nil || !next[0].Since.Equal(f.Clock.Now()) {
 			t.Fatalf("history leases = %+v, want a new one from the start of the request", next)
 		}
-		web.mustPost(next[0], api.PostLogRequest{Lines: series(1, 400)})
-		web.mustPost(next[0], api.PostLogRequest{Lines: series(401, 501), End: true})
-		web.mustPost(follow[0], api.PostLogRequest{Lines: series(501, 502)})
+		web.mustPost(next[0], api.PostLogRequest{Lines: numberedLines(1, 400)})
+		web.mustPost(next[0], api.PostLogRequest{Lines: numberedLines(401, 501), End: true})
+		web.mustPost(follow[0], api.PostLogRequest{Lines: numberedLines(501, 502)})
 		if got := reader.drain(); len(got) != 502 || got[501] != "502" {
 			t.Errorf("got %d lines ending in %s, want 502", len(got), got[len(got)-1])
 		}
@@ -80,8 +80,8 @@ func TestReadersShareFollowLease(t *testing.T) {
 		if len(history) != 0 || len(follow) != 1 {
 			t.Fatalf("leases = %+v and %+v, want only one follow lease", history, follow)
 		}
-		web.mustPost(follow[0], api.PostLogRequest{Lines: series(1, 2)})
-		web.mustPost(follow[0], api.PostLogRequest{Lines: series(1, 2), Seq: 1}) // retry after a lost response
+		web.mustPost(follow[0], api.PostLogRequest{Lines: numberedLines(1, 2)})
+		web.mustPost(follow[0], api.PostLogRequest{Lines: numberedLines(1, 2), Seq: 1}) // retry after a lost response
 		for _, r := range readers {
 			r.expect("each reader", "1, 2")
 		}
@@ -89,7 +89,7 @@ func TestReadersShareFollowLease(t *testing.T) {
 		readers[1].disconnect()
 		f.Clock.Advance(time.Minute)
 		sweep(t, f)
-		web.mustPost(follow[0], api.PostLogRequest{Lines: series(3, 3)})
+		web.mustPost(follow[0], api.PostLogRequest{Lines: numberedLines(3, 3)})
 		readers[2].expect("the last reader", "3")
 		readers[2].disconnect()
 		if _, remaining := web.leases(); len(remaining) != 1 {
@@ -97,7 +97,7 @@ func TestReadersShareFollowLease(t *testing.T) {
 		}
 		f.Clock.Advance(31 * time.Second)
 		sweep(t, f)
-		if err := web.post(follow[0], api.PostLogRequest{Lines: series(4, 4)}); !errors.Is(err, api.NotFound) {
+		if err := web.post(follow[0], api.PostLogRequest{Lines: numberedLines(4, 4)}); !errors.Is(err, api.NotFound) {
 			t.Errorf("Post() after the idle timeout = %v, want NotFound", err)
 		}
 		if history, follow := web.leases(); len(history)+len(follow) != 0 || f.Count(t, "FROM log_leases") != 0 {
@@ -123,7 +123,7 @@ func TestFollowSurvivesRestarts(t *testing.T) {
 		reader := fx.read(acceptText, "shop/logs?follow=true")
 		web.sendHistory()
 		_, before := web.leases()
-		web.mustPost(before[0], api.PostLogRequest{Lines: series(1, 5), Seq: 7})
+		web.mustPost(before[0], api.PostLogRequest{Lines: numberedLines(1, 5), Seq: 7})
 		_, next := web.leases()
 		if last := next[0].After["c1"]; next[0].Seq != 7 || !last.Equal(line(5, "").At) {
 			t.Errorf("lease position = %v, seq = %d; want line 5, seq 7", last, next[0].Seq)
@@ -137,7 +137,7 @@ func TestFollowSurvivesRestarts(t *testing.T) {
 		if len(after) != 1 || after[0].ID != before[0].ID || after[0].AppID != before[0].AppID {
 			t.Fatalf("leases after restart = %+v, want %+v", after, before)
 		}
-		web.mustPost(after[0], api.PostLogRequest{Lines: series(6, 6), Seq: 8})
+		web.mustPost(after[0], api.PostLogRequest{Lines: numberedLines(6, 6), Seq: 8})
 		web.Heartbeat(t, api.HeartbeatRequest{})
 		reader = fx.read(acceptText, "shop/logs?follow=true&after=c1@"+line(5, "").At.Format(time.RFC3339Nano))
 		history, after := web.leases()
@@ -145,8 +145,8 @@ func TestFollowSurvivesRestarts(t *testing.T) {
 			!history[0].After["c1"].Equal(line(5, "").At) || history[0].Tail != nil {
 			t.Fatalf("leases = %+v and %+v, want history after line 5 and the original follow lease", history, after)
 		}
-		web.sendHistory(series(6, 6)...)
-		web.mustPost(after[0], api.PostLogRequest{Lines: series(7, 7), Seq: 9})
+		web.sendHistory(numberedLines(6, 6)...)
+		web.mustPost(after[0], api.PostLogRequest{Lines: numberedLines(7, 7), Seq: 9})
 		reader.expect("reconnected reader", "6, 7")
 		reader.disconnect()
 		f2.Clock.Advance(31 * time.Second)
@@ -168,7 +168,7 @@ func TestSlowReader(t *testing.T) {
 		fast := fx.read(acceptText, "shop/logs?follow=true")
 		web.sendHistory()
 		_, follow := web.leases()
-		start, lines := time.Now(), series(1, 100)
+		start, lines := time.Now(), numberedLines(1, 100)
 		for i := range lines {
 			lines[i].Line = strings.Repeat("x", 2000)
 		}
@@ -189,7 +189,7 @@ func TestSlowReader(t *testing.T) {
 			t.Errorf("slow reader got %d lines and %q, want 5000 lines delivered or dropped",
 				len(got)-1, got[len(got)-1])
 		}
-		web.mustPost(follow[0], api.PostLogRequest{Lines: series(1, 1)})
+		web.mustPost(follow[0], api.PostLogRequest{Lines: numberedLines(1, 1)})
 		slow.expect("after catching up", "1")
 	})
 }
@@ -201,7 +201,7 @@ func TestHistoryAppliesBackpressure(t *testing.T) {
 		fx.deployTo("shop", web.Agent)
 		stalled, disconnect := fx.open(acceptText, "shop/logs?tail=all")
 		history, _ := web.leases()
-		lines := series(1, 100)
+		lines := numberedLines(1, 100)
 		for i := range lines {
 			lines[i].Line = strings.Repeat("x", 2000)
 		}
@@ -241,7 +241,7 @@ func TestLeasesAreIsolatedByNode(t *testing.T) {
 		reader := fx.read(acceptText, "shop/logs?follow=true")
 		history, follow := web.leases()
 		for _, l := range append(history, follow...) {
-			if err := other.post(l, api.PostLogRequest{Lines: series(1, 1)}); !errors.Is(err, api.NotFound) {
+			if err := other.post(l, api.PostLogRequest{Lines: numberedLines(1, 1)}); !errors.Is(err, api.NotFound) {
 				t.Errorf("Post() from another node = %v, want NotFound", err)
 			}
 		}

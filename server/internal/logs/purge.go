@@ -4,8 +4,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// PurgeNode deletes the stored log leases of a removed node.
-// It reports whether it deleted any rows.
+// PurgeNode deletes the stored log leases (requests to stream logs) of a removed
+// node. It reports whether it deleted any rows.
 func PurgeNode(tx *store.Tx, nodeID string) (deleted bool, err error) {
 	return tx.ExecAffected(`DELETE FROM log_leases WHERE node_id = $1`, nodeID)
 }

@@ -237,7 +237,8 @@ func (r *reader) write(out *stream.Writer) (done bool, err error) {
 	return done, nil
 }
 
-// prefix returns the parts needed to tell the reader's sources apart.
+// prefix returns which names to print before each line: the node's if lines can
+// come from several nodes, and the instance's if there are several instances.
 func (r *reader) prefix() prefix {
 	services, instances := r.req.Services(), 0
 	for name, service := range r.app.Spec.Services {

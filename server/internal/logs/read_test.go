@@ -143,7 +143,7 @@ func TestKeepalive(t *testing.T) {
 		all[acceptNDJSON].expect("NDJSON", ", ")
 		all[acceptSSE].expect("SSE", ": keepalive, , : keepalive, ")
 		_, follow := web.leases()
-		web.mustPost(follow[0], api.PostLogRequest{Lines: series(1, 1)})
+		web.mustPost(follow[0], api.PostLogRequest{Lines: numberedLines(1, 1)})
 		all[acceptText].expect("text after idling", "1")
 	})
 }
@@ -200,7 +200,7 @@ func TestServiceLogs(t *testing.T) {
 		_, follow := n.leases()
 		for _, l := range follow {
 			// The line predates the history, but it is from another instance.
-			n.mustPost(l, api.PostLogRequest{InstanceID: "c2", Service: l.Services[0], Replica: 2, Lines: series(1, 1)})
+			n.mustPost(l, api.PostLogRequest{InstanceID: "c2", Service: l.Services[0], Replica: 2, Lines: numberedLines(1, 1)})
 		}
 		web.expect("two replicas", "old, web.2 | 1")
 		db.expect("one replica", "old, 1")

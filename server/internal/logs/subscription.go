@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	// bufferLimit is the size of a buffer in bytes. It can be exceeded by one
-	// post.
+	// bufferLimit is the size of a buffer in bytes. It can be exceeded by the
+	// lines of one agent request.
 	bufferLimit = 256 << 10
-	// maxPostWait is how long a post blocks for a slow reader. It must be less
-	// than the agent's request timeout.
+	// maxPostWait is how long an agent's request to post lines blocks for a slow
+	// reader. It must be less than the agent's request timeout.
 	maxPostWait = 15 * time.Second
 )
 

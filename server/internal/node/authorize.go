@@ -65,8 +65,9 @@ func (s *Service) revokedError(id, reason string, now time.Time) error {
 	return err
 }
 
-// CheckSignedMode returns [api.SigningNotAllowed] if c uses signed mode without
-// an operator's permission. See PROTOCOL.md, "Signed mode".
+// CheckSignedMode returns [api.SigningNotAllowed] if c uses signed mode (request
+// signatures instead of a client certificate) without an operator's permission.
+// See PROTOCOL.md, "Signed mode".
 func (s *Service) CheckSignedMode(tx *store.Tx, c auth.Caller) error {
 	if !c.Signed || s.allowSigned {
 		return nil

@@ -8,8 +8,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Document identifies a document that agents refetch when its cursor changes.
-// Its value is the name of the cursor's column in the nodes table.
+// Document identifies a document that agents refetch when its cursor (a version
+// number) changes. Its value is the name of the cursor's column in the nodes
+// table.
 type Document string
 
 // Documents that have a stored cursor for each node.
@@ -18,7 +19,7 @@ const (
 	Access  Document = "access_cursor"
 )
 
-// BumpCursor advances the node's cursor for d and nudges the node once tx
+// BumpCursor advances the node's cursor for d and notifies the node once tx
 // commits.
 func (d Document) BumpCursor(tx *store.Tx, hub *nudge.Hub, nodeID string) error {
 	// Advance to at least the current time, so that a database restored from a

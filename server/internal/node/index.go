@@ -24,7 +24,8 @@ type indexEntry struct {
 }
 
 // loadIndex returns the nodes that are not deleted, in list order. The result is
-// cached. Heartbeats need not invalidate it, because the tracker has newer times.
+// cached. Heartbeats need not invalidate it, because the presence tracker's
+// in-memory heartbeat times take precedence over the cached ones.
 func loadIndex(tx *store.Tx) ([]indexEntry, error) {
 	return store.Cached(tx, "node index", func() ([]indexEntry, error) {
 		rows, err := tx.Query(`

@@ -39,7 +39,8 @@ func (s *Service) SaveKeys(tx *store.Tx, id string, cert *x509.Certificate, encr
 	return nil
 }
 
-// issuerPin returns the pin of the cluster CA that signed cert, or "" if none did.
+// issuerPin returns the fingerprint of the cluster CA that signed cert, or "" if
+// none did.
 func (s *Service) issuerPin(cert *x509.Certificate) seal.Pin {
 	for _, ca := range s.authority.CAs() {
 		if cert.CheckSignatureFrom(ca) == nil {
@@ -60,9 +61,9 @@ func PruneKeys(tx *store.Tx, caller auth.Caller) error {
 	return nil
 }
 
-// EncryptionKey returns the public key for sealing data to a node. keyHash is the
-// hash of the identity key that the agent is using, which may not be its newest;
-// an empty keyHash selects the newest.
+// EncryptionKey returns the public key for encrypting data for a node. keyHash is
+// the hash of the identity key that the agent is using, which may not be its
+// newest; an empty keyHash selects the newest.
 //
 // It returns [api.NoEncryptionKey] if the node has no encryption key, and
 // [api.Unavailable] if keyHash is unknown, as can happen between a server
@@ -89,8 +90,8 @@ func EncryptionKey(tx *store.Tx, id, keyHash string) (*ecdh.PublicKey, error) {
 }
 
 // LookupSigningKey returns the identity key with the given hash and the node it
-// belongs to, or [api.NodeUnknown]. It does not check that the key is unexpired
-// or that its CA is still trusted; c carries both values for that purpose.
+// belongs to, or [api.NodeUnknown]. It does not check that the key is unexpired or
+// that its CA is still trusted; the caller must check c.ExpiresAt and c.CA.
 func (s *Service) LookupSigningKey(ctx context.Context, hash string) (c auth.Caller, key ed25519.PublicKey, err error) {
 	var encoded string
 	var expiresAt int64

@@ -22,8 +22,9 @@ type Service struct {
 	allowSigned bool
 }
 
-// New returns a Service. If allowSigned is true, every node may use signed
-// mode; otherwise an operator has to allow it for each node.
+// New returns a Service. If allowSigned is true, every node may use signed mode
+// (request signatures instead of a client certificate); otherwise an operator has
+// to allow it for each node.
 func New(st *store.Store, authority *pki.Authority, tracker *presence.Tracker, allowSigned bool) *Service {
 	return &Service{store: st, authority: authority, presence: tracker, allowSigned: allowSigned}
 }
@@ -33,7 +34,7 @@ type Row struct {
 	ID, Name string
 	Status   api.NodeStatus
 	Labels   api.Labels
-	Tier     *int // highest permitted command tier after applying settings; nil if unknown
+	Tier     *int // privilege level allowed for commands, after applying settings; nil if unknown
 
 	Availability api.Availability
 	// Presence as last stored, which lags slightly behind heartbeats. LastSeen is

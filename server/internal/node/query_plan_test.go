@@ -12,7 +12,9 @@ import (
 
 // Fleet operations look up each node, so a table scan would make them quadratic.
 func TestLookupsUseIndexes(t *testing.T) {
-	// Without statistics, PostgreSQL expects a full page to be half of the matches.
+	// Use a small LIMIT. Without table statistics, PostgreSQL estimates that a
+	// page of the normal size covers half of the matching rows, and may skip the
+	// index.
 	smallPage := strings.NewReplacer("$2", "FALSE", "$3", "2").Replace(listQuery)
 	check := func(t *testing.T, url, explain, tableScan string, unusedColumns ...any) {
 		err := storetest.Open(t, url, time.Now).Update(t.Context(), func(tx *store.Tx) error {

@@ -47,7 +47,7 @@ func TestSchedulerNodes(t *testing.T) {
 		}
 		f.Clock.Advance(servertest.OfflineAfter)
 		if n := list(a.ID)[0]; n.Online || n.OfflineFor != servertest.OfflineAfter {
-			t.Errorf("after the grace period: node = %+v, want it silent since the restart", n)
+			t.Errorf("after the grace period: node = %+v, want it offline since the restart", n)
 		}
 	})
 }

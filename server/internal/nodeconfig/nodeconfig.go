@@ -63,8 +63,8 @@ func (s *Service) Settings(ctx context.Context, _ api.SettingsRequest) (settings
 	return settings, err
 }
 
-// PutSettings implements [api.PutSettings]. It sends no nudges: agents pick up
-// the change with their next heartbeat, which spreads out their requests.
+// PutSettings implements [api.PutSettings]. It does not notify the nodes: agents
+// pick up the change with their next heartbeat, which spreads out their requests.
 func (s *Service) PutSettings(ctx context.Context, req api.PutSettingsRequest) (api.Settings, error) {
 	data, err := json.Marshal(req.Settings)
 	if err != nil {
@@ -81,9 +81,9 @@ func (s *Service) PutSettings(ctx context.Context, req api.PutSettingsRequest) (
 	})
 }
 
-// PutNodeSettings implements [api.PutNodeSettings]. It returns
-// [api.NodeInactive] for a removed node, and [api.TierTooLow] if the requested
-// tier exceeds the one that the node joined with.
+// PutNodeSettings implements [api.PutNodeSettings]. It returns [api.NodeInactive]
+// for a removed node, and [api.TierTooLow] if the requested tier (the privilege
+// level allowed for commands) exceeds the one that the node joined with.
 func (s *Service) PutNodeSettings(ctx context.Context, req api.PutNodeSettingsRequest) (n api.Node, err error) {
 	data, err := json.Marshal(req.Settings)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 
 const slackToken = "T00000000-B00000000-canarycanarycanarycanary"
 
-var hostile = Message{
+var injectionMessage = Message{
 	Title: "Down\r\nBcc: x", Body: "<!channel> @everyone [a](b)\x1b[31m", Path: "/nodes/web",
 	Fields: map[string]string{"state": "firing"},
 }
@@ -71,7 +71,7 @@ func TestHTTPServices(t *testing.T) {
 			requests <- dump
 			io.WriteString(w, tt.response)
 		})
-		if failure := s.send(t.Context(), tt.url, hostile); failure != "" {
+		if failure := s.send(t.Context(), tt.url, injectionMessage); failure != "" {
 			t.Fatalf("send(%s) = %q, want success", tt.url, failure)
 		}
 		wantContent(t, string(<-requests), tt.want...)
@@ -82,7 +82,7 @@ func TestHTTPServices(t *testing.T) {
 				http.Error(w, `{"error": "canary"}`, status)
 			})
 			want := fmt.Sprintf("the service returned HTTP %d %s", status, http.StatusText(status))
-			if got := s.send(t.Context(), tt.url, hostile); got != want {
+			if got := s.send(t.Context(), tt.url, injectionMessage); got != want {
 				t.Errorf("send(%s) = %q, want %q", tt.url, got, want)
 			}
 		}
@@ -93,7 +93,7 @@ func TestSlackErrorWithStatusOK(t *testing.T) {
 	s := serviceWithReceiver(t, func(w http.ResponseWriter, _ *http.Request) {
 		io.WriteString(w, `{"ok": false, "error": "channel_not_found: canary"}`)
 	})
-	if got := s.send(t.Context(), "slack://xoxb:"+slackToken+"@C123", hostile); got != "channel_not_found" {
+	if got := s.send(t.Context(), "slack://xoxb:"+slackToken+"@C123", injectionMessage); got != "channel_not_found" {
 		t.Errorf("send() = %q, want channel_not_found", got)
 	}
 }
@@ -134,7 +134,7 @@ func TestEmail(t *testing.T) {
 	} {
 		received := make(chan string, 1)
 		go func() { received <- receiveMail(l, reply) }()
-		if got := s.send(t.Context(), url, hostile); got != want {
+		if got := s.send(t.Context(), url, injectionMessage); got != want {
 			t.Fatalf("send() = %q, want %q", got, want)
 		}
 		if mail := <-received; want == "" {

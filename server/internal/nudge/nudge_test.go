@@ -7,7 +7,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 )
 
-// tryReceive does a non-blocking receive on w's channel.
+// tryReceive does a non-blocking receive on sub's channel.
 func tryReceive(sub *nudge.Subscription) (notified, open bool) {
 	select {
 	case _, open := <-sub.C():

@@ -44,8 +44,8 @@ func newStreams(maxAge time.Duration) *Streams {
 
 // A CursorSource provides the data that streams send.
 type CursorSource interface {
-	// CursorsJSON returns the node's encoded cursors, or nil if they are
-	// temporarily unavailable.
+	// CursorsJSON returns the node's encoded cursors (resource versions), or nil
+	// if they are temporarily unavailable.
 	CursorsJSON(ctx context.Context, nodeID string) []byte
 }
 

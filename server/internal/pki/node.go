@@ -12,9 +12,9 @@ import (
 )
 
 // NodeCertificate issues a client certificate for nodeID and returns it both
-// PEM-encoded and parsed. Only the public key is taken from the CSR. The issuer
-// is the CA that matches pin, or the current CA if none does. A bad CSR yields
-// [api.CSRInvalid].
+// PEM-encoded and parsed. Only the public key is taken from the CSR. The issuer is
+// the CA whose fingerprint is pin, or the current CA if there is no such CA. A bad
+// CSR yields [api.CSRInvalid].
 func (a *Authority) NodeCertificate(
 	nodeID, csrPEM string, pin seal.Pin,
 ) (certPEM string, c *x509.Certificate, err error) {

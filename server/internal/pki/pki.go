@@ -77,7 +77,7 @@ func (a *Authority) writeCACert() error {
 
 // State describes the cluster's trusted CAs.
 type State struct {
-	Generation int64               // increases with each change; used as the trust cursor
+	Generation int64               // increases with each change; agents then refetch the trusted keys
 	Since      time.Time           // when this generation began
 	CAs        []*x509.Certificate // newest first; there are two during a rotation
 }
@@ -95,7 +95,8 @@ func (a *Authority) State() State {
 // CAs returns the trusted CA certificates, newest first.
 func (a *Authority) CAs() []*x509.Certificate { return a.State().CAs }
 
-// Pin returns the pin of the newest CA, which new agents use to join.
+// Pin returns the fingerprint of the newest CA, which new agents use to verify the
+// server when they join.
 func (a *Authority) Pin() seal.Pin { return seal.PinOf(a.CAs()[0]) }
 
 // Signer returns the current signing key. Do not cache it, because a rotation

@@ -10,8 +10,9 @@ import (
 )
 
 // Stage begins a rotation by generating new keys and adding them to the trust
-// document. The current keys continue to sign. It returns false, and does
-// nothing, if keys are already staged. See PROTOCOL.md, "CA rotation".
+// document, which lists the keys that agents accept. The current keys continue to
+// sign. It returns false, and does nothing, if keys are already staged. See
+// PROTOCOL.md, "CA rotation".
 func (a *Authority) Stage() (staged bool, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -48,8 +49,8 @@ func (a *Authority) Finish() (finished bool, err error) {
 	return true, a.renewServerCert()
 }
 
-// BumpGeneration gives the restored keys in dir a generation that no node has
-// seen. Every agent then refetches the trust document and renews its
+// BumpGeneration gives the restored keys in dir a generation (version number) that
+// no node has seen. Every agent then refetches the trust document and renews its
 // certificate, which registers any node keys created since the backup.
 func BumpGeneration(dir string, clock func() time.Time) error {
 	a := &Authority{dir: dir, clock: clock}

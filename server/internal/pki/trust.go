@@ -43,10 +43,10 @@ type trustState struct {
 	chain    [][]byte          // DER certificates sent after the server certificate
 }
 
-// derive computes the trust document and the TLS chain. During a rotation the
-// CAs cross-sign. The old CA signs the new one so that existing nodes accept
-// it. The new CA signs the old one so that nodes with only the new pin accept
-// what the old keys still sign.
+// derive computes the trust document and the TLS chain. During a rotation the CAs
+// cross-sign. The old CA signs the new one so that existing nodes accept it. The
+// new CA signs the old one so that nodes that know only the new CA's fingerprint
+// accept what the old keys still sign.
 func (t *trustState) derive(at time.Time) error {
 	t.document = api.TrustDocument{Generation: t.generation}
 	t.chain = [][]byte{t.current.ca.cert.Raw}

@@ -24,12 +24,12 @@ var byDisruption = []api.ServiceAction{
 	api.ServiceRestart, api.ServiceReplace, api.ServiceRemove,
 }
 
-// Build predicts the effect of deploying next. current must not be empty; a
-// zero Current stands for the nodes that do not have the app. Changes are
-// relative to the first revision in current that differs from next. If nodes
-// differ, each service gets the most disruptive of its actions. Services are
-// listed in start order, followed by the removed ones.
-// For showValues, see [Diff].
+// Build predicts the effect of deploying next. current must not be empty; a zero
+// Current stands for the nodes that do not have the app. Changes are relative to
+// the first revision in current that differs from next. If a service needs
+// different actions on different nodes, the plan shows the most disruptive one.
+// Services are listed in start order, followed by the removed ones. For
+// showValues, see [Diff].
 func Build(current []Current, next Snapshot, showValues bool) (api.Plan, error) {
 	order, err := next.Spec.StartOrder()
 	if err != nil {
@@ -71,7 +71,7 @@ func Build(current []Current, next Snapshot, showValues bool) (api.Plan, error) 
 
 // startsFirst reports whether a service's new instances can start before the old
 // ones stop. The agent falls back to stop-first if they would compete for a port,
-// even an automatic one, or if their network has to be recreated.
+// even an automatically assigned one, or if their network has to be recreated.
 func startsFirst(from, to api.AppSpec, name string) bool {
 	old, next := from.Services[name], to.Services[name]
 	for key := range next.Attachments() {

@@ -8,7 +8,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-func stack() Snapshot {
+func webAndDBSnapshot() Snapshot {
 	return Snapshot{
 		Digests: map[string]string{"db": "sha256:1"},
 		Secrets: map[string]int64{"payments": 1},
@@ -33,8 +33,8 @@ func stack() Snapshot {
 	}
 }
 
-func current(state api.InstanceState) Current {
-	return Current{stack(), []api.Instance{{Service: "db", State: state}, {Service: "web", State: state}}}
+func deployedInState(state api.InstanceState) Current {
+	return Current{webAndDBSnapshot(), []api.Instance{{Service: "db", State: state}, {Service: "web", State: state}}}
 }
 
 // build returns a plan and a summary of its actions, in which "!" marks downtime.
@@ -67,18 +67,18 @@ func TestActions(t *testing.T) {
 		{"db:unchanged web:replace", func(_ Snapshot, web *api.Service) {
 			web.Ports, web.UpdateOrder = nil, api.StartFirst
 		}},
-		// Old and new instances cannot share their automatic ports.
+		// Old and new instances cannot share their automatically assigned ports.
 		{"db:unchanged web:replace!", func(_ Snapshot, web *api.Service) {
 			web.Image, web.UpdateOrder = "x", api.StartFirst
 		}},
 		{"db:replace! web:restart!", func(s Snapshot, _ *api.Service) { s.Digests["db"] = "sha256:2" }},
 		{"db:replace! web:restart!", func(s Snapshot, _ *api.Service) { s.Spec.SecretFiles["key"].Content[0]++ }},
 	} {
-		next := stack()
+		next := webAndDBSnapshot()
 		web := next.Spec.Services["web"]
 		tt.edit(next, &web)
 		next.Spec.Services["web"] = web
-		if _, got := build(t, next, current(api.InstanceRunning)); got != tt.want {
+		if _, got := build(t, next, deployedInState(api.InstanceRunning)); got != tt.want {
 			t.Errorf("case %d: actions = %q, want %q", i, got, tt.want)
 		}
 	}
@@ -86,9 +86,9 @@ func TestActions(t *testing.T) {
 
 func TestMostDisruptiveActionWins(t *testing.T) {
 	for want, other := range map[string]Current{
-		"db:start web:start": current(api.InstanceStopped), "db:create web:create": {},
+		"db:start web:start": deployedInState(api.InstanceStopped), "db:create web:create": {},
 	} {
-		p, got := build(t, stack(), other, current(api.InstanceRunning))
+		p, got := build(t, webAndDBSnapshot(), other, deployedInState(api.InstanceRunning))
 		if got != want {
 			t.Errorf("actions = %q, want %q", got, want)
 		}
@@ -99,9 +99,9 @@ func TestMostDisruptiveActionWins(t *testing.T) {
 }
 
 func TestChangesIncludeOutdatedNodes(t *testing.T) {
-	outdated := current(api.InstanceRunning)
+	outdated := deployedInState(api.InstanceRunning)
 	outdated.Spec.Services["web"].Env["A"] = "older"
-	p, _ := build(t, stack(), current(api.InstanceRunning), outdated)
+	p, _ := build(t, webAndDBSnapshot(), deployedInState(api.InstanceRunning), outdated)
 	if len(p.Changes) != 1 || p.Changes[0].Path != "services.web.env.A" {
 		t.Errorf("changes = %+v, want only services.web.env.A", p.Changes)
 	}
@@ -109,7 +109,7 @@ func TestChangesIncludeOutdatedNodes(t *testing.T) {
 
 func TestDetachedStorageIsReported(t *testing.T) {
 	next := Snapshot{Spec: api.AppSpec{Services: map[string]api.Service{"web": {Image: "web"}}}}
-	p, actions := build(t, next, current(api.InstanceRunning))
+	p, actions := build(t, next, deployedInState(api.InstanceRunning))
 	want := []string{"anonymous volume /cache of service db", "volume data", "writable path ./site"}
 	if actions != "web:replace! db:remove" || !slices.EqualFunc(p.Warnings, want, strings.HasPrefix) {
 		t.Errorf("Build() = %q, %q; want db removed and warnings about %q", actions, p.Warnings, want)
@@ -117,7 +117,7 @@ func TestDetachedStorageIsReported(t *testing.T) {
 }
 
 func TestDiff(t *testing.T) {
-	next := stack()
+	next := webAndDBSnapshot()
 	next.Digests["db"], next.Secrets = "sha256:2", map[string]int64{"mail": 3}
 	next.Spec.Services["db"].Mounts[0].ReadOnly = true
 	next.Spec.Services["web"].Env["A"] = ""
@@ -132,7 +132,7 @@ func TestDiff(t *testing.T) {
 			{Path: "services.db.mounts./data", Op: "change", Old: "volume data", New: "volume data, read_only=true"},
 			env,
 		}
-		if got := Diff(stack(), next, showValues); !slices.Equal(got, want) {
+		if got := Diff(webAndDBSnapshot(), next, showValues); !slices.Equal(got, want) {
 			t.Errorf("Diff(showValues: %v) = %+v, want %+v", showValues, got, want)
 		}
 	}

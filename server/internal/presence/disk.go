@@ -28,7 +28,9 @@ func (t *Tracker) diskPercentLocked(nodeID string, now time.Time) (percent int, 
 	if s == nil || h == nil || h.sample == nil {
 		return 0, false
 	}
-	// Samples arrive with heartbeats. A late or lost one must not restart an alert's delay.
+	// Samples arrive with heartbeats, so allow extra time for a late or lost
+	// heartbeat. Otherwise the usage would briefly be unknown, which would reset
+	// the timer of a pending disk alert.
 	if now.Sub(h.sample.TakenAt).Abs() >= h.sampleTTL+t.OfflineAfter() {
 		return 0, false
 	}

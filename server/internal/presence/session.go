@@ -35,7 +35,8 @@ type FollowUp struct {
 	// CheckJournal is set if the reported journal position is the session's first
 	// or is lower than before, so the journal may have been rolled back.
 	CheckJournal bool
-	// RecordMetrics is set if the heartbeat has a sample and arrived in order.
+	// RecordMetrics is set if the heartbeat has a metrics sample and arrived in
+	// order.
 	RecordMetrics bool
 }
 
@@ -68,7 +69,8 @@ func (t *Tracker) Record(caller auth.Caller, req api.HeartbeatRequest) FollowUp 
 	return followUp
 }
 
-// RequestHello makes heartbeat responses ask the node for a new hello.
+// RequestHello makes heartbeat responses ask the node to resend its [api.Hello],
+// which describes the agent and its machine.
 func (t *Tracker) RequestHello(nodeID string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -128,9 +130,9 @@ type sequenceTracker struct {
 // observe records a sequence number and reports whether it is the newest.
 //
 // A single stale number is a delayed request. If only stale numbers arrive for a
-// whole window, the process was restored from a memory snapshot, and its
-// numbering is adopted. If stale and new numbers both keep arriving, a running
-// machine was cloned and two processes share the session.
+// whole window, the process was restored from a memory snapshot, and tracking
+// continues from its lower numbers. If stale and new numbers both keep arriving, a
+// running machine was cloned and two processes share the session.
 func (s *sequenceTracker) observe(seq int64, now time.Time, window time.Duration) (newest, cloned bool) {
 	switch {
 	case seq == 0: // the agent does not number its heartbeats

@@ -33,8 +33,8 @@ func TestOutOfOrderHeartbeatOnlyUpdatesLastSeen(t *testing.T) {
 	}
 }
 
-// The notification transport is held for every node and used in metrics, so it must be
-// bounded.
+// The server keeps each node's transport status in memory and uses the transport
+// name as a metric label, so it must limit the size and reject unknown names.
 func TestTransportStatusIsSanitized(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")

@@ -9,11 +9,14 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
-// rawPrefix starts the vault ID of the spec of a raw deploy.
+// rawPrefix starts the vault ID of the spec of a raw deploy: a deploy command that
+// an operator sends directly, with an inline spec, instead of deploying a stored
+// app.
 const rawPrefix = "command/"
 
-// PutRawSpec is like [Store.PutSpec] for a raw deploy, which has no revision.
-// The owner is the ID of its batch or, without one, of its command.
+// PutRawSpec is like [Store.PutSpec] for a raw deploy, which has no revision. The
+// owner is the ID of the command or, if the command is sent to several nodes as a
+// batch, the ID of the batch.
 func (s *Store) PutRawSpec(tx *store.Tx, owner string, spec api.AppSpec) (string, error) {
 	return s.putContent(tx, rawPrefix+owner, spec)
 }
@@ -28,7 +31,9 @@ func (s *Store) RawContent(tx *store.Tx, owner string) ([]byte, error) {
 	return content, err
 }
 
-// PruneRawSpecs deletes the specs of raw deploys that can no longer be acked.
+// PruneRawSpecs deletes the specs of raw deploys whose commands and batches have
+// finished. An agent receives the spec when it acknowledges the command, which can
+// then no longer happen.
 func PruneRawSpecs(tx *store.Tx) error {
 	_, err := tx.Exec(`
 		DELETE FROM vault WHERE id LIKE $1 AND SUBSTR(id, $2) NOT IN (

@@ -42,7 +42,8 @@ type Revision struct {
 // Completed reports whether the revision succeeded and its rollout ran to the end.
 func (r Revision) Completed() bool { return r.Succeeded && !r.Partial }
 
-// IsEnvUpdate reports whether r only changes variables of an earlier revision.
+// IsEnvUpdate reports whether r only changes environment variables of an earlier
+// revision.
 func (r Revision) IsEnvUpdate() bool { return r.ImagesFrom != "" && r.Restored == 0 }
 
 // Store provides the operations that need encryption keys.
@@ -52,7 +53,8 @@ type Store struct{ vault *vault.Vault }
 func NewStore(v *vault.Vault) *Store { return &Store{vault: v} }
 
 // Create stores r with its complete spec and fills in the derived fields. The
-// caller pins r.Secrets, with r.ID as the owner.
+// caller must retain the secret versions in r.Secrets with [secret.Service.Pin] or
+// [secret.Service.PinVersions], using r.ID as the owner.
 func (s *Store) Create(tx *store.Tx, r *Revision, spec api.AppSpec) (err error) {
 	r.Redacted, r.HostAccess = spec.Redact(), len(spec.HostAccess()) > 0
 	if r.SHA256, err = s.PutSpec(tx, r.ID, r.App, spec); err != nil {

@@ -63,9 +63,9 @@ func (r Rollout) summarize(tx *store.Tx) (summary, error) {
 	return res, err
 }
 
-// volatile matches the parts of an error message that differ between nodes with
+// nodeSpecificDetails matches the parts of an error message that differ between nodes with
 // the same problem.
-var volatile = regexp.MustCompile(strings.Join([]string{
+var nodeSpecificDetails = regexp.MustCompile(strings.Join([]string{
 	`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`, // UUID
 	`\b[0-9a-f]{8,}\b`,                          // container ID or digest
 	`\d{4}-\d\d-\d\d[T ][\d:.]+`,                // timestamp
@@ -76,12 +76,13 @@ var volatile = regexp.MustCompile(strings.Join([]string{
 }, "|"))
 
 // groupFailures groups nodes by the first line of their message, ignoring node
-// names and volatile details. Each group shows the line of its first node.
+// names and details such as IDs and timestamps. Each group shows the line of its
+// first node.
 func groupFailures(failed []api.RolloutNode) (groups []api.FailureGroup) {
 	index := map[string]int{}
 	for _, n := range failed {
 		line, _, _ := strings.Cut(n.Message, "\n")
-		words := strings.Fields(volatile.ReplaceAllString(line, "*"))
+		words := strings.Fields(nodeSpecificDetails.ReplaceAllString(line, "*"))
 		key := strings.Join(slices.DeleteFunc(words, func(word string) bool {
 			return strings.Trim(word, `"'():;,.`) == n.Node
 		}), " ")
@@ -122,7 +123,8 @@ func (r Rollout) Nodes(tx *store.Tx, state api.RolloutNodeState, req api.PageReq
 	return queryNodes(tx, clause, args...)
 }
 
-// Sample returns up to limit nodes of a rollout that have a task, failures first.
+// Sample returns up to limit nodes of a rollout whose update has started, failures
+// first.
 func Sample(tx *store.Tx, id string, limit int) ([]api.RolloutNode, error) {
 	return queryNodes(tx, `
 		WHERE m.rollout_id = $1 AND m.task_id <> '' ORDER BY m.state <> 'failed', m.sort_name LIMIT $2`,

@@ -87,7 +87,7 @@ func Withdraw(tx *store.Tx, nodeID, taskID string, state api.RolloutNodeState) e
 	return err
 }
 
-// maxMessage limits the bytes of a failure that are stored for each node.
+// maxMessage limits the bytes of an error message that are stored for each node.
 const maxMessage = 1000
 
 // Record stores the outcome of a task, which succeeded if failure is empty. Until

@@ -16,7 +16,8 @@ type progress struct {
 	health
 }
 
-// health counts the nodes that were updated since the last batch that passed.
+// health counts the nodes that were updated since the last batch that passed its
+// health check.
 type health struct {
 	healthy     int // sent a heartbeat after the minimum healthy time
 	unconfirmed int // succeeded, but not yet confirmed healthy

@@ -11,7 +11,7 @@ import (
 
 func TestDecide(t *testing.T) {
 	pastCanary := Rollout{CanaryPassed: true}
-	after := func(h health) progress { return progress{pending: true, succeeded: true, health: h} }
+	afterBatch := func(h health) progress { return progress{pending: true, succeeded: true, health: h} }
 	restOffline := func(h health) progress { return progress{succeeded: true, offline: true, health: h} }
 	failures := func(n int) progress { return progress{pending: true, failed: true, failures: n} }
 	canary := func(n int) Rollout { return Rollout{Policy: api.RolloutPolicy{Canary: &n}} }
@@ -26,17 +26,17 @@ func TestDecide(t *testing.T) {
 		{"canary above max_parallel", canary(50), progress{pending: true}, "running start 10"},
 		{"batch has room", Rollout{Slots: 3}, progress{pending: true, updating: true}, "running start 0"},
 		{"batch is full", pastCanary, progress{pending: true, updating: true}, "running"},
-		{"health unconfirmed", pastCanary, after(health{healthy: 9, unconfirmed: 1}), "running"},
-		{"canary passed", Rollout{}, after(health{healthy: 1}), "running start 10"},
-		{"canary went offline", Rollout{}, after(health{wentOffline: 1}), "running start 1"},
-		{"two canaries went offline", Rollout{}, after(health{wentOffline: 2}), "paused"},
-		{"minority went offline", pastCanary, after(health{healthy: 8, wentOffline: 2}), "running start 10"},
-		{"majority went offline", pastCanary, after(health{healthy: 2, wentOffline: 8}), "paused"},
-		{"canary failed", Rollout{}, failures(1), "paused policy"},
+		{"health unconfirmed", pastCanary, afterBatch(health{healthy: 9, unconfirmed: 1}), "running"},
+		{"canary passed", Rollout{}, afterBatch(health{healthy: 1}), "running start 10"},
+		{"canary went offline", Rollout{}, afterBatch(health{wentOffline: 1}), "running start 1"},
+		{"two canaries went offline", Rollout{}, afterBatch(health{wentOffline: 2}), "paused"},
+		{"minority went offline", pastCanary, afterBatch(health{healthy: 8, wentOffline: 2}), "running start 10"},
+		{"majority went offline", pastCanary, afterBatch(health{healthy: 2, wentOffline: 8}), "paused"},
+		{"canary failed", Rollout{}, failures(1), "paused on_failure"},
 		{"failed canary skipped", Rollout{}, failures(0), "running start 1"},
 		{"below failure limit", pastCanary, failures(2), "running start 10"},
-		{"at failure limit", pastCanary, failures(3), "paused policy"},
-		{"all failed", pastCanary, progress{failed: true, failures: 2}, "failed policy"},
+		{"at failure limit", pastCanary, failures(3), "paused on_failure"},
+		{"all failed", pastCanary, progress{failed: true, failures: 2}, "failed on_failure"},
 		{"last batch", pastCanary, progress{succeeded: true, health: health{unconfirmed: 1}}, "completed"},
 		{"rest offline, unconfirmed", pastCanary, restOffline(health{unconfirmed: 1}), "running"},
 		{"rest offline, canary went offline", Rollout{}, restOffline(health{wentOffline: 1}), "running"},
@@ -52,7 +52,7 @@ func TestDecide(t *testing.T) {
 			got += fmt.Sprint(" start ", d.newBatch)
 		}
 		if d.failed {
-			got += " policy"
+			got += " on_failure"
 		}
 		if got != tt.want {
 			t.Errorf("%s: decide() = %q, want %q", tt.name, got, tt.want)

@@ -21,12 +21,12 @@ type Rollout struct {
 	ID        string
 	SubjectID string // what is being updated, such as an app
 	Subject   string // its name
-	Seq       int64  // order within the subject, starting at 1
+	Seq       int64  // order among the subject's rollouts, starting at 1
 	VersionID string // what it is being updated to, such as a revision
 	Version   int64
 	Policy    api.RolloutPolicy // with its defaults filled in
 	Params    json.RawMessage   // for the driver
-	Size      int               // number of nodes that a percentage refers to
+	Size      int               // node count that a max_parallel percentage applies to
 	Undoes    int64             // version that this rollout rolls back automatically, if any
 
 	State             api.RolloutState
@@ -196,24 +196,28 @@ func (r *Rollout) Resume(tx *store.Tx, skipFailed bool) error {
 	return r.SetState(tx, api.RolloutRunning, "")
 }
 
-// pausedByRestore is the message of a rollout that [Hold] paused.
-const pausedByRestore = "the server was restored from a backup; " +
+// restorePauseMessage is the message of a rollout that [PauseAfterRestore] paused.
+const restorePauseMessage = "the server was restored from a backup; " +
 	"review `beckon fleet diff`, then run `beckon fleet resume`"
 
-// Hold marks all rollouts as restored from a backup and pauses the running ones.
-func Hold(tx *store.Tx) error {
+// PauseAfterRestore marks all rollouts as restored from a backup and pauses the
+// running ones.
+func PauseAfterRestore(tx *store.Tx) error {
 	_, err := tx.Exec(`
 		UPDATE rollouts SET restored = TRUE,
 			message = CASE WHEN state = 'running' THEN $1 ELSE message END,
-			state = CASE WHEN state = 'running' THEN 'paused' ELSE state END`, pausedByRestore)
+			state = CASE WHEN state = 'running' THEN 'paused' ELSE state END`, restorePauseMessage)
 	if err != nil {
 		return fmt.Errorf("pause rollouts: %w", err)
 	}
 	return nil
 }
 
-// Held reports whether the rollout is paused only because of [Hold].
-func (r Rollout) Held() bool { return r.State == api.RolloutPaused && r.Message == pausedByRestore }
+// PausedByRestore reports whether the rollout is paused only because of
+// [PauseAfterRestore].
+func (r Rollout) PausedByRestore() bool {
+	return r.State == api.RolloutPaused && r.Message == restorePauseMessage
+}
 
 // Messages of rollouts that are paused because of an operator's request.
 const (
@@ -224,28 +228,29 @@ const (
 // PausedByFailures reports whether the rollout paused itself because nodes failed
 // or went offline.
 func (r Rollout) PausedByFailures() bool {
-	return r.State == api.RolloutPaused && !r.Held() &&
+	return r.State == api.RolloutPaused && !r.PausedByRestore() &&
 		r.Message != PausedByOperator && r.Message != PausedByStop
 }
 
-// Release continues the rollouts that [Hold] paused.
-func Release(tx *store.Tx) error {
+// ResumeAfterRestore continues the rollouts that [PauseAfterRestore] paused.
+func ResumeAfterRestore(tx *store.Tx) error {
 	open, err := ListOpen(tx)
 	for _, r := range open {
-		if err == nil && r.Held() {
+		if err == nil && r.PausedByRestore() {
 			err = r.SetState(tx, api.RolloutRunning, "")
 		}
 	}
 	return err
 }
 
-// Prune deletes the finished rollouts that exceed the retention limits, except
-// for those whose version IDs the SQL query retained selects.
-func Prune(ctx context.Context, st *store.Store, retention store.Retention, retained string) error {
-	expired := `o.ended_at > 0 AND o.version_id NOT IN (` + retained + `)`
+// Prune deletes the finished rollouts that exceed the retention limits, except for
+// those whose version ID is returned by the SQL query retainedQuery.
+func Prune(ctx context.Context, st *store.Store, retention store.Retention, retainedQuery string) error {
+	expired := `o.ended_at > 0 AND o.version_id NOT IN (` + retainedQuery + `)`
 	members := ` FROM rollouts o JOIN rollout_nodes m ON m.rollout_id = o.id WHERE ` + expired
 	times := `SELECT o.ended_at` + members + ` ORDER BY o.ended_at DESC`
-	// Nodes go first, so that deleting a large rollout does not block other writers.
+	// Delete the per-node rows first, in batches, so that deleting a large rollout
+	// does not block other writers.
 	err := st.Prune(ctx, retention, times, `
 		DELETE FROM rollout_nodes WHERE (rollout_id, node_id) IN (
 			SELECT m.rollout_id, m.node_id`+members+` AND o.ended_at < $1 LIMIT $2)`)

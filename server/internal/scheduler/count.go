@@ -9,15 +9,15 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// rank is a node's priority in a placement with a count. Lower ranks are selected
-// first. Spread and load only break ties within a rank, so they never cause an app
-// to move.
+// rank is a node's priority when an app is to run on a fixed number of nodes
+// (Placement.Count). Lower ranks are selected first. Spreading across label values
+// and node load only break ties within a rank, so they never cause an app to move.
 type rank int
 
 const (
 	rankRunning  rank = iota // has the app and can be updated
 	rankImpaired             // has the app, but is ineligible or recently went offline
-	rankPinned               // draining or lost, but has the app and its data
+	rankPinned               // draining or offline too long, but has the app and its data
 	rankVolumes              // has data from an earlier deployment
 	rankNew                  // can take the app now
 	rankDraining             // draining; keeps the app until there is a replacement
@@ -128,12 +128,13 @@ func (c candidate) chooseWithRank(r rank, pinned string) {
 	}
 }
 
-// sortByPreference orders candidates so that every prefix is spread as evenly as
-// possible across the values of a label, given the copies that each value already
-// has. Nodes without the label count as one value. Ties go to the least loaded.
+// sortByPreference orders candidates so that the first n, for any n, are spread as
+// evenly as possible across the values of a label. copies is the number of nodes
+// already selected for each value. Nodes without the label count as one value.
+// Ties go to the least loaded.
 func sortByPreference(candidates []candidate, label string, copies map[string]int) {
 	slices.SortFunc(candidates, compareLoad)
-	position := make(map[*Node]int, len(candidates)) // copies in its group if it is chosen
+	position := make(map[*Node]int, len(candidates)) // selected nodes with its label value, if it is chosen
 	seen := map[string]int{}
 	for _, c := range candidates {
 		value := c.Labels[label]
@@ -157,7 +158,8 @@ func compareLoad(a, b candidate) int {
 		cmp.Compare(a.AppCount, b.AppCount), cmp.Compare(b.MemBytes, a.MemBytes), byID)
 }
 
-// reservedShare returns the reserved fraction of the node's scarcer resource.
+// reservedShare returns the reserved fraction of the node's CPU or memory,
+// whichever is higher.
 func (n *Node) reservedShare() float64 {
 	return max(n.ReservedCPU/float64(max(n.CPUCores, 1)), float64(n.ReservedMem)/float64(max(n.MemBytes, 1)))
 }

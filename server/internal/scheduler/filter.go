@@ -66,7 +66,8 @@ var compatibleArchs = map[string][]string{
 	"arm":   {"armhf", "armel"},
 }
 
-// checkPlatform exempts a named node, which may be set up for emulation.
+// checkPlatform checks the node's OS and architecture. It skips a node that the
+// operator selected by name, which may be set up for emulation.
 func (f *filter) checkPlatform(n *Node) string {
 	if f.Placement.Node != "" || n.OS == "" || n.Arch == "" {
 		return ""
@@ -103,21 +104,22 @@ func (f *filter) checkHealth(n *Node) string {
 	if missing := api.MissingCapabilities(f.Features, h.Features); len(missing) > 0 {
 		return "does not offer the feature " + strings.Join(missing, ", ") + "; enable it or upgrade the agent"
 	}
-	// There is no alternative to a named node, and its runtime may have recovered
-	// since the report, so the agent decides.
+	// Skip this check if the operator selected the node by name. No other node can
+	// take the app, and the runtime may have recovered since the health report, so
+	// let the agent try.
 	if r, ok := h.Runtimes[string(f.runtime)]; ok && !r.Available && f.Placement.Node == "" {
-		return degraded("the "+string(f.runtime)+" runtime is unavailable", cmp.Or(r.Message, r.Reason))
+		return degradedReason("the "+string(f.runtime)+" runtime is unavailable", cmp.Or(r.Message, r.Reason))
 	}
 	if h.State != nil && !h.State.Writable {
-		return degraded("the agent cannot write to its state directory", h.State.Message)
+		return degradedReason("the agent cannot write to its state directory", h.State.Message)
 	}
 	if r := h.Registry; r != nil && r.Configured && !r.Reachable {
-		return degraded("the cluster's image registry is unreachable", r.Error)
+		return degradedReason("the cluster's image registry is unreachable", r.Error)
 	}
 	return ""
 }
 
-func degraded(problem, detail string) string {
+func degradedReason(problem, detail string) string {
 	if detail != "" {
 		problem += " (" + api.Truncate(detail, maxQuotedBytes) + ")"
 	}

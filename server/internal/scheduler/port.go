@@ -9,7 +9,7 @@ import (
 )
 
 // FixedPorts returns the host ports that an app reserves on each of its nodes. It
-// omits jobs, and ports that the agent chooses.
+// omits jobs (services that run to completion), and ports that the agent chooses.
 func FixedPorts(spec api.AppSpec) (ports []api.Port) {
 	for _, name := range spec.ServiceNames() {
 		service := spec.Services[name]

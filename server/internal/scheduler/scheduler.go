@@ -46,7 +46,8 @@ type Node struct {
 	HasVolumes bool // the node has volumes with the app's data
 	Lost       bool // the node has been offline long enough to be replaced
 
-	// OldestVolumeID is the lowest of the time-ordered IDs of those volumes.
+	// OldestVolumeID is the lowest of the time-ordered IDs of the app's volumes on
+	// the node.
 	OldestVolumeID string
 
 	// The number of apps on the node and the sum of their reservations, in cores
@@ -114,7 +115,8 @@ func mismatchReason(p api.Placement, labelKeys []string, n *Node) string {
 	return ""
 }
 
-// selectAll decides a placement by name or by labels.
+// selectAll selects the nodes for an app that runs on one named node or on every
+// node that matches its labels.
 func selectAll(p api.Placement, candidates []candidate) {
 	reason := "has the labels " + p.Labels.String()
 	blocked := "no other matching node can run the app; add one, or remove the app"

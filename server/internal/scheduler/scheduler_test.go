@@ -13,21 +13,22 @@ import (
 
 const gib = 1 << 30
 
+// traits maps the words that describe a node in a test case to their effect.
 var traits = map[string]func(*Node){
-	"app":      func(n *Node) { n.HasApp = true },
-	"volumes":  func(n *Node) { n.HasVolumes = true },
-	"offline":  func(n *Node) { n.Online = false },
-	"lost":     func(n *Node) { n.Online, n.Lost = false, true },
-	"cordoned": func(n *Node) { n.Availability = api.Cordoned },
-	"draining": func(n *Node) { n.Availability = api.Draining },
-	"degraded": func(n *Node) { n.Health = &api.Health{State: &api.StateHealth{}} },
-	"busy":     func(n *Node) { n.AppCount = 3 },
-	"half":     func(n *Node) { n.ReservedMem = 2 * gib },
-	"full":     func(n *Node) { n.ReservedMem = 4 * gib },
-	"arm":      func(n *Node) { n.Arch = "arm64" },
-	"east":     func(n *Node) { n.Labels["zone"] = "east" },
-	"west":     func(n *Node) { n.Labels["zone"] = "west" },
-	"other":    func(n *Node) { delete(n.Labels, "site") },
+	"app":       func(n *Node) { n.HasApp = true },
+	"volumes":   func(n *Node) { n.HasVolumes = true },
+	"offline":   func(n *Node) { n.Online = false },
+	"lost":      func(n *Node) { n.Online, n.Lost = false, true },
+	"cordoned":  func(n *Node) { n.Availability = api.Cordoned },
+	"draining":  func(n *Node) { n.Availability = api.Draining },
+	"degraded":  func(n *Node) { n.Health = &api.Health{State: &api.StateHealth{}} },
+	"busy":      func(n *Node) { n.AppCount = 3 },
+	"half-full": func(n *Node) { n.ReservedMem = 2 * gib },
+	"full":      func(n *Node) { n.ReservedMem = 4 * gib },
+	"arm":       func(n *Node) { n.Arch = "arm64" },
+	"east":      func(n *Node) { n.Labels["zone"] = "east" },
+	"west":      func(n *Node) { n.Labels["zone"] = "west" },
+	"unlabeled": func(n *Node) { delete(n.Labels, "site") },
 }
 
 // parseNodes parses a comma-separated list of node names, each followed by traits.
@@ -93,7 +94,7 @@ func TestSchedule(t *testing.T) {
 		{named, "a cordoned", "", "uncordon"},
 		{named, "a app draining, b", "a:blocked", "deploy it to another node"},
 
-		{labeled, "a app other, b full, c lost, d arm", "b c", "label site=x"},
+		{labeled, "a app unlabeled, b full, c lost, d arm", "b c", "label site=x"},
 		{labeled, "a app degraded, b degraded", "a:ineligible", "degraded"},
 		{labeled, "a cordoned, b app cordoned, c draining", "b", "cordoned"},
 		{labeled, "a app draining, b app", "b", "draining"},
@@ -102,9 +103,9 @@ func TestSchedule(t *testing.T) {
 		{process, "a app volumes draining, b", "a:blocked", "even if it is empty"},
 		{process, "a app volumes lost, b", "a", "data directory"},
 
-		{one, "a half, b busy", "b", "not needed"},
+		{one, "a half-full, b busy", "b", "not needed"},
 		{one, "a busy, b", "b", "not needed"},
-		{one, "a offline, b half", "b", "offline"},
+		{one, "a offline, b half-full", "b", "offline"},
 		{one, "a offline, b full", "a", "come online"},
 		{one, "b app full cordoned, a", "b", "already has"},
 		{one, "b app degraded, a", "b:ineligible", "degraded"},
@@ -115,18 +116,18 @@ func TestSchedule(t *testing.T) {
 		{one, "a app draining, b", "b", "draining"},
 		{one, "a app draining, b cordoned, c offline", "a:blocked", "no other node"},
 		{one, "a app offline, b app", "b", "not needed"},
-		{one, "b app, a app half", "a", "not needed"},
+		{one, "b app, a app half-full", "a", "not needed"},
 
 		{stateful, "b app lost, a", "b", "app's data"},
 		{one, "b app volumes lost, a", "b", "app's data"},
 		{stateful, "b app draining, a", "b:blocked", "app's data"},
-		{stateful, "b volumes half, a", "b", "app's volumes"},
+		{stateful, "b volumes half-full, a", "b", "app's volumes"},
 		{stateful, "b volumes cordoned, a", "b:ineligible", "app's data"},
 		{stateful, "a volumes, b app lost", "b", "not needed"},
-		{stateful, "a app volumes other, b", "b", "label site=x"},
+		{stateful, "a app volumes unlabeled, b", "b", "label site=x"},
 
-		{two, "a east, b east, c west half", "a c", "spread"},
-		{two, "a east, b east app, c west half", "b c", "not needed"},
+		{two, "a east, b east, c west half-full", "a c", "spread"},
+		{two, "a east, b east app, c west half-full", "b c", "not needed"},
 		{two, "a east app, b east app, c west", "a b", "already has"},
 		{two, "a east app, b east app, c west app", "a c", "already has"},
 		{two, "a full, b", "b", "1024 MiB"},
@@ -214,7 +215,7 @@ func TestDecisionsAreStable(t *testing.T) {
 	for seed := range uint64(1000) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		app := newApp(api.Placement{Count: 1 + r.IntN(6), Spread: "zone"})
-		nodes := randomNodes(r, 8, strings.Fields("app volumes offline lost draining degraded half east west")...)
+		nodes := randomNodes(r, 8, strings.Fields("app volumes offline lost draining degraded half-full east west")...)
 		want := selected(Schedule(app, nodes))
 		for range 20 {
 			r.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
@@ -248,7 +249,7 @@ func BenchmarkSchedule(b *testing.B) {
 	for _, count := range []int{500, 5000} {
 		b.Run(fmt.Sprint(count), func(b *testing.B) {
 			app := newApp(api.Placement{Count: count / 2, Spread: "zone"})
-			nodes := randomNodes(rand.New(rand.NewPCG(1, 1)), count, "app", "half", "east", "west")
+			nodes := randomNodes(rand.New(rand.NewPCG(1, 1)), count, "app", "half-full", "east", "west")
 			for b.Loop() {
 				Schedule(app, nodes)
 			}

@@ -42,8 +42,9 @@ func (s *Service) currentForApp(tx *store.Tx, app string, names []string) ([]set
 	return sets, nil
 }
 
-// checkToken prevents an app-limited token from adding an unrestricted set to
-// its app, which would let it read the secrets of other apps and of nodes.
+// checkToken prevents an operator token that is limited to certain apps from
+// giving one of them a set that does not list that app as allowed. Otherwise the
+// token's holder could read the secrets of other apps and of nodes.
 func (s *Service) checkToken(tx *store.Tx, app string, item set) error {
 	if auth.AllowedApps(tx.CallerContext()) == nil || slices.Contains(item.allowedApps, app) {
 		return nil

@@ -19,8 +19,8 @@ const (
 )
 
 // Rate limits that keep denied reads from flooding the event log. A denial
-// produces no event if, within eventCooldown, the node reported the same user
-// and set, or maxDeniedPairs different ones.
+// produces no event if, within eventCooldown, the node reported the same user and
+// set, or maxDeniedPairs different combinations of user and set.
 const (
 	eventCooldown  = time.Hour
 	maxDeniedPairs = 20

@@ -1,5 +1,6 @@
-// Package secret manages secret sets. Values are encrypted in the database and
-// encrypted to each node that receives them. See PROTOCOL.md, "Secrets".
+// Package secret manages secret sets, which are named, versioned groups of secret
+// key-value pairs. Values are encrypted in the database and encrypted to each node
+// that receives them. See PROTOCOL.md, "Secrets".
 package secret
 
 import (

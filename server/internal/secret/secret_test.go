@@ -198,12 +198,12 @@ func TestSecretsTooLarge(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		selector := &api.NodeSelector{Nodes: []string{"web"}}
-		half := map[string]string{}
+		halfOfLimit := map[string]string{}
 		for _, name := range strings.Split("ABCDEF", "") {
-			half[name] = base64.StdEncoding.EncodeToString(make([]byte, 45<<10))
+			halfOfLimit[name] = base64.StdEncoding.EncodeToString(make([]byte, 45<<10))
 		}
-		set(t, f, api.SetSecretRequest{Secret: "one", Values: half, NodeSelector: selector})
-		set(t, f, api.SetSecretRequest{Secret: "two", Values: half})
+		set(t, f, api.SetSecretRequest{Secret: "one", Values: halfOfLimit, NodeSelector: selector})
+		set(t, f, api.SetSecretRequest{Secret: "two", Values: halfOfLimit})
 		wantTooLarge := func(desc string, err error) {
 			t.Helper()
 			servertest.WantCode(t, desc, err, api.SecretsTooLarge)
@@ -215,22 +215,22 @@ func TestSecretsTooLarge(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = f.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: "three", Values: half, NodeSelector: selector})
+		_, err = f.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: "three", Values: halfOfLimit, NodeSelector: selector})
 		wantTooLarge("third set on the node", err)
 		site := &api.NodeSelector{Labels: api.Labels{"site": "a"}}
-		set(t, f, api.SetSecretRequest{Secret: "site", Values: half, NodeSelector: site})
+		set(t, f, api.SetSecretRequest{Secret: "site", Values: halfOfLimit, NodeSelector: site})
 		_, err = f.Enroll.UpdateNode(servertest.Admin(t), api.UpdateNodeRequest{Node: "web", SetLabels: site.Labels})
 		wantTooLarge("label that selects a third set", err)
-		if sets, _, _ := fetch(t, a, 0); len(sets) != 2 || !maps.Equal(sets["two"].Values, half) {
+		if sets, _, _ := fetch(t, a, 0); len(sets) != 2 || !maps.Equal(sets["two"].Values, halfOfLimit) {
 			t.Errorf("node has %d sets, want 2 intact", len(sets))
 		}
-		set(t, f, api.SetSecretRequest{Secret: "three", Values: half})
+		set(t, f, api.SetSecretRequest{Secret: "three", Values: halfOfLimit})
 		put := api.PutAppRequest{App: "shop", AppDefinition: shop("web", "one", "two")}
 		if _, err := f.Apps.Put(t.Context(), put); err != nil {
 			t.Fatal(err)
 		}
 		more := map[string]string{}
-		for name, value := range half {
+		for name, value := range halfOfLimit {
 			more["MORE_"+name] = value
 		}
 		_, err = f.Secrets.Set(t.Context(), api.SetSecretRequest{

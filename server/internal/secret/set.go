@@ -222,8 +222,8 @@ func deleteSet(tx *store.Tx, item set) error {
 	return err
 }
 
-// notifyNodes bumps the secrets cursor of every node selected before or after a
-// change.
+// notifyNodes makes a node fetch its secrets again if the set's selector matches
+// it before or after a change.
 func (s *Service) notifyNodes(tx *store.Tx, nodes []node.Row, before, after set) error {
 	for _, n := range nodes {
 		if !n.Matches(before.selector) && !n.Matches(after.selector) {

@@ -9,7 +9,7 @@ import (
 )
 
 // valuesAtVersion selects the values of set $1 as of version $2. The result is
-// complete only if that version is current or pinned.
+// complete only if that version is current or pinned (retained by [Service.Pin]).
 const valuesAtVersion = `(
 	SELECT secret_id, name, version, encoded_bytes FROM secret_values
 	WHERE secret_id = $1 AND version <= $2
@@ -177,8 +177,8 @@ func pin(tx *store.Tx, owner string, sets []set) error {
 	return nil
 }
 
-// Unpin releases an owner's pins and deletes the old values that only they
-// retained.
+// Unpin releases an owner's pins and deletes the old values that no remaining pin
+// needs.
 func Unpin(tx *store.Tx, owner string) error {
 	rows, err := tx.Query(`DELETE FROM secret_pins WHERE owner = $1 RETURNING secret_id`, owner)
 	if err != nil {

@@ -140,7 +140,8 @@ func (a *Agent) Context(ctx context.Context) context.Context {
 	})
 }
 
-// Heartbeat sends req with a fixed capacity, and fails the test on error.
+// Heartbeat sends req with fixed CPU, memory and disk sizes, and fails the test on
+// error.
 func (a *Agent) Heartbeat(t testing.TB, req api.HeartbeatRequest) api.HeartbeatResponse {
 	t.Helper()
 	res, err := a.TryHeartbeat(t, req)
@@ -160,8 +161,9 @@ func (a *Agent) TryHeartbeat(t testing.TB, req api.HeartbeatRequest) (res api.He
 	return a.Heartbeats.Heartbeat(a.Context(t.Context()), req)
 }
 
-// LoseJournal simulates a restart with an empty journal. It advances the clock
-// until the new process can take over, and returns that process.
+// LoseJournal simulates an agent restart after the loss of its journal, the
+// on-disk record of the commands it has received. It advances the clock until the
+// new process can take over, and returns that process.
 func (a *Agent) LoseJournal(t testing.TB) *Agent {
 	t.Helper()
 	a.Clock.Advance(api.OfflineAfter(api.HeartbeatInterval))

@@ -140,8 +140,9 @@ func (c claims) values(name string) (values []string) {
 	return values
 }
 
-// merge adds the claims from other that c lacks. An email address is never
-// separated from its verification status.
+// merge adds the claims from other that c lacks. It always takes email and
+// email_verified from the same source, so that one address cannot be marked as
+// verified on the basis of another.
 func (c claims) merge(other claims) {
 	if c.verifiedEmail() == "" {
 		c["email"], c["email_verified"] = other["email"], other["email_verified"]

@@ -228,7 +228,7 @@ func TestOIDCRecoversFromProviderOutage(t *testing.T) {
 func TestChangingOIDCSettingsEndsSessions(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		p, user, byToken := newFaultyProvider(t), newBrowser(f), newBrowser(f)
-		noError(t, byToken.withToken(createToken(t, f, "ann", nil)))
+		noError(t, byToken.signInWithToken(createToken(t, f, "ann", nil)))
 		narrowed := p.config("groups")
 		delete(narrowed.Grants, "staff")
 		for cfg, want := range map[*signin.OIDCConfig]bool{p.config("groups"): true, narrowed: false, nil: false} {

@@ -56,11 +56,11 @@ func (b *browser) do(target string, fn func(http.ResponseWriter, *http.Request) 
 	return err
 }
 
-func (b *browser) withToken(token string) error {
+func (b *browser) signInWithToken(token string) error {
 	return b.do(b.url, func(w http.ResponseWriter, r *http.Request) error { return b.SignIn.WithToken(w, r, token) })
 }
 
-func (b *browser) withLink(code string) error {
+func (b *browser) signInWithLink(code string) error {
 	return b.do(b.url, func(w http.ResponseWriter, r *http.Request) error { return b.SignIn.WithLink(w, r, code) })
 }
 
@@ -74,7 +74,7 @@ func authenticate(f *servertest.Fleet, bearer string) auth.Operator {
 	return operator
 }
 
-func as(f *servertest.Fleet, bearer string) context.Context {
+func operatorContext(f *servertest.Fleet, bearer string) context.Context {
 	return auth.WithOperator(context.Background(), authenticate(f, bearer))
 }
 
@@ -89,7 +89,7 @@ func createToken(t *testing.T, f *servertest.Fleet, name string, expiresInS *int
 
 func createLink(t *testing.T, f *servertest.Fleet, token string) string {
 	t.Helper()
-	link, err := f.SignIn.CreateLink(as(f, token), api.CreateSignInLinkRequest{})
+	link, err := f.SignIn.CreateLink(operatorContext(f, token), api.CreateSignInLinkRequest{})
 	noError(t, err)
 	return link.Code
 }
@@ -110,11 +110,11 @@ func wantAudit(t *testing.T, f *servertest.Fleet, want ...string) {
 func TestSignInAndOut(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		b, token := newBrowser(f), createToken(t, f, "ann", nil)
-		servertest.WantCode(t, "unknown token", b.withToken("bkn_op_x"), api.OperatorTokenInvalid)
+		servertest.WantCode(t, "unknown token", b.signInWithToken("bkn_op_x"), api.OperatorTokenInvalid)
 		var credentials []string
 		for _, signIn := range []func() error{
-			func() error { return b.withToken(token) },
-			func() error { return b.withLink(createLink(t, f, token)) },
+			func() error { return b.signInWithToken(token) },
+			func() error { return b.signInWithLink(createLink(t, f, token)) },
 		} {
 			noError(t, signIn())
 			got := authenticate(f.Restarted(), b.credential())
@@ -145,11 +145,11 @@ func TestSignInAndOut(t *testing.T) {
 func TestSessionCannotExtendItself(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		b, token := newBrowser(f), createToken(t, f, "ann", nil)
-		noError(t, b.withToken(token))
+		noError(t, b.signInWithToken(token))
 		createLink(t, f, token)
-		_, err := f.SignIn.CreateLink(as(f, b.credential()), api.CreateSignInLinkRequest{})
+		_, err := f.SignIn.CreateLink(operatorContext(f, b.credential()), api.CreateSignInLinkRequest{})
 		servertest.WantCode(t, "link from a session", err, api.InsufficientScope)
-		servertest.WantCode(t, "session as a token", b.withToken(b.credential()), api.OperatorTokenInvalid)
+		servertest.WantCode(t, "session as a token", b.signInWithToken(b.credential()), api.OperatorTokenInvalid)
 
 		f.Clock.Advance(api.SessionTTL - time.Second)
 		noError(t, f.Operators.PruneSessions(t.Context()))
@@ -178,15 +178,15 @@ func TestSessionsAndLinksEndWithTheirToken(t *testing.T) {
 		} {
 			token := createToken(t, f, name, new(60))
 			byToken, byLink, unused := newBrowser(f), newBrowser(f), createLink(t, f, token)
-			noError(t, byToken.withToken(token))
-			noError(t, byLink.withLink(createLink(t, f, token)))
+			noError(t, byToken.signInWithToken(token))
+			noError(t, byLink.signInWithLink(createLink(t, f, token)))
 			end()
 			page, err := f.Operators.ListSessions(t.Context(), api.ListSessionsRequest{})
 			noError(t, err)
 			if byToken.operator().ID != "" || byLink.operator().ID != "" || len(page.Items) > 0 {
 				t.Errorf("%s token still has sessions (listed: %+v)", name, page.Items)
 			}
-			servertest.WantCode(t, name+" token's link", byLink.withLink(unused), api.OperatorTokenInvalid)
+			servertest.WantCode(t, name+" token's link", byLink.signInWithLink(unused), api.OperatorTokenInvalid)
 		}
 	})
 }
@@ -202,7 +202,7 @@ func TestLinkWorksOnce(t *testing.T) {
 		var successes atomic.Int32
 		for range 6 {
 			wg.Go(func() {
-				if err := newBrowser(f).withLink(code); err == nil {
+				if err := newBrowser(f).signInWithLink(code); err == nil {
 					successes.Add(1)
 				} else {
 					servertest.WantCode(t, "used link", err, api.OperatorTokenInvalid)
@@ -214,17 +214,17 @@ func TestLinkWorksOnce(t *testing.T) {
 			t.Errorf("%d concurrent sign-ins succeeded, want 1", n)
 		}
 		f.Clock.Advance(api.SignInLinkTTL)
-		servertest.WantCode(t, "expired link", newBrowser(f).withLink(late), api.OperatorTokenInvalid)
+		servertest.WantCode(t, "expired link", newBrowser(f).signInWithLink(late), api.OperatorTokenInvalid)
 	})
 }
 
 func TestSignInsAreBounded(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		token, oldest, other := createToken(t, f, "ann", nil), newBrowser(f), newBrowser(f)
-		noError(t, other.withToken(createToken(t, f, "bob", nil)))
-		noError(t, oldest.withToken(token))
+		noError(t, other.signInWithToken(createToken(t, f, "bob", nil)))
+		noError(t, oldest.signInWithToken(token))
 		for range auth.MaxSessions {
-			noError(t, newBrowser(f).withToken(token))
+			noError(t, newBrowser(f).signInWithToken(token))
 		}
 		if n := f.Count(t, "FROM sessions"); n != auth.MaxSessions+1 ||
 			oldest.operator().ID != "" || other.operator().ID == "" {
@@ -236,9 +236,9 @@ func TestSignInsAreBounded(t *testing.T) {
 		if n := f.Count(t, "FROM sign_in_links"); n != auth.MaxLinks {
 			t.Errorf("got %d links, want %d", n, auth.MaxLinks)
 		}
-		servertest.WantCode(t, "over the rate limit", oldest.withToken(token), api.Unavailable)
+		servertest.WantCode(t, "over the rate limit", oldest.signInWithToken(token), api.Unavailable)
 		f.Clock.Advance(time.Hour)
-		noError(t, oldest.withToken(token))
+		noError(t, oldest.signInWithToken(token))
 	})
 }
 

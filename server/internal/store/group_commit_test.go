@@ -87,7 +87,7 @@ func TestGroupCommitReturnsPerCallerResults(t *testing.T) {
 		}
 		wg.Wait()
 		if n := count(t, s); n != stored.Load() || n != after.Load() || n < 100 {
-			t.Errorf("got %d rows, %d successful updates and %d After calls, want equal counts of at least 100",
+			t.Errorf("got %d rows, %d successful updates and %d AfterCommit calls, want equal counts of at least 100",
 				n, stored.Load(), after.Load())
 		}
 	})

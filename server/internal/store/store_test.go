@@ -154,7 +154,7 @@ func TestViewIsReadOnlySnapshot(t *testing.T) {
 			if after := count(tx); before != 1 || after != 1 {
 				t.Errorf("got %d rows before and %d after a concurrent insert, want 1 and 1", before, after)
 			}
-			tx.AfterCommit(func() { t.Error("After ran for a View") })
+			tx.AfterCommit(func() { t.Error("AfterCommit callback ran for a View") })
 			return nil
 		})
 		if err != nil {
@@ -202,14 +202,14 @@ func TestTxHelpers(t *testing.T) {
 				const query = `UPDATE migrations SET applied_at = $1 WHERE applied_at <> $1 AND name LIKE '0001%'`
 				changed, err := tx.ExecAffected(query, int64(1))
 				if err != nil || changed != want {
-					t.Errorf("Changed() = %v, want %v (error: %v)", changed, want, err)
+					t.Errorf("ExecAffected() = %v, want %v (error: %v)", changed, want, err)
 				}
 			}
 			_, err := tx.ExecAffected(`UPDATE nowhere SET a = 1`)
 			return err
 		})
 		if err == nil || afterRan {
-			t.Errorf("After ran = %v, Update() = %v; want false and an error", afterRan, err)
+			t.Errorf("AfterCommit callback ran = %v, Update() = %v; want false and an error", afterRan, err)
 		}
 		if len(ids) != 2 || !strings.HasPrefix(ids[0], "cmd_") || ids[0] >= ids[1] {
 			t.Errorf("IDs = %v, want two increasing IDs with prefix cmd_", ids)

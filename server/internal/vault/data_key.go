@@ -11,9 +11,10 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// dataKeyID identifies the key for data that is stored outside the vault. A
-// rotation cannot reach such data, so it re-encrypts this key without changing
-// it. The key is created at first start, so that every backup contains it.
+// dataKeyID identifies the key for data that is stored outside the vault. A key
+// rotation cannot re-encrypt such data, so it re-encrypts this key without
+// changing it. The key is created at first start, so that every backup contains
+// it.
 const dataKeyID = "vault/data-key"
 
 // ErrDecrypt reports that a ciphertext was modified, or was encrypted by another

@@ -119,8 +119,10 @@ func MarkUnused(tx *store.Tx, nodeID, appName string) error {
 	return err
 }
 
-// SetHostAccess records whether an app now runs with host access on a node. The
-// mark outlives the app, so that its data stays restricted to admins.
+// SetHostAccess records whether an app now runs with host access (settings such as
+// privileged mode, which only an admin may deploy) on a node. The flag remains on
+// the volumes after the app is removed, so that its data stays restricted to
+// admins.
 func SetHostAccess(tx *store.Tx, nodeID, appName string, hostAccess bool) error {
 	_, err := tx.Exec(`
 		UPDATE volumes SET host_access = $3 WHERE node_id = $1 AND app = $2 AND host_access <> $3`,

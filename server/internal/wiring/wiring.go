@@ -62,7 +62,7 @@ type Config struct {
 	RescheduleAfter   time.Duration     // 0 means controller.DefaultRescheduleAfter
 	StreamMaxAge      time.Duration     // maximum age of an agent's event stream; 0 means no limit
 	Protocol          api.ProtocolRange // supported protocol versions
-	AllowSigned       bool              // allow signed mode for every node
+	AllowSigned       bool              // let any node sign requests instead of using mutual TLS
 	ResolveImages     bool              // contact image registries
 	NotifyTransport   http.RoundTripper // sends notifications; nil means http.DefaultTransport
 }

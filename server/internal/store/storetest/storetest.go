@@ -49,7 +49,8 @@ func Open(t *testing.T, url string, clock func() time.Time) *store.Store {
 	return s
 }
 
-// open does not verify a pooled schema, which was verified when it was created.
+// open opens the database at url. It skips schema verification for a reused
+// PostgreSQL schema (see pooledPostgres), which was verified when it was created.
 func open(ctx context.Context, url string, clock func() time.Time) (*store.Store, error) {
 	if strings.Contains(url, "search_path="+pooledPrefix) {
 		return store.OpenUnchecked(url, clock)
