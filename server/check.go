@@ -101,7 +101,7 @@ func verifyAudit(
 	return seal.VerifyAudit(export, authority.Pin())
 }
 
-// checkSecrets checks that every value in the vault can be decrypted.
+// checkSecrets checks that every encrypted value in the database can be decrypted.
 func checkSecrets(ctx context.Context, cfg Config, st *store.Store) CheckResult {
 	values := 0
 	err := st.View(ctx, func(tx *store.Tx) (err error) {

@@ -51,14 +51,16 @@ type Config struct {
 	// NoResolveImages stops the server from contacting image registries. Each
 	// node then resolves tags itself, and registry logins are not verified.
 	NoResolveImages bool
-	// RescheduleAfter is how long a node must be offline before stateless apps
-	// with a count move to another. The default is 5 minutes.
+	// RescheduleAfter is how long a node must be offline before its stateless apps
+	// move to another node. It applies to apps that run on a fixed number of nodes
+	// (deployed with --count). The default is 5 minutes.
 	RescheduleAfter time.Duration
 
 	// RetentionDays is how long finished commands, finished deployments and
 	// events are retained. The default is 90.
 	RetentionDays int
-	// RetentionRows limits how many of each are retained. The default is 1,000,000.
+	// RetentionRows limits the number of retained rows, separately for commands,
+	// deployments and events. The default is 1,000,000.
 	RetentionRows int
 
 	Version   string            // reported in status, metrics and backups

@@ -1,5 +1,6 @@
-// Package access manages SSH grants. Each node receives all of its grants in
-// one signed document. See PROTOCOL.md, "SSH access".
+// Package access manages SSH grants. A grant allows one public key to log in to
+// selected nodes as a local user until it expires. Each node receives all of its
+// grants in one signed document. See PROTOCOL.md, "SSH access".
 package access
 
 import (
@@ -86,7 +87,7 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 			WHERE g.expires_at > $1 AND (g.all_nodes OR g.labels <> '{}' OR g.nodes LIKE '%' || $2 || '%')
 			ORDER BY g.id`, now.UnixMilli(), n.ID)
 		for _, g := range grants {
-			if n.Status == api.StatusActive && n.Matches(g.NodeSelector) { // it may have just been revoked
+			if n.Status == api.StatusActive && n.Matches(g.NodeSelector) { // the node may have just been revoked
 				document.Keys = append(document.Keys, toAccessKey(g))
 			}
 		}

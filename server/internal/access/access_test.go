@@ -62,7 +62,7 @@ func fetch(t testing.TB, a *servertest.Agent, after int64) (d api.AccessDocument
 	return d, e.Seq
 }
 
-func users(t testing.TB, a *servertest.Agent) (names []string) {
+func grantedUsers(t testing.TB, a *servertest.Agent) (names []string) {
 	t.Helper()
 	d, _ := fetch(t, a, 0)
 	for _, k := range d.Keys {
@@ -108,7 +108,7 @@ func TestGrantLifecycle(t *testing.T) {
 			agent *servertest.Agent
 			users []string
 		}{{web, []string{"all", "labeled"}}, {db, []string{"all", "named"}}, {f.Join(t, "late"), []string{"all"}}} {
-			if got := users(t, want.agent); !slices.Equal(got, want.users) {
+			if got := grantedUsers(t, want.agent); !slices.Equal(got, want.users) {
 				t.Errorf("users on %s = %v, want %v", want.agent.Name, got, want.users)
 			}
 		}
@@ -128,7 +128,7 @@ func TestGrantLifecycle(t *testing.T) {
 		}
 
 		f.Clock.Advance(time.Minute)
-		if got := users(t, db); !slices.Equal(got, []string{"named"}) {
+		if got := grantedUsers(t, db); !slices.Equal(got, []string{"named"}) {
 			t.Errorf("users on db after expiry = %v, want [named]", got)
 		}
 		dbCursor, webCursor := cursor(t, db), cursor(t, web)
@@ -136,7 +136,7 @@ func TestGrantLifecycle(t *testing.T) {
 		if err != nil || len(revoked.Revoked) != 1 || revoked.Revoked[0].State != api.GrantRevoked {
 			t.Errorf("Revoke() = %+v, %v; want one revoked grant", revoked, err)
 		}
-		if got := users(t, db); len(got) > 0 || cursor(t, db) == dbCursor || cursor(t, web) != webCursor {
+		if got := grantedUsers(t, db); len(got) > 0 || cursor(t, db) == dbCursor || cursor(t, web) != webCursor {
 			t.Errorf("users on db after Revoke = %v, want none and only db's cursor changed", got)
 		}
 		_, err = f.Access.Revoke(t.Context(), api.RevokeGrantRequest{Grant: byName.ID})
@@ -361,7 +361,7 @@ func TestRelabelingChangesGrants(t *testing.T) {
 			t.Helper()
 			before := cursor(t, a)
 			f.UpdateNode(t, req)
-			if got := users(t, a); len(got) != want || cursor(t, a) == before {
+			if got := grantedUsers(t, a); len(got) != want || cursor(t, a) == before {
 				t.Errorf("after %+v: node has %v, want %d items and a new cursor", req, got, want)
 			}
 		}

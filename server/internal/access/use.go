@@ -14,8 +14,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Uses and expired grants are kept for the retention period, with at most
-// maxUses uses per node.
+// A use is a login attempt with a granted key. Uses and expired grants are kept for
+// the retention period, with at most maxUses uses per node.
 const (
 	retention = 30 * 24 * time.Hour
 	maxUses   = 1000

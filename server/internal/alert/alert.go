@@ -23,13 +23,13 @@ const Interval = 15 * time.Second
 // reconnectTime is the longest that an agent waits between connection attempts.
 const reconnectTime = 30 * time.Second
 
-// A kind detects and describes one type of problem. Its text leaves the cluster,
-// so it must not quote free-form messages from nodes.
+// A kind detects and describes one type of problem. Its text is sent to external
+// services in notifications, so it must not quote free-form messages from nodes.
 type kind interface {
 	// defaults returns the kind's rule with its default settings.
 	defaults() api.AlertRule
-	// scan returns the findings for at least all failing targets. It should be
-	// cheap if there are none.
+	// scan returns a finding for every failing target, and may include other targets.
+	// It should be cheap if no target is failing.
 	scan(tx *store.Tx, rule api.AlertRule) (map[target]finding, error)
 	// check returns the finding for a target that has an alert but that scan omitted.
 	check(tx *store.Tx, rule api.AlertRule, t target) (finding, error)

@@ -38,7 +38,7 @@ func eachDB(t *testing.T, fn func(*testing.T, *fixture)) {
 		for _, kind := range []api.AlertKind{api.AlertNodeOffline, api.AlertAppUnhealthy, api.AlertDiskNearlyFull} {
 			f.must(f.Alerts.UpdateRule(t.Context(), api.UpdateAlertRuleRequest{Kind: kind, DelayS: new(0)}))
 		}
-		f.expect()
+		f.expectNotifications()
 		fn(t, f)
 	})
 }
@@ -66,8 +66,9 @@ func (f *fixture) tick() {
 	f.must(nil, f.Alerts.Evaluate(f.t.Context()))
 }
 
-// expect runs for two minutes, then checks and removes the queued notifications.
-func (f *fixture) expect(titles ...string) {
+// expectNotifications advances the clock by two minutes, then checks and removes
+// the queued notifications.
+func (f *fixture) expectNotifications(titles ...string) {
 	f.t.Helper()
 	for range 4 {
 		f.tick()
@@ -124,10 +125,10 @@ func onNodeA(image string) api.AppDefinition {
 func TestNodeOffline(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.online = nil
-		f.expect("2 nodes are offline")
+		f.expectNotifications("2 nodes are offline")
 		f.restart()
 		f.online = []*servertest.Agent{f.a}
-		f.expect()
+		f.expectNotifications()
 		if got := f.list(api.AlertFiring); len(got) != 1 || got[0].Summary != "Node b is offline" {
 			t.Fatalf("firing alerts = %+v, want one for b", got)
 		}
@@ -138,7 +139,7 @@ func TestNodeOffline(t *testing.T) {
 		}
 		f.must(f.Enroll.Revoke(servertest.Admin(t), api.RevokeNodeRequest{Node: "b"}))
 		f.online = nil
-		f.expect("Closed: 2 nodes are offline", "Node a is offline")
+		f.expectNotifications("Closed: 2 nodes are offline", "Node a is offline")
 		if got := f.list(api.AlertResolved); len(got) != 1 || got[0].Resolution == "" {
 			t.Fatalf("resolved alerts = %+v, want one with a resolution", got)
 		}
@@ -148,7 +149,7 @@ func TestNodeOffline(t *testing.T) {
 		}
 		f.must(f.Alerts.UpdateRule(t.Context(),
 			api.UpdateAlertRuleRequest{Kind: api.AlertNodeOffline, Enabled: new(false)}))
-		f.expect("Closed: Node a is offline")
+		f.expectNotifications("Closed: Node a is offline")
 	})
 }
 
@@ -163,7 +164,7 @@ func TestStaleStateDoesNotFireAfterDowntime(t *testing.T) {
 			f.online = nil
 			f.tick()
 			f.online = []*servertest.Agent{f.a, f.b}
-			f.expect()
+			f.expectNotifications()
 		}
 	})
 }
@@ -171,16 +172,16 @@ func TestStaleStateDoesNotFireAfterDowntime(t *testing.T) {
 func TestDiskNearlyFull(t *testing.T) {
 	eachDB(t, func(_ *testing.T, f *fixture) {
 		f.disk = 89
-		f.expect()
+		f.expectNotifications()
 		f.disk = 90
-		f.expect("Disk is nearly full on a (90% used)")
+		f.expectNotifications("Disk is nearly full on a (90% used)")
 		f.disk = 85
-		f.expect()
+		f.expectNotifications()
 		f.disk = 0
 		f.restart()
-		f.expect()
+		f.expectNotifications()
 		f.disk = 84
-		f.expect("Resolved: Disk is nearly full on a")
+		f.expectNotifications("Resolved: Disk is nearly full on a")
 	})
 }
 
@@ -191,14 +192,14 @@ func TestLostSamplesDoNotRestartDiskDelay(t *testing.T) {
 		for _, f.disk = range []int64{95, 0, 0, 95, 0} {
 			f.tick()
 		}
-		f.expect("Disk is nearly full on a (95% used)")
+		f.expectNotifications("Disk is nearly full on a (95% used)")
 	})
 }
 
 func TestAppUnhealthy(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		id := f.deploy(onNodeA("shop:1"), api.OutcomeSucceeded)
-		f.expect()
+		f.expectNotifications()
 		report := func(state api.DeploymentState) {
 			f.must(f.Apps.Report(f.a.Context(t.Context()), api.Report{
 				AsOf: new(f.Clock.Now()),
@@ -213,21 +214,21 @@ func TestAppUnhealthy(t *testing.T) {
 		}
 		report(api.DeploymentDegraded)
 		f.markRestored()
-		f.expect()
+		f.expectNotifications()
 		report(api.DeploymentDegraded)
-		f.expect("App shop is unhealthy on a (service shop)")
+		f.expectNotifications("App shop is unhealthy on a (service shop)")
 		report(api.DeploymentUnknown)
-		f.expect()
+		f.expectNotifications()
 		report(api.DeploymentRunning)
 		f.online = f.online[1:]
-		f.expect("Node a is offline")
+		f.expectNotifications("Node a is offline")
 		f.online = append(f.online, f.a)
-		f.expect("Resolved: App shop is unhealthy on a", "Resolved: Node a is offline")
+		f.expectNotifications("Resolved: App shop is unhealthy on a", "Resolved: Node a is offline")
 
 		report(api.DeploymentUnknown) // Docker is down
-		f.expect("App shop is unhealthy on a (state unknown)")
+		f.expectNotifications("App shop is unhealthy on a (state unknown)")
 		report(api.DeploymentRunning)
-		f.expect("Resolved: App shop is unhealthy on a")
+		f.expectNotifications("Resolved: App shop is unhealthy on a")
 	})
 }
 
@@ -239,25 +240,25 @@ func TestRolloutFailed(t *testing.T) {
 			paused     = "Rollout of shop revision 4 is paused: the canary failed"
 		)
 		f.deploy(onNodeA("shop:1"), api.OutcomeFailed)
-		f.expect(failed)
+		f.expectNotifications(failed)
 		f.deploy(onNodeA("shop:2"), api.OutcomeSucceeded)
-		f.expect("Resolved: " + failed)
+		f.expectNotifications("Resolved: " + failed)
 
 		def := servertest.Definition("shop:3", api.Placement{Labels: api.Labels{"role": "web"}})
 		def.Rollout.OnFailure = api.OnFailureRollback
 		f.deploy(def, api.OutcomeFailed)
-		f.expect(rolledBack)
+		f.expectNotifications(rolledBack)
 
 		def.Image, def.Rollout.OnFailure = "shop:4", api.OnFailurePause
 		f.deploy(def, api.OutcomeFailed)
-		f.expect("Closed: "+rolledBack, paused)
+		f.expectNotifications("Closed: "+rolledBack, paused)
 		f.must(f.Controller.CancelRollout(servertest.Admin(t), api.ChangeRolloutRequest{Rollout: "shop"}))
-		f.expect("Closed: " + paused)
+		f.expectNotifications("Closed: " + paused)
 
 		def.Image = "shop:5"
 		f.deploy(def, api.OutcomeSucceeded)
 		f.must(f.Controller.PauseRollout(servertest.Admin(t), api.ChangeRolloutRequest{Rollout: "shop"}))
-		f.expect()
+		f.expectNotifications()
 	})
 }
 
@@ -266,8 +267,8 @@ func TestRestoredRolloutFiresOnlyAfterReview(t *testing.T) {
 		f.deploy(onNodeA("shop:1"), api.OutcomeFailed)
 		f.must(nil, f.Controller.Reconcile(t.Context()))
 		f.markRestored()
-		f.expect()
+		f.expectNotifications()
 		f.must(f.Controller.ResumeFleet(servertest.Admin(t), api.ResumeFleetRequest{}))
-		f.expect("Rollout of shop revision 1 failed: the update failed on every node")
+		f.expectNotifications("Rollout of shop revision 1 failed: the update failed on every node")
 	})
 }

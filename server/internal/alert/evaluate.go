@@ -83,7 +83,7 @@ func evaluate(s snapshot, previous timers) (changed []record, next timers) {
 			switch f := s.findings[m.target]; f.status {
 			case failing:
 				m.Node = f.node
-				if r.NodeCount <= 1 { // a group shows no details, so they need no update
+				if r.NodeCount <= 1 { // alerts for several nodes do not show per-node details
 					m.Detail = f.detail
 				}
 			case healthy:
@@ -116,7 +116,8 @@ func evaluate(s snapshot, previous timers) (changed []record, next timers) {
 }
 
 // fire returns an alert for the targets that have been failing for the rule's
-// delay. It reports false if there are none, or if more are about to join them.
+// delay. It reports false if there are none, or if the alert should wait for other
+// targets that began to fail within groupWait of the first.
 func (s snapshot) fire(targets []target, since map[target]time.Time) (r record, ok bool) {
 	slices.SortFunc(targets, func(a, b target) int {
 		return cmp.Or(since[a].Compare(since[b]), cmp.Compare(a.ID, b.ID))

@@ -89,8 +89,9 @@ func (appUnhealthy) describe(a api.Alert, detail string) (summary, remedy string
 		fmt.Sprintf("Find the cause with `beckon app show %s` and `beckon logs %[1]s`.", a.App)
 }
 
-// rolloutFailed detects apps whose latest rollout was stopped or undone by
-// failures. Each rollout is a separate target, so every failure is reported.
+// rolloutFailed detects apps whose latest rollout was stopped or rolled back
+// because of failures. Each rollout is a separate target, so every failure is
+// reported.
 type rolloutFailed struct{}
 
 func (rolloutFailed) defaults() api.AlertRule {

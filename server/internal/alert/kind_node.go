@@ -10,8 +10,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// checkNode returns a healthy finding for a node that is online. It is unknown
-// for one that is offline, and obsolete for one that is not in the fleet.
+// checkNode returns a healthy finding for a node that is online. The finding's
+// status is unknown if the node is offline, and obsolete if it is no longer an
+// active node.
 func checkNode(tx *store.Tx, id string) (f finding, err error) {
 	var online bool
 	err = tx.QueryRow(`SELECT name, online FROM nodes WHERE id = $1 AND status = 'active'`, id).

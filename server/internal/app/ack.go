@@ -15,8 +15,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// ExtractSecrets implements [command.SecretSealer]. It moves the spec of a raw
-// deploy into the vault, and returns a payload like that of any other deploy.
+// ExtractSecrets implements [command.SecretSealer]. For a deploy command that an
+// operator sent directly, it stores the spec encrypted and returns a payload with
+// confidential values redacted, as in any other deploy.
 func (h *CommandHooks) ExtractSecrets(
 	tx *store.Tx, owner string, kind api.AnyKind, payload json.RawMessage,
 ) (json.RawMessage, error) {
@@ -123,7 +124,8 @@ func (c Config) specSecrets(tx *store.Tx, spec api.AppSpec) (secrets api.Command
 	return secrets, err
 }
 
-// revisionSecrets is like specSecrets, and adds the spec and the recovery data.
+// revisionSecrets is like specSecrets, and adds the spec and the recovery data: an
+// encrypted copy of the revision that the node stores in case the server loses it.
 func (c Config) revisionSecrets(
 	tx *store.Tx, r revision.Revision, deploymentID string,
 ) (secrets api.CommandSecrets, err error) {
@@ -154,7 +156,8 @@ func (c Config) revisionSecrets(
 // fits in a response after encryption and base64 encoding.
 const maxCommandSecrets = (api.MaxBody - 4<<10) / 4 * 3
 
-// checkAckSize returns [api.SecretsTooLarge] if r could not be delivered.
+// checkAckSize returns [api.SecretsTooLarge] if the spec and secrets of r would not
+// fit in the response to the agent's acknowledgement.
 func (c Config) checkAckSize(tx *store.Tx, r revision.Revision) error {
 	secrets, err := c.revisionSecrets(tx, r, "")
 	if err != nil {

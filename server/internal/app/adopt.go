@@ -16,16 +16,17 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Adopt implements [api.AdoptOrphan]. The spec comes from the orphan's recovery
-// data, which a node cannot forge. It returns [api.SpecUnknown] if there is none.
-// See PROTOCOL.md, "Orphans".
+// Adopt implements [api.AdoptOrphan]. It creates a deployment record for an orphan.
+// The spec comes from the orphan's recovery data, an encrypted copy of the revision
+// that the node stores but cannot forge. Adopt returns [api.SpecUnknown] if there
+// is no valid recovery data. See PROTOCOL.md, "Orphans".
 func (s *Service) Adopt(ctx context.Context, req api.AdoptOrphanRequest) (res api.Deployment, err error) {
 	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
 		o, err := getOrphan(tx, req.ID)
 		if err != nil {
 			return err
 		}
-		a, _, err := findLeftoverOwner(tx, o.App, o.NodeID)
+		a, _, err := findAppAndNodeForChange(tx, o.App, o.NodeID)
 		if err != nil {
 			return err
 		}
@@ -83,8 +84,9 @@ func (s *Service) adopt(tx *store.Tx, a record, o api.Orphan) error {
 	if err != nil {
 		return fmt.Errorf("update app: %w", err)
 	}
-	// The rollouts on record predate this revision, and how far its own got is
-	// unknown, so neither is a safe goal for the other nodes.
+	// The stored rollouts are older than the adopted revision, and the server does not
+	// know whether that revision's rollout succeeded. It is not safe to deploy either
+	// revision to the other nodes, so stop updating them until the next deploy.
 	if r.Number > a.Revision {
 		if err := controller.Suspend(tx, r.AppID, api.RolloutSuperseded, "a newer revision was adopted"); err != nil {
 			return err
@@ -108,8 +110,9 @@ func (s *Service) adopt(tx *store.Tx, a record, o api.Orphan) error {
 }
 
 // recoverRevision stores a revision that the server had lost, and creates its app
-// if necessary. The revision gets a new number if its own has been reused. It
-// becomes the app's spec unless the app was changed more recently.
+// if necessary. The revision gets a new number if another revision now has its
+// original number. It becomes the app's spec unless the app was changed more
+// recently.
 //
 // A running app does not need the server's copy of its files and secret versions,
 // so missing ones only cause warnings.

@@ -2,7 +2,8 @@
 // turns app definitions into revisions, hands them to package controller, and
 // applies the results and reports that nodes send back. It also handles raw
 // commands, which an operator sends directly (as with "beckon command send") and
-// which have no revision or deployment.
+// which have no revision or deployment. An orphan is a deployment that a node runs
+// but that the server has no record of, usually after a restore from a backup.
 package app
 
 import (
@@ -44,16 +45,18 @@ func (c Config) wakeController(tx *store.Tx) {
 	tx.AfterCommit(func() { c.Hub.Nudge(controller.Topic) })
 }
 
-// Service implements the endpoints. Requests refer to apps by ID or name. They
-// fail with [api.InsufficientScope] if the token is limited to other apps, or if
-// they change an app with host access and the token is not an admin's.
+// Service implements the endpoints. Requests refer to apps by ID or name. They fail
+// with [api.InsufficientScope] if the token is limited to other apps, or if they
+// change an app with host access (root-equivalent settings such as privileged) and
+// the token is not an admin's.
 type Service struct {
 	cfg        Config
 	commands   *command.Service
 	controller *controller.Controller
 
-	// scheduling is a semaphore that serializes deploys whose placement has a count,
-	// so that each accounts for the capacity that the previous one reserved.
+	// scheduling is a semaphore that serializes deploys of apps that run on a fixed
+	// number of nodes (Placement.Count), so that each deploy accounts for the capacity
+	// that the previous one reserved.
 	scheduling chan struct{}
 }
 
@@ -68,7 +71,7 @@ type record struct {
 	removing   bool
 	stopped    bool   // an operator stopped it on all nodes
 	undeployed bool   // the spec has changed since the latest revision
-	drift      string // how the nodes differ from the placement
+	drift      string // how the nodes running the app differ from those that should
 }
 
 // queryRecords returns the rows of the apps table that clause selects.

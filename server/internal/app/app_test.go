@@ -14,17 +14,17 @@ import (
 
 func TestStopStartRemove(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		d := f.running()
+		d := f.deploySuccessfully()
 		f.finish(try(f.Apps.Stop(f.ctx, wholeApp)), failed)
 		f.wantState(d.ID, api.DeploymentRunning, "")
-		f.finish(try(f.Apps.Stop(f.ctx, wholeApp)), success(state(d.ID, api.DeploymentStopped)))
-		f.reportStates(state(d.ID, api.DeploymentStopped)).must(t)
+		f.finish(try(f.Apps.Stop(f.ctx, wholeApp)), success(stateReport(d.ID, api.DeploymentStopped)))
+		f.reportStates(stateReport(d.ID, api.DeploymentStopped)).must(t)
 		for _, result := range []api.Result{failed, succeeded, success("malformed")} {
 			f.finish(try(f.Apps.Restart(f.ctx, wholeApp)), result)
 			f.wantState(d.ID, api.DeploymentStopped, "by an operator")
 		}
 		equal(t, "state", f.get().must(t).Status.State, api.AppStopped)
-		f.finish(try(f.Apps.Start(f.ctx, wholeApp)), success(state(d.ID, api.DeploymentRunning, ready)))
+		f.finish(try(f.Apps.Start(f.ctx, wholeApp)), success(stateReport(d.ID, api.DeploymentRunning, readyInstance)))
 
 		f.finish(f.remove(false), failed)
 		f.wantState(d.ID, api.DeploymentRunning, "")
@@ -43,10 +43,10 @@ func TestStopStartRemove(t *testing.T) {
 
 func TestStopSelectsServicesAndNodes(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.run(fromCompose(`services: {web: {image: web}, db: {image: db}}`), deployed)
+		f.deployWithResult(fromCompose(`services: {web: {image: web}, db: {image: db}}`), deployed)
 		f.join("node-2")
 		f.join("idle")
-		f.deploy(placed(api.Placement{Node: "node-2"})).must(t)
+		f.deploy(withPlacement(api.Placement{Node: "node-2"})).must(t)
 		stop := func(nodeName string, services ...string) outcome[api.AppCommands] {
 			return try(f.Apps.Stop(f.ctx, api.ChangeAppRequest{App: "web", Node: nodeName, Services: services}))
 		}
@@ -62,7 +62,7 @@ func TestStopSelectsServicesAndNodes(t *testing.T) {
 
 func TestUndeployedApp(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.put(placed(api.Placement{Node: "nobody"})).wantError(t, api.NotFound, `node "nobody"`)
+		f.put(withPlacement(api.Placement{Node: "nobody"})).wantError(t, api.NotFound, `node "nobody"`)
 		res := f.put(withImage("web:1")).must(t)
 		equal(t, "created", res.Created, true)
 		equal(t, "state", res.Status.State, api.AppNotDeployed)
@@ -77,7 +77,7 @@ func TestUndeployedApp(t *testing.T) {
 
 func TestPutDuringRemovalKeepsApp(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		d, removal := f.running(), f.remove(false)
+		d, removal := f.deploySuccessfully(), f.remove(false)
 		equal(t, "created", f.put(withImage("web:1")).must(t).Created, false)
 		f.finish(removal, succeeded)
 		f.wantState(d.ID, api.DeploymentRemoved, "")
@@ -87,18 +87,18 @@ func TestPutDuringRemovalKeepsApp(t *testing.T) {
 
 func TestRemovalFinishesWhenNoNodeHasTheApp(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.queue()
+		f.queueDeploy()
 		f.remove(false).must(t)
 		f.expireCommands()
 		f.get().wantError(t, api.NotFound, "")
 
 		// A failed deploy does not delay the removal, but its node is cleaned up.
-		f.run(withImage("web:1"), failed)
+		f.deployWithResult(withImage("web:1"), failed)
 		removal := f.remove(false)
 		f.get().wantError(t, api.NotFound, "")
 		f.finish(removal, succeeded)
 
-		d := f.running()
+		d := f.deploySuccessfully()
 		f.remove(false).must(t)
 		f.expireCommands()
 		f.wantState(d.ID, api.DeploymentRunning, "")
@@ -112,7 +112,7 @@ func TestRemovalFinishesAfterConcurrentResults(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		agents := map[string]*servertest.Agent{"node-1": f.agent, "node-2": f.join("node-2")}
 		f.markOnline()
-		for _, d := range f.deploy(placed(everywhere)).must(t).Items {
+		for _, d := range f.deploy(withPlacement(everywhere)).must(t).Items {
 			agents[d.Node].Run(t, d.CommandID, deployed)
 		}
 		var wg sync.WaitGroup
@@ -126,13 +126,13 @@ func TestRemovalFinishesAfterConcurrentResults(t *testing.T) {
 
 func TestPlacement(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		equal(t, "default node", f.put(placed(api.Placement{})).must(t).Placement.Node, "node-1")
+		equal(t, "default node", f.put(withPlacement(api.Placement{})).must(t).Placement.Node, "node-1")
 		f.remove(false).must(t)
 		ssd, limited := api.Labels{"site": "a", "disk": "ssd"}, api.Labels{"tier": "limited"}
 		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "ssd", Labels: ssd}, api.JoinRequest{})
 		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "high"}, api.JoinRequest{})
 		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "low", Labels: limited}, api.JoinRequest{Tier: new(1)})
-		f.on(f.join("revoked")).revoke()
+		f.onNode(f.join("revoked")).revoke()
 		f.markOnline()
 		f.Token(t, api.CreateJoinTokenRequest{Name: "pending", Labels: ssd})
 		for _, tt := range []struct {
@@ -151,7 +151,7 @@ func TestPlacement(t *testing.T) {
 			{placement: api.Placement{Labels: limited}, code: api.NoEligibleNode},
 			{want: []string{"ssd"}}, // the last placement that was accepted
 		} {
-			def := placed(tt.placement)
+			def := withPlacement(tt.placement)
 			if tt.code != "" {
 				f.plan(def).wantError(t, tt.code, "")
 				f.deploy(def).wantError(t, tt.code, "")
@@ -207,25 +207,25 @@ func TestAppStatus(t *testing.T) {
 			got := fmt.Sprintf("%s %d/%d on %d %s", s.State, s.Ready, s.Desired, s.Nodes, s.Message)
 			equal(t, "status", strings.TrimSpace(got), summary)
 		}
-		f.run(withImage("web:1"), failed)
+		f.deployWithResult(withImage("web:1"), failed)
 		want("failed 0/1 on 1 revision 1 failed on node-1: no such image")
-		second := f.on(f.join("node-2"))
+		second := f.onNode(f.join("node-2"))
 		f.markOnline()
-		items := f.deploy(placed(everywhere)).must(t).Items
+		items := f.deploy(withPlacement(everywhere)).must(t).Items
 		f.agent.Run(t, items[0].CommandID, deployed)
 		want("deploying 1/2 on 2")
 		second.agent.Run(t, items[1].CommandID, deployed)
-		job, unhealthy := ready, ready
+		job, unhealthy := readyInstance, readyInstance
 		job.Service, job.State, unhealthy.Health = "migrate", api.InstanceCompleted, api.Unhealthy
-		f.reportStates(state(items[0].ID, api.DeploymentDegraded, job, unhealthy)).must(t)
+		f.reportStates(stateReport(items[0].ID, api.DeploymentDegraded, job, unhealthy)).must(t)
 		want("degraded 1/2 on 2 node-1: service web: unhealthy")
-		f.reportStates(state(items[0].ID, api.DeploymentRunning, job, ready)).must(t)
+		f.reportStates(stateReport(items[0].ID, api.DeploymentRunning, job, readyInstance)).must(t)
 		want("running 2/2 on 2")
 		events := try(f.Events.List(f.ctx, api.ListEventsRequest{Subject: items[0].ID})).must(t).Items[3:]
 		equal(t, "events", pluck(events, func(e api.Event) string { return e.Kind + " " + e.Message }), []string{
 			"deployment_degraded service web: unhealthy", "deployment_running recovered: 1 of 1 instances ready",
 		})
-		f.run(withImage("web:2"), failed)
+		f.deployWithResult(withImage("web:2"), failed)
 		want("running 2/2 on 2 revision 3 failed on node-1: no such image")
 
 		second.activeIDs()
@@ -242,7 +242,7 @@ func TestAppStatus(t *testing.T) {
 
 func TestVolumes(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.running()
+		f.deploySuccessfully()
 		data := api.VolumeStatus{App: "web", Key: "data", Location: "v1", SizeBytes: new(int64(7)), InUse: true}
 		unused := api.VolumeStatus{App: "web", Key: "old", Location: "v2"}
 		inventory := api.Report{AsOf: new(f.Clock.Now()), Volumes: []api.VolumeStatus{data, unused}}
@@ -259,7 +259,7 @@ func TestVolumes(t *testing.T) {
 		f.report(inventory).must(t)
 		equal(t, "volumes after a stale report", f.volumes(), listed[:1])
 
-		holder := f.on(f.join("holder"))
+		holder := f.onNode(f.join("holder"))
 		holder.report(api.Report{Volumes: []api.VolumeStatus{unused}}).must(t)
 		f.finish(f.remove(false), succeeded)
 		equal(t, "in use", pluck(f.volumes(), func(v api.Volume) bool { return v.InUse }), []bool{false, false})

@@ -25,7 +25,9 @@ func requireAdmin(tx *store.Tx, format string, args ...any) error {
 		fmt.Sprintf(format, args...))
 }
 
-// authorizeChange checks that the caller may change an app or read its values.
+// authorizeChange checks that the caller may change an app or read its confidential
+// values. Only admins may do so if the app has host access (root-equivalent
+// settings such as privileged).
 func authorizeChange(tx *store.Tx, a record) error {
 	if !a.HostAccess {
 		return nil
@@ -42,10 +44,11 @@ func authorizeSpec(tx *store.Tx, spec api.AppSpec) error {
 	return requireAdmin(tx, "these settings need host access: %s", strings.Join(paths, ", "))
 }
 
-// authorizeLeftovers checks that the caller may take over or delete the volumes
-// and orphans that a node has under an app's name. They can belong to an app
-// with host access that no longer exists. An empty node ID means every node.
-func authorizeLeftovers(tx *store.Tx, appName, nodeID string) error {
+// authorizeVolumesAndOrphans checks that the caller may take over or delete the
+// retained volumes and orphans that a node has under an app's name. They can belong
+// to an app with host access that no longer exists. An empty node ID means every
+// node.
+func authorizeVolumesAndOrphans(tx *store.Tx, appName, nodeID string) error {
 	if auth.HasScope(tx.CallerContext(), api.ScopeAdmin) {
 		return nil
 	}
@@ -131,7 +134,7 @@ func (h *CommandHooks) AuthorizeCommand(tx *store.Tx, kind api.AnyKind, payload 
 		if err := authorizeChange(tx, a); err != nil {
 			return err
 		}
-		return authorizeLeftovers(tx, a.Name, "")
+		return authorizeVolumesAndOrphans(tx, a.Name, "")
 	}
 	return nil
 }

@@ -13,15 +13,16 @@ import (
 )
 
 func privileged() api.AppDefinition {
-	return define(api.Service{Image: "web:1", Container: api.ContainerOptions{Privileged: true}})
+	return withService(api.Service{Image: "web:1", Container: api.ContainerOptions{Privileged: true}})
 }
 
 func (f *fixture) sendRaw(kind string, payload any) outcome[api.SendCommandResponse] {
 	return try(f.Commands.Send(f.ctx, api.SendCommandRequest{Node: f.agent.ID, Kind: kind, Payload: toJSON(payload)}))
 }
 
-// changes tries every way to change an app or to read its values.
-func (f *fixture) changes(ref, volumeID string) map[string]error {
+// tryProtectedOperations tries every way to change an app or to read its
+// confidential values, and returns the errors by operation name.
+func (f *fixture) tryProtectedOperations(ref, volumeID string) map[string]error {
 	def, env := withImage("x"), map[string]string{"A": "1"}
 	return map[string]error{
 		"put":      f.put(def).err,
@@ -54,18 +55,18 @@ func TestHostAccessNeedsAdmin(t *testing.T) {
 		deployer.put(privileged()).wantError(t, api.InsufficientScope, "privileged")
 		deployer.deploy(fromCompose(`services: {web: {image: x, volumes: ["/:/host"]}}`)).
 			wantError(t, api.InsufficientScope, "host access")
-		deployer.running()
-		d, volumeID := f.run(privileged(), deployed), f.reportVolume()
-		wantDenied(t, deployer.changes("web", volumeID))
+		deployer.deploySuccessfully()
+		d, volumeID := f.deployWithResult(privileged(), deployed), f.reportVolume()
+		wantDenied(t, deployer.tryProtectedOperations("web", volumeID))
 		try(f.Apps.Restart(f.as(api.ScopeOperate).ctx, wholeApp)).must(t)
 
-		f.run(withImage("x"), failed) // the privileged revision keeps running
-		wantDenied(t, deployer.changes(d.AppID, volumeID))
+		f.deployWithResult(withImage("x"), failed) // the privileged revision keeps running
+		wantDenied(t, deployer.tryProtectedOperations(d.AppID, volumeID))
 		deployer.sendRaw("remove", api.RemovePayload{AppID: d.AppID, App: "web"}).
 			wantError(t, api.InsufficientScope, "")
 
-		f.running()
-		deployer.running()
+		f.deploySuccessfully()
+		deployer.deploySuccessfully()
 		deployer.rollback(2).wantError(t, api.InsufficientScope, "privileged")
 		try(f.Apps.Export(deployer.ctx, api.ExportAppRequest{App: "web", Revision: 2})).
 			wantError(t, api.InsufficientScope, "")
@@ -76,7 +77,7 @@ func TestHostAccessNeedsAdmin(t *testing.T) {
 
 func TestHostAccessOutlivesApp(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		deployer, found := f.as(api.ScopeDeploy), f.recoverable(privileged())
+		deployer, found := f.as(api.ScopeDeploy), f.deployWithRecoveryData(privileged())
 		f.finish(f.remove(false), succeeded)
 		wantDenied(t, map[string]error{
 			"volume":     try(f.Apps.DeleteVolume(deployer.ctx, api.DeleteVolumeRequest{ID: f.reportVolume()})).err,
@@ -96,10 +97,10 @@ func TestHostAccessOutlivesApp(t *testing.T) {
 
 func TestAppLimitedToken(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		d, volumeID, limited := f.running(), f.reportVolume(), f.as(api.ScopeDeploy, "blog")
+		d, volumeID, limited := f.deploySuccessfully(), f.reportVolume(), f.as(api.ScopeDeploy, "blog")
 		ctx := limited.ctx
 		for _, ref := range []string{"web", d.AppID, "nonexistent"} {
-			wantDenied(t, limited.changes(ref, volumeID))
+			wantDenied(t, limited.tryProtectedOperations(ref, volumeID))
 			wantDenied(t, map[string]error{
 				"get":         try(f.Apps.Get(ctx, api.AppRequest{App: ref})).err,
 				"stop":        try(f.Apps.Stop(ctx, api.ChangeAppRequest{App: ref})).err,
@@ -119,13 +120,13 @@ func TestAppLimitedToken(t *testing.T) {
 
 func TestRawCommands(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		d := f.queue()
+		d := f.queueDeploy()
 		f.sendRaw("stop", api.ServicesPayload{AppID: "app_0", App: "web"}).wantError(t, api.Invalid, "app_id")
 		f.sendRaw("stop", api.ServicesPayload{AppID: d.AppID, App: "blog"}).wantError(t, api.Invalid, "app_id")
 		f.sendRaw("deploy", f.ack(d).payload).wantError(t, api.Invalid, "revision_sha256")
 
 		f.setSecret("one")
-		spec := define(api.Service{Image: "x", Secrets: []string{"db"}}).Spec
+		spec := withService(api.Service{Image: "x", Secrets: []string{"db"}}).Spec
 		raw := api.DeployPayload{DeploymentID: "dep_1", AppID: "app_1", App: "raw", Revision: 1, Spec: *spec}
 		f.as(api.ScopeDeploy).sendRaw("deploy", raw).wantError(t, api.InsufficientScope, "")
 		equal(t, "secret", f.agent.AckSecrets(t, f.sendRaw("deploy", raw).must(t).ID).Sets[0].Values["PW"], "one")
@@ -136,8 +137,8 @@ func TestRawCommands(t *testing.T) {
 
 func TestValuesAreConfidential(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.running()
-		def := define(api.Service{
+		f.deploySuccessfully()
+		def := withService(api.Service{
 			Image: "web:2", Env: map[string]string{"PW": "hunter2"}, Command: []string{"run", "hunter2"},
 			Mounts: []api.Mount{{Type: api.MountSecret, Source: "key", Target: "/run/secrets/key"}},
 		})
@@ -175,9 +176,9 @@ func TestNodeWithoutEncryptionKeyNeedsMutualTLS(t *testing.T) {
 		agent := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "bash"}, api.JoinRequest{EncryptionKey: []byte{}})
 		login := api.PutRegistryLoginRequest{Host: "docker.io", Username: "ci", Password: "hunter2"}
 		try(f.Images.PutLogin(f.ctx, login)).must(t)
-		contains(t, "sealed credentials", f.ack(f.queue()).secrets.Registries, "hunter2")
+		contains(t, "sealed credentials", f.ack(f.queueDeploy()).secrets.Registries, "hunter2")
 		ack := func(signed bool) outcome[api.AckResponse] {
-			d := f.deploy(placed(api.Placement{Node: "bash"})).must(t).Items[0]
+			d := f.deploy(withPlacement(api.Placement{Node: "bash"})).must(t).Items[0]
 			caller := auth.CallerFrom(agent.Context(t.Context()))
 			caller.Signed = signed
 			req := api.AckRequest{ID: d.CommandID, Capabilities: api.Capabilities()}
@@ -192,7 +193,7 @@ func TestNodeWithoutEncryptionKeyNeedsMutualTLS(t *testing.T) {
 
 func TestRawDeploysAreConfidential(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		spec := define(api.Service{Image: "x", Env: map[string]string{"PW": "hunter2"}}).Spec
+		spec := withService(api.Service{Image: "x", Env: map[string]string{"PW": "hunter2"}}).Spec
 		raw := api.DeployPayload{DeploymentID: "dep_1", AppID: "app_1", App: "raw", Revision: 1, Spec: *spec}
 		stored := func() int {
 			equal(t, "Prune()", f.Apps.Prune(f.ctx, store.Retention{Age: time.Hour, Rows: 100}), nil)
@@ -207,7 +208,7 @@ func TestRawDeploysAreConfidential(t *testing.T) {
 		f.sendRaw("deploy", raw).must(t)
 		run(f, deployed)
 
-		second := f.on(f.join("node-2"))
+		second := f.onNode(f.join("node-2"))
 		batch := try(f.Commands.CreateBatch(f.ctx, api.CreateBatchRequest{
 			Labels: everywhere.Labels, Kind: "deploy", Payload: toJSON(raw), MaxParallel: 1, MaxFailures: 1,
 		})).must(t)
@@ -229,9 +230,9 @@ func TestLimitedTokenCannotRegainSecretSetByRollback(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		limited := f.as(api.ScopeDeploy, "web")
 		f.setSecret("one")
-		f.run(define(api.Service{Image: "x", Secrets: []string{"db"}}), deployed)
+		f.deployWithResult(withService(api.Service{Image: "x", Secrets: []string{"db"}}), deployed)
 		f.agent.Run(t, limited.rollback(1).must(t).Items[0].CommandID, deployed)
-		f.running() // an admin removes the secret set from the app
+		f.deploySuccessfully() // an admin removes the secret set from the app
 		limited.rollback(1).wantError(t, api.SecretNotAllowed, "db")
 		f.rollback(1).must(t)
 	})

@@ -132,7 +132,8 @@ func checkExpectedRevision(a record, expected *int64) error {
 }
 
 // completeSpec authorizes a spec from a request and fills in what the server
-// supplies: existing content, and the hashes of uploads.
+// supplies: the stored content of files marked keep_existing, and the hashes of
+// uploads.
 func (s *Service) completeSpec(tx *store.Tx, a record, spec api.AppSpec) (_ api.AppSpec, err error) {
 	if err := authorizeSpec(tx, spec); err != nil {
 		return spec, err
@@ -165,7 +166,8 @@ func (s *Service) completeSpec(tx *store.Tx, a record, spec api.AppSpec) (_ api.
 	return spec, spec.Validate()
 }
 
-// keepExisting replaces each placeholder in files with its stored content.
+// keepExisting replaces each entry of files that is marked keep_existing with its
+// stored content.
 func keepExisting(section string, files, stored map[string]api.InlineFile) error {
 	for _, key := range slices.Sorted(maps.Keys(files)) {
 		if !files[key].KeepExisting {
@@ -181,7 +183,8 @@ func keepExisting(section string, files, stored map[string]api.InlineFile) error
 	return nil
 }
 
-// acquireUpload checks a reference from a request and fills in its hash and size.
+// acquireUpload checks that the caller may use the uploaded file that archive
+// refers to, and fills in its hash and size.
 func acquireUpload(tx *store.Tx, appName string, archive *api.Archive) (api.File, error) {
 	if err := authorizeUpload(tx, appName, archive.FileID); err != nil {
 		return api.File{}, err

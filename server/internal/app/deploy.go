@@ -16,9 +16,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// A drafter prepares the content of a new revision. It runs in the transaction
-// that stores the revision, so it cannot overwrite a concurrent change. It also
-// runs for the preview.
+// A drafter prepares the content of a new revision. It runs in the transaction that
+// stores the revision, so it cannot overwrite a concurrent change. It also runs
+// earlier, in the dry run that [Service.previewRelease] performs.
 type drafter func(*store.Tx) (draft, error)
 
 // Deploy implements [api.DeployApp].
@@ -60,8 +60,8 @@ func (s *Service) deployDrafter(ctx context.Context, req api.DeployAppRequest) (
 	}, nil
 }
 
-// deploy atomically creates a revision and begins its rollout, then waits while
-// that is running if the request asks for it.
+// deploy atomically creates a revision and begins its rollout, then waits up to
+// opts.Wait for the rollout to finish or pause.
 func (s *Service) deploy(
 	ctx context.Context, opts api.WriteOptions, prepare drafter,
 ) (res api.DeployAppResponse, err error) {
@@ -96,8 +96,9 @@ func (s *Service) deploy(
 // maxDeployItems limits the deployments in the response to a deploy.
 const maxDeployItems = 50
 
-// describeRollout fills in the current state of res.Rollout and its deployments.
-// It finishes even if the client has gone, because the response may be replayed.
+// describeRollout fills in the current state of res.Rollout and its deployments. It
+// finishes even if the client has disconnected, because the response is stored for
+// retries with the same idempotency key.
 func (s *Service) describeRollout(ctx context.Context, res *api.DeployAppResponse) error {
 	return s.cfg.Store.View(context.WithoutCancel(ctx), func(tx *store.Tx) (err error) {
 		if res.Rollout, err = controller.Describe(tx, res.Rollout.ID); err != nil {

@@ -27,7 +27,7 @@ func (s *Service) UpdateEnv(ctx context.Context, req api.UpdateAppEnvRequest) (a
 			return draft{}, cmp.Or[error](authorizeChange(tx, a), api.Errorf(api.Invalid,
 				"app %s has changes that are not deployed; run `beckon deploy %[1]s` first", a.Name))
 		}
-		base, warnings, err := envBase(tx, a, history)
+		base, warnings, err := baseRevisionForEnvChange(tx, a, history)
 		if err != nil {
 			return draft{}, err
 		}
@@ -40,9 +40,10 @@ func (s *Service) UpdateEnv(ctx context.Context, req api.UpdateAppEnvRequest) (a
 	})
 }
 
-// envBase returns the newest revision that has succeeded or is in progress. If
-// all have failed, it returns the latest, because the change may be the fix.
-func envBase(
+// baseRevisionForEnvChange returns the newest revision that has succeeded or is in
+// progress. If all have failed, it returns the latest, because the change may be
+// the fix.
+func baseRevisionForEnvChange(
 	tx *store.Tx, a record, history revision.History,
 ) (base revision.Revision, warnings []string, err error) {
 	inUse, err := deployment.RevisionsInUse(tx, a.Name)

@@ -35,10 +35,10 @@ func eachDB(t *testing.T, test func(*testing.T, *fixture)) {
 // everywhere selects the nodes created by join.
 var everywhere = api.Placement{Labels: api.Labels{"site": "a"}}
 
-// atOnce updates all nodes in one batch.
-var atOnce = api.RolloutPolicy{Canary: new(0), MaxParallel: "100%"}
+// singleBatch updates all nodes in one batch.
+var singleBatch = api.RolloutPolicy{Canary: new(0), MaxParallel: "100%"}
 
-// markOnline lets rollouts reach every node.
+// markOnline marks every node as online, so that rollouts do not skip any.
 func (f *fixture) markOnline() {
 	f.Exec(f.t, `UPDATE nodes SET online = TRUE, seen_at = $1`, f.Clock.Now().UnixMilli())
 }
@@ -107,18 +107,18 @@ func pluck[T, V any](items []T, field func(T) V) (values []V) {
 	return values
 }
 
-// define returns an app on node-1 with one service, web.
-func define(service api.Service) api.AppDefinition {
+// withService returns an app on node-1 with one service, web.
+func withService(service api.Service) api.AppDefinition {
 	return api.AppDefinition{
 		Spec:      &api.AppSpec{Services: map[string]api.Service{"web": service}},
 		Placement: api.Placement{Node: "node-1"},
 	}
 }
 
-func withImage(ref string) api.AppDefinition { return define(api.Service{Image: ref}) }
+func withImage(ref string) api.AppDefinition { return withService(api.Service{Image: ref}) }
 
-func placed(p api.Placement) api.AppDefinition {
-	return api.AppDefinition{Spec: withImage("web:1").Spec, Placement: p, Rollout: atOnce}
+func withPlacement(p api.Placement) api.AppDefinition {
+	return api.AppDefinition{Spec: withImage("web:1").Spec, Placement: p, Rollout: singleBatch}
 }
 
 func fromCompose(document string) api.AppDefinition { return api.AppDefinition{Compose: document} }
@@ -136,21 +136,23 @@ func (f *fixture) deploy(def api.AppDefinition) outcome[api.DeployAppResponse] {
 	return try(f.Apps.Deploy(f.ctx, api.DeployAppRequest{App: "web", AppDefinition: def}))
 }
 
-// queue returns a new deployment on node-1 that is still waiting.
-func (f *fixture) queue() api.Deployment {
+// queueDeploy returns a new deployment whose command node-1 has not run yet.
+func (f *fixture) queueDeploy() api.Deployment {
 	f.t.Helper()
 	return f.deploy(withImage("web:1")).must(f.t).Items[0]
 }
 
-// run deploys def on node-1 and reports the given result.
-func (f *fixture) run(def api.AppDefinition, result api.Result) api.Deployment {
+// deployWithResult deploys def on node-1 and reports the given result.
+func (f *fixture) deployWithResult(def api.AppDefinition, result api.Result) api.Deployment {
 	f.t.Helper()
 	d := f.deploy(def).must(f.t).Items[0]
 	f.agent.Run(f.t, d.CommandID, result)
 	return d
 }
 
-func (f *fixture) running() api.Deployment { return f.run(withImage("web:1"), deployed) }
+func (f *fixture) deploySuccessfully() api.Deployment {
+	return f.deployWithResult(withImage("web:1"), deployed)
+}
 
 func (f *fixture) rollback(number int64) outcome[api.DeployAppResponse] {
 	return try(f.Apps.Rollback(f.ctx, api.RollbackAppRequest{App: "web", Revision: number}))
@@ -183,8 +185,10 @@ func (f *fixture) as(scope api.Scope, apps ...string) *fixture {
 	return &fixture{f.Fleet, f.t, servertest.Operator(f.t, scope, apps...), f.agent}
 }
 
-// on returns a copy of the fixture that uses another node.
-func (f *fixture) on(agent *servertest.Agent) *fixture { return &fixture{f.Fleet, f.t, f.ctx, agent} }
+// onNode returns a copy of the fixture that uses another node.
+func (f *fixture) onNode(agent *servertest.Agent) *fixture {
+	return &fixture{f.Fleet, f.t, f.ctx, agent}
+}
 
 // finish reports the result of the only command that an operation queued.
 func (f *fixture) finish(queued outcome[api.AppCommands], result api.Result) {
@@ -211,13 +215,16 @@ func (f *fixture) reportUnexpected(found ...api.UnexpectedDeployment) outcome[ap
 	return f.report(api.Report{UnexpectedDeployments: found})
 }
 
-func state(id string, s api.DeploymentState, instances ...api.Instance) api.DeploymentReport {
+func stateReport(id string, s api.DeploymentState, instances ...api.Instance) api.DeploymentReport {
 	return api.DeploymentReport{DeploymentID: id, State: s, Instances: instances}
 }
 
-func unexpected(id, appName string) api.UnexpectedDeployment {
+// unexpectedReport returns a node's report of a running deployment that the server
+// did not list as active on that node.
+func unexpectedReport(id, appName string) api.UnexpectedDeployment {
 	return api.UnexpectedDeployment{
-		DeploymentReport: state(id, api.DeploymentRunning, ready), AppID: "app_" + appName, App: appName, Revision: 99,
+		DeploymentReport: stateReport(id, api.DeploymentRunning, readyInstance),
+		AppID:            "app_" + appName, App: appName, Revision: 99,
 	}
 }
 
@@ -273,9 +280,9 @@ func success(output any) api.Result {
 }
 
 var (
-	wholeApp  = api.ChangeAppRequest{App: "web"}
-	ready     = api.Instance{Service: "web", Replica: 1, ID: "c1", Runtime: "docker", State: api.InstanceRunning}
-	deployed  = success(api.DeployResult{Instances: []api.Instance{ready}})
-	succeeded = api.Result{Status: api.OutcomeSucceeded}
-	failed    = api.Result{Status: api.OutcomeFailed, Error: "no such image"}
+	wholeApp      = api.ChangeAppRequest{App: "web"}
+	readyInstance = api.Instance{Service: "web", Replica: 1, ID: "c1", Runtime: "docker", State: api.InstanceRunning}
+	deployed      = success(api.DeployResult{Instances: []api.Instance{readyInstance}})
+	succeeded     = api.Result{Status: api.OutcomeSucceeded}
+	failed        = api.Result{Status: api.OutcomeFailed, Error: "no such image"}
 )

@@ -50,7 +50,8 @@ func (s *Service) changeServices(
 				return op, api.Errorf(api.NotFound, "app %s is not deployed on node %s", a.Name, n.Name)
 			}
 		}
-		// Starting a stopped app has an effect even without nodes: new ones can get it.
+		// Starting a stopped app has an effect even if no node has it, because the
+		// controller can then deploy it to new nodes.
 		stop := kind.Name() == api.Stop.Name()
 		if len(deployed) == 0 && !stop && (!a.stopped || a.Revision == 0) {
 			return op, api.Errorf(api.NotFound,
@@ -78,7 +79,9 @@ func (s *Service) changeServices(
 			}
 			op.Nodes = append(op.Nodes, n)
 		}
-		// Any start lets convergence continue, which still skips stopped nodes.
+		// Only stopping all services on all nodes marks the app as stopped. Starting or
+		// restarting any service on all nodes clears the mark, so the controller
+		// reconciles the app again, except on nodes where it is still stopped.
 		if req.Node == "" && (!stop || len(req.Services) == 0) {
 			op.Commit = func(tx *store.Tx) error { return s.controller.SetStopped(tx, a.ID, stop) }
 		}

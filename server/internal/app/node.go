@@ -61,7 +61,7 @@ func NodeRemoved(tx *store.Tx, nodeID, reason string) error {
 			return err
 		}
 	}
-	return deleteReported(tx, nodeID)
+	return deleteOrphanAndVolumeRecords(tx, nodeID)
 }
 
 // PurgeNode deletes some of a removed node's rows, few enough to keep the
@@ -70,11 +70,12 @@ func PurgeNode(tx *store.Tx, nodeID string) (more bool, err error) {
 	if more, err = deployment.PurgeNode(tx, nodeID); err != nil || more {
 		return more, err
 	}
-	return false, deleteReported(tx, nodeID)
+	return false, deleteOrphanAndVolumeRecords(tx, nodeID)
 }
 
-// deleteReported deletes the orphans and volumes that a node has reported.
-func deleteReported(tx *store.Tx, nodeID string) error {
+// deleteOrphanAndVolumeRecords deletes the server's records of the orphans and
+// volumes that a node has reported.
+func deleteOrphanAndVolumeRecords(tx *store.Tx, nodeID string) error {
 	if _, err := tx.Exec(`DELETE FROM orphans WHERE node_id = $1`, nodeID); err != nil {
 		return fmt.Errorf("delete orphans: %w", err)
 	}

@@ -134,7 +134,7 @@ func (s *Service) RemoveOrphan(ctx context.Context, req api.RemoveOrphanRequest)
 		if err != nil {
 			return nil, err
 		}
-		_, n, err := findLeftoverOwner(tx, o.App, o.NodeID)
+		_, n, err := findAppAndNodeForChange(tx, o.App, o.NodeID)
 		if err != nil {
 			return nil, err
 		}

@@ -10,11 +10,11 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// recoverable runs def and returns what the node would report if the server lost
-// the deployment. Its unauthenticated fields are deliberately wrong.
-func (f *fixture) recoverable(def api.AppDefinition) api.UnexpectedDeployment {
+// deployWithRecoveryData deploys def and returns what the node would report if the
+// server lost the deployment. Its unauthenticated fields are deliberately wrong.
+func (f *fixture) deployWithRecoveryData(def api.AppDefinition) api.UnexpectedDeployment {
 	d := f.deploy(def).must(f.t).Items[0]
-	found := unexpected(d.ID, "forged")
+	found := unexpectedReport(d.ID, "forged")
 	found.RecoveryData = f.ack(d).secrets.RecoveryData
 	f.agent.Run(f.t, d.CommandID, deployed)
 	return found
@@ -31,24 +31,25 @@ func (f *fixture) loseApps() {
 
 func TestOrphanLifecycle(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		other := f.on(f.join("node-2"))
+		other := f.onNode(f.join("node-2"))
 		for range 2 {
-			f.reportUnexpected(unexpected("dep_1", "web"), unexpected("dep_2", "mail")).must(t)
+			f.reportUnexpected(unexpectedReport("dep_1", "web"), unexpectedReport("dep_2", "mail")).must(t)
 		}
-		other.reportUnexpected(unexpected("dep_3", "web")).must(t)
+		other.reportUnexpected(unexpectedReport("dep_3", "web")).must(t)
 		equal(t, "by app", f.orphanIDs(api.ListOrphansRequest{App: "web"}), []string{"dep_3", "dep_1"})
 		equal(t, "by node", f.orphanIDs(api.ListOrphansRequest{Node: "node-1"}), []string{"dep_2", "dep_1"})
 		equal(t, "active", f.activeIDs(), []string{"dep_1", "dep_2"})
 
-		f.reportStates(state("dep_1", api.DeploymentStopped), state("dep_2", api.DeploymentRemoved)).must(t)
+		f.reportStates(stateReport("dep_1", api.DeploymentStopped), stateReport("dep_2", api.DeploymentRemoved)).must(t)
 		o := try(f.Apps.ListOrphans(f.ctx, api.ListOrphansRequest{Node: f.agent.ID})).must(t).Items[0]
-		equal(t, "orphan", state(o.ID, o.State, o.Instances...), state("dep_1", api.DeploymentStopped, ready))
+		equal(t, "orphan", stateReport(o.ID, o.State, o.Instances...),
+			stateReport("dep_1", api.DeploymentStopped, readyInstance))
 		equal(t, "events", f.EventKinds(t, "dep_2"), []string{"orphan_found", "orphan_removed"})
-		other.reportStates(state("dep_1", api.DeploymentRemoved)).wantError(t, api.NotOwner, "")
-		other.reportUnexpected(unexpected("dep_1", "web")).wantError(t, api.NotOwner, "")
+		other.reportStates(stateReport("dep_1", api.DeploymentRemoved)).wantError(t, api.NotOwner, "")
+		other.reportUnexpected(unexpectedReport("dep_1", "web")).wantError(t, api.NotOwner, "")
 
 		contains(t, "warnings", f.plan(withImage("web:1")).must(t).Warnings, "orphan of web on node-1, which")
-		f.running()
+		f.deploySuccessfully()
 		equal(t, "after a deploy of the name", f.orphanIDs(api.ListOrphansRequest{}), []string{"dep_3"})
 		other.revoke()
 		equal(t, "after revocation", f.orphanIDs(api.ListOrphansRequest{}), nil)
@@ -65,13 +66,13 @@ func TestOrphansAreLimited(t *testing.T) {
 				u.Instances[0].Warnings = []string{strings.Repeat("x", api.MaxOutput)}
 			},
 		} {
-			u := unexpected("dep_1", "web")
+			u := unexpectedReport("dep_1", "web")
 			corrupt(&u)
 			f.reportUnexpected(u).wantError(t, api.Invalid, "")
 		}
 		var many []api.UnexpectedDeployment
 		for i := range api.MaxOrphans + 5 {
-			many = append(many, unexpected(fmt.Sprint("dep_", i), "web"))
+			many = append(many, unexpectedReport(fmt.Sprint("dep_", i), "web"))
 		}
 		for batch := range slices.Chunk(many, 60) {
 			f.reportUnexpected(batch...).must(t)
@@ -82,8 +83,8 @@ func TestOrphansAreLimited(t *testing.T) {
 
 func TestRemoveOrphan(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		d := f.running()
-		f.reportUnexpected(unexpected("dep_1", "web"), unexpected("dep_2", "web")).must(t)
+		d := f.deploySuccessfully()
+		f.reportUnexpected(unexpectedReport("dep_1", "web"), unexpectedReport("dep_2", "web")).must(t)
 		try(f.Apps.RemoveOrphan(f.ctx, api.RemoveOrphanRequest{ID: d.ID})).wantError(t, api.NotFound, "")
 		removal := try(f.Apps.RemoveOrphan(f.ctx, api.RemoveOrphanRequest{ID: "dep_1"}))
 		contains(t, "commands", removal.must(t), `"deployment_id":"dep_1"`)
@@ -98,9 +99,10 @@ func TestRemoveOrphan(t *testing.T) {
 
 func TestAdoptRestoresApp(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		other := f.on(f.join("node-2"))
-		older := other.recoverable(placed(api.Placement{Node: "node-2"}))
-		newer := f.recoverable(define(api.Service{Image: "web:2", Env: map[string]string{"PW": "canary"}}))
+		other := f.onNode(f.join("node-2"))
+		older := other.deployWithRecoveryData(withPlacement(api.Placement{Node: "node-2"}))
+		newer := f.deployWithRecoveryData(
+			withService(api.Service{Image: "web:2", Env: map[string]string{"PW": "canary"}}))
 		newer.Images = images("a")
 		before := f.get().must(t)
 		for _, order := range [][]string{
@@ -111,14 +113,14 @@ func TestAdoptRestoresApp(t *testing.T) {
 			f.reportUnexpected(newer).must(t)
 			omits(t, "orphans", try(f.Apps.ListOrphans(f.ctx, api.ListOrphansRequest{})).must(t), "canary")
 			for _, id := range order {
-				equal(t, "instances", f.adopt(id).must(t).Instances, []api.Instance{ready})
+				equal(t, "instances", f.adopt(id).must(t).Instances, []api.Instance{readyInstance})
 				f.adopt(id).wantError(t, api.NotFound, "")
 			}
 			after := f.get().must(t)
 			after.CreatedAt = before.CreatedAt
 			equal(t, "app", after, before)
 		}
-		f.running()
+		f.deploySuccessfully()
 		f.wantState(newer.DeploymentID, api.DeploymentReplaced, "by revision 3")
 		got := f.ack(f.rollback(0).must(t).Items[0])
 		equal(t, "restored value", got.spec.Services["web"].Env["PW"], "canary")
@@ -128,9 +130,9 @@ func TestAdoptRestoresApp(t *testing.T) {
 
 func TestAdoptIntoRecreatedApp(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		found := f.recoverable(withImage("web:lost"))
+		found := f.deployWithRecoveryData(withImage("web:lost"))
 		f.finish(f.remove(false), succeeded)
-		current := f.running()
+		current := f.deploySuccessfully()
 		f.reportUnexpected(found).must(t)
 		f.wantState(found.DeploymentID, api.DeploymentRemoved, "")
 		d := f.adopt(found.DeploymentID).must(t)
@@ -143,11 +145,11 @@ func TestAdoptIntoRecreatedApp(t *testing.T) {
 
 func TestAdoptRequiresAuthenticRecoveryData(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		tampered, replayed := f.recoverable(withImage("web:1")), unexpected("dep_1", "web")
+		tampered, replayed := f.deployWithRecoveryData(withImage("web:1")), unexpectedReport("dep_1", "web")
 		replayed.RecoveryData = slices.Clone(tampered.RecoveryData)
 		tampered.RecoveryData[20] ^= 1
 		f.loseApps()
-		for _, u := range []api.UnexpectedDeployment{tampered, replayed, unexpected("dep_2", "web")} {
+		for _, u := range []api.UnexpectedDeployment{tampered, replayed, unexpectedReport("dep_2", "web")} {
 			f.reportUnexpected(u).must(t)
 			f.adopt(u.DeploymentID).wantError(t, api.SpecUnknown, "")
 		}
@@ -158,7 +160,7 @@ func TestAdoptWithLostFileAndSecret(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.setSecret("one")
 		archive := f.upload("binary", false)
-		found := f.recoverable(define(api.Service{
+		found := f.deployWithRecoveryData(withService(api.Service{
 			Archive: archive, Command: []string{"./run"}, Secrets: []string{"db"},
 		}))
 		f.loseApps()
@@ -187,7 +189,7 @@ func TestAdoptedRevisionNeverGetsOtherSecretValues(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			eachDB(t, func(t *testing.T, f *fixture) {
 				f.setSecret("original")
-				found := f.recoverable(define(api.Service{Image: "web", Secrets: []string{"db"}}))
+				found := f.deployWithRecoveryData(withService(api.Service{Image: "web", Secrets: []string{"db"}}))
 				f.loseApps()
 				try(f.Secrets.Delete(f.ctx, api.DeleteSecretRequest{Secret: "db"})).must(t)
 				f.Exec(t, `DELETE FROM secret_tombstones`)
@@ -218,13 +220,13 @@ func TestAdoptedRevisionNeverGetsOtherSecretValues(t *testing.T) {
 
 func TestRejoinedMachineReportsOrphans(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		unverified, found := f.running(), f.recoverable(withImage("web:2"))
-		rejoined := f.on(f.join("rejoined"))
+		unverified, found := f.deploySuccessfully(), f.deployWithRecoveryData(withImage("web:2"))
+		rejoined := f.onNode(f.join("rejoined"))
 		f.Exec(t, `UPDATE nodes SET machine_id = 'same'`)
-		rejoined.reportUnexpected(found, unexpected(unverified.ID, "forged")).must(t)
+		rejoined.reportUnexpected(found, unexpectedReport(unverified.ID, "forged")).must(t)
 		equal(t, "orphans", f.orphanIDs(api.ListOrphansRequest{App: "web"}),
 			[]string{found.DeploymentID, unverified.ID})
-		f.reportStates(state(found.DeploymentID, api.DeploymentStopped)).must(t)
+		f.reportStates(stateReport(found.DeploymentID, api.DeploymentStopped)).must(t)
 		f.wantState(found.DeploymentID, api.DeploymentStopped, "")
 		f.adopt(found.DeploymentID).wantError(t, api.Invalid, "still active")
 		f.revoke()

@@ -55,7 +55,7 @@ func (s *Service) planRelease(tx *store.Tx, rel *release) (err error) {
 		return err
 	}
 	for _, id := range rel.selection.Restricted {
-		if err := authorizeLeftovers(tx, a.Name, id); err != nil {
+		if err := authorizeVolumesAndOrphans(tx, a.Name, id); err != nil {
 			return err
 		}
 	}
@@ -91,8 +91,8 @@ func (s *Service) commitRelease(
 		if rel, err = s.createRelease(tx, prepare); err != nil {
 			return err
 		}
-		// If another request has changed the app, plan again in this transaction,
-		// where that cannot happen a second time.
+		// If another request has changed the app, plan again in this transaction, during
+		// which no other request can change it.
 		if rel.matches(preview) {
 			rel.selection, rel.plan = preview.selection, preview.plan
 		} else if err := s.planRelease(tx, &rel); err != nil {

@@ -36,7 +36,7 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteAppRequest) (api.App
 			return op, appNotFound(req.App)
 		}
 		for _, n := range nodes {
-			if err := authorizeLeftovers(tx, a.Name, n.ID); err != nil {
+			if err := authorizeVolumesAndOrphans(tx, a.Name, n.ID); err != nil {
 				return op, err
 			}
 		}
@@ -49,8 +49,8 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteAppRequest) (api.App
 	})
 }
 
-// markForRemoval records that an app is being removed. It returns [api.Conflict]
-// if the app has changed since a was read and the removal was authorized.
+// markForRemoval records that an app is being removed. It returns [api.Conflict] if
+// the app has changed since the record a was read and the removal was authorized.
 func (s *Service) markForRemoval(tx *store.Tx, a record, withVolumes bool) error {
 	var changed bool
 	err := tx.QueryRow(`
@@ -158,7 +158,7 @@ func (s *Service) DeleteVolume(ctx context.Context, req api.DeleteVolumeRequest)
 		if err := auth.RequireApp(ctx, v.App, req.ID); err != nil {
 			return nil, err
 		}
-		_, n, err := findLeftoverOwner(tx, v.App, v.NodeID)
+		_, n, err := findAppAndNodeForChange(tx, v.App, v.NodeID)
 		if err != nil {
 			return nil, err
 		}
@@ -174,13 +174,14 @@ func (s *Service) DeleteVolume(ctx context.Context, req api.DeleteVolumeRequest)
 	})
 }
 
-// findLeftoverOwner returns the app and node of a volume or orphan, if the caller
-// may change it. The app need not exist.
-func findLeftoverOwner(tx *store.Tx, appName, nodeID string) (a record, n node.Row, err error) {
+// findAppAndNodeForChange returns the app and node of a volume or orphan, after
+// checking that the caller may change the app's volumes and orphans on that node.
+// The app need not exist.
+func findAppAndNodeForChange(tx *store.Tx, appName, nodeID string) (a record, n node.Row, err error) {
 	if a, err = findForChange(tx, appName, true); err != nil {
 		return a, n, err
 	}
-	if err := authorizeLeftovers(tx, appName, nodeID); err != nil {
+	if err := authorizeVolumesAndOrphans(tx, appName, nodeID); err != nil {
 		return a, n, err
 	}
 	n, err = node.Find(tx, nodeID)

@@ -24,7 +24,8 @@ import (
 // and never queues a command. It returns [api.NotOwner] for a deployment that
 // does not belong to the node. See PROTOCOL.md, "Reports".
 func (s *Service) Report(ctx context.Context, req api.Report) (res api.ReportResponse, err error) {
-	// Removals go first, so that they are not recorded as replacements.
+	// Apply removed deployments first. Otherwise a running deployment of the same app
+	// would cause them to be marked as replaced instead of removed.
 	var removed, others []api.UnexpectedDeployment
 	for _, r := range req.Deployments {
 		if r.State == api.DeploymentRemoved {
@@ -95,7 +96,8 @@ func (r *nodeReport) findStaleApps(asOf *time.Time) error {
 }
 
 // apply handles one deployment. item.App is set only if the node reported the
-// deployment as unexpected.
+// deployment as unexpected, meaning that the server did not list it as active on
+// that node.
 func (r *nodeReport) apply(item api.UnexpectedDeployment) error {
 	d, err := deployment.Get(r.tx, item.DeploymentID)
 	if ignoreNotFound(err) != nil {

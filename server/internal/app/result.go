@@ -181,8 +181,9 @@ func deploySucceeded(tx *store.Tx, d deployment.Row, result *api.Result) error {
 	return deleteOrphans(tx, d.NodeID, d.App, "", deployment.ReplacedBy(d).Message)
 }
 
-// servicesChanged applies the result of a start, stop or restart. A result that
-// is malformed or out of date is ignored, and the next report takes its place.
+// servicesChanged applies the result of a start, stop or restart. A result that is
+// malformed or out of date is ignored, and the node's next status report updates
+// the deployment instead.
 func servicesChanged(tx *store.Tx, c command.Command, result *api.Result) error {
 	var r api.DeploymentReport
 	if api.Unmarshal(result.Output, &r) != nil || r.Validate() != nil || !deployment.Live(r.State) {

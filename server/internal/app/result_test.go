@@ -14,7 +14,7 @@ func TestDeploymentStateFollowsCommand(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		check := func(want api.DeploymentState, message string, act func(commandID string)) {
 			t.Helper()
-			d := f.queue()
+			d := f.queueDeploy()
 			act(d.CommandID)
 			f.wantState(d.ID, want, message)
 			kinds := f.EventKinds(t, d.ID)
@@ -22,7 +22,7 @@ func TestDeploymentStateFollowsCommand(t *testing.T) {
 			equal(t, "last event", kinds[len(kinds)-1], "deployment_"+string(want))
 		}
 		result := func(r api.Result) func(string) { return func(id string) { f.agent.Run(t, id, r) } }
-		crashed := ready
+		crashed := readyInstance
 		crashed.State = api.InstanceFailed
 
 		check(api.DeploymentWaiting, "waiting for node node-1, not seen yet", func(string) { f.agent.Fetch(t) })
@@ -52,27 +52,27 @@ func TestDeploymentStateFollowsCommand(t *testing.T) {
 
 func TestOnlySuccessfulDeployReplacesPrevious(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		first, second := f.running(), f.run(withImage("web:2"), failed)
+		first, second := f.deploySuccessfully(), f.deployWithResult(withImage("web:2"), failed)
 		f.wantState(first.ID, api.DeploymentRunning, "")
-		third := f.queue()
+		third := f.queueDeploy()
 		f.ack(third)
-		f.reportStates(state(first.ID, api.DeploymentRemoved)).must(t) // arrives before the result
+		f.reportStates(stateReport(first.ID, api.DeploymentRemoved)).must(t) // arrives before the result
 		f.agent.Run(t, third.CommandID, deployed)
 		f.wantState(first.ID, api.DeploymentReplaced, "by revision 3")
 		f.wantState(second.ID, api.DeploymentFailed, "no such image")
-		equal(t, "instances", f.wantState(third.ID, api.DeploymentRunning, "").Instances, []api.Instance{ready})
+		equal(t, "instances", f.wantState(third.ID, api.DeploymentRunning, "").Instances, []api.Instance{readyInstance})
 		equal(t, "active", f.activeIDs(), []string{third.ID})
 	})
 }
 
 func TestResultsOutOfOrder(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		first, removal, second := f.queue(), f.remove(false), f.running()
+		first, removal, second := f.queueDeploy(), f.remove(false), f.deploySuccessfully()
 		f.agent.Run(t, first.CommandID, deployed)
 		f.finish(removal, succeeded)
 		stop := try(f.Apps.Stop(f.ctx, wholeApp))
-		f.finish(try(f.Apps.Start(f.ctx, wholeApp)), success(state(second.ID, api.DeploymentRunning)))
-		f.finish(stop, success(state(second.ID, api.DeploymentStopped)))
+		f.finish(try(f.Apps.Start(f.ctx, wholeApp)), success(stateReport(second.ID, api.DeploymentRunning)))
+		f.finish(stop, success(stateReport(second.ID, api.DeploymentStopped)))
 		f.wantState(first.ID, api.DeploymentReplaced, "by revision 2")
 		f.wantState(second.ID, api.DeploymentRunning, "")
 	})
@@ -80,21 +80,21 @@ func TestResultsOutOfOrder(t *testing.T) {
 
 func TestLateResults(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		abandoned, lost, replaced := f.queue(), f.queue(), f.queue()
+		abandoned, lost, replaced := f.queueDeploy(), f.queueDeploy(), f.queueDeploy()
 		f.activeIDs()
 		f.FlushAndSweep(t)
 		for _, d := range []api.Deployment{abandoned, lost, replaced} {
 			f.ack(d)
 		}
 		try(f.Commands.Abandon(f.ctx, api.AbandonCommandRequest{ID: abandoned.CommandID, Reason: "stuck"})).must(t)
-		restarted := f.on(f.agent.LoseJournal(t))
+		restarted := f.onNode(f.agent.LoseJournal(t))
 		f.wantState(abandoned.ID, api.DeploymentUnknown, "stuck")
 		f.wantState(lost.ID, api.DeploymentUnknown, "journal_lost")
 		for _, d := range []api.Deployment{abandoned, lost} {
 			try(f.agent.Result(t, d.CommandID, deployed)).must(t)
 			f.wantState(d.ID, api.DeploymentRunning, "")
 		}
-		latest := restarted.running()
+		latest := restarted.deploySuccessfully()
 		equal(t, "command state", try(f.agent.Result(t, replaced.CommandID, deployed)).must(t), api.Lost)
 		f.wantState(replaced.ID, api.DeploymentReplaced, "by revision 4")
 		equal(t, "active", restarted.activeIDs(), []string{latest.ID})
@@ -125,7 +125,7 @@ func TestDeployWaitsForResult(t *testing.T) {
 
 func TestRevokeMakesDeploymentsUnknown(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		running, starting, waiting := f.running(), f.queue(), f.queue()
+		running, starting, waiting := f.deploySuccessfully(), f.queueDeploy(), f.queueDeploy()
 		f.ack(starting)
 		f.revoke()
 		f.revoke()
@@ -139,7 +139,7 @@ func TestRevokeMakesDeploymentsUnknown(t *testing.T) {
 
 func TestNodeLeaves(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		d, acked, queued := f.running(), f.queue(), f.queue()
+		d, acked, queued := f.deploySuccessfully(), f.queueDeploy(), f.queueDeploy()
 		f.ack(acked)
 		leave := func(force bool) outcome[api.LeaveResponse] {
 			return try(f.Enroll.Leave(f.agent.Context(t.Context()), api.LeaveRequest{Force: force}))

@@ -21,11 +21,11 @@ func images(hexDigit string) map[string]api.NodeImage {
 }
 
 func deployedImage(hexDigit string) api.Result {
-	return success(api.DeployResult{Instances: []api.Instance{ready}, Images: images(hexDigit)})
+	return success(api.DeployResult{Instances: []api.Instance{readyInstance}, Images: images(hexDigit)})
 }
 
 func withFile(archive *api.Archive) api.AppDefinition {
-	def := define(api.Service{
+	def := withService(api.Service{
 		Image: "web:1", Mounts: []api.Mount{{Type: api.MountFile, Source: "conf", Target: "/conf", ReadOnly: true}},
 	})
 	def.Spec.Files = map[string]api.FileSource{"conf": {Archive: archive}}
@@ -37,10 +37,10 @@ func TestRollbackTarget(t *testing.T) {
 		f.rollback(0).wantError(t, api.NotFound, "")
 		f.put(withImage("web:1")).must(t)
 		f.rollback(0).wantError(t, api.NoEarlierRevision, "")
-		f.running()
+		f.deploySuccessfully()
 		f.rollback(0).wantError(t, api.NoEarlierRevision, "")
-		f.run(withImage("web:2"), deployed)
-		f.run(withImage("web:3"), failed)
+		f.deployWithResult(withImage("web:2"), deployed)
+		f.deployWithResult(withImage("web:3"), failed)
 		for _, tt := range []struct {
 			requested, restored int64
 			want, warning       string
@@ -70,9 +70,9 @@ func TestRollbackTarget(t *testing.T) {
 
 func TestRollbackRestoresImagesAndSecrets(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		nodes := []*fixture{f, f.on(f.join("node-2")), f.on(f.join("node-3"))}
-		def := define(api.Service{Image: "web:latest", Secrets: []string{"db"}})
-		def.Placement, def.Rollout = everywhere, atOnce
+		nodes := []*fixture{f, f.onNode(f.join("node-2")), f.onNode(f.join("node-3"))}
+		def := withService(api.Service{Image: "web:latest", Secrets: []string{"db"}})
+		def.Placement, def.Rollout = everywhere, singleBatch
 		f.markOnline()
 		for _, digits := range []string{"ab!", "ccc"} {
 			f.setSecret(digits)
@@ -80,7 +80,7 @@ func TestRollbackRestoresImagesAndSecrets(t *testing.T) {
 				nodes[i].agent.Run(t, d.CommandID, deployedImage(digits[i:i+1]))
 			}
 		}
-		nodes = append(nodes, f.on(f.join("node-4")))
+		nodes = append(nodes, f.onNode(f.join("node-4")))
 		f.markOnline()
 		res := f.rollback(0).must(t)
 		contains(t, "warnings", res.Warnings, "no recorded image on node-3, node-4")
@@ -108,7 +108,7 @@ func TestRevisionsPinDigests(t *testing.T) {
 		f.Reconfigure(func(c *wiring.Config) { c.ResolveImages, c.AgentURL = true, "https://localhost:8443" })
 		first, second := "sha256:"+strings.Repeat("1", 64), "sha256:"+strings.Repeat("2", 64)
 		digest.Store(first)
-		f.run(withImage(registry.Listener.Addr().String()+"/web:latest"), deployed)
+		f.deployWithResult(withImage(registry.Listener.Addr().String()+"/web:latest"), deployed)
 		digest.Store(second)
 		sent := func(res outcome[api.DeployAppResponse]) string {
 			return f.ack(res.must(t).Items[0]).payload.Images["web"].Digest
@@ -124,9 +124,9 @@ func TestPlanComparesWithWhatRuns(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		equal(t, "action", f.plan(withImage("web")).must(t).Services[0].Action, api.ServiceCreate)
 		f.get().wantError(t, api.NotFound, "")
-		f.run(withImage("web"), deployedImage("a"))
-		f.run(withImage("web"), deployedImage("b"))
-		f.run(withImage("broken"), failed)
+		f.deployWithResult(withImage("web"), deployedImage("a"))
+		f.deployWithResult(withImage("web"), deployedImage("b"))
+		f.deployWithResult(withImage("broken"), failed)
 		equal(t, "deploy plan", f.plan(withImage("web")).must(t).Services,
 			[]api.ServicePlan{{Name: "web", Action: api.ServiceUnchanged, Image: "web", ResolvedOnNode: true}})
 		p := try(f.Apps.Plan(f.ctx, api.PlanAppRequest{App: "web", RollbackTo: new(int64(1))})).must(t)
@@ -138,11 +138,11 @@ func TestPlanComparesWithWhatRuns(t *testing.T) {
 
 func TestUpdateEnv(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.run(withImage("web:1"), failed)
+		f.deployWithResult(withImage("web:1"), failed)
 		res := f.setEnv("A").must(t)
 		contains(t, "warnings", res.Warnings, "based on revision 1, which failed")
 		f.agent.Run(t, res.Items[0].CommandID, deployed)
-		f.run(withImage("broken"), failed)
+		f.deployWithResult(withImage("broken"), failed)
 		contains(t, "warnings", f.setEnv("B").must(t).Warnings, "revision 3 failed")
 		var wg sync.WaitGroup
 		for _, key := range []string{"C", "D"} {
@@ -154,7 +154,7 @@ func TestUpdateEnv(t *testing.T) {
 		equal(t, "service", got, api.Service{Image: "web:1", Env: map[string]string{"B": "1", "C": "1", "D": "1"}})
 		try(f.Apps.UpdateEnv(f.ctx, unset)).wantError(t, api.NotFound, `"A"`)
 
-		f.put(define(got)).must(t) // changes nothing
+		f.put(withService(got)).must(t) // changes nothing
 		f.setEnv("E").must(t)
 		f.put(fromCompose(`services: {web: {image: web}, db: {image: db}}`)).must(t)
 		f.setEnv("F").wantError(t, api.Invalid, "not deployed")
@@ -169,17 +169,17 @@ func TestRevisionRetention(t *testing.T) {
 			page := try(f.Apps.ListRevisions(f.ctx, api.ListRevisionsRequest{App: "web"})).must(t)
 			return pluck(page.Items, func(r api.Revision) int64 { return r.Number })
 		}
-		other := f.on(f.join("node-2"))
-		other.run(placed(api.Placement{Node: "node-2"}), deployed)
+		other := f.onNode(f.join("node-2"))
+		other.deployWithResult(withPlacement(api.Placement{Node: "node-2"}), deployed)
 		archive := f.upload("config", true)
-		f.run(withFile(archive), deployed)
+		f.deployWithResult(withFile(archive), deployed)
 		f.setSecret("one")
-		f.run(define(api.Service{Image: "web", Secrets: []string{"db"}}), deployed)
-		f.reportStates(state(f.running().ID, api.DeploymentRemoved)).must(t)
+		f.deployWithResult(withService(api.Service{Image: "web", Secrets: []string{"db"}}), deployed)
+		f.reportStates(stateReport(f.deploySuccessfully().ID, api.DeploymentRemoved)).must(t)
 		deleteFile := api.DeleteFileRequest{ID: archive.FileID}
 		try(f.Files.Delete(f.ctx, deleteFile)).wantError(t, api.FileInUse, "web")
 		for range api.RetainedRevisions {
-			f.run(withImage("broken"), failed)
+			f.deployWithResult(withImage("broken"), failed)
 		}
 		want := []int64{14, 13, 12, 11, 10, 9, 8, 7, 6, 5, 4, 1} // revision 4 succeeded last; revision 1 still runs
 		equal(t, "revisions", retained(), want)
@@ -199,11 +199,11 @@ func TestRevisionRetention(t *testing.T) {
 
 func TestRollbackTargetOutlivesFailedDeploys(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.running()
+		f.deploySuccessfully()
 		for range api.RetainedRevisions {
-			f.run(withImage("broken"), failed)
+			f.deployWithResult(withImage("broken"), failed)
 		}
-		f.run(withImage("web:2"), deployed)
+		f.deployWithResult(withImage("web:2"), deployed)
 		equal(t, "Prune()", f.Apps.Prune(f.ctx, store.Retention{Age: time.Hour, Rows: 100}), nil)
 		equal(t, "rollback target", f.rollback(0).must(t).RestoredRevision, 1)
 	})
@@ -212,7 +212,7 @@ func TestRollbackTargetOutlivesFailedDeploys(t *testing.T) {
 func TestHistoryIsPrunedByAgeAndCount(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		for range 7 {
-			f.running()
+			f.deploySuccessfully()
 		}
 		f.Clock.Advance(time.Second)
 		unfinished := try(f.Apps.Stop(f.ctx, wholeApp)).must(t).Items[0]
@@ -257,8 +257,8 @@ func TestDeployMustFitInAck(t *testing.T) {
 		}
 		try(f.Secrets.Set(f.ctx, api.SetSecretRequest{Secret: "db", Values: values})).must(t)
 		service := api.Service{Image: "web", Secrets: []string{"db"}}
-		f.run(define(service), deployed)
+		f.deployWithResult(withService(service), deployed)
 		service.Env = map[string]string{"A": large[:30<<10]}
-		f.deploy(define(service)).wantError(t, api.SecretsTooLarge, "to deliver")
+		f.deploy(withService(service)).wantError(t, api.SecretsTooLarge, "to deliver")
 	})
 }

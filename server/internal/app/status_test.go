@@ -9,14 +9,14 @@ import (
 func TestStatusWhenNothingRuns(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.put(withImage("web:1")).must(t)
-		f.reportUnexpected(unexpected("dep_1", "web")).must(t)
+		f.reportUnexpected(unexpectedReport("dep_1", "web")).must(t)
 		contains(t, "message", f.get().must(t).Status.Message, "orphaned on node-1")
 		for state, want := range map[api.InstanceState]api.AppState{
 			api.InstanceCompleted: api.AppCompleted, api.InstanceStopped: api.AppStopped,
 		} {
-			instance := ready
+			instance := readyInstance
 			instance.State = state
-			f.run(withImage("web:1"), success(api.DeployResult{Instances: []api.Instance{instance}}))
+			f.deployWithResult(withImage("web:1"), success(api.DeployResult{Instances: []api.Instance{instance}}))
 			equal(t, "state", f.get().must(t).Status.State, want)
 		}
 	})
@@ -24,24 +24,25 @@ func TestStatusWhenNothingRuns(t *testing.T) {
 
 func TestStatusAfterFailedUpdate(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.running()
-		f.run(withImage("web:2"), api.Result{Status: api.OutcomeFailed, Error: "revision 2 of web failed: boom"})
+		f.deploySuccessfully()
+		f.deployWithResult(withImage("web:2"),
+			api.Result{Status: api.OutcomeFailed, Error: "revision 2 of web failed: boom"})
 		status := f.get().must(t).Status
 		equal(t, "fallback revision", status.FallbackRevision, 1)
 		equal(t, "message", status.Message, "revision 2 failed on node-1: boom")
 		contains(t, "warnings", f.plan(api.AppDefinition{}).must(t).Warnings, "revision 2, which failed")
 		omits(t, "warnings", f.plan(withImage("web:3")).must(t).Warnings, "failed")
-		f.running()
+		f.deploySuccessfully()
 		equal(t, "fallback revision", f.get().must(t).Status.FallbackRevision, 0)
 	})
 }
 
 func TestSupersededDeploymentNamesItsSuccessor(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		d := f.queue()
+		d := f.queueDeploy()
 		f.ack(d)
 		equal(t, "message", f.wantState(d.ID, api.DeploymentStarting, "").Message, "")
-		f.queue()
+		f.queueDeploy()
 		f.agent.Run(t, d.CommandID, api.Result{Status: api.OutcomeSuperseded})
 		f.wantState(d.ID, api.DeploymentReplaced, "superseded by revision 2")
 	})
@@ -54,7 +55,7 @@ func TestPayloadDependsOnOperation(t *testing.T) {
 			equal(t, name+": keep_stopped", p.KeepStopped, keepStopped)
 			equal(t, name+": require_volumes", p.RequireVolumes, requireVolumes)
 		}
-		f.running()
+		f.deploySuccessfully()
 		check("env", f.setEnv("A"), true, true)
 		check("rollback", f.rollback(1), false, true)
 		check("deploy", f.deploy(api.AppDefinition{}), false, false)

@@ -69,7 +69,8 @@ func (s *Service) WithAction(ctx context.Context, action Action) context.Context
 }
 
 // WithOptionalAction is like [Service.WithAction] for a transaction that fills in
-// the action itself. There is no entry if it leaves the operation empty.
+// the action itself. No entry is written if the transaction leaves action.Operation
+// empty.
 func (s *Service) WithOptionalAction(ctx context.Context, action *Action) context.Context {
 	return store.WithPreCommitHook(ctx, func(tx *store.Tx) error {
 		if action.Operation == "" {
@@ -127,7 +128,8 @@ const (
 	maxFieldBytes = 800
 )
 
-// summarize joins the first few notes of a transaction.
+// summarize joins the first few change descriptions that a transaction recorded
+// with [store.Tx.Note].
 func summarize(notes []string) string {
 	text := strings.Join(notes[:min(len(notes), maxNotes)], "; ")
 	if more := len(notes) - maxNotes; more > 0 {

@@ -37,7 +37,7 @@ func NewVerifier(cas CASource, clock func() time.Time) *Verifier {
 type Caller struct {
 	Node             string           // node ID
 	AwaitingApproval bool             // no operator has approved the node yet
-	Signed           bool             // the request used signed mode instead of mutual TLS
+	Signed           bool             // the request used a request signature instead of mutual TLS
 	ExpiresAt        time.Time        // certificate expiry; streams must close by then
 	CA               seal.Pin         // issuer of the certificate
 	Key              string           // seal.KeyHash of the identity key
@@ -131,8 +131,9 @@ func verifyChain(ctx context.Context, leaf *x509.Certificate, cas []*x509.Certif
 	return c, nil
 }
 
-// CheckExpiry returns [api.CertificateExpired] unless now is before expiresAt
-// plus grace. In signed mode, a node's key expires with its certificate.
+// CheckExpiry returns [api.CertificateExpired] unless now is before expiresAt plus
+// grace. This also applies to nodes that sign their requests instead of using
+// mutual TLS: the signing key expires with the certificate.
 func CheckExpiry(expiresAt, now time.Time, grace time.Duration) error {
 	switch {
 	case now.Before(expiresAt.Add(grace)):

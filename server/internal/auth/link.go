@@ -10,13 +10,13 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// MaxLinks limits the unused sign-in links of one token. A further link
-// replaces the oldest.
+// MaxLinks limits the unused sign-in links of one token. Creating a link beyond the
+// limit deletes the oldest one.
 const MaxLinks = 10
 
 // CreateLink stores a sign-in link for the operator token in ctx, and leaves its
-// URL empty. It returns [api.InsufficientScope] for a session, which could
-// otherwise renew itself forever.
+// URL empty. It returns [api.InsufficientScope] if the caller is a console session,
+// which could otherwise renew itself forever.
 func (o *Operators) CreateLink(ctx context.Context) (link api.SignInLink, err error) {
 	op := OperatorFrom(ctx)
 	if op.SessionID != "" {

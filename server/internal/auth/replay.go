@@ -8,8 +8,9 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// maxNoncesPerNode bounds the memory that one node can use per generation. It
-// is far more than an agent sends while a signature is valid.
+// maxNoncesPerNode bounds the memory that one node can use in each generation (time
+// window) of the cache. It is far more than an agent sends while a signature is
+// valid.
 const maxNoncesPerNode = 4096
 
 // ReplayCache ensures that each signed request is accepted only once. It is

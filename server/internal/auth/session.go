@@ -13,8 +13,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// MaxSessions limits the sessions of one token or user. A further sign-in ends
-// the oldest.
+// MaxSessions limits the sessions of one token or user. Signing in beyond the limit
+// deletes the oldest session.
 const MaxSessions = 20
 
 // activeSessions matches the sessions that are valid at the time $1. It checks
@@ -160,9 +160,10 @@ func CountSessions(tx *store.Tx) (n int, err error) {
 	return n, err
 }
 
-// EndStaleSessions deletes the OpenID Connect sessions that were created under
-// settings other than those identified by policy. It writes only if there are
-// any, so that a server can normally start on a full disk.
+// EndStaleSessions deletes the OpenID Connect sessions that were created under a
+// different OpenID Connect configuration. policy identifies the current
+// configuration. It writes only if there are any, so that a server can normally
+// start on a full disk.
 func (o *Operators) EndStaleSessions(ctx context.Context, policy string) error {
 	const stale = ` FROM sessions WHERE policy <> '' AND policy <> $1`
 	var n int

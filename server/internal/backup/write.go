@@ -30,7 +30,7 @@ type Source struct {
 	Store         *store.Store
 	Blobs         blob.Store
 	Dir           string // data directory
-	SecretKeyPath string // path of the keys that encrypt the vault
+	SecretKeyPath string // path of the keys that encrypt secrets in the database
 	Version       string
 	Clock         func() time.Time
 }

@@ -140,9 +140,10 @@ func appFields(inv *invocation, a api.App) []field {
 	return slices.DeleteFunc(fields, func(f field) bool { return f.value == "" })
 }
 
-// appRolloutFields describes an app's latest rollout, unless it completed or had
-// only one node, and the revisions in use if there is more than one and the list
-// of deployments is complete.
+// appRolloutFields returns up to two fields. The first describes the app's latest
+// rollout, unless it completed or had only one node. The second counts the nodes on
+// each revision, if several revisions are in use and the list of deployments is not
+// partial.
 func appRolloutFields(r api.Rollout, deployments []api.Deployment, partial bool) (fields []field) {
 	if r.Nodes > 1 && r.State != api.RolloutCompleted {
 		fields = append(fields, field{

@@ -79,7 +79,7 @@ func removeApp(ctx context.Context, inv *invocation) error {
 	return err
 }
 
-// reportKeptVolumes names the volumes that outlive a removed app.
+// reportKeptVolumes prints the volumes that remain after an app is removed.
 func (inv *invocation) reportKeptVolumes(ctx context.Context, app string) {
 	volumes, err := inv.appVolumes(ctx, app, "")
 	if err != nil {
@@ -120,7 +120,7 @@ func (inv *invocation) awaitOperation(
 	ctx context.Context, limit waitLimit, name, statusCmd string, queued appCommands,
 ) error {
 	if b := queued.Batch; b != nil && b.Value.Nodes > min(len(queued.Items), maxDetailedNodes) {
-		return inv.awaitFleetOperation(ctx, limit, name, queued)
+		return inv.awaitLargeOperation(ctx, limit, name, queued)
 	}
 	if err := inv.awaitCommands(ctx, limit, queued.Items); err != nil {
 		return cmdline.WithHint(err, backgroundHint(statusCmd))
@@ -149,9 +149,9 @@ func (inv *invocation) awaitOperation(
 	return inv.commandsError(limit, name, backgroundHint(statusCmd), queued.Items)
 }
 
-// awaitFleetOperation follows the batch of an operation that has too many
+// awaitLargeOperation follows the batch of an operation that has too many
 // commands to list. It prints counts, and the problems grouped by cause.
-func (inv *invocation) awaitFleetOperation(
+func (inv *invocation) awaitLargeOperation(
 	ctx context.Context, limit waitLimit, name string, queued appCommands,
 ) (err error) {
 	if err := inv.awaitBatch(ctx, limit, queued.Batch, inv.reportBatch); err != nil {

@@ -61,7 +61,7 @@ func putApp(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	if err := inv.applyFleetFlags(ctx, name, &req.AppDefinition); err != nil {
+	if err := inv.applyPlacementAndRolloutFlags(ctx, name, &req.AppDefinition); err != nil {
 		return err
 	}
 	if err := req.Validate(); err != nil {

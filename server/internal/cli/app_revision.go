@@ -126,8 +126,8 @@ func exportApp(ctx context.Context, inv *invocation) error {
 	})
 }
 
-// warnAboutFailedSpec warns if the app's latest revision is not the one that
-// runs. It leaves errors for the export to report.
+// warnAboutFailedSpec warns if the app's latest revision is not the one that runs.
+// It ignores request errors, because the export request that follows reports them.
 func (inv *invocation) warnAboutFailedSpec(ctx context.Context) {
 	if res, err := inv.appArg(ctx); err == nil && res.Value.Status.FallbackRevision > 0 {
 		inv.warn(fmt.Sprintf("revision %d failed, so this spec is not deployed; for the one that is, add: --revision %d",

@@ -150,7 +150,7 @@ func batchError(b api.Batch, operation string, limit waitLimit) error {
 }
 
 // unsuccessfulCommands returns a sample of the batch's commands that have not
-// succeeded, those that have finished first.
+// succeeded. Finished commands are listed before unfinished ones.
 func (inv *invocation) unsuccessfulCommands(
 	ctx context.Context, b api.Batch,
 ) ([]withRawJSON[api.CommandStatus], error) {

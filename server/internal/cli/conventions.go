@@ -25,7 +25,7 @@ func applyConventions(path string, commands []*urfave.Command) {
 	aliases := map[string]string{"list": "ls", "remove": "rm"}
 	watchable := []string{"list", "show", "status", "history", "placement"}
 	for _, c := range commands {
-		c.HelpName = strings.TrimSpace(path + " " + c.Name) // the title of --watch
+		c.HelpName = strings.TrimSpace(path + " " + c.Name) // used as the heading of --watch output
 		if alias, ok := aliases[c.Name]; ok && !c.HasName(alias) {
 			c.Aliases = append(c.Aliases, alias)
 		}

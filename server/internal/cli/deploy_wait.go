@@ -162,8 +162,9 @@ func (inv *invocation) reportDeployment(ctx context.Context, d api.Deployment) {
 	}
 }
 
-// printSteps reports the progress of an unsettled deployment. The agent's message
-// lists a step for each service, of which only the new ones are printed.
+// printSteps reports the progress of a deployment that is waiting or starting. The
+// agent's message lists a step for each service, of which only the new ones are
+// printed.
 func (inv *invocation) printSteps(d api.Deployment) {
 	const separator = "; "
 	node, message := deploymentNode(d), string(d.State)
@@ -179,9 +180,9 @@ func (inv *invocation) printSteps(d api.Deployment) {
 	}
 }
 
-// nodeNote returns a progress key and message suffix for a node that is not
-// online or cannot write its state. Errors are ignored because the note is only
-// informational.
+// nodeNote returns a deduplication key (see [invocation.progress]) and a message
+// suffix for a node that is not online or cannot write its state. Errors are
+// ignored because the note is only informational.
 func (inv *invocation) nodeNote(ctx context.Context, id string) (key, text string) {
 	n, err := call(ctx, inv, api.GetNode, api.NodeRequest{Node: id})
 	switch presence := n.Value.Presence; {

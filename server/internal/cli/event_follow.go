@@ -63,9 +63,9 @@ func followEvents(ctx context.Context, inv *invocation, events list[api.ListEven
 	}
 }
 
-// startEventOutput prints a header that fits the sample. The returned function
-// prints an event and reports whether the output still works. [cmdline.Run]
-// reports write errors.
+// startEventOutput prints a table header whose columns are wide enough for the
+// sample events. The returned function prints an event and reports whether the
+// output is still writable. [cmdline.Run] reports write errors.
 func startEventOutput(
 	inv *invocation, events list[api.ListEventsRequest, api.Event], sample []api.Event,
 ) func(api.Event, json.RawMessage) bool {

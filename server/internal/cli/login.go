@@ -34,7 +34,7 @@ log in to the server that other commands would use.`,
 			cmdline.AllowEmpty(&urfave.StringFlag{
 				Name:        "ca-sha256",
 				Usage:       "Trust only the cluster CA with this `FINGERPRINT`; \"\" trusts the system's CAs",
-				DefaultText: "the context's, or $" + apiclient.PinEnv,
+				DefaultText: "the saved fingerprint, or $" + apiclient.PinEnv,
 			}),
 		},
 		Action: localAction(login),

@@ -14,7 +14,7 @@ func drainNodeCommand() *urfave.Command {
 		Name:  "drain",
 		Usage: "Cordon a node and move its apps away",
 		Description: `Wait until the node has no apps. An app is removed only when it is healthy on another
-node, and its volumes stay behind. If an app cannot leave, print the reason and exit
+node, and its volumes stay behind. If an app cannot move, print the reason and exit
 with code 1. The node keeps draining until you run "beckon node uncordon".`,
 		ArgsUsage: "NODE",
 		Flags:     append(waitFlags(deployTimeout), previewFlag()),
@@ -63,8 +63,8 @@ func drainNode(ctx context.Context, inv *invocation) error {
 	return nil
 }
 
-// awaitDrain refreshes update until only blocked apps remain on the node or the
-// wait times out.
+// awaitDrain refreshes update until only apps that cannot be moved remain on the
+// node or the wait times out.
 func (inv *invocation) awaitDrain(ctx context.Context, limit waitLimit, update *api.NodeUpdate) error {
 	id, subject := update.Node.ID, "node "+inv.Args().First()
 	_, err := inv.poll(ctx, limit, func(ctx context.Context) (bool, error) {

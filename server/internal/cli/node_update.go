@@ -83,7 +83,8 @@ func (inv *invocation) confirmRemovals(ctx context.Context, req api.UpdateNodeRe
 	if err != nil {
 		return err
 	}
-	// A blocked app also leaves, as soon as the obstacle is gone.
+	// Include apps that cannot be moved yet, because they are removed as soon as they
+	// can be.
 	leaving := appsWithAction(res.Value.Apps, api.PlacementRemove, api.PlacementMove, api.PlacementBlocked)
 	if len(leaving) == 0 {
 		return nil
@@ -93,8 +94,8 @@ func (inv *invocation) confirmRemovals(ctx context.Context, req api.UpdateNodeRe
 		strings.Join(leaving, ", "), inv.Args().First()))
 }
 
-// confirm asks on the terminal whether to accept a consequence. It returns an
-// error if the user declines or there is no terminal.
+// confirm asks on the terminal whether to continue, after printing consequence. It
+// returns an error if the user declines or there is no terminal.
 func (inv *invocation) confirm(ctx context.Context, consequence string) error {
 	stdin, ok := inv.App.Reader.(*os.File)
 	if !ok || inv.json || !term.IsTerminal(int(stdin.Fd())) {
@@ -163,10 +164,11 @@ func appsWithAction(apps []api.NodeApp, actions ...api.PlacementAction) (names [
 
 func renameNodeCommand() *urfave.Command {
 	return &urfave.Command{
-		Name:        "rename",
-		Usage:       "Rename a node",
-		Description: "The node keeps its ID and apps. Apps that read its name with node_env are redeployed.",
-		ArgsUsage:   "NODE NAME",
+		Name:  "rename",
+		Usage: "Rename a node",
+		Description: `The node keeps its ID and apps. Apps that get the node's name in an environment
+variable (x-beckon.node_env in the Compose file) are redeployed.`,
+		ArgsUsage: "NODE NAME",
 		Action: apiAction(func(ctx context.Context, inv *invocation) error {
 			name := inv.Args().Get(1)
 			if name == "" {

@@ -17,14 +17,14 @@ func placementFlags() []urfave.Flag {
 		&urfave.StringFlag{Name: "node", Usage: "Run the app on `NODE`"},
 		labelFlag("Run the app on active nodes that match every given `KEY=VALUE` label"),
 		&urfave.IntFlag{Name: "count", Usage: "Run the app on only `N` of the matching nodes"},
-		&urfave.StringFlag{Name: "spread", Usage: "Spread those nodes across the values of the label `KEY`"},
+		&urfave.StringFlag{Name: "spread", Usage: "Spread the --count nodes across the values of the label `KEY`"},
 	}
 }
 
-// placement applies the placement flags to p, the placement from a file, which
-// may be empty. --node and --label replace it. On their own, --count and
-// --spread adjust it or the app's current placement, so that scaling an app
-// does not move it to nodes outside its labels.
+// placement applies the placement flags to p, the placement from a file, which may
+// be empty. --node and --label replace p. Without them, --count and --spread modify
+// p, or the app's current placement if p is empty. This preserves the label
+// selector, so scaling an app does not move it to nodes that lack those labels.
 func (inv *invocation) placement(ctx context.Context, app string, p api.Placement) (api.Placement, error) {
 	for _, flag := range []string{"label", "count", "spread"} {
 		if inv.IsSet("node") && inv.IsSet(flag) {
@@ -95,8 +95,8 @@ func (inv *invocation) rolloutPolicy() (api.RolloutPolicy, error) {
 	return p, p.Validate()
 }
 
-// applyFleetFlags applies the placement and rollout flags to def.
-func (inv *invocation) applyFleetFlags(ctx context.Context, app string, def *api.AppDefinition) error {
+// applyPlacementAndRolloutFlags applies the placement and rollout flags to def.
+func (inv *invocation) applyPlacementAndRolloutFlags(ctx context.Context, app string, def *api.AppDefinition) error {
 	policy, err := inv.rolloutPolicy()
 	if err != nil {
 		return err

@@ -138,12 +138,13 @@ func parseAppDefinition(ctx context.Context, name, path string, data []byte) (*c
 	return project, nil
 }
 
-// definition returns the app that the command line describes, after uploading
-// its mounted files. For an app stored on the server, it has no spec.
+// definition returns the app that the command line describes, after uploading its
+// mounted files. If the command line names an app stored on the server instead of
+// local files, def has no spec.
 func (inv *invocation) definition(ctx context.Context) (name string, def api.AppDefinition, err error) {
 	if !inv.usesProject() {
 		if name, err = inv.projectArg(); err == nil {
-			err = inv.applyFleetFlags(ctx, name, &def)
+			err = inv.applyPlacementAndRolloutFlags(ctx, name, &def)
 		}
 		return name, def, err
 	}
@@ -155,7 +156,7 @@ func (inv *invocation) definition(ctx context.Context) (name string, def api.App
 		return "", def, cmdline.Usagef("a JSON app definition has no name; specify the APP argument")
 	}
 	def = projectDefinition(project)
-	if err := inv.applyFleetFlags(ctx, project.Name, &def); err != nil {
+	if err := inv.applyPlacementAndRolloutFlags(ctx, project.Name, &def); err != nil {
 		return "", def, err
 	}
 	return project.Name, def, inv.uploadMounts(ctx, project)

@@ -43,7 +43,7 @@ they fail. An app name refers to that app's latest rollout.`,
 			rolloutStatusCommand(),
 			{
 				Name:      "pause",
-				Usage:     "Stop starting batches; updates that have begun continue",
+				Usage:     "Pause a rollout; node updates that have already started continue",
 				ArgsUsage: "APP|ID",
 				Action: apiAction(func(ctx context.Context, inv *invocation) error {
 					return changeRollout(ctx, inv, api.PauseRollout, inv.changeRolloutRequest())

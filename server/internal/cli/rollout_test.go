@@ -97,7 +97,7 @@ func TestDeployIgnoresRemovedAppWithTheSameName(t *testing.T) {
 	}
 }
 
-func TestFleetFlags(t *testing.T) {
+func TestPlacementAndRolloutFlags(t *testing.T) {
 	f := newDeployServer(t)
 	app := webApp()
 	app.Placement.Count = 2

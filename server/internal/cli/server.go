@@ -88,7 +88,7 @@ func serverFlags() []urfave.Flag {
 		&urfave.DurationFlag{
 			Name:  "reschedule-after",
 			Value: controller.DefaultRescheduleAfter,
-			Usage: "Move stateless apps with a count off a node that is offline for `DURATION`",
+			Usage: "Move stateless apps deployed with --count off a node that is offline for `DURATION`",
 		},
 		&urfave.IntFlag{
 			Name:  "retention-days",

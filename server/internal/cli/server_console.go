@@ -42,8 +42,9 @@ func consoleFlags() []urfave.Flag {
 			Usage: "`NAME` or dotted path of the claim that --oidc-grant matches",
 		},
 		&urfave.StringSliceFlag{
-			Name:  "oidc-grant",
-			Usage: "Grant a scope to users whose claim has a value, as `VALUE=SCOPE`; others are denied",
+			Name: "oidc-grant",
+			Usage: "Grant SCOPE to users whose --oidc-claim contains VALUE, given as `VALUE=SCOPE`; " +
+				"other users are denied",
 		},
 		&urfave.StringSliceFlag{
 			Name:  "oidc-extra-scope",

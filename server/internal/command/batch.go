@@ -67,11 +67,11 @@ func (s *Service) ResumeBatch(ctx context.Context, req api.ChangeBatchRequest) (
 }
 
 // CancelBatch implements [api.CancelBatch]. Commands that are already acked
-// continue to run. The others may take several transactions to cancel, but none
-// can be acked after the first.
+// continue to run. Canceling the other commands may take several transactions, but
+// none of them can be acked once the first transaction commits.
 func (s *Service) CancelBatch(ctx context.Context, req api.ChangeBatchRequest) (api.Batch, error) {
 	return s.changeBatch(ctx, req.ID, api.BatchCanceled, func(tx *store.Tx, b batch) error {
-		_, err := s.cancelMembers(tx, b.ID)
+		_, err := s.cancelUnackedBatchCommands(tx, b.ID)
 		return err
 	})
 }
@@ -105,8 +105,8 @@ func (s *Service) changeBatch(
 	return s.GetBatch(ctx, api.BatchRequest{ID: id})
 }
 
-// batch is a row of the batches table. It lacks the numbers of nodes by state,
-// which take time to count; see [batch.status].
+// batch is a row of the batches table. It omits the per-state node counts, which
+// are expensive to compute; see [batch.status].
 type batch struct {
 	api.Batch
 	seq            int64 // order in which the running batches started

@@ -91,8 +91,8 @@ type draftBatch struct {
 	staged   int // number of members that are already stored
 }
 
-// stageMembers stores members in short transactions until the rest fit in the
-// transaction that starts the batch.
+// stageMembers stores the batch's nodes in chunks, one short transaction each,
+// until few enough remain to store in the transaction that starts the batch.
 func (s *Service) stageMembers(ctx context.Context, d *draftBatch) error {
 	for ; len(d.members)-d.staged > maxNodesPerTx; d.staged += maxNodesPerTx {
 		err := s.store.Update(store.WithoutHooks(ctx), func(tx *store.Tx) error {

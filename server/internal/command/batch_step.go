@@ -38,8 +38,8 @@ func (s *Service) Advance(ctx context.Context) error {
 	return err
 }
 
-// refreshOnline reorders the waiting nodes of a batch that have gone offline or
-// returned.
+// refreshOnline updates the stored online flag of the nodes that are still waiting
+// for a batch's command. The flag determines their order: online nodes go first.
 func (s *Service) refreshOnline(ctx context.Context, id string) error {
 	var changed []string
 	err := s.store.View(ctx, func(tx *store.Tx) (err error) {
@@ -77,7 +77,7 @@ func (s *Service) advance(ctx context.Context, id string) error {
 				return err
 			}
 			if b.State == api.BatchCanceled {
-				more, err = s.cancelMembers(tx, id)
+				more, err = s.cancelUnackedBatchCommands(tx, id)
 			} else {
 				more, err = s.stepBatch(tx, b, maxNodesPerTx)
 			}
@@ -91,9 +91,9 @@ func (s *Service) advance(ctx context.Context, id string) error {
 	return nil
 }
 
-// cancelMembers cancels some of a batch's unacked commands, and reports whether
-// there may be more.
-func (s *Service) cancelMembers(tx *store.Tx, id string) (more bool, err error) {
+// cancelUnackedBatchCommands cancels up to maxNodesPerTx of a batch's unacked
+// commands, and reports whether there may be more.
+func (s *Service) cancelUnackedBatchCommands(tx *store.Tx, id string) (more bool, err error) {
 	count := 0
 	err = s.forEach(tx, func(tx *store.Tx, c Command) error {
 		count++
@@ -155,7 +155,7 @@ func (s *Service) enqueueMembers(tx *store.Tx, b batch, nodeIDs ...string) error
 			return fmt.Errorf("update batch node: %w", err)
 		}
 		_, err = s.enqueue(tx, n, k, []byte(cmp.Or(payload, string(b.Payload))), o)
-		if cause, ok := errors.AsType[*api.Error](err); ok { // for example, a revoked node or a tier too low
+		if cause, ok := errors.AsType[*api.Error](err); ok { // for example, the node is revoked or disallows the command
 			skipped++
 			err = skipMember(tx, b, nodeID, cause)
 		}
@@ -184,9 +184,9 @@ func skipMember(tx *store.Tx, b batch, nodeID string, cause *api.Error) error {
 	})
 }
 
-// updateBatch records a command's new state in its batch, if it has one. A
-// command that finishes passes its slot to the next node. The cost does not
-// depend on the size of the batch.
+// updateBatch records a command's new state in its batch, if it has one. A command
+// that finishes makes room under the MaxParallel limit, so the next node's command
+// is queued. The cost does not depend on the size of the batch.
 func (s *Service) updateBatch(tx *store.Tx, c Command, to api.State) error {
 	if c.BatchID == "" {
 		return nil
@@ -230,9 +230,9 @@ func (s *Service) setBatchState(tx *store.Tx, b batch, to api.BatchState) error 
 }
 
 // HoldBatchesAfterRestore keeps the batches in a restored database from queuing
-// commands while the fleet is paused. An [Operation] never queues the rest of its
-// commands: the previous server probably did so right after the backup, and they
-// could undo later changes.
+// commands until an operator runs "beckon fleet resume". An [Operation] never
+// queues the rest of its commands: the previous server probably did so right after
+// the backup, and they could undo later changes.
 func HoldBatchesAfterRestore(tx *store.Tx) error {
 	_, err := tx.Exec(`UPDATE batches SET restored = TRUE WHERE state = 'running' AND app = ''`)
 	if err == nil {

@@ -35,11 +35,11 @@ type Service struct {
 type Observer interface {
 	// Kinds returns the command kinds to observe.
 	Kinds() []api.AnyKind
-	// CommandChanged is called in the transaction that changes c's state; an
-	// error rolls that transaction back. c.State is the old state and to is the
-	// new one. result is nil unless the agent reported one. It is also called
-	// for a late result, in which case c.State is already terminal and does not
-	// change.
+	// CommandChanged is called in the transaction that changes c's state; an error
+	// rolls that transaction back. c.State is the old state and to is the new one.
+	// result is nil unless the agent reported one. It is also called for a result that
+	// arrives after the command was marked lost or abandoned, in which case c.State is
+	// already terminal and does not change.
 	CommandChanged(tx *store.Tx, c Command, to api.State, result *api.Result) error
 }
 

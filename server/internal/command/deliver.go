@@ -208,13 +208,13 @@ func (s *Service) ack(
 		return res, rejection, err
 	}
 	if err == nil && c.State != api.Acked {
-		err = s.catchUp(tx, &c, api.Succeeded, caller.Session)
+		err = s.applyMissingTransitions(tx, &c, api.Succeeded, caller.Session)
 	}
 	return res, nil, err
 }
 
-// abortAtAck terminates a command that the agent cannot run. It is
-// canceled if it was never acked, and lost otherwise.
+// abortAtAck terminates a command that the agent cannot run. It is marked canceled
+// if it was never acked, and lost (outcome unknown) otherwise.
 func (s *Service) abortAtAck(tx *store.Tx, c Command, cause *api.Error) (rejection, err error) {
 	if c.State != api.Acked {
 		state, err := s.abortUnacked(tx, c, api.Canceled, string(cause.Code))
@@ -294,7 +294,7 @@ func (s *Service) applyResult(
 	tx *store.Tx, c Command, session api.AgentSession, r api.Result, encoded string,
 ) (api.State, error) {
 	to := r.Status.State()
-	if err := s.catchUp(tx, &c, to, session); err != nil {
+	if err := s.applyMissingTransitions(tx, &c, to, session); err != nil {
 		return "", err
 	}
 	switch {
@@ -309,11 +309,11 @@ func (s *Service) applyResult(
 		"command %s has already finished (%s); its result cannot be changed", c.ID, c.State)
 }
 
-// catchUp applies any delivered and acked transitions that c needs before it
-// can enter the target state. A database restored from a backup may lack them.
-// Agents ack before they run a command, so even an "unknown" result implies an
-// ack.
-func (s *Service) catchUp(tx *store.Tx, c *Command, to api.State, session api.AgentSession) error {
+// applyMissingTransitions applies any delivered and acked transitions that c needs
+// before it can enter the target state. A database restored from a backup may lack
+// them. Agents ack before they run a command, so even an "unknown" result implies
+// an ack.
+func (s *Service) applyMissingTransitions(tx *store.Tx, c *Command, to api.State, session api.AgentSession) error {
 	for _, step := range []api.State{api.Delivered, api.Acked} {
 		if to != api.Lost && c.State.CanTransitionTo(to) || !c.State.CanTransitionTo(step) {
 			continue

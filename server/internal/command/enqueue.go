@@ -107,8 +107,8 @@ func validate(kind string, payload json.RawMessage) (api.AnyKind, error) {
 	return k, k.Check(payload)
 }
 
-// enqueue stores a command with a valid payload, and nudges the node once tx
-// commits.
+// enqueue stores a command with a valid payload, and notifies the node's agent once
+// tx commits.
 func (s *Service) enqueue(
 	tx *store.Tx, n node.Row, k api.AnyKind, payload json.RawMessage, o options,
 ) (id string, err error) {
@@ -189,7 +189,8 @@ func nextSeq(tx *store.Tx, nodeID string) (seq int64, err error) {
 	return seq, nil
 }
 
-// bumpCursor advances the node's commands cursor and nudges it once tx commits.
+// bumpCursor increments the node's commands cursor, a change counter that causes
+// its agent to fetch commands again, and notifies the agent once tx commits.
 func (s *Service) bumpCursor(tx *store.Tx, nodeID string) error {
 	tx.AfterCommit(func() { s.hub.Nudge(nodeID) })
 	_, err := tx.Exec(`UPDATE nodes SET commands_cursor = commands_cursor + 1 WHERE id = $1`, nodeID)

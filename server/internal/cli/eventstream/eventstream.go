@@ -25,7 +25,7 @@ const (
 // Stream is a position in the event log.
 type Stream struct {
 	client *client.Client
-	req    api.ListEventsRequest // After trails the newest event by the overlap
+	req    api.ListEventsRequest // req.After lags behind the newest event by overlap
 	recent []api.Event           // delivered events within the overlap, in order of arrival
 	seen   map[string]bool       // IDs in recent
 }

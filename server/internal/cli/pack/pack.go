@@ -93,7 +93,8 @@ func Mount(ctx context.Context, path, rel string) (*Archive, error) {
 	})
 }
 
-// create returns the archive of source, whose entries fill adds.
+// create creates an archive and calls fill to add its entries. source names the
+// input in error messages.
 func create(source string, fill func(*walker) error) (*Archive, error) {
 	temp, err := os.CreateTemp("", "beckon-upload-")
 	if err != nil {
