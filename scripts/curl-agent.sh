@@ -19,8 +19,8 @@
 #   node.pem           private key and client certificate
 #   trust/             pinned CA certificate, and signing keys by key ID
 #   results/           the journal: one result per command ID
-#   epoch              journal epoch and start count
-#   cursor             latest commands cursor from the server
+#   epoch              random ID of the journal, and the number of agent starts
+#   cursor             latest commands cursor, a counter that signals new commands
 #   results-requested  IDs of the commands whose results the server is missing
 #   revoked            exists if the node has been revoked
 #
@@ -464,8 +464,8 @@ handle_command() {
 
 # complete_payload prints the payload of the command that was just acked. For a
 # deploy, it replaces the redacted spec with the one in the ack response, and
-# fails unless that matches the signed digest. The response is not sealed because
-# this agent has no encryption key. See "Acknowledgement".
+# fails unless that matches the signed digest. The response is not encrypted end
+# to end because this agent has no encryption key. See "Acknowledgement".
 complete_payload() {
 	local want got
 	want=$(jq -r '.payload.revision_sha256 // empty' "$tmp_dir/command") || return 1

@@ -100,24 +100,24 @@ install_without_starting() {
 need_docker() {
 	docker_ready && return
 	if [[ -n ${DOCKER_HOST:-} ]]; then
-		without_docker "no daemon responds at DOCKER_HOST=$DOCKER_HOST"
+		warn_no_docker "no daemon responds at DOCKER_HOST=$DOCKER_HOST"
 		return
 	fi
 	if ! can_be_root; then
-		without_docker "the daemon is not running, and starting it requires root or sudo"
+		warn_no_docker "the daemon is not running, and starting it requires root or sudo"
 		return
 	fi
 	# Use a subshell because install exits on failure.
 	if ! have docker && ! (install_docker); then
-		without_docker "installation failed"
+		warn_no_docker "installation failed"
 		return
 	fi
 	if ! as_root timeout 10 docker version >/dev/null 2>&1 && ! start_docker; then
-		without_docker "the daemon failed to start (it cannot run in an unprivileged container)"
+		warn_no_docker "the daemon failed to start (it cannot run in an unprivileged container)"
 		return
 	fi
 	docker_ready || share_socket ||
-		without_docker "permission denied; add this user to the docker group and log in again"
+		warn_no_docker "permission denied; add this user to the docker group and log in again"
 }
 
 # install_docker installs the daemon and the CLI, which is a separate package
@@ -148,8 +148,8 @@ share_socket() {
 	as_root setfacl -m "u:$(id -u):rw" /var/run/docker.sock && docker_ready
 }
 
-# without_docker logs why Docker is unavailable and what that affects.
-without_docker() {
+# warn_no_docker logs why Docker is unavailable and what that affects.
+warn_no_docker() {
 	log "Docker is unavailable: $*"
 	log "Docker tests will be skipped (or fail with BECKON_CI=1), and the demo will run its app as a process"
 }

@@ -57,7 +57,7 @@ func TestAppLimitedTokenOnEveryRoute(t *testing.T) {
 			route := e.Method + " " + e.Path
 			switch {
 			case e.Public, route == "PUT "+api.PutFile.Path: // an upload belongs to no app
-			case e.Path == api.CreateSignInLink.Path: // its session inherits the limit
+			case e.Path == api.CreateSignInLink.Path: // the console session is limited to the same apps
 				asCI(e.Method, e.Path, "").decode(t, 201, new(api.SignInLink))
 			case !e.PerApp:
 				asCI(e.Method, pathParam.ReplaceAllString(e.Path, "shop"), "").wantError(t, route, api.InsufficientScope)

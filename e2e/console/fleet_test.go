@@ -44,8 +44,9 @@ func (m *machine) startDocker(t *testing.T) {
 	m.docker.IDPrefix = m.name
 }
 
-// newFleet runs history in fake time, starting age ago. It then restarts the
-// server and the running agents in real time, which a browser needs.
+// newFleet calls history to populate the fleet, under a fake clock that starts
+// at the current time minus age. It then restarts the server and the running
+// agents in real time, which a browser needs.
 func newFleet(t *testing.T, age time.Duration, history func(*fleet)) *fleet {
 	f := &fleet{Cluster: &simcluster.Cluster{}, dir: t.TempDir(), machines: map[string]*machine{}}
 	now := time.Now()
@@ -113,7 +114,7 @@ func (f *fleet) agentConfig(m *machine) agent.Config {
 		StateDir: filepath.Join(f.dir, m.name), Log: f.Log, Proxy: "none", DisableLocalAPI: true,
 		JitterSeed:    simcluster.JitterSeed(m.name),
 		Intervals:     agent.Intervals{Observe: 5 * time.Minute, Reconcile: 5 * time.Minute},
-		WrapTransport: func(next http.RoundTripper) http.RoundTripper { return hardware{m, next} },
+		WrapTransport: func(next http.RoundTripper) http.RoundTripper { return fakeHardwareTransport{m, next} },
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			switch {
 			case network == "unix":
@@ -162,18 +163,19 @@ func (f *fleet) deploy(app, role, compose string) api.Rollout {
 	return res.Rollout
 }
 
-// hardware makes an agent describe a machine instead of this host.
-type hardware struct {
+// fakeHardwareTransport rewrites an agent's requests so that they report the
+// simulated machine's hostname, capacity and usage instead of the test host's.
+type fakeHardwareTransport struct {
 	*machine
 	next http.RoundTripper
 }
 
-func (h hardware) RoundTrip(r *http.Request) (*http.Response, error) {
+func (h fakeHardwareTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	switch r.URL.Path {
 	case api.Join.Path:
 		return rewrite(r, h.next, func(join *api.JoinRequest) { join.Hostname = h.hostname() })
 	case api.Heartbeat.Path:
-		return rewrite(r, h.next, h.describe)
+		return rewrite(r, h.next, h.rewriteHeartbeat)
 	}
 	return h.next.RoundTrip(r)
 }
@@ -197,7 +199,7 @@ func rewrite[T any](r *http.Request, next http.RoundTripper, edit func(*T)) (*ht
 
 func (m *machine) hostname() string { return m.name + ".example.net" }
 
-func (m *machine) describe(beat *api.HeartbeatRequest) {
+func (m *machine) rewriteHeartbeat(beat *api.HeartbeatRequest) {
 	beat.CPUCores, beat.MemBytes, beat.DiskBytes = m.cores, int64(m.cores)<<31, int64(m.cores)<<36
 	if beat.Hello != nil {
 		beat.Hello.Hostname, beat.Hello.Kernel = m.hostname(), "6.12.48"

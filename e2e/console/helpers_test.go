@@ -28,8 +28,8 @@ func selectNodes(b *browser.Browser, names ...string) {
 	}
 }
 
-// expose makes a simulated server reachable on loopback and returns its origin.
-func expose(t *testing.T, sc *simcluster.Cluster) string {
+// serveOnLoopback makes a simulated server reachable on loopback and returns its origin.
+func serveOnLoopback(t *testing.T, sc *simcluster.Cluster) string {
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: "server"})
 	proxy.Transport = &http.Transport{DialContext: sc.DialOperatorAPI, DisableKeepAlives: true}
 	proxy.ErrorLog = log.New(io.Discard, "", 0)

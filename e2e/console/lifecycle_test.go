@@ -40,8 +40,8 @@ type lifecycle struct {
 	agent  *proc.Process
 }
 
-// TestLifecycle takes a machine from joining to revocation on a phone's screen,
-// with the real binaries and Docker.
+// TestLifecycle uses the console in a phone-sized viewport to join a machine,
+// manage an app on it and revoke it. It uses the real binaries and Docker.
 func TestLifecycle(t *testing.T) {
 	t.Parallel()
 	l := &lifecycle{t: t, server: suite.NewCluster(t), engine: engine.New(t, engine.Docker)}

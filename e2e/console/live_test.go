@@ -26,7 +26,7 @@ func newShop(t *testing.T) (*fleet, *browser.Browser) {
 		f.deploy("shop", "web", `services: {web: {image: "`+shopImage+`"}}`)
 		f.powerOffDuringRestart("web-3", "shop")
 	})
-	return f, browser.New(t, expose(t, f.Cluster))
+	return f, browser.New(t, serveOnLoopback(t, f.Cluster))
 }
 
 // openShop is like newShop, but opens path as an administrator.

@@ -58,10 +58,10 @@ func (s *showcase) scenes() []scene {
 		{"tokens", "/tokens", nil},
 		{"sessions", "/tokens/sessions", nil},
 		{"settings", "/settings", nil},
-		{"dialog", "/tokens", clickFor("Create token", "#dialog")},
-		{"dialog-rollback", "/apps/shop", clickFor("Roll back", "#dialog")},
+		{"dialog", "/tokens", clickAndWaitFor("Create token", "#dialog")},
+		{"dialog-rollback", "/apps/shop", clickAndWaitFor("Roll back", "#dialog")},
 		{"connect", "/connect", nil},
-		{"connect-command", "/connect", clickFor("Create join command", "#join-progress > *")},
+		{"connect-command", "/connect", clickAndWaitFor("Create join command", "#join-progress > *")},
 		{"connect-approve", "/connect/store-oslo", nil},
 		{"connect-done", "/connect/web-1", nil},
 		{"join-tokens", "/tokens/join", nil},
@@ -70,11 +70,11 @@ func (s *showcase) scenes() []scene {
 		{"editor-errors", "/apps/shop/edit", review(
 			strings.Replace(shopCompose("2.5.0"), "ports", "prots", 1), "[data-line]")},
 		{"error", "/nodes/missing", nil},
-		{"recovery", "/recovery", s.restore}, // last, because it discards history
+		{"recovery", "/recovery", s.restore}, // last, because restoring the backup discards newer data
 	}
 }
 
-func clickFor(label, result string) func(*browser.Browser) {
+func clickAndWaitFor(label, result string) func(*browser.Browser) {
 	return func(b *browser.Browser) {
 		b.Click(label)
 		b.WaitForText(result, "")
@@ -85,7 +85,7 @@ func review(compose, result string) func(*browser.Browser) {
 	return func(b *browser.Browser) {
 		b.Allow("/actions/app/plan", "beforeunload")
 		b.Fill("#compose", compose)
-		clickFor("Review changes", result)(b)
+		clickAndWaitFor("Review changes", result)(b)
 	}
 }
 
@@ -115,8 +115,8 @@ func TestEveryPageHasAScene(t *testing.T) {
 	}
 }
 
-// TestScenes displays every page at both widths. Under make screenshots, it also
-// captures them.
+// TestScenes displays every page at desktop and phone widths. Under make
+// screenshots, it also captures them.
 func TestScenes(t *testing.T) {
 	dir := os.Getenv("SCREENSHOTS_DIR")
 	if dir == "" {
@@ -139,7 +139,7 @@ func TestScenes(t *testing.T) {
 	t.Run("empty", func(t *testing.T) {
 		sc := simcluster.New(t)
 		sc.StartServer()
-		b := browser.New(t, expose(t, sc))
+		b := browser.New(t, serveOnLoopback(t, sc))
 		show(b, scene{"sign-in", "/sign-in", nil}, scene{"sign-in-link", "/sign-in/link", nil})
 		b.Open("/")
 		signIn(b, sc.Token)
@@ -147,7 +147,7 @@ func TestScenes(t *testing.T) {
 	})
 	t.Run("populated", func(t *testing.T) {
 		s := newShowcase(t)
-		b := browser.New(t, expose(t, s.Cluster))
+		b := browser.New(t, serveOnLoopback(t, s.Cluster))
 		b.Allow("/nodes/missing")
 		b.Open("/")
 		signIn(b, s.Token)

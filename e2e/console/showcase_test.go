@@ -70,7 +70,7 @@ func newShowcase(t *testing.T) *showcase {
 			time.Sleep(10 * time.Second)
 		}
 		s.addCredentials()
-		s.runHistory()
+		s.simulatePastActivity()
 	})
 	webhook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	t.Cleanup(webhook.Close)
@@ -109,7 +109,7 @@ func (s *showcase) addCredentials() {
 	})
 }
 
-func (s *showcase) runHistory() {
+func (s *showcase) simulatePastActivity() {
 	s.deploy("orders", "database", statefulCompose("postgres", "postgres:18"))
 	s.deploy("shop", "web", shopCompose("2.3.0"))
 	s.deploy("checkout", "store", statefulCompose("register", "example/checkout:5.1"))

@@ -32,7 +32,7 @@ type batchFixture struct {
 }
 
 // testBatchCrashes runs one batch per crash point. Each node must get its
-// command exactly once and in turn, and a paused batch must stay paused
+// command exactly once, one node at a time, and a paused batch must stay paused
 // throughout.
 func testBatchCrashes(t *testing.T, table *resultTable) {
 	f := batchFixture{table: table, fixture: fixture{variant: "batch", newRuntime: newProcessRuntime}}
@@ -60,7 +60,8 @@ func (f *batchFixture) deploy() {
 		App: "web",
 		AppDefinition: api.AppDefinition{
 			SingleService: f.spec,
-			// The count keeps the app off the node that joins later.
+			// Limit the app to two nodes, so that it is not deployed to the third node
+			// that joins later.
 			Placement: api.Placement{Labels: cluster.Labels, Count: 2},
 			Rollout:   api.RolloutPolicy{Canary: new(0), MaxParallel: "100%"},
 		},

@@ -44,14 +44,14 @@ type crashPoint struct{ process, name string }
 var operations = []operation{
 	{"deploy", deploy, map[string]int{"create": 1, "start": 1}, api.DeploymentRunning},
 	{"restart", send(api.RestartApp), map[string]int{"start": 1, "die": 1}, api.DeploymentRunning},
-	{"update", deploy, replacement, api.DeploymentRunning},
-	{"rollback", rollBack, replacement, api.DeploymentRunning},
+	{"update", deploy, replacementEffects, api.DeploymentRunning},
+	{"rollback", rollBack, replacementEffects, api.DeploymentRunning},
 	{"stop", send(api.StopApp), map[string]int{"die": 1}, api.DeploymentStopped},
 	{"remove", remove, map[string]int{"destroy": 1}, api.DeploymentRemoved},
 }
 
-// replacement holds the events of replacing an instance.
-var replacement = map[string]int{"create": 1, "start": 1, "die": 1, "destroy": 1}
+// replacementEffects holds the events of replacing an instance.
+var replacementEffects = map[string]int{"create": 1, "start": 1, "die": 1, "destroy": 1}
 
 // operation is an operator request with the instance events it must cause and
 // the deployment state it must leave.

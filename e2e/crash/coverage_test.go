@@ -7,8 +7,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
 )
 
-// Every crash point named by a string literal must be tested, and every point
-// in the kill matrix must exist.
+// Every crash point named by a string literal must be tested, and every crash
+// point that the tests name must exist in the code.
 func TestEveryCrashPointIsTested(t *testing.T) {
 	var declared []crashPoint
 	for _, process := range []string{"server", "agent"} {

@@ -69,8 +69,8 @@ func TestReconcileSurvivesCrashes(t *testing.T) {
 	}
 }
 
-// crashDuringReconcile starts the agent, whose hello triggers the crash, and
-// then restarts the crashed process.
+// crashDuringReconcile starts the agent, whose first heartbeat triggers the
+// crash, and then restarts the crashed process.
 func (f *fixture) crashDuringReconcile(point crashPoint) {
 	f.t.Helper()
 	crashAt, start := f.node.CrashAt, f.node.Start
@@ -87,7 +87,8 @@ func (f *fixture) crashDuringReconcile(point crashPoint) {
 }
 
 // expectReconciled waits until the server reports one deployment as removed and
-// the other as a running orphan, with one event each.
+// the other as a running orphan (a deployment that the node has but the server
+// has no record of). Each change must be recorded in exactly one event.
 func (f *fixture) expectReconciled(point crashPoint, removed, orphan string) {
 	f.t.Helper()
 	wait.For(f.t, fmt.Sprintf("reconciliation after a crash at %v", point), func() error {

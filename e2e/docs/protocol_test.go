@@ -156,9 +156,9 @@ func normalizeQuantity(cell string) string {
 
 func yesNo(b bool) string { return map[bool]string{true: "yes", false: "no"}[b] }
 
-// bothAPIs returns the rows of a table that is split between the agent and
+// agentAndOperatorRows returns the rows of a table that is split between the agent and
 // operator documents.
-func bothAPIs(d markdown.Document, marker string) []markdown.Row {
+func agentAndOperatorRows(d markdown.Document, marker string) []markdown.Row {
 	return append(d.Table(marker+": agent"), d.Table(marker+": operator")...)
 }
 
@@ -250,7 +250,7 @@ func extractTransitions(d markdown.Document, s apiSource) (document, code map[st
 // the one returned without the wait parameter.
 func extractEndpoints(d markdown.Document, s apiSource) (document, code map[string]string) {
 	document = map[string]string{}
-	for _, r := range bothAPIs(d, "endpoints") {
+	for _, r := range agentAndOperatorRows(d, "endpoints") {
 		document[r.Name()], _, _ = strings.Cut(r.Cells["success"], ",")
 	}
 	return document, s.endpoints
@@ -310,7 +310,7 @@ func extractEnums(d markdown.Document, s apiSource) (document, code map[string]s
 
 func extractLimits(d markdown.Document, s apiSource) (document, code map[string]string) {
 	document = map[string]string{}
-	for _, r := range bothAPIs(d, "limits") {
+	for _, r := range agentAndOperatorRows(d, "limits") {
 		document[r.Name()] = normalizeQuantity(r.Cells["value"])
 	}
 	return document, s.limits
@@ -342,7 +342,7 @@ func extractCapabilities(d markdown.Document, _ apiSource) (document, code map[s
 
 func extractCrashPoints(d markdown.Document, s apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
-	for _, r := range bothAPIs(d, "crash points") {
+	for _, r := range agentAndOperatorRows(d, "crash points") {
 		for _, name := range markdown.CodeSpans(r.Cells["crash point"]) {
 			document[r.First+" "+name] = ""
 		}

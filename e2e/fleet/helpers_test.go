@@ -13,8 +13,9 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// project responds with its version and the name of its node. The version
-// "broken" exits at startup. Every test node joins with the label machine=this.
+// project is a Compose file whose web service responds with its version and the
+// name of its node. The version "broken" exits at startup. Every test node
+// joins with the label machine=this.
 const project = `
 name: shop
 x-beckon:

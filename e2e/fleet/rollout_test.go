@@ -36,7 +36,7 @@ func TestFleetConverges(t *testing.T) {
 	three.Node.Start("")
 	waitForVersion("v2", three)
 	if !testenv.IsFull() {
-		return // the placement transcript covers changes of placement
+		return // e2e/cli/testdata/placement.txtar covers changes of placement
 	}
 
 	// A relabeled node loses the app and keeps its volume.
@@ -49,7 +49,8 @@ func TestFleetConverges(t *testing.T) {
 		t.Errorf("volume contains %q, want 42", got)
 	}
 
-	// A narrower placement removes the app elsewhere, and follows a rename.
+	// Restricting the app to node-3 removes it from the other nodes. It stays on
+	// that node when the node is renamed.
 	if out := one.Beckon("deploy", "--node", "node-3"); strings.Count(out, "node-1, node-2") != 1 {
 		t.Errorf("want the nodes that lose the app to be listed once:\n%s", out)
 	}

@@ -55,7 +55,7 @@ var actions = map[string]func(*machine, step) error{
 	// Alternately takes a snapshot of the machine and reverts to it.
 	"snapshot": func(m *machine, _ step) error {
 		if m.saved == nil {
-			return m.save()
+			return m.saveSnapshot()
 		}
 		return m.revert()
 	},
@@ -84,7 +84,7 @@ var actions = map[string]func(*machine, step) error{
 
 	// These actions apply to stackModel.
 	"deploy":        func(m *machine, s step) error { return m.deployStack(changedServices[s.variant], "") },
-	"deploy broken": breakStack,
+	"deploy broken": deployBrokenStack,
 	"rollback": func(m *machine, _ step) error {
 		return m.recordDeploy(simcluster.Call(m.Cluster, api.RollbackApp, api.RollbackAppRequest{App: stackApp}))
 	},
@@ -133,8 +133,8 @@ var commandSequences = [][]api.AnyKind{
 // clockJumps holds the offsets of the clock actions, by step.variant.
 var clockJumps = []time.Duration{-time.Hour, -time.Minute, time.Minute, time.Hour}
 
-// updateCommand calls e for one of the machine's commands. step.variant counts
-// back from the newest.
+// updateCommand calls e for one of the machine's commands. step.variant selects
+// the command: 0 is the newest, 1 the one before it, and so on.
 func updateCommand[Req, Res any](m *machine, s step, e api.Endpoint[Req, Res], req func(id string) Req) error {
 	var ids []string
 	for _, c := range m.commands {
@@ -188,9 +188,10 @@ func (m *machine) deployPayload(app string, revision int) api.DeployPayload {
 	}
 }
 
-// send queues a command for the machine. All deploys target one app, so they
-// share a lane. Every other command uses up one of the target apps, so that its
-// effects can be counted separately.
+// send queues a command for the machine. All deploys target one app, so the
+// agent must run them in order. Every other command targets a preinstalled app
+// that no earlier command has used, so that its effects can be counted
+// separately.
 func (m *machine) send(kind api.AnyKind) error {
 	app, revision := targetApp(m.usedApps), 1
 	var payload any = api.ServicesPayload{AppID: app, App: app}

@@ -18,7 +18,7 @@ const dockerLatency = 100 * time.Millisecond
 // breakpoint.
 func (p *agentProcess) serveDocker(w http.ResponseWriter, r *http.Request) {
 	readsBootID := strings.HasSuffix(r.URL.Path, "/networks/bridge")
-	if p.killed() || readsBootID && p.reach(r.Context(), "before bridge") {
+	if p.killed() || readsBootID && p.pauseAtBreakpoint(r.Context(), "before bridge") {
 		panic(http.ErrAbortHandler)
 	}
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
@@ -39,7 +39,7 @@ func (p *agentProcess) serveDocker(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodDelete {
 		action = "remove"
 	}
-	if p.reach(r.Context(), "before effect", "before "+action) {
+	if p.pauseAtBreakpoint(r.Context(), "before effect", "before "+action) {
 		panic(http.ErrAbortHandler)
 	}
 	time.Sleep(dockerLatency)
@@ -55,7 +55,7 @@ func (p *agentProcess) serveDocker(w http.ResponseWriter, r *http.Request) {
 		p.afterEffect(p.engine, action)
 	}
 	p.recordEngineViolation()
-	if p.reach(r.Context(), "after effect", "after "+action) {
+	if p.pauseAtBreakpoint(r.Context(), "after effect", "after "+action) {
 		panic(http.ErrAbortHandler)
 	}
 }

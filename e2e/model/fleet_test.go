@@ -46,7 +46,8 @@ type fleet struct {
 	acceptedBeforeRestore map[string]api.Outcome // accepted results that a restore may have erased
 }
 
-// mutation injects a bug that should violate an invariant.
+// mutation holds the hooks for mutation testing. Each injects a bug that should
+// violate an invariant.
 type mutation struct {
 	faults            *faultnet.Injector                           // forges server responses
 	afterDockerChange func(c *fakedocker.Container, action string) // alters a container after each change
@@ -67,9 +68,9 @@ type machine struct {
 	saved       *diskSnapshot // pending snapshot, if any
 	reverted    bool          // the machine has been reverted to a snapshot
 	revoked     bool
-	usedApps    int // see send
+	usedApps    int // number of preinstalled apps that commands have targeted
 
-	operations   []operation // on the stack, oldest first
+	operations   []operation // requests for the stackModel app, oldest first
 	volumes      []string    // volumes that must always exist
 	outage       *time.Timer // ends the last engine outage; nil if there was none
 	nameReserved atomic.Bool // the next request to create a container fails
@@ -169,8 +170,8 @@ func (m *machine) kill() error {
 	return err
 }
 
-// save takes the snapshot for a later revert.
-func (m *machine) save() error {
+// saveSnapshot takes the snapshot for a later revert.
+func (m *machine) saveSnapshot() error {
 	synctest.Wait()
 	snap, err := m.snapshot()
 	m.saved = &snap
@@ -252,7 +253,7 @@ var errConnectionLost = errors.New("connection lost")
 
 func (t agentTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	endpoint := r.URL.Path[strings.LastIndexByte(r.URL.Path, '/')+1:]
-	if t.reach(r.Context(), "before "+endpoint) || t.partitioned.Load() {
+	if t.pauseAtBreakpoint(r.Context(), "before "+endpoint) || t.partitioned.Load() {
 		return nil, errConnectionLost
 	}
 	generation := t.generation.Load()
@@ -262,8 +263,8 @@ func (t agentTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	if t.generation.Load() == generation { // drop responses from a server that has been killed
 		t.recordResult(endpoint, r, res)
-		t.recordContact(endpoint, r, res)
-		if !t.reach(r.Context(), "after "+endpoint) && !t.partitioned.Load() {
+		t.trackOfflineDuringCommand(endpoint, r, res)
+		if !t.pauseAtBreakpoint(r.Context(), "after "+endpoint) && !t.partitioned.Load() {
 			t.recordAck(endpoint, r, res)
 			return res, nil
 		}
@@ -282,9 +283,9 @@ type breakpoint struct {
 	drop    bool // fail the request on resume
 }
 
-// reach blocks if a breakpoint is set at one of the points. It reports whether
+// pauseAtBreakpoint blocks if a breakpoint is set at one of the points. It reports whether
 // the request must be dropped.
-func (p *agentProcess) reach(ctx context.Context, points ...string) (dropped bool) {
+func (p *agentProcess) pauseAtBreakpoint(ctx context.Context, points ...string) (dropped bool) {
 	p.mu.Lock()
 	bp, dead := p.breakpoint, p.dead
 	if dead || bp == nil || bp.machine != p.machine || !slices.Contains(points, bp.point) {

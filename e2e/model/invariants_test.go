@@ -126,7 +126,8 @@ func (f *fleet) check() (violations error) {
 	return violations
 }
 
-// checkDeployOrder verifies that raw deploys ran in the order they were sent.
+// checkDeployOrder verifies that the deploy commands of the "send" action ran
+// in the order they were sent.
 func (m *machine) checkDeployOrder() error {
 	var order []int
 	for _, container := range m.engine.Containers() {
@@ -194,7 +195,7 @@ func reachable(from, to api.State) bool {
 }
 
 // settle starts any stopped agents, waits up to ten minutes for all commands to
-// finish and the stack to converge, and runs the final checks.
+// finish and the stackModel app to converge, and runs the final checks.
 func (f *fleet) settle() (violations error) {
 	for _, m := range f.machines {
 		if m.process == nil {

@@ -53,10 +53,11 @@ type model struct {
 	reconcile   time.Duration        // how often the agent checks for drift
 	install     func(*machine) error // deploys the apps that a machine starts with
 	prepare     func(*fleet)         // optional; runs before the first step
-	finish      func(*fleet) error   // optional; runs after the last, with all agents started
+	finish      func(*fleet) error   // optional; runs after the last step, with all agents started
 }
 
-// commandModel sends raw commands and counts their effects.
+// commandModel sends commands directly to nodes, bypassing the app endpoints,
+// and counts how often each takes effect.
 var commandModel = model{
 	machines: []int{1, 1, 1, 1, 2, 2, 3},
 	minSteps: 2, maxSteps: 8,
@@ -358,7 +359,7 @@ func TestRegressionFaultScenarios(t *testing.T) {
 }
 
 // Generated scenarios rarely reach the later steps of a deploy, so this injects
-// each fault after each of its changes to a container.
+// each fault after every container change that a deploy makes.
 func TestFaultAtEachDeployStep(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()

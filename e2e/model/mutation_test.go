@@ -68,8 +68,8 @@ func startTwice(f *fleet) {
 	}
 }
 
-// disownRemoved makes removed containers linger where the agent cannot see them.
-func disownRemoved(f *fleet) {
+// leakRemovedContainers makes removed containers linger where the agent cannot see them.
+func leakRemovedContainers(f *fleet) {
 	f.afterDockerChange = func(c *fakedocker.Container, action string) {
 		if action == "remove" {
 			c.Removed, c.Config.Labels = false, nil
@@ -77,8 +77,8 @@ func disownRemoved(f *fleet) {
 	}
 }
 
-// requestAfter returns a mutation that follows each of the agent's actions of one
-// kind with another Docker request.
+// requestAfter returns a mutation that sends an extra Docker request whenever
+// the agent performs the container action trigger, such as "start".
 func requestAfter(trigger, method string, path func(*fakedocker.Engine) string) func(*fleet) {
 	return func(f *fleet) {
 		f.afterEffect = func(e *fakedocker.Engine, action string) {
@@ -106,7 +106,7 @@ type mutationTest struct {
 }
 
 var stackMutationTests = map[violation]mutationTest{
-	errDiverged: {[]step{{action: "remove"}}, []func(*fleet){disownRemoved}},
+	errDiverged: {[]step{{action: "remove"}}, []func(*fleet){leakRemovedContainers}},
 	errWrongResult: {
 		[]step{{action: "deploy broken"}},
 		[]func(*fleet){func(f *fleet) {
@@ -121,7 +121,7 @@ var stackMutationTests = map[violation]mutationTest{
 	},
 	errOverlap:      {[]step{{action: "deploy", variant: 2}}, []func(*fleet){changeOriginalDB("start", "start")}},
 	errNeedlessStop: {[]step{{action: "deploy"}}, []func(*fleet){changeOriginalDB("create", "stop")}},
-	errStoppedRuns: {
+	errStoppedServiceRunning: {
 		[]step{
 			{action: "kill agent", variant: 1},
 			{action: "stop", pause: 15 * time.Second},
@@ -146,7 +146,7 @@ var rolloutMutationTests = map[violation]mutationTest{
 
 var commandMutationTests = map[violation]mutationTest{
 	errRanTwice: {[]step{{action: "send", pause: time.Minute}}, []func(*fleet){startTwice}},
-	errNoEffect: {[]step{{action: "send", variant: 3, pause: time.Minute}}, []func(*fleet){disownRemoved}},
+	errNoEffect: {[]step{{action: "send", variant: 3, pause: time.Minute}}, []func(*fleet){leakRemovedContainers}},
 	errFailedWithoutCause: {
 		[]step{{action: "send", pause: time.Minute}},
 		[]func(*fleet){func(f *fleet) {

@@ -18,9 +18,9 @@ const (
 	errNotConverged violation = "the fleet did not converge"
 )
 
-// recordContact tracks, from the requests that the server accepted, whether the
+// trackOfflineDuringCommand tracks, from the requests that the server accepted, whether the
 // machine went offline in the middle of a command.
-func (m *machine) recordContact(endpoint string, r *http.Request, res *http.Response) {
+func (m *machine) trackOfflineDuringCommand(endpoint string, r *http.Request, res *http.Response) {
 	if res.StatusCode != http.StatusOK {
 		return
 	}
@@ -28,7 +28,7 @@ func (m *machine) recordContact(endpoint string, r *http.Request, res *http.Resp
 	defer m.mu.Unlock()
 	switch id := path.Base(path.Dir(r.URL.Path)); endpoint {
 	case "heartbeat":
-		m.wentOffline, m.lastHeartbeat = m.wentOffline || m.silent(), time.Now()
+		m.wentOffline, m.lastHeartbeat = m.wentOffline || m.missedHeartbeats(), time.Now()
 	case "ack":
 		m.wentOffline = m.wentOffline && len(m.unfinished) > 0
 		m.unfinished = append(m.unfinished, id)
@@ -37,7 +37,7 @@ func (m *machine) recordContact(endpoint string, r *http.Request, res *http.Resp
 	}
 }
 
-func (m *machine) silent() bool {
+func (m *machine) missedHeartbeats() bool {
 	return time.Since(m.lastHeartbeat) >= api.OfflineAfter(api.HeartbeatInterval)
 }
 
@@ -51,9 +51,11 @@ func (m *machine) updating() bool {
 	return len(all[0].Starts) == 0 || all[0].State.ExitCode == 1 || time.Since(all[0].Starts[0]) < minReady
 }
 
-// checkParallel runs after every change to a container. By design, a node that goes
-// offline after its ack no longer counts. Updates can outlast their rollout, so
-// the highest limit so far applies.
+// checkParallel verifies that at most max_parallel nodes are updating. It runs
+// after every change to a container. By design, a node that goes offline after
+// acknowledging its deploy does not count toward the limit. An update can
+// continue after its rollout has ended, so the check uses the highest limit of
+// any release so far.
 func (f *fleet) checkParallel() error {
 	limit := 0
 	for _, r := range f.releases {
@@ -61,7 +63,7 @@ func (f *fleet) checkParallel() error {
 	}
 	var names []string
 	for _, m := range f.machines {
-		if m.updating() && !m.wentOffline && !m.silent() {
+		if m.updating() && !m.wentOffline && !m.missedHeartbeats() {
 			names = append(names, m.name)
 		}
 	}
@@ -81,13 +83,13 @@ func convergeFleet(f *fleet) (err error) {
 		m.crashSince.Store(nil)
 	}
 	timeout := 6 * time.Minute
-	if f.failedNodes {
+	if f.deployFailuresInjected {
 		timeout = time.Hour // failed deploys are retried with a backoff
 	}
 	lastChanges := -1
 	for start := time.Now(); time.Since(start) < timeout; time.Sleep(15 * time.Second) {
 		rollouts := simcluster.Must(f.Cluster, api.ListRollouts, api.ListRolloutsRequest{App: fleetApp}).Items
-		if err := f.unblock(rollouts[0]); err != nil {
+		if err := f.unblockRollout(rollouts[0]); err != nil {
 			return err
 		}
 		changes := 0
@@ -105,10 +107,11 @@ func convergeFleet(f *fleet) (err error) {
 	return fmt.Errorf("%w: %w\n%s", errNotConverged, err, f.describePlacement())
 }
 
-// unblock acts as the operator if a rollout cannot finish without one.
-func (f *fleet) unblock(latest api.Rollout) error {
+// unblockRollout cancels or resumes a rollout that cannot finish on its own, as
+// an operator would.
+func (f *fleet) unblockRollout(latest api.Rollout) error {
 	switch r := f.releases[latest.Revision-1]; {
-	case latest.State == api.RolloutRunning && !slices.ContainsFunc(f.machines, r.fits):
+	case latest.State == api.RolloutRunning && !slices.ContainsFunc(f.machines, r.canRunOn):
 		return f.cancelRollout()
 	case latest.State == api.RolloutPaused && !r.broken:
 		return f.resumeRollout(false)
@@ -126,7 +129,7 @@ func (f *fleet) checkOutcome(rollouts []api.Rollout) error {
 		}
 	}
 	last, r := f.releases[len(f.releases)-1], rollouts[0]
-	if !last.broken && !last.canceled && !f.failedNodes &&
+	if !last.broken && !last.canceled && !f.deployFailuresInjected &&
 		(r.State != api.RolloutCompleted || int(r.Revision) != len(f.releases)) {
 		return fmt.Errorf("%s was not rolled out; the latest rollout is %+v", last.image, r)
 	}
@@ -143,8 +146,8 @@ func (r release) matches(m *machine) bool {
 	return true
 }
 
-// fits reports whether the release can be placed on m.
-func (r release) fits(m *machine) bool { return r.matches(m) && !m.draining }
+// canRunOn reports whether the release can be placed on m.
+func (r release) canRunOn(m *machine) bool { return r.matches(m) && !m.draining }
 
 // checkPlacement compares the containers with the last completed release, following
 // docs/placement.md. A node may keep a later release that was not rolled back.
@@ -160,7 +163,7 @@ func (f *fleet) checkPlacement(rollouts []api.Rollout) (err error) {
 	}
 	var candidates, copies, retained, undrained int
 	for _, m := range f.machines {
-		if stable.fits(m) {
+		if stable.canRunOn(m) {
 			candidates++
 		}
 		all := m.containers(fleetApp)
@@ -168,21 +171,23 @@ func (f *fleet) checkPlacement(rollouts []api.Rollout) (err error) {
 			continue
 		}
 		image := all[0].Config.Image
-		// A rollout that did not complete holds the nodes that it updated. If it is
-		// paused, it also holds those that only its own placement selects, as they are.
+		// If the latest rollout did not complete, the nodes that it updated keep
+		// their release. While that rollout is paused, the server also leaves a node
+		// unchanged if the rollout's placement selects the node and the last
+		// completed release's placement does not.
 		waiting := rollouts[0].State == api.RolloutPaused && latest.matches(m) &&
-			(!stable.fits(m) || stable.placement.Count > 0)
-		held := waiting || completed > 0 && latest.matches(m) && image != stable.image
+			(!stable.canRunOn(m) || stable.placement.Count > 0)
+		leftUnchanged := waiting || completed > 0 && latest.matches(m) && image != stable.image
 		if m.updating() || !all[0].State.Running || !waiting && !slices.Contains(allowed, image) {
 			err = errors.Join(err, fmt.Errorf("%s has %d containers and runs %v, want one of %v",
 				m.name, len(all), m.engine.RunningImages(), allowed))
 		}
 		switch {
-		case stable.fits(m) && held:
+		case stable.canRunOn(m) && leftUnchanged:
 			retained++
-		case stable.fits(m):
+		case stable.canRunOn(m):
 			copies++
-		case held:
+		case leftUnchanged:
 		case stable.matches(m):
 			undrained++
 		default:
@@ -217,7 +222,7 @@ func (f *fleet) checkReported() (err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, m := range f.machines {
-		if m.silent() {
+		if m.missedHeartbeats() {
 			err = errors.Join(err, fmt.Errorf("%s has not reconnected", m.name))
 		} else if running := m.engine.RunningImages(); !slices.Equal(running, reported[m.node]) {
 			err = errors.Join(err, fmt.Errorf("%s runs %v, the server reports %v", m.name, running, reported[m.node]))
@@ -226,7 +231,8 @@ func (f *fleet) checkReported() (err error) {
 	return err
 }
 
-// describePlacement returns the server's reason for each node.
+// describePlacement returns the server's explanation of why each node was or
+// was not selected to run the app.
 func (f *fleet) describePlacement() string {
 	var lines []string
 	for _, n := range simcluster.Must(f.Cluster, api.ListPlacement, api.ListPlacementRequest{App: fleetApp}).Items {

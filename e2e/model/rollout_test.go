@@ -35,7 +35,8 @@ var rolloutModel = model{
 
 const (
 	fleetApp = "kiosk"
-	// minReady is how long each update takes at least.
+	// minReady is how long a new container must run to be ready, and therefore the
+	// minimum duration of an update.
 	minReady = 8 * time.Second
 )
 
@@ -74,9 +75,9 @@ var firstRelease = release{image: "kiosk:1", placement: placements[0], policy: a
 
 // rolloutRecord is the part of a fleet that only rolloutModel uses.
 type rolloutRecord struct {
-	releases    []release         // revision N is at index N-1; written under fleet.mu
-	policy      api.RolloutPolicy // for the next release
-	failedNodes bool              // "fail deploys" was used, so any release may have failed
+	releases               []release         // revision N is at index N-1; written under fleet.mu
+	policy                 api.RolloutPolicy // for the next release
+	deployFailuresInjected bool              // "fail deploys" was used, so any release may have failed
 }
 
 // nodeRecord is the part of a machine that only rolloutModel uses.
@@ -87,13 +88,14 @@ type nodeRecord struct {
 	// Guarded by fleet.mu.
 	lastHeartbeat time.Time
 	unfinished    []string // IDs of the commands that are acked and have no accepted result
-	wentOffline   bool     // at some point since unfinished was last empty
+	wentOffline   bool     // the node went offline while it had an unfinished command
 }
 
 // initialLabels puts the even machines in zone a and the odd ones in zone b.
 func initialLabels(i int) api.Labels { return labelSets[1+i%2*2] }
 
-// installFleetApp deploys the app to the first machine. The others catch up.
+// installFleetApp labels a machine and, if it is the first one, deploys the
+// app. The server deploys the app to later machines automatically.
 func installFleetApp(m *machine) error {
 	if err := m.relabel(initialLabels(len(m.machines) - 1)); err != nil || len(m.machines) > 1 {
 		return err
@@ -119,7 +121,7 @@ func rollOut(broken bool) func(*machine, step) error {
 			placement: placements[s.variant], policy: m.policy,
 		}
 		err := m.deployRelease(r)
-		if !slices.ContainsFunc(m.machines, r.fits) {
+		if !slices.ContainsFunc(m.machines, r.canRunOn) {
 			return ignoreCodes(err, api.NoNodeMatches, api.NoEligibleNode)
 		}
 		return err
@@ -181,8 +183,8 @@ func drain(m *machine, _ step) error {
 	return err
 }
 
-// join adds a machine. It takes over the step's machine index, so that later
-// steps can refer to it.
+// join adds a machine. The new machine takes over the step's machine index, so
+// that later steps can refer to it.
 func join(m *machine, s step) error {
 	last := len(m.machines)
 	req := api.CreateJoinTokenRequest{
@@ -198,7 +200,7 @@ func join(m *machine, s step) error {
 }
 
 // partition alternately cuts the machine off from the server and reconnects it.
-// Variant 3 then waits until the server would replace the node.
+// Variant 3 then waits until the server would move the app to another node.
 func partition(m *machine, s step) error {
 	cut := !m.partitioned.Load()
 	m.partitioned.Store(cut)
@@ -220,16 +222,18 @@ func partitionZone(m *machine, _ step) error {
 	return nil
 }
 
-// failDeploys alternately makes the machine's new containers crash, and stops that.
+// failDeploys toggles whether the machine's new containers crash at startup.
 func failDeploys(m *machine, _ step) error {
-	m.failedNodes = true
+	m.deployFailuresInjected = true
 	if m.crashSince.Swap(nil) == nil {
 		m.crashSince.Store(new(time.Now()))
 	}
 	return nil
 }
 
-// afterContainerChange applies failDeploys and any mutation.
+// afterContainerChange makes a newly started container crash if the "fail
+// deploys" action is in effect. It then calls the mutation-testing hook, if one
+// is set.
 func (m *machine) afterContainerChange(c *fakedocker.Container, action string) {
 	if since := m.crashSince.Load(); since != nil && action == "start" && c.Starts[0].After(*since) {
 		c.State.Running, c.State.ExitCode, c.State.FinishedAt = false, 1, m.now()

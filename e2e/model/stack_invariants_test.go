@@ -11,13 +11,13 @@ import (
 )
 
 const (
-	errDiverged     violation = "the node and the server did not converge on one revision"
-	errWrongResult  violation = "the app's state contradicts the result of a command"
-	errVolumeLost   violation = "a volume was deleted or replaced"
-	errOverlap      violation = "two revisions of a stop-first service ran at once"
-	errNeedlessStop violation = "an unchanged service was restarted"
-	errStoppedRuns  violation = "a stopped service is running"
-	errJobRerun     violation = "a job was run again"
+	errDiverged              violation = "the node and the server did not converge on one revision"
+	errWrongResult           violation = "the app's state contradicts the result of a command"
+	errVolumeLost            violation = "a volume was deleted or replaced"
+	errOverlap               violation = "two revisions of a stop-first service ran at once"
+	errNeedlessStop          violation = "an unchanged service was restarted"
+	errStoppedServiceRunning violation = "a stopped service is running"
+	errJobRerun              violation = "a job was run again"
 )
 
 // expectation is what the results of the operations imply about the stack. If an
@@ -72,8 +72,8 @@ func (e *expectation) apply(op operation, state api.State) {
 	}
 }
 
-// expect derives the expectation from the commands, and checks their results.
-func (m *machine) expect(commands []api.CommandStatus) (e expectation, violations error) {
+// expectedState derives the expectation from the commands, and checks their results.
+func (m *machine) expectedState(commands []api.CommandStatus) (e expectation, violations error) {
 	e = expectation{running: map[string]bool{}, undisturbed: map[string]bool{}, maxJobRuns: map[string]int{}}
 	for i, op := range m.operations {
 		var c api.CommandStatus
@@ -125,7 +125,7 @@ func (m *machine) checkEngine() error {
 
 // checkStack checks the invariants that must hold after every step.
 func (m *machine) checkStack(commands []api.CommandStatus) error {
-	e, violations := m.expect(commands)
+	e, violations := m.expectedState(commands)
 	jobRuns := map[string]int{}
 	for _, c := range m.engine.Containers() {
 		service, image := c.Config.Labels["beckon.service"], c.Config.Image
@@ -137,7 +137,7 @@ func (m *machine) checkStack(commands []api.CommandStatus) error {
 		case e.undisturbed[image] && len(c.Stops) > 0:
 			err = errNeedlessStop
 		case known && !run && c.State.Running && m.outage == nil: // an outage delays undoing a deploy
-			err = errStoppedRuns
+			err = errStoppedServiceRunning
 		}
 		if err != nil {
 			violations = errors.Join(violations, fmt.Errorf("%w: %s", err, image))
@@ -156,7 +156,7 @@ func (m *machine) checkConverged(commands []api.CommandStatus) error {
 	if err != nil {
 		return err
 	}
-	e, _ := m.expect(commands) // checkStack reports the violations
+	e, _ := m.expectedState(commands) // checkStack reports the violations
 	if e.known && d.DeploymentID != e.current.deploymentID {
 		return fmt.Errorf("%w: deployment = %q, want %+v", errWrongResult, d.DeploymentID, e.current)
 	}
@@ -187,8 +187,10 @@ func (m *machine) checkConverged(commands []api.CommandStatus) error {
 	return nil
 }
 
-// activeDeployment returns the deployment or orphan that the server attributes
-// to the node, if any. It must be the only one, and be running or stopped.
+// activeDeployment returns the deployment that the server reports for the node,
+// if any. This may be an orphan: a deployment found on the node that the server
+// has no record of creating. It must be the only one, and be running or
+// stopped.
 func (m *machine) activeDeployment() (none api.DeploymentReport, err error) {
 	var active []api.DeploymentReport
 	for _, d := range simcluster.Must(m.Cluster, api.ListDeployments, api.ListDeploymentsRequest{}).Items {

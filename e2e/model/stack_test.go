@@ -80,8 +80,8 @@ var (
 type operation struct {
 	kind, commandID string
 	services        []string          // selected by a start, stop or restart; nil means all
-	deploymentID    string            // of a deploy
-	images          map[string]string // of a deploy, by service
+	deploymentID    string            // set only for a deploy
+	images          map[string]string // image by service; set only for a deploy
 }
 
 // imageName returns an image that behaves as package fakedocker describes.
@@ -116,9 +116,10 @@ func (m *machine) deployStack(changed []string, broken string) error {
 	}))
 }
 
-// breakStack changes one service so that it fails, and the one before it so
-// that there is something to undo.
-func breakStack(m *machine, s step) error {
+// deployBrokenStack deploys a failing image for one service. It also updates
+// the service that starts before that one, so that the agent has a change to
+// roll back.
+func deployBrokenStack(m *machine, s step) error {
 	return m.deployStack(stackServices[max(s.variant-1, 0):s.variant+1], stackServices[s.variant])
 }
 
@@ -152,7 +153,8 @@ func changeServices(e api.Endpoint[api.ChangeAppRequest, api.AppCommands]) func(
 	}
 }
 
-// deleteContainers deletes a service's containers behind the agent's back.
+// deleteContainers deletes a service's containers directly in Docker, bypassing
+// the agent.
 func deleteContainers(m *machine, s step) error {
 	commands, err := m.listCommands()
 	busy := slices.ContainsFunc(commands, func(c api.CommandStatus) bool { return c.Result == nil })

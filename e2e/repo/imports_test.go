@@ -154,8 +154,9 @@ func mayImport(from, to string) bool {
 	return fromTree == toTree && toLayer >= 0 && (toLayer < fromLayer || fromName == toName)
 }
 
-// locate returns a package's key, name and index in layers. The index is -1 if
-// the package is not listed.
+// locate returns a package's top-level directory (its key in layers), its name
+// in that table and the index of its layer. The index is -1 if the package is
+// not listed.
 func locate(pkgPath string) (tree, name string, layer int) {
 	tree, rest, _ := strings.Cut(pkgPath, "/")
 	name, _, _ = strings.Cut(strings.TrimPrefix(cmp.Or(rest, "."), "internal/"), "/")

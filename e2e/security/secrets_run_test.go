@@ -87,7 +87,8 @@ func (fx *secretsFixture) expectExit(code int, wantOutput string, args ...string
 }
 
 // beckon-agent run passes arbitrary secret values to a command unchanged,
-// enforces the user that each set allows, and reports every read to the server.
+// enforces which user may read each secret set, and reports every read to the
+// server.
 func TestRunWithSecrets(t *testing.T) {
 	t.Parallel()
 	fx := newSecretsFixture(t)

@@ -149,8 +149,8 @@ func (h *sshHost) expectLogin(when, user string, key ssh.Signer, want bool) {
 	}
 }
 
-// ageAccessCache backdates the cached access document to simulate elapsed time.
-// The agent must be stopped.
+// ageAccessCache backdates the node's cached list of SSH grants to simulate
+// elapsed time. The agent must be stopped.
 func (h *sshHost) ageAccessCache(by time.Duration) {
 	h.t.Helper()
 	path := h.State + "-public/access.json"

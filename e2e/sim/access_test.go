@@ -32,9 +32,9 @@ func authorizedUsers(t *testing.T, cfg agent.Config, users ...string) []string {
 	})
 }
 
-// An offline node serves its cached grants until they expire, and none once the
-// access document is a week old. Setting the clock back does not revive an
-// expired grant.
+// An offline node serves its cached SSH grants until they expire, and none once
+// the access document (the signed list of grants) is a week old. Setting the
+// clock back does not revive an expired grant.
 func TestGrantsExpireWhileOffline(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {

@@ -220,9 +220,9 @@ func TestBadLongPollResponses(t *testing.T) {
 				fx.ExpectAck("web-1", bad.Name, 11*time.Second)
 			},
 			recovered: func() error {
-				wake := fx.Node("web-1").TransportStatus
-				if wake.Transport != "long_poll" || !strings.Contains(wake.Reason, "disabled") {
-					return fmt.Errorf("transport = %s (reason %q), want long_poll", wake.Transport, wake.Reason)
+				transportStatus := fx.Node("web-1").TransportStatus
+				if transportStatus.Transport != "long_poll" || !strings.Contains(transportStatus.Reason, "disabled") {
+					return fmt.Errorf("transport = %s (reason %q), want long_poll", transportStatus.Transport, transportStatus.Reason)
 				}
 				return nil
 			},

@@ -68,7 +68,8 @@ func TestAgentToleratesClockSkew(t *testing.T) {
 }
 
 // An attacker must not be able to set the agent's time by replaying a trust
-// document, which would make the agent accept an expired certificate.
+// document (the server's signed list of its CAs and keys). That would make the
+// agent accept an expired certificate.
 func TestReplayedTrustDocumentCannotSetClock(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {

@@ -35,8 +35,8 @@ func deployRequest(node string) api.SendCommandRequest {
 	}
 }
 
-// Lowering a node's tier also rejects commands that are already queued.
-// Removing the setting restores the original tier.
+// Lowering a node's tier (its permission level) also rejects commands that are
+// already queued. Removing the setting restores the original tier.
 func TestLoweredTierAppliesToQueuedCommands(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {

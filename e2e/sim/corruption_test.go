@@ -74,7 +74,7 @@ func TestAgentHandlesCorruptStateFiles(t *testing.T) {
 }
 
 // An agent killed right after a renewal has two valid identities. It uses the
-// newer one and deletes the older one once that has worked.
+// newer one and deletes the older one once it has connected successfully.
 func TestInterruptedRenewalUsesNewerIdentity(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -115,7 +115,7 @@ func TestServerRestoreDoesNotRerunCommands(t *testing.T) {
 		sc.StopServer()
 		sc.DataDir = backup
 		sc.StartServer()
-		time.Sleep(api.RefetchInterval + time.Minute) // the cursor is unchanged, so wait for a periodic fetch
+		time.Sleep(api.RefetchInterval + time.Minute) // the agent is not notified; wait for its periodic fetch
 		restored := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: c.ID})
 		if first.State != api.Succeeded || restored.State != api.Succeeded ||
 			!reflect.DeepEqual(first.Result, restored.Result) {

@@ -58,7 +58,7 @@ func TestNewerDeploySupersedesHungDeploy(t *testing.T) {
 		expectRunning(sc, "web:1")
 		second := sc.Deploy("web", "unreachable:3")
 		expectRunning(sc, "web:1")
-		sc.Deploy("other", "other:1") // a different lane, so not blocked
+		sc.Deploy("other", "other:1") // each app has its own command queue, so this is not blocked
 		latest := sc.Deploy("web", "web:4")
 		expectRunning(sc, "other:1", "web:4")
 		for id, want := range map[string]struct {

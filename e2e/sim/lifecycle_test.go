@@ -144,8 +144,9 @@ func TestAgentBacksOffWhenUpgradeRequired(t *testing.T) {
 	})
 }
 
-// A restarted server requests a new hello from each agent and does not count
-// its own downtime as missed heartbeats.
+// A restarted server requests a new hello (the host details and capabilities in
+// a heartbeat) from each agent and does not count its own downtime as missed
+// heartbeats.
 func TestServerRestartDoesNotMarkNodesOffline(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {

@@ -119,8 +119,9 @@ func TestNodeSnapshotRestoreIsReconciled(t *testing.T) {
 	})
 }
 
-// Deployments created after a backup become orphans when it is restored. They
-// keep running, and an operator can adopt them.
+// Deployments created after a backup become orphans when it is restored: the
+// node has them, but the server has no record of them. They keep running, and
+// an operator can adopt them.
 func TestRestoredServerFindsOrphans(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -18,8 +18,8 @@ import (
 )
 
 // After a restore, the agent must not reject the server's config, secrets and
-// grants as stale. The server must also be able to seal secrets to a key that
-// the agent generated after the backup.
+// grants as stale. The server must also be able to encrypt secrets to a key
+// that the agent generated after the backup.
 func TestAgentResyncsAfterServerRestore(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {

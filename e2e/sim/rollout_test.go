@@ -26,7 +26,8 @@ services:
     environment: {PASSWORD: correct-horse}
 `
 
-// signedFleet is a cluster of nodes in signed mode, each with its own engine.
+// signedFleet is a cluster of nodes that sign their requests because a proxy
+// intercepts TLS. Each node has its own fake Docker engine.
 type signedFleet struct {
 	*interceptedCluster
 	engines []*fakedocker.Engine

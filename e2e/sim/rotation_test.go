@@ -38,10 +38,10 @@ func expectCommandsSucceed(sc *simcluster.Cluster, names ...string) {
 	}
 }
 
-// Rotating the CA, signing and sealing keys does not require nodes to rejoin.
-// The test covers a node that is online throughout, one that returns during the
-// rotation, joins with the old and new pins, and server restarts. A node that
-// misses the whole rotation reports how to rejoin.
+// Rotating the CA, signing and sealing (encryption) keys does not require nodes
+// to rejoin. The test covers a node that is online throughout, one that returns
+// during the rotation, joins with the old and new pins, and server restarts. A
+// node that misses the whole rotation reports how to rejoin.
 func TestCARotation(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {

@@ -98,7 +98,8 @@ func (sc *interceptedCluster) joinSigned(cfg agent.Config) {
 	}
 }
 
-// The agent uses signed mode behind the proxy and mutual TLS without it.
+// The agent authenticates by signing its requests (signed mode) behind the
+// proxy, and with mutual TLS on a direct connection.
 func TestSignedModeThroughInterceptingProxy(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

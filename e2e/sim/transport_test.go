@@ -54,8 +54,9 @@ func TestCommandRightAfterStartupIsNotDelayed(t *testing.T) {
 	})
 }
 
-// Cursors that announce nonexistent commands cause at most one fetch per
-// second, with a burst of two.
+// Cursors are the counters that notify an agent of new work. Forged cursors
+// that announce nonexistent commands cause at most one fetch per second, with a
+// burst of two.
 func TestForgedCursorsAreRateLimited(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -296,11 +297,11 @@ func TestStreamOpensPromptlyAfterRenewal(t *testing.T) {
 // after a suspend or a network change.
 func TestBlackholedConnectionIsReplaced(t *testing.T) {
 	t.Parallel()
-	for name, status := range map[string]string{"stream": "auto", "long poll": "long_poll"} {
+	for name, transport := range map[string]string{"stream": "auto", "long poll": "long_poll"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-				cfg, _ := sc.Join("web-1", agent.Config{Transport: status})
+				cfg, _ := sc.Join("web-1", agent.Config{Transport: transport})
 				faults := &faultnet.Blackhole{Next: cfg.Dial}
 				cfg.Dial = faults.Dial
 				sc.StartAgent(cfg)

@@ -29,7 +29,7 @@ type resourceUsage struct {
 	heap              uint64
 }
 
-func measure(t testing.TB) resourceUsage {
+func measureResourceUsage(t testing.TB) resourceUsage {
 	t.Helper()
 	entries, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
@@ -42,14 +42,14 @@ func measure(t testing.TB) resourceUsage {
 	return resourceUsage{runtime.NumGoroutine(), len(entries), m.HeapAlloc}
 }
 
-// expectNoLeak waits for usage to return to the snapshot. It allows slack bytes
-// of heap and normal fluctuation, such as eight database readers with three
-// files each. The margins are too small to hide a leak in each of 100
-// iterations.
+// expectNoLeak waits for usage to return to the snapshot. It allows the heap to
+// grow by slack bytes, and tolerates normal fluctuation in goroutines and open
+// files, such as eight database readers with three files each. The margins are
+// too small to hide a leak in each of 100 iterations.
 func (u resourceUsage) expectNoLeak(t testing.TB, slack uint64) {
 	t.Helper()
 	wait.For(t, "resources to be released", func() error {
-		now := measure(t)
+		now := measureResourceUsage(t)
 		if now.goroutines > u.goroutines+10 || now.files > u.files+24 || now.heap > u.heap+slack {
 			return fmt.Errorf("usage grew from %+v to %+v", u, now)
 		}
@@ -166,7 +166,7 @@ func TestStreamsDoNotLeak(t *testing.T) {
 		cycle(false)
 		cycle(true)
 	}
-	before := measure(t)
+	before := measureResourceUsage(t)
 	for range 100 {
 		cycle(false)
 		cycle(true)
@@ -196,7 +196,7 @@ func TestJoinAndLeaveDoNotLeak(t *testing.T) {
 	for i := range 8 {
 		cycle(i)
 	}
-	before := measure(t)
+	before := measureResourceUsage(t)
 	for i := range 100 {
 		cycle(i)
 	}

@@ -29,7 +29,7 @@ import (
 )
 
 // queueCommand queues a no-op command, which advances the node's commands
-// cursor.
+// cursor, the counter that notifies the agent of new commands.
 func queueCommand(c *cluster.Cluster, node string) {
 	cluster.Must(c, api.SendCommand, api.SendCommandRequest{
 		Node: node, Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`),

@@ -56,8 +56,9 @@ type Completion struct {
 	Prefix      string   // text typed so far
 }
 
-// A Completer returns candidates for a value, which need not match its prefix.
-// c has only the global flags. The Completer must return when c.Context is done.
+// A Completer returns candidates for a value. It need not filter them by
+// value.Prefix, because the caller does. c has only the global flags. The
+// Completer must return when c.Context is done.
 type Completer func(c *cli.Context, value Completion) []string
 
 // SetCompleter makes shell completion use complete for app's arguments and flag

@@ -17,7 +17,8 @@ import (
 const tempPrefix = ".tmp-"
 
 // Write atomically replaces the file at path and syncs it to disk. If the write
-// fails, the old content is untouched. A directory at path is quarantined.
+// fails, the old content is untouched. A directory at path is moved aside with
+// [Quarantine].
 func Write(path string, data []byte, mode fs.FileMode) error {
 	temp, err := writeTemp(filepath.Dir(path), data, mode)
 	if err != nil {

@@ -6,8 +6,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// agentEmbeddedTypes returns the types that the agent API sends inside
-// envelopes, sealed data and raw JSON fields.
+// agentEmbeddedTypes returns the types that the agent API sends inside signed
+// envelopes, encrypted data and raw JSON fields.
 func agentEmbeddedTypes() []reflect.Type {
 	return append(commandTypes(),
 		reflect.TypeFor[api.TrustDocument](),

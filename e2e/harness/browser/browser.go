@@ -93,7 +93,8 @@ func executable(t testing.TB) string {
 }
 
 // Allow ignores later problems whose description contains one of texts. Chromium
-// logs every failed request, so a test that expects one allows "status of 400".
+// logs every failed request, so a test that expects a failure must allow it,
+// for example with "status of 400".
 func (b *Browser) Allow(texts ...string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

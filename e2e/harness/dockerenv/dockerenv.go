@@ -19,8 +19,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// testAppPackage is the binary in the test image. Its arguments script its
-// behavior.
+// testAppPackage is the binary in the test image. Its arguments list the
+// actions that it performs.
 const testAppPackage = "./agent/internal/app/testdata/instance"
 
 // Require marks an integration test that needs Docker. It calls

@@ -64,7 +64,7 @@ type Engine struct {
 	networks   map[string]resource // by name
 	volumes    map[string]resource // by name
 	images     map[string]string   // names by ID, for the images requested so far
-	changed    chan struct{}       // see notify
+	changed    chan struct{}       // closed and replaced to wake log followers
 	lastID     int
 	boots      int
 }

@@ -29,7 +29,7 @@ type Route struct {
 	ProxyURL  string // value of HTTPS_PROXY
 	ProxyCA   string // value of --proxy-ca
 	SystemCAs string // value of SSL_CERT_FILE
-	Signed    bool   // the proxy intercepts TLS, so the node needs signed mode
+	Signed    bool   // the proxy intercepts TLS, so the node signs requests instead of using mutual TLS
 	Want      Expectation
 }
 

@@ -1,4 +1,5 @@
-// Package testenv assigns tests to levels and handles missing prerequisites.
+// Package testenv assigns tests to levels (go test -short, make test or make
+// test-full) and handles missing prerequisites.
 //
 // A test that calls neither [SkipIfShort] nor [SkipUnlessFull] runs in every level,
 // including go test -short. It must be fast and must not need root, Docker or
