@@ -1,8 +1,9 @@
 // Package agent implements the Beckon node agent.
 //
-// The agent makes only outbound connections. It consists of independent loops that
-// send heartbeats, wait for nudges, run commands, report instance state and stream
-// logs. Each loop lives in a package under internal; wire.go connects them.
+// The agent makes only outbound connections. It consists of independent loops
+// that send heartbeats, wait for nudges (change notifications from the server),
+// run commands, report instance state and stream logs. Each loop lives in a
+// package under internal; wire.go connects them.
 package agent
 
 import (

@@ -71,7 +71,7 @@ type Config struct {
 
 // Intervals sets the periods of the agent's loops. Zero fields use the defaults.
 type Intervals struct {
-	Refetch   time.Duration // between fetches while cursors are unchanged (default 10m)
+	Refetch   time.Duration // between fetches if the server reports no change (default 10m)
 	Observe   time.Duration // between scans of the runtimes (default 30s)
 	Reconcile time.Duration // between checks of each app for drift (default 2s)
 	Metrics   time.Duration // between usage samples, unless the server sets it

@@ -12,8 +12,8 @@ type JoinOptions = enroll.JoinOptions
 // JoinResult describes the node after [Join].
 type JoinResult = enroll.JoinResult
 
-// Join registers the machine as a node. If it has already joined and Rejoin is not
-// set, Join neither contacts the server nor spends the token.
+// Join registers the machine as a node. If it has already joined and Rejoin is
+// not set, Join neither contacts the server nor uses the token.
 //
 // It returns an *api.Error if the server rejects the join and a *client.PinError if
 // the server's CA does not match the pin. Transient errors are retried until ctx is

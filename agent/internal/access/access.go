@@ -89,7 +89,8 @@ func (s *Service) load() error {
 	return nil
 }
 
-// Cursor returns the cursor of the current access list, or "" if there is none.
+// Cursor returns the cursor (version number) of the current access list, or ""
+// if there is none.
 func (s *Service) Cursor() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -12,8 +12,8 @@ import (
 	"github.com/beckon-fleet/beckon/internal/fault"
 )
 
-// cleanUp ends a deploy or removal whose instances have converged. It deletes
-// what is no longer needed, but never volumes.
+// cleanUp completes a deploy or removal whose instances have converged. It
+// deletes what is no longer needed, but never volumes.
 func (w *worker) cleanUp(ctx context.Context) error {
 	state := w.state()
 	if !state.NeedsCleanup && !state.Removing {
@@ -88,9 +88,9 @@ func (w *worker) finishDeploy(ctx context.Context, state desired.App) (err error
 	return nil
 }
 
-// pruneIfAbsent deletes the staged files and secrets of an app that has neither
+// pruneIfNotDeployed deletes the staged files and secrets of an app that has neither
 // desired state nor instances, as after a first deploy that could not begin.
-func (w *worker) pruneIfAbsent(ctx context.Context, runtime api.Runtime) {
+func (w *worker) pruneIfNotDeployed(ctx context.Context, runtime api.Runtime) {
 	if w.state().Managed() {
 		return
 	}

@@ -76,7 +76,8 @@ func newExecutor(ctx context.Context, w *worker) *executor {
 }
 
 // watch repairs drift until ctx is done. If a deploy or removal was left
-// unfinished, it returns nil as soon as that is ready to be cleaned up.
+// unfinished, it returns nil as soon as the instances have converged, so that
+// the caller can clean up.
 func (w *worker) watch(ctx context.Context) error {
 	e, state := newExecutor(ctx, w), w.state()
 	defer e.close()
@@ -147,7 +148,8 @@ func (e *executor) plan() ([]plan.Step, error) {
 		if e.ctx.Err() == nil {
 			e.w.publishUnknown(err)
 		}
-		// Earlier failures may have been the beginning of this outage.
+		// Reset the retry counts, because this outage may have caused the earlier
+		// failures.
 		clear(e.attempts)
 		return nil, err
 	}

@@ -36,12 +36,12 @@ func TestCrashAtEveryRuntimeCall(t *testing.T) {
 			changes:    "start job.1@2, stop web.1@1, start web.1@2, start web.1@1",
 		},
 		"restart": {
-			run:        func(f *fixture) (any, error) { return f.Restart(f.command("restart"), selecting()) },
+			run:        func(f *fixture) (any, error) { return f.Restart(f.command("restart"), servicesPayload()) },
 			containers: stackContainers,
 			changes:    "stop db.1@1, start db.1@1, stop web.1@1, start web.1@1",
 		},
 		"stop": {
-			run:        func(f *fixture) (any, error) { return f.Stop(f.ctx, selecting()) },
+			run:        func(f *fixture) (any, error) { return f.Stop(f.ctx, servicesPayload()) },
 			containers: "(db.1@1) (job.1@1) (web.1@1)",
 			changes:    "stop web.1@1, stop db.1@1",
 		},

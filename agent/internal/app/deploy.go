@@ -52,10 +52,11 @@ func (m *Manager) Deploy(ctx context.Context, p api.DeployPayload, s api.Command
 	if failure := w.state().Failure; failure != nil {
 		return api.DeployResult{}, w.restore(ctx, *failure, err)
 	}
-	return w.retire(ctx)
+	return w.removeReplaced(ctx)
 }
 
-// hasBegun reports whether the command is the app's most recent deploy.
+// hasBegun reports whether the command is already stored as the app's most
+// recent deploy, as it is when the command is repeated after an agent restart.
 func hasBegun(state desired.App, commandID, deploymentID string) bool {
 	if f := state.Failure; f != nil {
 		return f.CommandID == commandID && f.DeploymentID == deploymentID
@@ -91,7 +92,7 @@ func (w *worker) prepareAndBegin(
 		fault.At("deploy prepared")
 		w.abortPending()
 		err = w.begin(ctx, rev, p)
-		w.pruneIfAbsent(ctx, spec.Runtime())
+		w.pruneIfNotDeployed(ctx, spec.Runtime())
 	}
 	if err == nil {
 		fault.At("deploy begun")
@@ -142,8 +143,9 @@ func (w *worker) rollOut(ctx context.Context) error {
 }
 
 // promote makes the pending revision current. When it is called, every new
-// instance is ready and the old start-first instances are still running, so this
-// is where traffic can move between them. An error reverts the deploy.
+// instance is ready and the old instances of services with the start-first
+// update order are still running, so this is where traffic can move between
+// them. An error reverts the deploy.
 func (w *worker) promote() error {
 	return w.commit(func(state *desired.App) {
 		state.Current, state.Pending, state.Inherited = state.Pending, nil, nil
@@ -187,9 +189,10 @@ func disruptedServices(rev *desired.Revision) (services []string) {
 	return services
 }
 
-// retire removes what the committed revision replaced and returns the result of
-// its deploy. The background loop retries anything that fails here.
-func (w *worker) retire(ctx context.Context) (api.DeployResult, error) {
+// removeReplaced removes the instances and files that the committed revision
+// replaced and returns the result of its deploy. The background loop retries
+// anything that fails here.
+func (w *worker) removeReplaced(ctx context.Context) (api.DeployResult, error) {
 	rev := w.state().Current
 	w.setProgress(rev, "removing old instances")
 	err := w.converge(ctx, nil)
@@ -209,9 +212,9 @@ func (w *worker) retire(ctx context.Context) (api.DeployResult, error) {
 	}, nil
 }
 
-// restore removes the instances of a failed deploy, waits for the previous ones
-// and returns the error to report. cause is nil if the failure predates this run
-// of the command.
+// restore removes the instances of a failed deploy, waits until those of the
+// previous revision are ready and returns the error to report. cause is nil if
+// the failure predates this run of the command.
 func (w *worker) restore(ctx context.Context, failure desired.Failure, cause error) error {
 	state, err := w.state(), cause
 	if state.Managed() && !errors.Is(cause, errRuntimeLost) {
@@ -235,7 +238,7 @@ func (w *worker) restore(ctx context.Context, failure desired.Failure, cause err
 	case err != nil:
 		message += w.sanitize("; failed to undo the deploy: " + err.Error())
 	case state.Current != nil:
-		message += "; " + w.describePrevious(failure.Disrupted)
+		message += "; " + w.describeAfterRollback(failure.Disrupted)
 	case len(state.Inherited) > 0:
 		message += "; the unmanaged instances were retained"
 	}
@@ -245,8 +248,8 @@ func (w *worker) restore(ctx context.Context, failure desired.Failure, cause err
 	return errors.New(withLogs(message, failure.Logs))
 }
 
-// describePrevious describes the current revision after a failed deploy.
-func (w *worker) describePrevious(disrupted bool) string {
+// describeAfterRollback describes the current revision after a failed deploy.
+func (w *worker) describeAfterRollback(disrupted bool) string {
 	number, report := w.state().Current.Number, w.snapshot.Load().report
 	switch {
 	case report.State == api.DeploymentRunning && disrupted:

@@ -34,7 +34,7 @@ func TestDeployReplacesOnlyChangedServices(t *testing.T) {
 		if a, b := before.Instances[2].Ports[0], after.Instances[2].Ports[0]; a != b || a.Published == 0 {
 			t.Errorf("automatic port changed from %v to %v", a, b)
 		}
-		f.must(f.deploy(4, edit(stack("web.V=2"), "web", func(s *api.Service) { s.Replicas = new(2) })))
+		f.must(f.deploy(4, editService(stack("web.V=2"), "web", func(s *api.Service) { s.Replicas = new(2) })))
 		f.wantChanges("start web.2@4")
 		f.wantEvents("app_repaired", 0)
 	})
@@ -42,7 +42,7 @@ func TestDeployReplacesOnlyChangedServices(t *testing.T) {
 
 func TestChangedNodeValueReplacesOnlyItsService(t *testing.T) {
 	withFixture(t, func(f *fixture) {
-		spec := edit(stack(), "web", func(s *api.Service) { s.NodeEnv = map[string]string{"SITE": "labels.site"} })
+		spec := editService(stack(), "web", func(s *api.Service) { s.NodeEnv = map[string]string{"SITE": "labels.site"} })
 		deploy := func(id, site string) {
 			f.takeChanges()
 			f.must(f.Deploy(f.command(id), api.DeployPayload{
@@ -62,8 +62,8 @@ func TestChangedNodeValueReplacesOnlyItsService(t *testing.T) {
 
 func TestStartFirst(t *testing.T) {
 	withFixture(t, func(f *fixture) {
-		f.must(f.deploy(1, single(api.Service{Image: "a"})))
-		f.must(f.deploy(2, single(api.Service{Image: "b", UpdateOrder: api.StartFirst})))
+		f.must(f.deploy(1, webOnlySpec(api.Service{Image: "a"})))
+		f.must(f.deploy(2, webOnlySpec(api.Service{Image: "b", UpdateOrder: api.StartFirst})))
 		f.wantChanges("start web.1@1, start web.1@2, stop web.1@1")
 	})
 }
@@ -74,11 +74,11 @@ func TestFailedDeployRestoresPreviousRevision(t *testing.T) {
 		want []string
 	}{
 		"image": {
-			edit(stack("db.V=2"), "web", func(s *api.Service) { s.Image = "missing" }),
+			editService(stack("db.V=2"), "web", func(s *api.Service) { s.Image = "missing" }),
 			[]string{"service web: image not found", "revision 1 was not changed"},
 		},
 		"secret set": {
-			edit(stack(), "web", func(s *api.Service) { s.Secrets = []string{"pay"} }), []string{"secret set pay"},
+			editService(stack(), "web", func(s *api.Service) { s.Secrets = []string{"pay"} }), []string{"secret set pay"},
 		},
 		"job": {
 			stack("job.EXIT=3", "job.LOG=\x1b[31mbad\a schema", "web.V=2"),
@@ -156,7 +156,7 @@ func TestFailedRestoreIsReported(t *testing.T) {
 func TestFailedDeployLeavesStoppedServicesStopped(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.deployStack()
-		f.must(f.Stop(f.ctx, selecting()))
+		f.must(f.Stop(f.ctx, servicesPayload()))
 		_, err := f.deploy(2, stack("job.EXIT=1"))
 		f.wantText(err, "revision 1 is still stopped")
 		f.wantContainers("(db.1@1) (job.1@1) (web.1@1)")
@@ -189,7 +189,7 @@ func TestUnchangedServiceThatExitsDuringDeployIsStarted(t *testing.T) {
 
 func TestSecretsAreInjectedAndMasked(t *testing.T) {
 	withFixture(t, func(f *fixture) {
-		spec := edit(stack("web.KEY=env"), "web", func(s *api.Service) { s.Secrets = []string{"a", "b"} })
+		spec := editService(stack("web.KEY=env"), "web", func(s *api.Service) { s.Secrets = []string{"a", "b"} })
 		for i, value := range []string{"CANARY-first", "CANARY-second"} {
 			f.secrets.Sets = []api.SecretSet{
 				{Name: "b", Values: map[string]string{"KEY": value}},
@@ -237,7 +237,7 @@ func TestProcessAppsDoNotNeedDocker(t *testing.T) {
 	for _, hang := range []string{"", "*"} {
 		withFixture(t, func(f *fixture) {
 			f.engine.with(func() { f.engine.down, f.engine.hang = docker.Absent, hang })
-			f.must(f.deploy(1, single(api.Service{Archive: f.archiveRef(), Command: []string{"./run"}})))
+			f.must(f.deploy(1, webOnlySpec(api.Service{Archive: f.archiveRef(), Command: []string{"./run"}})))
 			f.wantState(api.DeploymentRunning)
 			f.must(f.Remove(f.ctx, api.RemovePayload{App: "shop"}))
 			time.Sleep(time.Minute)
@@ -266,9 +266,9 @@ func TestUnwritableStateBlocksDeploysButNotRepairs(t *testing.T) {
 
 func TestImagesOfRecentAndCurrentRevisionsAreRetained(t *testing.T) {
 	withFixture(t, func(f *fixture) {
-		f.must(f.deploy(1, single(api.Service{Image: "v1"})))
+		f.must(f.deploy(1, webOnlySpec(api.Service{Image: "v1"})))
 		for n := int64(2); n <= 12; n++ {
-			_, err := f.deploy(n, single(api.Service{Image: fmt.Sprint("v", n), Env: map[string]string{"EXIT": "1"}}))
+			_, err := f.deploy(n, webOnlySpec(api.Service{Image: fmt.Sprint("v", n), Env: map[string]string{"EXIT": "1"}}))
 			f.wantText(err, "restored revision 1")
 		}
 		synctest.Wait()
@@ -291,27 +291,27 @@ func TestLargeInstanceListsAreBounded(t *testing.T) {
 func TestLongRunningServiceMustNotExitAtStartup(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		exits := map[string]string{"EXIT": "0"}
-		f.must(f.deploy(1, single(api.Service{Image: "a", Env: exits})))
-		f.must(f.deploy(2, single(api.Service{Image: "b", Env: exits})))
-		f.must(f.deploy(3, single(api.Service{Image: "b"})))
-		_, err := f.deploy(4, single(api.Service{Image: "b", Env: exits}))
+		f.must(f.deploy(1, webOnlySpec(api.Service{Image: "a", Env: exits})))
+		f.must(f.deploy(2, webOnlySpec(api.Service{Image: "b", Env: exits})))
+		f.must(f.deploy(3, webOnlySpec(api.Service{Image: "b"})))
+		_, err := f.deploy(4, webOnlySpec(api.Service{Image: "b", Env: exits}))
 		f.wantText(err, "exited with code 0", "x-beckon.job", "restored revision 3")
-		f.must(f.deploy(5, single(api.Service{Image: "b", Env: exits, Job: true})))
+		f.must(f.deploy(5, webOnlySpec(api.Service{Image: "b", Env: exits, Job: true})))
 	})
 }
 
 func TestUpdateKeepsServicesStopped(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.deployStack()
-		f.must(f.Stop(f.ctx, selecting("web")))
+		f.must(f.Stop(f.ctx, servicesPayload("web")))
 		f.must(f.update(2, stack("db.V=2")))
 		f.wantChanges("stop web.1@1, stop db.1@1, start db.1@2")
 
-		f.must(f.Stop(f.command("stop"), selecting()))
+		f.must(f.Stop(f.command("stop"), servicesPayload()))
 		f.must(f.update(3, stack("db.V=2", "job.V=2", "web.V=2")))
 		f.wantChanges("stop db.1@2")
 		f.wantState(api.DeploymentStopped)
-		f.must(f.Start(f.command("start"), selecting()))
+		f.must(f.Start(f.command("start"), servicesPayload()))
 		f.wantChanges("start db.1@2, start job.1@3, start web.1@3")
 	})
 }
@@ -323,7 +323,7 @@ func TestPortClashFailsBeforeAnyChange(t *testing.T) {
 	}
 	defer listener.Close()
 	ports := []api.Port{{HostIP: "127.0.0.1", Published: listener.Addr().(*net.TCPAddr).Port, Target: 80}}
-	spec := edit(stack("db.V=2"), "web", func(s *api.Service) { s.Ports = ports })
+	spec := editService(stack("db.V=2"), "web", func(s *api.Service) { s.Ports = ports })
 	withFixture(t, func(f *fixture) {
 		f.deployStack()
 		_, err := f.deploy(2, spec)
@@ -337,7 +337,7 @@ func TestPortClashFailsBeforeAnyChange(t *testing.T) {
 		f.wantText(err, "in use by app shop")
 		f.wantChanges("")
 
-		f.must(f.Stop(f.ctx, selecting()))
+		f.must(f.Stop(f.ctx, servicesPayload()))
 		f.must(f.deployWith(api.DeployPayload{App: "copy"}, 5, spec))
 	})
 }

@@ -117,7 +117,9 @@ func (f *fixture) deploy(revision int64, spec api.AppSpec) (api.DeployResult, er
 	return f.deployWith(api.DeployPayload{App: "shop"}, revision, spec)
 }
 
-// update deploys as an environment change does.
+// update deploys with the options that the server uses for a change to
+// environment variables: stopped services stay stopped, and volumes must still
+// exist.
 func (f *fixture) update(revision int64, spec api.AppSpec) (api.DeployResult, error) {
 	return f.deployWith(api.DeployPayload{App: "shop", KeepStopped: true, RequireVolumes: true}, revision, spec)
 }
@@ -128,7 +130,7 @@ func (f *fixture) deployWith(p api.DeployPayload, revision int64, spec api.AppSp
 	return f.Deploy(f.command(id), p, f.secrets)
 }
 
-func selecting(services ...string) api.ServicesPayload {
+func servicesPayload(services ...string) api.ServicesPayload {
 	return api.ServicesPayload{AppID: "app_1", App: "shop", Services: services}
 }
 
@@ -245,13 +247,13 @@ func stack(settings ...string) api.AppSpec {
 	return spec
 }
 
-func edit(spec api.AppSpec, name string, change func(*api.Service)) api.AppSpec {
+func editService(spec api.AppSpec, name string, change func(*api.Service)) api.AppSpec {
 	service := spec.Services[name]
 	change(&service)
 	spec.Services[name] = service
 	return spec
 }
 
-func single(service api.Service) api.AppSpec {
+func webOnlySpec(service api.Service) api.AppSpec {
 	return api.AppSpec{Services: map[string]api.Service{"web": service}}
 }

@@ -70,7 +70,7 @@ func TestDeploySwitchesRuntime(t *testing.T) {
 		} else {
 			s.Archive, s.Command = f.archiveRef(), append([]string{"./run"}, args...)
 		}
-		return single(s)
+		return webOnlySpec(s)
 	}
 	var address string
 	for i, runtime := range []api.Runtime{api.RuntimeProcess, api.RuntimeDocker, api.RuntimeProcess} {
@@ -80,7 +80,7 @@ func TestDeploySwitchesRuntime(t *testing.T) {
 		address = cmp.Or(address, result.Instances[0].Ports[0].Address())
 		_, err = f.deploy(revision+1, spec(runtime, "echo", "broken", "exit", "3"))
 		f.wantText(err, "exited with code 3", fmt.Sprint("restored revision ", revision), "\nbroken")
-		f.must(f.Restart(f.command(fmt.Sprint("restart", i)), selecting()))
+		f.must(f.Restart(f.command(fmt.Sprint("restart", i)), servicesPayload()))
 
 		res, err := http.Get("http://" + address)
 		f.must(nil, err)
@@ -93,11 +93,11 @@ func TestDeploySwitchesRuntime(t *testing.T) {
 	}
 
 	// If something takes the automatic port, the next deploy assigns another.
-	f.must(f.Stop(f.ctx, selecting()))
+	f.must(f.Stop(f.ctx, servicesPayload()))
 	listener, err := net.Listen("tcp", address)
 	f.must(nil, err)
 	defer listener.Close()
-	_, err = f.Start(f.command("start"), selecting())
+	_, err = f.Start(f.command("start"), servicesPayload())
 	f.wantText(err, "in use")
 	f.must(f.deploy(7, spec(api.RuntimeProcess, "serve")))
 }

@@ -30,7 +30,8 @@ type inventory struct {
 	sizes   atomic.Pointer[map[string]*int64] // in bytes, by volume location
 }
 
-// A scan is the state of a runtime. After an error, it retains earlier lists.
+// A scan is a snapshot of a runtime's instances and volumes. If err is set, both
+// lists are from the last successful scan.
 type scan struct {
 	done       bool // false before the first scan
 	listed     bool // the lists have been read at least once

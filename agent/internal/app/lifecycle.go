@@ -31,14 +31,17 @@ func (m *Manager) Restart(ctx context.Context, p api.ServicesPayload) (api.Deplo
 	})
 }
 
-// ProbeRestart returns no fingerprint, so that the dispatcher always repeats an
-// interrupted restart. [Manager.Restart] checks each instance itself.
+// ProbeRestart is the [dispatch.Probe] for restart commands. It always reports
+// that the command has not taken effect, so that the dispatcher repeats an
+// interrupted restart. [Manager.Restart] skips the instances that it has already
+// restarted.
 func (m *Manager) ProbeRestart(context.Context, api.ServicesPayload) (api.DeploymentReport, string, error) {
 	return api.DeploymentReport{}, "", nil
 }
 
 // Stop stops the selected services, dependents first, until they are started or
-// deployed again. It also works for unmanaged instances.
+// deployed again. It also works for unmanaged instances, for which the agent has
+// no desired state.
 func (m *Manager) Stop(ctx context.Context, p api.ServicesPayload) (api.DeploymentReport, error) {
 	return runCommand(ctx, m.worker(p.App), "stop", func(w *worker) (api.DeploymentReport, error) {
 		w.abortPending()

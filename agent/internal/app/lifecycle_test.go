@@ -11,12 +11,12 @@ import (
 
 func TestCommandsOnMissingAppsAndServices(t *testing.T) {
 	withFixture(t, func(f *fixture) {
-		f.must(f.Stop(f.ctx, selecting()))
+		f.must(f.Stop(f.ctx, servicesPayload()))
 		f.must(f.Remove(f.ctx, api.RemovePayload{App: "shop"}))
-		_, err := f.Restart(f.command("restart"), selecting())
+		_, err := f.Restart(f.command("restart"), servicesPayload())
 		f.wantText(err, "deploy it first")
 		f.deployStack()
-		_, err = f.Stop(f.ctx, selecting("wbe"))
+		_, err = f.Stop(f.ctx, servicesPayload("wbe"))
 		f.wantText(err, `no service "wbe" (services: db, job, web)`)
 		f.must(f.Remove(f.ctx, api.RemovePayload{App: "shop", DeploymentID: "other", Volumes: true}))
 		f.wantContainers(stackContainers)
@@ -27,7 +27,7 @@ func TestStartRerunsANamedJobAndReportsItsFailure(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.deployStack()
 		f.engine.each("job", func(i *fakeInstance) { i.config.Env = map[string]string{"EXIT": "2", "LOG": "oops"} })
-		_, err := f.Start(f.command("start"), selecting("job"))
+		_, err := f.Start(f.command("start"), servicesPayload("job"))
 		f.wantText(err, "exited with code 2", "oops")
 		f.wantChanges("start job.1@1")
 	})

@@ -43,7 +43,8 @@ type Config struct {
 
 	HashKey string // the HMAC key for configuration hashes
 	// DockerMarker is the path of a file that exists once the node has had a
-	// container. Until then, a missing engine is known to have no instances.
+	// container. Until then, an unavailable Docker engine is treated as having no
+	// containers instead of as an error.
 	DockerMarker string
 
 	ReconcileInterval time.Duration // between checks of each app
@@ -64,7 +65,8 @@ type EventRecorder interface {
 	Record(kind, message string)
 }
 
-// CommandQueue reports whether a lane has a queued or running command.
+// CommandQueue reports whether a lane (the command queue of one app) has a
+// queued or running command.
 type CommandQueue interface {
 	Busy(lane string) bool
 }

@@ -198,9 +198,10 @@ func (o *observer) probeResult(rev *desired.Revision, inst workload.Instance, h 
 	return h.monitor.Result()
 }
 
-// recordOutcomes stores what must be remembered even if an instance is deleted
-// or the node reboots. It skips the busy slots, which a step may have changed
-// since the observation.
+// recordOutcomes stores whether each replica has become ready, completed or
+// crashed, so that this is known even after its instance is deleted or the node
+// reboots. It skips the replicas in busy, which have a step in progress that may
+// have changed them since the observation.
 func (w *worker) recordOutcomes(observed plan.Observed, busy map[string]plan.Step) {
 	w.record(func(state *desired.App) {
 		rev := state.Target()

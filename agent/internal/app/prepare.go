@@ -140,7 +140,7 @@ func (w *worker) begin(ctx context.Context, rev *desired.Revision, p api.DeployP
 		if unchanged := current.Slot(slot.Identity()); unchanged != nil {
 			*slot = *unchanged
 		} else if rev.Spec.IsJob(slot.Service) && inst.State == workload.Exited && inst.Exit != nil {
-			slot.Completed = inst.Exit.Code == 0 && current == nil // it ran before the state was lost
+			slot.Completed = inst.Exit.Code == 0 && current == nil // it ran before the agent lost its state
 		}
 		slot.Stopped = p.KeepStopped && isStopped(current, slot.Service)
 		if len(lost) > 0 {
@@ -151,7 +151,7 @@ func (w *worker) begin(ctx context.Context, rev *desired.Revision, p api.DeployP
 			requestNewRun(slot, inst)
 		}
 	}
-	isFree := func(port api.Port) bool { return portIsFree(port) || mayHoldAnyPort(current, instances) }
+	isFree := func(port api.Port) bool { return portIsFree(port) || mayUseUnpublishedPorts(current, instances) }
 	if err := plan.CheckPorts(rev.Slots, usage, isFree); err != nil {
 		return err
 	}
@@ -196,9 +196,9 @@ func isStopped(rev *desired.Revision, service string) bool {
 	})
 }
 
-// mayHoldAnyPort reports whether an instance could be listening on a port of the
+// mayUseUnpublishedPorts reports whether an instance could be listening on a port of the
 // node that it does not publish. current is nil if the instances are unmanaged.
-func mayHoldAnyPort(current *desired.Revision, instances []workload.Instance) bool {
+func mayUseUnpublishedPorts(current *desired.Revision, instances []workload.Instance) bool {
 	return slices.ContainsFunc(instances, func(inst workload.Instance) bool {
 		return current == nil || inst.Runtime == api.RuntimeProcess ||
 			current.Spec.Services[inst.Service].Container.NetworkMode == "host"

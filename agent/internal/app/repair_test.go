@@ -47,10 +47,10 @@ func TestRebootStartsServicesUnlessTheyHadCrashed(t *testing.T) {
 		f.wantChanges("start db.1@1")
 		f.wantState(api.DeploymentDegraded, "web.1: instance exited with code 9")
 
-		f.must(f.Stop(f.ctx, selecting()))
+		f.must(f.Stop(f.ctx, servicesPayload()))
 		reboot()
 		f.wantState(api.DeploymentStopped)
-		f.must(f.Start(f.command("start"), selecting()))
+		f.must(f.Start(f.command("start"), servicesPayload()))
 		f.wantChanges("stop db.1@1, start db.1@1, start web.1@1")
 	})
 }
@@ -77,7 +77,7 @@ func TestVolumeInsideNewMountIsNotLost(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		mounting := func(source string, env map[string]string) api.AppSpec {
 			mounts := []api.Mount{{Type: api.MountFile, Source: source, Target: "/data"}}
-			spec := single(api.Service{Image: "web", Env: env, Mounts: mounts})
+			spec := webOnlySpec(api.Service{Image: "web", Env: env, Mounts: mounts})
 			spec.Files = map[string]api.FileSource{source: {}}
 			return spec
 		}
@@ -114,18 +114,18 @@ func TestCommandInterruptsHangingRepair(t *testing.T) {
 		f.wantState(api.DeploymentDegraded, "web.1: instance does not exist")
 		ctx, cancel := context.WithTimeout(f.ctx, time.Second)
 		defer cancel()
-		f.must(f.Stop(ctx, selecting("db")))
+		f.must(f.Stop(ctx, servicesPayload("db")))
 		f.wantChanges("stop db.1@1")
 	})
 }
 
 func TestSidecarFollowsItsNamespaceOwner(t *testing.T) {
 	withFixture(t, func(f *fixture) {
-		spec := single(api.Service{Image: "web"})
+		spec := webOnlySpec(api.Service{Image: "web"})
 		spec.Services["side"] = api.Service{Image: "side", Container: api.ContainerOptions{NetworkMode: "service:web"}}
 		f.must(f.deploy(1, spec))
 		f.takeChanges()
-		f.must(f.Restart(f.command("restart"), selecting("web")))
+		f.must(f.Restart(f.command("restart"), servicesPayload("web")))
 		f.wantChanges("stop web.1@1, start web.1@1, stop side.1@1, start side.1@1")
 
 		f.engine.each("web", func(i *fakeInstance) { i.exit(1); i.State = workload.Restarting })
@@ -141,7 +141,7 @@ func TestSidecarFollowsItsNamespaceOwner(t *testing.T) {
 
 func TestHealthChangesDegradeTheApp(t *testing.T) {
 	withFixture(t, func(f *fixture) {
-		f.must(f.deploy(1, edit(stack(), "web", func(s *api.Service) { s.Readiness = &api.Readiness{Port: 80} })))
+		f.must(f.deploy(1, editService(stack(), "web", func(s *api.Service) { s.Readiness = &api.Readiness{Port: 80} })))
 		set := func(service, name, value string) {
 			f.engine.each(service, func(i *fakeInstance) { i.config.Env[name] = value })
 			time.Sleep(20 * time.Second)
@@ -206,7 +206,7 @@ func TestLostStateLeavesInstancesUnmanaged(t *testing.T) {
 				f.wantChanges("")
 
 				loseState()
-				f.must(f.Stop(f.ctx, selecting("web")))
+				f.must(f.Stop(f.ctx, servicesPayload("web")))
 				f.wantChanges("stop web.1@1")
 				f.must(f.Remove(f.ctx, api.RemovePayload{App: "shop", DeploymentID: "dep_1"}))
 				f.wantContainers("")

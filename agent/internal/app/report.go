@@ -11,10 +11,12 @@ import (
 
 // Observation is the last known state of all apps on a node.
 type Observation struct {
-	// Deployments has an empty State for each one that must not be reported now,
-	// for example because a command is about to change it.
+	// Deployments lists the deployments on the node. An entry's State is empty if
+	// it must not be reported yet, for example because a command is about to
+	// change it.
 	Deployments []api.UnexpectedDeployment
-	// Complete is true if there are no other deployments on the node.
+	// Complete is true if Deployments is known to include every deployment on the
+	// node.
 	Complete bool
 	// Progress describes the deploys that are running.
 	Progress []api.DeploymentReport

@@ -161,10 +161,10 @@ func (w *worker) start(ctx context.Context, inst workload.Instance, observed pla
 // requestGracePeriod is how long an interrupted step waits for the runtime.
 const requestGracePeriod = 5 * time.Second
 
-// withGracePeriod returns a context that ends requestGracePeriod after parent,
-// or at once if parent is already done. An engine carries out a request even if
-// it is canceled, so the next command could otherwise start a job a second time,
-// or report as stopped an instance that is about to start.
+// withGracePeriod returns a context that is canceled requestGracePeriod after
+// parent, or at once if parent is already done. An engine carries out a request
+// even if it is canceled, so the next command could otherwise start a job a
+// second time, or report as stopped an instance that is about to start.
 func withGracePeriod(parent context.Context) (context.Context, context.CancelFunc) {
 	if parent.Err() != nil {
 		return context.WithCancel(parent)
@@ -177,8 +177,9 @@ func withGracePeriod(parent context.Context) (context.Context, context.CancelFun
 	}
 }
 
-// stop stops an instance. It records this first, so that the exit is not taken
-// for a crash or a completion, even if the agent is killed.
+// stop stops an instance. It first records that the stop is intentional, so that
+// the exit is not mistaken for a crash or a completion, even if the agent is
+// killed.
 func (w *worker) stop(ctx context.Context, inst workload.Instance) error {
 	markObsolete := func(inst workload.Instance) {
 		w.record(func(state *desired.App) {

@@ -13,7 +13,7 @@ import (
 )
 
 func specWithSecretFile() api.AppSpec {
-	spec := single(api.Service{
+	spec := webOnlySpec(api.Service{
 		Image: "web", Env: map[string]string{"PASSWORD": "CANARY"},
 		Mounts: []api.Mount{{Type: api.MountSecret, Source: "key", Target: "/run/secrets/key"}},
 	})
@@ -61,7 +61,7 @@ func TestSecretsAreWiped(t *testing.T) {
 
 func TestFirstDeployThatNeverBeginsLeavesNoSecrets(t *testing.T) {
 	withFixture(t, func(f *fixture) {
-		spec := edit(specWithSecretFile(), "web", func(s *api.Service) {
+		spec := editService(specWithSecretFile(), "web", func(s *api.Service) {
 			s.Mounts = append(s.Mounts, api.Mount{Type: api.MountFile, Source: "site", Target: "/site"})
 		})
 		spec.Files = map[string]api.FileSource{"site": {Archive: f.archiveRef()}}

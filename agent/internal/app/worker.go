@@ -33,8 +33,8 @@ type worker struct {
 	log    *slog.Logger
 	wakeup loop.Signal // restarts the background loop after a command
 
-	// lock is held by whichever of a command and the background loop is
-	// reconciling the app. It guards observer.
+	// lock is held while either a command or the background loop reconciles the
+	// app. It guards observer.
 	lock     chan struct{}
 	observer observer
 
@@ -132,7 +132,8 @@ func (w *worker) acquire(ctx context.Context) (release func(), err error) {
 	}, nil
 }
 
-// rescan invalidates what the inventories know about the app.
+// rescan marks the cached lists of the app's instances and volumes as stale and
+// triggers a new scan of each runtime.
 func (w *worker) rescan() {
 	w.generation.Store(w.m.generation.Add(1))
 	for _, inv := range w.m.inventories {

@@ -53,6 +53,7 @@ func (f *Fetcher) Run(ctx context.Context) error {
 }
 
 // ObserveCursors triggers a fetch if the config or commands cursor has changed.
+// A cursor is a version that the server changes when there is new data to fetch.
 // It is safe for concurrent use.
 func (f *Fetcher) ObserveCursors(c api.Cursors) {
 	configStale := f.cfg.NodeConfig.ObserveCursor(c.Config)
@@ -69,7 +70,7 @@ func (f *Fetcher) step(ctx context.Context) (time.Duration, error) {
 	case <-f.cfg.Node.Approved():
 	case <-ctx.Done():
 		return 0, ctx.Err()
-	case <-time.After(time.Second): // throttles forged cursors before approval
+	case <-time.After(time.Second): // rate-limits fetches caused by forged notifications
 		return f.cfg.Interval, nil
 	}
 	found, err := f.fetch(ctx)

@@ -84,7 +84,8 @@ func (s *ResultSender) step(ctx context.Context) (time.Duration, error) {
 	}
 	if len(unsent) > 0 {
 		// Results change the list of active deployments, and reports of instances
-		// and volumes are held back until a hello has refreshed it.
+		// and volumes are held back until that list is refreshed. The server sends
+		// it in response to a hello (a heartbeat that includes the host's details).
 		s.cfg.Heartbeat.RequestHello()
 		// After a resend, an immediate heartbeat could ask for the same result
 		// again, in a busy loop.

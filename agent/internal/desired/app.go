@@ -46,7 +46,7 @@ type Revision struct {
 	FileConflicts api.ConflictPolicy       `json:"file_conflicts,omitempty"`
 	Warnings      []string                 `json:"warnings,omitempty"`
 	Slots         []Slot                   `json:"slots"` // in dependency order
-	// LongRunning names the services that were meant to keep running before this
+	// LongRunning names the services that were long-running in the previous
 	// revision. Unless they are now jobs, exiting at startup is a failure.
 	LongRunning []string `json:"long_running,omitempty"`
 	// Volumes holds the keys of the volumes that were in use after the deploy.
@@ -65,13 +65,14 @@ type Slot struct {
 	Crashed   bool `json:"crashed,omitempty"`   // exited with an error and stays down
 	WasReady  bool `json:"was_ready,omitempty"` // became ready after the agent last started it
 
-	// ObsoleteRun requests a start or restart if it is the [RunID]. Starting the
-	// instance changes its run ID, so the request is fulfilled exactly once, no
-	// matter when the agent crashes.
+	// ObsoleteRun requests a start or restart: the instance needs one for as long
+	// as its [RunID] equals this value. Starting the instance changes its run ID,
+	// so the request is fulfilled exactly once, no matter when the agent crashes.
 	ObsoleteRun string `json:"obsolete_run,omitempty"`
 	// BootID is the runtime's boot ID from when the instance last ran.
 	BootID string `json:"boot_id,omitempty"`
-	// OwnerIDs holds the instances whose namespaces this one joined, by service.
+	// OwnerIDs holds the IDs of the containers whose network, PID or IPC namespace
+	// this instance shares, by service name.
 	OwnerIDs map[string]string `json:"owner_ids,omitempty"`
 }
 
@@ -122,7 +123,8 @@ func (a App) UpdateSlot(id workload.Identity, fn func(*Slot)) {
 	}
 }
 
-// Slot returns the slot that an instance fills, or nil. The revision may be nil.
+// Slot returns the slot that an instance belongs to, or nil. The revision may be
+// nil.
 func (r *Revision) Slot(id workload.Identity) *Slot {
 	if r != nil {
 		for i := range r.Slots {
@@ -166,12 +168,12 @@ func (r *Revision) SecretValues() (values []string) {
 // Name returns SERVICE.REPLICA.
 func (s Slot) Name() string { return fmt.Sprintf("%s.%d", s.Service, s.Replica) }
 
-// Identity returns the fields that an instance must have to fill the slot.
+// Identity returns the fields that an instance must have to belong to the slot.
 func (s Slot) Identity() workload.Identity {
 	return workload.Identity{Service: s.Service, Replica: s.Replica, ConfigHash: s.ConfigHash}
 }
 
-// Matches reports whether an instance of the app fills the slot.
+// Matches reports whether an instance of the app belongs to the slot.
 func (s Slot) Matches(id workload.Identity) bool {
 	return s.Service == id.Service && s.Replica == id.Replica && s.ConfigHash == id.ConfigHash
 }

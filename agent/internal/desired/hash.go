@@ -56,7 +56,7 @@ func (r *Revision) hashInputs(slot Slot) (map[string]any, error) {
 		inputs["network "+key] = r.Spec.Networks[key]
 	}
 	owners := service.NamespaceOwners()
-	for _, other := range r.Slots { // owners come first, so they have their hashes
+	for _, other := range r.Slots { // namespace owners sort first, so they are already hashed
 		if other.Replica == 1 && slices.Contains(owners, other.Service) {
 			inputs["owner "+other.Service] = other.ConfigHash
 		}

@@ -1,7 +1,8 @@
 // Package dispatch executes commands on a node. Each command is verified,
-// journaled, acked and run, and then its result is journaled. Commands in a
-// lane run in order and lanes run concurrently, so a slow deploy of one app
-// does not delay another app. See PROTOCOL.md, "Commands".
+// journaled, acked and run, and then its result is journaled. A lane is a queue
+// of the commands for one resource, such as an app. Commands in a lane run in
+// order and lanes run concurrently, so a slow deploy of one app does not delay
+// another app. See PROTOCOL.md, "Commands".
 package dispatch
 
 import (
@@ -32,7 +33,8 @@ type KeySource interface {
 	SigningKeys() seal.Keys
 }
 
-// TierSource supplies the node's current tier.
+// TierSource supplies the node's current tier, which is the privilege level that
+// it grants to the server.
 type TierSource interface {
 	// Tier returns the highest command tier allowed, or nil if there is no limit.
 	Tier() *int

@@ -261,9 +261,10 @@ func (m *model) check() error {
 	return m.violations
 }
 
-// For any mix of commands, crashes and failed requests: only acked commands
-// run, probed commands take effect at most once, no command starts more than
-// three times, lanes preserve order, and every command finishes.
+// For any mix of commands, crashes and failed requests: only acked commands run,
+// commands with a crash recovery probe take effect at most once, no command
+// starts more than three times, lanes preserve order, and every command
+// finishes.
 func TestInvariantsHoldUnderRandomFaults(t *testing.T) {
 	testenv.SkipIfShort(t)
 	path := filepath.Join(t.TempDir(), "journal.db")

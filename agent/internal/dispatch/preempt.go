@@ -45,8 +45,8 @@ func (p *preemption) preempt(newer job) {
 
 // Interruptible returns a context that a handler uses for a long wait after it
 // has made its changes, such as waiting for readiness. The context is canceled
-// once a stop or remove that preempts the command is queued, and [context.Cause]
-// gives the error to report. A newer deploy does not cancel it.
+// once a stop or remove command that preempts the running command is queued, and
+// [context.Cause] gives the error to report. A newer deploy does not cancel it.
 func Interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup

@@ -54,7 +54,7 @@ func (d *Driver) plan(ctx context.Context, spec workload.InstanceSpec) (*contain
 	if img == nil {
 		return nil, errorf(ImageUnknown, "image %s was removed from this node: deploy again", spec.Config.Image)
 	}
-	f, err := d.detectWithLogs(ctx, img.ID, parsePlatform(spec.Config.Platform))
+	f, err := d.detectWithLogRotation(ctx, img.ID, parsePlatform(spec.Config.Platform))
 	if err != nil {
 		return nil, err
 	}
@@ -122,8 +122,8 @@ func (d *Driver) Start(ctx context.Context, id string) error {
 	return err
 }
 
-// claimName gives c its container_name, if it has one. Another container of
-// the app that has the name reverts to its generated one.
+// claimName gives c its container_name, if it has one. If another container of
+// the app has that name, it is first renamed to its generated name.
 func (d *Driver) claimName(ctx context.Context, c container.InspectResponse, name string) error {
 	if name == "" || c.Name == name {
 		return nil

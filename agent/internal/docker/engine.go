@@ -215,9 +215,12 @@ func (d *Driver) setFeatures(f features) {
 	d.features = &f
 }
 
-// detectWithLogs is like detect but also fills in logsRotate, for which it
-// needs any local image.
-func (d *Driver) detectWithLogs(ctx context.Context, imageID string, platform *ocispec.Platform) (features, error) {
+// detectWithLogRotation is like detect but also fills in logsRotate. That
+// requires creating a temporary container from imageID, which can be any local
+// image.
+func (d *Driver) detectWithLogRotation(
+	ctx context.Context, imageID string, platform *ocispec.Platform,
+) (features, error) {
 	if err := d.setup.Acquire(ctx, 1); err != nil {
 		return features{}, err
 	}

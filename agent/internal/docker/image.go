@@ -37,10 +37,10 @@ type Image struct {
 // EnsureImage finds or pulls an image, checks its platform, and protects it
 // from pruning until [Driver.RemoveImage].
 //
-// Without a pin, the tag is pulled unless the policy forbids it or the cached
-// image did not come from a registry. If a pull fails, the image cached under
-// the tag is returned with a warning, unless Exact is set or the pull policy is
-// "always".
+// If req.Pin does not select an image ID or digest, the tag is pulled unless the
+// policy forbids it or the cached image did not come from a registry. If a pull
+// fails, the image cached under the tag is returned with a warning, unless Exact
+// is set or the pull policy is "always".
 //
 // If a pulled image is for the wrong platform, its ID is returned along with
 // the error, so that the caller can prune it.

@@ -148,8 +148,9 @@ func (d *Driver) ensureNetworks(ctx context.Context, app string, wanted []attach
 	return nil
 }
 
-// ensureNetwork returns the ID of the attachment's network. To make room for
-// it, it may remove networks of the app other than the wanted ones.
+// ensureNetwork returns the ID of the attachment's network. It creates the
+// network if necessary, after removing outdated networks of the app that have
+// the same name or an overlapping subnet.
 func (d *Driver) ensureNetwork(ctx context.Context, app string, a attachment, wanted []attachment) (string, error) {
 	all, err := d.listNetworks(ctx)
 	if err != nil {

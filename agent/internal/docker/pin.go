@@ -67,8 +67,9 @@ func (d *Driver) tagImage(ctx context.Context, img *image.InspectResponse, tag s
 
 // RemoveImage releases an image that [Driver.EnsureImage] returned. If the agent
 // pulled the image and nothing else uses it or has tagged it, it is deleted.
-// Otherwise only the agent's pins are removed. It is never forced, and does
-// nothing while one of the agent's containers uses the image.
+// Otherwise only the tags that the agent added (see pinTag) are removed. It is
+// never forced, and does nothing while one of the agent's containers uses the
+// image.
 func (d *Driver) RemoveImage(ctx context.Context, id string) error {
 	img, err := d.findImage(ctx, id)
 	if img == nil {

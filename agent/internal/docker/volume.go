@@ -35,14 +35,16 @@ func planVolume(ns namespace, spec workload.InstanceSpec, m api.Mount) volumePla
 		return volumePlan{name: ns.resourceName(spec.App, suffix), key: key}
 	}
 	v := volumePlan{name: ns.resourceName(spec.App, m.Source), key: m.Source, spec: spec.Volumes[m.Source]}
-	if v.explicit() {
+	if v.hasExplicitName() {
 		v.name = cmp.Or(v.spec.Name, v.key)
 	}
 	return v
 }
 
-// explicit reports whether the spec chose the name, which requires host access.
-func (v volumePlan) explicit() bool { return v.spec.External || v.spec.Name != "" }
+// hasExplicitName reports whether the volume's name comes from the spec instead
+// of being generated. Only a deploy that is permitted to access the host may set
+// it.
+func (v volumePlan) hasExplicitName() bool { return v.spec.External || v.spec.Name != "" }
 
 func (d *Driver) ensureVolumes(ctx context.Context, app string, wanted []volumePlan) error {
 	if err := d.setup.Acquire(ctx, 1); err != nil {
@@ -85,8 +87,8 @@ func (d *Driver) checkVolume(ctx context.Context, app string, v volumePlan) (exi
 		}
 	}
 	switch {
-	case v.explicit() && v.spec.Driver == "" && len(v.spec.DriverOpts) == 0:
-	case !v.explicit() && (!d.namespace.owns(app, actual.Labels) || actual.Labels[labelVolume] != v.key):
+	case v.hasExplicitName() && v.spec.Driver == "" && len(v.spec.DriverOpts) == 0:
+	case !v.hasExplicitName() && (!d.namespace.owns(app, actual.Labels) || actual.Labels[labelVolume] != v.key):
 		return true, errorf(NameInUse, "volume %s exists but does not belong to app %s: "+
 			"declare it as external or use another key", v.name, app)
 	case volumeDriver(actual.Driver) != volumeDriver(v.spec.Driver) || !maps.Equal(actual.Options, v.spec.DriverOpts):

@@ -41,8 +41,9 @@ type store interface {
 
 type endpoint = api.Endpoint[api.DocumentRequest, api.Envelope]
 
-// Syncer fetches one document periodically and whenever its cursor changes. One
-// goroutine drives it, by calling either Run or Sync.
+// Syncer fetches one document periodically and whenever the server reports a new
+// cursor (version) for it. One goroutine drives it, by calling either Run or
+// Sync.
 type Syncer struct {
 	cfg      Config
 	name     string

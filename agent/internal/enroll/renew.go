@@ -127,8 +127,9 @@ func (r *Renewer) Renew(ctx context.Context) error {
 	return nil
 }
 
-// fetchTrust returns the identity updated with the server's trust document, or
-// unchanged if the document is outdated or fails verification.
+// fetchTrust returns the identity updated with the server's trust document (its
+// signed list of CAs and keys), or unchanged if the document is outdated or
+// fails verification.
 func (r *Renewer) fetchTrust(ctx context.Context) (*state.Identity, error) {
 	id := r.node.Identity()
 	envelope, err := link.Call(ctx, r.link, api.GetTrust, api.TrustRequest{}, 0)

@@ -33,8 +33,8 @@ func (f *failover) candidates() []string {
 }
 
 // recordFailure selects the server for the next heartbeat. usedHTTP1 is the
-// setting that the failed request used; the loop that waits for nudges may have
-// changed it since.
+// setting that the failed request used; the nudge.Watcher may have changed it
+// since.
 func (f *failover) recordFailure(err error, usedHTTP1 bool) {
 	if f.healthy { // most failures are transient, so try the same server once more
 		f.healthy, f.attempts = false, 0
@@ -43,8 +43,8 @@ func (f *failover) recordFailure(err error, usedHTTP1 bool) {
 	urls := f.candidates()
 	next := urls[f.attempts%len(urls)]
 	f.attempts++
-	// After the second round, and every tenth round from then on, try the other HTTP
-	// version in case the network blocks this one.
+	// After two passes through the URLs, and every tenth pass from then on, try
+	// the other HTTP version in case the network blocks this one.
 	if f.attempts%(10*len(urls)) == 2*len(urls) && link.IsNoResponse(err) {
 		f.link.ForceHTTP1(!usedHTTP1)
 	}

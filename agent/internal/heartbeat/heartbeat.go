@@ -1,5 +1,6 @@
-// Package heartbeat reports the node's presence and health to the server and acts
-// on the responses. See PROTOCOL.md, "Heartbeat".
+// Package heartbeat reports the node's presence and health to the server and
+// acts on the responses. A hello is an optional part of a heartbeat with host
+// details that rarely change. See PROTOCOL.md, "Heartbeat".
 package heartbeat
 
 import (
@@ -84,9 +85,9 @@ func (s *Sender) step(ctx context.Context) (time.Duration, error) {
 	return s.schedule(interval), nil
 }
 
-// schedule returns the delay until the next regular heartbeat. The schedule starts
-// at a random offset, so that agents that connect together do not stay in step.
-// Extra heartbeats do not shift it.
+// schedule returns the delay until the next regular heartbeat. The schedule
+// starts at a random offset, so that agents that connect together do not keep
+// sending at the same moment. Extra heartbeats do not shift it.
 func (s *Sender) schedule(interval time.Duration) time.Duration {
 	now := time.Now()
 	switch {

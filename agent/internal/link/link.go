@@ -1,6 +1,6 @@
-// Package link is the agent's HTTP client for the server. It handles CA
-// pinning, forward proxies, signed mode, event streams and clock skew, and
-// shares a single connection when possible.
+// Package link is the agent's HTTP client for the server. It handles CA pinning,
+// forward proxies, request signing for TLS-intercepting proxies ("signed mode"),
+// event streams and clock skew, and shares a single connection when possible.
 package link
 
 import (

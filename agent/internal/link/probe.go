@@ -21,8 +21,8 @@ type ProbeResult struct {
 	ServerTime time.Time      // zero unless verified against a CA pin
 }
 
-// Probe requests the trust document without verifying the peer's TLS
-// certificate.
+// Probe requests the trust document (the server's signed list of CAs and keys)
+// without verifying the peer's TLS certificate.
 func (l *Link) Probe(ctx context.Context) (result ProbeResult, err error) {
 	l.mu.Lock()
 	conns, pins, server := l.conns, l.pins, l.cfg.Server

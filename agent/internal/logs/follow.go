@@ -12,8 +12,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// pollInterval is how often a follow lease checks for new or restarted
-// instances.
+// pollInterval is how often a lease that follows logs checks for new or
+// restarted instances.
 const pollInterval = 2 * time.Second
 
 // tailer tracks a lease's position in the log of one instance.
@@ -76,8 +76,8 @@ func (t *tailer) shouldOpen(inst workload.Instance) bool {
 	return true
 }
 
-// reportError sends err to the reader as a note, unless it repeats the last
-// one.
+// reportError sends err as a note to the user who is viewing the logs, unless it
+// repeats the last one.
 func (l *lease) reportError(ctx context.Context, lastNote *string, err error) {
 	text := ""
 	if err != nil && !errors.Is(err, workload.ErrNotFound) { // replacing an instance is routine

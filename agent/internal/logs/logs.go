@@ -1,5 +1,6 @@
-// Package logs streams app logs to the server while it holds a lease for them.
-// It runs independently of commands. See PROTOCOL.md, "Logs".
+// Package logs streams app logs to the server on demand. The server requests
+// logs with a lease, which expires unless the server extends it. Streaming runs
+// independently of commands. See PROTOCOL.md, "Logs".
 package logs
 
 import (
@@ -174,15 +175,15 @@ func (l *lease) instances(ctx context.Context) ([]workload.Instance, error) {
 	return all, err
 }
 
-// note formats an error for the reader.
+// note formats an error as a message for the user who is viewing the logs.
 func (l *lease) note(err error) string {
 	return api.Truncate(l.cfg.Apps.Masker(l.App).Mask(err.Error()), api.MaxMessage)
 }
 
 func (l *lease) source(inst workload.Instance) Source { return l.cfg.Sources[inst.Runtime] }
 
-// tailLines returns the tail argument for Source.Read. A reader that resumes gets
-// every line that it missed.
+// tailLines returns the tail argument for Source.Read. A client that resumes an
+// interrupted log stream gets every line that it missed.
 func (l *lease) tailLines(instance string) int {
 	if _, resumes := l.After[instance]; resumes || l.Tail == nil {
 		return -1

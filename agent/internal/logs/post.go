@@ -24,7 +24,7 @@ const (
 	minBatchBytes = 4 << 10
 )
 
-// Notes sent to the reader after an HTTP 413.
+// Notes sent to the user who is viewing the logs after an HTTP 413.
 const (
 	noteBatchTooLarge = "a proxy rejected log lines with HTTP 413, so they are sent in smaller batches; " +
 		"raise its request body limit to 1 MB"
@@ -109,7 +109,7 @@ func encodedSize(lines ...api.LogLine) int64 {
 	return int64(len(data))
 }
 
-// sendLines sends a batch. On HTTP 413 it notifies the reader, halves this and
+// sendLines sends a batch. On HTTP 413 it notifies the user, halves this and
 // future batches, and skips any line that is too large on its own.
 func (l *lease) sendLines(ctx context.Context, inst workload.Instance, lines []api.LogLine) error {
 	return retry.SendBatch(lines, func(batch []api.LogLine) error {

@@ -24,8 +24,8 @@ type FailureRecorder interface {
 }
 
 // Runner runs the loops of one agent and coordinates their retries. During an
-// outage the primary loop probes the server while the others back off further,
-// and they all resume soon after any of them succeeds.
+// outage the primary loop (the heartbeat) probes the server while the others
+// back off further, and they all resume soon after any of them succeeds.
 type Runner struct {
 	jitter   *retry.Jitter
 	failures FailureRecorder

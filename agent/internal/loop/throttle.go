@@ -8,11 +8,11 @@ import (
 )
 
 // A Throttle limits work that untrusted parties can trigger, for example with
-// forged cursors, to one iteration per second.
+// forged change notifications, to one iteration per second.
 //
-// It allows a burst of two. At startup a genuine cursor can arrive while the
-// first fetch is in flight and cause a redundant one, which must not delay the
-// next command.
+// It allows a burst of two. At startup a genuine notification can arrive while
+// the first fetch is in flight and cause a redundant fetch, which must not delay
+// the next command.
 //
 // The zero value is ready for use by a single goroutine.
 type Throttle struct {

@@ -25,7 +25,8 @@ import (
 // brute-forcing a weak secret.
 const saltFile = ".salt"
 
-// content locates the immutable content behind a mount.
+// content is the location on disk of the immutable upload, config or secret that
+// a mount refers to.
 type content struct {
 	dir     string // APP/content/ID
 	key     string // key of AppSpec.Files, for a file mount
@@ -104,7 +105,7 @@ func (s *Store) stage(ctx context.Context, rev Revision, m api.Mount, c content)
 			return err
 		}
 	}
-	if !isDir || rev.isData(m) {
+	if !isDir || rev.isWritableData(m) {
 		return nil
 	}
 	// As in Compose, a source that does not exist is an empty directory. The

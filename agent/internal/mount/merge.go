@@ -161,10 +161,11 @@ func (m *merge) registerSources() error {
 	return save(filepath.Join(m.dir, sourcesFile), all)
 }
 
-// isMountedFile reports whether name is a file that a container may have
-// mounted on its own. Such a mount follows the inode, not the name.
+// isMountedFile reports whether name is a file that may be the source of a
+// single-file bind mount. Such a mount refers to the inode, so the file must be
+// updated in place.
 func (m *merge) isMountedFile(name string) bool {
-	return slices.Contains(m.knownSources, name) && m.data.regular(name) != nil
+	return slices.Contains(m.knownSources, name) && m.data.statRegular(name) != nil
 }
 
 func (m *merge) execute(s step) error {
@@ -186,7 +187,7 @@ func (m *merge) execute(s step) error {
 	if s.action == actionRestore {
 		return m.restore(s.name, s.record.Undo.Backup)
 	}
-	if want.Kind != kindFile || m.data.regular(s.name) == nil {
+	if want.Kind != kindFile || m.data.statRegular(s.name) == nil {
 		if err := m.data.remove(s.name); err != nil {
 			return err
 		}
@@ -254,7 +255,7 @@ func (m *merge) backUp(name string, keepInode bool) error {
 // restore reverses backUp.
 func (m *merge) restore(name, backup string) error {
 	defer m.replaced.removeEmptyParents(backup)
-	info := m.replaced.regular(backup)
+	info := m.replaced.statRegular(backup)
 	if info == nil || !m.isMountedFile(name) {
 		if err := m.data.remove(name); err != nil {
 			return err

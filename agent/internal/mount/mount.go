@@ -8,7 +8,7 @@
 //
 //	content/ID/       an extracted upload, config or secret; immutable
 //	data/PATH         writable data, by project-relative path
-//	replaced/ID/PATH  node files that a merge had to overwrite
+//	replaced/ID/PATH  backups of the files in data/ that a merge overwrote
 //	sources.json      the paths in data/ that have been mounted
 //	base.json         the last uploaded version of each path in data/
 //
@@ -81,9 +81,9 @@ func isManaged(m api.Mount) bool {
 	return m.Type == api.MountFile || m.Type == api.MountConfig || m.Type == api.MountSecret
 }
 
-// isData reports whether m refers to writable data. That includes a read-only
+// isWritableData reports whether m refers to writable data. That includes a read-only
 // mount of a source that another mount can write to.
-func (r Revision) isData(m api.Mount) bool {
+func (r Revision) isWritableData(m api.Mount) bool {
 	key, ok := r.Spec.FileKey(m.Source)
 	return m.Type == api.MountFile && ok && r.Spec.FileIsWritable(key)
 }
@@ -108,7 +108,7 @@ func (r Revision) keepsPrivateModes(key string) bool {
 // dataSources returns the paths in dataDir that the named services mount.
 func (r Revision) dataSources(services ...string) (sources []string) {
 	for _, m := range r.mounts(services...) {
-		if r.isData(m) {
+		if r.isWritableData(m) {
 			sources = append(sources, m.Source)
 		}
 	}
@@ -148,7 +148,7 @@ func (s *Store) Resolve(rev Revision, service string) ([]api.Mount, error) {
 			Type: api.MountBind, Source: filepath.Join(c.root(), c.subpath), Target: m.Target,
 			ReadOnly: true, Propagation: m.Propagation, SELinux: m.SELinux,
 		}
-		if rev.isData(m) {
+		if rev.isWritableData(m) {
 			mounts[i].Source = filepath.Join(s.dir, rev.App, dataDir, m.Source)
 			mounts[i].ReadOnly = m.ReadOnly
 		}
@@ -203,7 +203,7 @@ func (s *Store) withMerge(ctx context.Context, rev Revision, services []string, 
 		if err := s.stage(ctx, rev, m, c); err != nil {
 			return fmt.Errorf("prepare %s mount %s: %w", m.Type, m.Source, err)
 		}
-		if rev.isData(m) {
+		if rev.isWritableData(m) {
 			uploads[c.key] = c
 		}
 	}

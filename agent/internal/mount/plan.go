@@ -45,8 +45,9 @@ const (
 )
 
 // decide performs the three-way merge of a path whose upload has changed or
-// whose record is dirty. It also reports whether the node's version exists
-// nowhere else and must be backed up first.
+// whose last merge was interrupted. It compares the previous upload (r.Base),
+// the new upload (want) and the file on the node. It also reports whether the
+// node's version exists nowhere else and must be backed up first.
 func decide(r record, want, node version, policy api.ConflictPolicy) (a action, backup bool) {
 	undoing := r.undoneBy(want)
 	unmodified := slices.ContainsFunc(append(r.uploaded(), want), node.sameContent)
@@ -82,7 +83,7 @@ func decide(r record, want, node version, policy api.ConflictPolicy) (a action, 
 type step struct {
 	name    string
 	action  action
-	backup  string // path to back up first: name, a parent that is in its way, or ""
+	backup  string // path to back up first: name, a parent that is not a directory, or ""
 	record  record // to store before making the change
 	dropped bool   // the node has the file, but it is no longer uploaded
 }
@@ -150,8 +151,8 @@ func (m *merge) plan(ctx context.Context, policy api.ConflictPolicy) (steps []st
 // changedPaths returns the paths to merge: those that the upload lacks, children
 // first, then the rest, parents first. No other file on the node is ever read.
 func (m *merge) changedPaths() []string {
-	// A source that is missing locally is uploaded as an empty directory, which
-	// must not replace a file.
+	// A source that is missing on the operator's machine is uploaded as an empty
+	// directory, which must not replace a file.
 	empty := slices.Clone(m.allSources)
 	for name, v := range m.upload {
 		if v.Kind != kindDir {

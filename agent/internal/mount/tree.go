@@ -74,7 +74,7 @@ func (t tree) Remove(name string) error { return t.inParent(name, (*os.Root).Rem
 
 // lookup walks to name without following symlinks. It stops early at a parent
 // that is not a directory, and returns the path it reached. The info is nil if
-// name does not exist and nothing is in its way.
+// name does not exist and all of its existing parents are directories.
 func (t tree) lookup(name string) (reached string, info fs.FileInfo, err error) {
 	for i, c := range name + "/" {
 		if c != '/' {
@@ -91,8 +91,8 @@ func (t tree) lookup(name string) (reached string, info fs.FileInfo, err error) 
 	return name, info, nil
 }
 
-// regular returns information about name if it is a regular file, or nil.
-func (t tree) regular(name string) fs.FileInfo {
+// statRegular returns information about name if it is a regular file, or nil.
+func (t tree) statRegular(name string) fs.FileInfo {
 	if info, err := t.Lstat(name); err == nil && info.Mode().IsRegular() {
 		return info
 	}
@@ -211,7 +211,7 @@ func (t tree) replace(name string, r io.Reader, mode fs.FileMode) error {
 		return err
 	}
 	defer t.Remove(temp)
-	if old := t.regular(name); old != nil {
+	if old := t.statRegular(name); old != nil {
 		if stat, ok := old.Sys().(*syscall.Stat_t); ok && file.Chown(int(stat.Uid), int(stat.Gid)) == nil {
 			mode = withExec(old.Mode().Perm(), mode&0o100 != 0)
 		}

@@ -32,8 +32,8 @@ func InUse(spec api.AppSpec, key string) bool {
 	})
 }
 
-// Includes reports whether the volume with the first key contains the one with
-// the second, which happens when a parent directory is mounted.
+// Includes reports whether the volume with the key outer contains the volume
+// with the key inner, which happens when a parent directory is mounted.
 func Includes(outer, inner string) bool {
 	return strings.HasPrefix(outer, "./") && strings.HasPrefix(inner, "./") &&
 		api.PathContains(path.Clean(outer), path.Clean(inner))

@@ -42,7 +42,8 @@ func (r Router) Route(c api.Cursors) {
 	r.Commands.ObserveCursors(c)
 
 	// Only approved nodes get a commands cursor. Stream events can be forged, so
-	// confirm the approval with a hello.
+	// confirm the approval with a hello (a heartbeat that includes the host's
+	// details), whose response is authenticated.
 	if c.Commands != nil && r.Node.Identity().ApprovalCode != "" && !r.Heartbeat.HelloPending() {
 		r.Heartbeat.RequestHello()
 		r.Heartbeat.Wakeup.Notify()

@@ -1,5 +1,7 @@
-// Package nudge waits for nudges from the server and wakes the loops that have work
-// to do. See PROTOCOL.md, "Transport fallback".
+// Package nudge waits for nudges from the server and wakes the loops that have
+// work to do. A nudge is a change notification. It carries a cursor (version)
+// for each kind of data that the agent fetches. See PROTOCOL.md, "Transport
+// fallback".
 package nudge
 
 import (

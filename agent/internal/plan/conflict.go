@@ -50,8 +50,9 @@ func networksConflict(prevSpec, spec api.AppSpec, prev, next api.Service) bool {
 }
 
 // mountsConflict reports whether a new instance would use storage that an old
-// one can write to. Storage that their services also share in the new revision
-// is meant for concurrent use.
+// one can write to. from and to name the old and the new instance's service.
+// There is no conflict if both services also share the storage in the new
+// revision, because it is then meant for concurrent use.
 func mountsConflict(prevSpec, spec api.AppSpec, from, to string) bool {
 	successor, retained := spec.Services[from]
 	retained = retained && successor.ReplicaCount() > 0

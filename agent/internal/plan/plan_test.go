@@ -53,7 +53,7 @@ func TestPlanFirstStepsOfADeploy(t *testing.T) {
 	named := api.ContainerOptions{Name: "x"}
 	fixedIP := map[string]api.NetworkAttachment{"default": {IPv4Address: "10.0.0.2"}}
 	afterB := map[string]api.Dependency{"b": {Condition: api.ServiceCompleted}}
-	const handOver = "stop a.1, wait b.1"
+	const stopOldFirst = "stop a.1, wait b.1"
 	for name, tc := range map[string]struct {
 		old, next services
 		want      string
@@ -67,15 +67,15 @@ func TestPlanFirstStepsOfADeploy(t *testing.T) {
 			services{"a": {}}, services{"a": {Image: "2", DependsOn: afterB}, "b": {}}, "create b.1, wait a.1",
 		},
 		"renamed": {services{"a": {}}, services{"b": {}}, "create b.1"},
-		"volume":  {services{"a": {Mounts: data}}, services{"b": {Mounts: data}}, handOver},
+		"volume":  {services{"a": {Mounts: data}}, services{"b": {Mounts: data}}, stopOldFirst},
 		"shared": {
 			services{"a": {Mounts: data}}, services{"a": {Mounts: data}, "b": {Mounts: data}}, "create b.1",
 		},
-		"inner mount": {services{"a": {Mounts: dir}}, services{"b": {Mounts: inDir}}, handOver},
-		"port":        {services{"a": {Ports: port}}, services{"b": {Ports: port}}, handOver},
+		"inner mount": {services{"a": {Mounts: dir}}, services{"b": {Mounts: inDir}}, stopOldFirst},
+		"port":        {services{"a": {Ports: port}}, services{"b": {Ports: port}}, stopOldFirst},
 		"protocol":    {services{"a": {Ports: port}}, services{"b": {Ports: udp}}, "create b.1"},
-		"name":        {services{"a": {Container: named}}, services{"b": {Container: named}}, handOver},
-		"address":     {services{"a": {Networks: fixedIP}}, services{"b": {Networks: fixedIP}}, handOver},
+		"name":        {services{"a": {Container: named}}, services{"b": {Container: named}}, stopOldFirst},
+		"address":     {services{"a": {Networks: fixedIP}}, services{"b": {Networks: fixedIP}}, stopOldFirst},
 	} {
 		app := desired.App{Current: revision(t, tc.old), Pending: revision(t, tc.next)}
 		if got := format(Plan(app, running(app.Current))); got != tc.want {

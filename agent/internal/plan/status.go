@@ -208,8 +208,8 @@ func readyTimeout(rev *desired.Revision, inst Instance) time.Duration {
 	return defaultReadyTimeout + minReady
 }
 
-// OwnerIDs returns the existing instances whose namespaces a service must join,
-// by service name.
+// OwnerIDs returns the existing instances whose network, PID or IPC namespace a
+// service shares, by service name.
 func OwnerIDs(rev *desired.Revision, service string, o Observed) map[string]string {
 	owners := rev.Spec.Services[service].NamespaceOwners()
 	if len(owners) == 0 {

@@ -26,29 +26,31 @@ type idRange struct{ first, count int64 }
 func (r idRange) contains(id int64) bool { return id >= r.first && id < r.first+r.count }
 
 // Apps get their IDs from ranges that https://systemd.io/UIDS-GIDS lists as
-// unused. The wide one is also above the defaults of SSSD and /etc/subuid, and
-// is so large that agents sharing a host can pick at random without
-// coordinating. The narrow one is for containers that have only 65,536 IDs.
+// unused. largeIDRange is also above the defaults of SSSD and /etc/subuid, and is so
+// large that agents sharing a host can pick at random without coordinating.
+// smallIDRange is for containers that have only 65,536 IDs.
 var (
-	wideIDs   = idRange{2_100_000_000, 47_000_000}
-	narrowIDs = idRange{60_706, 478}
+	largeIDRange = idRange{2_100_000_000, 47_000_000}
+	smallIDRange = idRange{60_706, 478}
 )
 
-func isAppID(id int) bool { return wideIDs.contains(int64(id)) || narrowIDs.contains(int64(id)) }
+func isAppID(id int) bool {
+	return largeIDRange.contains(int64(id)) || smallIDRange.contains(int64(id))
+}
 
 // allocateID returns a number that is unused both as a user and as a group ID.
 func (d *Driver) allocateID() (int, error) {
-	pool := wideIDs
+	pool := largeIDRange
 	if uidMap, err := os.ReadFile("/proc/self/uid_map"); err == nil && !isMapped(string(uidMap), pool) {
-		pool = narrowIDs
+		pool = smallIDRange
 	}
 	var taken []idRange
 	for _, path := range []string{"/etc/subuid", "/etc/subgid"} {
 		data, _ := os.ReadFile(path) // both files are optional
 		taken = append(taken, parseSubIDs(string(data))...)
 	}
-	// Skip the IDs of stored data and of running processes, which include the
-	// apps of other agents.
+	// Skip the IDs that own data directories or running processes, which include
+	// the apps of other agents.
 	for _, dir := range []string{filepath.Join(d.dir, volumesDir), "/proc"} {
 		names, _ := subdirNames(dir) // not every system has /proc
 		for _, name := range names {
