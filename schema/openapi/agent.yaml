@@ -610,12 +610,13 @@ paths:
       operationId: Ack
       tags:
         - commands
-      summary: Requests permission to run a command that the agent has journaled
-      description: Ack requests permission to run a command that the agent has journaled.
-        A 200 response grants it for one minute, and the command can no longer expire
-        or be canceled. After any other response the command must not run. Ack is
-        idempotent for the same agent session and for later sessions on the same journal.
-        See PROTOCOL.md, "Acknowledgement".
+      summary: Requests permission to run a command that the agent has saved in its
+        journal on disk
+      description: Ack requests permission to run a command that the agent has saved
+        in its journal on disk. A 200 response grants it for one minute, and the command
+        can no longer expire or be canceled. After any other response the command
+        must not run. Ack is idempotent for the same agent session and for later sessions
+        on the same journal. See PROTOCOL.md, "Acknowledgement".
       parameters:
         - $ref: '#/components/parameters/X-Protocol'
         - $ref: '#/components/parameters/X-Agent-Version'
@@ -632,7 +633,8 @@ paths:
               $ref: '#/components/schemas/AckRequest'
       responses:
         "200":
-          description: 'OK: the confirmation that the calling session holds the ack'
+          description: 'OK: the confirmation that the calling session may run the
+            command'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -1000,8 +1002,9 @@ paths:
       summary: Lists the app logs that the server currently wants from the calling
         node
       description: 'ListLogLeases lists the app logs that the server currently wants
-        from the calling node. Leases are desired state rather than commands: the
-        agent sends logs for as long as a lease is listed. See PROTOCOL.md, "Logs".'
+        from the calling node. Each entry is a lease: a request for logs that expires
+        unless it is renewed. Leases are desired state rather than commands: the agent
+        sends logs for as long as a lease is listed. See PROTOCOL.md, "Logs".'
       parameters:
         - $ref: '#/components/parameters/X-Protocol'
         - $ref: '#/components/parameters/X-Agent-Version'
@@ -2055,8 +2058,8 @@ components:
           description: The agent's capabilities, as in Hello. If they do not include
             all that the command requires, it is canceled with reason capability_missing.
     AckResponse:
-      description: AckResponse is the confirmation that the calling session holds
-        the ack.
+      description: AckResponse is the confirmation that the calling session may run
+        the command.
       type: object
       required:
         - state
@@ -2327,8 +2330,8 @@ components:
           type: object
           additionalProperties:
             type: string
-          description: The age identity that decrypts each encrypted upload, by file
-            ID.
+          description: The private key (an age identity) that decrypts each encrypted
+            upload, by file ID.
         recovery_data:
           type: string
           contentEncoding: base64
@@ -2640,8 +2643,9 @@ components:
           type: object
           additionalProperties:
             $ref: '#/components/schemas/NodeImage'
-          description: Resolved images, by service name. The node resolves the others
-            itself. If an entry has an ID, the node must use exactly that image.
+          description: Resolved images, by service name. The node resolves the images
+            of the other services itself. If an entry has an ID, the node must use
+            exactly that image.
         exact_images:
           type: boolean
           description: Forbids falling back to a cached image for the services in
@@ -2655,13 +2659,14 @@ components:
             empty one.
         file_conflicts:
           $ref: '#/components/schemas/ConflictPolicy'
-          description: 'Default: a conflict fails the deploy.'
+          description: 'How to resolve a mounted file that changed both in the upload
+            and on the node. Default: a conflict fails the deploy.'
         node_values:
           type: object
           additionalProperties:
             type: string
-          description: This node's value for each source that a service's node_env
-            refers to.
+          description: This node's value for each source (name, id or labels.KEY)
+            that a service's node_env refers to.
     DeployResult:
       description: DeployResult is the output of a successful deploy command.
       type: object
@@ -2929,8 +2934,8 @@ components:
             of receipt.
     FileSource:
       description: FileSource is an uploaded file or directory. If every mount of
-        it is read-only, it belongs to the revision. Otherwise it persists on the
-        node, and each deploy merges the uploaded changes into it.
+        it is read-only, each revision has its own immutable copy. Otherwise it persists
+        on the node, and each deploy merges the uploaded changes into it.
       type: object
       properties:
         archive:
@@ -3165,8 +3170,8 @@ components:
           type: integer
           description: 'Highest privilege level that the node grants the server, chosen
             when it joined: 0 (read-only) to 3 (full control).'
-        release:
-          $ref: '#/components/schemas/Release'
+        installation:
+          $ref: '#/components/schemas/Installation'
         runtimes:
           type: object
           additionalProperties:
@@ -3182,6 +3187,15 @@ components:
         keep_existing:
           type: boolean
           description: Use the content that the app already has under this key.
+    Installation:
+      description: Installation describes how the agent was installed.
+      type: object
+      required:
+        - kind
+      properties:
+        kind:
+          type: string
+          description: One of systemd, container or manual.
     Instance:
       description: 'Instance is one replica of a service: a container or a process.'
       type: object
@@ -3462,8 +3476,8 @@ components:
         expires_at:
           type: string
           format: date-time
-          description: Time (server clock) at which the agent must stop. Each listing
-            extends it to one minute from then.
+          description: Time (server clock) at which the agent must stop. Each call
+            to ListLogLeases extends it to one minute after that call.
     LogLeasesResponse:
       description: LogLeasesResponse is the complete list of a node's log leases.
       type: object
@@ -3621,8 +3635,9 @@ components:
           type: integer
           description: Networks with a higher priority are connected first.
     NetworkSpec:
-      description: NetworkSpec declares a network. A name, a driver other than bridge,
-        driver options, subnets and external each require host access.
+      description: NetworkSpec declares a network. Setting name, external, driver_opts,
+        subnets or a driver other than bridge counts as host access, which requires
+        the admin scope.
       type: object
       properties:
         name:
@@ -3867,15 +3882,6 @@ components:
         error:
           type: string
           description: Why the last check failed. Truncated to 4 KiB.
-    Release:
-      description: Release describes how the agent was installed.
-      type: object
-      required:
-        - kind
-      properties:
-        kind:
-          type: string
-          description: One of systemd, container or manual.
     RemovePayload:
       description: RemovePayload is the payload of a remove command.
       type: object
@@ -4560,8 +4566,9 @@ components:
         - stop-first
         - start-first
     VolumeSpec:
-      description: VolumeSpec declares a named volume. A name, a driver other than
-        local, driver options and external each require host access.
+      description: VolumeSpec declares a named volume. Setting name, external, driver_opts
+        or a driver other than local counts as host access, which requires the admin
+        scope.
       type: object
       properties:
         name:

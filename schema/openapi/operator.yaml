@@ -563,8 +563,9 @@ paths:
       summary: Changes a node's name, labels or availability
       description: UpdateNode changes a node's name, labels or availability. Labels
         also select secret sets and SSH grants, so changing them or the name requires
-        the admin scope. Apps placed on the node by name follow a rename. The node
-        must be active or awaiting approval. Apps are added and removed in the background.
+        the admin scope. Apps whose placement names the node stay on it after a rename.
+        The node must be active or awaiting approval. Apps are added and removed in
+        the background.
       security:
         - operatorToken:
             - deploy
@@ -5018,10 +5019,10 @@ paths:
       operationId: ResumeBatch
       tags:
         - batches
-      summary: Resumes a paused or held batch
-      description: ResumeBatch resumes a paused or held batch. Earlier failures no
-        longer count toward max_failures. It fails with batch_finished if the batch
-        is done or canceled.
+      summary: Resumes a batch that is paused or was restored from a backup
+      description: ResumeBatch resumes a batch that is paused or was restored from
+        a backup. Earlier failures no longer count toward max_failures. It fails with
+        batch_finished if the batch is done or canceled.
       security:
         - operatorToken:
             - deploy
@@ -5633,7 +5634,7 @@ components:
     MetricsRange.Since:
       name: since
       in: query
-      description: 'Start of the range. Default: one hour before until.'
+      description: 'Start of the range. Default: one hour before the end of the range.'
       schema:
         type: string
         format: date-time
@@ -7166,7 +7167,8 @@ components:
         host_access:
           type: boolean
           description: Whether changing the app requires the admin scope because its
-            spec, or a revision that may still be running, has host access.
+            spec, or a revision that may still be running, has host access, such as
+            a privileged container or a bind mount.
         status:
           $ref: '#/components/schemas/AppStatus'
         created_at:
@@ -7230,12 +7232,13 @@ components:
         count:
           type: integer
           minimum: 0
-          description: Selects only this many nodes, by capacity and spread. Without
-            labels, it chooses among all nodes.
+          description: Number of nodes to run the app on. The server chooses them
+            by their capacity and the spread setting. Without labels, it chooses among
+            all nodes.
         spread:
           type: string
-          description: Label key, such as zone, across whose values to spread the
-            nodes. Requires count.
+          description: Label key, such as zone. The chosen nodes are spread across
+            the values of this label. Requires count.
     AppLogLine:
       description: 'AppLogLine is a record in an app''s log stream: either a line
         or a note about missing lines.'
@@ -7378,8 +7381,8 @@ components:
         fallback_revision:
           type: integer
           format: int64
-          description: Newest revision that the nodes still have, if the latest one
-            has failed and is deployed on none of them, or was rolled back automatically.
+          description: Newest revision that the nodes still have, if the latest revision
+            has failed and is not deployed on any node, or was rolled back automatically.
         message:
           type: string
           description: The most important problem, such as an unhealthy service or
@@ -7580,8 +7583,8 @@ components:
             or removing an app. Such a batch has no labels.
         held:
           type: boolean
-          description: Whether the batch was restored from a backup, and queues no
-            commands until it or the fleet is resumed.
+          description: Whether the batch was restored from a backup. If so, it queues
+            no commands until an operator calls ResumeBatch or ResumeFleet.
         nodes:
           type: integer
           description: Number of target nodes.
@@ -8178,8 +8181,8 @@ components:
             or removing an app. Such a batch has no labels.
         held:
           type: boolean
-          description: Whether the batch was restored from a backup, and queues no
-            commands until it or the fleet is resumed.
+          description: Whether the batch was restored from a backup. If so, it queues
+            no commands until an operator calls ResumeBatch or ResumeFleet.
         nodes:
           type: integer
           description: Number of target nodes.
@@ -8442,8 +8445,8 @@ components:
           description: Variables to interpolate into the Compose document.
         rollout:
           $ref: '#/components/schemas/RolloutPolicy'
-          description: 'Fields that are set override the Compose document''s. Default:
-            the app''s policy.'
+          description: 'Rollout policy. Fields that are set override those in the
+            Compose document. Default: the app''s current policy.'
         expected_revision:
           type: integer
           format: int64
@@ -8493,15 +8496,17 @@ components:
         count:
           type: integer
           minimum: 0
-          description: Selects only this many nodes, by capacity and spread. Without
-            labels, it chooses among all nodes.
+          description: Number of nodes to run the app on. The server chooses them
+            by their capacity and the spread setting. Without labels, it chooses among
+            all nodes.
         spread:
           type: string
-          description: Label key, such as zone, across whose values to spread the
-            nodes. Requires count.
+          description: Label key, such as zone. The chosen nodes are spread across
+            the values of this label. Requires count.
         file_conflicts:
           $ref: '#/components/schemas/ConflictPolicy'
-          description: 'Default: a conflict fails the deploy.'
+          description: 'How to resolve a mounted file that changed both in the upload
+            and on the node. Default: a conflict fails the deploy.'
       additionalProperties: false
     DeployAppResponse:
       description: DeployAppResponse is the new revision and its rollout.
@@ -8566,8 +8571,9 @@ components:
           type: object
           additionalProperties:
             $ref: '#/components/schemas/NodeImage'
-          description: Resolved images, by service name. The node resolves the others
-            itself. If an entry has an ID, the node must use exactly that image.
+          description: Resolved images, by service name. The node resolves the images
+            of the other services itself. If an entry has an ID, the node must use
+            exactly that image.
         exact_images:
           type: boolean
           description: Forbids falling back to a cached image for the services in
@@ -8581,13 +8587,14 @@ components:
             empty one.
         file_conflicts:
           $ref: '#/components/schemas/ConflictPolicy'
-          description: 'Default: a conflict fails the deploy.'
+          description: 'How to resolve a mounted file that changed both in the upload
+            and on the node. Default: a conflict fails the deploy.'
         node_values:
           type: object
           additionalProperties:
             type: string
-          description: This node's value for each source that a service's node_env
-            refers to.
+          description: This node's value for each source (name, id or labels.KEY)
+            that a service's node_env refers to.
     DeployResult:
       description: DeployResult is the output of a successful deploy command.
       type: object
@@ -8650,7 +8657,8 @@ components:
             instances are then the last ones reported.
         command_id:
           type: string
-          description: ID of the deploy command. Empty for an adopted orphan.
+          description: ID of the deploy command. Empty if the deployment was found
+            on the node and adopted with AdoptOrphan.
         instances:
           type: array
           items:
@@ -9170,8 +9178,8 @@ components:
             page.
     FileSource:
       description: FileSource is an uploaded file or directory. If every mount of
-        it is read-only, it belongs to the revision. Otherwise it persists on the
-        node, and each deploy merges the uploaded changes into it.
+        it is read-only, each revision has its own immutable copy. Otherwise it persists
+        on the node, and each deploy merges the uploaded changes into it.
       type: object
       properties:
         archive:
@@ -9223,7 +9231,8 @@ components:
       additionalProperties: false
     Fleet:
       description: Fleet reports whether the server may change nodes on its own. After
-        a restore its desired state may be stale, so it waits for an operator.
+        a restore from a backup, its desired state may be stale, so it waits for an
+        operator.
       type: object
       required:
         - paused
@@ -9461,8 +9470,8 @@ components:
           type: integer
           description: 'Highest privilege level that the node grants the server, chosen
             when it joined: 0 (read-only) to 3 (full control).'
-        release:
-          $ref: '#/components/schemas/Release'
+        installation:
+          $ref: '#/components/schemas/Installation'
         runtimes:
           type: object
           additionalProperties:
@@ -9506,6 +9515,15 @@ components:
         keep_existing:
           type: boolean
           description: Use the content that the app already has under this key.
+    Installation:
+      description: Installation describes how the agent was installed.
+      type: object
+      required:
+        - kind
+      properties:
+        kind:
+          type: string
+          description: One of systemd, container or manual.
     Instance:
       description: 'Instance is one replica of a service: a container or a process.'
       type: object
@@ -9841,8 +9859,9 @@ components:
           type: integer
           description: Networks with a higher priority are connected first.
     NetworkSpec:
-      description: NetworkSpec declares a network. A name, a driver other than bridge,
-        driver options, subnets and external each require host access.
+      description: NetworkSpec declares a network. Setting name, external, driver_opts,
+        subnets or a driver other than bridge counts as host access, which requires
+        the admin scope.
       type: object
       properties:
         name:
@@ -10377,12 +10396,13 @@ components:
         count:
           type: integer
           minimum: 0
-          description: Selects only this many nodes, by capacity and spread. Without
-            labels, it chooses among all nodes.
+          description: Number of nodes to run the app on. The server chooses them
+            by their capacity and the spread setting. Without labels, it chooses among
+            all nodes.
         spread:
           type: string
-          description: Label key, such as zone, across whose values to spread the
-            nodes. Requires count.
+          description: Label key, such as zone. The chosen nodes are spread across
+            the values of this label. Requires count.
     PlacementAction:
       description: |-
         PlacementAction is a pending change to an app on a node.
@@ -10423,7 +10443,8 @@ components:
           type: array
           items:
             type: string
-          description: Names of up to 200 nodes that lose the app but keep its volumes.
+          description: Names of up to 200 nodes from which the app will be removed.
+            Its volumes remain.
         removed_count:
           type: integer
         rollout:
@@ -10466,8 +10487,8 @@ components:
           description: Variables to interpolate into the Compose document.
         rollout:
           $ref: '#/components/schemas/RolloutPolicy'
-          description: 'Fields that are set override the Compose document''s. Default:
-            the app''s policy.'
+          description: 'Rollout policy. Fields that are set override those in the
+            Compose document. Default: the app''s current policy.'
         expected_revision:
           type: integer
           format: int64
@@ -10517,12 +10538,13 @@ components:
         count:
           type: integer
           minimum: 0
-          description: Selects only this many nodes, by capacity and spread. Without
-            labels, it chooses among all nodes.
+          description: Number of nodes to run the app on. The server chooses them
+            by their capacity and the spread setting. Without labels, it chooses among
+            all nodes.
         spread:
           type: string
-          description: Label key, such as zone, across whose values to spread the
-            nodes. Requires count.
+          description: Label key, such as zone. The chosen nodes are spread across
+            the values of this label. Requires count.
         rollback_to:
           type: integer
           format: int64
@@ -10640,8 +10662,8 @@ components:
           description: Variables to interpolate into the Compose document.
         rollout:
           $ref: '#/components/schemas/RolloutPolicy'
-          description: 'Fields that are set override the Compose document''s. Default:
-            the app''s policy.'
+          description: 'Rollout policy. Fields that are set override those in the
+            Compose document. Default: the app''s current policy.'
         expected_revision:
           type: integer
           format: int64
@@ -10691,12 +10713,13 @@ components:
         count:
           type: integer
           minimum: 0
-          description: Selects only this many nodes, by capacity and spread. Without
-            labels, it chooses among all nodes.
+          description: Number of nodes to run the app on. The server chooses them
+            by their capacity and the spread setting. Without labels, it chooses among
+            all nodes.
         spread:
           type: string
-          description: Label key, such as zone, across whose values to spread the
-            nodes. Requires count.
+          description: Label key, such as zone. The chosen nodes are spread across
+            the values of this label. Requires count.
       additionalProperties: false
     PutAppResponse:
       description: PutAppResponse is the stored app.
@@ -10729,7 +10752,8 @@ components:
         host_access:
           type: boolean
           description: Whether changing the app requires the admin scope because its
-            spec, or a revision that may still be running, has host access.
+            spec, or a revision that may still be running, has host access, such as
+            a privileged container or a bind mount.
         status:
           $ref: '#/components/schemas/AppStatus'
         created_at:
@@ -10916,15 +10940,6 @@ components:
       description: RekeySecretsRequest is empty.
       type: object
       additionalProperties: false
-    Release:
-      description: Release describes how the agent was installed.
-      type: object
-      required:
-        - kind
-      properties:
-        kind:
-          type: string
-          description: One of systemd, container or manual.
     RemovePayload:
       description: RemovePayload is the payload of a remove command.
       type: object
@@ -11139,11 +11154,12 @@ components:
             rollout completed.'
         file_conflicts:
           $ref: '#/components/schemas/ConflictPolicy'
-          description: 'Default: a conflict fails the rollback.'
+          description: 'How to resolve a mounted file that changed both in the upload
+            and on the node. Default: a conflict fails the rollback.'
       additionalProperties: false
     Rollout:
       description: Rollout is the progress of one revision across its nodes. Its size
-        does not depend on their number; ListRolloutNodes lists them.
+        does not depend on the number of nodes; ListRolloutNodes lists them.
       type: object
       required:
         - id
@@ -11282,8 +11298,8 @@ components:
         canary:
           type: integer
           minimum: 0
-          description: 'Nodes in the first batch, at most max_parallel. Zero makes
-            it an ordinary batch. Default: 1.'
+          description: 'Nodes in the first batch, at most max_parallel. Zero disables
+            the canary, so the first batch is like any other. Default: 1.'
         max_parallel:
           type: string
           description: 'Nodes per batch: a number, or a percentage of the selected
@@ -11292,7 +11308,7 @@ components:
           type: integer
           minimum: 0
           description: 'Number of failed nodes that triggers on_failure. A failed
-            canary always does. Default: 1.'
+            canary node always triggers it. Default: 1.'
         on_failure:
           $ref: '#/components/schemas/FailureAction'
           description: 'Default: pause.'
@@ -11308,7 +11324,7 @@ components:
 
         * `running`: batches are being started
         * `paused`: stopped by an operator, failures or a restore
-        * `completed`: finished; nodes that were left out catch up later
+        * `completed`: finished; nodes that were left out are updated later
         * `failed`: every node failed
         * `rolled_back`: failures triggered an automatic rollback
         * `canceled`: canceled by an operator, or the app was removed
@@ -11862,7 +11878,7 @@ components:
         resolved_on_node:
           type: boolean
           description: Each node resolves the tag itself, and replaces the service
-            if it moved.
+            if the tag now refers to a different image.
         job:
           type: boolean
         downtime:
@@ -12432,8 +12448,9 @@ components:
           description: Cursor to pass as the after parameter. Omitted on the last
             page.
     VolumeSpec:
-      description: VolumeSpec declares a named volume. A name, a driver other than
-        local, driver options and external each require host access.
+      description: VolumeSpec declares a named volume. Setting name, external, driver_opts
+        or a driver other than local counts as host access, which requires the admin
+        scope.
       type: object
       properties:
         name:
