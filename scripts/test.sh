@@ -76,8 +76,11 @@ test-full)
 		run_tests "suite $suite" "${race[@]}" -timeout 30m "./e2e/$suite"
 	else
 		run_tests "all tests" "${race[@]}" -timeout 30m -p 2 ./e2e/... ./...
-		cross_build
 	fi
+	if [[ ${suite:-model} == model ]]; then
+		run_tests "all fault scenario seeds" -timeout 30m -run '^TestGeneratedFaultScenarios$' ./e2e/model
+	fi
+	[[ -n $suite ]] || cross_build
 	;;
 soak)
 	export BECKON_TEST_FULL=1 BECKON_SOAK=${SOAK_TIME:-15m}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/build"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
@@ -260,7 +261,9 @@ func TestGeneratedFaultScenarios(t *testing.T) {
 
 func (b baseline) runSeededScenarios(t *testing.T) {
 	seeds := b.model.seeds
-	if testenv.IsFull() {
+	// All seeds would take too long under the race detector, so make test-full
+	// runs this test a second time without it.
+	if testenv.IsFull() && !build.Race {
 		seeds = b.model.fullSeeds
 	}
 	for seed := range seeds {
