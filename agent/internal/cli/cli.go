@@ -55,7 +55,7 @@ func dockerFlag() urfave.Flag {
 func transportFlag() urfave.Flag {
 	return &urfave.StringFlag{
 		Name: "transport", DefaultText: "auto", EnvVars: []string{"BECKON_TRANSPORT"},
-		Usage: "`TRANSPORT` for learning of new commands: stream (server-sent events), " +
+		Usage: "`TRANSPORT` for new-command notifications: stream (server-sent events), " +
 			"long_poll, interval (periodic polling) or auto (the first of these that " +
 			"works)",
 	}

@@ -71,9 +71,10 @@ func alertRuleCommand() *urfave.Command {
 		Subcommands: []*urfave.Command{
 			rules.command(),
 			{
-				Name:      "set",
-				Usage:     "Change an alert rule",
-				ArgsUsage: "KIND",
+				Name:        "set",
+				Usage:       "Change an alert rule",
+				Description: `KIND identifies the rule, as shown by "beckon alert rule list".`,
+				ArgsUsage:   "KIND",
 				Flags: []urfave.Flag{
 					&urfave.BoolFlag{Name: "enable", Usage: "Enable the rule"},
 					&urfave.BoolFlag{Name: "disable", Usage: "Disable the rule and close its alerts"},

@@ -42,7 +42,7 @@ func putSpecFlags() []urfave.Flag {
 		&urfave.StringSliceFlag{
 			Name: "volume",
 			Usage: "Mount `SOURCE:TARGET[:ro]`; SOURCE is a volume name, or an absolute path on the node " +
-				"(requires host access)",
+				"(which requires an admin token)",
 		},
 	}, specFlags("`COMMAND` that starts the app, split on spaces; overrides the image's command")...)
 }

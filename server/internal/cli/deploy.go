@@ -35,7 +35,8 @@ from the file or from the app's previous deploy.
 
 Nodes are updated in batches, starting with a canary. Rollout options are saved with
 the app. The exit code is 1 if a node fails or the rollout stops early. Offline nodes
-that were selected by label catch up later and do not count as failures.
+that were selected by label are updated when they reconnect and do not count as
+failures.
 
 Relative bind mounts are uploaded and stored encrypted, even with --dry-run. To
 exclude files, list them in .beckonignore in the project or mounted directory.`,

@@ -13,7 +13,8 @@ func fleetCommand() *urfave.Command {
 		Name:  "fleet",
 		Usage: "Review and resume automatic changes after a restore",
 		Description: `A restored database may be out of date, so the server changes nothing on its own until
-you have reviewed the differences and resumed it.`,
+you run "beckon fleet resume". Review the pending changes first with
+"beckon fleet diff".`,
 		Subcommands: []*urfave.Command{
 			fleetDiffCommand(),
 			{

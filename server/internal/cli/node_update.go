@@ -23,9 +23,10 @@ func labelNodeCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "label",
 		Usage: "Add, change or delete a node's labels",
-		Description: `KEY=VALUE sets a label and KEY- deletes one. The node gets the apps that now match it
-and loses those that no longer do, keeping their volumes. Removing an app requires
-confirmation. Labels also select secret sets and SSH grants.`,
+		Description: `KEY=VALUE sets a label and KEY- deletes one. Apps whose label selector now matches
+the node are deployed to it. Apps whose selector no longer matches are removed from it
+after you confirm, but their volumes are kept. Labels also determine which secrets and
+SSH keys the node receives.`,
 		ArgsUsage: "NODE KEY=VALUE|KEY-...",
 		Flags: []urfave.Flag{
 			previewFlag(),

@@ -15,7 +15,7 @@ func versionCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:        "version",
 		Usage:       "Show the client and server versions",
-		Description: "The server is omitted if there is no token, or the token is limited to certain apps.",
+		Description: "The server version is omitted if you have no token or it is limited to certain apps.",
 		Flags:       []urfave.Flag{&urfave.BoolFlag{Name: "client", Usage: "Do not contact the server"}},
 		Action:      localAction(showVersion),
 	}

@@ -106,7 +106,8 @@ func (s *Service) Statuses(tx *store.Tx, ids []string) ([]api.CommandStatus, err
 	return list, nil
 }
 
-// skipFinished returns ids from the first command that is not in a terminal state.
+// skipFinished drops the IDs of finished commands from the start of ids and
+// returns the rest.
 func skipFinished(tx *store.Tx, ids []string) ([]string, error) {
 	for i, id := range ids {
 		var state api.State
@@ -144,8 +145,9 @@ func (s *Service) Await(ctx context.Context, ids []string, wait time.Duration) (
 	return list, err
 }
 
-// waitWhile calls check immediately and after each nudge of topics, until it
-// returns false, wait elapses, ctx is done or the server shuts down.
+// waitWhile calls check immediately and after each notification on one of the hub
+// topics, until check returns false, wait elapses, ctx is done or the server
+// shuts down.
 func (s *Service) waitWhile(
 	ctx context.Context, wait time.Duration, topics []string, check func(*store.Tx) (open bool, err error),
 ) error {

@@ -21,7 +21,7 @@ type Operation struct {
 	// Overrides replaces the payload on some nodes, by node ID.
 	Overrides map[string]api.Payload
 	// Commit, if set, runs in the transaction in which the operation takes effect.
-	// The plan may come from an earlier transaction.
+	// The Operation itself may have been computed in an earlier transaction.
 	Commit func(*store.Tx) error
 }
 
@@ -60,9 +60,10 @@ func (s *Service) RunOperation(
 	return res, err
 }
 
-// startOperation commits an operation, and returns its batch or else its only
-// command, if any. An operation that fits in one transaction is planned there.
-// A larger one is planned on a snapshot, so that it does not block other writers.
+// startOperation commits an operation. It returns a batch ID if the operation has
+// several nodes, and a command ID if it has one. A small operation is planned
+// again in the write transaction. One that is too large for a transaction is
+// planned only on a read-only snapshot, so that it does not block other writers.
 func (s *Service) startOperation(
 	ctx context.Context, plan func(*store.Tx) (Operation, error),
 ) (batchID string, commandIDs []string, err error) {
@@ -102,7 +103,8 @@ func (s *Service) startOperation(
 	return batchID, commandIDs, err
 }
 
-// draftOperation checks that every node can accept its command.
+// draftOperation builds the batch for an operation without storing it. It fails
+// if any node cannot accept its command.
 func (s *Service) draftOperation(id string, op Operation) (d draftBatch, err error) {
 	shared, err := encodePayload(op.Kind, op.Payload)
 	if err != nil {
@@ -144,9 +146,10 @@ func (s *Service) sampleCommands(tx *store.Tx, batchID string) ([]api.CommandSta
 	return page.Items, err
 }
 
-// enqueueEarlierOperations queues a node's commands for the operations on an app
-// that have yet to reach it. If before is not 0, it considers only operations with
-// a lower sequence number.
+// enqueueEarlierOperations preserves the order of an app's commands on a node.
+// For each running [Operation] on the app that has not queued its command for the
+// node yet, it queues that command now. If before is not 0, it considers only
+// operations with a lower sequence number.
 func (s *Service) enqueueEarlierOperations(tx *store.Tx, nodeID, app string, before int64) error {
 	if app == "" {
 		return nil

@@ -33,7 +33,7 @@ func operationOnAll(t *testing.T, f *servertest.Fleet, kind api.AnyKind) command
 	return op
 }
 
-func planned(op command.Operation) func(*store.Tx) (command.Operation, error) {
+func fixedPlan(op command.Operation) func(*store.Tx) (command.Operation, error) {
 	return func(*store.Tx) (command.Operation, error) { return op, nil }
 }
 
@@ -104,7 +104,7 @@ func TestOperationOnManyNodes(t *testing.T) {
 		done := make(chan error, 1)
 		go func() {
 			var err error
-			res, err = f.Commands.RunOperation(servertest.Operator(t, api.ScopeOperate, "web"), 30, planned(op))
+			res, err = f.Commands.RunOperation(servertest.Operator(t, api.ScopeOperate, "web"), 30, fixedPlan(op))
 			done <- err
 		}()
 		synctest.Wait()
@@ -131,7 +131,7 @@ func TestFailedOperationHasNoEffect(t *testing.T) {
 		insertNodes(t, f, command.MaxNodesPerTx+1)
 		op := operationOnAll(t, f, api.Stop)
 		op.Commit = func(*store.Tx) error { return api.Errorf(api.Conflict, "the app changed") }
-		_, err := f.Commands.RunOperation(t.Context(), 0, planned(op))
+		_, err := f.Commands.RunOperation(t.Context(), 0, fixedPlan(op))
 		servertest.WantCode(t, "RunOperation()", err, api.Conflict)
 		if got := f.Count(t, `FROM batch_nodes`); got != command.MaxNodesPerTx {
 			t.Errorf("staged %d nodes, want %d", got, command.MaxNodesPerTx)
@@ -176,7 +176,7 @@ func TestBatchPrefersNodesThatAreOnlineNow(t *testing.T) {
 	})
 }
 
-func TestRestoreHoldsBatches(t *testing.T) {
+func TestRestoredBatchesWaitUntilResumed(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		agents := joinWebNodes(t, f, 2)
 		held := createStopBatch(t, f, api.CreateBatchRequest{MaxParallel: 1})

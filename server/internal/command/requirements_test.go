@@ -90,7 +90,7 @@ func TestRawDeployWithHostAccess(t *testing.T) {
 }
 
 // Neither app exists on the server, as is the case after an app is removed.
-func TestAppLimitAppliesToCommandsAndEvents(t *testing.T) {
+func TestAppLimitedTokenSeesOnlyItsCommandsAndEvents(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, ctx := f.Join(t, "node-1"), asOperator(t, api.ScopeOperate, "unused", "web")
 		own := a.SendStop(t).ID

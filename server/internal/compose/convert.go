@@ -122,6 +122,8 @@ func (c *converter) checkTypes(model map[string]any) bool {
 }
 
 // decode stores a value of the model in target and reports whether it succeeded.
+// Here and throughout the package, at is the key path to show in messages, such
+// as "services.web.ports".
 func (c *converter) decode(at string, value, target any) bool {
 	_, err := catchPanic(func() (any, error) { return nil, loader.Transform(value, target) })
 	if err != nil {

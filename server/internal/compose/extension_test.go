@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-func TestFleetExtensions(t *testing.T) {
+func TestPlacementAndRolloutExtensions(t *testing.T) {
 	for _, tc := range []struct{ extension, placement, rollout string }{
 		{
 			`{placement: {labels: {site: a}, count: 2, spread: zone}, rollout: {max_parallel: 10%, min_healthy: 2m}}`,
@@ -27,7 +27,7 @@ x-beckon: `+tc.extension, map[string]string{"N": "3"})
 	}
 }
 
-func TestInvalidFleetExtensions(t *testing.T) {
+func TestInvalidPlacementAndRolloutExtensions(t *testing.T) {
 	for extension, want := range map[string]string{
 		`placement: {count: 0}`:              "x-beckon.placement.count: must be at least 1",
 		`placement: {count: many}`:           "count",

@@ -59,7 +59,8 @@ func withLibrary(ctx context.Context, load func(*report) (*Project, error)) (*Pr
 	return project, nil
 }
 
-// castErrorPrefix matches the text that the library adds to the error of a cast.
+// castErrorPrefix matches the text that compose-go adds to an error from one of
+// the cast (type conversion) functions that loadModel registers.
 var castErrorPrefix = regexp.MustCompile(
 	`error while interpolating (\S+?)(?:\.\[\])?: failed to cast to expected type: `)
 
@@ -142,8 +143,8 @@ var (
 	mountOption = regexp.MustCompile(`^(r[ow]|[zZ]|nocopy|r?(private|shared|slave)|cached|delegated|consistent)$`)
 )
 
-// checkShortMount is a cast for SOURCE:TARGET:OPTIONS that reports mistakes which
-// the library accepts.
+// checkShortMount is a compose-go cast function for the short mount syntax,
+// SOURCE:TARGET:OPTIONS. It reports mistakes that compose-go would accept.
 func checkShortMount(mount string) (any, error) {
 	if driveLetter.MatchString(mount) {
 		return nil, fmt.Errorf("the volume name %q is read as a Windows drive; use a longer name", mount[:1])

@@ -180,7 +180,8 @@ func (c *converter) fileError(at, name string, err error) {
 	}
 }
 
-// missing reports a local input that a deploy needs.
+// missing reports that a required local file or variable does not exist. This is
+// an error unless [Options.AllowMissing] is set.
 func (c *converter) missing(at, format string, args ...any) {
 	if c.allowMissing {
 		c.warn(at, format, args...)

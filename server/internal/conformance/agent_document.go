@@ -71,7 +71,8 @@ func (a *agentFixture) checkHelloOnRequest(ctx context.Context) error {
 	return err
 }
 
-// helloOf returns the hello in a heartbeat request, or nil.
+// helloOf returns the [api.Hello] (the agent's description of itself and its
+// machine) in a heartbeat request, or nil.
 func helloOf(x exchange) *api.Hello {
 	var req api.HeartbeatRequest
 	if json.Unmarshal(x.body, &req) != nil {

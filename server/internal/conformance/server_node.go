@@ -78,8 +78,8 @@ func agentHeaders() http.Header {
 	return http.Header{api.HeaderProtocol: {"1"}, api.HeaderAgentVersion: {"conformance"}}
 }
 
-// clientForSession returns a client with n's identity and the given agent
-// session.
+// clientForSession returns a client with n's identity and the given agent session
+// ID, which has the form JOURNAL_EPOCH.START_COUNT.RANDOM.
 func (n *node) clientForSession(session string) *client.Client {
 	header := agentHeaders()
 	header.Set(api.HeaderAgentSession, session)

@@ -82,7 +82,8 @@ func serveAction(r *request) error {
 	if !ok {
 		return api.Errorf(api.NotFound, "unknown action; reload the page")
 	}
-	// Otherwise a link could open a dialog whose text misrepresents its target.
+	// Accept only requests from the console's JavaScript. A dialog's text comes from
+	// the query, so a crafted link could name one target and act on another.
 	if !r.fromScript() {
 		return api.Errorf(api.Invalid, "actions must be started from a console page, with JavaScript enabled")
 	}

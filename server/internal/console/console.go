@@ -33,7 +33,8 @@ type Console struct {
 	mux       *http.ServeMux
 	actions   map[string]anyAction
 	templates templateSets
-	// appLimitedTemplates omit links that an app-limited token cannot follow.
+	// appLimitedTemplates are for tokens that are limited to certain apps. They omit
+	// links to pages that such a token cannot open.
 	appLimitedTemplates templateSets
 }
 

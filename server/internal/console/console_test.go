@@ -70,7 +70,7 @@ func TestPagesRespectScopes(t *testing.T) {
 	})
 }
 
-func TestSignOutClosesEveryRoute(t *testing.T) {
+func TestEveryRouteIsDeniedAfterSignOut(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		u := signIn(sc, sc.Token)

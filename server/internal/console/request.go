@@ -29,7 +29,7 @@ type request struct {
 	console  *Console
 	client   *client.Client
 	identity api.Identity // zero on public routes
-	err      error        // first error of get
+	err      error        // first error while loading data; see [get]
 }
 
 func (c *Console) newRequest(w http.ResponseWriter, r *http.Request) *request {

@@ -28,7 +28,8 @@ import (
 // DefaultRescheduleAfter is the default of [Config.RescheduleAfter].
 const DefaultRescheduleAfter = 5 * time.Minute
 
-// Topic is nudged whenever a rollout or an app's deployments may have changed.
+// Topic is the [nudge.Hub] topic that is notified whenever a rollout or an app's
+// deployments may have changed.
 const Topic = "controller"
 
 // Config holds the dependencies and settings of a [Controller].
@@ -41,7 +42,8 @@ type Config struct {
 	Log      *slog.Logger
 
 	// RescheduleAfter is how long a node must be offline, counting only server
-	// uptime, before stateless apps with a count move off it.
+	// uptime, before its apps move to other nodes. It applies only to stateless apps
+	// that run on a fixed number of nodes ([api.Placement.Count]).
 	RescheduleAfter time.Duration
 	// ReportTimeout is how long after a node reconnects to a restored server the
 	// controller waits for its report. It applies only to nodes that are not

@@ -51,8 +51,10 @@ func (c *Controller) converge(ctx context.Context) (examined int, err error) {
 	return examined + len(f.nodes), err
 }
 
-// loadPlanner reads the state of an app, and the members of its open rollout.
-// Unless allNodes is set, it omits the nodes that are unrelated to the app.
+// loadPlanner reads the state of an app. If the app has an open (running or
+// paused) rollout, it also returns the rollout's members: each node's progress,
+// by node ID. Unless allNodes is set, it omits the nodes that are unrelated to
+// the app.
 func loadPlanner(
 	tx *store.Tx, f fleet, appID string, allNodes bool,
 ) (_ *planner, members map[string]rollout.Member, err error) {
@@ -197,8 +199,8 @@ func (c *Controller) withdraw(tx *store.Tx, hosts []host) error {
 	return nil
 }
 
-// withdrawDeploy cancels a deploy unless it was acknowledged, and leaves its node
-// in the given state of the rollout.
+// withdrawDeploy cancels a deploy and sets the node's state in the rollout to
+// state. It does nothing if the node has already acknowledged the deploy.
 func (c *Controller) withdrawDeploy(tx *store.Tx, deploymentID string, state api.RolloutNodeState) error {
 	d, err := deployment.Get(tx, deploymentID)
 	if err != nil || d.State != api.DeploymentWaiting {
@@ -210,8 +212,9 @@ func (c *Controller) withdrawDeploy(tx *store.Tx, deploymentID string, state api
 	return c.cfg.Commands.Withdraw(tx, d.CommandID)
 }
 
-// execute queues the command for each change. It skips a change if its host or a
-// replacement has changed since the plan was computed.
+// execute queues the command for each change. It skips a change if its host, or a
+// host that is taking over the app from it, has changed since the plan was
+// computed.
 func (c *Controller) execute(tx *store.Tx, p *planner, changes []change) error {
 	var planned []*host
 	for _, ch := range changes {

@@ -19,11 +19,11 @@ func TestNodesFollowTheDeployedPlacement(t *testing.T) {
 		f.wantCommands("a:remove c:1")
 		var p api.RemovePayload
 		f.check(api.Unmarshal([]byte(f.commands("a")[0].raw), &p))
-		f.contains("removal", p, "Volumes:false")
+		f.wantContains("removal", p, "Volumes:false")
 		f.fail("a")
-		f.complete("c:1")
+		f.completeCommands("c:1")
 		f.elapse(5 * time.Minute)
-		f.complete("a:remove")
+		f.completeCommands("a:remove")
 		f.wantNodeApps("a", "[]")
 	})
 }
@@ -34,27 +34,27 @@ func TestPlacementChangeRemovesOnlyAfterCompletion(t *testing.T) {
 		onB := api.Placement{Node: "b"}
 		plan, err := f.Apps.Plan(f.ctx, api.PlanAppRequest{App: "web", AppDefinition: f.definition(onB, atOnce)})
 		f.check(err)
-		f.contains("plan", plan, "RemovedNodes:[a] RemovedCount:1")
-		f.contains("plan", plan, "Warnings:[]")
+		f.wantContains("plan", plan, "RemovedNodes:[a] RemovedCount:1")
+		f.wantContains("plan", plan, "Warnings:[]")
 		f.deploy(onB, atOnce)
 		f.fail("b")
 		f.wantCommands("")
 		f.deploy(onB, atOnce)
-		f.complete("b:3")
-		f.complete("a:remove")
+		f.completeCommands("b:3")
+		f.completeCommands("a:remove")
 	})
 }
 
 func TestIneligibleNodeIsExplainedAndCatchesUp(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
 		f.setNode("b", "tier", 1)
-		f.contains("warnings", f.deploy(siteA, atOnce).Warnings, "b: allows tier 1")
-		f.complete("a:1")
+		f.wantContains("warnings", f.deploy(siteA, atOnce).Warnings, "b: allows tier 1")
+		f.completeCommands("a:1")
 		f.wantCommands("")
 		f.wantStatus("b: allows tier 1")
 		page, err := f.Controller.ListPlacement(f.ctx, api.ListPlacementRequest{App: "web"})
 		f.check(err)
-		f.contains("placement", page.Items, "Node:b Selected:false Reason:allows tier 1")
+		f.wantContains("placement", page.Items, "Node:b Selected:false Reason:allows tier 1")
 		f.setNode("a", "tier", 1)
 		_, err = f.Apps.Deploy(f.ctx, api.DeployAppRequest{App: "web"})
 		servertest.WantCode(f.t, "Deploy()", err, api.NoEligibleNode)
@@ -70,8 +70,8 @@ func TestChangedNodeValuesRedeploy(t *testing.T) {
 		f.setNode("a", "name", "z")
 		f.agents["z"] = f.agents["a"]
 		f.wantCommands("z:1")
-		f.contains("values", f.commands("z")[0].payload.NodeValues, "name:z")
-		f.contains("images", f.commands("z")[0].payload.Images, imageID(1))
+		f.wantContains("values", f.commands("z")[0].payload.NodeValues, "name:z")
+		f.wantContains("images", f.commands("z")[0].payload.Images, imageID(1))
 		f.succeed("z")
 		f.wantCommands("")
 	})
@@ -84,14 +84,14 @@ func TestStoppedAppIsNotStarted(t *testing.T) {
 		f.succeed("a")
 		f.must(f.Apps.Stop(f.ctx, api.ChangeAppRequest{App: "web"}))
 		f.join("c")
-		f.complete("a:stop b:stop")
+		f.completeCommands("a:stop b:stop")
 		f.wantRollout(api.RolloutPaused, "stopped the app")
 		f.must(f.Apps.Start(f.ctx, api.ChangeAppRequest{App: "web"}))
 		f.wantCommands("a:start b:start c:1")
 	})
 }
 
-func TestRemovalOutlastsItsCommand(t *testing.T) {
+func TestRemovalIsRetriedAfterItsCommandExpires(t *testing.T) {
 	eachDB(t, "a", func(f *fixture) {
 		f.install(siteA)
 		f.setOffline("a")
@@ -102,14 +102,14 @@ func TestRemovalOutlastsItsCommand(t *testing.T) {
 		f.wantCommands("")
 		f.setOffline("")
 		f.wantCommands("a:remove")
-		f.contains("removal", f.commands("a")[0].raw, `"volumes":true`)
+		f.wantContains("removal", f.commands("a")[0].raw, `"volumes":true`)
 		f.succeed("a")
 		_, err := f.Apps.Get(f.ctx, api.AppRequest{App: "web"})
 		servertest.WantCode(f.t, "Get()", err, api.NotFound)
 	})
 }
 
-func TestLateJoinerKeepsRestrictedVolumesFromNonAdmins(t *testing.T) {
+func TestNonAdminDeploySkipsNewNodeWithAdminOnlyVolumes(t *testing.T) {
 	eachDB(t, "a", func(f *fixture) {
 		f.ctx = servertest.Operator(f.t, api.ScopeDeploy)
 		f.install(siteA)
@@ -123,7 +123,7 @@ func TestLateJoinerKeepsRestrictedVolumesFromNonAdmins(t *testing.T) {
 
 func TestDisconnectedCopyStaysUntilReplacementIsHealthy(t *testing.T) {
 	eachDB(t, "a", func(f *fixture) {
-		f.install(oneOfSite)
+		f.install(oneNodeAtSiteA)
 		f.setOffline("a")
 		f.elapse(rescheduleAfter)
 		f.wantCommands("")
@@ -134,19 +134,19 @@ func TestDisconnectedCopyStaysUntilReplacementIsHealthy(t *testing.T) {
 		f.setOffline("a")
 		f.wantCommands("")
 		f.elapse(rescheduleAfter)
-		f.complete("b:1")
+		f.completeCommands("b:1")
 		f.setOffline("")
 		f.reportState("a", api.DeploymentDegraded)
 		f.wantCommands("")
 		f.reportState("a", api.DeploymentRunning)
-		f.complete("b:remove")
+		f.completeCommands("b:remove")
 		f.wantCommands("")
 	})
 }
 
 func TestServerOutageMovesNothing(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
-		f.install(oneOfSite)
+		f.install(oneNodeAtSiteA)
 		f.Clock.Advance(time.Hour)
 		f.restart()
 		f.setOffline("a")
@@ -162,27 +162,27 @@ func TestServerOutageMovesNothing(t *testing.T) {
 
 func TestDrainStartsReplacementFirst(t *testing.T) {
 	eachDB(t, "a", func(f *fixture) {
-		f.install(oneOfSite)
+		f.install(oneNodeAtSiteA)
 		f.setNode("a", "availability", api.Draining)
 		f.wantCommands("")
 		f.wantNodeApps("a", "Action:blocked")
 		f.join("b")
 		f.wantNodeApps("a", "Action:move")
-		f.complete("b:1")
-		f.complete("a:remove")
+		f.completeCommands("b:1")
+		f.completeCommands("a:remove")
 		f.wantNodeApps("a", "[]")
 	})
 }
 
 func TestVolumesTieAppToItsNode(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
-		f.install(oneOfSite)
+		f.install(oneNodeAtSiteA)
 		f.report("a", api.Report{Volumes: []api.VolumeStatus{{App: "web", Key: "data", InUse: true}}})
 		f.setOffline("a")
 		f.elapse(2 * rescheduleAfter)
 		f.wantCommands("")
 		f.wantNodeApps("a", "has the app's data")
-		f.deploy(oneOfSite, atOnce)
+		f.deploy(oneNodeAtSiteA, atOnce)
 		f.wantCommands("")
 		f.must(f.Enroll.Revoke(f.ctx, api.RevokeNodeRequest{Node: "a"}))
 		f.wantCommands("b:2")
@@ -194,13 +194,13 @@ func TestCountPrefersLessLoadedNodes(t *testing.T) {
 		other := servertest.Definition("db", api.Placement{Node: "a"})
 		f.must(f.Apps.Deploy(f.ctx, api.DeployAppRequest{App: "db", AppDefinition: other}))
 		f.succeed("a")
-		f.deploy(oneOfSite, atOnce)
-		f.complete("b:1")
+		f.deploy(oneNodeAtSiteA, atOnce)
+		f.completeCommands("b:1")
 		f.join("c")
 		f.wantCommands("")
 		f.setNode("b", "labels", "{}")
-		f.complete("c:1")
-		f.complete("b:remove")
+		f.completeCommands("c:1")
+		f.completeCommands("b:remove")
 	})
 }
 
@@ -212,7 +212,7 @@ func TestCatchUpStopsAtMaxFailures(t *testing.T) {
 		f.fail("a")
 		f.wantRollout(api.RolloutPaused, "")
 		f.must(f.resume(true))
-		f.complete("b:2")
+		f.completeCommands("b:2")
 		f.wantRollout(api.RolloutCompleted, "offline:2")
 		f.setOffline("a")
 		f.wantCommands("c:2") // the skipped failure does not count
@@ -220,16 +220,16 @@ func TestCatchUpStopsAtMaxFailures(t *testing.T) {
 		f.wantCommands("")
 		diff, err := f.Controller.ListDifferences(f.ctx, api.ListDifferencesRequest{})
 		f.check(err)
-		f.contains("differences", diff.Items, "to succeed on c (max_failures is 1)")
+		f.wantContains("differences", diff.Items, "to succeed on c (max_failures is 1)")
 		f.join("e")
-		f.complete("e:2")
+		f.completeCommands("e:2")
 		f.elapse(5 * time.Minute)
-		f.complete("c:2")
-		f.complete("d:2")
+		f.completeCommands("c:2")
+		f.completeCommands("d:2")
 	})
 }
 
-func TestStartWithoutNodesLetsNewOnesGetTheApp(t *testing.T) {
+func TestStartingAppWithNoDeploymentsDeploysToNewNodes(t *testing.T) {
 	eachDB(t, "a", func(f *fixture) {
 		f.install(siteA)
 		f.must(f.Apps.Stop(f.ctx, api.ChangeAppRequest{App: "web"}))

@@ -90,7 +90,8 @@ func (c *Controller) Select(tx *store.Tx, r revision.Revision, p api.Placement) 
 	return s, scheduler.Unschedulable(s.target.schedulerApp(), decisions)
 }
 
-// checkNamedNode returns the ID of the node that t names, if it accepts the deploy.
+// checkNamedNode returns the ID of the node in t.Placement.Node, or an error if
+// that node cannot accept the deploy.
 func (c *Controller) checkNamedNode(tx *store.Tx, t target) (string, error) {
 	n, err := node.Find(tx, t.Placement.Node)
 	if err == nil {
@@ -168,7 +169,9 @@ func (c *Controller) begin(tx *store.Tx, t target, hosts []host) (id string, err
 // takeFirstStep takes the first step of a rollout that was just created or resumed.
 func (c *Controller) takeFirstStep(tx *store.Tx, r rollout.Rollout) error {
 	t, err := loadTarget(tx, r)
-	if err == nil && !t.revision.IsEnvUpdate() && r.Undoes == 0 { // both leave a stopped app stopped
+	// A rollout starts a stopped app, unless it only changes environment variables or
+	// is an automatic rollback.
+	if err == nil && !t.revision.IsEnvUpdate() && r.Undoes == 0 {
 		err = c.SetStopped(tx, r.SubjectID, false)
 	}
 	if err != nil {
@@ -192,7 +195,7 @@ func (c driver) Start(tx *store.Tx, r rollout.Rollout, ids []string) (members []
 	if err != nil {
 		return nil, err
 	}
-	// Deploys from earlier rollouts and from catching up count toward the limit.
+	// Deploys from earlier rollouts and from convergence count toward max_parallel.
 	updating := 0
 	if t.Placement.Node == "" && t.Policy.MaxParallel != "100%" {
 		if updating, err = deployment.CountUpdatingNodes(tx, r.Subject); err != nil {
@@ -236,8 +239,9 @@ func (c driver) CanRollBack(tx *store.Tx, r rollout.Rollout) (bool, error) {
 	return d.stable.ID != "" && !d.held, err
 }
 
-// RollBack implements [rollout.Driver]. Updated nodes that the earlier placement
-// does not select lose the app through convergence.
+// RollBack implements [rollout.Driver]. If the failed rollout added the app to
+// nodes that the earlier placement does not select, convergence removes it from
+// them later.
 func (c driver) RollBack(tx *store.Tx, r rollout.Rollout) (string, error) {
 	d, err := loadDesired(tx, r.SubjectID)
 	if err != nil {
@@ -299,7 +303,7 @@ func (c *Controller) deploy(tx *store.Tx, t target, h host) (id string, err erro
 	}
 	p.KeepStopped = p.KeepStopped || t.Undoes > 0
 	sources := []string{r.ImagesFrom}
-	if h.revision >= r.Number { // a tag may have moved since the node first ran r
+	if h.revision >= r.Number { // an image tag may have moved since the node first ran r
 		sources, p.ExactImages, p.RequireVolumes = append(sources, r.ID), true, true
 	}
 	for _, source := range sources {

@@ -26,8 +26,8 @@ func TestDeployDoesNotReadTheFleetWhileWriting(t *testing.T) {
 		ctx := store.WithBeginHook(f.ctx, execHook(setLabels, "invalid"))
 		ctx = store.WithPreCommitHook(ctx, execHook(setLabels, store.JSON(siteA.Labels)))
 		f.must(f.Apps.Deploy(ctx, api.DeployAppRequest{App: "web", AppDefinition: f.definition(siteA, oneByOne)}))
-		f.complete("a:2")
-		f.complete("b:2")
+		f.completeCommands("a:2")
+		f.completeCommands("b:2")
 	})
 }
 
@@ -36,7 +36,7 @@ func TestDeploySeesChangesMadeAfterItsPlan(t *testing.T) {
 		f.install(siteA)
 		ctx := store.WithBeginHook(f.ctx, execHook(`UPDATE apps SET placement = '{"node":"b"}'`))
 		f.must(f.Apps.Deploy(ctx, api.DeployAppRequest{App: "web"}))
-		f.complete("b:2")
+		f.completeCommands("b:2")
 
 		ctx = store.WithBeginHook(f.ctx, execHook(`UPDATE nodes SET tier = 1`))
 		_, err := f.Apps.Deploy(ctx, api.DeployAppRequest{App: "web"})
@@ -50,11 +50,11 @@ func TestConcurrentDeploysDoNotShareAHostPort(t *testing.T) {
 		var wg sync.WaitGroup
 		errs := make([]error, 3)
 		for i, name := range []string{"web", "blog", "shop"} {
-			req := api.DeployAppRequest{App: name, AppDefinition: f.definition(oneOfSite, atOnce)}
+			req := api.DeployAppRequest{App: name, AppDefinition: f.definition(oneNodeAtSiteA, atOnce)}
 			wg.Go(func() { _, errs[i] = f.Apps.Deploy(f.ctx, req) })
 		}
 		wg.Wait()
 		f.wantCommands("a:1 b:1")
-		f.contains("errors", errors.Join(errs...), "another app publishes port 8080/tcp")
+		f.wantContains("errors", errors.Join(errs...), "another app publishes port 8080/tcp")
 	})
 }

@@ -19,7 +19,8 @@ type params struct {
 	// A named node is stored by ID, so that another machine does not get the app
 	// by taking over the name.
 	Placement api.Placement `json:"placement"`
-	// Admin permits taking over volumes that an app with host access left behind.
+	// Admin is true if the operator had the admin scope. Only an admin may reuse
+	// volumes from a deployment with host access (root-equivalent settings).
 	Admin    bool   `json:"admin"`
 	Operator string `json:"operator"`
 }
@@ -61,8 +62,9 @@ func (t target) schedulerApp() scheduler.App {
 }
 
 // userInitiated reports whether the rollout is neither an automatic rollback nor
-// restored from a backup. Only such a rollout may replace orphans or update nodes
-// that have not reported since a restore.
+// restored from a backup. Only such a rollout may replace orphans (deployments
+// that the server has no record of) or update nodes that have not reported their
+// apps since a restore.
 func (t target) userInitiated() bool { return !t.Restored && t.Undoes == 0 }
 
 // appRow is the part of an app's record that the controller acts on.
@@ -156,12 +158,13 @@ func loadCanceled(tx *store.Tx, appID string, after int64) (map[int64]api.Placem
 	return canceled, err
 }
 
-// reverts reports whether the automatic rollback of revision failed also reverts
-// revision number. A rollback reverts every revision after the stable one, up to
-// and including failed, unless its rollout was canceled.
-func (d desired) reverts(failed, number int64) bool {
+// reverts reports whether automatically rolling back failedRevision also reverts
+// the revision with the given number. A rollback reverts every revision after the
+// stable one, up to and including failedRevision, except those whose rollout was
+// canceled.
+func (d desired) reverts(failedRevision, number int64) bool {
 	_, canceled := d.canceled[number]
-	return d.stable.Version < number && number <= failed && !canceled
+	return d.stable.Version < number && number <= failedRevision && !canceled
 }
 
 // isObsolete reports whether r is the zero value or predates the last [Suspend].

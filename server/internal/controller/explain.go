@@ -59,7 +59,7 @@ func (c *Controller) planAllApps(tx *store.Tx, ids ...string) (items []api.Diffe
 	if err != nil {
 		return nil, err
 	}
-	var whole fleet // loaded on demand
+	var wholeFleet fleet // loaded on demand
 	add := func(d api.Difference) {
 		if d.Action != "" && (ids == nil || slices.Contains(ids, d.NodeID)) {
 			items = append(items, d)
@@ -68,12 +68,12 @@ func (c *Controller) planAllApps(tx *store.Tx, ids ...string) (items []api.Diffe
 	for _, a := range apps {
 		p, _, err := loadPlanner(tx, f, a.id, false)
 		if err == nil && ids != nil && p.dependsOnOtherNodes() {
-			if whole.nodes == nil {
-				if whole, err = c.loadFleet(tx); err != nil {
+			if wholeFleet.nodes == nil {
+				if wholeFleet, err = c.loadFleet(tx); err != nil {
 					return nil, err
 				}
 			}
-			p, _, err = loadPlanner(tx, whole, a.id, false)
+			p, _, err = loadPlanner(tx, wholeFleet, a.id, false)
 		}
 		if err != nil {
 			return nil, err

@@ -25,18 +25,20 @@ type fixture struct {
 	ctx     context.Context
 	agents  map[string]*servertest.Agent
 	offline string      // nodes that send no heartbeats
-	service api.Service // what deploy deploys
+	service api.Service // the app's only service
 }
 
 const rescheduleAfter = 2 * time.Minute
 
 var (
-	siteA     = api.Placement{Labels: api.Labels{"site": "a"}}
-	oneOfSite = api.Placement{Labels: siteA.Labels, Count: 1}
-	atOnce    = api.RolloutPolicy{Canary: new(0), MaxParallel: "100%", MinHealthyS: new(0)}
-	oneByOne  = api.RolloutPolicy{Canary: new(1), MaxParallel: "1", MinHealthyS: new(0)}
-	latest    = api.ChangeRolloutRequest{Rollout: "web"}
-	instances = []api.Instance{{Service: "web", Replica: 1, ID: "c1", Runtime: "docker", State: api.InstanceRunning}}
+	siteA          = api.Placement{Labels: api.Labels{"site": "a"}}
+	oneNodeAtSiteA = api.Placement{Labels: siteA.Labels, Count: 1}
+	atOnce         = api.RolloutPolicy{Canary: new(0), MaxParallel: "100%", MinHealthyS: new(0)}
+	oneByOne       = api.RolloutPolicy{Canary: new(1), MaxParallel: "1", MinHealthyS: new(0)}
+	latestRollout  = api.ChangeRolloutRequest{Rollout: "web"}
+	instances      = []api.Instance{
+		{Service: "web", Replica: 1, ID: "c1", Runtime: "docker", State: api.InstanceRunning},
+	}
 )
 
 func newFixture(t *testing.T, fleet *servertest.Fleet, nodes string) *fixture {
@@ -65,7 +67,7 @@ func (f *fixture) must(_ any, err error) {
 	f.check(err)
 }
 
-func (f *fixture) contains(name string, got any, want string) {
+func (f *fixture) wantContains(name string, got any, want string) {
 	f.t.Helper()
 	if text := fmt.Sprintf("%+v", got); !strings.Contains(text, want) {
 		f.t.Errorf("%s = %s, want it to contain %q", name, text, want)
@@ -132,7 +134,7 @@ func (f *fixture) deploy(p api.Placement, policy api.RolloutPolicy) api.DeployAp
 	return res
 }
 
-// install completes a rollout.
+// install deploys the app and lets the rollout succeed on every node.
 func (f *fixture) install(p api.Placement) {
 	f.t.Helper()
 	for _, d := range f.deploy(p, atOnce).Items {
@@ -185,8 +187,9 @@ func (f *fixture) wantCommands(want string) {
 	}
 }
 
-// complete checks the unfinished commands and lets all of them succeed.
-func (f *fixture) complete(want string) {
+// completeCommands checks the unfinished commands as wantCommands does, and then
+// reports success for each of them.
+func (f *fixture) completeCommands(want string) {
 	f.t.Helper()
 	f.wantCommands(want)
 	for _, c := range f.commands("") {
@@ -233,25 +236,25 @@ func (f *fixture) wantRollout(state api.RolloutState, text string) api.Rollout {
 	if err != nil || r.State != state {
 		f.t.Fatalf("GetRollout() = %+v, %v; want %s", r, err, state)
 	}
-	f.contains("rollout", r, text)
+	f.wantContains("rollout", r, text)
 	return r
 }
 
 func (f *fixture) resume(skipFailed bool) (api.Rollout, error) {
 	return f.Controller.ResumeRollout(f.ctx,
-		api.ResumeRolloutRequest{ChangeRolloutRequest: latest, SkipFailed: skipFailed})
+		api.ResumeRolloutRequest{ChangeRolloutRequest: latestRollout, SkipFailed: skipFailed})
 }
 
 func (f *fixture) wantStatus(text string) {
 	f.t.Helper()
 	a, err := f.Apps.Get(f.ctx, api.AppRequest{App: "web"})
 	f.check(err)
-	f.contains("status", a.Status, text)
+	f.wantContains("status", a.Status, text)
 }
 
 func (f *fixture) wantNodeApps(node, text string) {
 	f.t.Helper()
 	page, err := f.Controller.ListNodeApps(f.ctx, api.ListNodeAppsRequest{Node: node})
 	f.check(err)
-	f.contains("apps on "+node, page.Items, text)
+	f.wantContains("apps on "+node, page.Items, text)
 }

@@ -53,9 +53,10 @@ func scanEach(tx *store.Tx, query string, args []any, nodeIDs []string, dest []a
 // Nodes that go offline within outageWindow of each other count as one outage.
 const outageWindow = 2 * time.Minute
 
-// markLost marks the nodes that have been offline long enough to be replaced. It
-// excludes an outage of several nodes that affects at least as many nodes as
-// remain online, because the fault is then probably on the server's side.
+// markLost marks the nodes that have been offline long enough for their apps to
+// be rescheduled. If several nodes went offline together, and they are at least
+// as many as those still online, they are not marked, because the fault is
+// probably on the server's side.
 func markLost(nodes []scheduler.Node, after time.Duration) {
 	var offlineSince []time.Time
 	for _, n := range nodes {
@@ -80,14 +81,16 @@ type observed struct {
 	revision     int64
 	state        api.DeploymentState
 	stopped      bool   // an operator stopped some or all services
-	nodeValues   string // values of node_env, as JSON
-	adopted      bool   // it was an orphan
+	nodeValues   string // node name, ID and labels passed to the app as variables, in JSON
+	adopted      bool   // it was an orphan until an operator adopted it
 
 	// The newest deploy in progress, if any.
 	deployingID       string
 	deployingRevision int64
 	unacked           bool
 
+	// An orphan is a deployment that the node reports but the server has no record
+	// of.
 	orphan         bool
 	orphanRevision int64
 	volumes        bool
@@ -98,7 +101,7 @@ type observed struct {
 	failures     int  // failed deploys of the last completed revision
 	failedAt     time.Time
 	skipped      bool // an operator resumed the rollout with --skip-failed
-	adoptedLater bool // an orphan was adopted after that revision was created
+	adoptedLater bool // an orphan was adopted after the last completed revision was created
 
 	oldestVolumeID string
 }
@@ -159,8 +162,8 @@ func observe(tx *store.Tx, appName string, ids ...string) (observations, error) 
 		})
 }
 
-// observeWithAttempts is like observe, and adds unfinished and failed commands
-// and adoptions.
+// observeWithAttempts is like observe, but also loads the app's unfinished
+// commands, failed deploys and removals, and adopted orphans.
 func observeWithAttempts(tx *store.Tx, d desired, ids ...string) (observations, error) {
 	all, err := observe(tx, d.name, ids...)
 	if err != nil {

@@ -55,7 +55,7 @@ type change struct {
 	selected     bool
 	want         int64   // desired revision, if any
 	ready        bool    // convergence may carry out the action now
-	replacements []*host // healthy copies that a removal relies on
+	replacements []*host // other hosts that must be healthy before the app is removed
 }
 
 // notReady returns c with its action postponed for the given reason.
@@ -189,7 +189,8 @@ func (p *planner) outdated(h *host) bool {
 		(json.Unmarshal([]byte(h.nodeValues), &have) != nil || !maps.Equal(have, want))
 }
 
-// planCatchUp plans for a host that the stable placement selects.
+// planCatchUp plans a deploy of the stable revision to a selected host, if the
+// host needs one.
 func (p *planner) planCatchUp(c change, stable scheduler.Decision) change {
 	switch {
 	case !p.outdated(c.host):

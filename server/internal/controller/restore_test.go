@@ -25,17 +25,17 @@ func TestRestoreWaitsForResumeAndReports(t *testing.T) {
 		diff, err := f.Controller.ListDifferences(f.ctx, api.ListDifferencesRequest{})
 		f.check(err)
 		for _, want := range []string{"Action:add", "Action:remove", "DesiredRevision:1 ActualRevision:7"} {
-			f.contains("differences", diff.Items, want)
+			f.wantContains("differences", diff.Items, want)
 		}
 		fleet, err := f.Controller.ResumeFleet(f.ctx, api.ResumeFleetRequest{})
 		if want := (api.Fleet{UnreportedNodes: 2}); err != nil || fleet != want {
 			f.t.Errorf("ResumeFleet() = %+v, %v; want %+v", fleet, err, want)
 		}
-		f.complete("a:1")
+		f.completeCommands("a:1")
 		f.elapse(servertest.OfflineAfter)
-		f.complete("d:1") // it has nothing to report
+		f.completeCommands("d:1") // it has nothing to report
 		f.reportState("b", api.DeploymentRunning)
-		f.complete("b:remove")
+		f.completeCommands("b:remove")
 	})
 }
 
@@ -51,7 +51,7 @@ func TestRestoredRolloutContinuesAfterResume(t *testing.T) {
 		servertest.WantCode(f.t, "ResumeRollout()", err, api.Invalid)
 		f.wantCommands("")
 		f.must(f.Controller.ResumeFleet(f.ctx, api.ResumeFleetRequest{}))
-		f.complete("b:2")
+		f.completeCommands("b:2")
 	})
 }
 
@@ -60,14 +60,14 @@ func TestDeployAfterRestoreRunsButDoesNotRollBack(t *testing.T) {
 		f.install(siteA)
 		f.restore()
 		f.deploy(siteA, oneByOne.Merge(api.RolloutPolicy{OnFailure: api.OnFailureRollback}))
-		f.complete("a:2")
+		f.completeCommands("a:2")
 		f.wantCommands("b:2")
 		f.fail("b")
 		f.wantRollout(api.RolloutPaused, "Revision:2")
 		f.must(f.resume(false))
-		f.complete("b:2")
+		f.completeCommands("b:2")
 		f.join("c")
-		f.complete("c:2")
+		f.completeCommands("c:2")
 	})
 }
 
@@ -100,7 +100,7 @@ func TestAdoptedRevisionIsLeftAlone(t *testing.T) {
 func TestPausedRolloutReportsFleetPause(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
 		f.deploy(siteA, oneByOne)
-		f.must(f.Controller.PauseRollout(f.ctx, latest))
+		f.must(f.Controller.PauseRollout(f.ctx, latestRollout))
 		f.restore()
 		f.wantRollout(api.RolloutPaused, "NeedsFleetResume:true")
 		f.must(f.Controller.ResumeFleet(f.ctx, api.ResumeFleetRequest{}))

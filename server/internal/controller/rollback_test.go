@@ -24,16 +24,16 @@ func TestRollbackLeavesCanceledRolloutAlone(t *testing.T) {
 			eachDB(t, "a b c", func(f *fixture) {
 				f.install(tt.first)
 				f.deploy(siteA, oneByOne)
-				f.complete("a:2")
-				f.complete("b:2")
+				f.completeCommands("a:2")
+				f.completeCommands("b:2")
 				if tt.cancel {
-					f.must(f.Controller.CancelRollout(f.ctx, latest))
+					f.must(f.Controller.CancelRollout(f.ctx, latestRollout))
 				}
 				f.deploy(siteA, withRollback)
-				f.complete("a:3")
+				f.completeCommands("a:3")
 				f.reportState("a", api.DeploymentDegraded)
-				f.complete("a:1")
-				f.complete(tt.want)
+				f.completeCommands("a:1")
+				f.completeCommands(tt.want)
 				f.wantRollout(api.RolloutCompleted, "Revision:1")
 				f.setNode("b", "labels", "{}")
 				f.wantCommands("b:remove")
@@ -46,7 +46,7 @@ func TestOfflineNodeCatchesUpWithEarlierRollback(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
 		f.install(siteA)
 		f.deploy(siteA, withRollback)
-		f.complete("a:2")
+		f.completeCommands("a:2")
 		f.wantCommands("b:2")
 		f.setOffline("a")
 		f.fail("b")
@@ -81,7 +81,7 @@ func TestRollbackKeepsAdoptedCopy(t *testing.T) {
 
 		// The copy also stays if the failed rollout has updated it.
 		f.deploy(siteA, withRollback)
-		f.complete("a:4")
+		f.completeCommands("a:4")
 		f.wantCommands("b:4")
 		f.fail("b")
 		f.wantRollout(api.RolloutCompleted, "Revision:2")
@@ -96,8 +96,8 @@ func TestUnfinishedRollbackIsReportedAndAudited(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
 		f.install(siteA)
 		f.deploy(siteA, withRollback)
-		f.complete("a:2")
-		f.complete("b:2")
+		f.completeCommands("a:2")
+		f.completeCommands("b:2")
 		f.wantCommands("c:2")
 		f.fail("c")
 		f.wantCommands("a:1")
@@ -105,16 +105,16 @@ func TestUnfinishedRollbackIsReportedAndAudited(t *testing.T) {
 		f.fail("a")
 		f.wantCommands("")
 		f.wantStatus("the rollback of revision 2 is paused")
-		f.must(f.Controller.CancelRollout(f.ctx, latest))
+		f.must(f.Controller.CancelRollout(f.ctx, latestRollout))
 		f.wantStatus("the rollback of revision 2 did not complete (canceled); revision 2 failed on c")
 
 		log, err := audit.List(f.ctx, f.Store, api.ListAuditRequest{})
 		if err != nil || len(log.Items) != 2 {
 			f.t.Fatalf("audit.List() = %+v, %v; want 2 entries", log.Items, err)
 		}
-		f.contains("first entry", log.Items[0], "Operation:automatic rollback Target:web")
-		f.contains("its summary", log.Items[0].Summary, "revision 2: the update failed")
-		f.contains("second entry", log.Items[1], "Operation:automatic pause Target:web")
+		f.wantContains("first entry", log.Items[0], "Operation:automatic rollback Target:web")
+		f.wantContains("its summary", log.Items[0].Summary, "revision 2: the update failed")
+		f.wantContains("second entry", log.Items[1], "Operation:automatic pause Target:web")
 	})
 }
 
@@ -129,7 +129,7 @@ func TestStatusOmitsDrainedCanary(t *testing.T) {
 		f.setNode(canary, "availability", "draining")
 		f.reconcile()
 		f.succeed(f.commands("")[0].node)
-		f.complete(canary + ":remove")
+		f.completeCommands(canary + ":remove")
 		f.wantStatus("State:running Ready:2 Desired:2 Nodes:2 FallbackRevision:1")
 		f.must(f.Enroll.UpdateNode(f.ctx, api.UpdateNodeRequest{Node: canary, Availability: api.Schedulable}))
 		f.wantStatus("State:running Ready:2 Desired:2 Nodes:2 FallbackRevision:1")
@@ -157,9 +157,9 @@ func TestRollbackOfUnhealthyRevisionSetsFallback(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
 		f.install(siteA)
 		f.deploy(siteA, withRollback)
-		f.complete("a:2")
+		f.completeCommands("a:2")
 		f.reportState("a", api.DeploymentDegraded)
-		f.complete("a:1")
+		f.completeCommands("a:1")
 		f.wantRollout(api.RolloutCompleted, "Revision:1")
 		f.wantStatus("FallbackRevision:1")
 	})

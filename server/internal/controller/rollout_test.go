@@ -16,7 +16,7 @@ import (
 func TestBatchesWaitUntilHealthIsConfirmed(t *testing.T) {
 	eachDB(t, "a b c d", func(f *fixture) {
 		res := f.deploy(siteA, api.RolloutPolicy{MaxParallel: "50%"})
-		f.complete("a:1")
+		f.completeCommands("a:1")
 		f.elapse(9 * time.Second)
 		f.Clock.Advance(2 * time.Second) // without a heartbeat
 		f.wantCommands("")
@@ -26,14 +26,14 @@ func TestBatchesWaitUntilHealthIsConfirmed(t *testing.T) {
 		f.wantCommands("b:1 c:1")
 		f.succeed("b")
 		f.elapse(10 * time.Second)
-		f.complete("c:1")
+		f.completeCommands("c:1")
 		f.elapse(10 * time.Second)
 		f.wantCommands("d:1")
-		f.contains("requester", f.CommandStatus(f.t, f.commands("d")[0].id).RequestedBy, "opt_admin")
+		f.wantContains("requester", f.CommandStatus(f.t, f.commands("d")[0].id).RequestedBy, "opt_admin")
 		f.succeed("d")
 		f.wantRollout(api.RolloutCompleted, "Batches:3 Nodes:4 Counts:map[succeeded:4]")
-		f.contains("events", f.EventKinds(f.t, res.Rollout.ID), "[rollout_started rollout_completed]")
-		_, err := f.Controller.PauseRollout(f.ctx, latest)
+		f.wantContains("events", f.EventKinds(f.t, res.Rollout.ID), "[rollout_started rollout_completed]")
+		_, err := f.Controller.PauseRollout(f.ctx, latestRollout)
 		servertest.WantCode(f.t, "PauseRollout()", err, api.RolloutFinished)
 	})
 }
@@ -46,20 +46,20 @@ func TestFailurePausesUntilResumed(t *testing.T) {
 		f.wantRollout(api.RolloutPaused, "{Cause:no such image Count:1 Nodes:[a]}")
 		f.wantStatus("revision 2 is paused: the canary failed")
 		f.join("c")
-		f.complete("c:1")
+		f.completeCommands("c:1")
 		f.must(f.resume(false))
 		f.wantCommands("a:2")
 		f.fail("a")
 		f.wantRollout(api.RolloutPaused, "")
 		f.must(f.resume(true))
-		f.complete("b:2")
-		f.complete("c:2")
+		f.completeCommands("b:2")
+		f.completeCommands("c:2")
 		f.wantRollout(api.RolloutCompleted, "failed:1 succeeded:2")
 
 		f.elapse(9 * time.Minute)
 		f.wantCommands("")
 		f.elapse(time.Minute)
-		f.complete("a:2")
+		f.completeCommands("a:2")
 		f.wantRollout(api.RolloutCompleted, "[succeeded:3]")
 		f.wantStatus("State:running Ready:3 Desired:3 Nodes:3 FallbackRevision:0 Message:}")
 	})
@@ -69,12 +69,12 @@ func TestDegradedNodeRollsBackUpdatedNodes(t *testing.T) {
 	eachDB(t, "a b c d", func(f *fixture) {
 		f.install(siteA)
 		bad := f.deploy(siteA, oneByOne.Merge(api.RolloutPolicy{OnFailure: api.OnFailureRollback}))
-		f.complete("a:2")
-		f.complete("b:2")
+		f.completeCommands("a:2")
+		f.completeCommands("b:2")
 		f.setOffline("b")
 		f.reportState("a", api.DeploymentDegraded)
 		f.wantCommands("a:1")
-		f.contains("images", f.commands("a")[0].payload.Images, imageID(1))
+		f.wantContains("images", f.commands("a")[0].payload.Images, imageID(1))
 		f.succeed("a")
 		undo := f.wantRollout(api.RolloutCompleted, "offline:1 succeeded:1")
 		page, err := f.Controller.ListRollouts(f.ctx, api.ListRolloutsRequest{App: "web", State: api.RolloutRolledBack})
@@ -83,7 +83,7 @@ func TestDegradedNodeRollsBackUpdatedNodes(t *testing.T) {
 			f.t.Errorf("ListRollouts() = %+v, %v; want the rollout that %s undid", page, err, undo.ID)
 		}
 		f.setOffline("")
-		f.complete("b:1")
+		f.completeCommands("b:1")
 		f.wantCommands("")
 		f.wantStatus("revision 2 was rolled back")
 	})
@@ -97,7 +97,7 @@ func TestRollbackPausesWithoutTargetOrOnFailure(t *testing.T) {
 		f.wantRollout(api.RolloutPaused, "nothing to roll back to")
 		f.install(siteA)
 		f.deploy(siteA, policy)
-		f.complete("a:3")
+		f.completeCommands("a:3")
 		f.wantCommands("b:3")
 		f.reportState("a", api.DeploymentDegraded)
 		f.succeed("b")
@@ -117,12 +117,12 @@ func TestOfflineNodesNeitherFailNorPass(t *testing.T) {
 		f.wantRollout(api.RolloutRunning, "[offline:4]")
 		f.wantCommands("")
 		f.setOffline("a b c")
-		f.complete("d:1")
+		f.completeCommands("d:1")
 		f.wantRollout(api.RolloutCompleted, "offline:3 succeeded:1")
 		f.wantStatus("3 nodes are not up to date")
 		f.setOffline("")
-		f.complete("a:1 b:1")
-		f.complete("c:1")
+		f.completeCommands("a:1 b:1")
+		f.completeCommands("c:1")
 	})
 }
 
@@ -133,7 +133,7 @@ func TestCommandThatExpiresDuringDowntimeIsSentAgain(t *testing.T) {
 		f.restart()
 		f.check(f.Commands.Expire(f.ctx))
 		f.heartbeat()
-		f.complete("a:1")
+		f.completeCommands("a:1")
 		f.wantCommands("b:1")
 	})
 }
@@ -159,7 +159,7 @@ func TestNamedNodeIsQueuedOfflineAndNotRetried(t *testing.T) {
 		f.wantCommands("a:1")
 		page, err := f.Controller.ListRolloutNodes(f.ctx, api.ListRolloutNodesRequest{Rollout: "web"})
 		f.check(err)
-		f.contains("nodes", page.Items, "Message:waiting for")
+		f.wantContains("nodes", page.Items, "Message:waiting for")
 		f.Clock.Advance(api.DefaultCommandTTL)
 		f.check(f.Commands.Expire(f.ctx))
 		f.wantRollout(api.RolloutFailed, "expired")
@@ -172,14 +172,14 @@ func TestNamedNodeIsQueuedOfflineAndNotRetried(t *testing.T) {
 func TestSupersedingRespectsMaxParallel(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
 		f.deploy(siteA, oneByOne)
-		f.complete("a:1")
+		f.completeCommands("a:1")
 		f.wantCommands("b:1")
 		f.deploy(siteA, oneByOne)
 		f.wantCommands("b:1 b:2")
 		f.setNode("b", "labels", "{}")
 		f.deploy(siteA, oneByOne)
 		f.wantRollout(api.RolloutRunning, "waiting for earlier updates")
-		f.complete("b:1 b:2")
+		f.completeCommands("b:1 b:2")
 		f.wantCommands("a:3")
 	})
 }
@@ -192,7 +192,7 @@ func TestCanceledRolloutsAreNotRollbackTargets(t *testing.T) {
 			f.succeed("a")
 		}
 		f.wantCommands("b:12")
-		f.must(f.Controller.CancelRollout(f.ctx, latest))
+		f.must(f.Controller.CancelRollout(f.ctx, latestRollout))
 		f.wantRollout(api.RolloutCanceled, "skipped:1 succeeded:1")
 		f.elapse(time.Second)
 		f.check(f.Apps.Prune(f.ctx, store.Retention{Rows: 1}))
@@ -200,10 +200,10 @@ func TestCanceledRolloutsAreNotRollbackTargets(t *testing.T) {
 			f.t.Errorf("got %d rollouts, want one for each retained revision", got)
 		}
 		f.join("c")
-		f.complete("c:1")
+		f.completeCommands("c:1")
 		res, err := f.Apps.Rollback(f.ctx, api.RollbackAppRequest{App: "web"})
 		f.check(err)
-		f.contains("rollback", res, "RestoredRevision:1 ")
+		f.wantContains("rollback", res, "RestoredRevision:1 ")
 	})
 }
 
@@ -212,8 +212,8 @@ func TestResumeNeedsAdminForHostAccess(t *testing.T) {
 		f.service.Mounts = []api.Mount{{Type: api.MountBind, Source: "/etc", Target: "/host"}}
 		f.deploy(siteA, oneByOne)
 		f.ctx = servertest.Operator(f.t, api.ScopeDeploy, "web")
-		f.must(f.Controller.PauseRollout(f.ctx, latest))
-		f.complete("a:1")
+		f.must(f.Controller.PauseRollout(f.ctx, latestRollout))
+		f.completeCommands("a:1")
 		_, err := f.resume(false)
 		servertest.WantCode(f.t, "ResumeRollout()", err, api.InsufficientScope)
 		f.wantCommands("")
@@ -228,7 +228,7 @@ func TestLargeBatchWithConcurrentControllers(t *testing.T) {
 		}
 		f.join(names)
 		res := f.deploy(siteA, atOnce.Merge(api.RolloutPolicy{MaxParallel: "60"}))
-		f.contains("rollout", res.Rollout, "pending:20 updating:50")
+		f.wantContains("rollout", res.Rollout, "pending:20 updating:50")
 		var wg sync.WaitGroup
 		for range 3 {
 			wg.Go(func() {
@@ -241,7 +241,7 @@ func TestLargeBatchWithConcurrentControllers(t *testing.T) {
 		if got := len(f.commands("")); got != 60 {
 			f.t.Errorf("got %d commands, want 60", got)
 		}
-		f.must(f.Controller.CancelRollout(f.ctx, latest))
+		f.must(f.Controller.CancelRollout(f.ctx, latestRollout))
 		f.wantCommands("")
 	})
 }
@@ -289,12 +289,12 @@ func TestOfflineNodesDoNotSkipTheHealthWait(t *testing.T) {
 		f.install(siteA)
 		f.setOffline("b")
 		f.deploy(siteA, oneByOne.Merge(api.RolloutPolicy{MinHealthyS: new(10)}))
-		f.complete("a:2")
+		f.completeCommands("a:2")
 		f.wantRollout(api.RolloutRunning, "to stay healthy")
 		f.reportState("a", api.DeploymentDegraded)
 		f.wantRollout(api.RolloutPaused, "the canary failed")
 		f.must(f.resume(false))
-		f.complete("a:2")
+		f.completeCommands("a:2")
 		f.elapse(10 * time.Second)
 		f.wantRollout(api.RolloutCompleted, "offline:1 succeeded:1")
 	})

@@ -27,7 +27,8 @@ type Row struct {
 	NodeOffline bool
 }
 
-// Live reports whether state means that a deployment is its node's current one.
+// Live reports whether a deployment in this state is the one currently installed
+// on its node, even if it is stopped.
 func Live(state api.DeploymentState) bool {
 	return state == api.DeploymentRunning || state == api.DeploymentDegraded ||
 		state == api.DeploymentStopped

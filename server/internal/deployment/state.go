@@ -17,7 +17,7 @@ import (
 )
 
 // Create stores a waiting deployment of r. It uses the ID, NodeID, CommandID and
-// Images of d, and overwrites any history with the same ID.
+// Images of d, and overwrites any earlier deployment with the same ID.
 func Create(tx *store.Tx, r revision.Revision, d api.Deployment, nodeValues map[string]string) error {
 	desired := 0
 	for name, service := range r.Redacted.Services {

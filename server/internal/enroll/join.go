@@ -46,7 +46,7 @@ type joinAttempt struct {
 	*Service
 	req    api.JoinRequest
 	key    ed25519.PublicKey // from the CSR
-	signed bool              // the agent uses signed mode
+	signed bool              // the agent signs its requests instead of using mutual TLS
 	token  joinToken         // set by consumeToken
 }
 
@@ -55,7 +55,7 @@ type joinToken struct {
 	id, nodeID                     string
 	replaces                       string   // ID of the node to replace, if any
 	usedKeyHash                    string   // of the identity key that used the token
-	ca                             seal.Pin // the pin in the join command
+	ca                             seal.Pin // the CA fingerprint in the join command
 	allowMachineReuse, autoApprove bool
 	expiresAt, usedAt, revokedAt   int64 // Unix milliseconds; 0 if unset
 }

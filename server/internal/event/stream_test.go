@@ -105,7 +105,7 @@ func drain(c chan string) string {
 	}
 }
 
-func expect(t *testing.T, name string, c chan string, want string) {
+func wantStreamed(t *testing.T, name string, c chan string, want string) {
 	t.Helper()
 	if got := drain(c); got != want {
 		t.Errorf("%s: got %q, want %q", name, got, want)
@@ -119,7 +119,7 @@ func TestStreamStartPosition(t *testing.T) {
 		start := f.Clock.Now()
 		record(t, f, api.Event{NodeID: "node_1"}, "a", "b")
 		time.Sleep(time.Second)
-		expect(t, "opened before the first event", before, "a b")
+		wantStreamed(t, "opened before the first event", before, "a b")
 		f.Clock.Advance(time.Minute)
 		record(t, f, api.Event{NodeID: "node_2"}, "c", "d")
 		all, err := f.Events.List(t.Context(), api.ListEventsRequest{})
@@ -148,12 +148,12 @@ func TestStreamStartPosition(t *testing.T) {
 		streams := map[string]chan string{}
 		for name, c := range cases {
 			streams[name] = readLines(s.open(c.accept, c.query, "Last-Event-ID", c.last))
-			expect(t, name, streams[name], c.wantInitial)
+			wantStreamed(t, name, streams[name], c.wantInitial)
 		}
 		record(t, f, api.Event{}, "e", "f")
 		time.Sleep(time.Second)
 		for name, c := range cases {
-			expect(t, name+", new events", streams[name], c.wantLater)
+			wantStreamed(t, name+", new events", streams[name], c.wantLater)
 		}
 	})
 }
@@ -183,7 +183,7 @@ func TestStreamsFollowUntilShutdown(t *testing.T) {
 		close(s.stop)
 		time.Sleep(time.Second)
 		for _, c := range open {
-			expect(t, "after shutdown", c, "end")
+			wantStreamed(t, "after shutdown", c, "end")
 		}
 	})
 }
@@ -218,7 +218,7 @@ func TestStreamRejectsNewestFirst(t *testing.T) {
 				t.Errorf("%s: got %d %s, %v; want 400", accept, resp.StatusCode, data, err)
 			}
 		}
-		expect(t, "as JSON", readLines(s.open("application/json", "?newest_first=true&limit=1")), "b end")
+		wantStreamed(t, "as JSON", readLines(s.open("application/json", "?newest_first=true&limit=1")), "b end")
 	})
 }
 

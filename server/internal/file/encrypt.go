@@ -15,7 +15,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// hasFingerprint repeats the condition of a partial index so that it is used.
+// hasFingerprint matches an encrypted file by the keyed hash of its plaintext.
+// The redundant <> condition lets the database use a partial index.
 const hasFingerprint = `fingerprint = $1 AND fingerprint <> ''`
 
 // keyID returns the vault ID of a file's key.

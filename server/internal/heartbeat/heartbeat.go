@@ -1,6 +1,9 @@
 // Package heartbeat handles heartbeats and cursor polls, and decides which agent
 // process may act for a node. It combines data from the presence, node, command,
 // app and logs packages. See PROTOCOL.md, "Heartbeat".
+//
+// A cursor is a version marker for one kind of data, such as a node's commands or
+// settings. The agent fetches that data again when its cursor changes.
 package heartbeat
 
 import (

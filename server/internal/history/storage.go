@@ -156,8 +156,9 @@ func (s *Service) mergeLevel(tx *store.Tx, nodeID string, l level, src *chunk) (
 func anySeries(seriesKey) bool { return true }
 
 // resolveApps replaces the deployment IDs in a buffer with app names. It drops
-// series of services that were not deployed to the node. While two deployments
-// run the same replica, the newer one counts.
+// series of services that were not deployed to the node. If two deployments
+// report the same replica at the same time, the newer deployment's sample is
+// used.
 func resolveApps(tx *store.Tx, nodeID string, buffered *chunk) (*chunk, error) {
 	verified := newChunk()
 	verified.intervalS = buffered.intervalS
