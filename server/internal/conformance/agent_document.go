@@ -264,8 +264,9 @@ func (a *agentFixture) checkMissingDeployment(ctx context.Context) error {
 	a.setStub(api.Heartbeat,
 		a.rewriteHeartbeat(func(res *api.HeartbeatResponse) { res.ActiveDeployments = []string{"dep_conformance"} }))
 	a.setStub(api.PostReport, fixedResponse(http.StatusOK, "application/json", "{}"))
+	a.kill() // before the mark, to exclude requests of the old process
 	mark := a.mark()
-	if err := a.restart(ctx); err != nil { // the agent sends a hello at startup
+	if err := a.ensureRunning(ctx); err != nil { // the agent sends a hello at startup
 		return err
 	}
 	_, err = a.waitFor(ctx, "a report that dep_conformance is removed", mark, func(x exchange) bool {

@@ -71,8 +71,8 @@ func newInterceptor(clock func() time.Time, isLive func(address string) bool) *i
 func (ic *interceptor) middleware(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(io.LimitReader(r.Body, api.MaxBody+1))
-		if err != nil || !ic.isLive(r.RemoteAddr) {
-			panic(http.ErrAbortHandler) // the agent disconnected or was killed
+		if err != nil {
+			panic(http.ErrAbortHandler) // the agent disconnected
 		}
 		r.Body = io.NopCloser(bytes.NewReader(body))
 		x := ic.begin(r, body)
@@ -103,6 +103,11 @@ func (ic *interceptor) begin(r *http.Request, body []byte) *exchange {
 	}
 	ic.mu.Lock()
 	defer ic.mu.Unlock()
+	// Checked under the lock, so that a killed agent's request is never logged
+	// after a later call of mark.
+	if !ic.isLive(r.RemoteAddr) {
+		panic(http.ErrAbortHandler)
+	}
 	ic.log = append(ic.log, x)
 	return x
 }

@@ -155,8 +155,9 @@ func (a *agentFixture) checkSessionAfterRestart(ctx context.Context) error {
 	}
 	isHeartbeat := func(x exchange) bool { return x.is(api.Heartbeat, "") && x.node == a.token.NodeID }
 	before := a.requestsSince(0, isHeartbeat)
+	a.kill() // before the mark, to exclude requests of the old process
 	mark := a.mark()
-	if err := a.restart(ctx); err != nil {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
 	old, err := before[len(before)-1].session()

@@ -162,8 +162,9 @@ func (a *agentFixture) checkFetchRateLimit(ctx context.Context) error {
 	}
 	const count, interval = 200, 25 * time.Millisecond
 	a.setStub(api.Stream, nudgingStream(count, interval))
+	a.kill() // before the mark, to exclude requests of the old process
 	mark, start := a.mark(), time.Now()
-	if err := a.restart(ctx); err != nil {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
 	if err := sleep(ctx, count*interval); err != nil {
@@ -184,8 +185,9 @@ func (a *agentFixture) checkStreamIdleTimeout(ctx context.Context) error {
 		return err
 	}
 	a.setStub(api.Stream, nudgingStream(1, 0))
+	a.kill() // before the mark, to exclude requests of the old process
 	mark := a.mark()
-	if err := a.restart(ctx); err != nil {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
 	silent, err := a.waitFor(ctx, "a stream", mark, func(x exchange) bool { return x.is(api.Stream, "") })
