@@ -31,6 +31,8 @@ func validRequests() []any {
 	tier := 2
 	app := api.AppDefinition{SingleService: api.SingleService{Image: "i", Port: 1}}
 	return []any{
+		&api.UpdateAlertRuleRequest{Kind: api.AlertDiskNearlyFull, DelayS: new(60), ThresholdPercent: new(90)},
+		&api.PutAlertChannelRequest{Name: "ops", URL: "ntfy://example.test/ops"},
 		&api.TrustRequest{Nonce: "n"},
 		&api.JoinRequest{Token: "t", CSR: "c", Tier: &tier},
 		&api.RenewRequest{CSR: "c"},
