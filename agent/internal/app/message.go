@@ -40,7 +40,7 @@ func (w *worker) sanitizeWarnings(warnings []string) (safe []string) {
 
 // lastLogLines returns the sanitized end of an observed instance's log. The
 // lines are cached until the instance restarts or changes state, so that new
-// output does not keep changing the report.
+// output does not keep changing the report. An empty or failed read is not cached.
 func (w *worker) lastLogLines(ctx context.Context, inst plan.Instance) []string {
 	h := w.observer.histories[inst.ID]
 	if h == nil || inst.StartedAt.IsZero() {
@@ -49,13 +49,12 @@ func (w *worker) lastLogLines(ctx context.Context, inst plan.Instance) []string 
 	if h.logs != nil {
 		return h.logs
 	}
-	ctx, cancel := context.WithTimeout(ctx, optionalTimeout)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	lines, err := w.runtime(inst.Runtime).Tail(ctx, inst.ID, maxLogLines)
 	if err != nil {
 		w.log.Debug("failed to read the log of an instance", "instance", inst.Name, "err", err)
 	}
-	h.logs = []string{}
 	for line := range strings.Lines(w.masker.Load().Mask(strings.Join(lines, "\n"))) {
 		if line = w.sanitize(line); line != "" {
 			h.logs = append(h.logs, api.Truncate(line, maxLineBytes))
