@@ -71,7 +71,7 @@ type Config struct {
 
 // Intervals sets the periods of the agent's loops. Zero fields use the defaults.
 type Intervals struct {
-	Refetch   time.Duration // between fetches if the server reports no change (default 10m)
+	Resync    time.Duration // between fetches if the server reports no change (default 10m)
 	Observe   time.Duration // between scans of the runtimes (default 30s)
 	Reconcile time.Duration // between checks of each app for drift (default 2s)
 	Metrics   time.Duration // between usage samples, unless the server sets it
@@ -87,7 +87,7 @@ func (c Config) withDefaults() (Config, error) {
 			"--transport must be auto, stream, long_poll or interval, not %q", c.Transport)
 	}
 	c.Version = cmp.Or(c.Version, "0.0.0-dev")
-	c.Intervals.Refetch = cmp.Or(c.Intervals.Refetch, api.RefetchInterval)
+	c.Intervals.Resync = cmp.Or(c.Intervals.Resync, api.ResyncInterval)
 	c.Intervals.Observe = cmp.Or(c.Intervals.Observe, 30*time.Second)
 	c.Intervals.Reconcile = cmp.Or(c.Intervals.Reconcile, 2*time.Second)
 	c.Intervals.Metrics = cmp.Or(c.Intervals.Metrics, api.MetricsInterval)

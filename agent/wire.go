@@ -153,7 +153,7 @@ func wireWorkloads(
 
 // wireLoops constructs the background loops and returns an Agent that runs them.
 func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) {
-	log, refetch := cfg.Log, cfg.Intervals.Refetch
+	log, resync := cfg.Log, cfg.Intervals.Resync
 
 	// Loops that send local state to the server.
 	sampler, err := metrics.NewSampler(metrics.Config{
@@ -167,20 +167,20 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 		Events: s.events, Status: s.tracker, Heartbeat: s.trigger, Link: s.link, Runner: s.runner, Log: log,
 	})
 	results := command.NewResultSender(command.ResultSenderConfig{
-		Interval: refetch, Wakeup: s.resultReady, Journal: s.journal,
+		Interval: resync, Wakeup: s.resultReady, Journal: s.journal,
 		Events: s.events, Heartbeat: s.trigger, Link: s.link, Runner: s.runner, Log: log,
 	})
 
 	// Loops that fetch a resource from the server when its cursor (version)
 	// changes.
-	docs := docsync.Config{Interval: refetch, Node: s.node, Events: s.events, Link: s.link, Runner: s.runner, Log: log}
+	docs := docsync.Config{Interval: resync, Node: s.node, Events: s.events, Link: s.link, Runner: s.runner, Log: log}
 	fetcher := command.NewFetcher(command.FetcherConfig{
 		NodeConfig: docsync.NewConfigSyncer(docs, cfg.Level, s.trigger, sampler),
-		Interval:   refetch, Node: s.node, Dispatcher: s.dispatcher, Journal: s.journal, Link: s.link, Runner: s.runner,
+		Interval:   resync, Node: s.node, Dispatcher: s.dispatcher, Journal: s.journal, Link: s.link, Runner: s.runner,
 	})
 	secretsSyncer := docsync.NewSecretsSyncer(docs, s.dir)
 	accessSyncer := docsync.NewAccessSyncer(docs, s.ssh)
-	leases := logs.NewLeasePoller(s.appLogs, s.link, s.runner, refetch)
+	leases := logs.NewLeasePoller(s.appLogs, s.link, s.runner, resync)
 	renewer := enroll.NewRenewer(s.node, s.link, s.runner, s.jitter.Fork("renew"), log)
 
 	// Loops that receive cursors from the server and wake the loops above.
@@ -209,8 +209,8 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 		},
 		approvedTasks: []task{
 			results, reporter, leases, secretsSyncer, accessSyncer,
-			secret.NewUploader(s.secrets, s.link, s.runner, refetch),
-			access.NewUploader(s.ssh, s.link, s.runner, refetch),
+			secret.NewUploader(s.secrets, s.link, s.runner, resync),
+			access.NewUploader(s.ssh, s.link, s.runner, resync),
 		},
 	}
 	if !cfg.DisableLocalAPI {

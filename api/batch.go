@@ -68,7 +68,7 @@ type Batch struct {
 	App string `json:"app,omitempty"`
 	// Whether the batch was restored from a backup. If so, it queues no commands
 	// until an operator calls [ResumeBatch] or [ResumeFleet].
-	Held bool `json:"held,omitempty"`
+	PausedByRestore bool `json:"paused_by_restore,omitempty"`
 	// Number of target nodes.
 	Nodes int `json:"nodes"`
 	// Number of nodes whose command has not been queued yet.

@@ -94,9 +94,9 @@ const (
 	MetricsInterval = 30 * time.Second
 	// SlowRetryInterval is the retry delay for [ActionRetrySlowly].
 	SlowRetryInterval = 5 * time.Minute
-	// RefetchInterval is how often an agent fetches documents even though their
+	// ResyncInterval is how often an agent fetches documents even though their
 	// cursors (versions) have not changed.
-	RefetchInterval = 10 * time.Minute
+	ResyncInterval = 10 * time.Minute
 	// AckTTL is how long an ack permits a command to start. After that the
 	// agent must ack again.
 	AckTTL = time.Minute

@@ -15,8 +15,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/console"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/history"
-	"github.com/beckon-fleet/beckon/server/internal/hold"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -189,7 +189,7 @@ func (s *Server) startJobs(ctx context.Context, wg *sync.WaitGroup) {
 
 // warnIfPaused reminds the operator to resume the fleet after a restore.
 func (s *Server) warnIfPaused(ctx context.Context) error {
-	paused, err := hold.Active(ctx, s.store)
+	paused, err := fleetpause.Active(ctx, s.store)
 	if paused {
 		s.cfg.Log.Warn("automatic changes are paused after a restore; " +
 			"review `beckon fleet diff`, then run `beckon fleet resume`")

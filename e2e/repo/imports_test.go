@@ -16,7 +16,7 @@ import (
 var layers = map[string][][]string{
 	"server": {
 		{"store", "stream", "trace", "metric", "pki", "nudge", "blob", "compose", "plan", "scheduler"},
-		{"event", "audit", "idempotency", "volume", "hold"},
+		{"event", "audit", "idempotency", "volume", "fleetpause"},
 		{"auth", "vault", "rest"},
 		{"presence", "file", "image", "signin", "notify"},
 		{"node"},

@@ -115,7 +115,7 @@ func TestServerRestoreDoesNotRerunCommands(t *testing.T) {
 		sc.StopServer()
 		sc.DataDir = backup
 		sc.StartServer()
-		time.Sleep(api.RefetchInterval + time.Minute) // the agent is not notified; wait for its periodic fetch
+		time.Sleep(api.ResyncInterval + time.Minute) // the agent is not notified; wait for its periodic fetch
 		restored := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: c.ID})
 		if first.State != api.Succeeded || restored.State != api.Succeeded ||
 			!reflect.DeepEqual(first.Result, restored.Result) {

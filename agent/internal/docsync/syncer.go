@@ -93,7 +93,7 @@ func (s *Syncer) ObserveCursor(cursor string) (stale bool) {
 	return true
 }
 
-// Sync fetches the document if it is stale or the refetch interval has passed.
+// Sync fetches the document if it is stale or the resync interval has passed.
 // An invalid document is reported as a node event, not as an error.
 func (s *Syncer) Sync(ctx context.Context) error {
 	s.mu.Lock()

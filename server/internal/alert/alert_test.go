@@ -10,7 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/alert"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
-	"github.com/beckon-fleet/beckon/server/internal/hold"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/notify"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -103,7 +103,7 @@ func (f *fixture) restart() { f.Reconfigure(func(*wiring.Config) {}) }
 
 func (f *fixture) markRestored() {
 	f.must(nil, f.Store.Update(f.t.Context(), func(tx *store.Tx) error {
-		return errors.Join(hold.Set(tx), controller.HoldAfterRestore(tx))
+		return errors.Join(fleetpause.Set(tx), controller.PauseAfterRestore(tx))
 	}))
 	f.restart()
 }

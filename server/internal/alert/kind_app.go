@@ -6,7 +6,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
-	"github.com/beckon-fleet/beckon/server/internal/hold"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/rollout"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -118,8 +118,8 @@ func latestRollouts(tx *store.Tx, condition string, args ...any) ([]rollout.Roll
 	})
 }
 
-// rolloutFailure identifies and describes the failure that an app's latest
-// rollout shows. detail is empty if there is none.
+// rolloutFailure returns the ID of the failed rollout and a description of the
+// failure. detail is empty if r is neither a failure nor the rollback of one.
 func rolloutFailure(r rollout.Rollout) (id, detail string) {
 	stopped := r.State == api.RolloutFailed || r.PausedByFailures()
 	switch {
@@ -142,11 +142,11 @@ func (rolloutFailed) scan(tx *store.Tx, _ api.AlertRule) (map[target]finding, er
 	if err != nil || len(latest) == 0 {
 		return found, err
 	}
-	heldSince, err := hold.Since(tx)
+	pausedSince, err := fleetpause.Since(tx)
 	for _, r := range latest {
 		if id, detail := rolloutFailure(r); detail != "" {
 			f := finding{status: failing, detail: detail}
-			if r.Restored && !heldSince.IsZero() { // it may have been fixed since the backup
+			if r.Restored && !pausedSince.IsZero() { // it may have been fixed since the backup
 				f.status = unknown
 			}
 			found[target{App: r.Subject, ID: id}] = f

@@ -45,7 +45,7 @@ type rejectionLimiter struct {
 // bucket is a leaky bucket. Its level is the time it needs to drain.
 type bucket struct{ level time.Duration }
 
-// add adds one entry and reports whether it fit.
+// add counts one audit entry and reports whether it is within the rate limit.
 func (b *bucket) add(burst int, interval time.Duration) bool {
 	if b.level+interval > time.Duration(burst)*interval {
 		return false

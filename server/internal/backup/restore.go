@@ -21,7 +21,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/file"
-	"github.com/beckon-fleet/beckon/server/internal/hold"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/notify"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -170,13 +170,13 @@ func (t Target) prepare(ctx context.Context, stagingDir string, m Manifest) (tim
 		if err := notify.DiscardAfterRestore(tx); err != nil {
 			return err
 		}
-		if err := hold.Set(tx); err != nil {
+		if err := fleetpause.Set(tx); err != nil {
 			return err
 		}
-		if err := command.HoldBatchesAfterRestore(tx); err != nil {
+		if err := command.PauseBatchesAfterRestore(tx); err != nil {
 			return err
 		}
-		if err := controller.HoldAfterRestore(tx); err != nil {
+		if err := controller.PauseAfterRestore(tx); err != nil {
 			return err
 		}
 		return command.BumpCursorsAfterRestore(tx)

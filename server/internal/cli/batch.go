@@ -135,7 +135,7 @@ func (inv *invocation) awaitBatch(
 func batchError(b api.Batch, operation string, limit waitLimit) error {
 	nodes, resume := pluralize(b.Nodes, "node"), "resume it with: beckon batch resume "+b.ID
 	switch {
-	case b.Held:
+	case b.PausedByRestore:
 		return cmdline.WithHint(cmdline.Failedf("batch paused after a restore: %s", batchSummary(b)), resume)
 	case b.State == api.BatchPaused:
 		return cmdline.WithHint(cmdline.Failedf("batch paused: %d of %s failed", b.Failures(), nodes), resume)
@@ -172,11 +172,11 @@ func (inv *invocation) unsuccessfulCommands(
 }
 
 // batchStopped reports whether the batch has finished or paused.
-func batchStopped(b api.Batch) bool { return b.State != api.BatchRunning || b.Held }
+func batchStopped(b api.Batch) bool { return b.State != api.BatchRunning || b.PausedByRestore }
 
 // batchState returns the batch's state, and whether a restore has paused it.
 func batchState(b api.Batch) string {
-	if b.Held {
+	if b.PausedByRestore {
 		return "paused after a restore"
 	}
 	return string(b.State)

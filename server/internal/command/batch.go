@@ -9,7 +9,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/fault"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
-	"github.com/beckon-fleet/beckon/server/internal/hold"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -84,7 +84,7 @@ func (s *Service) changeBatch(
 ) (api.Batch, error) {
 	err := s.store.Mutate(ctx, func(tx *store.Tx) error {
 		b, err := lockBatch(tx, id)
-		if err != nil || b.State == to && !b.Held {
+		if err != nil || b.State == to && !b.PausedByRestore {
 			return err
 		}
 		if b.State.Terminal() {
@@ -153,11 +153,11 @@ func queryBatches(tx *store.Tx, query string, args ...any) ([]batch, error) {
 	batches, err := store.Collect(rows, scanBatch)
 	for i, b := range batches {
 		if b.restored && b.State == api.BatchRunning {
-			since, err := hold.Since(tx)
+			since, err := fleetpause.Since(tx)
 			if err != nil {
 				return nil, err
 			}
-			batches[i].Held = !since.IsZero()
+			batches[i].PausedByRestore = !since.IsZero()
 		}
 	}
 	return batches, err

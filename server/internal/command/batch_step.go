@@ -30,7 +30,7 @@ func (s *Service) Advance(ctx context.Context) error {
 		return err
 	})
 	for _, b := range batches {
-		if b.LateJoiners && !b.Held {
+		if b.LateJoiners && !b.PausedByRestore {
 			err = errors.Join(err, s.addLateJoiners(ctx, b.ID, b.Labels))
 		}
 		err = errors.Join(err, s.refreshOnline(ctx, b.ID), s.advance(ctx, b.ID))
@@ -124,7 +124,7 @@ func (s *Service) stepBatch(tx *store.Tx, b batch, limit int) (more bool, err er
 		return false, s.setBatchState(tx, b, api.BatchDone)
 	case len(next) > 0 && b.MaxFailures > 0 && b.recentFailures >= b.MaxFailures:
 		return false, s.setBatchState(tx, b, api.BatchPaused)
-	case len(next) == 0 || limit <= 0 || b.Held:
+	case len(next) == 0 || limit <= 0 || b.PausedByRestore:
 		return false, nil
 	}
 	return true, s.enqueueMembers(tx, b, next...)
@@ -229,11 +229,11 @@ func (s *Service) setBatchState(tx *store.Tx, b batch, to api.BatchState) error 
 	})
 }
 
-// HoldBatchesAfterRestore keeps the batches in a restored database from queuing
+// PauseBatchesAfterRestore keeps the batches in a restored database from queuing
 // commands until an operator runs "beckon fleet resume". An [Operation] never
 // queues the rest of its commands: the previous server probably did so right after
 // the backup, and they could undo later changes.
-func HoldBatchesAfterRestore(tx *store.Tx) error {
+func PauseBatchesAfterRestore(tx *store.Tx) error {
 	_, err := tx.Exec(`UPDATE batches SET restored = TRUE WHERE state = 'running' AND app = ''`)
 	if err == nil {
 		_, err = tx.Exec(`

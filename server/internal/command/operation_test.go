@@ -10,7 +10,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/command"
-	"github.com/beckon-fleet/beckon/server/internal/hold"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -184,7 +184,7 @@ func TestRestoredBatchesWaitUntilResumed(t *testing.T) {
 		operation, err := f.Commands.StartOperation(t.Context(), operationOnAll(t, f, api.Restart))
 		noError(t, err)
 		noError(t, f.Store.Update(t.Context(), func(tx *store.Tx) error {
-			return errors.Join(hold.Set(tx), command.HoldBatchesAfterRestore(tx))
+			return errors.Join(fleetpause.Set(tx), command.PauseBatchesAfterRestore(tx))
 		}))
 		runPending(t, agents[0], api.OutcomeSucceeded)
 		noError(t, f.Commands.Advance(t.Context()))
@@ -196,11 +196,11 @@ func TestRestoredBatchesWaitUntilResumed(t *testing.T) {
 		noError(t, err)
 		createStopBatch(t, f, api.CreateBatchRequest{})
 		wantQueue(t, agents[1], "stop", "stop")
-		if !getBatch(t, f, held.ID).Held {
-			t.Error("Held = false, want true")
+		if !getBatch(t, f, held.ID).PausedByRestore {
+			t.Error("PausedByRestore = false, want true")
 		}
 
-		noError(t, f.Store.Update(t.Context(), hold.Release))
+		noError(t, f.Store.Update(t.Context(), fleetpause.Clear))
 		noError(t, f.Commands.Advance(t.Context()))
 		wantQueue(t, agents[1], "stop", "stop", "stop")
 	})

@@ -7,7 +7,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/command"
-	"github.com/beckon-fleet/beckon/server/internal/hold"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/rollout"
 	"github.com/beckon-fleet/beckon/server/internal/scheduler"
@@ -135,7 +135,7 @@ func loadDesired(tx *store.Tx, ref string) (d desired, err error) {
 			return d, err
 		}
 	}
-	since, err := hold.Since(tx)
+	since, err := fleetpause.Since(tx)
 	if err != nil {
 		return d, err
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
-	"github.com/beckon-fleet/beckon/server/internal/hold"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/wiring"
@@ -83,7 +83,7 @@ func (f *fixture) restart() {
 func (f *fixture) restore() {
 	f.Clock.Advance(time.Second)
 	f.check(f.Store.Update(f.ctx, func(tx *store.Tx) error {
-		return errors.Join(hold.Set(tx), controller.HoldAfterRestore(tx))
+		return errors.Join(fleetpause.Set(tx), controller.PauseAfterRestore(tx))
 	}))
 }
 

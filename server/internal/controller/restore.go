@@ -7,14 +7,14 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/event"
-	"github.com/beckon-fleet/beckon/server/internal/hold"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/rollout"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// HoldAfterRestore marks the desired state in a restored database as unreviewed,
-// and what it records about each node as unconfirmed. Call it with [hold.Set].
-func HoldAfterRestore(tx *store.Tx) error {
+// PauseAfterRestore marks the desired state in a restored database as unreviewed,
+// and what it records about each node as unconfirmed. Call it with [fleetpause.Set].
+func PauseAfterRestore(tx *store.Tx) error {
 	_, err := tx.Exec(`
 		INSERT INTO unreported_nodes (node_id, restored_at) SELECT id, $1 FROM nodes WHERE status = 'active'
 		ON CONFLICT (node_id) DO UPDATE SET restored_at = excluded.restored_at, reconnected_at = 0`,
@@ -65,7 +65,7 @@ func (c *Controller) expireUnreported(ctx context.Context) error {
 }
 
 func describeFleet(tx *store.Tx) (f api.Fleet, err error) {
-	since, err := hold.Since(tx)
+	since, err := fleetpause.Since(tx)
 	if err != nil {
 		return f, err
 	}
@@ -95,7 +95,7 @@ func (c *Controller) ResumeFleet(ctx context.Context, _ api.ResumeFleetRequest) 
 		}
 		res.Paused, res.PausedAt = false, nil
 		tx.AfterCommit(c.Wake)
-		if err := hold.Release(tx); err != nil {
+		if err := fleetpause.Clear(tx); err != nil {
 			return err
 		}
 		if err := event.Record(tx, api.Event{Kind: "fleet_resumed"}); err != nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/access"
 	"github.com/beckon-fleet/beckon/server/internal/app"
 	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/history"
-	"github.com/beckon-fleet/beckon/server/internal/hold"
 	"github.com/beckon-fleet/beckon/server/internal/logs"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/rollout"
@@ -24,7 +24,7 @@ import (
 // certificate is still usable gets [api.NodeRevoked]. Purge does nothing while the
 // fleet is paused after a restore.
 func (s *Service) Purge(ctx context.Context) error {
-	if paused, err := hold.Active(ctx, s.store); err != nil || paused {
+	if paused, err := fleetpause.Active(ctx, s.store); err != nil || paused {
 		return err
 	}
 	var ids []string

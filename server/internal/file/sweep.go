@@ -7,7 +7,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/blob"
-	"github.com/beckon-fleet/beckon/server/internal/hold"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -17,7 +17,7 @@ import (
 func (s *Service) Sweep(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if paused, err := hold.Active(ctx, s.store); err != nil || paused {
+	if paused, err := fleetpause.Active(ctx, s.store); err != nil || paused {
 		return err
 	}
 	known := map[string]bool{}

@@ -11,7 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
-	"github.com/beckon-fleet/beckon/server/internal/hold"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/metric"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/go-chi/chi/v5"
@@ -63,7 +63,7 @@ func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
 		if err := s.collectAlerts(tx, snapshot); err != nil {
 			return err
 		}
-		pausedAt, err := hold.Since(tx)
+		pausedAt, err := fleetpause.Since(tx)
 		if err != nil {
 			return err
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/event"
-	"github.com/beckon-fleet/beckon/server/internal/hold"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/rest"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -271,7 +271,7 @@ func (s *Server) status(ctx context.Context, _ api.StatusRequest) (res api.Statu
 		if res.Orphans, err = app.CountOrphans(tx); err != nil {
 			return err
 		}
-		if since, err := hold.Since(tx); err != nil {
+		if since, err := fleetpause.Since(tx); err != nil {
 			return err
 		} else if !since.IsZero() {
 			res.FleetPausedAt = &since

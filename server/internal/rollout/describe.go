@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/server/internal/hold"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -23,14 +23,14 @@ const (
 // Describe returns the API representation of a rollout.
 func (r Rollout) Describe(tx *store.Tx) (api.Rollout, error) {
 	p, err := store.Cached(tx, "summary of "+r.ID, func() (summary, error) { return r.summarize(tx) })
-	var heldSince time.Time
+	var pausedSince time.Time
 	if err == nil && r.Restored && r.Open() {
-		heldSince, err = hold.Since(tx)
+		pausedSince, err = fleetpause.Since(tx)
 	}
 	return api.Rollout{
 		ID: r.ID, App: r.Subject, Revision: r.Version, Policy: r.Policy, State: r.State,
 		Message: r.Message, Batches: r.Batches, RollbackID: r.RollbackID,
-		CreatedAt: r.CreatedAt, EndedAt: r.EndedAt, NeedsFleetResume: !heldSince.IsZero(),
+		CreatedAt: r.CreatedAt, EndedAt: r.EndedAt, NeedsFleetResume: !pausedSince.IsZero(),
 		Nodes: p.nodes, Counts: maps.Clone(p.counts), Failures: slices.Clone(p.failures),
 	}, err
 }

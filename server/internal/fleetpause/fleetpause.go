@@ -1,10 +1,9 @@
-// Package hold records whether the server's automatic changes are paused.
+// Package fleetpause records whether the server's automatic changes are paused.
 //
 // A restored database may be older than what the nodes run, so acting on it could
-// remove or downgrade apps. A restore therefore pauses these changes. The pause is
-// called a hold: background work that changes nodes or deletes data waits until an
-// operator releases it.
-package hold
+// remove or downgrade apps. A restore therefore pauses these changes: background
+// work that changes nodes or deletes data waits until an operator resumes the fleet.
+package fleetpause
 
 import (
 	"context"
@@ -16,10 +15,10 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// setting names the row of the settings table that exists during a hold.
+// setting names the row of the settings table that exists during a pause.
 const setting = "fleet_paused_at"
 
-// Since returns when the hold was set, or the zero time if there is none.
+// Since returns when the fleet was paused, or the zero time if it is not paused.
 func Since(tx *store.Tx) (since time.Time, err error) {
 	err = tx.QueryRow(`SELECT value FROM settings WHERE name = $1`, setting).Scan(store.JSON(&since))
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {
@@ -28,7 +27,7 @@ func Since(tx *store.Tx) (since time.Time, err error) {
 	return since, nil
 }
 
-// Active reports whether there is a hold. A hold cannot begin while the server is
+// Active reports whether the fleet is paused. A pause cannot begin while the server is
 // running, so a false result remains valid.
 func Active(ctx context.Context, st *store.Store) (active bool, err error) {
 	err = st.View(ctx, func(tx *store.Tx) error {
@@ -39,7 +38,7 @@ func Active(ctx context.Context, st *store.Store) (active bool, err error) {
 	return active, err
 }
 
-// Set starts a hold at tx.Now, replacing any earlier one.
+// Set starts a pause at tx.Now, replacing any earlier one.
 func Set(tx *store.Tx) error {
 	_, err := tx.Exec(`
 		INSERT INTO settings (name, value) VALUES ($1, $2)
@@ -50,8 +49,8 @@ func Set(tx *store.Tx) error {
 	return nil
 }
 
-// Release ends the hold, if there is one.
-func Release(tx *store.Tx) error {
+// Clear resumes the fleet, if it is paused.
+func Clear(tx *store.Tx) error {
 	if _, err := tx.Exec(`DELETE FROM settings WHERE name = $1`, setting); err != nil {
 		return fmt.Errorf("resume the fleet: %w", err)
 	}
