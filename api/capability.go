@@ -28,6 +28,9 @@ const (
 	// CapabilityNodeValues means that the agent sets the variables of
 	// [Service.NodeEnv] from [DeployPayload.NodeValues].
 	CapabilityNodeValues = "node-values"
+	// CapabilityIngress means that the agent applies a [RoutesDocument], understands
+	// [Service.Routes] and runs the [SyncRoutes] command.
+	CapabilityIngress = "ingress"
 )
 
 // Capabilities returns the names of all capabilities in this version of the
@@ -36,6 +39,7 @@ func Capabilities() []string {
 	return []string{
 		CapabilityConfigDigest, CapabilityDiagnostics, CapabilityReleaseInfo, CapabilitySelfStats,
 		CapabilityLinkCapabilities, CapabilityAppServices, CapabilityAppVolumes, CapabilityNodeValues,
+		CapabilityIngress,
 	}
 }
 

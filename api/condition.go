@@ -54,4 +54,8 @@ const (
 	// A second agent is using the node's identity. Reasons: MultipleAgents,
 	// SingleAgent.
 	ConditionDuplicateIdentity ConditionType = "DuplicateIdentity"
+	// The node's reverse proxy is serving its routes. Present only if ingress is
+	// enabled. Reasons: Serving, Starting, PortInUse, CaddyTooOld, CaddyUnavailable,
+	// ConfigRejected, TierTooLow.
+	ConditionIngress ConditionType = "IngressReady"
 )

@@ -115,6 +115,9 @@ func (p DeployPayload) requirements() Requirements {
 	if p.Spec.usesNodeValues() {
 		r.Capabilities = append(r.Capabilities, CapabilityNodeValues)
 	}
+	if p.Spec.usesIngress() {
+		r.Capabilities = append(r.Capabilities, CapabilityIngress)
+	}
 	if p.HostAccess || len(p.Spec.HostAccess()) > 0 {
 		r.Tier = TierManage
 	}

@@ -81,6 +81,8 @@ const (
 	VolumeInUse          Code = "volume_in_use"
 	CapabilityMissing    Code = "capability_missing"
 	RolloutFinished      Code = "rollout_finished"
+	RouteConflict        Code = "route_conflict"
+	CertificateInUse     Code = "certificate_in_use"
 	NodeInUse            Code = "node_in_use"
 	NoEligibleNode       Code = "no_eligible_node"
 	SecretMissing        Code = "secret_missing"
@@ -386,6 +388,12 @@ var codes = map[Code]codeInfo{
 	},
 	RolloutFinished: {
 		http.StatusConflict, ActionGiveUp, 5, "The rollout has already finished.",
+	},
+	RouteConflict: {
+		http.StatusConflict, ActionGiveUp, 5, "The host and path belong to another app or to the server.",
+	},
+	CertificateInUse: {
+		http.StatusConflict, ActionGiveUp, 5, "A route still uses the certificate.",
 	},
 	NodeInUse: {
 		http.StatusConflict, ActionGiveUp, 5, "The node still has apps. Drain it first, or force the removal.",

@@ -12,6 +12,8 @@ type Health struct {
 	State    *StateHealth `json:"state,omitempty"` // health of the agent's state directory
 	// Access to the cluster's image registry. Omitted if unknown.
 	Registry *RegistryHealth `json:"registry,omitempty"`
+	// State of the reverse proxy. Omitted unless ingress is enabled.
+	Ingress *IngressHealth `json:"ingress,omitempty"`
 
 	dropped []string
 }
@@ -60,6 +62,9 @@ func (h *Health) UnmarshalJSON(data []byte) error {
 	}
 	if h.State != nil {
 		h.State.Message = Truncate(h.State.Message, MaxMessage)
+	}
+	if i := h.Ingress; i != nil {
+		i.Reason, i.Message = IngressReason(Truncate(string(i.Reason), 40)), Truncate(i.Message, MaxMessage)
 	}
 	if h.Registry != nil {
 		h.Registry.Error = Truncate(h.Registry.Error, MaxMessage)

@@ -162,6 +162,9 @@ type Cursors struct {
 	Secrets *int64 `json:"secrets,omitempty"`
 	// Changes with the SSH grants assigned to the node.
 	Access *int64 `json:"access,omitempty"`
+	// Changes with the node's routes document. Omitted if ingress has never been
+	// configured on the node.
+	Routes *int64 `json:"routes,omitempty"`
 }
 
 // GetCursors long-polls for cursor changes. It responds as soon as the ETag

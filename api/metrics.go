@@ -18,6 +18,11 @@ type Metrics struct {
 	Instances []InstanceMetrics `json:"instances,omitzero"`
 	// Number of running instances that are not listed.
 	Omitted int `json:"omitted,omitempty"`
+	// Up to 200 routed hosts that received requests, busiest first. Omitted if
+	// traffic was not measured.
+	Traffic []HostTraffic `json:"traffic,omitzero"`
+	// Number of routed hosts that received requests but are not listed.
+	TrafficOmitted int `json:"traffic_omitted,omitempty"`
 
 	dropped []string
 }

@@ -86,6 +86,8 @@ type Node struct {
 	// settings.
 	Config *Config `json:"config,omitempty"`
 
+	// Whether ingress is enabled. See [GetNodeIngress].
+	Ingress bool `json:"ingress,omitempty"`
 	// Protocol version of the running agent.
 	Protocol int `json:"protocol,omitempty"`
 	// The agent's description of itself and its machine, such as its kernel

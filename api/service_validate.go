@@ -56,7 +56,7 @@ func (s Service) validateSource(v validator, spec AppSpec) {
 	v.check(len(s.Ports) <= 1, "ports", "a process can have only one port")
 	for _, field := range fieldsExcept(s, "archive", "command", "env", "secrets", "replicas", "job",
 		"depends_on", "ports", "readiness", "min_ready_s", "ready_timeout_s", "restart", "max_restarts",
-		"update_order", "stop_signal", "stop_grace_period_s", "resources", "node_env") {
+		"update_order", "stop_signal", "stop_grace_period_s", "resources", "node_env", "routes", "drain_timeout_s") {
 		v.check(false, field, containersOnly)
 	}
 	for _, field := range fieldsExcept(s.Resources, "cpu_cores", "mem_bytes", "pids") {
@@ -73,6 +73,9 @@ func (s Service) validateLifecycle(v validator, spec AppSpec) {
 	v.oneOf("update_order", string(s.UpdateOrder), "stop-first", "start-first")
 	v.check(s.StopSignal == "" || signalPattern.MatchString(s.StopSignal),
 		"stop_signal", "must be a signal name or number (example: SIGINT)")
+	if s.DrainTimeoutS != nil {
+		v.inRange("drain_timeout_s", *s.DrainTimeoutS, 0, 1800)
+	}
 	if s.StopGracePeriodS != nil {
 		v.inRange("stop_grace_period_s", *s.StopGracePeriodS, 0, 1800)
 	}
@@ -105,7 +108,8 @@ func (s Service) validateChecks(v validator) {
 		v.check(r.HTTP == "" || r.HTTP[0] == '/' && err == nil, "http", "must be a URL path (example: /healthz)")
 		v.check(!r.Disable || r.HTTP == "" && r.Port == 0, "disable", "cannot be combined with http or port")
 		hasTCP := slices.ContainsFunc(s.Ports, func(p Port) bool { return p.protocol() == "tcp" })
-		v.check(r.Disable || r.Port != 0 || hasTCP, "port", "required because the service publishes no TCP port")
+		v.check(r.Disable || r.Port != 0 || hasTCP || len(s.RoutedPorts()) > 0,
+			"port", "required because the service publishes no TCP port")
 	}
 }
 

@@ -56,12 +56,14 @@ type Service struct {
 	DependsOn map[string]Dependency `json:"depends_on,omitempty"`
 	Ports     []Port                `json:"ports,omitempty"`
 	Mounts    []Mount               `json:"mounts,omitempty"`
+	// Hosts and paths at which nodes with ingress enabled serve the service.
+	Routes []Route `json:"routes,omitempty"`
 	// Networks to join, by key. Default: the app's `default` network.
 	Networks map[string]NetworkAttachment `json:"networks,omitempty"`
 	// Overrides the image's health check.
 	HealthCheck *HealthCheck `json:"health_check,omitempty"`
-	// Probe run by the agent. Default: when an instance with published TCP ports
-	// starts, at least one of them must accept a connection.
+	// Probe run by the agent. Default: when an instance starts, one of its routed
+	// ports, or else of its published TCP ports, must accept a connection.
 	Readiness *Readiness `json:"readiness,omitempty"`
 	// Seconds that a new instance must stay up. Default: 3 if it has no health
 	// check or probe, and otherwise 0.
@@ -73,8 +75,13 @@ type Service struct {
 	Restart RestartPolicy `json:"restart,omitempty"`
 	// Restart limit for on-failure. Default: unlimited.
 	MaxRestarts int `json:"max_restarts,omitempty" limit:"0.."`
-	// Default: stop-first.
+	// Default: stop-first. A routed service defaults to start-first unless it has a
+	// writable mount, a published port, a shared network namespace, a static address
+	// or a container name.
 	UpdateOrder UpdateOrder `json:"update_order,omitempty"`
+	// Seconds to wait for routed requests to finish before stopping an instance.
+	// Default: 30 if its replacement is already serving, and otherwise 5.
+	DrainTimeoutS *int `json:"drain_timeout_s,omitempty" limit:"0..1800"`
 	// Signal that requests a graceful stop. Default: the image's, or SIGTERM.
 	StopSignal string `json:"stop_signal,omitempty"`
 	// Seconds between the stop signal and SIGKILL. Default: 10.
@@ -389,7 +396,8 @@ type HealthCheck struct {
 type Readiness struct {
 	// Path to GET. Statuses 200 to 399 pass. Default: open a TCP connection.
 	HTTP string `json:"http,omitempty"`
-	// Port in the instance. Default: the target of the first TCP port.
+	// Port in the instance. Default: the first routed port, or else the target of
+	// the first TCP port.
 	Port int `json:"port,omitempty" limit:"0..65535"`
 	// Run no probe, not even the default one.
 	Disable bool `json:"disable,omitempty"`

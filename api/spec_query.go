@@ -171,6 +171,7 @@ func (s AppSpec) StartOrder() (order []string, err error) {
 // differ, the instances must be replaced.
 func (s Service) InstanceConfig() Service {
 	s.Replicas, s.DependsOn, s.Readiness = nil, nil, nil
+	s.Ports, s.Routes, s.DrainTimeoutS = s.InstancePorts(), nil, nil
 	s.MinReadyS, s.ReadyTimeoutS = 0, 0
 	s.PullPolicy, s.UpdateOrder = "", ""
 	return deepCopy(s)

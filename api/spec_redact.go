@@ -30,6 +30,7 @@ func (s Service) redact() Service {
 		Env: keysOnly(s.Env), NodeEnv: s.NodeEnv, Secrets: s.Secrets,
 		Replicas: s.Replicas, Job: s.Job, DependsOn: s.DependsOn,
 		Ports: s.Ports, Mounts: s.Mounts, Networks: keysOnly(s.Networks),
+		Routes: s.Routes, DrainTimeoutS: s.DrainTimeoutS,
 		MinReadyS: s.MinReadyS, ReadyTimeoutS: s.ReadyTimeoutS,
 		Restart: s.Restart, MaxRestarts: s.MaxRestarts, UpdateOrder: s.UpdateOrder,
 		StopSignal: s.StopSignal, StopGracePeriodS: s.StopGracePeriodS, Resources: s.Resources,

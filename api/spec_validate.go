@@ -48,6 +48,9 @@ func (s AppSpec) Validate() (err error) {
 
 	s.validateFiles(v)
 	s.validateEngineResources(v)
+	if s.validateRoutes(v); err != nil {
+		return err
+	}
 	for name, service := range sortedMap(s.Services) {
 		service.validate(v.at("services."+name), s)
 	}

@@ -26,6 +26,7 @@ const (
 	TagAudit     Tag = "beckon-audit:v1"
 	TagAuditHead Tag = "beckon-audit-head:v1"
 	TagAccess    Tag = "beckon-access:v1"
+	TagRoutes    Tag = "beckon-routes:v1"
 )
 
 // Signer holds one of the server's signing keys.

@@ -1,0 +1,125 @@
+package api
+
+import (
+	"net/http"
+	"time"
+)
+
+// GetNodeIngress returns a node's ingress settings and status.
+var GetNodeIngress = Endpoint[NodeRequest, NodeIngress]{
+	Method: http.MethodGet, Path: "/api/v1/nodes/{node}/ingress", Scope: ScopeRead,
+	Errors: []Code{NotFound},
+}
+
+// NodeIngress describes the reverse proxy on a node.
+type NodeIngress struct {
+	// Node name.
+	Node     string          `json:"node"`
+	Settings IngressSettings `json:"settings"`
+	// Whether the node has reported that it received these settings and tried to
+	// apply them. Health shows the outcome.
+	Applied bool `json:"applied"`
+	// Omitted if the node is offline or does not run the proxy.
+	Health *IngressHealth `json:"health,omitempty"`
+	// Version of the caddy binary, or the image reference.
+	Proxy string `json:"proxy,omitempty"`
+	// PEM root certificate that clients must trust for routes with internal TLS.
+	InternalCA string `json:"internal_ca,omitempty"`
+}
+
+// PutNodeIngress replaces a node's ingress settings. Enabling ingress requires
+// tier 3. The IngressReady condition shows the outcome.
+var PutNodeIngress = Endpoint[PutNodeIngressRequest, NodeIngress]{
+	Method: http.MethodPut, Path: "/api/v1/nodes/{node}/ingress", Scope: ScopeAdmin,
+	Errors: []Code{NotFound, NodeInactive, TierTooLow},
+}
+
+// PutNodeIngressRequest is the complete set of a node's ingress settings.
+type PutNodeIngressRequest struct {
+	WriteOptions
+	// Node ID or name.
+	Node string `path:"node" json:"-"`
+	IngressSettings
+}
+
+// ListRoutes lists the routes of deployed apps, sorted by host and path.
+var ListRoutes = Endpoint[ListRoutesRequest, Page[RouteSummary]]{
+	Method: http.MethodGet, Path: "/api/v1/routes", Scope: ScopeRead, PerApp: true,
+	Errors: []Code{NotFound},
+}
+
+// ListRoutesRequest holds the parameters of [ListRoutes].
+type ListRoutesRequest struct {
+	PageRequest
+	// Only the routes of the app with this ID or name.
+	App string `query:"app" json:"-"`
+	// Only the routes on the node with this ID or name, with their status there.
+	Node string `query:"node" json:"-"`
+}
+
+// RouteSummary is a route and its status across the nodes that should serve it.
+type RouteSummary struct {
+	AppRoute
+	// Includes the port if the route's nodes listen on a nonstandard one.
+	URL string `json:"url"`
+	// The worst state on any node, or pending if no node has ingress enabled.
+	State RouteState `json:"state"`
+	// Why the route is not active, naming an affected node.
+	Message string `json:"message,omitempty"`
+	// Number of nodes that have the route and have ingress enabled.
+	Nodes int `json:"nodes"`
+	// Number of those nodes that last reported the route as active.
+	ActiveNodes int `json:"active_nodes"`
+	// The worst status on any node or, among equals, the one that expires first.
+	CertificateStatus *CertificateStatus `json:"certificate_status,omitempty"`
+}
+
+// Certificate is an uploaded TLS certificate, without its private key.
+type Certificate struct {
+	Name string `json:"name"`
+	// DNS names that the certificate covers.
+	Hosts []string `json:"hosts"`
+	// Common name of the issuer.
+	Issuer    string    `json:"issuer"`
+	ExpiresAt time.Time `json:"expires_at"`
+	UpdatedAt time.Time `json:"updated_at"`
+	// Names of the apps whose routes use the certificate.
+	Apps []string `json:"apps"`
+}
+
+// PutCertificate uploads or replaces a TLS certificate. Only the nodes that serve
+// a route that names it receive it, encrypted. It must be currently valid, match
+// the key and cover the hosts of those routes.
+var PutCertificate = Endpoint[PutCertificateRequest, Certificate]{
+	Method: http.MethodPut, Path: "/api/v1/certificates/{name}", Scope: ScopeAdmin,
+}
+
+// PutCertificateRequest carries a certificate and its private key.
+type PutCertificateRequest struct {
+	WriteOptions
+	Name string `path:"name" json:"-"`
+	// PEM certificate, followed by any intermediates. At most 32 KiB.
+	Certificate string `json:"certificate"`
+	// Unencrypted PEM private key. At most 16 KiB.
+	PrivateKey string `json:"private_key"`
+}
+
+// ListCertificates lists uploaded certificates, sorted by name.
+var ListCertificates = Endpoint[ListCertificatesRequest, Page[Certificate]]{
+	Method: http.MethodGet, Path: "/api/v1/certificates", Scope: ScopeRead,
+}
+
+// ListCertificatesRequest holds the parameters of [ListCertificates].
+type ListCertificatesRequest struct{ PageRequest }
+
+// DeleteCertificate deletes an uploaded certificate that no route uses.
+var DeleteCertificate = Endpoint[DeleteCertificateRequest, Certificate]{
+	Method: http.MethodDelete, Path: "/api/v1/certificates/{name}", Scope: ScopeAdmin,
+	Errors: []Code{NotFound, CertificateInUse},
+}
+
+// DeleteCertificateRequest identifies an uploaded certificate.
+type DeleteCertificateRequest struct {
+	WriteOptions
+	Name string `path:"name" json:"-"`
+}
