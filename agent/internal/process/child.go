@@ -90,6 +90,9 @@ func (s *supervisor) command() (*exec.Cmd, error) {
 	dieWithParent(attributes)
 	if o := s.spec.Owner; o != nil {
 		attributes.Credential = &syscall.Credential{Uid: uint32(o.UID), Gid: uint32(o.GID)} // no supplementary groups
+		if s.spec.PrivilegedPorts {
+			allowPrivilegedPorts(attributes)
+		}
 	}
 	return &exec.Cmd{Path: path, Args: s.spec.Command, Env: env, SysProcAttr: attributes}, nil
 }

@@ -26,6 +26,8 @@ type Spec struct {
 	Env     []string   `json:"env"`             // NAME=value; HOME, PATH and BECKON_* are added
 	Ports   []api.Port `json:"ports,omitempty"` // must be free at start
 	Limits  Limits     `json:"limits,omitzero"`
+	// PrivilegedPorts allows binding ports below 1024, if the agent is root.
+	PrivilegedPorts bool `json:"privileged_ports,omitempty"`
 
 	Restart     RestartPolicy `json:"restart"`
 	MaxRestarts int           `json:"max_restarts,omitempty"` // for OnFailure; 0 means unlimited

@@ -70,14 +70,17 @@ func New(cfg Config) *Driver {
 	return d
 }
 
-// DefaultDir returns the default [Config.Dir] for an agent's state directory.
+// DefaultDir returns the [Config.Dir] for the apps of an agent.
+func DefaultDir(state string) string { return NamedDir(state, "apps") }
+
+// NamedDir returns a [Config.Dir] that belongs to an agent's state directory.
 // For root it is a sibling of the state directory, which other users cannot
 // traverse. Otherwise it is a subdirectory.
-func DefaultDir(state string) string {
+func NamedDir(state, name string) string {
 	if os.Geteuid() == 0 {
-		return filepath.Clean(state) + "-apps"
+		return filepath.Clean(state) + "-" + name
 	}
-	return filepath.Join(state, "apps")
+	return filepath.Join(state, name)
 }
 
 // State is an instance's lifecycle state.
@@ -203,6 +206,9 @@ func (d *Driver) Inspect(id string) (p Process, found bool, err error) {
 	}
 	return p, true, nil
 }
+
+// RootDir returns the working directory that an instance has once it is created.
+func (d *Driver) RootDir(app, id string) string { return filepath.Join(d.dir, app, id, rootDir) }
 
 // find returns the directory of an instance.
 func (d *Driver) find(id string) (inst instanceDir, found bool, err error) {

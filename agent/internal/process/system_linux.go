@@ -37,6 +37,11 @@ func restrictChildren() error {
 // dieWithParent kills the child when the thread that started it exits.
 func dieWithParent(a *syscall.SysProcAttr) { a.Pdeathsig = syscall.SIGKILL }
 
+// allowPrivilegedPorts lets the child bind ports below 1024.
+func allowPrivilegedPorts(a *syscall.SysProcAttr) {
+	a.AmbientCaps = []uintptr{unix.CAP_NET_BIND_SERVICE}
+}
+
 // killAll kills every process of an instance. It finds them by the instance ID in
 // their environment, so it also finds processes that left the process group or
 // outlived the supervisor.

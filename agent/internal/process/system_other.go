@@ -17,5 +17,8 @@ func restrictChildren() error { return nil }
 // dieWithParent is a no-op on systems without Pdeathsig.
 func dieWithParent(*syscall.SysProcAttr) {}
 
+// allowPrivilegedPorts is a no-op on systems without capabilities.
+func allowPrivilegedPorts(*syscall.SysProcAttr) {}
+
 // killAll is a no-op. On these systems only the process group is killed.
 func killAll(context.Context, string) error { return nil }

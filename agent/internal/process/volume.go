@@ -53,6 +53,13 @@ func (d *Driver) ensureData(app string) (*Owner, error) {
 	return &owner, restrictToApp(filepath.Dir(data), owner)
 }
 
+// EnsureDataDir creates an app's data directory if necessary, and returns it with
+// the user that the app runs as. owner is nil if that is the agent's user.
+func (d *Driver) EnsureDataDir(app string) (dir string, owner *Owner, err error) {
+	owner, err = d.ensureData(app)
+	return d.dataDir(app), owner, err
+}
+
 // appID returns the Unix user and group ID of an app. It reuses the ID of the
 // app's existing instances or data directory, or else allocates a new one.
 func (d *Driver) appID(app string) (int, error) {

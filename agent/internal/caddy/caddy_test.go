@@ -1,0 +1,93 @@
+package caddy
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+func must(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestDigestDependsOnlyOnContent(t *testing.T) {
+	digest := func(s api.IngressSettings, hosts ...string) string {
+		var routes []api.AppRoute
+		for _, host := range hosts {
+			routes = append(routes, api.AppRoute{App: "a", Service: "b", Route: api.Route{Host: host, Port: 80}.Normalize()})
+		}
+		c, err := Render("/run/test", s, routes, nil)
+		must(t, err)
+		return c.Digest
+	}
+	settings := api.IngressSettings{ACMERoots: "one"}
+	base := digest(settings, "a.com", "b.com")
+	if digest(settings.WithDefaults(), "b.com", "a.com") != base {
+		t.Error("equivalent configurations have different digests")
+	}
+	if digest(settings, "a.com") == base || digest(api.IngressSettings{ACMERoots: "two"}, "a.com", "b.com") == base {
+		t.Error("different configurations have the same digest")
+	}
+}
+
+func TestPrepareDiscardsFilesOfAnEarlierBoot(t *testing.T) {
+	d := RuntimeDir(filepath.Join(t.TempDir(), "run"))
+	must(t, d.Prepare(), d.write(configFile, nil), d.Prepare())
+	_, err := os.Stat(d.path(configFile))
+	must(t, err, d.write(bootIDFile, []byte("earlier")), d.Prepare())
+	if _, err := os.Stat(d.path(configFile)); err == nil {
+		t.Error("the configuration survived a reboot")
+	}
+}
+
+func TestLogReadsEachEntryOnce(t *testing.T) {
+	d := RuntimeDir(t.TempDir())
+	path := d.path(accessLogFile)
+	must(t, d.grant(nil))
+	write := func(text string) {
+		f, err := os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
+		must(t, err)
+		_, err = f.WriteString(text)
+		must(t, err, f.Close())
+	}
+	write(`{"status":1}` + "\n")
+	log := d.AccessLog()
+	defer log.Close()
+	want := func(want ...int) {
+		t.Helper()
+		var got []int
+		log.Read(func(e AccessEntry) { got = append(got, e.Status) })
+		if !slices.Equal(got, want) {
+			t.Errorf("Read() = %v, want %v", got, want)
+		}
+	}
+	write(`{"status":2}` + "\n" + strings.Repeat("x", 100_000) + "\n" + `{"stat`)
+	want(2)
+	write(`us":3}` + "\n")
+	must(t, os.Rename(path, path+".1"))
+	write(`{"status":4}` + "\n")
+	want(3, 4)
+	must(t, os.Remove(path), os.Symlink(path+".1", path))
+	want()
+}
+
+func TestFindBinaryChecksVersion(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("PATH", dir)
+	for output, want := range map[string]error{
+		"2.6.2": ErrTooOld, "v2.11.3 h1:x": ErrTooOld, "v2.11.10 h1:x": nil, "v2.12.0-beta.1": nil,
+	} {
+		must(t, os.WriteFile(filepath.Join(dir, "caddy"), []byte("#!/bin/sh\necho "+output), 0o755))
+		if _, _, err := findBinary(t.Context()); !errors.Is(err, want) {
+			t.Errorf("findBinary() with version %q = %v, want %v", output, err, want)
+		}
+	}
+}

@@ -1,0 +1,306 @@
+package caddy
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/agent/internal/upstream"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// object is a JSON object in Caddy's configuration. See
+// https://caddyserver.com/docs/json/.
+type object = map[string]any
+
+// Config is a rendered configuration.
+type Config struct {
+	Digest   string // equal for equal configurations
+	settings api.IngressSettings
+	json     []byte
+}
+
+// Render returns the configuration that serves routes. The settings, routes and
+// certificates must be valid and must not conflict. Their order has no effect.
+func Render(
+	dir RuntimeDir, s api.IngressSettings, routes []api.AppRoute, certs map[string]api.KeyPair,
+) (Config, error) {
+	r := renderer{dir: dir, settings: s.WithDefaults()}
+	sites := groupByHost(routes)
+	httpPort, httpsPort := s.Ports()
+	apps := object{
+		"http": object{
+			"http_port": httpPort, "https_port": httpsPort,
+			"servers": object{"http": r.httpServer(sites), "https": r.httpsServer(sites)},
+		},
+		"tls": r.tlsApp(sites, certs),
+		"pki": object{"certificate_authorities": object{
+			"local": object{"name": "Beckon Ingress CA", "install_trust": false},
+		}},
+	}
+	admin := adminConfig(dir)
+	root := object{"admin": admin, "logging": loggingConfig(dir), "apps": apps}
+	data, err := json.Marshal(root)
+	if err != nil {
+		return Config{}, err
+	}
+	digest := fmt.Sprintf("config-%x", sha256.Sum256(append(data, s.ACMERoots...)))
+	admin["@id"] = digest // lets Admin.Has identify the loaded configuration
+	data, err = json.Marshal(root)
+	return Config{Digest: digest, settings: r.settings, json: data}, err
+}
+
+func adminConfig(dir RuntimeDir) object {
+	return object{"listen": "unix/" + dir.path(adminSocket), "config": object{"persist": false}}
+}
+
+// A site is the routes of one host, longest path first.
+type site []api.AppRoute
+
+// groupByHost returns sites in the order of matching: wildcards come last.
+func groupByHost(routes []api.AppRoute) (sites []site) {
+	for _, r := range slices.SortedFunc(slices.Values(routes), func(a, b api.AppRoute) int {
+		// In descending order, "*" follows letters and digits, and a path precedes
+		// its prefixes.
+		return cmp.Or(cmp.Compare(b.Host, a.Host), cmp.Compare(b.Path, a.Path))
+	}) {
+		if n := len(sites); n == 0 || sites[n-1][0].Host != r.Host {
+			sites = append(sites, nil)
+		}
+		sites[len(sites)-1] = append(sites[len(sites)-1], r)
+	}
+	return sites
+}
+
+type renderer struct {
+	dir      RuntimeDir
+	settings api.IngressSettings
+}
+
+func (r renderer) httpServer(sites []site) object {
+	// A client that uses port 80 may be behind port forwarding, and expects 443.
+	_, port := r.settings.Ports()
+	named := object{"to-https": route(nil, subroute(
+		route(object{"vars": object{"{http.request.port}": []string{""}}}, redirect("https://{http.request.host}")),
+		route(nil, redirect(fmt.Sprintf("https://{http.request.host}:%d", port))),
+	))}
+	var routes []object
+	for _, s := range sites {
+		handler := invoke("to-https")
+		if s[0].TLS == api.TLSNone {
+			handler = r.siteHandler(s, named)
+		}
+		routes = append(routes, hostRoute(s[0].Host, handler))
+	}
+	return r.server(r.settings.HTTPAddress, routes, named)
+}
+
+func (r renderer) httpsServer(sites []site) object {
+	var routes, policies []object
+	var unmanaged []string
+	named := object{}
+	for _, s := range sites {
+		host, handler := s[0].Host, notFound() // a plain HTTP host must not fall through to a wildcard
+		if s[0].TLS != api.TLSNone {
+			handler = r.siteHandler(s, named)
+		}
+		routes = append(routes, hostRoute(host, handler))
+		if s[0].TLS == api.TLSNone || s[0].TLS == api.TLSCustom {
+			unmanaged = append(unmanaged, host)
+		}
+		if s[0].TLS == api.TLSCustom {
+			policies = append(policies, object{
+				"match":                 object{"sni": []string{host}},
+				"certificate_selection": object{"any_tag": []string{s[0].Certificate}},
+			})
+		}
+	}
+	// These hosts have their own certificates even if a custom wildcard covers them.
+	managed := slices.DeleteFunc(hostsWith(sites, api.TLSACME, api.TLSInternal), isWildcard)
+	if len(managed) > 0 && len(policies) > 0 {
+		policies = slices.Insert(policies, 0, object{"match": object{"sni": managed}})
+	}
+	server := r.server(r.settings.HTTPSAddress, routes, named)
+	server["tls_connection_policies"] = append(policies, object{})
+	server["automatic_https"] = object{"disable_redirects": true, "ignore_loaded_certificates": true, "skip": unmanaged}
+	return server
+}
+
+// WildcardOf returns the wildcard that matches host.
+func WildcardOf(host string) string {
+	_, parent, _ := strings.Cut(host, ".")
+	return "*." + parent
+}
+
+func isWildcard(host string) bool { return strings.HasPrefix(host, "*") }
+
+func hostsWith(sites []site, modes ...api.TLSMode) (hosts []string) {
+	for _, s := range sites {
+		if slices.Contains(modes, s[0].TLS) {
+			hosts = append(hosts, s[0].Host)
+		}
+	}
+	return hosts
+}
+
+func (r renderer) server(address string, routes []object, named object) object {
+	noUpstream := object{"vars_regexp": object{"{http.error.message}": object{"pattern": "^(making )?dial "}}}
+	server := object{
+		"listen": []string{address}, "protocols": []string{"h1", "h2"}, "logs": object{},
+		"routes": append(routes, route(nil, notFound())), "named_routes": named,
+		"errors": object{"routes": []object{route(noUpstream, respond(503, "503 service unavailable\n"))}},
+	}
+	if cidrs := r.settings.TrustedProxies; len(cidrs) > 0 {
+		server["trusted_proxies"] = object{"source": "static", "ranges": cidrs}
+	}
+	return server
+}
+
+// hostRoute logs the configured host with each request, so that traffic is never
+// counted by a value that a client chose.
+func hostRoute(host string, handler object) object {
+	return route(object{"host": []string{host}},
+		object{"handler": "log_append", "key": "host", "value": host}, handler)
+}
+
+// siteHandler returns the handler for a host and adds its backends to named.
+func (r renderer) siteHandler(s site, named object) object {
+	var routes []object
+	for _, rt := range s {
+		var match object
+		var handlers []object
+		if rt.Path != "/" {
+			match = object{"path": []string{rt.Path, rt.Path + "/*"}}
+			if rt.StripPath {
+				handlers = append(handlers, object{"handler": "rewrite", "strip_path_prefix": rt.Path})
+			}
+		}
+		handler := redirect(rt.Redirect)
+		if rt.Redirect == "" {
+			name := fmt.Sprintf("%s/%s:%d", rt.App, rt.Service, rt.Port)
+			if handler = invoke(name); named[name] == nil {
+				named[name] = route(nil, r.reverseProxy(upstream.BackendOf(rt)))
+			}
+		}
+		if match == nil && len(s) == 1 {
+			return handler
+		}
+		routes = append(routes, route(match, append(handlers, handler)...))
+	}
+	return subroute(append(routes, route(nil, notFound()))...)
+}
+
+func (r renderer) reverseProxy(b upstream.Backend) object {
+	var upstreams []object
+	for _, path := range r.dir.Upstreams().Files(b) {
+		upstreams = append(upstreams, object{"dial": "{file." + path + "}"})
+	}
+	return object{
+		"handler": "reverse_proxy", "upstreams": upstreams,
+		"load_balancing": object{
+			"selection_policy": object{"policy": "round_robin"},
+			"try_duration":     fmt.Sprintf("%ds", r.settings.RetryTimeoutS), "try_interval": "100ms",
+			// Failed dials are always retried. This matches no request, so one that
+			// reached an instance, and may have crashed it, is not.
+			"retry_match": []object{{"not": []object{{}}}},
+		},
+		// Close idle connections before the app does (Gunicorn waits 2 seconds), or a
+		// POST could be sent on a connection that is closing.
+		"transport": object{"protocol": "http", "keep_alive": object{"idle_timeout": "1500ms"}},
+		// By default, a reload closes every WebSocket.
+		"stream_close_delay": "168h",
+	}
+}
+
+func (r renderer) tlsApp(sites []site, certs map[string]api.KeyPair) object {
+	acme := object{"module": "acme", "email": r.settings.ACMEEmail, "ca": r.settings.ACMEDirectory}
+	if r.settings.ACMERoots != "" {
+		acme["trusted_roots_pem_files"] = []string{r.dir.path(acmeRootsFile)}
+	}
+	policies, loaded, seen := []object{}, []object{}, map[string]bool{}
+	if hosts := hostsWith(sites, api.TLSACME); len(hosts) > 0 {
+		policies = append(policies, object{"subjects": hosts, "issuers": []object{acme}})
+	}
+	if hosts := hostsWith(sites, api.TLSInternal); len(hosts) > 0 {
+		policies = append(policies, object{"subjects": hosts, "issuers": []object{{"module": "internal"}}})
+	}
+	for _, s := range sites {
+		if name := s[0].Certificate; name != "" && !seen[name] {
+			seen[name] = true
+			loaded = append(loaded, object{
+				"certificate": certs[name].Certificate, "key": certs[name].PrivateKey, "tags": []string{name},
+			})
+		}
+	}
+	// Caddy skips a host that a managed wildcard covers, unless it is listed here.
+	internal := hostsWith(sites, api.TLSInternal)
+	covered := slices.DeleteFunc(hostsWith(sites, api.TLSACME, api.TLSInternal), func(host string) bool {
+		return isWildcard(host) || !slices.Contains(internal, WildcardOf(host))
+	})
+	certificates := object{"load_pem": loaded}
+	if len(covered) > 0 {
+		certificates["automate"] = covered
+	}
+	return object{"automation": object{"policies": policies}, "certificates": certificates}
+}
+
+// loggingConfig keeps paths, headers and client addresses out of every log. The
+// agent reads from files because a socket that it stopped reading would block
+// requests.
+func loggingConfig(dir RuntimeDir) object {
+	file := func(name string, sizeMB int) object {
+		return object{
+			"output": "file", "filename": dir.path(name), "roll_size_mb": sizeMB, "roll_keep": 1, "roll_gzip": false,
+		}
+	}
+	without := func(encoder object, names ...string) object {
+		fields := object{}
+		for _, name := range names {
+			fields[name] = object{"filter": "delete"}
+		}
+		return object{"format": "filter", "wrap": encoder, "fields": fields}
+	}
+	fieldsOnly := object{"format": "json", "message_key": "", "level_key": "", "time_key": "", "name_key": ""}
+	return object{"logs": object{
+		"default": object{
+			"exclude": []string{"http.log.access", "admin"}, "sampling": object{"first": 10, "thereafter": 1000},
+			"encoder": without(object{"format": "json"}, "request"),
+		},
+		"access": object{
+			"include": []string{"http.log.access"}, "writer": file(accessLogFile, 4),
+			"encoder": without(fieldsOnly, "request", "resp_headers", "bytes_read", "size", "user_id", "write_error"),
+		},
+		"tls": object{
+			"include": []string{"tls.obtain", "tls.renew"}, "writer": file(tlsLogFile, 1),
+			"encoder": object{"format": "json"},
+		},
+	}}
+}
+
+// route returns a route. A nil match matches every request.
+func route(match object, handlers ...object) object {
+	if match == nil {
+		return object{"handle": handlers}
+	}
+	return object{"match": []object{match}, "handle": handlers}
+}
+
+func subroute(routes ...object) object { return object{"handler": "subroute", "routes": routes} }
+
+func invoke(name string) object { return object{"handler": "invoke", "name": name} }
+
+func notFound() object { return respond(404, "404 no route for this host and path\n") }
+
+func respond(status int, body string) object {
+	return object{"handler": "static_response", "status_code": status, "body": body}
+}
+
+func redirect(base string) object {
+	return object{
+		"handler": "static_response", "status_code": 308,
+		"headers": object{"Location": []string{base + "{http.request.uri}"}},
+	}
+}
