@@ -26,6 +26,7 @@ var ErrNotJoined = state.ErrNotJoined
 
 // Agent runs one node.
 type Agent struct {
+	cfg        Config
 	dir        *state.Dir
 	publicDir  localapi.PublicDir
 	node       *state.Node
@@ -51,6 +52,9 @@ func New(cfg Config) (*Agent, error) {
 		return nil, err
 	}
 	id, err := loadIdentity(dir, localapi.PublicDirFor(cfg.StateDir))
+	if errors.Is(err, api.NodeRevoked) {
+		err = errors.Join(err, uninstallIngress(context.Background(), cfg))
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +124,8 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.dispatcher.Wait()
 
 	if errors.Is(err, api.NodeRevoked) {
-		return errors.Join(err, a.dir.Revoke(a.node.ID()), access.RemoveCachedGrants(a.publicDir))
+		return errors.Join(err, a.dir.Revoke(a.node.ID()), access.RemoveCachedGrants(a.publicDir),
+			uninstallIngress(ctx, a.cfg))
 	}
 	return err
 }

@@ -38,5 +38,8 @@ func Leave(ctx context.Context, cfg Config, force bool) (name string, err error)
 	if cfg, err = cfg.withDefaults(); err != nil {
 		return "", err
 	}
-	return enroll.Leave(ctx, cfg.enrollConfig(), force)
+	if name, err = enroll.Leave(ctx, cfg.enrollConfig(), force); err != nil {
+		return name, err
+	}
+	return name, uninstallIngress(ctx, cfg)
 }

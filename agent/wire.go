@@ -16,6 +16,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/enroll"
 	"github.com/beckon-fleet/beckon/agent/internal/file"
 	"github.com/beckon-fleet/beckon/agent/internal/heartbeat"
+	"github.com/beckon-fleet/beckon/agent/internal/ingress"
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
 	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/localapi"
@@ -53,6 +54,9 @@ type services struct {
 	secrets *secret.Service
 	ssh     *access.Service
 	appLogs *logs.Service
+	ingress *ingress.Manager
+	docs    docsync.Config
+	routes  *docsync.RoutesSyncer
 }
 
 // wire constructs the agent's services and then its loops. Each depends only on
@@ -78,18 +82,29 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 		events.Record("journal_corrupt", err.Error())
 	}
 
+	// Ingress.
+	launcher, err := newCaddyLauncher(cfg, dir)
+	if err != nil {
+		return nil, err
+	}
+	proxy := ingress.New(ingress.Config{
+		Dir: launcher.RuntimeDir(), Launcher: launcher, Node: node, Heartbeat: trigger.Wakeup, Log: log,
+	})
+	docs := docsync.Config{Interval: cfg.Intervals.Resync, Node: node, Events: events, Link: l, Runner: runner, Log: log}
+	routes := docsync.NewRoutesSyncer(docs, dir, proxy)
+
 	// Command execution.
 	dispatcher := dispatch.New(dispatch.Config{
 		Node: id.NodeID, Keys: node, Tier: node, Journal: j,
 		Acker: command.NewAcker(node, l), Results: resultReady, Events: events,
 		Backoff: jitter.Fork("dispatch").Backoff, Clock: l.Now, Log: log,
 	})
-	w, err := wireWorkloads(cfg, dir, id.NodeID, l, dispatcher, events)
+	w, err := wireWorkloads(cfg, dir, id.NodeID, l, dispatcher, events, proxy)
 	if err != nil {
 		return nil, err
 	}
 	diagnostics := doctor.NewHandler(cfg.doctorConfig(), network, node, l)
-	if err := registerHandlers(dispatcher, w.apps, diagnostics); err != nil {
+	if err := registerHandlers(dispatcher, w.apps, diagnostics, routes); err != nil {
 		return nil, errors.Join(err, w.appStore.Close())
 	}
 
@@ -107,7 +122,7 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 		dir: dir, publicDir: publicDir, node: node, journal: j, link: l,
 		jitter: jitter, tracker: tracker, trigger: trigger, runner: runner,
 		resultReady: resultReady, events: events, dispatcher: dispatcher,
-		workloads: w, secrets: secrets, ssh: ssh, appLogs: appLogs,
+		workloads: w, secrets: secrets, ssh: ssh, appLogs: appLogs, ingress: proxy, docs: docs, routes: routes,
 	})
 }
 
@@ -123,6 +138,7 @@ type workloads struct {
 // appStore.
 func wireWorkloads(
 	cfg Config, dir *state.Dir, nodeID string, l *link.Link, commands *dispatch.Dispatcher, events *report.Events,
+	proxy *ingress.Manager,
 ) (workloads, error) {
 	ns, err := dir.Namespace()
 	if err != nil {
@@ -143,7 +159,7 @@ func wireWorkloads(
 			api.RuntimeDocker: engine, api.RuntimeProcess: process.NewRuntime(processes),
 		},
 		Store: store, Images: engine, Files: files, Mounts: mount.New(dir.Path(state.MountsDir), files),
-		Events: events, Commands: commands, Changed: events.Wakeup(),
+		Ingress: proxy, Events: events, Commands: commands, Changed: events.Wakeup(),
 		HashKey: ns.HashKey, DockerMarker: dir.Path("containers"),
 		ReconcileInterval: cfg.Intervals.Reconcile, InventoryInterval: cfg.Intervals.Observe,
 		Clock: cfg.Clock, Log: cfg.Log,
@@ -173,20 +189,19 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 
 	// Loops that fetch a resource from the server when its cursor (version)
 	// changes.
-	docs := docsync.Config{Interval: resync, Node: s.node, Events: s.events, Link: s.link, Runner: s.runner, Log: log}
 	fetcher := command.NewFetcher(command.FetcherConfig{
-		NodeConfig: docsync.NewConfigSyncer(docs, cfg.Level, s.trigger, sampler),
+		NodeConfig: docsync.NewConfigSyncer(s.docs, cfg.Level, s.trigger, sampler),
 		Interval:   resync, Node: s.node, Dispatcher: s.dispatcher, Journal: s.journal, Link: s.link, Runner: s.runner,
 	})
-	secretsSyncer := docsync.NewSecretsSyncer(docs, s.dir)
-	accessSyncer := docsync.NewAccessSyncer(docs, s.ssh)
+	secretsSyncer := docsync.NewSecretsSyncer(s.docs, s.dir)
+	accessSyncer := docsync.NewAccessSyncer(s.docs, s.ssh)
 	leases := logs.NewLeasePoller(s.appLogs, s.link, s.runner, resync)
 	renewer := enroll.NewRenewer(s.node, s.link, s.runner, s.jitter.Fork("renew"), log)
 
 	// Loops that receive cursors from the server and wake the loops above.
 	router := nudge.Router{
 		Node: s.node, Heartbeat: s.trigger, Commands: fetcher,
-		Secrets: secretsSyncer, Access: accessSyncer, Logs: leases, Trust: renewer,
+		Secrets: secretsSyncer, Access: accessSyncer, Routes: s.routes, Logs: leases, Trust: renewer,
 	}
 	watcher := nudge.NewWatcher(nudge.Config{
 		Transport: cmp.Or(network.Settings.Transport, nudge.Auto), PollWait: cfg.Intervals.Poll,
@@ -195,20 +210,21 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 	})
 	heartbeats := heartbeat.NewSender(heartbeat.Config{
 		Node: s.node, Journal: s.journal, Status: s.tracker, Trigger: s.trigger, Metrics: sampler,
-		Renewer: renewer, Results: results, Reporter: reporter, Router: router,
+		Ingress: s.ingress, Renewer: renewer, Results: results, Reporter: reporter, Router: router,
 		Link: s.link, Runner: s.runner, Jitter: s.jitter.Fork("heartbeat"), Clock: cfg.Clock, Log: log,
 	})
 
 	a := &Agent{
 		dir: s.dir, publicDir: s.publicDir, node: s.node, journal: s.journal, link: s.link, dispatcher: s.dispatcher,
-		appStore: s.appStore,
+		cfg: cfg, appStore: s.appStore,
 		tasks: []task{
-			heartbeats, watcher, fetcher, sampler, s.apps,
+			heartbeats, watcher, fetcher, sampler, s.apps, s.ingress,
 			processWatchdog{s.processes, log},
 			enroll.NewApprovalReminder(s.node, log),
 		},
 		approvedTasks: []task{
-			results, reporter, leases, secretsSyncer, accessSyncer,
+			results, reporter, leases, secretsSyncer, accessSyncer, s.routes,
+			ingress.NewReporter(s.ingress, s.link, s.runner),
 			secret.NewUploader(s.secrets, s.link, s.runner, resync),
 			access.NewUploader(s.ssh, s.link, s.runner, resync),
 		},
@@ -220,7 +236,9 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 }
 
 // registerHandlers registers a handler for every command kind.
-func registerHandlers(d *dispatch.Dispatcher, apps *app.Manager, diagnostics *doctor.Handler) error {
+func registerHandlers(
+	d *dispatch.Dispatcher, apps *app.Manager, diagnostics *doctor.Handler, routes *docsync.RoutesSyncer,
+) error {
 	dispatch.HandleWithSecrets(d, api.Deploy, apps.Deploy)
 	dispatch.Handle(d, api.Restart, apps.Restart, apps.ProbeRestart)
 	dispatch.Handle(d, api.Start, apps.Start)
@@ -228,6 +246,7 @@ func registerHandlers(d *dispatch.Dispatcher, apps *app.Manager, diagnostics *do
 	dispatch.Handle(d, api.Remove, apps.Remove)
 	dispatch.Handle(d, api.RemoveVolume, apps.RemoveVolume)
 	dispatch.Handle(d, api.Diagnostics, diagnostics.Diagnose)
+	dispatch.Handle(d, api.SyncRoutes, routes.SyncRoutes)
 	if missing := d.UnhandledKinds(); len(missing) > 0 {
 		return fmt.Errorf("no handler registered for command kinds %v", missing)
 	}

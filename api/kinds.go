@@ -71,6 +71,7 @@ var Kinds = []AnyKind{
 	Remove,
 	RemoveVolume,
 	Diagnostics,
+	SyncRoutes,
 }
 
 // LookupKind returns the kind with the given name, or an [Invalid] error.

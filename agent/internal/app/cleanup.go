@@ -8,6 +8,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/desired"
 	"github.com/beckon-fleet/beckon/agent/internal/mount"
+	"github.com/beckon-fleet/beckon/agent/internal/plan"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/fault"
 )
@@ -37,6 +38,7 @@ func (w *worker) cleanUp(ctx context.Context) error {
 	}
 	if !w.state().Managed() {
 		w.observer.reset()
+		w.updateTraffic(ctx, plan.Observed{})
 		w.snapshot.Store(&snapshot{})
 	}
 	return err

@@ -124,6 +124,9 @@ func (w *worker) rollOut(ctx context.Context) error {
 	}
 
 	err := w.converge(waitCtx, rev.Spec.ServiceNames())
+	if err == nil {
+		err = w.checkRoutedPorts(waitCtx, rev)
+	}
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return ctx.Err()
 	}
@@ -144,8 +147,8 @@ func (w *worker) rollOut(ctx context.Context) error {
 
 // promote makes the pending revision current. When it is called, every new
 // instance is ready and the old instances of services with the start-first
-// update order are still running, so this is where traffic can move between
-// them. An error reverts the deploy.
+// update order are still running. The next observation switches traffic, and then
+// drains and removes them. An error reverts the deploy.
 func (w *worker) promote() error {
 	return w.commit(func(state *desired.App) {
 		state.Current, state.Pending, state.Inherited = state.Pending, nil, nil
@@ -203,7 +206,7 @@ func (w *worker) removeReplaced(ctx context.Context) (api.DeployResult, error) {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return api.DeployResult{}, ctx.Err()
 	}
-	warnings := rev.Warnings
+	warnings := append(w.applyRoutes(ctx), rev.Warnings...)
 	if err != nil {
 		warnings = append([]string{"failed to clean up after the deploy; will retry: " + err.Error()}, warnings...)
 	}

@@ -30,7 +30,8 @@ import (
 //	CLOSED   refuse connections
 //	LOG      log output
 type fakeRuntime struct {
-	t *testing.T
+	t         *testing.T
+	tailDelay time.Duration
 
 	mu        sync.Mutex
 	instances map[string]*fakeInstance
@@ -235,6 +236,7 @@ func (r *fakeRuntime) Dial(ctx context.Context, id string, _ int) (net.Conn, err
 }
 
 func (r *fakeRuntime) Tail(ctx context.Context, id string, _ int) (lines []string, err error) {
+	time.Sleep(r.tailDelay)
 	err = r.callOn(ctx, "tail", id, func(inst *fakeInstance) error {
 		lines = strings.Split(inst.config.Env["LOG"], "\n")
 		return nil

@@ -34,6 +34,7 @@ type fixture struct {
 	nodeID   string
 	engine   *fakeRuntime
 	runtimes map[api.Runtime]workload.Runtime
+	ingress  fakeIngress
 	images   ImageStore
 	archive  []byte
 	secrets  api.CommandSecrets
@@ -51,7 +52,7 @@ func withFixture(t *testing.T, test func(*fixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		f := &fixture{t: t, dir: t.TempDir(), nodeID: "node_1", engine: newFakeRuntime(t), archive: []byte("tar")}
-		f.images = f.engine
+		f.images, f.ingress.engine = f.engine, f.engine
 		f.runtimes = map[api.Runtime]workload.Runtime{
 			api.RuntimeDocker: f.engine, api.RuntimeProcess: newFakeRuntime(t),
 		}
@@ -69,7 +70,8 @@ func (f *fixture) boot() {
 	files := file.NewCache(f.path("downloads"), f)
 	f.Manager = New(Config{
 		Store: store, Runtimes: f.runtimes, Images: f.images, Files: files, Mounts: mount.New(f.path("mounts"), files),
-		Events: f, Commands: f, Changed: loop.NewSignal(), HashKey: "key", DockerMarker: f.path("containers"),
+		Ingress: &f.ingress, Events: f, Commands: f,
+		Changed: loop.NewSignal(), HashKey: "key", DockerMarker: f.path("containers"),
 		ReconcileInterval: 2 * time.Second, InventoryInterval: 30 * time.Second, Log: slog.New(slog.DiscardHandler),
 		Clock: func() time.Time { return time.Now().Add(time.Duration(f.skew.Load())) },
 	}, stored)

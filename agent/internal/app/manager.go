@@ -37,6 +37,7 @@ type Config struct {
 	Images   ImageStore
 	Files    *file.Cache
 	Mounts   *mount.Store
+	Ingress  Ingress
 	Events   EventRecorder
 	Commands CommandQueue
 	Changed  loop.Signal // notified when the result of Observe may have changed

@@ -177,9 +177,9 @@ func withGracePeriod(parent context.Context) (context.Context, context.CancelFun
 	}
 }
 
-// stop stops an instance. It first records that the stop is intentional, so that
-// the exit is not mistaken for a crash or a completion, even if the agent is
-// killed.
+// stop drains and stops an instance. It first records that the stop is
+// intentional, so that the exit is not mistaken for a crash or a completion, even
+// if the agent is killed.
 func (w *worker) stop(ctx context.Context, inst workload.Instance) error {
 	markObsolete := func(inst workload.Instance) {
 		w.record(func(state *desired.App) {
@@ -188,6 +188,9 @@ func (w *worker) stop(ctx context.Context, inst workload.Instance) error {
 	}
 	runtime := w.runtime(inst.Runtime)
 	markObsolete(inst)
+	if err := w.drain(ctx, inst); err != nil {
+		return err
+	}
 	err := runtime.Stop(ctx, inst.ID)
 	if err == nil {
 		// An instance in a crash loop may have begun another run in the meantime.

@@ -13,6 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
 	"github.com/beckon-fleet/beckon/agent/internal/redact"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/upstream"
 	"github.com/beckon-fleet/beckon/agent/internal/workload"
 	"github.com/beckon-fleet/beckon/api"
 )
@@ -38,6 +39,8 @@ type worker struct {
 	lock     chan struct{}
 	observer observer
 
+	routing routing
+
 	interruptMu sync.Mutex
 	commands    int                // commands that hold or are waiting for lock
 	interrupt   context.CancelFunc // makes the background loop release lock
@@ -61,6 +64,8 @@ func newWorker(m *Manager, name string, state desired.App) *worker {
 	w.desired.Store(&state)
 	w.snapshot.Store(&snapshot{})
 	w.updateMasker()
+	w.routing.endpoints = map[endpointKey]upstream.Endpoint{}
+	m.cfg.Ingress.SetRoutes(name, w.currentRoutes())
 	return w
 }
 

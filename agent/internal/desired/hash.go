@@ -35,7 +35,10 @@ func (r *Revision) hashInputs(slot Slot) (map[string]any, error) {
 		return nil, err
 	}
 	config := service.InstanceConfig()
-	config.Image, config.Env, config.Secrets, config.Ports = r.Images[slot.Service].ID, env, nil, slot.Ports
+	config.Image, config.Env, config.Secrets = r.Images[slot.Service].ID, env, nil
+	if len(service.Ports) > 0 { // the loopback port of a routed process is chosen again in each deploy
+		config.Ports = slot.Ports
+	}
 	config.Restart = r.RestartPolicy(slot.Service)
 	inputs := map[string]any{"config": config}
 	for _, m := range service.Mounts {

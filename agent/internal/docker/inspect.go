@@ -33,9 +33,21 @@ func (d *Driver) List(ctx context.Context, app string) (instances []workload.Ins
 			}
 			d.cache.put(c, instance)
 		}
+		instance.Addresses = addressesOf(c)
 		instances = append(instances, instance)
 	}
 	return instances, nil
+}
+
+func addressesOf(c container.Summary) string {
+	var addresses []string
+	for _, e := range cmp.Or(c.NetworkSettings, &container.NetworkSettingsSummary{}).Networks {
+		if e != nil && cmp.Or(e.IPAddress, e.GlobalIPv6Address).IsValid() {
+			addresses = append(addresses, cmp.Or(e.IPAddress, e.GlobalIPv6Address).String())
+		}
+	}
+	slices.Sort(addresses)
+	return strings.Join(addresses, " ")
 }
 
 // Inspect returns the current state of a container, or [NotFound]. A paused

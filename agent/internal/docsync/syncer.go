@@ -1,5 +1,5 @@
-// Package docsync keeps the node's copies of three signed documents up to date:
-// its configuration, its secret sets and its SSH access list. See PROTOCOL.md,
+// Package docsync keeps the node's copies of signed documents up to date: its
+// configuration, secret sets, SSH access list and routes. See PROTOCOL.md,
 // "Envelopes" and "Cursors".
 package docsync
 
@@ -42,8 +42,7 @@ type store interface {
 type endpoint = api.Endpoint[api.DocumentRequest, api.Envelope]
 
 // Syncer fetches one document periodically and whenever the server reports a new
-// cursor (version) for it. One goroutine drives it, by calling either Run or
-// Sync.
+// cursor (version) for it. Either call Run, or call Sync repeatedly.
 type Syncer struct {
 	cfg      Config
 	name     string
@@ -51,8 +50,10 @@ type Syncer struct {
 	tag      seal.Tag
 	store    store
 	wakeup   loop.Signal
+	optional bool // not fetched until it has a cursor
 
-	seq       int64 // sequence number of the newest document applied
+	fetchMu   sync.Mutex // guards seq and the store
+	seq       int64      // sequence number of the newest document applied
 	fetchedAt time.Time
 	throttle  loop.Throttle
 
@@ -97,9 +98,9 @@ func (s *Syncer) ObserveCursor(cursor string) (stale bool) {
 // An invalid document is reported as a node event, not as an error.
 func (s *Syncer) Sync(ctx context.Context) error {
 	s.mu.Lock()
-	pending := s.pending
+	pending, unused := s.pending, s.optional && s.cursor == ""
 	s.mu.Unlock()
-	if pending == "" && time.Since(s.fetchedAt) < s.cfg.Interval {
+	if pending == "" && (unused || time.Since(s.fetchedAt) < s.cfg.Interval) {
 		return nil
 	}
 	cursor, err := s.fetch(ctx)
@@ -117,9 +118,21 @@ func (s *Syncer) Sync(ctx context.Context) error {
 	return nil
 }
 
+// syncNow fetches the document even if it is up to date. Unlike Sync, it fails if
+// the document is unusable, and is safe for concurrent use.
+func (s *Syncer) syncNow(ctx context.Context) error {
+	cursor, err := s.fetch(ctx)
+	if err == nil && cursor == "" {
+		err = errors.New("the document is unavailable or invalid; see the node's events")
+	}
+	return err
+}
+
 // fetch downloads and applies the document. The cursor is empty if the document
 // is unavailable or invalid.
 func (s *Syncer) fetch(ctx context.Context) (cursor string, err error) {
+	s.fetchMu.Lock()
+	defer s.fetchMu.Unlock()
 	envelope, err := link.Call(ctx, s.cfg.Link, s.endpoint, api.DocumentRequest{After: s.seq}, 0)
 	if retry.IsRejected(err) { // for example, by an older server
 		s.cfg.Log.Debug("the server does not provide this document", "document", s.name, "err", err)

@@ -12,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/command"
 	"github.com/beckon-fleet/beckon/agent/internal/enroll"
 	"github.com/beckon-fleet/beckon/agent/internal/hostinfo"
+	"github.com/beckon-fleet/beckon/agent/internal/ingress"
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
 	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
@@ -38,6 +39,7 @@ type Config struct {
 	Status   *status.Tracker
 	Trigger  *status.HeartbeatTrigger
 	Metrics  *metrics.Sampler
+	Ingress  *ingress.Manager
 	Renewer  *enroll.Renewer
 	Results  *command.ResultSender
 	Reporter *report.Reporter
@@ -136,6 +138,9 @@ func (s *Sender) buildRequest() (api.HeartbeatRequest, error) {
 	}
 	s.seq++
 	req := s.cfg.Metrics.Take()
+	if m := req.Metrics; m != nil {
+		m.Traffic, m.TrafficOmitted = s.cfg.Ingress.TakeTraffic()
+	}
 	req.Seq = s.seq
 	req.Process = hostinfo.ProcessStats()
 	req.TransportStatus = new(s.cfg.Status.Transport())
@@ -153,7 +158,10 @@ func (s *Sender) buildRequest() (api.HeartbeatRequest, error) {
 		req.Hello.Capabilities = api.Capabilities()
 	}
 	if health := s.cfg.Status.Runtimes().Health; len(health) > 0 {
-		req.Health = &api.Health{Runtimes: health, State: s.stateHealth()}
+		req.Health = &api.Health{Runtimes: health, State: s.stateHealth(), Ingress: s.cfg.Ingress.Health()}
+		if h := req.Health.Ingress; h != nil && h.Ready {
+			req.Health.Features = []string{api.FeatureIngress, api.FeatureTrafficMetrics}
+		}
 	}
 	return req, nil
 }

@@ -20,6 +20,7 @@ type Router struct {
 	Commands  *command.Fetcher
 	Secrets   *docsync.Syncer
 	Access    *docsync.Syncer
+	Routes    *docsync.RoutesSyncer
 	Logs      *logs.LeasePoller
 	Trust     *enroll.Renewer
 }
@@ -38,6 +39,9 @@ func (r Router) Route(c api.Cursors) {
 	}
 	if c.Access != nil {
 		r.Access.ObserveCursor(strconv.FormatInt(*c.Access, 10))
+	}
+	if c.Routes != nil {
+		r.Routes.ObserveCursor(strconv.FormatInt(*c.Routes, 10))
 	}
 	r.Commands.ObserveCursors(c)
 

@@ -5,6 +5,7 @@ import (
 	"path"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/beckon-fleet/beckon/agent/internal/desired"
 	"github.com/beckon-fleet/beckon/api"
@@ -15,7 +16,7 @@ import (
 func conflicts(app desired.App, slot desired.Slot, old Instance) bool {
 	spec := app.Pending.Spec
 	next := spec.Services[slot.Service]
-	if old.Service == slot.Service && next.UpdateOrder != api.StartFirst {
+	if old.Service == slot.Service && !startsFirst(app, slot) {
 		return true
 	}
 	for _, port := range slot.Ports {
@@ -32,6 +33,18 @@ func conflicts(app desired.App, slot desired.Slot, old Instance) bool {
 		next.Container.NetworkMode == "host" && prev.Container.NetworkMode == "host" ||
 		networksConflict(prevSpec, spec, prev, next) ||
 		mountsConflict(prevSpec, spec, old.Service, slot.Service)
+}
+
+// startsFirst reports whether a slot of the pending revision may start while the
+// old instances of its service are running.
+func startsFirst(app desired.App, slot desired.Slot) bool {
+	service := app.Pending.Spec.Services[slot.Service]
+	// A volume that the image declares is a writable mount that the spec does not show.
+	isAnonymous := func(key string) bool { return strings.HasPrefix(key, slot.Name()+":") }
+	if service.UpdateOrder == "" && app.Current != nil && slices.ContainsFunc(app.Current.Volumes, isAnonymous) {
+		return false
+	}
+	return service.EffectiveUpdateOrder() == api.StartFirst
 }
 
 // networksConflict reports whether a shared network must be recreated, or both

@@ -40,7 +40,13 @@ func Slots(spec api.AppSpec, usage PortUsage, isFree func(api.Port) bool) ([]des
 		service := spec.Services[name]
 		taken = append(taken, slices.DeleteFunc(slices.Clone(service.Ports), isAutomatic)...)
 		for i := range service.ReplicaCount() {
-			slots = append(slots, desired.Slot{Service: name, Replica: i + 1, Ports: slices.Clone(service.Ports)})
+			slot := desired.Slot{Service: name, Replica: i + 1, Ports: slices.Clone(service.InstancePorts())}
+			slots = append(slots, slot)
+			if len(slot.Ports) > len(service.Ports) {
+				// A routed process gets a new loopback port, so that it can start while
+				// the old one is still serving.
+				taken = append(taken, usage.Previous[slot.Name()]...)
+			}
 		}
 	}
 	claim := func(port *api.Port, number int) {

@@ -47,6 +47,9 @@ func For(service api.Service) (p Probe, ok bool) {
 			p.Ports = append(p.Ports, port.Target)
 		}
 	}
+	if routed := service.RoutedPorts(); len(routed) > 0 {
+		p.Ports = routed
+	}
 	switch r := service.Readiness; {
 	case r == nil:
 		p.Implicit = true

@@ -299,7 +299,8 @@ func (d *Dir) Reset() error {
 }
 
 // deleteAppSecrets makes the stored revisions and encrypted downloads unreadable
-// and deletes read-only mounted files, configs and secrets. Writable data stays.
+// and deletes read-only mounted files, configs, secrets and uploaded TLS keys.
+// Writable data stays.
 func (d *Dir) deleteAppSecrets() error {
 	names, err := fs.Glob(os.DirFS(d.path), MountsDir+"/*/content/*")
 	if len(names) > 0 {
@@ -309,7 +310,7 @@ func (d *Dir) deleteAppSecrets() error {
 		err = d.replaceHashKey()
 		names = slices.Insert(names, 0, MountsDir+"/.salt")
 	}
-	for _, name := range append(names, AppKeysDir) {
+	for _, name := range append(names, AppKeysDir, routesFile) {
 		err = errors.Join(err, os.RemoveAll(d.Path(name)))
 	}
 	return err

@@ -129,6 +129,9 @@ type Instance struct {
 	ImageID  string
 	Ports    []api.Port // as configured, also while stopped
 	State    State
+	// Addresses lists the IP addresses of a container, sorted and separated by
+	// spaces. Only List sets it.
+	Addresses string
 
 	Health       api.InstanceHealth // empty without a health check
 	HealthOutput string             // output of the last failed check

@@ -43,6 +43,15 @@ type Observer interface {
 	CommandChanged(tx *store.Tx, c Command, to api.State, result *api.Result) error
 }
 
+// NopObserver is the [Observer] for kinds whose commands affect no other data.
+type NopObserver []api.AnyKind
+
+// Kinds implements [Observer].
+func (o NopObserver) Kinds() []api.AnyKind { return o }
+
+// CommandChanged implements [Observer].
+func (NopObserver) CommandChanged(*store.Tx, Command, api.State, *api.Result) error { return nil }
+
 // A SecretSealer supplies the secrets that a command needs.
 type SecretSealer interface {
 	// ExtractSecrets stores the confidential part of a valid payload from an

@@ -139,7 +139,7 @@ func New(cfg Config) (*Services, error) {
 	s.Commands, err = command.New(command.Config{
 		Store: st, Hub: hub, Authority: authority, Nodes: s.Nodes, Tracer: cfg.Tracer,
 		Secrets: appHooks, Authorizer: appHooks,
-		Observers: []command.Observer{appHooks, command.DiagnosticsObserver{}},
+		Observers: []command.Observer{appHooks, command.DiagnosticsObserver{}, command.NopObserver{api.SyncRoutes}},
 	})
 	if err != nil {
 		return nil, err

@@ -1,0 +1,52 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/caddy"
+	"github.com/beckon-fleet/beckon/agent/internal/docker"
+	"github.com/beckon-fleet/beckon/agent/internal/process"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+)
+
+func ingressDir(cfg Config) string { return process.NamedDir(cfg.StateDir, "ingress") }
+
+func newCaddyLauncher(cfg Config, dir *state.Dir) (*caddy.Launcher, error) {
+	ns, err := dir.Namespace()
+	if err != nil {
+		return nil, err
+	}
+	name := ns.Name + "-ingress"
+	engine, err := docker.New(docker.Config{Host: cfg.Docker, Dial: cfg.Dial, Namespace: name})
+	if err != nil {
+		return nil, err
+	}
+	return caddy.NewLauncher(ingressDir(cfg), caddy.DefaultRuntimeDir(name), engine), nil
+}
+
+// uninstallIngress stops the proxy of a node that has left or was revoked, and
+// deletes its private keys. It proceeds even if ctx is done.
+func uninstallIngress(ctx context.Context, cfg Config) error {
+	if _, err := os.Stat(ingressDir(cfg)); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
+	defer cancel()
+	dir, err := state.Open(cfg.StateDir, cfg.Clock, cfg.Log)
+	if err != nil {
+		return err
+	}
+	launcher, err := newCaddyLauncher(cfg, dir)
+	if err != nil {
+		return err
+	}
+	if err := launcher.Uninstall(ctx); err != nil {
+		return fmt.Errorf("remove ingress: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,117 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/upstream"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// fakeIngress records switches and drains among the fake engine's changes.
+type fakeIngress struct {
+	enabled atomic.Bool
+	engine  *fakeRuntime // its lock guards the fields below
+	err     error
+	target  string
+}
+
+func (i *fakeIngress) Enabled() bool {
+	return i.enabled.Load()
+}
+
+func (*fakeIngress) SetRoutes(string, []api.AppRoute)       {}
+func (*fakeIngress) Apply(context.Context, string) []string { return nil }
+
+func (i *fakeIngress) SetPools(_ string, pools map[upstream.Backend]upstream.Pool, _ []string) (err error) {
+	i.engine.with(func() {
+		err = i.err
+		for _, pool := range pools {
+			target := map[bool]string{true: "wait", false: "reject"}[pool.Starting]
+			for _, e := range pool.Endpoints {
+				target = "serve " + i.engine.instances[e.InstanceID].label()
+			}
+			if err == nil && target != i.target {
+				i.target, i.engine.changes = target, append(i.engine.changes, target)
+			}
+		}
+	})
+	return err
+}
+
+func (i *fakeIngress) Drain(_ context.Context, _, id string, timeout time.Duration) int {
+	i.engine.with(func() {
+		i.engine.changes = append(i.engine.changes, fmt.Sprint("drain ", i.engine.instances[id].label(), " ", timeout))
+	})
+	return 0
+}
+
+func routedService(env string) api.Service {
+	return api.Service{Image: "web", Env: map[string]string{env: "1"}, Routes: []api.Route{{Host: "a.test", Port: 80}}}
+}
+
+func withRoutedApp(t *testing.T, test func(*fixture)) {
+	withFixture(t, func(f *fixture) {
+		f.ingress.enabled.Store(true)
+		f.must(f.deploy(1, webOnlySpec(routedService("A"))))
+		f.wantChanges("start web.1@1, serve web.1@1")
+		test(f)
+	})
+}
+
+func TestStartFirstSwitchesBeforeStopping(t *testing.T) {
+	withRoutedApp(t, func(f *fixture) {
+		f.must(f.deploy(2, webOnlySpec(routedService("B"))))
+		f.wantChanges("start web.1@2, serve web.1@2, drain web.1@1 30s, stop web.1@1")
+		f.restartAgent()
+		f.wantState(api.DeploymentRunning)
+		f.wantChanges("")
+		f.must(f.Stop(f.command("stop"), servicesPayload()))
+		f.wantChanges("reject, drain web.1@2 5s, stop web.1@2")
+	})
+}
+
+func TestStopFirstMakesRequestsWait(t *testing.T) {
+	withRoutedApp(t, func(f *fixture) {
+		service := routedService("B")
+		service.UpdateOrder, service.DrainTimeoutS = api.StopFirst, new(7)
+		f.must(f.deploy(2, webOnlySpec(service)))
+		f.wantChanges("wait, drain web.1@1 7s, stop web.1@1, start web.1@2, serve web.1@2")
+	})
+}
+
+func TestUnreachableRevisionGetsNoTraffic(t *testing.T) {
+	withRoutedApp(t, func(f *fixture) {
+		service := routedService("CLOSED")
+		service.Readiness = &api.Readiness{Disable: true}
+		_, err := f.deploy(2, webOnlySpec(service))
+		f.wantText(err, "routed port 80 is unreachable", "revision 1 is still running")
+		f.wantChanges("start web.1@2, drain web.1@2 5s, stop web.1@2")
+	})
+}
+
+func TestOldInstanceRunsUntilTrafficHasSwitched(t *testing.T) {
+	withRoutedApp(t, func(f *fixture) {
+		f.engine.with(func() { f.ingress.err = errors.New("disk full") })
+		res, err := f.deploy(2, webOnlySpec(routedService("B")))
+		f.must(nil, err)
+		f.wantText(res.Warnings, "switch traffic: disk full")
+		f.wantChanges("start web.1@2")
+		f.wantEvents("app_routing_failed", 1)
+		f.engine.with(func() { f.ingress.err = nil })
+		time.Sleep(time.Minute)
+		f.wantChanges("serve web.1@2, drain web.1@1 30s, stop web.1@1")
+	})
+}
+
+func TestFailureIncludesLogsFromSlowEngine(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.engine.tailDelay = 2 * optionalTimeout
+		_, err := f.deploy(1, webOnlySpec(api.Service{Image: "web", Env: map[string]string{"EXIT": "3", "LOG": "oh no"}}))
+		f.wantText(err, "oh no")
+	})
+}

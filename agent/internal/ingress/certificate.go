@@ -1,0 +1,103 @@
+package ingress
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/caddy"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+const (
+	// recheckInterval is how often a host that has a certificate is checked again.
+	recheckInterval  = 10 * time.Minute
+	handshakeTimeout = 5 * time.Second
+)
+
+// certMonitor tracks certificates. It connects to Caddy to see what clients get,
+// and reads Caddy's log to learn why issuance failed.
+type certMonitor struct {
+	log       *caddy.Log[caddy.TLSEntry]
+	stale     atomic.Bool // set after a reload, from any goroutine
+	checkedAt time.Time
+	presented map[string]*x509.Certificate // by host
+	errors    map[string]string            // by host
+}
+
+func newCertMonitor(log *caddy.Log[caddy.TLSEntry]) certMonitor {
+	return certMonitor{log: log, presented: map[string]*x509.Certificate{}, errors: map[string]string{}}
+}
+
+// check returns the status of each host that uses TLS, sorted by host.
+func (c *certMonitor) check(
+	ctx context.Context, address string, hosts map[string]api.Route,
+) (all []api.CertificateStatus) {
+	if c.stale.Swap(false) || time.Since(c.checkedAt) > recheckInterval {
+		c.presented, c.checkedAt = map[string]*x509.Certificate{}, time.Now()
+	}
+	c.log.Read(func(e caddy.TLSEntry) {
+		if e.Error != "" {
+			c.errors[e.Host] = api.Truncate(e.Error, api.MaxRouteMessage)
+		} else if strings.HasSuffix(e.Message, "successfully") {
+			delete(c.errors, e.Host)
+			if c.presented[e.Host] != nil { // a renewal, which Caddy is about to load
+				c.stale.Store(true)
+			}
+		}
+	})
+	maps.DeleteFunc(c.errors, func(host, _ string) bool {
+		return hosts[host].TLS != api.TLSACME && hosts[host].TLS != api.TLSInternal
+	})
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout+time.Duration(len(hosts))*20*time.Millisecond)
+	defer cancel()
+	for _, host := range slices.Sorted(maps.Keys(hosts)) {
+		if hosts[host].TLS == api.TLSNone {
+			continue
+		}
+		if c.presented[host] == nil {
+			// Until a host has its own certificate, Caddy may present a wildcard.
+			cert := fetchCertificate(ctx, address, host)
+			if cert != nil && (hosts[host].TLS == api.TLSCustom || slices.Contains(cert.DNSNames, host)) {
+				c.presented[host] = cert
+			}
+		}
+		all = append(all, certificateStatus(host, c.presented[host], c.errors[host], time.Now()))
+	}
+	return all
+}
+
+// fetchCertificate returns the certificate that is served for a host, or nil.
+func fetchCertificate(ctx context.Context, address, host string) (leaf *x509.Certificate) {
+	dialer := tls.Dialer{Config: &tls.Config{
+		ServerName:         strings.Replace(host, "*", "wildcard-check", 1),
+		InsecureSkipVerify: true, // the certificate is only inspected
+		VerifyConnection: func(s tls.ConnectionState) error {
+			leaf = s.PeerCertificates[0]
+			return nil
+		},
+	}}
+	if conn, err := dialer.DialContext(ctx, "tcp", address); err == nil {
+		conn.Close()
+	}
+	return leaf
+}
+
+func certificateStatus(host string, cert *x509.Certificate, lastError string, now time.Time) api.CertificateStatus {
+	s := api.CertificateStatus{Host: host, State: api.CertPending, Error: lastError}
+	switch {
+	case cert != nil:
+		s.State, s.Issuer, s.ExpiresAt = api.CertValid, api.Truncate(cert.Issuer.CommonName, 100), &cert.NotAfter
+		if now.After(cert.NotAfter) {
+			s.State = api.CertExpired
+		}
+	case lastError != "":
+		s.State = api.CertFailed
+	}
+	return s
+}

@@ -1,0 +1,195 @@
+// Package ingress serves the routes of the node's apps through Caddy.
+//
+// Reloading Caddy can drop requests, so only a change to the routes or settings
+// does that. A deploy moves traffic by replacing the files of package upstream.
+// See PROTOCOL.md, "Ingress".
+package ingress
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/caddy"
+	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/agent/internal/upstream"
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/internal/fault"
+)
+
+const drainPollInterval = 100 * time.Millisecond
+
+// Config holds the dependencies of a [Manager]. All fields are required.
+type Config struct {
+	Dir       caddy.RuntimeDir
+	Launcher  *caddy.Launcher
+	Node      TierSource
+	Heartbeat loop.Signal // notified when the health changes
+	Log       *slog.Logger
+}
+
+// TierSource provides the node's privilege level, or nil if it is unrestricted.
+type TierSource interface{ Tier() *int }
+
+// Manager keeps Caddy running with the node's routes. It is safe for concurrent
+// use.
+type Manager struct {
+	cfg     Config
+	admin   *caddy.Admin
+	traffic trafficCounter
+	wakeup  loop.Signal
+	changed loop.Signal // wakes the Reporter
+
+	reconcileMu sync.Mutex // guards the fields below and the launcher
+	lastContact time.Time
+	certs       certMonitor
+
+	loadMu   sync.Mutex // serializes loads and guards the fields below
+	rendered *rendering
+	saved    string // digest of the configuration on disk
+
+	mu      sync.Mutex // guards the fields below and the upstream files
+	doc     state.Routes
+	routes  map[string][]api.AppRoute                     // by app
+	pools   map[string]map[upstream.Backend]upstream.Pool // by app
+	version int                                           // incremented when doc or routes change
+	loaded  table                                         // what Caddy is serving
+	status  api.IngressReport                             // as of the last reconcile, without routes
+	// statusSeq is the sequence number of the document that status reflects.
+	statusSeq int64
+}
+
+// New returns a Manager. Before calling [Manager.Run], supply the stored document
+// and the routes of all apps, so that a running Caddy is left as it is.
+func New(cfg Config) *Manager {
+	return &Manager{
+		cfg: cfg, admin: caddy.NewAdmin(cfg.Dir), wakeup: loop.NewSignal(), changed: loop.NewSignal(),
+		routes: map[string][]api.AppRoute{}, pools: map[string]map[upstream.Backend]upstream.Pool{},
+		traffic: trafficCounter{log: cfg.Dir.AccessLog(), counts: map[string]api.HostTraffic{}},
+		certs:   newCertMonitor(cfg.Dir.TLSLog()), lastContact: time.Now(),
+	}
+}
+
+// SetDocument replaces the server's document. Its settings must be valid.
+func (m *Manager) SetDocument(doc state.Routes) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.doc = doc
+	m.version++
+	m.wakeup.Notify()
+}
+
+// Enabled reports whether the node is configured and permitted to run the proxy.
+func (m *Manager) Enabled() bool { return m.document().Settings.Enabled && m.permitted() }
+
+func (m *Manager) permitted() bool {
+	tier := m.cfg.Node.Tier()
+	return tier == nil || *tier >= int(api.TierManage)
+}
+
+func (m *Manager) document() state.Routes {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.doc
+}
+
+// SetRoutes replaces the routes of an app. They are loaded in the background.
+func (m *Manager) SetRoutes(app string, routes []api.AppRoute) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !slices.Equal(m.routes[app], routes) {
+		m.routes[app] = routes
+		m.version++
+		m.wakeup.Notify()
+	}
+}
+
+// SetPools switches an app's traffic: once it returns nil, new requests go only to
+// the given endpoints. instanceIDs lists all of the app's instances, including
+// those that have yet to be drained.
+func (m *Manager) SetPools(app string, pools map[upstream.Backend]upstream.Pool, instanceIDs []string) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	err := m.cfg.Dir.Prepare()
+	if err != nil {
+		return err
+	}
+	files := m.cfg.Dir.Upstreams()
+	for backend, pool := range pools {
+		err = errors.Join(err, files.Set(backend, pool))
+	}
+	if err != nil {
+		return fmt.Errorf("write upstream files: %w", err)
+	}
+	if !reflect.DeepEqual(m.pools[app], pools) {
+		m.pools[app] = pools
+		m.changed.Notify()
+	}
+	return files.PruneAddresses(app, instanceIDs)
+}
+
+// Drain waits until an instance that was removed from its pools has no unfinished
+// requests, or until timeout. It returns the number that remain.
+func (m *Manager) Drain(ctx context.Context, app, instanceID string, timeout time.Duration) (remaining int) {
+	addresses := m.cfg.Dir.Upstreams().Addresses(app, instanceID)
+	if len(addresses) == 0 {
+		return 0
+	}
+	// If the deploy changed a route's port or service, only a reload moves traffic.
+	// The background loop reports failures.
+	_, _ = m.load(ctx, false)
+	fault.At("traffic switched")
+	defer fault.At("instance drained")
+
+	// A request is counted shortly after it has read its address, so one idle
+	// response is not conclusive. A load briefly interrupts the admin API, but if it
+	// keeps failing, Caddy is down and has no requests.
+	for start, idle, failures := time.Now(), 0, 0; idle < 2 && failures < 10; {
+		retry.Sleep(ctx, drainPollInterval)
+		n, err := m.admin.InFlight(ctx, addresses)
+		switch {
+		case time.Since(start) >= timeout || ctx.Err() != nil:
+			return n
+		case err != nil:
+			failures++
+		case n == 0:
+			idle++
+		default:
+			idle, failures = 0, 0
+		}
+	}
+	return 0
+}
+
+// Apply loads any changed routes now, and describes those of app that are not
+// being served.
+func (m *Manager) Apply(ctx context.Context, app string) (problems []string) {
+	if _, err := m.load(ctx, false); err != nil {
+		message := healthOf(err).Message
+		if h := m.Health(); h != nil && !h.Ready {
+			message = h.Message // includes the reason why Caddy is not running
+		}
+		return []string{"ingress is not ready on this node: " + message}
+	}
+	report, _ := m.report()
+	for _, r := range report.Routes {
+		if r.App == app && r.State != api.RouteActive {
+			problems = append(problems, fmt.Sprintf("route %s%s is not served: %s", r.Host, r.Path, r.Message))
+		}
+	}
+	return problems
+}
+
+// Health returns the state of the proxy, or nil if ingress is disabled.
+func (m *Manager) Health() *api.IngressHealth {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.status.Health
+}

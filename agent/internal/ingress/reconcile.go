@@ -1,0 +1,273 @@
+package ingress
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/caddy"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/agent/internal/upstream"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+const (
+	checkInterval = 2 * time.Second
+	// maxRetryDelay bounds the delay between failed attempts to start Caddy.
+	maxRetryDelay = time.Minute
+	// hangTimeout is how long a running Caddy may be unresponsive before it is
+	// replaced.
+	hangTimeout = time.Minute
+)
+
+var errTierTooLow = errors.New("ingress requires tier 3: raise the node's tier, or disable ingress")
+
+// Run reconciles Caddy until ctx is done. Caddy keeps running afterward.
+func (m *Manager) Run(ctx context.Context) error {
+	defer m.closeLogs()
+	for m.document().Seq == 0 && ctx.Err() == nil { // leave Caddy alone if the document was lost
+		m.wakeup.Wait(ctx, time.Hour)
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { m.traffic.run(ctx) })
+	for delay := checkInterval; ctx.Err() == nil; m.wakeup.Wait(ctx, delay) {
+		if _, err := m.reconcile(ctx, false); err == nil || errors.Is(err, caddy.ErrPortInUse) {
+			delay = checkInterval
+		} else {
+			delay = min(2*delay, maxRetryDelay)
+		}
+	}
+	return nil
+}
+
+func (m *Manager) closeLogs() {
+	m.reconcileMu.Lock()
+	defer m.reconcileMu.Unlock()
+	m.certs.log.Close()
+	m.traffic.close()
+}
+
+// Sync reconciles Caddy now. If a certificate could not be issued, it forces a
+// reload, which makes Caddy try again.
+func (m *Manager) Sync(ctx context.Context) (res api.SyncRoutesResult, err error) {
+	if !m.document().Settings.Enabled {
+		return res, errors.New("ingress is not enabled on this node")
+	}
+	report, _ := m.report()
+	force := slices.ContainsFunc(report.Certificates, func(c api.CertificateStatus) bool { return c.Error != "" })
+	if res.Reloaded, err = m.reconcile(ctx, force); err != nil {
+		return res, errors.New(healthOf(err).Message)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	res.Routes, res.Failed = len(m.loaded.routes), len(m.loaded.rejected)
+	return res, nil
+}
+
+// reconcile starts, configures or stops Caddy, and publishes the outcome.
+func (m *Manager) reconcile(ctx context.Context, forceReload bool) (reloaded bool, err error) {
+	m.reconcileMu.Lock()
+	defer m.reconcileMu.Unlock()
+	doc := m.document()
+	if !doc.Settings.Enabled || !m.permitted() {
+		return false, m.stop(ctx, doc)
+	}
+	startErr := m.ensureRunning(ctx, doc)
+	// If a new image is unavailable, the old Caddy still needs route changes.
+	if reloaded, err = m.load(ctx, forceReload); startErr != nil {
+		err = startErr
+	}
+	m.mu.Lock()
+	status, hosts := m.status, m.loaded.hosts
+	m.mu.Unlock()
+	if err == nil {
+		status.Certificates = m.certs.check(ctx, doc.Settings.WithDefaults().HTTPSAddress, hosts)
+		if status.InternalCA == "" || reloaded {
+			status.InternalCA, _ = m.admin.InternalCA(ctx) // tried again next time
+		}
+	}
+	if ctx.Err() != nil {
+		return reloaded, ctx.Err()
+	}
+	status.Health, status.Proxy = healthOf(err), m.cfg.Launcher.Source()
+	m.publish(doc, status)
+	return reloaded, err
+}
+
+func (m *Manager) stop(ctx context.Context, doc state.Routes) error {
+	err := m.cfg.Launcher.Stop(ctx)
+	if err == nil && doc.Settings.Enabled {
+		err = errTierTooLow
+	}
+	m.mu.Lock()
+	m.loaded = table{}
+	clear(m.pools)
+	m.mu.Unlock()
+	var status api.IngressReport
+	if err != nil {
+		status.Health = healthOf(err)
+	}
+	m.publish(doc, status)
+	return err
+}
+
+func (m *Manager) ensureRunning(ctx context.Context, doc state.Routes) error {
+	m.mu.Lock()
+	err := m.cfg.Dir.Prepare()
+	m.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	m.loadMu.Lock() // a load interrupts the admin API
+	err = m.admin.Ping(ctx)
+	m.loadMu.Unlock()
+	if err == nil {
+		m.lastContact = time.Now()
+	}
+	image := doc.Settings.WithDefaults().Image
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case m.cfg.Launcher.UsesOtherImage(image):
+	case err == nil, time.Since(m.lastContact) < hangTimeout && m.cfg.Launcher.Running(ctx):
+		return err
+	}
+	if h := m.Health(); err != nil && (h == nil || h.Ready) {
+		m.publish(doc, api.IngressReport{
+			Health: &api.IngressHealth{Reason: api.IngressStarting, Message: "Caddy is starting"},
+		})
+	}
+	return m.cfg.Launcher.Start(ctx, image)
+}
+
+// A rendering is the table and configuration for one value of Manager.version.
+type rendering struct {
+	version int
+	table   table
+	config  caddy.Config
+}
+
+// load makes Caddy serve the current routes. Unless force is set, it reloads only
+// if Caddy has a different configuration.
+func (m *Manager) load(ctx context.Context, force bool) (reloaded bool, err error) {
+	m.loadMu.Lock()
+	defer m.loadMu.Unlock()
+	r, err := m.render()
+	if err != nil {
+		return false, err
+	}
+	current, err := m.admin.Has(ctx, r.config)
+	if err != nil {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.loaded = table{}
+		return false, err
+	}
+	if reloaded = force || !current; reloaded {
+		if err := m.admin.Load(ctx, r.config); err != nil {
+			return false, err
+		}
+		m.cfg.Log.Info("ingress configuration loaded", "routes", len(r.table.routes), "rejected", len(r.table.rejected))
+		m.certs.stale.Store(true)
+		m.saved = ""
+	}
+	m.setLoaded(r.table)
+	if m.saved != r.config.Digest {
+		if err := m.admin.Save(r.config); err != nil {
+			return reloaded, fmt.Errorf("save configuration: %w", err)
+		}
+		m.saved = r.config.Digest
+	}
+	return reloaded, nil
+}
+
+// render returns the desired configuration and creates the files that it needs.
+func (m *Manager) render() (*rendering, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.rendered == nil || m.rendered.version != m.version {
+		t := buildTable(m.doc, m.routes)
+		config, err := caddy.Render(m.cfg.Dir, m.doc.Settings, t.routes, t.certs)
+		if err != nil {
+			return nil, err
+		}
+		m.rendered = &rendering{m.version, t, config}
+	}
+	files := m.cfg.Dir.Upstreams()
+	for _, b := range m.rendered.table.backends() {
+		if !files.Exists(b) {
+			// An app's worker supplies the endpoints at its next observation.
+			if err := files.Set(b, upstream.Pool{Starting: m.awaitsPools(b.App)}); err != nil {
+				return nil, fmt.Errorf("write upstream files: %w", err)
+			}
+		}
+	}
+	return m.rendered, nil
+}
+
+// awaitsPools reports whether an app is deployed but has not been observed since
+// ingress started. The caller must hold m.mu.
+func (m *Manager) awaitsPools(app string) bool { return len(m.routes[app]) > 0 && m.pools[app] == nil }
+
+// setLoaded records what Caddy is serving and deletes unused upstream files.
+func (m *Manager) setLoaded(t table) {
+	m.traffic.setHosts(t.hosts)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if slices.Equal(m.loaded.routes, t.routes) && slices.Equal(m.loaded.rejected, t.rejected) {
+		return
+	}
+	m.loaded = t
+	m.changed.Notify()
+	keep := t.backends()
+	for _, pools := range m.pools { // these may be newer than t
+		keep = slices.AppendSeq(keep, maps.Keys(pools))
+	}
+	if err := m.cfg.Dir.Upstreams().PrunePools(keep); err != nil {
+		m.cfg.Log.Warn("failed to remove upstream files", "err", err)
+	}
+}
+
+// publish records the outcome of applying doc.
+func (m *Manager) publish(doc state.Routes, status api.IngressReport) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	status.Settings = doc.Settings
+	if h := status.Health; !reflect.DeepEqual(h, m.status.Health) {
+		if h != nil && !h.Ready && h.Reason != api.IngressStarting {
+			m.cfg.Log.Error("ingress is not ready", "reason", h.Reason, "err", h.Message)
+		}
+		m.cfg.Heartbeat.Notify()
+	}
+	if doc.Seq != m.statusSeq || !reflect.DeepEqual(status, m.status) {
+		m.status, m.statusSeq = status, doc.Seq
+		m.changed.Notify()
+	}
+}
+
+func healthOf(err error) *api.IngressHealth {
+	if err == nil {
+		return &api.IngressHealth{Ready: true, Reason: api.IngressServing}
+	}
+	h := &api.IngressHealth{Reason: api.IngressCaddyUnavailable, Message: api.Truncate(err.Error(), api.MaxMessage/2)}
+	switch {
+	case errors.Is(err, errTierTooLow):
+		h.Reason = api.IngressTierTooLow
+	case errors.Is(err, caddy.ErrTooOld):
+		h.Reason = api.IngressCaddyTooOld
+	case errors.Is(err, caddy.ErrPortInUse):
+		h.Reason = api.IngressPortInUse
+		h.Message += "; stop that program (find it with `ss -ltnp`), or change the node's ingress addresses"
+	case errors.Is(err, caddy.ErrRejected):
+		h.Reason = api.IngressConfigRejected
+		h.Message = "configuration " + h.Message + "; any previous one is still in use. Check that the ingress " +
+			"addresses belong to the node and, if the agent is not root, that their ports are above 1023"
+	}
+	return h
+}

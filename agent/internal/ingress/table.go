@@ -1,0 +1,99 @@
+package ingress
+
+import (
+	"crypto/tls"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/beckon-fleet/beckon/agent/internal/caddy"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/agent/internal/upstream"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// A table is a set of routes that can be served together.
+type table struct {
+	routes   []api.AppRoute
+	rejected []api.RouteStatus
+	hosts    map[string]api.Route   // a route of each host
+	owners   map[string]string      // app names by route key
+	certs    map[string]api.KeyPair // the usable ones, by name
+}
+
+// buildTable combines the server's document with the routes of each app's current
+// revision. A route that is invalid or conflicts with another is rejected alone.
+//
+// The revisions take precedence, so that routes change together with instances
+// and without the server. The document decides between apps that claim the same
+// route, and adds the hosts that no revision has yet, so that their certificates
+// are issued during the deploy.
+func buildTable(doc state.Routes, local map[string][]api.AppRoute) table {
+	t := table{hosts: map[string]api.Route{}, owners: map[string]string{}, certs: map[string]api.KeyPair{}}
+	for _, c := range doc.Certificates {
+		if _, err := tls.X509KeyPair([]byte(c.Certificate), []byte(c.PrivateKey)); err == nil {
+			t.certs[c.Name] = c
+		}
+	}
+	listed := map[api.AppRoute]bool{}
+	for _, r := range doc.Routes {
+		listed[r] = true
+	}
+	var confirmed, unconfirmed []api.AppRoute
+	localHosts := map[string]bool{}
+	for _, app := range slices.Sorted(maps.Keys(local)) {
+		for _, r := range local[app] {
+			if localHosts[r.Host] = true; listed[r] {
+				confirmed = append(confirmed, r)
+			} else {
+				unconfirmed = append(unconfirmed, r)
+			}
+		}
+	}
+	upcoming := slices.DeleteFunc(slices.Clone(doc.Routes), func(r api.AppRoute) bool {
+		return localHosts[r.Host] || localHosts[caddy.WildcardOf(r.Host)]
+	})
+	for _, r := range slices.Concat(confirmed, unconfirmed, upcoming) {
+		if err := t.add(r); err != nil {
+			t.rejected = append(t.rejected, newRouteStatus(r, api.RouteFailed, err.Error()))
+		}
+	}
+	return t
+}
+
+func (t *table) add(r api.AppRoute) error {
+	r.Route = r.Normalize()
+	if err := r.Validate(); err != nil {
+		return err
+	}
+	other, shared := t.hosts[r.Host]
+	switch owner := t.owners[r.Key()]; {
+	case owner == r.App: // the document has it from two revisions
+		return nil
+	case owner != "":
+		return fmt.Errorf("app %s has the same route on this node", owner)
+	case shared:
+		// A host has one certificate. Its apps change to another one at a time.
+		r.TLS, r.Certificate = other.TLS, other.Certificate
+	case r.TLS == api.TLSCustom && t.certs[r.Certificate].Name == "":
+		return fmt.Errorf("the node has no valid certificate named %s", r.Certificate)
+	}
+	t.routes, t.hosts[r.Host], t.owners[r.Key()] = append(t.routes, r), r.Route, r.App
+	return nil
+}
+
+func (t *table) backends() []upstream.Backend {
+	set := map[upstream.Backend]bool{}
+	for _, r := range t.routes {
+		if r.Redirect == "" {
+			set[upstream.BackendOf(r)] = true
+		}
+	}
+	return slices.Collect(maps.Keys(set))
+}
+
+func newRouteStatus(r api.AppRoute, state api.RouteState, message string) api.RouteStatus {
+	return api.RouteStatus{
+		App: r.App, Host: r.Host, Path: r.Path, State: state, Message: api.Truncate(message, api.MaxRouteMessage),
+	}
+}

@@ -1,0 +1,52 @@
+package plan
+
+import (
+	"cmp"
+
+	"github.com/beckon-fleet/beckon/agent/internal/desired"
+	"github.com/beckon-fleet/beckon/agent/internal/workload"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// Traffic describes where the requests for a service should go.
+type Traffic struct {
+	Instances []Instance
+	Starting  bool   // another instance is expected to become ready
+	Message   string // why an instance is left out; may contain secrets
+}
+
+// RouteTraffic selects the instances of a service that should receive requests.
+// Those of a pending revision are selected only if the current revision has none,
+// so that a start-first deploy switches when it is committed.
+func RouteTraffic(app desired.App, service string, o Observed) (t Traffic) {
+	for _, rev := range app.Revisions() {
+		if len(t.Instances) > 0 {
+			break
+		}
+		for _, slot := range rev.Slots {
+			if slot.Service != service {
+				continue
+			}
+			inst, _ := o.Find(slot)
+			if canServe(app, slot, inst) {
+				t.Instances = append(t.Instances, inst)
+				continue
+			}
+			s := Assess(rev, slot, o)
+			failing := s.Phase == Failed || s.State == api.InstanceFailed || s.Health == api.Unhealthy
+			t.Starting = t.Starting || !failing && s.Phase != Stopped && s.Phase != Completed
+			t.Message = slot.Name() + ": " + cmp.Or(s.Message, string(s.State))
+		}
+	}
+	return t
+}
+
+func canServe(app desired.App, slot desired.Slot, inst Instance) bool {
+	if inst.State != workload.Running || !slot.WasReady || slot.Stopped ||
+		cmp.Or(inst.Health, api.Healthy) != api.Healthy {
+		return false
+	}
+	// A probe starts over when the agent restarts or a deploy changes it. Neither
+	// says anything about an instance that has been serving.
+	return inst.Probe.Health != api.Unhealthy && (inst.Probe.Health != api.HealthStarting || app.Pending != nil)
+}
