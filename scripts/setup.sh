@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs what a make target needs, if it is missing, and logs what it installs.
 #
-#   scripts/setup.sh demo|check|test|test-full [SUITE]|soak|bench|screenshots
+#   scripts/setup.sh demo|demo-full|check|test|test-full [SUITE]|soak|bench|screenshots
 set -euo pipefail
 # shellcheck source=scripts/env.sh
 source "$(dirname "${BASH_SOURCE[0]}")/env.sh"
@@ -203,6 +203,16 @@ need_app_images() {
 # need_compose provides Docker Compose v2, which Debian 12 lacks.
 need_compose() { need_unpacked compose trixie docker-compose; }
 
+# need_ingress_tools builds Caddy and the ACME test server Pebble, unless they are
+# cached. Debian's Caddy is too old.
+need_ingress_tools() {
+	local module=$root/scripts/ingresstools
+	! cmp -s "$module/go.mod" "$ingress_tools/go.mod" || return 0
+	log "building Caddy and Pebble into $ingress_tools (this takes a few minutes, once)"
+	CGO_ENABLED=0 GOBIN=$ingress_tools go -C "$module" install -trimpath -tags=nobadger,nomysql,nopgx tool
+	cp "$module/go.mod" "$ingress_tools/go.mod"
+}
+
 # need_suite installs the additional packages of one suite in e2e.
 need_suite() {
 	case $1 in
@@ -212,6 +222,7 @@ need_suite() {
 		need_packages podman=podman /usr/lib/podman/netavark=netavark /usr/lib/podman/aardvark-dns=aardvark-dns
 		;;
 	console) need_packages chromium=chromium ;;
+	ingress) need_ingress_tools ;;
 	proxy) need_proxies ;;
 	security)
 		need_sshd
@@ -232,6 +243,10 @@ main() {
 		need_packages curl=curl jq=jq
 		[[ ${DEMO_RUNTIME:-docker} != docker ]] || need_docker
 		;;
+	demo-full)
+		need_packages hey=hey
+		need_ingress_tools
+		;;
 	test)
 		need_test_basics
 		need_suite console
@@ -248,6 +263,8 @@ main() {
 	bench)
 		need_test_basics
 		need_compose
+		need_packages wrk=wrk
+		need_ingress_tools
 		;;
 	screenshots)
 		need_suite console
@@ -257,7 +274,7 @@ main() {
 		need_packages shellcheck=shellcheck
 		;;
 	*)
-		die "unknown target \"$1\" (must be demo, check, test, test-full, soak, bench or screenshots)"
+		die "unknown target \"$1\" (must be demo, demo-full, check, test, test-full, soak, bench or screenshots)"
 		;;
 	esac
 }

@@ -17,7 +17,8 @@ func TestEveryCrashPointIsTested(t *testing.T) {
 		}
 	}
 	tested := slices.Concat(commandCrashPoints, batchCrashPoints, controllerCrashPoints)
-	for _, name := range repofile.ReconcilerCrashPoints(t) { // see TestKillMatrixCoversReconciler in e2e/app
+	// See TestKillMatrixCoversReconciler in e2e/app and TestAgentKillsDropNoRequests in e2e/ingress.
+	for _, name := range append(repofile.ReconcilerCrashPoints(t), repofile.CrashPoints(t, "agent/internal/ingress")...) {
 		tested = append(tested, crashPoint{"agent", name})
 	}
 	for _, p := range declared {

@@ -16,7 +16,6 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
-	"github.com/beckon-fleet/beckon/e2e/harness/netns"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
@@ -180,16 +179,19 @@ func Must[Req, Res any](c *Cluster, e api.Endpoint[Req, Res], req Req) Res {
 
 // Node is a joined node whose agent process can be killed and restarted.
 type Node struct {
-	ID, Name string
-	State    string // the agent's state directory
-	Process  *proc.Process
-	Network  *netns.Namespace // namespace to run the agent in; nil means the host's
-	Env      []string         // additional environment of the agent
+	ID, Name  string
+	State     string // the agent's state directory
+	Process   *proc.Process
+	Namespace Namespace // namespace to run the agent in; nil means the host's
+	Env       []string  // additional environment of the agent
 
 	cluster   *Cluster
 	faultFile string
 	starts    int
 }
+
+// A Namespace rewrites a command to run in other Linux namespaces.
+type Namespace interface{ Enter(proc.Spec) proc.Spec }
 
 // Labels are set on every node created by [Cluster.Join].
 var Labels = api.Labels{"machine": "this"}
@@ -254,8 +256,8 @@ func (n *Node) run(logName string, args ...string) *proc.Process {
 		Name: n.Name + "-" + logName, LogDir: n.cluster.logDir, Path: filepath.Join(n.cluster.BinDir, "beckon-agent"),
 		Args: append(args, "--state", n.State), Env: append(proc.Environ(n.Env...), "BECKON_FAULT="+n.faultFile),
 	}
-	if n.Network != nil {
-		spec = n.Network.Enter(spec)
+	if n.Namespace != nil {
+		spec = n.Namespace.Enter(spec)
 	}
 	p, err := proc.Start(spec)
 	if err != nil {

@@ -136,11 +136,7 @@ func (e *Engine) terminate(signal syscall.Signal) {
 	if e.process == nil || !e.process.Running() {
 		return
 	}
-	children, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", e.process.PID()))
-	if err != nil {
-		e.t.Fatal(err)
-	}
-	pid, err := strconv.Atoi(strings.TrimSpace(string(children)))
+	pid, err := strconv.Atoi(e.initPID())
 	if err == nil {
 		err = syscall.Kill(pid, signal)
 	}
@@ -151,6 +147,26 @@ func (e *Engine) terminate(signal syscall.Signal) {
 		e.t.Fatalf("stop the engine: %v", err)
 	}
 	_ = os.Remove(strings.TrimPrefix(e.Host, "unix://")) // only a killed engine leaves its socket
+}
+
+// initPID returns the host's PID for the init process of the engine's namespace.
+func (e *Engine) initPID() string {
+	children, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", e.process.PID()))
+	if err != nil {
+		e.t.Fatal(err)
+	}
+	return strings.TrimSpace(string(children))
+}
+
+// Enter returns a spec that runs s in the engine's network, mount and PID
+// namespaces. The process exits with the engine. It can be killed, but other
+// signals do not reach it.
+func (e *Engine) Enter(s proc.Spec) proc.Spec {
+	s.Args = append([]string{
+		"--target", e.initPID(), "--net", "--mount", "--pid", "--", "/usr/bin/setpriv", "--pdeathsig", "KILL", s.Path,
+	}, s.Args...)
+	s.Path = "nsenter"
+	return s
 }
 
 // TryDocker runs the docker CLI and returns its trimmed standard output.

@@ -38,6 +38,15 @@ type Testbed struct {
 // New starts a testbed from the binaries in binDir. It requires root.
 func New(t testing.TB, binDir string, kind engine.Kind) *Testbed {
 	t.Helper()
+	b := newUnstarted(t, binDir, kind)
+	b.Server.Start("")
+	b.join("node-1")
+	return b
+}
+
+// newUnstarted returns a testbed with an engine, a stopped server and no node.
+func newUnstarted(t testing.TB, binDir string, kind engine.Kind) *Testbed {
+	t.Helper()
 	// Cleanups run in reverse, so the containers exit before their files are removed.
 	stateRoot := t.TempDir()
 	e := newEngine(t, kind)
@@ -51,10 +60,7 @@ func New(t testing.TB, binDir string, kind engine.Kind) *Testbed {
 			t.Log(server.Logs())
 		}
 	})
-	server.Start("")
-	b := &Testbed{Server: server, Engine: e, Dir: t.TempDir(), t: t}
-	b.join("node-1")
-	return b
+	return &Testbed{Server: server, Engine: e, Dir: t.TempDir(), t: t}
 }
 
 // AddNode joins another node, which has its own Docker engine. The returned
@@ -83,7 +89,7 @@ func newEngine(t testing.TB, kind engine.Kind) *engine.Engine {
 func (b *Testbed) join(name string) {
 	b.t.Helper()
 	b.Node = b.Server.Join(name)
-	b.Node.Network, b.Node.Env = b.Engine.Network, []string{"DOCKER_HOST=" + b.Engine.Host}
+	b.Node.Namespace, b.Node.Env = b.Engine.Network, []string{"DOCKER_HOST=" + b.Engine.Host}
 	b.Node.Start("")
 }
 

@@ -1,0 +1,85 @@
+package testbed
+
+import (
+	"context"
+	"net"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/e2e/harness/build"
+	"github.com/beckon-fleet/beckon/e2e/harness/engine"
+	"github.com/beckon-fleet/beckon/e2e/harness/mitmproxy"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+)
+
+// EchoImage runs the command in the directory echoapp. [NewIngress] creates it.
+const EchoImage = "example.test/echo:1"
+
+// Ingress is a testbed for a node that runs Caddy. The agent shares all of the
+// engine's namespaces, as on a real machine, so Engine.Kill is a power failure for
+// the whole node. It reaches the server through a TLS-intercepting proxy.
+type Ingress struct {
+	*Testbed
+	Proxy   *mitmproxy.Proxy
+	PathDir string // the agent's PATH; contains a link to Caddy
+}
+
+// NewIngress starts a testbed on which ingress has yet to be enabled. The project
+// directory contains the binary echo/echoapp.
+func NewIngress(t testing.TB, binDir string) *Ingress {
+	t.Helper()
+	b := &Ingress{PathDir: t.TempDir(), Testbed: newUnstarted(t, binDir, engine.Docker)}
+	listener, err := net.Listen("tcp", b.Engine.Network.GatewayIP+":0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	b.Proxy = mitmproxy.New(t, listener, func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, b.Server.AgentAddr)
+	})
+	b.Server.Flags = []string{"--allow-signed", "--agent-url", "https://" + listener.Addr().String()}
+	b.Server.Start("")
+
+	app := filepath.Join(b.Dir, "echo", "echoapp")
+	if err := build.Static("./e2e/harness/testbed/echoapp", app); err != nil {
+		t.Fatal(err)
+	}
+	b.Engine.Import(engine.Image{
+		Name: EchoImage, Binaries: map[string]string{"echoapp": app}, Instructions: []string{`CMD ["echoapp"]`},
+	})
+	if err := os.Symlink(IngressTool(t, "caddy"), filepath.Join(b.PathDir, "caddy")); err != nil {
+		t.Fatal(err)
+	}
+	b.Node = b.Server.Join("node-1", "--proxy-ca", b.Proxy.CA)
+	b.Node.Namespace, b.Node.Env = b.Engine, []string{"DOCKER_HOST=" + b.Engine.Host, "PATH=" + b.PathDir}
+	b.Node.Start("")
+	return b
+}
+
+// IngressTool returns the path of caddy or pebble, which scripts/setup.sh builds.
+func IngressTool(t testing.TB, name string) string {
+	t.Helper()
+	cache, err := os.UserCacheDir()
+	path := filepath.Join(cache, "beckon", "ingress-tools", name)
+	if err == nil {
+		_, err = os.Stat(path)
+	}
+	if err != nil {
+		testenv.SkipOrFailInCI(t, "run scripts/setup.sh test-full ingress: "+err.Error())
+	}
+	return path
+}
+
+// StartOnNode starts a shell command on the node. It is killed when the test ends.
+func (b *Ingress) StartOnNode(command string) *proc.Process {
+	b.t.Helper()
+	p, err := proc.Start(b.Engine.Enter(proc.Spec{
+		Name: "command", LogDir: b.t.TempDir(), Path: "sh", Args: []string{"-c", command}, Env: proc.Environ(),
+	}))
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	b.t.Cleanup(p.Kill)
+	return p
+}

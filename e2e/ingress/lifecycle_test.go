@@ -1,0 +1,158 @@
+package ingress
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/engine"
+	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
+)
+
+func TestServesWithoutAgentAndServer(t *testing.T) {
+	for _, mode := range []string{"binary", "image"} {
+		t.Run(mode, func(t *testing.T) {
+			f := newDisabledFixture(t)
+			if mode == "image" {
+				must(t, os.Remove(filepath.Join(f.PathDir, "caddy")))
+				f.Engine.Import(engine.Image{
+					Name: api.DefaultCaddyImage, Binaries: map[string]string{"caddy": testbed.IngressTool(t, "caddy")},
+				})
+			}
+			// Unlike the official image, this one has no capability to bind low ports.
+			f.enable("--ingress-http", ":8000", "--ingress-https", ":8443")
+			f.deploy("shop", "VERSION=1", shopRoutes)
+			const url = "https://shop.internal:8443/"
+			f.waitFor(url, "200 1 ")
+			f.want("http://shop.internal:8000", "308 "+url)
+			if uid := f.shell("stat -c %u /proc/$(pidof caddy)"); uid == "0" {
+				t.Error("Caddy runs as root")
+			}
+			if got := f.shell("ss -Hltunp | grep -c caddy"); got != "2" {
+				t.Errorf("Caddy listens on %s ports, want only HTTP and HTTPS", got)
+			}
+			f.shell("! setpriv --reuid 65534 --regid 65534 --clear-groups ls /run/beckon-*-ingress/caddy.json")
+
+			f.Server.Stop()
+			f.Node.Process.Kill()
+			f.want(url, "200 1 ")
+			f.shell("pid=$(pidof caddy); kill -9 $pid; while [ -e /proc/$pid ]; do sleep 0.1; done")
+			f.waitFor(url, "200 1 ")
+
+			f.Engine.Kill()
+			f.Engine.Start()
+			f.Node.StartNoWait()
+			f.waitFor(url, "200 1 ") // with the same internal CA
+
+			f.Server.Start("")
+			f.waitForCondition(api.IngressServing)
+			f.Beckon("node", "set", "node-1", "--ingress=false")
+			f.waitFor(url, ".*refused")
+			f.Beckon("node", "set", "node-1", "--ingress")
+			f.waitFor(url, "200 1 ")
+
+			cluster.Must(f.Server, api.RevokeNode, api.RevokeNodeRequest{Node: "node-1"})
+			_, err := f.Node.Process.Wait(wait.Timeout)
+			must(t, err)
+			f.want(url, ".*refused")
+			f.shell(fmt.Sprintf("! ls -d /run/beckon-*-ingress %[1]s-ingress %[1]s/routes.json | grep .", f.Node.State))
+		})
+	}
+}
+
+func TestExchangedAddressesNeverReachTheWrongApp(t *testing.T) {
+	f := newDisabledFixture(t)
+	f.enable("--ingress-retry-timeout", "1s")
+	f.deploy("a", "VERSION=a", plainRoute("a.test"), "network_mode: bridge")
+	f.deploy("b", "VERSION=b", plainRoute("b.test"), "network_mode: bridge")
+	a, b := f.Container("a", "web"), f.Container("b", "web")
+	address := func(id string) string {
+		return f.Engine.Docker("inspect", "--format", "{{.NetworkSettings.Networks.bridge.IPAddress}}", id)
+	}
+	old := address(a)
+
+	f.Node.Process.Kill()
+	f.Engine.Docker("stop", a, b)
+	f.Engine.Docker("start", b, a)
+	if got := address(b); got != old {
+		t.Fatalf("address of b = %s, want the old address of a, %s", got, old)
+	}
+	f.want("http://a.test", "503")
+	f.want("http://b.test", "503")
+	f.Node.Start("")
+	f.waitFor("http://a.test", "200 a ")
+	f.waitFor("http://b.test", "200 b ")
+
+	// A running container loses its network and then joins another.
+	f.Engine.Docker("network", "disconnect", "bridge", a)
+	f.waitForRoute("a.test", func(r api.RouteSummary, _ api.CertificateStatus) bool {
+		return r.State == api.RouteUnavailable && strings.Contains(r.Message, "cannot reach")
+	})
+	f.Engine.Docker("network", "create", "other")
+	f.Engine.Docker("network", "connect", "other", a)
+	f.waitFor("http://a.test", "200 a ")
+}
+
+func TestConditionsNameTheRemedy(t *testing.T) {
+	f := newDisabledFixture(t)
+	caddy := filepath.Join(f.PathDir, "caddy")
+	must(t, os.Rename(caddy, caddy+".new"))
+	must(t, os.WriteFile(caddy, []byte("#!/bin/sh\necho 2.6.2\n"), 0o755))
+	f.BeckonFails("install Caddy 2.11", "node", "set", "node-1", "--ingress", "--ingress-image", "127.0.0.1:1/caddy")
+	f.waitForCondition(api.IngressCaddyTooOld)
+
+	occupant := f.StartOnNode("PORT=80 exec " + filepath.Join(f.Dir, "echo", "echoapp"))
+	f.transport = f.Transport()
+	f.waitFor("http://any.test", "200")
+	must(t, os.Rename(caddy+".new", caddy))
+	f.BeckonFails("port 80 is already in use", "route", "sync")
+	f.waitForCondition(api.IngressPortInUse)
+	if out := f.Beckon("deploy", "-f", f.write("shop", "VERSION=1", shopRoutes)); !strings.Contains(out, "port 80") {
+		t.Errorf("deploy did not warn about the port:\n%s", out)
+	}
+	occupant.Kill()
+	f.waitForCondition(api.IngressServing)
+	f.enable()
+	f.want("http://shop.test", "200 1 ")
+
+	f.BeckonFails("belong to the node", "node", "set", "node-1", "--ingress-https", "192.0.2.1:8443")
+	f.waitForCondition(api.IngressConfigRejected)
+	for range 20 {
+		f.want("http://shop.test", "200 1 ")
+	}
+	f.enable("--ingress-https", ":443")
+	f.deploy("blog", "VERSION=blog", plainRoute("blog.test"))
+	for range 20 { // the rejected configuration left no listener behind
+		f.want("http://blog.test", "200 blog ")
+	}
+
+	f.Beckon("node", "set", "node-1", "--tier", "2")
+	f.waitForCondition(api.IngressTierTooLow)
+	f.want("http://shop.test", ".*refused")
+}
+
+func TestRestoreLeavesRoutesAloneUntilResume(t *testing.T) {
+	f := newDisabledFixture(t)
+	f.Beckon("backup", "--data", f.Server.DataDir, "before.backup")
+	f.enable()
+	f.deploy("shop", "VERSION=1", shopRoutes)
+	f.Server.Stop()
+	f.Beckon("restore", "--data", f.Server.DataDir, "--replace", "before.backup")
+	f.Server.Start("")
+	f.waitForOutput("(?i)ingress", "fleet", "diff")
+	f.want("http://shop.test", "200 1 ")
+
+	// The app is an orphan now, and keeps its routes.
+	cluster.Must(f.Server, api.PutNodeIngress, api.PutNodeIngressRequest{
+		Node: "node-1", IngressSettings: api.IngressSettings{Enabled: true, HTTPAddress: ":8000"},
+	})
+	f.BeckonFails("paused", "route", "sync", "node-1")
+	f.want("http://shop.test", "200 1 ")
+	f.Beckon("fleet", "resume")
+	f.waitFor("http://shop.test:8000", "200 1 ")
+}
