@@ -6,13 +6,16 @@ version := $(shell git describe --tags --always --dirty 2>/dev/null)
 ldflags := -X github.com/beckon-fleet/beckon/internal/version.version=$(version)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo build check fmt test test-full soak fuzz bench screenshots generate clean
+.PHONY: help demo demo-full build check fmt test test-full soak fuzz bench screenshots generate clean
 
 help: ## List the targets
 	@awk -F ': ## ' '/^[a-z-]+: ## / { printf "  make %-12s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
 
 demo: ## Start a server and an agent and deploy an app (DEMO_ONCE=1 exits after the deploy)
 	@scripts/demo.sh
+
+demo-full: ## Like demo, and then redeploy behind ingress under load (builds Caddy once)
+	@DEMO_INGRESS=1 scripts/demo.sh
 
 build: ## Build the binaries into bin/
 	CGO_ENABLED=0 go build -trimpath -ldflags '$(ldflags)' -o bin/ ./server/cmd/... ./agent/cmd/...

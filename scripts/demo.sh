@@ -4,13 +4,14 @@
 # service as a process instead. Ctrl-C stops the demo and removes what it created.
 #
 #   DEMO_ONCE=1            exit as soon as the app responds (status 1 on failure)
+#   DEMO_INGRESS=1         also redeploy the app behind ingress, under load
 #   DEMO_RUNTIME=process   run the app as a process even if Docker is available
 set -euo pipefail
 # shellcheck source=scripts/env.sh
 source "$(dirname "${BASH_SOURCE[0]}")/env.sh"
 cd "$root"
 
-dir='' server='' agent='' node_id='' image='' # resources to clean up
+dir='' server='' agent='' node_id='' image='' load='' # resources to clean up
 node=web-1
 app=hello
 runtime=${DEMO_RUNTIME:-docker}
@@ -30,6 +31,13 @@ stop() {
 remove_app() {
 	[[ -n $node_id ]] || return 0
 	timeout 30 bin/beckon app remove "$app" --volumes --timeout 20s
+}
+
+# remove_ingress stops Caddy, which would otherwise outlive the agent.
+remove_ingress() {
+	[[ -n $node_id && ${DEMO_INGRESS:-} == 1 ]] || return 0
+	stop "$agent"
+	timeout 60 bin/beckon-agent leave --force --state "$dir/agent"
 }
 
 # remove_docker_resources removes whatever was created by the demo's agent.
@@ -57,7 +65,9 @@ cleanup() {
 	trap '' INT TERM HUP
 	set +e
 	if ((code == 1)) && [[ -n $dir ]]; then show_logs; fi
+	stop "$load"
 	remove_app >/dev/null 2>&1
+	remove_ingress >/dev/null 2>&1
 	stop "$agent"
 	remove_docker_resources >/dev/null 2>&1
 	stop "$server"
@@ -140,7 +150,7 @@ start_agent() {
 		die "cannot create a join token"
 	log "joining this machine as node $node"
 	read -ra words <<<"$line"
-	PATH=$root/bin:$PATH setsid "${words[@]}" --state "$dir/agent" >"$dir/agent.log" 2>&1 </dev/null &
+	PATH=$root/bin:$ingress_tools:$PATH setsid "${words[@]}" --state "$dir/agent" >"$dir/agent.log" 2>&1 </dev/null &
 	agent=$!
 	wait_for 30 online || die "the node did not come online"
 	node_id=$(bin/beckon node show "$node" -o json | jq -r .id)
@@ -183,6 +193,39 @@ deploy() {
 	[[ $runtime != docker || $page == *'<dt>Visits</dt><dd>1</dd>'* ]] || die "the app did not count the visit"
 }
 
+# deploy_routed VERSION deploys the app with routes and two replicas.
+deploy_routed() {
+	log "deploying version $1 behind ingress"
+	DEMO_IMAGE=$image DEMO_VERSION=$1 bin/beckon deploy -f scripts/demoweb/compose.yaml \
+		-f scripts/demoweb/ingress.yaml --node "$node" --timeout 2m || die "deployment failed"
+}
+
+# show_ingress redeploys under load and fails unless every request succeeds.
+show_ingress() {
+	local port succeeded
+	port=$(free_port 8000)
+	log "running: beckon node set $node --ingress"
+	bin/beckon node set "$node" --ingress --ingress-http "127.0.0.1:$port" \
+		--ingress-https "127.0.0.1:$(free_port 8444)" || die "cannot enable ingress"
+	deploy_routed 1
+	url=http://hello.localhost:$port
+	log "sending 200 requests per second to $url"
+	hey -z 10m -c 20 -q 10 -disable-keepalive -host hello.localhost "http://127.0.0.1:$port" >"$dir/load.log" &
+	load=$!
+	deploy_routed 2
+	deploy_routed 3
+	log "running: beckon rollback $app"
+	bin/beckon rollback "$app" --timeout 2m || die "rollback failed"
+	kill -INT "$load"
+	wait "$load"
+	load=''
+	bin/beckon route list
+	succeeded=$(awk '/\[200\].*responses/ { print $2 }' "$dir/load.log")
+	[[ -n $succeeded && $(grep -c 'responses\|Error distribution' "$dir/load.log") == 1 ]] ||
+		die "requests failed: $(sed -n '/Status code/,$p' "$dir/load.log")"
+	log "all $succeeded requests succeeded during two deploys and a rollback"
+}
+
 # ack_latency_ms prints the time from queuing the deploy command to its ack.
 ack_latency_ms() {
 	local created acked
@@ -220,6 +263,10 @@ main() {
 		log "Docker is unavailable; running the app as a process"
 		runtime=process
 	fi
+	if [[ ${DEMO_INGRESS:-} == 1 ]]; then
+		[[ $runtime == docker ]] || die "the ingress demo requires Docker"
+		"$root/scripts/setup.sh" demo-full
+	fi
 	trap cleanup EXIT
 	trap interrupted INT TERM HUP
 	dir=$(mktemp -d "${TMPDIR:-/tmp}/beckon-demo.XXXXXX")
@@ -235,6 +282,7 @@ main() {
 	deploy
 	local ms link
 	ms=$(ack_latency_ms)
+	[[ ${DEMO_INGRESS:-} != 1 ]] || show_ingress
 	link=$(bin/beckon console --no-browser 2>>"$dir/cli.log") || die "cannot create a sign-in link"
 	if [[ ${DEMO_ONCE:-} == 1 ]]; then
 		log "the app responded at $url; the agent acknowledged the command after $ms ms"
