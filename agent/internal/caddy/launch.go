@@ -3,6 +3,7 @@ package caddy
 import (
 	"context"
 	"crypto/rand"
+	"debug/buildinfo"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -135,6 +136,9 @@ func findBinary(ctx context.Context) (path, version string, err error) {
 		return "", "", fmt.Errorf("run %s version: %w", path, err)
 	}
 	version, _, _ = strings.Cut(strings.TrimPrefix(strings.TrimSpace(string(out)), "v"), " ")
+	if info, err := buildinfo.ReadFile(path); err == nil && version == "unknown" { // built with go install
+		version = strings.TrimPrefix(info.Main.Version, "v")
+	}
 	if slices.Compare(parseVersion(version), parseVersion(minVersion)) < 0 {
 		return "", "", fmt.Errorf("%s is %w (version %.40s)", path, ErrTooOld, version)
 	}
