@@ -73,9 +73,9 @@ test-full)
 	export RAPID_SEED=1 BECKON_TEST_FULL=1
 	build_binaries "${race[@]}"
 	if [[ -n $suite ]]; then
-		run_tests "suite $suite" "${race[@]}" -timeout 30m "./e2e/$suite"
+		run_tests "suite $suite" "${race[@]}" -timeout 30m -parallel 4 "./e2e/$suite"
 	else
-		run_tests "all tests" "${race[@]}" -timeout 30m -p 2 ./e2e/... ./...
+		run_tests "all tests" "${race[@]}" -timeout 30m -parallel 4 -p 2 ./e2e/... ./...
 	fi
 	if [[ ${suite:-model} == model ]]; then
 		run_tests "all fault scenario seeds" -timeout 30m -run '^TestGeneratedFaultScenarios$' ./e2e/model
