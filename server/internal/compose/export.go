@@ -145,8 +145,22 @@ func exportService(s api.Service) object {
 			})},
 			{"min_ready", exportDuration(s.MinReadyS, time.Second)},
 			{"ready_timeout", exportDuration(s.ReadyTimeoutS, time.Second)},
+			{"routes", exportList(s.Routes, exportRoute)},
+			{"drain_timeout", exportOptional(s.DrainTimeoutS, exportSeconds)},
 		}},
 	})
+}
+
+func exportRoute(r api.Route) object {
+	return object{
+		{"host", r.Host},
+		{"path", r.Path},
+		{"strip_path", r.StripPath},
+		{"port", r.Port},
+		{"redirect", r.Redirect},
+		{"tls", r.TLS},
+		{"certificate", r.Certificate},
+	}
 }
 
 func exportContainer(o api.ContainerOptions) object {

@@ -86,6 +86,11 @@ var validValues = map[string][]any{
 	"Subnet.IPRange":                {"10.0.0.0/25"},
 	"Subnet.Gateway":                {"10.0.0.1"},
 
+	"Service.Routes": {[]api.Route{
+		{Host: "*.example.com", Path: "/api", StripPath: true, Port: 80, Certificate: "1"},
+		{Host: "WWW.example.com", Redirect: "https://example.com", TLS: api.TLSNone},
+	}},
+
 	"Mount.Type": nil, "Mount.Source": nil, "Mount.Target": nil,
 }
 

@@ -68,6 +68,19 @@ type serviceExtension struct {
 	MinReady     types.Duration    `yaml:"min_ready"`
 	ReadyTimeout types.Duration    `yaml:"ready_timeout"`
 	Archive      upload            `yaml:"archive"`
+	Routes       []routeExtension  `yaml:"routes"`
+	DrainTimeout *types.Duration   `yaml:"drain_timeout"`
+}
+
+// routeExtension is [api.Route] with YAML keys.
+type routeExtension struct {
+	Host        string      `yaml:"host"`
+	Path        string      `yaml:"path"`
+	StripPath   bool        `yaml:"strip_path"`
+	Port        int         `yaml:"port"`
+	Redirect    string      `yaml:"redirect"`
+	TLS         api.TLSMode `yaml:"tls"`
+	Certificate string      `yaml:"certificate"`
 }
 
 type inlineFileExtension struct {

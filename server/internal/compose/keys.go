@@ -100,10 +100,11 @@ var keyTable = map[string][]rule{
 		{"oom_kill_disable=false provider storage_opt umask", refused, unsupported},
 	},
 	"services.*.x-beckon": {
-		{"secrets node_env readiness job min_ready ready_timeout archive", honored, ""},
-		{"routes databases", refused, unsupported},
+		{"secrets node_env readiness job min_ready ready_timeout archive routes drain_timeout", honored, ""},
+		{"databases", refused, unsupported},
 	},
 	"services.*.x-beckon.readiness": {{"http port disable", honored, ""}},
+	"services.*.x-beckon.routes":    {{"host path strip_path port redirect tls certificate", honored, ""}},
 	"services.*.x-beckon.archive":   {{"file_id sha256 size_bytes", honored, ""}},
 	"services.*.configs":            {{"source target uid gid mode", honored, ""}},
 	"services.*.secrets":            {{"source target uid gid mode", honored, ""}},

@@ -65,6 +65,12 @@ func (c *converter) service(at string, s types.ServiceConfig, ext serviceExtensi
 	if s.StopGracePeriod != nil {
 		service.StopGracePeriodS = new(int(roundUp(*s.StopGracePeriod, time.Second)))
 	}
+	if ext.DrainTimeout != nil {
+		service.DrainTimeoutS = new(int(roundUp(*ext.DrainTimeout, time.Second)))
+	}
+	for _, r := range ext.Routes {
+		service.Routes = append(service.Routes, api.Route(r))
+	}
 	if s.Scale != nil && deploy.Replicas != nil && *s.Scale != *deploy.Replicas {
 		c.refuse(at+".scale", "conflicts with deploy.replicas; set only one")
 	}

@@ -65,6 +65,8 @@ var conversions = map[string]string{
 
 	`x-beckon: {secrets: [pay], readiness: {http: /up, port: $NUM}, min_ready: 5s, ready_timeout: 2m}`: `
 		secrets: [pay], readiness: {http: /up, port: 3}, min_ready_s: 5, ready_timeout_s: 120`,
+	`x-beckon: {routes: [{host: a$NUM.test, path: /a, strip_path: "true", port: $NUM}], drain_timeout: 0}`: `
+		routes: [{host: a3.test, path: /a, strip_path: true, port: 3}], drain_timeout_s: 0`,
 }
 
 func TestServiceConversion(t *testing.T) {
@@ -92,6 +94,10 @@ func TestErrorsNameComposeKeys(t *testing.T) {
 		`stop_grace_period: 9h`:                  "services.web.stop_grace_period:",
 		`x-beckon: {min_ready: 9h}`:              "services.web.x-beckon.min_ready:",
 		`x-beckon: {min_ready: 5}`:               "services.web.x-beckon: 'min_ready'",
+		`x-beckon: {drain_timeout: 9h}`:          "services.web.x-beckon.drain_timeout:",
+		`x-beckon: {routes: [{host: a}]}`:        "services.web.x-beckon.routes[0].port: required",
+		`x-beckon: {routes: [{domain: a}]}`:      "services.web.x-beckon.routes[0].domain: unknown key",
+		`x-beckon: {routes: [a]}`:                "services.web.x-beckon: 'routes[0]'",
 		`x-beckon: 5`:                            "services.web.x-beckon:",
 		`volumes: ["other:/a"]`:                  `services.web.volumes[0].source: volume "other" is not defined`,
 		`volumes: ['C:\data:/a']`:                "services.web.volumes[0]: the source must be",
