@@ -102,13 +102,15 @@ type SingleService struct {
 	// TCP port that the instance listens on, or 0 for none.
 	Port int `json:"port,omitempty" limit:"0..65535"`
 	// Node address at which to publish the port, as IP:PORT. Requires port.
-	// Default: a free port on 127.0.0.1.
+	// Default: a free port on 127.0.0.1, or none if a route forwards to the port.
 	Publish   string    `json:"publish,omitempty"`
 	Resources Resources `json:"resources,omitzero"`
 	// Default: unless-stopped.
 	Restart   RestartPolicy `json:"restart,omitempty"`
 	MinReadyS int           `json:"min_ready_s,omitempty" limit:"0..240"`
 	Secrets   []string      `json:"secrets,omitempty"`
+	// A route without a port of its own forwards to port.
+	Routes []Route `json:"routes,omitempty"`
 }
 
 // AppRequest identifies an app.

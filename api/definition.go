@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"net/netip"
+	"slices"
 )
 
 // HasSpec reports whether the definition describes services in any of its three
@@ -67,6 +68,12 @@ func (s SingleService) ToSpec(app string) (AppSpec, error) {
 	service := Service{
 		Image: s.Image, Archive: s.Archive, Env: s.Env, Secrets: s.Secrets, Resources: s.Resources,
 		Restart: cmp.Or(s.Restart, RestartUnlessStopped), MinReadyS: s.MinReadyS,
+		Routes: slices.Clone(s.Routes),
+	}
+	for i, r := range service.Routes {
+		if r.Redirect == "" {
+			service.Routes[i].Port = cmp.Or(r.Port, s.Port)
+		}
 	}
 	if len(s.Command) > 0 {
 		service.Command = s.Command
@@ -82,7 +89,7 @@ func (s SingleService) ToSpec(app string) (AppSpec, error) {
 			return AppSpec{}, Errorf(Invalid, "publish must be ADDR:PORT with an IP address (example: 0.0.0.0:8088)")
 		}
 		service.Ports = []Port{{Target: s.Port, Published: int(address.Port()), HostIP: address.Addr().String()}}
-	case s.Port != 0:
+	case s.Port != 0 && !slices.Contains(service.RoutedPorts(), s.Port):
 		service.Ports = []Port{{Target: s.Port, HostIP: "127.0.0.1"}}
 	}
 	spec := AppSpec{Services: map[string]Service{app: service}}.Clone()
