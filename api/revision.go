@@ -200,6 +200,16 @@ type ServicePlan struct {
 	Job            bool `json:"job,omitempty"`
 	// Whether a running service will be briefly unavailable.
 	Downtime bool `json:"downtime,omitempty"`
+	// Whether the service has downtime and routes. The proxy then makes requests wait
+	// for a new instance, for up to the node's retry timeout.
+	RequestsWait bool `json:"requests_wait,omitempty"`
+	// What makes a routed service stop before its replacement starts, such as "a
+	// writable mount".
+	StopFirstReason string `json:"stop_first_reason,omitempty"`
+	// Host and path of each route that the service gains on any node.
+	AddedRoutes []string `json:"added_routes,omitempty"`
+	// Host and path of each route that the service loses on any node.
+	RemovedRoutes []string `json:"removed_routes,omitempty"`
 	// Ports published on an address other than loopback.
 	PublicPorts []Port `json:"public_ports,omitempty"`
 }

@@ -44,10 +44,16 @@ func formatPlan(app string, plan api.Plan) string {
 		title = fmt.Sprintf("Roll back %s to revision %d", app, plan.RestoredRevision)
 	}
 	var table strings.Builder
-	var services, ports []string
+	var services, ports, routes []string
 	w := newTabWriter(&table)
 	for _, s := range plan.Services {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", s.Action, s.Name, shortenDigest(s.Image), serviceNotes(s))
+		for _, key := range s.AddedRoutes {
+			routes = append(routes, "+ "+key+" ("+s.Name+")")
+		}
+		for _, key := range s.RemovedRoutes {
+			routes = append(routes, "- "+key+" ("+s.Name+")")
+		}
 		for _, p := range s.PublicPorts {
 			ports = append(ports, s.Name+": "+p.String())
 		}
@@ -67,17 +73,19 @@ func formatPlan(app string, plan api.Plan) string {
 		formatList("Rollout", policy) +
 		formatList("Nodes that lose the app after the rollout (volumes are kept)", removed) +
 		formatList("Changes", formatChanges(modifications(plan))) +
+		formatList("Routes", routes) +
 		formatList("Public ports", ports) +
 		formatList(hostAccessHeading, plan.HostAccess))
 }
 
 // modifications returns the plan's changes, without the individual settings of
-// services that are created or removed as a whole.
+// services and routes that are created or removed as a whole.
 func modifications(plan api.Plan) []api.Change {
 	return slices.DeleteFunc(slices.Clone(plan.Changes), func(c api.Change) bool {
 		return slices.ContainsFunc(plan.Services, func(s api.ServicePlan) bool {
 			whole := s.Action == api.ServiceCreate && c.Op == "add" || s.Action == api.ServiceRemove && c.Op == "remove"
-			return whole && strings.HasPrefix(c.Path, "services."+s.Name+".")
+			setting, ok := strings.CutPrefix(c.Path, "services."+s.Name+".")
+			return ok && (whole || c.Op != "change" && strings.HasPrefix(setting, "routes."))
 		})
 	})
 }
@@ -89,7 +97,12 @@ func serviceNotes(s api.ServicePlan) string {
 	if s.Job {
 		notes = append(notes, "job")
 	}
-	if s.Downtime && s.Action != api.ServiceRemove {
+	if s.StopFirstReason != "" {
+		notes = append(notes, "stops first because of "+s.StopFirstReason)
+	}
+	if s.RequestsWait {
+		notes = append(notes, "routed requests wait until it is ready")
+	} else if s.Downtime && s.Action != api.ServiceRemove {
 		notes = append(notes, "brief downtime")
 	}
 	if s.ResolvedOnNode && s.Action == api.ServiceUnchanged {

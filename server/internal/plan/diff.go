@@ -80,11 +80,14 @@ func (s Snapshot) fields(showValues bool) map[string]field {
 }
 
 func flattenSpec(spec api.AppSpec) map[string]string {
-	// Uploads, ports and mounts get a more readable form than their JSON.
+	// Uploads, routes, ports and mounts get a more readable form than their JSON.
 	spec = spec.Clone()
 	values := map[string]string{}
 	for _, archive := range spec.Archives() {
 		*archive = api.Archive{FileID: archive.FileID}
+	}
+	for _, r := range spec.Routes("") {
+		values["services."+r.Service+".routes."+r.Key()] = describeRoute(r.Route)
 	}
 	for name, service := range spec.Services {
 		var ports []string
@@ -97,7 +100,7 @@ func flattenSpec(spec api.AppSpec) map[string]string {
 		for _, m := range service.Mounts {
 			values["services."+name+".mounts."+m.Target] = describeMount(m)
 		}
-		service.Ports, service.Mounts = nil, nil
+		service.Ports, service.Mounts, service.Routes = nil, nil, nil
 		spec.Services[name] = service
 	}
 	if len(spec.Services) > 0 {

@@ -46,7 +46,7 @@ func Build(current []Current, next Snapshot, showValues bool) (api.Plan, error) 
 				actions[name] = action
 			}
 			stops := action == api.ServiceRestart ||
-				action == api.ServiceReplace && !startsFirst(c.Spec, next.Spec, name)
+				action == api.ServiceReplace && stopFirstReason(c.Spec, next.Spec, name) != ""
 			downtime[name] = downtime[name] || stops && c.hasInstance(name, api.InstanceRunning)
 		}
 		p.Warnings = append(p.Warnings, detachedStorage(c.Spec, next.Spec)...)
@@ -64,25 +64,35 @@ func Build(current []Current, next Snapshot, showValues bool) (api.Plan, error) 
 			p.Services = append(p.Services, api.ServicePlan{Name: name, Action: api.ServiceRemove})
 		}
 	}
+	for i := range p.Services {
+		planRoutes(&p.Services[i], current, next.Spec)
+	}
 	slices.Sort(p.Warnings)
 	p.Warnings = slices.Compact(p.Warnings)
 	return p, nil
 }
 
-// startsFirst reports whether a service's new instances can start before the old
-// ones stop. The agent falls back to stop-first if they would compete for a port,
-// even an automatically assigned one, or if their network has to be recreated.
-func startsFirst(from, to api.AppSpec, name string) bool {
+// stopFirstReason returns why a service's old instances must stop before the new
+// ones start, or "" if they need not. The agent falls back to stop-first if they
+// would compete for a port, even an automatically assigned one, or if their network
+// has to be recreated.
+func stopFirstReason(from, to api.AppSpec, name string) string {
 	old, next := from.Services[name], to.Services[name]
+	switch {
+	case next.EffectiveUpdateOrder() == api.StopFirst:
+		return cmp.Or(next.StopFirstReason(), "its update order")
+	case len(old.Ports) > 0 && len(next.Ports) > 0:
+		return "a published port"
+	case old.Container.NetworkMode == "host" && next.Container.NetworkMode == "host":
+		return "a shared network namespace"
+	}
 	for key := range next.Attachments() {
 		_, shared := old.Attachments()[key]
 		if shared && !bytes.Equal(encode(from.Networks[key]), encode(to.Networks[key])) {
-			return false
+			return "a changed network"
 		}
 	}
-	sharePorts := len(old.Ports) > 0 && len(next.Ports) > 0 ||
-		old.Container.NetworkMode == "host" && next.Container.NetworkMode == "host"
-	return next.UpdateOrder == api.StartFirst && !sharePorts
+	return ""
 }
 
 // actions returns what deploying next does to each service of either revision.
