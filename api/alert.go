@@ -15,6 +15,9 @@ const (
 	AlertAppUnhealthy   AlertKind = "app_unhealthy"    // a deployed app is not running properly
 	AlertRolloutFailed  AlertKind = "rollout_failed"   // failures stopped an app's latest rollout
 	AlertDiskNearlyFull AlertKind = "disk_nearly_full" // a node's disk usage reached the threshold
+
+	AlertIngressDown        AlertKind = "ingress_down"        // a node's reverse proxy is not ready
+	AlertCertificateFailing AlertKind = "certificate_failing" // a route's certificate is missing or expiring
 )
 
 // AlertState indicates whether an alert's problem persists.

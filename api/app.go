@@ -303,7 +303,7 @@ var DeployApp = Endpoint[DeployAppRequest, DeployAppResponse]{
 	Errors: []Code{
 		NotFound, FileMissing, NoNodeMatches, NoEligibleNode, NodeInactive,
 		TierTooLow, SecretMissing, SecretNotAllowed, SecretsTooLarge, NoEncryptionKey,
-		CapabilityMissing,
+		CapabilityMissing, RouteConflict,
 	},
 	PerApp: true,
 }
@@ -319,7 +319,7 @@ var RollbackApp = Endpoint[RollbackAppRequest, DeployAppResponse]{
 	Errors: []Code{
 		NotFound, NoEarlierRevision, FileMissing, NoNodeMatches, NoEligibleNode, NodeInactive,
 		TierTooLow, SecretMissing, SecretNotAllowed, SecretsTooLarge, NoEncryptionKey,
-		CapabilityMissing,
+		CapabilityMissing, RouteConflict,
 	},
 	PerApp: true,
 }

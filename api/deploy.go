@@ -115,7 +115,7 @@ func (p DeployPayload) requirements() Requirements {
 	if p.Spec.usesNodeValues() {
 		r.Capabilities = append(r.Capabilities, CapabilityNodeValues)
 	}
-	if p.Spec.usesIngress() {
+	if p.Spec.UsesIngress() {
 		r.Capabilities = append(r.Capabilities, CapabilityIngress)
 	}
 	if p.HostAccess || len(p.Spec.HostAccess()) > 0 {

@@ -149,6 +149,7 @@ var AgentEndpoints = []AnyEndpoint{
 	GetConfig, FetchCommands, Ack, PostResult, PostReport,
 	GetSecrets, PostSecretReads,
 	GetAccess, PostAccessLog,
+	GetRoutes, PostIngressReport,
 	ListLogLeases, PostLog,
 	GetFile, HeadFile,
 }
@@ -167,6 +168,7 @@ var OperatorEndpoints = []AnyEndpoint{
 	ListRollouts, GetRollout, ListRolloutNodes, PauseRollout, ResumeRollout, CancelRollout,
 	ListPlacement, ListNodeApps, GetFleet, ListDifferences, ResumeFleet,
 	ListVolumes, DeleteVolume,
+	GetNodeIngress, PutNodeIngress, ListRoutes, PutCertificate, ListCertificates, DeleteCertificate,
 	PutRegistryLogin, ListRegistryLogins, DeleteRegistryLogin,
 	ListAlerts, ListAlertRules, UpdateAlertRule,
 	PutAlertChannel, ListAlertChannels, DeleteAlertChannel, TestAlertChannel,

@@ -85,6 +85,8 @@ func EventKinds() []string {
 		"secret_stored", "secret_removed", "secret_read_denied", "secrets_rekeyed",
 		"access_granted", "access_revoked", "access_used",
 		"file_replaced", "registry_login_stored", "registry_login_removed",
+		"ingress_configured", "route_failed",
+		"certificate_stored", "certificate_removed", "certificate_issued", "certificate_failed",
 		"alert_firing", "alert_resolved", "alert_rule_changed",
 		"alert_channel_stored", "alert_channel_removed", "alert_channel_tested",
 		"batch_created", "batch_node_skipped",

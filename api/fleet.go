@@ -8,7 +8,7 @@ import (
 // Fleet reports whether the server may change nodes on its own. After a restore
 // from a backup, its desired state may be stale, so it waits for an operator.
 type Fleet struct {
-	// Whether rollouts, placement changes and garbage collection are paused.
+	// Whether rollouts, placement and ingress changes, and garbage collection are paused.
 	Paused   bool       `json:"paused"`
 	PausedAt *time.Time `json:"paused_at,omitempty"`
 	// Number of active nodes that have not reported their apps since the restore.
@@ -32,7 +32,8 @@ var ListDifferences = Endpoint[ListDifferencesRequest, Page[Difference]]{
 // ListDifferencesRequest holds the parameters of [ListDifferences].
 type ListDifferencesRequest struct{ PageRequest }
 
-// Difference is an app that is not in its desired state on a node.
+// Difference is an app that is not in its desired state on a node. If app is empty,
+// it concerns the node's ingress settings instead.
 type Difference struct {
 	NodeID string `json:"node_id"`
 	// Node name.

@@ -162,8 +162,8 @@ type Cursors struct {
 	Secrets *int64 `json:"secrets,omitempty"`
 	// Changes with the SSH grants assigned to the node.
 	Access *int64 `json:"access,omitempty"`
-	// Changes with the node's routes document. Omitted if ingress has never been
-	// configured on the node.
+	// Changes with the node's routes document. Omitted until ingress is configured on
+	// the node or the server is restored from a backup.
 	Routes *int64 `json:"routes,omitempty"`
 }
 

@@ -100,7 +100,10 @@ func (s IngressSettings) Validate() (err error) {
 
 // GetRoutes returns the calling node's ingress settings and routes. The response
 // is an envelope containing a [RoutesDocument]. See PROTOCOL.md, "Ingress".
-var GetRoutes = Endpoint[DocumentRequest, Envelope]{Method: http.MethodGet, Path: "/agent/v1/routes"}
+var GetRoutes = Endpoint[DocumentRequest, Envelope]{
+	Method: http.MethodGet, Path: "/agent/v1/routes",
+	Errors: []Code{NoEncryptionKey, TooLarge},
+}
 
 // RoutesDocument is the ingress configuration of a node. If ingress is disabled,
 // it has no routes or certificates.
@@ -111,7 +114,9 @@ type RoutesDocument struct {
 	// of date. An agent that has an earlier document must keep using that.
 	Paused   bool            `json:"paused,omitempty"`
 	Settings IngressSettings `json:"settings"`
-	// Routes of the revisions that the node runs or is deploying.
+	// Routes of the revisions that the node runs or is deploying. Each host and path
+	// is listed once, and all routes of a host have the same TLS settings: those of
+	// the app that was deployed last.
 	Routes []AppRoute `json:"routes"`
 	// JSON array of the [KeyPair] values that the routes name, encrypted with the
 	// node's public key and bound to the enclosing [Envelope].
@@ -176,6 +181,9 @@ type IngressReport struct {
 	Routes       []RouteStatus       `json:"routes,omitempty"`
 	Certificates []CertificateStatus `json:"certificates,omitempty"`
 }
+
+// Validate checks the settings. The server ignores other invalid values.
+func (r IngressReport) Validate() error { return r.Settings.Validate() }
 
 // IngressReportResponse is empty.
 type IngressReportResponse struct{}

@@ -19,7 +19,11 @@ type NodeIngress struct {
 	// Whether the node has reported that it received these settings and tried to
 	// apply them. Health shows the outcome.
 	Applied bool `json:"applied"`
-	// Omitted if the node is offline or does not run the proxy.
+	// The server was restored from a backup. Changed settings are stored, but the
+	// node does not apply them until an operator resumes the fleet.
+	Paused bool `json:"paused,omitempty"`
+	// Outcome of applying these settings. Omitted if they have not been applied, the
+	// node is offline or ingress is disabled.
 	Health *IngressHealth `json:"health,omitempty"`
 	// Version of the caddy binary, or the image reference.
 	Proxy string `json:"proxy,omitempty"`
@@ -31,7 +35,7 @@ type NodeIngress struct {
 // tier 3. The IngressReady condition shows the outcome.
 var PutNodeIngress = Endpoint[PutNodeIngressRequest, NodeIngress]{
 	Method: http.MethodPut, Path: "/api/v1/nodes/{node}/ingress", Scope: ScopeAdmin,
-	Errors: []Code{NotFound, NodeInactive, TierTooLow},
+	Errors: []Code{NotFound, NodeInactive, TierTooLow, CapabilityMissing},
 }
 
 // PutNodeIngressRequest is the complete set of a node's ingress settings.
@@ -64,7 +68,8 @@ type RouteSummary struct {
 	URL string `json:"url"`
 	// The worst state on any node, or pending if no node has ingress enabled.
 	State RouteState `json:"state"`
-	// Why the route is not active, naming an affected node.
+	// Why the route is not active, naming an affected node. For an active route, it
+	// names a node that is offline, if there is one.
 	Message string `json:"message,omitempty"`
 	// Number of nodes that have the route and have ingress enabled.
 	Nodes int `json:"nodes"`
@@ -85,6 +90,9 @@ type Certificate struct {
 	UpdatedAt time.Time `json:"updated_at"`
 	// Names of the apps whose routes use the certificate.
 	Apps []string `json:"apps"`
+	// The server was restored from a backup. Changes are stored, but nodes do not
+	// apply them until an operator resumes the fleet.
+	Paused bool `json:"paused,omitempty"`
 }
 
 // PutCertificate uploads or replaces a TLS certificate. Only the nodes that serve
@@ -102,6 +110,15 @@ type PutCertificateRequest struct {
 	Certificate string `json:"certificate"`
 	// Unencrypted PEM private key. At most 16 KiB.
 	PrivateKey string `json:"private_key"`
+}
+
+// Validate checks the name and the size limits.
+func (r PutCertificateRequest) Validate() (err error) {
+	v := validator{err: &err}
+	v.check(ValidName(r.Name), "name", "use lowercase letters, digits and hyphens (example: example-com)")
+	v.check(r.Certificate != "" && len(r.Certificate) <= 32<<10, "certificate", "must be PEM of at most 32 KiB")
+	v.check(r.PrivateKey != "" && len(r.PrivateKey) <= 16<<10, "private_key", "must be PEM of at most 16 KiB")
+	return err
 }
 
 // ListCertificates lists uploaded certificates, sorted by name.

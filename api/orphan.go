@@ -88,7 +88,7 @@ type ListOrphansRequest struct {
 // has no spec.
 var AdoptOrphan = Endpoint[AdoptOrphanRequest, Deployment]{
 	Method: http.MethodPost, Path: "/api/v1/orphans/{id}/adopt", Scope: ScopeDeploy,
-	Errors: []Code{NotFound, NameTaken, SpecUnknown},
+	Errors: []Code{NotFound, NameTaken, SpecUnknown, RouteConflict},
 }
 
 // AdoptOrphanRequest identifies the orphan to adopt.

@@ -153,7 +153,8 @@ func (s AppSpec) Routes(app string) (routes []AppRoute) {
 	return routes
 }
 
-func (s AppSpec) usesIngress() bool {
+// UsesIngress reports whether the spec requires [CapabilityIngress].
+func (s AppSpec) UsesIngress() bool {
 	for _, service := range s.Services {
 		if len(service.Routes) > 0 || service.DrainTimeoutS != nil {
 			return true

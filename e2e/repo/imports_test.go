@@ -23,6 +23,7 @@ var layers = map[string][][]string{
 		{"command", "nodeconfig", "access", "secret"},
 		{"revision", "rollout"},
 		{"deployment"},
+		{"ingress"},
 		{"controller", "alert"},
 		{"app"},
 		{"history", "logs"},

@@ -17,6 +17,8 @@ func agentEmbeddedTypes() []reflect.Type {
 		reflect.TypeFor[api.SecretsDocument](),
 		reflect.TypeFor[api.SecretSets](),
 		reflect.TypeFor[api.AccessDocument](),
+		reflect.TypeFor[api.RoutesDocument](),
+		reflect.TypeFor[api.KeyPair](),
 	)
 }
 

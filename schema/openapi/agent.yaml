@@ -994,6 +994,115 @@ paths:
           $ref: '#/components/responses/Problem503.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
+  /agent/v1/routes:
+    get:
+      operationId: GetRoutes
+      tags:
+        - routes
+      summary: Returns the calling node's ingress settings and routes
+      description: GetRoutes returns the calling node's ingress settings and routes.
+        The response is an envelope containing a RoutesDocument. See PROTOCOL.md,
+        "Ingress".
+      parameters:
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+        - name: after
+          in: query
+          description: Seq of the last document of this type that the agent accepted.
+            The response has a higher seq even if the server's clock has moved backward.
+          schema:
+            type: integer
+            format: int64
+            minimum: 0
+            maximum: 9007199254740990
+      responses:
+        "200":
+          description: 'OK: a JSON document signed by the server'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Envelope'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
+        "403":
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
+        "409":
+          $ref: '#/components/responses/Problem409.duplicate_identity'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "422":
+          $ref: '#/components/responses/Problem422.no_encryption_key'
+        "426":
+          $ref: '#/components/responses/Problem426.upgrade_required'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /agent/v1/routes/status:
+    post:
+      operationId: PostIngressReport
+      tags:
+        - routes
+      summary: Replaces the status of the calling node's routes
+      description: PostIngressReport replaces the status of the calling node's routes.
+        The agent sends it after a change and after each fetch of the routes document.
+        See PROTOCOL.md, "Ingress".
+      parameters:
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/IngressReport'
+      responses:
+        "200":
+          description: 'OK: empty'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/IngressReportResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
+        "403":
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
+        "409":
+          $ref: '#/components/responses/Problem409.duplicate_identity'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "426":
+          $ref: '#/components/responses/Problem426.upgrade_required'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/logs:
     get:
       operationId: ListLogLeases
@@ -1838,6 +1947,27 @@ components:
                   code:
                     enum:
                       - range_unsatisfiable
+    Problem422.no_encryption_key:
+      description: |-
+        Unprocessable Entity
+
+        * `no_encryption_key`: The node cannot receive secrets because it has no encryption key. Its agent must supply one when joining or renewing.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - no_encryption_key
     Problem422.no_encryption_key.secrets_too_large:
       description: |-
         Unprocessable Entity
@@ -2089,6 +2219,50 @@ components:
         - give_up
         - retry_slowly
         - stop
+    AppRoute:
+      description: AppRoute is a route, with all defaults filled in, and the service
+        that owns it.
+      type: object
+      required:
+        - app
+        - service
+        - host
+      properties:
+        app:
+          type: string
+          description: App name.
+        service:
+          type: string
+        host:
+          type: string
+          description: DNS name in ASCII, such as shop.example.com or *.example.com,
+            or an IPv4 address. Case and a trailing dot are ignored.
+        path:
+          type: string
+          description: 'Path prefix. It matches whole segments, ignoring case, and
+            the longest prefix wins. Default: /.'
+        strip_path:
+          type: boolean
+          description: Remove the path prefix before forwarding or redirecting a request.
+        port:
+          type: integer
+          minimum: 0
+          maximum: 65535
+          description: 'Port on which the service accepts plain HTTP. It need not
+            be published. Default: the target of the service''s first TCP port. A
+            process needs none.'
+        redirect:
+          type: string
+          description: Respond with a 308 redirect to this URL, with the request's
+            path and query appended, instead of forwarding the request.
+        tls:
+          $ref: '#/components/schemas/TLSMode'
+          description: 'Source of the host''s certificate. Default: custom if certificate
+            is set, none for an IP address, internal for a private name such as *.localhost,
+            and otherwise acme.'
+        certificate:
+          type: string
+          description: Name of an uploaded certificate.
     AppSpec:
       description: AppSpec describes the services of an app and the resources they
         share. It is the typed form of a Compose file. Both the server and the agent
@@ -2163,6 +2337,42 @@ components:
         size_bytes:
           type: integer
           format: int64
+    CertificateState:
+      description: |-
+        CertificateState describes whether a host has a usable certificate.
+
+        * `valid`: The node presents an unexpired certificate.
+        * `pending`: The certificate has not been issued yet.
+        * `failed`: Issuance failed and will be retried.
+        * `expired`: The node presents an expired certificate.
+      type: string
+      enum:
+        - valid
+        - pending
+        - failed
+        - expired
+    CertificateStatus:
+      description: CertificateStatus describes the certificate that a node presents
+        for a host.
+      type: object
+      required:
+        - host
+        - state
+      properties:
+        host:
+          type: string
+        state:
+          $ref: '#/components/schemas/CertificateState'
+        issuer:
+          type: string
+          description: Common name of the issuer.
+        expires_at:
+          type: string
+          format: date-time
+        error:
+          type: string
+          description: Why the last attempt to obtain or renew it failed. Truncated
+            to 500 bytes.
     Code:
       description: A Code is a stable, machine-readable error identifier. Its HTTP
         status never changes, but the accompanying message may.
@@ -2232,6 +2442,8 @@ components:
         - volume_in_use
         - capability_missing
         - rollout_finished
+        - route_conflict
+        - certificate_in_use
         - node_in_use
         - no_eligible_node
         - secret_missing
@@ -2554,6 +2766,11 @@ components:
           type: integer
           format: int64
           description: Changes with the SSH grants assigned to the node.
+        routes:
+          type: integer
+          format: int64
+          description: Changes with the node's routes document. Omitted until ingress
+            is configured on the node or the server is restored from a backup.
     CursorsResponse:
       description: CursorsResponse is the node's current cursors. Clients must reuse
         the ETag header rather than compute it, because a newer server may include
@@ -2585,6 +2802,11 @@ components:
           type: integer
           format: int64
           description: Changes with the SSH grants assigned to the node.
+        routes:
+          type: integer
+          format: int64
+          description: Changes with the node's routes document. Omitted until ingress
+            is configured on the node or the server is restored from a backup.
     Dependency:
       description: Dependency is a condition that another service must meet.
       type: object
@@ -2999,6 +3221,9 @@ components:
         registry:
           $ref: '#/components/schemas/RegistryHealth'
           description: Access to the cluster's image registry. Omitted if unknown.
+        ingress:
+          $ref: '#/components/schemas/IngressHealth'
+          description: State of the reverse proxy. Omitted unless ingress is enabled.
     HealthCheck:
       description: HealthCheck is a command that the engine runs in the container.
         Omitted fields are inherited from the image.
@@ -3177,6 +3402,156 @@ components:
           additionalProperties:
             type: string
           description: Versions of up to 8 available runtimes, by runtime name.
+    HostTraffic:
+      description: HostTraffic counts the requests for one routed host that finished
+        since the previous sample. See PROTOCOL.md, "Metrics".
+      type: object
+      required:
+        - host
+        - requests
+        - r2xx
+        - r3xx
+        - r4xx
+        - r5xx
+        - dur_sum_ms
+        - slow
+      properties:
+        host:
+          type: string
+          description: The host of a route, never a value that a client sent.
+        requests:
+          type: integer
+          format: int64
+          description: All requests, including WebSocket upgrades.
+        r2xx:
+          type: integer
+          format: int64
+        r3xx:
+          type: integer
+          format: int64
+        r4xx:
+          type: integer
+          format: int64
+        r5xx:
+          type: integer
+          format: int64
+        dur_sum_ms:
+          type: number
+          format: double
+          description: Sum of the durations in milliseconds. WebSocket connections
+            count as zero.
+        slow:
+          type: integer
+          format: int64
+          description: Requests that took more than a second.
+    IngressHealth:
+      description: IngressHealth is the state of a node's proxy.
+      type: object
+      required:
+        - ready
+        - reason
+      properties:
+        ready:
+          type: boolean
+          description: The proxy is serving the current configuration.
+        reason:
+          $ref: '#/components/schemas/IngressReason'
+        message:
+          type: string
+          description: Human-readable explanation and remedy. Truncated to 4 KiB.
+    IngressReason:
+      description: |-
+        IngressReason explains an IngressHealth. New values may be added.
+
+        * `Serving`: The proxy has loaded the configuration.
+        * `Starting`: The proxy is being downloaded or started.
+        * `PortInUse`: Another program is using a listen address.
+        * `CaddyTooOld`: The caddy binary is too old, and the image could not be used instead.
+        * `CaddyUnavailable`: Caddy is not installed, failed to start or does not respond.
+        * `ConfigRejected`: Caddy rejected the configuration and keeps serving the previous one.
+        * `TierTooLow`: The node's tier is below 3.
+      type: string
+      enum:
+        - Serving
+        - Starting
+        - PortInUse
+        - CaddyTooOld
+        - CaddyUnavailable
+        - ConfigRejected
+        - TierTooLow
+    IngressReport:
+      description: IngressReport is the status of the routes and certificates on a
+        node. It has only settings if ingress is disabled.
+      type: object
+      required:
+        - settings
+      properties:
+        settings:
+          $ref: '#/components/schemas/IngressSettings'
+          description: Settings that the node is using, without defaults.
+        health:
+          $ref: '#/components/schemas/IngressHealth'
+          description: Outcome of applying the settings. Heartbeats repeat it.
+        proxy:
+          type: string
+          description: Version of the caddy binary, or the image reference.
+        internal_ca:
+          type: string
+          description: PEM root certificate of the node's private CA, for routes with
+            internal TLS.
+        routes:
+          type: array
+          items:
+            $ref: '#/components/schemas/RouteStatus'
+        certificates:
+          type: array
+          items:
+            $ref: '#/components/schemas/CertificateStatus'
+    IngressReportResponse:
+      description: IngressReportResponse is empty.
+      type: object
+    IngressSettings:
+      description: IngressSettings configures the reverse proxy on a node.
+      type: object
+      required:
+        - enabled
+      properties:
+        enabled:
+          type: boolean
+          description: Whether the node runs the proxy and serves the routes of its
+            apps.
+        http_address:
+          type: string
+          description: 'Listen address for HTTP, as IP:PORT. Default: :80.'
+        https_address:
+          type: string
+          description: 'Listen address for HTTPS, as IP:PORT. Default: :443.'
+        retry_timeout_s:
+          type: integer
+          minimum: 0
+          maximum: 300
+          description: 'Seconds that a request waits for a service with no ready instance
+            before it fails with 503. Default: 30.'
+        trusted_proxies:
+          type: array
+          items:
+            type: string
+          description: CIDRs of up to 100 load balancers whose X-Forwarded-* headers
+            are passed on.
+        acme_email:
+          type: string
+          description: Contact address for the ACME account.
+        acme_directory:
+          type: string
+          description: 'HTTPS URL of the ACME directory. Default: Let''s Encrypt.'
+        acme_roots:
+          type: string
+          description: 'PEM certificates with which to verify the ACME server. Default:
+            the system''s.'
+        image:
+          type: string
+          description: 'Caddy image to run if the node has no recent caddy binary.
+            Default: a pinned version of the official image.'
     InlineFile:
       description: InlineFile is the content of a Compose config or secret.
       type: object
@@ -3410,6 +3785,21 @@ components:
         next_heartbeat_s:
           type: integer
           description: Seconds until the next heartbeat.
+    KeyPair:
+      description: KeyPair is an uploaded certificate chain and its private key, both
+        in PEM.
+      type: object
+      required:
+        - name
+        - certificate
+        - private_key
+      properties:
+        name:
+          type: string
+        certificate:
+          type: string
+        private_key:
+          type: string
     Labels:
       description: Labels are up to 32 key-value pairs used to select nodes. A key
         is 1 to 63 letters, digits, "-", "_", "." or "/". A value is at most 63 bytes
@@ -3553,6 +3943,15 @@ components:
         omitted:
           type: integer
           description: Number of running instances that are not listed.
+        traffic:
+          type: array
+          items:
+            $ref: '#/components/schemas/HostTraffic'
+          description: Up to 200 routed hosts that received requests, busiest first.
+            Omitted if traffic was not measured.
+        traffic_omitted:
+          type: integer
+          description: Number of routed hosts that received requests but are not listed.
     Mount:
       description: Mount attaches storage to a container.
       type: object
@@ -3843,8 +4242,8 @@ components:
           type: integer
           minimum: 0
           maximum: 65535
-          description: 'Port in the instance. Default: the target of the first TCP
-            port.'
+          description: 'Port in the instance. Default: the first routed port, or else
+            the target of the first TCP port.'
         disable:
           type: boolean
           description: Run no probe, not even the default one.
@@ -4096,6 +4495,113 @@ components:
           description: Random text that prevents guessing values from the digest.
         spec:
           $ref: '#/components/schemas/AppSpec'
+    Route:
+      description: Route sends the HTTP requests for a host and path to a service,
+        or redirects them. See PROTOCOL.md, "Ingress".
+      type: object
+      required:
+        - host
+      properties:
+        host:
+          type: string
+          description: DNS name in ASCII, such as shop.example.com or *.example.com,
+            or an IPv4 address. Case and a trailing dot are ignored.
+        path:
+          type: string
+          description: 'Path prefix. It matches whole segments, ignoring case, and
+            the longest prefix wins. Default: /.'
+        strip_path:
+          type: boolean
+          description: Remove the path prefix before forwarding or redirecting a request.
+        port:
+          type: integer
+          minimum: 0
+          maximum: 65535
+          description: 'Port on which the service accepts plain HTTP. It need not
+            be published. Default: the target of the service''s first TCP port. A
+            process needs none.'
+        redirect:
+          type: string
+          description: Respond with a 308 redirect to this URL, with the request's
+            path and query appended, instead of forwarding the request.
+        tls:
+          $ref: '#/components/schemas/TLSMode'
+          description: 'Source of the host''s certificate. Default: custom if certificate
+            is set, none for an IP address, internal for a private name such as *.localhost,
+            and otherwise acme.'
+        certificate:
+          type: string
+          description: Name of an uploaded certificate.
+    RouteState:
+      description: |-
+        RouteState describes whether a route is being served.
+
+        * `active`: Requests are forwarded or redirected.
+        * `pending`: The proxy has not loaded the route.
+        * `unavailable`: The service has no ready, reachable instance.
+        * `failed`: The node rejected the route.
+      type: string
+      enum:
+        - active
+        - pending
+        - unavailable
+        - failed
+    RouteStatus:
+      description: RouteStatus is the status of a route on one node.
+      type: object
+      required:
+        - app
+        - host
+        - path
+        - state
+      properties:
+        app:
+          type: string
+          description: App name.
+        host:
+          type: string
+        path:
+          type: string
+        state:
+          $ref: '#/components/schemas/RouteState'
+        upstreams:
+          type: integer
+          description: Number of instances that receive requests.
+        message:
+          type: string
+          description: Why the route is not active. Truncated to 500 bytes.
+    RoutesDocument:
+      description: RoutesDocument is the ingress configuration of a node. If ingress
+        is disabled, it has no routes or certificates.
+      type: object
+      required:
+        - cursor
+        - settings
+        - routes
+      properties:
+        cursor:
+          type: integer
+          format: int64
+          description: Comparable to `cursors.routes` in a heartbeat response.
+        paused:
+          type: boolean
+          description: The server was restored and has not been resumed, so the document
+            may be out of date. An agent that has an earlier document must keep using
+            that.
+        settings:
+          $ref: '#/components/schemas/IngressSettings'
+        routes:
+          type: array
+          items:
+            $ref: '#/components/schemas/AppRoute'
+          description: 'Routes of the revisions that the node runs or is deploying.
+            Each host and path is listed once, and all routes of a host have the same
+            TLS settings: those of the app that was deployed last.'
+        sealed_certificates:
+          type: string
+          contentEncoding: base64
+          description: JSON array of the KeyPair values that the routes name, encrypted
+            with the node's public key and bound to the enclosing Envelope.
     Runtime:
       description: |-
         Runtime identifies the driver that runs instances.
@@ -4295,6 +4801,12 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/Mount'
+        routes:
+          type: array
+          items:
+            $ref: '#/components/schemas/Route'
+          description: Hosts and paths at which nodes with ingress enabled serve the
+            service.
         networks:
           type: object
           additionalProperties:
@@ -4305,8 +4817,9 @@ components:
           description: Overrides the image's health check.
         readiness:
           $ref: '#/components/schemas/Readiness'
-          description: 'Probe run by the agent. Default: when an instance with published
-            TCP ports starts, at least one of them must accept a connection.'
+          description: 'Probe run by the agent. Default: when an instance starts,
+            one of its routed ports, or else of its published TCP ports, must accept
+            a connection.'
         min_ready_s:
           type: integer
           minimum: 0
@@ -4329,7 +4842,16 @@ components:
           description: 'Restart limit for on-failure. Default: unlimited.'
         update_order:
           $ref: '#/components/schemas/UpdateOrder'
-          description: 'Default: stop-first.'
+          description: 'Default: stop-first. A routed service defaults to start-first
+            unless it has a writable mount, a published port, a shared network namespace,
+            a static address or a container name.'
+        drain_timeout_s:
+          type: integer
+          minimum: 0
+          maximum: 1800
+          description: 'Seconds to wait for routed requests to finish before stopping
+            an instance. Default: 30 if its replacement is already serving, and otherwise
+            5.'
         stop_signal:
           type: string
           description: 'Signal that requests a graceful stop. Default: the image''s,
@@ -4419,6 +4941,40 @@ components:
           additionalProperties:
             type: string
           description: Reserved addresses, by host name.
+    SyncRoutesPayload:
+      description: SyncRoutesPayload is empty.
+      type: object
+    SyncRoutesResult:
+      description: SyncRoutesResult is the result of a sync_routes command.
+      type: object
+      required:
+        - routes
+        - failed
+        - reloaded
+      properties:
+        routes:
+          type: integer
+          description: Number of routes that the proxy has loaded.
+        failed:
+          type: integer
+          description: Number of routes that the node rejected.
+        reloaded:
+          type: boolean
+          description: Whether the proxy had to reload its configuration.
+    TLSMode:
+      description: |-
+        TLSMode determines how a host gets its certificate. Except with none, HTTP requests are redirected to HTTPS.
+
+        * `acme`: From an ACME server, by default Let's Encrypt.
+        * `internal`: From a private CA on the node.
+        * `custom`: Uploaded by an operator.
+        * `none`: Plain HTTP only.
+      type: string
+      enum:
+        - acme
+        - internal
+        - custom
+        - none
     Trace:
       description: Trace is a W3C Trace Context. It is unsigned because it does not
         affect what a node does.

@@ -1701,7 +1701,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_node_matches.node_inactive.secret_missing.tier_too_low'
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_node_matches.node_inactive.route_conflict.secret_missing.tier_too_low'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -1806,7 +1806,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_earlier_revision.no_node_matches.node_inactive.secret_missing.tier_too_low'
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_earlier_revision.no_node_matches.node_inactive.route_conflict.secret_missing.tier_too_low'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -2049,7 +2049,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.capability_missing.conflict.file_missing.no_earlier_revision.no_node_matches.node_inactive.secret_missing.tier_too_low'
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.file_missing.no_earlier_revision.no_node_matches.node_inactive.route_conflict.secret_missing.tier_too_low'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -2271,7 +2271,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_node_matches.node_inactive.secret_missing.tier_too_low'
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_node_matches.node_inactive.route_conflict.secret_missing.tier_too_low'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -3014,6 +3014,315 @@ paths:
           $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.node_inactive.tier_too_low.volume_in_use'
         "422":
           $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/nodes/{node}/ingress:
+    get:
+      operationId: GetNodeIngress
+      tags:
+        - nodes
+      summary: Returns a node's ingress settings and status
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - name: node
+          in: path
+          description: Node ID or name.
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: describes the reverse proxy on a node'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/NodeIngress'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    put:
+      operationId: PutNodeIngress
+      tags:
+        - nodes
+      summary: Replaces a node's ingress settings
+      description: PutNodeIngress replaces a node's ingress settings. Enabling ingress
+        requires tier 3. The IngressReady condition shows the outcome.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: node
+          in: path
+          description: Node ID or name.
+          required: true
+          schema:
+            type: string
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/PutNodeIngressRequest'
+      responses:
+        "200":
+          description: 'OK: describes the reverse proxy on a node'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/NodeIngress'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.node_inactive.tier_too_low'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/routes:
+    get:
+      operationId: ListRoutes
+      tags:
+        - routes
+      summary: Lists the routes of deployed apps, sorted by host and path
+      security:
+        - operatorToken:
+            - read
+      x-app-limited-tokens: true
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+        - name: app
+          in: query
+          description: Only the routes of the app with this ID or name.
+          schema:
+            type: string
+        - name: node
+          in: query
+          description: Only the routes on the node with this ID or name, with their
+            status there.
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/RouteSummaryPage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/certificates/{name}:
+    put:
+      operationId: PutCertificate
+      tags:
+        - certificates
+      summary: Uploads or replaces a TLS certificate
+      description: PutCertificate uploads or replaces a TLS certificate. Only the
+        nodes that serve a route that names it receive it, encrypted. It must be currently
+        valid, match the key and cover the hosts of those routes.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: name
+          in: path
+          required: true
+          schema:
+            type: string
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/PutCertificateRequest'
+      responses:
+        "200":
+          description: 'OK: an uploaded TLS certificate, without its private key'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Certificate'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    delete:
+      operationId: DeleteCertificate
+      tags:
+        - certificates
+      summary: Deletes an uploaded certificate that no route uses
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: name
+          in: path
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: an uploaded TLS certificate, without its private key'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Certificate'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.certificate_in_use.conflict.idempotency_key_in_use'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/certificates:
+    get:
+      operationId: ListCertificates
+      tags:
+        - certificates
+      summary: Lists uploaded certificates, sorted by name
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/CertificatePage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -4396,7 +4705,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.name_taken.spec_unknown'
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.name_taken.route_conflict.spec_unknown'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -5973,7 +6282,7 @@ components:
                       - ca_rotation_incomplete
                       - conflict
                       - idempotency_key_in_use
-    ? Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_earlier_revision.no_node_matches.node_inactive.secret_missing.tier_too_low
+    ? Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_earlier_revision.no_node_matches.node_inactive.route_conflict.secret_missing.tier_too_low
     : description: |-
         Conflict
 
@@ -5984,6 +6293,7 @@ components:
         * `no_earlier_revision`: There is no matching revision that ran successfully, so the app cannot be rolled back.
         * `no_node_matches`: No active node has all of the labels.
         * `node_inactive`: The node is not active and cannot receive commands.
+        * `route_conflict`: The host and path belong to another app or to the server.
         * `secret_missing`: The app refers to a secret set that does not exist. Create the set or remove it from the app.
         * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
       headers:
@@ -6008,9 +6318,10 @@ components:
                       - no_earlier_revision
                       - no_node_matches
                       - node_inactive
+                      - route_conflict
                       - secret_missing
                       - tier_too_low
-    ? Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_node_matches.node_inactive.secret_missing.tier_too_low
+    ? Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_node_matches.node_inactive.route_conflict.secret_missing.tier_too_low
     : description: |-
         Conflict
 
@@ -6020,6 +6331,7 @@ components:
         * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
         * `no_node_matches`: No active node has all of the labels.
         * `node_inactive`: The node is not active and cannot receive commands.
+        * `route_conflict`: The host and path belong to another app or to the server.
         * `secret_missing`: The app refers to a secret set that does not exist. Create the set or remove it from the app.
         * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
       headers:
@@ -6043,9 +6355,10 @@ components:
                       - idempotency_key_in_use
                       - no_node_matches
                       - node_inactive
+                      - route_conflict
                       - secret_missing
                       - tier_too_low
-    ? Problem409.capability_missing.conflict.file_missing.no_earlier_revision.no_node_matches.node_inactive.secret_missing.tier_too_low
+    ? Problem409.capability_missing.conflict.file_missing.no_earlier_revision.no_node_matches.node_inactive.route_conflict.secret_missing.tier_too_low
     : description: |-
         Conflict
 
@@ -6055,6 +6368,7 @@ components:
         * `no_earlier_revision`: There is no matching revision that ran successfully, so the app cannot be rolled back.
         * `no_node_matches`: No active node has all of the labels.
         * `node_inactive`: The node is not active and cannot receive commands.
+        * `route_conflict`: The host and path belong to another app or to the server.
         * `secret_missing`: The app refers to a secret set that does not exist. Create the set or remove it from the app.
         * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
       headers:
@@ -6078,6 +6392,7 @@ components:
                       - no_earlier_revision
                       - no_node_matches
                       - node_inactive
+                      - route_conflict
                       - secret_missing
                       - tier_too_low
     Problem409.capability_missing.conflict.idempotency_key_in_use.node_inactive.tier_too_low:
@@ -6167,6 +6482,31 @@ components:
                       - conflict
                       - idempotency_key_in_use
                       - tier_too_low
+    Problem409.certificate_in_use.conflict.idempotency_key_in_use:
+      description: |-
+        Conflict
+
+        * `certificate_in_use`: A route still uses the certificate.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - certificate_in_use
+                      - conflict
+                      - idempotency_key_in_use
     Problem409.command_acked.conflict.idempotency_key_in_use:
       description: |-
         Conflict
@@ -6371,13 +6711,14 @@ components:
                       - name_taken
                       - node_inactive
                       - token_used
-    Problem409.conflict.idempotency_key_in_use.name_taken.spec_unknown:
+    Problem409.conflict.idempotency_key_in_use.name_taken.route_conflict.spec_unknown:
       description: |-
         Conflict
 
         * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
         * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
         * `name_taken`: The name is already in use. Choose a different one.
+        * `route_conflict`: The host and path belong to another app or to the server.
         * `spec_unknown`: The orphan cannot be adopted because its spec is unknown. Remove it, then recreate and deploy the app.
       headers:
         X-Protocol-Min:
@@ -6397,6 +6738,7 @@ components:
                       - conflict
                       - idempotency_key_in_use
                       - name_taken
+                      - route_conflict
                       - spec_unknown
     Problem409.conflict.idempotency_key_in_use.no_node_matches:
       description: |-
@@ -7056,12 +7398,16 @@ components:
         * `app_unhealthy`: a deployed app is not running properly
         * `rollout_failed`: failures stopped an app's latest rollout
         * `disk_nearly_full`: a node's disk usage reached the threshold
+        * `ingress_down`: a node's reverse proxy is not ready
+        * `certificate_failing`: a route's certificate is missing or expiring
       type: string
       enum:
         - node_offline
         - app_unhealthy
         - rollout_failed
         - disk_nearly_full
+        - ingress_down
+        - certificate_failing
     AlertPage:
       description: Page is one page of a list. It may hold fewer items than the limit
         even when more follow.
@@ -7581,7 +7927,7 @@ components:
           type: string
           description: App name, if the batch was created by starting, stopping, restarting
             or removing an app. Such a batch has no labels.
-        held:
+        paused_by_restore:
           type: boolean
           description: Whether the batch was restored from a backup. If so, it queues
             no commands until an operator calls ResumeBatch or ResumeFleet.
@@ -7679,6 +8025,94 @@ components:
       description: CancelCommandRequest identifies the command to cancel.
       type: object
       additionalProperties: false
+    Certificate:
+      description: Certificate is an uploaded TLS certificate, without its private
+        key.
+      type: object
+      required:
+        - name
+        - hosts
+        - issuer
+        - expires_at
+        - updated_at
+        - apps
+      properties:
+        name:
+          type: string
+        hosts:
+          type: array
+          items:
+            type: string
+          description: DNS names that the certificate covers.
+        issuer:
+          type: string
+          description: Common name of the issuer.
+        expires_at:
+          type: string
+          format: date-time
+        updated_at:
+          type: string
+          format: date-time
+        apps:
+          type: array
+          items:
+            type: string
+          description: Names of the apps whose routes use the certificate.
+        paused:
+          type: boolean
+          description: The server was restored from a backup. Changes are stored,
+            but nodes do not apply them until an operator resumes the fleet.
+    CertificatePage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/Certificate'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
+    CertificateState:
+      description: |-
+        CertificateState describes whether a host has a usable certificate.
+
+        * `valid`: The node presents an unexpired certificate.
+        * `pending`: The certificate has not been issued yet.
+        * `failed`: Issuance failed and will be retried.
+        * `expired`: The node presents an expired certificate.
+      type: string
+      enum:
+        - valid
+        - pending
+        - failed
+        - expired
+    CertificateStatus:
+      description: CertificateStatus describes the certificate that a node presents
+        for a host.
+      type: object
+      required:
+        - host
+        - state
+      properties:
+        host:
+          type: string
+        state:
+          $ref: '#/components/schemas/CertificateState'
+        issuer:
+          type: string
+          description: Common name of the issuer.
+        expires_at:
+          type: string
+          format: date-time
+        error:
+          type: string
+          description: Why the last attempt to obtain or renew it failed. Truncated
+            to 500 bytes.
     Change:
       description: Change is one difference between two specs.
       type: object
@@ -7791,6 +8225,8 @@ components:
         - volume_in_use
         - capability_missing
         - rollout_finished
+        - route_conflict
+        - certificate_in_use
         - node_in_use
         - no_eligible_node
         - secret_missing
@@ -7935,6 +8371,7 @@ components:
         * `ClockSynchronized`: The node's clock is within 5 seconds of the server's. Reasons: Synchronized, Ahead, Behind.
         * `StateWritable`: The agent can write to its state directory. Reasons: Writable, WriteFailed.
         * `DuplicateIdentity`: A second agent is using the node's identity. Reasons: MultipleAgents, SingleAgent.
+        * `IngressReady`: The node's reverse proxy is serving its routes. Present only if ingress is enabled. Reasons: Serving, Starting, PortInUse, CaddyTooOld, CaddyUnavailable, ConfigRejected, TierTooLow.
       type: string
       enum:
         - Connected
@@ -7944,6 +8381,7 @@ components:
         - ClockSynchronized
         - StateWritable
         - DuplicateIdentity
+        - IngressReady
     Config:
       description: Config is the effective configuration of a node's agent. The agent
         uses its own defaults for omitted fields.
@@ -8179,7 +8617,7 @@ components:
           type: string
           description: App name, if the batch was created by starting, stopping, restarting
             or removing an app. Such a batch has no labels.
-        held:
+        paused_by_restore:
           type: boolean
           description: Whether the batch was restored from a backup. If so, it queues
             no commands until an operator calls ResumeBatch or ResumeFleet.
@@ -8814,6 +9252,7 @@ components:
           description: 'Seconds to hold the test stream open. Default: 20.'
     Difference:
       description: Difference is an app that is not in its desired state on a node.
+        If app is empty, it concerns the node's ingress settings instead.
       type: object
       required:
         - node_id
@@ -9067,6 +9506,12 @@ components:
             - file_replaced
             - registry_login_stored
             - registry_login_removed
+            - ingress_configured
+            - route_failed
+            - certificate_stored
+            - certificate_removed
+            - certificate_issued
+            - certificate_failed
             - alert_firing
             - alert_resolved
             - alert_rule_changed
@@ -9239,8 +9684,8 @@ components:
       properties:
         paused:
           type: boolean
-          description: Whether rollouts, placement changes and garbage collection
-            are paused.
+          description: Whether rollouts, placement and ingress changes, and garbage
+            collection are paused.
         paused_at:
           type: string
           format: date-time
@@ -9410,6 +9855,9 @@ components:
         registry:
           $ref: '#/components/schemas/RegistryHealth'
           description: Access to the cluster's image registry. Omitted if unknown.
+        ingress:
+          $ref: '#/components/schemas/IngressHealth'
+          description: State of the reverse proxy. Omitted unless ingress is enabled.
     HealthCheck:
       description: HealthCheck is a command that the engine runs in the container.
         Omitted fields are inherited from the image.
@@ -9505,6 +9953,83 @@ components:
           type: string
           format: date-time
           description: Expiry of the token or session. Omitted if it does not expire.
+    IngressHealth:
+      description: IngressHealth is the state of a node's proxy.
+      type: object
+      required:
+        - ready
+        - reason
+      properties:
+        ready:
+          type: boolean
+          description: The proxy is serving the current configuration.
+        reason:
+          $ref: '#/components/schemas/IngressReason'
+        message:
+          type: string
+          description: Human-readable explanation and remedy. Truncated to 4 KiB.
+    IngressReason:
+      description: |-
+        IngressReason explains an IngressHealth. New values may be added.
+
+        * `Serving`: The proxy has loaded the configuration.
+        * `Starting`: The proxy is being downloaded or started.
+        * `PortInUse`: Another program is using a listen address.
+        * `CaddyTooOld`: The caddy binary is too old, and the image could not be used instead.
+        * `CaddyUnavailable`: Caddy is not installed, failed to start or does not respond.
+        * `ConfigRejected`: Caddy rejected the configuration and keeps serving the previous one.
+        * `TierTooLow`: The node's tier is below 3.
+      type: string
+      enum:
+        - Serving
+        - Starting
+        - PortInUse
+        - CaddyTooOld
+        - CaddyUnavailable
+        - ConfigRejected
+        - TierTooLow
+    IngressSettings:
+      description: IngressSettings configures the reverse proxy on a node.
+      type: object
+      required:
+        - enabled
+      properties:
+        enabled:
+          type: boolean
+          description: Whether the node runs the proxy and serves the routes of its
+            apps.
+        http_address:
+          type: string
+          description: 'Listen address for HTTP, as IP:PORT. Default: :80.'
+        https_address:
+          type: string
+          description: 'Listen address for HTTPS, as IP:PORT. Default: :443.'
+        retry_timeout_s:
+          type: integer
+          minimum: 0
+          maximum: 300
+          description: 'Seconds that a request waits for a service with no ready instance
+            before it fails with 503. Default: 30.'
+        trusted_proxies:
+          type: array
+          items:
+            type: string
+          description: CIDRs of up to 100 load balancers whose X-Forwarded-* headers
+            are passed on.
+        acme_email:
+          type: string
+          description: Contact address for the ACME account.
+        acme_directory:
+          type: string
+          description: 'HTTPS URL of the ACME directory. Default: Let''s Encrypt.'
+        acme_roots:
+          type: string
+          description: 'PEM certificates with which to verify the ACME server. Default:
+            the system''s.'
+        image:
+          type: string
+          description: 'Caddy image to run if the node has no recent caddy binary.
+            Default: a pinned version of the official image.'
     InlineFile:
       description: InlineFile is the content of a Compose config or secret.
       type: object
@@ -9973,6 +10498,9 @@ components:
           $ref: '#/components/schemas/Config'
           description: 'Effective configuration: the overrides merged with the cluster-wide
             settings.'
+        ingress:
+          type: boolean
+          description: Whether ingress is enabled. See GetNodeIngress.
         protocol:
           type: integer
           description: Protocol version of the running agent.
@@ -10055,6 +10583,39 @@ components:
           type: string
           description: Manifest digest, as sha256:HEX. Omitted if the image is not
             from a registry.
+    NodeIngress:
+      description: NodeIngress describes the reverse proxy on a node.
+      type: object
+      required:
+        - node
+        - settings
+        - applied
+      properties:
+        node:
+          type: string
+          description: Node name.
+        settings:
+          $ref: '#/components/schemas/IngressSettings'
+        applied:
+          type: boolean
+          description: Whether the node has reported that it received these settings
+            and tried to apply them. Health shows the outcome.
+        paused:
+          type: boolean
+          description: The server was restored from a backup. Changed settings are
+            stored, but the node does not apply them until an operator resumes the
+            fleet.
+        health:
+          $ref: '#/components/schemas/IngressHealth'
+          description: Outcome of applying these settings. Omitted if they have not
+            been applied, the node is offline or ingress is disabled.
+        proxy:
+          type: string
+          description: Version of the caddy binary, or the image reference.
+        internal_ca:
+          type: string
+          description: PEM root certificate that clients must trust for routes with
+            internal TLS.
     NodeMetrics:
       description: NodeMetrics is the resource usage of a whole node.
       type: object
@@ -10767,6 +11328,21 @@ components:
           items:
             type: string
           description: Compose keys that were ignored.
+    PutCertificateRequest:
+      description: PutCertificateRequest carries a certificate and its private key.
+      type: object
+      required:
+        - certificate
+        - private_key
+      properties:
+        certificate:
+          type: string
+          description: PEM certificate, followed by any intermediates. At most 32
+            KiB.
+        private_key:
+          type: string
+          description: Unencrypted PEM private key. At most 16 KiB.
+      additionalProperties: false
     PutFileResponse:
       description: PutFileResponse is the stored file.
       type: object
@@ -10794,6 +11370,49 @@ components:
         created:
           type: boolean
           description: Omitted if the server already had the file.
+    PutNodeIngressRequest:
+      description: PutNodeIngressRequest is the complete set of a node's ingress settings.
+      type: object
+      required:
+        - enabled
+      properties:
+        enabled:
+          type: boolean
+          description: Whether the node runs the proxy and serves the routes of its
+            apps.
+        http_address:
+          type: string
+          description: 'Listen address for HTTP, as IP:PORT. Default: :80.'
+        https_address:
+          type: string
+          description: 'Listen address for HTTPS, as IP:PORT. Default: :443.'
+        retry_timeout_s:
+          type: integer
+          minimum: 0
+          maximum: 300
+          description: 'Seconds that a request waits for a service with no ready instance
+            before it fails with 503. Default: 30.'
+        trusted_proxies:
+          type: array
+          items:
+            type: string
+          description: CIDRs of up to 100 load balancers whose X-Forwarded-* headers
+            are passed on.
+        acme_email:
+          type: string
+          description: Contact address for the ACME account.
+        acme_directory:
+          type: string
+          description: 'HTTPS URL of the ACME directory. Default: Let''s Encrypt.'
+        acme_roots:
+          type: string
+          description: 'PEM certificates with which to verify the ACME server. Default:
+            the system''s.'
+        image:
+          type: string
+          description: 'Caddy image to run if the node has no recent caddy binary.
+            Default: a pinned version of the official image.'
+      additionalProperties: false
     PutNodeSettingsRequest:
       description: PutNodeSettingsRequest is the complete set of overrides for one
         node. Omitted fields inherit the cluster-wide settings.
@@ -10878,8 +11497,8 @@ components:
           type: integer
           minimum: 0
           maximum: 65535
-          description: 'Port in the instance. Default: the target of the first TCP
-            port.'
+          description: 'Port in the instance. Default: the first routed port, or else
+            the target of the first TCP port.'
         disable:
           type: boolean
           description: Run no probe, not even the default one.
@@ -11338,6 +11957,142 @@ components:
         - rolled_back
         - canceled
         - superseded
+    Route:
+      description: Route sends the HTTP requests for a host and path to a service,
+        or redirects them. See PROTOCOL.md, "Ingress".
+      type: object
+      required:
+        - host
+      properties:
+        host:
+          type: string
+          description: DNS name in ASCII, such as shop.example.com or *.example.com,
+            or an IPv4 address. Case and a trailing dot are ignored.
+        path:
+          type: string
+          description: 'Path prefix. It matches whole segments, ignoring case, and
+            the longest prefix wins. Default: /.'
+        strip_path:
+          type: boolean
+          description: Remove the path prefix before forwarding or redirecting a request.
+        port:
+          type: integer
+          minimum: 0
+          maximum: 65535
+          description: 'Port on which the service accepts plain HTTP. It need not
+            be published. Default: the target of the service''s first TCP port. A
+            process needs none.'
+        redirect:
+          type: string
+          description: Respond with a 308 redirect to this URL, with the request's
+            path and query appended, instead of forwarding the request.
+        tls:
+          $ref: '#/components/schemas/TLSMode'
+          description: 'Source of the host''s certificate. Default: custom if certificate
+            is set, none for an IP address, internal for a private name such as *.localhost,
+            and otherwise acme.'
+        certificate:
+          type: string
+          description: Name of an uploaded certificate.
+    RouteState:
+      description: |-
+        RouteState describes whether a route is being served.
+
+        * `active`: Requests are forwarded or redirected.
+        * `pending`: The proxy has not loaded the route.
+        * `unavailable`: The service has no ready, reachable instance.
+        * `failed`: The node rejected the route.
+      type: string
+      enum:
+        - active
+        - pending
+        - unavailable
+        - failed
+    RouteSummary:
+      description: RouteSummary is a route and its status across the nodes that should
+        serve it.
+      type: object
+      required:
+        - app
+        - service
+        - host
+        - url
+        - state
+        - nodes
+        - active_nodes
+      properties:
+        app:
+          type: string
+          description: App name.
+        service:
+          type: string
+        host:
+          type: string
+          description: DNS name in ASCII, such as shop.example.com or *.example.com,
+            or an IPv4 address. Case and a trailing dot are ignored.
+        path:
+          type: string
+          description: 'Path prefix. It matches whole segments, ignoring case, and
+            the longest prefix wins. Default: /.'
+        strip_path:
+          type: boolean
+          description: Remove the path prefix before forwarding or redirecting a request.
+        port:
+          type: integer
+          minimum: 0
+          maximum: 65535
+          description: 'Port on which the service accepts plain HTTP. It need not
+            be published. Default: the target of the service''s first TCP port. A
+            process needs none.'
+        redirect:
+          type: string
+          description: Respond with a 308 redirect to this URL, with the request's
+            path and query appended, instead of forwarding the request.
+        tls:
+          $ref: '#/components/schemas/TLSMode'
+          description: 'Source of the host''s certificate. Default: custom if certificate
+            is set, none for an IP address, internal for a private name such as *.localhost,
+            and otherwise acme.'
+        certificate:
+          type: string
+          description: Name of an uploaded certificate.
+        url:
+          type: string
+          description: Includes the port if the route's nodes listen on a nonstandard
+            one.
+        state:
+          $ref: '#/components/schemas/RouteState'
+          description: The worst state on any node, or pending if no node has ingress
+            enabled.
+        message:
+          type: string
+          description: Why the route is not active, naming an affected node. For an
+            active route, it names a node that is offline, if there is one.
+        nodes:
+          type: integer
+          description: Number of nodes that have the route and have ingress enabled.
+        active_nodes:
+          type: integer
+          description: Number of those nodes that last reported the route as active.
+        certificate_status:
+          $ref: '#/components/schemas/CertificateStatus'
+          description: The worst status on any node or, among equals, the one that
+            expires first.
+    RouteSummaryPage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/RouteSummary'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     Runtime:
       description: |-
         Runtime identifies the driver that runs instances.
@@ -11792,6 +12547,12 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/Mount'
+        routes:
+          type: array
+          items:
+            $ref: '#/components/schemas/Route'
+          description: Hosts and paths at which nodes with ingress enabled serve the
+            service.
         networks:
           type: object
           additionalProperties:
@@ -11802,8 +12563,9 @@ components:
           description: Overrides the image's health check.
         readiness:
           $ref: '#/components/schemas/Readiness'
-          description: 'Probe run by the agent. Default: when an instance with published
-            TCP ports starts, at least one of them must accept a connection.'
+          description: 'Probe run by the agent. Default: when an instance starts,
+            one of its routed ports, or else of its published TCP ports, must accept
+            a connection.'
         min_ready_s:
           type: integer
           minimum: 0
@@ -11826,7 +12588,16 @@ components:
           description: 'Restart limit for on-failure. Default: unlimited.'
         update_order:
           $ref: '#/components/schemas/UpdateOrder'
-          description: 'Default: stop-first.'
+          description: 'Default: stop-first. A routed service defaults to start-first
+            unless it has a writable mount, a published port, a shared network namespace,
+            a static address or a container name.'
+        drain_timeout_s:
+          type: integer
+          minimum: 0
+          maximum: 1800
+          description: 'Seconds to wait for routed requests to finish before stopping
+            an instance. Default: 30 if its replacement is already serving, and otherwise
+            5.'
         stop_signal:
           type: string
           description: 'Signal that requests a graceful stop. Default: the image''s,
@@ -12246,6 +13017,40 @@ components:
           additionalProperties:
             type: string
           description: Reserved addresses, by host name.
+    SyncRoutesPayload:
+      description: SyncRoutesPayload is empty.
+      type: object
+    SyncRoutesResult:
+      description: SyncRoutesResult is the result of a sync_routes command.
+      type: object
+      required:
+        - routes
+        - failed
+        - reloaded
+      properties:
+        routes:
+          type: integer
+          description: Number of routes that the proxy has loaded.
+        failed:
+          type: integer
+          description: Number of routes that the node rejected.
+        reloaded:
+          type: boolean
+          description: Whether the proxy had to reload its configuration.
+    TLSMode:
+      description: |-
+        TLSMode determines how a host gets its certificate. Except with none, HTTP requests are redirected to HTTPS.
+
+        * `acme`: From an ACME server, by default Let's Encrypt.
+        * `internal`: From a private CA on the node.
+        * `custom`: Uploaded by an operator.
+        * `none`: Plain HTTP only.
+      type: string
+      enum:
+        - acme
+        - internal
+        - custom
+        - none
     TransportStatus:
       description: TransportStatus describes how an agent is notified of new work.
       type: object

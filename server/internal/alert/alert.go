@@ -52,7 +52,10 @@ type Service struct {
 func New(st *store.Store, tracker *presence.Tracker, notifier *notify.Service) *Service {
 	return &Service{
 		store: st, presence: tracker, notifier: notifier,
-		kinds: []kind{appUnhealthy{}, diskNearlyFull{tracker}, nodeOffline{}, rolloutFailed{}},
+		kinds: []kind{
+			appUnhealthy{}, certificateFailing{}, diskNearlyFull{tracker},
+			ingressDown{}, nodeOffline{}, rolloutFailed{},
+		},
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/ingress"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -34,6 +35,9 @@ func (s *Service) Adopt(ctx context.Context, req api.AdoptOrphanRequest) (res ap
 			return err
 		}
 		if err := s.adopt(tx, a, o); err != nil {
+			return err
+		}
+		if err := s.cfg.Ingress.DeploymentsChanged(tx, o.NodeID); err != nil {
 			return err
 		}
 		res, err = s.getDeployment(tx, o.ID)
@@ -74,6 +78,9 @@ func (s *Service) adopt(tx *store.Tx, a record, o api.Orphan) error {
 	if errors.Is(err, api.NotFound) {
 		r, change.Warnings, err = s.recoverRevision(tx, a, recovery)
 	}
+	if err == nil {
+		err = s.adoptRoutes(tx, r, &change)
+	}
 	if err != nil {
 		return err
 	}
@@ -107,6 +114,20 @@ func (s *Service) adopt(tx *store.Tx, a record, o api.Orphan) error {
 		return err
 	}
 	return deployment.Update(tx, d, change)
+}
+
+// adoptRoutes claims the routes of an adopted revision. A certificate that was lost
+// in a restore only causes a warning.
+func (s *Service) adoptRoutes(tx *store.Tx, r revision.Revision, change *deployment.Change) error {
+	warnings, err := s.cfg.Ingress.Claim(tx, r)
+	if err != nil {
+		return err
+	}
+	if _, err = ingress.CheckCertificates(tx, r.Redacted.Routes(r.App)); errors.Is(err, api.Invalid) {
+		warnings, err = append(warnings, api.AsError(err).Detail), nil
+	}
+	change.Warnings = append(change.Warnings, warnings...)
+	return err
 }
 
 // recoverRevision stores a revision that the server had lost, and creates its app

@@ -21,6 +21,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/image"
+	"github.com/beckon-fleet/beckon/server/internal/ingress"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/plan"
@@ -38,6 +39,7 @@ type Config struct {
 	Secrets   *secret.Service
 	Files     *file.Service
 	Images    *image.Service
+	Ingress   *ingress.Service
 }
 
 // wakeController notifies the controller and waiting requests once tx commits.

@@ -129,7 +129,7 @@ func (h *CommandHooks) AuthorizeCommand(tx *store.Tx, kind api.AnyKind, payload 
 	}
 	switch kind.Name() {
 	case api.Deploy.Name():
-		return requireAdmin(tx, "a raw deploy command bypasses the app's revisions")
+		return authorizeRawDeploy(tx, payload)
 	case api.Remove.Name(), api.RemoveVolume.Name():
 		if err := authorizeChange(tx, a); err != nil {
 			return err
@@ -137,6 +137,17 @@ func (h *CommandHooks) AuthorizeCommand(tx *store.Tx, kind api.AnyKind, payload 
 		return authorizeVolumesAndOrphans(tx, a.Name, "")
 	}
 	return nil
+}
+
+func authorizeRawDeploy(tx *store.Tx, payload json.RawMessage) error {
+	if err := requireAdmin(tx, "a raw deploy command bypasses the app's revisions"); err != nil {
+		return err
+	}
+	p, err := decodePayload[api.DeployPayload](string(payload))
+	if err == nil && len(p.Spec.Routes(p.App)) > 0 {
+		return api.Errorf(api.Invalid, "a raw deploy command cannot claim routes; use `beckon deploy`")
+	}
+	return err
 }
 
 // auditSpec adds the privileges that a spec uses to the request's audit entry.

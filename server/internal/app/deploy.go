@@ -5,12 +5,14 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/fault"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
+	"github.com/beckon-fleet/beckon/server/internal/ingress"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/rollout"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -145,6 +147,9 @@ func (s *Service) createRevision(tx *store.Tx, d *draft) (r revision.Revision, e
 	if err := s.cfg.checkAckSize(tx, r); err != nil {
 		return r, err
 	}
+	if err := s.claimRoutes(tx, d, r); err != nil {
+		return r, err
+	}
 	auditSpec(tx, fmt.Sprintf("revision %d of %s", r.Number, a.Name), d.Spec, r.Secrets)
 	if d.restored > 0 {
 		message := fmt.Sprintf("rolled back %s to revision %d", a.Name, d.restored)
@@ -153,6 +158,17 @@ func (s *Service) createRevision(tx *store.Tx, d *draft) (r revision.Revision, e
 		err = a.recordEvent(tx, "app_stored", a.Name)
 	}
 	return r, err
+}
+
+// claimRoutes claims the routes of r and adds any warnings to its draft.
+func (s *Service) claimRoutes(tx *store.Tx, d *draft, r revision.Revision) error {
+	routeWarnings, err := s.cfg.Ingress.Claim(tx, r)
+	if err != nil {
+		return err
+	}
+	certificateWarnings, err := ingress.CheckCertificates(tx, d.Spec.Routes(r.App))
+	d.warnings = slices.Concat(d.warnings, routeWarnings, certificateWarnings)
+	return err
 }
 
 // queueAndWait runs the request's transaction, which returns the IDs of the

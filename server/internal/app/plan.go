@@ -10,6 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
+	"github.com/beckon-fleet/beckon/server/internal/ingress"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/plan"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
@@ -77,7 +78,11 @@ func (s *Service) buildPlan(tx *store.Tx, d draft, selection controller.Selectio
 	}
 	p.Nodes, p.NodeCount = names[:min(len(names), api.MaxPage)], len(names)
 	p.RestoredRevision, p.Rollout = d.restored, d.app.Rollout.WithDefaults()
-	p.Warnings = slices.Concat(d.warnings, p.Warnings, selection.Warnings)
+	unserved, err := ingress.CheckNodes(tx, d.Spec.Routes(d.app.Name), nodes)
+	if err != nil {
+		return p, err
+	}
+	p.Warnings = slices.Concat(d.warnings, p.Warnings, selection.Warnings, unserved)
 	if removed := slices.Sorted(maps.Values(unselected)); len(removed) > 0 {
 		p.RemovedNodes, p.RemovedCount = removed[:min(len(removed), api.MaxPage)], len(removed)
 	}

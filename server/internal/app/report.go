@@ -47,6 +47,9 @@ func (s *Service) Report(ctx context.Context, req api.Report) (res api.ReportRes
 		}
 		if slices.ContainsFunc(items, func(d api.UnexpectedDeployment) bool { return d.State.Settled() }) {
 			s.cfg.wakeController(tx)
+			if err := s.cfg.Ingress.DeploymentsChanged(tx, r.nodeID); err != nil {
+				return err
+			}
 			if err := controller.NodeReported(tx, r.nodeID, *cmp.Or(req.AsOf, &tx.Now)); err != nil {
 				return err
 			}

@@ -37,9 +37,14 @@ func decodePayload[P any](payload string) (p P, err error) {
 // CommandChanged implements [command.Observer]. A result only ever affects the
 // node that ran the command.
 func (h *CommandHooks) CommandChanged(tx *store.Tx, c command.Command, to api.State, result *api.Result) error {
-	if to.Terminal() {
-		h.cfg.wakeController(tx)
+	if err := applyCommandState(tx, c, to, result); err != nil || !to.Terminal() {
+		return err
 	}
+	h.cfg.wakeController(tx)
+	return h.cfg.Ingress.DeploymentsChanged(tx, c.NodeID)
+}
+
+func applyCommandState(tx *store.Tx, c command.Command, to api.State, result *api.Result) error {
 	switch {
 	case to == api.Delivered:
 		return nil

@@ -19,6 +19,7 @@ import (
 	"github.com/beckon-fleet/beckon/internal/fault"
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/ingress"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/rollout"
@@ -38,6 +39,7 @@ type Config struct {
 	Hub      *nudge.Hub
 	Nodes    *node.Service
 	Commands *command.Service
+	Ingress  *ingress.Service
 	Audit    *audit.Service
 	Log      *slog.Logger
 

@@ -323,6 +323,11 @@ func (c *Controller) deploy(tx *store.Tx, t target, h host) (id string, err erro
 	if err := deployment.Create(tx, r, d, p.NodeValues); err != nil {
 		return "", err
 	}
+	if r.Redacted.UsesIngress() {
+		if err := c.cfg.Ingress.DeploymentsChanged(tx, h.ID); err != nil {
+			return "", err
+		}
+	}
 	return d.ID, event.Record(tx, api.Event{
 		Kind: "deployment_waiting", NodeID: h.ID, AppID: r.AppID, App: r.App, Subject: d.ID,
 		Message: fmt.Sprintf("revision %d on %s", r.Number, h.Name),

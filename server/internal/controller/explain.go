@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/ingress"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -136,7 +137,11 @@ func (c *Controller) ListDifferences(
 ) (page api.Page[api.Difference], err error) {
 	err = c.cfg.Store.View(ctx, func(tx *store.Tx) error {
 		items, err := c.planAllApps(tx)
-		items = slices.DeleteFunc(items, func(d api.Difference) bool {
+		if err != nil {
+			return err
+		}
+		proxies, err := ingress.Differences(tx)
+		items = slices.DeleteFunc(append(items, proxies...), func(d api.Difference) bool {
 			return d.Action == api.PlacementKeep && (d.DesiredRevision == 0 || d.DesiredRevision == d.ActualRevision)
 		})
 		if err == nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
+	"github.com/beckon-fleet/beckon/server/internal/ingress"
 	"github.com/beckon-fleet/beckon/server/internal/rollout"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -24,6 +25,9 @@ func PauseAfterRestore(tx *store.Tx) error {
 	}
 	if err != nil {
 		return fmt.Errorf("pause convergence: %w", err)
+	}
+	if err := ingress.ResetAfterRestore(tx); err != nil {
+		return err
 	}
 	return rollout.PauseAfterRestore(tx)
 }
@@ -99,6 +103,9 @@ func (c *Controller) ResumeFleet(ctx context.Context, _ api.ResumeFleetRequest) 
 			return err
 		}
 		if err := event.Record(tx, api.Event{Kind: "fleet_resumed"}); err != nil {
+			return err
+		}
+		if err := c.cfg.Ingress.FleetResumed(tx); err != nil {
 			return err
 		}
 		return rollout.ResumeAfterRestore(tx)

@@ -41,8 +41,8 @@ func (d Row) Present() bool { return Live(d.State) || d.State == api.DeploymentU
 // It must be identical to the condition of deployments_active_idx.
 const IsActive = `d.state IN ('waiting', 'starting', 'running', 'degraded', 'stopped', 'unknown')`
 
-// isOffline matches nodes that have stopped sending heartbeats.
-const isOffline = `(NOT n.online AND n.seen_at > 0)`
+// IsOffline is the SQL condition that the node n has stopped sending heartbeats.
+const IsOffline = `(NOT n.online AND n.seen_at > 0)`
 
 const fromDeployments = ` FROM deployments d JOIN nodes n ON n.id = d.node_id `
 
@@ -51,7 +51,7 @@ func query(tx *store.Tx, clause string, args ...any) ([]Row, error) {
 		SELECT d.id, d.app_id, d.app, d.node_id, n.name, n.status = 'active', d.revision,
 			d.revision_id, d.state, d.message, d.command_id, d.seq, d.host_access, d.desired,
 			d.services, d.instances, d.images, d.warnings, d.secrets, d.created_at, d.updated_at,
-			n.seen_at, `+isOffline+
+			n.seen_at, `+IsOffline+
 		fromDeployments+clause, args...)
 	if err != nil {
 		return nil, fmt.Errorf("list deployments: %w", err)
@@ -124,7 +124,7 @@ func Nodes(tx *store.Tx, appName string) ([]Node, error) {
 			SELECT n.id, n.name FROM nodes n
 			WHERE n.status = 'active'
 				AND n.id IN (SELECT d.node_id FROM deployments d WHERE d.app = $1 AND `+IsActive+`)
-			ORDER BY `+isOffline+`, n.name`, appName)
+			ORDER BY `+IsOffline+`, n.name`, appName)
 		if err != nil {
 			return nil, fmt.Errorf("list nodes of app: %w", err)
 		}
@@ -230,7 +230,7 @@ func CountActive(tx *store.Tx) (map[api.DeploymentState]int, error) {
 func CountUpdatingNodes(tx *store.Tx, appName string) (n int, err error) {
 	err = tx.QueryRow(`SELECT COUNT(DISTINCT d.node_id)`+fromDeployments+`
 		WHERE d.app = $1 AND d.state IN ('waiting', 'starting')
-			AND (d.state = 'waiting' OR NOT `+isOffline+`)`, appName).Scan(&n)
+			AND (d.state = 'waiting' OR NOT `+IsOffline+`)`, appName).Scan(&n)
 	return n, err
 }
 

@@ -50,7 +50,7 @@ func querySummaries(tx *store.Tx, names []string) (map[string]Summary, error) {
 		ORDER BY d.id`)
 	rows, err := tx.Query(`
 		SELECT a.name, n.name, d.message, d.state, d.revision, d.ready, d.desired, d.host_access,
-			n.status = 'active', `+isOffline+`,
+			n.status = 'active', `+IsOffline+`,
 			CASE WHEN d.state = 'failed' THEN n.labels ELSE '{}' END,
 			CASE WHEN d.state = 'failed' THEN a.placement ELSE '{}' END,
 			CASE WHEN d.state = 'failed' THEN n.availability = 'draining' OR EXISTS (

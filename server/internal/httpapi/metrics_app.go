@@ -13,7 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/volume"
 )
 
-// collectApps adds app states, rollouts, volume sizes and the number of orphans
+// collectApps adds app states, rollouts, routes, volume sizes and the number of orphans
 // (deployments found on nodes that the server has no record of).
 func collectApps(tx *store.Tx, snapshot *metric.Snapshot) error {
 	states, err := app.States(tx)
@@ -31,6 +31,9 @@ func collectApps(tx *store.Tx, snapshot *metric.Snapshot) error {
 		snapshot.Add(metric.AppVolumes, u.Bytes, u.App, u.Node)
 	}
 	if err := collectRollouts(tx, snapshot); err != nil {
+		return err
+	}
+	if err := collectRoutes(tx, snapshot); err != nil {
 		return err
 	}
 	orphans, err := app.CountOrphans(tx)

@@ -58,6 +58,8 @@ func (s *Server) AgentHandler() http.Handler {
 		rest.Bind(r, api.PostReport, s.svc.Apps.Report)
 		rest.Bind(r, api.GetAccess, s.svc.Access.Fetch)
 		rest.Bind(r, api.PostAccessLog, s.svc.Access.RecordUses)
+		rest.Bind(r, api.GetRoutes, s.svc.Ingress.Fetch)
+		rest.Bind(r, api.PostIngressReport, s.svc.Ingress.Report)
 		rest.Bind(r, api.ListLogLeases, s.svc.Logs.Leases)
 		rest.Bind(r, api.PostLog, s.svc.Logs.Post)
 		rest.BindRaw(r, api.GetFile, s.getFile)
@@ -128,6 +130,7 @@ func (s *Server) OperatorHandler() http.Handler {
 		s.bindAppRoutes(r)
 		s.bindControllerRoutes(r)
 		s.bindAlertRoutes(r)
+		s.bindIngressRoutes(r)
 		rest.BindRaw(r, api.PutFile, s.putFile)
 		rest.BindList(r, api.ListFiles, s.svc.Files.List)
 		rest.Bind(r, api.DeleteFile, s.svc.Files.Delete)
@@ -202,6 +205,16 @@ func (s *Server) bindAppRoutes(r *rest.Router) {
 	rest.BindList(r, api.ListOrphans, s.svc.Apps.ListOrphans)
 	rest.Bind(r, api.AdoptOrphan, s.svc.Apps.Adopt)
 	rest.Bind(r, api.RemoveOrphan, s.svc.Apps.RemoveOrphan)
+}
+
+// bindIngressRoutes binds the operator endpoints for ingress and certificates.
+func (s *Server) bindIngressRoutes(r *rest.Router) {
+	rest.Bind(r, api.GetNodeIngress, s.svc.Ingress.Get)
+	rest.Bind(r, api.PutNodeIngress, s.svc.Ingress.Put)
+	rest.BindList(r, api.ListRoutes, s.svc.Ingress.ListRoutes)
+	rest.Bind(r, api.PutCertificate, s.svc.Ingress.PutCertificate)
+	rest.BindList(r, api.ListCertificates, s.svc.Ingress.ListCertificates)
+	rest.Bind(r, api.DeleteCertificate, s.svc.Ingress.DeleteCertificate)
 }
 
 // bindAlertRoutes binds the operator endpoints for alerts and notifications.

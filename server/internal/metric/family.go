@@ -54,6 +54,10 @@ var (
 		"Notifications waiting for delivery, across all channels.")
 	ChannelsFailing = gauge("beckon_alert_channels_failing",
 		"Notification channels whose last delivery attempt failed.")
+	Routes = gauge("beckon_routes",
+		"Routes of the app, by their worst state on any node.", "app", "state")
+	RouteCertificateExpires = gauge("beckon_route_certificate_expires_timestamp_seconds",
+		"Expiry time of the host's certificate, on the node where its status is worst.", "host", "tls")
 	Orphans = gauge("beckon_orphans",
 		"Instances on nodes that belong to no known deployment.")
 )

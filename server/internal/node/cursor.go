@@ -17,23 +17,36 @@ type Document string
 const (
 	Secrets Document = "secrets_cursor"
 	Access  Document = "access_cursor"
+	Routes  Document = "routes_cursor"
 )
 
 // BumpCursor advances the node's cursor for d and notifies the node once tx
 // commits.
 func (d Document) BumpCursor(tx *store.Tx, hub *nudge.Hub, nodeID string) error {
-	// Advance to at least the current time, so that a database restored from a
-	// backup does not reuse a value that the agent has already seen.
-	query := fmt.Sprintf(
-		`UPDATE nodes SET %[1]s = CASE WHEN %[1]s >= $2 THEN %[1]s + 1 ELSE $2 END WHERE id = $1`, d)
-	if _, err := tx.Exec(query, nodeID, tx.Now.UnixMilli()); err != nil {
+	if _, err := tx.Exec(d.bumpStatement()+`WHERE id = $2`, tx.Now.UnixMilli(), nodeID); err != nil {
 		return fmt.Errorf("advance %s: %w", d, err)
 	}
 	tx.AfterCommit(func() { hub.Nudge(nodeID) })
 	return nil
 }
 
-// StoredCursors returns the node's config, commands, secrets and access cursors.
+// BumpAllCursors advances the cursor for d of every active node, and returns their
+// IDs. It does not notify them.
+func (d Document) BumpAllCursors(tx *store.Tx) ([]string, error) {
+	rows, err := tx.Query(d.bumpStatement()+`WHERE status = 'active' RETURNING id`, tx.Now.UnixMilli())
+	if err != nil {
+		return nil, fmt.Errorf("advance %s: %w", d, err)
+	}
+	return store.Collect(rows, store.ScanText)
+}
+
+// bumpStatement advances a cursor to at least $1, the current time, so that a
+// database restored from a backup does not reuse a value that the agent has seen.
+func (d Document) bumpStatement() string {
+	return fmt.Sprintf(`UPDATE nodes SET %[1]s = CASE WHEN %[1]s >= $1 THEN %[1]s + 1 ELSE $1 END `, d)
+}
+
+// StoredCursors returns the cursors of a node that are stored in the database.
 // A node that is awaiting approval has only the config cursor; the appearance of
 // the commands cursor is how its agent detects approval.
 func StoredCursors(tx *store.Tx, id string) (c api.Cursors, err error) {
@@ -41,9 +54,9 @@ func StoredCursors(tx *store.Tx, id string) (c api.Cursors, err error) {
 	var secrets, access int64
 	err = tx.QueryRow(`
 		SELECT CASE WHEN status <> 'awaiting_approval' THEN commands_cursor END,
-			secrets_cursor, access_cursor, `+settingsColumns+`
+			secrets_cursor, access_cursor, NULLIF(routes_cursor, 0), `+settingsColumns+`
 		FROM nodes WHERE id = $1`, id).
-		Scan(&c.Commands, &secrets, &access, store.JSON(&settings.node), store.JSON(&settings.global))
+		Scan(&c.Commands, &secrets, &access, &c.Routes, store.JSON(&settings.node), store.JSON(&settings.global))
 	if err != nil {
 		return c, fmt.Errorf("read cursors: %w", err)
 	}

@@ -15,8 +15,8 @@ import (
 const selectNodes = `
 	SELECT id, name, status, labels, availability, hostname, os, arch, agent_version, tier,
 		cpu_cores, mem_bytes, disk_bytes, online, seen_at, created_at, joined_at, revoked_at,
-		certificate_expires_at, approval_attempts, duplicate_identity, duplicate_seen_at, allow_signed, ` +
-	settingsColumns + `
+		certificate_expires_at, approval_attempts, duplicate_identity, duplicate_seen_at, allow_signed,
+		ingress, ` + settingsColumns + `
 	FROM nodes `
 
 const listQuery = selectNodes + `
@@ -88,7 +88,7 @@ func (s *Service) scan(now time.Time) func(store.Scanner) (api.Node, error) {
 		err = row.Scan(&n.ID, &n.Name, &n.Status, store.JSON(&n.Labels), &n.Availability, &n.Hostname,
 			&n.OS, &n.Arch, &n.AgentVersion, &n.Tier, &n.CPUCores, &n.MemBytes, &n.DiskBytes, &online,
 			&seen, &created, &joined, &revoked, &expires, &attempts,
-			store.JSON(&duplicate), &duplicate.LastSeenMillis, &n.AllowSigned,
+			store.JSON(&duplicate), &duplicate.LastSeenMillis, &n.AllowSigned, &n.Ingress,
 			store.JSON(&settings.node), store.JSON(&settings.global))
 		if err != nil {
 			return n, err

@@ -23,6 +23,7 @@ var conditions = []struct {
 	{api.ConditionClock, clockSynchronized},
 	{api.ConditionStateWritable, stateWritable},
 	{api.ConditionDuplicateIdentity, duplicateIdentity},
+	{api.ConditionIngress, ingressReady},
 }
 
 // conditionInput is the data that conditions are computed from.
@@ -74,14 +75,16 @@ func (t *Tracker) evalConditions(n api.Node, now time.Time) []api.Condition {
 	if n.Config != nil {
 		in.desiredDigest = n.Config.Digest
 	}
-	result := make([]api.Condition, len(conditions))
+	result := make([]api.Condition, 0, len(conditions))
 	for i, def := range conditions {
 		c := def.eval(in)
 		c.Type = def.kind
 		if c.Since == nil && h != nil {
 			c.Since = new(h.transitions[i].update(c, now))
 		}
-		result[i] = c
+		if c.Type != api.ConditionIngress || n.Ingress {
+			result = append(result, c)
+		}
 	}
 	return result
 }
@@ -204,6 +207,18 @@ func stateWritable(in conditionInput) api.Condition {
 	return condition(api.ConditionFalse, "WriteFailed", fmt.Sprintf(
 		"the agent cannot write to its state directory, so commands may stall (%s); "+
 			"free disk space on the node or make the directory writable", in.Health.State.Message))
+}
+
+func ingressReady(in conditionInput) api.Condition {
+	if in.Health == nil || in.Health.Ingress == nil {
+		return notReported(in)
+	}
+	h := in.Health.Ingress
+	if h.Ready {
+		return condition(api.ConditionTrue, string(api.IngressServing), "")
+	}
+	reason := cmp.Or(api.Printable(string(h.Reason)), string(api.IngressCaddyUnavailable))
+	return condition(api.ConditionFalse, reason, h.Message)
 }
 
 // DuplicateIdentityHint explains the cause of a duplicate identity and its fix.

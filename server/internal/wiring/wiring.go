@@ -25,6 +25,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/history"
 	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/image"
+	"github.com/beckon-fleet/beckon/server/internal/ingress"
 	"github.com/beckon-fleet/beckon/server/internal/logs"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nodeconfig"
@@ -86,6 +87,7 @@ type Services struct {
 	Secrets    *secret.Service
 	Files      *file.Service
 	Images     *image.Service
+	Ingress    *ingress.Service
 	Notifier   *notify.Service
 	Alerts     *alert.Service
 	Commands   *command.Service
@@ -129,10 +131,14 @@ func New(cfg Config) (*Services, error) {
 		PublicURL: cfg.PublicURL, Transport: cfg.NotifyTransport,
 	})
 	s.Alerts = alert.New(st, s.Presence, s.Notifier)
+	s.Ingress = ingress.New(ingress.Config{
+		Store: st, Hub: hub, Authority: authority, Vault: cfg.Vault, Nodes: s.Nodes,
+		ServerURLs: []string{cfg.PublicURL, cfg.AgentURL},
+	})
 
 	apps := app.Config{
 		Store: st, Hub: hub, Nodes: s.Nodes, Revisions: revision.NewStore(cfg.Vault),
-		Secrets: s.Secrets, Files: s.Files, Images: s.Images,
+		Secrets: s.Secrets, Files: s.Files, Images: s.Images, Ingress: s.Ingress,
 	}
 	appHooks := app.NewCommandHooks(apps)
 	var err error
@@ -145,7 +151,7 @@ func New(cfg Config) (*Services, error) {
 		return nil, err
 	}
 	s.Controller = controller.New(controller.Config{
-		Store: st, Hub: hub, Nodes: s.Nodes, Commands: s.Commands, Audit: s.Audit, Log: cfg.Log,
+		Store: st, Hub: hub, Nodes: s.Nodes, Commands: s.Commands, Ingress: s.Ingress, Audit: s.Audit, Log: cfg.Log,
 		RescheduleAfter: cfg.RescheduleAfter, ReportTimeout: s.Presence.OfflineAfter(),
 	})
 	s.Apps = app.New(apps, s.Commands, s.Controller)

@@ -1,0 +1,218 @@
+package ingress
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/deployment"
+	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/revision"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// A revision r of an app a claims its routes while it is desired or running.
+const (
+	// The controller may deploy r: its rollout is open or was the last to complete.
+	isDesired = `EXISTS (
+		SELECT 1 FROM rollouts o WHERE o.version_id = r.id AND o.seq > a.obsolete_rollout_seq
+			AND (o.ended_at = 0 OR o.seq = (
+				SELECT MAX(seq) FROM rollouts WHERE subject_id = a.id AND state = 'completed')))`
+	// An offline node may never return, so it holds only the routes of the latest
+	// revision of an app that is not being removed.
+	isRunning = `EXISTS (
+		SELECT 1 FROM deployments d JOIN nodes n ON n.id = d.node_id
+		WHERE d.revision_id = r.id AND ` + deployment.IsActive + ` AND n.status = 'active'
+			AND (NOT ` + deployment.IsOffline + ` OR r.number = a.revision AND NOT a.removing))`
+)
+
+// queryClaims returns all claimed routes of the revisions that have a row in
+// revision_hosts that matches an SQL condition.
+//
+// If a node returns with an outdated revision, two apps can claim a route. The
+// owner's claim comes first.
+func queryClaims(tx *store.Tx, condition string, args ...any) ([]api.AppRoute, error) {
+	rows, err := tx.Query(`
+		SELECT a.name, r.spec FROM revisions r JOIN apps a ON a.id = r.app_id
+		WHERE r.id IN (SELECT revision_id FROM revision_hosts WHERE `+condition+`)
+			AND (`+isDesired+` OR `+isRunning+`)
+		ORDER BY `+isDesired+` DESC, r.id DESC`, args...)
+	if err != nil {
+		return nil, fmt.Errorf("list routes: %w", err)
+	}
+	routes, err := store.Collect(rows, func(row store.Scanner) ([]api.AppRoute, error) {
+		var name string
+		var spec api.AppSpec
+		err := row.Scan(&name, store.JSON(&spec))
+		return spec.Routes(name), err
+	})
+	return slices.Concat(routes...), err
+}
+
+// owners returns the first claim of each route.
+func owners(claims []api.AppRoute) (owned []api.AppRoute) {
+	seen := map[string]bool{}
+	for _, c := range claims {
+		if !seen[c.Key()] {
+			seen[c.Key()], owned = true, append(owned, c)
+		}
+	}
+	return owned
+}
+
+// Claim records the routes of a stored revision, or returns [api.RouteConflict].
+// The claim takes effect with the revision's rollout or deployment, which must be
+// created in the same [store.Store.Mutate] transaction. Those are serialized, so
+// two apps cannot claim a route at once.
+func (s *Service) Claim(tx *store.Tx, r revision.Revision) (warnings []string, err error) {
+	routes := r.Redacted.Routes(r.App)
+	if len(routes) == 0 {
+		return nil, nil
+	}
+	if err := s.checkServerHosts(routes); err != nil {
+		return nil, err
+	}
+	if err := indexRoutes(tx, r.ID, routes); err != nil {
+		return nil, fmt.Errorf("store routes: %w", err)
+	}
+	claims, err := queryClaims(tx, `host IN (SELECT host FROM revision_hosts WHERE revision_id = $1)`, r.ID)
+	if err != nil {
+		return nil, err
+	}
+	byHost := map[string][]api.AppRoute{}
+	for _, c := range owners(claims) {
+		byHost[c.Host] = append(byHost[c.Host], c)
+	}
+	var mixed []string
+	for _, route := range routes {
+		if differs, err := checkClaim(tx.CallerContext(), route, byHost[route.Host]); err != nil {
+			return nil, err
+		} else if differs && !slices.Contains(mixed, route.Host) {
+			mixed = append(mixed, route.Host)
+		}
+	}
+	if len(mixed) > 0 {
+		warnings = append(warnings, fmt.Sprintf("other apps have different TLS settings for %s; "+
+			"deploy them with the same settings, because a node can use only one per host", abbreviate(mixed)))
+	}
+	return warnings, nil
+}
+
+func (s *Service) checkServerHosts(routes []api.AppRoute) error {
+	for _, text := range s.cfg.ServerURLs {
+		u, err := url.Parse(text)
+		if err != nil {
+			continue
+		}
+		host := api.Route{Host: u.Hostname()}.Normalize().Host
+		local := !strings.Contains(host, ".") || strings.HasSuffix(host, ".localhost") || net.ParseIP(host) != nil
+		if !local && slices.ContainsFunc(routes, func(r api.AppRoute) bool { return r.Host == host }) {
+			return api.Errorf(api.RouteConflict, "%s belongs to the Beckon server (%s); use another host", host, text)
+		}
+	}
+	return nil
+}
+
+func indexRoutes(tx *store.Tx, revisionID string, routes []api.AppRoute) error {
+	for _, r := range routes {
+		_, err := tx.Exec(`
+			INSERT INTO revision_hosts (revision_id, host, certificate) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
+			revisionID, r.Host, r.Certificate)
+		if err != nil {
+			return err
+		}
+	}
+	digest, err := digestOf(routes)
+	if err == nil {
+		_, err = tx.Exec(`UPDATE revisions SET routes_digest = $2 WHERE id = $1`, revisionID, digest)
+	}
+	return err
+}
+
+// checkClaim checks r against the existing routes of its host, and reports whether
+// another app has different TLS settings.
+//
+// Apps that share a host cannot all change those at once. An admin may therefore
+// change them in one app, and anyone may then follow in the others.
+func checkClaim(ctx context.Context, r api.AppRoute, existing []api.AppRoute) (differs bool, err error) {
+	var other api.AppRoute
+	var hasHost, follows bool
+	for _, e := range existing {
+		switch {
+		case e.App == r.App:
+			hasHost = true
+		case e.Path == r.Path:
+			return false, api.Errorf(api.RouteConflict, "%s is already routed to %s; use another host or path, "+
+				"or first remove that app or deploy it without the route", r.Key(), describeOwner(ctx, e.App))
+		case e.SameTLS(r.Route):
+			follows = true
+		default:
+			other, differs = e, true
+		}
+	}
+	if !differs || follows || hasHost && auth.HasScope(ctx, api.ScopeAdmin) {
+		return differs, nil
+	}
+	setting := "tls: " + string(other.TLS)
+	if other.Certificate != "" {
+		setting = "certificate: " + other.Certificate
+	}
+	return true, api.Errorf(api.RouteConflict, "%s serves %s with `%s`, and all routes of a host must agree; "+
+		"use the same setting, or change it with an admin token in an app that already has the host",
+		describeOwner(ctx, other.App), r.Host, setting)
+}
+
+// describeOwner names an app, unless the caller's token is limited to others.
+func describeOwner(ctx context.Context, name string) string {
+	if auth.RequireApp(ctx, name, name) != nil {
+		return "an app that this token cannot access"
+	}
+	return "app " + name
+}
+
+// CheckNodes returns warnings about deploying routes to nodes. It returns
+// [api.TooLarge] if they do not fit in the document of one of them.
+func CheckNodes(tx *store.Tx, routes []api.AppRoute, nodes []node.Row) (warnings []string, err error) {
+	if len(routes) == 0 {
+		return nil, nil
+	}
+	condition, args := `n.ingress`, []any{}
+	if len(nodes) == 1 {
+		condition += store.AndIn(&args, "n.id", []string{nodes[0].ID})
+	}
+	proxies, err := queryProxies(tx, condition, args...)
+	if err != nil {
+		return nil, err
+	}
+	tables, err := queryTables(tx, condition, args...)
+	if err != nil {
+		return nil, err
+	}
+	empty := newTable(nil)
+	for _, p := range proxies {
+		tables[p.nodeID] = cmp.Or(tables[p.nodeID], empty)
+	}
+	var disabled []string
+	checked := map[*table]bool{}
+	for _, n := range nodes {
+		if t := tables[n.ID]; t == nil {
+			disabled = append(disabled, n.Name)
+		} else if !checked[t] {
+			checked[t] = true
+			if err := t.checkGrowth(tx, routes, n.Name); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if len(disabled) > 0 {
+		warnings = append(warnings, fmt.Sprintf("ingress is not enabled on %s, so the app's routes are not "+
+			"served there; enable it with `beckon node set %s --ingress`", abbreviate(disabled), disabled[0]))
+	}
+	return warnings, nil
+}

@@ -1,0 +1,101 @@
+package ingress
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/api/seal"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/vault"
+)
+
+// Fetch implements [api.GetRoutes].
+func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Envelope, err error) {
+	caller := auth.CallerFrom(ctx)
+	var seq int64
+	var document api.RoutesDocument
+	err = s.cfg.Store.View(ctx, func(tx *store.Tx) error {
+		seq = max(tx.Now.UnixMilli(), req.After+1)
+		document, err = s.buildDocument(tx, caller, seq)
+		return err
+	})
+	if err != nil {
+		return e, err
+	}
+	data, err := json.Marshal(document)
+	if err != nil {
+		return e, fmt.Errorf("encode routes: %w", err)
+	}
+	return s.cfg.Authority.Signer().Sign(seal.TagRoutes, caller.Node, seq, data), nil
+}
+
+func (s *Service) buildDocument(tx *store.Tx, caller auth.Caller, seq int64) (d api.RoutesDocument, err error) {
+	p, err := getProxy(tx, caller.Node)
+	if err != nil {
+		return d, err
+	}
+	d = api.RoutesDocument{Settings: p.settings, Routes: []api.AppRoute{}}
+	if err := tx.QueryRow(`SELECT routes_cursor FROM nodes WHERE id = $1`, caller.Node).Scan(&d.Cursor); err != nil {
+		return d, fmt.Errorf("read routes cursor: %w", err)
+	}
+	if d.Paused, err = isPaused(tx); err != nil || !p.settings.Enabled {
+		return d, err
+	}
+	t, err := getTable(tx, caller.Node)
+	if err == nil {
+		err = t.checkSize(tx, p.node) // a change of labels can add apps without a deploy
+	}
+	if d.Routes = t.routes; err == nil && len(t.certificates) > 0 {
+		d.SealedCertificates, err = s.sealCertificates(tx, caller, t.certificates, seq)
+	}
+	return d, err
+}
+
+func (s *Service) sealCertificates(tx *store.Tx, caller auth.Caller, names []string, seq int64) ([]byte, error) {
+	pairs := []json.RawMessage{}
+	for _, name := range names {
+		// An adopted or outdated revision may name a certificate that no longer exists.
+		if pair, err := s.cfg.Vault.Get(tx, vaultID(name)); err == nil {
+			pairs = append(pairs, pair)
+		} else if !errors.Is(err, vault.ErrNotFound) {
+			return nil, err
+		}
+	}
+	data, err := json.Marshal(pairs)
+	if err != nil {
+		return nil, fmt.Errorf("encode certificates: %w", err)
+	}
+	recipient, err := node.EncryptionKey(tx, caller.Node, caller.Key)
+	if err != nil {
+		return nil, err
+	}
+	return seal.Seal(recipient, seal.DocumentInfo(seal.TagRoutes, caller.Node, seq), data)
+}
+
+// DeploymentsChanged advances a node's cursor if its routes have changed. Call it
+// after changing the node's deployments.
+func (s *Service) DeploymentsChanged(tx *store.Tx, nodeID string) error {
+	var stored string
+	err := tx.QueryRow(`
+		SELECT i.routes_digest FROM node_ingress i JOIN nodes n ON n.id = i.node_id
+		WHERE i.node_id = $1 AND n.ingress`, nodeID).Scan(&stored)
+	if errors.Is(err, sql.ErrNoRows) {
+		return nil
+	} else if err != nil {
+		return fmt.Errorf("read routes digest: %w", err)
+	}
+	digest, err := routesDigest(tx, nodeID)
+	if err != nil || digest == stored {
+		return err
+	}
+	if _, err := tx.Exec(`UPDATE node_ingress SET routes_digest = $2 WHERE node_id = $1`, nodeID, digest); err != nil {
+		return fmt.Errorf("store routes digest: %w", err)
+	}
+	return node.Routes.BumpCursor(tx, s.cfg.Hub, nodeID)
+}

@@ -1,0 +1,197 @@
+package ingress
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// ListRoutes implements [api.ListRoutes].
+func (s *Service) ListRoutes(
+	ctx context.Context, req api.ListRoutesRequest,
+) (page api.Page[api.RouteSummary], err error) {
+	var items []api.RouteSummary
+	var appName string
+	err = s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
+		if appName, err = findApp(tx, req.App); err != nil {
+			return err
+		}
+		if req.Node != "" {
+			items, err = nodeSummaries(tx, req.Node)
+		} else {
+			items, err = Summaries(tx, appName)
+		}
+		return err
+	})
+	if err != nil {
+		return page, err
+	}
+	key := func(r api.RouteSummary) string { return r.Host + " " + r.Path }
+	items = slices.DeleteFunc(items, func(r api.RouteSummary) bool {
+		return key(r) <= req.After || r.App != cmp.Or(appName, r.App) || auth.RequireApp(ctx, r.App, r.App) != nil
+	})
+	slices.SortFunc(items, func(a, b api.RouteSummary) int { return strings.Compare(key(a), key(b)) })
+	return store.Paginate(items, req.PageLimit(), key)
+}
+
+// findApp returns the name of the app with the given ID or name, if the caller may
+// use it. It returns "" if ref is empty.
+func findApp(tx *store.Tx, ref string) (name string, err error) {
+	if ref == "" {
+		return "", nil
+	}
+	err = tx.QueryRow(`SELECT COALESCE(MAX(name), '') FROM apps WHERE id = $1 OR name = $1`, ref).Scan(&name)
+	if err = cmp.Or(err, auth.RequireApp(tx.CallerContext(), cmp.Or(name, ref), ref)); err == nil && name == "" {
+		err = api.Errorf(api.NotFound, "app %q not found; see `beckon app list`", ref)
+	}
+	return name, err
+}
+
+// Summaries returns the status of routes across the fleet. If appName is set, it
+// may omit those of other apps.
+func Summaries(tx *store.Tx, appName string) ([]api.RouteSummary, error) {
+	condition, args := `TRUE`, []any{}
+	if appName != "" {
+		condition, args = `host IN (SELECT host FROM revision_hosts WHERE revision_id IN (
+			SELECT id FROM revisions WHERE app_id = (SELECT id FROM apps WHERE name = $1)))`, []any{appName}
+	}
+	claims, err := queryClaims(tx, condition, args...)
+	if err != nil || len(claims) == 0 {
+		return []api.RouteSummary{}, err
+	}
+	all, err := store.Cached(tx, "route status", func() (map[string]status, error) {
+		return queryStatus(tx, `n.ingress`)
+	})
+	const unserved = "no node with this route has ingress enabled; run `beckon node set NODE --ingress`"
+	return summarize(owners(claims), all, unserved, tx.Now), err
+}
+
+func nodeSummaries(tx *store.Tx, ref string) ([]api.RouteSummary, error) {
+	n, err := node.Find(tx, ref)
+	if err != nil {
+		return nil, err
+	}
+	t, err := getTable(tx, n.ID)
+	if err != nil {
+		return nil, err
+	}
+	all, err := queryStatus(tx, `n.ingress AND n.id = $1`, n.ID)
+	unserved := fmt.Sprintf("ingress is not enabled; run `beckon node set %s --ingress`", n.Name)
+	return summarize(t.routes, all, unserved, tx.Now), err
+}
+
+// status is the combined status of a route on its nodes.
+type status struct {
+	routeStatus
+	nodes, active int
+	certificate   *api.CertificateStatus
+	settings      api.IngressSettings // of the first node
+}
+
+// queryStatus combines the reports of the nodes that match an SQL condition, by
+// statusKey.
+func queryStatus(tx *store.Tx, condition string, args ...any) (map[string]status, error) {
+	proxies, err := queryProxies(tx, condition, args...)
+	if err != nil {
+		return nil, err
+	}
+	tables, err := queryTables(tx, condition, args...)
+	if err != nil {
+		return nil, err
+	}
+	all := map[string]status{}
+	for _, p := range slices.DeleteFunc(proxies, func(p proxy) bool { return tables[p.nodeID] == nil }) {
+		var r report
+		if p.reported != nil {
+			if r, err = getReport(tx, p.nodeID); err != nil {
+				return nil, err
+			}
+		}
+		for _, route := range tables[p.nodeID].routes {
+			key := statusKey(route)
+			all[key] = all[key].with(p, r.routeStatus(p, key), r.Certificates[route.Host])
+		}
+	}
+	return all, nil
+}
+
+// routeStatus returns the status of a route, with a message that names the node.
+// A proxy outlives its agent, so the routes of an offline node keep their state.
+func (r report) routeStatus(p proxy, key string) routeStatus {
+	s := r.Routes[key]
+	s.State = cmp.Or(s.State, api.RoutePending)
+	switch {
+	case p.offline:
+		s.Message = "node " + p.node + " is offline, so the state may be out of date"
+	case s.State == api.RouteActive:
+		s.Message = ""
+	case s.Message == "" && r.Health != nil && !r.Health.Ready:
+		s.Message = p.node + ": " + api.Truncate(cmp.Or(r.Health.Message, string(r.Health.Reason)), api.MaxRouteMessage)
+	case s.Message == "" && s.State == api.RoutePending:
+		s.Message = "waiting for node " + p.node
+	default:
+		s.Message = p.node + ": " + cmp.Or(s.Message, string(s.State))
+	}
+	return s
+}
+
+// with adds a node. c is the zero value if the node reported no certificate.
+func (s status) with(p proxy, r routeStatus, c api.CertificateStatus) status {
+	if s.nodes++; s.nodes == 1 {
+		s.settings = p.settings
+	}
+	if r.State == api.RouteActive {
+		s.active++
+	}
+	if s.Message == "" || slices.Index(routeStates, r.State) > slices.Index(routeStates, s.State) {
+		s.routeStatus = r
+	}
+	if c.State != "" && (s.certificate == nil || isWorse(c, *s.certificate)) {
+		s.certificate = new(c)
+	}
+	return s
+}
+
+func isWorse(a, b api.CertificateStatus) bool {
+	if a.State == b.State {
+		return a.ExpiresAt != nil && (b.ExpiresAt == nil || a.ExpiresAt.Before(*b.ExpiresAt))
+	}
+	return slices.Index(certificateStates, a.State) > slices.Index(certificateStates, b.State)
+}
+
+// summarize adds the status to routes. unserved is the message for those without one.
+func summarize(routes []api.AppRoute, all map[string]status, unserved string, now time.Time) []api.RouteSummary {
+	items := make([]api.RouteSummary, len(routes))
+	for i, r := range routes {
+		s, ok := all[statusKey(r)]
+		if !ok {
+			s.routeStatus = routeStatus{api.RoutePending, unserved}
+		}
+		if c := s.certificate; c != nil && c.ExpiresAt != nil && now.After(*c.ExpiresAt) {
+			s.certificate = new(*c) // c is cached
+			s.certificate.State = api.CertExpired
+		}
+		items[i] = api.RouteSummary{
+			AppRoute: r, URL: routeURL(r.Route, s.settings), State: s.State, Message: s.Message,
+			Nodes: s.nodes, ActiveNodes: s.active, CertificateStatus: s.certificate,
+		}
+	}
+	return items
+}
+
+func routeURL(r api.Route, settings api.IngressSettings) string {
+	httpPort, httpsPort := settings.Ports()
+	origin := strings.TrimSuffix(fmt.Sprintf("https://%s:%d", r.Host, httpsPort), ":443")
+	if r.TLS == api.TLSNone {
+		origin = strings.TrimSuffix(fmt.Sprintf("http://%s:%d", r.Host, httpPort), ":80")
+	}
+	return origin + strings.TrimSuffix(r.Path, "/")
+}

@@ -1,0 +1,52 @@
+package ingress
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
+	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+func isPaused(tx *store.Tx) (bool, error) {
+	since, err := fleetpause.Since(tx)
+	return !since.IsZero(), err
+}
+
+// ResetAfterRestore marks all reports as out of date and makes the nodes send new
+// ones. That includes nodes without ingress, which may have enabled it after the
+// backup.
+func ResetAfterRestore(tx *store.Tx) error {
+	tx.InvalidateCache()
+	if _, err := tx.Exec(`UPDATE node_ingress SET reported_settings = ''`); err != nil {
+		return fmt.Errorf("reset ingress reports: %w", err)
+	}
+	_, err := node.Routes.BumpAllCursors(tx)
+	return err
+}
+
+// FleetResumed makes the nodes fetch their documents, which are no longer paused.
+func (s *Service) FleetResumed(tx *store.Tx) error {
+	ids, err := node.Routes.BumpAllCursors(tx)
+	for _, id := range ids {
+		tx.AfterCommit(func() { s.cfg.Hub.Nudge(id) })
+	}
+	return err
+}
+
+// Differences returns the nodes that report other settings than the stored ones.
+func Differences(tx *store.Tx) (items []api.Difference, err error) {
+	proxies, err := queryProxies(tx, `i.reported_settings NOT IN ('', i.settings)`)
+	for _, p := range slices.DeleteFunc(proxies, proxy.applied) {
+		reason := "the node's ingress settings differ from the stored ones and will be replaced"
+		if actual, desired := describeSettings(*p.reported), describeSettings(p.settings); actual != desired {
+			reason = fmt.Sprintf("ingress is %s, but will be %s", actual, desired)
+		}
+		items = append(items, api.Difference{
+			NodeID: p.nodeID, Node: p.node, NodeApp: api.NodeApp{Action: api.PlacementUpdate, Reason: reason},
+		})
+	}
+	return items, err
+}

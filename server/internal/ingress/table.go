@@ -1,0 +1,158 @@
+package ingress
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/deployment"
+	"github.com/beckon-fleet/beckon/server/internal/revision"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// maxTableBytes limits the routes and certificates in a response. The rest is
+// for the settings and the envelope.
+const maxTableBytes = api.MaxBody - 128<<10
+
+// table is the routes of one node.
+type table struct {
+	routes       []api.AppRoute // with unique keys, and one source of certificates per host
+	certificates []string       // names, including those that only overridden routes use
+}
+
+// newTable merges routes. Where they conflict, the first one wins.
+func newTable(routes []api.AppRoute) *table {
+	t := &table{routes: []api.AppRoute{}}
+	keys, hosts, names := map[string]bool{}, map[string]api.Route{}, map[string]bool{}
+	for _, r := range routes {
+		if r.Certificate != "" {
+			names[r.Certificate] = true
+		}
+		if keys[r.Key()] {
+			continue
+		}
+		if first, ok := hosts[r.Host]; ok {
+			r.TLS, r.Certificate = first.TLS, first.Certificate
+		}
+		keys[r.Key()], hosts[r.Host] = true, r.Route
+		t.routes = append(t.routes, r)
+	}
+	t.certificates = slices.Sorted(maps.Keys(names))
+	return t
+}
+
+// checkGrowth is like checkSize for the table that the node has while it deploys
+// routes. It accepts a deploy that adds nothing, so that an oversized table can shrink.
+func (t *table) checkGrowth(tx *store.Tx, routes []api.AppRoute, nodeName string) error {
+	next := newTable(slices.Concat(routes, t.routes))
+	next.certificates = slices.Compact(slices.Sorted(slices.Values(append(next.certificates, t.certificates...))))
+	if len(next.routes) == len(t.routes) && len(next.certificates) == len(t.certificates) &&
+		errors.Is(t.checkSize(tx, nodeName), api.TooLarge) {
+		return nil
+	}
+	return next.checkSize(tx, nodeName)
+}
+
+// checkSize returns [api.TooLarge] if the table does not fit in one response.
+func (t *table) checkSize(tx *store.Tx, nodeName string) error {
+	data, err := json.Marshal(t.routes)
+	if err != nil {
+		return fmt.Errorf("encode routes: %w", err)
+	}
+	size := len(data) + bytes.Count(data, []byte(`"`)) // an envelope escapes quotes
+	for _, name := range t.certificates {
+		var n int
+		err := tx.QueryRow(`SELECT COALESCE(MAX(size_bytes), 0) FROM certificates WHERE name = $1`, name).Scan(&n)
+		if err != nil {
+			return fmt.Errorf("read certificate size: %w", err)
+		}
+		size += (n + 2) * 4 / 3 // in base64, with a separator
+	}
+	if size > maxTableBytes {
+		return api.Errorf(api.TooLarge, "the %d routes and %d certificates of node %s need %d KiB, but the limit "+
+			"is %d KiB; use wildcard hosts or move apps to other nodes",
+			len(t.routes), len(t.certificates), nodeName, (size+1023)>>10, maxTableBytes>>10)
+	}
+	return nil
+}
+
+const (
+	fromRoutedDeployments = `
+		FROM nodes n JOIN deployments d ON d.node_id = n.id JOIN revisions r ON r.id = d.revision_id
+		WHERE n.status = 'active' AND r.routes_digest <> '' AND ` + deployment.IsActive
+	// A deploy overrides no route until it succeeds. Otherwise the newest deployment
+	// wins, because its app was the last to own the route.
+	byPrecedence = ` ORDER BY d.state IN ('waiting', 'starting'), d.id DESC`
+)
+
+// queryTables returns, by node ID, the tables of the nodes that match an SQL
+// condition and have routes. Nodes with the same revisions share a table.
+func queryTables(tx *store.Tx, condition string, args ...any) (map[string]*table, error) {
+	rows, err := tx.Query(`SELECT n.id, r.id`+fromRoutedDeployments+` AND `+condition+byPrecedence, args...)
+	if err != nil {
+		return nil, fmt.Errorf("list deployments with routes: %w", err)
+	}
+	revisions := map[string][]string{} // by node ID
+	ids, err := store.Collect(rows, func(row store.Scanner) (id string, err error) {
+		var nodeID string
+		err = row.Scan(&nodeID, &id)
+		revisions[nodeID] = append(revisions[nodeID], id)
+		return id, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	routes := map[string][]api.AppRoute{} // by revision ID
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
+		r, err := revision.Get(tx, id)
+		if err != nil {
+			return nil, err
+		}
+		routes[id] = r.Redacted.Routes(r.App)
+	}
+	tables, shared := map[string]*table{}, map[string]*table{}
+	for nodeID, ids := range revisions {
+		key := strings.Join(ids, " ")
+		if shared[key] == nil {
+			var all []api.AppRoute
+			for _, id := range ids {
+				all = append(all, routes[id]...)
+			}
+			shared[key] = newTable(all)
+		}
+		tables[nodeID] = shared[key]
+	}
+	return tables, nil
+}
+
+// getTable returns a node's table, whether or not it has ingress enabled.
+func getTable(tx *store.Tx, nodeID string) (*table, error) {
+	tables, err := queryTables(tx, `n.id = $1`, nodeID)
+	return cmp.Or(tables[nodeID], newTable(nil)), err
+}
+
+// routesDigest returns a value that changes with a node's table, without reading
+// any routes.
+func routesDigest(tx *store.Tx, nodeID string) (string, error) {
+	rows, err := tx.Query(`SELECT r.routes_digest`+fromRoutedDeployments+` AND n.id = $1`+byPrecedence, nodeID)
+	if err != nil {
+		return "", fmt.Errorf("list deployments with routes: %w", err)
+	}
+	digests, err := store.Collect(rows, store.ScanText)
+	if err != nil {
+		return "", err
+	}
+	return digestOf(slices.Compact(digests))
+}
+
+func digestOf(v any) (string, error) {
+	data, err := json.Marshal(v)
+	return fmt.Sprintf("%x", sha256.Sum256(data)), err
+}
