@@ -17,7 +17,8 @@ var fieldClasses = map[string]map[string]string{
 	"public": {
 		"services": `image archive.file_id archive.sha256 archive.size_bytes platform pull_policy secrets
 			replicas job depends_on.condition depends_on.restart min_ready_s ready_timeout_s restart
-			max_restarts update_order stop_signal stop_grace_period_s node_env`,
+			max_restarts update_order stop_signal stop_grace_period_s node_env drain_timeout_s`,
+		"services.routes":    "host path strip_path port redirect tls certificate",
 		"services.ports":     "target published published_end host_ip protocol",
 		"services.mounts":    "source target read_only no_copy subpath create_host_path selinux size_bytes mode uid gid",
 		"services.resources": "cpu_cores cpu_shares cpuset mem_bytes mem_reservation_bytes mem_swap_bytes",

@@ -78,7 +78,8 @@ func (s *testServer) populateFleet() {
 	const tokenBody = `{"name": "web", "auto_approve": true, "labels": {"site": "berlin", "a.b": "1", "a/b": "2"}}`
 	do("POST", "/api/v1/join-tokens", tokenBody, 201).decode(s.t, 201, &token)
 	_, certificate := s.joinWithToken(token.Token)
-	do("PUT", "/api/v1/apps/shop", `{"image": "shop:1", "node": "web"}`, 201)
+	do("PUT", "/api/v1/apps/shop", routedSpec("shop", "web"), 201)
+	do("PUT", "/api/v1/nodes/web/ingress", `{"enabled": true}`, 200)
 	var deployed api.DeployAppResponse
 	do("POST", "/api/v1/apps/shop/deployments", `{}`, 201).decode(s.t, 201, &deployed)
 	do("POST", "/api/v1/apps/shop/deployments", `{}`, 201)
@@ -107,6 +108,13 @@ func (s *testServer) populateFleet() {
 				{"service": "canary", "replica": 1, `+usage+`}
 			]
 		}`)
+	s.send(s.client(false, certificate), "POST", s.agentURL+api.PostIngressReport.Path, `{
+		"settings": {"enabled": true},
+		"routes": [{"app": "shop", "host": "shop.test", "path": "/", "state": "active"}],
+		"certificates": [
+			{"host": "shop.test", "state": "valid", "expires_at": "2026-12-17T09:00:00Z"},
+			{"host": "canary.test", "state": "valid", "expires_at": "2026-12-17T09:00:00Z"}
+		]}`, nil).decode(s.t, 200, &struct{}{})
 	_, otherCertificate := s.join("odd")
 	heartbeat(s.client(false, otherCertificate), `, "transport_status": {"transport": "canary-transport"}`)
 	do("POST", "/api/v1/join-tokens", `{"name": "new"}`, 201)
@@ -158,6 +166,8 @@ func TestMetrics(t *testing.T) {
 			`beckon_app_instances_ready{app="shop",node="web",service="shop"}`:                     1,
 			`beckon_app_instances_desired{app="shop",node="web",service="shop"}`:                   2,
 			`beckon_app_volume_bytes{app="shop",node="web"}`:                                       700,
+			`beckon_routes{app="shop",state="active"}`:                                             1,
+			`beckon_route_certificate_expires_timestamp_seconds{host="shop.test",tls="acme"}`:      1797498000,
 			`beckon_commands{state="queued"}`:                                                      2,
 			`beckon_commands{state="acked"}`:                                                       0,
 			`beckon_events_total{kind="node_joined"}`:                                              2,

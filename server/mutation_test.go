@@ -175,6 +175,10 @@ func (m *mutationChecker) checkPlanRoute() {
 }
 
 func (m *mutationChecker) checkAdminRoutes() {
+	certificate, _ := certificateBody(m.t)
+	m.call("PUT", "/certificates/{name}", "site", certificate)
+	m.call("DELETE", "/certificates/{name}", "site", "")
+	m.call("PUT", "/nodes/{node}/ingress", "web", `{"enabled": true}`)
 	m.call("PUT", "/settings", "", `{"log_level": "debug"}`)
 	m.call("PUT", "/nodes/{node}/settings", "web", `{"tier": 1}`)
 	m.call("POST", "/nodes/{node}/allow-signed", "web", `{"allow": true}`)

@@ -31,7 +31,7 @@ func TestListCursors(t *testing.T) {
 	s := startServer(t, Config{})
 	for _, name := range []string{"web", "db"} {
 		nodeID, _ := s.join(name)
-		s.asAdmin("PUT", "/api/v1/apps/"+name, `{"image": "shop:1", "node": "web"}`)
+		s.asAdmin("PUT", "/api/v1/apps/"+name, routedSpec(name, "web"))
 		s.asAdmin("POST", "/api/v1/apps/"+name+"/deployments", `{}`)
 		s.asAdmin("POST", "/api/v1/secrets/"+name, `{"values": {"A": "1"}}`)
 		s.asAdmin("POST", "/api/v1/operator-tokens", `{"name": "`+name+`", "scope": "read"}`)
@@ -39,6 +39,8 @@ func TestListCursors(t *testing.T) {
 		s.asAdmin("PUT", "/api/v1/alert-channels/"+name, `{"url": "ntfy://127.0.0.1:1/topic"}`)
 		execSQL(t, s.store, `INSERT INTO alerts (id, kind, started_at, fired_at) VALUES ($1, 'node_offline', 1, 1)`,
 			"alr_"+name)
+		certificate, _ := certificateBody(t)
+		s.asAdmin("PUT", "/api/v1/certificates/"+name, certificate)
 		s.upload(name, nil)
 		s.signIn(s.token)
 

@@ -74,7 +74,11 @@ func validRequests() []any {
 		&api.PutAppRequest{App: "web", AppDefinition: app},
 		&api.DeployAppRequest{App: "web", AppDefinition: app},
 		&api.PlanAppRequest{App: "web", AppDefinition: app},
-		&serviceRequest{api.Service{Image: "i", Restart: api.RestartOnFailure, Ports: []api.Port{{Target: 1}}}},
+		&serviceRequest{api.Service{
+			Image: "i", Restart: api.RestartOnFailure, Ports: []api.Port{{Target: 1}}, Routes: []api.Route{{Host: "a"}},
+		}},
+		&api.PutNodeIngressRequest{},
+		&api.IngressReport{},
 		&api.RollbackAppRequest{},
 		&api.NodeMetricsRequest{},
 		&api.AppMetricsRequest{},

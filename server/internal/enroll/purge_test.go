@@ -26,6 +26,7 @@ func TestPurgeDeletesRemovedNodes(t *testing.T) {
 		live, former, purged := f.Join(t, "live"), f.Join(t, "former"), f.Join(t, "purged")
 		deploy("kept", former)
 		deploy("removed", purged)
+		purged.PutIngress(t, api.IngressSettings{Enabled: true})
 		f.Exec(t, `WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1001)
 			INSERT INTO commands (id, node_id, seq, kind, payload, state, created_at, expires_at)
 			SELECT 'cmd_' || i, $1, i, 'stop', '{}', 'canceled', 0, 0 FROM n`, purged.ID) // needs three purge batches
@@ -78,7 +79,7 @@ func TestPurgeDeletesRemovedNodes(t *testing.T) {
 		purge(api.DefaultJoinTokenTTL) // a token's retention period starts when it expires
 		for _, table := range []string{
 			"batch_nodes", "commands", "deployments", "events", "grant_uses",
-			"join_tokens", "log_leases", "metric_chunks", "node_keys", "orphans", "rollout_nodes",
+			"join_tokens", "log_leases", "metric_chunks", "node_ingress", "node_keys", "orphans", "rollout_nodes",
 			"secret_deliveries", "secret_reads", "unreported_nodes", "volumes",
 		} {
 			if n := f.Count(t, `FROM `+table+` WHERE node_id = $1`, purged.ID); (n > 0) != (table == "events") {
@@ -106,7 +107,7 @@ func TestPurgeCoversAllNodeTables(t *testing.T) {
 	})
 	want := []string{
 		"batch_nodes", "commands", "deployments", "events", "grant_uses",
-		"join_tokens", "log_leases", "metric_chunks", "node_keys", "orphans", "rollout_nodes",
+		"join_tokens", "log_leases", "metric_chunks", "node_ingress", "node_keys", "orphans", "rollout_nodes",
 		"secret_deliveries", "secret_reads", "unreported_nodes", "volumes",
 	}
 	if err != nil || !slices.Equal(tables, want) {

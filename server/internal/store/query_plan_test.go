@@ -42,6 +42,7 @@ func TestAgentRequestsDoNotScanTheFleet(t *testing.T) {
 	for _, name := range []string{"a", "b"} {
 		a := f.JoinWith(t, api.CreateJoinTokenRequest{Name: name, Labels: labels}, api.JoinRequest{})
 		a.Heartbeat(t, hello)
+		a.PutIngress(t, api.IngressSettings{Enabled: true})
 		agents = append(agents, a)
 	}
 	f.FlushAndSweep(t)
@@ -63,9 +64,12 @@ func TestAgentRequestsDoNotScanTheFleet(t *testing.T) {
 	}
 	check(f.Secrets.Set(ctx, api.SetSecretRequest{Secret: "db", Values: map[string]string{"PW": "1"}}))
 	var deployed api.DeployAppResponse
-	for _, image := range []string{"web:1", "web:2"} {
-		def := servertest.Definition(image, api.Placement{Labels: labels})
-		def.Secrets, def.Rollout = []string{"db"}, api.RolloutPolicy{Canary: new(0), MaxParallel: "100%"}
+	for _, host := range []string{"a.test", "b.test"} {
+		def := servertest.RoutedApp("", api.Route{Host: host})
+		service := def.Spec.Services["web"]
+		service.Secrets, service.PullPolicy = []string{"db"}, ""
+		def.Spec.Services["web"] = service
+		def.Labels, def.Rollout = labels, api.RolloutPolicy{Canary: new(0), MaxParallel: "100%"}
 		var err error
 		deployed, err = f.Apps.Deploy(ctx, api.DeployAppRequest{App: "web", AppDefinition: def})
 		check(nil, err)
@@ -116,7 +120,9 @@ func runNextCommand(t *testing.T, a *servertest.Agent, hello api.HeartbeatReques
 			api.DeploymentReport{DeploymentID: id, State: api.DeploymentRunning})
 	}
 	_, err := a.Apps.Report(a.Context(t.Context()), report)
-	if err := errors.Join(err, a.Authorize(t, a.ID)); err != nil {
+	_, fetchErr := a.Ingress.Fetch(a.Context(t.Context()), api.DocumentRequest{})
+	a.ReportIngress(t, api.IngressReport{Settings: api.IngressSettings{Enabled: true}})
+	if err := errors.Join(err, fetchErr, a.Authorize(t, a.ID)); err != nil {
 		t.Fatal(err)
 	}
 }

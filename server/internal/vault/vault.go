@@ -1,6 +1,6 @@
 // Package vault stores encrypted values in the database: secret values, app
-// specs, file keys and registry passwords. They share one table, so that key
-// rotation and integrity checks cover all of them. The keys are in a file
+// specs, file keys, certificates and registry passwords. They share one table, so
+// that key rotation and integrity checks cover all of them. The keys are in a file
 // outside the database.
 package vault
 
