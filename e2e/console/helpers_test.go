@@ -24,7 +24,7 @@ func waitUntilLive(b *browser.Browser) { b.WaitForText("#connection", "Live") }
 
 func selectNodes(b *browser.Browser, names ...string) {
 	for _, name := range names {
-		b.ClickOn("[data-select][value=" + name + "]")
+		b.ClickOn("[data-select=" + name + "]")
 	}
 }
 

@@ -30,7 +30,7 @@ func allActions() map[string]anyAction {
 
 // An action maps a form to an API request. GET /actions/NAME returns its dialog,
 // and POST submits it. The query identifies the target. In title, help and
-// message, $name stands for the value of that parameter.
+// message, $name stands for the value of that parameter; see [displayValues].
 type action[Req, Res any] struct {
 	endpoint api.Endpoint[Req, Res]
 	build    func(*form.Values) Req
@@ -115,7 +115,17 @@ func (a action[Req, Res]) dialog(r *request, target string) dialog {
 }
 
 func expand(text string, params url.Values) string {
-	return os.Expand(text, func(name string) string { return strings.Join(params[name], ", ") })
+	return os.Expand(text, func(name string) string { return strings.Join(displayValues(params, name), ", ") })
+}
+
+// displayValues returns the values of a parameter as the user should see them.
+// Names can be reused, so a button passes an ID in a parameter such as node, and
+// the name to display in node_name.
+func displayValues(params url.Values, param string) []string {
+	if names := params[param+"_name"]; len(names) == len(params[param]) {
+		return names
+	}
+	return params[param]
 }
 
 func (a action[Req, Res]) submit(r *request) error {
@@ -168,6 +178,7 @@ func (a action[Req, Res]) buildRequests(r *request) (requests []Req, err error) 
 		return nil, api.Errorf(api.Invalid, "select 1 to %d items", api.MaxPage)
 	}
 	values.Form.Del(a.bulkParam)
+	values.Form.Del(a.bulkParam + "_name")
 	if len(targets)*len(values.Form.Encode()) > api.MaxBody { // each request has its own copy
 		return nil, api.Errorf(api.Invalid, "the form is too large for %s", count(len(targets), "item"))
 	}
@@ -185,7 +196,7 @@ func (a action[Req, Res]) submitBulk(r *request, requests []Req) error {
 	for i, req := range requests {
 		if _, err := client.Call(r.Context(), r.client, a.endpoint, req); err != nil {
 			e := r.publicError(err)
-			failures, code = append(failures, r.Form[a.bulkParam][i]+": "+e.Detail), e.Code
+			failures, code = append(failures, displayValues(r.Form, a.bulkParam)[i]+": "+e.Detail), e.Code
 		}
 	}
 	if len(failures) > 0 {

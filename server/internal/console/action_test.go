@@ -307,3 +307,30 @@ func TestEditorDoesNotOverwriteOtherDeploys(t *testing.T) {
 		admin.get("/apps/shop/edit").expect(http.StatusOK, "web:2")
 	})
 }
+
+func TestNodeDialogsSurviveNameReuse(t *testing.T) {
+	t.Parallel()
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		startNodes(sc, "web-1", "web-2")
+		admin, id := signIn(sc, sc.Token), sc.Node("web-1").ID
+		for _, tab := range []string{"", "/diagnostics", "/settings"} {
+			for _, target := range admin.get("/nodes/web-1"+tab).attributes("data-dialog", "") {
+				if !strings.Contains(target, id) {
+					t.Errorf("%s does not identify the node by ID", target)
+				}
+			}
+		}
+		if got := admin.get("/nodes?q=web-1").attributes("value", id); len(got) != 1 {
+			t.Errorf("row selection = %q, want %s", got, id)
+		}
+
+		cordon := admin.get("/nodes/web-1").attributes("data-dialog", "/actions/node/cordon")[0]
+		admin.get(cordon).expect(http.StatusOK, "Cordon web-1?")
+		simcluster.Must(sc, api.UpdateNode, api.UpdateNodeRequest{Node: "web-1", Name: "old"})
+		simcluster.Must(sc, api.UpdateNode, api.UpdateNodeRequest{Node: "web-2", Name: "web-1"})
+		admin.post(cordon, nil).expect(http.StatusOK, "Cordoned web-1")
+		if got := sc.Node("old").Availability; got != api.Cordoned {
+			t.Errorf("availability of the original node = %s, want cordoned", got)
+		}
+	})
+}

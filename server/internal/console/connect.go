@@ -27,8 +27,12 @@ type connectProgressPage struct {
 func loadConnectProgress(r *request) connectProgressPage {
 	r.require(api.GetNode)
 	id := r.PathValue("node")
+	node := getOptional(r, api.GetNode, api.NodeRequest{Node: id})
+	if node != nil {
+		id = node.ID // the path may have a name
+	}
 	return connectProgressPage{
-		Node:    getOptional(r, api.GetNode, api.NodeRequest{Node: id}),
+		Node:    node,
 		Approve: connectActions["node/approve"].dialog(r, "/actions/node/approve?node="+url.QueryEscape(id)),
 	}
 }

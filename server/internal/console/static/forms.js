@@ -16,7 +16,10 @@ export function toast(message) {
 on("click", "[data-dialog]", async (button) => {
   const url = new URL(button.dataset.dialog, location.href);
   if (button.closest("#bulk-actions")) {
-    for (const box of selectedRows()) url.searchParams.append(box.name, box.value);
+    for (const box of selectedRows()) {
+      url.searchParams.append(box.name, box.value);
+      url.searchParams.append(`${box.name}_name`, box.dataset.select);
+    }
   }
   button.ariaBusy = "true";
   try {
