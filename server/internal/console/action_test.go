@@ -334,3 +334,25 @@ func TestNodeDialogsSurviveNameReuse(t *testing.T) {
 		}
 	})
 }
+
+func TestNoRollbackToTheRunningRevision(t *testing.T) {
+	t.Parallel()
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		startNodes(sc, "web-1")
+		admin := signIn(sc, sc.Token)
+		const broken = `{image: missing, pull_policy: never}`
+		for i, step := range []struct {
+			service string
+			buttons int
+		}{{`{image: "web:1"}`, 0}, {broken, 0}, {`{image: "web:2"}`, 1}} {
+			sc.DeployDefinition("shop", api.AppDefinition{Compose: "services: {web: " + step.service + "}"})
+			waitForAgents()
+			for _, page := range []string{"/apps/shop", "/apps/shop/revisions", "/rollouts/shop"} {
+				got := admin.get(page).expect(http.StatusOK, "").attributes("data-dialog", "/actions/app/rollback")
+				if len(got) != step.buttons {
+					t.Errorf("at revision %d, %s offers %v, want %d rollbacks", i+1, page, got, step.buttons)
+				}
+			}
+		}
+	})
+}

@@ -22,6 +22,7 @@ func loadAppHeader(r *request) appHeader {
 type appPage struct {
 	appHeader
 	Rollout     *api.Rollout // the latest one, if any
+	CanRollBack bool
 	Deployments api.Page[api.Deployment]
 }
 
@@ -30,6 +31,7 @@ func loadApp(r *request) appPage {
 	return appPage{
 		appHeader:   h,
 		Rollout:     getOptional(r, api.GetRollout, api.RolloutRequest{Rollout: h.App.Name}),
+		CanRollBack: canRollBack(h.App),
 		Deployments: loadDeployments(r, api.ListDeploymentsRequest{App: h.App.Name}),
 	}
 }

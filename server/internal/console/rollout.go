@@ -6,16 +6,23 @@ import (
 )
 
 type rolloutPage struct {
-	Rollout api.Rollout
-	Nodes   api.Page[api.RolloutNode]
+	Rollout     api.Rollout
+	Nodes       api.Page[api.RolloutNode]
+	CanRollBack bool
 }
 
 func loadRollout(r *request) rolloutPage {
 	rollout := get(r, api.GetRollout, api.RolloutRequest{Rollout: r.PathValue("id")})
-	return rolloutPage{rollout, get(r, api.ListRolloutNodes, api.ListRolloutNodesRequest{
+	app := getOptional(r, api.GetApp, api.AppRequest{App: rollout.App})
+	nodes := get(r, api.ListRolloutNodes, api.ListRolloutNodesRequest{
 		PageRequest: r.pageRequest(), Rollout: rollout.ID, State: api.RolloutNodeState(r.FormValue("state")),
-	})}
+	})
+	return rolloutPage{rollout, nodes, app != nil && app.Revision == rollout.Revision && canRollBack(*app)}
 }
+
+// canRollBack reports whether there is anything to undo in an app's latest
+// revision. If it failed everywhere, the nodes already run the previous one.
+func canRollBack(app api.App) bool { return app.Revision > 1 && app.Status.FallbackRevision == 0 }
 
 func targetRollout(v *form.Values) api.ChangeRolloutRequest {
 	return api.ChangeRolloutRequest{Rollout: v.String("id")}
