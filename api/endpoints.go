@@ -161,7 +161,7 @@ var OperatorEndpoints = []AnyEndpoint{
 	CreateJoinToken, ListJoinTokens, RevokeJoinToken,
 	ListNodes, GetNode, GetDiagnosis, ApproveNode, AllowSigned, RevokeNode, PutNodeSettings,
 	UpdateNode, DeleteNode,
-	GetNodeMetrics, GetAppMetrics,
+	GetNodeMetrics, GetAppMetrics, GetAppTraffic,
 	GetSettings, PutSettings,
 	PutApp, ListApps, GetApp, DeleteApp, RestartApp, StopApp, DeployApp, RollbackApp, GetAppLogs,
 	StartApp, PlanApp, DiffApp, ExportApp, UpdateAppEnv, ListRevisions,

@@ -104,6 +104,7 @@ func (m *Metrics) UnmarshalJSON(data []byte) error {
 		valid, m.Omitted = valid[:MaxInstances], m.Omitted+excess
 	}
 	m.Instances, m.dropped = valid, dropped
+	m.dropInvalidTraffic()
 	return nil
 }
 

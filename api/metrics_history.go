@@ -95,15 +95,24 @@ type MetricsHistory struct {
 	// Number of nodes whose instances are partly or entirely left out because of
 	// the limit on series. Filter by node or service to see them.
 	Omitted int `json:"omitted,omitempty"`
+	// For an app's traffic, the retained revisions that were created in the range,
+	// oldest first.
+	Deploys []DeployMarker `json:"deploys,omitempty"`
 }
 
-// MetricSeries is the history of one metric of a node or an instance.
+// DeployMarker is the time at which the deploy of a revision began.
+type DeployMarker struct {
+	Revision int64     `json:"revision"`
+	At       time.Time `json:"at"`
+}
+
+// MetricSeries is the history of one metric of a node, an instance or an app.
 type MetricSeries struct {
 	// For a node: cpu_pct (0 to 100), mem_used or disk_used (bytes). For an
-	// instance: cpu_cores or mem_bytes.
+	// instance: cpu_cores or mem_bytes. For an app, see [GetAppTraffic].
 	Metric string `json:"metric"`
-	// Node name.
-	Node string `json:"node"`
+	// Node name. Omitted for an app's traffic, as are service and replica.
+	Node string `json:"node,omitempty"`
 	// App name. Omitted for a node's own series, as are service and replica.
 	App     string `json:"app,omitempty"`
 	Service string `json:"service,omitempty"`

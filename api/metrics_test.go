@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
 )
 
 // Malformed and out-of-range values are dropped individually. The test node has
@@ -36,7 +38,8 @@ func TestMetricsDropInvalidValues(t *testing.T) {
 				"metrics.instances[2] metrics.instances[3].started_at",
 			`{"instances":[{"deployment_id":"d2"},{"deployment_id":"d3"}]}`,
 		},
-		`[]`: {"metrics", "null"},
+		`{"traffic": []}`: {"", `{"traffic":[]}`},
+		`[]`:              {"metrics", "null"},
 	} {
 		req := decodeHeartbeat(t, `"metrics": `+fields)
 		decoded, err := json.Marshal(req.Metrics)
@@ -55,6 +58,35 @@ func TestMetricsAreBounded(t *testing.T) {
 	m := decodeHeartbeat(t, `"metrics": {"omitted": 4, "instances": [`+strings.Join(all, ",")+`]}`).Metrics
 	if len(m.Instances) != 100 || m.Instances[99].DeploymentID != "d99" || m.Omitted != 34 {
 		t.Errorf("got %d instances and %d omitted, want the first 100 and 34", len(m.Instances), m.Omitted)
+	}
+}
+
+func TestTrafficDropsInvalidEntries(t *testing.T) {
+	for _, entry := range []string{
+		`7`, `null`, `{"requests": 1}`, `{"host": "a.test", "requests": 1}`, `{"host": "b.test/path"}`,
+		`{"host": "b.test", "requests": "1"}`, `{"host": "b.test", "requests": -1}`,
+		`{"host": "b.test", "requests": 1000000001}`, `{"host": "b.test", "requests": 1, "slow": 2}`,
+		`{"host": "b.test", "requests": 3, "r2xx": 2, "r5xx": 2}`, `{"host": "b.test", "r2xx": 1, "r3xx": -1}`,
+		`{"host": "b.test", "dur_sum_ms": -1}`, `{"host": "b.test", "dur_sum_ms": 1e300}`,
+	} {
+		req := decodeHeartbeat(t, `"metrics": {"traffic_omitted": -1, "traffic": [
+			{"host": "a.test", "requests": 3, "r2xx": 2, "dur_sum_ms": 0.5, "future": 1}, `+entry+`]}`)
+		want := []api.HostTraffic{{Host: "a.test", Requests: 3, Status2xx: 2, DurationSumMS: 0.5}}
+		dropped := []string{"metrics.traffic_omitted", "metrics.traffic[1]"}
+		if got := req.Metrics.Traffic; !slices.Equal(got, want) || !slices.Equal(req.Dropped, dropped) {
+			t.Errorf("%s: decoded %v and dropped %v, want %v and %v", entry, got, req.Dropped, want, dropped)
+		}
+	}
+}
+
+func TestTrafficIsBounded(t *testing.T) {
+	var all []string
+	for i := range 230 {
+		all = append(all, fmt.Sprintf(`{"host": "h%d"}`, i))
+	}
+	m := decodeHeartbeat(t, `"metrics": {"traffic_omitted": 4, "traffic": [`+strings.Join(all, ",")+`]}`).Metrics
+	if len(m.Traffic) != 200 || m.Traffic[199].Host != "h199" || m.TrafficOmitted != 34 {
+		t.Errorf("got %d hosts and %d omitted, want the first 200 and 34", len(m.Traffic), m.TrafficOmitted)
 	}
 }
 

@@ -102,6 +102,12 @@ func (s *testServer) populateFleet() {
 		"clock_skew_s": 60,
 		"metrics": {
 			"node": {"cpu_pct": 25, "mem_used": 400, "disk_used": 500},
+			"traffic": [
+				{"host": "shop.test", "requests": 15, "r2xx": 5, "r3xx": 4, "r4xx": 3, "r5xx": 2,
+					"dur_sum_ms": 9500, "slow": 6},
+				{"host": "canary.test", "requests": 1}
+			],
+			"traffic_omitted": 7,
 			"instances": [
 				{"service": "shop", "replica": 1, `+usage+`},
 				{"service": "shop", "replica": 1, `+usage+`},
@@ -168,6 +174,14 @@ func TestMetrics(t *testing.T) {
 			`beckon_app_volume_bytes{app="shop",node="web"}`:                                       700,
 			`beckon_routes{app="shop",state="active"}`:                                             1,
 			`beckon_route_certificate_expires_timestamp_seconds{host="shop.test",tls="acme"}`:      1797498000,
+			`beckon_ingress_requests_total{code="2xx",host="shop.test"}`:                           5,
+			`beckon_ingress_requests_total{code="3xx",host="shop.test"}`:                           4,
+			`beckon_ingress_requests_total{code="4xx",host="shop.test"}`:                           3,
+			`beckon_ingress_requests_total{code="5xx",host="shop.test"}`:                           2,
+			`beckon_ingress_requests_total{code="other",host="shop.test"}`:                         1,
+			`beckon_ingress_request_duration_seconds_total{host="shop.test"}`:                      9.5,
+			`beckon_ingress_slow_requests_total{host="shop.test"}`:                                 6,
+			`beckon_ingress_omitted_hosts_total`:                                                   7,
 			`beckon_commands{state="queued"}`:                                                      2,
 			`beckon_commands{state="acked"}`:                                                       0,
 			`beckon_events_total{kind="node_joined"}`:                                              2,

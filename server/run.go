@@ -94,6 +94,7 @@ func (s *Server) flushBuffers() {
 		s.svc.Logs.Sweep(ctx),
 		s.svc.Audit.Flush(ctx),
 		s.svc.Operators.Flush(ctx),
+		s.svc.Traffic.FlushAll(ctx),
 		s.svc.History.FlushAll(ctx), // last, because it takes longest and matters least
 	)
 	if err != nil {
@@ -161,6 +162,8 @@ func (s *Server) startJobs(ctx context.Context, wg *sync.WaitGroup) {
 		{"prune console sessions", time.Hour, s.svc.Operators.PruneSessions},
 		{"flush metrics history", history.FlushInterval, s.svc.History.Flush},
 		{"prune metrics history", time.Hour, s.svc.History.Prune},
+		{"flush traffic history", history.TrafficFlushInterval, s.svc.Traffic.Flush},
+		{"prune traffic history", time.Hour, s.svc.Traffic.Prune},
 		{"prune idempotency keys", time.Hour, s.svc.Idempotency.Sweep},
 		{"prune unused files", time.Hour, s.svc.Files.Sweep},
 		{"prune secret reads and deliveries", time.Hour, s.svc.Secrets.Sweep},

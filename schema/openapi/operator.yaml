@@ -1101,6 +1101,58 @@ paths:
           $ref: '#/components/responses/Problem503.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/apps/{app}/traffic:
+    get:
+      operationId: GetAppTraffic
+      tags:
+        - apps
+      summary: Returns the history of an app's HTTP traffic
+      description: 'GetAppTraffic returns the history of an app''s HTTP traffic. The
+        response always has five series, which cover all of the app''s hosts and nodes:
+        requests_per_s, client_errors_per_s (4xx), server_errors_per_s (5xx), slow_requests_per_s
+        (over one second) and latency_ms (the mean). Steps are whole minutes.'
+      security:
+        - operatorToken:
+            - read
+      x-app-limited-tokens: true
+      parameters:
+        - name: app
+          in: path
+          description: App ID or name.
+          required: true
+          schema:
+            type: string
+        - $ref: '#/components/parameters/MetricsRange.Since'
+        - $ref: '#/components/parameters/MetricsRange.Until'
+        - $ref: '#/components/parameters/MetricsRange.StepS'
+      responses:
+        "200":
+          description: 'OK: a set of time series with the same start, step and length'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/MetricsHistory'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/settings:
     get:
       operationId: GetSettings
@@ -8911,7 +8963,8 @@ components:
         publish:
           type: string
           description: 'Node address at which to publish the port, as IP:PORT. Requires
-            port. Default: a free port on 127.0.0.1.'
+            port. Default: a free port on 127.0.0.1, or none if a route forwards to
+            the port.'
         resources:
           $ref: '#/components/schemas/Resources'
         restart:
@@ -8925,6 +8978,11 @@ components:
           type: array
           items:
             type: string
+        routes:
+          type: array
+          items:
+            $ref: '#/components/schemas/Route'
+          description: A route without a port of its own forwards to port.
         node:
           type: string
           description: Node ID or name.
@@ -8973,6 +9031,19 @@ components:
           items:
             type: string
           description: Ignored Compose keys and other notices.
+    DeployMarker:
+      description: DeployMarker is the time at which the deploy of a revision began.
+      type: object
+      required:
+        - revision
+        - at
+      properties:
+        revision:
+          type: integer
+          format: int64
+        at:
+          type: string
+          format: date-time
     DeployPayload:
       description: DeployPayload is the payload of a deploy command.
       type: object
@@ -10247,20 +10318,21 @@ components:
           additionalProperties:
             type: string
     MetricSeries:
-      description: MetricSeries is the history of one metric of a node or an instance.
+      description: MetricSeries is the history of one metric of a node, an instance
+        or an app.
       type: object
       required:
         - metric
-        - node
         - values
       properties:
         metric:
           type: string
           description: 'For a node: cpu_pct (0 to 100), mem_used or disk_used (bytes).
-            For an instance: cpu_cores or mem_bytes.'
+            For an instance: cpu_cores or mem_bytes. For an app, see GetAppTraffic.'
         node:
           type: string
-          description: Node name.
+          description: Node name. Omitted for an app's traffic, as are service and
+            replica.
         app:
           type: string
           description: App name. Omitted for a node's own series, as are service and
@@ -10302,6 +10374,12 @@ components:
           type: integer
           description: Number of nodes whose instances are partly or entirely left
             out because of the limit on series. Filter by node or service to see them.
+        deploys:
+          type: array
+          items:
+            $ref: '#/components/schemas/DeployMarker'
+          description: For an app's traffic, the retained revisions that were created
+            in the range, oldest first.
     Mount:
       description: Mount attaches storage to a container.
       type: object
@@ -11076,7 +11154,8 @@ components:
         publish:
           type: string
           description: 'Node address at which to publish the port, as IP:PORT. Requires
-            port. Default: a free port on 127.0.0.1.'
+            port. Default: a free port on 127.0.0.1, or none if a route forwards to
+            the port.'
         resources:
           $ref: '#/components/schemas/Resources'
         restart:
@@ -11090,6 +11169,11 @@ components:
           type: array
           items:
             type: string
+        routes:
+          type: array
+          items:
+            $ref: '#/components/schemas/Route'
+          description: A route without a port of its own forwards to port.
         node:
           type: string
           description: Node ID or name.
@@ -11251,7 +11335,8 @@ components:
         publish:
           type: string
           description: 'Node address at which to publish the port, as IP:PORT. Requires
-            port. Default: a free port on 127.0.0.1.'
+            port. Default: a free port on 127.0.0.1, or none if a route forwards to
+            the port.'
         resources:
           $ref: '#/components/schemas/Resources'
         restart:
@@ -11265,6 +11350,11 @@ components:
           type: array
           items:
             type: string
+        routes:
+          type: array
+          items:
+            $ref: '#/components/schemas/Route'
+          description: A route without a port of its own forwards to port.
         node:
           type: string
           description: Node ID or name.
@@ -12655,6 +12745,24 @@ components:
         downtime:
           type: boolean
           description: Whether a running service will be briefly unavailable.
+        requests_wait:
+          type: boolean
+          description: Whether the service has downtime and routes. The proxy then
+            makes requests wait for a new instance, for up to the node's retry timeout.
+        stop_first_reason:
+          type: string
+          description: What makes a routed service stop before its replacement starts,
+            such as "a writable mount".
+        added_routes:
+          type: array
+          items:
+            type: string
+          description: Host and path of each route that the service gains on any node.
+        removed_routes:
+          type: array
+          items:
+            type: string
+          description: Host and path of each route that the service loses on any node.
         public_ports:
           type: array
           items:

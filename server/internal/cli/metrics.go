@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -31,6 +32,16 @@ func appMetricsCommand() *urfave.Command {
 	c.Flags = append(c.Flags,
 		&urfave.StringFlag{Name: "node", Usage: "Filter by `NODE`"},
 		&urfave.StringFlag{Name: "service", Usage: "Filter by `SERVICE`"})
+	return c
+}
+
+func appTrafficCommand() *urfave.Command {
+	c := metricsCommand("Show the requests, errors and latency of an app's routes over time", "APP", api.GetAppTraffic,
+		func(_ *invocation, name string, r api.MetricsRange) api.AppTrafficRequest {
+			return api.AppTrafficRequest{App: name, MetricsRange: r}
+		})
+	c.Name = "traffic"
+	c.Description += "\n\nValues cover all of the app's hosts and nodes. Requests appear within two minutes."
 	return c
 }
 
@@ -90,7 +101,7 @@ func printMetrics(inv *invocation, h api.MetricsHistory) error {
 			continue
 		}
 		var row []string
-		if s.App != "" {
+		if s.Service != "" {
 			row = []string{s.Node, s.Service, fmt.Sprint(s.Replica)}
 		}
 		peak := slices.Max(known)
@@ -102,7 +113,7 @@ func printMetrics(inv *invocation, h api.MetricsHistory) error {
 		return nil
 	}
 	header := "METRIC | LATEST | AVERAGE | PEAK | TREND"
-	if h.Series[0].App != "" {
+	if h.Series[0].Service != "" {
 		header = "NODE | SERVICE | REPLICA | " + header
 	}
 	inv.infof("since %s, in steps of %s", inv.timestamp(&h.Start),
@@ -114,7 +125,9 @@ func formatMetric(metric string, value float64) string {
 	switch {
 	case metric == api.MetricCPUPct:
 		return fmt.Sprintf("%.1f%%", value)
-	case metric == api.MetricCPUCores:
+	case metric == api.MetricLatency:
+		return fmt.Sprintf("%.1f", value)
+	case metric == api.MetricCPUCores, strings.HasSuffix(metric, "_per_s"):
 		return fmt.Sprintf("%.3f", value)
 	case value < 1:
 		return "0 B"

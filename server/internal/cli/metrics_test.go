@@ -23,3 +23,18 @@ func TestPrintAppMetrics(t *testing.T) {
 		t.Errorf("notices = %q, want the number of omitted nodes", &info)
 	}
 }
+
+func TestPrintAppTraffic(t *testing.T) {
+	var out, info strings.Builder
+	inv := &invocation{clock: new(serverClock), out: &out, info: &info}
+	err := printMetrics(inv, api.MetricsHistory{StepS: 60, Series: []api.MetricSeries{
+		{Metric: api.MetricRequests, App: "shop", Values: []*float64{new(0.5), new(0.0)}},
+		{Metric: api.MetricLatency, App: "shop", Values: []*float64{new(12.34), nil}},
+	}})
+	const want = "METRIC          LATEST  AVERAGE  PEAK   TREND\n" +
+		"requests_per_s  0.000   0.250    0.500  █▁\n" +
+		"latency_ms      12.3    12.3     12.3   █·\n"
+	if err != nil || out.String() != want {
+		t.Errorf("printMetrics() = %v, wrote\n%swant\n%s", err, &out, want)
+	}
+}

@@ -38,6 +38,7 @@ type Config struct {
 	Commands  *command.Service
 	AppLogs   *logs.Service
 	History   *history.Service
+	Traffic   *history.Traffic
 	Clock     func() time.Time
 	Log       *slog.Logger
 }
@@ -52,6 +53,7 @@ type Service struct {
 	commands  *command.Service
 	appLogs   *logs.Service
 	history   *history.Service
+	traffic   *history.Traffic
 	clock     func() time.Time
 	log       *slog.Logger
 }
@@ -61,7 +63,7 @@ func New(cfg Config) *Service {
 	return &Service{
 		store: cfg.Store, hub: cfg.Hub, authority: cfg.Authority, presence: cfg.Presence,
 		nodes: cfg.Nodes, commands: cfg.Commands, appLogs: cfg.AppLogs, history: cfg.History,
-		clock: cfg.Clock, log: cfg.Log,
+		traffic: cfg.Traffic, clock: cfg.Clock, log: cfg.Log,
 	}
 }
 
@@ -77,6 +79,9 @@ func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res 
 	followUp := s.presence.Record(caller, req)
 	if followUp.RecordMetrics {
 		s.history.Record(caller.Node, *req.Metrics)
+		if err := s.traffic.Record(ctx, caller.Node, *req.Metrics); err != nil {
+			return res, err
+		}
 	}
 	if followUp.CheckJournal {
 		if err := s.detectJournalRollback(ctx, caller, req.Applied.Commands); err != nil {

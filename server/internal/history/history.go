@@ -1,5 +1,5 @@
 // Package history stores and queries the resource usage of nodes and instances
-// over time.
+// over time, and the HTTP [Traffic] of apps.
 //
 // [Service.Record] buffers samples in memory, and [Service.Flush] merges them into
 // chunks in the database. Queries read both.

@@ -226,13 +226,19 @@ func (l level) args(nodeID string, from, to int64) []any {
 
 // Prune deletes the chunks in which every point has expired.
 func (s *Service) Prune(ctx context.Context) error {
-	for _, l := range []level{raw, hourly} {
+	return prune(ctx, s.store, []level{raw, hourly}, `
+		DELETE FROM metric_chunks WHERE (node_id, resolution_s, start_at) IN (
+			SELECT node_id, resolution_s, start_at FROM metric_chunks
+			WHERE resolution_s = $1 AND start_at <= $2 LIMIT $3)`)
+}
+
+// prune repeats a DELETE statement for each level until it has no effect. Its
+// parameters are the resolution, the latest expired start time and a row limit.
+func prune(ctx context.Context, st *store.Store, levels []level, statement string) error {
+	for _, l := range levels {
 		for deleted := true; deleted; {
-			err := s.store.Update(ctx, func(tx *store.Tx) (err error) {
-				deleted, err = tx.ExecAffected(`
-					DELETE FROM metric_chunks WHERE (node_id, resolution_s, start_at) IN (
-						SELECT node_id, resolution_s, start_at FROM metric_chunks
-						WHERE resolution_s = $1 AND start_at <= $2 LIMIT $3)`,
+			err := st.Update(ctx, func(tx *store.Tx) (err error) {
+				deleted, err = tx.ExecAffected(statement,
 					l.resolution, (tx.Now.Unix()-l.retention-l.period)*1000, maxDeletesPerTx)
 				return err
 			})

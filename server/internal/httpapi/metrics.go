@@ -84,6 +84,7 @@ func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	s.collectServer(snapshot)
+	s.collectTraffic(snapshot)
 	return s.registry.ServeScrape(w, r, snapshot)
 }
 
@@ -112,6 +113,20 @@ func (s *Server) collectServer(snapshot *metric.Snapshot) {
 	maps.Copy(events, stats.Counters)
 	for kind, n := range events {
 		snapshot.Add(metric.Events, float64(n), kind)
+	}
+}
+
+func (s *Server) collectTraffic(snapshot *metric.Snapshot) {
+	hosts, omitted := s.svc.Traffic.Totals()
+	snapshot.Add(metric.IngressOmittedHosts, omitted)
+	for host, total := range hosts {
+		snapshot.Add(metric.IngressRequests, total.Status2xx, host, "2xx")
+		snapshot.Add(metric.IngressRequests, total.Status3xx, host, "3xx")
+		snapshot.Add(metric.IngressRequests, total.Status4xx, host, "4xx")
+		snapshot.Add(metric.IngressRequests, total.Status5xx, host, "5xx")
+		snapshot.Add(metric.IngressRequests, total.OtherStatus, host, "other")
+		snapshot.Add(metric.IngressDuration, total.DurationMS/1000, host)
+		snapshot.Add(metric.IngressSlowRequests, total.Slow, host)
 	}
 }
 

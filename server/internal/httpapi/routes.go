@@ -186,6 +186,7 @@ func (s *Server) bindAppRoutes(r *rest.Router) {
 	rest.BindList(r, api.ListApps, s.svc.Apps.List)
 	rest.Bind(r, api.GetApp, s.svc.Apps.Get)
 	rest.Bind(r, api.GetAppMetrics, s.svc.History.App)
+	rest.Bind(r, api.GetAppTraffic, s.svc.Traffic.App)
 	rest.Bind(r, api.DeleteApp, s.svc.Apps.Delete)
 	rest.Bind(r, api.RestartApp, s.svc.Apps.Restart)
 	rest.Bind(r, api.StartApp, s.svc.Apps.Start)

@@ -88,6 +88,18 @@ var (
 		"Used space on the file system that holds the agent's state directory.", "node")
 )
 
+// Traffic metrics, summed across nodes.
+var (
+	IngressRequests = counter("beckon_ingress_requests_total",
+		"Requests for a routed host, by status class: 2xx, 3xx, 4xx, 5xx or other.", "host", "code")
+	IngressDuration = counter("beckon_ingress_request_duration_seconds_total",
+		"Total duration of the requests for a routed host.", "host")
+	IngressSlowRequests = counter("beckon_ingress_slow_requests_total",
+		"Requests for a routed host that took more than a second.", "host")
+	IngressOmittedHosts = counter("beckon_ingress_omitted_hosts_total",
+		"Times that a node left a host out of a sample because it had over 200 active hosts.")
+)
+
 // App metrics. Those with a node label are reported for active nodes.
 var (
 	AppState = gauge("beckon_app_state",

@@ -35,8 +35,8 @@ type FollowUp struct {
 	// CheckJournal is set if the reported journal position is the session's first
 	// or is lower than before, so the journal may have been rolled back.
 	CheckJournal bool
-	// RecordMetrics is set if the heartbeat has a metrics sample and arrived in
-	// order.
+	// RecordMetrics is set if the heartbeat has a metrics sample, arrived in order
+	// and is not a duplicate.
 	RecordMetrics bool
 }
 
@@ -51,8 +51,9 @@ func (t *Tracker) Record(caller auth.Caller, req api.HeartbeatRequest) FollowUp 
 		t.sessions[caller.Node] = s
 	}
 	s.lastSeen, s.caller, s.dirty = t.clock(), caller, true
+	repeated := req.Seq != 0 && req.Seq == s.sequence.newest
 	newest, cloned := s.sequence.observe(req.Seq, s.lastSeen, t.OfflineAfter())
-	followUp := FollowUp{RequestNewSession: cloned, RecordMetrics: newest && req.Metrics != nil}
+	followUp := FollowUp{RequestNewSession: cloned, RecordMetrics: newest && !repeated && req.Metrics != nil}
 	if newest {
 		s.capacity = api.HeartbeatRequest{CPUCores: req.CPUCores, MemBytes: req.MemBytes, DiskBytes: req.DiskBytes}
 		s.process, s.transport, s.proxy = req.Process, sanitizeTransportStatus(req.TransportStatus), sanitizeProxy(caller, req.Proxy)

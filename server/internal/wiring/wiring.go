@@ -95,6 +95,7 @@ type Services struct {
 	Apps       *app.Service
 	Logs       *logs.Service
 	History    *history.Service
+	Traffic    *history.Traffic
 	Heartbeats *heartbeat.Service
 	Enroll     *enroll.Service
 }
@@ -156,11 +157,12 @@ func New(cfg Config) (*Services, error) {
 	})
 	s.Apps = app.New(apps, s.Commands, s.Controller)
 	s.History = history.New(st, cfg.Clock, cfg.HeartbeatInterval, cfg.Log)
+	s.Traffic = history.NewTraffic(st, cfg.Clock)
 	s.Logs = logs.New(st, hub, s.Nodes, cfg.Clock, cfg.Log, cfg.Stopping)
 
 	s.Heartbeats = heartbeat.New(heartbeat.Config{
 		Store: st, Hub: hub, Authority: authority, Presence: s.Presence, Nodes: s.Nodes,
-		Commands: s.Commands, AppLogs: s.Logs, History: s.History, Clock: cfg.Clock, Log: cfg.Log,
+		Commands: s.Commands, AppLogs: s.Logs, History: s.History, Traffic: s.Traffic, Clock: cfg.Clock, Log: cfg.Log,
 	})
 	s.Enroll = enroll.New(enroll.Config{
 		Store: st, Hub: hub, Authority: authority, Presence: s.Presence, Nodes: s.Nodes,
