@@ -21,7 +21,7 @@ func allActions() map[string]anyAction {
 	all := map[string]anyAction{}
 	for _, group := range []map[string]anyAction{
 		nodeActions, connectActions, appActions, editorActions, rolloutActions, commandActions,
-		recoveryActions, secretActions, accessActions, tokenActions, alertActions, settingsActions,
+		recoveryActions, secretActions, accessActions, tokenActions, alertActions, settingsActions, ingressActions,
 	} {
 		maps.Copy(all, group)
 	}

@@ -3,6 +3,7 @@ package console_test
 import (
 	"net/http"
 	"net/url"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testcert"
 	"github.com/beckon-fleet/beckon/server/internal/console"
 )
 
@@ -33,6 +35,7 @@ func TestEveryAction(t *testing.T) {
 		a.admin, a.reader = signIn(sc, sc.Token), signInWithScope(sc, "reader", api.ScopeRead)
 		a.testNodes()
 		a.testApps()
+		a.testIngress()
 		a.testCredentials()
 		a.testSettings()
 		a.testCommands(agents[1])
@@ -77,7 +80,7 @@ func (a *actionTester) do(page, action string, fields ...string) response {
 	a.admin.send(http.MethodPost, target, values, "Origin", origin+":8081").expect(http.StatusForbidden, "")
 	values.Set("curl", "")
 	curl := a.admin.post(target, values).expect(http.StatusOK, origin+"/api/v1/")
-	if strings.Contains(curl.body, "s3cret") {
+	if strings.Contains(curl.body, "s3cret") || strings.Contains(curl.body, "PRIVATE KEY") {
 		a.t.Errorf("the curl command of %s contains a secret: %s", action, curl.body)
 	}
 	if a.lastChange() != before {
@@ -176,6 +179,50 @@ func (a *actionTester) testApps() {
 	a.do("/volumes?node=web-1", "volume/delete")
 	waitForAgents()
 	a.expectText("/volumes?node=web-1", "No matches")
+}
+
+func (a *actionTester) testIngress() {
+	// The agent is stopped, so that it does not start a proxy.
+	startNodes(a.sc, "proxy")[0].Stop()
+	const node = "/nodes/proxy/ingress"
+	a.expectText(node, "Ingress Disabled")
+	cert, key := testcert.New(a.t, "Test CA", time.Now().Add(50*time.Hour), "*.site.test")
+	want := api.IngressSettings{
+		Enabled: true, HTTPAddress: ":81", HTTPSAddress: ":8443", RetryTimeoutS: 7, Image: "caddy:3",
+		TrustedProxies: []string{"10.0.0.0/8", "::1/128"},
+		ACMEEmail:      "ana@site.test", ACMEDirectory: "https://ca.test", ACMERoots: cert,
+	}
+	a.do(node, "node/ingress", "enabled=true", "http=:81", "https=:8443", "timeout=7", "image=caddy:3",
+		"proxies=10.0.0.0/8, ::1/128", "email=ana@site.test", "directory=https://ca.test", "roots="+cert)
+	a.do(node, "node/ingress") // must preserve every setting
+	got := simcluster.Must(a.sc, api.GetNodeIngress, api.NodeRequest{Node: "proxy"}).Settings
+	if !reflect.DeepEqual(got, want) {
+		a.t.Errorf("ingress settings = %+v, want %+v", got, want)
+	}
+	a.expectText(node, "Ingress Waiting for the node")
+
+	a.do("/certificates", "certificate/upload", "name=site", "certificate="+cert, "private_key="+key)
+	a.expectText("/certificates", "site *.site.test Expires soon Expiry in 2 days Test CA")
+	a.do("/certificates", "certificate/delete")
+	a.expectText("/certificates", "No uploaded certificates")
+
+	_, example, _ := strings.Cut(a.admin.get("/routes").expect(http.StatusOK, "No routes yet").body, "<pre>")
+	example, _, _ = strings.Cut(example, "</pre>")
+	definition := []string{"app=site", "node=proxy", "compose=" + example}
+	a.do("/deploy", "app/plan", definition...).expect(http.StatusOK, "Adds route shop.example.com")
+	a.do("/deploy", "app/deploy", definition...)
+	for _, page := range []string{"/routes", "/apps/site", node} {
+		a.admin.get(page).expect(http.StatusOK, "https://shop.example.com:8443").
+			expect(http.StatusOK, "site web:80 Pending")
+	}
+	a.expectText("/apps/site", "Mean latency No data in this range")
+	a.expectText("/routes?app=missing", "No matches")
+	a.do(node, "route/sync")
+	a.do("/routes", "route/sync", "node=proxy")
+	a.expectText(a.firstLink("/commands", "/commands/"), "Sync routes on proxy")
+
+	a.do("/nodes/proxy/settings", "node/remove", "force=true")
+	a.do("/apps/site", "app/remove")
 }
 
 func (a *actionTester) testCredentials() {
@@ -313,7 +360,7 @@ func TestNodeDialogsSurviveNameReuse(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		startNodes(sc, "web-1", "web-2")
 		admin, id := signIn(sc, sc.Token), sc.Node("web-1").ID
-		for _, tab := range []string{"", "/diagnostics", "/settings"} {
+		for _, tab := range []string{"", "/ingress", "/diagnostics", "/settings"} {
 			for _, target := range admin.get("/nodes/web-1"+tab).attributes("data-dialog", "") {
 				if !strings.Contains(target, id) {
 					t.Errorf("%s does not identify the node by ID", target)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/console/chart"
 	"github.com/beckon-fleet/beckon/server/internal/console/form"
 )
 
@@ -24,16 +25,23 @@ type appPage struct {
 	Rollout     *api.Rollout // the latest one, if any
 	CanRollBack bool
 	Deployments api.Page[api.Deployment]
+	Routes      api.Page[api.RouteSummary] // only the first few
+	Traffic     []chart.Chart
 }
 
 func loadApp(r *request) appPage {
 	h := loadAppHeader(r)
-	return appPage{
+	p := appPage{
 		appHeader:   h,
 		Rollout:     getOptional(r, api.GetRollout, api.RolloutRequest{Rollout: h.App.Name}),
 		CanRollBack: canRollBack(h.App),
 		Deployments: loadDeployments(r, api.ListDeploymentsRequest{App: h.App.Name}),
 	}
+	p.Routes = get(r, api.ListRoutes, api.ListRoutesRequest{PageRequest: api.PageRequest{Limit: 5}, App: h.App.Name})
+	if len(p.Routes.Items) > 0 {
+		p.Traffic = trafficCharts(r, h.App.Name)
+	}
+	return p
 }
 
 // loadDeployments returns a short page of active deployments, because each one

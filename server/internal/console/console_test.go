@@ -34,7 +34,9 @@ func TestPagesRespectScopes(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		startNodes(sc, "web-1")
 		sc.DeployDefinition("shop", api.AppDefinition{Compose: shopCompose})
-		sc.Deploy("payroll", "web:1")
+		sc.DeployDefinition("payroll", api.AppDefinition{
+			Compose: `services: {web: {image: web, x-beckon: {routes: [{host: a.test, redirect: "http://b.test"}]}}}`,
+		})
 		sc.SetSecret("db", "hunter2-in-secret", "web-1")
 		waitForAgents()
 		sc.DeployDefinition("shop", api.AppDefinition{Compose: strings.Replace(shopCompose, "-env", "-diff", 1)})

@@ -38,6 +38,7 @@ func templateFuncs(clock func() time.Time, appLimited bool) template.FuncMap {
 		"status":          statusOf,
 		"progressStatus":  progressStatus,
 		"commandApp":      commandApp,
+		"routeLink":       routeLink,
 		"nodeStatus":      nodeStatus,
 		"nodeProblems":    nodeProblems,
 		"nodeUsage":       nodeUsage,
@@ -45,6 +46,9 @@ func templateFuncs(clock func() time.Time, appLimited bool) template.FuncMap {
 		"instanceStatus":  instanceStatus,
 		"rolloutProgress": rolloutProgress,
 		"batchProgress":   batchProgress,
+
+		"expiryStatus":      func(t time.Time) status { return expiryStatus(t, clock()) },
+		"certificateStatus": func(r api.RouteSummary) status { return certificateStatus(r, clock()) },
 	}
 }
 

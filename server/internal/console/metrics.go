@@ -63,6 +63,30 @@ func nodeCharts(r *request, n api.Node) []chart.Chart {
 	}
 }
 
+// trafficCharts draws an app's requests, errors and latency, and marks its deploys.
+func trafficCharts(r *request, app string) (charts []chart.Chart) {
+	h := get(r, api.GetAppTraffic, api.AppTrafficRequest{App: app, MetricsRange: metricsRange(r)})
+	values := map[string][]*float64{}
+	for _, s := range h.Series {
+		values[s.Metric] = s.Values
+	}
+	var deploys []chart.Marker
+	for _, d := range h.Deploys {
+		deploys = append(deploys, chart.Marker{At: d.At, Label: fmt.Sprint("Deploy of revision ", d.Revision)})
+	}
+	line := func(name, metric string) chart.Series { return chart.Series{Name: name, Values: values[metric]} }
+	add := func(title string, unit chart.Unit, series ...chart.Series) {
+		charts = append(charts, chart.New(chart.Spec{
+			Title: title, Unit: unit, Start: h.Start, Step: time.Duration(h.StepS) * time.Second,
+			Series: series, Markers: deploys, EmptyText: "Requests appear within two minutes.",
+		}))
+	}
+	add("Requests", chart.PerSecond, line("All", api.MetricRequests), line("Over 1 s", api.MetricSlowRequests))
+	add("Errors", chart.PerSecond, line("5xx", api.MetricServerErrors), line("4xx", api.MetricClientErrors))
+	add("Mean latency", chart.Milliseconds, line("Mean latency", api.MetricLatency))
+	return charts
+}
+
 type appMetricsPage struct {
 	appHeader
 	Charts    []chart.Chart

@@ -29,14 +29,14 @@ type status struct {
 func statusOf(state any) status {
 	s := status{severityUnknown, titleFor(state)}
 	switch fmt.Sprint(state) {
-	case "ok", "online", "active", "running", "healthy", "completed", "succeeded", "resolved", "verified":
+	case "ok", "online", "active", "running", "healthy", "completed", "succeeded", "resolved", "verified", "valid":
 		s.Severity = severityOK
 	case "pending", "waiting", "queued", "delivered", "acked",
 		"starting", "deploying", "updating", "removing", "unused":
 		s.Severity = severityPending
 	case "warning", "degraded", "paused", "restarting", "awaiting_approval", "rolled_back", "expired":
 		s.Severity = severityWarning
-	case "failure", "failed", "rejected", "unhealthy", "offline", "firing", "denied":
+	case "failure", "failed", "rejected", "unhealthy", "offline", "firing", "denied", "unavailable":
 		s.Severity = severityError
 	case "stopped", "not_deployed", "canceled", "superseded", "replaced", "removed", "revoked", "left",
 		"skipped", "used", "done", "disabled", "closed":
@@ -80,6 +80,7 @@ var conditionText = map[api.ConditionType]struct{ healthy, unhealthy, subject st
 	api.ConditionDocker:            {"Docker available", "Docker unavailable", "Docker"},
 	api.ConditionClock:             {"Clock synchronized", "Clock not synchronized", "Clock"},
 	api.ConditionStateWritable:     {"State directory writable", "State directory not writable", "State directory"},
+	api.ConditionIngress:           {"Ingress ready", "Ingress not ready", "Ingress"},
 	api.ConditionDuplicateIdentity: {"Identity unique", "Duplicate identity", "Identity"},
 }
 

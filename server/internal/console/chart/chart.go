@@ -25,6 +25,8 @@ const (
 	Percent Unit = iota
 	Bytes
 	Cores
+	PerSecond
+	Milliseconds
 )
 
 // Format returns v with its unit, such as "1.5 GiB".
@@ -34,6 +36,13 @@ func (u Unit) Format(v float64) string {
 		return humanize.IBytes(uint64(max(v, 0)))
 	case Cores:
 		return humanize.FtoaWithDigits(v, 3) + " cores"
+	case PerSecond:
+		if v >= 1 {
+			return humanize.FtoaWithDigits(v, 1) + "/s"
+		}
+		return humanize.FtoaWithDigits(v, 3) + "/s"
+	case Milliseconds:
+		return humanize.FtoaWithDigits(v, 1) + " ms"
 	}
 	return humanize.FtoaWithDigits(v, 1) + "%"
 }
@@ -44,7 +53,7 @@ func (u Unit) axisMax(peak float64) float64 {
 	switch u {
 	case Bytes:
 		return intervals * math.Exp2(math.Ceil(math.Log2(step)))
-	case Cores:
+	case Cores, PerSecond:
 		step = max(peak/intervals, 0.01)
 	}
 	magnitude := math.Pow(10, math.Floor(math.Log10(step)))
@@ -64,12 +73,20 @@ type Series struct {
 
 // Spec is the input of [New]. All series must have the same length.
 type Spec struct {
-	Title    string
-	Unit     Unit
-	Capacity float64 // top of the vertical axis; 0 fits the axis to the data
-	Start    time.Time
-	Step     time.Duration
-	Series   []Series
+	Title     string
+	Unit      Unit
+	Capacity  float64 // top of the vertical axis; 0 fits the axis to the data
+	Start     time.Time
+	Step      time.Duration
+	Series    []Series
+	Markers   []Marker // those outside the time range are not drawn
+	EmptyText string   // replaces the default explanation for a chart without data
+}
+
+// Marker is an event to draw as a vertical line.
+type Marker struct {
+	At    time.Time
+	Label string
 }
 
 // Chart is ready to be rendered. It has no lines if there is no data.
@@ -79,6 +96,9 @@ type Chart struct {
 	XTicks []time.Time // evenly spaced
 	Peak   string
 	Lines  []Line
+
+	MarkerPath   string           // SVG path of all markers
+	markerLabels map[int][]string // by the index of the step that contains them
 }
 
 // Line is the drawing of one series.
@@ -117,7 +137,19 @@ func New(spec Spec) Chart {
 			c.Lines = append(c.Lines, line)
 		}
 	}
+	c.drawMarkers(points)
 	return c
+}
+
+func (c *Chart) drawMarkers(points int) {
+	c.markerLabels = map[int][]string{}
+	for _, m := range c.Markers {
+		if offset := m.At.Sub(c.Start); offset >= 0 && offset < time.Duration(points)*c.Step {
+			i := int(offset / c.Step)
+			c.markerLabels[i] = append(c.markerLabels[i], m.Label)
+			c.MarkerPath += fmt.Sprintf("M%d 0v%d", i*width/max(points-1, 1), height)
+		}
+	}
 }
 
 func draw(s Series, unit Unit, top float64) Line {
@@ -150,7 +182,7 @@ func (c Chart) MultiDay() bool { return c.XTicks[intervals].Sub(c.Start) > 48*ti
 // are in milliseconds.
 func (c Chart) TooltipData() (string, error) {
 	data, err := json.Marshal(map[string]any{
-		"start": c.Start.UnixMilli(), "step": c.Step.Milliseconds(), "lines": c.Lines,
+		"start": c.Start.UnixMilli(), "step": c.Step.Milliseconds(), "lines": c.Lines, "markers": c.markerLabels,
 	})
 	return string(data), err
 }

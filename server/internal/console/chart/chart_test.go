@@ -46,3 +46,13 @@ func TestAxisCoversPeakWithRoundTicks(t *testing.T) {
 		}
 	}
 }
+
+func TestMarkersAlignWithTheirStep(t *testing.T) {
+	spec := Spec{Start: time.Unix(0, 0), Step: time.Minute, Series: []Series{{Values: make([]*float64, 5)}}}
+	for _, s := range []int64{-1, 90, 299, 300} {
+		spec.Markers = append(spec.Markers, Marker{At: time.Unix(s, 0)})
+	}
+	if got, want := New(spec).MarkerPath, "M250 0v200M1000 0v200"; got != want {
+		t.Errorf("MarkerPath = %q, want %q", got, want)
+	}
+}

@@ -5,7 +5,7 @@ import { $, element, on, timeFormats } from "./dom.js";
 let position = 1; // from 0 at the left edge to 1 at the right
 
 function show(svg, steps = 0) {
-  const { start, step, lines } = JSON.parse(svg.dataset.chart);
+  const { start, step, lines, markers } = JSON.parse(svg.dataset.chart);
   const last = lines[0].values.length - 1;
   const index = Math.max(0, Math.min(last, Math.round(position * last) + steps));
   position = index / Math.max(last, 1);
@@ -17,6 +17,7 @@ function show(svg, steps = 0) {
     element("small", "", timeFormats.full.format(start + index * step)),
     ...lines.map((line, i) =>
       element("div", `swatch series-${i}`, `${line.name}: `, element("strong", "", line.values[index] || "No data"))),
+    ...(markers[index] ?? []).map((label) => element("div", "swatch marker", label)),
   );
   tooltip.hidden = false;
   const box = svg.getBoundingClientRect();
