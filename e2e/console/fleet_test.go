@@ -22,8 +22,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// fleet is a real server and real agents in this process. Only Docker and the
-// machines' hardware are simulated.
+// fleet is a real server and real agents in this process. Only Docker, Caddy and
+// the machines' hardware are simulated.
 type fleet struct {
 	*simcluster.Cluster
 	dir      string
@@ -34,6 +34,7 @@ type machine struct {
 	name, site, role  string
 	cores             int
 	cpu, memory, disk float64 // typical usage, from 0 to 1
+	internalCA        string  // of the simulated proxy; empty if there is none
 
 	docker *fakedocker.Engine
 	agent  *simcluster.Agent // nil while the machine is off
@@ -112,9 +113,11 @@ func (f *fleet) join(m machine, approve bool) {
 func (f *fleet) agentConfig(m *machine) agent.Config {
 	return agent.Config{
 		StateDir: filepath.Join(f.dir, m.name), Log: f.Log, Proxy: "none", DisableLocalAPI: true,
-		JitterSeed:    simcluster.JitterSeed(m.name),
-		Intervals:     agent.Intervals{Observe: 5 * time.Minute, Reconcile: 5 * time.Minute},
-		WrapTransport: func(next http.RoundTripper) http.RoundTripper { return fakeHardwareTransport{m, next} },
+		JitterSeed: simcluster.JitterSeed(m.name),
+		Intervals:  agent.Intervals{Observe: 5 * time.Minute, Reconcile: 5 * time.Minute},
+		WrapTransport: func(next http.RoundTripper) http.RoundTripper {
+			return fakeHardwareTransport{m, fakeProxyTransport{m, next}}
+		},
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			switch {
 			case network == "unix":

@@ -29,11 +29,14 @@ func (s *showcase) scenes() []scene {
 		{"nodes-selected", "/nodes", func(b *browser.Browser) { selectNodes(b, "web-1", "web-2") }},
 		{"node", "/nodes/web-1", nil},
 		{"node-offline", "/nodes/store-osaka", nil},
+		{"node-ingress", "/nodes/web-1/ingress", nil},
 		{"node-commands", "/nodes/store-osaka/commands", nil},
 		{"node-diagnostics", "/nodes/web-1/diagnostics", nil},
 		{"node-settings", "/nodes/web-1/settings", nil},
 		{"apps", "/apps", nil},
-		{"app", "/apps/shop", nil},
+		{"app", "/apps/shop", func(b *browser.Browser) {
+			b.Until(`$("#traffic .line") && $("#traffic .markers") && $$("#routes td", "NXDOMAIN").length`)
+		}},
 		{"app-paused", "/apps/checkout", nil},
 		{"app-logs", "/apps/shop/logs", func(b *browser.Browser) {
 			b.Until(`$$("#log-lines > *", "ms").length >= 45`)
@@ -42,6 +45,8 @@ func (s *showcase) scenes() []scene {
 		{"app-revisions", "/apps/shop/revisions", nil},
 		{"app-placement", "/apps/shop/placement", nil},
 		{"rollout", "/rollouts/" + s.rolloutID, nil},
+		{"routes", "/routes", nil},
+		{"certificates", "/certificates", nil},
 		{"volumes", "/volumes", nil},
 		{"alerts", "/alerts", nil},
 		{"alert-settings", "/alerts/settings", nil},
@@ -60,15 +65,18 @@ func (s *showcase) scenes() []scene {
 		{"settings", "/settings", nil},
 		{"dialog", "/tokens", clickAndWaitFor("Create token", "#dialog")},
 		{"dialog-rollback", "/apps/shop", clickAndWaitFor("Roll back", "#dialog")},
+		{"dialog-ingress", "/nodes/web-1/ingress", clickAndWaitFor("Edit settings", "#dialog")},
+		{"dialog-certificate", "/certificates", clickAndWaitFor("Upload certificate", "#dialog")},
 		{"connect", "/connect", nil},
 		{"connect-command", "/connect", clickAndWaitFor("Create join command", "#join-progress > *")},
 		{"connect-approve", "/connect/store-oslo", nil},
 		{"connect-done", "/connect/web-1", nil},
 		{"join-tokens", "/tokens/join", nil},
 		{"editor", "/deploy", nil},
-		{"editor-plan", "/apps/shop/edit", review(shopCompose("2.5.0"), "[data-preview]")},
+		{"editor-plan", "/apps/shop/edit", review(
+			strings.Replace(shopCompose("2.5.0"), "www.", "store.", 1), "[data-preview]")},
 		{"editor-errors", "/apps/shop/edit", review(
-			strings.Replace(shopCompose("2.5.0"), "ports", "prots", 1), "[data-line]")},
+			strings.Replace(shopCompose("2.5.0"), "restart", "restrat", 1), "[data-line]")},
 		{"error", "/nodes/missing", nil},
 		{"recovery", "/recovery", s.restore}, // last, because restoring the backup discards newer data
 	}
@@ -143,7 +151,8 @@ func TestScenes(t *testing.T) {
 		show(b, scene{"sign-in", "/sign-in", nil}, scene{"sign-in-link", "/sign-in/link", nil})
 		b.Open("/")
 		signIn(b, sc.Token)
-		show(b, scene{"overview-empty", "/", nil}, scene{"nodes-empty", "/nodes", nil})
+		show(b, scene{"overview-empty", "/", nil}, scene{"nodes-empty", "/nodes", nil},
+			scene{"routes-empty", "/routes", nil})
 	})
 	t.Run("populated", func(t *testing.T) {
 		s := newShowcase(t)

@@ -11,6 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testcert"
 )
 
 var showcaseMachines = []machine{
@@ -31,12 +32,17 @@ services:
   web:
     image: example/shop:` + version + `
     restart: unless-stopped
-    ports: ["8080"]
     depends_on: [cache]
     environment:
       CACHE_URL: redis://cache:6379
     x-beckon:
       secrets: [payments]
+      routes:
+        - {host: shop.example.com, port: 8080}
+        - {host: www.example.com, redirect: "https://shop.example.com"}
+        - {host: ` + unresolvedHost + `, port: 8080}
+        - {host: "*.partners.example.com", path: /api, port: 8080, certificate: partners}
+        - {host: shop.internal, path: /admin, port: 8080}
   cache:
     image: redis:8-alpine
     restart: unless-stopped
@@ -66,10 +72,15 @@ func newShowcase(t *testing.T) *showcase {
 		f.Token = simcluster.Must(f.Cluster, api.CreateOperatorToken,
 			api.CreateOperatorTokenRequest{Name: "maria", Scope: api.ScopeAdmin}).Token
 		for _, m := range showcaseMachines {
-			f.add(m)
+			if m.role == "web" {
+				s.addWithIngress(m)
+			} else {
+				f.add(m)
+			}
 			time.Sleep(10 * time.Second)
 		}
 		s.addCredentials()
+		s.addCertificates()
 		s.simulatePastActivity()
 	})
 	webhook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
@@ -79,6 +90,22 @@ func newShowcase(t *testing.T) *showcase {
 	})
 	simcluster.Must(s.Cluster, api.TestAlertChannel, api.AlertChannelRequest{Name: "on-call"})
 	return s
+}
+
+func (s *showcase) addWithIngress(m machine) {
+	m.internalCA, _ = testcert.New(s.T, "Caddy Local Authority", time.Now().AddDate(10, 0, 0))
+	s.add(m)
+	simcluster.Must(s.Cluster, api.PutNodeIngress, api.PutNodeIngressRequest{
+		Node: m.name, IngressSettings: api.IngressSettings{Enabled: true, ACMEEmail: "ops@example.com"},
+	})
+}
+
+func (s *showcase) addCertificates() {
+	for name, days := range map[string]int{"partners": 200, "staging": 16} {
+		cert, key := testcert.New(s.T, "Example CA", time.Now().AddDate(0, 0, days), "*."+name+".example.com")
+		simcluster.Must(s.Cluster, api.PutCertificate,
+			api.PutCertificateRequest{Name: name, Certificate: cert, PrivateKey: key})
+	}
 }
 
 func (s *showcase) addCredentials() {

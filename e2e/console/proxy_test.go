@@ -1,0 +1,99 @@
+package console
+
+import (
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// unresolvedHost has no DNS record, so it gets no certificate.
+const unresolvedHost = "shop.example.de"
+
+// fakeProxyTransport reports the status and traffic of a proxy on behalf of an
+// agent. It withholds the routes document, so that the agent does not start Caddy.
+type fakeProxyTransport struct {
+	*machine
+	next http.RoundTripper
+}
+
+var proxyHealth = api.IngressHealth{Ready: true, Reason: api.IngressServing}
+
+func (p fakeProxyTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	switch {
+	case p.internalCA == "":
+	case r.URL.Path == api.Heartbeat.Path:
+		return rewrite(r, p.next, p.addTraffic)
+	case r.URL.Path == api.GetRoutes.Path:
+		return nil, errors.Join(errors.New("the proxy is simulated"), p.reportRoutes(r))
+	}
+	return p.next.RoundTrip(r)
+}
+
+func (p fakeProxyTransport) reportRoutes(fetch *http.Request) error {
+	res, err := p.next.RoundTrip(fetch)
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	var envelope api.Envelope
+	if err := json.NewDecoder(res.Body).Decode(&envelope); err != nil {
+		return err
+	}
+	var doc api.RoutesDocument
+	if err := json.Unmarshal([]byte(envelope.Data), &doc); err != nil {
+		return err
+	}
+	post := fetch.Clone(fetch.Context())
+	post.Method, post.URL.Path, post.URL.RawQuery = http.MethodPost, api.PostIngressReport.Path, ""
+	post.Body = io.NopCloser(strings.NewReader("{}"))
+	res, err = rewrite(post, p.next, func(report *api.IngressReport) { *report = p.report(doc) })
+	if err != nil {
+		return err
+	}
+	return res.Body.Close()
+}
+
+func (p fakeProxyTransport) report(doc api.RoutesDocument) api.IngressReport {
+	report := api.IngressReport{
+		Settings: doc.Settings, Health: &proxyHealth, Proxy: "v2.11.4", InternalCA: p.internalCA,
+	}
+	for _, r := range doc.Routes {
+		c := api.CertificateStatus{Host: r.Host, State: api.CertValid}
+		switch {
+		case r.Host == unresolvedHost:
+			c.State, c.Error = api.CertFailed, "DNS problem: NXDOMAIN looking up A for "+r.Host
+		case r.TLS == api.TLSInternal:
+			c.Issuer, c.ExpiresAt = "Caddy Local Authority", new(time.Now().Add(11*time.Hour))
+		case r.TLS == api.TLSCustom:
+			c.Issuer, c.ExpiresAt = "Example CA", new(time.Now().AddDate(0, 0, 200))
+		default:
+			c.Issuer, c.ExpiresAt = "R12", new(time.Now().AddDate(0, 0, 74))
+		}
+		report.Certificates = append(report.Certificates, c)
+		report.Routes = append(report.Routes,
+			api.RouteStatus{App: r.App, Host: r.Host, Path: r.Path, State: api.RouteActive, Upstreams: 1})
+	}
+	return report
+}
+
+func (p fakeProxyTransport) addTraffic(beat *api.HeartbeatRequest) {
+	if beat.Health != nil {
+		beat.Health.Ingress = &proxyHealth
+	}
+	if beat.Metrics == nil {
+		return
+	}
+	n := 1800 * fluctuate(p.name+"requests", 0.5)
+	share := func(series string, fraction float64) int64 { return int64(n * fraction * fluctuate(series, 1)) }
+	t := api.HostTraffic{
+		Host: "shop.example.com", Requests: int64(n), DurationSumMS: n * 42 * fluctuate("latency", 0.3),
+		Status4xx: share("4xx", 0.01), Status5xx: share("5xx", 0.001), Slow: share("slow", 0.005),
+	}
+	t.Status2xx = t.Requests - t.Status4xx - t.Status5xx
+	beat.Metrics.Traffic = []api.HostTraffic{t}
+}
