@@ -50,7 +50,7 @@ func New(
 	dial func(ctx context.Context, network, address string) (net.Conn, error), options ...func(*http.Server),
 ) *Proxy {
 	t.Helper()
-	certificate, ca := newCertificate(t)
+	certificate, ca := newCertificate(t, l.Addr())
 	p := &Proxy{CA: filepath.Join(t.TempDir(), "proxy-ca.pem"), Faults: faultnet.New()}
 	transport := &http.Transport{
 		DialContext:        dial,
@@ -130,7 +130,11 @@ func (p *Proxy) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // newCertificate creates a CA and a server certificate for the host names that
 // tests use.
-func newCertificate(t testing.TB) (certificate tls.Certificate, ca []byte) {
+func newCertificate(t testing.TB, addr net.Addr) (certificate tls.Certificate, ca []byte) {
+	ips := []net.IP{net.IPv4(127, 0, 0, 1)}
+	if tcp, ok := addr.(*net.TCPAddr); ok && tcp.IP != nil {
+		ips = append(ips, tcp.IP)
+	}
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -146,7 +150,7 @@ func newCertificate(t testing.TB) (certificate tls.Certificate, ca []byte) {
 		NotBefore:    root.NotBefore,
 		NotAfter:     root.NotAfter,
 		DNSNames:     []string{"server", "localhost"},
-		IPAddresses:  []net.IP{net.IPv4(127, 0, 0, 1)},
+		IPAddresses:  ips,
 		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}
 	var chain [][]byte
