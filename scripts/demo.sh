@@ -214,8 +214,8 @@ show_ingress() {
 	load=$!
 	deploy_routed 2
 	deploy_routed 3
-	log "running: beckon rollback $app"
-	bin/beckon rollback "$app" --timeout 2m || die "rollback failed"
+	log "running: beckon app rollback $app"
+	bin/beckon app rollback "$app" --timeout 2m || die "rollback failed"
 	kill -INT "$load"
 	wait "$load"
 	load=''

@@ -23,7 +23,7 @@ func TestDeploysDropNoRequests(t *testing.T) {
 		f.deploy("shop", fmt.Sprint("VERSION=", i), shopRoutes, fmt.Sprintf("deploy: {replicas: %d}", 1+i%3))
 		f.want("http://shop.test", fmt.Sprintf("200 %d ", i))
 		if i%4 == 0 {
-			f.Beckon("rollback", "shop")
+			f.Beckon("app", "rollback", "shop")
 			f.want("http://shop.test", fmt.Sprintf("200 %d ", i-1))
 		}
 		if i == 10 {
@@ -181,5 +181,5 @@ func TestStreamsSurviveChangesToOtherApps(t *testing.T) {
 	file := f.write("chat", "VERSION=2", plainRoute("chat.test"))
 	f.Edit(file, "ready_timeout: 15s", "drain_timeout: 1s")
 	f.Beckon("deploy", "-f", file)
-	f.waitForOutput("after 1s with requests or streams still open: 2", "events")
+	f.waitForOutput("after 1s with requests or streams still open: 2", "event", "list")
 }
