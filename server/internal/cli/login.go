@@ -34,7 +34,7 @@ log in to the server that other commands would use.`,
 			cmdline.AllowEmpty(&urfave.StringFlag{
 				Name:        "ca-sha256",
 				Usage:       "Trust only the cluster CA with this `FINGERPRINT`; \"\" trusts the system's CAs",
-				DefaultText: "the saved fingerprint, or $" + apiclient.PinEnv,
+				DefaultText: "$" + apiclient.PinEnv + ", or the saved fingerprint",
 			}),
 		},
 		Action: localAction(login),
@@ -114,7 +114,7 @@ func (inv *invocation) loginTarget() (target apiclient.Target, err error) {
 	case inv.IsSet("ca-sha256"):
 		target.CASHA256 = inv.String("ca-sha256")
 	case saved.URL == target.URL:
-		target.CASHA256 = saved.CASHA256
+		target.CASHA256 = cmp.Or(apiclient.EnvPin(saved.URL), saved.CASHA256)
 	default:
 		target.CASHA256 = os.Getenv(apiclient.PinEnv)
 	}

@@ -78,7 +78,7 @@ func (t Target) transport(base *url.URL) (*http.Transport, error) {
 		return transport, nil
 	}
 	source := PinEnv
-	if t.Name != "" {
+	if t.Name != "" && t.CASHA256 != EnvPin(t.URL) {
 		source = "the CA fingerprint"
 	}
 	if base.Scheme != "https" {

@@ -42,8 +42,8 @@ type Target struct {
 }
 
 // Resolve selects a server from the flags, the environment or the current
-// context, in that order. A saved token is only ever combined with the URL and
-// CA pin that were saved with it.
+// context, in that order. A saved token is only ever combined with the URL that
+// was saved with it.
 func Resolve(c *urfave.Context) (Target, error) {
 	name, address, token := c.String("context"), c.String("url"), c.String("token")
 	envToken := os.Getenv(TokenEnv)
@@ -77,5 +77,15 @@ func Resolve(c *urfave.Context) (Target, error) {
 	}
 	saved, err := config.Get(name)
 	saved.Token = cmp.Or(token, saved.Token)
+	saved.CASHA256 = cmp.Or(EnvPin(saved.URL), saved.CASHA256)
 	return Target{saved, name}, err
+}
+
+// EnvPin returns the CA pin that overrides the one saved for a server: the value of
+// [PinEnv], unless [URLEnv] shows that it is meant for another server.
+func EnvPin(serverURL string) string {
+	if address := os.Getenv(URLEnv); address != "" && strings.TrimRight(address, "/") != serverURL {
+		return ""
+	}
+	return os.Getenv(PinEnv)
 }

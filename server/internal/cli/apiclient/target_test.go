@@ -31,9 +31,12 @@ func TestResolvePrecedence(t *testing.T) {
 		{"CONTEXT=a URL=https://x TOKEN=t", "--url https://y --token u", "https://y u"},
 		{"TOKEN=t", "", defaultURL + " t"},
 
-		// A saved token stays with its URL and pin.
-		{"CA_SHA256=p", "", a},
-		{"URL=https://a/ CA_SHA256=p", "", a},
+		// A pin in the environment overrides the saved one.
+		{"CA_SHA256=p", "", "https://a saved-a p"},
+		{"CA_SHA256=p", "--context b", b + " p"},
+		{"URL=https://a/ CA_SHA256=p", "", "https://a saved-a p"},
+
+		// A saved token stays with its URL.
 		{"URL=https://x", "", "https://x"},
 		{"", "--url http://a", "http://a"},
 		{"", "--url https://a:1", "https://a:1"},
