@@ -18,8 +18,12 @@ var CreateBatch = Endpoint[CreateBatchRequest, CreateBatchResponse]{
 // CreateBatchRequest describes a command and the nodes to run it on.
 type CreateBatchRequest struct {
 	WriteOptions
-	// Selects every active node that has all of these labels.
-	Labels Labels `json:"labels" limit:"1..32"`
+	// Selects every active node that has all of these labels. Required unless
+	// ingress is set.
+	Labels Labels `json:"labels,omitempty" limit:"..32"`
+	// Select only nodes that have ingress enabled. Cannot be combined with
+	// late_joiners.
+	Ingress bool `json:"ingress,omitempty"`
 	// Command kind. See PROTOCOL.md, "Command kinds".
 	Kind string `json:"kind" limit:"1.."`
 	// Kind-specific payload, at most 256 KiB, shared by all nodes.
@@ -40,7 +44,9 @@ type CreateBatchRequest struct {
 // Validate returns an [Invalid] error for the first invalid field.
 func (r CreateBatchRequest) Validate() error {
 	switch {
-	case len(r.Labels) == 0:
+	case r.Ingress && r.LateJoiners:
+		return Errorf(Invalid, "ingress cannot be combined with late_joiners")
+	case len(r.Labels) == 0 && !r.Ingress:
 		return Errorf(Invalid, "labels are required to select the target nodes")
 	case r.MaxParallel < 0:
 		return Errorf(Invalid, "max_parallel must not be negative (0 means unlimited)")

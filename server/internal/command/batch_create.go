@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -35,14 +36,14 @@ func (s *Service) CreateBatch(
 			return err
 		}
 		d.id = tx.NewID("bat")
-		d.members, err = matchingNodes(tx, req.Labels)
+		d.members, err = matchingNodes(tx, req.Labels, req.Ingress)
 		return err
 	})
 	if err != nil {
 		return res, err
 	}
 	if len(d.members) == 0 {
-		return res, api.Errorf(api.NoNodeMatches, "no active node has all of the labels %s", req.Labels)
+		return res, noMatchError(req)
 	}
 	if err := s.stageMembers(ctx, &d); err != nil {
 		return res, err
@@ -69,11 +70,22 @@ func (s *Service) CreateBatch(
 	return res, err
 }
 
+func noMatchError(req api.CreateBatchRequest) error {
+	var criteria []string
+	if req.Ingress {
+		criteria = append(criteria, "ingress enabled")
+	}
+	if len(req.Labels) > 0 {
+		criteria = append(criteria, fmt.Sprintf("all of the labels %s", req.Labels))
+	}
+	return api.Errorf(api.NoNodeMatches, "no active node has %s", strings.Join(criteria, " and "))
+}
+
 // matchingNodes returns the active nodes that have the labels.
-func matchingNodes(tx *store.Tx, labels api.Labels) (members []member, err error) {
+func matchingNodes(tx *store.Tx, labels api.Labels, ingressOnly bool) (members []member, err error) {
 	nodes, err := node.ListActive(tx)
 	for _, n := range nodes {
-		if n.HasLabels(labels) {
+		if n.HasLabels(labels) && (n.Ingress || !ingressOnly) {
 			members = append(members, member{nodeID: n.ID})
 		}
 	}
@@ -170,7 +182,7 @@ func (s *Service) addLateJoiners(ctx context.Context, id string, labels api.Labe
 			return err
 		}
 		slices.Sort(known)
-		joiners, err = matchingNodes(tx, labels)
+		joiners, err = matchingNodes(tx, labels, false)
 		joiners = slices.DeleteFunc(joiners, func(m member) bool {
 			_, found := slices.BinarySearch(known, m.nodeID)
 			return found

@@ -37,6 +37,7 @@ type Row struct {
 	Tier     *int // privilege level allowed for commands, after applying settings; nil if unknown
 
 	Availability api.Availability
+	Ingress      bool // whether ingress is enabled
 	// Presence as last stored, which lags slightly behind heartbeats. LastSeen is
 	// zero if the node has never sent one.
 	Online   bool
@@ -44,7 +45,7 @@ type Row struct {
 }
 
 const selectRows = `
-	SELECT id, name, status, labels, tier, availability, online, seen_at, ` + settingsColumns + `
+	SELECT id, name, status, labels, tier, availability, ingress, online, seen_at, ` + settingsColumns + `
 	FROM nodes `
 
 const findQuery = selectRows + `
@@ -57,7 +58,7 @@ func scanRow(row store.Scanner) (r Row, err error) {
 	var settings layeredSettings
 	var seen int64
 	err = row.Scan(&r.ID, &r.Name, &r.Status, store.JSON(&r.Labels), &r.Tier, &r.Availability,
-		&r.Online, &seen, store.JSON(&settings.node), store.JSON(&settings.global))
+		&r.Ingress, &r.Online, &seen, store.JSON(&settings.node), store.JSON(&settings.global))
 	if seen != 0 {
 		r.LastSeen = *store.Time(seen)
 	}
