@@ -39,7 +39,7 @@ instance is one container or process of a service.`,
 			apps.command(),
 			{
 				Name:  "show",
-				Usage: "Show an app's services and instances",
+				Usage: "Show an app's services, routes and instances",
 				Description: `Values that may be confidential, such as those of environment variables, are omitted.
 To see them, run "beckon app export".`,
 				ArgsUsage: "APP",
@@ -102,6 +102,9 @@ func showApp(ctx context.Context, inv *invocation) error {
 			inv.warn(fmt.Sprintf("revision %d failed; the services listed are those of the stored spec", app.Revision))
 		}
 		if err := printSection(inv, "SERVICE | SOURCE | REPLICAS | PORTS | LIMITS", serviceRows(app.Spec)); err != nil {
+			return err
+		}
+		if err := inv.printAppRoutes(ctx, app.Name, inv.String("node")); err != nil {
 			return err
 		}
 		switch {

@@ -341,7 +341,7 @@ func TestRollbackAndHistory(t *testing.T) {
 	res.RestoredRevision = 3
 	stub(f, api.RollbackApp, res)
 	code, _, errOut := f.run("app rollback web")
-	if code != 0 || f.lastRequest() != `POST /api/v1/apps/web/rollback {"revision":3}` {
+	if code != 0 || f.lastMutation() != `POST /api/v1/apps/web/rollback {"revision":3}` {
 		t.Errorf("exit %d, sent %q; want a rollback to the planned revision", code, f.requests)
 	}
 	checkContains(t, errOut, "revision 4 of web (restored from revision 3) is running on web-1")

@@ -87,17 +87,21 @@ func sendBatch(ctx context.Context, inv *invocation, payload json.RawMessage, li
 	if err != nil {
 		return err
 	}
-	e := api.Endpoint[api.CreateBatchRequest, api.Batch](api.CreateBatch)
-	b, err := call(ctx, inv, e, api.CreateBatchRequest{
-		WriteOptions: writeOptions(limit.initial()),
-		Labels:       labels,
-		Kind:         inv.String("kind"),
-		Payload:      payload,
-		ExpiresInS:   expires,
-		MaxParallel:  inv.Int("max-parallel"),
-		MaxFailures:  inv.Int("max-failures"),
-		LateJoiners:  inv.Bool("late-joiners"),
+	return inv.runBatch(ctx, limit, api.CreateBatchRequest{
+		Labels:      labels,
+		Kind:        inv.String("kind"),
+		Payload:     payload,
+		ExpiresInS:  expires,
+		MaxParallel: inv.Int("max-parallel"),
+		MaxFailures: inv.Int("max-failures"),
+		LateJoiners: inv.Bool("late-joiners"),
 	})
+}
+
+// runBatch creates a batch, waits for it and prints the result.
+func (inv *invocation) runBatch(ctx context.Context, limit waitLimit, req api.CreateBatchRequest) error {
+	req.WriteOptions = writeOptions(limit.initial())
+	b, err := call(ctx, inv, api.Endpoint[api.CreateBatchRequest, api.Batch](api.CreateBatch), req)
 	if err != nil {
 		return withInterruptHint(ctx, err, "beckon batch list")
 	}

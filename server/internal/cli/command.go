@@ -185,23 +185,29 @@ func sendCommand(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	e := api.Endpoint[api.SendCommandRequest, api.CommandStatus](api.SendCommand)
-	sent, err := call(ctx, inv, e, api.SendCommandRequest{
-		WriteOptions: writeOptions(limit.initial()),
-		Node:         inv.String("node"),
-		Kind:         inv.String("kind"),
-		Payload:      payload,
-		ExpiresInS:   expires,
+	req := api.SendCommandRequest{
+		Node: inv.String("node"), Kind: inv.String("kind"), Payload: payload, ExpiresInS: expires,
+	}
+	return inv.runCommand(ctx, limit, req, func(c api.CommandStatus) error {
+		return inv.printFields(commandFields(inv, c)...)
 	})
+}
+
+// runCommand sends a command, waits for it and prints the result.
+func (inv *invocation) runCommand(
+	ctx context.Context, limit waitLimit, req api.SendCommandRequest, printText func(api.CommandStatus) error,
+) error {
+	req.WriteOptions = writeOptions(limit.initial())
+	sent, err := call(ctx, inv, api.Endpoint[api.SendCommandRequest, api.CommandStatus](api.SendCommand), req)
 	if err != nil {
-		return withInterruptHint(ctx, err, "beckon command list --node "+inv.String("node"))
+		return withInterruptHint(ctx, err, "beckon command list --node "+req.Node)
 	}
 	commands := []withRawJSON[api.CommandStatus]{sent}
 	hint := backgroundHint("beckon command show " + sent.Value.ID)
 	if err := inv.awaitCommands(ctx, limit, commands); err != nil {
 		return cmdline.WithHint(err, hint)
 	}
-	err = inv.print(commands[0], func() error { return inv.printFields(commandFields(inv, commands[0].Value)...) })
+	err = inv.print(commands[0], func() error { return printText(commands[0].Value) })
 	if err != nil {
 		return err
 	}
@@ -210,7 +216,8 @@ func sendCommand(ctx context.Context, inv *invocation) error {
 
 // payload returns the command payload from --payload, or builds one from --app.
 func (inv *invocation) payload(ctx context.Context) (json.RawMessage, error) {
-	if inv.String("kind") == api.Diagnostics.Name() && !inv.IsSet("payload") && !inv.IsSet("app") {
+	kind := inv.String("kind")
+	if (kind == api.Diagnostics.Name() || kind == api.SyncRoutes.Name()) && !inv.IsSet("payload") && !inv.IsSet("app") {
 		return json.RawMessage("{}"), nil
 	}
 	if inv.IsSet("payload") == inv.IsSet("app") {

@@ -269,7 +269,7 @@ func TestDeployReadsProject(t *testing.T) {
 		if code, _, errOut := f.runArgs(document, strings.Fields("deploy "+args)...); code != 0 {
 			t.Errorf("deploy %s: exit %d\n%s", args, code, errOut)
 		}
-		checkContains(t, f.lastRequest(), wants...)
+		checkContains(t, f.lastMutation(), wants...)
 	}
 	for args, want := range map[string]string{
 		"-f export.json":        "specify the APP argument",

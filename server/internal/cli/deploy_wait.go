@@ -204,7 +204,7 @@ func (inv *invocation) nodeNote(ctx context.Context, id string) (key, text strin
 }
 
 // printResult prints the instances, or the rollout if there are many nodes. If
-// the deploy succeeded, it adds a summary.
+// the deploy succeeded, it adds the routes and a summary.
 func (r *deployResult) printResult(ctx context.Context, inv *invocation) (err error) {
 	inv.infof("")
 	rollout, deployments := r.Rollout.Value, values(r.Items)
@@ -218,6 +218,9 @@ func (r *deployResult) printResult(ctx context.Context, inv *invocation) (err er
 		err = inv.printRolloutProblems(ctx, rollout)
 	}
 	if err != nil || r.running() || r.resultError(waitLimit{}, "") != nil {
+		return err
+	}
+	if err := inv.printRouteURLs(ctx, r.App); err != nil {
 		return err
 	}
 	var names []string

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -131,6 +132,18 @@ func (f *fakeServer) lastRequest() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.requests[len(f.requests)-1]
+}
+
+// lastMutation is like lastRequest, but skips GET requests.
+func (f *fakeServer) lastMutation() string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, request := range slices.Backward(f.requests) {
+		if !strings.HasPrefix(request, "GET ") {
+			return request
+		}
+	}
+	return ""
 }
 
 // checkContains reports each wanted substring that text lacks.

@@ -230,6 +230,11 @@ func labelFlag(usage string) urfave.Flag {
 	return &urfave.StringSliceFlag{Name: "label", Usage: usage}
 }
 
+// nonemptyItems returns the values of a repeatable flag for which "" means none.
+func (inv *invocation) nonemptyItems(flag string) []string {
+	return slices.DeleteFunc(slices.Clone(inv.StringSlice(flag)), func(item string) bool { return item == "" })
+}
+
 // keyValues parses a repeatable KEY=VALUE flag.
 func (inv *invocation) keyValues(flag string) (map[string]string, error) {
 	args := inv.StringSlice(flag)

@@ -120,7 +120,8 @@ func showNode(ctx context.Context, inv *invocation) error {
 	}
 	return inv.print(res, func() error {
 		n := res.Value
-		return errors.Join(inv.printFields(nodeFields(inv, n)...),
+		ingress, err := inv.nodeIngressFields(ctx, n)
+		return errors.Join(err, inv.printFields(append(nodeFields(inv, n), ingress...)...),
 			printConditions(inv, n.Conditions), printInstances(inv, n.Metrics))
 	})
 }

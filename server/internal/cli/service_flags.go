@@ -42,6 +42,11 @@ func specFlags(commandUsage string) []urfave.Flag {
 			Usage: "Publish a port on the node; `MAPPING` is [IP:]NODE_PORT:PORT[/udp], " +
 				"or IP:NODE_PORT to publish the first unmapped --port; \"\" restores the default",
 		}),
+		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
+			Name: "route",
+			Usage: "Serve the app at `[http://]HOST[/PATH]` on ingress nodes, with HTTPS by default; requests go " +
+				"to the first TCP --port, which is then published only with --publish; \"\" removes all",
+		}),
 		&urfave.Float64Flag{Name: "cpu", Usage: "CPU limit in `CORES`, such as 0.5"},
 		&urfave.StringFlag{Name: "memory", Usage: "Memory limit `SIZE`, such as 256m or 2g"},
 		&urfave.StringFlag{
@@ -70,9 +75,9 @@ func (inv *invocation) applySpecFlags(s *api.Service) (err error) {
 		}
 	}
 	if inv.IsSet("secret") {
-		s.Secrets = slices.DeleteFunc(inv.StringSlice("secret"), func(name string) bool { return name == "" })
+		s.Secrets = inv.nonemptyItems("secret")
 	}
-	if err := inv.applyPortFlags(s); err != nil {
+	if err := inv.applyPortAndRouteFlags(s); err != nil {
 		return err
 	}
 	if inv.IsSet("restart") {

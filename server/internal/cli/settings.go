@@ -3,7 +3,9 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,16 +17,20 @@ import (
 func setNodeCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "set",
-		Usage: "Show or update agent settings for one node or all nodes",
+		Usage: "Show or update settings for one node or all nodes",
 		Description: `Omitted settings are unchanged. With no settings, print the current ones. Per-node
 settings override those set with --all. Agents apply changes immediately or when
 they reconnect; check with "beckon node show NODE".
 
+The --ingress and --acme options configure the reverse proxy of one node, which needs
+tier 3. An empty value restores an option's default. If the node is online, the
+command waits for the proxy and fails if it is not ready.
+
 ` + cmdline.TierHelp,
 		ArgsUsage: "[NODE]",
-		Flags: []urfave.Flag{
+		Flags: slices.Concat([]urfave.Flag{
 			&urfave.BoolFlag{Name: "all", Usage: "Apply to all current and future nodes"},
-			&urfave.BoolFlag{Name: "reset", Usage: "Clear the existing settings first"},
+			&urfave.BoolFlag{Name: "reset", Usage: "Clear the existing settings first, except those for ingress"},
 			&urfave.IntFlag{
 				Name:  "tier",
 				Usage: "Reject commands above `TIER` (0 to 3); cannot raise the tier that the node joined with",
@@ -41,7 +47,7 @@ they reconnect; check with "beckon node show NODE".
 				Name:  "fallback-url",
 				Usage: "Server `URL` to try, in the order given, when the current one is unreachable",
 			},
-		},
+		}, ingressFlags(), waitFlags(ingressTimeout)),
 		Action: apiAction(setNode),
 	}
 }
@@ -51,31 +57,44 @@ func setNode(ctx context.Context, inv *invocation) error {
 		return cmdline.Usagef("node set: specify exactly one of NODE and --all")
 	}
 	if inv.Bool("all") {
+		if inv.anySet(ingressFlags()) {
+			return cmdline.Usagef("node set: ingress is configured per node; specify NODE instead of --all")
+		}
 		return setClusterSettings(ctx, inv)
 	}
 	name, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, inv, api.GetNode, api.NodeRequest{Node: name})
+	if inv.anySet(ingressFlags()) {
+		return setNodeIngress(ctx, inv, name)
+	}
+	res, err := inv.updateAgentSettings(ctx, name)
 	if err != nil {
 		return err
-	}
-	settings, changed, err := inv.applySettingsFlags(res.Value.Settings)
-	if err != nil {
-		return err
-	}
-	if changed {
-		res, err = call(ctx, inv, api.PutNodeSettings, api.PutNodeSettingsRequest{
-			WriteOptions: writeOptions(0), Node: res.Value.ID, Settings: settings,
-		})
-		if err != nil {
-			return err
-		}
 	}
 	return inv.print(res, func() error {
-		return inv.printf("settings for node %s: %s", nameWithID(res.Value.Name, res.Value.ID),
-			cmp.Or(formatSettings(res.Value.Settings), "none"))
+		n := res.Value
+		ingress, err := inv.nodeIngressFields(ctx, n)
+		settings := cmp.Or(formatSettings(n.Settings), "none")
+		return errors.Join(err, inv.printf("settings for node %s: %s", nameWithID(n.Name, n.ID), settings),
+			inv.printFields(ingress...))
+	})
+}
+
+// updateAgentSettings stores the agent settings that the flags change, if any, and
+// returns the node.
+func (inv *invocation) updateAgentSettings(ctx context.Context, name string) (withRawJSON[api.Node], error) {
+	res, err := call(ctx, inv, api.GetNode, api.NodeRequest{Node: name})
+	if err != nil {
+		return res, err
+	}
+	settings, changed, err := inv.applySettingsFlags(res.Value.Settings)
+	if err != nil || !changed {
+		return res, err
+	}
+	return call(ctx, inv, api.PutNodeSettings, api.PutNodeSettingsRequest{
+		WriteOptions: writeOptions(0), Node: res.Value.ID, Settings: settings,
 	})
 }
 

@@ -14,8 +14,9 @@ import (
 	urfave "github.com/urfave/cli/v2"
 )
 
-// Names is a [cmdline.Completer] for nodes, apps, services, secret sets and
-// contexts. It sends only GET requests, and returns nothing on error.
+// Names is a [cmdline.Completer] for nodes, apps, services, secret sets,
+// certificates and contexts. It sends only GET requests, and returns nothing on
+// error.
 func Names(c *urfave.Context, value cmdline.Completion) []string {
 	switch kind := value.Placeholder; {
 	case kind == "CONTEXT":
@@ -32,6 +33,10 @@ func Names(c *urfave.Context, value cmdline.Completion) []string {
 		})
 	case kind == "SERVICE" && len(value.Args) > 0:
 		return services(c, value.Args[0])
+	case kind == "NAME" && strings.HasPrefix(value.Command, "beckon certificate "):
+		return list(c, api.ListCertificates, func(page api.PageRequest) api.ListCertificatesRequest {
+			return api.ListCertificatesRequest{PageRequest: page}
+		})
 	case value.Flag == "secret", kind == "NAME" && strings.HasPrefix(value.Command, "beckon secret "):
 		return list(c, api.ListSecrets, func(page api.PageRequest) api.ListSecretsRequest {
 			return api.ListSecretsRequest{PageRequest: page}

@@ -47,7 +47,8 @@ func (s Style) Value(name, value string) string {
 func stateColor(text string) (color Color) {
 	for word := range strings.FieldsFuncSeq(text, func(r rune) bool { return r < 'a' || r > 'z' }) {
 		switch word {
-		case "failed", "failure", "offline", "unhealthy", "lost", "rejected", "denied", "firing", "critical":
+		case "failed", "failure", "offline", "unhealthy", "lost", "rejected", "denied", "firing", "critical",
+			"unavailable":
 			return Red
 		case "degraded", "unknown", "warning", "paused", "pending", "awaiting", "waiting", "starting",
 			"restarting", "deploying", "updating", "removing", "draining", "cordoned", "rolled", "not":
