@@ -113,7 +113,7 @@ func latestRollouts(tx *store.Tx, condition string, args ...any) ([]rollout.Roll
 		return nil, err
 	}
 	return store.Collect(rows, func(row store.Scanner) (r rollout.Rollout, err error) {
-		err = row.Scan(&r.ID, &r.Subject, &r.Version, &r.Undoes, &r.State, &r.Message, &r.Restored)
+		err = row.Scan(&r.ID, &r.Subject, &r.Version, &r.RollbackOf, &r.State, &r.Message, &r.Restored)
 		return r, err
 	})
 }
@@ -123,15 +123,15 @@ func latestRollouts(tx *store.Tx, condition string, args ...any) ([]rollout.Roll
 func rolloutFailure(r rollout.Rollout) (id, detail string) {
 	stopped := r.State == api.RolloutFailed || r.PausedByFailures()
 	switch {
-	case stopped && r.Undoes > 0:
-		return r.ID, fmt.Sprintf("revision %d failed, and so did its rollback: %s", r.Undoes, r.Message)
+	case stopped && r.RollbackOf > 0:
+		return r.ID, fmt.Sprintf("revision %d failed, and so did its rollback: %s", r.RollbackOf, r.Message)
 	case r.State == api.RolloutFailed:
 		return r.ID, fmt.Sprintf("revision %d failed: %s", r.Version, r.Message)
 	case stopped:
 		return r.ID, fmt.Sprintf("revision %d is paused: %s", r.Version, r.Message)
-	case r.Undoes > 0 && r.State != api.RolloutCanceled:
+	case r.RollbackOf > 0 && r.State != api.RolloutCanceled:
 		return r.ID + "/cause",
-			fmt.Sprintf("revision %d failed and triggered a rollback to revision %d", r.Undoes, r.Version)
+			fmt.Sprintf("revision %d failed and triggered a rollback to revision %d", r.RollbackOf, r.Version)
 	}
 	return "", ""
 }

@@ -202,7 +202,7 @@ func secretValuesLost(appName, set string) error {
 // recoverApp restores an app's spec and placement. It backdates the change, so
 // that the newest revision wins in whatever order orphans are adopted.
 func (s *Service) recoverApp(tx *store.Tx, a record, recovery revision.Recovery) error {
-	a.Placement, a.Rollout, a.undeployed = recovery.Placement, recovery.Rollout, false
+	a.Placement, a.Rollout, a.specChanged = recovery.Placement, recovery.Rollout, false
 	if err := s.save(tx, &a, recovery.Spec); err != nil {
 		return err
 	}

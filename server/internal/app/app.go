@@ -70,10 +70,10 @@ func New(cfg Config, commands *command.Service, c *controller.Controller) *Servi
 // record is a stored app. Its ID is empty if the app does not exist yet.
 type record struct {
 	api.App
-	removing   bool
-	stopped    bool   // an operator stopped it on all nodes
-	undeployed bool   // the spec has changed since the latest revision
-	drift      string // how the nodes running the app differ from those that should
+	removing    bool
+	stopped     bool   // an operator stopped it on all nodes
+	specChanged bool   // the spec has changed since the latest revision
+	drift       string // how the nodes running the app differ from those that should
 }
 
 // queryRecords returns the rows of the apps table that clause selects.
@@ -88,7 +88,7 @@ func queryRecords(tx *store.Tx, clause string, args ...any) ([]record, error) {
 	return store.Collect(rows, func(row store.Scanner) (a record, err error) {
 		var created, updated int64
 		err = row.Scan(&a.ID, &a.Name, store.JSON(&a.Spec), store.JSON(&a.Placement), &a.Revision,
-			&a.HostAccess, &a.removing, &a.undeployed, &created, &updated, store.JSON(&a.Rollout),
+			&a.HostAccess, &a.removing, &a.specChanged, &created, &updated, store.JSON(&a.Rollout),
 			&a.drift, &a.stopped)
 		a.CreatedAt, a.UpdatedAt = time.UnixMilli(created).UTC(), time.UnixMilli(updated).UTC()
 		return a, err
@@ -210,7 +210,7 @@ func (s *Service) save(tx *store.Tx, a *record, spec api.AppSpec) error {
 		ON CONFLICT (name) DO UPDATE SET spec = $3, placement = $4, revision = $5, host_access = $6,
 			undeployed = $7, updated_at = $8, rollout_policy = $9, removing = FALSE`,
 		a.ID, a.Name, store.JSON(spec.Redact()), store.JSON(a.Placement), a.Revision,
-		len(spec.HostAccess()) > 0, a.undeployed, tx.Now.UnixMilli(), store.JSON(a.Rollout))
+		len(spec.HostAccess()) > 0, a.specChanged, tx.Now.UnixMilli(), store.JSON(a.Rollout))
 	if err != nil {
 		return fmt.Errorf("store app: %w", err)
 	}
@@ -234,7 +234,7 @@ func (s *Service) Put(ctx context.Context, req api.PutAppRequest) (res api.PutAp
 			return err
 		}
 		res.Created, res.Warnings = d.app.ID == "", d.warnings
-		if d.app.undeployed, err = s.differsFromLatest(tx, d.app, d.Spec); err != nil {
+		if d.app.specChanged, err = s.differsFromLatest(tx, d.app, d.Spec); err != nil {
 			return err
 		}
 		if err := s.save(tx, &d.app, d.Spec); err != nil {

@@ -65,16 +65,16 @@ func parseDefinition(ctx context.Context, name string, in api.AppDefinition) (de
 
 // draft is the content of a revision that has been authorized but not stored.
 type draft struct {
-	plan.Snapshot        // nil Secrets select the current versions
-	app           record // includes the placement to deploy to
-	imagesFrom    string // ID of the revision whose images each node reuses
-	restored      int64  // number of the revision that a rollback restores
-	envBase       int64  // number of the revision that an environment change builds on
-	fileConflicts api.ConflictPolicy
-	updatesApp    bool // the request supplied a spec or placement
-	redeploy      bool // the request reuses the spec of the latest revision
-	showValues    bool // the plan includes confidential values
-	warnings      []string
+	plan.Snapshot          // nil Secrets select the current versions
+	app             record // includes the placement to deploy to
+	imageRevisionID string // ID of the revision whose images each node reuses
+	restored        int64  // number of the revision that a rollback restores
+	envBase         int64  // number of the revision that an environment change builds on
+	fileConflicts   api.ConflictPolicy
+	updatesApp      bool // the request supplied a spec or placement
+	redeploy        bool // the request reuses the spec of the latest revision
+	showValues      bool // the plan includes confidential values
+	warnings        []string
 }
 
 // findForChange returns an app that the caller may change. If create is set, the
@@ -111,7 +111,7 @@ func (s *Service) draftDefinition(tx *store.Tx, ref string, def definition) (d d
 	if err != nil {
 		return d, err
 	}
-	d.redeploy = def.spec == nil && !d.app.undeployed
+	d.redeploy = def.spec == nil && !d.app.specChanged
 	if d.app.Placement, err = choosePlacement(tx, def.placement, d.app.Placement); err != nil {
 		return d, err
 	}

@@ -123,7 +123,7 @@ func (s *Service) describeRollout(ctx context.Context, res *api.DeployAppRespons
 // createRevision makes a draft the app's spec and latest revision.
 func (s *Service) createRevision(tx *store.Tx, d *draft) (r revision.Revision, err error) {
 	a := &d.app
-	a.Revision, a.undeployed = a.Revision+1, false
+	a.Revision, a.specChanged = a.Revision+1, false
 	if err := s.save(tx, a, d.Spec); err != nil {
 		return r, err
 	}
@@ -138,7 +138,7 @@ func (s *Service) createRevision(tx *store.Tx, d *draft) (r revision.Revision, e
 	}
 	r = revision.Revision{
 		ID: id, AppID: a.ID, App: a.Name, Number: a.Revision, Digests: d.Digests, Secrets: d.Secrets,
-		ImagesFrom: d.imagesFrom, Restored: d.restored, FileConflicts: d.fileConflicts,
+		ImageRevisionID: d.imageRevisionID, Restored: d.restored, FileConflicts: d.fileConflicts,
 		CreatedBy: auth.OperatorFrom(tx.CallerContext()).DisplayName(), CreatedAt: tx.Now,
 	}
 	if err := s.cfg.Revisions.Create(tx, &r, d.Spec); err != nil {

@@ -23,7 +23,7 @@ func (s *Service) UpdateEnv(ctx context.Context, req api.UpdateAppEnvRequest) (a
 		if err != nil {
 			return draft{}, err
 		}
-		if a.undeployed || len(history) == 0 {
+		if a.specChanged || len(history) == 0 {
 			return draft{}, cmp.Or[error](authorizeChange(tx, a), api.Errorf(api.Invalid,
 				"app %s has changes that are not deployed; run `beckon deploy %[1]s` first", a.Name))
 		}

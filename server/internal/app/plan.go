@@ -92,8 +92,8 @@ func (s *Service) buildPlan(tx *store.Tx, d draft, selection controller.Selectio
 	if err := warnAboutOrphans(tx, &p, d.app.Name, names); err != nil {
 		return p, err
 	}
-	if d.imagesFrom != "" {
-		err = planPinnedImages(tx, &p, d.imagesFrom, nodes, present)
+	if d.imageRevisionID != "" {
+		err = planPinnedImages(tx, &p, d.imageRevisionID, nodes, present)
 	}
 	return p, err
 }
@@ -111,7 +111,7 @@ func warnAboutFailedBase(tx *store.Tx, p *api.Plan, d draft) error {
 		}
 		return err
 	case d.envBase > 0:
-		counts, err := deployment.CountForRevision(tx, d.imagesFrom)
+		counts, err := deployment.CountForRevision(tx, d.imageRevisionID)
 		if failed := counts[api.DeploymentFailed]; failed > 0 {
 			p.Warnings = append(p.Warnings, fmt.Sprintf(
 				"this change is based on revision %d, which failed on %d of its nodes", d.envBase, failed))

@@ -66,7 +66,7 @@ func (s *Service) planRelease(tx *store.Tx, rel *release) (err error) {
 // matches reports whether the selection and plan of other are also valid for rel.
 func (rel release) matches(other release) bool {
 	inputs := func(d draft) []any {
-		return []any{d.Snapshot, d.imagesFrom, d.app.Revision, d.app.Placement, d.app.Rollout}
+		return []any{d.Snapshot, d.imageRevisionID, d.app.Revision, d.app.Placement, d.app.Rollout}
 	}
 	return reflect.DeepEqual(inputs(rel.draft), inputs(other.draft))
 }

@@ -32,7 +32,7 @@ func (s *Service) rollbackDrafter(req api.RollbackAppRequest) drafter {
 				"revision %d has not succeeded; restoring revision %d, the last one that did",
 				history[0].Number, target.Number))
 		}
-		if a.undeployed {
+		if a.specChanged {
 			d.warnings = append(d.warnings, "changes that were saved but not deployed are discarded")
 		}
 		d.warnings = append(d.warnings, "a rollback does not restore volume data")
@@ -64,7 +64,7 @@ func rollbackTarget(a record, history revision.History, number int64) (revision.
 // draftRevision returns a draft with the exact spec, images, files and secret
 // versions of an existing revision.
 func (s *Service) draftRevision(tx *store.Tx, a record, r revision.Revision) (d draft, err error) {
-	d = draft{app: a, imagesFrom: r.ID}
+	d = draft{app: a, imageRevisionID: r.ID}
 	if d.Snapshot, err = s.snapshot(tx, r); err != nil {
 		return d, err
 	}

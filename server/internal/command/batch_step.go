@@ -241,7 +241,7 @@ func PauseBatchesAfterRestore(tx *store.Tx) error {
 			WHERE state = '' AND batch_id IN (SELECT id FROM batches WHERE state = 'running' AND app <> '')`)
 	}
 	if err != nil {
-		return fmt.Errorf("hold batches: %w", err)
+		return fmt.Errorf("mark batches as restored: %w", err)
 	}
 	return nil
 }

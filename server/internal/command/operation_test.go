@@ -179,7 +179,7 @@ func TestBatchPrefersNodesThatAreOnlineNow(t *testing.T) {
 func TestRestoredBatchesWaitUntilResumed(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		agents := joinWebNodes(t, f, 2)
-		held := createStopBatch(t, f, api.CreateBatchRequest{MaxParallel: 1})
+		restored := createStopBatch(t, f, api.CreateBatchRequest{MaxParallel: 1})
 		resumed := createStopBatch(t, f, api.CreateBatchRequest{MaxParallel: 1})
 		operation, err := f.Commands.StartOperation(t.Context(), operationOnAll(t, f, api.Restart))
 		noError(t, err)
@@ -196,7 +196,7 @@ func TestRestoredBatchesWaitUntilResumed(t *testing.T) {
 		noError(t, err)
 		createStopBatch(t, f, api.CreateBatchRequest{})
 		wantQueue(t, agents[1], "stop", "stop")
-		if !getBatch(t, f, held.ID).PausedByRestore {
+		if !getBatch(t, f, restored.ID).PausedByRestore {
 			t.Error("PausedByRestore = false, want true")
 		}
 

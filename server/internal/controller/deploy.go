@@ -171,7 +171,7 @@ func (c *Controller) takeFirstStep(tx *store.Tx, r rollout.Rollout) error {
 	t, err := loadTarget(tx, r)
 	// A rollout starts a stopped app, unless it only changes environment variables or
 	// is an automatic rollback.
-	if err == nil && !t.revision.IsEnvUpdate() && r.Undoes == 0 {
+	if err == nil && !t.revision.IsEnvUpdate() && r.RollbackOf == 0 {
 		err = c.SetStopped(tx, r.SubjectID, false)
 	}
 	if err != nil {
@@ -236,7 +236,7 @@ func (c driver) Start(tx *store.Tx, r rollout.Rollout, ids []string) (members []
 // target until an operator has reviewed the restore.
 func (c driver) CanRollBack(tx *store.Tx, r rollout.Rollout) (bool, error) {
 	d, err := loadDesired(tx, r.SubjectID)
-	return d.stable.ID != "" && !d.held, err
+	return d.stable.ID != "" && !d.fleetPaused, err
 }
 
 // RollBack implements [rollout.Driver]. If the failed rollout added the app to
@@ -260,7 +260,7 @@ func (c driver) RollBack(tx *store.Tx, r rollout.Rollout) (string, error) {
 		}
 	}
 	t.Admin = t.Admin || d.next.Admin // r may have restricted the app's volumes to admins
-	t.Rollout = rollout.Rollout{Size: r.Size, Undoes: r.Version, Policy: r.Policy.Merge(api.RolloutPolicy{
+	t.Rollout = rollout.Rollout{Size: r.Size, RollbackOf: r.Version, Policy: r.Policy.Merge(api.RolloutPolicy{
 		Canary: new(0), MinHealthyS: new(0), OnFailure: api.OnFailurePause,
 	})}
 	return c.begin(tx, t, affected)
@@ -284,8 +284,8 @@ func deployPayload(r revision.Revision, deploymentID string) api.DeployPayload {
 	p := api.DeployPayload{
 		DeploymentID: deploymentID, AppID: r.AppID, App: r.App, Revision: r.Number,
 		Spec: r.Redacted, RevisionSHA256: r.SHA256, HostAccess: r.HostAccess,
-		Images: map[string]api.NodeImage{}, ExactImages: r.ImagesFrom != "",
-		FileConflicts: r.FileConflicts, KeepStopped: r.IsEnvUpdate(), RequireVolumes: r.ImagesFrom != "",
+		Images: map[string]api.NodeImage{}, ExactImages: r.ImageRevisionID != "",
+		FileConflicts: r.FileConflicts, KeepStopped: r.IsEnvUpdate(), RequireVolumes: r.ImageRevisionID != "",
 	}
 	for service, digest := range r.Digests {
 		p.Images[service] = api.NodeImage{Digest: digest}
@@ -301,8 +301,8 @@ func (c *Controller) deploy(tx *store.Tx, t target, h host) (id string, err erro
 	if p.NodeValues, err = r.Redacted.NodeValues(h.ID, h.Name, h.Labels); err != nil {
 		return "", err
 	}
-	p.KeepStopped = p.KeepStopped || t.Undoes > 0
-	sources := []string{r.ImagesFrom}
+	p.KeepStopped = p.KeepStopped || t.RollbackOf > 0
+	sources := []string{r.ImageRevisionID}
 	if h.revision >= r.Number { // an image tag may have moved since the node first ran r
 		sources, p.ExactImages, p.RequireVolumes = append(sources, r.ID), true, true
 	}

@@ -65,7 +65,7 @@ func (t target) schedulerApp() scheduler.App {
 // restored from a backup. Only such a rollout may replace orphans (deployments
 // that the server has no record of) or update nodes that have not reported their
 // apps since a restore.
-func (t target) userInitiated() bool { return !t.Restored && t.Undoes == 0 }
+func (t target) userInitiated() bool { return !t.Restored && t.RollbackOf == 0 }
 
 // appRow is the part of an app's record that the controller acts on.
 type appRow struct {
@@ -105,7 +105,7 @@ type desired struct {
 	appRow
 	stable           target // the last completed rollout
 	next             target // the latest rollout, if it has not completed
-	held             bool   // the state came from a backup and has not been reviewed
+	fleetPaused      bool   // the state came from a backup and has not been reviewed
 	operationPending bool   // an operator's start, stop or removal is being queued
 	now              time.Time
 
@@ -130,7 +130,7 @@ func loadDesired(tx *store.Tx, ref string) (d desired, err error) {
 	if err != nil {
 		return d, err
 	}
-	if d.next.ID != "" || d.stable.Undoes > 0 {
+	if d.next.ID != "" || d.stable.RollbackOf > 0 {
 		if d.canceled, err = loadCanceled(tx, d.id, d.stable.Version); err != nil {
 			return d, err
 		}
@@ -139,7 +139,7 @@ func loadDesired(tx *store.Tx, ref string) (d desired, err error) {
 	if err != nil {
 		return d, err
 	}
-	d.held = !since.IsZero() && (d.stable.Restored || d.next.Restored || d.removing && d.removalRestored)
+	d.fleetPaused = !since.IsZero() && (d.stable.Restored || d.next.Restored || d.removing && d.removalRestored)
 	d.now = tx.Now
 	d.operationPending, err = command.OperationPending(tx, d.name)
 	return d, err
@@ -153,7 +153,7 @@ func loadCanceled(tx *store.Tx, appID string, after int64) (map[int64]api.Placem
 		if err := json.Unmarshal(r.Params, &p); err != nil {
 			return nil, fmt.Errorf("decode rollout %s: %w", r.ID, err)
 		}
-		canceled[max(r.Version, r.Undoes)] = p.Placement
+		canceled[max(r.Version, r.RollbackOf)] = p.Placement
 	}
 	return canceled, err
 }
@@ -173,7 +173,8 @@ func (a appRow) isObsolete(r rollout.Rollout) bool { return r.Seq <= a.obsoleteS
 // equivalent reports whether a plan for d is also valid for other.
 func (d desired) equivalent(other desired) bool {
 	return d.appRow == other.appRow && d.stable.ID == other.stable.ID && d.next.ID == other.next.ID &&
-		d.next.State == other.next.State && d.held == other.held && d.operationPending == other.operationPending
+		d.next.State == other.next.State &&
+		d.fleetPaused == other.fleetPaused && d.operationPending == other.operationPending
 }
 
 // Suspend ends an app's open rollout with the given state, and stops enforcing its

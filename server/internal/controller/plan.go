@@ -19,11 +19,11 @@ const (
 )
 
 const (
-	reasonOrphan     = "has an orphan of the app, which is never changed automatically; see `beckon orphan list`"
-	reasonHostAccess = "has data from a deployment with host access; deploy the app with an admin token"
-	reasonUnreported = "waiting for the node to report its apps after the restore"
-	reasonUnmanaged  = "the placement is not enforced until the app is deployed again"
-	reasonHeld       = "waiting for `beckon fleet resume`"
+	reasonOrphan      = "has an orphan of the app, which is never changed automatically; see `beckon orphan list`"
+	reasonHostAccess  = "has data from a deployment with host access; deploy the app with an admin token"
+	reasonUnreported  = "waiting for the node to report its apps after the restore"
+	reasonUnmanaged   = "the placement is not enforced until the app is deployed again"
+	reasonFleetPaused = "waiting for `beckon fleet resume`"
 )
 
 // schedule returns the scheduler's decision for each host.
@@ -178,7 +178,7 @@ func (p *planner) behind(h *host) bool { return h.deploymentID != "" && h.revisi
 // revision is replaced only if it was rolled back.
 func (p *planner) outdated(h *host) bool {
 	if h.revision != p.stable.Version {
-		return h.revision < p.stable.Version || p.reverts(p.stable.Undoes, h.revision)
+		return h.revision < p.stable.Version || p.reverts(p.stable.RollbackOf, h.revision)
 	}
 	if h.adopted { // its node_env values are unknown
 		return false
@@ -265,8 +265,8 @@ func (p *planner) planEviction(c change, stable, next scheduler.Decision) change
 func (p *planner) checkPreconditions(c change) change {
 	switch {
 	case !c.ready:
-	case p.held:
-		return c.notReady(c.reason + "; " + reasonHeld)
+	case p.fleetPaused:
+		return c.notReady(c.reason + "; " + reasonFleetPaused)
 	case !c.Online:
 		return c.notReady(c.reason + "; waiting for the node to come online")
 	case c.unreported:
@@ -326,7 +326,7 @@ func (p *planner) planMembers(members map[string]rollout.Member) (changes []memb
 		default:
 			next.State = api.RolloutNodeOffline
 		}
-		if next != old && (known || next.State == api.RolloutNodePending && p.next.Undoes == 0) {
+		if next != old && (known || next.State == api.RolloutNodePending && p.next.RollbackOf == 0) {
 			changes = append(changes, memberChange{old, next})
 		}
 	}
@@ -348,7 +348,7 @@ func (p *planner) planWithdrawals() (hosts []host) {
 	if latest.ID == "" {
 		latest = p.stable
 	}
-	if latest.ID == "" || p.held && latest.Restored && latest.State != api.RolloutCanceled {
+	if latest.ID == "" || p.fleetPaused && latest.Restored && latest.State != api.RolloutCanceled {
 		return nil
 	}
 	for _, h := range p.hosts {

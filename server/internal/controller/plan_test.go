@@ -57,7 +57,7 @@ func TestPlan(t *testing.T) {
 		{"rollout running", siteA, 0, next(api.RolloutRunning, siteA), "add"},
 		{"rollout paused", siteA, 0, next(api.RolloutPaused, siteA), "add now"},
 		{"updated before a cancel", siteA, 3, next(api.RolloutCanceled, siteA), "keep"},
-		{"rolled back", siteA, 3, func(d *desired, _ *host) { d.stable.Undoes = 3 }, "update now"},
+		{"rolled back", siteA, 3, func(d *desired, _ *host) { d.stable.RollbackOf = 3 }, "update now"},
 		{"old site during a move", siteA, 2, next(api.RolloutRunning, siteB), "keep"},
 		{"new site after a cancel", siteB, 3, next(api.RolloutCanceled, siteB), "keep"},
 		{"new site after a failure", siteB, 0, next(api.RolloutFailed, siteB), ""},

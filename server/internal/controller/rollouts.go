@@ -190,7 +190,7 @@ func (c *Controller) ResumeRollout(ctx context.Context, req api.ResumeRolloutReq
 		case hostAccess && !auth.HasScope(ctx, api.ScopeAdmin):
 			return api.Errorf(api.InsufficientScope,
 				"app %s has host access; use a token with the admin scope", d.name)
-		case d.held && r.Restored:
+		case d.fleetPaused && r.Restored:
 			return api.Errorf(api.Invalid, "the rollout was restored from a backup and may be out of date; "+
 				"review `beckon fleet diff` and run `beckon fleet resume`, or deploy the app again")
 		}
@@ -220,7 +220,7 @@ func (c *Controller) CancelRollout(ctx context.Context, req api.ChangeRolloutReq
 // placement drift, neither of which can be derived from its deployments.
 func AnnotateStatus(tx *store.Tx, a *api.App, drift string) error {
 	r, err := rollout.Latest(tx, a.ID)
-	if r.Undoes > 0 && r.Undoes == a.Revision && r.State == api.RolloutCompleted {
+	if r.RollbackOf > 0 && r.RollbackOf == a.Revision && r.State == api.RolloutCompleted {
 		// A revision that became unhealthy after it started leaves no failed deployment.
 		a.Status.FallbackRevision = cmp.Or(a.Status.FallbackRevision, r.Version)
 	}
@@ -231,17 +231,17 @@ func AnnotateStatus(tx *store.Tx, a *api.App, drift string) error {
 		}
 	case r.State == api.RolloutPaused:
 		name := fmt.Sprintf("rollout of revision %d", r.Version)
-		if r.Undoes > 0 {
-			name = fmt.Sprintf("rollback of revision %d", r.Undoes)
+		if r.RollbackOf > 0 {
+			name = fmt.Sprintf("rollback of revision %d", r.RollbackOf)
 		}
 		s.Message = fmt.Sprintf("the %s is paused: %s; see `beckon rollout status %s`", name, r.Message, a.Name)
-	case r.Undoes == a.Revision && r.Undoes > 0 && r.State != api.RolloutCompleted:
-		unfinished := fmt.Sprintf("the rollback of revision %d did not complete (%s)", r.Undoes, r.State)
+	case r.RollbackOf == a.Revision && r.RollbackOf > 0 && r.State != api.RolloutCompleted:
+		unfinished := fmt.Sprintf("the rollback of revision %d did not complete (%s)", r.RollbackOf, r.State)
 		s.Message = strings.TrimSuffix(unfinished+"; "+cmp.Or(s.Message, drift), "; ")
 	case s.Message != "" || drift != "":
 		s.Message = cmp.Or(s.Message, drift)
-	case r.Undoes == a.Revision && r.Undoes > 0:
-		s.Message = fmt.Sprintf("revision %d was rolled back to revision %d", r.Undoes, r.Version)
+	case r.RollbackOf == a.Revision && r.RollbackOf > 0:
+		s.Message = fmt.Sprintf("revision %d was rolled back to revision %d", r.RollbackOf, r.Version)
 	case r.Version == a.Revision && r.State == api.RolloutCanceled:
 		s.Message = fmt.Sprintf("the rollout of revision %d was canceled", r.Version)
 	}

@@ -27,11 +27,11 @@ type Revision struct {
 	CreatedBy string            `json:"created_by"`
 	CreatedAt time.Time         `json:"created_at"`
 
-	FileConflicts api.ConflictPolicy `json:"-"`
-	ImagesFrom    string             `json:"-"` // ID of the revision whose images each node reuses
-	Restored      int64              `json:"-"` // number of the revision that a rollback restored
-	Succeeded     bool               `json:"-"` // whether a deploy succeeded on any node
-	Partial       bool               `json:"-"` // whether its rollout to several nodes has not completed
+	FileConflicts   api.ConflictPolicy `json:"-"`
+	ImageRevisionID string             `json:"-"` // ID of the revision whose images each node reuses
+	Restored        int64              `json:"-"` // number of the revision that a rollback restored
+	Succeeded       bool               `json:"-"` // whether a deploy succeeded on any node
+	Partial         bool               `json:"-"` // whether its rollout to several nodes has not completed
 
 	// These fields are derived from the spec by [Store.Create].
 	Redacted   api.AppSpec `json:"-"`
@@ -44,7 +44,7 @@ func (r Revision) Completed() bool { return r.Succeeded && !r.Partial }
 
 // IsEnvUpdate reports whether r only changes environment variables of an earlier
 // revision.
-func (r Revision) IsEnvUpdate() bool { return r.ImagesFrom != "" && r.Restored == 0 }
+func (r Revision) IsEnvUpdate() bool { return r.ImageRevisionID != "" && r.Restored == 0 }
 
 // Store provides the operations that need encryption keys.
 type Store struct{ vault *vault.Vault }
@@ -65,7 +65,7 @@ func (s *Store) Create(tx *store.Tx, r *Revision, spec api.AppSpec) (err error) 
 			file_conflicts, images_from, restored_revision, succeeded, created_by, created_at)
 		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14)`,
 		r.ID, r.AppID, r.Number, store.JSON(r.Redacted), r.SHA256, r.HostAccess,
-		store.JSON(r.Digests), store.JSON(r.Secrets), r.FileConflicts, r.ImagesFrom, r.Restored,
+		store.JSON(r.Digests), store.JSON(r.Secrets), r.FileConflicts, r.ImageRevisionID, r.Restored,
 		r.Succeeded, r.CreatedBy, r.CreatedAt.UnixMilli())
 	if err != nil {
 		return fmt.Errorf("store revision: %w", err)
@@ -84,7 +84,7 @@ func scan(row store.Scanner) (r Revision, err error) {
 	var created int64
 	err = row.Scan(&r.ID, &r.AppID, &r.App, &r.Number, store.JSON(&r.Redacted), &r.SHA256,
 		&r.HostAccess, store.JSON(&r.Digests), store.JSON(&r.Secrets), &r.FileConflicts,
-		&r.ImagesFrom, &r.Restored, &r.Succeeded, &r.CreatedBy, &created, &r.Partial)
+		&r.ImageRevisionID, &r.Restored, &r.Succeeded, &r.CreatedBy, &created, &r.Partial)
 	r.CreatedAt = time.UnixMilli(created).UTC()
 	return r, err
 }

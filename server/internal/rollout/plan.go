@@ -61,11 +61,11 @@ func decide(r Rollout, p progress) decision {
 	case p.tooManyWentOffline():
 		message := fmt.Sprintf("%d nodes went offline after they began the update", p.wentOffline)
 		return decision{state: api.RolloutPaused, message: message}
-	case p.updating, p.pending && r.Slots > 0:
+	case p.updating, p.pending && r.BatchRemaining > 0:
 		d := running("updating batch %d", r.Batches)
-		d.start = p.pending && r.Slots > 0
+		d.start = p.pending && r.BatchRemaining > 0
 		return d
-	case !p.pending && (r.Undoes > 0 || p.succeeded && (verified || !p.offline)):
+	case !p.pending && (r.RollbackOf > 0 || p.succeeded && (verified || !p.offline)):
 		return decision{state: api.RolloutCompleted}
 	case p.unconfirmed > 0:
 		return running("waiting for batch %d to stay healthy for %ds", r.Batches, *r.Policy.MinHealthyS)

@@ -24,7 +24,7 @@ func TestDecide(t *testing.T) {
 		{"canary first", Rollout{}, progress{pending: true}, "running start 1"},
 		{"no canary", canary(0), progress{pending: true}, "running start 10"},
 		{"canary above max_parallel", canary(50), progress{pending: true}, "running start 10"},
-		{"batch has room", Rollout{Slots: 3}, progress{pending: true, updating: true}, "running start 0"},
+		{"batch has room", Rollout{BatchRemaining: 3}, progress{pending: true, updating: true}, "running start 0"},
 		{"batch is full", pastCanary, progress{pending: true, updating: true}, "running"},
 		{"health unconfirmed", pastCanary, afterBatch(health{healthy: 9, unconfirmed: 1}), "running"},
 		{"canary passed", Rollout{}, afterBatch(health{healthy: 1}), "running start 10"},
@@ -42,7 +42,7 @@ func TestDecide(t *testing.T) {
 		{"rest offline, canary went offline", Rollout{}, restOffline(health{wentOffline: 1}), "running"},
 		{"rest offline, canary passed", Rollout{}, restOffline(health{healthy: 1}), "completed"},
 		{"all offline", Rollout{}, progress{offline: true}, "running"},
-		{"nothing to undo", Rollout{Undoes: 2}, progress{offline: true}, "completed"},
+		{"nothing to roll back", Rollout{RollbackOf: 2}, progress{offline: true}, "completed"},
 	} {
 		r := tt.rollout
 		r.Size, r.Policy = 100, r.Policy.Merge(api.RolloutPolicy{MaxFailures: 3}).WithDefaults()

@@ -18,21 +18,21 @@ import (
 
 // Rollout is a stored rollout. Lookups return the zero value if there is none.
 type Rollout struct {
-	ID        string
-	SubjectID string // what is being updated, such as an app
-	Subject   string // its name
-	Seq       int64  // order among the subject's rollouts, starting at 1
-	VersionID string // what it is being updated to, such as a revision
-	Version   int64
-	Policy    api.RolloutPolicy // with its defaults filled in
-	Params    json.RawMessage   // for the driver
-	Size      int               // node count that a max_parallel percentage applies to
-	Undoes    int64             // version that this rollout rolls back automatically, if any
+	ID         string
+	SubjectID  string // what is being updated, such as an app
+	Subject    string // its name
+	Seq        int64  // order among the subject's rollouts, starting at 1
+	VersionID  string // what it is being updated to, such as a revision
+	Version    int64
+	Policy     api.RolloutPolicy // with its defaults filled in
+	Params     json.RawMessage   // for the driver
+	Size       int               // node count that a max_parallel percentage applies to
+	RollbackOf int64             // version that this rollout rolls back automatically, if any
 
 	State             api.RolloutState
 	Message           string
 	Batches           int  // batches started
-	Slots             int  // nodes that the current batch may still start
+	BatchRemaining    int  // nodes that the current batch may still start
 	LastVerifiedBatch int  // last batch that passed the health check
 	CanaryPassed      bool // some batch has stayed healthy
 	Restored          bool // the rollout came from a backup
@@ -59,8 +59,8 @@ func query(tx *store.Tx, clause string, args ...any) ([]Rollout, error) {
 	return store.Collect(rows, func(row store.Scanner) (r Rollout, err error) {
 		var created, ended int64
 		err = row.Scan(&r.ID, &r.SubjectID, &r.Subject, &r.Seq, &r.VersionID, &r.Version,
-			store.JSON(&r.Policy), store.JSON(&r.Params), &r.Size, &r.Undoes, &r.State, &r.Message,
-			&r.Batches, &r.Slots, &r.LastVerifiedBatch, &r.CanaryPassed, &r.Restored,
+			store.JSON(&r.Policy), store.JSON(&r.Params), &r.Size, &r.RollbackOf, &r.State, &r.Message,
+			&r.Batches, &r.BatchRemaining, &r.LastVerifiedBatch, &r.CanaryPassed, &r.Restored,
 			&r.RollbackID, &created, &ended)
 		r.CreatedAt, r.EndedAt = time.UnixMilli(created).UTC(), store.Time(ended)
 		return r, err
@@ -116,7 +116,7 @@ func Create(tx *store.Tx, r *Rollout) error {
 		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11,
 			(SELECT COALESCE(MAX(seq), 0) + 1 FROM rollouts WHERE subject_id = $2))`,
 		r.ID, r.SubjectID, r.Subject, r.VersionID, r.Version, store.JSON(r.Policy),
-		store.JSON(r.Params), r.Size, r.Undoes, r.State, tx.Now.UnixMilli())
+		store.JSON(r.Params), r.Size, r.RollbackOf, r.State, tx.Now.UnixMilli())
 	if err != nil {
 		return fmt.Errorf("store rollout: %w", err)
 	}
@@ -130,7 +130,7 @@ func (r Rollout) Save(tx *store.Tx) error {
 		UPDATE rollouts SET state = $2, message = $3, batches = $4, slots = $5,
 			last_verified_batch = $6, canary_passed = $7, rollback_id = $8, ended_at = $9
 		WHERE id = $1`,
-		r.ID, r.State, r.Message, r.Batches, r.Slots, r.LastVerifiedBatch, r.CanaryPassed, r.RollbackID,
+		r.ID, r.State, r.Message, r.Batches, r.BatchRemaining, r.LastVerifiedBatch, r.CanaryPassed, r.RollbackID,
 		store.Millis(r.EndedAt))
 	if err != nil {
 		return fmt.Errorf("update rollout: %w", err)
@@ -192,7 +192,7 @@ func (r *Rollout) Resume(tx *store.Tx, skipFailed bool) error {
 	if h.tooManyWentOffline() { // do not pause again for the same nodes
 		r.LastVerifiedBatch = r.Batches
 	}
-	r.Slots = 0
+	r.BatchRemaining = 0
 	return r.SetState(tx, api.RolloutRunning, "")
 }
 

@@ -18,7 +18,7 @@ type Driver interface {
 	Start(tx *store.Tx, r Rollout, nodeIDs []string) ([]Member, error)
 	// CanRollBack reports whether there is an earlier version to return to.
 	CanRollBack(tx *store.Tx, r Rollout) (bool, error)
-	// RollBack creates the rollout that undoes r, and returns its ID.
+	// RollBack creates the rollout that reverts r, and returns its ID.
 	RollBack(tx *store.Tx, r Rollout) (string, error)
 }
 
@@ -57,7 +57,7 @@ func Step(tx *store.Tx, id string, driver Driver) (changed bool, err error) {
 		if p.healthy > 0 {
 			r.LastVerifiedBatch, r.CanaryPassed = r.Batches, true
 		}
-		r.Batches, r.Slots = r.Batches+1, d.newBatch
+		r.Batches, r.BatchRemaining = r.Batches+1, d.newBatch
 	}
 	if d.start {
 		if changed, err = r.startNodes(tx, driver); err != nil {
@@ -73,11 +73,11 @@ func Step(tx *store.Tx, id string, driver Driver) (changed bool, err error) {
 	return changed, r.Save(tx)
 }
 
-// startNodes fills free slots of the current batch with pending nodes.
+// startNodes fills the rest of the current batch with pending nodes.
 func (r *Rollout) startNodes(tx *store.Tx, driver Driver) (changed bool, err error) {
 	rows, err := tx.Query(`
 		SELECT node_id FROM rollout_nodes WHERE rollout_id = $1 AND state = 'pending'
-		ORDER BY priority, sort_name LIMIT $2`, r.ID, min(r.Slots, NodesPerStep))
+		ORDER BY priority, sort_name LIMIT $2`, r.ID, min(r.BatchRemaining, NodesPerStep))
 	if err != nil {
 		return false, fmt.Errorf("list pending nodes: %w", err)
 	}
@@ -94,7 +94,7 @@ func (r *Rollout) startNodes(tx *store.Tx, driver Driver) (changed bool, err err
 			return false, err
 		}
 		if m.State == api.RolloutNodeUpdating {
-			r.Slots--
+			r.BatchRemaining--
 		}
 	}
 	return len(members) > 0, nil
