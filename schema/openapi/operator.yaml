@@ -8600,15 +8600,18 @@ components:
         on.
       type: object
       required:
-        - labels
         - kind
         - payload
       properties:
         labels:
           $ref: '#/components/schemas/Labels'
-          minProperties: 1
           maxProperties: 32
-          description: Selects every active node that has all of these labels.
+          description: Selects every active node that has all of these labels. Required
+            unless ingress is set.
+        ingress:
+          type: boolean
+          description: Select only nodes that have ingress enabled. Cannot be combined
+            with late_joiners.
         kind:
           type: string
           minLength: 1
