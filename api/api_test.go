@@ -268,7 +268,8 @@ func TestKinds(t *testing.T) {
 			"", "null", "{}", "[]", "7", `"x"`, `{"app_id": 7}`, `{"app_id": "../x", "app": "web"}`,
 			`{"app_id": "app_1", "app": "W E B"}`, "\x00", "{",
 		} {
-			wantValid := k.Name() == api.Diagnostics.Name() && (payload == "{}" || payload == "null")
+			noFields := k.Name() == api.Diagnostics.Name() || k.Name() == api.SyncRoutes.Name()
+			wantValid := noFields && (payload == "{}" || payload == "null")
 			if err := k.Check(json.RawMessage(payload)); errors.Is(err, api.Invalid) == wantValid {
 				t.Errorf("%s.Check(%q) = %v, want valid = %v", k.Name(), payload, err, wantValid)
 			}
