@@ -14,7 +14,6 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/event"
-	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
@@ -169,9 +168,10 @@ func (s *Service) saveCertificate(tx *store.Tx, c api.Certificate, pair []byte) 
 
 // certificateChanged advances the cursors of the nodes that use a certificate.
 func (s *Service) certificateChanged(tx *store.Tx, name string) error {
-	tables, err := queryTables(tx, `n.ingress AND n.id IN (
-		SELECT d.node_id FROM deployments d WHERE `+deployment.IsActive+`
-			AND d.revision_id IN (SELECT revision_id FROM revision_hosts WHERE certificate = $1))`, name)
+	const users = `(
+		SELECT d.node_id FROM deployments d WHERE ` + deployment.IsActive + `
+			AND d.revision_id IN (SELECT revision_id FROM revision_hosts WHERE certificate = %s))`
+	tables, err := queryTables(tx, `n.ingress AND n.id IN `+fmt.Sprintf(users, "$1"), name)
 	if err != nil {
 		return err
 	}
@@ -183,11 +183,8 @@ func (s *Service) certificateChanged(tx *store.Tx, name string) error {
 				return err
 			}
 		}
-		if err := node.Routes.BumpCursor(tx, s.cfg.Hub, id); err != nil {
-			return err
-		}
 	}
-	return nil
+	return s.bumpCursors(tx, `ingress AND id IN `+fmt.Sprintf(users, "$2"), name)
 }
 
 // ListCertificates implements [api.ListCertificates].

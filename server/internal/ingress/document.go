@@ -99,3 +99,12 @@ func (s *Service) DeploymentsChanged(tx *store.Tx, nodeID string) error {
 	}
 	return node.Routes.BumpCursor(tx, s.cfg.Hub, nodeID)
 }
+
+// bumpCursors calls [node.Document.BumpCursors] and notifies the nodes.
+func (s *Service) bumpCursors(tx *store.Tx, condition string, args ...any) error {
+	ids, err := node.Routes.BumpCursors(tx, condition, args...)
+	for _, id := range ids {
+		tx.AfterCommit(func() { s.cfg.Hub.Nudge(id) })
+	}
+	return err
+}

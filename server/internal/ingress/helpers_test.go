@@ -111,7 +111,8 @@ func (f *fixture) deploy(app, nodeName string, routes ...api.Route) api.DeployAp
 
 func (f *fixture) finish(res api.DeployAppResponse, outcome api.Outcome) {
 	f.t.Helper()
-	const output = `{"instances": [{"service": "web", "replica": 1, "id": "c", "runtime": "docker", "state": "running"}]}`
+	const output = `{"instances": [
+		{"service": "web", "replica": 1, "id": "c", "runtime": "docker", "state": "running"}]}`
 	for _, d := range res.Items {
 		agent := map[string]*servertest.Agent{"a": f.a, "b": f.b}[d.Node]
 		agent.Run(f.t, d.CommandID, api.Result{Status: outcome, Output: json.RawMessage(output)})

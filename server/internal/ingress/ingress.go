@@ -57,18 +57,25 @@ func (p proxy) applied() bool {
 	return !p.settings.Enabled && !p.reported.Enabled || reflect.DeepEqual(p.settings, *p.reported)
 }
 
+const (
+	proxyColumns = `n.id, n.name, ` + deployment.IsOffline + `, i.settings, i.reported_settings`
+	fromProxies  = ` FROM node_ingress i JOIN nodes n ON n.id = i.node_id WHERE n.status = 'active'`
+)
+
+// fields returns the scan destinations for proxyColumns.
+func (p *proxy) fields() []any {
+	return []any{&p.nodeID, &p.node, &p.offline, store.JSON(&p.settings), store.JSON(&p.reported)}
+}
+
 // queryProxies returns the proxies of the active nodes that match an SQL
 // condition, sorted by node name.
 func queryProxies(tx *store.Tx, condition string, args ...any) ([]proxy, error) {
-	rows, err := tx.Query(`
-		SELECT n.id, n.name, `+deployment.IsOffline+`, i.settings, i.reported_settings
-		FROM node_ingress i JOIN nodes n ON n.id = i.node_id
-		WHERE n.status = 'active' AND `+condition+` ORDER BY n.name`, args...)
+	rows, err := tx.Query(`SELECT `+proxyColumns+fromProxies+` AND `+condition+` ORDER BY n.name`, args...)
 	if err != nil {
 		return nil, fmt.Errorf("read ingress settings: %w", err)
 	}
 	return store.Collect(rows, func(row store.Scanner) (p proxy, err error) {
-		err = row.Scan(&p.nodeID, &p.node, &p.offline, store.JSON(&p.settings), store.JSON(&p.reported))
+		err = row.Scan(p.fields()...)
 		return p, err
 	})
 }

@@ -143,12 +143,14 @@ func TestCertificateLifecycle(t *testing.T) {
 
 func TestRestorePausesTheDocument(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.a.ReportIngress(t, api.IngressReport{Settings: enabled, Health: serving})
+		f.install("shop", "a", root)
+		f.a.ReportIngress(t, reportOf(api.RouteActive, ""))
 		before := f.cursor(f.a)
 		f.must(nil, f.Store.Update(f.ctx, func(tx *store.Tx) error {
 			return errors.Join(fleetpause.Set(tx), controller.PauseAfterRestore(tx))
 		}))
 		f.wantEqual("restored", f.get(f.a), api.NodeIngress{Node: "a", Settings: enabled, Paused: true})
+		f.wantEqual("restored route", f.list(api.ListRoutesRequest{})[0].State, api.RoutePending)
 		for a, before := range map[*servertest.Agent]int64{f.a: before, f.b: 0} {
 			if d, _ := f.fetch(a); !d.Paused || d.Cursor <= before {
 				t.Errorf("document of %s = %+v, want it paused with a cursor after %d", a.Name, d, before)

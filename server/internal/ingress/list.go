@@ -99,28 +99,33 @@ type status struct {
 // queryStatus combines the reports of the nodes that match an SQL condition, by
 // statusKey.
 func queryStatus(tx *store.Tx, condition string, args ...any) (map[string]status, error) {
-	proxies, err := queryProxies(tx, condition, args...)
-	if err != nil {
-		return nil, err
-	}
 	tables, err := queryTables(tx, condition, args...)
 	if err != nil {
 		return nil, err
 	}
+	rows, err := tx.Query(`
+		SELECT `+proxyColumns+`, CASE WHEN i.reported_settings = '' THEN '' ELSE i.report END`+
+		fromProxies+` AND `+condition+` ORDER BY n.name`, args...)
+	if err != nil {
+		return nil, fmt.Errorf("list ingress reports: %w", err)
+	}
+	defer rows.Close()
 	all := map[string]status{}
-	for _, p := range slices.DeleteFunc(proxies, func(p proxy) bool { return tables[p.nodeID] == nil }) {
+	for rows.Next() {
+		var p proxy
 		var r report
-		if p.reported != nil {
-			if r, err = getReport(tx, p.nodeID); err != nil {
-				return nil, err
-			}
+		if err := rows.Scan(append(p.fields(), store.JSON(&r))...); err != nil {
+			return nil, fmt.Errorf("read ingress report: %w", err)
+		}
+		if tables[p.nodeID] == nil {
+			continue
 		}
 		for _, route := range tables[p.nodeID].routes {
 			key := statusKey(route)
 			all[key] = all[key].with(p, r.routeStatus(p, key), r.Certificates[route.Host])
 		}
 	}
-	return all, nil
+	return all, rows.Err()
 }
 
 // routeStatus returns the status of a route, with a message that names the node.

@@ -23,18 +23,12 @@ func ResetAfterRestore(tx *store.Tx) error {
 	if _, err := tx.Exec(`UPDATE node_ingress SET reported_settings = ''`); err != nil {
 		return fmt.Errorf("reset ingress reports: %w", err)
 	}
-	_, err := node.Routes.BumpAllCursors(tx)
+	_, err := node.Routes.BumpCursors(tx, `TRUE`)
 	return err
 }
 
 // FleetResumed makes the nodes fetch their documents, which are no longer paused.
-func (s *Service) FleetResumed(tx *store.Tx) error {
-	ids, err := node.Routes.BumpAllCursors(tx)
-	for _, id := range ids {
-		tx.AfterCommit(func() { s.cfg.Hub.Nudge(id) })
-	}
-	return err
-}
+func (s *Service) FleetResumed(tx *store.Tx) error { return s.bumpCursors(tx, `TRUE`) }
 
 // Differences returns the nodes that report other settings than the stored ones.
 func Differences(tx *store.Tx) (items []api.Difference, err error) {

@@ -30,10 +30,11 @@ func (d Document) BumpCursor(tx *store.Tx, hub *nudge.Hub, nodeID string) error 
 	return nil
 }
 
-// BumpAllCursors advances the cursor for d of every active node, and returns their
-// IDs. It does not notify them.
-func (d Document) BumpAllCursors(tx *store.Tx) ([]string, error) {
-	rows, err := tx.Query(d.bumpStatement()+`WHERE status = 'active' RETURNING id`, tx.Now.UnixMilli())
+// BumpCursors advances the cursor for d of the active nodes that match an SQL
+// condition, whose parameters start at $2. It returns their IDs without notifying them.
+func (d Document) BumpCursors(tx *store.Tx, condition string, args ...any) ([]string, error) {
+	rows, err := tx.Query(d.bumpStatement()+`WHERE status = 'active' AND `+condition+` RETURNING id`,
+		append([]any{tx.Now.UnixMilli()}, args...)...)
 	if err != nil {
 		return nil, fmt.Errorf("advance %s: %w", d, err)
 	}
