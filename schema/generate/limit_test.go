@@ -82,6 +82,7 @@ func validRequests() []any {
 		&api.RollbackAppRequest{},
 		&api.NodeMetricsRequest{},
 		&api.AppMetricsRequest{},
+		&api.AppTrafficRequest{},
 		&api.CreateBatchRequest{Labels: api.Labels{"a": "b"}, Kind: "stop", Payload: json.RawMessage(`{}`)},
 		&api.SendCommandRequest{Node: "n", Kind: "stop", Payload: json.RawMessage(`{}`)},
 	}
