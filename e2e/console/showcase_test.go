@@ -101,7 +101,7 @@ func (s *showcase) addWithIngress(m machine) {
 }
 
 func (s *showcase) addCertificates() {
-	for name, days := range map[string]int{"partners": 200, "staging": 16} {
+	for name, days := range map[string]int{"partners": 200, "staging": 9} {
 		cert, key := testcert.New(s.T, "Example CA", time.Now().AddDate(0, 0, days), "*."+name+".example.com")
 		simcluster.Must(s.Cluster, api.PutCertificate,
 			api.PutCertificateRequest{Name: name, Certificate: cert, PrivateKey: key})

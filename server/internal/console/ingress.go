@@ -33,7 +33,7 @@ func loadCertificates(r *request) api.Page[api.Certificate] {
 
 // expiryWarning is how early to warn about an uploaded certificate, which is not
 // renewed automatically.
-const expiryWarning = 21 * 24 * time.Hour
+const expiryWarning = 14 * 24 * time.Hour
 
 func expiryStatus(expiresAt, now time.Time) status {
 	switch left := expiresAt.Sub(now); {
