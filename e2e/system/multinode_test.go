@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -57,20 +58,36 @@ func (fx *multiNodeFixture) deploy(text string) {
 }
 
 // waitForDeployment waits until a node's deployment of revision has the given
-// state and its message contains message.
-func (fx *multiNodeFixture) waitForDeployment(node string, revision int64, state api.DeploymentState, message string) {
+// state.
+func (fx *multiNodeFixture) waitForDeployment(node string, revision int64, state api.DeploymentState) {
 	fx.t.Helper()
 	wait.For(fx.t, node+"'s deployment", func() error {
 		for _, d := range cluster.Must(fx.cluster, api.ListDeployments, api.ListDeploymentsRequest{App: "web"}).Items {
 			if d.Node != node || d.Revision != revision {
 				continue
 			}
-			if d.State != state || !strings.Contains(d.Message, message) {
+			if d.State != state {
 				return fmt.Errorf("deployment is %s: %s", d.State, d.Message)
 			}
 			return nil
 		}
 		return errors.New("deployment not found")
+	})
+}
+
+// waitForOfflineInRollout waits until the latest rollout has exactly these offline nodes.
+func (fx *multiNodeFixture) waitForOfflineInRollout(want ...string) {
+	fx.t.Helper()
+	wait.For(fx.t, "the rollout", func() error {
+		var got []string
+		req := api.ListRolloutNodesRequest{Rollout: "web", State: api.RolloutNodeOffline}
+		for _, n := range cluster.Must(fx.cluster, api.ListRolloutNodes, req).Items {
+			got = append(got, n.Node)
+		}
+		if slices.Sort(got); !slices.Equal(got, want) {
+			return fmt.Errorf("offline nodes = %v, want %v", got, want)
+		}
+		return nil
 	})
 }
 
@@ -111,7 +128,7 @@ func TestNodesConvergeAfterPartitionCrashAndRestore(t *testing.T) {
 	}
 	fx.deploy("first")
 	for name, address := range fx.addrs {
-		fx.waitForDeployment(name, 1, api.DeploymentRunning, "")
+		fx.waitForDeployment(name, 1, api.DeploymentRunning)
 		expectAppResponse(t, address, "first")
 	}
 
@@ -120,24 +137,24 @@ func TestNodesConvergeAfterPartitionCrashAndRestore(t *testing.T) {
 	machines["restored"].Snapshot(snapshot)
 	machines["partitioned"].Disconnect()
 	fx.deploy("second")
-	fx.waitForDeployment("restored", 2, api.DeploymentRunning, "")
+	fx.waitForDeployment("restored", 2, api.DeploymentRunning)
+	fx.waitForOfflineInRollout("killed", "partitioned")
 	expectAppResponse(t, fx.addrs["restored"], "second")
-	fx.waitForDeployment("partitioned", 2, api.DeploymentWaiting, "")
 	machines["partitioned"].Reconnect()
-	fx.waitForDeployment("partitioned", 2, api.DeploymentRunning, "")
+	fx.waitForDeployment("partitioned", 2, api.DeploymentRunning)
 	expectAppResponse(t, fx.addrs["partitioned"], "second")
 	machines["restored"].Restore(snapshot)
-	fx.waitForDeployment("restored", 2, api.DeploymentRemoved, "")
-	fx.waitForDeployment("restored", 1, api.DeploymentRunning, "")
 	expectAppResponse(t, fx.addrs["restored"], "first")
+	expectAppResponse(t, fx.addrs["restored"], "second") // the server notices and deploys again
+	fx.waitForDeployment("restored", 2, api.DeploymentRunning)
 
 	fx.waitForPresence("killed", api.Offline)
-	fx.waitForDeployment("killed", 2, api.DeploymentWaiting, "offline")
+	fx.waitForOfflineInRollout("killed")
 	machines["killed"].Start()
-	fx.waitForDeployment("killed", 2, api.DeploymentRunning, "")
+	fx.waitForDeployment("killed", 2, api.DeploymentRunning)
 	fx.deploy("third")
 	for name, address := range fx.addrs {
-		fx.waitForDeployment(name, 3, api.DeploymentRunning, "")
+		fx.waitForDeployment(name, 3, api.DeploymentRunning)
 		expectAppResponse(t, address, "third")
 	}
 }
