@@ -38,6 +38,7 @@ func TestSyncRoutesWarnsAboutRejectedRoutes(t *testing.T) {
 	code, out, errOut := f.run("route sync a")
 	checkOutput(t, "route sync", code, out, errOut, 0, "node a has loaded 2 routes\n",
 		"warning: 1 route rejected; see: beckon route list --node a\n")
+	checkContains(t, f.lastRequest(), `"kind":"`+api.SyncRoutes.Name()+`"`)
 }
 
 func TestRouteFlag(t *testing.T) {
