@@ -90,7 +90,9 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 	proxy := ingress.New(ingress.Config{
 		Dir: launcher.RuntimeDir(), Launcher: launcher, Node: node, Heartbeat: trigger.Wakeup, Log: log,
 	})
-	docs := docsync.Config{Interval: cfg.Intervals.Resync, Node: node, Events: events, Link: l, Runner: runner, Log: log}
+	docs := docsync.Config{
+		Interval: cfg.Intervals.Resync, Node: node, Events: events, Link: l, Runner: runner, Log: log,
+	}
 	routes := docsync.NewRoutesSyncer(docs, dir, proxy)
 
 	// Command execution.

@@ -74,7 +74,8 @@ func BenchmarkIngressThroughput(b *testing.B) {
 
 // requestRate runs wrk with its default of 10 connections.
 func requestRate(b *testing.B, address string) (perSecond float64) {
-	out, err := exec.Command("wrk", "--duration", "5s", "--header", "Host: shop.test", "http://"+address).CombinedOutput()
+	out, err := exec.Command("wrk", "--duration", "5s", "--header", "Host: shop.test",
+		"http://"+address).CombinedOutput()
 	_, rate, _ := strings.Cut(string(out), "Requests/sec:")
 	_, scanErr := fmt.Sscan(rate, &perSecond)
 	if err != nil || scanErr != nil || regexp.MustCompile("Non-2xx|Socket errors").Match(out) {

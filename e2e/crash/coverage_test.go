@@ -18,7 +18,8 @@ func TestEveryCrashPointIsTested(t *testing.T) {
 	}
 	tested := slices.Concat(commandCrashPoints, batchCrashPoints, controllerCrashPoints)
 	// See TestKillMatrixCoversReconciler in e2e/app and TestAgentKillsDropNoRequests in e2e/ingress.
-	for _, name := range append(repofile.ReconcilerCrashPoints(t), repofile.CrashPoints(t, "agent/internal/ingress")...) {
+	coveredElsewhere := append(repofile.ReconcilerCrashPoints(t), repofile.CrashPoints(t, "agent/internal/ingress")...)
+	for _, name := range coveredElsewhere {
 		tested = append(tested, crashPoint{"agent", name})
 	}
 	for _, p := range declared {

@@ -35,8 +35,10 @@ func TestACME(t *testing.T) {
 		"listenAddress": ":14000", "managementListenAddress": ":15000", "httpPort": 80, "tlsPort": 443,
 		"certificate": "pebble.crt", "privateKey": "pebble.key"}}`)
 	f.StartOnNode(fmt.Sprintf("cd %s && mount --bind hosts /etc/hosts && "+
-		"PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 exec %s -config pebble.json", f.Dir, testbed.IngressTool(t, "pebble")))
-	f.enable("--acme-directory", "https://127.0.0.1:14000/dir", "--acme-roots", "pebble.crt", "--acme-email", "a@example.com")
+		"PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 exec %s -config pebble.json",
+		f.Dir, testbed.IngressTool(t, "pebble")))
+	f.enable("--acme-directory", "https://127.0.0.1:14000/dir",
+		"--acme-roots", "pebble.crt", "--acme-email", "a@example.com")
 	f.trust(serverCert)
 	f.waitFor("https://127.0.0.1:15000/roots/0", "200")
 	f.trust(strings.TrimPrefix(f.get("https://127.0.0.1:15000/roots/0"), "200 "))
@@ -72,9 +74,12 @@ func TestUploadedCertificate(t *testing.T) {
 		f.Beckon("certificate", "put", "corp", "--cert", name+".crt", "--key", name+".key")
 		if i == 0 {
 			f.deploy("shop", "VERSION=1",
-				`{host: "*.example.com", port: 8080, certificate: corp}, {host: own.example.com, port: 8080, tls: internal}`)
+				`{host: "*.example.com", port: 8080, certificate: corp}, `+
+					`{host: own.example.com, port: 8080, tls: internal}`)
 		}
-		f.waitForRoute("*.example.com", func(_ api.RouteSummary, c api.CertificateStatus) bool { return c.Issuer == name })
+		f.waitForRoute("*.example.com", func(_ api.RouteSummary, c api.CertificateStatus) bool {
+			return c.Issuer == name
+		})
 		f.waitFor("https://own.example.com", "200 1 ")
 		f.trust(cert)
 		f.want("https://shop.example.com", "200 1 ")

@@ -39,7 +39,7 @@ func TestRouting(t *testing.T) {
 	}
 	f.BeckonFails("app shop", "deploy", "-f", f.write("other", "", plainRoute("SHOP.test.")))
 
-	// A route that leads nowhere fails the deploy, even if the readiness probe passes.
+	// A route to a closed port fails the deploy, even if the readiness probe passes.
 	f.BeckonFails("routed port 9 is unreachable", "deploy", "-f",
 		f.write("shop", "VERSION=shop", "{host: shop.internal, port: 8080}, {host: shop.test, port: 9, tls: none}"))
 	f.want("http://shop.test", "200 shop")
@@ -78,7 +78,8 @@ func TestTrafficCounts(t *testing.T) {
 		for range n {
 			f.want(fmt.Sprint("http://shop.test/private-path?status=", status), fmt.Sprint(status))
 		}
-		want = append(want, fmt.Sprintf(`beckon_ingress_requests_total{code="%dxx",host="shop.test"} %d`, status/100, n))
+		want = append(want,
+			fmt.Sprintf(`beckon_ingress_requests_total{code="%dxx",host="shop.test"} %d`, status/100, n))
 	}
 	for i := range 10000 {
 		f.want(fmt.Sprintf("http://private-host-%d.%stest", i, strings.Repeat("long.", 40)), "404")

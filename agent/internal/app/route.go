@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// Default drain timeouts. New requests wait while an instance that has no
-	// replacement yet is drained, so that gets less time.
+	// Default drain timeouts. The in-place timeout is shorter because no
+	// replacement is serving yet, so new requests wait during the drain.
 	replacedDrainTimeout = 30 * time.Second
 	inPlaceDrainTimeout  = 5 * time.Second
 	// routedPortTimeout is how long a ready instance has to open its routed ports.

@@ -111,7 +111,8 @@ func TestOldInstanceRunsUntilTrafficHasSwitched(t *testing.T) {
 func TestFailureIncludesLogsFromSlowEngine(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.engine.tailDelay = 2 * optionalTimeout
-		_, err := f.deploy(1, webOnlySpec(api.Service{Image: "web", Env: map[string]string{"EXIT": "3", "LOG": "oh no"}}))
+		env := map[string]string{"EXIT": "3", "LOG": "oh no"}
+		_, err := f.deploy(1, webOnlySpec(api.Service{Image: "web", Env: env}))
 		f.wantText(err, "oh no")
 	})
 }

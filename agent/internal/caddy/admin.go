@@ -77,7 +77,7 @@ func (a *Admin) Load(ctx context.Context, c Config) error {
 // Save stores c as the configuration that Caddy loads if it restarts.
 func (a *Admin) Save(c Config) error { return a.dir.write(configFile, c.json) }
 
-// checkPorts checks the ports that Caddy does not have yet. Caddy itself would
+// checkPorts checks the ports that Caddy has not bound yet. Caddy itself would
 // silently share a port with another program that uses SO_REUSEPORT.
 func (a *Admin) checkPorts(ctx context.Context, c Config) error {
 	var bound [2]int

@@ -22,7 +22,9 @@ func TestDigestDependsOnlyOnContent(t *testing.T) {
 	digest := func(s api.IngressSettings, hosts ...string) string {
 		var routes []api.AppRoute
 		for _, host := range hosts {
-			routes = append(routes, api.AppRoute{App: "a", Service: "b", Route: api.Route{Host: host, Port: 80}.Normalize()})
+			routes = append(routes, api.AppRoute{
+				App: "a", Service: "b", Route: api.Route{Host: host, Port: 80}.Normalize(),
+			})
 		}
 		c, err := Render("/run/test", s, routes, nil)
 		must(t, err)

@@ -203,8 +203,8 @@ func (r renderer) reverseProxy(b upstream.Backend) object {
 		"load_balancing": object{
 			"selection_policy": object{"policy": "round_robin"},
 			"try_duration":     fmt.Sprintf("%ds", r.settings.RetryTimeoutS), "try_interval": "100ms",
-			// Failed dials are always retried. This matches no request, so one that
-			// reached an instance, and may have crashed it, is not.
+			// Failed dials are always retried. This matcher disables all other
+			// retries, because a request that reached an instance may have crashed it.
 			"retry_match": []object{{"not": []object{{}}}},
 		},
 		// Close idle connections before the app does (Gunicorn waits 2 seconds), or a

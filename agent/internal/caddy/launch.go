@@ -155,8 +155,8 @@ func (l *Launcher) arguments() []string {
 	return []string{"run", "--config", l.runtimeDir.path(configFile)}
 }
 
-// environment passes on the proxy for ACME requests. It omits HTTP_PROXY, which
-// would apply to upstreams.
+// environment returns Caddy's environment, including the agent's proxy variables
+// for ACME requests. It omits HTTP_PROXY, which would apply to upstreams.
 func environment() map[string]string {
 	env := map[string]string{"XDG_DATA_HOME": "data", "XDG_CONFIG_HOME": "data"}
 	for _, name := range []string{"HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy"} {

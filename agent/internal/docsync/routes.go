@@ -87,6 +87,6 @@ func (s *routesStore) apply(e api.Envelope) (cursor string, err error) {
 	}
 	next.Seq, next.Cursor = e.Seq, doc.Cursor
 	s.current = next
-	s.manager.SetDocument(next) // a full disk must not keep a renewed certificate from use
+	s.manager.SetDocument(next) // before saving, so that a full disk cannot block a renewed certificate
 	return strconv.FormatInt(doc.Cursor, 10), s.dir.SaveRoutes(next)
 }

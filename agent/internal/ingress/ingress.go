@@ -52,7 +52,7 @@ type Manager struct {
 	certs       certMonitor
 
 	loadMu   sync.Mutex // serializes loads and guards the fields below
-	rendered *rendering
+	rendered *renderedConfig
 	saved    string // digest of the configuration on disk
 
 	mu      sync.Mutex // guards the fields below and the upstream files

@@ -16,7 +16,7 @@ func appRoute(app string, r api.Route) api.AppRoute {
 	return api.AppRoute{App: app, Service: "web", Route: r.Normalize()}
 }
 
-func TestBadRouteIsRejectedAlone(t *testing.T) {
+func TestInvalidRouteDoesNotAffectOthers(t *testing.T) {
 	good := appRoute("shop", api.Route{Host: "good.test", Port: 80})
 	bad := []api.Route{
 		{Host: "good.test", Port: 80},
@@ -64,7 +64,8 @@ func TestTablePrecedence(t *testing.T) {
 
 func TestTrafficListsBusiestHostsOnce(t *testing.T) {
 	c := trafficCounter{
-		log: caddy.RuntimeDir(t.TempDir()).AccessLog(), hosts: map[string]api.Route{}, counts: map[string]api.HostTraffic{},
+		log:   caddy.RuntimeDir(t.TempDir()).AccessLog(),
+		hosts: map[string]api.Route{}, counts: map[string]api.HostTraffic{},
 	}
 	for i := range 205 {
 		c.hosts[fmt.Sprint(i)] = api.Route{}
@@ -75,7 +76,8 @@ func TestTrafficListsBusiestHostsOnce(t *testing.T) {
 	c.add(caddy.AccessEntry{Host: "unrouted", Status: 404})
 	want := api.HostTraffic{Host: "99", Requests: 3, Status2xx: 1, Status5xx: 1, DurationSumMS: 2500, Slow: 1}
 	if hosts, omitted := c.take(); len(hosts) != 200 || omitted != 5 || hosts[0] != want {
-		t.Errorf("take() = %d hosts starting with %+v, %d omitted; want 200, %+v, 5", len(hosts), hosts[0], omitted, want)
+		t.Errorf("take() = %d hosts starting with %+v, %d omitted; want 200, %+v, 5",
+			len(hosts), hosts[0], omitted, want)
 	}
 	if hosts, _ := c.take(); hosts == nil || len(hosts) > 0 {
 		t.Errorf("second take() = %#v, want an empty list", hosts)

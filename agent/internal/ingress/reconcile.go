@@ -146,8 +146,8 @@ func (m *Manager) ensureRunning(ctx context.Context, doc state.Routes) error {
 	return m.cfg.Launcher.Start(ctx, image)
 }
 
-// A rendering is the table and configuration for one value of Manager.version.
-type rendering struct {
+// A renderedConfig is the table and configuration for one value of Manager.version.
+type renderedConfig struct {
 	version int
 	table   table
 	config  caddy.Config
@@ -188,7 +188,7 @@ func (m *Manager) load(ctx context.Context, force bool) (reloaded bool, err erro
 }
 
 // render returns the desired configuration and creates the files that it needs.
-func (m *Manager) render() (*rendering, error) {
+func (m *Manager) render() (*renderedConfig, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.rendered == nil || m.rendered.version != m.version {
@@ -197,7 +197,7 @@ func (m *Manager) render() (*rendering, error) {
 		if err != nil {
 			return nil, err
 		}
-		m.rendered = &rendering{m.version, t, config}
+		m.rendered = &renderedConfig{m.version, t, config}
 	}
 	files := m.cfg.Dir.Upstreams()
 	for _, b := range m.rendered.table.backends() {

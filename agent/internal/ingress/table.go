@@ -22,7 +22,7 @@ type table struct {
 }
 
 // buildTable combines the server's document with the routes of each app's current
-// revision. A route that is invalid or conflicts with another is rejected alone.
+// revision. Invalid or conflicting routes are rejected without affecting the rest.
 //
 // The revisions take precedence, so that routes change together with instances
 // and without the server. The document decides between apps that claim the same
@@ -73,7 +73,7 @@ func (t *table) add(r api.AppRoute) error {
 	case owner != "":
 		return fmt.Errorf("app %s has the same route on this node", owner)
 	case shared:
-		// A host has one certificate. Its apps change to another one at a time.
+		// A host has one certificate. While its apps disagree, the first route wins.
 		r.TLS, r.Certificate = other.TLS, other.Certificate
 	case r.TLS == api.TLSCustom && t.certs[r.Certificate].Name == "":
 		return fmt.Errorf("the node has no valid certificate named %s", r.Certificate)

@@ -47,6 +47,6 @@ func canServe(app desired.App, slot desired.Slot, inst Instance) bool {
 		return false
 	}
 	// A probe starts over when the agent restarts or a deploy changes it. Neither
-	// says anything about an instance that has been serving.
+	// should take an instance that has been serving out of rotation.
 	return inst.Probe.Health != api.Unhealthy && (inst.Probe.Health != api.HealthStarting || app.Pending != nil)
 }

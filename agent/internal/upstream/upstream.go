@@ -158,9 +158,9 @@ func writeOnce(path, content string) error {
 
 func shortID(id string) string { return id[:min(len(id), 12)] }
 
-// Addresses returns the addresses at which an instance has received requests.
+// Addresses returns the addresses of an instance that have been added to a pool.
 func (d Dir) Addresses(app, instanceID string) (addresses []string) {
-	for _, name := range names(d.addressDir(app)) {
+	for _, name := range listDir(d.addressDir(app)) {
 		if address, ok := strings.CutPrefix(name, shortID(instanceID)+"@"); ok {
 			addresses = append(addresses, address)
 		}
@@ -170,7 +170,7 @@ func (d Dir) Addresses(app, instanceID string) (addresses []string) {
 
 // PruneAddresses deletes the addresses of all instances of an app except keep.
 func (d Dir) PruneAddresses(app string, keep []string) (err error) {
-	for _, name := range names(d.addressDir(app)) {
+	for _, name := range listDir(d.addressDir(app)) {
 		if !slices.ContainsFunc(keep, func(id string) bool { return strings.HasPrefix(name, shortID(id)+"@") }) {
 			err = errors.Join(err, os.Remove(filepath.Join(d.addressDir(app), name)))
 		}
@@ -184,9 +184,9 @@ func (d Dir) PrunePools(keep []Backend) (err error) {
 	for _, b := range keep {
 		used[d.poolDir(b)] = true
 	}
-	for _, app := range names(string(d)) {
+	for _, app := range listDir(string(d)) {
 		dir := filepath.Join(string(d), app)
-		for _, name := range names(dir) {
+		for _, name := range listDir(dir) {
 			if path := filepath.Join(dir, name); path != d.addressDir(app) && !used[path] {
 				err = errors.Join(err, os.RemoveAll(path))
 			}
@@ -196,8 +196,8 @@ func (d Dir) PrunePools(keep []Backend) (err error) {
 	return err
 }
 
-// names lists a directory, which may be missing.
-func names(dir string) (all []string) {
+// listDir returns the names in a directory, or nil if it is missing.
+func listDir(dir string) (all []string) {
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
 		all = append(all, e.Name())
@@ -206,7 +206,7 @@ func names(dir string) (all []string) {
 }
 
 // VisiblePID returns pid if it is a process of the container and other users can
-// find it in /proc, and otherwise 0. That is not the case if the engine is in a
+// find it in /proc, and otherwise 0. For example, it returns 0 if the engine is in a
 // virtual machine or another PID namespace, or if /proc is mounted with hidepid.
 func VisiblePID(containerID string, pid int) int {
 	cgroups, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid))

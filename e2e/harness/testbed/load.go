@@ -22,7 +22,8 @@ import (
 func (b *Ingress) Transport() *http.Transport {
 	b.t.Helper()
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM([]byte(cluster.Must(b.Server, api.GetNodeIngress, api.NodeRequest{Node: b.Node.ID}).InternalCA))
+	ingress := cluster.Must(b.Server, api.GetNodeIngress, api.NodeRequest{Node: b.Node.ID})
+	roots.AppendCertsFromPEM([]byte(ingress.InternalCA))
 	t := &http.Transport{
 		TLSClientConfig: &tls.Config{RootCAs: roots}, MaxIdleConnsPerHost: 100, ResponseHeaderTimeout: wait.Timeout,
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {

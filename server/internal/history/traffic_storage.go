@@ -159,7 +159,7 @@ type trafficStep struct {
 }
 
 func readTraffic(tx *store.Tx, appName string, w window) ([]trafficStep, error) {
-	// The latest step is only partly over, which must not lower its rates.
+	// The latest step may be incomplete, which must not lower its rates.
 	var lastMinute int64
 	err := tx.QueryRow(`SELECT COALESCE(MAX(start_at) / 1000, $3) FROM app_traffic
 		WHERE app = $1 AND resolution_s = $2`, appName, minute, w.end).Scan(&lastMinute)

@@ -139,10 +139,10 @@ func indexRoutes(tx *store.Tx, revisionID string, routes []api.AppRoute) error {
 // another app has different TLS settings.
 //
 // Apps that share a host cannot all change those at once. An admin may therefore
-// change them in one app, and anyone may then follow in the others.
+// change them in one app, and anyone may then update the others to match.
 func checkClaim(ctx context.Context, r api.AppRoute, existing []api.AppRoute) (differs bool, err error) {
 	var other api.AppRoute
-	var hasHost, follows bool
+	var hasHost, matchesOtherApp bool
 	for _, e := range existing {
 		switch {
 		case e.App == r.App:
@@ -151,12 +151,12 @@ func checkClaim(ctx context.Context, r api.AppRoute, existing []api.AppRoute) (d
 			return false, api.Errorf(api.RouteConflict, "%s is already routed to %s; use another host or path, "+
 				"or first remove that app or deploy it without the route", r.Key(), describeOwner(ctx, e.App))
 		case e.SameTLS(r.Route):
-			follows = true
+			matchesOtherApp = true
 		default:
 			other, differs = e, true
 		}
 	}
-	if !differs || follows || hasHost && auth.HasScope(ctx, api.ScopeAdmin) {
+	if !differs || matchesOtherApp || hasHost && auth.HasScope(ctx, api.ScopeAdmin) {
 		return differs, nil
 	}
 	setting := "tls: " + string(other.TLS)

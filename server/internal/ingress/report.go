@@ -142,7 +142,7 @@ func sanitizeCA(text string) string {
 
 // firstCertificateAlert returns the earliest time at which a certificate needs
 // attention, if any, and its host. Certificates that renew automatically may be
-// valid for only hours, so a close expiry matters only if a renewal has failed.
+// valid for only hours, so an upcoming expiry matters only if a renewal has failed.
 func (r report) firstCertificateAlert(routes []api.AppRoute, now time.Time) (first *time.Time, host string) {
 	for _, route := range routes {
 		c := r.Certificates[route.Host]

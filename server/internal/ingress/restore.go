@@ -30,7 +30,7 @@ func ResetAfterRestore(tx *store.Tx) error {
 // FleetResumed makes the nodes fetch their documents, which are no longer paused.
 func (s *Service) FleetResumed(tx *store.Tx) error { return s.bumpCursors(tx, `TRUE`) }
 
-// Differences returns the nodes that report other settings than the stored ones.
+// Differences returns the nodes whose reported and stored settings differ.
 func Differences(tx *store.Tx) (items []api.Difference, err error) {
 	proxies, err := queryProxies(tx, `i.reported_settings NOT IN ('', i.settings)`)
 	for _, p := range slices.DeleteFunc(proxies, proxy.applied) {
