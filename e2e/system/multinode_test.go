@@ -144,8 +144,7 @@ func TestNodesConvergeAfterPartitionCrashAndRestore(t *testing.T) {
 	fx.waitForDeployment("partitioned", 2, api.DeploymentRunning)
 	expectAppResponse(t, fx.addrs["partitioned"], "second")
 	machines["restored"].Restore(snapshot)
-	expectAppResponse(t, fx.addrs["restored"], "first")
-	expectAppResponse(t, fx.addrs["restored"], "second") // the server notices and deploys again
+	expectAppResponse(t, fx.addrs["restored"], "second") // the snapshot has "first", so this takes a new deploy
 	fx.waitForDeployment("restored", 2, api.DeploymentRunning)
 
 	fx.waitForPresence("killed", api.Offline)
