@@ -53,8 +53,12 @@ func New(st *store.Store, tracker *presence.Tracker, notifier *notify.Service) *
 	return &Service{
 		store: st, presence: tracker, notifier: notifier,
 		kinds: []kind{
-			appUnhealthy{}, certificateFailing{}, diskNearlyFull{tracker},
-			ingressDown{}, nodeOffline{}, rolloutFailed{},
+			appUnhealthy{},
+			certificateFailing{},
+			diskNearlyFull{tracker},
+			ingressDown{},
+			nodeOffline{},
+			rolloutFailed{},
 		},
 	}
 }
