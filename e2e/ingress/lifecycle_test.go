@@ -106,6 +106,9 @@ func TestConditionsNameTheRemedy(t *testing.T) {
 	f.BeckonFails("install Caddy 2.11", "node", "set", "node-1", "--ingress", "--ingress-image", "127.0.0.1:1/caddy")
 	f.waitForCondition(api.IngressCaddyTooOld)
 
+	f.Engine.Import(engine.Image{Name: "example.test/caddy:old", Binaries: map[string]string{"caddy": caddy}})
+	f.BeckonFails("caddy:old is too old", "node", "set", "node-1", "--ingress-image", "example.test/caddy:old")
+
 	occupant := f.StartOnNode("PORT=80 exec " + filepath.Join(f.Dir, "echo", "echoapp"))
 	f.transport = f.Transport()
 	f.waitFor("http://any.test", "200")
@@ -122,6 +125,8 @@ func TestConditionsNameTheRemedy(t *testing.T) {
 
 	f.BeckonFails("belong to the node", "node", "set", "node-1", "--ingress-https", "192.0.2.1:8443")
 	f.waitForCondition(api.IngressConfigRejected)
+	f.BeckonFails("cannot change routes", "deploy", "-f",
+		f.write("shop", "VERSION=2, PORT=9090", "{host: shop.test, port: 9090, tls: none}"))
 	for range 20 {
 		f.want("http://shop.test", "200 1 ")
 	}

@@ -129,7 +129,9 @@ func (w *worker) converge(ctx context.Context, services []string) error {
 				failure = cmp.Or(failure, err)
 			}
 		}
-		if !slices.ContainsFunc(slices.AppendSeq(remaining, maps.Values(e.running)), relevant) {
+		// Undoing a deploy can restart a probe, whose result belongs in the outcome.
+		probing := w.state().Failure != nil && w.snapshot.Load().probing
+		if !probing && !slices.ContainsFunc(slices.AppendSeq(remaining, maps.Values(e.running)), relevant) {
 			return failure
 		}
 		e.launch(remaining)

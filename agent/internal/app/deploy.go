@@ -125,7 +125,7 @@ func (w *worker) rollOut(ctx context.Context) error {
 
 	err := w.converge(waitCtx, rev.Spec.ServiceNames())
 	if err == nil {
-		err = w.checkRoutedPorts(waitCtx, rev)
+		err = w.waitUntilRoutable(waitCtx, rev)
 	}
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return ctx.Err()

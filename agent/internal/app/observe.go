@@ -157,10 +157,14 @@ func (o *observer) track(state desired.App, inst workload.Instance) plan.Instanc
 	} else {
 		h.healthySince = time.Time{}
 	}
+	rev := state.Target()
+	if rev.Slot(inst.Identity) == nil {
+		rev = state.Current // an old instance receives requests until the deploy is committed
+	}
 	uptime := time.Since(h.runningSince)
 	return plan.Instance{
 		Instance: inst, Uptime: uptime, NotReadyFor: time.Since(h.notReadySince), HealthyFor: healthyFor,
-		Unstable: uptime < h.stableAfter, Probe: o.probeResult(state.Target(), inst, h),
+		Unstable: uptime < h.stableAfter, Probe: o.probeResult(rev, inst, h),
 	}
 }
 

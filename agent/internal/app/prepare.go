@@ -151,6 +151,7 @@ func (w *worker) begin(ctx context.Context, rev *desired.Revision, p api.DeployP
 			requestNewRun(slot, inst)
 		}
 	}
+	warnAboutImageVolumes(current, rev)
 	isFree := func(port api.Port) bool { return portIsFree(port) || mayUseUnpublishedPorts(current, instances) }
 	if err := plan.CheckPorts(rev.Slots, usage, isFree); err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,8 +22,9 @@ const (
 	// replacement is serving yet, so new requests wait during the drain.
 	replacedDrainTimeout = 30 * time.Second
 	inPlaceDrainTimeout  = 5 * time.Second
-	// routedPortTimeout is how long a ready instance has to open its routed ports.
-	routedPortTimeout = 10 * time.Second
+	// routableTimeout is how long a ready revision waits for its routed ports to open
+	// and its uploaded certificates to arrive.
+	routableTimeout = 10 * time.Second
 )
 
 // Ingress sends requests to instances. The ingress package implements and
@@ -30,6 +32,7 @@ const (
 type Ingress interface {
 	Enabled() bool
 	SetRoutes(app string, routes []api.AppRoute)
+	CheckRoutes(ctx context.Context, routes []api.AppRoute) error
 	SetPools(app string, pools map[upstream.Backend]upstream.Pool, instanceIDs []string) error
 	Drain(ctx context.Context, app, instanceID string, timeout time.Duration) (remaining int)
 	Apply(ctx context.Context, app string) (problems []string)
@@ -142,29 +145,50 @@ func (w *worker) endpoint(ctx context.Context, inst workload.Instance, port int)
 	return e, nil
 }
 
-// checkRoutedPorts verifies that traffic can switch to a revision that is ready.
-// Its readiness probes may have checked other ports.
-func (w *worker) checkRoutedPorts(ctx context.Context, rev *desired.Revision) error {
-	if !w.m.cfg.Ingress.Enabled() {
-		return nil
+// waitUntilRoutable waits until traffic can switch to a revision that is ready.
+func (w *worker) waitUntilRoutable(ctx context.Context, rev *desired.Revision) error {
+	for start := time.Now(); w.m.cfg.Ingress.Enabled(); retry.Sleep(ctx, 5*pollInterval) {
+		if err := w.checkRoutable(ctx, rev); err == nil || ctx.Err() != nil || time.Since(start) > routableTimeout {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *worker) checkRoutable(ctx context.Context, rev *desired.Revision) error {
+	old, next := w.currentRoutes(), rev.Spec.Routes(w.name)
+	if len(old) > 0 && len(next) > 0 && !slices.Equal(old, next) {
+		if err := w.m.cfg.Ingress.CheckRoutes(ctx, next); err != nil {
+			return fmt.Errorf("cannot change routes: %w", err)
+		}
 	}
 	w.routing.mu.Lock()
 	defer w.routing.mu.Unlock()
-	start := time.Now()
 	for _, slot := range rev.Slots {
 		inst, _ := w.routing.observed.Find(slot)
-		for ports := rev.Spec.Services[slot.Service].RoutedPorts(); len(ports) > 0 && !slot.Stopped; {
-			switch _, err := w.endpoint(ctx, inst.Instance, ports[0]); {
-			case err == nil:
-				ports = ports[1:]
-			case ctx.Err() != nil || time.Since(start) > routedPortTimeout:
+		for _, port := range rev.Spec.Services[slot.Service].RoutedPorts() { // the probe may check another port
+			if slot.Stopped {
+				break
+			}
+			if _, err := w.endpoint(ctx, inst.Instance, port); err != nil {
 				return err
-			default:
-				retry.Sleep(ctx, pollInterval)
 			}
 		}
 	}
 	return nil
+}
+
+// warnAboutImageVolumes explains a stop-first update that the server, which does
+// not know the image's volumes, cannot predict.
+func warnAboutImageVolumes(current, rev *desired.Revision) {
+	for _, slot := range rev.Slots {
+		replaced := slot.Replica == 1 && current.Slot(slot.Identity()) == nil
+		if replaced && rev.Spec.Services[slot.Service].EffectiveUpdateOrder() == api.StartFirst &&
+			!plan.StartsFirst(desired.App{Current: current, Pending: rev}, slot) {
+			rev.Warnings = append(rev.Warnings, "service "+slot.Service+" was updated stop-first because its image "+
+				"declares a volume; set deploy.update_config.order to choose")
+		}
+	}
 }
 
 // drain takes an instance that is marked for stopping out of service, and waits

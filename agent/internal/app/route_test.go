@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/beckon-fleet/beckon/agent/internal/desired"
 	"github.com/beckon-fleet/beckon/agent/internal/upstream"
 	"github.com/beckon-fleet/beckon/api"
 )
@@ -24,8 +25,9 @@ func (i *fakeIngress) Enabled() bool {
 	return i.enabled.Load()
 }
 
-func (*fakeIngress) SetRoutes(string, []api.AppRoute)       {}
-func (*fakeIngress) Apply(context.Context, string) []string { return nil }
+func (*fakeIngress) CheckRoutes(context.Context, []api.AppRoute) error { return nil }
+func (*fakeIngress) SetRoutes(string, []api.AppRoute)                  {}
+func (*fakeIngress) Apply(context.Context, string) []string            { return nil }
 
 func (i *fakeIngress) SetPools(_ string, pools map[upstream.Backend]upstream.Pool, _ []string) (err error) {
 	i.engine.with(func() {
@@ -91,6 +93,29 @@ func TestUnreachableRevisionGetsNoTraffic(t *testing.T) {
 		_, err := f.deploy(2, webOnlySpec(service))
 		f.wantText(err, "routed port 80 is unreachable", "revision 1 is still running")
 		f.wantChanges("start web.1@2, drain web.1@2 5s, stop web.1@2")
+	})
+}
+
+func TestUnhealthyInstanceStaysOutOfRotationDuringDeploy(t *testing.T) {
+	withRoutedApp(t, func(f *fixture) {
+		service := routedService("A")
+		service.Readiness = &api.Readiness{}
+		f.must(f.deploy(2, webOnlySpec(service)))
+		f.engine.each("web", func(i *fakeInstance) { i.config.Env = map[string]string{"CLOSED": "1"} })
+		time.Sleep(time.Minute)
+		f.wantChanges("reject")
+		f.must(f.deploy(3, webOnlySpec(routedService("B"))))
+		f.wantChanges("wait, start web.1@3, serve web.1@3, drain web.1@1 30s, stop web.1@1")
+	})
+}
+
+func TestImageVolumeForcesStopFirst(t *testing.T) {
+	withRoutedApp(t, func(f *fixture) {
+		f.worker("shop").record(func(state *desired.App) { state.Current.Volumes = []string{"web.1:/data"} })
+		res, err := f.deploy(2, webOnlySpec(routedService("B")))
+		f.must(nil, err)
+		f.wantText(res.Warnings, "stop-first because its image declares a volume")
+		f.wantChanges("wait, drain web.1@1 5s, stop web.1@1, start web.1@2, serve web.1@2")
 	})
 }
 

@@ -18,14 +18,15 @@ import (
 
 // Files in a [RuntimeDir].
 const (
-	bootIDFile    = "boot-id"
-	configFile    = "caddy.json" // the last configuration that Caddy accepted
-	sourceFile    = "source"     // see Launcher.Source
-	acmeRootsFile = "acme-roots.pem"
-	writableDir   = "caddy" // the only part that Caddy can modify
-	adminSocket   = writableDir + "/admin.sock"
-	accessLogFile = writableDir + "/access.log"
-	tlsLogFile    = writableDir + "/tls.log"
+	bootIDFile       = "boot-id"
+	configFile       = "caddy.json" // the last configuration that Caddy accepted
+	sourceFile       = "source"     // see Launcher.Source
+	imageSettingFile = "image"      // the argument of the last Launcher.Start
+	acmeRootsFile    = "acme-roots.pem"
+	writableDir      = "caddy" // the only part that Caddy can modify
+	adminSocket      = writableDir + "/admin.sock"
+	accessLogFile    = writableDir + "/access.log"
+	tlsLogFile       = writableDir + "/tls.log"
 )
 
 // RuntimeDir is the directory that the agent shares with Caddy. Its contents are

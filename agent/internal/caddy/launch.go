@@ -1,6 +1,7 @@
 package caddy
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"debug/buildinfo"
@@ -64,10 +65,12 @@ func (l *Launcher) Source() string {
 	return string(source)
 }
 
-// UsesOtherImage reports whether Caddy was started from an image other than image.
+// UsesOtherImage reports whether Caddy runs from an image and was started with
+// another image setting. A new default image does not count, so that upgrading the
+// agent never restarts Caddy.
 func (l *Launcher) UsesOtherImage(image string) bool {
-	current, ok := strings.CutPrefix(l.Source(), imagePrefix)
-	return ok && current != image
+	setting, err := os.ReadFile(l.runtimeDir.path(imageSettingFile))
+	return err == nil && string(setting) != image && strings.HasPrefix(l.Source(), imagePrefix)
 }
 
 // Running reports whether Caddy was started during this boot and has not exited.
@@ -88,16 +91,21 @@ func (l *Launcher) runtimes() []workload.Runtime {
 
 // Start replaces any existing Caddy with one that has no routes, and waits for its
 // admin API. It uses the caddy binary on the PATH if that is recent enough, and
-// otherwise image. If neither is available, it changes nothing.
-func (l *Launcher) Start(ctx context.Context, image string) error {
+// otherwise the given image or the default one. If neither is usable, it changes
+// nothing.
+func (l *Launcher) Start(ctx context.Context, imageSetting string) error {
+	image := cmp.Or(imageSetting, api.DefaultCaddyImage)
 	binary, version, binaryErr := findBinary(ctx)
 	var pulled docker.Image
 	if binaryErr != nil {
 		var err error
 		pulled, err = l.engine.EnsureImage(ctx, docker.ImageRequest{Reference: image, Policy: api.PullMissing})
+		if err == nil {
+			err = l.checkImage(ctx, image, pulled.ID)
+		}
 		if err != nil {
-			return fmt.Errorf("%w, and image %s is unavailable (%w); install Caddy %s or later on the agent's PATH, "+
-				"or set an image that the node can pull", binaryErr, image, err, minVersion)
+			return fmt.Errorf("%w, and image %s cannot be used (%w); install Caddy %s or later on the agent's PATH, "+
+				"or set a recent image that the node can pull", binaryErr, image, err, minVersion)
 		}
 	}
 	if err := l.removeInstances(ctx); err != nil {
@@ -108,7 +116,9 @@ func (l *Launcher) Start(ctx context.Context, image string) error {
 		return err
 	}
 	initial, err := json.Marshal(object{"admin": adminConfig(l.runtimeDir)})
-	if err := errors.Join(err, l.runtimeDir.grant(owner), l.runtimeDir.write(configFile, initial)); err != nil {
+	err = errors.Join(err, l.runtimeDir.grant(owner), l.runtimeDir.write(configFile, initial),
+		l.runtimeDir.write(imageSettingFile, []byte(imageSetting)))
+	if err != nil {
 		return err
 	}
 	if binaryErr != nil {
@@ -139,10 +149,43 @@ func findBinary(ctx context.Context) (path, version string, err error) {
 	if info, err := buildinfo.ReadFile(path); err == nil && version == "unknown" { // built with go install
 		version = strings.TrimPrefix(info.Main.Version, "v")
 	}
-	if slices.Compare(parseVersion(version), parseVersion(minVersion)) < 0 {
-		return "", "", fmt.Errorf("%s is %w (version %.40s)", path, ErrTooOld, version)
+	return path, version, checkVersion(path, version)
+}
+
+// checkImage runs "caddy version" in an image. A build of unknown version passes.
+func (l *Launcher) checkImage(ctx context.Context, image, imageID string) error {
+	id := identity
+	id.App = "caddy-version"
+	inst, err := l.engine.Create(ctx, workload.InstanceSpec{Identity: id, ImageID: imageID, Config: api.Service{
+		Image: image, Entrypoint: []string{"caddy"}, Command: []string{"version"},
+		Container: api.ContainerOptions{NetworkMode: "none", Logging: &api.Logging{Driver: "json-file"}},
+	}})
+	if err != nil {
+		return err
 	}
-	return path, version, nil
+	defer l.engine.Remove(context.WithoutCancel(ctx), inst.ID) // the next check replaces a leftover
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	for err = l.engine.Start(ctx, inst.ID); err == nil && inst.State != workload.Exited; {
+		retry.Sleep(ctx, 100*time.Millisecond)
+		inst, err = l.engine.Inspect(ctx, inst.ID)
+	}
+	if err != nil {
+		return err
+	}
+	lines, err := l.engine.Tail(ctx, inst.ID, 1)
+	version, _, _ := strings.Cut(strings.TrimPrefix(strings.Join(lines, ""), "v"), " ")
+	if err != nil || parseVersion(version)[0] == 0 {
+		return err
+	}
+	return checkVersion(image, version)
+}
+
+func checkVersion(name, version string) error {
+	if slices.Compare(parseVersion(version), parseVersion(minVersion)) < 0 {
+		return fmt.Errorf("%s is %w (version %.40s)", name, ErrTooOld, version)
+	}
+	return nil
 }
 
 func parseVersion(text string) []int {
@@ -268,5 +311,9 @@ func (l *Launcher) Stop(ctx context.Context) error {
 
 // Uninstall is like Stop, but also deletes all certificates and keys.
 func (l *Launcher) Uninstall(ctx context.Context) error {
-	return errors.Join(l.Stop(ctx), os.RemoveAll(l.dir))
+	if err := l.Stop(ctx); err != nil { // retain what is needed to try again
+		dataDir, _, dirErr := l.processes.EnsureDataDir(identity.App)
+		return errors.Join(err, dirErr, os.RemoveAll(dataDir))
+	}
+	return os.RemoveAll(l.dir)
 }

@@ -13,6 +13,7 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/caddy"
@@ -46,6 +47,8 @@ type Manager struct {
 	traffic trafficCounter
 	wakeup  loop.Signal
 	changed loop.Signal // wakes the Reporter
+
+	reportedHealth atomic.Pointer[api.IngressHealth]
 
 	reconcileMu sync.Mutex // guards the fields below and the launcher
 	lastContact time.Time
@@ -98,6 +101,21 @@ func (m *Manager) document() state.Routes {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.doc
+}
+
+// CheckRoutes returns an error if replacing an app's routes with these would leave
+// them unserved, because a certificate is missing or Caddy cannot be reloaded.
+func (m *Manager) CheckRoutes(ctx context.Context, routes []api.AppRoute) error {
+	t := buildTable(state.Routes{Certificates: m.document().Certificates}, nil)
+	for _, r := range routes {
+		if err := t.add(r); err != nil {
+			return fmt.Errorf("%s: %w", r.Key(), err)
+		}
+	}
+	if _, err := m.load(ctx, false); errors.Is(err, caddy.ErrPortInUse) || errors.Is(err, caddy.ErrRejected) {
+		return errors.New(healthOf(err).Message)
+	}
+	return nil // a Caddy that is down gets the routes when it starts
 }
 
 // SetRoutes replaces the routes of an app. They are loaded in the background.
@@ -173,7 +191,7 @@ func (m *Manager) Drain(ctx context.Context, app, instanceID string, timeout tim
 func (m *Manager) Apply(ctx context.Context, app string) (problems []string) {
 	if _, err := m.load(ctx, false); err != nil {
 		message := healthOf(err).Message
-		if h := m.Health(); h != nil && !h.Ready {
+		if h := m.health(); h != nil && !h.Ready {
 			message = h.Message // includes the reason why Caddy is not running
 		}
 		return []string{"ingress is not ready on this node: " + message}
@@ -187,8 +205,12 @@ func (m *Manager) Apply(ctx context.Context, app string) (problems []string) {
 	return problems
 }
 
-// Health returns the state of the proxy, or nil if ingress is disabled.
-func (m *Manager) Health() *api.IngressHealth {
+// Health returns the state of the proxy, or nil if ingress is disabled. It changes
+// only after the [Reporter] has sent it, so that the node's condition is never
+// ahead of the status of its routes.
+func (m *Manager) Health() *api.IngressHealth { return m.reportedHealth.Load() }
+
+func (m *Manager) health() *api.IngressHealth {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.status.Health

@@ -30,8 +30,8 @@ func TestInvalidRouteDoesNotAffectOthers(t *testing.T) {
 	}
 	for _, r := range bad {
 		got := buildTable(state.Routes{
-			Routes: []api.AppRoute{good, appRoute("other", r)}, Certificates: []api.KeyPair{{Name: "corrupt"}},
-		}, nil)
+			Routes: []api.AppRoute{good}, Certificates: []api.KeyPair{{Name: "corrupt"}},
+		}, map[string][]api.AppRoute{"shop": {good}, "other": {appRoute("other", r)}})
 		if !slices.Equal(got.routes, []api.AppRoute{good}) || len(got.rejected) != 1 || got.rejected[0].App != "other" {
 			t.Errorf("table with %+v: routes = %v, rejected = %v", r, got.routes, got.rejected)
 		}
@@ -50,7 +50,8 @@ func TestTablePrecedence(t *testing.T) {
 		"document decides conflict": {routes{current}, routes{rival, current}, routes{current}},
 		"new port waits for commit": {routes{newPort}, routes{current}, routes{current}},
 		"new path waits for commit": {routes{current, newPath}, routes{current}, routes{current}},
-		"new host is added early":   {routes{current, newHost}, routes{current}, routes{current, newHost}},
+		"new host waits for commit": {routes{current, newHost}, routes{current}, routes{current}},
+		"first host is added early": {routes{current}, nil, routes{current}},
 	} {
 		local := map[string]routes{}
 		for _, r := range c.local {

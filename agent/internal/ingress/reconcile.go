@@ -130,7 +130,7 @@ func (m *Manager) ensureRunning(ctx context.Context, doc state.Routes) error {
 	if err == nil {
 		m.lastContact = time.Now()
 	}
-	image := doc.Settings.WithDefaults().Image
+	image := doc.Settings.Image
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
@@ -138,7 +138,7 @@ func (m *Manager) ensureRunning(ctx context.Context, doc state.Routes) error {
 	case err == nil, time.Since(m.lastContact) < hangTimeout && m.cfg.Launcher.Running(ctx):
 		return err
 	}
-	if h := m.Health(); err != nil && (h == nil || h.Ready) {
+	if h := m.health(); err != nil && (h == nil || h.Ready) {
 		m.publish(doc, api.IngressReport{
 			Health: &api.IngressHealth{Reason: api.IngressStarting, Message: "Caddy is starting"},
 		})
@@ -239,11 +239,9 @@ func (m *Manager) publish(doc state.Routes, status api.IngressReport) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	status.Settings = doc.Settings
-	if h := status.Health; !reflect.DeepEqual(h, m.status.Health) {
-		if h != nil && !h.Ready && h.Reason != api.IngressStarting {
-			m.cfg.Log.Error("ingress is not ready", "reason", h.Reason, "err", h.Message)
-		}
-		m.cfg.Heartbeat.Notify()
+	h := status.Health
+	if h != nil && !h.Ready && h.Reason != api.IngressStarting && !reflect.DeepEqual(h, m.status.Health) {
+		m.cfg.Log.Error("ingress is not ready", "reason", h.Reason, "err", h.Message)
 	}
 	if doc.Seq != m.statusSeq || !reflect.DeepEqual(status, m.status) {
 		m.status, m.statusSeq = status, doc.Seq

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"reflect"
 	"slices"
 	"time"
 
@@ -54,6 +55,9 @@ func (r *Reporter) Run(ctx context.Context) error {
 		if report, ok := r.manager.report(); ok {
 			if _, err := link.Call(ctx, r.link, api.PostIngressReport, limitSize(report), 0); err != nil {
 				return 0, err
+			}
+			if !reflect.DeepEqual(r.manager.reportedHealth.Swap(report.Health), report.Health) {
+				r.manager.cfg.Heartbeat.Notify()
 			}
 			r.throttle.Wait(ctx)
 		}

@@ -26,8 +26,8 @@ type table struct {
 //
 // The revisions take precedence, so that routes change together with instances
 // and without the server. The document decides between apps that claim the same
-// route, and adds the hosts that no revision has yet, so that their certificates
-// are issued during the deploy.
+// route, and adds the hosts of an app's first deploy, which respond with 503 while
+// their certificates are issued.
 func buildTable(doc state.Routes, local map[string][]api.AppRoute) table {
 	t := table{hosts: map[string]api.Route{}, owners: map[string]string{}, certs: map[string]api.KeyPair{}}
 	for _, c := range doc.Certificates {
@@ -51,7 +51,7 @@ func buildTable(doc state.Routes, local map[string][]api.AppRoute) table {
 		}
 	}
 	upcoming := slices.DeleteFunc(slices.Clone(doc.Routes), func(r api.AppRoute) bool {
-		return localHosts[r.Host] || localHosts[caddy.WildcardOf(r.Host)]
+		return len(local[r.App]) > 0 || r.Redirect != "" || localHosts[r.Host] || localHosts[caddy.WildcardOf(r.Host)]
 	})
 	for _, r := range slices.Concat(confirmed, unconfirmed, upcoming) {
 		if err := t.add(r); err != nil {

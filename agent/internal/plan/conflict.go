@@ -16,7 +16,7 @@ import (
 func conflicts(app desired.App, slot desired.Slot, old Instance) bool {
 	spec := app.Pending.Spec
 	next := spec.Services[slot.Service]
-	if old.Service == slot.Service && !startsFirst(app, slot) {
+	if old.Service == slot.Service && !StartsFirst(app, slot) {
 		return true
 	}
 	for _, port := range slot.Ports {
@@ -35,9 +35,9 @@ func conflicts(app desired.App, slot desired.Slot, old Instance) bool {
 		mountsConflict(prevSpec, spec, old.Service, slot.Service)
 }
 
-// startsFirst reports whether a slot of the pending revision may start while the
+// StartsFirst reports whether a slot of the pending revision may start while the
 // old instances of its service are running.
-func startsFirst(app desired.App, slot desired.Slot) bool {
+func StartsFirst(app desired.App, slot desired.Slot) bool {
 	service := app.Pending.Spec.Services[slot.Service]
 	// A volume that the image declares is a writable mount that the spec does not show.
 	isAnonymous := func(key string) bool { return strings.HasPrefix(key, slot.Name()+":") }
