@@ -75,7 +75,8 @@ type RouteSummary struct {
 	Nodes int `json:"nodes"`
 	// Number of those nodes that last reported the route as active.
 	ActiveNodes int `json:"active_nodes"`
-	// The worst status on any node or, among equals, the one that expires first.
+	// The worst certificate status on any node. If several nodes have that
+	// status, the certificate that expires first is reported.
 	CertificateStatus *CertificateStatus `json:"certificate_status,omitempty"`
 }
 

@@ -107,6 +107,7 @@ const (
 	// and the server's clock.
 	SignatureTTL = 30 * time.Second
 	// LogLeaseTTL is how long a log lease remains valid after it is listed.
+	// A log lease is a time-limited request to send logs.
 	LogLeaseTTL = time.Minute
 	// MaxSkew is the largest node clock offset that is considered synchronized.
 	MaxSkew = 5 * time.Second

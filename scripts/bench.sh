@@ -3,7 +3,7 @@
 # table. It takes about twenty minutes. The process under test is pinned to the
 # first CPU and the load generator to the rest. Arguments go to the test binary.
 #
-#   scripts/bench.sh -test.bench Wake -test.count 6   repeat one, for benchstat
+#   scripts/bench.sh -test.bench CommandLatency -test.count 6   repeat one, for benchstat
 #   BENCH_NODES=100 scripts/bench.sh                  nodes (default: 1000; Rollout, Console: 5000)
 set -euo pipefail
 # shellcheck source=scripts/env.sh

@@ -20,6 +20,7 @@ import (
 
 // databaseHash hashes the database contents, excluding locks, the audit log,
 // idempotency keys, log leases and token usage times.
+// A log lease is a time-limited request to send logs.
 func (s *testServer) databaseHash() string {
 	s.t.Helper()
 	sum := sha256.New()

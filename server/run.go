@@ -153,6 +153,7 @@ func (s *Server) startJobs(ctx context.Context, wg *sync.WaitGroup) {
 		{"delete unused pending nodes", s.cfg.Intervals.Sweep, s.svc.Enroll.Sweep},
 		{"expire commands", s.cfg.Intervals.Sweep, s.svc.Commands.Expire},
 		{"advance batches", s.cfg.Intervals.Sweep, s.svc.Commands.Advance},
+		// A log lease is a time-limited request to send logs.
 		{"sweep log leases", s.cfg.Intervals.Sweep, s.svc.Logs.Sweep},
 		{"evaluate alerts", alert.Interval, s.svc.Alerts.Evaluate},
 		{"checkpoint audit log", time.Second, s.svc.Audit.Checkpoint},

@@ -4,7 +4,7 @@
 // value does.
 //
 //	scripts/bench.sh                                  run all and print a table
-//	scripts/bench.sh -test.bench Wake -test.count 6   repeat one, for benchstat
+//	scripts/bench.sh -test.bench CommandLatency -test.count 6   repeat one, for benchstat
 //	BENCH_NODES=100 scripts/bench.sh                  nodes (default: 1000; Rollout, Console: 5000)
 package bench
 

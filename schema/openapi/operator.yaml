@@ -12169,8 +12169,8 @@ components:
           description: Number of those nodes that last reported the route as active.
         certificate_status:
           $ref: '#/components/schemas/CertificateStatus'
-          description: The worst status on any node or, among equals, the one that
-            expires first.
+          description: The worst certificate status on any node. If several nodes
+            have that status, the certificate that expires first is reported.
     RouteSummaryPage:
       description: Page is one page of a list. It may hold fewer items than the limit
         even when more follow.

@@ -1,5 +1,8 @@
 package app
 
+// These tests write a container as SERVICE.REPLICA@REVISION: web.1@2 is
+// replica 1 of service web at revision 2.
+
 import (
 	"context"
 	"errors"

@@ -277,6 +277,7 @@ func (a *agentFixture) checkMissingDeployment(ctx context.Context) error {
 	return err
 }
 
+// A log lease is a time-limited request to send logs.
 func (a *agentFixture) checkLogLease(ctx context.Context) error {
 	if err := a.ensureRunning(ctx); err != nil {
 		return err

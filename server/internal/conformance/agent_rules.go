@@ -131,6 +131,7 @@ var agentRules = []rule[*agentFixture]{
 		"an active deployment that is missing from the node is reported as removed",
 	},
 	{
+		// A log lease is a time-limited request to send logs.
 		"Logs", Full, (*agentFixture).checkLogLease,
 		"a log lease is served to completion",
 	},

@@ -15,6 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/api/client"
 )
 
+// A log lease is a time-limited request to send logs.
 func (s *serverFixture) checkLogLeases(ctx context.Context, n *node) error {
 	app, err := n.createApp(ctx, imageService())
 	if err != nil {

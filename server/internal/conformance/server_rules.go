@@ -200,6 +200,7 @@ var serverRules = []rule[*serverFixture]{
 		"a report is applied atomically",
 	},
 	{
+		// A log lease is a time-limited request to send logs.
 		"Logs", Full, withNode((*serverFixture).checkLogLeases),
 		"reading an app's logs gives its nodes a log lease",
 	},

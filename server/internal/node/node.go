@@ -68,7 +68,8 @@ func scanRow(row store.Scanner) (r Row, err error) {
 
 // Find returns the node with the given ID or name, or [api.NotFound]. Names can
 // be reused: a name refers to the node that has it now or, if there is none, to
-// the most recently removed node that had it. A deleted node is found only by ID.
+// the node with that name that most recently left or was revoked. A soft-deleted
+// node is found only by ID.
 func Find(tx *store.Tx, ref string) (Row, error) {
 	r, err := scanRow(tx.QueryRow(findQuery, ref))
 	if errors.Is(err, sql.ErrNoRows) {

@@ -118,6 +118,7 @@ func (f *Fleet) Reconfigure(edit func(*wiring.Config)) {
 
 // start builds the services and reloads log leases. It skips the other startup
 // recovery steps so that tests can run them explicitly.
+// A log lease is a time-limited request to send logs.
 func (f *Fleet) start() {
 	services, err := wiring.New(f.Config)
 	if err == nil {

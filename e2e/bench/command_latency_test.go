@@ -21,13 +21,13 @@ const (
 	warmUpCommands   = 20
 )
 
-// BenchmarkWake measures the time from an operator's POST until a real agent
+// BenchmarkCommandLatency measures the time from an operator's POST until a real agent
 // has fetched, verified, journaled and acked the command.
 //
 // The baseline is three network round trips: the POST plus the server's
 // notification to the agent, the fetch, and the ack. It excludes the server's
 // three commits and the agent's one.
-func BenchmarkWake(b *testing.B) {
+func BenchmarkCommandLatency(b *testing.B) {
 	s := startServer(b)
 	baselineSrv := startBaselineServer(b, s)
 	conn := s.join(b, 1)[0].connect(baselineSrv.agentURL, true)
