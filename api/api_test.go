@@ -295,7 +295,7 @@ func TestKinds(t *testing.T) {
 }
 
 // All commands for an app share one queue (lane), so they run one at a time.
-func TestEachAppHasOneLane(t *testing.T) {
+func TestCommandsForAnAppShareOneQueue(t *testing.T) {
 	deploy := api.DeployPayload{App: "web"}
 	lanes := []string{
 		api.Deploy.Lane(deploy), api.Restart.Lane(api.ServicesPayload{App: "web"}),

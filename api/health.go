@@ -19,7 +19,7 @@ type Health struct {
 }
 
 // StateHealth reports whether the agent can write to its state directory.
-// Commands cannot run unless they can be journaled there.
+// Commands cannot run unless the agent can record them there first.
 type StateHealth struct {
 	Writable bool   `json:"writable"`
 	Message  string `json:"message,omitempty"` // the write error, if not writable

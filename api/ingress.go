@@ -108,10 +108,12 @@ var GetRoutes = Endpoint[DocumentRequest, Envelope]{
 // RoutesDocument is the ingress configuration of a node. If ingress is disabled,
 // it has no routes or certificates.
 type RoutesDocument struct {
-	// Comparable to `cursors.routes` in a heartbeat response.
+	// Version of this document, comparable to `cursors.routes` in a heartbeat
+	// response.
 	Cursor int64 `json:"cursor"`
-	// The server was restored and has not been resumed, so the document may be out
-	// of date. An agent that has an earlier document must keep using that.
+	// The server was restored from a backup and an operator has not yet resumed
+	// automatic changes, so the document may be out of date. An agent that has
+	// an earlier document must keep using that.
 	Paused   bool            `json:"paused,omitempty"`
 	Settings IngressSettings `json:"settings"`
 	// Routes of the revisions that the node runs or is deploying. Each host and path
@@ -156,7 +158,7 @@ const (
 	IngressCaddyUnavailable IngressReason = "CaddyUnavailable"
 	// Caddy rejected the configuration and keeps serving the previous one.
 	IngressConfigRejected IngressReason = "ConfigRejected"
-	// The node's tier is below 3.
+	// The node does not grant the server the highest privilege level (tier 3).
 	IngressTierTooLow IngressReason = "TierTooLow"
 )
 

@@ -32,7 +32,8 @@ type NodeIngress struct {
 }
 
 // PutNodeIngress replaces a node's ingress settings. Enabling ingress requires
-// tier 3. The IngressReady condition shows the outcome.
+// the node's highest privilege level (tier 3). The IngressReady condition shows
+// the outcome.
 var PutNodeIngress = Endpoint[PutNodeIngressRequest, NodeIngress]{
 	Method: http.MethodPut, Path: "/api/v1/nodes/{node}/ingress", Scope: ScopeAdmin,
 	Errors: []Code{NotFound, NodeInactive, TierTooLow, CapabilityMissing},
@@ -75,8 +76,8 @@ type RouteSummary struct {
 	Nodes int `json:"nodes"`
 	// Number of those nodes that last reported the route as active.
 	ActiveNodes int `json:"active_nodes"`
-	// The worst certificate status on any node. If several nodes have that
-	// status, the certificate that expires first is reported.
+	// Status of the certificate in the worst state on any node. If several have
+	// that state, the one that expires first is reported.
 	CertificateStatus *CertificateStatus `json:"certificate_status,omitempty"`
 }
 
@@ -96,9 +97,9 @@ type Certificate struct {
 	Paused bool `json:"paused,omitempty"`
 }
 
-// PutCertificate uploads or replaces a TLS certificate. Only the nodes that serve
-// a route that names it receive it, encrypted. It must be currently valid, match
-// the key and cover the hosts of those routes.
+// PutCertificate uploads or replaces a TLS certificate. It is sent, encrypted,
+// only to nodes whose routes use it. It must be currently valid, match the key
+// and cover the hosts of those routes.
 var PutCertificate = Endpoint[PutCertificateRequest, Certificate]{
 	Method: http.MethodPut, Path: "/api/v1/certificates/{name}", Scope: ScopeAdmin,
 }

@@ -106,8 +106,8 @@ const (
 	// SignatureTTL is the maximum difference between a request's signing time
 	// and the server's clock.
 	SignatureTTL = 30 * time.Second
-	// LogLeaseTTL is how long a log lease remains valid after it is listed.
-	// A log lease is a time-limited request to send logs.
+	// LogLeaseTTL is how long a log lease (a request that an agent send logs)
+	// remains valid after the agent last fetched it with [ListLogLeases].
 	LogLeaseTTL = time.Minute
 	// MaxSkew is the largest node clock offset that is considered synchronized.
 	MaxSkew = 5 * time.Second

@@ -156,7 +156,8 @@ func (r PlanAppRequest) Validate() error {
 }
 
 // Plan describes the effect of a deploy, relative to what the nodes run now.
-// It contains no confidential values, so it is safe to print in CI logs.
+// Unless show_values is set in the request, it contains no confidential values,
+// so it is safe to print in CI logs.
 type Plan struct {
 	// Names of up to 200 selected nodes.
 	Nodes     []string `json:"nodes"`
@@ -171,7 +172,7 @@ type Plan struct {
 	RestoredRevision int64         `json:"restored_revision,omitempty"`
 	Services         []ServicePlan `json:"services"`
 	Changes          []Change      `json:"changes,omitempty"`
-	// Paths of the settings that need host access.
+	// Paths of the settings that give access to the host, such as bind mounts.
 	HostAccess []string `json:"host_access,omitempty"`
 	Warnings   []string `json:"warnings,omitempty"`
 }
@@ -200,8 +201,9 @@ type ServicePlan struct {
 	Job            bool `json:"job,omitempty"`
 	// Whether a running service will be briefly unavailable.
 	Downtime bool `json:"downtime,omitempty"`
-	// Whether the service has downtime and routes. The proxy then makes requests wait
-	// for a new instance, for up to the node's retry timeout.
+	// Whether the service has routes and will be briefly unavailable. The proxy
+	// then makes requests wait for a new instance, for up to the node's retry
+	// timeout.
 	RequestsWait bool `json:"requests_wait,omitempty"`
 	// What makes a routed service stop before its replacement starts, such as "a
 	// writable mount".

@@ -177,8 +177,8 @@ var PauseRollout = Endpoint[ChangeRolloutRequest, Rollout]{
 }
 
 // ResumeRollout continues a paused rollout, retrying its failed nodes first. It
-// requires the admin scope if the app has host access. A rollout from a backup
-// cannot be resumed before [ResumeFleet].
+// requires the admin scope if the app has host access, such as a privileged
+// container. A rollout from a backup cannot be resumed before [ResumeFleet].
 var ResumeRollout = Endpoint[ResumeRolloutRequest, Rollout]{
 	Method: http.MethodPost, Path: "/api/v1/rollouts/{rollout}/resume", Scope: ScopeDeploy,
 	Errors: []Code{NotFound, RolloutFinished},

@@ -183,8 +183,9 @@ func (s Service) RoutedPorts() (ports []int) {
 	return ports
 }
 
-// InstancePorts returns the ports that each instance binds on the node. These are
-// s.Ports, except that a routed process without any gets a free loopback port.
+// InstancePorts returns the ports that each instance binds on the node. These
+// are s.Ports, except that a process that has routes but no ports gets a free
+// loopback port.
 func (s Service) InstancePorts() []Port {
 	i := slices.IndexFunc(s.Routes, func(r Route) bool { return r.Redirect == "" })
 	if s.Archive == nil || len(s.Ports) > 0 || i < 0 {

@@ -257,7 +257,8 @@ type Port struct {
 	Target int `json:"target" limit:"1..65535"`
 	// Port on the node. Default: a free port, retained across deploys.
 	Published int `json:"published,omitempty" limit:"0..65535"`
-	// If set, each replica gets a free port between published and this one.
+	// If set, each replica gets a free port in the range from `published` to
+	// this value.
 	PublishedEnd int `json:"published_end,omitempty" limit:"0..65535"`
 	// Node address to bind. Default: all interfaces.
 	HostIP string `json:"host_ip,omitempty"`

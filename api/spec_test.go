@@ -130,7 +130,7 @@ func TestProcessRefusesContainerSettings(t *testing.T) {
 	}
 }
 
-func TestResultOfLargestSpecFits(t *testing.T) {
+func TestDeployResultOfLargestSpecFitsOutputLimit(t *testing.T) {
 	for replicas, minPorts := range map[int]int{1: 700, 100: 3} {
 		service := api.Service{Image: "x", Replicas: &replicas}
 		for (api.AppSpec{Services: map[string]api.Service{"web": service}}).Validate() == nil {

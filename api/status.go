@@ -25,7 +25,7 @@ type Status struct {
 	AgentURL string `json:"agent_url"`
 	// SHA-256 fingerprint of the cluster CA, in hex.
 	CASHA256 string `json:"ca_sha256"`
-	// Number of active nodes by presence.
+	// Number of active nodes that are online, offline or unknown.
 	Nodes map[Presence]int `json:"nodes"`
 	// Number of online nodes by how they are notified of new work: stream,
 	// long_poll or interval.

@@ -7,8 +7,8 @@ import (
 
 // GetTrust returns the cluster's CAs, signing keys and encryption keys. The
 // response is an envelope containing a [TrustDocument]. It requires no
-// credentials and can be verified with only the CA pin. See PROTOCOL.md,
-// "Trust document".
+// credentials and can be verified with only the fingerprint of the cluster CA.
+// See PROTOCOL.md, "Trust document".
 var GetTrust = Endpoint[TrustRequest, Envelope]{
 	Method: http.MethodGet, Path: "/agent/v1/trust", Public: true, AnyProtocol: true,
 	// These apply only to signed requests.

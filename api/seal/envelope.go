@@ -64,13 +64,14 @@ func Verify(e api.Envelope, tag Tag, node string, keys Keys) error {
 	return nil
 }
 
-// signingInput returns tag ‖ len16(node) ‖ node ‖ seq ‖ data, where seq is 8
-// bytes, big-endian. The length prefix makes the encoding unambiguous.
+// signingInput returns the bytes to sign: the result of signingPrefix, then seq
+// as a big-endian uint64, then data.
 func signingInput(tag Tag, node string, seq int64, data []byte) []byte {
 	return append(binary.BigEndian.AppendUint64(signingPrefix(tag, node), uint64(seq)), data...)
 }
 
-// signingPrefix returns tag ‖ len16(node) ‖ node.
+// signingPrefix returns tag, then the length of node as a big-endian uint16,
+// then node. The length makes the encoding unambiguous.
 func signingPrefix(tag Tag, node string) []byte {
 	return append(binary.BigEndian.AppendUint16([]byte(tag), uint16(len(node))), node...)
 }

@@ -55,9 +55,10 @@ func verifyResponse(resp *http.Response, r *http.Request, keys Keys) (signedAt t
 	return p.createdAt(), checkBody(resp.Header, &resp.Body)
 }
 
-// responseComponents returns the components covered by a response signature.
-// The response is bound to r by r's signature, which is unique. A join is
-// unsigned, so its body digest is used instead; sealing makes that unique too.
+// responseComponents returns the components covered by a response signature. The
+// response is bound to r by r's signature, which is unique. A join request is
+// unsigned, so its body digest is used instead. That is also unique, because the
+// body is encrypted with a random key.
 func responseComponents(h http.Header, r *http.Request, status int) ([]component, error) {
 	bodyDigest, err := singleHeader(h, api.HeaderDigest)
 	if err != nil {

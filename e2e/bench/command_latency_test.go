@@ -21,12 +21,13 @@ const (
 	warmUpCommands   = 20
 )
 
-// BenchmarkCommandLatency measures the time from an operator's POST until a real agent
-// has fetched, verified, journaled and acked the command.
+// BenchmarkCommandLatency measures the time from an operator's POST until a real
+// agent has fetched the command, verified it, saved it in its on-disk journal
+// and acknowledged it.
 //
 // The baseline is three network round trips: the POST plus the server's
 // notification to the agent, the fetch, and the ack. It excludes the server's
-// three commits and the agent's one.
+// three database commits and the agent's one journal commit.
 func BenchmarkCommandLatency(b *testing.B) {
 	s := startServer(b)
 	baselineSrv := startBaselineServer(b, s)

@@ -44,8 +44,9 @@ services:
 	bed.Beckon("deploy", "-f", "compose.yaml")
 }
 
-// BenchmarkIngressThroughput compares the managed Caddy with the same binary and a
-// minimal Caddyfile, without an access log. They take turns on the same backend.
+// BenchmarkIngressThroughput compares the Caddy proxy that the agent configures
+// with the same binary running a minimal Caddyfile without an access log. The
+// two are measured alternately against the same backend.
 func BenchmarkIngressThroughput(b *testing.B) {
 	const rounds = 7
 	bed := newIngressBed(b)
@@ -84,7 +85,8 @@ func requestRate(b *testing.B, address string) (perSecond float64) {
 	return perSecond
 }
 
-// BenchmarkIngressDisruption measures failed and delayed requests at 200 per second.
+// BenchmarkIngressDisruption measures failed and delayed requests during deploys
+// and route changes, under a load of 200 requests per second.
 func BenchmarkIngressDisruption(b *testing.B) {
 	const changes = 20
 	bed, version := newIngressBed(b), 0

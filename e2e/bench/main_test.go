@@ -3,9 +3,11 @@
 // work. The ratio of the two depends less on hardware and load than either
 // value does.
 //
-//	scripts/bench.sh                                  run all and print a table
+//	scripts/bench.sh                                            run all and print a table
 //	scripts/bench.sh -test.bench CommandLatency -test.count 6   repeat one, for benchstat
-//	BENCH_NODES=100 scripts/bench.sh                  nodes (default: 1000; Rollout, Console: 5000)
+//	BENCH_NODES=100 scripts/bench.sh                            set the number of nodes
+//
+// The default is 1000 nodes, or 5000 for BenchmarkRollout and BenchmarkConsole.
 package bench
 
 import (

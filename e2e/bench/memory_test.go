@@ -9,7 +9,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// heartbeatsPerNode equals one minute of an idle node's heartbeats.
+// heartbeatsPerNode is the number of heartbeats that an idle node sends in one
+// minute.
 const heartbeatsPerNode = 6
 
 // BenchmarkMemory measures the server's memory per connected idle node. The

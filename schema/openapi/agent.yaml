@@ -30,8 +30,8 @@ paths:
       summary: Returns the cluster's CAs, signing keys and encryption keys
       description: GetTrust returns the cluster's CAs, signing keys and encryption
         keys. The response is an envelope containing a TrustDocument. It requires
-        no credentials and can be verified with only the CA pin. See PROTOCOL.md,
-        "Trust document".
+        no credentials and can be verified with only the fingerprint of the cluster
+        CA. See PROTOCOL.md, "Trust document".
       security: []
       parameters:
         - $ref: '#/components/parameters/X-Protocol'
@@ -3469,7 +3469,7 @@ components:
         * `CaddyTooOld`: The caddy binary is too old, and the image could not be used instead.
         * `CaddyUnavailable`: Caddy is not installed, failed to start or does not respond.
         * `ConfigRejected`: Caddy rejected the configuration and keeps serving the previous one.
-        * `TierTooLow`: The node's tier is below 3.
+        * `TierTooLow`: The node does not grant the server the highest privilege level (tier 3).
       type: string
       enum:
         - Serving
@@ -4147,8 +4147,8 @@ components:
           type: integer
           minimum: 0
           maximum: 65535
-          description: If set, each replica gets a free port between published and
-            this one.
+          description: If set, each replica gets a free port in the range from `published`
+            to this value.
         host_ip:
           type: string
           description: 'Node address to bind. Default: all interfaces.'
@@ -4582,12 +4582,13 @@ components:
         cursor:
           type: integer
           format: int64
-          description: Comparable to `cursors.routes` in a heartbeat response.
+          description: Version of this document, comparable to `cursors.routes` in
+            a heartbeat response.
         paused:
           type: boolean
-          description: The server was restored and has not been resumed, so the document
-            may be out of date. An agent that has an earlier document must keep using
-            that.
+          description: The server was restored from a backup and an operator has not
+            yet resumed automatic changes, so the document may be out of date. An
+            agent that has an earlier document must keep using that.
         settings:
           $ref: '#/components/schemas/IngressSettings'
         routes:
@@ -4913,7 +4914,7 @@ components:
         - abandoned
     StateHealth:
       description: StateHealth reports whether the agent can write to its state directory.
-        Commands cannot run unless they can be journaled there.
+        Commands cannot run unless the agent can record them there first.
       type: object
       required:
         - writable

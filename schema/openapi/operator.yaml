@@ -2604,8 +2604,8 @@ paths:
         - rollouts
       summary: Continues a paused rollout, retrying its failed nodes first
       description: ResumeRollout continues a paused rollout, retrying its failed nodes
-        first. It requires the admin scope if the app has host access. A rollout from
-        a backup cannot be resumed before ResumeFleet.
+        first. It requires the admin scope if the app has host access, such as a privileged
+        container. A rollout from a backup cannot be resumed before ResumeFleet.
       security:
         - operatorToken:
             - deploy
@@ -3122,7 +3122,8 @@ paths:
         - nodes
       summary: Replaces a node's ingress settings
       description: PutNodeIngress replaces a node's ingress settings. Enabling ingress
-        requires tier 3. The IngressReady condition shows the outcome.
+        requires the node's highest privilege level (tier 3). The IngressReady condition
+        shows the outcome.
       security:
         - operatorToken:
             - admin
@@ -3237,9 +3238,9 @@ paths:
       tags:
         - certificates
       summary: Uploads or replaces a TLS certificate
-      description: PutCertificate uploads or replaces a TLS certificate. Only the
-        nodes that serve a route that names it receive it, encrypted. It must be currently
-        valid, match the key and cover the hosts of those routes.
+      description: PutCertificate uploads or replaces a TLS certificate. It is sent,
+        encrypted, only to nodes whose routes use it. It must be currently valid,
+        match the key and cover the hosts of those routes.
       security:
         - operatorToken:
             - admin
@@ -7922,7 +7923,7 @@ components:
             page.
     AuditHead:
       description: AuditHead is the first line of an audit export. It allows the entries
-        that follow to be verified with only the CA pin.
+        that follow to be verified with only the fingerprint of the cluster CA.
       type: object
       required:
         - head
@@ -8853,7 +8854,7 @@ components:
           description: Secret (`bkn_join_…`). It cannot be retrieved later.
         ca_sha256:
           type: string
-          description: CA pin, in hex.
+          description: SHA-256 fingerprint of the cluster CA, in hex.
         url:
           type: string
           description: URL of the agent listener.
@@ -10052,7 +10053,7 @@ components:
         * `CaddyTooOld`: The caddy binary is too old, and the image could not be used instead.
         * `CaddyUnavailable`: Caddy is not installed, failed to start or does not respond.
         * `ConfigRejected`: Caddy rejected the configuration and keeps serving the previous one.
-        * `TierTooLow`: The node's tier is below 3.
+        * `TierTooLow`: The node does not grant the server the highest privilege level (tier 3).
       type: string
       enum:
         - Serving
@@ -11065,8 +11066,8 @@ components:
         - blocked
     Plan:
       description: Plan describes the effect of a deploy, relative to what the nodes
-        run now. It contains no confidential values, so it is safe to print in CI
-        logs.
+        run now. Unless show_values is set in the request, it contains no confidential
+        values, so it is safe to print in CI logs.
       type: object
       required:
         - nodes
@@ -11108,7 +11109,8 @@ components:
           type: array
           items:
             type: string
-          description: Paths of the settings that need host access.
+          description: Paths of the settings that give access to the host, such as
+            bind mounts.
         warnings:
           type: array
           items:
@@ -11224,8 +11226,8 @@ components:
           type: integer
           minimum: 0
           maximum: 65535
-          description: If set, each replica gets a free port between published and
-            this one.
+          description: If set, each replica gets a free port in the range from `published`
+            to this value.
         host_ip:
           type: string
           description: 'Node address to bind. Default: all interfaces.'
@@ -12169,8 +12171,8 @@ components:
           description: Number of those nodes that last reported the route as active.
         certificate_status:
           $ref: '#/components/schemas/CertificateStatus'
-          description: The worst certificate status on any node. If several nodes
-            have that status, the certificate that expires first is reported.
+          description: Status of the certificate in the worst state on any node. If
+            several have that state, the one that expires first is reported.
     RouteSummaryPage:
       description: Page is one page of a list. It may hold fewer items than the limit
         even when more follow.
@@ -12750,8 +12752,9 @@ components:
           description: Whether a running service will be briefly unavailable.
         requests_wait:
           type: boolean
-          description: Whether the service has downtime and routes. The proxy then
-            makes requests wait for a new instance, for up to the node's retry timeout.
+          description: Whether the service has routes and will be briefly unavailable.
+            The proxy then makes requests wait for a new instance, for up to the node's
+            retry timeout.
         stop_first_reason:
           type: string
           description: What makes a routed service stop before its replacement starts,
@@ -13026,7 +13029,7 @@ components:
         - abandoned
     StateHealth:
       description: StateHealth reports whether the agent can write to its state directory.
-        Commands cannot run unless they can be journaled there.
+        Commands cannot run unless the agent can record them there first.
       type: object
       required:
         - writable
@@ -13079,7 +13082,7 @@ components:
             $ref: '#/components/schemas/Presence'
           additionalProperties:
             type: integer
-          description: Number of active nodes by presence.
+          description: Number of active nodes that are online, offline or unknown.
         by_transport:
           type: object
           additionalProperties:

@@ -99,7 +99,8 @@ func (a *agentFixture) checkFileDigest(ctx context.Context) error {
 }
 
 // checkRevisionDigest changes the digest in a deploy command and signs it again.
-// The revision in the ack is then deployable, but not the one that was signed.
+// The revision that the agent receives when it acknowledges the command is then
+// valid, but does not match the signed digest.
 func (a *agentFixture) checkRevisionDigest(ctx context.Context) error {
 	if err := a.ensureRunning(ctx); err != nil {
 		return err

@@ -29,8 +29,9 @@ func (a *agentFixture) rewriteHeartbeat(modify func(*api.HeartbeatResponse)) stu
 	})
 }
 
-// heartbeatAfter modifies the response to one heartbeat that has no hello. It
-// returns that heartbeat's session header and the heartbeat that follows it.
+// heartbeatAfter modifies the response to one heartbeat that does not include
+// the agent's self-description ([api.Hello]). It returns that heartbeat's
+// session header and the heartbeat that follows it.
 func (a *agentFixture) heartbeatAfter(
 	ctx context.Context, modify func(*api.HeartbeatResponse),
 ) (session string, next exchange, err error) {
@@ -264,7 +265,7 @@ func (a *agentFixture) checkMissingDeployment(ctx context.Context) error {
 	a.setStub(api.Heartbeat,
 		a.rewriteHeartbeat(func(res *api.HeartbeatResponse) { res.ActiveDeployments = []string{"dep_conformance"} }))
 	a.setStub(api.PostReport, fixedResponse(http.StatusOK, "application/json", "{}"))
-	a.kill() // before the mark, to exclude requests of the old process
+	a.kill() // first, so that the old process's requests are not counted
 	mark := a.mark()
 	if err := a.ensureRunning(ctx); err != nil { // the agent sends a hello at startup
 		return err
@@ -277,7 +278,8 @@ func (a *agentFixture) checkMissingDeployment(ctx context.Context) error {
 	return err
 }
 
-// A log lease is a time-limited request to send logs.
+// checkLogLease gives the agent a log lease (a time-limited request to send
+// logs) for a nonexistent app, and expects an empty final batch of lines.
 func (a *agentFixture) checkLogLease(ctx context.Context) error {
 	if err := a.ensureRunning(ctx); err != nil {
 		return err

@@ -155,7 +155,7 @@ func (a *agentFixture) checkSessionAfterRestart(ctx context.Context) error {
 	}
 	isHeartbeat := func(x exchange) bool { return x.is(api.Heartbeat, "") && x.node == a.token.NodeID }
 	before := a.requestsSince(0, isHeartbeat)
-	a.kill() // before the mark, to exclude requests of the old process
+	a.kill() // first, so that the old process's requests are not counted
 	mark := a.mark()
 	if err := a.ensureRunning(ctx); err != nil {
 		return err

@@ -138,8 +138,8 @@ func (a *agentFixture) checkTransportFallback(ctx context.Context) error {
 	return a.restart(ctx)
 }
 
-// nudgingStream returns a stub event stream that changes the commands cursor
-// count times and then goes silent.
+// nudgingStream returns a stub event stream that announces new commands count
+// times and then goes silent.
 func nudgingStream(count int, interval time.Duration) stub {
 	return func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
 		w.Header().Set("Content-Type", "text/event-stream")
@@ -162,7 +162,7 @@ func (a *agentFixture) checkFetchRateLimit(ctx context.Context) error {
 	}
 	const count, interval = 200, 25 * time.Millisecond
 	a.setStub(api.Stream, nudgingStream(count, interval))
-	a.kill() // before the mark, to exclude requests of the old process
+	a.kill() // first, so that the old process's requests are not counted
 	mark, start := a.mark(), time.Now()
 	if err := a.ensureRunning(ctx); err != nil {
 		return err
@@ -185,7 +185,7 @@ func (a *agentFixture) checkStreamIdleTimeout(ctx context.Context) error {
 		return err
 	}
 	a.setStub(api.Stream, nudgingStream(1, 0))
-	a.kill() // before the mark, to exclude requests of the old process
+	a.kill() // first, so that the old process's requests are not counted
 	mark := a.mark()
 	if err := a.ensureRunning(ctx); err != nil {
 		return err

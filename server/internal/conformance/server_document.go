@@ -27,7 +27,7 @@ func (s *serverFixture) createSecret(ctx context.Context, selector api.NodeSelec
 	return name, nil
 }
 
-// openSecrets decrypts secret sets sealed to n, checks that each holds the
+// openSecrets decrypts secret sets with n's key, checks that each holds the
 // value that createSecret stored, and returns their names.
 func (n *node) openSecrets(info seal.Info, sealed []byte) (names []string, err error) {
 	data, err := seal.Open(seal.SealingKey(n.key), info, sealed)

@@ -15,7 +15,9 @@ import (
 	"github.com/beckon-fleet/beckon/api/client"
 )
 
-// A log lease is a time-limited request to send logs.
+// checkLogLeases checks that reading an app's logs gives its node a log lease (a
+// time-limited request to send logs), and that the lines the node then uploads
+// reach the operator.
 func (s *serverFixture) checkLogLeases(ctx context.Context, n *node) error {
 	app, err := n.createApp(ctx, imageService())
 	if err != nil {

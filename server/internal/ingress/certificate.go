@@ -37,7 +37,8 @@ func queryCertificates(tx *store.Tx, clause string, args ...any) ([]api.Certific
 	})
 }
 
-// loadUsage fills in c.Apps and returns the claimed routes that use c.
+// loadUsage fills in c.Apps and returns the routes that use c, among those of
+// running or desired revisions.
 func loadUsage(tx *store.Tx, c *api.Certificate) ([]api.AppRoute, error) {
 	routes, err := queryClaims(tx, `certificate = $1`, c.Name)
 	routes = slices.DeleteFunc(routes, func(r api.AppRoute) bool { return r.Certificate != c.Name })
@@ -50,8 +51,8 @@ func loadUsage(tx *store.Tx, c *api.Certificate) ([]api.AppRoute, error) {
 	return routes, err
 }
 
-// checkCovers returns [api.Invalid] unless c is valid for the host of each route.
-// A wildcard host needs the same wildcard.
+// checkCovers returns [api.Invalid] unless c is valid for the host of each
+// route. A wildcard host must be listed in the certificate exactly.
 func checkCovers(c api.Certificate, routes []api.AppRoute) error {
 	leaf := x509.Certificate{DNSNames: c.Hosts}
 	for _, r := range routes {
@@ -166,7 +167,8 @@ func (s *Service) saveCertificate(tx *store.Tx, c api.Certificate, pair []byte) 
 	})
 }
 
-// certificateChanged advances the cursors of the nodes that use a certificate.
+// certificateChanged makes the nodes that use a certificate fetch their ingress
+// configuration again.
 func (s *Service) certificateChanged(tx *store.Tx, name string) error {
 	const users = `(
 		SELECT d.node_id FROM deployments d WHERE ` + deployment.IsActive + `

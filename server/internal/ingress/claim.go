@@ -17,15 +17,18 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// A revision r of an app a claims its routes while it is desired or running.
+// A revision claims its routes, which reserves them for its app, while either of
+// these SQL conditions is true. In both, r is the revision and a is the app.
 const (
-	// The controller may deploy r: its rollout is open or was the last to complete.
+	// The controller may deploy r: its rollout is unfinished or was the last to
+	// complete.
 	isDesired = `EXISTS (
 		SELECT 1 FROM rollouts o WHERE o.version_id = r.id AND o.seq > a.obsolete_rollout_seq
 			AND (o.ended_at = 0 OR o.seq = (
 				SELECT MAX(seq) FROM rollouts WHERE subject_id = a.id AND state = 'completed')))`
-	// An offline node may never return, so it holds only the routes of the latest
-	// revision of an app that is not being removed.
+	// A node has an active deployment of r. An offline node may never reconnect,
+	// so it counts only if r is the latest revision and the app is not being
+	// removed.
 	isRunning = `EXISTS (
 		SELECT 1 FROM deployments d JOIN nodes n ON n.id = d.node_id
 		WHERE d.revision_id = r.id AND ` + deployment.IsActive + ` AND n.status = 'active'
@@ -35,8 +38,8 @@ const (
 // queryClaims returns all claimed routes of the revisions that have a row in
 // revision_hosts that matches an SQL condition.
 //
-// If a node returns with an outdated revision, two apps can claim a route. The
-// owner's claim comes first.
+// If a node reconnects with an outdated revision, two apps can claim a route.
+// The owner's claim comes first.
 func queryClaims(tx *store.Tx, condition string, args ...any) ([]api.AppRoute, error) {
 	rows, err := tx.Query(`
 		SELECT a.name, r.spec FROM revisions r JOIN apps a ON a.id = r.app_id
@@ -138,8 +141,9 @@ func indexRoutes(tx *store.Tx, revisionID string, routes []api.AppRoute) error {
 // checkClaim checks r against the existing routes of its host, and reports whether
 // another app has different TLS settings.
 //
-// Apps that share a host cannot all change those at once. An admin may therefore
-// change them in one app, and anyone may then update the others to match.
+// Apps that share a host cannot all change their TLS settings at once. An admin
+// may therefore change them in one app, and anyone may then update the others to
+// match.
 func checkClaim(ctx context.Context, r api.AppRoute, existing []api.AppRoute) (differs bool, err error) {
 	var other api.AppRoute
 	var hasHost, matchesOtherApp bool
@@ -168,7 +172,8 @@ func checkClaim(ctx context.Context, r api.AppRoute, existing []api.AppRoute) (d
 		describeOwner(ctx, other.App), r.Host, setting)
 }
 
-// describeOwner names an app, unless the caller's token is limited to others.
+// describeOwner describes an app for an error message. It hides the name if the
+// caller's token cannot access the app.
 func describeOwner(ctx context.Context, name string) string {
 	if auth.RequireApp(ctx, name, name) != nil {
 		return "an app that this token cannot access"
@@ -177,7 +182,8 @@ func describeOwner(ctx context.Context, name string) string {
 }
 
 // CheckNodes returns warnings about deploying routes to nodes. It returns
-// [api.TooLarge] if they do not fit in the document of one of them.
+// [api.TooLarge] if a node's ingress configuration would exceed the response
+// size limit.
 func CheckNodes(tx *store.Tx, routes []api.AppRoute, nodes []node.Row) (warnings []string, err error) {
 	if len(routes) == 0 {
 		return nil, nil

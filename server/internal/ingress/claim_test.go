@@ -50,7 +50,7 @@ func TestConcurrentClaimsHaveOneWinner(t *testing.T) {
 	})
 }
 
-func TestServerOwnsItsPublicNames(t *testing.T) {
+func TestAppsCannotUseServerHostnames(t *testing.T) {
 	eachDB(t, func(_ *testing.T, f *fixture) {
 		f.Reconfigure(func(c *wiring.Config) { c.PublicURL, c.AgentURL = "https://UI.test", "https://api.test:8443" })
 		f.wantError(errorOf(f.plan("x", "a", api.Route{Host: "ui.test", Path: "/x"})), api.RouteConflict, "server")
@@ -60,7 +60,7 @@ func TestServerOwnsItsPublicNames(t *testing.T) {
 	})
 }
 
-func TestClaimLastsWhileTheRevisionMayRun(t *testing.T) {
+func TestRouteIsReservedWhileRevisionMayRun(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.finish(f.deploy("broken", "a", root), api.OutcomeFailed)
 		f.install("shop", "a", root)
@@ -81,7 +81,7 @@ func TestClaimLastsWhileTheRevisionMayRun(t *testing.T) {
 	})
 }
 
-func TestOfflineNodeDoesNotHoldADroppedRoute(t *testing.T) {
+func TestOfflineNodeDoesNotReserveRemovedRoute(t *testing.T) {
 	eachDB(t, func(_ *testing.T, f *fixture) {
 		f.install("shop", "", root)
 		f.onlyOnline()
@@ -126,7 +126,7 @@ func TestChangingTLSOfASharedHost(t *testing.T) {
 	})
 }
 
-func TestAdoptionClaimsRoutes(t *testing.T) {
+func TestAdoptingOrphanedDeploymentReservesRoutes(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.must(f.upload(host))
 		d := f.deploy("shop", "a", custom).Items[0]

@@ -60,7 +60,8 @@ func (s *Service) buildDocument(tx *store.Tx, caller auth.Caller, seq int64) (d 
 func (s *Service) sealCertificates(tx *store.Tx, caller auth.Caller, names []string, seq int64) ([]byte, error) {
 	pairs := []json.RawMessage{}
 	for _, name := range names {
-		// An adopted or outdated revision may name a certificate that no longer exists.
+		// A revision that is outdated, or was recovered from a node, may name a
+		// certificate that no longer exists.
 		if pair, err := s.cfg.Vault.Get(tx, vaultID(name)); err == nil {
 			pairs = append(pairs, pair)
 		} else if !errors.Is(err, vault.ErrNotFound) {
@@ -78,8 +79,9 @@ func (s *Service) sealCertificates(tx *store.Tx, caller auth.Caller, names []str
 	return seal.Seal(recipient, seal.DocumentInfo(seal.TagRoutes, caller.Node, seq), data)
 }
 
-// DeploymentsChanged advances a node's cursor if its routes have changed. Call it
-// after changing the node's deployments.
+// DeploymentsChanged makes a node fetch its routes again if they have changed,
+// by advancing their version number (cursor). Call it after changing the node's
+// deployments.
 func (s *Service) DeploymentsChanged(tx *store.Tx, nodeID string) error {
 	var stored string
 	err := tx.QueryRow(`

@@ -73,7 +73,8 @@ func (f *fixture) wantEqual(name string, got, want any) {
 	}
 }
 
-// onlyOnline lets time pass in which only the given nodes send heartbeats.
+// onlyOnline advances the clock until all nodes except the given ones are
+// offline.
 func (f *fixture) onlyOnline(agents ...*servertest.Agent) {
 	for range 2 {
 		f.Clock.Advance(servertest.OfflineAfter - time.Second)
@@ -150,7 +151,8 @@ func (f *fixture) fetch(a *servertest.Agent) (d api.RoutesDocument, pairs []api.
 	return d, pairs
 }
 
-// wantRoutes checks the document of node a. Routes are written as "APP KEY TLS".
+// wantRoutes checks the routes served to node a. Each is written as "APP
+// HOST/PATH TLS_MODE", such as "shop shop.example.com/ acme".
 func (f *fixture) wantRoutes(want ...string) {
 	f.t.Helper()
 	var got []string
@@ -165,7 +167,8 @@ func (f *fixture) cursor(a *servertest.Agent) int64 {
 	return *cmp.Or(a.Heartbeat(f.t, api.HeartbeatRequest{}).Cursors.Routes, new(int64))
 }
 
-// wantNudge checks that change advances a node's cursor and notifies the node.
+// wantNudge checks that change advances the version number (cursor) of a node's
+// routes and notifies the node.
 func (f *fixture) wantNudge(a *servertest.Agent, change func()) {
 	f.t.Helper()
 	before, sub := f.cursor(a), f.Hub.Subscribe(a.ID)
@@ -190,7 +193,7 @@ func (f *fixture) get(a *servertest.Agent) api.NodeIngress {
 	return res
 }
 
-// reportOf returns a report about the route root of the app shop.
+// reportOf returns a report about the "/" route of the app "shop".
 func reportOf(state api.RouteState, message string, certificates ...api.CertificateStatus) api.IngressReport {
 	return api.IngressReport{
 		Settings: enabled, Health: serving, Certificates: certificates,

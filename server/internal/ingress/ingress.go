@@ -1,9 +1,10 @@
 // Package ingress stores the proxy settings of nodes and uploaded certificates,
-// decides which app owns a route, serves the routes document and summarizes what
-// nodes report about it. See PROTOCOL.md, "Ingress".
+// decides which app owns a route, serves each node its ingress configuration and
+// summarizes what nodes report about it. See PROTOCOL.md, "Ingress".
 //
 // Routes are part of a revision. Their owners and the nodes that have them are
-// derived from rollouts and deployments, so a claim never has to be released.
+// derived from rollouts and deployments, so ownership never has to be released
+// explicitly.
 package ingress
 
 import (

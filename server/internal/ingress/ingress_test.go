@@ -32,7 +32,7 @@ func TestNodeRequirements(t *testing.T) {
 	})
 }
 
-func TestHealthBelongsToTheAppliedSettings(t *testing.T) {
+func TestHealthIsReportedOnlyForAppliedSettings(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.wantEqual("unconfigured", f.get(f.b), api.NodeIngress{Node: "b", Applied: true})
 		f.wantEqual("unreported", f.get(f.a), api.NodeIngress{Node: "a", Settings: enabled})
@@ -53,7 +53,7 @@ func TestHealthBelongsToTheAppliedSettings(t *testing.T) {
 	})
 }
 
-func TestCursorFollowsTheRoutes(t *testing.T) {
+func TestNodeIsNotifiedWhenRoutesChange(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		var res api.DeployAppResponse
 		f.wantNudge(f.a, func() { res = f.deploy("shop", "", root) })
@@ -141,7 +141,7 @@ func TestCertificateLifecycle(t *testing.T) {
 	})
 }
 
-func TestRestorePausesTheDocument(t *testing.T) {
+func TestRestorePausesIngressChanges(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.install("shop", "a", root)
 		f.a.ReportIngress(t, reportOf(api.RouteActive, ""))
@@ -155,7 +155,7 @@ func TestRestorePausesTheDocument(t *testing.T) {
 			if d, _ := f.fetch(a); !d.Paused || d.Cursor <= before {
 				t.Errorf("document of %s = %+v, want it paused with a cursor after %d", a.Name, d, before)
 			}
-			a.ReportIngress(t, api.IngressReport{Settings: enabled}) // on b, since after the backup
+			a.ReportIngress(t, api.IngressReport{Settings: enabled}) // b enabled ingress after the backup
 		}
 		diff, err := f.Controller.ListDifferences(f.ctx, api.ListDifferencesRequest{})
 		f.must(diff, err)

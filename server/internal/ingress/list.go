@@ -96,8 +96,8 @@ type status struct {
 	settings      api.IngressSettings // of the first node
 }
 
-// queryStatus combines the reports of the nodes that match an SQL condition, by
-// statusKey.
+// queryStatus combines the reports of the nodes that match an SQL condition. The
+// map's keys come from statusKey.
 func queryStatus(tx *store.Tx, condition string, args ...any) (map[string]status, error) {
 	tables, err := queryTables(tx, condition, args...)
 	if err != nil {
@@ -129,7 +129,8 @@ func queryStatus(tx *store.Tx, condition string, args ...any) (map[string]status
 }
 
 // routeStatus returns the status of a route, with a message that names the node.
-// A proxy outlives its agent, so the routes of an offline node keep their state.
+// The proxy keeps running when the agent stops, so the routes of an offline node
+// keep their state.
 func (r report) routeStatus(p proxy, key string) routeStatus {
 	s := r.Routes[key]
 	s.State = cmp.Or(s.State, api.RoutePending)
@@ -148,7 +149,8 @@ func (r report) routeStatus(p proxy, key string) routeStatus {
 	return s
 }
 
-// with adds a node. c is the zero value if the node reported no certificate.
+// with returns s combined with one more node's status. c is the zero value if
+// the node reported no certificate.
 func (s status) with(p proxy, r routeStatus, c api.CertificateStatus) status {
 	if s.nodes++; s.nodes == 1 {
 		s.settings = p.settings
@@ -172,7 +174,8 @@ func isWorse(a, b api.CertificateStatus) bool {
 	return slices.Index(certificateStates, a.State) > slices.Index(certificateStates, b.State)
 }
 
-// summarize adds the status to routes. unserved is the message for those without one.
+// summarize pairs each route with its status. unserved is the message for routes
+// that no node serves.
 func summarize(routes []api.AppRoute, all map[string]status, unserved string, now time.Time) []api.RouteSummary {
 	items := make([]api.RouteSummary, len(routes))
 	for i, r := range routes {
@@ -181,7 +184,7 @@ func summarize(routes []api.AppRoute, all map[string]status, unserved string, no
 			s.routeStatus = routeStatus{api.RoutePending, unserved}
 		}
 		if c := s.certificate; c != nil && c.ExpiresAt != nil && now.After(*c.ExpiresAt) {
-			s.certificate = new(*c) // c is cached
+			s.certificate = new(*c) // copy c, which the cache shares
 			s.certificate.State = api.CertExpired
 		}
 		items[i] = api.RouteSummary{

@@ -41,7 +41,7 @@ func TestListRoutesShowsTheWorstStatus(t *testing.T) {
 	})
 }
 
-func TestReportsAreUntrusted(t *testing.T) {
+func TestNodeReportsAreSanitized(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.install("shop", "a", root)
 		f.b.PutIngress(t, enabled)

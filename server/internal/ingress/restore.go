@@ -27,7 +27,8 @@ func ResetAfterRestore(tx *store.Tx) error {
 	return err
 }
 
-// FleetResumed makes the nodes fetch their documents, which are no longer paused.
+// FleetResumed makes the nodes fetch and apply their ingress configuration. Call
+// it when an operator resumes automatic changes after a restore from a backup.
 func (s *Service) FleetResumed(tx *store.Tx) error { return s.bumpCursors(tx, `TRUE`) }
 
 // Differences returns the nodes whose reported and stored settings differ.

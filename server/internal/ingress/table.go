@@ -17,13 +17,13 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// maxTableBytes limits the routes and certificates in a response. The rest is
-// for the settings and the envelope.
+// maxTableBytes limits the size of the routes and certificates in a response. It
+// leaves room for the settings and the signature.
 const maxTableBytes = api.MaxBody - 128<<10
 
-// table is the routes of one node.
+// table is the routing table of one node.
 type table struct {
-	routes       []api.AppRoute // with unique keys, and one source of certificates per host
+	routes       []api.AppRoute // one per host and path; routes of a host share TLS settings
 	certificates []string       // names, including those that only overridden routes use
 }
 
@@ -48,8 +48,9 @@ func newTable(routes []api.AppRoute) *table {
 	return t
 }
 
-// checkGrowth is like checkSize for the table that the node has while it deploys
-// routes. It accepts a deploy that adds nothing, so that an oversized table can shrink.
+// checkGrowth checks the size of t with routes added, because a node has both
+// the old and new routes during a deploy. It accepts a deploy that adds nothing,
+// so that an oversized table can shrink.
 func (t *table) checkGrowth(tx *store.Tx, routes []api.AppRoute, nodeName string) error {
 	next := newTable(slices.Concat(routes, t.routes))
 	next.certificates = slices.Compact(slices.Sorted(slices.Values(append(next.certificates, t.certificates...))))
@@ -87,8 +88,9 @@ const (
 	fromRoutedDeployments = `
 		FROM nodes n JOIN deployments d ON d.node_id = n.id JOIN revisions r ON r.id = d.revision_id
 		WHERE n.status = 'active' AND r.routes_digest <> '' AND ` + deployment.IsActive
-	// A deploy overrides no route until it succeeds. Otherwise the newest deployment
-	// wins, because its app was the last to own the route.
+	// byPrecedence decides between deployments that have the same route.
+	// Unfinished deploys come last. Otherwise the newest deployment wins,
+	// because its app was the last to own the route.
 	byPrecedence = ` ORDER BY d.state IN ('waiting', 'starting'), d.id DESC`
 )
 

@@ -7,8 +7,9 @@ import (
 )
 
 // Duplicate records an agent process that was rejected because another process
-// holds the node's session. It is stored with the node and maintained by package
-// heartbeat. The zero value means that there is no such process.
+// is already connected as the same node. It is stored with the node and
+// maintained by package heartbeat. The zero value means that there is no such
+// process.
 type Duplicate struct {
 	Session         string    `json:"session,omitempty"`
 	Address         string    `json:"address,omitempty"`

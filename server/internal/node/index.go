@@ -12,9 +12,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// indexEntry holds what is needed to filter and count a node. SQL cannot do that,
-// because presence is in memory, and case folding and JSON functions differ
-// between databases.
+// indexEntry holds what is needed to filter and count a node. SQL cannot do
+// that, because online status is held in memory, and case folding and JSON
+// functions differ between databases.
 type indexEntry struct {
 	presence.Stored
 	sortKey string
@@ -103,7 +103,8 @@ func (e *indexEntry) presence(lookup presence.Lookup) api.Presence {
 	return p
 }
 
-// Count counts the active nodes by presence, and the online ones by transport.
+// Count counts the active nodes by online status, and the online ones by how
+// they are notified of new work (see [api.Transports]).
 func (s *Service) Count(tx *store.Tx) (byPresence map[api.Presence]int, byTransport map[string]int, err error) {
 	index, err := loadIndex(tx)
 	byPresence = map[api.Presence]int{api.Online: 0, api.Offline: 0, api.PresenceUnknown: 0}

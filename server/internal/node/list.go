@@ -65,8 +65,8 @@ func (s *Service) Get(ctx context.Context, req api.NodeRequest) (n api.Node, err
 	return n, err
 }
 
-// Load is like [Find] but returns the complete node, including its presence,
-// health and conditions.
+// Load is like [Find] but returns the complete node, including its online
+// status, health and conditions.
 func (s *Service) Load(tx *store.Tx, ref string) (api.Node, error) {
 	row, err := Find(tx, ref)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
-func TestWaitingOnDescribesPresence(t *testing.T) {
+func TestQueuedCommandShowsNodeOnlineStatus(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
 	c := a.SendStop(t)

@@ -38,8 +38,8 @@ type Row struct {
 
 	Availability api.Availability
 	Ingress      bool // whether ingress is enabled
-	// Presence as last stored, which lags slightly behind heartbeats. LastSeen is
-	// zero if the node has never sent one.
+	// Online status as last stored, which lags slightly behind heartbeats.
+	// LastSeen is zero if the node has never sent one.
 	Online   bool
 	LastSeen time.Time
 }
@@ -100,8 +100,8 @@ func (r Row) HasLabels(labels api.Labels) bool {
 	return true
 }
 
-// Hello returns the node's latest [api.Hello] and the agent session that sent
-// it. See [presence.Tracker.Hello].
+// Hello returns the node's latest description of its agent and machine, and the
+// session ID of the agent process that sent it. See [presence.Tracker.Hello].
 func (s *Service) Hello(id string) (*api.Hello, api.AgentSession) { return s.presence.Hello(id) }
 
 // Delete deletes a node and its keys. Other packages must have purged the rows

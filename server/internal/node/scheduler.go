@@ -15,10 +15,10 @@ const selectSchedulerNodes = `
 			ORDER BY expires_at DESC LIMIT 1), '') <> '', ` + settingsColumns + `
 	FROM nodes WHERE status = 'active'`
 
-// SchedulerNodes returns the active nodes with the given IDs, or all active nodes
-// if there are no IDs, sorted by name. The caller fills in Lost and the fields
-// that describe apps. After a server restart, a node that was online remains so
-// until it has had time to reconnect.
+// SchedulerNodes returns the active nodes with the given IDs, or all active
+// nodes if there are no IDs, sorted by name. The caller fills in
+// [scheduler.Node.Lost] and the fields that describe apps. After a server
+// restart, a node that was online remains so until it has had time to reconnect.
 func (s *Service) SchedulerNodes(tx *store.Tx, ids ...string) ([]scheduler.Node, error) {
 	var args []any
 	query := selectSchedulerNodes + store.AndIn(&args, "id", ids) + ` ORDER BY name`

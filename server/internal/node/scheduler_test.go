@@ -40,7 +40,7 @@ func TestSchedulerNodes(t *testing.T) {
 			t.Errorf("expired health = %+v, want nil", n.Health)
 		}
 
-		// Server downtime does not count against the node.
+		// Server downtime does not count toward the node's time offline.
 		f = f.Restarted()
 		if n := list(a.ID)[0]; !n.Online || n.OfflineFor != 0 {
 			t.Errorf("after a restart: node = %+v, want it online", n)
