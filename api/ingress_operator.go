@@ -67,19 +67,24 @@ type RouteSummary struct {
 	AppRoute
 	// Includes the port if the route's nodes listen on a nonstandard one.
 	URL string `json:"url"`
-	// The worst state on any node, or pending if no node has ingress enabled.
+	// The worst state on any node, or pending if no node has ingress enabled. A route
+	// is active only if the proxy is ready and, with TLS, has a valid certificate.
 	State RouteState `json:"state"`
 	// Why the route is not active, naming an affected node. For an active route, it
 	// names a node that is offline, if there is one.
 	Message string `json:"message,omitempty"`
 	// Number of nodes that have the route and have ingress enabled.
 	Nodes int `json:"nodes"`
-	// Number of those nodes that last reported the route as active.
+	// Number of those nodes on which the route was last known to be active.
 	ActiveNodes int `json:"active_nodes"`
 	// Status of the certificate in the worst state on any node. If several have
 	// that state, the one that expires first is reported.
 	CertificateStatus *CertificateStatus `json:"certificate_status,omitempty"`
 }
+
+// CertificateExpiryWarning is how long before its expiry a certificate that is not
+// being renewed needs attention.
+const CertificateExpiryWarning = 14 * 24 * time.Hour
 
 // Certificate is an uploaded TLS certificate, without its private key.
 type Certificate struct {

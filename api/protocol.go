@@ -269,3 +269,12 @@ func ParseLabels(text string) (Labels, error) {
 func isLabelKey(key string) bool {
 	return len(key) <= 63 && isIdentifier(strings.NewReplacer(".", "", "/", "").Replace(key), 63)
 }
+
+// Abbreviate joins the first few names and counts the rest.
+func Abbreviate(names []string) string {
+	const limit = 5
+	if len(names) <= limit {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
+}

@@ -12158,7 +12158,8 @@ components:
         state:
           $ref: '#/components/schemas/RouteState'
           description: The worst state on any node, or pending if no node has ingress
-            enabled.
+            enabled. A route is active only if the proxy is ready and, with TLS, has
+            a valid certificate.
         message:
           type: string
           description: Why the route is not active, naming an affected node. For an
@@ -12168,7 +12169,8 @@ components:
           description: Number of nodes that have the route and have ingress enabled.
         active_nodes:
           type: integer
-          description: Number of those nodes that last reported the route as active.
+          description: Number of those nodes on which the route was last known to
+            be active.
         certificate_status:
           $ref: '#/components/schemas/CertificateStatus'
           description: Status of the certificate in the worst state on any node. If

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
@@ -136,7 +135,7 @@ func warnAboutOrphans(tx *store.Tx, p *api.Plan, appName string, nodeNames []str
 		p.Warnings = append(p.Warnings, fmt.Sprintf(
 			"this replaces an orphan of %s on %s, which may be a newer revision and is not "+
 				"reflected in the plan; see `beckon orphan list`",
-			appName, abbreviate(slices.Compact(affected))))
+			appName, api.Abbreviate(slices.Compact(affected))))
 	}
 	return err
 }
@@ -169,17 +168,8 @@ func planPinnedImages(
 		if len(names) > 0 {
 			p.Warnings = append(p.Warnings, fmt.Sprintf(
 				"service %s has no recorded image on %s, so %s will be resolved again",
-				service.Name, abbreviate(names), service.Image))
+				service.Name, api.Abbreviate(names), service.Image))
 		}
 	}
 	return nil
-}
-
-// abbreviate joins the first few names and counts the rest.
-func abbreviate(names []string) string {
-	const limit = 5
-	if len(names) <= limit {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
 }

@@ -31,15 +31,11 @@ func loadCertificates(r *request) api.Page[api.Certificate] {
 	return get(r, api.ListCertificates, api.ListCertificatesRequest{PageRequest: r.pageRequest()})
 }
 
-// expiryWarning is how early to warn about an uploaded certificate, which is not
-// renewed automatically.
-const expiryWarning = 14 * 24 * time.Hour
-
 func expiryStatus(expiresAt, now time.Time) status {
 	switch left := expiresAt.Sub(now); {
 	case left <= 0:
 		return status{severityError, "Expired"}
-	case left < expiryWarning:
+	case left < api.CertificateExpiryWarning:
 		return status{severityWarning, "Expires soon"}
 	}
 	return statusOf(api.CertValid)

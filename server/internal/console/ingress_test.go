@@ -18,7 +18,7 @@ func TestCertificateStatus(t *testing.T) {
 	}{
 		{api.TLSInternal, api.CertValid, time.Hour, "", status{severityOK, "Valid"}},
 		{api.TLSCustom, api.CertValid, time.Hour, "", status{severityWarning, "Expires soon"}},
-		{api.TLSCustom, api.CertValid, 2 * expiryWarning, "", status{severityOK, "Valid"}},
+		{api.TLSCustom, api.CertValid, 2 * api.CertificateExpiryWarning, "", status{severityOK, "Valid"}},
 		{api.TLSACME, api.CertValid, time.Hour, "timeout", status{severityWarning, "Renewal failed"}},
 		{api.TLSACME, api.CertValid, -time.Hour, "", status{severityError, "Expired"}}, // a stale report
 		{api.TLSACME, api.CertFailed, 0, "timeout", status{severityError, "Failed"}},

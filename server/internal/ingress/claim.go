@@ -84,7 +84,13 @@ func (s *Service) Claim(tx *store.Tx, r revision.Revision) (warnings []string, e
 	if err := indexRoutes(tx, r.ID, routes); err != nil {
 		return nil, fmt.Errorf("store routes: %w", err)
 	}
-	claims, err := queryClaims(tx, `host IN (SELECT host FROM revision_hosts WHERE revision_id = $1)`, r.ID)
+	var hosts []string
+	for _, route := range routes {
+		hosts = append(hosts, route.Host, wildcardOf(route.Host))
+	}
+	var args []any
+	condition := `TRUE` + store.AndIn(&args, "host", hosts)
+	claims, err := queryClaims(tx, condition, args...)
 	if err != nil {
 		return nil, err
 	}
@@ -99,10 +105,13 @@ func (s *Service) Claim(tx *store.Tx, r revision.Revision) (warnings []string, e
 		} else if differs && !slices.Contains(mixed, route.Host) {
 			mixed = append(mixed, route.Host)
 		}
+		if err := checkAccess(tx.CallerContext(), route, byHost); err != nil {
+			return nil, err
+		}
 	}
 	if len(mixed) > 0 {
 		warnings = append(warnings, fmt.Sprintf("other apps have different TLS settings for %s; "+
-			"deploy them with the same settings, because a node can use only one per host", abbreviate(mixed)))
+			"deploy them with the same settings, because a node can use only one per host", api.Abbreviate(mixed)))
 	}
 	return warnings, nil
 }
@@ -172,6 +181,31 @@ func checkClaim(ctx context.Context, r api.AppRoute, existing []api.AppRoute) (d
 		describeOwner(ctx, other.App), r.Host, setting)
 }
 
+// wildcardOf returns the wildcard host that matches host.
+func wildcardOf(host string) string {
+	_, parent, _ := strings.Cut(host, ".")
+	return "*." + parent
+}
+
+// checkAccess requires access to the apps that serve the host of r, directly or
+// through a wildcard, unless the app of r already owns the route.
+func checkAccess(ctx context.Context, r api.AppRoute, byHost map[string][]api.AppRoute) error {
+	existing := byHost[r.Host]
+	if slices.ContainsFunc(existing, func(e api.AppRoute) bool { return e.App == r.App && e.Path == r.Path }) {
+		return nil
+	}
+	if len(existing) == 0 {
+		existing = byHost[wildcardOf(r.Host)]
+	}
+	for _, e := range existing {
+		if e.App != r.App && auth.RequireApp(ctx, e.App, e.App) != nil {
+			return api.Errorf(api.RouteConflict, "%s is served by %s; add %s with a token that can access both apps",
+				e.Host, describeOwner(ctx, e.App), r.Key())
+		}
+	}
+	return nil
+}
+
 // describeOwner describes an app for an error message. It hides the name if the
 // caller's token cannot access the app.
 func describeOwner(ctx context.Context, name string) string {
@@ -218,7 +252,7 @@ func CheckNodes(tx *store.Tx, routes []api.AppRoute, nodes []node.Row) (warnings
 	}
 	if len(disabled) > 0 {
 		warnings = append(warnings, fmt.Sprintf("ingress is not enabled on %s, so the app's routes are not "+
-			"served there; enable it with `beckon node set %s --ingress`", abbreviate(disabled), disabled[0]))
+			"served there; enable it with `beckon node set %s --ingress`", api.Abbreviate(disabled), disabled[0]))
 	}
 	return warnings, nil
 }

@@ -153,3 +153,18 @@ func TestAdoptingOrphanedDeploymentReservesRoutes(t *testing.T) {
 		f.wantError(errorOf(f.plan("blog", "b", root)), api.RouteConflict, "app shop")
 	})
 }
+
+func TestNewRouteRequiresAccessToTheAppsOfItsHost(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.install("shop", "a", root, api.Route{Host: "*.example.com", TLS: api.TLSNone})
+		limited := servertest.Operator(t, api.ScopeDeploy, "blog")
+		for _, r := range []api.Route{{Host: "login.example.com"}, {Host: host, Path: "/login"}} {
+			f.ctx = limited
+			f.wantError(errorOf(f.tryDeploy("blog", "a", r)), api.RouteConflict, "access both apps")
+			f.ctx = servertest.Operator(t, api.ScopeDeploy, "blog", "shop")
+			f.install("blog", "a", r)
+			f.ctx = limited
+			f.install("blog", "a", r, api.Route{Host: "example.com"})
+		}
+	})
+}
