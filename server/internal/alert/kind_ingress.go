@@ -62,8 +62,12 @@ func (ingressDown) check(tx *store.Tx, _ api.AlertRule, t target) (finding, erro
 }
 
 func (ingressDown) describe(a api.Alert, detail string) (summary, remedy string) {
+	node := "NODE"
+	if len(a.Nodes) > 0 {
+		node = a.Nodes[0]
+	}
 	return "Ingress is down on " + location(a, detail),
-		"Find the cause in the IngressReady condition of `beckon node show NODE`."
+		"Find the cause in the IngressReady condition of `beckon node show " + node + "`."
 }
 
 // certificateFailing detects nodes with a route certificate that needs attention.

@@ -1,6 +1,7 @@
 package alert_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -19,6 +20,11 @@ func TestIngressDown(t *testing.T) {
 			r.Health.Ready = want != title
 			f.a.ReportIngress(t, r)
 			f.expectNotifications(want)
+		}
+		page, err := f.Alerts.List(t.Context(), api.ListAlertsRequest{})
+		f.must(page, err)
+		if got := page.Items[0].Remedy; !strings.Contains(got, "`beckon node show a`") {
+			t.Errorf("remedy = %q, want it to name the node", got)
 		}
 		f.markRestored()
 		f.expectNotifications()
@@ -44,12 +50,15 @@ func TestCertificateFailing(t *testing.T) {
 		soon, later := new(f.Clock.Now().Add(5*time.Hour)), new(f.Clock.Now().AddDate(0, 0, 15))
 		for _, c := range []api.CertificateStatus{
 			{Host: "acme.test", State: api.CertFailed},
+			{Host: "acme.test", State: api.CertPending},
 			{Host: "acme.test", State: api.CertValid, ExpiresAt: soon, Error: "renewal failed"},
 			{Host: "custom.test", State: api.CertValid, ExpiresAt: soon},
 			{Host: "internal.localhost", State: api.CertValid, ExpiresAt: new(f.Clock.Now())},
 		} {
 			report(c)
 			f.expectNotifications(title + " (" + c.Host + ")")
+			report(api.CertificateStatus{Host: c.Host, State: api.CertPending})
+			f.expectNotifications()
 			report(api.CertificateStatus{Host: "acme.test", State: api.CertValid, ExpiresAt: soon},
 				api.CertificateStatus{Host: "internal.localhost", State: api.CertValid, ExpiresAt: soon},
 				api.CertificateStatus{Host: "custom.test", State: api.CertValid, ExpiresAt: later})

@@ -103,14 +103,21 @@ func (inv *invocation) printAppRoutes(ctx context.Context, app, node string) err
 	return printSection(inv, routeHeader, rows)
 }
 
-// printRouteURLs prints an app's routes without their status, which nodes may not
-// have reported yet when a deploy finishes.
+// printRouteURLs prints an app's routes and marks those that have failed. It omits
+// other states, which are often transient when a deploy finishes.
 func (inv *invocation) printRouteURLs(ctx context.Context, app string) error {
 	var rows [][]string
 	for _, r := range inv.appRoutes(ctx, app, "") {
-		rows = append(rows, []string{r.URL, routeTarget(r)})
+		rows = append(rows, []string{r.URL, deployedTarget(r)})
 	}
 	return printSection(inv, "URL | TARGET", rows)
+}
+
+func deployedTarget(r api.RouteSummary) string {
+	if r.State == api.RouteFailed {
+		return routeTarget(r) + " (failed: " + r.Message + ")"
+	}
+	return routeTarget(r)
 }
 
 func syncRoutes(ctx context.Context, inv *invocation) error {

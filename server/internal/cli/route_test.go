@@ -62,3 +62,14 @@ func TestRouteFlag(t *testing.T) {
 		checkContains(t, errOut, want)
 	}
 }
+
+func TestDeployMarksOnlyFailedRoutes(t *testing.T) {
+	route := api.AppRoute{Service: "web", Route: api.Route{Port: 80}}
+	for state, want := range map[api.RouteState]string{
+		api.RoutePending: "web:80", api.RouteUnavailable: "web:80", api.RouteFailed: "web:80 (failed: reason)",
+	} {
+		if got := deployedTarget(api.RouteSummary{AppRoute: route, State: state, Message: "reason"}); got != want {
+			t.Errorf("deployedTarget(%s) = %q, want %q", state, got, want)
+		}
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"net"
 	"slices"
 	"time"
 
@@ -91,7 +92,7 @@ func CheckCertificates(tx *store.Tx, routes []api.AppRoute) (warnings []string, 
 		}
 	}
 	if len(expired) > 0 {
-		warnings = append(warnings, "the app uses expired certificates: "+abbreviate(expired))
+		warnings = append(warnings, "the app uses expired certificates: "+api.Abbreviate(expired))
 	}
 	if paused {
 		warnings = append(warnings, "nodes receive no new certificates until you run `beckon fleet resume`")
@@ -114,6 +115,9 @@ func parseCertificate(req api.PutCertificateRequest, now time.Time) (c api.Certi
 		return c, api.Errorf(api.Invalid, "the certificate is not valid until %s", leaf.NotBefore.Format(time.RFC3339))
 	case now.After(leaf.NotAfter):
 		return c, api.Errorf(api.Invalid, "the certificate expired at %s", leaf.NotAfter.Format(time.RFC3339))
+	case !canHandshake(pair):
+		return c, api.Errorf(api.Invalid,
+			"the certificate cannot be used for TLS; use an ECDSA P-256 or P-384 key, or RSA with 2048 to 8192 bits")
 	}
 	c = api.Certificate{
 		Name: req.Name, Issuer: sanitize(leaf.Issuer.CommonName, maxName), ExpiresAt: leaf.NotAfter, UpdatedAt: now,
@@ -122,6 +126,20 @@ func parseCertificate(req api.PutCertificateRequest, now time.Time) (c api.Certi
 		c.Hosts = append(c.Hosts, sanitize(host, maxName))
 	}
 	return c, nil
+}
+
+// canHandshake reports whether a TLS server can complete a handshake with pair.
+func canHandshake(pair tls.Certificate) bool {
+	client, server := net.Pipe()
+	defer server.Close()
+	_ = server.SetDeadline(time.Now().Add(5 * time.Second)) // a pipe blocks if both sides write
+	go func() {
+		defer client.Close()
+		// Trust is not being tested, and the server sees any failure.
+		_ = tls.Client(client, &tls.Config{InsecureSkipVerify: true}).Handshake()
+	}()
+	cfg := &tls.Config{Certificates: []tls.Certificate{pair}, SessionTicketsDisabled: true}
+	return tls.Server(server, cfg).Handshake() == nil
 }
 
 // PutCertificate implements [api.PutCertificate].
@@ -163,7 +181,7 @@ func (s *Service) saveCertificate(tx *store.Tx, c api.Certificate, pair []byte) 
 	}
 	return event.Record(tx, api.Event{
 		Kind: "certificate_stored", Subject: c.Name,
-		Message: fmt.Sprintf("for %s, valid until %s", abbreviate(c.Hosts), c.ExpiresAt.Format(time.DateOnly)),
+		Message: fmt.Sprintf("for %s, valid until %s", api.Abbreviate(c.Hosts), c.ExpiresAt.Format(time.DateOnly)),
 	})
 }
 
@@ -224,7 +242,8 @@ func (s *Service) DeleteCertificate(
 		}
 		if len(c.Apps) > 0 {
 			return api.Errorf(api.CertificateInUse,
-				"certificate %s is used by the routes of %s; change or remove them first", c.Name, abbreviate(c.Apps))
+				"certificate %s is used by the routes of %s; change or remove them first",
+				c.Name, api.Abbreviate(c.Apps))
 		}
 		if _, err := tx.Exec(`DELETE FROM certificates WHERE name = $1`, c.Name); err != nil {
 			return fmt.Errorf("delete certificate: %w", err)

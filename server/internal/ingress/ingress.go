@@ -12,7 +12,6 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
@@ -194,13 +193,4 @@ func describeSettings(s api.IngressSettings) string {
 		text += fmt.Sprintf(" with image %.255s", s.Image)
 	}
 	return api.Printable(text)
-}
-
-// abbreviate joins the first few names and counts the rest.
-func abbreviate(names []string) string {
-	const limit = 3
-	if len(names) <= limit {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
 }

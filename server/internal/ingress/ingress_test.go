@@ -1,6 +1,11 @@
 package ingress_test
 
 import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"strings"
@@ -169,5 +174,23 @@ func TestRestorePausesIngressChanges(t *testing.T) {
 		f.wantNudge(f.b, func() { f.must(f.Controller.ResumeFleet(f.ctx, api.ResumeFleetRequest{})) })
 		d, _ := f.fetch(f.b)
 		f.wantEqual("paused after resuming", d.Paused, false)
+	})
+}
+
+func TestCertificateMustWorkWithTLS(t *testing.T) {
+	eachDB(t, func(_ *testing.T, f *fixture) {
+		key, err := ecdsa.GenerateKey(elliptic.P224(), rand.Reader)
+		f.must(key, err)
+		leaf := &x509.Certificate{DNSNames: []string{host}, NotAfter: f.Clock.Now().Add(time.Hour)}
+		cert, err := x509.CreateCertificate(rand.Reader, leaf, leaf, key.Public(), key)
+		f.must(cert, err)
+		der, err := x509.MarshalPKCS8PrivateKey(key)
+		f.must(der, err)
+		_, err = f.Ingress.PutCertificate(f.ctx, api.PutCertificateRequest{
+			Name:        "site",
+			Certificate: string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert})),
+			PrivateKey:  string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})),
+		})
+		f.wantError(err, api.Invalid, "cannot be used for TLS")
 	})
 }

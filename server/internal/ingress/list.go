@@ -94,6 +94,7 @@ type status struct {
 	nodes, active int
 	certificate   *api.CertificateStatus
 	settings      api.IngressSettings // of the first node
+	route         api.AppRoute        // as the first node runs it
 }
 
 // queryStatus combines the reports of the nodes that match an SQL condition. The
@@ -122,25 +123,43 @@ func queryStatus(tx *store.Tx, condition string, args ...any) (map[string]status
 		}
 		for _, route := range tables[p.nodeID].routes {
 			key := statusKey(route)
-			all[key] = all[key].with(p, r.routeStatus(p, key), r.Certificates[route.Host])
+			all[key] = all[key].with(p, route, r.routeStatus(p, route, tx.Now), r.Certificates[route.Host])
 		}
 	}
 	return all, rows.Err()
 }
 
+// effectiveStatus combines the status of a route, its proxy and its certificate.
+func (r report) effectiveStatus(route api.AppRoute, now time.Time) routeStatus {
+	s, c := r.Routes[statusKey(route)], r.Certificates[route.Host]
+	switch h := r.Health; {
+	case h != nil && !h.Ready && s.State != api.RouteFailed:
+		s = routeStatus{api.RouteFailed, api.Truncate(cmp.Or(h.Message, string(h.Reason)), api.MaxRouteMessage)}
+		if h.Reason == api.IngressStarting {
+			s.State = api.RoutePending
+		}
+	case s.State != api.RouteActive || route.TLS == api.TLSNone:
+		s.State = cmp.Or(s.State, api.RoutePending)
+	case c.State == api.CertFailed:
+		s = routeStatus{api.RouteUnavailable, "the certificate could not be issued"}
+	case c.State == api.CertExpired || c.ExpiresAt != nil && now.After(*c.ExpiresAt):
+		s = routeStatus{api.RouteUnavailable, "the certificate has expired"}
+	case c.State != api.CertValid:
+		s = routeStatus{api.RoutePending, "waiting for a certificate"}
+	}
+	return s
+}
+
 // routeStatus returns the status of a route, with a message that names the node.
 // The proxy keeps running when the agent stops, so the routes of an offline node
 // keep their state.
-func (r report) routeStatus(p proxy, key string) routeStatus {
-	s := r.Routes[key]
-	s.State = cmp.Or(s.State, api.RoutePending)
+func (r report) routeStatus(p proxy, route api.AppRoute, now time.Time) routeStatus {
+	s := r.effectiveStatus(route, now)
 	switch {
 	case p.offline:
 		s.Message = "node " + p.node + " is offline, so the state may be out of date"
 	case s.State == api.RouteActive:
 		s.Message = ""
-	case s.Message == "" && r.Health != nil && !r.Health.Ready:
-		s.Message = p.node + ": " + api.Truncate(cmp.Or(r.Health.Message, string(r.Health.Reason)), api.MaxRouteMessage)
 	case s.Message == "" && s.State == api.RoutePending:
 		s.Message = "waiting for node " + p.node
 	default:
@@ -151,9 +170,12 @@ func (r report) routeStatus(p proxy, key string) routeStatus {
 
 // with returns s combined with one more node's status. c is the zero value if
 // the node reported no certificate.
-func (s status) with(p proxy, r routeStatus, c api.CertificateStatus) status {
+func (s status) with(p proxy, route api.AppRoute, r routeStatus, c api.CertificateStatus) status {
 	if s.nodes++; s.nodes == 1 {
-		s.settings = p.settings
+		s.settings, s.route = p.settings, route
+		if p.reported != nil && p.reported.Enabled {
+			s.settings = *p.reported
+		}
 	}
 	if r.State == api.RouteActive {
 		s.active++
@@ -180,7 +202,9 @@ func summarize(routes []api.AppRoute, all map[string]status, unserved string, no
 	items := make([]api.RouteSummary, len(routes))
 	for i, r := range routes {
 		s, ok := all[statusKey(r)]
-		if !ok {
+		if ok {
+			r = s.route
+		} else {
 			s.routeStatus = routeStatus{api.RoutePending, unserved}
 		}
 		if c := s.certificate; c != nil && c.ExpiresAt != nil && now.After(*c.ExpiresAt) {

@@ -18,13 +18,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-const (
-	// maxName limits issuers, host names and proxy versions, in bytes.
-	maxName = 255
-	// expiryWarning is how long before its expiry a certificate that is not being
-	// renewed needs attention.
-	expiryWarning = 14 * 24 * time.Hour
-)
+// maxName limits issuers, host names and proxy versions, in bytes.
+const maxName = 255
 
 // The states that a node may report, from best to worst.
 var (
@@ -147,10 +142,10 @@ func (r report) firstCertificateAlert(routes []api.AppRoute, now time.Time) (fir
 	for _, route := range routes {
 		c := r.Certificates[route.Host]
 		at := c.ExpiresAt
-		if c.State == api.CertFailed || c.State == api.CertExpired {
+		if c.State != "" && c.State != api.CertValid {
 			at = &now
 		} else if at != nil && (route.TLS == api.TLSCustom || c.Error != "") {
-			at = new(at.Add(-expiryWarning))
+			at = new(at.Add(-api.CertificateExpiryWarning))
 		}
 		if at != nil && (first == nil || at.Before(*first)) {
 			first, host = at, route.Host

@@ -36,7 +36,7 @@ func TestListRoutesShowsTheWorstStatus(t *testing.T) {
 		f.b.ReportIngress(t, reportOf(api.RouteActive, "", validFor(time.Second)))
 		check("", "active 2/2: .")
 		f.onlyOnline(f.a)
-		r = check("", "active 2/2: node b is offline")
+		r = check("", "unavailable 1/2: node b is offline")
 		f.wantEqual("certificate state", r.CertificateStatus.State, api.CertExpired)
 	})
 }
@@ -103,5 +103,35 @@ func TestOnlyNotableChangesAreEvents(t *testing.T) {
 			"certificate_issued shop.example.com: valid until 2026-12-01 (and 1 more)",
 			"route_failed shop.example.com/: rejected",
 		})
+	})
+}
+
+func TestListRoutesShowsWhatIsServed(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		list := func() api.RouteSummary { return f.list(api.ListRoutesRequest{})[0] }
+		f.install("shop", "a", api.Route{Host: host, Port: 81})
+		change := f.deploy("shop", "a", api.Route{Host: host, Port: 82})
+		f.wantEqual("port during the deploy", list().Port, 81)
+		f.finish(change, api.OutcomeSucceeded)
+		f.wantEqual("port after the deploy", list().Port, 82)
+
+		for state, want := range map[api.CertificateState]api.RouteState{
+			api.CertValid: api.RouteActive, api.CertPending: api.RoutePending,
+			api.CertFailed: api.RouteUnavailable, api.CertExpired: api.RouteUnavailable,
+		} {
+			f.a.ReportIngress(t, reportOf(api.RouteActive, "", api.CertificateStatus{Host: host, State: state}))
+			f.wantEqual("state with certificate "+string(state), list().State, want)
+		}
+
+		r := reportOf(api.RouteActive, "", api.CertificateStatus{Host: host, State: api.CertValid})
+		f.a.ReportIngress(t, r)
+		f.onlyOnline()
+		f.wantEqual("state while offline", list().State, api.RouteActive)
+		f.onlyOnline(f.a)
+		r.Settings = f.a.PutIngress(t, api.IngressSettings{Enabled: true, HTTPSAddress: ":8443"}).Settings
+		f.wantEqual("URL before the node reports", list().URL, "https://"+host)
+		r.Health = &api.IngressHealth{Reason: api.IngressPortInUse, Message: "port in use"}
+		f.a.ReportIngress(t, r)
+		f.wantContains("route", list(), "failed a: port in use")
 	})
 }
