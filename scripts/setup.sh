@@ -222,7 +222,10 @@ need_suite() {
 		need_packages podman=podman /usr/lib/podman/netavark=netavark /usr/lib/podman/aardvark-dns=aardvark-dns
 		;;
 	console) need_packages chromium=chromium ;;
-	ingress) need_ingress_tools ;;
+	ingress)
+		need_packages /sbin/setcap=libcap2-bin
+		need_ingress_tools
+		;;
 	proxy) need_proxies ;;
 	security)
 		need_sshd

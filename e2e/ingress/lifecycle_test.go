@@ -20,16 +20,18 @@ func TestServesWithoutAgentAndServer(t *testing.T) {
 			f := newDisabledFixture(t)
 			if mode == "image" {
 				must(t, os.Remove(filepath.Join(f.PathDir, "caddy")))
+				caddy := filepath.Join(f.Dir, "caddy") // with the same capability as in the official image
+				f.shell(fmt.Sprintf("cp %s %s && /sbin/setcap cap_net_bind_service=+ep %[2]s",
+					testbed.IngressTool(t, "caddy"), caddy))
 				f.Engine.Import(engine.Image{
-					Name: api.DefaultCaddyImage, Binaries: map[string]string{"caddy": testbed.IngressTool(t, "caddy")},
+					Name: api.DefaultCaddyImage, Binaries: map[string]string{"caddy": caddy},
 				})
 			}
-			// Unlike the official image, this one has no capability to bind low ports.
-			f.enable("--ingress-http", ":8000", "--ingress-https", ":8443")
+			f.enable("--ingress-http", ":800", "--ingress-https", ":8443")
 			f.deploy("shop", "VERSION=1", shopRoutes)
 			const url = "https://shop.internal:8443/"
 			f.waitFor(url, "200 1 ")
-			f.want("http://shop.internal:8000", "308 "+url)
+			f.want("http://shop.internal:800", "308 "+url)
 			if uid := f.shell("stat -c %u /proc/$(pidof caddy)"); uid == "0" {
 				t.Error("Caddy runs as root")
 			}

@@ -8,11 +8,11 @@ mkdir -p "$1"/root/{bin,etc,tmp,var/lib/nginx}
 cd "$1/root"
 shift
 for pair in "$@"; do
-	cp "${pair#*=}" "bin/${pair%%=*}"
+	cp --preserve=xattr "${pair#*=}" "bin/${pair%%=*}"
 	ldd "${pair#*=}" | grep -o '/[^ ]*' | xargs -r cp --parents -t .
 done
 "$PWD/bin/busybox" --install bin
 chmod 1777 tmp
 printf 'root:x:0:0::/:/bin/sh\nnobody:x:65534:65534::/:/bin/sh\n' >etc/passwd
 printf 'root:x:0:\nnogroup:x:65534:\n' >etc/group
-tar -cf ../rootfs.tar .
+tar --xattrs --xattrs-include=security.capability -cf ../rootfs.tar .
