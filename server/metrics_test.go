@@ -116,6 +116,7 @@ func (s *testServer) populateFleet() {
 		}`)
 	s.send(s.client(false, certificate), "POST", s.agentURL+api.PostIngressReport.Path, `{
 		"settings": {"enabled": true},
+		"health": {"ready": true, "reason": "Serving"},
 		"routes": [{"app": "shop", "host": "shop.test", "path": "/", "state": "active"}],
 		"certificates": [
 			{"host": "shop.test", "state": "valid", "expires_at": "2026-12-17T09:00:00Z"},

@@ -36,7 +36,9 @@ func (r *Revision) hashInputs(slot Slot) (map[string]any, error) {
 	}
 	config := service.InstanceConfig()
 	config.Image, config.Env, config.Secrets = r.Images[slot.Service].ID, env, nil
-	if len(service.Ports) > 0 { // the loopback port of a routed process is chosen again in each deploy
+	// Leave out the implicit loopback port of a routed process, which each deploy
+	// chooses again.
+	if len(config.Ports) == len(service.Ports) {
 		config.Ports = slot.Ports
 	}
 	config.Restart = r.RestartPolicy(slot.Service)

@@ -123,6 +123,8 @@ func (f *fixture) registerHandlers() {
 		func(context.Context, api.RemoveVolumePayload) (res api.RemoveVolumeResult, err error) {
 			return res, nil
 		})
+	dispatch.Handle(d, api.SyncRoutes,
+		func(context.Context, api.SyncRoutesPayload) (res api.SyncRoutesResult, err error) { return res, nil })
 	dispatch.Handle(d, api.Diagnostics,
 		func(context.Context, api.DiagnosticsPayload) (res api.Diagnosis, err error) { return res, nil })
 	dispatch.Handle(d, api.Remove, func(ctx context.Context, p api.RemovePayload) (res api.RemoveResult, err error) {
