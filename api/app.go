@@ -124,9 +124,9 @@ type AppRequest struct {
 // and with secret_missing if a secret set does not.
 var PutApp = Endpoint[PutAppRequest, PutAppResponse]{
 	Method: http.MethodPut, Path: "/api/v1/apps/{app}", Scope: ScopeDeploy,
-	AltStatuses: []int{http.StatusCreated},
-	Errors:      []Code{NotFound, SecretMissing, SecretNotAllowed, SecretsTooLarge},
-	PerApp:      true,
+	AltStatuses:           []int{http.StatusCreated},
+	Errors:                []Code{NotFound, SecretMissing, SecretNotAllowed, SecretsTooLarge},
+	AllowAppLimitedTokens: true,
 }
 
 // PutAppRequest is the complete desired state of an app. Omitted fields are
@@ -163,14 +163,14 @@ func (r PutAppResponse) HTTPStatus() int { return putStatus(r.Created) }
 // GetApp returns an app.
 var GetApp = Endpoint[AppRequest, App]{
 	Method: http.MethodGet, Path: "/api/v1/apps/{app}", Scope: ScopeRead,
-	Errors: []Code{NotFound},
-	PerApp: true,
+	Errors:                []Code{NotFound},
+	AllowAppLimitedTokens: true,
 }
 
 // ListApps lists apps, sorted by name.
 var ListApps = Endpoint[ListAppsRequest, Page[App]]{
 	Method: http.MethodGet, Path: "/api/v1/apps", Scope: ScopeRead,
-	PerApp: true,
+	AllowAppLimitedTokens: true,
 }
 
 // ListAppsRequest holds the parameters of [ListApps].
@@ -182,18 +182,18 @@ type ListAppsRequest struct{ PageRequest }
 // commands have finished and 202 otherwise.
 var DeleteApp = Endpoint[DeleteAppRequest, AppCommands]{
 	Method: http.MethodDelete, Path: "/api/v1/apps/{app}", Scope: ScopeDeploy,
-	AltStatuses: []int{http.StatusAccepted},
-	Errors:      []Code{NotFound, TierTooLow, CapabilityMissing, Conflict},
-	PerApp:      true,
+	AltStatuses:           []int{http.StatusAccepted},
+	Errors:                []Code{NotFound, TierTooLow, CapabilityMissing, Conflict},
+	AllowAppLimitedTokens: true,
 }
 
 // RestartApp restarts an app's instances, including stopped ones. It returns
 // 200 if all restart commands have finished and 202 otherwise.
 var RestartApp = Endpoint[ChangeAppRequest, AppCommands]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/restart", Scope: ScopeOperate,
-	AltStatuses: []int{http.StatusAccepted},
-	Errors:      []Code{NotFound, TierTooLow, CapabilityMissing},
-	PerApp:      true,
+	AltStatuses:           []int{http.StatusAccepted},
+	Errors:                []Code{NotFound, TierTooLow, CapabilityMissing},
+	AllowAppLimitedTokens: true,
 }
 
 // StopApp stops an app's instances without removing them. [StartApp] starts
@@ -201,18 +201,18 @@ var RestartApp = Endpoint[ChangeAppRequest, AppCommands]{
 // otherwise.
 var StopApp = Endpoint[ChangeAppRequest, AppCommands]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/stop", Scope: ScopeOperate,
-	AltStatuses: []int{http.StatusAccepted},
-	Errors:      []Code{NotFound, TierTooLow, CapabilityMissing},
-	PerApp:      true,
+	AltStatuses:           []int{http.StatusAccepted},
+	Errors:                []Code{NotFound, TierTooLow, CapabilityMissing},
+	AllowAppLimitedTokens: true,
 }
 
 // StartApp starts an app's instances that are not running. HTTP statuses are the
 // same as for [StopApp].
 var StartApp = Endpoint[ChangeAppRequest, AppCommands]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/start", Scope: ScopeOperate,
-	AltStatuses: []int{http.StatusAccepted},
-	Errors:      []Code{NotFound, TierTooLow, CapabilityMissing},
-	PerApp:      true,
+	AltStatuses:           []int{http.StatusAccepted},
+	Errors:                []Code{NotFound, TierTooLow, CapabilityMissing},
+	AllowAppLimitedTokens: true,
 }
 
 // ChangeAppRequest selects the instances to start, stop or restart.
@@ -305,7 +305,7 @@ var DeployApp = Endpoint[DeployAppRequest, DeployAppResponse]{
 		TierTooLow, SecretMissing, SecretNotAllowed, SecretsTooLarge, NoEncryptionKey,
 		CapabilityMissing, RouteConflict,
 	},
-	PerApp: true,
+	AllowAppLimitedTokens: true,
 }
 
 // RollbackApp redeploys an earlier revision with its exact images, files and
@@ -321,7 +321,7 @@ var RollbackApp = Endpoint[RollbackAppRequest, DeployAppResponse]{
 		TierTooLow, SecretMissing, SecretNotAllowed, SecretsTooLarge, NoEncryptionKey,
 		CapabilityMissing, RouteConflict,
 	},
-	PerApp: true,
+	AllowAppLimitedTokens: true,
 }
 
 // RollbackAppRequest selects the revision to roll back to.

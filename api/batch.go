@@ -142,8 +142,8 @@ type ListBatchesRequest struct{ PageRequest }
 // GetBatch returns a batch. Use [ListCommands] to list its commands.
 var GetBatch = Endpoint[BatchRequest, Batch]{
 	Method: http.MethodGet, Path: "/api/v1/batches/{id}", Scope: ScopeRead,
-	Errors: []Code{NotFound},
-	PerApp: true,
+	Errors:                []Code{NotFound},
+	AllowAppLimitedTokens: true,
 }
 
 // BatchRequest identifies a batch.

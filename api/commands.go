@@ -259,8 +259,8 @@ func (r SendCommandResponse) Location() string { return "/api/v1/commands/" + r.
 // ListCommands lists commands, newest first.
 var ListCommands = Endpoint[ListCommandsRequest, Page[CommandStatus]]{
 	Method: http.MethodGet, Path: "/api/v1/commands", Scope: ScopeRead,
-	Errors: []Code{NotFound},
-	PerApp: true,
+	Errors:                []Code{NotFound},
+	AllowAppLimitedTokens: true,
 }
 
 // ListCommandsRequest holds the parameters of [ListCommands].
@@ -281,8 +281,8 @@ func (r ListCommandsRequest) Validate() error { return oneOf("state", r.State, S
 // GetCommand returns a command.
 var GetCommand = Endpoint[CommandRequest, CommandStatus]{
 	Method: http.MethodGet, Path: "/api/v1/commands/{id}", Scope: ScopeRead,
-	Errors: []Code{NotFound},
-	PerApp: true,
+	Errors:                []Code{NotFound},
+	AllowAppLimitedTokens: true,
 }
 
 // CommandRequest identifies a command.
@@ -298,8 +298,8 @@ type CommandRequest struct {
 // command has already finished in another state.
 var CancelCommand = Endpoint[CancelCommandRequest, CommandStatus]{
 	Method: http.MethodPost, Path: "/api/v1/commands/{id}/cancel", Scope: ScopeOperate,
-	Errors: []Code{NotFound, CommandAcked, CommandFinished},
-	PerApp: true,
+	Errors:                []Code{NotFound, CommandAcked, CommandFinished},
+	AllowAppLimitedTokens: true,
 }
 
 // CancelCommandRequest identifies the command to cancel.
@@ -314,8 +314,8 @@ type CancelCommandRequest struct {
 // states.
 var AbandonCommand = Endpoint[AbandonCommandRequest, CommandStatus]{
 	Method: http.MethodPost, Path: "/api/v1/commands/{id}/abandon", Scope: ScopeOperate,
-	Errors: []Code{NotFound, CommandNotAcked, CommandFinished},
-	PerApp: true,
+	Errors:                []Code{NotFound, CommandNotAcked, CommandFinished},
+	AllowAppLimitedTokens: true,
 }
 
 // AbandonCommandRequest identifies the command to abandon.

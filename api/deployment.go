@@ -128,7 +128,7 @@ type NodeImage struct {
 // ListDeployments lists deployments, newest first.
 var ListDeployments = Endpoint[ListDeploymentsRequest, Page[Deployment]]{
 	Method: http.MethodGet, Path: "/api/v1/deployments", Scope: ScopeRead,
-	PerApp: true,
+	AllowAppLimitedTokens: true,
 }
 
 // ListDeploymentsRequest holds the parameters of [ListDeployments].
@@ -152,7 +152,7 @@ func (r ListDeploymentsRequest) Validate() error {
 // GetDeployment returns a deployment.
 var GetDeployment = Endpoint[DeploymentRequest, Deployment]{
 	Method: http.MethodGet, Path: "/api/v1/deployments/{id}", Scope: ScopeRead, Errors: []Code{NotFound},
-	PerApp: true,
+	AllowAppLimitedTokens: true,
 }
 
 // DeploymentRequest identifies a deployment.

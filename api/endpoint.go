@@ -24,39 +24,39 @@ import (
 // An Endpoint describes a JSON API operation. The server registers its handler
 // and clients build their requests from the same value.
 type Endpoint[Req, Res any] struct {
-	Method          string
-	Path            string   // "{id}" is filled from the field of Req tagged `path:"id"`
-	Status          int      // success status (default: 200)
-	AltStatuses     []int    // other statuses that Res.HTTPStatus may return
-	AltContentTypes []string // response types available besides JSON
-	Scope           Scope    // required operator token scope
-	PerApp          bool     // accepts app-limited tokens; the handler enforces the limit
-	Public          bool     // requires no credentials
-	ReadOnly        bool     // changes nothing; implied by GET
-	ReplacesState   bool     // overwrites stored values; implied by PUT
-	AnyProtocol     bool     // exempt from protocol version negotiation
-	AllowUnapproved bool     // available to nodes awaiting approval
-	Errors          []Code   // endpoint-specific codes; see [EndpointInfo.Codes]
+	Method                string
+	Path                  string   // "{id}" is filled from the field of Req tagged `path:"id"`
+	Status                int      // success status (default: 200)
+	AltStatuses           []int    // other statuses that Res.HTTPStatus may return
+	AltContentTypes       []string // response types available besides JSON
+	Scope                 Scope    // required operator token scope
+	AllowAppLimitedTokens bool     // accepts app-limited tokens; the handler enforces the limit
+	Public                bool     // requires no credentials
+	ReadOnly              bool     // changes nothing; implied by GET
+	ReplacesState         bool     // overwrites stored values; implied by PUT
+	AnyProtocol           bool     // exempt from protocol version negotiation
+	AllowUnapproved       bool     // available to nodes awaiting approval
+	Errors                []Code   // endpoint-specific codes; see [EndpointInfo.Codes]
 }
 
 // A RawEndpoint describes an operation whose request or response body is not
 // JSON, such as a stream or a file.
 type RawEndpoint struct {
-	Method             string
-	Path               string
-	Status             int      // success status (default: 200)
-	AltStatuses        []int    // other success statuses
-	Params             any      // zero value of the parameter struct, or nil
-	RequestContentType string   // empty if the request has no body
-	ContentType        string   // default type of a successful response
-	AltContentTypes    []string // other available response types
-	Response           any      // zero value of the response type, if it is JSON
-	Ranges             bool     // supports range and conditional requests (RFC 9110)
-	Scope              Scope    // required operator token scope
-	PerApp             bool     // accepts app-limited tokens; the handler enforces the limit
-	Public             bool     // requires no credentials
-	AllowUnapproved    bool     // available to nodes awaiting approval
-	Errors             []Code   // endpoint-specific codes; see [EndpointInfo.Codes]
+	Method                string
+	Path                  string
+	Status                int      // success status (default: 200)
+	AltStatuses           []int    // other success statuses
+	Params                any      // zero value of the parameter struct, or nil
+	RequestContentType    string   // empty if the request has no body
+	ContentType           string   // default type of a successful response
+	AltContentTypes       []string // other available response types
+	Response              any      // zero value of the response type, if it is JSON
+	Ranges                bool     // supports range and conditional requests (RFC 9110)
+	Scope                 Scope    // required operator token scope
+	AllowAppLimitedTokens bool     // accepts app-limited tokens; the handler enforces the limit
+	Public                bool     // requires no credentials
+	AllowUnapproved       bool     // available to nodes awaiting approval
+	Errors                []Code   // endpoint-specific codes; see [EndpointInfo.Codes]
 }
 
 // HasBody reports whether requests to e have a body.

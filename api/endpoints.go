@@ -16,41 +16,41 @@ type AnyEndpoint interface{ Describe() EndpointInfo }
 // those of [Endpoint] and [RawEndpoint]. Request and Response are nil for
 // bodies that are not JSON, and Params is set only for raw endpoints.
 type EndpointInfo struct {
-	Method, Path        string
-	Status              int
-	AltStatuses         []int
-	Request, Response   reflect.Type
-	Params              reflect.Type
-	Ranges              bool
-	RequestContentType  string
-	RequiresBody        bool
-	ContentType         string
-	AltContentTypes     []string
-	Scope               Scope
-	PerApp, ReadOnly    bool
-	Public, AnyProtocol bool
-	AllowUnapproved     bool
-	Errors              []Code
+	Method, Path                    string
+	Status                          int
+	AltStatuses                     []int
+	Request, Response               reflect.Type
+	Params                          reflect.Type
+	Ranges                          bool
+	RequestContentType              string
+	RequiresBody                    bool
+	ContentType                     string
+	AltContentTypes                 []string
+	Scope                           Scope
+	AllowAppLimitedTokens, ReadOnly bool
+	Public, AnyProtocol             bool
+	AllowUnapproved                 bool
+	Errors                          []Code
 }
 
 // Describe implements [AnyEndpoint].
 func (e Endpoint[Req, Res]) Describe() EndpointInfo {
 	info := EndpointInfo{
-		Method:          e.Method,
-		Path:            e.Path,
-		Status:          cmp.Or(e.Status, http.StatusOK),
-		AltStatuses:     e.AltStatuses,
-		Request:         reflect.TypeFor[Req](),
-		Response:        reflect.TypeFor[Res](),
-		ContentType:     "application/json",
-		AltContentTypes: e.AltContentTypes,
-		Scope:           e.Scope,
-		PerApp:          e.PerApp,
-		ReadOnly:        e.ReadOnly || e.Method == http.MethodGet,
-		Public:          e.Public,
-		AnyProtocol:     e.AnyProtocol,
-		AllowUnapproved: e.AllowUnapproved,
-		Errors:          e.Errors,
+		Method:                e.Method,
+		Path:                  e.Path,
+		Status:                cmp.Or(e.Status, http.StatusOK),
+		AltStatuses:           e.AltStatuses,
+		Request:               reflect.TypeFor[Req](),
+		Response:              reflect.TypeFor[Res](),
+		ContentType:           "application/json",
+		AltContentTypes:       e.AltContentTypes,
+		Scope:                 e.Scope,
+		AllowAppLimitedTokens: e.AllowAppLimitedTokens,
+		ReadOnly:              e.ReadOnly || e.Method == http.MethodGet,
+		Public:                e.Public,
+		AnyProtocol:           e.AnyProtocol,
+		AllowUnapproved:       e.AllowUnapproved,
+		Errors:                e.Errors,
 	}
 	if e.HasBody() {
 		info.RequestContentType, info.RequiresBody = "application/json", e.RequiresBody()
@@ -61,22 +61,22 @@ func (e Endpoint[Req, Res]) Describe() EndpointInfo {
 // Describe implements [AnyEndpoint].
 func (r RawEndpoint) Describe() EndpointInfo {
 	return EndpointInfo{
-		Method:             r.Method,
-		Path:               r.Path,
-		Status:             cmp.Or(r.Status, http.StatusOK),
-		AltStatuses:        r.AltStatuses,
-		Response:           reflect.TypeOf(r.Response),
-		Params:             reflect.TypeOf(r.Params),
-		Ranges:             r.Ranges,
-		RequestContentType: r.RequestContentType,
-		ContentType:        r.ContentType,
-		AltContentTypes:    r.AltContentTypes,
-		Scope:              r.Scope,
-		PerApp:             r.PerApp,
-		ReadOnly:           r.Method == http.MethodGet || r.Method == http.MethodHead,
-		Public:             r.Public,
-		AllowUnapproved:    r.AllowUnapproved,
-		Errors:             r.Errors,
+		Method:                r.Method,
+		Path:                  r.Path,
+		Status:                cmp.Or(r.Status, http.StatusOK),
+		AltStatuses:           r.AltStatuses,
+		Response:              reflect.TypeOf(r.Response),
+		Params:                reflect.TypeOf(r.Params),
+		Ranges:                r.Ranges,
+		RequestContentType:    r.RequestContentType,
+		ContentType:           r.ContentType,
+		AltContentTypes:       r.AltContentTypes,
+		Scope:                 r.Scope,
+		AllowAppLimitedTokens: r.AllowAppLimitedTokens,
+		ReadOnly:              r.Method == http.MethodGet || r.Method == http.MethodHead,
+		Public:                r.Public,
+		AllowUnapproved:       r.AllowUnapproved,
+		Errors:                r.Errors,
 	}
 }
 

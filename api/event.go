@@ -40,8 +40,8 @@ type Event struct {
 // using since.
 var ListEvents = Endpoint[ListEventsRequest, Page[Event]]{
 	Method: http.MethodGet, Path: "/api/v1/events", Scope: ScopeRead,
-	AltContentTypes: []string{"application/x-ndjson", "text/event-stream"},
-	PerApp:          true,
+	AltContentTypes:       []string{"application/x-ndjson", "text/event-stream"},
+	AllowAppLimitedTokens: true,
 }
 
 // ListEventsRequest holds the parameters of [ListEvents].

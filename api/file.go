@@ -28,17 +28,17 @@ type File struct {
 // repairing it if it was corrupt. A corrupt encrypted file is instead replaced
 // by a new file. An interrupted upload is discarded and must be restarted.
 var PutFile = RawEndpoint{
-	Method:             http.MethodPut,
-	Path:               "/api/v1/files",
-	Scope:              ScopeDeploy,
-	RequestContentType: "application/octet-stream",
-	ContentType:        "application/json",
-	Status:             http.StatusCreated,
-	AltStatuses:        []int{http.StatusOK},
-	Params:             PutFileRequest{},
-	Response:           PutFileResponse{},
-	Errors:             []Code{TooLarge},
-	PerApp:             true,
+	Method:                http.MethodPut,
+	Path:                  "/api/v1/files",
+	Scope:                 ScopeDeploy,
+	RequestContentType:    "application/octet-stream",
+	ContentType:           "application/json",
+	Status:                http.StatusCreated,
+	AltStatuses:           []int{http.StatusOK},
+	Params:                PutFileRequest{},
+	Response:              PutFileResponse{},
+	Errors:                []Code{TooLarge},
+	AllowAppLimitedTokens: true,
 }
 
 // PutFileRequest holds the headers of an upload.

@@ -49,7 +49,7 @@ type PutNodeIngressRequest struct {
 
 // ListRoutes lists the routes of deployed apps, sorted by host and path.
 var ListRoutes = Endpoint[ListRoutesRequest, Page[RouteSummary]]{
-	Method: http.MethodGet, Path: "/api/v1/routes", Scope: ScopeRead, PerApp: true,
+	Method: http.MethodGet, Path: "/api/v1/routes", Scope: ScopeRead, AllowAppLimitedTokens: true,
 	Errors: []Code{NotFound},
 }
 

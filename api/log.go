@@ -157,7 +157,7 @@ var GetAppLogs = RawEndpoint{
 	Method: http.MethodGet, Path: "/api/v1/apps/{app}/logs", Scope: ScopeRead,
 	ContentType: "text/plain", AltContentTypes: []string{"application/x-ndjson", "text/event-stream"},
 	Params: AppLogsRequest{}, Errors: []Code{NotFound, NodeInactive},
-	PerApp: true,
+	AllowAppLimitedTokens: true,
 }
 
 // AppLogsRequest selects the log lines to return.

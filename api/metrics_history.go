@@ -45,7 +45,7 @@ type NodeMetricsRequest struct {
 // cpu_cores and mem_bytes for each of up to 20 instances that have data in the
 // range. A series continues when a deploy replaces its instance.
 var GetAppMetrics = Endpoint[AppMetricsRequest, MetricsHistory]{
-	Method: http.MethodGet, Path: "/api/v1/apps/{app}/metrics", Scope: ScopeRead, PerApp: true,
+	Method: http.MethodGet, Path: "/api/v1/apps/{app}/metrics", Scope: ScopeRead, AllowAppLimitedTokens: true,
 	Errors: []Code{NotFound},
 }
 

@@ -7,8 +7,8 @@ import (
 // ListPlacement explains for each active node whether it should run an app.
 var ListPlacement = Endpoint[ListPlacementRequest, Page[NodePlacement]]{
 	Method: http.MethodGet, Path: "/api/v1/apps/{app}/placement", Scope: ScopeRead,
-	Errors: []Code{NotFound},
-	PerApp: true,
+	Errors:                []Code{NotFound},
+	AllowAppLimitedTokens: true,
 }
 
 // ListPlacementRequest holds the parameters of [ListPlacement].

@@ -29,7 +29,7 @@ type Revision struct {
 // ListRevisions lists an app's retained revisions, newest first.
 var ListRevisions = Endpoint[ListRevisionsRequest, Page[Revision]]{
 	Method: http.MethodGet, Path: "/api/v1/apps/{app}/revisions", Scope: ScopeRead, Errors: []Code{NotFound},
-	PerApp: true,
+	AllowAppLimitedTokens: true,
 }
 
 // ListRevisionsRequest holds the parameters of [ListRevisions].
@@ -44,7 +44,7 @@ type ListRevisionsRequest struct {
 // placeholder keep_existing.
 var ExportApp = Endpoint[ExportAppRequest, AppExport]{
 	Method: http.MethodGet, Path: "/api/v1/apps/{app}/export", Scope: ScopeDeploy, Errors: []Code{NotFound},
-	PerApp: true,
+	AllowAppLimitedTokens: true,
 }
 
 // ExportAppRequest selects the spec to export.
@@ -78,7 +78,7 @@ type AppExport struct {
 // tokens that may export the app.
 var DiffApp = Endpoint[DiffAppRequest, AppDiff]{
 	Method: http.MethodGet, Path: "/api/v1/apps/{app}/diff", Scope: ScopeRead, Errors: []Code{NotFound},
-	PerApp: true,
+	AllowAppLimitedTokens: true,
 }
 
 // DiffAppRequest selects the revisions to compare.
@@ -124,8 +124,8 @@ type Change struct {
 // with the errors that the operation itself would return.
 var PlanApp = Endpoint[PlanAppRequest, Plan]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/plan", Scope: ScopeDeploy,
-	Errors: append([]Code{Conflict}, RollbackApp.Errors...),
-	PerApp: true, ReadOnly: true,
+	Errors:                append([]Code{Conflict}, RollbackApp.Errors...),
+	AllowAppLimitedTokens: true, ReadOnly: true,
 }
 
 // PlanAppRequest describes the deploy or rollback to preview.
@@ -236,7 +236,7 @@ const (
 var UpdateAppEnv = Endpoint[UpdateAppEnvRequest, DeployAppResponse]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/env", Scope: ScopeDeploy, Status: http.StatusCreated,
 	AltStatuses: DeployApp.AltStatuses, Errors: DeployApp.Errors,
-	PerApp: true,
+	AllowAppLimitedTokens: true,
 }
 
 // UpdateAppEnvRequest lists the variables to change.

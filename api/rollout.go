@@ -115,8 +115,8 @@ const (
 // ListRollouts lists rollouts, newest first.
 var ListRollouts = Endpoint[ListRolloutsRequest, Page[Rollout]]{
 	Method: http.MethodGet, Path: "/api/v1/rollouts", Scope: ScopeRead,
-	Errors: []Code{NotFound},
-	PerApp: true,
+	Errors:                []Code{NotFound},
+	AllowAppLimitedTokens: true,
 }
 
 // ListRolloutsRequest holds the parameters of [ListRollouts].
@@ -136,8 +136,8 @@ func (r ListRolloutsRequest) Validate() error {
 // GetRollout returns a rollout.
 var GetRollout = Endpoint[RolloutRequest, Rollout]{
 	Method: http.MethodGet, Path: "/api/v1/rollouts/{rollout}", Scope: ScopeRead,
-	Errors: []Code{NotFound},
-	PerApp: true,
+	Errors:                []Code{NotFound},
+	AllowAppLimitedTokens: true,
 }
 
 // RolloutRequest identifies a rollout.
@@ -151,8 +151,8 @@ type RolloutRequest struct {
 // ListRolloutNodes lists the nodes of a rollout.
 var ListRolloutNodes = Endpoint[ListRolloutNodesRequest, Page[RolloutNode]]{
 	Method: http.MethodGet, Path: "/api/v1/rollouts/{rollout}/nodes", Scope: ScopeRead,
-	Errors: []Code{NotFound},
-	PerApp: true,
+	Errors:                []Code{NotFound},
+	AllowAppLimitedTokens: true,
 }
 
 // ListRolloutNodesRequest holds the parameters of [ListRolloutNodes].
@@ -172,8 +172,8 @@ func (r ListRolloutNodesRequest) Validate() error {
 // PauseRollout stops starting batches. Updates that have begun continue.
 var PauseRollout = Endpoint[ChangeRolloutRequest, Rollout]{
 	Method: http.MethodPost, Path: "/api/v1/rollouts/{rollout}/pause", Scope: ScopeOperate,
-	Errors: []Code{NotFound, RolloutFinished},
-	PerApp: true,
+	Errors:                []Code{NotFound, RolloutFinished},
+	AllowAppLimitedTokens: true,
 }
 
 // ResumeRollout continues a paused rollout, retrying its failed nodes first. It
@@ -181,16 +181,16 @@ var PauseRollout = Endpoint[ChangeRolloutRequest, Rollout]{
 // container. A rollout from a backup cannot be resumed before [ResumeFleet].
 var ResumeRollout = Endpoint[ResumeRolloutRequest, Rollout]{
 	Method: http.MethodPost, Path: "/api/v1/rollouts/{rollout}/resume", Scope: ScopeDeploy,
-	Errors: []Code{NotFound, RolloutFinished},
-	PerApp: true,
+	Errors:                []Code{NotFound, RolloutFinished},
+	AllowAppLimitedTokens: true,
 }
 
 // CancelRollout ends a rollout and cancels its unacked commands. Nodes that were
 // already updated keep the revision until the next deploy or rollback.
 var CancelRollout = Endpoint[ChangeRolloutRequest, Rollout]{
 	Method: http.MethodPost, Path: "/api/v1/rollouts/{rollout}/cancel", Scope: ScopeOperate,
-	Errors: []Code{NotFound, RolloutFinished},
-	PerApp: true,
+	Errors:                []Code{NotFound, RolloutFinished},
+	AllowAppLimitedTokens: true,
 }
 
 // ChangeRolloutRequest identifies the rollout to act on.

@@ -28,7 +28,7 @@ const (
 // GetIdentity returns the caller's name and permissions. It accepts every
 // operator token.
 var GetIdentity = Endpoint[IdentityRequest, Identity]{
-	Method: http.MethodGet, Path: "/api/v1/whoami", Scope: ScopeRead, PerApp: true,
+	Method: http.MethodGet, Path: "/api/v1/whoami", Scope: ScopeRead, AllowAppLimitedTokens: true,
 }
 
 // IdentityRequest is the empty request of [GetIdentity].
@@ -54,7 +54,7 @@ type Identity struct {
 // minutes. A console session cannot create one. The request takes no
 // idempotency key; to retry, create another link.
 var CreateSignInLink = Endpoint[CreateSignInLinkRequest, SignInLink]{
-	Method: http.MethodPost, Path: "/api/v1/sign-in-links", Scope: ScopeRead, PerApp: true,
+	Method: http.MethodPost, Path: "/api/v1/sign-in-links", Scope: ScopeRead, AllowAppLimitedTokens: true,
 	Status: http.StatusCreated,
 }
 

@@ -91,7 +91,7 @@ const (
 // client_errors_per_s (4xx), server_errors_per_s (5xx), slow_requests_per_s (over
 // one second) and latency_ms (the mean). Steps are whole minutes.
 var GetAppTraffic = Endpoint[AppTrafficRequest, MetricsHistory]{
-	Method: http.MethodGet, Path: "/api/v1/apps/{app}/traffic", Scope: ScopeRead, PerApp: true,
+	Method: http.MethodGet, Path: "/api/v1/apps/{app}/traffic", Scope: ScopeRead, AllowAppLimitedTokens: true,
 	Errors: []Code{NotFound},
 }
 

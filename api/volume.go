@@ -43,7 +43,7 @@ type Volume struct {
 // ListVolumes lists volumes, including those of removed apps.
 var ListVolumes = Endpoint[ListVolumesRequest, Page[Volume]]{
 	Method: http.MethodGet, Path: "/api/v1/volumes", Scope: ScopeRead, Errors: []Code{NotFound},
-	PerApp: true,
+	AllowAppLimitedTokens: true,
 }
 
 // ListVolumesRequest holds the parameters of [ListVolumes].
@@ -59,9 +59,9 @@ type ListVolumesRequest struct {
 // 200 if the command has finished and 202 otherwise.
 var DeleteVolume = Endpoint[DeleteVolumeRequest, AppCommands]{
 	Method: http.MethodDelete, Path: "/api/v1/volumes/{id}", Scope: ScopeDeploy,
-	AltStatuses: []int{http.StatusAccepted},
-	Errors:      []Code{NotFound, NodeInactive, TierTooLow, VolumeInUse, CapabilityMissing},
-	PerApp:      true,
+	AltStatuses:           []int{http.StatusAccepted},
+	Errors:                []Code{NotFound, NodeInactive, TierTooLow, VolumeInUse, CapabilityMissing},
+	AllowAppLimitedTokens: true,
 }
 
 // DeleteVolumeRequest identifies the volume to delete.

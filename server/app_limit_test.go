@@ -60,7 +60,7 @@ func TestAppLimitedTokenOnEveryRoute(t *testing.T) {
 			case e.Public, route == "PUT "+api.PutFile.Path: // an upload belongs to no app
 			case e.Path == api.CreateSignInLink.Path: // the console session is limited to the same apps
 				asCI(e.Method, e.Path, "").decode(t, 201, new(api.SignInLink))
-			case !e.PerApp:
+			case !e.AllowAppLimitedTokens:
 				asCI(e.Method, pathParam.ReplaceAllString(e.Path, "shop"), "").wantError(t, route, api.InsufficientScope)
 			case !pathParam.MatchString(e.Path):
 				got := string(asCI(e.Method, e.Path, "").body)

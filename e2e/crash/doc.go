@@ -1,3 +1,3 @@
 // Package crash kills the server and agent binaries at each crash point (a call
-// to fault.At) and verifies that they recover.
+// to fault.CrashPoint) and verifies that they recover.
 package crash

@@ -4,5 +4,5 @@
 // binaries built with -tags faults.
 package fault
 
-// At does nothing without the faults build tag.
-func At(string) {}
+// CrashPoint does nothing without the faults build tag.
+func CrashPoint(string) {}

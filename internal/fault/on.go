@@ -9,10 +9,10 @@ import (
 	"syscall"
 )
 
-// At kills the process with SIGKILL if the content of the file named by
+// CrashPoint kills the process with SIGKILL if the content of the file named by
 // BECKON_FAULT equals point. It removes the file first, so that the restarted
 // process does not crash again.
-func At(point string) {
+func CrashPoint(point string) {
 	path := os.Getenv("BECKON_FAULT")
 	if data, err := os.ReadFile(path); err != nil || string(data) != point || os.Remove(path) != nil {
 		return

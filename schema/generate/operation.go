@@ -43,7 +43,7 @@ func (d *docBuilder) operation(endpoint api.EndpointInfo) object {
 	case endpoint.Scope != "":
 		o.add("security", list{object{{d.scheme.key, list{string(endpoint.Scope)}}}})
 	}
-	if endpoint.PerApp {
+	if endpoint.AllowAppLimitedTokens {
 		o.add("x-app-limited-tokens", true)
 	}
 	if p := d.parametersOf(endpoint); len(p) > 0 {

@@ -27,7 +27,7 @@ func (w *worker) cleanUp(ctx context.Context) error {
 			w.event("app_cleanup_failed", err.Error())
 		}
 	}
-	fault.At("app cleanup")
+	fault.CrashPoint("app cleanup")
 	defer w.m.pruneWanted.Notify()
 	defer w.updateMasker()
 	var err error

@@ -89,13 +89,13 @@ func (w *worker) prepareAndBegin(
 		return nil, errors.New(newMasker(rev).Mask(cmp.Or(err, lockErr).Error()))
 	}
 	if err == nil {
-		fault.At("deploy prepared")
+		fault.CrashPoint("deploy prepared")
 		w.abortPending()
 		err = w.begin(ctx, rev, p)
 		w.pruneIfNotDeployed(ctx, spec.Runtime())
 	}
 	if err == nil {
-		fault.At("deploy begun")
+		fault.CrashPoint("deploy begun")
 		return release, nil
 	}
 	defer release()
@@ -131,16 +131,16 @@ func (w *worker) rollOut(ctx context.Context) error {
 		return ctx.Err()
 	}
 	if err == nil {
-		fault.At("deploy ready")
+		fault.CrashPoint("deploy ready")
 		err = w.promote()
 	}
 	if err != nil {
-		fault.At("deploy failed")
+		fault.CrashPoint("deploy failed")
 		w.revert(err)
-		fault.At("deploy reverted")
+		fault.CrashPoint("deploy reverted")
 		return err
 	}
-	fault.At("deploy committed")
+	fault.CrashPoint("deploy committed")
 	w.log.Info("deployed", "revision", rev.Number, "duration", time.Since(start).Round(time.Millisecond).String())
 	return nil
 }
@@ -200,7 +200,7 @@ func (w *worker) removeReplaced(ctx context.Context) (api.DeployResult, error) {
 	w.setProgress(rev, "removing old instances")
 	err := w.converge(ctx, nil)
 	if err == nil {
-		fault.At("deploy retired")
+		fault.CrashPoint("deploy retired")
 		err = w.cleanUp(ctx)
 	}
 	if errors.Is(ctx.Err(), context.Canceled) {
@@ -224,7 +224,7 @@ func (w *worker) restore(ctx context.Context, failure desired.Failure, cause err
 		waitCtx, cancel := dispatch.Interruptible(ctx)
 		defer cancel()
 		if err = w.converge(waitCtx, disruptedServices(state.Current)); err == nil {
-			fault.At("deploy restored")
+			fault.CrashPoint("deploy restored")
 			if err := w.cleanUp(ctx); err != nil {
 				w.log.Warn("failed to clean up; will retry", "err", err)
 			}

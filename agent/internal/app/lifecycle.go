@@ -127,7 +127,7 @@ func (w *worker) startServices(ctx context.Context, names []string, restart bool
 	if err != nil {
 		return api.DeploymentReport{}, err
 	}
-	fault.At("start stored")
+	fault.CrashPoint("start stored")
 	ctx, cancel := dispatch.Interruptible(ctx)
 	defer cancel()
 	err = w.converge(ctx, withRestartedDependents(state.Current, services))
@@ -155,7 +155,7 @@ func (w *worker) stopServices(ctx context.Context, names []string) (api.Deployme
 		err = w.commit(func(state *desired.App) { markStopped(state.Current, services) })
 	}
 	if err == nil {
-		fault.At("stop stored")
+		fault.CrashPoint("stop stored")
 		err = w.converge(ctx, services)
 	}
 	return w.snapshot.Load().report, err
@@ -220,13 +220,13 @@ func (w *worker) remove(ctx context.Context, p api.RemovePayload) (api.RemoveRes
 			markStopped(rev, services)
 		}
 	})
-	fault.At("remove stored")
+	fault.CrashPoint("remove stored")
 	if err := w.converge(ctx, services); err != nil {
 		return res, err
 	}
 	if err := w.cleanUp(ctx); err != nil || !p.Volumes {
 		return res, err
 	}
-	fault.At("app removed")
+	fault.CrashPoint("app removed")
 	return res, w.removeVolumes(ctx, "")
 }

@@ -24,8 +24,8 @@ func (w *worker) execute(ctx context.Context, step plan.Step, observed plan.Obse
 			err = fmt.Errorf("agent panicked: %v", p)
 		}
 	}()
-	fault.At("before instance " + string(step.Action))
-	defer fault.At("after instance " + string(step.Action))
+	fault.CrashPoint("before instance " + string(step.Action))
+	defer fault.CrashPoint("after instance " + string(step.Action))
 	switch inst := step.Instance; step.Action {
 	case plan.Create:
 		return w.create(ctx, step.Slot, observed)

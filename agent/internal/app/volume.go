@@ -52,7 +52,7 @@ func (w *worker) removeVolumes(ctx context.Context, key string) error {
 				return fmt.Errorf("remove volume %s: %w", v.Key, err)
 			}
 			w.log.Info("removed volume", "volume", v.Key)
-			fault.At("volume removed")
+			fault.CrashPoint("volume removed")
 		}
 	}
 	return nil

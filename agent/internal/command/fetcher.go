@@ -95,7 +95,7 @@ func (f *Fetcher) fetch(ctx context.Context) (found bool, err error) {
 		}
 		if len(res.Commands) > 0 {
 			found = true
-			fault.At("received")
+			fault.CrashPoint("received")
 		}
 		if err := f.cfg.Dispatcher.Receive(ctx, res.Commands); err != nil {
 			return false, err

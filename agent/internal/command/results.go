@@ -71,7 +71,7 @@ func (s *ResultSender) step(ctx context.Context) (time.Duration, error) {
 	for _, e := range unsent {
 		switch err := s.send(ctx, e.ID, *e.Result); {
 		case err == nil:
-			fault.At("result sent")
+			fault.CrashPoint("result sent")
 		case retry.IsRejected(err): // for example, the server already has a different result
 			s.cfg.Log.Error("the server rejected a result", "command", e.ID, "status", e.Result.Status, "err", err)
 		default:
@@ -80,7 +80,7 @@ func (s *ResultSender) step(ctx context.Context) (time.Duration, error) {
 		if err := s.cfg.Journal.Confirm(e.ID); err != nil {
 			return 0, err
 		}
-		fault.At("result confirmed")
+		fault.CrashPoint("result confirmed")
 	}
 	if len(unsent) > 0 {
 		// Results change the list of active deployments, and reports of instances

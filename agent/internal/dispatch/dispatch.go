@@ -195,7 +195,7 @@ func (d *Dispatcher) Receive(ctx context.Context, items []json.RawMessage) error
 			return fmt.Errorf("journal command: %w", err)
 		}
 		if existing == nil {
-			fault.At("journaled")
+			fault.CrashPoint("journaled")
 			continue
 		}
 		if err := d.handleDuplicate(existing, item); err != nil {
@@ -332,7 +332,7 @@ func (d *Dispatcher) ack(ctx context.Context, id string) (secrets api.CommandSec
 		if err := d.cfg.Journal.Accept(id); err != nil {
 			return api.CommandSecrets{}, false, fmt.Errorf("journal ack: %w", err)
 		}
-		fault.At("acked")
+		fault.CrashPoint("acked")
 		return secrets, true, nil
 	}
 	apiErr, ok := errors.AsType[*api.Error](err)
@@ -363,7 +363,7 @@ func (d *Dispatcher) finish(id string, r api.Result) error {
 	if err := d.cfg.Journal.Finish(id, r); err != nil {
 		return fmt.Errorf("journal result: %w", err)
 	}
-	fault.At("finished")
+	fault.CrashPoint("finished")
 	d.cfg.Results.Notify()
 	return nil
 }

@@ -201,7 +201,7 @@ func (d *Dispatcher) run(ctx context.Context, j *job) error {
 	if err != nil {
 		return fmt.Errorf("journal start: %w", err)
 	}
-	fault.At("started")
+	fault.CrashPoint("started")
 	r := api.Result{StartedAt: d.timestamp(), Attempt: attempt}
 	return d.recordOutcome(ctx, j, d.runHandler(ctx, j), r)
 }

@@ -163,8 +163,8 @@ func (m *Manager) Drain(ctx context.Context, app, instanceID string, timeout tim
 	// If the deploy changed a route's port or service, only a reload moves traffic.
 	// The background loop reports failures.
 	_, _ = m.load(ctx, false)
-	fault.At("traffic switched")
-	defer fault.At("instance drained")
+	fault.CrashPoint("traffic switched")
+	defer fault.CrashPoint("instance drained")
 
 	// A request is counted shortly after it has read its address, so one idle
 	// response is not conclusive. A load briefly interrupts the admin API, but if it

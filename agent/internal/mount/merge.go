@@ -117,7 +117,7 @@ func (m *merge) apply(ctx context.Context, steps []step) error {
 			failure = fmt.Errorf("update ./%s: %w", s.name, err)
 			continue
 		}
-		fault.At("mount-merge")
+		fault.CrashPoint("mount-merge")
 		s.record.Dirty = false
 		if s.record.undoneBy(s.record.Base) {
 			s.record.Undo = nil

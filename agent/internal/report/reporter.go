@@ -92,7 +92,7 @@ func (r *Reporter) step(ctx context.Context) (time.Duration, error) {
 	if itemCount(report) == 0 {
 		return delay, nil
 	}
-	fault.At("instances seen")
+	fault.CrashPoint("instances seen")
 	return delay, r.send(ctx, report)
 }
 
@@ -140,7 +140,7 @@ func (r *Reporter) send(ctx context.Context, report api.Report) (sendErr error) 
 		}
 		pending = pending[1:]
 		if err == nil {
-			fault.At("report sent")
+			fault.CrashPoint("report sent")
 			r.view.markReported(part)
 			continue
 		}

@@ -59,11 +59,11 @@ func Docs(t testing.TB) []string {
 	return Glob(t, "*.md", "docs/*.md", "docs/*/*.md")
 }
 
-// CrashPoints returns the string literals passed to fault.At in non-test files
+// CrashPoints returns the string literals passed to fault.CrashPoint in non-test files
 // under dir, such as "server" or "agent".
 func CrashPoints(t testing.TB, dir string) (names []string) {
 	t.Helper()
-	call := regexp.MustCompile(`fault\.At\("([^"]+)"\)`)
+	call := regexp.MustCompile(`fault\.CrashPoint\("([^"]+)"\)`)
 	err := fs.WalkDir(FS(t), dir, func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 			return err

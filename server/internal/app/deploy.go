@@ -78,7 +78,7 @@ func (s *Service) deploy(
 	if rel.plan.RemovedCount > 0 {
 		res.Warnings = append(res.Warnings, rel.plan.RemovalWarning())
 	}
-	fault.At("stored")
+	fault.CrashPoint("stored")
 	deadline := time.Now().Add(opts.Wait.Duration())
 	if _, err := s.controller.Await(ctx, res.Rollout.ID, time.Until(deadline)); err != nil {
 		return res, err
@@ -184,7 +184,7 @@ func (s *Service) queueAndWait(
 	if err != nil {
 		return res, err
 	}
-	fault.At("stored")
+	fault.CrashPoint("stored")
 	res.WaitApplied = opts.Wait > 0
 	res.Items, err = s.commands.Await(ctx, ids, opts.Wait.Duration())
 	return res, err

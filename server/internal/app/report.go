@@ -60,7 +60,7 @@ func (s *Service) Report(ctx context.Context, req api.Report) (res api.ReportRes
 		return r.storeEvents(req.Events)
 	})
 	if err == nil && len(items) > 0 {
-		fault.At("report stored")
+		fault.CrashPoint("report stored")
 	}
 	return res, err
 }

@@ -89,7 +89,7 @@ type Operator struct {
 // Authorize returns [api.InsufficientScope] unless the token may use the
 // endpoint. An app-limited token may use only endpoints that enforce its limit.
 func (o Operator) Authorize(endpoint api.EndpointInfo) error {
-	if o.Apps != nil && !endpoint.PerApp {
+	if o.Apps != nil && !endpoint.AllowAppLimitedTokens {
 		return api.Errorf(api.InsufficientScope,
 			"this request requires an operator token without an app limit, but the token is limited to: %s",
 			strings.Join(o.Apps, ", "))

@@ -102,7 +102,7 @@ func (t Target) Restore(
 	if len(tables) > 0 {
 		res.PreviousSchema = strings.ReplaceAll(previousDir, "-", "_")
 	}
-	fault.At(string(crashUnpacked))
+	fault.CrashPoint(string(crashUnpacked))
 	return res, t.commit(ctx, stagingDir, res)
 }
 
@@ -191,19 +191,19 @@ func (t Target) commit(ctx context.Context, stagingDir string, res RestoreResult
 		if err := durableRename(stagingDir, filepath.Join(t.Dir, committedDir)); err != nil {
 			return fmt.Errorf("finish the restore: %w", err)
 		}
-		fault.At(string(crashCommitted))
+		fault.CrashPoint(string(crashCommitted))
 		return Recover(t.Dir, nil)
 	}
 	path := filepath.Join(t.Dir, pendingDirPrefix+res.Timeline)
 	if err := durableRename(stagingDir, path); err != nil {
 		return fmt.Errorf("finish the restore: %w", err)
 	}
-	fault.At(string(crashPending))
+	fault.CrashPoint(string(crashPending))
 	src, err := store.OpenUnchecked("sqlite:"+filepath.Join(path, DatabaseFile), t.Clock)
 	if err == nil {
 		err = errors.Join(store.ImportPostgres(ctx, t.Postgres, src, res.PreviousSchema), src.Close())
 	}
-	fault.At(string(crashImported))
+	fault.CrashPoint(string(crashImported))
 	// The import may have committed despite an error, so let Recover check.
 	return errors.Join(err, Recover(t.Dir, TimelineChecker(context.WithoutCancel(ctx), t.Postgres)))
 }

@@ -110,7 +110,7 @@ func install(dir string) error {
 		if err := os.Rename(filepath.Join(to, e.Name()), filepath.Join(dir, e.Name())); err != nil {
 			return err
 		}
-		fault.At(string(crashInstalling))
+		fault.CrashPoint(string(crashInstalling))
 	}
 	if err := durable.SyncDir(dir); err != nil {
 		return err
@@ -137,7 +137,7 @@ func archiveExisting(dir, stagingDir string) error {
 		if err := os.Rename(filepath.Join(dir, name), filepath.Join(previousDir[0], name)); err != nil {
 			return err
 		}
-		fault.At(string(crashArchiving))
+		fault.CrashPoint(string(crashArchiving))
 	}
 	return durable.SyncDir(previousDir[0])
 }

@@ -80,7 +80,7 @@ func (s Source) Write(ctx context.Context, w io.Writer, passphrase string) (m Ma
 	if err != nil {
 		return m, fmt.Errorf("finish backup: %w", err)
 	}
-	fault.At(string(crashFinished))
+	fault.CrashPoint(string(crashFinished))
 	return m, nil
 }
 
@@ -172,7 +172,7 @@ func (s Source) snapshot(ctx context.Context, m *Manifest, read func(*store.Tx) 
 	if err != nil {
 		return nil, errors.Join(err, temp.Close())
 	}
-	fault.At(string(crashCopied))
+	fault.CrashPoint(string(crashCopied))
 	return temp, nil
 }
 

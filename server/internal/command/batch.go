@@ -98,7 +98,7 @@ func (s *Service) changeBatch(
 	if err != nil {
 		return api.Batch{}, err
 	}
-	fault.At("batch changed")
+	fault.CrashPoint("batch changed")
 	if err := s.advance(context.WithoutCancel(ctx), id); err != nil {
 		return api.Batch{}, err
 	}

@@ -61,7 +61,7 @@ func (s *Service) CreateBatch(
 	if err != nil {
 		return res, err
 	}
-	fault.At("batch stored")
+	fault.CrashPoint("batch stored")
 	if err := s.advance(context.WithoutCancel(ctx), d.id); err != nil {
 		return res, err
 	}
@@ -197,7 +197,7 @@ func (s *Service) addLateJoiners(ctx context.Context, id string, labels api.Labe
 			if b, err := lockBatch(tx, id); err != nil || b.State != api.BatchRunning {
 				return err
 			}
-			tx.AfterCommit(func() { fault.At("batch joined") })
+			tx.AfterCommit(func() { fault.CrashPoint("batch joined") })
 			return addMembers(tx, id, members)
 		})
 		if err != nil {

@@ -86,7 +86,7 @@ func (s *Service) advance(ctx context.Context, id string) error {
 		if err != nil {
 			return fmt.Errorf("advance batch: %w", err)
 		}
-		fault.At("batch advanced")
+		fault.CrashPoint("batch advanced")
 	}
 	return nil
 }

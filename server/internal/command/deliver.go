@@ -70,7 +70,7 @@ func (s *Service) Fetch(ctx context.Context, req api.CommandsRequest) (res api.C
 	if err != nil {
 		return api.CommandsResponse{}, err
 	}
-	fault.At("delivered")
+	fault.CrashPoint("delivered")
 	return res, nil
 }
 
@@ -159,7 +159,7 @@ func (s *Service) Ack(ctx context.Context, req api.AckRequest) (res api.AckRespo
 	if err != nil {
 		return api.AckResponse{}, err
 	}
-	fault.At("acked")
+	fault.CrashPoint("acked")
 	res.State = api.Acked
 	return res, nil
 }
@@ -285,7 +285,7 @@ func (s *Service) Result(ctx context.Context, req api.ResultRequest) (res api.Re
 		return err
 	})
 	if err == nil {
-		fault.At("result stored")
+		fault.CrashPoint("result stored")
 	}
 	return res, err
 }

@@ -56,7 +56,7 @@ func (s *Service) Send(ctx context.Context, req api.SendCommandRequest) (res api
 	if err != nil {
 		return res, err
 	}
-	fault.At("stored")
+	fault.CrashPoint("stored")
 	statuses, err := s.Await(ctx, []string{id}, req.Wait.Duration())
 	if err != nil {
 		return res, err

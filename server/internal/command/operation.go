@@ -39,7 +39,7 @@ func (s *Service) RunOperation(
 	if err != nil {
 		return res, err
 	}
-	fault.At("stored")
+	fault.CrashPoint("stored")
 	res.WaitApplied = wait > 0
 	if batchID == "" {
 		res.Items, err = s.Await(ctx, commandIDs, wait.Duration())

@@ -72,7 +72,7 @@ func (r *request) redirect(location string) error {
 // to display; the API enforces permissions.
 func (r *request) allowed(e api.AnyEndpoint) bool {
 	info := e.Describe()
-	return r.identity.Scope.Includes(info.Scope) && (len(r.identity.Apps) == 0 || info.PerApp)
+	return r.identity.Scope.Includes(info.Scope) && (len(r.identity.Apps) == 0 || info.AllowAppLimitedTokens)
 }
 
 // pageRequest selects the page of a list that the browser asked for.

@@ -173,7 +173,7 @@ func (c *Controller) advanceRollout(ctx context.Context, id string) error {
 		if err != nil || !changed {
 			return err
 		}
-		fault.At("rollout advanced")
+		fault.CrashPoint("rollout advanced")
 		c.Wake()
 	}
 }

@@ -133,7 +133,7 @@ func (c *Controller) apply(ctx context.Context, p *planner, members map[string]r
 	}
 	changes := p.plan()
 	err := inChunks(ctx, st, p.desired, p.runnable(changes), func(tx *store.Tx, chunk []change) error {
-		tx.AfterCommit(func() { fault.At("nodes converged") })
+		tx.AfterCommit(func() { fault.CrashPoint("nodes converged") })
 		return c.execute(tx, p, chunk)
 	})
 	drift := p.describeDrift(changes)

@@ -69,7 +69,7 @@ func New(cfg Config) *Service {
 
 // faultActiveRead is the crash point after the active deployments are read. It
 // is a named constant to exclude it from the command crash tests, which find
-// their crash points by searching for string literals passed to fault.At.
+// their crash points by searching for string literals passed to fault.CrashPoint.
 const faultActiveRead = "active read"
 
 // Heartbeat implements [api.Heartbeat]. It writes to the database only if the
@@ -105,7 +105,7 @@ func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res 
 	}
 	s.presence.RefreshConditions(caller.Node)
 	if err == nil && req.Hello != nil {
-		fault.At(faultActiveRead)
+		fault.CrashPoint(faultActiveRead)
 	}
 	return res, err
 }
