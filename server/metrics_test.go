@@ -119,8 +119,8 @@ func (s *testServer) populateFleet() {
 		"health": {"ready": true, "reason": "Serving"},
 		"routes": [{"app": "shop", "host": "shop.test", "path": "/", "state": "active"}],
 		"certificates": [
-			{"host": "shop.test", "state": "valid", "expires_at": "2026-12-17T09:00:00Z"},
-			{"host": "canary.test", "state": "valid", "expires_at": "2026-12-17T09:00:00Z"}
+			{"host": "shop.test", "state": "valid", "expires_at": "2100-01-01T00:00:00Z"},
+			{"host": "canary.test", "state": "valid", "expires_at": "2100-01-01T00:00:00Z"}
 		]}`, nil).decode(s.t, 200, &struct{}{})
 	_, otherCertificate := s.join("odd")
 	heartbeat(s.client(false, otherCertificate), `, "transport_status": {"transport": "canary-transport"}`)
@@ -174,7 +174,7 @@ func TestMetrics(t *testing.T) {
 			`beckon_app_instances_desired{app="shop",node="web",service="shop"}`:                   2,
 			`beckon_app_volume_bytes{app="shop",node="web"}`:                                       700,
 			`beckon_routes{app="shop",state="active"}`:                                             1,
-			`beckon_route_certificate_expires_timestamp_seconds{host="shop.test",tls="acme"}`:      1797498000,
+			`beckon_route_certificate_expires_timestamp_seconds{host="shop.test",tls="acme"}`:      4102444800,
 			`beckon_ingress_requests_total{code="2xx",host="shop.test"}`:                           5,
 			`beckon_ingress_requests_total{code="3xx",host="shop.test"}`:                           4,
 			`beckon_ingress_requests_total{code="4xx",host="shop.test"}`:                           3,
