@@ -77,8 +77,8 @@ const (
 	JoinRetryWindow = 10 * time.Minute
 	// CertificateTTL is the lifetime of a node certificate.
 	CertificateTTL = 24 * time.Hour
-	// Backdate is how far a certificate's NotBefore precedes its issue time.
-	Backdate = 5 * time.Minute
+	// CertificateBackdate is how far a certificate's NotBefore precedes its issue time.
+	CertificateBackdate = 5 * time.Minute
 	// RenewGrace is how long after expiry a certificate can still be renewed.
 	RenewGrace = 7 * 24 * time.Hour
 	// TombstoneTTL is how long a node's record is retained after it leaves or

@@ -48,7 +48,7 @@ failures=0     # consecutive failed requests, for backoff
 clock_offset=0 # server time minus local time, in seconds
 heartbeat_seq=0
 heartbeat_delay=30 # seconds until the next heartbeat
-send_hello=true
+send_hello=true   # include the hello field (host details) in the next heartbeat
 fetched_cursor='' # commands cursor as of the last fetch
 
 # Helpers

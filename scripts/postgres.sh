@@ -29,7 +29,7 @@ create_cluster() {
 	: >"$dir/log"
 	if [[ $EUID -eq 0 ]]; then chown -R postgres: "$dir"; fi
 	as_owner "$bin/initdb" -D "$dir/data" -U beckon --pwfile="$dir/password" \
-		--auth=scram-sha-256 -E UTF8 --locale=C.UTF-8 --no-sync >"$dir/log" 2>&1 || failed "create"
+		--auth=scram-sha-256 -E UTF8 --locale=C.UTF-8 --no-sync >"$dir/log" 2>&1 || die_with_log "create"
 	cat >>"$dir/data/postgresql.conf" <<-'CONF'
 		listen_addresses = '127.0.0.1'
 		unix_socket_directories = ''
@@ -49,10 +49,10 @@ start_cluster() {
 			return
 		fi
 	done
-	failed "start"
+	die_with_log "start"
 }
 
-failed() {
+die_with_log() {
 	tail -n 20 "$dir/log" >&2
 	die "cannot $1 a PostgreSQL cluster in $dir; see the log above"
 }

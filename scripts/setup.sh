@@ -116,7 +116,7 @@ need_docker() {
 		warn_no_docker "the daemon failed to start (it cannot run in an unprivileged container)"
 		return
 	fi
-	docker_ready || share_socket ||
+	docker_ready || grant_socket_access ||
 		warn_no_docker "permission denied; add this user to the docker group and log in again"
 }
 
@@ -139,9 +139,9 @@ start_docker() {
 	wait_docker
 }
 
-# share_socket grants the current user access to the Docker socket. Unlike
+# grant_socket_access grants the current user access to the Docker socket. Unlike
 # membership in the docker group, this lasts only until the daemon restarts.
-share_socket() {
+grant_socket_access() {
 	[[ -S /var/run/docker.sock ]] || return 1
 	log "granting $(id -un) access to the Docker socket until the daemon restarts"
 	have setfacl || (install acl) || return 1

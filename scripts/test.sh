@@ -86,7 +86,8 @@ soak)
 	export BECKON_TEST_FULL=1 BECKON_SOAK=${SOAK_TIME:-15m}
 	build_binaries
 	run_tests "property tests" -timeout 0 ./api/... ./agent/... ./server/...
-	# The scenarios are divided among three models with three shards each.
+	# The scenarios are divided among the three scenario generators (commandModel,
+	# stackModel and rolloutModel), with three shards each.
 	run_tests "fault scenarios" -timeout 0 -run '^TestGeneratedFaultScenarios$' ./e2e/model \
 		"-rapid.checks=$(((${SOAK_RUNS:-10000} + 8) / 9))"
 	run_tests "proxy and load tests" -timeout 0 -parallel 32 ./e2e/proxy ./e2e/soak

@@ -90,8 +90,8 @@ func saturate(b *testing.B, p process, agentURL string, nodes []node, http2 bool
 	return c
 }
 
-// sendHeartbeats sends the initial heartbeat (hello) once and then the regular
-// heartbeat (body) repeatedly until ctx is done.
+// sendHeartbeats sends the initial heartbeat with host details (hello) once and
+// then the regular heartbeat (body) repeatedly until ctx is done.
 func sendHeartbeats(
 	ctx context.Context, n node, agentURL string, http2 bool, hello, body []byte, completed *atomic.Int64,
 ) error {

@@ -245,7 +245,9 @@ func TestForgedConfigIsRejected(t *testing.T) {
 // if that server's clock is behind.
 func TestAgentAcceptsConfigFromRestoredServer(t *testing.T) {
 	t.Parallel()
-	for name, skew := range map[string]time.Duration{"correct clock": 0, "clock behind": -api.Backdate + time.Minute} {
+	for name, skew := range map[string]time.Duration{
+		"correct clock": 0, "clock behind": -api.CertificateBackdate + time.Minute,
+	} {
 		t.Run(name, func(t *testing.T) {
 			simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 				cfg, _ := sc.Join("web-1", agent.Config{})

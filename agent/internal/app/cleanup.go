@@ -24,7 +24,7 @@ func (w *worker) cleanUp(ctx context.Context) error {
 		if err := w.runtime(name).Cleanup(ctx, w.name); isTransient(err) || ctx.Err() != nil {
 			return cmp.Or(err, ctx.Err())
 		} else if err != nil { // for example, another container has joined the network
-			w.event("app_cleanup_failed", err.Error())
+			w.reportWarning("app_cleanup_failed", err.Error())
 		}
 	}
 	fault.CrashPoint("app cleanup")
@@ -71,17 +71,17 @@ func (w *worker) finishDeploy(ctx context.Context, state desired.App) (err error
 				if ctx.Err() != nil {
 					return ctx.Err()
 				}
-				w.event("app_cleanup_failed", fmt.Sprintf("restore the files of %s: %v", slot.Service, err))
+				w.reportWarning("app_cleanup_failed", fmt.Sprintf("restore the files of %s: %v", slot.Service, err))
 			}
 		}
 	}
 	if len(state.Inherited) == 0 { // the files that unmanaged instances use are unknown
 		if err := w.pruneFiles(state.Revisions()...); err != nil {
-			w.event("app_cleanup_failed", err.Error())
+			w.reportWarning("app_cleanup_failed", err.Error())
 		}
 	}
 	w.rescan()
-	w.record(func(state *desired.App) {
+	w.commitBestEffort(func(state *desired.App) {
 		state.NeedsCleanup, state.Inherited, state.Runtimes = false, nil, nil
 		if rev := state.Current; rev != nil {
 			rev.Volumes, state.Runtimes = volumes, []api.Runtime{rev.Spec.Runtime()}

@@ -18,10 +18,10 @@ const (
 	// pollInterval is the initial time between observations while waiting for
 	// instances. It grows to a second during a long wait.
 	pollInterval = 100 * time.Millisecond
-	// outageTolerance is how long a command waits for an unavailable runtime.
-	outageTolerance = time.Minute
-	// maxRepeats is how many times a command attempts the same step.
-	maxRepeats = 4
+	// runtimeOutageTimeout is how long a command waits for an unavailable runtime.
+	runtimeOutageTimeout = time.Minute
+	// maxStepAttempts is how many times a command attempts the same step.
+	maxStepAttempts = 4
 	// maxBackoff bounds the delay before a step is repeated.
 	maxBackoff       = time.Minute
 	maxParallelSteps = 16
@@ -109,8 +109,8 @@ func (w *worker) converge(ctx context.Context, services []string) error {
 	for start, lastContact := time.Now(), time.Now(); ctx.Err() == nil; {
 		steps, err := e.plan()
 		if err != nil {
-			if time.Since(lastContact) >= outageTolerance {
-				return fmt.Errorf("%w for %s: %w", errRuntimeLost, outageTolerance, err)
+			if time.Since(lastContact) >= runtimeOutageTimeout {
+				return fmt.Errorf("%w for %s: %w", errRuntimeUnavailable, runtimeOutageTimeout, err)
 			}
 			e.wait(time.Second)
 			continue
@@ -129,7 +129,8 @@ func (w *worker) converge(ctx context.Context, services []string) error {
 				failure = cmp.Or(failure, err)
 			}
 		}
-		// Undoing a deploy can restart a probe, whose result belongs in the outcome.
+		// Undoing a deploy can restart a probe. Wait for its result, so that the
+		// command reports the health of the restored revision.
 		probing := w.state().Failure != nil && w.snapshot.Load().probing
 		if !probing && !slices.ContainsFunc(slices.AppendSeq(remaining, maps.Values(e.running)), relevant) {
 			return failure
@@ -140,8 +141,8 @@ func (w *worker) converge(ctx context.Context, services []string) error {
 	return context.Cause(ctx)
 }
 
-// errRuntimeLost means that the state of the app's instances is unknown.
-var errRuntimeLost = errors.New("the runtime has been unavailable")
+// errRuntimeUnavailable means that the state of the app's instances is unknown.
+var errRuntimeUnavailable = errors.New("the runtime has been unavailable")
 
 // plan observes the app, publishes its status and returns the next steps.
 func (e *executor) plan() ([]plan.Step, error) {
@@ -174,9 +175,9 @@ func (e *executor) failure(step plan.Step) error {
 	switch _, busy := e.running[step.Slot.Name()]; {
 	case busy:
 		return nil
-	case a.err != nil && (!isRetryable(step, a.err) || a.count >= maxRepeats):
+	case a.err != nil && (!isRetryable(step, a.err) || a.count >= maxStepAttempts):
 		return &stepError{message: fmt.Sprintf("%s %s: %v", step.Action, step.Slot.Name(), a.err)}
-	case step.Action != plan.Fail && a.count < maxRepeats:
+	case step.Action != plan.Fail && a.count < maxStepAttempts:
 		return nil
 	}
 	return &stepError{step.Slot.Name() + ": " + step.Reason, e.w.lastLogLines(e.ctx, step.Instance)}
@@ -238,9 +239,9 @@ func (e *executor) finish(r stepResult) {
 	switch {
 	case !e.repairing || e.ctx.Err() != nil:
 	case r.err != nil && last.err == nil:
-		e.w.event("app_repair_failed", fmt.Sprintf("failed to %s; will retry: %v", action, r.err))
+		e.w.reportWarning("app_repair_failed", fmt.Sprintf("failed to %s; will retry: %v", action, r.err))
 	case r.err == nil && (step.Action != plan.Start || step.Instance.State != workload.Created):
-		e.w.event("app_repaired", "corrected drift: "+action)
+		e.w.reportWarning("app_repaired", "corrected drift: "+action)
 	}
 }
 

@@ -14,9 +14,9 @@ import (
 	"github.com/beckon-fleet/beckon/internal/fault"
 )
 
-// restoreReserve is the part of a command's timeout that is set aside for
+// rollbackTimeBudget is the part of a command's timeout that is set aside for
 // restoring the previous revision.
-const restoreReserve = 10 * time.Minute
+const rollbackTimeBudget = 10 * time.Minute
 
 // Deploy makes a revision the app's desired state and waits until it is ready.
 // On failure it restores the previous revision, and the error states whether
@@ -118,7 +118,7 @@ func (w *worker) rollOut(ctx context.Context) error {
 	waitCtx, cancel := dispatch.Interruptible(ctx)
 	defer cancel()
 	if deadline, ok := ctx.Deadline(); ok {
-		deadline = deadline.Add(-min(time.Until(deadline)/4, restoreReserve))
+		deadline = deadline.Add(-min(time.Until(deadline)/4, rollbackTimeBudget))
 		waitCtx, cancel = context.WithDeadlineCause(waitCtx, deadline, errors.New("timed out"))
 		defer cancel()
 	}
@@ -167,7 +167,7 @@ func (w *worker) revert(cause error) {
 		failure.Logs = stepErr.logs
 	}
 	w.log.Warn("deploy failed", "err", failure.Message)
-	w.record(func(state *desired.App) { state.Pending, state.Failure = nil, failure })
+	w.commitBestEffort(func(state *desired.App) { state.Pending, state.Failure = nil, failure })
 	w.observer.restartTimeouts()
 }
 
@@ -220,7 +220,7 @@ func (w *worker) removeReplaced(ctx context.Context) (api.DeployResult, error) {
 // the failure predates this run of the command.
 func (w *worker) restore(ctx context.Context, failure desired.Failure, cause error) error {
 	state, err := w.state(), cause
-	if state.Managed() && !errors.Is(cause, errRuntimeLost) {
+	if state.Managed() && !errors.Is(cause, errRuntimeUnavailable) {
 		waitCtx, cancel := dispatch.Interruptible(ctx)
 		defer cancel()
 		if err = w.converge(waitCtx, disruptedServices(state.Current)); err == nil {
@@ -234,7 +234,7 @@ func (w *worker) restore(ctx context.Context, failure desired.Failure, cause err
 	}
 	message := failure.Message
 	switch {
-	case errors.Is(err, errRuntimeLost):
+	case errors.Is(err, errRuntimeUnavailable):
 		message += "; the state of the instances is unknown, and the deploy will be undone when the runtime is back"
 	case err != nil && state.Current != nil:
 		message += w.sanitize(fmt.Sprintf("; failed to restore revision %d: %v", state.Current.Number, err))
@@ -245,7 +245,7 @@ func (w *worker) restore(ctx context.Context, failure desired.Failure, cause err
 	case len(state.Inherited) > 0:
 		message += "; the unmanaged instances were retained"
 	}
-	if !w.record(func(*desired.App) {}) {
+	if !w.commitBestEffort(func(*desired.App) {}) {
 		message += "; the rollback could not be saved, so restarting the agent may resume the deploy"
 	}
 	return errors.New(withLogs(message, failure.Logs))

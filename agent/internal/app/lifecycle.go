@@ -74,7 +74,7 @@ func runCommand[R any](ctx context.Context, w *worker, verb string, fn func(*wor
 	message := w.sanitize(fmt.Sprintf("%s %s: %v", verb, w.name, err))
 	if stepErr, ok := errors.AsType[*stepError](err); ok {
 		message = withLogs(message, stepErr.logs)
-	} else if errors.Is(err, errRuntimeLost) {
+	} else if errors.Is(err, errRuntimeUnavailable) {
 		message += "; the agent will finish when the runtime is back"
 	}
 	return res, errors.New(message)
@@ -117,7 +117,7 @@ func (w *worker) startServices(ctx context.Context, names []string, restart bool
 					continue
 				}
 				slot.Stopped = false
-				inst, skip := findInstance(instances, *slot), len(names) == 0 && isFinishedTask(*slot)
+				inst, skip := findInstance(instances, *slot), len(names) == 0 && isCompletedOneShot(*slot)
 				if !skip && (restart || inst.State != workload.Running) {
 					requestNewRun(slot, inst)
 				}
@@ -212,7 +212,7 @@ func (w *worker) remove(ctx context.Context, p api.RemovePayload) (api.RemoveRes
 	}
 	var services []string
 	// This proceeds on a full disk, because removing an app frees space.
-	w.record(func(state *desired.App) {
+	w.commitBestEffort(func(state *desired.App) {
 		state.Removing, state.Pending, state.Failure, state.Inherited = true, nil, nil, nil
 		state.Runtimes = addRuntimes(state.Runtimes, instances)
 		if rev := state.Current; rev != nil {

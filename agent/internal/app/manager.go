@@ -4,6 +4,10 @@
 // commands, a worker per app runs the same loop to finish interrupted operations
 // and repair drift, with or without the server. The plan package decides which
 // steps to take. See PROTOCOL.md, "Command kinds" and "Reports".
+//
+// An instance is a container or process. A slot ([desired.Slot]) is the desired
+// state of one replica of a service. Instances are unmanaged if the agent has no
+// desired state for their app.
 package app
 
 import (

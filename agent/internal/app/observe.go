@@ -207,7 +207,7 @@ func (o *observer) probeResult(rev *desired.Revision, inst workload.Instance, h 
 // reboots. It skips the replicas in busy, which have a step in progress that may
 // have changed them since the observation.
 func (w *worker) recordOutcomes(observed plan.Observed, busy map[string]plan.Step) {
-	w.record(func(state *desired.App) {
+	w.commitBestEffort(func(state *desired.App) {
 		rev := state.Target()
 		if rev == nil {
 			return

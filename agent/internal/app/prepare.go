@@ -57,15 +57,15 @@ func (w *worker) prepare(ctx context.Context, rev *desired.Revision, p api.Deplo
 func (w *worker) resolveImages(ctx context.Context, rev *desired.Revision, p api.DeployPayload) error {
 	// Services with the same request share the result, even if the tag moves.
 	var requests []docker.ImageRequest
-	var users [][]string
+	var services [][]string // the services that share each request
 	for _, service := range rev.Spec.ServiceNames() {
 		pin, pinned := p.Images[service]
 		req := w.imageRequest(rev, service, pin, pinned && p.ExactImages)
 		i := slices.IndexFunc(requests, func(r docker.ImageRequest) bool { return reflect.DeepEqual(r, req) })
 		if i < 0 {
-			i, requests, users = len(requests), append(requests, req), append(users, nil)
+			i, requests, services = len(requests), append(requests, req), append(services, nil)
 		}
-		users[i] = append(users[i], service)
+		services[i] = append(services[i], service)
 	}
 	images := make([]docker.Image, len(requests))
 	group, ctx := errgroup.WithContext(ctx)
@@ -73,7 +73,7 @@ func (w *worker) resolveImages(ctx context.Context, rev *desired.Revision, p api
 	for i, req := range requests {
 		group.Go(func() (err error) {
 			if images[i], err = w.m.cfg.Images.EnsureImage(ctx, req); err != nil {
-				return fmt.Errorf("service %s: %w", users[i][0], err)
+				return fmt.Errorf("service %s: %w", services[i][0], err)
 			}
 			return nil
 		})
@@ -83,7 +83,7 @@ func (w *worker) resolveImages(ctx context.Context, rev *desired.Revision, p api
 	var used []string
 	rev.Images = map[string]api.NodeImage{}
 	for i, image := range images {
-		for _, service := range users[i] {
+		for _, service := range services[i] {
 			rev.Images[service] = image.NodeImage
 		}
 		if image.ID != "" {
@@ -147,7 +147,7 @@ func (w *worker) begin(ctx context.Context, rev *desired.Revision, p api.DeployP
 			slot.Completed = false // a job's work, such as a migration, may have been lost too
 		}
 		neverHealthy := inst.Health == api.Unhealthy && !slot.WasReady
-		if (inst.State != workload.Running || neverHealthy) && !isFinishedTask(*slot) {
+		if (inst.State != workload.Running || neverHealthy) && !isCompletedOneShot(*slot) {
 			requestNewRun(slot, inst)
 		}
 	}
@@ -206,9 +206,9 @@ func mayUseUnpublishedPorts(current *desired.Revision, instances []workload.Inst
 	})
 }
 
-// isFinishedTask reports whether a slot has completed one-time work. It is false
+// isCompletedOneShot reports whether a slot has completed one-time work. It is false
 // for a long-running service that exited cleanly, which a deploy starts again.
-func isFinishedTask(slot desired.Slot) bool { return slot.Completed && !slot.WasReady }
+func isCompletedOneShot(slot desired.Slot) bool { return slot.Completed && !slot.WasReady }
 
 // findInstance returns the instance that belongs to a slot, or the zero value.
 func findInstance(instances []workload.Instance, slot desired.Slot) workload.Instance {

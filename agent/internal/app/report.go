@@ -66,8 +66,8 @@ func (m *Manager) Observe() Observation {
 		// Wait for the first scan, so that one report has both the deployments that
 		// exist and those that are gone. Apps without containers never wait for
 		// Docker.
-		early := !scanned && slices.Contains(states[d.App].Runtimes, api.RuntimeDocker)
-		if early || m.cfg.Commands.Busy(api.Stop.Lane(api.ServicesPayload{App: d.App})) {
+		awaitingScan := !scanned && slices.Contains(states[d.App].Runtimes, api.RuntimeDocker)
+		if awaitingScan || m.cfg.Commands.Busy(api.Stop.Lane(api.ServicesPayload{App: d.App})) {
 			o.Deployments[i].State = ""
 		}
 	}

@@ -72,7 +72,7 @@ func (w *worker) updateTraffic(ctx context.Context, observed plan.Observed) {
 	maps.DeleteFunc(r.endpoints, func(key endpointKey, _ upstream.Endpoint) bool { return !runs[key.runID] })
 	err := w.switchTraffic(ctx)
 	if err != nil && !r.failing && ctx.Err() == nil {
-		w.event("app_routing_failed", "failed to update routes; will retry: "+err.Error())
+		w.reportWarning("app_routing_failed", "failed to update routes; will retry: "+err.Error())
 	}
 	r.failing = err != nil
 }
@@ -213,7 +213,8 @@ func (w *worker) drain(ctx context.Context, inst workload.Instance) error {
 		timeout = time.Duration(*seconds) * time.Second
 	}
 	if n := w.m.cfg.Ingress.Drain(ctx, w.name, inst.ID, timeout); n > 0 && ctx.Err() == nil {
-		w.event("app_drain_timeout", fmt.Sprintf("stopping %s.%d after %s with requests or streams still open: %d",
+		w.reportWarning("app_drain_timeout", fmt.Sprintf(
+			"stopping %s.%d after %s with requests or streams still open: %d",
 			inst.Service, inst.Replica, timeout, n))
 	}
 	return ctx.Err()

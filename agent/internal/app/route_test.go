@@ -16,7 +16,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// fakeIngress records switches and drains among the fake engine's changes.
+// fakeIngress appends traffic switches and drains to engine.changes.
 type fakeIngress struct {
 	enabled atomic.Bool
 	engine  *fakeRuntime // its lock guards the fields below
@@ -114,7 +114,7 @@ func TestUnhealthyInstanceStaysOutOfRotationDuringDeploy(t *testing.T) {
 
 func TestImageVolumeForcesStopFirst(t *testing.T) {
 	withRoutedApp(t, func(f *fixture) {
-		f.worker("shop").record(func(state *desired.App) { state.Current.Volumes = []string{"web.1:/data"} })
+		f.worker("shop").commitBestEffort(func(state *desired.App) { state.Current.Volumes = []string{"web.1:/data"} })
 		res, err := f.deploy(2, webOnlySpec(routedService("B")))
 		f.must(nil, err)
 		f.wantText(res.Warnings, "stop-first because its image declares a volume")
@@ -138,7 +138,7 @@ func TestOldInstanceRunsUntilTrafficHasSwitched(t *testing.T) {
 
 func TestFailureIncludesLogsFromSlowEngine(t *testing.T) {
 	withFixture(t, func(f *fixture) {
-		f.engine.tailDelay = 2 * optionalTimeout
+		f.engine.tailDelay = 2 * bestEffortTimeout
 		env := map[string]string{"EXIT": "3", "LOG": "oh no"}
 		_, err := f.deploy(1, webOnlySpec(api.Service{Image: "web", Env: env}))
 		f.wantText(err, "oh no")

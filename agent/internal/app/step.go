@@ -71,7 +71,7 @@ func (w *worker) create(ctx context.Context, slot desired.Slot, observed plan.Ob
 		}
 		spec.ImageID = image.ID
 	}
-	w.record(func(state *desired.App) {
+	w.commitBestEffort(func(state *desired.App) {
 		state.UpdateSlot(slot.Identity(), func(s *desired.Slot) { s.OwnerIDs = owners })
 	})
 	ctx, cancel := withGracePeriod(ctx)
@@ -140,7 +140,7 @@ func (w *worker) start(ctx context.Context, inst workload.Instance, observed pla
 		if err := w.prepareStorage(ctx, *slot); err != nil {
 			return err
 		}
-		w.record(func(state *desired.App) {
+		w.commitBestEffort(func(state *desired.App) {
 			state.UpdateSlot(inst.Identity, func(s *desired.Slot) {
 				requestNewRun(s, inst)
 				s.BootID = observed.BootID
@@ -182,7 +182,7 @@ func withGracePeriod(parent context.Context) (context.Context, context.CancelFun
 // if the agent is killed.
 func (w *worker) stop(ctx context.Context, inst workload.Instance) error {
 	markObsolete := func(inst workload.Instance) {
-		w.record(func(state *desired.App) {
+		w.commitBestEffort(func(state *desired.App) {
 			state.UpdateSlot(inst.Identity, func(s *desired.Slot) { requestNewRun(s, inst) })
 		})
 	}

@@ -158,6 +158,6 @@ func (w *worker) warnAboutLostVolumes(rev *desired.Revision, lost []string) {
 	for _, key := range lost {
 		warning := "volume " + key + " no longer exists; services that mount it start with an empty one"
 		rev.Warnings = append(rev.Warnings, warning)
-		w.event("app_volume_lost", warning)
+		w.reportWarning("app_volume_lost", warning)
 	}
 }

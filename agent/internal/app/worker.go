@@ -21,8 +21,8 @@ import (
 const (
 	// queryTimeout bounds a read-only request to a runtime.
 	queryTimeout = 20 * time.Second
-	// optionalTimeout bounds a request whose response is not essential.
-	optionalTimeout = 5 * time.Second
+	// bestEffortTimeout bounds a request whose response is not essential.
+	bestEffortTimeout = 5 * time.Second
 	// cleanupRetryDelay is the time between attempts to finish an operation.
 	cleanupRetryDelay = 10 * time.Second
 )
@@ -88,7 +88,7 @@ func (w *worker) run(ctx context.Context) {
 	case w.lock <- struct{}{}:
 		w.observer.reset()
 		<-w.lock
-	case <-time.After(optionalTimeout): // a stuck command must not block shutdown
+	case <-time.After(bestEffortTimeout): // a stuck command must not block shutdown
 	}
 }
 
@@ -163,9 +163,10 @@ func (w *worker) commit(change func(*desired.App)) error {
 	return nil
 }
 
-// record is like commit, but applies the change even if it cannot be saved, so
-// that a full disk does not prevent a repair. Later calls retry the write.
-func (w *worker) record(change func(*desired.App)) (saved bool) {
+// commitBestEffort is like commit, but applies the change even if it cannot be
+// saved, so that a full disk does not prevent a repair. Later calls retry the
+// write.
+func (w *worker) commitBestEffort(change func(*desired.App)) (saved bool) {
 	w.writeMu.Lock()
 	defer w.writeMu.Unlock()
 	next := w.state().Clone()
@@ -235,7 +236,7 @@ func (w *worker) discover(ctx context.Context, wanted api.Runtime) ([]workload.I
 	optional := wanted == api.RuntimeProcess || len(processes) > 0
 	if optional {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, optionalTimeout)
+		ctx, cancel = context.WithTimeout(ctx, bestEffortTimeout)
 		defer cancel()
 	}
 	containers, err := w.runtime(api.RuntimeDocker).List(ctx, w.name)
@@ -256,8 +257,8 @@ func addRuntimes(names []api.Runtime, instances []workload.Instance) []api.Runti
 	return slices.Compact(names)
 }
 
-// event logs a warning and reports it to the server.
-func (w *worker) event(kind, message string) {
+// reportWarning logs a warning and sends it to the server as an event.
+func (w *worker) reportWarning(kind, message string) {
 	message = w.sanitize(message)
 	w.log.Warn(message, "event", kind)
 	w.m.cfg.Events.Record(kind, "app "+w.name+": "+message)

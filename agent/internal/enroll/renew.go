@@ -84,7 +84,7 @@ func (r *Renewer) RenewIfDue(ctx context.Context) {
 }
 
 func (r *Renewer) due() bool {
-	if !r.link.Now().Before(r.node.Identity().RenewAt(api.Backdate)) {
+	if !r.link.Now().Before(r.node.Identity().RenewAt(api.CertificateBackdate)) {
 		return true
 	}
 	r.mu.Lock()

@@ -174,7 +174,7 @@ func (a authority) certificate(node, csr string) string {
 	}
 	return seal.EncodeCertificate(a.sign(&x509.Certificate{
 		SerialNumber: serial, Subject: pkix.Name{CommonName: node},
-		NotBefore: testTime.Add(-api.Backdate), NotAfter: testTime.Add(api.CertificateTTL),
+		NotBefore: testTime.Add(-api.CertificateBackdate), NotAfter: testTime.Add(api.CertificateTTL),
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}, a.cert, request.PublicKey))
 }

@@ -351,7 +351,7 @@ func TestRenewAtIsJitteredAroundMidpoint(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		at := id.RenewAt(api.Backdate)
+		at := id.RenewAt(api.CertificateBackdate)
 		if at.Before(earliest) || at.After(latest) {
 			t.Fatalf("renewed at %v, want %v to %v", at, earliest, latest)
 		}
@@ -376,7 +376,8 @@ func TestRenewAtIsStableAcrossRestarts(t *testing.T) {
 	f.reopen()
 	again, err := f.Identity()
 	f.must(err)
-	if !first.RenewAt(api.Backdate).Equal(again.RenewAt(api.Backdate)) {
-		t.Errorf("RenewAt() changed from %v to %v", first.RenewAt(api.Backdate), again.RenewAt(api.Backdate))
+	if !first.RenewAt(api.CertificateBackdate).Equal(again.RenewAt(api.CertificateBackdate)) {
+		t.Errorf("RenewAt() changed from %v to %v",
+			first.RenewAt(api.CertificateBackdate), again.RenewAt(api.CertificateBackdate))
 	}
 }

@@ -15,7 +15,8 @@ type HeartbeatTrigger struct {
 	hello atomic.Bool
 }
 
-// NewHeartbeatTrigger returns a trigger with a hello pending.
+// NewHeartbeatTrigger returns a trigger with a hello (the heartbeat field with
+// host details) pending.
 func NewHeartbeatTrigger() *HeartbeatTrigger {
 	t := &HeartbeatTrigger{Wakeup: loop.NewSignal()}
 	t.RequestHello()

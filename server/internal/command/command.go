@@ -131,11 +131,11 @@ type Command struct {
 	Trace, ParentTrace     trace.Context
 }
 
-// isOpen matches commands that are not in a terminal state. SQLite uses the
-// partial index of open commands only if a query contains this exact
+// isUnfinished matches commands that are not in a terminal state. SQLite uses the
+// partial index of unfinished commands only if a query contains this exact
 // expression, so narrower queries must include it too or they scan the node's
 // whole history.
-const isOpen = `c.state IN ('queued', 'delivered', 'acked')`
+const isUnfinished = `c.state IN ('queued', 'delivered', 'acked')`
 
 const selectCommands = `
 	SELECT c.id, c.node_id, n.name, c.kind, c.seq, c.payload, c.requires, c.app_id, c.app, c.batch_id,
@@ -251,7 +251,7 @@ func (s *Service) status(tx *store.Tx, c Command) (api.CommandStatus, error) {
 	if c.State == api.Acked {
 		return status, nil
 	}
-	err = tx.QueryRow(`SELECT COUNT(*) FROM commands c WHERE c.node_id = $1 AND `+isOpen+
+	err = tx.QueryRow(`SELECT COUNT(*) FROM commands c WHERE c.node_id = $1 AND `+isUnfinished+
 		` AND c.state <> 'acked' AND c.seq <= $2`, c.NodeID, c.Seq).Scan(&status.Position)
 	if err != nil {
 		return status, fmt.Errorf("read queue position: %w", err)

@@ -108,7 +108,7 @@ func (s *Service) pendingPage(
 // expired, ordered by seq.
 func (s *Service) listPending(tx *store.Tx, nodeID string, after int64, limit int) ([]Command, error) {
 	rows, err := tx.Query(selectCommands+`
-		WHERE c.node_id = $1 AND `+isOpen+` AND c.state <> 'acked' AND c.seq > $2 AND c.expires_at > $3
+		WHERE c.node_id = $1 AND `+isUnfinished+` AND c.state <> 'acked' AND c.seq > $2 AND c.expires_at > $3
 		ORDER BY c.seq LIMIT $4`,
 		nodeID, after, millis(tx.Now), limit)
 	if err != nil {

@@ -207,7 +207,7 @@ const agentResultRetention = 7 * 24 * time.Hour
 // If hello is true, it adds up to 50 commands that predate a recent server
 // restore and have no result, since the restore may have discarded it.
 func MissingResults(tx *store.Tx, nodeID string, hello bool) ([]string, error) {
-	ids, err := queryIDs(tx, isOpen+` AND c.state = 'acked'`, nodeID)
+	ids, err := queryIDs(tx, isUnfinished+` AND c.state = 'acked'`, nodeID)
 	if err != nil || !hello {
 		return ids, err
 	}

@@ -134,7 +134,7 @@ func (s *Service) draftOperation(id string, op Operation) (d draftBatch, err err
 func (s *Service) sampleCommands(tx *store.Tx, batchID string) ([]api.CommandStatus, error) {
 	ids, err := queryText(tx, `
 		SELECT c.id FROM commands c WHERE c.batch_id <> '' AND c.batch_id = $1
-		ORDER BY c.state = 'succeeded', `+isOpen+`, c.node_id LIMIT $2`, batchID, maxOperationItems)
+		ORDER BY c.state = 'succeeded', `+isUnfinished+`, c.node_id LIMIT $2`, batchID, maxOperationItems)
 	if err != nil {
 		return nil, err
 	}

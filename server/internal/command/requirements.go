@@ -63,5 +63,5 @@ func (s *Service) cancelUnsupported(tx *store.Tx, nodeID string, unsupported fun
 			_, err = s.abortUnacked(tx, c, api.Canceled, string(api.CapabilityMissing))
 		}
 		return err
-	}, `WHERE c.node_id = $1 AND `+isOpen+` AND c.state <> 'acked' ORDER BY c.seq`, nodeID)
+	}, `WHERE c.node_id = $1 AND `+isUnfinished+` AND c.state <> 'acked' ORDER BY c.seq`, nodeID)
 }

@@ -55,8 +55,8 @@ func TestUnackedCommandsAreLostAfterRestore(t *testing.T) {
 			}
 			hello := api.HeartbeatRequest{Hello: &api.Hello{}}
 			// The server must request the result even though the command is unfinished.
-			// It only does so in response to a hello, and the command may expire before
-			// the agent sends another.
+			// It only does so in response to a hello (the heartbeat field with host
+			// details), and the command may expire before the agent sends another.
 			if requested := a.Heartbeat(t, hello).ResultsRequested; !slices.Equal(requested, []string{old}) {
 				t.Errorf("%s: ResultsRequested = %v, want the open command", name, requested)
 			}

@@ -145,7 +145,7 @@ func (s *Service) NodeRemoved(tx *store.Tx, nodeID, reason string) error {
 		}
 		_, err := s.abortUnacked(tx, c, api.Canceled, reason)
 		return err
-	}, `WHERE c.node_id = $1 AND `+isOpen+` ORDER BY c.seq`, nodeID)
+	}, `WHERE c.node_id = $1 AND `+isUnfinished+` ORDER BY c.seq`, nodeID)
 }
 
 // SessionReplaced is called when a new agent session takes over a node. It
@@ -161,7 +161,7 @@ func (s *Service) SessionReplaced(tx *store.Tx, nodeID string, next api.AgentSes
 			return s.transition(tx, c, api.Lost, transitionData{reason: "node_state_reverted"})
 		}
 		return s.transition(tx, c, api.Lost, transitionData{reason: "journal_lost"})
-	}, `WHERE c.node_id = $1 AND `+isOpen+` AND c.state = 'acked' ORDER BY c.seq`, nodeID)
+	}, `WHERE c.node_id = $1 AND `+isUnfinished+` AND c.state = 'acked' ORDER BY c.seq`, nodeID)
 }
 
 // heartbeatReorderWindow is how long after an ack a heartbeat that was sent
@@ -181,7 +181,8 @@ func JournalReverted(tx *store.Tx, nodeID, epoch string, journalSeq int64) (reve
 	err = tx.QueryRow(`
 		SELECT COUNT(*) > 0 FROM commands c JOIN nodes n ON n.id = c.node_id
 		WHERE c.node_id = $1 AND c.seq > $2 AND (c.acked_at > n.state_reverted_at OR c.state = 'acked')
-			AND c.acked_by LIKE $3 AND `+notRecentlyAcked,
+			AND c.acked_by LIKE $3 AND `+
+		notRecentlyAcked,
 		nodeID, journalSeq, epoch+".%", millis(tx.Now.Add(-heartbeatReorderWindow))).Scan(&reverted)
 	if err != nil {
 		return false, fmt.Errorf("check for journal rollback: %w", err)
@@ -198,7 +199,8 @@ const notRecentlyAcked = `(c.acked_by <> n.agent_session OR c.acked_at <= $4)`
 func (s *Service) NodeReverted(tx *store.Tx, nodeID string, journalSeq int64) error {
 	return s.forEach(tx, func(tx *store.Tx, c Command) error {
 		return s.transition(tx, c, api.Lost, transitionData{reason: "node_state_reverted"})
-	}, `WHERE c.node_id = $1 AND `+isOpen+` AND c.seq > $2 AND c.state = $3 AND `+notRecentlyAcked+` ORDER BY c.seq`,
+	}, `WHERE c.node_id = $1 AND `+isUnfinished+` AND c.seq > $2 AND c.state = $3 AND `+
+		notRecentlyAcked+` ORDER BY c.seq`,
 		nodeID, journalSeq, api.Acked, millis(tx.Now.Add(-heartbeatReorderWindow)))
 }
 

@@ -16,6 +16,7 @@ import (
 // app name and the command ID. It skips the rule if the agent has no process
 // runtime.
 func (a *agentFixture) deploySleep(ctx context.Context) (app, command string, err error) {
+	// A hello is the heartbeat field with host details, including the runtimes.
 	heartbeat, err := a.waitFor(ctx, "a hello with runtimes", 0, func(x exchange) bool {
 		h := helloOf(x)
 		return x.is(api.Heartbeat, "") && h != nil && h.Runtimes != nil

@@ -104,7 +104,7 @@ func (ic *interceptor) begin(r *http.Request, body []byte) *exchange {
 	ic.mu.Lock()
 	defer ic.mu.Unlock()
 	// Checked under the lock, so that a killed agent's request is never logged
-	// after a later call of mark.
+	// after a later call to [interceptor.mark].
 	if !ic.isLive(r.RemoteAddr) {
 		panic(http.ErrAbortHandler)
 	}

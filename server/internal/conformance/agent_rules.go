@@ -55,6 +55,7 @@ var agentRules = []rule[*agentFixture]{
 		"the agent opens a stream, and still receives commands if it is blocked",
 	},
 	{
+		// A hello is the heartbeat field with host details.
 		"Heartbeat", Core, (*agentFixture).checkHelloOnRequest,
 		"a requested hello is sent with the next heartbeat",
 	},

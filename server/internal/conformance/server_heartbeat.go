@@ -220,6 +220,7 @@ func (s *serverFixture) checkHeartbeatResponse(ctx context.Context, n *node) err
 		return expected("server_time, next_heartbeat_s, cursors.trust, cursors.commands and hello_requested",
 			fmt.Sprintf("%+v", res))
 	}
+	// A hello is the heartbeat field with host details.
 	hello := api.HeartbeatRequest{Hello: &api.Hello{Hostname: "conformance"}}
 	if _, err := n.heartbeat(ctx, hello); err != nil {
 		return err

@@ -59,6 +59,7 @@ func (s *serverFixture) checkRequiredCapabilities(ctx context.Context, n *node) 
 	if err := expectCode("an ack without the capability", err, api.CommandCanceled); err != nil {
 		return err
 	}
+	// A hello is the heartbeat field with host details and capabilities.
 	if _, err := n.heartbeat(ctx, api.HeartbeatRequest{Hello: &api.Hello{Hostname: "conformance"}}); err != nil {
 		return err
 	}

@@ -84,7 +84,7 @@ func serveAction(r *request) error {
 	}
 	// Accept only requests from the console's JavaScript. A dialog's text comes from
 	// the query, so a crafted link could name one target and act on another.
-	if !r.fromScript() {
+	if !r.fromJavaScript() {
 		return api.Errorf(api.Invalid, "actions must be started from a console page, with JavaScript enabled")
 	}
 	if r.Method == http.MethodPost {
@@ -206,7 +206,7 @@ func (a action[Req, Res]) submitBulk(r *request, requests []Req) error {
 	return a.writeSuccess(r, "")
 }
 
-// writeSuccess instructs the script to show the action's message and to open
+// writeSuccess instructs the console's JavaScript to show the action's message and to open
 // location, or to refresh the page if location is empty.
 func (a action[Req, Res]) writeSuccess(r *request, location string) error {
 	r.w.Header().Set("Content-Type", "application/json")

@@ -141,7 +141,7 @@ func (c *Console) authenticated(pattern string, handle func(*request) error) {
 		if r.Header.Get("Accept") == eventStream {
 			return reportSignedOut(r)
 		}
-		if r.fromScript() {
+		if r.fromJavaScript() {
 			return api.Errorf(api.OperatorTokenInvalid,
 				"you are signed out; sign in again in another tab to keep what you entered here")
 		}

@@ -18,22 +18,22 @@ func templateFuncs(clock func() time.Time, appLimited bool) template.FuncMap {
 	return template.FuncMap{
 		"appLimited": func() bool { return appLimited },
 
-		"static":   func(file string) string { return "/static/" + staticVersion() + "/" + file },
-		"relative": func(t time.Time) string { return relativeTime(t, clock()) },
-		"rfc3339":  func(t time.Time) string { return t.UTC().Format(time.RFC3339) },
-		"bytes":    func(n int64) string { return humanize.IBytes(uint64(max(n, 0))) },
-		"count":    count,
-		"join":     func(items []string) string { return strings.Join(items, ", ") },
-		"names":    listNames,
-		"title":    titleFor,
-		"short":    func(s string) string { return digestPattern.ReplaceAllString(s, "$1") },
-		"code":     markCode,
-		"shortIDs": shortIDs,
-		"omitIDs":  func(s string) string { return spacedIDPattern.ReplaceAllString(s, "") },
-		"excerpt":  excerpt,
-		"json":     indentJSON,
-		"tier":     describeTier,
-		"empty":    func(icon, title, text string) emptyState { return emptyState{icon, title, text} },
+		"static":      func(file string) string { return "/static/" + staticVersion() + "/" + file },
+		"relative":    func(t time.Time) string { return relativeTime(t, clock()) },
+		"rfc3339":     func(t time.Time) string { return t.UTC().Format(time.RFC3339) },
+		"bytes":       func(n int64) string { return humanize.IBytes(uint64(max(n, 0))) },
+		"count":       count,
+		"join":        func(items []string) string { return strings.Join(items, ", ") },
+		"names":       listNames,
+		"title":       titleFor,
+		"shortDigest": func(s string) string { return digestPattern.ReplaceAllString(s, "$1") },
+		"code":        formatInlineCode,
+		"shortIDs":    shortIDs,
+		"omitIDs":     func(s string) string { return spacedIDPattern.ReplaceAllString(s, "") },
+		"excerpt":     excerpt,
+		"json":        indentJSON,
+		"tier":        describeTier,
+		"empty":       func(icon, title, text string) emptyState { return emptyState{icon, title, text} },
 
 		"status":          statusOf,
 		"progressStatus":  progressStatus,
@@ -106,9 +106,9 @@ func indentJSON(data json.RawMessage) string {
 	return string(value)
 }
 
-// markCode escapes s and formats the parts between backticks as code. Use it
+// formatInlineCode escapes s and formats the parts between backticks as code. Use it
 // only for the server's own messages, since text from nodes must stay literal.
-func markCode(s string) template.HTML {
+func formatInlineCode(s string) template.HTML {
 	return template.HTML(backtickPattern.ReplaceAllString(template.HTMLEscapeString(s), "<code>$1</code>"))
 }
 

@@ -29,7 +29,7 @@ type attentionItem struct {
 type tile struct{ Label, Value, Suffix, URL string }
 
 func loadOverview(r *request) overviewPage {
-	short := api.PageRequest{Limit: overviewRows}
+	firstRows := api.PageRequest{Limit: overviewRows}
 	fleet := get(r, api.GetStatus, api.StatusRequest{})
 	apps := get(r, api.ListApps, api.ListAppsRequest{PageRequest: api.PageRequest{Limit: api.MaxPage}})
 	alerts := get(r, api.ListAlerts, api.ListAlertsRequest{State: api.AlertFiring})
@@ -37,9 +37,9 @@ func loadOverview(r *request) overviewPage {
 	p := overviewPage{
 		Attention: needsAttention(fleet, alerts.Items, apps.Items, paused.Items),
 		NodeCount: sum(fleet.Nodes),
-		Nodes:     get(r, api.ListNodes, api.ListNodesRequest{PageRequest: short, Joined: true}).Items,
+		Nodes:     get(r, api.ListNodes, api.ListNodesRequest{PageRequest: firstRows, Joined: true}).Items,
 		Apps:      apps.Items[:min(len(apps.Items), overviewRows)],
-		Events:    get(r, api.ListEvents, api.ListEventsRequest{PageRequest: short, NewestFirst: true}).Items,
+		Events:    get(r, api.ListEvents, api.ListEventsRequest{PageRequest: firstRows, NewestFirst: true}).Items,
 	}
 	p.Attention = append(p.Attention, failingChannels(r)...)
 	running := 0
@@ -50,8 +50,8 @@ func loadOverview(r *request) overviewPage {
 	}
 	p.Tiles = []tile{
 		{"Nodes online", strconv.Itoa(fleet.Nodes[api.Online]), "of " + strconv.Itoa(p.NodeCount), "/nodes"},
-		{"Apps running", strconv.Itoa(running), "of " + pageCount(apps), "/apps"},
-		{"Alerts firing", pageCount(alerts), "", "/alerts"},
+		{"Apps running", strconv.Itoa(running), "of " + formatItemCount(apps), "/apps"},
+		{"Alerts firing", formatItemCount(alerts), "", "/alerts"},
 		{"Unfinished commands", strconv.Itoa(sum(fleet.Commands)), "", "/commands"},
 	}
 	return p
@@ -80,8 +80,8 @@ func sum[K comparable](counts map[K]int) (total int) {
 	return total
 }
 
-// pageCount returns the number of items, followed by "+" if there are more.
-func pageCount[T any](page api.Page[T]) string {
+// formatItemCount returns the number of items, followed by "+" if there are more.
+func formatItemCount[T any](page api.Page[T]) string {
 	if page.Next != "" {
 		return strconv.Itoa(len(page.Items)) + "+"
 	}

@@ -66,7 +66,7 @@ func renderPage[T any](r *request, status int, name, section string, data T) err
 	return r.render(status, name, "layout", view[T]{layout{r, section}, data})
 }
 
-// renderFragment writes one component for the script to insert into the page.
+// renderFragment writes one component for the console's JavaScript to insert into the page.
 func (r *request) renderFragment(status int, name string, data any) error {
 	return r.render(status, sharedTemplates, name, data)
 }
@@ -89,7 +89,7 @@ func (r *request) render(status int, set, name string, data any) error {
 
 func (r *request) renderError(err error) {
 	e := r.publicError(err)
-	if r.fromScript() {
+	if r.fromJavaScript() {
 		err = r.renderFragment(e.Status, "error", e.Detail)
 	} else {
 		err = renderPage(r, e.Status, "error", "", e)

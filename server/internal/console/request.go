@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// scriptHeader marks requests from the console's script. Other sites cannot
+	// javaScriptHeader marks requests from the console's JavaScript. Other sites cannot
 	// make a browser send it.
-	scriptHeader = "Console-Request"
+	javaScriptHeader = "Console-Request"
 
 	maxFormBytes = 3 * api.MaxBody // URL encoding can triple the size
 	// maxSmallFormBytes applies to anonymous and read-only users.
@@ -61,7 +61,7 @@ func (r *request) parseForm() error {
 	return nil
 }
 
-func (r *request) fromScript() bool { return r.Header.Get(scriptHeader) != "" }
+func (r *request) fromJavaScript() bool { return r.Header.Get(javaScriptHeader) != "" }
 
 func (r *request) redirect(location string) error {
 	http.Redirect(r.w, r.Request, location, http.StatusSeeOther)

@@ -28,7 +28,7 @@ var secretActions = map[string]anyAction{
 			{Name: "key", Label: "Variable name", Placeholder: "API_KEY", Required: true},
 			{Name: "value", Label: "Value", Type: "textarea", Required: true},
 		},
-		prepare: func(r *request, d *dialog) { d.set("secret", r.FormValue("in")) },
+		prepare: func(r *request, d *dialog) { d.set("secret", r.FormValue("default_secret")) },
 		build: func(v *form.Values) api.SetSecretRequest {
 			values := map[string]string{v.String("key"): v.Secret("value")}
 			return api.SetSecretRequest{Secret: v.String("secret"), Values: values}

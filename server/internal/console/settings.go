@@ -23,6 +23,7 @@ func loadSettings(r *request) settingsPage {
 	}
 }
 
+// tiers are the privilege levels that limit which commands a node accepts.
 var tiers = form.Options(
 	"0", "0: read-only", "1", "1: start and stop apps", "2", "2: deploy apps", "3", "3: full control")
 

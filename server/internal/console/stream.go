@@ -19,7 +19,7 @@ const (
 )
 
 // Bounds on the time between the messages of streamChanges. Metrics and relative
-// times change without events, and the script treats silence as a lost connection.
+// times change without events, and the console's JavaScript treats silence as a lost connection.
 const (
 	minRefreshInterval = 500 * time.Millisecond
 	maxRefreshInterval = 10 * time.Second

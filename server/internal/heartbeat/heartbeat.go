@@ -111,7 +111,8 @@ func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res 
 }
 
 // fillResponse sets the fields of res that come from the database. The node's
-// name and deployments are sent only in response to a hello.
+// name and deployments are sent only if the heartbeat included the hello field
+// (host details).
 func (s *Service) fillResponse(tx *store.Tx, nodeID string, hello bool, res *api.HeartbeatResponse) (err error) {
 	if res.Cursors, err = s.loadCursors(tx, nodeID); err != nil {
 		return err

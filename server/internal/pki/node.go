@@ -29,7 +29,7 @@ func (a *Authority) NodeCertificate(
 	}
 	c, err = issuer.issue(&x509.Certificate{
 		Subject:     pkix.Name{CommonName: nodeID},
-		NotBefore:   now.Add(-api.Backdate),
+		NotBefore:   now.Add(-api.CertificateBackdate),
 		NotAfter:    now.Add(api.CertificateTTL),
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}, now, key)

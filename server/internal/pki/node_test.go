@@ -77,8 +77,10 @@ func TestNodeCertificateUsesOnlyCSRKey(t *testing.T) {
 	if !key.Public().(ed25519.PublicKey).Equal(c.PublicKey) || c.Subject.String() != "CN=node_1" {
 		t.Errorf("subject = %s, want CN=node_1 with the CSR's key", c.Subject)
 	}
-	if !c.NotBefore.Equal(startTime().Add(-api.Backdate)) || !c.NotAfter.Equal(startTime().Add(api.CertificateTTL)) {
-		t.Errorf("validity = %v to %v, want Backdate before now to CertificateTTL after", c.NotBefore, c.NotAfter)
+	if !c.NotBefore.Equal(startTime().Add(-api.CertificateBackdate)) ||
+		!c.NotAfter.Equal(startTime().Add(api.CertificateTTL)) {
+		t.Errorf("validity = %v to %v, want CertificateBackdate before now to CertificateTTL after",
+			c.NotBefore, c.NotAfter)
 	}
 	if !slices.Equal(c.ExtKeyUsage, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}) || len(c.UnknownExtKeyUsage) > 0 ||
 		c.KeyUsage != x509.KeyUsageDigitalSignature || c.IsCA {

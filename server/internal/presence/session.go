@@ -17,8 +17,8 @@ type session struct {
 	sequence    sequenceTracker
 	journalSeq  int64                // highest command seq in the agent's journal; math.MaxInt64 if unknown
 	capacity    api.HeartbeatRequest // only the CPU, memory and disk fields are set
-	hello       *api.Hello
-	helloWanted bool // another hello was requested
+	hello       *api.Hello           // the heartbeat field with host details
+	helloWanted bool                 // the agent must resend its hello
 	process     *api.ProcessStats
 	transport   *api.TransportStatus
 	proxy       *api.Proxy // nil unless the node uses signed mode
