@@ -99,7 +99,7 @@ func (s *Service) changeBatch(
 		return api.Batch{}, err
 	}
 	fault.CrashPoint("batch changed")
-	if err := s.advance(context.WithoutCancel(ctx), id); err != nil {
+	if err := s.advanceBatch(context.WithoutCancel(ctx), id); err != nil {
 		return api.Batch{}, err
 	}
 	return s.GetBatch(ctx, api.BatchRequest{ID: id})
@@ -112,9 +112,9 @@ type batch struct {
 	seq            int64 // order in which the running batches started
 	ttl            time.Duration
 	origin         origin
-	unfinished     int // commands that are queued, delivered or acked
-	recentFailures int // since the batch was last resumed
-	restored       bool
+	unfinished     int  // commands that are queued, delivered or acked
+	recentFailures int  // failures since the batch was last resumed
+	restored       bool // was running in the backup that the server was restored from
 }
 
 const (
@@ -201,12 +201,12 @@ func inCanceledBatch(tx *store.Tx, c Command) (bool, error) {
 	if c.BatchID == "" {
 		return false, nil
 	}
-	found, err := queryText(tx, `SELECT id FROM batches WHERE id = $1 AND state = 'canceled'`, c.BatchID)
+	found, err := queryStrings(tx, `SELECT id FROM batches WHERE id = $1 AND state = 'canceled'`, c.BatchID)
 	return len(found) > 0, err
 }
 
-// queryText runs a query on the batch tables that returns one column.
-func queryText(tx *store.Tx, query string, args ...any) ([]string, error) {
+// queryStrings runs a query on the batch tables that returns one column.
+func queryStrings(tx *store.Tx, query string, args ...any) ([]string, error) {
 	rows, err := tx.Query(query, args...)
 	if err != nil {
 		return nil, fmt.Errorf("query batches: %w", err)

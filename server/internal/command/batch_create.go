@@ -62,7 +62,7 @@ func (s *Service) CreateBatch(
 		return res, err
 	}
 	fault.CrashPoint("batch stored")
-	if err := s.advance(context.WithoutCancel(ctx), d.id); err != nil {
+	if err := s.advanceBatch(context.WithoutCancel(ctx), d.id); err != nil {
 		return res, err
 	}
 	res.WaitApplied = req.Wait > 0
@@ -172,12 +172,12 @@ func addMembers(tx *store.Tx, batchID string, members []member) error {
 	return nil
 }
 
-// addLateJoiners adds newly matching nodes to a batch, unless it has stopped
-// running since it was read and would never send them a command.
+// addLateJoiners adds newly matching nodes to a batch. It does nothing if the batch
+// is no longer running, because the nodes might never receive a command.
 func (s *Service) addLateJoiners(ctx context.Context, id string, labels api.Labels) error {
 	var joiners []member
 	err := s.store.View(ctx, func(tx *store.Tx) error {
-		known, err := queryText(tx, `SELECT node_id FROM batch_nodes WHERE batch_id = $1`, id)
+		known, err := queryStrings(tx, `SELECT node_id FROM batch_nodes WHERE batch_id = $1`, id)
 		if err != nil {
 			return err
 		}

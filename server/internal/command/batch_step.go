@@ -33,7 +33,7 @@ func (s *Service) Advance(ctx context.Context) error {
 		if b.LateJoiners && !b.PausedByRestore {
 			err = errors.Join(err, s.addLateJoiners(ctx, b.ID, b.Labels))
 		}
-		err = errors.Join(err, s.refreshOnline(ctx, b.ID), s.advance(ctx, b.ID))
+		err = errors.Join(err, s.refreshOnline(ctx, b.ID), s.advanceBatch(ctx, b.ID))
 	}
 	return err
 }
@@ -43,7 +43,7 @@ func (s *Service) Advance(ctx context.Context) error {
 func (s *Service) refreshOnline(ctx context.Context, id string) error {
 	var changed []string
 	err := s.store.View(ctx, func(tx *store.Tx) (err error) {
-		changed, err = queryText(tx, `
+		changed, err = queryStrings(tx, `
 			SELECT n.id FROM batch_nodes m JOIN nodes n ON n.id = m.node_id
 			WHERE m.batch_id = $1 AND m.state = '' AND m.online <> n.online`, id)
 		return err
@@ -67,9 +67,9 @@ func (s *Service) refreshOnline(ctx context.Context, id string) error {
 	return nil
 }
 
-// advance queues as many commands as the batch's limits allow. If the batch is
+// advanceBatch queues as many commands as the batch's limits allow. If the batch is
 // canceled, it cancels the unacked commands instead.
-func (s *Service) advance(ctx context.Context, id string) error {
+func (s *Service) advanceBatch(ctx context.Context, id string) error {
 	for more := true; more; {
 		err := s.store.Update(ctx, func(tx *store.Tx) error {
 			b, err := lockBatch(tx, id)
@@ -114,7 +114,7 @@ func (s *Service) stepBatch(tx *store.Tx, b batch, limit int) (more bool, err er
 	if b.MaxParallel > 0 {
 		limit = min(limit, b.MaxParallel-b.unfinished)
 	}
-	next, err := queryText(tx, `
+	next, err := queryStrings(tx, `
 		SELECT node_id FROM batch_nodes WHERE batch_id = $1 AND state = ''
 		ORDER BY online DESC, node_name LIMIT $2`, b.ID, max(limit, 1))
 	switch {

@@ -198,9 +198,9 @@ func redactPayload(kind string, payload json.RawMessage) json.RawMessage {
 	return json.RawMessage(`{}`) // a payload from another version may contain anything
 }
 
-// document returns the JSON that is signed and sent to the agent. It is
+// jsonToSign returns the JSON that is signed and sent to the agent. It is
 // identical for every delivery.
-func (c Command) document() ([]byte, error) {
+func (c Command) jsonToSign() ([]byte, error) {
 	return json.Marshal(api.Command{
 		ID:        c.ID,
 		Kind:      c.Kind,

@@ -118,7 +118,7 @@ func (s *Service) listPending(tx *store.Tx, nodeID string, after int64, limit in
 }
 
 func (s *Service) encodeItem(c Command) (json.RawMessage, error) {
-	encoded, err := c.document()
+	encoded, err := c.jsonToSign()
 	if err != nil {
 		return nil, fmt.Errorf("encode command: %w", err)
 	}
@@ -180,7 +180,7 @@ func (s *Service) ack(
 ) (res api.AckResponse, rejection, err error) {
 	switch c.State {
 	case api.Acked:
-		if rejection, err = s.ackAgain(tx, c, caller.Session); rejection != nil || err != nil {
+		if rejection, err = s.handleRepeatedAck(tx, c, caller.Session); rejection != nil || err != nil {
 			return res, rejection, err
 		}
 	case api.Queued, api.Delivered:
@@ -226,9 +226,9 @@ func (s *Service) abortAtAck(tx *store.Tx, c Command, cause *api.Error) (rejecti
 	return terminalAckError(api.Lost, c), s.transition(tx, c, api.Lost, transitionData{reason: string(cause.Code)})
 }
 
-// ackAgain handles the ack of a command that is already acked. It accepts only
+// handleRepeatedAck handles the ack of a command that is already acked. It accepts only
 // the same session, or a restarted agent that has the same journal.
-func (s *Service) ackAgain(tx *store.Tx, c Command, session api.AgentSession) (rejection, err error) {
+func (s *Service) handleRepeatedAck(tx *store.Tx, c Command, session api.AgentSession) (rejection, err error) {
 	ackedBy, err := api.ParseAgentSession(c.AckedBy)
 	if err != nil {
 		return nil, fmt.Errorf("parse acking session: %w", err)

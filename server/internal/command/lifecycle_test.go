@@ -75,7 +75,8 @@ func TestTwoProcessesRaceForAnAck(t *testing.T) {
 }
 
 // An agent process may repeat the ack of an earlier process that used the same
-// journal, but not that of a later one.
+// journal, but not that of a later one. A session ID identifies the process. It
+// consists of the journal's ID (epoch), the agent's start count and a random value.
 func TestRestartedAgentCanRepeatAck(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")

@@ -29,42 +29,42 @@ type response struct {
 	code  api.Code
 }
 
-// register is the sequential model of one command. The queue guarantees that
+// sequentialModel is the expected state of one command. The queue guarantees that
 // every operation reads and updates it atomically.
-type register struct {
-	state       api.State
-	ackedBy     string
-	first, late api.Outcome
+type sequentialModel struct {
+	state                   api.State
+	ackedBy                 string
+	firstResult, lateResult api.Outcome
 }
 
 // apply returns the expected response and the next state. Valid transitions
 // come from [api.State.CanTransitionTo].
-func (r register) apply(op operation) (response, register) {
+func (m sequentialModel) apply(op operation) (response, sequentialModel) {
 	switch op.verb {
 	case "enqueue":
-		r.state = api.Queued
-		return response{}, r
+		m.state = api.Queued
+		return response{}, m
 	case "get":
-		return response{state: r.state}, r
+		return response{state: m.state}, m
 	case "fetch":
-		if !r.cancelable() || op.expired {
-			return response{}, r
+		if !m.cancelable() || op.expired {
+			return response{}, m
 		}
-		r.state = api.Delivered
-		return response{state: r.state}, r
+		m.state = api.Delivered
+		return response{state: m.state}, m
 	case "expire":
-		if r.cancelable() && op.expired {
-			r.state = api.Expired
+		if m.cancelable() && op.expired {
+			m.state = api.Expired
 		}
-		return response{}, r
+		return response{}, m
 	case "ack":
-		return r.ack(op)
+		return m.ack(op)
 	case "result":
-		return r.result(op)
+		return m.result(op)
 	case "cancel":
-		return r.terminate(api.Canceled, map[api.State]api.Code{api.Acked: api.CommandAcked})
+		return m.terminate(api.Canceled, map[api.State]api.Code{api.Acked: api.CommandAcked})
 	case "abandon":
-		return r.terminate(api.Abandoned, map[api.State]api.Code{
+		return m.terminate(api.Abandoned, map[api.State]api.Code{
 			api.Queued: api.CommandNotAcked, api.Delivered: api.CommandNotAcked,
 		})
 	}
@@ -72,56 +72,56 @@ func (r register) apply(op operation) (response, register) {
 }
 
 // cancelable reports whether the command is still waiting for an ack.
-func (r register) cancelable() bool { return r.state.CanTransitionTo(api.Canceled) }
+func (m sequentialModel) cancelable() bool { return m.state.CanTransitionTo(api.Canceled) }
 
-func (r register) ack(op operation) (response, register) {
+func (m sequentialModel) ack(op operation) (response, sequentialModel) {
 	switch {
-	case r.cancelable() && op.expired:
-		r.state = api.Expired
-	case r.cancelable():
-		r.state, r.ackedBy = api.Acked, op.session
+	case m.cancelable() && op.expired:
+		m.state = api.Expired
+	case m.cancelable():
+		m.state, m.ackedBy = api.Acked, op.session
 	}
-	switch r.state {
+	switch m.state {
 	case api.Acked:
-		if r.ackedBy != op.session {
-			return response{code: api.AckedElsewhere}, r
+		if m.ackedBy != op.session {
+			return response{code: api.AckedElsewhere}, m
 		}
-		return response{state: api.Acked}, r
+		return response{state: api.Acked}, m
 	case api.Expired:
-		return response{code: api.CommandExpired}, r
+		return response{code: api.CommandExpired}, m
 	case api.Canceled:
-		return response{code: api.CommandCanceled}, r
+		return response{code: api.CommandCanceled}, m
 	case api.Lost, api.Abandoned:
-		return response{code: api.CommandLost}, r
+		return response{code: api.CommandLost}, m
 	}
-	return response{code: api.CommandFinished}, r
+	return response{code: api.CommandFinished}, m
 }
 
-func (r register) result(op operation) (response, register) {
+func (m sequentialModel) result(op operation) (response, sequentialModel) {
 	switch to := op.outcome.State(); {
-	case r.state.CanTransitionTo(to):
-		r.state, r.first = to, op.outcome
-	case op.outcome == r.first || op.outcome == r.late: // a retry
-	case (r.state == api.Lost || r.state == api.Abandoned) && r.first+r.late == "":
-		r.late = op.outcome
+	case m.state.CanTransitionTo(to):
+		m.state, m.firstResult = to, op.outcome
+	case op.outcome == m.firstResult || op.outcome == m.lateResult: // a retry
+	case (m.state == api.Lost || m.state == api.Abandoned) && m.firstResult+m.lateResult == "":
+		m.lateResult = op.outcome
 	default:
-		return response{code: api.ResultConflict}, r
+		return response{code: api.ResultConflict}, m
 	}
-	return response{state: r.state}, r
+	return response{state: m.state}, m
 }
 
 // terminate models cancel and abandon, which are idempotent.
-func (r register) terminate(to api.State, errorByState map[api.State]api.Code) (response, register) {
+func (m sequentialModel) terminate(to api.State, errorByState map[api.State]api.Code) (response, sequentialModel) {
 	switch {
-	case r.state.CanTransitionTo(to):
-		r.state = to
-	case r.state == to:
-	case r.state.Terminal():
-		return response{code: api.CommandFinished}, r
+	case m.state.CanTransitionTo(to):
+		m.state = to
+	case m.state == to:
+	case m.state.Terminal():
+		return response{code: api.CommandFinished}, m
 	default:
-		return response{code: errorByState[r.state]}, r
+		return response{code: errorByState[m.state]}, m
 	}
-	return response{state: r.state}, r
+	return response{state: m.state}, m
 }
 
 // linearizable reports whether the history of one command matches some
@@ -129,9 +129,9 @@ func (r register) terminate(to api.State, errorByState map[api.State]api.Code) (
 // its response.
 func linearizable(ops []porcupine.Operation) bool {
 	return porcupine.CheckOperations(porcupine.Model{
-		Init: func() any { return register{} },
+		Init: func() any { return sequentialModel{} },
 		Step: func(before, op, got any) (bool, any) {
-			want, after := before.(register).apply(op.(operation))
+			want, after := before.(sequentialModel).apply(op.(operation))
 			return got == want, after
 		},
 	}, ops)

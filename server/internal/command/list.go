@@ -130,7 +130,7 @@ func skipFinished(tx *store.Tx, ids []string) ([]string, error) {
 func (s *Service) Await(ctx context.Context, ids []string, wait time.Duration) (list []api.CommandStatus, err error) {
 	if wait > 0 {
 		remaining := ids
-		err = s.waitWhile(ctx, wait, ids, func(tx *store.Tx) (open bool, err error) {
+		err = s.waitWhile(ctx, wait, ids, func(tx *store.Tx) (pending bool, err error) {
 			remaining, err = skipFinished(tx, remaining)
 			return len(remaining) > 0, err
 		})
@@ -149,7 +149,7 @@ func (s *Service) Await(ctx context.Context, ids []string, wait time.Duration) (
 // topics, until check returns false, wait elapses, ctx is done or the server
 // shuts down.
 func (s *Service) waitWhile(
-	ctx context.Context, wait time.Duration, topics []string, check func(*store.Tx) (open bool, err error),
+	ctx context.Context, wait time.Duration, topics []string, check func(*store.Tx) (pending bool, err error),
 ) error {
 	sub := s.hub.Subscribe(topics...)
 	defer sub.Unsubscribe()
@@ -157,12 +157,12 @@ func (s *Service) waitWhile(
 	defer timeout.Stop()
 	readCtx := context.WithoutCancel(ctx) // the final check runs even if the client has disconnected
 	for waiting := wait > 0; ; {
-		var open bool
+		var pending bool
 		err := s.store.View(readCtx, func(tx *store.Tx) (err error) {
-			open, err = check(tx)
+			pending, err = check(tx)
 			return err
 		})
-		if err != nil || !open || !waiting {
+		if err != nil || !pending || !waiting {
 			return err
 		}
 		select {
@@ -207,21 +207,21 @@ const agentResultRetention = 7 * 24 * time.Hour
 // If hello is true, it adds up to 50 commands that predate a recent server
 // restore and have no result, since the restore may have discarded it.
 func MissingResults(tx *store.Tx, nodeID string, hello bool) ([]string, error) {
-	ids, err := queryIDs(tx, isUnfinished+` AND c.state = 'acked'`, nodeID)
+	ids, err := queryCommandIDs(tx, isUnfinished+` AND c.state = 'acked'`, nodeID)
 	if err != nil || !hello {
 		return ids, err
 	}
 	// A command's seq is roughly its creation time in Unix milliseconds (see
 	// nextSeq), and the timelines table has one row per restore. This selects
 	// commands from about the last month that predate a recent restore.
-	more, err := queryIDs(tx, `
+	more, err := queryCommandIDs(tx, `
 		c.state IN ('queued', 'delivered', 'lost', 'abandoned') AND c.result = '' AND c.late_result = ''
 		AND c.seq > $2 AND c.seq <= (SELECT COALESCE(MAX(started_at), 0) FROM timelines WHERE started_at > $3)`,
 		nodeID, millis(tx.Now.Add(-agentResultRetention-api.MaxCommandTTL)), millis(tx.Now.Add(-agentResultRetention)))
 	return append(ids, more...), err
 }
 
-func queryIDs(tx *store.Tx, condition string, args ...any) ([]string, error) {
+func queryCommandIDs(tx *store.Tx, condition string, args ...any) ([]string, error) {
 	rows, err := tx.Query(`
 		SELECT c.id FROM commands c WHERE c.node_id = $1 AND `+condition+` ORDER BY c.seq LIMIT 50`, args...)
 	if err != nil {

@@ -17,13 +17,13 @@ import (
 
 // model is an independent reference implementation of one node's queue.
 type model struct {
-	t        *testing.T
-	f        *servertest.Fleet
-	agents   []*servertest.Agent // see agentProcesses
-	holder   api.AgentSession    // holder of the node's session lease
-	start    time.Time
-	active   bool // the node is not revoked
-	commands []*modelCommand
+	t           *testing.T
+	f           *servertest.Fleet
+	agents      []*servertest.Agent // see agentProcesses
+	leaseHolder api.AgentSession    // holder of the node's session lease
+	start       time.Time
+	active      bool // the node is not revoked
+	commands    []*modelCommand
 }
 
 // modelCommand is the expected state of one command.
@@ -158,8 +158,9 @@ func (m *model) ack(t *rapid.T) {
 		m.advanceToAcked(c, a.Session)
 		c.everAcked = true
 	case api.Acked:
-		inherits := a.Session == c.ackedBy || a.Session.Epoch == c.ackedBy.Epoch && a.Session.Starts > c.ackedBy.Starts
-		if !inherits {
+		canTakeOver := a.Session == c.ackedBy ||
+			a.Session.Epoch == c.ackedBy.Epoch && a.Session.Starts > c.ackedBy.Starts
+		if !canTakeOver {
 			wantCode(t, fmt.Sprintf("ack by %v after %v", a.Session, c.ackedBy), err, api.AckedElsewhere)
 			return
 		}
@@ -273,17 +274,18 @@ func (m *model) heartbeat(t *rapid.T) {
 		t.Skip("package heartbeat tests takeover of an idle session")
 	}
 	_, err := a.TryHeartbeat(m.t, api.HeartbeatRequest{})
-	if a.Session != (api.AgentSession{}) && m.holder != (api.AgentSession{}) && !a.Session.CanTakeOverFrom(m.holder) {
+	if a.Session != (api.AgentSession{}) && m.leaseHolder != (api.AgentSession{}) &&
+		!a.Session.CanTakeOverFrom(m.leaseHolder) {
 		wantCode(t, "heartbeat from another session", err, api.Unavailable)
 		return
 	}
 	wantCode(t, "heartbeat", err, "")
-	if a.Session == (api.AgentSession{}) || a.Session == m.holder {
+	if a.Session == (api.AgentSession{}) || a.Session == m.leaseHolder {
 		return
 	}
-	m.holder = a.Session
+	m.leaseHolder = a.Session
 	for _, c := range m.commands {
-		if c.state == api.Acked && !m.holder.CanTakeOverFrom(c.ackedBy) {
+		if c.state == api.Acked && !m.leaseHolder.CanTakeOverFrom(c.ackedBy) {
 			c.transition(api.Lost)
 		}
 	}

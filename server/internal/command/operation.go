@@ -28,8 +28,8 @@ type Operation struct {
 // maxOperationItems limits the commands in the response to an operation.
 const maxOperationItems = 50
 
-// RunOperation carries out an audited request. It queues the commands of the
-// operation that plan returns, and waits up to wait for them to finish. plan must
+// RunOperation queues the commands of the operation that plan returns, records the
+// request in the audit log, and waits up to wait for the commands to finish. plan must
 // not write, and may run more than once. If [Service.CheckNode] rejects any node,
 // RunOperation returns that error and changes nothing.
 func (s *Service) RunOperation(
@@ -45,7 +45,7 @@ func (s *Service) RunOperation(
 		res.Items, err = s.Await(ctx, commandIDs, wait.Duration())
 		return res, err
 	}
-	if err := s.advance(context.WithoutCancel(ctx), batchID); err != nil {
+	if err := s.advanceBatch(context.WithoutCancel(ctx), batchID); err != nil {
 		return res, err
 	}
 	b, err := s.GetBatch(ctx, api.BatchRequest{ID: batchID, Wait: wait})
@@ -54,7 +54,7 @@ func (s *Service) RunOperation(
 	}
 	res.Batch = &b
 	err = s.store.View(context.WithoutCancel(ctx), func(tx *store.Tx) (err error) {
-		res.Items, err = s.sampleCommands(tx, batchID)
+		res.Items, err = s.commandsForResponse(tx, batchID)
 		return err
 	})
 	return res, err
@@ -129,10 +129,10 @@ func (s *Service) draftOperation(id string, op Operation) (d draftBatch, err err
 	return d, nil
 }
 
-// sampleCommands returns as many of a batch's commands as a response may have:
+// commandsForResponse returns as many of a batch's commands as a response may have:
 // first those that did not succeed, then unfinished ones, then the rest.
-func (s *Service) sampleCommands(tx *store.Tx, batchID string) ([]api.CommandStatus, error) {
-	ids, err := queryText(tx, `
+func (s *Service) commandsForResponse(tx *store.Tx, batchID string) ([]api.CommandStatus, error) {
+	ids, err := queryStrings(tx, `
 		SELECT c.id FROM commands c WHERE c.batch_id <> '' AND c.batch_id = $1
 		ORDER BY c.state = 'succeeded', `+isUnfinished+`, c.node_id LIMIT $2`, batchID, maxOperationItems)
 	if err != nil {
@@ -172,7 +172,7 @@ func (s *Service) enqueueEarlierOperations(tx *store.Tx, nodeID, app string, bef
 // OperationPending reports whether an [Operation] on the named app has commands
 // that are not queued yet.
 func OperationPending(tx *store.Tx, app string) (bool, error) {
-	ids, err := queryText(tx, `
+	ids, err := queryStrings(tx, `
 		SELECT id FROM batches WHERE state = 'running' AND app = $1
 			AND EXISTS (SELECT 1 FROM batch_nodes WHERE batch_id = batches.id AND state = '')`, app)
 	return len(ids) > 0, err

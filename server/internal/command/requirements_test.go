@@ -22,6 +22,8 @@ var stopService = api.SendCommandRequest{
 	Node: "web", Kind: "stop", Payload: json.RawMessage(`{"app_id": "app_1", "app": "web", "services": ["db"]}`),
 }
 
+// An agent reports its capabilities in each ack and in the Hello field of a
+// heartbeat. The test covers one command rejected by each of the two checks.
 func TestCommandNeverRunsWithoutItsCapabilities(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")

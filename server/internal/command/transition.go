@@ -99,7 +99,8 @@ func (s *Service) Expire(ctx context.Context) error {
 // result that later arrives for a pruned command is recorded as an event.
 func (s *Service) Prune(ctx context.Context, retention store.Retention) error {
 	const batchTimes = `SELECT ended_at FROM batches WHERE ended_at > 0 ORDER BY ended_at DESC`
-	// Deleting a batch would delete all its nodes in one transaction.
+	// Delete the batch_nodes rows first, in chunks. Deleting a batch would cascade
+	// to all of them in one transaction.
 	err := s.store.Prune(ctx, retention, batchTimes, `
 		DELETE FROM batch_nodes WHERE (batch_id, node_id) IN (
 			SELECT batch_id, node_id FROM batch_nodes
@@ -136,7 +137,7 @@ func (s *Service) forEach(tx *store.Tx, fn func(*store.Tx, Command) error, where
 	return nil
 }
 
-// NodeRemoved terminates the open commands of a node that was revoked or has
+// NodeRemoved terminates the unfinished commands of a node that was revoked or has
 // left. Unacked commands are canceled, and acked ones are lost.
 func (s *Service) NodeRemoved(tx *store.Tx, nodeID, reason string) error {
 	return s.forEach(tx, func(tx *store.Tx, c Command) error {

@@ -46,7 +46,7 @@ func (r *report) warn(key, format string, args ...any) {
 	r.warnings = append(r.warnings, key+": "+fmt.Sprintf(format, args...))
 }
 
-const severalProblems = "the Compose file has several problems:"
+const multipleProblemsHeading = "the Compose file has several problems:"
 
 // err returns an [api.Invalid] error that lists the problems, or nil.
 func (r *report) err() error {
@@ -56,7 +56,7 @@ func (r *report) err() error {
 	case 1:
 		return api.Errorf(api.Invalid, "%s", problems[0])
 	default:
-		return api.Errorf(api.Invalid, "%s\n  %s", severalProblems, strings.Join(problems, "\n  "))
+		return api.Errorf(api.Invalid, "%s\n  %s", multipleProblemsHeading, strings.Join(problems, "\n  "))
 	}
 }
 

@@ -72,8 +72,8 @@ func wantWarnings(t *testing.T, p *Project, parts ...string) {
 	}
 }
 
-// enterProject writes files to a new directory and makes it the working directory.
-func enterProject(t *testing.T, files map[string]string) string {
+// chdirToNewProject writes files to a new directory and makes it the working directory.
+func chdirToNewProject(t *testing.T, files map[string]string) string {
 	root, err := filepath.EvalSymlinks(t.TempDir())
 	must(t, err)
 	dir := filepath.Join(root, "My_Shop")

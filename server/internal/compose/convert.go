@@ -26,11 +26,11 @@ type converter struct {
 	spec        api.AppSpec
 	disabled    map[string]bool // services whose profiles are not enabled
 	sources     []localSource
-	inlineBytes int
+	inlineBytes int // total size of the configs and secrets read so far
 }
 
-// isLocal reports whether the project may refer to local files.
-func (c *converter) isLocal() bool { return c.dir != "" }
+// allowsLocalFiles reports whether the project may refer to local files.
+func (c *converter) allowsLocalFiles() bool { return c.dir != "" }
 
 // convert builds a project from model, which it modifies. The result is usable
 // only if no problem was reported.
@@ -61,7 +61,7 @@ func (c *converter) convert(model map[string]any, profiles []string) *Project {
 		Name:      appName(c.env[consts.ComposeProjectName]),
 		Placement: c.placement(ext.Placement),
 		Rollout:   c.rollout(ext.Rollout),
-		Uploads:   c.resolveSources(),
+		Uploads:   c.resolveBindSources(),
 	}
 	if p.Name == "" {
 		c.refuse("name", "the project has no usable name; set this key or specify an app name")
@@ -80,7 +80,7 @@ func (c *converter) selectProfiles(services map[string]any, profiles []string) {
 	if len(profiles) == 0 {
 		profiles = splitList(c.env[consts.ComposeProfiles])
 	}
-	if len(profiles) > maxListItems { // each is compared with those of every service
+	if len(profiles) > maxListItems { // limits the cost of matching them against every service
 		c.refuse("profiles", "at most %d profiles can be enabled", maxListItems)
 		return
 	}
@@ -96,7 +96,7 @@ func (c *converter) selectProfiles(services map[string]any, profiles []string) {
 }
 
 // checkTypes reports whether the model matches the Compose schema. It checks
-// each service separately, because the library reports one error per call.
+// each service separately, because compose-go reports one error per call.
 func (c *converter) checkTypes(model map[string]any) bool {
 	rest := maps.Clone(model)
 	parts := []map[string]any{rest}

@@ -13,16 +13,16 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// Limits on an untrusted document, after expanding aliases and variables. The
-// library takes quadratic time in the number of aliases, keys and list items.
+// Limits on an untrusted document, after expanding aliases and variables.
+// compose-go takes quadratic time in the number of aliases, keys and list items.
 const (
 	maxExpandedBytes = 8 << 20
-	maxNodes         = 30_000
+	maxYAMLNodes     = 30_000
 	maxAliases       = 1000
 	maxListItems     = 1000
 	maxDepth         = 32
 	maxMappingKeys   = 2000
-	maxPathBytes     = 1200 // total length of a value's parent keys
+	maxKeyPathBytes  = 1200 // total length of a value's parent keys
 )
 
 var errTooLarge = errors.New("the document is too large after expanding aliases and variables")
@@ -34,11 +34,11 @@ var errTooLarge = errors.New("the document is too large after expanding aliases 
 func LoadDocument(
 	ctx context.Context, name, document string, variables map[string]string,
 ) (*Project, error) {
-	return withLibrary(ctx, func(r *report) (*Project, error) {
-		if err := errors.Join(checkName(name), checkYAML(document)); err != nil {
+	return captureComposeDiagnostics(ctx, func(r *report) (*Project, error) {
+		if err := errors.Join(checkAppName(name), checkYAML(document)); err != nil {
 			return nil, err
 		}
-		// The library gets the variables only through the interpolator, which
+		// compose-go gets the variables only through the interpolator, which
 		// bounds their expansion. It stores the project name in Environment.
 		details := types.ConfigDetails{
 			ConfigFiles: []types.ConfigFile{{Filename: "the document", Content: []byte(document)}},
@@ -61,14 +61,14 @@ func LoadDocument(
 // interpolator substitutes variables with a bound on the total work.
 type interpolator struct {
 	variables map[string]string
-	bytes     int
+	bytes     int // total bytes scanned and substituted so far
 }
 
 func (in *interpolator) substitute(value string, builtin template.Mapping) (string, error) {
 	if in.bytes > maxExpandedBytes {
 		return "", nil // The load has already failed.
 	}
-	// The library rescans the rest of the line for each reference.
+	// compose-go rescans the rest of the line for each reference.
 	for line := range strings.Lines(value) {
 		in.bytes += len(line) * strings.Count(strings.ReplaceAll(line, "$$", ""), "${")
 	}
@@ -112,7 +112,7 @@ type yamlSize struct{ nodes, bytes, aliases int }
 func (s *yamlSize) add(n *yaml.Node, depth, pathBytes int) error {
 	s.nodes++
 	s.bytes += len(n.Value)
-	if s.nodes > maxNodes || s.bytes > maxExpandedBytes || depth > maxDepth || pathBytes > maxPathBytes {
+	if s.nodes > maxYAMLNodes || s.bytes > maxExpandedBytes || depth > maxDepth || pathBytes > maxKeyPathBytes {
 		return errTooLarge
 	}
 	switch n.Kind {

@@ -33,7 +33,7 @@ var fileReferences = []string{
 }
 
 func TestDocumentCannotAccessFiles(t *testing.T) {
-	t.Setenv("HOME", enterProject(t, map[string]string{"target": ""}))
+	t.Setenv("HOME", chdirToNewProject(t, map[string]string{"target": ""}))
 	for _, document := range fileReferences {
 		must(t, os.Remove("target"))
 		_, without := LoadDocument(t.Context(), "app", document, nil)
@@ -47,7 +47,7 @@ func TestDocumentCannotAccessFiles(t *testing.T) {
 }
 
 func TestDocumentCannotAccessEnvironment(t *testing.T) {
-	enterProject(t, map[string]string{".env": "NUM=leaked"})
+	chdirToNewProject(t, map[string]string{".env": "NUM=leaked"})
 	t.Setenv("NUM", "leaked")
 	t.Setenv("COMPOSE_PROFILES", "debug")
 	for _, env := range []string{`[NUM, "A=$NUM${B:-$NUM}"]`, `{NUM: , A: $NUM}`} {
@@ -97,7 +97,7 @@ func TestEnabledProfilesAreBounded(t *testing.T) {
 	wantError(t, err, "profiles can be enabled")
 }
 
-func TestLibraryDoesNotLog(t *testing.T) {
+func TestComposeGoDoesNotLog(t *testing.T) {
 	var log strings.Builder
 	defer logrus.SetOutput(logrus.StandardLogger().Out)
 	logrus.SetOutput(&log)

@@ -34,7 +34,7 @@ func Locate(document, message string) (problems []Problem) {
 	if len(document) > api.MaxBody || yaml.Unmarshal([]byte(document), &root) != nil || len(root.Content) == 0 {
 		root.Content = []*yaml.Node{{}}
 	}
-	for text := range strings.Lines(strings.TrimPrefix(message, severalProblems)) {
+	for text := range strings.Lines(strings.TrimPrefix(message, multipleProblemsHeading)) {
 		p := Problem{Message: strings.TrimSpace(text)}
 		if matches := linePattern.FindAllStringSubmatch(text, -1); matches != nil {
 			p.Line, _ = strconv.Atoi(matches[len(matches)-1][1])

@@ -192,7 +192,7 @@ func drawSpec(t *rapid.T) api.AppSpec {
 }
 
 func TestExportRoundTrips(t *testing.T) {
-	enterProject(t, map[string]string{"conf/a": "must not replace the upload"})
+	chdirToNewProject(t, map[string]string{"conf/a": "must not replace the upload"})
 	rapid.Check(t, func(t *rapid.T) {
 		placement := api.Placement{Labels: api.Labels{"x-site": "$A", "gpu": "true"}}
 		checkRoundTrip(t, drawSpec(t), placement, api.RolloutPolicy{})

@@ -42,8 +42,8 @@ type Options struct {
 // project cannot be deployed, it returns an api.Invalid error that lists the
 // problems.
 func LoadFiles(ctx context.Context, opts Options) (*Project, error) {
-	return withLibrary(ctx, func(r *report) (*Project, error) {
-		if err := checkName(opts.Name); err != nil {
+	return captureComposeDiagnostics(ctx, func(r *report) (*Project, error) {
+		if err := checkAppName(opts.Name); err != nil {
 			return nil, err
 		}
 		details, err := readFiles(opts)
@@ -55,7 +55,7 @@ func LoadFiles(ctx context.Context, opts Options) (*Project, error) {
 		model, err := loadModel(ctx, details, func(o *loader.Options) {
 			project := loader.NormalizeProjectName(cmp.Or(name, filepath.Base(details.WorkingDir)))
 			o.SetProjectName(project, name != "")
-			o.ResourceLoaders = []loader.ResourceLoader{remoteRefuser{}}
+			o.ResourceLoaders = []loader.ResourceLoader{rejectRemoteLoader{}}
 		})
 		if err != nil {
 			return nil, err
@@ -117,16 +117,16 @@ func splitList(list string) (items []string) {
 	return items
 }
 
-// remoteRefuser rejects Git and OCI references in include and extends, which
-// the library would otherwise mistake for local paths.
-type remoteRefuser struct{}
+// rejectRemoteLoader rejects Git and OCI references in include and extends, which
+// compose-go would otherwise mistake for local paths.
+type rejectRemoteLoader struct{}
 
-func (remoteRefuser) Accept(path string) bool {
+func (rejectRemoteLoader) Accept(path string) bool {
 	return strings.Contains(path, "://") || strings.HasPrefix(path, "git@")
 }
 
-func (remoteRefuser) Load(_ context.Context, path string) (string, error) {
+func (rejectRemoteLoader) Load(_ context.Context, path string) (string, error) {
 	return "", fmt.Errorf("remote Compose file %s is not supported; download it first", path)
 }
 
-func (remoteRefuser) Dir(string) string { return "" }
+func (rejectRemoteLoader) Dir(string) string { return "" }

@@ -8,7 +8,7 @@ import (
 )
 
 func TestFileDiscoveryAndPrecedence(t *testing.T) {
-	enterProject(t, map[string]string{
+	chdirToNewProject(t, map[string]string{
 		"docker-compose.yml":          `services: {web: {image: "base:$TAG"}, debug: {image: d, profiles: [debug]}}`,
 		"docker-compose.override.yml": `services: {web: {image: "override:$TAG"}}`,
 		".env":                        "TAG=1",
@@ -17,6 +17,7 @@ func TestFileDiscoveryAndPrecedence(t *testing.T) {
 		"sub/.env":                    "TAG=3",
 	})
 	stdin := strings.NewReader(`services: {extra: {image: e}}`)
+	// Each key lists the expected app name, image of the web service, and service names.
 	for want, opts := range map[string]Options{
 		"my-shop override:1 web":        {},
 		"my-shop override:9 web":        {Environ: []string{"TAG=9"}},
@@ -35,7 +36,7 @@ func TestFileDiscoveryAndPrecedence(t *testing.T) {
 }
 
 func TestOverridesAreMerged(t *testing.T) {
-	enterProject(t, map[string]string{
+	chdirToNewProject(t, map[string]string{
 		"compose.yaml": `
 x-beckon: {placement: {labels: {site: a}}}
 services: {web: {image: a, build: ., ports: [80], x-beckon: {secrets: [pay]}}}`,
@@ -51,7 +52,7 @@ services: {web: {build: !reset null, ports: [81], x-beckon: {min_ready: 1s}}}`,
 }
 
 func TestLocalFilesAreInlined(t *testing.T) {
-	enterProject(t, map[string]string{
+	chdirToNewProject(t, map[string]string{
 		"compose.yaml": `
 services:
   web:
@@ -80,7 +81,7 @@ secrets: {key: {file: ./key}, token: {environment: TOKEN}}`,
 }
 
 func TestIncludedPathsAreRelativeToTheirFile(t *testing.T) {
-	enterProject(t, map[string]string{
+	chdirToNewProject(t, map[string]string{
 		"compose.yaml": `{include: [db/db.yaml], services: {web: {extends: {file: lib/a.yaml, service: a}}}}`,
 		"lib/a.yaml":   `services: {a: {image: a, env_file: a.env, volumes: ["./www:/www", "~/a:/a"]}}`,
 		"lib/a.env":    "A=1",
@@ -101,7 +102,7 @@ configs: {c: {environment: TAG}}`,
 }
 
 func TestBindSources(t *testing.T) {
-	dir := enterProject(t, map[string]string{
+	dir := chdirToNewProject(t, map[string]string{
 		"compose.yaml": `
 services:
   web:
@@ -126,7 +127,7 @@ services:
 }
 
 func TestMissingFiles(t *testing.T) {
-	enterProject(t, map[string]string{"compose.yaml": `
+	chdirToNewProject(t, map[string]string{"compose.yaml": `
 services: {web: {image: a, env_file: e, label_file: l, volumes: ["./v:/v:ro"], configs: [c], secrets: [s]}}
 configs: {c: {file: c}}
 secrets: {s: {file: s}}`})
@@ -151,7 +152,7 @@ func TestLoadFilesErrors(t *testing.T) {
 		withService(`volumes: ["./_home:/a"]`):      "reserved",
 		withService(`volumes: [".:/a", "../b:/b"]`): "whole project directory",
 	} {
-		enterProject(t, map[string]string{"compose.yaml": document})
+		chdirToNewProject(t, map[string]string{"compose.yaml": document})
 		_, err := LoadFiles(t.Context(), Options{})
 		wantError(t, err, want)
 	}

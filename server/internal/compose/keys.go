@@ -27,13 +27,15 @@ type rule struct {
 	note string
 }
 
+// Notes that several rules share. Host access is permission to use settings that
+// weaken a container's isolation from its node; see docs/compose.md.
 const (
-	hostAccess    = "needs host access"
-	swarmOnly     = "applies only to Docker Swarm"
-	windowsOnly   = "applies only to Windows containers"
-	unsupported   = "not supported; remove it"
-	noModels      = "Docker Model Runner is not supported; run the model as a service"
-	informational = "has no effect on containers"
+	needsHostAccess        = "needs host access"
+	swarmOnly              = "applies only to Docker Swarm"
+	windowsOnly            = "applies only to Windows containers"
+	unsupported            = "not supported; remove it"
+	modelRunnerUnsupported = "Docker Model Runner is not supported; run the model as a service"
+	informational          = "has no effect on containers"
 )
 
 // keyTable classifies every Compose key, by the path of its parent. In a path,
@@ -46,7 +48,7 @@ var keyTable = map[string][]rule{
 		{"include", localOnly, "Git and OCI references are refused"},
 		{"version", ignored, "obsolete"},
 		{"jobs", refused, "triggered jobs are not supported; use a service with `x-beckon.job`"},
-		{"models", refused, noModels},
+		{"models", refused, modelRunnerUnsupported},
 	},
 	"include":            {{"path env_file project_directory", localOnly, ""}},
 	"x-beckon":           {{"placement rollout files", honored, ""}},
@@ -62,19 +64,19 @@ var keyTable = map[string][]rule{
 		{"cpus cpuset cpu_shares mem_limit mem_reservation memswap_limit", honored, ""},
 		{"init tty stdin_open cap_drop logging", honored, ""},
 		{"env_file label_file extends", localOnly, ""},
-		{"privileged devices device_cgroup_rules gpus runtime", honored, hostAccess},
+		{"privileged devices device_cgroup_rules gpus runtime", honored, needsHostAccess},
 		{
 			"network_mode pid ipc uts cgroup userns_mode", honored,
-			"a namespace outside the app " + hostAccess,
+			"a namespace outside the app " + needsHostAccess,
 		},
 		{
 			"cap_add security_opt sysctls oom_score_adj tmpfs ulimits", honored,
-			"relaxing confinement " + hostAccess,
+			"relaxing confinement " + needsHostAccess,
 		},
 		{"container_name", honored, "must be unique on the node"},
-		{"labels", honored, "a name in the namespace of Beckon or the engine " + hostAccess},
+		{"labels", honored, "a name in the namespace of Beckon or the engine " + needsHostAccess},
 		{"cpu_quota cpu_period", honored, "converted to the equivalent `cpus`"},
-		{"pids_limit", honored, "default: 4096; more than 16384 or unlimited " + hostAccess},
+		{"pids_limit", honored, "default: 4096; more than 16384 or unlimited " + needsHostAccess},
 		{"stop_grace_period", honored, "rounded up to whole seconds"},
 		{"restart", honored, "a service that an operator stopped stays stopped"},
 		{"pull_policy", honored, "by default, each deploy resolves the tag; `build` is refused"},
@@ -95,7 +97,7 @@ var keyTable = map[string][]rule{
 			"lifecycle hooks are not supported; use an entrypoint script or a job",
 		},
 		{"use_api_socket=false", refused, "not supported; mount `/var/run/docker.sock` instead"},
-		{"models", refused, noModels},
+		{"models", refused, modelRunnerUnsupported},
 		{"annotations blkio_config cgroup_parent cpu_rt_period cpu_rt_runtime", refused, unsupported},
 		{"oom_kill_disable=false provider storage_opt umask", refused, unsupported},
 	},
@@ -114,7 +116,7 @@ var keyTable = map[string][]rule{
 	"services.*.gpus":               {{"capabilities count device_ids driver options", honored, ""}},
 	"services.*.ulimits.*":          {{"soft hard", honored, ""}},
 	"services.*.logging": {
-		{"driver options", honored, "sending logs outside the engine " + hostAccess},
+		{"driver options", honored, "sending logs outside the engine " + needsHostAccess},
 	},
 	"services.*.depends_on.*": {
 		{"condition restart", honored, ""},
@@ -137,13 +139,13 @@ var keyTable = map[string][]rule{
 	"services.*.volumes": {
 		{"target read_only bind volume tmpfs", honored, ""},
 		{"type", honored, "`volume`, `bind` or `tmpfs`"},
-		{"source", honored, "a relative path is uploaded; an absolute path " + hostAccess},
+		{"source", honored, "a relative path is uploaded; an absolute path " + needsHostAccess},
 		{"consistency", ignored, "applies only to Docker Desktop"},
 		{"image", refused, unsupported},
 	},
 	"services.*.volumes.bind": {
 		{"create_host_path selinux", honored, ""},
-		{"propagation", honored, "a mode other than `private` or `rprivate` " + hostAccess},
+		{"propagation", honored, "a mode other than `private` or `rprivate` " + needsHostAccess},
 		{"recursive=enabled", refused, unsupported},
 	},
 	"services.*.volumes.volume": {
@@ -170,7 +172,7 @@ var keyTable = map[string][]rule{
 	"services.*.deploy.resources.limits": {{"cpus memory pids", honored, ""}},
 	"services.*.deploy.resources.reservations": {
 		{"memory", honored, ""},
-		{"devices", honored, hostAccess},
+		{"devices", honored, needsHostAccess},
 		{"cpus generic_resources", ignored, swarmOnly},
 	},
 	"services.*.deploy.resources.reservations.devices": {
@@ -179,19 +181,19 @@ var keyTable = map[string][]rule{
 
 	"volumes.*": {
 		{"labels", honored, ""},
-		{"name external driver_opts", honored, hostAccess},
-		{"driver", honored, "a driver other than `local` " + hostAccess},
+		{"name external driver_opts", honored, needsHostAccess},
+		{"driver", honored, "a driver other than `local` " + needsHostAccess},
 	},
 	"volumes.*.external": {{"name", honored, ""}},
 	"networks.*": {
 		{"labels internal attachable enable_ipv6 ipam", honored, ""},
-		{"name external driver_opts", honored, hostAccess},
-		{"driver", honored, "a driver other than `bridge` " + hostAccess},
+		{"name external driver_opts", honored, needsHostAccess},
+		{"driver", honored, "a driver other than `bridge` " + needsHostAccess},
 		{"enable_ipv4=true", refused, unsupported},
 	},
 	"networks.*.external": {{"name", honored, ""}},
 	"networks.*.ipam": {
-		{"config", honored, hostAccess},
+		{"config", honored, needsHostAccess},
 		{"driver=default options", refused, unsupported},
 	},
 	"networks.*.ipam.config": {{"subnet gateway ip_range aux_addresses", honored, ""}},
@@ -260,7 +262,7 @@ func (c *converter) checkKeys(value any, pattern, at string) {
 // checkKey reports whether a key must be converted.
 func (c *converter) checkKey(parent, key, at string, value any) bool {
 	switch r, exempt, _ := findRule(parent, key); {
-	case r.support == honored, r.support == localOnly && c.isLocal():
+	case r.support == honored, r.support == localOnly && c.allowsLocalFiles():
 		return true
 	case exempt != "" && fmt.Sprint(value) == exempt:
 	case r.support == localOnly:

@@ -21,15 +21,15 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// libraryMu serializes loads, because compose-go reports warnings, such as unset
+// composeGoMu serializes loads, because compose-go reports warnings, such as unset
 // variables, only through the global logrus logger.
-var libraryMu sync.Mutex
+var composeGoMu sync.Mutex
 
-// withLibrary calls load, which may use compose-go, and adds the library's log
-// messages, errors and panics to the report.
-func withLibrary(ctx context.Context, load func(*report) (*Project, error)) (*Project, error) {
-	libraryMu.Lock()
-	defer libraryMu.Unlock()
+// captureComposeDiagnostics calls load, which may use compose-go, and adds
+// compose-go's log messages, errors and panics to the report.
+func captureComposeDiagnostics(ctx context.Context, load func(*report) (*Project, error)) (*Project, error) {
+	composeGoMu.Lock()
+	defer composeGoMu.Unlock()
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -77,7 +77,7 @@ func (h warningHook) Fire(entry *logrus.Entry) error {
 
 var errMalformed = errors.New("malformed Compose file")
 
-// catchPanic turns a panic into errMalformed. The library makes many unchecked
+// catchPanic turns a panic into errMalformed. compose-go makes many unchecked
 // type assertions about its input.
 func catchPanic[T any](f func() (T, error)) (result T, err error) {
 	defer func() {
@@ -103,12 +103,12 @@ func loadModel(
 				casts := maps.Clone(o.Interpolate.TypeCastMapping)
 				casts["*.*.ports.*"] = limitPorts()
 				casts["services.*.volumes.*"] = checkShortMount
-				casts["services.*.volumes.*.source"] = markHome
+				casts["services.*.volumes.*.source"] = replaceTildeWithMarker
 				o.Interpolate.TypeCastMapping = casts
 			}, configure)
 		})
 	}
-	// The library's validation stops at the first problem, so it serves only to
+	// compose-go's validation stops at the first problem, so it serves only to
 	// explain a panic.
 	model, err := load(false)
 	if errors.Is(err, errMalformed) {
@@ -128,10 +128,10 @@ func substitute(value string, lookup template.Mapping) (string, error) {
 }
 
 // homeMarker replaces a leading ~ in a mount source. It looks absolute, which
-// stops the library from substituting the local home directory.
+// stops compose-go from substituting the local home directory.
 const homeMarker = "/<home>"
 
-func markHome(source string) (any, error) {
+func replaceTildeWithMarker(source string) (any, error) {
 	if rest, ok := strings.CutPrefix(source, "~"); ok {
 		return homeMarker + "/" + strings.TrimPrefix(rest, "/"), nil
 	}
@@ -157,7 +157,7 @@ func checkShortMount(mount string) (any, error) {
 			}
 		}
 	}
-	return markHome(mount)
+	return replaceTildeWithMarker(mount)
 }
 
 // maxRangePorts bounds the total number of ports in a project's port ranges.
@@ -165,13 +165,13 @@ const maxRangePorts = 2000
 
 var portRange = regexp.MustCompile(`(\d+)-\+?(\d+)`)
 
-// limitPorts returns a compose-go cast function that counts ports before the
-// library expands ranges.
+// limitPorts returns a compose-go cast function that counts ports before
+// their ranges are expanded.
 func limitPorts() interpolation.Cast {
 	total := 0
 	return func(port string) (any, error) {
 		if m := portRange.FindStringSubmatch(port[strings.LastIndex(port, ":")+1:]); m != nil {
-			// The library reports numbers that are out of range.
+			// compose-go reports numbers that are out of range.
 			first, _ := strconv.ParseUint(m[1], 10, 16)
 			last, _ := strconv.ParseUint(m[2], 10, 16)
 			if total += max(0, int(last)-int(first)+1); total > maxRangePorts {
@@ -206,8 +206,8 @@ func parseRawEnv(r io.Reader, _ string, env map[string]string, lookup func(strin
 	return nil
 }
 
-// checkName checks an app name that the user chose, if any.
-func checkName(name string) error {
+// checkAppName checks an app name that the user chose, if any.
+func checkAppName(name string) error {
 	if name != "" && !api.ValidName(name) {
 		return fmt.Errorf("invalid app name %q: use up to 40 lowercase letters, digits and hyphens", name)
 	}

@@ -28,13 +28,13 @@ type localSource struct {
 	mustExist bool
 }
 
-// outsideKey matches the keys of sources outside the project directory.
-var outsideKey = regexp.MustCompile(`^_(home|parent\d+)(/|$)`)
+// outsideProjectPattern matches the keys of sources outside the project directory.
+var outsideProjectPattern = regexp.MustCompile(`^_(home|parent\d+)(/|$)`)
 
-// addSource records the source of a relative bind mount and returns its path in
+// addBindSource records the source of a relative bind mount and returns its path in
 // the spec. That path identifies data on nodes, so it depends only on the text of
 // the source: ../../x is _parent2/x, and ~/x is _home/x.
-func (c *converter) addSource(at, source string, mustExist bool) string {
+func (c *converter) addBindSource(at, source string, mustExist bool) string {
 	name := path.Clean(filepath.ToSlash(source))
 	s := localSource{at: at, name: name, key: name, mustExist: mustExist}
 	levels, rest := 0, name+"/"
@@ -48,10 +48,10 @@ func (c *converter) addSource(at, source string, mustExist bool) string {
 	}
 	switch _, uploaded := c.spec.FileKey(s.key); {
 	case uploaded && s.key == name:
-	case !c.isLocal():
+	case !c.allowsLocalFiles():
 		c.refuse(at, "a self-contained document cannot mount local files; "+
 			"use a named volume, a config with content, or the CLI")
-	case outsideKey.MatchString(name):
+	case outsideProjectPattern.MatchString(name):
 		c.refuse(at, "the directory names _home and _parentN are reserved; rename %s", name)
 	default:
 		c.sources = append(c.sources, s)
@@ -59,15 +59,15 @@ func (c *converter) addSource(at, source string, mustExist bool) string {
 	return s.key
 }
 
-// resolveSources adds the bind mount sources to the spec, except those nested in
+// resolveBindSources adds the bind mount sources to the spec, except those nested in
 // another source, and returns their local paths.
-func (c *converter) resolveSources() map[string]string {
+func (c *converter) resolveBindSources() map[string]string {
 	depth := func(s localSource) int { return len(path.Join("/", s.key)) }
 	slices.SortFunc(c.sources, func(a, b localSource) int { return cmp.Compare(depth(a), depth(b)) })
 	uploads := map[string]string{}
 	for _, s := range c.sources {
 		outer, nested := c.spec.FileKey(s.key)
-		if outer == "." && outsideKey.MatchString(s.key) {
+		if outer == "." && outsideProjectPattern.MatchString(s.key) {
 			c.refuse(s.at, "cannot mount both the whole project directory and a path outside it; "+
 				"mount subdirectories or use a named volume")
 			continue
@@ -174,15 +174,15 @@ func (c *converter) requireFile(at, name string) bool {
 
 func (c *converter) fileError(at, name string, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
-		c.missing(at, "%s does not exist; create it or correct the path", name)
+		c.reportMissing(at, "%s does not exist; create it or correct the path", name)
 	} else {
 		c.refuse(at, "%v", err)
 	}
 }
 
-// missing reports that a required local file or variable does not exist. This is
+// reportMissing reports that a required local file or variable does not exist. This is
 // an error unless [Options.AllowMissing] is set.
-func (c *converter) missing(at, format string, args ...any) {
+func (c *converter) reportMissing(at, format string, args ...any) {
 	if c.allowMissing {
 		c.warn(at, format, args...)
 	} else {

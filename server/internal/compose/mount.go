@@ -59,16 +59,18 @@ func (c *converter) volumeMount(at string, v types.ServiceVolumeConfig) api.Moun
 		c.refuse(at, "the source must be a relative path or an absolute path on a Linux node")
 	case path.IsAbs(v.Source) && !strings.HasPrefix(v.Source, homeMarker):
 		m.Source, m.CreateHostPath = path.Clean(v.Source), bool(bind.CreateHostPath)
-		if c.isLocal() && strings.HasPrefix(m.Source+"/", c.dir+"/") {
+		if c.allowsLocalFiles() && strings.HasPrefix(m.Source+"/", c.dir+"/") {
 			c.warn(at, "%s is a path on the node; to upload it, use a relative path", m.Source)
 		}
 	default:
 		m.Type = api.MountFile
-		m.Source = c.addSource(at, v.Source, v.Bind != nil && !bool(bind.CreateHostPath))
+		m.Source = c.addBindSource(at, v.Source, v.Bind != nil && !bool(bind.CreateHostPath))
 	}
 	return m
 }
 
+// inlineMount converts the mount of a config or secret, whose content is stored
+// inline in the spec. A relative target is resolved against dir.
 func (c *converter) inlineMount(
 	at string, kind api.MountType, dir string, ref types.FileReferenceConfig,
 ) api.Mount {
@@ -147,11 +149,11 @@ func (c *converter) inlineFile(at string, raw map[string]any) (file api.InlineFi
 		c.refuse(at, "file, environment, content and x-beckon.keep_existing are mutually exclusive")
 	case ext.KeepExisting:
 		return api.InlineFile{KeepExisting: true}, false
-	case hasFile && c.isLocal():
+	case hasFile && c.allowsLocalFiles():
 		content, executable = c.readFile(at+".file", name)
 	case hasVariable && !hasContent:
 		if content, hasContent = c.env[variable]; !hasContent {
-			c.missing(at+".environment", "variable %s is not set", variable)
+			c.reportMissing(at+".environment", "variable %s is not set", variable)
 		}
 	case !inline && len(c.problems) == 0: // Otherwise, the source may have been refused.
 		c.refuse(at, "has no content; set file or environment")

@@ -85,7 +85,7 @@ func normalizeService(s *api.Service) {
 	if reflect.DeepEqual(s.Networks, implicit.Attachments()) {
 		s.Networks = nil
 	}
-	// The library parses CPU limits with single precision.
+	// compose-go parses CPU limits with single precision.
 	cores := strconv.FormatFloat(s.Resources.CPUCores, 'g', -1, 32)
 	s.Resources.CPUCores, _ = strconv.ParseFloat(cores, 64)
 	normalizeMounts(s.Mounts)

@@ -22,7 +22,7 @@ func (c *converter) convertServices(services map[string]any) {
 		var ext serviceExtension
 		c.decode(at, raw, &s)
 		c.decode(joinKey(at, extensionKey), asMap(raw)[extensionKey], &ext)
-		if c.isLocal() {
+		if c.allowsLocalFiles() {
 			s = c.readServiceFiles(at, s)
 		}
 		configs[name], c.spec.Services[name] = s, c.service(at, s, ext)

@@ -76,6 +76,8 @@ var (
 )
 
 var (
+	// serviceField matches a path such as "services.web.mounts[0].source". Its groups
+	// are "services.web.", "web", "mounts[0].source", "0" and ".source".
 	serviceField = regexp.MustCompile(`^(services\.([^.]+)\.)((?:mounts\[(\d+)\])?(.*))$`)
 	unitSuffix   = regexp.MustCompile(`_(s|ms|bytes)$`)
 )

@@ -187,7 +187,7 @@ func (w *walker) visit(name, path string, entry fs.DirEntry) error {
 		switch ignored, err := f.MatchesOrParentMatches(f.prefix + name); {
 		case err != nil:
 			return fmt.Errorf("%w: %s: %w", ErrInvalid, IgnoreFile, err)
-		case ignored && entry.IsDir() && !f.mayHaveException(f.prefix+name):
+		case ignored && entry.IsDir() && !f.mayReinclude(f.prefix+name):
 			return fs.SkipDir
 		case ignored:
 			return nil
@@ -216,8 +216,8 @@ func (w *walker) visit(name, path string, entry fs.DirEntry) error {
 	return fmt.Errorf("%s is not a regular file, directory or symbolic link; add it to %s", name, IgnoreFile)
 }
 
-// mayHaveException reports whether a "!" pattern could match a path under dir.
-func (f filter) mayHaveException(dir string) bool {
+// mayReinclude reports whether a "!" pattern could match a path under dir.
+func (f filter) mayReinclude(dir string) bool {
 	return slices.ContainsFunc(f.Patterns(), func(p *patternmatcher.Pattern) bool {
 		return p.Exclusion() && (strings.ContainsAny(p.String(), `*?[\`) || strings.HasPrefix(p.String(), dir+"/"))
 	})

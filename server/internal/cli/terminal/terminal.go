@@ -34,11 +34,11 @@ func Size(w io.Writer) (columns, rows int) {
 // may be colored. Text beyond the given number of columns is dropped.
 func Overwrite(text string, columns int) string {
 	var clipped strings.Builder
-	inColor := false
+	inEscapeSequence := false
 	for _, r := range text {
 		switch {
-		case inColor || r == '\x1b':
-			inColor = r != 'm'
+		case inEscapeSequence || r == '\x1b':
+			inEscapeSequence = r != 'm'
 		case columns <= 0:
 			continue
 		default:
