@@ -32,8 +32,8 @@ type Service struct{ cfg Config }
 // New returns a Service. Queued messages are delivered by [Service.Run].
 func New(cfg Config) *Service { return &Service{cfg} }
 
-// urlID returns the vault ID of a channel's URL.
-func urlID(name string) string { return "alert-channel/" + name }
+// urlVaultID returns the vault ID of a channel's URL.
+func urlVaultID(name string) string { return "alert-channel/" + name }
 
 func queryChannels(tx *store.Tx, clause string, args ...any) ([]api.AlertChannel, error) {
 	rows, err := tx.Query(`
@@ -99,7 +99,7 @@ func (s *Service) Put(ctx context.Context, req api.PutAlertChannelRequest) (c ap
 		if err != nil {
 			return fmt.Errorf("store channel: %w", err)
 		}
-		if err := s.cfg.Vault.Put(tx, urlID(req.Name), []byte(req.URL)); err != nil {
+		if err := s.cfg.Vault.Put(tx, urlVaultID(req.Name), []byte(req.URL)); err != nil {
 			return err
 		}
 		if c, err = getChannel(tx, req.Name); err != nil {
@@ -123,7 +123,7 @@ func (s *Service) Delete(ctx context.Context, req api.AlertChannelRequest) (c ap
 		if _, err := tx.Exec(`DELETE FROM alert_channels WHERE name = $1`, c.Name); err != nil {
 			return fmt.Errorf("delete channel: %w", err)
 		}
-		if err := vault.Delete(tx, urlID(c.Name)); err != nil {
+		if err := vault.Delete(tx, urlVaultID(c.Name)); err != nil {
 			return err
 		}
 		return event.Record(tx, api.Event{Kind: "alert_channel_removed", Subject: c.Name})

@@ -47,7 +47,7 @@ func (s *Service) Enqueue(tx *store.Tx, m Message) error {
 		if err != nil {
 			return fmt.Errorf("queue notification: %w", err)
 		}
-		if err := drop(tx, name, `seq <= `+lastSeq+` - $2`, maxPending); err != nil {
+		if err := dropMessages(tx, name, `seq <= `+lastSeq+` - $2`, maxPending); err != nil {
 			return err
 		}
 	}
@@ -55,9 +55,9 @@ func (s *Service) Enqueue(tx *store.Tx, m Message) error {
 	return nil
 }
 
-// drop deletes and counts the messages of a channel that match an SQL
+// dropMessages deletes and counts the messages of a channel that match an SQL
 // condition, in which $2 stands for arg.
-func drop(tx *store.Tx, name, condition string, arg int64) error {
+func dropMessages(tx *store.Tx, name, condition string, arg int64) error {
 	matching := ` FROM notifications WHERE channel = $1 AND ` + condition
 	_, err := tx.Exec(`UPDATE alert_channels SET dropped = dropped + (SELECT COUNT(*)`+matching+`)
 		WHERE name = $1`, name, arg)
@@ -153,8 +153,8 @@ func (s *Service) dueChannels(ctx context.Context) (due []string, wait time.Dura
 		}
 		_, err = store.Collect(rows, func(row store.Scanner) (name string, err error) {
 			var next int64
-			var now bool
-			if err = row.Scan(&name, &next, &now); now {
+			var dueNow bool
+			if err = row.Scan(&name, &next, &dueNow); dueNow {
 				due = append(due, name)
 			} else {
 				wait = min(wait, time.UnixMilli(next).Sub(tx.Now))
@@ -181,7 +181,7 @@ func (s *Service) newAttempt(tx *store.Tx, name string) (a attempt, err error) {
 	if err != nil {
 		return a, fmt.Errorf("read channel: %w", err)
 	}
-	url, err := s.cfg.Vault.Get(tx, urlID(name))
+	url, err := s.cfg.Vault.Get(tx, urlVaultID(name))
 	a.channel, a.url = name, string(url)
 	return a, err
 }
@@ -241,7 +241,7 @@ func (a attempt) finish(tx *store.Tx, seq int64, failure string) error {
 	if err != nil {
 		return fmt.Errorf("schedule retry: %w", err)
 	}
-	return drop(tx, a.channel, `created_at < $2`, tx.Now.Add(-maxAge).UnixMilli())
+	return dropMessages(tx, a.channel, `created_at < $2`, tx.Now.Add(-maxAge).UnixMilli())
 }
 
 // recordStatus stores the outcome on the channel. It reports false, and does

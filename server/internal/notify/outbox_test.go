@@ -61,7 +61,7 @@ func (f *fixture) RoundTrip(r *http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader("{}"))}, err
 }
 
-func (f *fixture) put(name, host string) {
+func (f *fixture) putChannel(name, host string) {
 	f.t.Helper()
 	req := api.PutAlertChannelRequest{Name: name, URL: "ntfy://" + host + "/topic"}
 	if _, err := f.Notifier.Put(f.t.Context(), req); err != nil {
@@ -83,9 +83,9 @@ func (f *fixture) enqueue(n int) {
 	}
 }
 
-// expect waits for some seconds and checks the messages sent to host since the
+// expectSentWithin waits for some seconds and checks the messages sent to host since the
 // last check.
-func (f *fixture) expect(seconds int, host string, want ...string) {
+func (f *fixture) expectSentWithin(seconds int, host string, want ...string) {
 	f.t.Helper()
 	for range seconds {
 		synctest.Wait()
@@ -115,37 +115,37 @@ func (f *fixture) expectFirstChannel(pending, dropped int, lastError string) {
 
 func TestHungChannelDoesNotDelayOthers(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.put("a", "hung")
-		f.put("b", "up")
+		f.putChannel("a", "hung")
+		f.putChannel("b", "up")
 		f.enqueue(3)
-		f.expect(2, "up", "1", "2", "3")
-		f.expect(28, "hung", "1", "1")
+		f.expectSentWithin(2, "up", "1", "2", "3")
+		f.expectSentWithin(28, "hung", "1", "1")
 		f.expectFirstChannel(3, 0, "timed out")
-		f.put("a", "up") // the attempt in progress must not count against the new URL
-		f.expect(15, "up", "1", "2", "3")
+		f.putChannel("a", "up") // the attempt in progress must not count against the new URL
+		f.expectSentWithin(15, "up", "1", "2", "3")
 		f.expectFirstChannel(0, 0, "")
 		res, err := f.Notifier.Test(t.Context(), api.AlertChannelRequest{Name: "a"})
 		if err != nil || !res.Delivered {
 			t.Errorf("Test() = %+v, %v; want delivered", res, err)
 		}
-		f.expect(0, "up", "The channel a can receive alerts from Beckon.")
+		f.expectSentWithin(0, "up", "The channel a can receive alerts from Beckon.")
 	})
 }
 
 func TestFailingChannelBacksOffAndIsBounded(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.put("a", "down")
+		f.putChannel("a", "down")
 		f.enqueue(202)
-		f.expect(100, "down", "3", "3", "3", "3") // at 0, 10, 30 and 70 seconds
+		f.expectSentWithin(100, "down", "3", "3", "3", "3") // at 0, 10, 30 and 70 seconds
 		f.expectFirstChannel(200, 2, "the connection failed")
 		f.Clock.Advance(24 * time.Hour)
 		f.enqueue(1)
-		f.expect(2, "down", "4")
+		f.expectSentWithin(2, "down", "4")
 		f.expectFirstChannel(1, 202, "the connection failed")
 		if _, err := f.Notifier.Delete(t.Context(), api.AlertChannelRequest{Name: "a"}); err != nil {
 			t.Fatal(err)
 		}
-		f.expect(600, "down")
+		f.expectSentWithin(600, "down")
 		if n := f.Count(t, `FROM vault WHERE id = 'alert-channel/a'`); n != 0 {
 			t.Error("the URL of a deleted channel is still stored")
 		}

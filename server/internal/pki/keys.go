@@ -57,7 +57,7 @@ func (a *Authority) createKeys() (err error) {
 
 func (a *Authority) writeKeys(t *trustState) error {
 	k := storedKeys{Generation: t.generation, Since: t.since}
-	for _, set := range t.all() {
+	for _, set := range t.keySets() {
 		ca, err := set.ca.encodePEM()
 		if err != nil {
 			return err
@@ -110,7 +110,7 @@ func parseKeys(data []byte, now time.Time) (t *trustState, err error) {
 			t.next = &set
 		}
 	}
-	return t, t.derive(now)
+	return t, t.buildDocumentAndChain(now)
 }
 
 // Read validates the KeysFile in dir and returns its contents and state. It

@@ -24,7 +24,7 @@ func (a *Authority) Stage() (staged bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("generate new keys: %w", err)
 	}
-	err = a.replace(&trustState{generation: t.generation + 1, current: t.current, next: &next})
+	err = a.commitTrustState(&trustState{generation: t.generation + 1, current: t.current, next: &next})
 	return err == nil, err
 }
 
@@ -43,7 +43,7 @@ func (a *Authority) Finish() (finished bool, err error) {
 	if err := os.Remove(a.path(serverCertFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, fmt.Errorf("remove the server's old certificate: %w", err)
 	}
-	if err := a.replace(&trustState{generation: t.generation + 1, current: *t.next}); err != nil {
+	if err := a.commitTrustState(&trustState{generation: t.generation + 1, current: *t.next}); err != nil {
 		return false, err
 	}
 	return true, a.renewServerCert()
@@ -59,13 +59,15 @@ func BumpGeneration(dir string, clock func() time.Time) error {
 		return a.keyFileError(KeysFile, err)
 	}
 	a.trust.Store(t)
-	return a.replace(&trustState{generation: max(t.generation+1, clock().Unix()), current: t.current, next: t.next})
+	return a.commitTrustState(&trustState{
+		generation: max(t.generation+1, clock().Unix()), current: t.current, next: t.next,
+	})
 }
 
-// replace writes t to disk and then makes it the current state.
-func (a *Authority) replace(t *trustState) error {
+// commitTrustState writes t to disk and then makes it the current state.
+func (a *Authority) commitTrustState(t *trustState) error {
 	t.since = a.clock().UTC()
-	if err := t.derive(t.since); err != nil {
+	if err := t.buildDocumentAndChain(t.since); err != nil {
 		return err
 	}
 	if err := a.writeKeys(t); err != nil {

@@ -43,11 +43,11 @@ type trustState struct {
 	chain    [][]byte          // DER certificates sent after the server certificate
 }
 
-// derive computes the trust document and the TLS chain. During a rotation the CAs
+// buildDocumentAndChain computes the trust document and the TLS chain. During a rotation the CAs
 // cross-sign. The old CA signs the new one so that existing nodes accept it. The
 // new CA signs the old one so that nodes that know only the new CA's fingerprint
 // accept what the old keys still sign.
-func (t *trustState) derive(at time.Time) error {
+func (t *trustState) buildDocumentAndChain(at time.Time) error {
 	t.document = api.TrustDocument{Generation: t.generation}
 	t.chain = [][]byte{t.current.ca.cert.Raw}
 	if t.next != nil {
@@ -75,28 +75,28 @@ func (t *trustState) derive(at time.Time) error {
 	t.document.CAs = append(t.document.CAs, seal.EncodeCertificate(t.current.ca.cert))
 	t.document.SigningCertificates = append(t.document.SigningCertificates,
 		seal.EncodeCertificate(t.current.signing.cert))
-	for _, k := range t.all() {
+	for _, k := range t.keySets() {
 		t.document.SealingKeys = append(t.document.SealingKeys, k.sealingKey().PublicKey().Bytes())
 	}
-	return t.check()
+	return t.verifyDocument()
 }
 
-// all returns the current keys, followed by any staged keys.
-func (t *trustState) all() []keySet {
+// keySets returns the current keys, followed by any staged keys.
+func (t *trustState) keySets() []keySet {
 	if t.next != nil {
 		return []keySet{t.current, *t.next}
 	}
 	return []keySet{t.current}
 }
 
-// check verifies the trust document as an agent would, using only a CA pin.
-func (t *trustState) check() error {
+// verifyDocument verifies the trust document as an agent would, using only a CA pin.
+func (t *trustState) verifyDocument() error {
 	data, err := json.Marshal(t.document)
 	if err != nil {
 		return err
 	}
 	envelope := t.current.signer().Sign(seal.TagTrust, "", 1, data)
-	for _, k := range t.all() {
+	for _, k := range t.keySets() {
 		if _, _, err := seal.VerifyTrustDocument(envelope, "", seal.PinOf(k.ca.cert)); err != nil {
 			return fmt.Errorf("signing key does not verify against the CA: %w", err)
 		}

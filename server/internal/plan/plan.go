@@ -49,7 +49,7 @@ func Build(current []Current, next Snapshot, showValues bool) (api.Plan, error) 
 				action == api.ServiceReplace && stopFirstReason(c.Spec, next.Spec, name) != ""
 			downtime[name] = downtime[name] || stops && c.hasInstance(name, api.InstanceRunning)
 		}
-		p.Warnings = append(p.Warnings, detachedStorage(c.Spec, next.Spec)...)
+		p.Warnings = append(p.Warnings, detachedStorageWarnings(c.Spec, next.Spec)...)
 	}
 	for _, name := range order {
 		ref := next.Image(name)
@@ -117,7 +117,7 @@ func (c Current) actions(next Snapshot, order []string) map[string]api.ServiceAc
 		case !existed:
 			actions[name] = api.ServiceCreate
 		case before != "" && after != "" && before != after,
-			!bytes.Equal(c.config(name), next.config(name)),
+			!bytes.Equal(c.encodedInstanceConfig(name), next.encodedInstanceConfig(name)),
 			slices.ContainsFunc(service.NamespaceOwners(), replaced):
 			actions[name] = api.ServiceReplace
 		case restarts && !next.Spec.IsJob(name):
@@ -139,9 +139,9 @@ func (c Current) hasInstance(service string, states ...api.InstanceState) bool {
 	})
 }
 
-// config encodes everything that a service's instances are created from, apart
+// encodedInstanceConfig encodes everything that a service's instances are created from, apart
 // from the image digest.
-func (s Snapshot) config(name string) []byte {
+func (s Snapshot) encodedInstanceConfig(name string) []byte {
 	service := s.Spec.Services[name]
 	parts := []any{service.InstanceConfig()}
 	for _, set := range service.Secrets {
@@ -175,11 +175,11 @@ func publicPorts(service api.Service) (ports []api.Port) {
 	return ports
 }
 
-// detachedStorage returns a warning for each volume or writable path that is
+// detachedStorageWarnings returns a warning for each volume or writable path that is
 // mounted in the old spec but not in the new one.
-func detachedStorage(from, to api.AppSpec) (warnings []string) {
-	attached := storage(to)
-	for _, description := range storage(from) {
+func detachedStorageWarnings(from, to api.AppSpec) (warnings []string) {
+	attached := describeStorage(to)
+	for _, description := range describeStorage(from) {
 		if !slices.Contains(attached, description) {
 			warnings = append(warnings,
 				description+" will no longer be mounted; its data stays on the node")
@@ -188,8 +188,8 @@ func detachedStorage(from, to api.AppSpec) (warnings []string) {
 	return warnings
 }
 
-// storage describes each place where a spec keeps persistent data.
-func storage(spec api.AppSpec) (all []string) {
+// describeStorage describes each place where a spec keeps persistent data.
+func describeStorage(spec api.AppSpec) (all []string) {
 	for name, service := range spec.Services {
 		for _, m := range service.Mounts {
 			switch m.Type {

@@ -19,7 +19,7 @@ type healthState struct {
 	desiredDigest  string        // of the config the agent should have
 	reportedDigest string        // of the config the agent has applied
 	incompatible   *auth.Caller  // set if the last request used an unsupported protocol
-	transitions    []transition  // parallel to conditions
+	transitions    []transition  // one for each entry of conditions, in the same order
 }
 
 // healthLocked returns the node's health state, creating it if needed. t.mu must

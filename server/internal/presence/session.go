@@ -21,7 +21,7 @@ type session struct {
 	helloWanted bool                 // the agent must resend its hello
 	process     *api.ProcessStats
 	transport   *api.TransportStatus
-	proxy       *api.Proxy // nil unless the node uses signed mode
+	proxy       *api.Proxy // nil unless the node signs requests instead of using mutual TLS
 	dirty       bool       // changed since the last Flush
 }
 
@@ -33,7 +33,8 @@ type FollowUp struct {
 	// RequestNewSession is set if two processes appear to share the session ID.
 	RequestNewSession bool
 	// CheckJournal is set if the reported journal position is the session's first
-	// or is lower than before, so the journal may have been rolled back.
+	// or is lower than before, so the journal (the agent's on-disk record of
+	// received commands) may have been rolled back.
 	CheckJournal bool
 	// RecordMetrics is set if the heartbeat has a metrics sample, arrived in order
 	// and is not a duplicate.
@@ -56,7 +57,8 @@ func (t *Tracker) Record(caller auth.Caller, req api.HeartbeatRequest) FollowUp 
 	followUp := FollowUp{RequestNewSession: cloned, RecordMetrics: newest && !repeated && req.Metrics != nil}
 	if newest {
 		s.capacity = api.HeartbeatRequest{CPUCores: req.CPUCores, MemBytes: req.MemBytes, DiskBytes: req.DiskBytes}
-		s.process, s.transport, s.proxy = req.Process, sanitizeTransportStatus(req.TransportStatus), sanitizeProxy(caller, req.Proxy)
+		s.process = req.Process
+		s.transport, s.proxy = sanitizeTransportStatus(req.TransportStatus), sanitizeProxy(caller, req.Proxy)
 		if req.Hello != nil {
 			s.hello, s.helloWanted = req.Hello, false
 		}
@@ -102,16 +104,19 @@ func (t *Tracker) LastSeen(nodeID string, id api.AgentSession) time.Time {
 	return time.Time{}
 }
 
-// sanitizeTransportStatus returns a size-limited copy of w, or nil if its transport is unknown.
-func sanitizeTransportStatus(w *api.TransportStatus) *api.TransportStatus {
-	if w == nil || !slices.Contains(api.Transports, w.Transport) {
+// sanitizeTransportStatus returns a size-limited copy of status, or nil if its
+// transport is unknown.
+func sanitizeTransportStatus(status *api.TransportStatus) *api.TransportStatus {
+	if status == nil || !slices.Contains(api.Transports, status.Transport) {
 		return nil
 	}
-	return &api.TransportStatus{Transport: w.Transport, Reason: api.Truncate(w.Reason, 255), Since: w.Since}
+	return &api.TransportStatus{
+		Transport: status.Transport, Reason: api.Truncate(status.Reason, 255), Since: status.Since,
+	}
 }
 
 // sanitizeProxy returns a size-limited copy of the TLS-intercepting proxy that
-// the agent reported, or nil if the caller does not use signed mode.
+// the agent reported, or nil if the caller uses mutual TLS.
 func sanitizeProxy(caller auth.Caller, p *api.Proxy) *api.Proxy {
 	if !caller.Signed {
 		return nil

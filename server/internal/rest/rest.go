@@ -115,7 +115,7 @@ func WithContentType[Req, Res any](
 	contentType string, handler func(http.ResponseWriter, *http.Request, Req) error,
 ) Option[Req, Res] {
 	return func(b *binding[Req, Res]) {
-		b.alternatives = append(b.alternatives, alternative[Req]{contentType, handler})
+		b.contentTypeHandlers = append(b.contentTypeHandlers, contentTypeHandler[Req]{contentType, handler})
 	}
 }
 
@@ -128,18 +128,18 @@ func WithReplay[Req, Res any](reissue func(ctx context.Context, first Res) (Res,
 
 // binding connects an endpoint to its handler.
 type binding[Req, Res any] struct {
-	router       *Router
-	endpoint     api.Endpoint[Req, Res]
-	handler      func(context.Context, Req) (Res, error)
-	decoder      api.RequestDecoder
-	queryParams  []string
-	paginated    bool
-	isResumeKey  func(string) bool // see WithResumeKey; may be nil
-	alternatives []alternative[Req]
-	reissue      func(context.Context, Res) (Res, error)
+	router              *Router
+	endpoint            api.Endpoint[Req, Res]
+	handler             func(context.Context, Req) (Res, error)
+	decoder             api.RequestDecoder
+	queryParams         []string
+	paginated           bool
+	isResumeKey         func(string) bool // see WithResumeKey; may be nil
+	contentTypeHandlers []contentTypeHandler[Req]
+	reissue             func(context.Context, Res) (Res, error)
 }
 
-type alternative[Req any] struct {
+type contentTypeHandler[Req any] struct {
 	contentType string
 	handler     func(http.ResponseWriter, *http.Request, Req) error
 }
@@ -150,9 +150,9 @@ func (b *binding[Req, Res]) serve(w http.ResponseWriter, r *http.Request) {
 		WriteError(w, r, err)
 		return
 	}
-	for _, alt := range b.alternatives {
-		if strings.Contains(r.Header.Get("Accept"), alt.contentType) {
-			if err := alt.handler(w, r, req); err != nil {
+	for _, h := range b.contentTypeHandlers {
+		if strings.Contains(r.Header.Get("Accept"), h.contentType) {
+			if err := h.handler(w, r, req); err != nil {
 				WriteError(w, r, err)
 			}
 			return

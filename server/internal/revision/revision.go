@@ -23,7 +23,7 @@ type Revision struct {
 	App       string            `json:"app"`
 	Number    int64             `json:"number"`
 	Digests   map[string]string `json:"digests"` // image digests by service
-	Secrets   map[string]int64  `json:"secrets"` // versions by secret set, unless lost in a restore
+	Secrets   map[string]int64  `json:"secrets"` // versions by secret set; omits versions lost in a database restore
 	CreatedBy string            `json:"created_by"`
 	CreatedAt time.Time         `json:"created_at"`
 

@@ -87,8 +87,8 @@ func Withdraw(tx *store.Tx, nodeID, taskID string, state api.RolloutNodeState) e
 	return err
 }
 
-// maxMessage limits the bytes of an error message that are stored for each node.
-const maxMessage = 1000
+// maxMessageBytes limits the bytes of an error message that are stored for each node.
+const maxMessageBytes = 1000
 
 // Record stores the outcome of a task, which succeeded if failure is empty. Until
 // the rollout ends, a success can still turn into a failure. Record ignores tasks
@@ -106,7 +106,7 @@ func Record(tx *store.Tx, nodeID, taskID, failure string) error {
 			OR state = 'succeeded' AND $3 = 'failed'
 				AND EXISTS (SELECT 1 FROM rollouts WHERE id = rollout_id AND ended_at = 0))
 		RETURNING rollout_id`,
-		nodeID, taskID, state, api.Truncate(failure, maxMessage), tx.Now.UnixMilli()).Scan(&id)
+		nodeID, taskID, state, api.Truncate(failure, maxMessageBytes), tx.Now.UnixMilli()).Scan(&id)
 	if errors.Is(err, sql.ErrNoRows) {
 		return nil
 	}

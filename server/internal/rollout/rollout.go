@@ -25,7 +25,7 @@ type Rollout struct {
 	VersionID  string // what it is being updated to, such as a revision
 	Version    int64
 	Policy     api.RolloutPolicy // with its defaults filled in
-	Params     json.RawMessage   // for the driver
+	Params     json.RawMessage   // opaque settings that only the Driver reads
 	Size       int               // node count that a max_parallel percentage applies to
 	RollbackOf int64             // version that this rollout rolls back automatically, if any
 
@@ -88,7 +88,7 @@ func LastCompleted(tx *store.Tx, subjectID string) (Rollout, error) {
 		subjectID))
 }
 
-// ListCanceled returns a subject's canceled rollouts that applied or undid a
+// ListCanceled returns a subject's canceled rollouts that applied or rolled back a
 // version newer than the given one, oldest first.
 func ListCanceled(tx *store.Tx, subjectID string, after int64) ([]Rollout, error) {
 	return query(tx, `

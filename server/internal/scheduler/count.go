@@ -15,14 +15,14 @@ import (
 type rank int
 
 const (
-	rankRunning  rank = iota // has the app and can be updated
-	rankImpaired             // has the app, but is ineligible or recently went offline
-	rankPinned               // draining or offline too long, but has the app and its data
-	rankVolumes              // has data from an earlier deployment
-	rankNew                  // can take the app now
-	rankDraining             // draining; keeps the app until there is a replacement
-	rankLost                 // has the app, but has been offline for too long
-	rankOffline              // can take the app when it returns
+	rankRunning    rank = iota // has the app and can be updated
+	rankImpaired               // has the app, but is ineligible or recently went offline
+	rankPinned                 // draining or offline too long, but has the app and its data
+	rankHasVolumes             // has data from an earlier deployment
+	rankNew                    // can take the app now
+	rankDraining               // draining; keeps the app until there is a replacement
+	rankLost                   // has the app, but has been offline for too long
+	rankOffline                // can take the app when it returns
 	rankExcluded
 )
 
@@ -40,7 +40,7 @@ func (c candidate) rank(stateful bool) rank {
 	case c.HasApp:
 		return rankDraining
 	case c.HasVolumes:
-		return rankVolumes
+		return rankHasVolumes
 	case c.ineligibleReason != "":
 		return rankExcluded
 	case c.Online:
@@ -71,17 +71,17 @@ func selectCount(app App, candidates []candidate) {
 		byRank[r] = append(byRank[r], c)
 	}
 	remaining := p.Count
-	surplus := fmt.Sprintf("not needed: other nodes satisfy the count of %d", p.Count)
-	copies := map[string]int{} // by value of the spread label
+	notNeededReason := fmt.Sprintf("not needed: other nodes satisfy the count of %d", p.Count)
+	selectedByValue := map[string]int{} // by value of the spread label
 	for r := range rankExcluded {
 		if remaining > 0 {
-			sortByPreference(byRank[r], p.Spread, copies)
+			sortByPreference(byRank[r], p.Spread, selectedByValue)
 		}
 		for _, c := range byRank[r] {
 			switch {
 			case remaining > 0:
 				c.chooseWithRank(r, pinned)
-				copies[c.Labels[p.Spread]]++
+				selectedByValue[c.Labels[p.Spread]]++
 				remaining--
 			case r == rankDraining:
 				c.decision.Reason = "draining"
@@ -90,7 +90,7 @@ func selectCount(app App, candidates []candidate) {
 			case r == rankOffline:
 				c.decision.Reason = "offline"
 			default:
-				c.decision.Reason = surplus
+				c.decision.Reason = notNeededReason
 			}
 		}
 	}
@@ -112,12 +112,12 @@ func pinnedReason(spec api.AppSpec) string {
 func (c candidate) chooseWithRank(r rank, pinned string) {
 	switch {
 	case r == rankPinned && c.draining():
-		c.block(pinned)
+		c.blockDrain(pinned)
 	case c.HasApp && c.draining():
-		c.block("no other node can take the app; add one, or lower the count")
-	case r == rankVolumes && c.Online && c.ineligibleReason == "":
+		c.blockDrain("no other node can take the app; add one, or lower the count")
+	case r == rankHasVolumes && c.Online && c.ineligibleReason == "":
 		c.choose("has the app's volumes")
-	case r == rankPinned || r == rankVolumes:
+	case r == rankPinned || r == rankHasVolumes:
 		c.choose(pinned)
 	case r == rankLost:
 		c.choose("no other node can take the app")
@@ -129,17 +129,18 @@ func (c candidate) chooseWithRank(r rank, pinned string) {
 }
 
 // sortByPreference orders candidates so that the first n, for any n, are spread as
-// evenly as possible across the values of a label. copies is the number of nodes
-// already selected for each value. Nodes without the label count as one value.
-// Ties go to the least loaded.
-func sortByPreference(candidates []candidate, label string, copies map[string]int) {
+// evenly as possible across the values of a label. selectedByValue is the number of
+// nodes already selected for each value. Nodes without the label count as one
+// value. Ties go to the least loaded node.
+func sortByPreference(candidates []candidate, label string, selectedByValue map[string]int) {
 	slices.SortFunc(candidates, compareLoad)
-	position := make(map[*Node]int, len(candidates)) // selected nodes with its label value, if it is chosen
+	// A node's position is n if it would be the nth selected node with its label value.
+	position := make(map[*Node]int, len(candidates))
 	seen := map[string]int{}
 	for _, c := range candidates {
 		value := c.Labels[label]
 		seen[value]++
-		position[c.Node] = copies[value] + seen[value]
+		position[c.Node] = selectedByValue[value] + seen[value]
 	}
 	slices.SortFunc(candidates, func(a, b candidate) int {
 		return cmp.Or(cmp.Compare(position[a.Node], position[b.Node]), compareLoad(a, b))

@@ -132,7 +132,7 @@ func selectAll(p api.Placement, candidates []candidate) {
 		case c.HasApp && c.draining() && hasAlternative:
 			c.decision.Reason = "draining"
 		case c.HasApp && c.draining():
-			c.block(blocked)
+			c.blockDrain(blocked)
 		case c.HasApp || c.ineligibleReason == "":
 			c.choose(reason)
 		}
@@ -153,8 +153,8 @@ func (c candidate) choose(reason string) {
 	c.decision.Selected, c.decision.Eligible, c.decision.Reason = true, c.ineligibleReason == "", reason
 }
 
-// block selects a draining node that the app cannot leave.
-func (c candidate) block(reason string) {
+// blockDrain selects a draining node that the app cannot leave.
+func (c candidate) blockDrain(reason string) {
 	c.choose("cannot be drained: " + reason)
 	c.decision.Blocked = true
 }

@@ -35,17 +35,17 @@ func (s *Service) currentForApp(tx *store.Tx, app string, names []string) ([]set
 		return nil, err
 	}
 	for _, item := range sets {
-		if err := s.checkToken(tx, app, item); err != nil {
+		if err := s.checkAppLimitedToken(tx, app, item); err != nil {
 			return nil, err
 		}
 	}
 	return sets, nil
 }
 
-// checkToken prevents an operator token that is limited to certain apps from
+// checkAppLimitedToken prevents an operator token that is limited to certain apps from
 // giving one of them a set that does not list that app as allowed. Otherwise the
 // token's holder could read the secrets of other apps and of nodes.
-func (s *Service) checkToken(tx *store.Tx, app string, item set) error {
+func (s *Service) checkAppLimitedToken(tx *store.Tx, app string, item set) error {
 	if auth.AllowedApps(tx.CallerContext()) == nil || slices.Contains(item.allowedApps, app) {
 		return nil
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
-// shop defines an app that uses the given secret sets.
-func shop(node string, sets ...string) api.AppDefinition {
+// shopDefinition defines an app that uses the given secret sets.
+func shopDefinition(node string, sets ...string) api.AppDefinition {
 	return api.AppDefinition{
 		SingleService: api.SingleService{Image: "shop:1", Secrets: sets}, Placement: api.Placement{Node: node},
 	}
@@ -22,7 +22,7 @@ func shop(node string, sets ...string) api.AppDefinition {
 // putShop stores the app "shop" with the given secret sets.
 func putShop(t *testing.T, f *servertest.Fleet, node string, sets ...string) error {
 	t.Helper()
-	_, err := f.Apps.Put(t.Context(), api.PutAppRequest{App: "shop", AppDefinition: shop(node, sets...)})
+	_, err := f.Apps.Put(t.Context(), api.PutAppRequest{App: "shop", AppDefinition: shopDefinition(node, sets...)})
 	return err
 }
 

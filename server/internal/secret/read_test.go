@@ -11,6 +11,9 @@ import (
 
 // Reads are deduplicated. Denials produce rate-limited events and can neither
 // fill the database nor evict successful reads.
+//
+// Read IDs such as "e1.1.r1.2" are an agent session ID followed by a counter. The
+// server uses them to detect duplicates.
 func TestRecordReads(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, other := f.Join(t, "web"), f.Join(t, "other")

@@ -225,7 +225,7 @@ func TestSecretsTooLarge(t *testing.T) {
 			t.Errorf("node has %d sets, want 2 intact", len(sets))
 		}
 		set(t, f, api.SetSecretRequest{Secret: "three", Values: halfOfLimit})
-		put := api.PutAppRequest{App: "shop", AppDefinition: shop("web", "one", "two")}
+		put := api.PutAppRequest{App: "shop", AppDefinition: shopDefinition("web", "one", "two")}
 		if _, err := f.Apps.Put(t.Context(), put); err != nil {
 			t.Fatal(err)
 		}

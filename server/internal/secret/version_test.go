@@ -152,11 +152,13 @@ func TestLimitedTokenCannotAddUnrestrictedSet(t *testing.T) {
 		}
 		must(t, putShop(t, f, "web", "used"))
 		ctx := auth.WithOperator(t.Context(), auth.Operator{ID: "ci", Scope: api.ScopeDeploy, Apps: []string{"shop"}})
-		_, err := f.Apps.Deploy(ctx, api.DeployAppRequest{App: "shop", AppDefinition: shop("web", "bound", "used")})
+		_, err := f.Apps.Deploy(ctx, api.DeployAppRequest{
+			App: "shop", AppDefinition: shopDefinition("web", "bound", "used"),
+		})
 		must(t, err)
-		_, err = f.Apps.Deploy(ctx, api.DeployAppRequest{App: "shop", AppDefinition: shop("web", "other")})
+		_, err = f.Apps.Deploy(ctx, api.DeployAppRequest{App: "shop", AppDefinition: shopDefinition("web", "other")})
 		servertest.WantCode(t, "deploy", err, api.SecretNotAllowed)
-		_, err = f.Apps.Put(ctx, api.PutAppRequest{App: "shop", AppDefinition: shop("web", "other")})
+		_, err = f.Apps.Put(ctx, api.PutAppRequest{App: "shop", AppDefinition: shopDefinition("web", "other")})
 		servertest.WantCode(t, "put", err, api.SecretNotAllowed)
 	})
 }

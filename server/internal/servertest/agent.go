@@ -124,7 +124,9 @@ func (f *Fleet) Authorize(t testing.TB, node string) error {
 	return err
 }
 
-// WithSession returns another agent process of the same node.
+// WithSession returns another agent process of the same node. The arguments are
+// the parts of its [api.AgentSession]: the ID of its command journal, the number of
+// agent starts, and a value unique to the process. A new agent has "e1", 1, "r1".
 func (a *Agent) WithSession(epoch string, starts int64, random string) *Agent {
 	return &Agent{a.Fleet, a.ID, a.Name, api.AgentSession{Epoch: epoch, Starts: starts, Random: random}, a.Key}
 }

@@ -116,9 +116,9 @@ func (f *Fleet) Reconfigure(edit func(*wiring.Config)) {
 	f.start()
 }
 
-// start builds the services and reloads log leases. It skips the other startup
-// recovery steps so that tests can run them explicitly.
-// A log lease is a time-limited request to send logs.
+// start builds the services and reloads log leases (time-limited requests for a
+// node to send logs). It skips the other startup recovery steps so that tests can
+// run them explicitly.
 func (f *Fleet) start() {
 	services, err := wiring.New(f.Config)
 	if err == nil {

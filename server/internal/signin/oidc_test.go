@@ -51,7 +51,7 @@ func (b *browser) finishOIDC(callback string) error {
 	})
 }
 
-func param(rawURL, name string) string {
+func queryParam(rawURL, name string) string {
 	u, _ := url.Parse(rawURL)
 	return u.Query().Get(name)
 }
@@ -79,7 +79,7 @@ func TestOIDCWithRealProvider(t *testing.T) {
 			"state": api.Invalid, "nonce": api.OperatorTokenInvalid, "code_challenge": api.OperatorTokenInvalid,
 		} {
 			authURL := other.startOIDC(t)
-			authURL = strings.Replace(authURL, param(authURL, name), strings.Repeat("A", 43), 1)
+			authURL = strings.Replace(authURL, queryParam(authURL, name), strings.Repeat("A", 43), 1)
 			servertest.WantCode(t, "wrong "+name, other.finishOIDC(p.Authorize(t, authURL, oidcprovider.User)), want)
 		}
 		if other.credential() != "" {
@@ -153,7 +153,7 @@ func (p *faultyProvider) authorize(t *testing.T, b *browser, overrides, userInfo
 	authURL := b.startOIDC(t)
 	claims := map[string]any{
 		"iss": p.url, "aud": "beckon", "sub": "1", "exp": b.Clock.Now().Unix() + 60,
-		"nonce": param(authURL, "nonce"), "groups": []string{"staff"},
+		"nonce": queryParam(authURL, "nonce"), "groups": []string{"staff"},
 	}
 	noError(t, json.Unmarshal([]byte(overrides), &claims))
 	data, err := json.Marshal(claims)
@@ -162,7 +162,7 @@ func (p *faultyProvider) authorize(t *testing.T, b *browser, overrides, userInfo
 	defer p.mu.Unlock()
 	p.idToken = oidctest.SignIDToken(p.key, "1", oidc.ES256, string(data))
 	p.userInfo = cmp.Or(userInfo, `{"sub": "1"}`)
-	return consoleURL + "/sign-in/oidc/callback?code=c&state=" + param(authURL, "state")
+	return consoleURL + "/sign-in/oidc/callback?code=c&state=" + queryParam(authURL, "state")
 }
 
 func TestOIDCClaims(t *testing.T) {

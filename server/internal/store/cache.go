@@ -55,7 +55,7 @@ func Cached[T any](tx *Tx, key string, query func() (T, error)) (T, error) {
 }
 
 // InvalidateCache discards all results of [Cached] when the transaction commits.
-func (t *Tx) InvalidateCache() { t.invalidates = true }
+func (t *Tx) InvalidateCache() { t.invalidatesCache = true }
 
 // wrapRead wraps the function of a read-only transaction so that it can use the
 // cache. It must be called before the transaction takes its snapshot.
@@ -76,7 +76,7 @@ func (c *cache) wrapWrite(fn func(*Tx) error) (wrapped func(*Tx) error, done fun
 	invalidated := false
 	wrapped = func(tx *Tx) error {
 		err := fn(tx)
-		if err == nil && tx.invalidates && !invalidated {
+		if err == nil && tx.invalidatesCache && !invalidated {
 			invalidated = true
 			c.addWriters(1)
 		}

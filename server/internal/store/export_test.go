@@ -40,8 +40,9 @@ func (l *Lock) AbandonConnection() (cleanup func()) {
 	return func() { conn.Close(context.Background()) }
 }
 
-// TakeStatements returns the SQLite statements that have run since the last call,
-// by emptying the statement caches. It limits the store to one reader.
+// TakeStatements returns the SQLite statements that have run since the last call.
+// It reads them from the prepared statement caches, which it then empties. It also
+// limits the store to one read connection, so that no cache is missed.
 func (s *Store) TakeStatements(t *testing.T) (statements []string) {
 	t.Helper()
 	for _, db := range []*sql.DB{s.read, s.write} {

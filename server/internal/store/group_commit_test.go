@@ -15,7 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-func openTest(t *testing.T, path string) *Store {
+func openTestStore(t *testing.T, path string) *Store {
 	t.Helper()
 	s, err := Open(t.Context(), "sqlite:"+path, time.Now)
 	if err != nil {
@@ -51,10 +51,10 @@ func TestGroupCommitReturnsPerCallerResults(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "db")
 	synctest.Test(t, func(t *testing.T) {
-		s := openTest(t, path)
+		s := openTestStore(t, path)
 		defer s.Close()
 		errRejected := errors.New("rejected")
-		var stored, after atomic.Int64
+		var stored, afterCommitCalls atomic.Int64
 		var wg sync.WaitGroup
 		for i := range 200 {
 			wg.Go(func() {
@@ -64,7 +64,7 @@ func TestGroupCommitReturnsPerCallerResults(t *testing.T) {
 					go cancel()
 				}
 				err := s.Update(ctx, func(tx *Tx) error {
-					tx.AfterCommit(func() { after.Add(1) })
+					tx.AfterCommit(func() { afterCommitCalls.Add(1) })
 					if _, err := tx.Exec(`INSERT INTO t (a) VALUES ($1)`, i); err != nil {
 						return err
 					}
@@ -86,16 +86,16 @@ func TestGroupCommitReturnsPerCallerResults(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if n := count(t, s); n != stored.Load() || n != after.Load() || n < 100 {
+		if n := count(t, s); n != stored.Load() || n != afterCommitCalls.Load() || n < 100 {
 			t.Errorf("got %d rows, %d successful updates and %d AfterCommit calls, want equal counts of at least 100",
-				n, stored.Load(), after.Load())
+				n, stored.Load(), afterCommitCalls.Load())
 		}
 	})
 }
 
 func TestUpdateWithCanceledContext(t *testing.T) {
 	t.Parallel()
-	s := openTest(t, filepath.Join(t.TempDir(), "db"))
+	s := openTestStore(t, filepath.Join(t.TempDir(), "db"))
 	defer s.Close()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -113,7 +113,7 @@ func TestFullDatabaseFailsOnlyOversizedUpdate(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "db")
 	synctest.Test(t, func(t *testing.T) {
-		s := openTest(t, path)
+		s := openTestStore(t, path)
 		defer s.Close()
 		if _, err := s.write.ExecContext(t.Context(), `PRAGMA max_page_count = 40`); err != nil {
 			t.Fatal(err)
@@ -144,7 +144,7 @@ func TestFullDatabaseFailsOnlyOversizedUpdate(t *testing.T) {
 // again afterward.
 func TestReadOnlyDatabase(t *testing.T) {
 	t.Parallel()
-	s := openTest(t, filepath.Join(t.TempDir(), "db"))
+	s := openTestStore(t, filepath.Join(t.TempDir(), "db"))
 	defer s.Close()
 	add := func(a int) error {
 		return s.Update(t.Context(), func(tx *Tx) error {

@@ -31,7 +31,7 @@ func (s *Store) migrate(ctx context.Context, files fs.FS, shared bool) error {
 	if err != nil {
 		return err
 	}
-	if err := checkHistory(known, applied); err != nil {
+	if err := checkMigrationHistory(known, applied); err != nil {
 		return err
 	}
 	pending := known[len(applied):]
@@ -103,9 +103,9 @@ func (s *Store) appliedMigrations(ctx context.Context) (checksums map[string]str
 	return checksums, err
 }
 
-// checkHistory verifies that the applied migrations are exactly the first
+// checkMigrationHistory verifies that the applied migrations are exactly the first
 // len(applied) known ones.
-func checkHistory(known []migration, applied map[string]string) error {
+func checkMigrationHistory(known []migration, applied map[string]string) error {
 	if _, ok := applied[legacyMigration]; ok {
 		return ErrLegacySchema
 	}

@@ -14,7 +14,7 @@ import (
 // make an unaudited change.
 func TestUpdateFailsWhileHooksArePending(t *testing.T) {
 	t.Parallel()
-	s := openTest(t, filepath.Join(t.TempDir(), "db"))
+	s := openTestStore(t, filepath.Join(t.TempDir(), "db"))
 	defer s.Close()
 	noop := func(*Tx) error { return nil }
 	insert := func(tx *Tx) error {
@@ -41,7 +41,7 @@ func TestUpdateFailsWhileHooksArePending(t *testing.T) {
 // even when a group commit fails and its updates are retried separately.
 func TestMutateCommitsHooksOnce(t *testing.T) {
 	t.Parallel()
-	s := openTest(t, filepath.Join(t.TempDir(), "db"))
+	s := openTestStore(t, filepath.Join(t.TempDir(), "db"))
 	defer s.Close()
 	exec(t, s, `CREATE TABLE log (a BIGINT, b TEXT)`)
 	errRejected := errors.New("rejected")

@@ -30,7 +30,7 @@ func cachedQueries(t *testing.T, s *Store) (queries []string) {
 // The same query can be open several times at once with different arguments.
 func TestNestedUseOfCachedStatement(t *testing.T) {
 	t.Parallel()
-	s := openTest(t, filepath.Join(t.TempDir(), "db"))
+	s := openTestStore(t, filepath.Join(t.TempDir(), "db"))
 	defer s.Close()
 	exec(t, s, `INSERT INTO t (a) VALUES (1), (2), (3), (4)`)
 	const selectAbove = `SELECT a FROM t WHERE a > $1 ORDER BY a`
@@ -79,7 +79,7 @@ func TestNestedUseOfCachedStatement(t *testing.T) {
 // A cached statement adapts to schema changes and recovers from errors.
 func TestCachedStatementSurvivesSchemaChange(t *testing.T) {
 	t.Parallel()
-	s := openTest(t, filepath.Join(t.TempDir(), "db"))
+	s := openTestStore(t, filepath.Join(t.TempDir(), "db"))
 	defer s.Close()
 	read := func() (columns int, err error) {
 		err = s.Update(t.Context(), func(tx *Tx) error {
@@ -113,7 +113,7 @@ func TestCachedStatementSurvivesSchemaChange(t *testing.T) {
 // The cache evicts old statements and never holds a PRAGMA.
 func TestStatementCacheEviction(t *testing.T) {
 	t.Parallel()
-	s := openTest(t, filepath.Join(t.TempDir(), "db"))
+	s := openTestStore(t, filepath.Join(t.TempDir(), "db"))
 	defer s.Close()
 	for i := range 2 * maxCachedStatements {
 		exec(t, s, fmt.Sprintf(`DELETE FROM t WHERE a = %d`, i))

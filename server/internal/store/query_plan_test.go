@@ -48,7 +48,7 @@ func TestAgentRequestsDoNotScanTheFleet(t *testing.T) {
 	f.FlushAndSweep(t)
 
 	// run completes each node's command. It ignores the statements of the last node,
-	// whose result may summarize the operation.
+	// because its result finishes the operation, which may read every node's rows once.
 	statements := map[string]bool{}
 	run := func() {
 		t.Helper()

@@ -91,7 +91,7 @@ func OpenCopy(ctx context.Context, path string, clock func() time.Time) (*Store,
 		return nil, err
 	}
 	s.dialect = disposableSQLite{sqlite{path}}
-	return s.prepare(ctx, schema.Files, false)
+	return s.migrateAndVerify(ctx, schema.Files, false)
 }
 
 type disposableSQLite struct{ sqlite }
@@ -103,12 +103,12 @@ func open(ctx context.Context, url string, clock func() time.Time, files fs.FS, 
 	if err != nil {
 		return nil, err
 	}
-	return s.prepare(ctx, files, shared)
+	return s.migrateAndVerify(ctx, files, shared)
 }
 
-// prepare migrates the database and verifies its schema. It closes s on
+// migrateAndVerify migrates the database and verifies its schema. It closes s on
 // failure.
-func (s *Store) prepare(ctx context.Context, files fs.FS, shared bool) (*Store, error) {
+func (s *Store) migrateAndVerify(ctx context.Context, files fs.FS, shared bool) (*Store, error) {
 	err := s.migrate(ctx, files, shared)
 	if err == nil {
 		err = s.verifySchema(ctx, files)
@@ -221,7 +221,7 @@ func (s *Store) commit(ctx context.Context, fn func(*Tx) error) error {
 		return toAPIError(err)
 	}
 	s.stats.add(tx, time.Since(start))
-	for _, fn := range tx.after {
+	for _, fn := range tx.afterCommit {
 		fn()
 	}
 	return nil

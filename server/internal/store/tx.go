@@ -15,19 +15,19 @@ import (
 // received it returns. It has no Commit method and its methods take no context,
 // because group commit shares the underlying transaction between callers.
 type Tx struct {
-	Now       time.Time // start time in UTC, truncated to the stored precision of milliseconds
-	callerCtx context.Context
-	ctx       context.Context
-	tx        *sql.Tx
-	rows      []*sql.Rows
-	after     []func()
-	notes     []string
+	Now         time.Time // start time in UTC, truncated to the stored precision of milliseconds
+	callerCtx   context.Context
+	ctx         context.Context
+	tx          *sql.Tx
+	rows        []*sql.Rows
+	afterCommit []func()
+	notes       []string
 
 	counters []string
 
-	cache        *cache // nil in a write transaction
-	cacheVersion int64  // from before the snapshot was taken
-	invalidates  bool
+	cache            *cache // nil in a write transaction
+	cacheVersion     int64  // from before the snapshot was taken
+	invalidatesCache bool
 }
 
 // newTx wraps tx. Statements run with ctx; callerCtx only provides values.
@@ -88,7 +88,7 @@ func (t *Tx) ClampMillis(at time.Time) int64 { return max(0, min(at.UnixMilli(),
 
 // AfterCommit schedules fn to run once the transaction is durable, for example to
 // nudge an agent. fn does not run if the transaction fails.
-func (t *Tx) AfterCommit(fn func()) { t.after = append(t.after, fn) }
+func (t *Tx) AfterCommit(fn func()) { t.afterCommit = append(t.afterCommit, fn) }
 
 // Count increments the named counter in [Stats] if the transaction commits.
 // Names must come from a small, fixed set.

@@ -13,7 +13,7 @@ func TestUpgradeKeepsProgressOfRunningBatch(t *testing.T) {
 		const initial = "0001_schema.sql"
 		s := openWithMigrations(t, url, map[string]string{initial: productionMigrations(t)[initial]})
 		mustExec(t, s, `INSERT INTO batches VALUES ('bat_1', 'stop', '{}', '{}', 1, 1, 3, FALSE,
-			'running', 1, 1, 0, '', '', '')`) // one failure is ignored
+			'running', 1, 1, 0, '', '', '')`) // set to ignore one of the three failures below
 		for _, state := range []string{"", "queued", "succeeded", "failed", "expired", "lost"} {
 			mustExec(t, s, `INSERT INTO nodes (id, name, status, labels, created_at)
 				VALUES ($1, $1, 'active', '{}', 1)`, "node_"+state)

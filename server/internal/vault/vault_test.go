@@ -74,7 +74,7 @@ func (f *fixture) get(id string) (value []byte, err error) {
 	return value, err
 }
 
-func (f *fixture) want(id, want string) {
+func (f *fixture) wantValue(id, want string) {
 	f.t.Helper()
 	if got, err := f.get(id); string(got) != want || err != nil {
 		f.t.Errorf("Get(%q) = %q, %v; want %q", id, got, err, want)
@@ -100,7 +100,7 @@ func TestPutGetDelete(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		for _, value := range []string{"one", "", "\x00\xff"} {
 			f.must(f.put("a", value))
-			f.want("a", value)
+			f.wantValue("a", value)
 		}
 		f.must(f.update(func(tx *store.Tx) error { return vault.Delete(tx, "a") }))
 		if _, err := f.get("a"); !errors.Is(err, vault.ErrNotFound) {
@@ -124,7 +124,7 @@ func TestCopiedCiphertextFailsToDecrypt(t *testing.T) {
 			}
 		}
 		f.must(f.put("b", "two"))
-		f.want("b", "two")
+		f.wantValue("b", "two")
 	})
 }
 
@@ -148,7 +148,7 @@ func TestRekey(t *testing.T) {
 		}
 		f.restart()
 		for i := range 33 {
-			f.want(fmt.Sprint(i), fmt.Sprint(i))
+			f.wantValue(fmt.Sprint(i), fmt.Sprint(i))
 		}
 	})
 }
@@ -163,7 +163,7 @@ func TestPutInOldSnapshotDoesNotUseRetiredKey(t *testing.T) {
 		return errors.Join(err, rekeyOnce(), f.Put(tx, "a", []byte("one")))
 	}))
 	f.restart()
-	f.want("a", "one")
+	f.wantValue("a", "one")
 }
 
 func TestStartResumesInterruptedRekey(t *testing.T) {
@@ -177,7 +177,7 @@ func TestStartResumesInterruptedRekey(t *testing.T) {
 				t.Errorf("%s: had %d keys and now has %d, want the newer of two", desc, len(keys), len(f.keys()))
 			}
 			f.restart() // drops the retired key from memory
-			f.want("a", "one")
+			f.wantValue("a", "one")
 		}
 		first := f.keys()[0]
 		f.must(f.rekey())
