@@ -14,7 +14,7 @@ func TestRestoreChangesNothingUntilResumed(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	one := newFleet(t)
 	two, three := one.AddNode("node-2"), one.AddNode("node-3")
-	one.Beckon("node", "label", "node-3", "machine-")
+	one.Beckon("node", "label", "node-3", "machine-") // removes the label that the app selects
 	one.Beckon("deploy")
 	one.Beckon("backup", "backup", "--data", one.Server.DataDir)
 

@@ -28,7 +28,7 @@ func (f *fixture) trust(certPEM string) {
 }
 
 func TestACME(t *testing.T) {
-	f := newDisabledFixture(t)
+	f := newFixtureWithoutIngress(t)
 	serverCert, _ := f.writeCertificate("pebble", "IP:127.0.0.1")
 	f.Write("hosts", "127.0.0.1 shop.example.com\n")
 	f.Write("pebble.json", `{"pebble": {
@@ -37,10 +37,10 @@ func TestACME(t *testing.T) {
 	f.StartOnNode(fmt.Sprintf("cd %s && mount --bind hosts /etc/hosts && "+
 		"PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 exec %s -config pebble.json",
 		f.Dir, testbed.IngressTool(t, "pebble")))
-	f.enable("--acme-directory", "https://127.0.0.1:14000/dir",
+	f.enableIngress("--acme-directory", "https://127.0.0.1:14000/dir",
 		"--acme-roots", "pebble.crt", "--acme-email", "a@example.com")
 	f.trust(serverCert)
-	f.waitFor("https://127.0.0.1:15000/roots/0", "200")
+	f.waitForResponse("https://127.0.0.1:15000/roots/0", "200")
 	f.trust(strings.TrimPrefix(f.get("https://127.0.0.1:15000/roots/0"), "200 "))
 	issuedBy := func(issuer string) func(api.RouteSummary, api.CertificateStatus) bool {
 		return func(_ api.RouteSummary, c api.CertificateStatus) bool {
@@ -55,7 +55,7 @@ func TestACME(t *testing.T) {
 	f.deploy("shop", "VERSION=1", `{host: shop.example.com, port: 8080}, {host: late.example.com, port: 8080},
         {host: "*.example.com", port: 8080, tls: internal}`)
 	f.waitForRoute("shop.example.com", issuedBy("Pebble"))
-	f.want("https://shop.example.com", "200 1 ")
+	f.wantResponse("https://shop.example.com", "200 1 ")
 	f.waitForRoute("late.example.com", func(_ api.RouteSummary, c api.CertificateStatus) bool {
 		return c.State == api.CertFailed && strings.Contains(c.Error, "late.example.com")
 	})
@@ -64,7 +64,7 @@ func TestACME(t *testing.T) {
 	time.Sleep(5 * time.Second) // Go caches the hosts file this long
 	f.Beckon("route", "sync")
 	f.waitForRoute("late.example.com", issuedBy("Pebble"))
-	f.want("https://late.example.com", "200 1 ")
+	f.wantResponse("https://late.example.com", "200 1 ")
 }
 
 func TestUploadedCertificate(t *testing.T) {
@@ -80,9 +80,9 @@ func TestUploadedCertificate(t *testing.T) {
 		f.waitForRoute("*.example.com", func(_ api.RouteSummary, c api.CertificateStatus) bool {
 			return c.Issuer == name
 		})
-		f.waitFor("https://own.example.com", "200 1 ")
+		f.waitForResponse("https://own.example.com", "200 1 ")
 		f.trust(cert)
-		f.want("https://shop.example.com", "200 1 ")
+		f.wantResponse("https://shop.example.com", "200 1 ")
 		if line := strings.Split(key, "\n")[2]; strings.Contains(f.Proxy.Traffic()+f.Server.Logs(), line) {
 			t.Error("the private key appears in the logs or in the traffic that the proxy saw")
 		}

@@ -21,14 +21,14 @@ func TestDeploysDropNoRequests(t *testing.T) {
 	finish := f.startLoad()
 	for i := 1; i <= 20; i++ {
 		f.deploy("shop", fmt.Sprint("VERSION=", i), shopRoutes, fmt.Sprintf("deploy: {replicas: %d}", 1+i%3))
-		f.want("http://shop.test", fmt.Sprintf("200 %d ", i))
+		f.wantResponse("http://shop.test", fmt.Sprintf("200 %d ", i))
 		if i%4 == 0 {
 			f.Beckon("app", "rollback", "shop")
-			f.want("http://shop.test", fmt.Sprintf("200 %d ", i-1))
+			f.wantResponse("http://shop.test", fmt.Sprintf("200 %d ", i-1))
 		}
 		if i == 10 {
-			f.BeckonFails("status 500", "deploy", "-f", f.write("shop", "BROKEN=1", shopRoutes))
-			f.want("http://shop.test", "200 10 ")
+			f.BeckonFails("status 500", "deploy", "-f", f.writeCompose("shop", "BROKEN=1", shopRoutes))
+			f.wantResponse("http://shop.test", "200 10 ")
 		}
 	}
 	if got := finish().Versions; len(got) != 21 {
@@ -42,7 +42,7 @@ func TestAgentKillsDropNoRequests(t *testing.T) {
 	finish := f.startLoad()
 	deployAndCrash := func(point, env string) error {
 		f.Node.CrashAt(point)
-		file, done := f.write("shop", env, shopRoutes), make(chan error, 1)
+		file, done := f.writeCompose("shop", env, shopRoutes), make(chan error, 1)
 		go func() {
 			out, err := f.TryBeckon("deploy", "-f", file)
 			if err != nil {
@@ -53,7 +53,7 @@ func TestAgentKillsDropNoRequests(t *testing.T) {
 		if _, err := f.Node.Process.Wait(wait.Timeout); err != nil {
 			t.Fatalf("the agent did not reach %q: %v", point, err)
 		}
-		f.want("http://shop.test", "200")
+		f.wantResponse("http://shop.test", "200")
 		f.Node.Start("")
 		return <-done
 	}
@@ -65,7 +65,7 @@ func TestAgentKillsDropNoRequests(t *testing.T) {
 		if err := deployAndCrash(point, fmt.Sprint("VERSION=", i)); err != nil {
 			t.Fatalf("deploy with a crash at %q: %v", point, err)
 		}
-		f.want("http://shop.test", fmt.Sprintf("200 %d %s", i, f.Container("shop", "web")))
+		f.wantResponse("http://shop.test", fmt.Sprintf("200 %d %s", i, f.Container("shop", "web")))
 	}
 	for _, point := range []string{"deploy failed", "deploy reverted", "deploy restored"} {
 		if err := deployAndCrash(point, "PORT=invalid"); err == nil {
@@ -85,12 +85,12 @@ func TestRequestsWaitDuringStopFirstDeploy(t *testing.T) {
 		t.Errorf("result = %+v, want delayed requests and responses from version 2", r)
 	}
 	f.Beckon("app", "stop", "shop")
-	f.want("http://shop.test", "503")
+	f.wantResponse("http://shop.test", "503")
 	f.waitForRoute(plainHost, func(r api.RouteSummary, _ api.CertificateStatus) bool {
 		return r.State == api.RouteUnavailable && strings.Contains(r.Message, "stopped")
 	})
 	f.Beckon("app", "start", "shop")
-	f.want("http://shop.test", "200 2 ")
+	f.wantResponse("http://shop.test", "200 2 ")
 }
 
 func TestProcessDeploysDropNoRequests(t *testing.T) {
@@ -99,7 +99,7 @@ func TestProcessDeploysDropNoRequests(t *testing.T) {
 		f.Beckon("app", "push", "shop", "echo", "--command", "./echoapp", "--node", "node-1",
 			"--route", "http://"+plainHost, "--route", tlsHost, "--env", fmt.Sprint("VERSION=", version))
 		f.Beckon("deploy", "shop")
-		f.want("http://shop.test", fmt.Sprintf("200 %d ", version))
+		f.wantResponse("http://shop.test", fmt.Sprintf("200 %d ", version))
 	}
 	deploy(0)
 	finish := f.startLoad()
@@ -142,7 +142,7 @@ func TestOnlyHealthyReplicasReceiveRequests(t *testing.T) {
 	f.Node.Process.Kill()
 	f.Engine.Docker("rm", "--force", ids[0])
 	for range 6 {
-		f.want("http://shop.test", "200")
+		f.wantResponse("http://shop.test", "200")
 	}
 }
 
@@ -164,7 +164,7 @@ func TestStreamsSurviveChangesToOtherApps(t *testing.T) {
 	f.deploy("shop", "VERSION=1", shopRoutes)
 	f.deploy("shop", "VERSION=2", shopRoutes)
 	f.Beckon("app", "remove", "shop")
-	f.waitFor("http://shop.test", "404")
+	f.waitForResponse("http://shop.test", "404")
 
 	fmt.Fprintln(socket, "ping")
 	if got, err := bufio.NewReader(socket).ReadString('\n'); got != "ping\n" {
@@ -178,7 +178,7 @@ func TestStreamsSurviveChangesToOtherApps(t *testing.T) {
 	}
 
 	// Open streams delay a deploy of their own app only until the drain timeout.
-	file := f.write("chat", "VERSION=2", plainRoute("chat.test"))
+	file := f.writeCompose("chat", "VERSION=2", plainRoute("chat.test"))
 	f.Edit(file, "ready_timeout: 15s", "drain_timeout: 1s")
 	f.Beckon("deploy", "-f", file)
 	f.waitForOutput("after 1s with requests or streams still open: 2", "event", "list")

@@ -26,7 +26,7 @@ type fixture struct {
 	transport *http.Transport
 }
 
-func newDisabledFixture(t *testing.T) *fixture {
+func newFixtureWithoutIngress(t *testing.T) *fixture {
 	t.Helper()
 	testenv.SkipUnlessFull(t)
 	return &fixture{Ingress: testbed.NewIngress(t, suite.BinDir(t)), t: t}
@@ -34,12 +34,12 @@ func newDisabledFixture(t *testing.T) *fixture {
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	f := newDisabledFixture(t)
-	f.enable()
+	f := newFixtureWithoutIngress(t)
+	f.enableIngress()
 	return f
 }
 
-func (f *fixture) enable(flags ...string) {
+func (f *fixture) enableIngress(flags ...string) {
 	f.t.Helper()
 	f.Beckon(append([]string{"node", "set", "node-1", "--ingress"}, flags...)...)
 	f.transport = f.Transport()
@@ -53,9 +53,10 @@ const (
 	shopRoutes = "{host: shop.test, port: 8080, tls: none}, {host: shop.internal, port: 8080}"
 )
 
-// write writes the Compose file of an app with the service web, and returns its
-// name. env and routes are the contents of YAML lists. Each extra is a service key.
-func (f *fixture) write(app, env, routes string, extra ...string) string {
+// writeCompose writes the Compose file of an app with the service web, and
+// returns its name. env and routes are the contents of YAML lists. Each extra
+// is a "key: value" line to add to the service.
+func (f *fixture) writeCompose(app, env, routes string, extra ...string) string {
 	f.t.Helper()
 	f.Write(app+".yaml", fmt.Sprintf(`
 name: %s
@@ -75,7 +76,7 @@ services:
 
 func (f *fixture) deploy(app, env, routes string, extra ...string) {
 	f.t.Helper()
-	f.Beckon("deploy", "-f", f.write(app, env, routes, extra...))
+	f.Beckon("deploy", "-f", f.writeCompose(app, env, routes, extra...))
 }
 
 func plainRoute(host string) string { return "{host: " + host + ", port: 8080, tls: none}" }
@@ -96,23 +97,23 @@ func (f *fixture) get(url string) string {
 	return fmt.Sprintf("%d %s%s", res.StatusCode, res.Header.Get("Location"), body)
 }
 
-func (f *fixture) check(url, pattern string) error {
+func (f *fixture) checkResponse(url, pattern string) error {
 	if got := f.get(url); !regexp.MustCompile("^" + pattern).MatchString(got) {
 		return fmt.Errorf("GET %.80s = %q, want a match for %q", url, got, pattern)
 	}
 	return nil
 }
 
-func (f *fixture) want(url, pattern string) {
+func (f *fixture) wantResponse(url, pattern string) {
 	f.t.Helper()
-	if err := f.check(url, pattern); err != nil {
+	if err := f.checkResponse(url, pattern); err != nil {
 		f.t.Error(err)
 	}
 }
 
-func (f *fixture) waitFor(url, pattern string) {
+func (f *fixture) waitForResponse(url, pattern string) {
 	f.t.Helper()
-	wait.For(f.t, url, func() error { return f.check(url, pattern) })
+	wait.For(f.t, url, func() error { return f.checkResponse(url, pattern) })
 }
 
 // waitForOutput runs the CLI until its output matches pattern.
@@ -164,7 +165,7 @@ func (f *fixture) shell(command string) string {
 	return strings.TrimSpace(p.Stdout())
 }
 
-func (f *fixture) reloads() int {
+func (f *fixture) caddyReloadCount() int {
 	return strings.Count(f.Server.Logs(), "ingress configuration loaded")
 }
 
@@ -172,8 +173,8 @@ func (f *fixture) reloads() int {
 // Caddy was not reloaded.
 func (f *fixture) startLoad() (finish func() testbed.LoadResult) {
 	f.t.Helper()
-	f.waitFor("https://"+tlsHost, "200")
-	reloads, stop := f.reloads(), f.StartLoad(plainHost, tlsHost)
+	f.waitForResponse("https://"+tlsHost, "200")
+	reloads, stop := f.caddyReloadCount(), f.StartLoad(plainHost, tlsHost)
 	return func() testbed.LoadResult {
 		f.t.Helper()
 		r := stop()
@@ -181,7 +182,7 @@ func (f *fixture) startLoad() (finish func() testbed.LoadResult) {
 		if n := len(r.Failures); n > 0 {
 			f.t.Errorf("%d requests failed, want 0:\n%s", n, strings.Join(r.Failures[:min(n, 20)], "\n"))
 		}
-		if got := f.reloads(); got != reloads || got == 0 {
+		if got := f.caddyReloadCount(); got != reloads || got == 0 {
 			f.t.Errorf("configuration loads = %d, want the %d from before the load", got, reloads)
 		}
 		return r

@@ -17,7 +17,7 @@ import (
 func TestServesWithoutAgentAndServer(t *testing.T) {
 	for _, mode := range []string{"binary", "image"} {
 		t.Run(mode, func(t *testing.T) {
-			f := newDisabledFixture(t)
+			f := newFixtureWithoutIngress(t)
 			if mode == "image" {
 				must(t, os.Remove(filepath.Join(f.PathDir, "caddy")))
 				caddy := filepath.Join(f.Dir, "caddy") // with the same capability as in the official image
@@ -27,11 +27,11 @@ func TestServesWithoutAgentAndServer(t *testing.T) {
 					Name: api.DefaultCaddyImage, Binaries: map[string]string{"caddy": caddy},
 				})
 			}
-			f.enable("--ingress-http", ":800", "--ingress-https", ":8443")
+			f.enableIngress("--ingress-http", ":800", "--ingress-https", ":8443")
 			f.deploy("shop", "VERSION=1", shopRoutes)
 			const url = "https://shop.internal:8443/"
-			f.waitFor(url, "200 1 ")
-			f.want("http://shop.internal:800", "308 "+url)
+			f.waitForResponse(url, "200 1 ")
+			f.wantResponse("http://shop.internal:800", "308 "+url)
 			if uid := f.shell("stat -c %u /proc/$(pidof caddy)"); uid == "0" {
 				t.Error("Caddy runs as root")
 			}
@@ -42,34 +42,34 @@ func TestServesWithoutAgentAndServer(t *testing.T) {
 
 			f.Server.Stop()
 			f.Node.Process.Kill()
-			f.want(url, "200 1 ")
+			f.wantResponse(url, "200 1 ")
 			f.shell("pid=$(pidof caddy); kill -9 $pid; while [ -e /proc/$pid ]; do sleep 0.1; done")
-			f.waitFor(url, "200 1 ")
+			f.waitForResponse(url, "200 1 ")
 
 			f.Engine.Kill()
 			f.Engine.Start()
 			f.Node.StartNoWait()
-			f.waitFor(url, "200 1 ") // with the same internal CA
+			f.waitForResponse(url, "200 1 ") // with the same internal CA
 
 			f.Server.Start("")
 			f.waitForCondition(api.IngressServing)
 			f.Beckon("node", "set", "node-1", "--ingress=false")
-			f.waitFor(url, ".*refused")
+			f.waitForResponse(url, ".*refused")
 			f.Beckon("node", "set", "node-1", "--ingress")
-			f.waitFor(url, "200 1 ")
+			f.waitForResponse(url, "200 1 ")
 
 			cluster.Must(f.Server, api.RevokeNode, api.RevokeNodeRequest{Node: "node-1"})
 			_, err := f.Node.Process.Wait(wait.Timeout)
 			must(t, err)
-			f.want(url, ".*refused")
+			f.wantResponse(url, ".*refused")
 			f.shell(fmt.Sprintf("! ls -d /run/beckon-*-ingress %[1]s-ingress %[1]s/routes.json | grep .", f.Node.State))
 		})
 	}
 }
 
 func TestExchangedAddressesNeverReachTheWrongApp(t *testing.T) {
-	f := newDisabledFixture(t)
-	f.enable("--ingress-retry-timeout", "1s")
+	f := newFixtureWithoutIngress(t)
+	f.enableIngress("--ingress-retry-timeout", "1s")
 	f.deploy("a", "VERSION=a", plainRoute("a.test"), "network_mode: bridge")
 	f.deploy("b", "VERSION=b", plainRoute("b.test"), "network_mode: bridge")
 	a, b := f.Container("a", "web"), f.Container("b", "web")
@@ -84,11 +84,11 @@ func TestExchangedAddressesNeverReachTheWrongApp(t *testing.T) {
 	if got := address(b); got != old {
 		t.Fatalf("address of b = %s, want the old address of a, %s", got, old)
 	}
-	f.want("http://a.test", "503")
-	f.want("http://b.test", "503")
+	f.wantResponse("http://a.test", "503")
+	f.wantResponse("http://b.test", "503")
 	f.Node.Start("")
-	f.waitFor("http://a.test", "200 a ")
-	f.waitFor("http://b.test", "200 b ")
+	f.waitForResponse("http://a.test", "200 a ")
+	f.waitForResponse("http://b.test", "200 b ")
 
 	// A running container loses its network and then joins another.
 	f.Engine.Docker("network", "disconnect", "bridge", a)
@@ -97,11 +97,11 @@ func TestExchangedAddressesNeverReachTheWrongApp(t *testing.T) {
 	})
 	f.Engine.Docker("network", "create", "other")
 	f.Engine.Docker("network", "connect", "other", a)
-	f.waitFor("http://a.test", "200 a ")
+	f.waitForResponse("http://a.test", "200 a ")
 }
 
 func TestConditionsNameTheRemedy(t *testing.T) {
-	f := newDisabledFixture(t)
+	f := newFixtureWithoutIngress(t)
 	caddy := filepath.Join(f.PathDir, "caddy")
 	must(t, os.Rename(caddy, caddy+".new"))
 	must(t, os.WriteFile(caddy, []byte("#!/bin/sh\necho 2.6.2\n"), 0o755))
@@ -113,53 +113,54 @@ func TestConditionsNameTheRemedy(t *testing.T) {
 
 	occupant := f.StartOnNode("PORT=80 exec " + filepath.Join(f.Dir, "echo", "echoapp"))
 	f.transport = f.Transport()
-	f.waitFor("http://any.test", "200")
+	f.waitForResponse("http://any.test", "200")
 	must(t, os.Rename(caddy+".new", caddy))
 	f.BeckonFails("port 80 is already in use", "route", "sync")
 	f.waitForCondition(api.IngressPortInUse)
-	if out := f.Beckon("deploy", "-f", f.write("shop", "VERSION=1", shopRoutes)); !strings.Contains(out, "port 80") {
+	out := f.Beckon("deploy", "-f", f.writeCompose("shop", "VERSION=1", shopRoutes))
+	if !strings.Contains(out, "port 80") {
 		t.Errorf("deploy did not warn about the port:\n%s", out)
 	}
 	occupant.Kill()
 	f.waitForCondition(api.IngressServing)
-	f.enable()
-	f.want("http://shop.test", "200 1 ")
+	f.enableIngress()
+	f.wantResponse("http://shop.test", "200 1 ")
 
 	f.BeckonFails("belong to the node", "node", "set", "node-1", "--ingress-https", "192.0.2.1:8443")
 	f.waitForCondition(api.IngressConfigRejected)
 	f.BeckonFails("cannot change routes", "deploy", "-f",
-		f.write("shop", "VERSION=2, PORT=9090", "{host: shop.test, port: 9090, tls: none}"))
+		f.writeCompose("shop", "VERSION=2, PORT=9090", "{host: shop.test, port: 9090, tls: none}"))
 	for range 20 {
-		f.want("http://shop.test", "200 1 ")
+		f.wantResponse("http://shop.test", "200 1 ")
 	}
-	f.enable("--ingress-https", ":443")
+	f.enableIngress("--ingress-https", ":443")
 	f.deploy("blog", "VERSION=blog", plainRoute("blog.test"))
 	for range 20 { // the rejected configuration left no listener behind
-		f.want("http://blog.test", "200 blog ")
+		f.wantResponse("http://blog.test", "200 blog ")
 	}
 
 	f.Beckon("node", "set", "node-1", "--tier", "2")
 	f.waitForCondition(api.IngressTierTooLow)
-	f.want("http://shop.test", ".*refused")
+	f.wantResponse("http://shop.test", ".*refused")
 }
 
 func TestRestoreLeavesRoutesAloneUntilResume(t *testing.T) {
-	f := newDisabledFixture(t)
+	f := newFixtureWithoutIngress(t)
 	f.Beckon("backup", "--data", f.Server.DataDir, "before.backup")
-	f.enable()
+	f.enableIngress()
 	f.deploy("shop", "VERSION=1", shopRoutes)
 	f.Server.Stop()
 	f.Beckon("restore", "--data", f.Server.DataDir, "--replace", "before.backup")
 	f.Server.Start("")
 	f.waitForOutput("(?i)ingress", "fleet", "diff")
-	f.want("http://shop.test", "200 1 ")
+	f.wantResponse("http://shop.test", "200 1 ")
 
-	// The app is an orphan now, and keeps its routes.
+	// The restored server has no record of the app, but the node keeps its routes.
 	cluster.Must(f.Server, api.PutNodeIngress, api.PutNodeIngressRequest{
 		Node: "node-1", IngressSettings: api.IngressSettings{Enabled: true, HTTPAddress: ":8000"},
 	})
 	f.BeckonFails("paused", "route", "sync", "node-1")
-	f.want("http://shop.test", "200 1 ")
+	f.wantResponse("http://shop.test", "200 1 ")
 	f.Beckon("fleet", "resume")
-	f.waitFor("http://shop.test:8000", "200 1 ")
+	f.waitForResponse("http://shop.test:8000", "200 1 ")
 }

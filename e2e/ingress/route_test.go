@@ -20,7 +20,7 @@ func TestRouting(t *testing.T) {
 	f.deploy("api", "VERSION=api", `{host: shop.test, path: /api, port: 8080, tls: none},
         {host: shop.test, path: /api/v2, strip_path: true, port: 8080, tls: none},
         {host: api.shop.test, path: /only, port: 8080, tls: none}`)
-	f.waitFor("https://shop.internal", "200 shop")
+	f.waitForResponse("https://shop.internal", "200 shop")
 	for url, want := range map[string]string{
 		"http://SHOP.test/":              "200 shop",
 		"http://shop.test/apiary":        "200 shop",
@@ -35,18 +35,19 @@ func TestRouting(t *testing.T) {
 		"http://shop.internal/{env.PWD}": `308 https://shop.internal/%7Benv.PWD%7D$`,
 		"https://shop.test/":             ".*tls",
 	} {
-		f.want(url, want)
+		f.wantResponse(url, want)
 	}
-	f.BeckonFails("app shop", "deploy", "-f", f.write("other", "", plainRoute("SHOP.test.")))
+	f.BeckonFails("app shop", "deploy", "-f", f.writeCompose("other", "", plainRoute("SHOP.test.")))
 
 	// A route to a closed port fails the deploy, even if the readiness probe passes.
 	f.BeckonFails("routed port 9 is unreachable", "deploy", "-f",
-		f.write("shop", "VERSION=shop", "{host: shop.internal, port: 8080}, {host: shop.test, port: 9, tls: none}"))
-	f.want("http://shop.test", "200 shop")
+		f.writeCompose("shop", "VERSION=shop",
+			"{host: shop.internal, port: 8080}, {host: shop.test, port: 9, tls: none}"))
+	f.wantResponse("http://shop.test", "200 shop")
 
 	f.deploy("shop", "VERSION=moved, PORT=9090", "{host: shop.test, port: 9090, tls: none}")
-	f.want("http://shop.test", "200 moved")
-	f.waitFor("http://any.shop.test", "404")
+	f.wantResponse("http://shop.test", "200 moved")
+	f.waitForResponse("http://any.shop.test", "404")
 }
 
 func TestThousandHostsLoadOnce(t *testing.T) {
@@ -55,16 +56,16 @@ func TestThousandHostsLoadOnce(t *testing.T) {
 	for i := range 1000 {
 		routes = append(routes, plainRoute(fmt.Sprintf("h%d.test", i)))
 	}
-	before := f.reloads()
+	before := f.caddyReloadCount()
 	f.deploy("shop", "VERSION=1", strings.Join(routes, ","))
 	for i := range 1000 {
-		f.want(fmt.Sprintf("http://h%d.test", i), "200 1 ")
+		f.wantResponse(fmt.Sprintf("http://h%d.test", i), "200 1 ")
 	}
 	f.Beckon("route", "sync")
 	for range 100 {
 		f.Beckon("route", "sync", "node-1")
 	}
-	if got := f.reloads() - before; got != 1 {
+	if got := f.caddyReloadCount() - before; got != 1 {
 		t.Errorf("configuration loads = %d, want 1", got)
 	}
 }
@@ -76,16 +77,16 @@ func TestTrafficCounts(t *testing.T) {
 	want := []string{`beckon_ingress_requests_total{code="2xx",host="*.shop.test"} 50`}
 	for status, n := range map[int]int{200: 300, 302: 7, 404: 5, 500: 3} {
 		for range n {
-			f.want(fmt.Sprint("http://shop.test/private-path?status=", status), fmt.Sprint(status))
+			f.wantResponse(fmt.Sprint("http://shop.test/private-path?status=", status), fmt.Sprint(status))
 		}
 		want = append(want,
 			fmt.Sprintf(`beckon_ingress_requests_total{code="%dxx",host="shop.test"} %d`, status/100, n))
 	}
 	for i := range 10000 {
-		f.want(fmt.Sprintf("http://private-host-%d.%stest", i, strings.Repeat("long.", 40)), "404")
+		f.wantResponse(fmt.Sprintf("http://private-host-%d.%stest", i, strings.Repeat("long.", 40)), "404")
 	}
 	for i := range 50 {
-		f.want(fmt.Sprintf("http://private-host-%d.shop.test", i), "200")
+		f.wantResponse(fmt.Sprintf("http://private-host-%d.shop.test", i), "200")
 	}
 	slices.Sort(want)
 	wait.For(t, "the request counts", func() error {

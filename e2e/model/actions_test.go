@@ -54,7 +54,7 @@ var actions = map[string]func(*machine, step) error{
 	},
 	// Alternately takes a snapshot of the machine and reverts to it.
 	"snapshot": func(m *machine, _ step) error {
-		if m.saved == nil {
+		if m.savedSnapshot == nil {
 			return m.saveSnapshot()
 		}
 		return m.revert()
@@ -166,14 +166,14 @@ func ignoreCodes(err error, codes ...api.Code) error {
 	return err
 }
 
-// targetApps is the number of apps that each machine of commandModel starts with.
-const targetApps = 6
+// preinstalledAppCount is the number of apps that each machine of commandModel starts with.
+const preinstalledAppCount = 6
 
-func targetApp(i int) string { return fmt.Sprint("app", i) }
+func preinstalledAppName(i int) string { return fmt.Sprint("app", i) }
 
-func installTargetApps(m *machine) (err error) {
-	for i := range targetApps {
-		_, sendErr := m.sendRaw(api.Deploy, m.deployPayload(targetApp(i), 1))
+func preinstallApps(m *machine) (err error) {
+	for i := range preinstalledAppCount {
+		_, sendErr := m.sendRaw(api.Deploy, m.deployPayload(preinstalledAppName(i), 1))
 		err = errors.Join(err, sendErr)
 	}
 	return err
@@ -193,12 +193,12 @@ func (m *machine) deployPayload(app string, revision int) api.DeployPayload {
 // that no earlier command has used, so that its effects can be counted
 // separately.
 func (m *machine) send(kind api.AnyKind) error {
-	app, revision := targetApp(m.usedApps), 1
+	app, revision := preinstalledAppName(m.usedApps), 1
 	var payload any = api.ServicesPayload{AppID: app, App: app}
 	if kind.Name() == "deploy" {
 		app, revision = "web", len(m.commands)+1
 		payload = m.deployPayload(app, revision)
-	} else if m.usedApps++; m.usedApps > targetApps {
+	} else if m.usedApps++; m.usedApps > preinstalledAppCount {
 		return nil
 	}
 	id, err := m.sendRaw(kind, payload)

@@ -17,6 +17,7 @@ const dockerLatency = 100 * time.Millisecond
 // agent. Those that change a container take dockerLatency and can be paused at a
 // breakpoint.
 func (p *agentProcess) serveDocker(w http.ResponseWriter, r *http.Request) {
+	// The agent detects a Docker restart by a change in the bridge network's ID.
 	readsBootID := strings.HasSuffix(r.URL.Path, "/networks/bridge")
 	if p.killed() || readsBootID && p.pauseAtBreakpoint(r.Context(), "before bridge") {
 		panic(http.ErrAbortHandler)
@@ -51,8 +52,8 @@ func (p *agentProcess) serveDocker(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	p.engine.ServeHTTP(w, r)
-	if p.afterEffect != nil {
-		p.afterEffect(p.engine, action)
+	if p.alterEngine != nil {
+		p.alterEngine(p.engine, action)
 	}
 	p.recordEngineViolation()
 	if p.pauseAtBreakpoint(r.Context(), "after effect", "after "+action) {

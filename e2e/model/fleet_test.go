@@ -28,13 +28,13 @@ import (
 // independent record of what happened to them.
 type fleet struct {
 	*simcluster.Cluster
-	model      model
-	machines   []*machine
-	generation atomic.Int64 // incremented when the server is killed or restored
-	backup     []byte       // pending backup, if any
-	restored   bool         // the server has been restored from a backup
+	model            model
+	machines         []*machine
+	serverGeneration atomic.Int64 // incremented when the server is killed or restored
+	backup           []byte       // pending backup, if any
+	restored         bool         // the server has been restored from a backup
 
-	rolloutRecord
+	rolloutFleetState
 	mutation // zero except in TestInvariantsDetectInjectedBugs
 
 	mu                    sync.Mutex
@@ -50,33 +50,33 @@ type fleet struct {
 // violate an invariant.
 type mutation struct {
 	faults            *faultnet.Injector                           // forges server responses
-	afterDockerChange func(c *fakedocker.Container, action string) // alters a container after each change
-	afterEffect       func(e *fakedocker.Engine, action string)    // alters the engine after each change
-	tamperDir         func(dir string) (replacement string)        // alters the directory of a killed process
+	alterContainer    func(c *fakedocker.Container, action string) // alters a container after each change
+	alterEngine       func(e *fakedocker.Engine, action string)    // alters the engine after each change
+	alterDirAfterKill func(dir string) (replacement string)        // alters the directory of a killed process
 	policyOverride    api.RolloutPolicy                            // alters the policy sent to the server
 }
 
 // machine is a node with its disk, Docker daemon and agent process.
 type machine struct {
 	*fleet
-	name, node  string
-	stateDir    string
-	engine      *fakedocker.Engine
-	process     *agentProcess // nil while the agent is down
-	clockOffset atomic.Int64  // nanoseconds added to the machine's wall clock
-	kills       int
-	saved       *diskSnapshot // pending snapshot, if any
-	reverted    bool          // the machine has been reverted to a snapshot
-	revoked     bool
-	usedApps    int // number of preinstalled apps that commands have targeted
+	name, node    string
+	stateDir      string
+	engine        *fakedocker.Engine
+	process       *agentProcess // nil while the agent is down
+	clockOffset   atomic.Int64  // nanoseconds added to the machine's wall clock
+	kills         int
+	savedSnapshot *diskSnapshot // pending snapshot, if any
+	reverted      bool          // the machine has been reverted to a snapshot
+	revoked       bool
+	usedApps      int // number of preinstalled apps that commands have targeted
 
-	operations   []operation // requests for the stackModel app, oldest first
-	volumes      []string    // volumes that must always exist
-	outage       *time.Timer // ends the last engine outage; nil if there was none
-	nameReserved atomic.Bool // the next request to create a container fails
-	deletedEarly []string    // images of containers deleted before the agent may have seen them exit
+	operations            []operation // requests for the stackModel app, oldest first
+	volumes               []string    // volumes that must always exist
+	outage                *time.Timer // ends the last engine outage; nil if there was none
+	nameReserved          atomic.Bool // the next request to create a container fails
+	deletedBeforeExitSeen []string    // images of containers deleted before the agent may have seen them exit
 
-	nodeRecord
+	rolloutMachineState
 	partitioned atomic.Bool               // requests to the server fail
 	crashSince  atomic.Pointer[time.Time] // containers first started after this time crash
 }
@@ -109,7 +109,7 @@ func (m *machine) start() error {
 		Clock:           m.now,
 		Log:             m.Log,
 		Intervals: agent.Intervals{
-			Observe: 3 * m.model.reconcile, Reconcile: m.model.reconcile, Metrics: time.Hour,
+			Observe: 3 * m.model.reconcileInterval, Reconcile: m.model.reconcileInterval, Metrics: time.Hour,
 		},
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			if network == "unix" {
@@ -162,8 +162,8 @@ func (m *machine) kill() error {
 	m.process.cancel()
 	<-m.process.done
 	err = errors.Join(err, os.RemoveAll(m.stateDir))
-	if m.tamperDir != nil {
-		snap.stateDir = m.tamperDir(snap.stateDir)
+	if m.alterDirAfterKill != nil {
+		snap.stateDir = m.alterDirAfterKill(snap.stateDir)
 	}
 	m.process = nil
 	m.stateDir = snap.stateDir
@@ -174,7 +174,7 @@ func (m *machine) kill() error {
 func (m *machine) saveSnapshot() error {
 	synctest.Wait()
 	snap, err := m.snapshot()
-	m.saved = &snap
+	m.savedSnapshot = &snap
 	return err
 }
 
@@ -189,19 +189,19 @@ func (m *machine) revert() error {
 			before[c] = c.effects()
 		}
 	}
-	m.stateDir = m.saved.stateDir
-	m.engine.Restore(m.saved.engine)
+	m.stateDir = m.savedSnapshot.stateDir
+	m.engine.Restore(m.savedSnapshot.engine)
 	for c, n := range before {
 		c.undone += n - c.effects()
-		c.resumed = c.resumed || m.saved.acked[c.id]
+		c.mayResumeAfterRevert = c.mayResumeAfterRevert || m.savedSnapshot.acked[c.id]
 	}
-	m.saved, m.reverted = nil, true
+	m.savedSnapshot, m.reverted = nil, true
 	return m.start()
 }
 
 // restoreBackup restores the server from the pending backup.
 func (f *fleet) restoreBackup() {
-	f.generation.Add(1)
+	f.serverGeneration.Add(1)
 	f.mu.Lock()
 	maps.Copy(f.acceptedBeforeRestore, f.accepted)
 	clear(f.accepted)
@@ -233,11 +233,11 @@ func (f *fleet) copyDir(from string) (string, error) {
 func (f *fleet) crashServer() error {
 	synctest.Wait()
 	dataCopy, err := f.copyDir(f.DataDir)
-	f.generation.Add(1)
+	f.serverGeneration.Add(1)
 	f.StopServer()
 	err = errors.Join(err, os.RemoveAll(f.DataDir))
-	if f.tamperDir != nil {
-		dataCopy = f.tamperDir(dataCopy)
+	if f.alterDirAfterKill != nil {
+		dataCopy = f.alterDirAfterKill(dataCopy)
 	}
 	f.DataDir = dataCopy
 	return err
@@ -256,12 +256,12 @@ func (t agentTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if t.pauseAtBreakpoint(r.Context(), "before "+endpoint) || t.partitioned.Load() {
 		return nil, errConnectionLost
 	}
-	generation := t.generation.Load()
+	serverGeneration := t.serverGeneration.Load()
 	res, err := t.RoundTripper.RoundTrip(r)
 	if err != nil {
 		return nil, err
 	}
-	if t.generation.Load() == generation { // drop responses from a server that has been killed
+	if t.serverGeneration.Load() == serverGeneration { // drop responses from a server that has been killed
 		t.recordResult(endpoint, r, res)
 		t.trackOfflineDuringCommand(endpoint, r, res)
 		if !t.pauseAtBreakpoint(r.Context(), "after "+endpoint) && !t.partitioned.Load() {

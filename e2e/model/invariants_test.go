@@ -34,13 +34,13 @@ const (
 
 // trackedCommand is the test's own record of a command.
 type trackedCommand struct {
-	id, kind     string
-	image        string // image of the container that it affects
-	resumed      bool   // the machine was reverted to a time when it may have been running
-	machine      *machine
-	undone       int // effects erased by reverting the machine
-	lastState    api.State
-	finalEffects int // total effects when first seen in a terminal state
+	id, kind             string
+	image                string // image of the container that it affects
+	mayResumeAfterRevert bool   // the machine was reverted to a time when it may have been running
+	machine              *machine
+	undone               int // effects erased by reverting the machine
+	lastState            api.State
+	finalEffects         int // total effects when first seen in a terminal state
 }
 
 // effects returns how many times the command has been applied to the machine's
@@ -166,7 +166,8 @@ func (f *fleet) checkCommand(c *trackedCommand, s api.CommandStatus, accepted ma
 		return errUnexpectedEffect
 	case s.State == api.Succeeded && total == 0:
 		return errNoEffect
-	case s.State.Terminal() && s.State != api.Lost && s.State != api.Abandoned && total > c.finalEffects && !c.resumed:
+	case s.State.Terminal() && s.State != api.Lost && s.State != api.Abandoned &&
+		total > c.finalEffects && !c.mayResumeAfterRevert:
 		return errRanLate
 	case before != "" && !reachable(before, s.State):
 		return fmt.Errorf("%w from %s", errInvalidTransition, before)
@@ -210,7 +211,7 @@ func (f *fleet) settle() (violations error) {
 		}
 	}
 	if len(f.machines[0].operations) > 0 {
-		time.Sleep(2 * f.model.reconcile) // give the agent time to make any incorrect repair
+		time.Sleep(2 * f.model.reconcileInterval) // give the agent time to make any incorrect repair
 	}
 	for range 40 {
 		list, err := f.listCommands()

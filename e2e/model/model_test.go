@@ -50,11 +50,11 @@ type model struct {
 	// breakpoints lists where a request can be held: before or after a request to
 	// the server or to Docker, named by its last path segment. "effect" matches
 	// any change to a container. The empty entries set no breakpoint.
-	breakpoints []string
-	reconcile   time.Duration        // how often the agent checks for drift
-	install     func(*machine) error // deploys the apps that a machine starts with
-	prepare     func(*fleet)         // optional; runs before the first step
-	finish      func(*fleet) error   // optional; runs after the last step, with all agents started
+	breakpoints       []string
+	reconcileInterval time.Duration        // how often the agent checks for drift
+	install           func(*machine) error // deploys the apps that a machine starts with
+	prepare           func(*fleet)         // optional; runs before the first step
+	finish            func(*fleet) error   // optional; runs after the last step, with all agents started
 }
 
 // commandModel sends commands directly to nodes, bypassing the app endpoints,
@@ -77,11 +77,12 @@ var commandModel = model{
 		"before result", "after result", "before effect", "after effect",
 		"after heartbeat",
 	},
-	reconcile: time.Hour,
-	install:   installTargetApps,
+	reconcileInterval: time.Hour,
+	install:           preinstallApps,
 }
 
-// forEachModel runs a parallel subtest with the baseline of each model.
+// forEachModel runs a parallel subtest for each family of scenarios, passing it
+// the fleet that those scenarios start from.
 func forEachModel(t *testing.T, test func(t *testing.T, name string, b baseline)) {
 	testenv.SkipIfShort(t)
 	t.Parallel()

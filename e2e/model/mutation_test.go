@@ -48,10 +48,10 @@ func hideFirstCommand() faultnet.Handler {
 	})
 }
 
-// loseWrites makes every crash roll the data back to the first crash.
+// loseWrites makes every crash revert the data to its state at the first crash.
 func loseWrites(f *fleet) {
 	first := ""
-	f.tamperDir = func(dir string) string {
+	f.alterDirAfterKill = func(dir string) string {
 		if first == "" {
 			first, _ = f.copyDir(dir)
 			return dir
@@ -61,7 +61,7 @@ func loseWrites(f *fleet) {
 }
 
 func startTwice(f *fleet) {
-	f.afterDockerChange = func(c *fakedocker.Container, action string) {
+	f.alterContainer = func(c *fakedocker.Container, action string) {
 		if action == "start" {
 			c.Starts = append(c.Starts, time.Now())
 		}
@@ -70,7 +70,7 @@ func startTwice(f *fleet) {
 
 // leakRemovedContainers makes removed containers linger where the agent cannot see them.
 func leakRemovedContainers(f *fleet) {
-	f.afterDockerChange = func(c *fakedocker.Container, action string) {
+	f.alterContainer = func(c *fakedocker.Container, action string) {
 		if action == "remove" {
 			c.Removed, c.Config.Labels = false, nil
 		}
@@ -81,7 +81,7 @@ func leakRemovedContainers(f *fleet) {
 // the agent performs the container action trigger, such as "start".
 func requestAfter(trigger, method string, path func(*fakedocker.Engine) string) func(*fleet) {
 	return func(f *fleet) {
-		f.afterEffect = func(e *fakedocker.Engine, action string) {
+		f.alterEngine = func(e *fakedocker.Engine, action string) {
 			if action == trigger {
 				e.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(method, "/v1.41"+path(e), nil))
 			}
@@ -110,7 +110,7 @@ var stackMutationTests = map[violation]mutationTest{
 	errWrongResult: {
 		[]step{{action: "deploy broken"}},
 		[]func(*fleet){func(f *fleet) {
-			f.afterDockerChange = func(c *fakedocker.Container, _ string) { c.State.Health.Status = "healthy" }
+			f.alterContainer = func(c *fakedocker.Container, _ string) { c.State.Health.Status = "healthy" }
 		}},
 	},
 	errVolumeLost: {
@@ -138,7 +138,7 @@ var rolloutMutationTests = map[violation]mutationTest{
 		[]func(*fleet){func(f *fleet) { f.policyOverride = api.RolloutPolicy{Canary: new(0), MaxParallel: "2"} }},
 	},
 	errNotConverged: {[]step{{action: "relabel"}}, []func(*fleet){func(f *fleet) {
-		f.afterDockerChange = func(c *fakedocker.Container, _ string) {
+		f.alterContainer = func(c *fakedocker.Container, _ string) {
 			c.Removed, c.State.Running, c.Config.Labels = false, true, nil
 		}
 	}}},
@@ -150,7 +150,7 @@ var commandMutationTests = map[violation]mutationTest{
 	errFailedWithoutCause: {
 		[]step{{action: "send", pause: time.Minute}},
 		[]func(*fleet){func(f *fleet) {
-			f.afterDockerChange = func(c *fakedocker.Container, _ string) { c.State.Running = true }
+			f.alterContainer = func(c *fakedocker.Container, _ string) { c.State.Running = true }
 		}},
 	},
 	errUnexpectedEffect: {
@@ -179,7 +179,7 @@ var commandMutationTests = map[violation]mutationTest{
 			{action: "kill agent"},
 			{action: "send", variant: 1},
 			{action: "kill agent", pause: 20 * time.Second},  // restarts it, and outlasts its startup delay
-			{action: "send", variant: 3, pause: time.Minute}, // prompts a fetch without superseding
+			{action: "send", variant: 3, pause: time.Minute}, // triggers a fetch without replacing the deploys
 		},
 		[]func(*fleet){forgeResponse(api.FetchCommands, hideFirstCommand())},
 	},
@@ -195,7 +195,7 @@ var commandMutationTests = map[violation]mutationTest{
 	errLostWithoutCause: {
 		[]step{{action: "send", breakAt: "before effect"}, {action: "kill agent", variant: 1, pause: time.Minute}},
 		[]func(*fleet){func(f *fleet) {
-			f.tamperDir = func(dir string) string {
+			f.alterDirAfterKill = func(dir string) string {
 				os.Remove(filepath.Join(dir, "journal.db"))
 				return dir
 			}

@@ -27,10 +27,10 @@ var rolloutModel = model{
 		"", "", "", "", "before commands", "before ack", "after ack", "after start",
 		"before result", "after result",
 	},
-	reconcile: time.Hour,
-	install:   installFleetApp,
-	prepare:   prepareRollouts,
-	finish:    convergeFleet,
+	reconcileInterval: time.Hour,
+	install:           installFleetApp,
+	prepare:           prepareRollouts,
+	finish:            convergeFleet,
 }
 
 const (
@@ -73,15 +73,15 @@ type release struct {
 
 var firstRelease = release{image: "kiosk:1", placement: placements[0], policy: api.RolloutPolicy{MaxParallel: "1"}}
 
-// rolloutRecord is the part of a fleet that only rolloutModel uses.
-type rolloutRecord struct {
+// rolloutFleetState is the part of a fleet that only rolloutModel uses.
+type rolloutFleetState struct {
 	releases               []release         // revision N is at index N-1; written under fleet.mu
 	policy                 api.RolloutPolicy // for the next release
 	deployFailuresInjected bool              // "fail deploys" was used, so any release may have failed
 }
 
-// nodeRecord is the part of a machine that only rolloutModel uses.
-type nodeRecord struct {
+// rolloutMachineState is the part of a machine that only rolloutModel uses.
+type rolloutMachineState struct {
 	labels   api.Labels
 	draining bool
 
@@ -238,7 +238,7 @@ func (m *machine) afterContainerChange(c *fakedocker.Container, action string) {
 	if since := m.crashSince.Load(); since != nil && action == "start" && c.Starts[0].After(*since) {
 		c.State.Running, c.State.ExitCode, c.State.FinishedAt = false, 1, m.now()
 	}
-	if m.afterDockerChange != nil {
-		m.afterDockerChange(c, action)
+	if m.alterContainer != nil {
+		m.alterContainer(c, action)
 	}
 }

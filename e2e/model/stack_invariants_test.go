@@ -26,7 +26,7 @@ type expectation struct {
 	known       bool            // current is valid
 	current     operation       // the deploy in effect; zero after a removal
 	running     map[string]bool // by service; absent if unknown
-	undisturbed map[string]bool // images whose containers had no reason to be stopped
+	mustNotStop map[string]bool // images whose containers had no reason to be stopped
 	maxJobRuns  map[string]int  // by image
 }
 
@@ -49,15 +49,15 @@ func (e *expectation) apply(op operation, state api.State) {
 			continue
 		}
 		wasRunning := e.running[service]
-		for image := range e.undisturbed {
+		for image := range e.mustNotStop {
 			// A deploy starts a stopped service, and stops it again if it fails.
 			retained := image == op.images[service] && (wasRunning || succeeded)
 			if strings.HasPrefix(image, service) && !retained && op.kind != "start" {
-				e.undisturbed[image] = false
+				e.mustNotStop[image] = false
 			}
 		}
-		if _, seen := e.undisturbed[op.images[service]]; !seen {
-			e.undisturbed[op.images[service]] = succeeded
+		if _, seen := e.mustNotStop[op.images[service]]; !seen {
+			e.mustNotStop[op.images[service]] = succeeded
 		}
 		if run := op.kind != "stop" && op.kind != "remove"; succeeded {
 			e.running[service] = run
@@ -74,7 +74,7 @@ func (e *expectation) apply(op operation, state api.State) {
 
 // expectedState derives the expectation from the commands, and checks their results.
 func (m *machine) expectedState(commands []api.CommandStatus) (e expectation, violations error) {
-	e = expectation{running: map[string]bool{}, undisturbed: map[string]bool{}, maxJobRuns: map[string]int{}}
+	e = expectation{running: map[string]bool{}, mustNotStop: map[string]bool{}, maxJobRuns: map[string]int{}}
 	for i, op := range m.operations {
 		var c api.CommandStatus
 		// Every snapshot and backup includes the first operation.
@@ -93,7 +93,7 @@ func (m *machine) expectedState(commands []api.CommandStatus) (e expectation, vi
 		}
 		e.apply(op, c.State)
 	}
-	for _, image := range m.deletedEarly {
+	for _, image := range m.deletedBeforeExitSeen {
 		e.maxJobRuns[image]++
 	}
 	return e, violations
@@ -134,7 +134,7 @@ func (m *machine) checkStack(commands []api.CommandStatus) error {
 		switch run, known := e.running[service]; {
 		case service == stackJob && jobRuns[image] > e.maxJobRuns[image]:
 			err = errJobRerun
-		case e.undisturbed[image] && len(c.Stops) > 0:
+		case e.mustNotStop[image] && len(c.Stops) > 0:
 			err = errNeedlessStop
 		case known && !run && c.State.Running && m.outage == nil: // an outage delays undoing a deploy
 			err = errStoppedServiceRunning

@@ -29,8 +29,8 @@ var stackModel = model{
 		"before stop", "after stop", "before remove", "after remove",
 		"before ack", "after ack", "before result", "after result", "before report",
 	},
-	reconcile: 10 * time.Second,
-	install:   func(m *machine) error { return m.deployStack(nil, "") },
+	reconcileInterval: 10 * time.Second,
+	install:           func(m *machine) error { return m.deployStack(nil, "") },
 }
 
 const (
@@ -161,7 +161,7 @@ func deleteContainers(m *machine, s step) error {
 	for _, c := range m.containers(stackServices[s.variant]) {
 		m.engine.DeleteContainers(c.Config.Image)
 		if busy || m.restored {
-			m.deletedEarly = append(m.deletedEarly, c.Config.Image)
+			m.deletedBeforeExitSeen = append(m.deletedBeforeExitSeen, c.Config.Image)
 		}
 	}
 	return err

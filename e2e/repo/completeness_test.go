@@ -172,6 +172,7 @@ var cliCommandForKind = map[string]string{
 	"diagnostics":   "exec beckon node doctor ",
 }
 
+// listedPaths returns the paths in api.AgentEndpoints and api.OperatorEndpoints.
 func listedPaths() map[string]bool {
 	paths := map[string]bool{}
 	for _, c := range slices.Concat(api.AgentEndpoints, api.OperatorEndpoints) {
@@ -180,7 +181,7 @@ func listedPaths() map[string]bool {
 	return paths
 }
 
-// testSources returns the text of all tests and transcripts.
+// testSources returns the text of all Go tests and CLI test scripts (transcripts).
 func testSources(t *testing.T) string {
 	t.Helper()
 	files := []string{"e2e/cli/testdata/*.txtar"}

@@ -150,15 +150,15 @@ func mayImport(from, to string) bool {
 	case packageImporters[to] != nil:
 		return matchAny(packageImporters[to], from)
 	}
-	fromTree, fromName, fromLayer := locate(from)
-	toTree, toName, toLayer := locate(to)
+	fromTree, fromName, fromLayer := findLayer(from)
+	toTree, toName, toLayer := findLayer(to)
 	return fromTree == toTree && toLayer >= 0 && (toLayer < fromLayer || fromName == toName)
 }
 
-// locate returns a package's top-level directory (its key in layers), its name
+// findLayer returns a package's top-level directory (its key in layers), its name
 // in that table and the index of its layer. The index is -1 if the package is
 // not listed.
-func locate(pkgPath string) (tree, name string, layer int) {
+func findLayer(pkgPath string) (tree, name string, layer int) {
 	tree, rest, _ := strings.Cut(pkgPath, "/")
 	name, _, _ = strings.Cut(strings.TrimPrefix(cmp.Or(rest, "."), "internal/"), "/")
 	return tree, name, slices.IndexFunc(layers[tree], func(names []string) bool {

@@ -31,6 +31,7 @@ import (
 )
 
 // canaryFixture tracks every secret in a cluster and collects output to scan.
+// A canary is a unique secret value that the test searches for to detect leaks.
 type canaryFixture struct {
 	*secretsFixture
 	canaries canaries

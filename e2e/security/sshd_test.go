@@ -159,7 +159,7 @@ func (h *sshHost) ageAccessCache(by time.Duration) {
 		h.t.Fatal(err)
 	}
 	var all map[string]json.RawMessage
-	var anchor map[string]any
+	var anchor map[string]any // the reference time from which the agent measures expiry
 	if err := errors.Join(json.Unmarshal(data, &all), json.Unmarshal(all["anchor"], &anchor)); err != nil {
 		h.t.Fatal(err)
 	}

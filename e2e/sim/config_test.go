@@ -25,8 +25,9 @@ import (
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
 
-// deployRequest returns a command that requires tier 2. These tests have no
-// Docker daemon, so the state "failed" shows that the agent tried to run it.
+// deployRequest returns a command that requires tier 2 (permission to deploy).
+// These tests have no Docker daemon, so the state "failed" shows that the agent
+// tried to run it.
 func deployRequest(node string) api.SendCommandRequest {
 	return api.SendCommandRequest{
 		WriteOptions: api.WriteOptions{Wait: 10}, Node: node, Kind: "deploy",

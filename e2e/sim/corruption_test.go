@@ -134,7 +134,7 @@ func TestServerRestoreDoesNotRerunCommands(t *testing.T) {
 // and stops it.
 func expectAgentComesOnline(sc *simcluster.Cluster, label string, cfg agent.Config) {
 	sc.T.Helper()
-	time.Sleep(time.Minute) // let the previous session's lease expire
+	time.Sleep(time.Minute) // wait until the server no longer considers the previous agent active
 	before := time.Now()
 	running := sc.StartAgent(cfg)
 	time.Sleep(15 * time.Second)

@@ -101,8 +101,9 @@ func TestReadOnlyDiskPreventsStartup(t *testing.T) {
 	})
 }
 
-// StateWritable is False while the disk is full, even on an idle node, and while
-// there is room for small files but not for the journal to grow.
+// The node condition StateWritable is False while the disk is full, even on an
+// idle node. It is also False while there is room for small files but not for
+// the command journal to grow.
 func TestStateWritableCondition(t *testing.T) {
 	t.Parallel()
 	disk := durabletest.SmallDisk(t, 1<<20)

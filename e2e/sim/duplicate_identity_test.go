@@ -35,8 +35,9 @@ func cloneState(t *testing.T, cfg agent.Config) agent.Config {
 // duplicateRemedy appears in the status of an agent rejected as a duplicate.
 const duplicateRemedy = "On the copy, stop the agent, remove its state directory and join with a new token"
 
-// expectSessionHolder verifies that holder has the session of web-1, and that
-// both the other agent and the server report the duplicate.
+// expectSessionHolder verifies that the server accepts holder as the one active
+// agent of web-1, and that both the other agent and the server report the
+// duplicate.
 func expectSessionHolder(sc *simcluster.Cluster, holder, other agent.Config) {
 	sc.T.Helper()
 	for cfg, wantRejected := range map[*agent.Config]bool{&holder: false, &other: true} {

@@ -73,7 +73,7 @@ func TestSignedModeRejectsForgedResponses(t *testing.T) {
 		for i, f := range forgeries() {
 			faults.Inject(f.endpoint, f.handler)
 			if f.name == "forged revoked event" {
-				sc.setBypass(false) // forces the stream to reconnect
+				sc.setBypassProxy(false) // forces the stream to reconnect
 			}
 			if f.state == api.Queued { // force a config fetch
 				simcluster.Must(sc.Cluster, api.PutNodeSettings, api.PutNodeSettingsRequest{

@@ -112,7 +112,8 @@ func (f *logFollower) expectNote(label, want string) {
 	}
 }
 
-// leaseRecorder counts log uploads by lease ID.
+// leaseRecorder counts log uploads by lease ID. A lease is the server's
+// time-limited request that a node upload an app's logs.
 type leaseRecorder struct {
 	next  http.RoundTripper
 	mu    sync.Mutex

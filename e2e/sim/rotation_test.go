@@ -13,8 +13,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
 
-// nodesPendingCA returns the nodes that finishing the rotation would lock out.
-func nodesPendingCA(sc *simcluster.Cluster) (names []string) {
+// nodesWithoutNewCA returns the nodes that finishing the rotation would lock out.
+func nodesWithoutNewCA(sc *simcluster.Cluster) (names []string) {
 	sc.T.Helper()
 	for _, n := range simcluster.Must(sc, api.GetCA, api.CARequest{}).PendingNodes {
 		names = append(names, n.Node)
@@ -71,7 +71,7 @@ func TestCARotation(t *testing.T) {
 		sc.StartAgent(oldPin)
 		sc.StartAgent(newPin)
 		time.Sleep(time.Minute)
-		if got := nodesPendingCA(sc); !slices.Equal(got, []string{"late", "missed"}) {
+		if got := nodesWithoutNewCA(sc); !slices.Equal(got, []string{"late", "missed"}) {
 			t.Errorf("pending nodes = %v, want [late missed]", got)
 		}
 		_, err := simcluster.Call(sc, api.FinishCA, api.FinishCARequest{})
@@ -85,7 +85,7 @@ func TestCARotation(t *testing.T) {
 		time.Sleep(time.Minute)
 		sc.StartAgent(late)
 		time.Sleep(time.Minute)
-		if got := nodesPendingCA(sc); !slices.Equal(got, []string{"missed"}) {
+		if got := nodesWithoutNewCA(sc); !slices.Equal(got, []string{"missed"}) {
 			t.Errorf("pending nodes = %v, want [missed]", got)
 		}
 		done := simcluster.Must(sc, api.FinishCA, api.FinishCARequest{Force: true})

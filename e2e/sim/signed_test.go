@@ -54,9 +54,9 @@ func (sc *interceptedCluster) dial(ctx context.Context, network, address string)
 	return c, err
 }
 
-// setBypass switches between direct and proxied connections. It closes the
+// setBypassProxy switches between direct and proxied connections. It closes the
 // existing ones, as a change of network would.
-func (sc *interceptedCluster) setBypass(bypass bool) {
+func (sc *interceptedCluster) setBypassProxy(bypass bool) {
 	sc.mu.Lock()
 	defer sc.mu.Unlock()
 	sc.bypass = bypass
@@ -119,7 +119,7 @@ func TestSignedModeThroughInterceptingProxy(t *testing.T) {
 			t.Errorf("Status.Proxy = %+v (error: %v), want the proxy's issuer", s.Proxy, err)
 		}
 		for _, bypass := range []bool{true, false} {
-			sc.setBypass(bypass)
+			sc.setBypassProxy(bypass)
 			time.Sleep(time.Minute)
 			sc.expectHealthy(fmt.Sprint("bypass=", bypass))
 			if n := sc.Node("web-1"); (n.Proxy == nil) != bypass {

@@ -71,22 +71,22 @@ type loadTest struct {
 // runAgent joins a node and runs rounds of heartbeat, cursor poll and command
 // without pausing. Halfway through, it joins another node.
 func (l *loadTest) runAgent(ctx context.Context) error {
-	p, err := l.join(ctx)
+	fakeAgent, err := l.join(ctx)
 	if err != nil {
 		return err
 	}
-	defer p.Close()
+	defer fakeAgent.Close()
 	for n := range int64(rounds) {
 		heartbeat := api.HeartbeatRequest{
 			CPUCores: 1, MemBytes: 1 << 30, DiskBytes: 1 << 30, Seq: n + 1, Hello: &api.Hello{Hostname: "load-test"},
 		}
-		if _, err := cluster.CallAsAgent(ctx, p, api.Heartbeat, heartbeat); err != nil {
+		if _, err := cluster.CallAsAgent(ctx, fakeAgent, api.Heartbeat, heartbeat); err != nil {
 			return fmt.Errorf("heartbeat: %w", err)
 		}
-		if _, err := cluster.CallAsAgent(ctx, p, api.GetCursors, api.CursorsRequest{}); err != nil {
+		if _, err := cluster.CallAsAgent(ctx, fakeAgent, api.GetCursors, api.CursorsRequest{}); err != nil {
 			return fmt.Errorf("cursors: %w", err)
 		}
-		if err := l.runCommand(ctx, p); err != nil {
+		if err := l.runCommand(ctx, fakeAgent); err != nil {
 			return err
 		}
 		if n == rounds/2 {
@@ -108,15 +108,15 @@ func (l *loadTest) join(ctx context.Context) (*cluster.FakeAgent, error) {
 	return cluster.JoinFakeAgent(ctx, token, l.countResponses)
 }
 
-// runCommand queues a command, then fetches, acks and completes it as p.
-func (l *loadTest) runCommand(ctx context.Context, p *cluster.FakeAgent) error {
+// runCommand queues a command, then fetches, acks and completes it as fakeAgent.
+func (l *loadTest) runCommand(ctx context.Context, fakeAgent *cluster.FakeAgent) error {
 	_, err := client.Call(ctx, l.operator, api.SendCommand, api.SendCommandRequest{
-		Node: p.ID, Kind: api.Stop.Name(), Payload: json.RawMessage(`{"app_id": "app_1", "app": "web"}`),
+		Node: fakeAgent.ID, Kind: api.Stop.Name(), Payload: json.RawMessage(`{"app_id": "app_1", "app": "web"}`),
 	})
 	if err != nil {
 		return fmt.Errorf("send command: %w", err)
 	}
-	page, err := cluster.CallAsAgent(ctx, p, api.FetchCommands, api.CommandsRequest{})
+	page, err := cluster.CallAsAgent(ctx, fakeAgent, api.FetchCommands, api.CommandsRequest{})
 	if err != nil || len(page.Commands) != 1 {
 		return fmt.Errorf("fetched %d commands, want 1: %w", len(page.Commands), errors.Join(err, ctx.Err()))
 	}
@@ -125,11 +125,11 @@ func (l *loadTest) runCommand(ctx context.Context, p *cluster.FakeAgent) error {
 	if err := errors.Join(json.Unmarshal(page.Commands[0], &item), json.Unmarshal([]byte(item.Data), &c)); err != nil {
 		return fmt.Errorf("read command: %w", err)
 	}
-	if _, err := cluster.CallAsAgent(ctx, p, api.Ack, api.AckRequest{ID: c.ID}); err != nil {
+	if _, err := cluster.CallAsAgent(ctx, fakeAgent, api.Ack, api.AckRequest{ID: c.ID}); err != nil {
 		return fmt.Errorf("ack: %w", err)
 	}
 	result := api.ResultRequest{ID: c.ID, Result: api.Result{Status: api.OutcomeSucceeded}}
-	if _, err := cluster.CallAsAgent(ctx, p, api.PostResult, result); err != nil {
+	if _, err := cluster.CallAsAgent(ctx, fakeAgent, api.PostResult, result); err != nil {
 		return fmt.Errorf("result: %w", err)
 	}
 	return nil

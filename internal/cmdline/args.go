@@ -12,11 +12,11 @@ import (
 // arguments. urfave/cli needs this because it stops reading flags at the first
 // positional argument.
 type commandLine struct {
-	cmd           command
-	flags         []string // each is "--name" or "--name=value"
-	args          []string
-	help, version bool
-	incomplete    cli.Flag // the last flag, if its value is missing
+	cmd              command
+	flags            []string // each is "--name" or "--name=value"
+	args             []string
+	help, version    bool
+	flagMissingValue cli.Flag // the last flag, if its value is missing
 }
 
 // splitArgs finds the selected command and separates flags from arguments. On
@@ -35,7 +35,7 @@ func splitArgs(root command, args []string) (l commandLine, err error) {
 			l.version = true
 		case isFlag(arg):
 			args, err = l.addFlag(arg, args)
-		case l.cmd.takesCommandLine():
+		case l.cmd.takesChildCommand():
 			l.args, args = append([]string{arg}, args...), nil
 		case len(l.cmd.Subcommands) == 0:
 			l.args = append(l.args, arg)
@@ -56,7 +56,7 @@ func isFlag(arg string) bool { return strings.HasPrefix(arg, "-") && arg != "-" 
 // rest if necessary. It returns the remaining arguments.
 func (l *commandLine) addFlag(arg string, rest []string) ([]string, error) {
 	rawName, value, hasValue := strings.Cut(arg, "=")
-	flag := findFlag(l.cmd.flatten().Flags, strings.TrimLeft(rawName, "-"))
+	flag := findFlag(l.cmd.withInheritedFlags().Flags, strings.TrimLeft(rawName, "-"))
 	if flag == nil {
 		return nil, fmt.Errorf("unknown flag %s", rawName)
 	}
@@ -72,7 +72,7 @@ func (l *commandLine) addFlag(arg string, rest []string) ([]string, error) {
 		l.flags = append(l.flags, name)
 		return rest, nil
 	case len(rest) == 0:
-		l.incomplete = flag
+		l.flagMissingValue = flag
 		return nil, fmt.Errorf("%s requires a value", name)
 	default:
 		value, rest = rest[0], rest[1:]

@@ -26,14 +26,14 @@ func rootCommand(app *cli.App) command {
 }
 
 func (c command) child(sub *cli.Command) command {
-	inherited := slices.DeleteFunc(c.flatten().Flags, func(f cli.Flag) bool {
+	inherited := slices.DeleteFunc(c.withInheritedFlags().Flags, func(f cli.Flag) bool {
 		return findFlag(sub.Flags, f.Names()[0]) != nil
 	})
 	return command{Command: sub, Path: c.Path + " " + sub.Name, Inherited: inherited, Global: c.Global}
 }
 
-// flatten returns a copy of the command that also defines its inherited flags.
-func (c command) flatten() *cli.Command {
+// withInheritedFlags returns a copy of the command that also defines its inherited flags.
+func (c command) withInheritedFlags() *cli.Command {
 	flat := *c.Command
 	flat.Flags = slices.Concat(c.Flags, c.Inherited)
 	return &flat
@@ -50,9 +50,9 @@ func (c command) Synopsis() string {
 	return strings.TrimSpace(c.Path + " [OPTIONS] " + args)
 }
 
-// takesCommandLine reports whether the arguments are another program's command
+// takesChildCommand reports whether the arguments are another program's command
 // line, whose flags must not be parsed.
-func (c command) takesCommandLine() bool { return c.ArgsUsage == "[CMD...]" }
+func (c command) takesChildCommand() bool { return c.ArgsUsage == "[CMD...]" }
 
 func (c command) subcommandNames() string {
 	var names []string

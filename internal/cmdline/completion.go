@@ -74,12 +74,12 @@ func completions(ctx context.Context, app *cli.App, words []string) []string {
 	}
 	before, current := words[:len(words)-1], words[len(words)-1]
 	line, err := splitArgs(rootCommand(app), before)
-	flags := line.cmd.flatten().VisibleFlags()
+	flags := line.cmd.withInheritedFlags().VisibleFlags()
 	var candidates []string
 	switch {
-	case line.incomplete != nil:
-		return line.completeValue(ctx, app, flagCompletion(line.incomplete, current), "")
-	case err != nil, line.cmd.takesCommandLine() && len(line.args) > 0:
+	case line.flagMissingValue != nil:
+		return line.completeValue(ctx, app, flagCompletion(line.flagMissingValue, current), "")
+	case err != nil, line.cmd.takesChildCommand() && len(line.args) > 0:
 		return nil
 	case strings.HasPrefix(current, "-") && !slices.Contains(before, "--"):
 		name, prefix, hasValue := strings.Cut(current, "=")
@@ -128,8 +128,8 @@ func (l *commandLine) nextPlaceholder() string {
 // plainWord matches text that is safe to insert in a command line unquoted.
 var plainWord = regexp.MustCompile(`^\w[\w.-]*$`)
 
-// completeValue returns the candidates for value, each preceded by lead.
-func (l *commandLine) completeValue(ctx context.Context, app *cli.App, value Completion, lead string) []string {
+// completeValue returns the candidates for value, each preceded by flagPrefix.
+func (l *commandLine) completeValue(ctx context.Context, app *cli.App, value Completion, flagPrefix string) []string {
 	value.Command, value.Args = l.cmd.Path, l.args
 	var names, candidates []string
 	switch {
@@ -144,7 +144,7 @@ func (l *commandLine) completeValue(ctx context.Context, app *cli.App, value Com
 	}
 	for _, name := range names {
 		if strings.HasPrefix(name, value.Prefix) && plainWord.MatchString(name) {
-			candidates = append(candidates, lead+name)
+			candidates = append(candidates, flagPrefix+name)
 		}
 	}
 	slices.Sort(candidates)
@@ -164,7 +164,7 @@ func (l *commandLine) runCompleter(ctx context.Context, app *cli.App, value Comp
 	})}
 	for _, arg := range l.flags {
 		name, _, _ := strings.Cut(strings.TrimPrefix(arg, "--"), "=")
-		if slices.Contains(app.Flags, findFlag(l.cmd.flatten().Flags, name)) {
+		if slices.Contains(app.Flags, findFlag(l.cmd.withInheritedFlags().Flags, name)) {
 			substitute.flags = append(substitute.flags, arg)
 		}
 	}

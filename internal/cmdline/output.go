@@ -15,15 +15,15 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// output is a writer that records its first error. A closed pipe is not an
+// errorTrackingWriter is a writer that records its first error. A closed pipe is not an
 // error: that write and all later ones are discarded.
-type output struct {
+type errorTrackingWriter struct {
 	w          io.Writer
 	pipeClosed bool
 	err        error
 }
 
-func (o *output) Write(p []byte) (int, error) {
+func (o *errorTrackingWriter) Write(p []byte) (int, error) {
 	if o.pipeClosed {
 		return len(p), nil
 	}
@@ -41,7 +41,7 @@ func (o *output) Write(p []byte) (int, error) {
 // PipeClosed reports whether a write to w, which must be the app's Writer or
 // ErrWriter, has hit a closed pipe. Streaming commands use it to stop.
 func PipeClosed(w io.Writer) bool {
-	o, ok := w.(*output)
+	o, ok := w.(*errorTrackingWriter)
 	return ok && o.pipeClosed
 }
 
@@ -106,7 +106,7 @@ func TrimDuration(text string) string {
 // File returns the file behind w, the app's Writer or ErrWriter, or nil if w
 // does not write to a file.
 func File(w io.Writer) *os.File {
-	if o, ok := w.(*output); ok {
+	if o, ok := w.(*errorTrackingWriter); ok {
 		w = o.w
 	}
 	file, _ := w.(*os.File)

@@ -39,8 +39,8 @@ func Run(app *cli.App, args []string, stdout, stderr io.Writer) int {
 	signal.Notify(sigpipe, syscall.SIGPIPE)
 	defer signal.Stop(sigpipe)
 
-	out := &output{w: stdout}
-	app.Writer, app.ErrWriter = out, &output{w: stderr}
+	out := &errorTrackingWriter{w: stdout}
+	app.Writer, app.ErrWriter = out, &errorTrackingWriter{w: stderr}
 	err := run(ctx, app, args[1:])
 	if err == nil && out.err != nil {
 		err = fmt.Errorf("write output: %w", out.err)
@@ -81,7 +81,7 @@ func run(ctx context.Context, app *cli.App, args []string) error {
 
 // execute has urfave/cli parse the flags and run the selected command.
 func execute(ctx context.Context, app cli.App, line commandLine) error {
-	cmd := line.cmd.flatten()
+	cmd := line.cmd.withInheritedFlags()
 	for _, f := range cmd.Flags {
 		switch slice := f.(type) {
 		case *cli.StringSliceFlag:

@@ -470,7 +470,7 @@ func TestIsTerminalInspectsUnderlyingFile(t *testing.T) {
 	}
 	defer device.Close()
 	for w, want := range map[io.Writer]bool{device: true, io.Discard: false} {
-		if got := IsTerminal(&output{w: w}); got != want {
+		if got := IsTerminal(&errorTrackingWriter{w: w}); got != want {
 			t.Errorf("IsTerminal(%T) = %v, want %v", w, got, want)
 		}
 	}

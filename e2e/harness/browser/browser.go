@@ -154,7 +154,7 @@ func (b *Browser) SetWidth(pixels int64) {
 // SetColorScheme sets the system's preference to "light" or "dark".
 func (b *Browser) SetColorScheme(scheme string) {
 	b.t.Helper()
-	call(b, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
+	callDevTools(b, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
 		Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}},
 	})
 }
@@ -167,7 +167,7 @@ func (b *Browser) Screenshot(path string) {
 		run(b, chromedp.EmulateViewport(b.width, full))
 		defer b.SetWidth(b.width)
 	}
-	image := call(b, page.CaptureScreenshot, page.CaptureScreenshotParams{OptimizeForSpeed: new(true)})
+	image := callDevTools(b, page.CaptureScreenshot, page.CaptureScreenshotParams{OptimizeForSpeed: new(true)})
 	if err := os.WriteFile(path, image.Data, 0o644); err != nil {
 		b.t.Fatal(err)
 	}
@@ -188,7 +188,7 @@ func run[T any](b *Browser, action chromedp.Action[T]) T {
 	return result
 }
 
-func call[P, R any](b *Browser, command cdp.Command[P, R], params P) R {
+func callDevTools[P, R any](b *Browser, command cdp.Command[P, R], params P) R {
 	b.t.Helper()
 	return run(b, func(ctx context.Context, target *chromedp.Target) (R, error) {
 		return cdp.Call(ctx, target, command, params)

@@ -56,7 +56,7 @@ func (b *Browser) Fill(selector, text string) {
 	b.t.Helper()
 	b.ClickOn(selector)
 	Eval[any](b, "document.activeElement.select()")
-	call(b, input.InsertText, input.InsertTextParams{Text: text})
+	callDevTools(b, input.InsertText, input.InsertTextParams{Text: text})
 }
 
 // Type presses a key for each character.
@@ -69,7 +69,7 @@ func (b *Browser) Type(keys string) {
 func (b *Browser) Download(label, filename string) string {
 	b.t.Helper()
 	dir := b.t.TempDir()
-	call(b, browser.SetDownloadBehavior, browser.SetDownloadBehaviorParams{
+	callDevTools(b, browser.SetDownloadBehavior, browser.SetDownloadBehaviorParams{
 		Behavior: browser.SetDownloadBehaviorBehaviorAllow, DownloadPath: dir,
 	})
 	b.Click(label)

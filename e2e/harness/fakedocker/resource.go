@@ -20,7 +20,7 @@ const VolumeSizeBytes = 4096
 // addressPrefix starts every container address. The range is reserved for tests.
 const addressPrefix = "198.18."
 
-// A resource is a network or volume.
+// A resource is a network or volume. Its ID has the form NAME@N, where N is unique.
 type resource struct {
 	ID, Name, Driver string
 	Labels, Options  map[string]string
@@ -102,7 +102,7 @@ func (e *Engine) serveNetwork(w http.ResponseWriter, r *http.Request, id, action
 		json.NewEncoder(w).Encode(listResources(r, e.networks))
 	case id == "create":
 		e.createResource(w, r, e.networks)
-	case id == "bridge":
+	case id == "bridge": // as in Docker, its ID changes when the daemon restarts
 		fmt.Fprintf(w, `{"Id":"bridge@%d"}`, e.boots)
 	case !exists:
 		writeError(w, http.StatusNotFound, "network not found")
@@ -139,6 +139,8 @@ func (e *Engine) connect(c *Container, n resource) {
 	c.NetworkSettings.Networks = endpoints
 }
 
+// hasStaleEndpoint reports whether c is connected to a network that has since
+// been deleted or recreated.
 func (e *Engine) hasStaleEndpoint(c *Container) bool {
 	for name, endpoint := range c.NetworkSettings.Networks {
 		if e.networks[name].ID != endpoint.NetworkID {

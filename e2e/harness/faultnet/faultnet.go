@@ -116,7 +116,7 @@ type faultTransport struct {
 const upstreamHeader = "X-Fault-Upstream"
 
 func (t faultTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	if t.injector.record(r) == nil {
+	if t.injector.recordAndFindHandler(r) == nil {
 		return t.next.RoundTrip(r)
 	}
 	diverted := r.Clone(r.Context())
@@ -125,7 +125,7 @@ func (t faultTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return t.injector.transport.RoundTrip(diverted)
 }
 
-func (in *Injector) record(r *http.Request) Handler {
+func (in *Injector) recordAndFindHandler(r *http.Request) Handler {
 	_, route := in.routes.Handler(r)
 	in.mu.Lock()
 	defer in.mu.Unlock()

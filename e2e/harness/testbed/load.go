@@ -40,7 +40,7 @@ type LoadResult struct {
 	Sent     int
 	Failures []string
 	Versions map[string]int // successful responses by $VERSION
-	Delayed  int            // requests that took over 250 ms longer than they asked for
+	Delayed  int            // requests that took over 250 ms longer than their delay parameter
 	MaxDelay time.Duration
 }
 
