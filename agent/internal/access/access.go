@@ -36,7 +36,7 @@ type Response struct {
 }
 
 const (
-	usesOutbox = "access-uses"
+	accessLogOutbox = "access-uses"
 
 	// dedupWindow is how long further uses of a grant go unrecorded. sshd looks up a
 	// key twice per login, and anyone who knows a public key can trigger lookups.
@@ -55,8 +55,8 @@ type Config struct {
 
 // Service holds the node's SSH access list. It is safe for concurrent use.
 type Service struct {
-	cfg      Config
-	recorded loop.Signal // notified when a use is journaled
+	cfg         Config
+	useRecorded loop.Signal // notified when a use is journaled
 
 	mu         sync.Mutex
 	current    *snapshot            // nil until a document is loaded or applied
@@ -66,7 +66,7 @@ type Service struct {
 
 // New returns a Service initialized from the snapshot on disk, if that is valid.
 func New(cfg Config) *Service {
-	s := &Service{cfg: cfg, recorded: loop.NewSignal(), lastUse: map[string]time.Time{}}
+	s := &Service{cfg: cfg, useRecorded: loop.NewSignal(), lastUse: map[string]time.Time{}}
 	if err := s.load(); err != nil {
 		cfg.Log.Debug("no saved access list; waiting for the server", "err", err)
 	}
@@ -150,17 +150,17 @@ func (s *Service) recordUse(grant string) {
 		return
 	}
 	s.lastUse[grant] = now
-	err := s.cfg.Journal.Enqueue(usesOutbox, api.MaxAccessLogEntries, func(id string) any {
+	err := s.cfg.Journal.Enqueue(accessLogOutbox, api.MaxAccessLogEntries, func(id string) any {
 		return api.AccessLogEntry{ID: id, GrantID: grant, At: now.UTC()}
 	})
 	if err != nil { // allow the login anyway: it may be needed to fix a full disk
 		s.cfg.Log.Warn("failed to record the use of a grant", "grant", grant, "err", err)
 	}
-	s.recorded.Notify()
+	s.useRecorded.Notify()
 }
 
 // Flush passes the unreported uses to send, oldest first, and deletes them if it
 // succeeds.
 func (s *Service) Flush(send func([]api.AccessLogEntry) error) error {
-	return journal.Flush(s.cfg.Journal, usesOutbox, api.MaxAccessLogEntries, send)
+	return journal.Flush(s.cfg.Journal, accessLogOutbox, api.MaxAccessLogEntries, send)
 }

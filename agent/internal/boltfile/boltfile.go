@@ -30,7 +30,7 @@ func Open(path string, checkBucket BucketCheck) (db *bbolt.DB, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
-			db, err = nil, errors.Join(CorruptError{fmt.Errorf("%v", p)}, release(file))
+			db, err = nil, errors.Join(CorruptError{fmt.Errorf("%v", p)}, unlockAndClose(file))
 		}
 	}()
 	db, err = bbolt.Open(path, 0o600, &bbolt.Options{
@@ -41,7 +41,7 @@ func Open(path string, checkBucket BucketCheck) (db *bbolt.DB, err error) {
 		},
 	})
 	if err != nil {
-		return nil, classify(err)
+		return nil, wrapIfCorrupt(err)
 	}
 	if err := check(db, file, checkBucket); err != nil {
 		return nil, errors.Join(CorruptError{err}, db.Close())
@@ -52,9 +52,9 @@ func Open(path string, checkBucket BucketCheck) (db *bbolt.DB, err error) {
 	return db, nil
 }
 
-// release unlocks and closes a file that bbolt left open. Closing alone is not
+// unlockAndClose unlocks and closes a file that bbolt left open. Closing alone is not
 // enough, because the memory map keeps the lock alive.
-func release(file *os.File) error {
+func unlockAndClose(file *os.File) error {
 	return errors.Join(syscall.Flock(int(file.Fd()), syscall.LOCK_UN), file.Close())
 }
 
@@ -67,9 +67,9 @@ func restrictMode(file *os.File) error {
 	return file.Chmod(0o600)
 }
 
-// classify wraps err in a CorruptError unless the file may be intact: system
+// wrapIfCorrupt wraps err in a CorruptError unless the file may be intact: system
 // errors and lock timeouts can be temporary, and a newer format is not corrupt.
-func classify(err error) error {
+func wrapIfCorrupt(err error) error {
 	_, isErrno := errors.AsType[syscall.Errno](err)
 	switch {
 	case errors.Is(err, syscall.EISDIR):

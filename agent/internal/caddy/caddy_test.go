@@ -53,7 +53,7 @@ func TestPrepareDiscardsFilesOfAnEarlierBoot(t *testing.T) {
 func TestLogReadsEachEntryOnce(t *testing.T) {
 	d := RuntimeDir(t.TempDir())
 	path := d.path(accessLogFile)
-	must(t, d.grant(nil))
+	must(t, d.grantAccess(nil))
 	write := func(text string) {
 		f, err := os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 		must(t, err)

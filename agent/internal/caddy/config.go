@@ -83,7 +83,7 @@ type renderer struct {
 func (r renderer) httpServer(sites []site) object {
 	// A client that uses port 80 may be behind port forwarding, and expects 443.
 	_, port := r.settings.Ports()
-	named := object{"to-https": route(nil, subroute(
+	namedRoutes := object{"to-https": route(nil, subroute(
 		route(object{"vars": object{"{http.request.port}": []string{""}}}, redirect("https://{http.request.host}")),
 		route(nil, redirect(fmt.Sprintf("https://{http.request.host}:%d", port))),
 	))}
@@ -91,21 +91,21 @@ func (r renderer) httpServer(sites []site) object {
 	for _, s := range sites {
 		handler := invoke("to-https")
 		if s[0].TLS == api.TLSNone {
-			handler = r.siteHandler(s, named)
+			handler = r.siteHandler(s, namedRoutes)
 		}
 		routes = append(routes, hostRoute(s[0].Host, handler))
 	}
-	return r.server(r.settings.HTTPAddress, routes, named)
+	return r.server(r.settings.HTTPAddress, routes, namedRoutes)
 }
 
 func (r renderer) httpsServer(sites []site) object {
 	var routes, policies []object
 	var unmanaged []string
-	named := object{}
+	namedRoutes := object{}
 	for _, s := range sites {
 		host, handler := s[0].Host, notFound() // a plain HTTP host must not fall through to a wildcard
 		if s[0].TLS != api.TLSNone {
-			handler = r.siteHandler(s, named)
+			handler = r.siteHandler(s, namedRoutes)
 		}
 		routes = append(routes, hostRoute(host, handler))
 		if s[0].TLS == api.TLSNone || s[0].TLS == api.TLSCustom {
@@ -119,11 +119,11 @@ func (r renderer) httpsServer(sites []site) object {
 		}
 	}
 	// These hosts have their own certificates even if a custom wildcard covers them.
-	managed := slices.DeleteFunc(hostsWith(sites, api.TLSACME, api.TLSInternal), isWildcard)
+	managed := slices.DeleteFunc(hostsWithTLSMode(sites, api.TLSACME, api.TLSInternal), isWildcard)
 	if len(managed) > 0 && len(policies) > 0 {
 		policies = slices.Insert(policies, 0, object{"match": object{"sni": managed}})
 	}
-	server := r.server(r.settings.HTTPSAddress, routes, named)
+	server := r.server(r.settings.HTTPSAddress, routes, namedRoutes)
 	server["tls_connection_policies"] = append(policies, object{})
 	server["automatic_https"] = object{"disable_redirects": true, "ignore_loaded_certificates": true, "skip": unmanaged}
 	return server
@@ -137,7 +137,7 @@ func WildcardOf(host string) string {
 
 func isWildcard(host string) bool { return strings.HasPrefix(host, "*") }
 
-func hostsWith(sites []site, modes ...api.TLSMode) (hosts []string) {
+func hostsWithTLSMode(sites []site, modes ...api.TLSMode) (hosts []string) {
 	for _, s := range sites {
 		if slices.Contains(modes, s[0].TLS) {
 			hosts = append(hosts, s[0].Host)
@@ -146,11 +146,11 @@ func hostsWith(sites []site, modes ...api.TLSMode) (hosts []string) {
 	return hosts
 }
 
-func (r renderer) server(address string, routes []object, named object) object {
+func (r renderer) server(address string, routes []object, namedRoutes object) object {
 	noUpstream := object{"vars_regexp": object{"{http.error.message}": object{"pattern": "^(making )?dial "}}}
 	server := object{
 		"listen": []string{address}, "protocols": []string{"h1", "h2"}, "logs": object{},
-		"routes": append(routes, route(nil, notFound())), "named_routes": named,
+		"routes": append(routes, route(nil, notFound())), "named_routes": namedRoutes,
 		"errors": object{"routes": []object{route(noUpstream, respond(503, "503 service unavailable\n"))}},
 	}
 	if cidrs := r.settings.TrustedProxies; len(cidrs) > 0 {
@@ -166,8 +166,8 @@ func hostRoute(host string, handler object) object {
 		object{"handler": "log_append", "key": "host", "value": host}, handler)
 }
 
-// siteHandler returns the handler for a host and adds its backends to named.
-func (r renderer) siteHandler(s site, named object) object {
+// siteHandler returns the handler for a host and adds its backends to namedRoutes.
+func (r renderer) siteHandler(s site, namedRoutes object) object {
 	var routes []object
 	for _, rt := range s {
 		var match object
@@ -181,8 +181,8 @@ func (r renderer) siteHandler(s site, named object) object {
 		handler := redirect(rt.Redirect)
 		if rt.Redirect == "" {
 			name := fmt.Sprintf("%s/%s:%d", rt.App, rt.Service, rt.Port)
-			if handler = invoke(name); named[name] == nil {
-				named[name] = route(nil, r.reverseProxy(upstream.BackendOf(rt)))
+			if handler = invoke(name); namedRoutes[name] == nil {
+				namedRoutes[name] = route(nil, r.reverseProxy(upstream.BackendOf(rt)))
 			}
 		}
 		if match == nil && len(s) == 1 {
@@ -221,10 +221,10 @@ func (r renderer) tlsApp(sites []site, certs map[string]api.KeyPair) object {
 		acme["trusted_roots_pem_files"] = []string{r.dir.path(acmeRootsFile)}
 	}
 	policies, loaded, seen := []object{}, []object{}, map[string]bool{}
-	if hosts := hostsWith(sites, api.TLSACME); len(hosts) > 0 {
+	if hosts := hostsWithTLSMode(sites, api.TLSACME); len(hosts) > 0 {
 		policies = append(policies, object{"subjects": hosts, "issuers": []object{acme}})
 	}
-	if hosts := hostsWith(sites, api.TLSInternal); len(hosts) > 0 {
+	if hosts := hostsWithTLSMode(sites, api.TLSInternal); len(hosts) > 0 {
 		policies = append(policies, object{"subjects": hosts, "issuers": []object{{"module": "internal"}}})
 	}
 	for _, s := range sites {
@@ -236,8 +236,8 @@ func (r renderer) tlsApp(sites []site, certs map[string]api.KeyPair) object {
 		}
 	}
 	// Caddy skips a host that a managed wildcard covers, unless it is listed here.
-	internal := hostsWith(sites, api.TLSInternal)
-	covered := slices.DeleteFunc(hostsWith(sites, api.TLSACME, api.TLSInternal), func(host string) bool {
+	internal := hostsWithTLSMode(sites, api.TLSInternal)
+	covered := slices.DeleteFunc(hostsWithTLSMode(sites, api.TLSACME, api.TLSInternal), func(host string) bool {
 		return isWildcard(host) || !slices.Contains(internal, WildcardOf(host))
 	})
 	certificates := object{"load_pem": loaded}

@@ -21,7 +21,7 @@ const (
 	bootIDFile       = "boot-id"
 	configFile       = "caddy.json" // the last configuration that Caddy accepted
 	sourceFile       = "source"     // see Launcher.Source
-	imageSettingFile = "image"      // the argument of the last Launcher.Start
+	imageSettingFile = "image"      // the image passed to the last Launcher.Start
 	acmeRootsFile    = "acme-roots.pem"
 	writableDir      = "caddy" // the only part that Caddy can modify
 	adminSocket      = writableDir + "/admin.sock"
@@ -73,8 +73,8 @@ func (d RuntimeDir) Prepare() error {
 	return d.write(bootIDFile, []byte(bootID))
 }
 
-// grant gives Caddy's user access. owner is nil if that is the agent's user.
-func (d RuntimeDir) grant(owner *process.Owner) error {
+// grantAccess gives Caddy's user access. owner is nil if that is the agent's user.
+func (d RuntimeDir) grantAccess(owner *process.Owner) error {
 	writable := d.path(writableDir)
 	if err := errors.Join(os.RemoveAll(writable), os.Mkdir(writable, 0o700)); err != nil || owner == nil {
 		return err

@@ -116,7 +116,7 @@ func (l *Launcher) Start(ctx context.Context, imageSetting string) error {
 		return err
 	}
 	initial, err := json.Marshal(object{"admin": adminConfig(l.runtimeDir)})
-	err = errors.Join(err, l.runtimeDir.grant(owner), l.runtimeDir.write(configFile, initial),
+	err = errors.Join(err, l.runtimeDir.grantAccess(owner), l.runtimeDir.write(configFile, initial),
 		l.runtimeDir.write(imageSettingFile, []byte(imageSetting)))
 	if err != nil {
 		return err

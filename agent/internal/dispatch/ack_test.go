@@ -13,9 +13,9 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// queueBehind queues cmd_2 behind a command that runs for the given duration.
+// queueBehindSlowCommand queues cmd_2 behind a command that runs for the given duration.
 // If mutate is not nil, it modifies cmd_2 first.
-func (f *fixture) queueBehind(wait time.Duration, mutate func(*api.Command)) {
+func (f *fixture) queueBehindSlowCommand(wait time.Duration, mutate func(*api.Command)) {
 	f.t.Helper()
 	f.handle = func(ctx context.Context, app string) ([]string, error) {
 		if app == "first" {
@@ -47,7 +47,7 @@ func (f *fixture) ackCount(id string) (n int) {
 func TestExpiredAckIsRenewed(t *testing.T) {
 	for wait, wantAcks := range map[time.Duration]int{59 * time.Second: 1, time.Minute: 2, time.Hour: 2} {
 		withFixture(t, func(f *fixture) {
-			f.queueBehind(min(wait, 4*time.Minute), nil)
+			f.queueBehindSlowCommand(min(wait, 4*time.Minute), nil)
 			f.Wait()
 			f.wantRuns("first", "second")
 			if f.ackCount("cmd_1") != 1 || f.ackCount("cmd_2") != wantAcks {
@@ -59,7 +59,7 @@ func TestExpiredAckIsRenewed(t *testing.T) {
 
 func TestAckIsRenewedAfterRestart(t *testing.T) {
 	withFixture(t, func(f *fixture) {
-		f.queueBehind(time.Second, nil)
+		f.queueBehindSlowCommand(time.Second, nil)
 		f.restart() // before the ack expires
 		f.Wait()
 		f.wantRuns("first", "first", "second")
@@ -73,7 +73,7 @@ func TestRefusedRenewalPreventsRun(t *testing.T) {
 	for _, code := range []api.Code{api.AckedElsewhere, api.CommandLost, api.CommandFinished, api.NotFound} {
 		t.Run(string(code), func(t *testing.T) {
 			withFixture(t, func(f *fixture) {
-				f.queueBehind(2*time.Minute, nil)
+				f.queueBehindSlowCommand(2*time.Minute, nil)
 				f.setAckFunc(func(string) error { return api.Errorf(code, "refused") })
 				f.Wait()
 				f.restart()
@@ -106,7 +106,7 @@ func TestRefusedRenewalOfStartedCommandRecordsEvent(t *testing.T) {
 func TestAckRenewalRetriesUntilServerResponds(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		recoveredAt := time.Now().Add(5 * time.Hour)
-		f.queueBehind(2*time.Minute, nil)
+		f.queueBehindSlowCommand(2*time.Minute, nil)
 		f.setAckFunc(func(string) error {
 			if time.Now().Before(recoveredAt) {
 				return errNetwork
@@ -126,7 +126,7 @@ func TestAckRenewalRetriesUntilServerResponds(t *testing.T) {
 
 func TestShutdownDuringAckRenewal(t *testing.T) {
 	withFixture(t, func(f *fixture) {
-		f.queueBehind(2*time.Minute, nil)
+		f.queueBehindSlowCommand(2*time.Minute, nil)
 		f.setAckFunc(func(string) error { return errNetwork })
 		time.Sleep(10 * time.Minute)
 		f.restart()
@@ -153,7 +153,7 @@ func TestStartBy(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withFixture(t, func(f *fixture) {
 				deadline := time.Now().Add(c.startBy).UTC()
-				f.queueBehind(c.wait, func(cmd *api.Command) { cmd.StartBy = &deadline })
+				f.queueBehindSlowCommand(c.wait, func(cmd *api.Command) { cmd.StartBy = &deadline })
 				if name == "expires during ack" {
 					recoveredAt := deadline.Add(time.Second)
 					f.setAckFunc(func(string) error {

@@ -80,7 +80,7 @@ type Dispatcher struct {
 
 	mu    sync.Mutex
 	lanes map[string]*lane
-	slots chan struct{}
+	slots chan struct{} // semaphore that limits the number of running commands
 	wg    sync.WaitGroup
 }
 
@@ -202,7 +202,7 @@ func (d *Dispatcher) Receive(ctx context.Context, items []json.RawMessage) error
 			return err
 		}
 	}
-	return d.admit(ctx)
+	return d.ackAndEnqueue(ctx)
 }
 
 // handleDuplicate handles a command that is already journaled. The server
@@ -252,9 +252,9 @@ func parse(data string) (c api.Command, err error) {
 	return c, nil
 }
 
-// admit acks received commands and queues those that may run. An internal
+// ackAndEnqueue acks received commands and queues those that may run. An internal
 // server error for one command blocks only that command's lane.
-func (d *Dispatcher) admit(ctx context.Context) error {
+func (d *Dispatcher) ackAndEnqueue(ctx context.Context) error {
 	waiting, err := d.cfg.Journal.List(journal.Received)
 	if err != nil {
 		return fmt.Errorf("read journal: %w", err)
@@ -348,7 +348,8 @@ func (d *Dispatcher) ack(ctx context.Context, id string) (secrets api.CommandSec
 func (d *Dispatcher) reject(e journal.Entry, cause error) error {
 	apiErr := api.AsError(cause)
 	if e.Step == journal.Started {
-		return d.finish(e.ID, d.interrupted(&e, "agent exited during the command and cannot resume it: "+apiErr.Detail))
+		return d.finish(e.ID,
+			d.interruptedResult(&e, "agent exited during the command and cannot resume it: "+apiErr.Detail))
 	}
 	return d.finish(e.ID, api.Result{Status: api.OutcomeRejected, Reason: string(apiErr.Code), Error: apiErr.Detail})
 }

@@ -245,6 +245,8 @@ func (f *fixture) stopItem(id, lane, app string) json.RawMessage {
 	return f.item(f.command(id, "stop", appPayload(lane, app)))
 }
 
+// appPayload returns a payload whose app name is lane, because the name selects
+// the command's queue. app is the app ID, which identifies the run in wantRuns.
 func appPayload(lane, app string) string { return fmt.Sprintf(`{"app_id": %q, "app": %q}`, app, lane) }
 
 func (f *fixture) restartItem(id, lane, app string) json.RawMessage {

@@ -26,6 +26,7 @@ type lane struct {
 	current *preemption // belongs to the running or most recent job
 }
 
+// job is a command that is queued or running in a lane.
 type job struct {
 	id string
 	task
@@ -183,7 +184,7 @@ func (d *Dispatcher) run(ctx context.Context, j *job) error {
 		return d.reject(*e, err)
 	}
 	if e.Step == journal.Started {
-		r, retry := d.afterCrash(ctx, j, e)
+		r, retry := d.planCrashRecovery(ctx, j, e)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -239,31 +240,31 @@ func (d *Dispatcher) renewAck(ctx context.Context, j *job, e *journal.Entry) (al
 	return allowed, err
 }
 
-// afterCrash decides what to do with a command that was running when the agent
+// planCrashRecovery decides what to do with a command that was running when the agent
 // exited. It either sets retry or returns the final result.
-func (d *Dispatcher) afterCrash(ctx context.Context, j *job, e *journal.Entry) (r api.Result, retry bool) {
+func (d *Dispatcher) planCrashRecovery(ctx context.Context, j *job, e *journal.Entry) (r api.Result, retry bool) {
 	if j.kind.RecoveryPolicy() == api.RecoveryProbe {
 		probed := d.runProbe(ctx, j)
 		switch {
 		case probed.err != nil:
 			msg := "agent exited during the command and could not check whether it took effect: "
-			return d.interrupted(e, msg+probed.err.Error()), false
+			return d.interruptedResult(e, msg+probed.err.Error()), false
 		case probed.fingerprint != "" && probed.fingerprint != e.Fingerprint:
-			return d.succeeded(probed.output, e.StartedAt, e.Attempt), false
+			return d.successResult(probed.output, e.StartedAt, e.Attempt), false
 		}
 	}
 	switch {
 	case j.kind.RecoveryPolicy() == api.RecoveryNone:
-		return d.interrupted(e, "agent exited during the command"), false
+		return d.interruptedResult(e, "agent exited during the command"), false
 	case e.Attempt >= maxAttempts:
-		return d.interrupted(e, fmt.Sprintf("agent exited %d times during the command", e.Attempt)), false
+		return d.interruptedResult(e, fmt.Sprintf("agent exited %d times during the command", e.Attempt)), false
 	}
 	return r, true
 }
 
-// interrupted returns the result for a started command whose outcome is
+// interruptedResult returns the result for a started command whose outcome is
 // unknown.
-func (d *Dispatcher) interrupted(e *journal.Entry, message string) api.Result {
+func (d *Dispatcher) interruptedResult(e *journal.Entry, message string) api.Result {
 	return api.Result{
 		Status: api.OutcomeUnknown, Reason: "interrupted", Error: message,
 		StartedAt: &e.StartedAt, FinishedAt: d.timestamp(), Attempt: e.Attempt,
@@ -275,7 +276,7 @@ func (d *Dispatcher) interrupted(e *journal.Entry, message string) api.Result {
 func (d *Dispatcher) recordOutcome(ctx context.Context, j *job, out outcome, r api.Result) error {
 	switch {
 	case out.err == nil:
-		return d.finish(j.id, d.succeeded(out.output, *r.StartedAt, r.Attempt))
+		return d.finish(j.id, d.successResult(out.output, *r.StartedAt, r.Attempt))
 	case ctx.Err() != nil:
 		return ctx.Err()
 	}
@@ -344,7 +345,7 @@ func (d *Dispatcher) callWithRecover(ctx context.Context, j *job, fn func(contex
 	return fn(ctx)
 }
 
-func (d *Dispatcher) succeeded(output any, started time.Time, attempt int) api.Result {
+func (d *Dispatcher) successResult(output any, started time.Time, attempt int) api.Result {
 	r := api.Result{Status: api.OutcomeSucceeded, StartedAt: &started, FinishedAt: d.timestamp(), Attempt: attempt}
 	data, err := json.Marshal(output)
 	if err != nil {

@@ -96,7 +96,7 @@ func (m *model) byID(id string) *sentCommand {
 	return nil
 }
 
-func (m *model) accept(id string) error {
+func (m *model) handleAck(id string) error {
 	m.lock.Lock()
 	defer m.lock.Unlock()
 	fault := m.nextFault()

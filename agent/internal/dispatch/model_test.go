@@ -143,7 +143,7 @@ func (a *agentProcess) Ack(_ context.Context, id string) (api.CommandSecrets, er
 	if err := a.crashPoint(); err != nil {
 		return api.CommandSecrets{}, err
 	}
-	err := a.accept(id)
+	err := a.handleAck(id)
 	return api.CommandSecrets{}, errors.Join(err, a.crashPoint())
 }
 

@@ -82,7 +82,7 @@ func (d *Driver) create(ctx context.Context, options client.ContainerCreateOptio
 }
 
 func (d *Driver) removeDuplicate(ctx context.Context, id workload.Identity) error {
-	all, err := d.list(ctx, id.App)
+	all, err := d.listOwnContainers(ctx, id.App)
 	for _, c := range all {
 		other := identityOf(c.Labels)
 		if other.Service != id.Service || other.Replica != id.Replica || other.ConfigHash != id.ConfigHash {
@@ -147,7 +147,7 @@ func (d *Driver) claimName(ctx context.Context, c container.InspectResponse, nam
 func (d *Driver) nameHolder(ctx context.Context, app, name string) (*container.Summary, error) {
 	// A list is needed because inspect would treat a name such as "db" as the
 	// prefix of an ID.
-	all, err := d.listAny(ctx, client.Filters{}.Add("name", name))
+	all, err := d.listContainers(ctx, client.Filters{}.Add("name", name))
 	i := slices.IndexFunc(all, func(c container.Summary) bool { return slices.Contains(c.Names, "/"+name) })
 	if i < 0 {
 		return nil, err
@@ -194,7 +194,7 @@ func (d *Driver) unpause(ctx context.Context, c container.InspectResponse) (err 
 func (d *Driver) setRestartPolicy(
 	ctx context.Context, c container.InspectResponse, policy container.RestartPolicy,
 ) error {
-	f, err := d.detect(ctx)
+	f, err := d.detectFeatures(ctx)
 	if err != nil || f.podman || c.HostConfig.RestartPolicy == policy {
 		return err
 	}
@@ -232,7 +232,7 @@ func (d *Driver) remove(ctx context.Context, id string) error {
 // restores the networks of running containers, which a failed deploy may have
 // replaced.
 func (d *Driver) Cleanup(ctx context.Context, app string) error {
-	all, err := d.list(ctx, app)
+	all, err := d.listOwnContainers(ctx, app)
 	if err != nil {
 		return err
 	}

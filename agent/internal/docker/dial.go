@@ -34,7 +34,7 @@ const (
 // address is unreachable, as with Docker Desktop or a rootless engine, the port
 // must be published.
 func (d *Driver) Dial(ctx context.Context, id string, port int) (net.Conn, error) {
-	f, err := d.detect(ctx)
+	f, err := d.detectFeatures(ctx)
 	if err != nil {
 		return nil, err
 	}

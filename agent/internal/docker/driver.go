@@ -57,12 +57,12 @@ type Driver struct {
 	hostURL      *url.URL
 	stallTimeout time.Duration
 
-	// setup serializes changes to resources that containers share. Engines
+	// setupLock serializes changes to resources that containers share. Engines
 	// before 25 would otherwise create several networks with the same name.
-	setup     *semaphore.Weighted
-	checks    *healthChecker
-	cache     instanceCache
-	detection singleflight.Group
+	setupLock    *semaphore.Weighted
+	healthChecks *healthChecker
+	cache        instanceCache
+	detection    singleflight.Group
 
 	mu       sync.Mutex
 	engine   *client.Client // nil until an API version is negotiated
@@ -86,7 +86,7 @@ func New(cfg Config) (*Driver, error) {
 	d := &Driver{
 		namespace:   namespace{name: cmp.Or(cfg.Namespace, "beckon"), nodeID: cfg.NodeID},
 		dialContext: cfg.Dial, host: host, hostURL: hostURL, stallTimeout: defaultStallTimeout,
-		setup: semaphore.NewWeighted(1), checks: newHealthChecker(),
+		setupLock: semaphore.NewWeighted(1), healthChecks: newHealthChecker(),
 	}
 	engine, err := d.newClient()
 	if err != nil {
@@ -98,7 +98,7 @@ func New(cfg Config) (*Driver, error) {
 
 // Close cancels background health checks and closes idle connections.
 func (d *Driver) Close() error {
-	d.checks.close()
+	d.healthChecks.close()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.engine == nil {

@@ -109,7 +109,7 @@ func (d *Driver) readInfo(ctx context.Context) (info workload.Info, err error) {
 		return info, err
 	}
 	d.setBootID(info.BootID)
-	f, err := d.detect(ctx)
+	f, err := d.detectFeatures(ctx)
 	info.Version = trimVersion(f.version)
 	return info, err
 }
@@ -133,7 +133,7 @@ func (d *Driver) setBootID(id string) {
 func (d *Driver) readBootID(ctx context.Context) (string, error) {
 	kernel, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // Linux only
 	id := strings.TrimSpace(string(kernel)) + "/"
-	f, err := d.detect(ctx)
+	f, err := d.detectFeatures(ctx)
 	if err != nil {
 		return id, err
 	}
@@ -149,14 +149,14 @@ func (d *Driver) readBootID(ctx context.Context) (string, error) {
 	return id, nil
 }
 
-// detect returns the engine's features, which are cached until it restarts or
+// detectFeatures returns the engine's features, which are cached until it restarts or
 // featuresTTL has passed.
 //
 // Podman searches the package database to report its version. That takes about
 // a second of CPU time and continues after the client disconnects, so retries
 // would pile up on a slow node. Callers therefore share one request, which runs
 // for up to requestTimeout even if they stop waiting.
-func (d *Driver) detect(ctx context.Context) (features, error) {
+func (d *Driver) detectFeatures(ctx context.Context) (features, error) {
 	if f, ok := d.cachedFeatures(); ok {
 		return f, nil
 	}
@@ -215,17 +215,17 @@ func (d *Driver) setFeatures(f features) {
 	d.features = &f
 }
 
-// detectWithLogRotation is like detect but also fills in logsRotate. That
+// detectWithLogRotation is like detectFeatures but also fills in logsRotate. That
 // requires creating a temporary container from imageID, which can be any local
 // image.
 func (d *Driver) detectWithLogRotation(
 	ctx context.Context, imageID string, platform *ocispec.Platform,
 ) (features, error) {
-	if err := d.setup.Acquire(ctx, 1); err != nil {
+	if err := d.setupLock.Acquire(ctx, 1); err != nil {
 		return features{}, err
 	}
-	defer d.setup.Release(1)
-	f, err := d.detect(ctx)
+	defer d.setupLock.Release(1)
+	f, err := d.detectFeatures(ctx)
 	if err != nil || f.logsProbed || f.logDriver != jsonFileDriver {
 		return f, err
 	}
@@ -255,7 +255,7 @@ func (d *Driver) rotatesLogs(ctx context.Context, imageID string, platform *ocis
 	if err != nil {
 		return false, err
 	}
-	probes, err := d.listAny(ctx, client.Filters{}.Add("label", labelProbe+"="+d.namespace.name).
+	probes, err := d.listContainers(ctx, client.Filters{}.Add("label", labelProbe+"="+d.namespace.name).
 		Add("name", d.namespace.name+`\.probe\.`))
 	for _, c := range probes {
 		// If this fails, the next probe tries again.
@@ -268,7 +268,7 @@ func (d *Driver) rotatesLogs(ctx context.Context, imageID string, platform *ocis
 // Validate checks that the engine supports the spec's settings and that its
 // container names, networks and volumes are usable. It changes nothing.
 func (d *Driver) Validate(ctx context.Context, app string, spec api.AppSpec) error {
-	f, err := d.detect(ctx)
+	f, err := d.detectFeatures(ctx)
 	if err != nil {
 		return err
 	}

@@ -49,7 +49,7 @@ func (d *Driver) EnsureImage(ctx context.Context, req ImageRequest) (Image, erro
 	if err != nil {
 		return Image{}, err
 	}
-	f, err := d.detect(ctx)
+	f, err := d.detectFeatures(ctx)
 	if err != nil {
 		return Image{}, err
 	}
@@ -212,7 +212,7 @@ func registryDigest(img *image.InspectResponse, ref reference.Named) string {
 		return ""
 	}
 	for _, name := range img.RepoDigests {
-		if digest, ok := strings.CutPrefix(normalize(name), ref.Name()+"@"); ok {
+		if digest, ok := strings.CutPrefix(normalizeReference(name), ref.Name()+"@"); ok {
 			return digest
 		}
 	}

@@ -18,7 +18,7 @@ import (
 // List returns the containers of an app, or of all apps if app is empty. It
 // omits dead containers, which cannot be started and must be replaced.
 func (d *Driver) List(ctx context.Context, app string) (instances []workload.Instance, err error) {
-	all, err := d.list(ctx, app)
+	all, err := d.listOwnContainers(ctx, app)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +57,7 @@ func (d *Driver) Inspect(ctx context.Context, id string) (workload.Instance, err
 	if err != nil {
 		return workload.Instance{}, err
 	}
-	f, err := d.detect(ctx)
+	f, err := d.detectFeatures(ctx)
 	if err != nil {
 		return workload.Instance{}, err
 	}
@@ -68,7 +68,7 @@ func (d *Driver) Inspect(ctx context.Context, id string) (workload.Instance, err
 	}
 	err = d.call(ctx, requestTimeout, func(ctx context.Context, engine *client.Client) error {
 		if f.podman && healthCheckOverdue(c, time.Now()) {
-			d.checks.start(engine, c.ID)
+			d.healthChecks.start(engine, c.ID)
 		}
 		if !f.podman && instance.Restarts > 0 {
 			instance.Exit = lastExit(ctx, engine, c.ID, c.State)
@@ -78,16 +78,16 @@ func (d *Driver) Inspect(ctx context.Context, id string) (workload.Instance, err
 	return instance, err
 }
 
-// list returns the agent's containers for an app, or for all apps.
-func (d *Driver) list(ctx context.Context, app string) ([]container.Summary, error) {
-	all, err := d.listAny(ctx, d.namespace.filter(app))
+// listOwnContainers returns the agent's containers for an app, or for all apps.
+func (d *Driver) listOwnContainers(ctx context.Context, app string) ([]container.Summary, error) {
+	all, err := d.listContainers(ctx, d.namespace.filter(app))
 	return slices.DeleteFunc(all, func(c container.Summary) bool {
 		return !d.namespace.ownsContainer(app, c.Labels, c.ImageID)
 	}), err
 }
 
-// listAny lists containers regardless of their owner and state.
-func (d *Driver) listAny(ctx context.Context, filters client.Filters) ([]container.Summary, error) {
+// listContainers lists containers regardless of their owner and state.
+func (d *Driver) listContainers(ctx context.Context, filters client.Filters) ([]container.Summary, error) {
 	resp, err := request(ctx, d, (*client.Client).ContainerList,
 		client.ContainerListOptions{All: true, Filters: filters})
 	return resp.Items, err

@@ -27,7 +27,7 @@ const (
 	labelDeployment = "beckon.deployment"
 	labelRevision   = "beckon.revision"
 	labelImage      = "beckon.image"    // see namespace.ownsContainer
-	labelMetadata   = "beckon.metadata" // a metadata value in JSON
+	labelMetadata   = "beckon.metadata" // the metadata struct, encoded as JSON
 	labelVolume     = "beckon.volume"   // the volume's key
 	labelProbe      = "beckon.probe"    // see Driver.rotatesLogs
 )

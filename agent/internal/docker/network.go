@@ -37,12 +37,12 @@ func (a attachment) endpointSettings() (settings *network.EndpointSettings, err 
 	e := a.Endpoint
 	settings = &network.EndpointSettings{
 		Aliases:    e.Aliases,
-		MacAddress: network.HardwareAddr(parse(&err, "mac_address", e.MACAddress, net.ParseMAC)),
+		MacAddress: network.HardwareAddr(parseSetting(&err, "mac_address", e.MACAddress, net.ParseMAC)),
 	}
 	if e.IPv4Address != "" || e.IPv6Address != "" {
 		settings.IPAMConfig = &network.EndpointIPAMConfig{
-			IPv4Address: parse(&err, "ipv4_address", e.IPv4Address, netip.ParseAddr),
-			IPv6Address: parse(&err, "ipv6_address", e.IPv6Address, netip.ParseAddr),
+			IPv4Address: parseSetting(&err, "ipv4_address", e.IPv4Address, netip.ParseAddr),
+			IPv6Address: parseSetting(&err, "ipv6_address", e.IPv6Address, netip.ParseAddr),
 		}
 	}
 	return settings, err
@@ -60,13 +60,13 @@ func (a attachment) createOptions(ns namespace, app string) (options client.Netw
 	}
 	for _, subnet := range spec.Subnets {
 		pool := network.IPAMConfig{
-			Subnet:     parse(&err, "subnet", subnet.CIDR, netip.ParsePrefix),
-			IPRange:    parse(&err, "ip_range", subnet.IPRange, netip.ParsePrefix),
-			Gateway:    parse(&err, "gateway", subnet.Gateway, netip.ParseAddr),
+			Subnet:     parseSetting(&err, "subnet", subnet.CIDR, netip.ParsePrefix),
+			IPRange:    parseSetting(&err, "ip_range", subnet.IPRange, netip.ParsePrefix),
+			Gateway:    parseSetting(&err, "gateway", subnet.Gateway, netip.ParseAddr),
 			AuxAddress: map[string]netip.Addr{},
 		}
 		for host, addr := range subnet.AuxAddresses {
-			pool.AuxAddress[host] = parse(&err, "aux_addresses", addr, netip.ParseAddr)
+			pool.AuxAddress[host] = parseSetting(&err, "aux_addresses", addr, netip.ParseAddr)
 		}
 		options.IPAM = cmp.Or(options.IPAM, &network.IPAM{})
 		options.IPAM.Config = append(options.IPAM.Config, pool)
@@ -118,29 +118,29 @@ func (d *Driver) listNetworks(ctx context.Context) ([]network.Summary, error) {
 // given ID, if any. It works only from the engine's state, so calling it again
 // completes an interrupted call.
 func (d *Driver) ensureNetworks(ctx context.Context, app string, wanted []attachment, id string) error {
-	if err := d.setup.Acquire(ctx, 1); err != nil {
+	if err := d.setupLock.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer d.setup.Release(1)
+	defer d.setupLock.Release(1)
 	for _, a := range wanted {
 		networkID, err := d.ensureNetwork(ctx, app, a, wanted)
 		if err != nil {
 			return err
 		}
-		members, err := d.list(ctx, app)
+		members, err := d.listOwnContainers(ctx, app)
 		if err != nil {
 			return err
 		}
 		for _, c := range members {
-			own := metadataOf(c.Labels).Networks
-			i := slices.IndexFunc(own, a.sameNetwork)
+			attachments := metadataOf(c.Labels).Networks
+			i := slices.IndexFunc(attachments, a.sameNetwork)
 			if i < 0 || c.ID != id && c.State != container.StateRunning {
 				continue
 			}
 			// A container of another revision may have a static address outside
 			// the new subnet. It is about to be replaced.
-			err := d.attach(ctx, c, own[i], networkID)
-			if err != nil && own[i].configHash() == a.configHash() {
+			err := d.attach(ctx, c, attachments[i], networkID)
+			if err != nil && attachments[i].configHash() == a.configHash() {
 				return fmt.Errorf("connect service %s to network %s: %w", c.Labels[labelService], a.Name, err)
 			}
 		}
@@ -204,7 +204,7 @@ func (d *Driver) createNetwork(ctx context.Context, app string, a attachment) (i
 // forceRemoveNetwork disconnects the app's containers from a network and
 // removes it. It changes nothing if any other container is on the network.
 func (d *Driver) forceRemoveNetwork(ctx context.Context, app string, n network.Summary) error {
-	all, err := d.listAny(ctx, nil)
+	all, err := d.listContainers(ctx, nil)
 	if err != nil {
 		return err
 	}
@@ -263,15 +263,15 @@ func isAttached(c container.Summary, name, id string) bool {
 // removeUnusedNetworks removes the app's networks that no container refers to.
 // The engine itself protects only the networks of running containers.
 func (d *Driver) removeUnusedNetworks(ctx context.Context, app string) error {
-	if err := d.setup.Acquire(ctx, 1); err != nil {
+	if err := d.setupLock.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer d.setup.Release(1)
+	defer d.setupLock.Release(1)
 	networks, err := d.listNetworks(ctx)
 	if err != nil {
 		return err
 	}
-	all, err := d.listAny(ctx, nil)
+	all, err := d.listContainers(ctx, nil)
 	if err != nil {
 		return err
 	}

@@ -44,8 +44,8 @@ func (n namespace) displayName(img *image.InspectResponse, original string) stri
 	return img.ID
 }
 
-// normalize expands an image reference with the default registry and tag.
-func normalize(name string) string {
+// normalizeReference expands an image reference with the default registry and tag.
+func normalizeReference(name string) string {
 	if ref, err := reference.ParseDockerRef(name); err == nil {
 		return ref.String()
 	}
@@ -54,7 +54,7 @@ func normalize(name string) string {
 
 func hasReference(img *image.InspectResponse, name string) bool {
 	return slices.ContainsFunc(slices.Concat(img.RepoTags, img.RepoDigests), func(other string) bool {
-		return normalize(other) == normalize(name)
+		return normalizeReference(other) == normalizeReference(name)
 	})
 }
 
@@ -75,7 +75,7 @@ func (d *Driver) RemoveImage(ctx context.Context, id string) error {
 	if img == nil {
 		return err
 	}
-	all, err := d.listAny(ctx, nil)
+	all, err := d.listContainers(ctx, nil)
 	if err != nil {
 		return err
 	}

@@ -244,6 +244,7 @@ func testVolumes(t *testing.T, f fixture) {
 			t.Errorf("volume = %+v, want it in use and measured", v)
 		}
 	}
+	// The key of an anonymous volume is SERVICE.REPLICA:PATH.
 	if slices.Sort(keys); !slices.Equal(keys, []string{"data", "db.1:/anonymous", "db.1:/image"}) {
 		t.Errorf("volume keys = %q", keys)
 	}
@@ -304,7 +305,7 @@ func testLocalImagePin(t *testing.T, f fixture) {
 	f.cli("/local:1-", "ps", "--format", "{{.Image}}")
 
 	current, err := f.EnsureImage(t.Context(), docker.ImageRequest{Reference: "local:1"})
-	// Some stores assign digests to local images, which makes them look pulled.
+	// Some image stores assign digests to local images, which makes them look pulled.
 	hasDigest := strings.Contains(f.cli("", "image", "inspect", "--format", "{{.RepoDigests}}", "local:1"), "@")
 	if err != nil || current.Pulled || (len(current.Warnings) > 0) != hasDigest {
 		t.Errorf("EnsureImage(local) = %+v, %v; want a pull attempt: %t", current, err, hasDigest)

@@ -24,7 +24,7 @@ func isPoolExhausted(err error) bool {
 // about 30 networks, are exhausted. An administrator who configured the pools
 // has decided which addresses are safe, so there is no fallback in that case.
 func (d *Driver) fallbackSubnet(ctx context.Context) (netip.Prefix, error) {
-	f, err := d.detect(ctx)
+	f, err := d.detectFeatures(ctx)
 	if err != nil {
 		return netip.Prefix{}, err
 	}

@@ -184,16 +184,16 @@ func resources(f features, s api.Service) container.Resources {
 func (p *containerPlan) addPorts(s api.Service) (err error) {
 	exposed, bindings := network.PortSet{}, network.PortMap{}
 	for _, text := range s.Container.Expose {
-		for port := range parse(&err, "expose", text, network.ParsePortRange).All() {
+		for port := range parseSetting(&err, "expose", text, network.ParsePortRange).All() {
 			exposed[port] = struct{}{}
 		}
 	}
 	for _, port := range s.Ports {
-		target := parse(&err, "ports",
+		target := parseSetting(&err, "ports",
 			fmt.Sprintf("%d/%s", port.Target, cmp.Or(port.Protocol, "tcp")), network.ParsePort)
 		exposed[target] = struct{}{}
 		bindings[target] = append(bindings[target], network.PortBinding{
-			HostIP: parse(&err, "host_ip", port.HostIP, netip.ParseAddr), HostPort: strconv.Itoa(port.Published),
+			HostIP: parseSetting(&err, "host_ip", port.HostIP, netip.ParseAddr), HostPort: strconv.Itoa(port.Published),
 		})
 	}
 	p.options.Config.ExposedPorts, p.options.HostConfig.PortBindings = exposed, bindings
@@ -205,7 +205,7 @@ func (p *containerPlan) addPorts(s api.Service) (err error) {
 func (p *containerPlan) addNetworks(ns namespace, spec workload.InstanceSpec) (err error) {
 	host, joined := p.options.HostConfig, spec.Config.Attachments()
 	for _, server := range spec.Config.Container.DNS {
-		host.DNS = append(host.DNS, parse(&err, "dns", server, netip.ParseAddr))
+		host.DNS = append(host.DNS, parseSetting(&err, "dns", server, netip.ParseAddr))
 	}
 	keys := slices.SortedFunc(maps.Keys(joined), func(a, b string) int {
 		return cmp.Or(cmp.Compare(joined[b].Priority, joined[a].Priority), cmp.Compare(a, b))
@@ -302,9 +302,9 @@ func bindString(m api.Mount) string {
 	return m.Source + ":" + m.Target + ":" + strings.Join(options, ",")
 }
 
-// parse returns the value of an optional setting. If text is invalid, it stores
+// parseSetting returns the value of an optional setting. If text is invalid, it stores
 // an error in *failure.
-func parse[T any](failure *error, setting, text string, parser func(string) (T, error)) T {
+func parseSetting[T any](failure *error, setting, text string, parser func(string) (T, error)) T {
 	value, err := parser(text)
 	if err != nil && text != "" {
 		*failure = errorf(Refused, "invalid value for %s", setting)

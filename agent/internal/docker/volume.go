@@ -47,10 +47,10 @@ func planVolume(ns namespace, spec workload.InstanceSpec, m api.Mount) volumePla
 func (v volumePlan) hasExplicitName() bool { return v.spec.External || v.spec.Name != "" }
 
 func (d *Driver) ensureVolumes(ctx context.Context, app string, wanted []volumePlan) error {
-	if err := d.setup.Acquire(ctx, 1); err != nil {
+	if err := d.setupLock.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer d.setup.Release(1)
+	defer d.setupLock.Release(1)
 	for _, v := range wanted {
 		if exists, err := d.checkVolume(ctx, app, v); err != nil {
 			return err
@@ -108,7 +108,7 @@ func (d *Driver) Volumes(ctx context.Context, withSizes bool) ([]api.VolumeStatu
 	if err != nil || len(volumes) == 0 {
 		return nil, err
 	}
-	all, err := d.listAny(ctx, nil)
+	all, err := d.listContainers(ctx, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -25,29 +25,29 @@ func (c *checker) checkTransports(ctx context.Context, l *link.Link) {
 // checkStream detects whether a stream is blocked, buffered or cut.
 func (c *checker) checkStream(ctx context.Context, l *link.Link, check string, http1 bool) {
 	start := time.Now()
-	var opening, open, completed time.Duration // zero if the event did not arrive
+	var firstEvent, secondEvent, completed time.Duration // time until arrival; zero if it did not arrive
 	err := l.ProbeStream(ctx, http1, 0, c.duration, func(event string, _ []byte) {
 		switch event {
 		case api.StreamOpening:
-			opening = elapsed(start)
+			firstEvent = elapsed(start)
 		case api.StreamOpen:
-			open = elapsed(start)
+			secondEvent = elapsed(start)
 		case api.StreamReconnect:
 			completed = elapsed(start)
 		}
 	})
 	const bufferingAdvice = "disable proxy buffering for text/event-stream; until then the agent polls"
 	switch {
-	case opening == 0:
+	case firstEvent == 0:
 		c.warn(check, fmt.Sprintf("no event received within %v: %v", elapsed(start), err), bufferingAdvice)
-	case open == 0 || open-opening > nudge.HandshakeTimeout:
+	case secondEvent == 0 || secondEvent-firstEvent > nudge.HandshakeTimeout:
 		c.warn(check, "events are buffered until more data arrives", bufferingAdvice)
 	case completed == 0:
 		c.warn(check,
-			fmt.Sprintf("first event after %v; the stream was cut after %v: %v", opening, elapsed(start), err),
+			fmt.Sprintf("first event after %v; the stream was cut after %v: %v", firstEvent, elapsed(start), err),
 			"configure proxies to allow streams that last several minutes and are idle for 15 seconds")
 	default:
-		c.pass(check, fmt.Sprintf("first event after %v; the stream stayed open for %v", opening, c.duration))
+		c.pass(check, fmt.Sprintf("first event after %v; the stream stayed open for %v", firstEvent, c.duration))
 	}
 }
 

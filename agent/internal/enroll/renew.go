@@ -13,8 +13,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// rotationSpread is the period over which a fleet renews after a CA rotation.
-const rotationSpread = 30 * time.Second
+// rotationJitter is the maximum random delay before renewing after a CA rotation.
+const rotationJitter = 30 * time.Second
 
 // Renewer renews the node's certificate and adopts new CAs. See PROTOCOL.md,
 // "Certificate renewal" and "CA rotation".
@@ -58,7 +58,7 @@ func (r *Renewer) ObserveCursor(cursor int64) {
 	case justStarted:
 		r.rotateAt = time.Now()
 	default:
-		r.rotateAt = time.Now().Add(r.jitter.UpTo(rotationSpread))
+		r.rotateAt = time.Now().Add(r.jitter.UpTo(rotationJitter))
 	}
 }
 

@@ -1,7 +1,9 @@
 // Package ingress serves the routes of the node's apps through Caddy.
 //
 // Reloading Caddy can drop requests, so only a change to the routes or settings
-// does that. A deploy moves traffic by replacing the files of package upstream.
+// does that. A deploy moves traffic by replacing the upstream files, from which
+// Caddy reads instance addresses (see package upstream). The "document" is the
+// signed set of settings, routes and certificates that the server sends.
 // See PROTOCOL.md, "Ingress".
 package ingress
 
@@ -54,9 +56,9 @@ type Manager struct {
 	lastContact time.Time
 	certs       certMonitor
 
-	loadMu   sync.Mutex // serializes loads and guards the fields below
-	rendered *renderedConfig
-	saved    string // digest of the configuration on disk
+	loadMu      sync.Mutex // serializes loads and guards the fields below
+	rendered    *renderedConfig
+	savedDigest string // digest of the configuration on disk
 
 	mu      sync.Mutex // guards the fields below and the upstream files
 	doc     state.Routes
@@ -90,9 +92,9 @@ func (m *Manager) SetDocument(doc state.Routes) {
 }
 
 // Enabled reports whether the node is configured and permitted to run the proxy.
-func (m *Manager) Enabled() bool { return m.document().Settings.Enabled && m.permitted() }
+func (m *Manager) Enabled() bool { return m.document().Settings.Enabled && m.tierAllowsIngress() }
 
-func (m *Manager) permitted() bool {
+func (m *Manager) tierAllowsIngress() bool {
 	tier := m.cfg.Node.Tier()
 	return tier == nil || *tier >= int(api.TierManage)
 }
@@ -206,8 +208,8 @@ func (m *Manager) Apply(ctx context.Context, app string) (problems []string) {
 }
 
 // Health returns the state of the proxy, or nil if ingress is disabled. It changes
-// only after the [Reporter] has sent it, so that the node's condition is never
-// ahead of the status of its routes.
+// only after the [Reporter] has sent it, so that the server never receives a
+// health change before the matching route statuses.
 func (m *Manager) Health() *api.IngressHealth { return m.reportedHealth.Load() }
 
 func (m *Manager) health() *api.IngressHealth {

@@ -38,6 +38,8 @@ func TestInvalidRouteDoesNotAffectOthers(t *testing.T) {
 	}
 }
 
+// In the case names, "commit" is when a deploy succeeds and its routes become
+// the local routes of the app.
 func TestTablePrecedence(t *testing.T) {
 	type routes = []api.AppRoute
 	current := appRoute("shop", api.Route{Host: "a.test", Port: 80})

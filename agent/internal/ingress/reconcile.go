@@ -75,7 +75,7 @@ func (m *Manager) reconcile(ctx context.Context, forceReload bool) (reloaded boo
 	m.reconcileMu.Lock()
 	defer m.reconcileMu.Unlock()
 	doc := m.document()
-	if !doc.Settings.Enabled || !m.permitted() {
+	if !doc.Settings.Enabled || !m.tierAllowsIngress() {
 		return false, m.stop(ctx, doc)
 	}
 	startErr := m.ensureRunning(ctx, doc)
@@ -175,14 +175,14 @@ func (m *Manager) load(ctx context.Context, force bool) (reloaded bool, err erro
 		}
 		m.cfg.Log.Info("ingress configuration loaded", "routes", len(r.table.routes), "rejected", len(r.table.rejected))
 		m.certs.stale.Store(true)
-		m.saved = ""
+		m.savedDigest = ""
 	}
 	m.setLoaded(r.table)
-	if m.saved != r.config.Digest {
+	if m.savedDigest != r.config.Digest {
 		if err := m.admin.Save(r.config); err != nil {
 			return reloaded, fmt.Errorf("save configuration: %w", err)
 		}
-		m.saved = r.config.Digest
+		m.savedDigest = r.config.Digest
 	}
 	return reloaded, nil
 }
@@ -202,7 +202,7 @@ func (m *Manager) render() (*renderedConfig, error) {
 	files := m.cfg.Dir.Upstreams()
 	for _, b := range m.rendered.table.backends() {
 		if !files.Exists(b) {
-			// An app's worker supplies the endpoints at its next observation.
+			// The app's reconcile loop supplies the endpoints on its next pass.
 			if err := files.Set(b, upstream.Pool{Starting: m.awaitsPools(b.App)}); err != nil {
 				return nil, fmt.Errorf("write upstream files: %w", err)
 			}

@@ -35,25 +35,25 @@ func buildTable(doc state.Routes, local map[string][]api.AppRoute) table {
 			t.certs[c.Name] = c
 		}
 	}
-	listed := map[api.AppRoute]bool{}
+	inDocument := map[api.AppRoute]bool{}
 	for _, r := range doc.Routes {
-		listed[r] = true
+		inDocument[r] = true
 	}
 	var confirmed, unconfirmed []api.AppRoute
 	localHosts := map[string]bool{}
 	for _, app := range slices.Sorted(maps.Keys(local)) {
 		for _, r := range local[app] {
-			if localHosts[r.Host] = true; listed[r] {
+			if localHosts[r.Host] = true; inDocument[r] {
 				confirmed = append(confirmed, r)
 			} else {
 				unconfirmed = append(unconfirmed, r)
 			}
 		}
 	}
-	upcoming := slices.DeleteFunc(slices.Clone(doc.Routes), func(r api.AppRoute) bool {
+	firstDeploy := slices.DeleteFunc(slices.Clone(doc.Routes), func(r api.AppRoute) bool {
 		return len(local[r.App]) > 0 || r.Redirect != "" || localHosts[r.Host] || localHosts[caddy.WildcardOf(r.Host)]
 	})
-	for _, r := range slices.Concat(confirmed, unconfirmed, upcoming) {
+	for _, r := range slices.Concat(confirmed, unconfirmed, firstDeploy) {
 		if err := t.add(r); err != nil {
 			t.rejected = append(t.rejected, newRouteStatus(r, api.RouteFailed, err.Error()))
 		}
@@ -68,7 +68,7 @@ func (t *table) add(r api.AppRoute) error {
 	}
 	other, shared := t.hosts[r.Host]
 	switch owner := t.owners[r.Key()]; {
-	case owner == r.App: // the document has it from two revisions
+	case owner == r.App: // two revisions of the app have the same route
 		return nil
 	case owner != "":
 		return fmt.Errorf("app %s has the same route on this node", owner)

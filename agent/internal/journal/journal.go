@@ -64,7 +64,7 @@ func (j *Journal) Session() api.AgentSession { return j.session }
 // NewSession returns a copy of [Journal.Session] with a new random component.
 // It distinguishes two agents after a running machine is cloned.
 func (j *Journal) NewSession() api.AgentSession {
-	return api.AgentSession{Epoch: j.session.Epoch, Starts: j.session.Starts, Random: random()}
+	return api.AgentSession{Epoch: j.session.Epoch, Starts: j.session.Starts, Random: randomSessionSuffix()}
 }
 
 // Corruption returns an error if Open replaced a corrupt journal, and nil
@@ -87,7 +87,7 @@ func (j *Journal) HighestSeq() (seq int64, err error) {
 // changes nothing and returns the existing entry.
 func (j *Journal) Receive(id string, seq int64, data string) (existing *Entry, err error) {
 	err = j.write(func(tx *bbolt.Tx) error {
-		if existing, err = read(tx, id); err != nil || existing != nil {
+		if existing, err = readEntry(tx, id); err != nil || existing != nil {
 			return err
 		}
 		meta := tx.Bucket(metaBucket)
@@ -96,7 +96,7 @@ func (j *Journal) Receive(id string, seq int64, data string) (existing *Entry, e
 				return err
 			}
 		}
-		return write(tx, &Entry{ID: id, Seq: seq, Data: data, Step: Received, ReceivedAt: j.now()})
+		return writeEntry(tx, &Entry{ID: id, Seq: seq, Data: data, Step: Received, ReceivedAt: j.now()})
 	})
 	return existing, err
 }
@@ -169,7 +169,7 @@ func (j *Journal) RequeueResults(ids []string) (requeued bool, err error) {
 // Get returns the entry with the given ID, or nil if there is none.
 func (j *Journal) Get(id string) (e *Entry, err error) {
 	err = j.db.View(func(tx *bbolt.Tx) error {
-		e, err = read(tx, id)
+		e, err = readEntry(tx, id)
 		return err
 	})
 	return e, err
@@ -233,7 +233,7 @@ func (j *Journal) now() time.Time { return j.clock().Round(0).UTC() }
 
 func (j *Journal) update(id string, fn func(*Entry)) error {
 	return j.write(func(tx *bbolt.Tx) error {
-		e, err := read(tx, id)
+		e, err := readEntry(tx, id)
 		if err != nil {
 			return err
 		}
@@ -241,11 +241,11 @@ func (j *Journal) update(id string, fn func(*Entry)) error {
 			return fmt.Errorf("command %s is not in the journal", id)
 		}
 		fn(e)
-		return write(tx, e)
+		return writeEntry(tx, e)
 	})
 }
 
-func read(tx *bbolt.Tx, id string) (*Entry, error) {
+func readEntry(tx *bbolt.Tx, id string) (*Entry, error) {
 	data := tx.Bucket(entriesBucket).Get([]byte(id))
 	if data == nil {
 		return nil, nil
@@ -257,7 +257,7 @@ func read(tx *bbolt.Tx, id string) (*Entry, error) {
 	return e, nil
 }
 
-func write(tx *bbolt.Tx, e *Entry) error {
+func writeEntry(tx *bbolt.Tx, e *Entry) error {
 	data, err := json.Marshal(e)
 	if err != nil {
 		return fmt.Errorf("encode entry: %w", err)

@@ -88,14 +88,14 @@ func open(path string, clock func() time.Time) (*Journal, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open journal %s: %w", path, err)
 	}
-	j := &Journal{db: db, clock: clock, session: api.AgentSession{Random: random()}}
+	j := &Journal{db: db, clock: clock, session: api.AgentSession{Random: randomSessionSuffix()}}
 	if err := db.Update(j.initialize); err != nil {
 		return nil, fmt.Errorf("initialize journal %s: %w", path, errors.Join(err, db.Close()))
 	}
 	return j, nil
 }
 
-func random() string { return strings.ToLower(rand.Text()[:8]) }
+func randomSessionSuffix() string { return strings.ToLower(rand.Text()[:8]) }
 
 func checkBucket(bucket []byte, b *bbolt.Bucket) error {
 	return b.ForEach(func(key, value []byte) error {

@@ -60,7 +60,7 @@ type Link struct {
 	client        *client.Client
 	transports    transports
 	conns         *connTracker // connections of the current transports
-	retired       transports   // used with the previous certificate
+	oldTransports transports   // used with the previous certificate
 	pins          []seal.Pin
 	certificate   *tls.Certificate
 	offset        time.Duration // server clock minus local clock
@@ -94,7 +94,7 @@ func (l *Link) SetCertificate(certificate *tls.Certificate, pins ...seal.Pin) {
 	http1, http1Transports := l.newRoundTripper(conns, config, certificate, pins, true)
 	l.mu.Lock()
 	cancelStreams := l.cancelStreams
-	l.retired = l.transports
+	l.oldTransports = l.transports
 	l.transports = append(defaultTransports, http1Transports...)
 	l.conns, l.pins, l.certificate = conns, pins, certificate
 	l.client = client.New(l.cfg.Server, protocolSwitch{l, negotiated, http1}, l.cfg.header())
@@ -184,7 +184,7 @@ func (l *Link) Close() {
 	defer l.mu.Unlock()
 	l.cancelStreams()
 	l.conns.close()
-	l.retired.CloseIdleConnections()
+	l.oldTransports.CloseIdleConnections()
 }
 
 // Call sends req to endpoint e and returns the response, with the same errors
@@ -196,9 +196,9 @@ func Call[Req, Res any](
 	ctx, cancel := context.WithTimeout(ctx, callTimeout+wait)
 	defer cancel()
 	l.mu.Lock()
-	c, conns, retired, start := l.client, l.conns, l.retired, time.Now()
+	c, conns, oldTransports, start := l.client, l.conns, l.oldTransports, time.Now()
 	l.mu.Unlock()
-	retired.CloseIdleConnections() // some may have been busy when they were retired
+	oldTransports.CloseIdleConnections() // some may have been busy when they were retired
 	res, err := client.Call(ctx, c, e, req)
 	if isCertTimeError(err) && l.fetchServerTime(ctx) == nil {
 		res, err = client.Call(ctx, c, e, req)

@@ -76,8 +76,8 @@ func stream(w http.ResponseWriter, parts ...string) {
 	http.NewResponseController(w).Flush()
 }
 
-// drip writes text at every interval until the client disconnects.
-func drip(w http.ResponseWriter, r *http.Request, interval time.Duration, text string) {
+// writeRepeatedly writes text at every interval until the client disconnects.
+func writeRepeatedly(w http.ResponseWriter, r *http.Request, interval time.Duration, text string) {
 	for r.Context().Err() == nil {
 		io.WriteString(w, text)
 		http.NewResponseController(w).Flush()
@@ -92,7 +92,7 @@ func drip(w http.ResponseWriter, r *http.Request, interval time.Duration, text s
 func endlessResponse(interval time.Duration, mediaType, text string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", mediaType)
-		drip(w, r, interval, text)
+		writeRepeatedly(w, r, interval, text)
 	}
 }
 
@@ -102,7 +102,7 @@ func TestKeepalivesResetIdleTimeout(t *testing.T) {
 		stream(w, cursorsEvent)
 		ctx, cancel := context.WithTimeout(r.Context(), 1505*time.Second)
 		defer cancel()
-		drip(w, r.WithContext(ctx), 15*time.Second, ": keepalive\n\n") // comments reset the idle timer
+		writeRepeatedly(w, r.WithContext(ctx), 15*time.Second, ": keepalive\n\n") // comments reset the idle timer
 		<-r.Context().Done()
 	})
 	if !a.opened || strings.Join(a.events, ", ") != "cursors {}" ||

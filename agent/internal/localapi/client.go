@@ -18,7 +18,7 @@ var ErrAgentUnavailable = errors.New(
 // Call sends req to the local agent. It returns an [*api.Error] if the agent
 // rejects the request and [ErrAgentUnavailable] if no agent responds.
 func Call[Req, Res any](ctx context.Context, dir PublicDir, e api.Endpoint[Req, Res], req Req) (res Res, err error) {
-	if err := dir.check(); err != nil { // never send a request to another user's socket
+	if err := dir.checkTrusted(); err != nil { // never send a request to another user's socket
 		return res, errors.Join(ErrAgentUnavailable, err)
 	}
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {

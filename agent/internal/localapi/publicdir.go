@@ -43,7 +43,7 @@ func (dir PublicDir) Create() error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("create public directory: %w", err)
-	case !info.IsDir() || owner(info) != os.Geteuid():
+	case !info.IsDir() || ownerUID(info) != os.Geteuid():
 		return fmt.Errorf("%s is not a directory owned by the agent's user; move or remove it", dir)
 	}
 	return os.Chmod(string(dir), 0o755)
@@ -69,7 +69,7 @@ func (dir PublicDir) Remove(name string) error {
 // root or the current user could have written, and returns [fs.ErrNotExist] if
 // the file is missing.
 func (dir PublicDir) Read(name string) ([]byte, error) {
-	if err := dir.check(); err != nil {
+	if err := dir.checkTrusted(); err != nil {
 		return nil, err
 	}
 	file, err := os.OpenFile(dir.path(name), os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
@@ -89,8 +89,8 @@ func (dir PublicDir) Read(name string) ([]byte, error) {
 	return data, err
 }
 
-// check rejects a directory that another user could have planted.
-func (dir PublicDir) check() error {
+// checkTrusted rejects a directory that another user could have planted.
+func (dir PublicDir) checkTrusted() error {
 	info, err := os.Lstat(string(dir))
 	if err != nil {
 		return err
@@ -102,7 +102,7 @@ func (dir PublicDir) check() error {
 }
 
 func checkOwnership(path string, info fs.FileInfo) error {
-	if uid := owner(info); uid != 0 && uid != os.Geteuid() {
+	if uid := ownerUID(info); uid != 0 && uid != os.Geteuid() {
 		return fmt.Errorf("%s is not trusted: it is owned by user %d, not root or the current user", path, uid)
 	}
 	if info.Mode().Perm()&0o022 != 0 {
@@ -111,7 +111,7 @@ func checkOwnership(path string, info fs.FileInfo) error {
 	return nil
 }
 
-func owner(info fs.FileInfo) int {
+func ownerUID(info fs.FileInfo) int {
 	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
 		return int(stat.Uid)
 	}

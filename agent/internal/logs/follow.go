@@ -46,7 +46,7 @@ func (l *lease) follow(ctx context.Context) error {
 			t.done = make(chan struct{})
 			wg.Go(func() {
 				defer close(t.done)
-				t.after, t.err = l.pump(ctx, inst, t.after, func(emit func(api.LogLine) error) error {
+				t.after, t.err = l.forwardLines(ctx, inst, t.after, func(emit func(api.LogLine) error) error {
 					return l.source(inst).Follow(ctx, inst.ID, t.after, emit)
 				})
 				l.reportError(ctx, &t.lastNote, t.err)
@@ -81,7 +81,7 @@ func (t *tailer) shouldOpen(inst workload.Instance) bool {
 func (l *lease) reportError(ctx context.Context, lastNote *string, err error) {
 	text := ""
 	if err != nil && !errors.Is(err, workload.ErrNotFound) { // replacing an instance is routine
-		text = l.note(err)
+		text = l.errorNote(err)
 	}
 	changed := text != "" && text != *lastNote
 	*lastNote = text

@@ -145,14 +145,14 @@ func (l *lease) serve(ctx context.Context) error {
 	}
 	for _, inst := range instances {
 		after := l.startTime(inst.ID)
-		_, readErr := l.pump(ctx, inst, after, func(emit func(api.LogLine) error) error {
+		_, readErr := l.forwardLines(ctx, inst, after, func(emit func(api.LogLine) error) error {
 			return l.source(inst).Read(ctx, inst.ID, after, l.tailLines(inst.ID), emit)
 		})
 		err = errors.Join(err, readErr)
 	}
 	end := api.PostLogRequest{End: true}
 	if err != nil {
-		end.Note = l.note(err)
+		end.Note = l.errorNote(err)
 	}
 	return l.post(ctx, end)
 }
@@ -175,8 +175,8 @@ func (l *lease) instances(ctx context.Context) ([]workload.Instance, error) {
 	return all, err
 }
 
-// note formats an error as a message for the user who is viewing the logs.
-func (l *lease) note(err error) string {
+// errorNote formats an error as a message for the user who is viewing the logs.
+func (l *lease) errorNote(err error) string {
 	return api.Truncate(l.cfg.Apps.Masker(l.App).Mask(err.Error()), api.MaxMessage)
 }
 

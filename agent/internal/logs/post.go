@@ -40,10 +40,10 @@ func (s LinkServer) PostLog(ctx context.Context, req api.PostLogRequest) error {
 	return err
 }
 
-// pump sends the lines that read emits. It returns the time of the last line sent,
+// forwardLines sends the lines that read emits. It returns the time of the last line sent,
 // or last if there was none. emit blocks when the server falls behind, which
 // bounds memory use.
-func (l *lease) pump(
+func (l *lease) forwardLines(
 	ctx context.Context, inst workload.Instance, last time.Time, read func(emit func(api.LogLine) error) error,
 ) (time.Time, error) {
 	// Secrets can be rotated, or wiped with the app, while lines are queued, so
