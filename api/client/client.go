@@ -60,7 +60,7 @@ func Call[Req, Res any](ctx context.Context, c *Client, e api.Endpoint[Req, Res]
 		return result, newIntermediaryError(resp, nil)
 	}
 	limit := api.MaxBody
-	if e.Scope != "" {
+	if e.Scope != "" { // only operator endpoints require a token scope
 		limit = maxOperatorResponse
 	}
 	body, err := io.ReadAll(io.LimitReader(resp.Body, int64(limit)+1))

@@ -43,18 +43,18 @@ func (e *IntermediaryError) Error() string {
 func newIntermediaryError(resp *http.Response, body []byte) error {
 	return &IntermediaryError{
 		Status:      resp.StatusCode,
-		ContentType: printable(resp.Header.Get("Content-Type"), 100),
-		Location:    printable(resp.Header.Get("Location"), 200),
-		BodyPrefix:  printable(string(body[:min(len(body), 800)]), 200),
-		Product:     detectProduct(resp.Header),
+		ContentType: sanitizeForLog(resp.Header.Get("Content-Type"), 100),
+		Location:    sanitizeForLog(resp.Header.Get("Location"), 200),
+		BodyPrefix:  sanitizeForLog(string(body[:min(len(body), 800)]), 200),
+		Product:     detectProxySoftware(resp.Header),
 		RetryAfter:  retryAfter(resp),
 	}
 }
 
-// detectProduct identifies well-known proxy software from the Server header,
+// detectProxySoftware identifies well-known proxy software from the Server header,
 // vendor-specific header names, or Via. Via is checked last because it may name
 // a proxy that only forwarded the response.
-func detectProduct(h http.Header) string {
+func detectProxySoftware(h http.Header) string {
 	known := [][2]string{
 		{"squid", "squid"},
 		{"zscaler", "Zscaler"},
@@ -79,9 +79,9 @@ func detectProduct(h http.Header) string {
 	return ""
 }
 
-// printable collapses whitespace, removes control characters and truncates the
+// sanitizeForLog collapses whitespace, removes control characters and truncates the
 // result to limit runes, making untrusted text safe to log.
-func printable(body string, limit int) string {
+func sanitizeForLog(body string, limit int) string {
 	text := strings.Map(func(r rune) rune {
 		if unicode.IsSpace(r) {
 			return ' '

@@ -12,8 +12,8 @@ import (
 )
 
 // VerifyResponse verifies that the server signed resp in reply to r, which must
-// be a signed request or a sealed join. It returns the server's signing time in
-// whole seconds and leaves the body readable.
+// be a signed request or an encrypted join request. It returns the server's
+// signing time in whole seconds and leaves the body readable.
 //
 // Any intermediary could have forged an unverified response, so a verification
 // failure is an [*IntermediaryError] regardless of the content. Other errors

@@ -61,7 +61,8 @@ func (r *AuditReport) addProblem(format string, args ...any) {
 // the CA in the export and identifies it in the report.
 //
 // Tampered entries are listed in the report. An error means that the export
-// cannot be parsed or its head cannot be verified.
+// cannot be parsed or that its first record, a signed checkpoint of the newest
+// entry, cannot be verified.
 func VerifyAudit(export io.Reader, pin Pin, checkpoints ...api.AuditCheckpoint) (AuditReport, error) {
 	dec := jsontext.NewDecoder(export)
 	var head api.AuditHead
@@ -90,10 +91,10 @@ func VerifyAudit(export io.Reader, pin Pin, checkpoints ...api.AuditCheckpoint) 
 // auditVerifier verifies a hash chain one entry at a time.
 type auditVerifier struct {
 	AuditReport
-	keys         Keys // the server's current signing keys
-	checkpoints  []api.AuditCheckpoint
-	sawKnownKey  bool  // an entry signed with a current key has been seen
-	firstUnknown int64 // seq of the first entry with an unknown key, or 0
+	keys               Keys // the server's current signing keys
+	checkpoints        []api.AuditCheckpoint
+	sawKnownKey        bool  // an entry signed with a current key has been seen
+	firstUnknownKeySeq int64 // seq of the first entry with an unknown key, or 0
 }
 
 func newAuditVerifier(head api.AuditHead, pin Pin) (v *auditVerifier, err error) {
@@ -151,8 +152,8 @@ func (v *auditVerifier) checkEntry(e api.AuditEntry) {
 	// with them are authenticated through the hash chain by the first entry
 	// signed with a current key.
 	v.sawKnownKey = v.sawKnownKey || knownKey
-	if !knownKey && v.firstUnknown == 0 {
-		v.firstUnknown = e.Seq
+	if !knownKey && v.firstUnknownKeySeq == 0 {
+		v.firstUnknownKeySeq = e.Seq
 	}
 	v.Head = api.AuditCheckpoint{Seq: e.Seq, Hash: e.Hash, At: e.At}
 	for _, checkpoint := range v.checkpoints {
@@ -164,8 +165,8 @@ func (v *auditVerifier) checkEntry(e api.AuditEntry) {
 
 // finish runs the checks that require the whole log.
 func (v *auditVerifier) finish() {
-	if v.firstUnknown > 0 && !v.sawKnownKey {
-		v.addProblem("the entries from %d on were not written by this server", v.firstUnknown)
+	if v.firstUnknownKeySeq > 0 && !v.sawKnownKey {
+		v.addProblem("the entries from %d on were not written by this server", v.firstUnknownKeySeq)
 	}
 	newest := int64(0)
 	for _, checkpoint := range v.checkpoints {

@@ -40,7 +40,7 @@ func SignRequest(r *http.Request, key ed25519.PrivateKey, now time.Time) error {
 type SignedRequest struct {
 	Key     string    // KeyHash of the signer's identity key
 	Nonce   string    // 16 to 64 letters, digits, "-" or "_"; single-use per key
-	Created time.Time // whole seconds; the nonce can be evicted api.SignatureTTL later
+	Created time.Time // whole seconds; the nonce must be remembered until Created + api.SignatureTTL
 }
 
 // VerifyRequest verifies r's signature and then its body, which remains

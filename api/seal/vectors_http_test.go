@@ -81,7 +81,7 @@ func (c *requestCase) sign(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := signatureParams{
-		created: vectorNow, nonce: "KRSXG5CTMVRXEZLUKN2HE2LOM4", key: KeyHash(publicOf(c.Seed)), tag: tagAgent,
+		created: vectorNow, nonce: "KRSXG5CTMVRXEZLUKN2HE2LOM4", key: KeyHash(publicKeyFromSeed(c.Seed)), tag: tagAgent,
 	}
 	p.sign(r.Header, covered, ed25519.NewKeyFromSeed(c.Seed))
 	c.Request, c.Base = c.Request.withSignature(r.Header), string(signatureBase(covered, p.input(covered)))
@@ -109,7 +109,7 @@ func generateRequests(t *testing.T) []requestCase {
 	}
 	for i := range cases {
 		c := &cases[i]
-		c.Seed, c.PublicKey, c.Now = identitySeed, hexBytes(publicOf(identitySeed)), vectorNow
+		c.Seed, c.PublicKey, c.Now = identitySeed, hexBytes(publicKeyFromSeed(identitySeed)), vectorNow
 		c.Request = c.Request.withHeaders(commonHeaders)
 		c.sign(t)
 	}
@@ -147,16 +147,17 @@ func TestRequestVectors(t *testing.T) {
 	for _, c := range loadVectors(t, "request.json", func() []requestCase { return generateRequests(t) }) {
 		r, public := c.Request.request(), ed25519.PublicKey(c.PublicKey)
 		_, err := VerifyRequest(r, time.Unix(c.Now, 0), func(string) (ed25519.PublicKey, error) { return public, nil })
-		if !hasCode(err, c.Error) || !public.Equal(publicOf(c.Seed)) {
+		if !hasCode(err, c.Error) || !public.Equal(publicKeyFromSeed(c.Seed)) {
 			t.Errorf("%s: VerifyRequest() = %v, want error %q; %s", c.Name, err, c.Error, updateHint)
 		}
-		if covered, _ := requestComponents(r); err == nil && c.Base != baseOf(r.Header, covered, tagAgent) {
+		covered, _ := requestComponents(r)
+		if err == nil && c.Base != signatureBaseFromHeader(r.Header, covered, tagAgent) {
 			t.Errorf("%s: signature base mismatch; %s", c.Name, updateHint)
 		}
 	}
 }
 
-func baseOf(h http.Header, covered []component, tag string) string {
+func signatureBaseFromHeader(h http.Header, covered []component, tag string) string {
 	p, _, _ := parseSignature(h, covered, tag)
 	return string(signatureBase(covered, p.input(covered)))
 }
@@ -208,14 +209,14 @@ func generateResponses(t *testing.T) []responseCase {
 	}
 	for i := range cases {
 		c := &cases[i]
-		signer := signerOf(signingSeed)
-		c.Seed, c.PublicKey, c.KeyID = signingSeed, hexBytes(publicOf(signingSeed)), signer.ID
+		signer := signerFromSeed(signingSeed)
+		c.Seed, c.PublicKey, c.KeyID = signingSeed, hexBytes(publicKeyFromSeed(signingSeed)), signer.ID
 		h, r := c.Response.header(), c.Request.request()
 		if err := signer.SignResponse(h, r, c.Response.Status, c.Response.Body, time.Unix(vectorNow, 0)); err != nil {
 			t.Fatal(err)
 		}
 		covered, _ := responseComponents(h, r, c.Response.Status)
-		c.Response, c.Base = c.Response.withSignature(h), baseOf(h, covered, tagServer)
+		c.Response, c.Base = c.Response.withSignature(h), signatureBaseFromHeader(h, covered, tagServer)
 	}
 	valid := cases[0]
 	addVariant := func(name string, mutate func(*responseCase)) {
@@ -237,11 +238,12 @@ func TestResponseVectors(t *testing.T) {
 	for _, c := range loadVectors(t, "response.json", func() []responseCase { return generateResponses(t) }) {
 		resp, r, public := c.Response.response(), c.Request.request(), ed25519.PublicKey(c.PublicKey)
 		_, err := VerifyResponse(resp, r, Keys{c.KeyID: public})
-		if (err != nil) != (c.Error == "intermediary") || !public.Equal(publicOf(c.Seed)) || KeyID(public) != c.KeyID {
+		if (err != nil) != (c.Error == "intermediary") ||
+			!public.Equal(publicKeyFromSeed(c.Seed)) || KeyID(public) != c.KeyID {
 			t.Errorf("%s: VerifyResponse() = %v, want error %q; %s", c.Name, err, c.Error, updateHint)
 		}
 		covered, _ := responseComponents(resp.Header, r, c.Response.Status)
-		if err == nil && c.Base != baseOf(resp.Header, covered, tagServer) {
+		if err == nil && c.Base != signatureBaseFromHeader(resp.Header, covered, tagServer) {
 			t.Errorf("%s: signature base mismatch; %s", c.Name, updateHint)
 		}
 	}

@@ -94,12 +94,12 @@ const (
 	vectorSeq     = 1796029976715
 )
 
-func signerOf(seed hexBytes) Signer {
+func signerFromSeed(seed hexBytes) Signer {
 	private := ed25519.NewKeyFromSeed(seed)
-	return Signer{ID: KeyID(publicOf(seed)), Private: private}
+	return Signer{ID: KeyID(publicKeyFromSeed(seed)), Private: private}
 }
 
-func publicOf(seed hexBytes) ed25519.PublicKey {
+func publicKeyFromSeed(seed hexBytes) ed25519.PublicKey {
 	return ed25519.NewKeyFromSeed(seed).Public().(ed25519.PublicKey)
 }
 
@@ -122,9 +122,10 @@ type envelopeCase struct {
 func generateEnvelopes() []envelopeCase {
 	validCase := func(name string, tag Tag, data string) envelopeCase {
 		return envelopeCase{
-			Name: name, Seed: signingSeed, PublicKey: hexBytes(publicOf(signingSeed)), Tag: tag, NodeID: vectorNode,
+			Name: name, Seed: signingSeed, PublicKey: hexBytes(publicKeyFromSeed(signingSeed)),
+			Tag: tag, NodeID: vectorNode,
 			Input:    append(hexBytes(DocumentInfo(tag, vectorNode, vectorSeq)), data...),
-			Envelope: signerOf(signingSeed).Sign(tag, vectorNode, vectorSeq, []byte(data)),
+			Envelope: signerFromSeed(signingSeed).Sign(tag, vectorNode, vectorSeq, []byte(data)),
 		}
 	}
 	valid := validCase("command", TagCommand,
@@ -143,7 +144,7 @@ func generateEnvelopes() []envelopeCase {
 		"re-encoded data": func(c *envelopeCase) {
 			c.Envelope.Data = strings.ReplaceAll(c.Envelope.Data, `\u003c`, "<")
 		},
-		"unknown key": func(c *envelopeCase) { c.Envelope.Key = KeyID(publicOf(identitySeed)) },
+		"unknown key": func(c *envelopeCase) { c.Envelope.Key = KeyID(publicKeyFromSeed(identitySeed)) },
 	} {
 		bad := valid
 		bad.Name, bad.Input, bad.Error = name, nil, api.SignatureInvalid
@@ -161,7 +162,8 @@ func TestEnvelopeVectors(t *testing.T) {
 		public := ed25519.PublicKey(c.PublicKey)
 		err := Verify(c.Envelope, c.Tag, c.NodeID, Keys{KeyID(public): public})
 		input := signingInput(c.Tag, c.NodeID, c.Envelope.Seq, []byte(c.Envelope.Data))
-		if !hasCode(err, c.Error) || err == nil && !bytes.Equal(input, c.Input) || !public.Equal(publicOf(c.Seed)) {
+		if !hasCode(err, c.Error) || err == nil && !bytes.Equal(input, c.Input) ||
+			!public.Equal(publicKeyFromSeed(c.Seed)) {
 			t.Errorf("%s: Verify() = %v, want error %q and matching bytes; %s", c.Name, err, c.Error, updateHint)
 		}
 	}
@@ -228,8 +230,8 @@ func asSigner(c *x509.Certificate) {
 func generateCertificates(t *testing.T) (ca, signer, node *x509.Certificate) {
 	public, issue := newIssuer(t, caKey)
 	ca = issue("Beckon CA", public, nil, asCA)
-	signer = issue("Beckon signing", publicOf(signingSeed), ca, asSigner)
-	node = issue(vectorNode, publicOf(identitySeed), ca, func(c *x509.Certificate) {
+	signer = issue("Beckon signing", publicKeyFromSeed(signingSeed), ca, asSigner)
+	node = issue(vectorNode, publicKeyFromSeed(identitySeed), ca, func(c *x509.Certificate) {
 		c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	})
 	return ca, signer, node
@@ -257,12 +259,12 @@ func generateTrust(t *testing.T) []trustCase {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return signerOf(seed).Sign(TagTrust, "", vectorSeq, data)
+		return signerFromSeed(seed).Sign(TagTrust, "", vectorSeq, data)
 	}
 	valid := document(signingSeed, signing, nil)
 	public, issue := newIssuer(t, nextCAKey)
 	next := issue("Beckon CA 2", public, nil, asCA)
-	nextSigning := issue("Beckon signing", publicOf(signingSeed), next, asSigner)
+	nextSigning := issue("Beckon signing", publicKeyFromSeed(signingSeed), next, asSigner)
 	_, issueOld := newIssuer(t, caKey)
 	cross := issueOld("Beckon CA 2", public, ca, asCA)
 	rotating := func(crossCert *x509.Certificate) api.Envelope {
@@ -421,7 +423,7 @@ func generateApprovals() (cases []approvalCase) {
 		"K7QF-2M9X": identitySeed, " k7qf2m9x": signingSeed, "oiL0 – tuvw": identitySeed,
 	} {
 		code, _ := ParseApprovalCode(input)
-		identity := publicOf(seed)
+		identity := publicKeyFromSeed(seed)
 		salt := sha256.Sum256(append([]byte("beckon-approval:v1"), spki(identity)...))
 		cases = append(cases, approvalCase{
 			Input: input, Code: code, PublicKey: hexBytes(identity), Salt: salt[:], Hash: code.Hash(identity),
@@ -446,16 +448,16 @@ func TestApprovalVectors(t *testing.T) {
 
 func TestVerifyTrustDocumentHandlesAmbiguousJSON(t *testing.T) {
 	valid := loadVectors[trustCase](t, "trust.json", nil)[0]
-	openWith := func(field string) (TrustStore, error) {
+	verifyWithExtraField := func(field string) (TrustStore, error) {
 		data := strings.TrimSuffix(valid.Envelope.Data, "}") + "," + field + "}"
-		envelope := signerOf(signingSeed).Sign(TagTrust, "", vectorSeq, []byte(data))
+		envelope := signerFromSeed(signingSeed).Sign(TagTrust, "", vectorSeq, []byte(data))
 		store, _, err := VerifyTrustDocument(envelope, "", valid.Pin)
 		return store, err
 	}
-	if _, err := openWith(`"generation":9`); !errors.Is(err, api.SignatureInvalid) {
+	if _, err := verifyWithExtraField(`"generation":9`); !errors.Is(err, api.SignatureInvalid) {
 		t.Errorf("duplicate name: VerifyTrustDocument() = %v, want SignatureInvalid", err)
 	}
-	if store, err := openWith(`"GENERATION":9`); err != nil || store.Generation != 1 {
+	if store, err := verifyWithExtraField(`"GENERATION":9`); err != nil || store.Generation != 1 {
 		t.Errorf("uppercase name: generation = %d, error = %v; want 1, nil", store.Generation, err)
 	}
 }

@@ -123,7 +123,7 @@ type crashFixture struct {
 func newCrashFixture(t *testing.T) *crashFixture {
 	f := &crashFixture{Testbed: newProject(t, ""), t: t}
 	f.install()
-	f.writeUpload()
+	f.writeFileFromContainer()
 	return f
 }
 
@@ -134,9 +134,9 @@ func (f *crashFixture) install() {
 	f.deployment, f.dbStarted = latestDeployment(f.Testbed, "ledger").ID, f.inspect("db", "StartedAt")
 }
 
-// writeUpload makes the container create a file in its writable mount, as a user
-// upload would. Later deploys must preserve the file.
-func (f *crashFixture) writeUpload() { f.Exec("ledger", "web", "echo upload >/site/upload") }
+// writeFileFromContainer makes the container create a file in its writable mount,
+// as a user upload would. Later deploys must preserve the file.
+func (f *crashFixture) writeFileFromContainer() { f.Exec("ledger", "web", "echo upload >/site/upload") }
 
 func (f *crashFixture) inspect(service, stateField string) string {
 	return f.Engine.Docker("inspect", "--format", "{{.State."+stateField+"}}", f.Container("ledger", service))
@@ -146,7 +146,7 @@ func (f *crashFixture) inspect(service, stateField string) string {
 func (f *crashFixture) writeNextVersion(exitCode int) string {
 	version := strconv.Itoa(len(f.migrations) + 1)
 	f.Write("compose.yaml", fmt.Sprintf(crashCompose, version, exitCode))
-	f.Write("site/a", version+"\n") // two files, so that a merge can be half done
+	f.Write("site/a", version+"\n") // two files, so that a crash can leave the mount partly updated
 	f.Write("site/b", version+"\n")
 	f.migrations, f.starts = append(f.migrations, version), append(f.starts, version)
 	return version
@@ -172,35 +172,36 @@ func startCLI(t *testing.T, b *testbed.Testbed, args ...string) func(wantSuccess
 	}
 }
 
-// crash runs the CLI while the agent is killed at point and restarted.
-func (f *crashFixture) crash(point string, wantSuccess bool, args ...string) (output string) {
+// runCLIWithAgentCrash runs the CLI while the agent is killed at point and
+// restarted.
+func (f *crashFixture) runCLIWithAgentCrash(point string, wantSuccess bool, args ...string) (output string) {
 	f.t.Logf("beckon %v with a crash at %q", args, point)
 	f.Node.CrashAt(point)
-	finish := startCLI(f.t, f.Testbed, args...)
+	waitForCLI := startCLI(f.t, f.Testbed, args...)
 	if code, err := f.Node.Process.Wait(wait.Timeout); err != nil || code != 137 {
-		f.t.Fatalf("agent did not crash: exit code %d (error: %v)\n%s", code, err, finish(wantSuccess))
+		f.t.Fatalf("agent did not crash: exit code %d (error: %v)\n%s", code, err, waitForCLI(wantSuccess))
 	}
 	f.Node.Start("")
-	return finish(wantSuccess)
+	return waitForCLI(wantSuccess)
 }
 
 func (f *crashFixture) crashDuringUpdate(point string) {
 	f.version = f.writeNextVersion(0)
-	f.crash(point, true, "deploy")
+	f.runCLIWithAgentCrash(point, true, "deploy")
 	f.deployment = latestDeployment(f.Testbed, "ledger").ID
 	f.expectRunning()
 }
 
 func (f *crashFixture) crashDuringFailingUpdate(point string) {
 	f.writeNextVersion(7)
-	expectContains(f.t, f.crash(point, false, "deploy"), "exited with code 7", "restored revision")
+	expectContains(f.t, f.runCLIWithAgentCrash(point, false, "deploy"), "exited with code 7", "restored revision")
 	expectEqual(f.t, "state of the update", latestDeployment(f.Testbed, "ledger").State, api.DeploymentFailed)
 	f.starts = append(f.starts, f.version)
 	f.expectRunning()
 }
 
 func (f *crashFixture) crashDuringStop(point string) {
-	f.crash(point, true, "app", "stop", "ledger")
+	f.runCLIWithAgentCrash(point, true, "app", "stop", "ledger")
 	expectEqual(f.t, "running containers", f.Engine.Docker("ps", "--quiet"), "")
 	f.WaitForStatus("ledger", api.AppStopped, 0)
 	f.Beckon("app", "start", "ledger")
@@ -209,26 +210,26 @@ func (f *crashFixture) crashDuringStop(point string) {
 }
 
 func (f *crashFixture) crashDuringRestart(point string) {
-	f.crash(point, true, "app", "restart", "ledger", "web")
+	f.runCLIWithAgentCrash(point, true, "app", "restart", "ledger", "web")
 	f.starts = append(f.starts, f.version)
 	f.expectRunning()
 }
 
 func (f *crashFixture) crashDuringRemove(point string) {
-	f.crash(point, true, "app", "remove", "ledger")
+	f.runCLIWithAgentCrash(point, true, "app", "remove", "ledger")
 	f.expectRemoved()
 	f.install()
 	f.expectRunning()
 }
 
 func (f *crashFixture) crashDuringVolumeRemoval(point string) {
-	f.crash(point, true, "app", "remove", "ledger", "--volumes")
+	f.runCLIWithAgentCrash(point, true, "app", "remove", "ledger", "--volumes")
 	f.expectRemoved()
 	expectEqual(f.t, "volumes", f.Engine.Docker("volume", "ls", "--quiet"), "")
 	f.migrations, f.starts = nil, nil
 	f.install()
 	expectEqual(f.t, "files", f.Exec("ledger", "web", "ls -A /site | xargs"), "a b")
-	f.writeUpload()
+	f.writeFileFromContainer()
 	f.expectRunning()
 }
 
@@ -254,10 +255,10 @@ func (f *crashFixture) expectRunning() {
 // checkSoleDeployment returns an error unless only the given deployment is
 // active, and its instances are exactly the engine's containers.
 func checkSoleDeployment(b *testbed.Testbed, id string) error {
-	ended := []api.DeploymentState{api.DeploymentFailed, api.DeploymentReplaced, api.DeploymentRemoved}
+	terminalStates := []api.DeploymentState{api.DeploymentFailed, api.DeploymentReplaced, api.DeploymentRemoved}
 	var reported []string
 	for _, d := range cluster.Must(b.Server, api.ListDeployments, api.ListDeploymentsRequest{}).Items {
-		if d.ID == id && d.State != api.DeploymentRunning || d.ID != id && !slices.Contains(ended, d.State) {
+		if d.ID == id && d.State != api.DeploymentRunning || d.ID != id && !slices.Contains(terminalStates, d.State) {
 			return fmt.Errorf("revision %d is %s: %s", d.Revision, d.State, d.Message)
 		}
 		for _, instance := range d.Instances {
@@ -296,8 +297,8 @@ services:
 	b.Beckon("deploy")
 
 	// The new instance becomes ready only once the agent has noticed the outage.
-	interruptDeploy := func() (finish func(wantSuccess bool) string) {
-		finish = startCLI(t, b, "deploy")
+	interruptDeploy := func() (waitForCLI func(wantSuccess bool) string) {
+		waitForCLI = startCLI(t, b, "deploy")
 		wait.For(t, "both revisions to run", func() error {
 			if ids := strings.Fields(b.Engine.Docker("ps", "--quiet")); len(ids) != 2 {
 				return fmt.Errorf("running containers are %v", ids)
@@ -312,21 +313,21 @@ services:
 			return nil
 		})
 		b.Engine.Docker("exec", b.Engine.Docker("ps", "--latest", "--quiet"), "touch", "/tmp/ready")
-		return finish
+		return waitForCLI
 	}
 
 	b.Edit("compose.yaml", "/tmp/ready", "/tmp/second")
-	finish := interruptDeploy()
+	waitForCLI := interruptDeploy()
 	disconnect = faultnet.RelaySocket(t, relaySocket, engineSocket)
-	finish(true)
+	waitForCLI(true)
 	second, container := latestDeployment(b, "site").ID, b.Container("site", "web")
 	if err := checkSoleDeployment(b, second); err != nil {
 		t.Fatal(err)
 	}
 
 	b.Edit("compose.yaml", "/tmp/second", "/tmp/third")
-	finish = interruptDeploy()
-	expectContains(t, finish(false), "the state of the instances is unknown")
+	waitForCLI = interruptDeploy()
+	expectContains(t, waitForCLI(false), "the state of the instances is unknown")
 	b.WaitForStatus("site", api.AppUnknown, 0)
 	faultnet.RelaySocket(t, relaySocket, engineSocket)
 	wait.For(t, "the deploy to be undone", func() error { return checkSoleDeployment(b, second) })

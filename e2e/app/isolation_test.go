@@ -85,6 +85,8 @@ func filesContaining(t *testing.T, text, dir string) string {
 	return string(out)
 }
 
+// Mounting a host path requires an admin token and a node at tier 3, the highest
+// permission level.
 func TestHostAccessRequiresAdminScopeAndTier3(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	b := newProject(t, `

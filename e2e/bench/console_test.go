@@ -22,7 +22,7 @@ const (
 
 type consolePage struct {
 	path, metric string
-	want         string // text that shows that the page has its data
+	want         string // text that the rendered page must contain
 	cached       bool   // uses a cached summary of the fleet
 }
 
@@ -55,14 +55,14 @@ func measureConsole(b *testing.B, nodes int) (rows []result) {
 	c := signIn(f)
 	for _, page := range consolePages {
 		rows = append(rows, result{
-			name: page.path + " CPU", unit: "ms", metric: page.metric + "-cpu-ms", value: c.steadyCost(page),
+			name: page.path + " CPU", unit: "ms", metric: page.metric + "-cpu-ms", value: c.steadyStateCPUMillis(page),
 		})
 	}
 	for _, page := range consolePages {
 		if page.cached {
 			rows = append(rows, result{
 				name: page.path + " CPU after a change", unit: "ms", metric: page.metric + "-uncached-cpu-ms",
-				value: c.uncachedCost(page),
+				value: c.uncachedCPUMillis(page),
 			})
 		}
 	}
@@ -97,12 +97,12 @@ func signIn(f *fleet) *consoleClient {
 
 // cpuMillis returns the server's CPU time while fn runs, minus its idle load.
 func (c *consoleClient) cpuMillis(fn func()) float64 {
-	perNode, seconds := c.measure(fn)
+	perNode, seconds := c.measureCPU(fn)
 	return perNode*float64(c.nodes) - c.idleLoad*seconds*1000
 }
 
-// steadyCost returns the CPU milliseconds per request while the fleet is unchanged.
-func (c *consoleClient) steadyCost(page consolePage) float64 {
+// steadyStateCPUMillis returns the CPU milliseconds per request while the fleet is unchanged.
+func (c *consoleClient) steadyStateCPUMillis(page consolePage) float64 {
 	requests := 0
 	total := c.cpuMillis(func() {
 		for start := time.Now(); time.Since(start) < timePerPage; requests++ {
@@ -112,8 +112,8 @@ func (c *consoleClient) steadyCost(page consolePage) float64 {
 	return total / float64(requests)
 }
 
-// uncachedCost returns the CPU milliseconds of the first request after a change.
-func (c *consoleClient) uncachedCost(page consolePage) float64 {
+// uncachedCPUMillis returns the CPU milliseconds of the first request after a change.
+func (c *consoleClient) uncachedCPUMillis(page consolePage) float64 {
 	const requests = 10
 	var total float64
 	for range requests {

@@ -15,8 +15,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// newIngressBed returns a node that serves the echo app at shop.test and shop.internal.
-func newIngressBed(b *testing.B) *testbed.Ingress {
+// newIngressTestbed returns a node that serves the echo app at shop.test and shop.internal.
+func newIngressTestbed(b *testing.B) *testbed.Ingress {
 	bed := testbed.NewIngress(b, binaries.Dir(b))
 	bed.Beckon("node", "set", "node-1", "--ingress")
 	deployEcho(bed, "shop", 0, api.StartFirst)
@@ -49,7 +49,7 @@ services:
 // two are measured alternately against the same backend.
 func BenchmarkIngressThroughput(b *testing.B) {
 	const rounds = 7
-	bed := newIngressBed(b)
+	bed := newIngressTestbed(b)
 	address := bed.Engine.Docker("inspect", "--format", "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}",
 		bed.Container("shop", "web"))
 	bed.Write("Caddyfile", "{\nadmin off\n}\nhttp://shop.test:8000 {\nreverse_proxy "+address+":8080\n}\n")
@@ -89,7 +89,7 @@ func requestRate(b *testing.B, address string) (perSecond float64) {
 // and route changes, under a load of 200 requests per second.
 func BenchmarkIngressDisruption(b *testing.B) {
 	const changes = 20
-	bed, version := newIngressBed(b), 0
+	bed, version := newIngressTestbed(b), 0
 	measure := func(change func()) testbed.LoadResult {
 		stop := bed.StartLoad("shop.test", "shop.internal")
 		for range changes {

@@ -25,15 +25,15 @@ type process struct {
 var pidLine = regexp.MustCompile(`(?m)^pid (\d+)$`)
 
 // startProcess starts the named binary and kills it when the benchmark ends. If
-// pinned is true and BENCH_CPU is set, the process runs only on that CPU.
-func startProcess(b *testing.B, pinned bool, name string, env []string, args ...string) process {
+// pinToCPU is true and BENCH_CPU is set, the process runs only on that CPU.
+func startProcess(b *testing.B, pinToCPU bool, name string, env []string, args ...string) process {
 	b.Helper()
 	if _, err := os.Stat("/proc/self/task"); err != nil {
 		testenv.SkipOrFailInCI(b, "the benchmarks require Linux: they read CPU time and memory from /proc")
 	}
 	// The shell prints its PID, which the binary inherits through exec.
 	shellArgs := []string{"-c", `echo "pid $$"; exec "$@"`, "sh"}
-	if cpu := os.Getenv("BENCH_CPU"); cpu != "" && pinned {
+	if cpu := os.Getenv("BENCH_CPU"); cpu != "" && pinToCPU {
 		shellArgs = append(shellArgs, "taskset", "-c", cpu)
 	}
 	shellArgs = append(append(shellArgs, binaryPath(b, name)), args...)

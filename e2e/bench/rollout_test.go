@@ -41,23 +41,23 @@ func measureFleet(b *testing.B, nodes int) []result {
 
 	// Write latency is measured in separate rollouts, because the fixed CPU cost of
 	// the extra requests would inflate the small fleet's CPU time per node.
-	noWait := api.RolloutPolicy{MinHealthyS: new(0)}
-	rolloutWrite := f.longestWrite(func() {
-		f.deploy("web:1", noWait)
-		f.deploy("web:2", noWait)
+	noHealthWait := api.RolloutPolicy{MinHealthyS: new(0)}
+	rolloutWriteMillis := f.maxWriteLatency(func() {
+		f.deploy("web:1", noHealthWait)
+		f.deploy("web:2", noHealthWait)
 	})
-	noWaitCPU, _ := f.measure(func() { f.deploy("web:3", noWait) })
-	cpu, elapsed := f.measure(func() { f.deploy("web:4", api.RolloutPolicy{}.WithDefaults()) })
+	noWaitCPU, _ := f.measureCPU(func() { f.deploy("web:3", noHealthWait) })
+	cpu, elapsed := f.measureCPU(func() { f.deploy("web:4", api.RolloutPolicy{}.WithDefaults()) })
 	var stopCPU float64
-	stopWrite := f.longestWrite(func() { stopCPU, _ = f.measure(f.stopApp) })
+	stopWriteMillis := f.maxWriteLatency(func() { stopCPU, _ = f.measureCPU(f.stopApp) })
 
 	return []result{
 		{name: "rollout CPU per node", unit: "ms", metric: "cpu-ms/node", value: cpu},
 		{name: "rollout CPU per node without health waits", unit: "ms", metric: "no-wait-cpu-ms/node", value: noWaitCPU},
 		{name: "rollout duration", unit: "s", metric: "s/rollout", value: elapsed},
-		{name: "longest write during a rollout", unit: "ms", metric: "rollout-write-ms", value: rolloutWrite},
+		{name: "longest write during a rollout", unit: "ms", metric: "rollout-write-ms", value: rolloutWriteMillis},
 		{name: "app stop CPU per node", unit: "ms", metric: "stop-cpu-ms/node", value: stopCPU},
-		{name: "longest write during an app stop", unit: "ms", metric: "stop-write-ms", value: stopWrite},
+		{name: "longest write during an app stop", unit: "ms", metric: "stop-write-ms", value: stopWriteMillis},
 		{name: "largest response", unit: "KiB", metric: "response-KiB", value: float64(f.largestResponse) / 1024},
 	}
 }
@@ -71,7 +71,7 @@ type fleet struct {
 	cancel context.CancelCauseFunc
 	agents sync.WaitGroup
 
-	largestResponse int // in bytes, among the responses to the operator
+	largestResponse int // size in bytes of the largest operator API response
 }
 
 // startFleet starts a server and returns once all its nodes are online.
@@ -157,16 +157,16 @@ func (f *fleet) stopApp() {
 	}
 }
 
-// measure returns the server's CPU time while fn runs, and the elapsed time.
-func (f *fleet) measure(fn func()) (cpuMillisPerNode, seconds float64) {
+// measureCPU returns the server's CPU time while fn runs, and the elapsed time.
+func (f *fleet) measureCPU(fn func()) (cpuMillisPerNode, seconds float64) {
 	start, before := time.Now(), f.cpuTime(f.b)
 	fn()
 	return (f.cpuTime(f.b) - before).Seconds() * 1000 / float64(f.nodes), time.Since(start).Seconds()
 }
 
-// longestWrite sends an unrelated write request every 50 ms while fn runs, and
+// maxWriteLatency sends an unrelated write request every 50 ms while fn runs, and
 // returns the longest response time in milliseconds.
-func (f *fleet) longestWrite(fn func()) (millis float64) {
+func (f *fleet) maxWriteLatency(fn func()) (millis float64) {
 	ctx, cancel := context.WithCancel(f.ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()

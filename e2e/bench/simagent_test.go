@@ -104,7 +104,8 @@ func (a *simulatedAgent) fetchAndRun(ctx context.Context) (cursor int64, err err
 	return queue.Cursor, nil
 }
 
-// run acknowledges a deploy or stop command, and sends its result and a report.
+// run acknowledges a deploy or stop command, and sends its result and the
+// deployment's new state.
 func (a *simulatedAgent) run(ctx context.Context, c api.Command) error {
 	_, err := client.Call(ctx, a.client, api.Ack, api.AckRequest{ID: c.ID, Capabilities: api.Capabilities()})
 	if err != nil {

@@ -139,7 +139,7 @@ func TestCurlAgentRunsCommandAtMostOnce(t *testing.T) {
 			if c.noHook {
 				hook = ""
 			}
-			runSourced(t, `export CURL_AGENT_HOOK=$3 HOOK_LOG=$1/log
+			runWithAgentFunctions(t, `export CURL_AGENT_HOOK=$3 HOOK_LOG=$1/log
 				state_dir=$1 tmp_dir=$1 address=$2
 				curl_args=(--insecure) joined=true node_id=node_1
 				handle_command "$4" 2>/dev/null

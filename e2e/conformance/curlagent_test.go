@@ -23,7 +23,7 @@ import (
 
 const (
 	curlAgent     = "../../scripts/curl-agent.sh"
-	curlAgentHook = "testdata/curlagent/hook.sh"
+	curlAgentHook = "testdata/curlagent/hook.sh" // run by the agent to execute each command
 )
 
 // curlNode is a node whose agent is curl-agent.sh.
@@ -290,9 +290,9 @@ func TestCurlAgentRenewsAndIsRevoked(t *testing.T) {
 	// Stub openssl so that the certificate is always due for renewal.
 	alwaysRenew := `openssl() { if [[ $* == *-checkend* ]]; then return 1; fi; command openssl "$@"; }; main "$@"`
 	cn.start(alwaysRenew, cn.token.URL, cn.stateDir, cn.token.Token, cn.token.CASHA256)
-	first := cn.identity()
+	first := cn.readNodePEM()
 	wait.For(t, "a renewal", func() error {
-		if cn.identity() == first {
+		if cn.readNodePEM() == first {
 			return fmt.Errorf("identity is unchanged:\n%s", cn.process.Stderr())
 		}
 		return nil
@@ -314,7 +314,7 @@ func TestCurlAgentRenewsAndIsRevoked(t *testing.T) {
 	cn.start("", cn.token.URL, cn.stateDir, cn.token.Token, cn.token.CASHA256)
 }
 
-func (cn *curlNode) identity() string {
+func (cn *curlNode) readNodePEM() string {
 	cn.t.Helper()
 	data, err := os.ReadFile(filepath.Join(cn.stateDir, "node.pem"))
 	if err != nil {
@@ -323,9 +323,9 @@ func (cn *curlNode) identity() string {
 	return string(data)
 }
 
-// runSourced sources the agent script, runs lines in the same shell and returns
-// the output lines.
-func runSourced(t *testing.T, lines string, args ...string) (out []string) {
+// runWithAgentFunctions sources the agent script, runs lines in the same shell
+// and returns the output lines.
+func runWithAgentFunctions(t *testing.T, lines string, args ...string) (out []string) {
 	t.Helper()
 	requireCurlAgentTools(t)
 	cmd := exec.CommandContext(t.Context(), "bash",

@@ -104,7 +104,8 @@ func TestCurlAgentRejectsTamperedEnvelopes(t *testing.T) {
 		for file in "${@:2}"; do
 			if verify_envelope "$file"; then echo "${file##*/}"; fi
 		done`
-	if got := runSourced(t, verify, append([]string{dir}, files...)...); !slices.Equal(got, []string{"valid"}) {
+	got := runWithAgentFunctions(t, verify, append([]string{dir}, files...)...)
+	if !slices.Equal(got, []string{"valid"}) {
 		t.Errorf("accepted envelopes = %q, want only the valid one", got)
 	}
 	if data, err := os.ReadFile(filepath.Join(dir, "command")); string(data) != document {
@@ -216,7 +217,8 @@ func TestCurlAgentSendsTokenOnlyToPinnedServer(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
 			address, joins := c.server.startServer(t, c.cas)
-			out := strings.Join(runSourced(t, `mkdir "$1/tmp" && tmp_dir=$1/tmp state_dir=$1 address=$2 pin=$3
+			out := strings.Join(runWithAgentFunctions(t,
+				`mkdir "$1/tmp" && tmp_dir=$1/tmp state_dir=$1 address=$2 pin=$3
 				interruptible_sleep() { echo backing off && exit; }
 				(join_cluster token) || true`, dir, address, string(seal.PinOf(pinned.cert))), "\n")
 			if sent := joins.Load() > 0; !strings.Contains(out, c.want) || sent != (c.want == "token_used") {
@@ -235,6 +237,8 @@ func TestCurlAgentHandlesErrorCodes(t *testing.T) {
 	problemBody := func(status int, code, action string) string {
 		return fmt.Sprintf(`{"status": %d, "code": "%s", "action": "%s", "detail": "d"}`, status, code, action)
 	}
+	// want is a regular expression for the agent's reaction. For example,
+	// "sleep [12]" means that it retries after a backoff of 1 or 2 seconds.
 	responses := []struct {
 		status            int
 		contentType, body string
@@ -277,7 +281,7 @@ func TestCurlAgentHandlesErrorCodes(t *testing.T) {
 		fmt.Fprint(w, resp.body)
 	}))
 	t.Cleanup(server.Close)
-	out := runSourced(t, `tmp_dir=$1 state_dir=$1 address=$2 curl_args=(--insecure) joined=true
+	out := runWithAgentFunctions(t, `tmp_dir=$1 state_dir=$1 address=$2 curl_args=(--insecure) joined=true
 		log() { :; }
 		interruptible_sleep() { echo "sleep ${1%.*}" && exit; }
 		renew_certificate() { echo renew && exit; }

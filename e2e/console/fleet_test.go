@@ -34,7 +34,7 @@ type machine struct {
 	name, site, role  string
 	cores             int
 	cpu, memory, disk float64 // typical usage, from 0 to 1
-	internalCA        string  // of the simulated proxy; empty if there is none
+	internalCA        string  // CA certificate of the simulated Caddy; empty if ingress is disabled
 
 	docker *fakedocker.Engine
 	agent  *simcluster.Agent // nil while the machine is off
@@ -176,15 +176,15 @@ type fakeHardwareTransport struct {
 func (h fakeHardwareTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	switch r.URL.Path {
 	case api.Join.Path:
-		return rewrite(r, h.next, func(join *api.JoinRequest) { join.Hostname = h.hostname() })
+		return sendWithEditedBody(r, h.next, func(join *api.JoinRequest) { join.Hostname = h.hostname() })
 	case api.Heartbeat.Path:
-		return rewrite(r, h.next, h.rewriteHeartbeat)
+		return sendWithEditedBody(r, h.next, h.rewriteHeartbeat)
 	}
 	return h.next.RoundTrip(r)
 }
 
-// rewrite edits the JSON body of a request and sends it.
-func rewrite[T any](r *http.Request, next http.RoundTripper, edit func(*T)) (*http.Response, error) {
+// sendWithEditedBody edits the JSON body of a request and sends it.
+func sendWithEditedBody[T any](r *http.Request, next http.RoundTripper, edit func(*T)) (*http.Response, error) {
 	defer r.Body.Close()
 	var value T
 	if err := json.NewDecoder(r.Body).Decode(&value); err != nil {

@@ -12,7 +12,7 @@ import (
 )
 
 func TestDialogsWorkWithKeyboard(t *testing.T) {
-	f, b := openShop(t, "/nodes/web-1")
+	f, b := openConsoleWithShopApp(t, "/nodes/web-1")
 	open := func(label string) {
 		t.Helper()
 		for presses := 0; browser.Eval[string](b, "document.activeElement.textContent") != label; presses++ {
@@ -43,7 +43,7 @@ func TestDialogsWorkWithKeyboard(t *testing.T) {
 }
 
 func TestBulkActionPreviewsSideEffects(t *testing.T) {
-	f, b := openShop(t, "/nodes")
+	f, b := openConsoleWithShopApp(t, "/nodes")
 	expectRoles := func(want ...string) {
 		t.Helper()
 		for i, role := range want {
@@ -78,7 +78,7 @@ func TestBulkActionPreviewsSideEffects(t *testing.T) {
 }
 
 func TestChartShowsValues(t *testing.T) {
-	_, b := openShop(t, "/nodes/web-1")
+	_, b := openConsoleWithShopApp(t, "/nodes/web-1")
 	b.Hover("[data-chart]")
 	b.WaitForText("#tooltip", "No data") // the node joined less than half an hour ago
 

@@ -14,9 +14,10 @@ import (
 
 const shopImage = "shop:1"
 
-// newShop returns a browser that is not signed in, and a fleet that has run the
-// app shop for ten minutes on web-1 and web-2. web-3 went offline during a restart.
-func newShop(t *testing.T) (*fleet, *browser.Browser) {
+// newFleetWithShopApp returns a browser that is not signed in, and a fleet that
+// has run the app "shop" for ten minutes on web-1 and web-2. web-3 went offline
+// during a restart.
+func newFleetWithShopApp(t *testing.T) (*fleet, *browser.Browser) {
 	testenv.SkipUnlessFull(t)
 	f := newFleet(t, 10*time.Minute, func(f *fleet) {
 		for _, name := range []string{"web-1", "web-2", "web-3"} {
@@ -29,16 +30,17 @@ func newShop(t *testing.T) (*fleet, *browser.Browser) {
 	return f, browser.New(t, serveOnLoopback(t, f.Cluster))
 }
 
-// openShop is like newShop, but opens path as an administrator.
-func openShop(t *testing.T, path string) (*fleet, *browser.Browser) {
-	f, b := newShop(t)
+// openConsoleWithShopApp is like newFleetWithShopApp, but opens path as an
+// administrator.
+func openConsoleWithShopApp(t *testing.T, path string) (*fleet, *browser.Browser) {
+	f, b := newFleetWithShopApp(t)
 	b.Open(path)
 	signIn(b, f.Token)
 	return f, b
 }
 
 func TestLogsOfSeveralNodesAreMerged(t *testing.T) {
-	f, b := openShop(t, "/")
+	f, b := openConsoleWithShopApp(t, "/")
 	for i, node := range []string{"web-1", "web-2", "web-1", "web-2"} {
 		f.machines[node].docker.Print(shopImage, fmt.Sprint("step", i))
 		time.Sleep(2 * time.Millisecond) // the page compares whole milliseconds
@@ -52,7 +54,7 @@ func TestLogsOfSeveralNodesAreMerged(t *testing.T) {
 }
 
 func TestRevokingTokenClosesStreams(t *testing.T) {
-	f, b := newShop(t)
+	f, b := newFleetWithShopApp(t)
 	token := simcluster.Must(f.Cluster, api.CreateOperatorToken,
 		api.CreateOperatorTokenRequest{Name: "guest", Scope: api.ScopeRead})
 	b.Open("/apps/shop/logs")
@@ -77,7 +79,7 @@ func TestRevokingTokenClosesStreams(t *testing.T) {
 }
 
 func TestLostConnectionIsShownAndRecovers(t *testing.T) {
-	f, b := openShop(t, "/apps/shop/logs")
+	f, b := openConsoleWithShopApp(t, "/apps/shop/logs")
 	f.machines["web-1"].docker.Print(shopImage, "before the outage")
 	b.WaitForText("#log-lines", "before the outage")
 
@@ -97,8 +99,8 @@ func TestLostConnectionIsShownAndRecovers(t *testing.T) {
 }
 
 func TestLiveUpdatesPreserveInput(t *testing.T) {
-	f, b := openShop(t, "/nodes")
-	update := func(req api.UpdateNodeRequest, text string) {
+	f, b := openConsoleWithShopApp(t, "/nodes")
+	updateAndCheckInput := func(req api.UpdateNodeRequest, text string) {
 		t.Helper()
 		const state = `JSON.stringify([scrollY, document.activeElement.outerHTML, document.activeElement.value,
 			document.activeElement.selectionStart, $$("[data-select]:checked").map((box) => box.value)])`
@@ -111,12 +113,12 @@ func TestLiveUpdatesPreserveInput(t *testing.T) {
 	}
 	relabel := func(site string) {
 		t.Helper()
-		update(api.UpdateNodeRequest{Node: "web-1", SetLabels: api.Labels{"site": site}}, site)
+		updateAndCheckInput(api.UpdateNodeRequest{Node: "web-1", SetLabels: api.Labels{"site": site}}, site)
 	}
 
 	selectNodes(b, "web-2")
-	update(api.UpdateNodeRequest{Node: "web-1", Name: "web-9"}, "web-9") // reorders the rows
-	update(api.UpdateNodeRequest{Node: "web-9", Name: "web-1"}, "web-1")
+	updateAndCheckInput(api.UpdateNodeRequest{Node: "web-1", Name: "web-9"}, "web-9") // reorders the rows
+	updateAndCheckInput(api.UpdateNodeRequest{Node: "web-9", Name: "web-1"}, "web-1")
 
 	b.ClickOn("[name=q]")
 	b.Type("unfinished" + browser.ArrowLeft)
@@ -133,7 +135,7 @@ func TestLiveUpdatesPreserveInput(t *testing.T) {
 }
 
 func TestCommandOnOfflineNodeIsWaiting(t *testing.T) {
-	f, b := openShop(t, "/commands")
+	f, b := openConsoleWithShopApp(t, "/commands")
 	b.WaitForText("td", "Waiting for web-3 (offline since ")
 	b.Click("Restart shop")
 	b.WaitForText("h1", "Restart")

@@ -14,8 +14,9 @@ import (
 // unresolvedHost has no DNS record, so it gets no certificate.
 const unresolvedHost = "shop.example.de"
 
-// fakeProxyTransport reports the status and traffic of a proxy on behalf of an
-// agent. It withholds the routes document, so that the agent does not start Caddy.
+// fakeProxyTransport reports the status and traffic of an ingress proxy on
+// behalf of an agent. It fails the agent's requests for its routes, so that the
+// agent does not start Caddy.
 type fakeProxyTransport struct {
 	*machine
 	next http.RoundTripper
@@ -27,7 +28,7 @@ func (p fakeProxyTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	switch {
 	case p.internalCA == "":
 	case r.URL.Path == api.Heartbeat.Path:
-		return rewrite(r, p.next, p.addTraffic)
+		return sendWithEditedBody(r, p.next, p.addTraffic)
 	case r.URL.Path == api.GetRoutes.Path:
 		return nil, errors.Join(errors.New("the proxy is simulated"), p.reportRoutes(r))
 	}
@@ -51,7 +52,7 @@ func (p fakeProxyTransport) reportRoutes(fetch *http.Request) error {
 	post := fetch.Clone(fetch.Context())
 	post.Method, post.URL.Path, post.URL.RawQuery = http.MethodPost, api.PostIngressReport.Path, ""
 	post.Body = io.NopCloser(strings.NewReader("{}"))
-	res, err = rewrite(post, p.next, func(report *api.IngressReport) { *report = p.report(doc) })
+	res, err = sendWithEditedBody(post, p.next, func(report *api.IngressReport) { *report = p.report(doc) })
 	if err != nil {
 		return err
 	}

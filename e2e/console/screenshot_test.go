@@ -73,9 +73,9 @@ func (s *showcase) scenes() []scene {
 		{"connect-done", "/connect/web-1", nil},
 		{"join-tokens", "/tokens/join", nil},
 		{"editor", "/deploy", nil},
-		{"editor-plan", "/apps/shop/edit", review(
+		{"editor-plan", "/apps/shop/edit", reviewComposeEdit(
 			strings.Replace(shopCompose("2.5.0"), "www.", "store.", 1), "[data-preview]")},
-		{"editor-errors", "/apps/shop/edit", review(
+		{"editor-errors", "/apps/shop/edit", reviewComposeEdit(
 			strings.Replace(shopCompose("2.5.0"), "restart", "restrat", 1), "[data-line]")},
 		{"error", "/nodes/missing", nil},
 		{"recovery", "/recovery", s.restore}, // last, because restoring the backup discards newer data
@@ -89,7 +89,7 @@ func clickAndWaitFor(label, result string) func(*browser.Browser) {
 	}
 }
 
-func review(compose, result string) func(*browser.Browser) {
+func reviewComposeEdit(compose, result string) func(*browser.Browser) {
 	return func(b *browser.Browser) {
 		b.Allow("/actions/app/plan", "beforeunload")
 		b.Fill("#compose", compose)

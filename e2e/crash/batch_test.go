@@ -88,9 +88,9 @@ func restartBatch(app api.App) api.CreateBatchRequest {
 	}
 }
 
-// create creates a batch with a crash at point, and verifies that the retry
-// does not create a second one.
-func (f *batchFixture) create(point crashPoint, req api.CreateBatchRequest) (id string) {
+// createBatchWithCrash creates a batch with a crash at point, and verifies that
+// the retry does not create a second one.
+func (f *batchFixture) createBatchWithCrash(point crashPoint, req api.CreateBatchRequest) (id string) {
 	f.t.Helper()
 	f.crash = point
 	f.batches++
@@ -137,7 +137,7 @@ func (f *batchFixture) waitForBatch(
 // testRestart crashes at point while a batch restarts the app on both nodes.
 func (f *batchFixture) testRestart(point crashPoint) {
 	start, before := time.Now(), f.runtime.eventCounts()
-	id := f.create(point, restartBatch(f.app))
+	id := f.createBatchWithCrash(point, restartBatch(f.app))
 	f.waitForBatch("the batch to finish", id, api.BatchDone, 0, map[api.State]int{api.Succeeded: 2},
 		"batch_created", "batch_done")
 	commands := cluster.Must(f.cluster, api.ListCommands, api.ListCommandsRequest{Batch: id}).Items
@@ -149,7 +149,8 @@ func (f *batchFixture) testRestart(point crashPoint) {
 	for _, c := range commands {
 		f.wantEvents[c.ID] = successEvents
 	}
-	effects := f.expectEffects(operation{name: "restarts", wantEffects: map[string]int{"start": 2, "die": 2}}, before)
+	effects := f.expectInstanceEvents(
+		operation{name: "restarts", wantInstanceEvents: map[string]int{"start": 2, "die": 2}}, before)
 	f.addRow(start, "2 restarts", api.BatchDone, effects)
 }
 
@@ -165,7 +166,7 @@ func (f *batchFixture) addRow(start time.Time, what string, state api.BatchState
 func (f *batchFixture) testPauseOnFailure() (id string) {
 	start, req := time.Now(), restartBatch(api.App{ID: "app_none", Name: "none"})
 	req.MaxFailures, req.LateJoiners = 1, true
-	id = f.create(crashPoint{"server", "result stored"}, req)
+	id = f.createBatchWithCrash(crashPoint{"server", "result stored"}, req)
 	f.waitForBatch("the pause", id, api.BatchPaused, 1, map[api.State]int{api.Failed: 1},
 		"batch_created", "batch_paused")
 	f.addRow(start, "pause on failure", api.BatchPaused, "")

@@ -43,26 +43,28 @@ type crashPoint struct{ process, name string }
 // operations are applied to one app in this order.
 var operations = []operation{
 	{"deploy", deploy, map[string]int{"create": 1, "start": 1}, api.DeploymentRunning},
-	{"restart", send(api.RestartApp), map[string]int{"start": 1, "die": 1}, api.DeploymentRunning},
-	{"update", deploy, replacementEffects, api.DeploymentRunning},
-	{"rollback", rollBack, replacementEffects, api.DeploymentRunning},
-	{"stop", send(api.StopApp), map[string]int{"die": 1}, api.DeploymentStopped},
+	{"restart", changeAppSender(api.RestartApp), map[string]int{"start": 1, "die": 1}, api.DeploymentRunning},
+	{"update", deploy, replacementEvents, api.DeploymentRunning},
+	{"rollback", rollBack, replacementEvents, api.DeploymentRunning},
+	{"stop", changeAppSender(api.StopApp), map[string]int{"die": 1}, api.DeploymentStopped},
 	{"remove", remove, map[string]int{"destroy": 1}, api.DeploymentRemoved},
 }
 
-// replacementEffects holds the events of replacing an instance.
-var replacementEffects = map[string]int{"create": 1, "start": 1, "die": 1, "destroy": 1}
+// replacementEvents holds the events of replacing an instance.
+var replacementEvents = map[string]int{"create": 1, "start": 1, "die": 1, "destroy": 1}
 
 // operation is an operator request with the instance events it must cause and
 // the deployment state it must leave.
 type operation struct {
-	name        string
-	send        func(c *cluster.Cluster, w api.WriteOptions, app string) error
-	wantEffects map[string]int
-	wantState   api.DeploymentState
+	name               string
+	send               func(c *cluster.Cluster, w api.WriteOptions, app string) error
+	wantInstanceEvents map[string]int
+	wantState          api.DeploymentState
 }
 
-func send[Res any](e api.Endpoint[api.ChangeAppRequest, Res]) func(*cluster.Cluster, api.WriteOptions, string) error {
+func changeAppSender[Res any](
+	e api.Endpoint[api.ChangeAppRequest, Res],
+) func(*cluster.Cluster, api.WriteOptions, string) error {
 	return func(c *cluster.Cluster, w api.WriteOptions, app string) error {
 		_, err := cluster.Call(c, e, api.ChangeAppRequest{WriteOptions: w, App: app})
 		return err
@@ -84,8 +86,9 @@ func rollBack(c *cluster.Cluster, w api.WriteOptions, app string) error {
 	return err
 }
 
-// variants covers both runtimes, and both single and simultaneous crashes. The
-// two choices are independent, so two combinations suffice.
+// variants covers the Docker and process runtimes, and killing either one or both
+// of the server and the agent. The two choices are independent, so two
+// combinations suffice.
 var variants = []fixture{
 	{variant: "docker", newRuntime: newDockerRuntime},
 	{variant: "process, kill both", newRuntime: newProcessRuntime, killBoth: true},
@@ -222,7 +225,7 @@ func (f *fixture) runOperation(op operation) []string {
 	if c.State != api.Succeeded {
 		f.t.Errorf("%s: %s: command is %s (%s): %+v, want succeeded", f.label(), op.name, c.State, c.Reason, c.Result)
 	}
-	effects := f.expectEffects(op, before)
+	effects := f.expectInstanceEvents(op, before)
 	f.expectDeploymentState(op)
 	return []string{
 		f.variant, f.crash.process, f.crash.name, op.name, string(c.State),
@@ -293,13 +296,13 @@ func (f *fixture) waitForCommand(op operation) (c api.CommandStatus) {
 	return c
 }
 
-// expectEffects verifies that the event counts exceed those in before by
-// exactly op.wantEffects. It returns a summary.
-func (f *fixture) expectEffects(op operation, before map[string]int) (effects string) {
+// expectInstanceEvents verifies that the event counts exceed those in before by
+// exactly op.wantInstanceEvents. It returns a summary.
+func (f *fixture) expectInstanceEvents(op operation, before map[string]int) (effects string) {
 	f.t.Helper()
 	var all []string
 	for _, action := range []string{"create", "start", "die", "destroy"} {
-		want, n := op.wantEffects[action], 0
+		want, n := op.wantInstanceEvents[action], 0
 		wait.For(f.t, op.name+"'s "+action, func() error {
 			if n = f.runtime.eventCounts()[action] - before[action]; n < want {
 				return fmt.Errorf("got %d events, want %d", n, want)

@@ -34,8 +34,11 @@ var protocolChecks = []struct {
 	{"operator codes", extractOperatorErrorCodes, [2]string{"| `not_found` | 404 |", "| `not_found` | 410 |"}},
 	{"agent codes", extractAgentErrorCodes, [2]string{"| 403 | `stop` |", "| 403 | `retry` |"}},
 	{"event kinds", extractEventKinds, [2]string{"| `node_offline` |", "| `node_down` |"}},
-	{"kinds", extractKinds, [2]string{"| 1 | 1 h |", "| 1 | 2 h |"}},
-	{"transitions", extractTransitions, [2]string{"| `queued` | `delivered`, ", "| `queued` | `acked`, `delivered`, "}},
+	{"kinds", extractCommandKinds, [2]string{"| 1 | 1 h |", "| 1 | 2 h |"}},
+	{
+		"transitions", extractStateTransitions,
+		[2]string{"| `queued` | `delivered`, ", "| `queued` | `acked`, `delivered`, "},
+	},
 	{"endpoints", extractEndpoints, [2]string{"| `POST /agent/v1/join` | 201 |", "| `POST /agent/v1/join` | 200 |"}},
 	{
 		"scopes", extractScopes,
@@ -73,8 +76,8 @@ func TestProtocolMatchesCode(t *testing.T) {
 	}
 }
 
-// The guides leave field tables to OpenAPI, so every api type that they name
-// must have a schema there.
+// The guides refer to the OpenAPI files for field descriptions, so every api type
+// that they name must have a schema there.
 func TestCitedTypesHaveOpenAPISchemas(t *testing.T) {
 	source := repofile.Read(t, "api/*.go")
 	typeName := regexp.MustCompile("`([A-Z]\\w+)`|\\b(\\w+(?:Payload|Result))\\b")
@@ -212,7 +215,7 @@ func extractOperatorErrorCodes(d markdown.Document, _ apiSource) (document, code
 	return document, code
 }
 
-func extractKinds(d markdown.Document, _ apiSource) (document, code map[string]string) {
+func extractCommandKinds(d markdown.Document, _ apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
 	for _, r := range d.Table("kinds") {
 		heading := strings.Contains(string(d), "# `"+r.Name()+"`\n")
@@ -229,7 +232,7 @@ func extractKinds(d markdown.Document, _ apiSource) (document, code map[string]s
 	return document, code
 }
 
-func extractTransitions(d markdown.Document, s apiSource) (document, code map[string]string) {
+func extractStateTransitions(d markdown.Document, s apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
 	for _, r := range d.Table("transitions") {
 		to := markdown.CodeSpans(r.Cells["next states"])
