@@ -75,7 +75,7 @@ func loadPlanner(
 	}
 	hosts := f.hosts(all, placements...)
 	for i := range hosts {
-		hosts[i].member = members[hosts[i].ID].State
+		hosts[i].rolloutState = members[hosts[i].ID].State
 	}
 	p := newPlanner(d, hosts)
 	// The load on nodes is costly to read, and matters only when choosing new ones.
@@ -93,9 +93,11 @@ func loadPlanner(
 // triggers another reconciliation, so the plan can be discarded.
 var errStalePlan = errors.New("the plan is out of date")
 
-// inChunks calls fn for each chunk of items in a separate transaction. It returns
-// errStalePlan if the desired state no longer matches d.
-func inChunks[T any](ctx context.Context, st *store.Store, d desired, items []T, fn func(*store.Tx, []T) error) error {
+// updateInChunks calls fn for each chunk of items in a separate transaction. It
+// returns errStalePlan if the desired state no longer matches d.
+func updateInChunks[T any](
+	ctx context.Context, st *store.Store, d desired, items []T, fn func(*store.Tx, []T) error,
+) error {
 	for chunk := range slices.Chunk(items, rollout.NodesPerStep) {
 		err := st.Update(ctx, func(tx *store.Tx) error {
 			if err := lockApp(tx, d.id); err != nil {
@@ -125,14 +127,14 @@ func lockApp(tx *store.Tx, id string) error {
 // rollout's members, queues commands and stores the remaining drift.
 func (c *Controller) apply(ctx context.Context, p *planner, members map[string]rollout.Member) error {
 	st := c.cfg.Store
-	if err := inChunks(ctx, st, p.desired, p.planWithdrawals(), c.withdraw); err != nil {
+	if err := updateInChunks(ctx, st, p.desired, p.planDeployCancellations(), c.cancelUnackedDeploys); err != nil {
 		return err
 	}
-	if err := inChunks(ctx, st, p.desired, p.planMembers(members), p.next.updateMembers); err != nil {
+	if err := updateInChunks(ctx, st, p.desired, p.planMembers(members), p.next.updateMembers); err != nil {
 		return err
 	}
 	changes := p.plan()
-	err := inChunks(ctx, st, p.desired, p.runnable(changes), func(tx *store.Tx, chunk []change) error {
+	err := updateInChunks(ctx, st, p.desired, p.runnable(changes), func(tx *store.Tx, chunk []change) error {
 		tx.AfterCommit(func() { fault.CrashPoint("nodes converged") })
 		return c.execute(tx, p, chunk)
 	})
@@ -140,7 +142,7 @@ func (c *Controller) apply(ctx context.Context, p *planner, members map[string]r
 	if err != nil || drift == p.drift {
 		return err
 	}
-	return inChunks(ctx, st, p.desired, []string{drift}, func(tx *store.Tx, _ []string) error {
+	return updateInChunks(ctx, st, p.desired, []string{drift}, func(tx *store.Tx, _ []string) error {
 		_, err := tx.Exec(`UPDATE apps SET placement_drift = $2 WHERE id = $1`, p.id, drift)
 		return err
 	})
@@ -148,7 +150,7 @@ func (c *Controller) apply(ctx context.Context, p *planner, members map[string]r
 
 // maxParallel returns the number of nodes that convergence may update at once. A
 // percentage refers to the number of nodes that are currently selected.
-func (p *planner) maxParallel() int { return p.stable.Policy.BatchSize(p.selected) }
+func (p *planner) maxParallel() int { return p.stable.Policy.BatchSize(p.selectedCount) }
 
 // runnable returns the changes that are ready and fit within max_parallel. Nodes
 // that keep failing go last, so that they cannot starve the others.
@@ -174,7 +176,7 @@ func (p *planner) runnable(changes []change) (ready []change) {
 func (t target) updateMembers(tx *store.Tx, changes []memberChange) (err error) {
 	for _, c := range changes {
 		if c.old.NodeID == "" {
-			err = t.Add(tx, c.next.State, priorityLate, c.next.NodeID)
+			err = t.Add(tx, c.next.State, priorityLateJoiner, c.next.NodeID)
 		} else {
 			err = t.CompareAndSwap(tx, c.old, c.next)
 		}
@@ -185,23 +187,23 @@ func (t target) updateMembers(tx *store.Tx, changes []memberChange) (err error) 
 	return nil
 }
 
-// withdraw cancels the deploys that hosts have not acknowledged.
-func (c *Controller) withdraw(tx *store.Tx, hosts []host) error {
+// cancelUnackedDeploys cancels the deploys that hosts have not acknowledged.
+func (c *Controller) cancelUnackedDeploys(tx *store.Tx, hosts []host) error {
 	for _, h := range hosts {
 		state := api.RolloutNodeOffline
 		if h.Online {
 			state = api.RolloutNodeSkipped
 		}
-		if err := c.withdrawDeploy(tx, h.deployingID, state); err != nil {
+		if err := c.cancelUnackedDeploy(tx, h.deployingID, state); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// withdrawDeploy cancels a deploy and sets the node's state in the rollout to
+// cancelUnackedDeploy cancels a deploy and sets the node's state in the rollout to
 // state. It does nothing if the node has already acknowledged the deploy.
-func (c *Controller) withdrawDeploy(tx *store.Tx, deploymentID string, state api.RolloutNodeState) error {
+func (c *Controller) cancelUnackedDeploy(tx *store.Tx, deploymentID string, state api.RolloutNodeState) error {
 	d, err := deployment.Get(tx, deploymentID)
 	if err != nil || d.State != api.DeploymentWaiting {
 		return err
@@ -220,7 +222,7 @@ func (c *Controller) execute(tx *store.Tx, p *planner, changes []change) error {
 	for _, ch := range changes {
 		planned = append(append(planned, ch.host), ch.replacements...)
 	}
-	unchanged, err := c.recheck(tx, p.desired, planned)
+	unchanged, err := c.unchangedHosts(tx, p.desired, planned)
 	if err != nil {
 		return err
 	}
@@ -259,8 +261,8 @@ func (c *Controller) execute(tx *store.Tx, p *planner, changes []change) error {
 	return nil
 }
 
-// recheck returns the IDs of the hosts that have not changed since they were read.
-func (c *Controller) recheck(tx *store.Tx, d desired, hosts []*host) (map[string]bool, error) {
+// unchangedHosts returns the IDs of the hosts that have not changed since they were read.
+func (c *Controller) unchangedHosts(tx *store.Tx, d desired, hosts []*host) (map[string]bool, error) {
 	before, unchanged := map[string]*host{}, map[string]bool{}
 	for _, h := range hosts {
 		before[h.ID] = h

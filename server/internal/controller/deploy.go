@@ -27,7 +27,7 @@ const (
 	priorityDeploying = iota
 	priorityUnstable  // runs a revision whose rollout did not complete
 	priorityNormal
-	priorityLate // was selected after the rollout began
+	priorityLateJoiner // was selected after the rollout began
 )
 
 // Selection is the outcome of scheduling a new revision.
@@ -116,7 +116,7 @@ func (c *Controller) loadHosts(tx *store.Tx, appName string, ids ...string) ([]h
 }
 
 // Begin creates the rollout of a revision, queues its first commands and returns
-// its ID. It supersedes the app's open rollout. The selection may come from an
+// its ID. It supersedes the app's unfinished rollout. The selection may come from an
 // earlier transaction, for a revision with the same content.
 func (c *Controller) Begin(
 	tx *store.Tx, r revision.Revision, s Selection, policy api.RolloutPolicy,
@@ -255,7 +255,7 @@ func (c driver) RollBack(tx *store.Tx, r rollout.Rollout) (string, error) {
 	var affected []host
 	for i, decision := range t.schedule(hosts) {
 		h := hosts[i]
-		if decision.Selected && d.reverts(r.Version, max(h.revision, h.deployingRevision)) {
+		if decision.Selected && d.rollbackReverts(r.Version, max(h.revision, h.deployingRevision)) {
 			affected = append(affected, h)
 		}
 	}

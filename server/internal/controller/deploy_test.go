@@ -10,6 +10,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
+// In these tests, letters are node names. A command is written as NODE:REVISION
+// for a deploy ("a:2") and as NODE:KIND otherwise ("a:remove").
+
 // execHook returns a transaction hook that runs a statement.
 func execHook(statement string, args ...any) func(*store.Tx) error {
 	return func(tx *store.Tx) error {

@@ -69,11 +69,12 @@ func (t target) userInitiated() bool { return !t.Restored && t.RollbackOf == 0 }
 
 // appRow is the part of an app's record that the controller acts on.
 type appRow struct {
-	id, name                                 string
-	obsoleteSeq                              int64
-	stopped                                  bool
-	removing, removeVolumes, removalRestored bool
-	drift                                    string
+	id, name                string
+	obsoleteRolloutSeq      int64
+	stopped                 bool
+	removing, removeVolumes bool
+	removalRestored         bool   // the removal was in progress in a restored backup
+	drift                   string // describes how the nodes differ from the placement
 }
 
 func queryApps(tx *store.Tx, clause string, args ...any) ([]appRow, error) {
@@ -85,7 +86,7 @@ func queryApps(tx *store.Tx, clause string, args ...any) ([]appRow, error) {
 		return nil, fmt.Errorf("list apps: %w", err)
 	}
 	return store.Collect(rows, func(row store.Scanner) (a appRow, err error) {
-		err = row.Scan(&a.id, &a.name, &a.obsoleteSeq, &a.stopped, &a.removing, &a.removeVolumes,
+		err = row.Scan(&a.id, &a.name, &a.obsoleteRolloutSeq, &a.stopped, &a.removing, &a.removeVolumes,
 			&a.removalRestored, &a.drift)
 		return a, err
 	})
@@ -158,17 +159,17 @@ func loadCanceled(tx *store.Tx, appID string, after int64) (map[int64]api.Placem
 	return canceled, err
 }
 
-// reverts reports whether automatically rolling back failedRevision also reverts
+// rollbackReverts reports whether automatically rolling back failedRevision also reverts
 // the revision with the given number. A rollback reverts every revision after the
 // stable one, up to and including failedRevision, except those whose rollout was
 // canceled.
-func (d desired) reverts(failedRevision, number int64) bool {
+func (d desired) rollbackReverts(failedRevision, number int64) bool {
 	_, canceled := d.canceled[number]
 	return d.stable.Version < number && number <= failedRevision && !canceled
 }
 
 // isObsolete reports whether r is the zero value or predates the last [Suspend].
-func (a appRow) isObsolete(r rollout.Rollout) bool { return r.Seq <= a.obsoleteSeq }
+func (a appRow) isObsolete(r rollout.Rollout) bool { return r.Seq <= a.obsoleteRolloutSeq }
 
 // equivalent reports whether a plan for d is also valid for other.
 func (d desired) equivalent(other desired) bool {
@@ -177,8 +178,8 @@ func (d desired) equivalent(other desired) bool {
 		d.fleetPaused == other.fleetPaused && d.operationPending == other.operationPending
 }
 
-// Suspend ends an app's open rollout with the given state, and stops enforcing its
-// placement until it is deployed again.
+// Suspend ends an app's unfinished rollout with the given state, and stops
+// enforcing its placement until it is deployed again.
 func Suspend(tx *store.Tx, appID string, state api.RolloutState, reason string) error {
 	_, err := tx.Exec(`
 		UPDATE apps SET placement_drift = '',

@@ -143,19 +143,19 @@ func (f *fixture) install(p api.Placement) {
 	f.wantRollout(api.RolloutCompleted, "")
 }
 
-type openCommand struct {
+type unfinishedCommand struct {
 	id, node, kind, raw string
 	payload             api.DeployPayload
 }
 
 // commands returns the unfinished commands of a node, or of all nodes.
-func (f *fixture) commands(node string) (open []openCommand) {
+func (f *fixture) commands(node string) (open []unfinishedCommand) {
 	f.check(f.Store.View(f.ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(`
 			SELECT c.id, n.name, c.kind, c.payload, c.payload FROM commands c JOIN nodes n ON n.id = c.node_id
 			WHERE c.ended_at = 0 AND $1 IN ('', n.name) ORDER BY n.name, c.seq`, node)
 		if err == nil {
-			open, err = store.Collect(rows, func(row store.Scanner) (c openCommand, err error) {
+			open, err = store.Collect(rows, func(row store.Scanner) (c unfinishedCommand, err error) {
 				err = row.Scan(&c.id, &c.node, &c.kind, &c.raw, store.JSON(&c.payload))
 				return c, err
 			})

@@ -93,15 +93,15 @@ type observed struct {
 	// of.
 	orphan         bool
 	orphanRevision int64
-	volumes        bool
+	hasVolumes     bool
 	hostAccess     bool // the volumes or the orphan are restricted to admins
 
-	busy         bool // a command for the app is unfinished
-	removeFailed bool // a removal failed within the last minRetryDelay
-	failures     int  // failed deploys of the last completed revision
-	failedAt     time.Time
-	skipped      bool // an operator resumed the rollout with --skip-failed
-	adoptedLater bool // an orphan was adopted after the last completed revision was created
+	commandPending     bool // a command for the app is unfinished
+	removeFailed       bool // a removal failed within the last minRetryDelay
+	failures           int  // failed deploys of the last completed revision
+	failedAt           time.Time
+	failureSkipped     bool // an operator resumed the rollout with --skip-failed
+	adoptedAfterStable bool // an orphan was adopted after the last completed revision was created
 
 	oldestVolumeID string
 }
@@ -155,10 +155,10 @@ func observe(tx *store.Tx, appName string, ids ...string) (observations, error) 
 	return all, scanEach(tx, `SELECT node_id, id, host_access FROM volumes WHERE app = $1`, args, ids,
 		[]any{&nodeID, &id, &hostAccess}, func() {
 			o := all.forNode(nodeID)
-			if !o.volumes || id < o.oldestVolumeID {
+			if !o.hasVolumes || id < o.oldestVolumeID {
 				o.oldestVolumeID = id
 			}
-			o.volumes, o.hostAccess = true, o.hostAccess || hostAccess
+			o.hasVolumes, o.hostAccess = true, o.hostAccess || hostAccess
 		})
 }
 
@@ -175,7 +175,7 @@ func observeWithAttempts(tx *store.Tx, d desired, ids ...string) (observations, 
 	// instead of scanning the app's whole command history.
 	err = scanEach(tx, `
 		SELECT node_id FROM commands WHERE state IN ('queued', 'delivered', 'acked') AND app || '' = $1`,
-		[]any{d.name}, ids, []any{&nodeID}, func() { all.forNode(nodeID).busy = true })
+		[]any{d.name}, ids, []any{&nodeID}, func() { all.forNode(nodeID).commandPending = true })
 	if err != nil {
 		return nil, err
 	}
@@ -194,20 +194,20 @@ func observeWithAttempts(tx *store.Tx, d desired, ids ...string) (observations, 
 		SELECT node_id FROM deployments
 		WHERE command_id = '' AND app_id = $1 AND created_at >= $2 AND state <> 'removed'`,
 		[]any{d.id, d.stable.revision.CreatedAt.UnixMilli()}, ids,
-		[]any{&nodeID}, func() { all.forNode(nodeID).adoptedLater = true })
+		[]any{&nodeID}, func() { all.forNode(nodeID).adoptedAfterStable = true })
 	if err != nil {
 		return nil, err
 	}
-	var skipped bool
+	var failureSkipped bool
 	return all, scanEach(tx, `
 		SELECT node_id, updated_at, EXISTS (
 			SELECT 1 FROM rollouts r JOIN rollout_nodes m ON m.rollout_id = r.id
 			WHERE r.version_id = $1 AND m.node_id = deployments.node_id AND m.ignored)
 		FROM deployments
 		WHERE revision_id = $1 AND (state = 'failed' OR state = 'removed' AND NOT ran)`,
-		[]any{d.stable.VersionID}, ids, []any{&nodeID, &at, &skipped}, func() {
+		[]any{d.stable.VersionID}, ids, []any{&nodeID, &at, &failureSkipped}, func() {
 			o := all.forNode(nodeID)
-			o.skipped = skipped
+			o.failureSkipped = failureSkipped
 			o.failures, o.failedAt = o.failures+1, time.UnixMilli(max(at, o.failedAt.UnixMilli()))
 		})
 }
@@ -216,8 +216,8 @@ func observeWithAttempts(tx *store.Tx, d desired, ids ...string) (observations, 
 type host struct {
 	scheduler.Node
 	observed
-	unreported bool
-	member     api.RolloutNodeState // in the app's open rollout, if any
+	unreported   bool
+	rolloutState api.RolloutNodeState // in the app's unfinished rollout, if any
 }
 
 func (h host) row() node.Row {

@@ -33,12 +33,12 @@ func (t target) schedule(hosts []host) []scheduler.Decision {
 	}
 	app, nodes := t.schedulerApp(), make([]scheduler.Node, len(hosts))
 	for i, h := range hosts {
-		// Treat a node that an open rollout has selected as if it had the app, so that
-		// the scheduler does not replace it.
+		// Treat a node that an unfinished rollout has selected as if it had the app,
+		// so that the scheduler does not replace it.
 		chosen := t.Open() && t.Placement.Count > 0 && h.Online &&
-			(h.member == api.RolloutNodePending || h.member == api.RolloutNodeFailed)
+			(h.rolloutState == api.RolloutNodePending || h.rolloutState == api.RolloutNodeFailed)
 		nodes[i] = h.Node
-		nodes[i].HasApp, nodes[i].HasVolumes = h.hasApp() || h.orphan || chosen, h.volumes
+		nodes[i].HasApp, nodes[i].HasVolumes = h.hasApp() || h.orphan || chosen, h.hasVolumes
 		nodes[i].OldestVolumeID = h.oldestVolumeID
 		if h.ID == t.Placement.Node {
 			app.Placement.Node = h.Name // for readable reasons
@@ -64,8 +64,8 @@ func (c change) notReady(reason string) change {
 	return c
 }
 
-// withAction returns c with an action that is reported but not executed.
-func (c change) withAction(action api.PlacementAction, reason string) change {
+// reportOnly returns c with an action that is reported but not executed.
+func (c change) reportOnly(action api.PlacementAction, reason string) change {
 	c.action = action
 	return c.notReady(reason)
 }
@@ -79,7 +79,7 @@ type planner struct {
 	desired
 	hosts                          []host
 	stableDecisions, nextDecisions []scheduler.Decision
-	selected                       int     // hosts that the stable placement selects
+	selectedCount                  int     // hosts that the stable placement selects
 	healthy                        []*host // selected hosts that are up to date and running
 	failed                         []*host // selected hosts whose failed update counts toward max_failures
 }
@@ -93,11 +93,11 @@ func newPlanner(d desired, hosts []host) *planner {
 		if !p.stableDecisions[i].Selected {
 			continue
 		}
-		p.selected++
-		if p.behind(&h) && h.failures > 0 && !h.skipped {
+		p.selectedCount++
+		if p.behind(&h) && h.failures > 0 && !h.failureSkipped {
 			p.failed = append(p.failed, &hosts[i])
 		}
-		if h.Online && h.state == api.DeploymentRunning && !h.stopped && !h.busy && !h.unreported &&
+		if h.Online && h.state == api.DeploymentRunning && !h.stopped && !h.commandPending && !h.unreported &&
 			!p.outdated(&h) {
 			p.healthy = append(p.healthy, &hosts[i])
 		}
@@ -126,7 +126,7 @@ func (p *planner) planHost(h *host, stable, next scheduler.Decision) change {
 	hasNewerRevision := h.hasApp() && max(h.revision, h.deployingRevision) > p.stable.Version
 	switch {
 	case h.orphan:
-		return c.withAction(api.PlacementBlocked, reasonOrphan)
+		return c.reportOnly(api.PlacementBlocked, reasonOrphan)
 	case p.removing:
 		if c.reason = "the app is being removed"; h.hasApp() {
 			c.action, c.ready = api.PlacementRemove, true
@@ -137,7 +137,7 @@ func (p *planner) planHost(h *host, stable, next scheduler.Decision) change {
 			c.action, c.selected = api.PlacementKeep, true
 		}
 		if h.hasApp() && h.Availability == api.Draining {
-			return c.withAction(api.PlacementBlocked, "cannot be drained: "+reasonUnmanaged)
+			return c.reportOnly(api.PlacementBlocked, "cannot be drained: "+reasonUnmanaged)
 		}
 		return c
 	case next.Selected && (rolling || !stable.Selected && (p.next.Open() || hasNewerRevision)):
@@ -147,7 +147,7 @@ func (p *planner) planHost(h *host, stable, next scheduler.Decision) change {
 		if update := p.checkPreconditions(p.planCatchUp(c, stable)); update.ready {
 			return update
 		}
-		return c.withAction(api.PlacementBlocked, stable.Reason)
+		return c.reportOnly(api.PlacementBlocked, stable.Reason)
 	case stable.Selected:
 		return p.planCatchUp(c, stable)
 	case h.hasApp():
@@ -162,13 +162,13 @@ func (p *planner) deferToRollout(c change, next scheduler.Decision) change {
 	reason := fmt.Sprintf("%s; the rollout of revision %d is %s", next.Reason, c.want, p.next.State)
 	switch {
 	case next.Blocked:
-		return c.withAction(api.PlacementBlocked, next.Reason)
+		return c.reportOnly(api.PlacementBlocked, next.Reason)
 	case c.revision == c.want || !p.next.Open():
-		return c.withAction(api.PlacementKeep, reason)
+		return c.reportOnly(api.PlacementKeep, reason)
 	case c.deploymentID == "":
-		return c.withAction(api.PlacementAdd, reason)
+		return c.reportOnly(api.PlacementAdd, reason)
 	}
-	return c.withAction(api.PlacementUpdate, reason)
+	return c.reportOnly(api.PlacementUpdate, reason)
 }
 
 // behind reports whether h has a revision older than the stable one.
@@ -178,7 +178,7 @@ func (p *planner) behind(h *host) bool { return h.deploymentID != "" && h.revisi
 // revision is replaced only if it was rolled back.
 func (p *planner) outdated(h *host) bool {
 	if h.revision != p.stable.Version {
-		return h.revision < p.stable.Version || p.reverts(p.stable.RollbackOf, h.revision)
+		return h.revision < p.stable.Version || p.rollbackReverts(p.stable.RollbackOf, h.revision)
 	}
 	if h.adopted { // its node_env values are unknown
 		return false
@@ -194,7 +194,7 @@ func (p *planner) outdated(h *host) bool {
 func (p *planner) planCatchUp(c change, stable scheduler.Decision) change {
 	switch {
 	case !p.outdated(c.host):
-		return c.withAction(api.PlacementKeep, stable.Reason)
+		return c.reportOnly(api.PlacementKeep, stable.Reason)
 	case c.deploymentID == "":
 		c.action = api.PlacementAdd
 	case c.revision == p.stable.Version:
@@ -230,17 +230,17 @@ func (p *planner) planCatchUp(c change, stable scheduler.Decision) change {
 func (p *planner) planEviction(c change, stable, next scheduler.Decision) change {
 	switch {
 	case p.stable.ID == "" && (next.Matches || c.revision != p.next.Version):
-		return c.withAction(api.PlacementBlocked, c.reason+"; waiting for a rollout of the app to complete")
-	case c.adoptedLater:
-		return c.withAction(api.PlacementBlocked, "adopted after the last deploy; "+reasonUnmanaged)
+		return c.reportOnly(api.PlacementBlocked, c.reason+"; waiting for a rollout of the app to complete")
+	case c.adoptedAfterStable:
+		return c.reportOnly(api.PlacementBlocked, "adopted after the last deploy; "+reasonUnmanaged)
 	case !stable.Matches && c.revision != p.next.Version && c.Availability != api.Draining &&
 		matchesPlacement(&c.Node, p.canceled[c.revision]):
-		return c.withAction(api.PlacementKeep, fmt.Sprintf("the rollout of revision %d was canceled", c.revision))
+		return c.reportOnly(api.PlacementKeep, fmt.Sprintf("the rollout of revision %d was canceled", c.revision))
 	}
 	// If the node still matches the placement, it is draining or exceeds the count,
 	// so the full number of healthy copies must exist elsewhere first. Otherwise,
 	// require only as many copies as the scheduler could place.
-	needed := min(p.stable.Placement.Count, p.selected)
+	needed := min(p.stable.Placement.Count, p.selectedCount)
 	if stable.Matches {
 		needed = max(p.stable.Placement.Count, 1)
 	}
@@ -253,7 +253,7 @@ func (p *planner) planEviction(c change, stable, next scheduler.Decision) change
 		c.ready, c.replacements = true, p.healthy[:needed]
 		return c
 	case p.stopped:
-		return c.withAction(api.PlacementBlocked, c.reason+"; the app is stopped, so nothing can replace this copy")
+		return c.reportOnly(api.PlacementBlocked, c.reason+"; the app is stopped, so nothing can replace this copy")
 	case c.action == api.PlacementRemove:
 		c.action = api.PlacementBlocked
 	}
@@ -271,11 +271,11 @@ func (p *planner) checkPreconditions(c change) change {
 		return c.notReady(c.reason + "; waiting for the node to come online")
 	case c.unreported:
 		return c.notReady(reasonUnreported)
-	case c.busy || c.deployingID != "" || p.operationPending:
+	case c.commandPending || c.deployingID != "" || p.operationPending:
 		return c.notReady(c.reason + "; a command is in progress")
 	case c.deploys():
 	case c.Tier != nil && *c.Tier < int(api.TierDeploy):
-		return c.withAction(api.PlacementBlocked,
+		return c.reportOnly(api.PlacementBlocked,
 			fmt.Sprintf("allows tier %d, which does not permit removing apps", *c.Tier))
 	case c.removeFailed:
 		return c.notReady("the removal did not succeed and will be retried; see `beckon command list`")
@@ -306,8 +306,8 @@ func (t target) initialMember(h host, d scheduler.Decision, replaceOrphan bool) 
 // memberChange updates a node of a rollout, or adds it if old is the zero value.
 type memberChange struct{ old, next rollout.Member }
 
-// planMembers returns the changes that synchronize the open rollout's members with
-// the current state of the fleet.
+// planMembers returns the changes that synchronize the unfinished rollout's
+// members (its nodes and their progress) with the current state of the fleet.
 func (p *planner) planMembers(members map[string]rollout.Member) (changes []memberChange) {
 	if !p.next.Open() {
 		return nil
@@ -342,8 +342,8 @@ func notSelected(nodeID string) rollout.Member {
 	return rollout.Member{NodeID: nodeID, State: api.RolloutNodeSkipped, Message: "no longer selected"}
 }
 
-// planWithdrawals returns the hosts whose unacked deploy should be canceled.
-func (p *planner) planWithdrawals() (hosts []host) {
+// planDeployCancellations returns the hosts whose unacked deploy should be canceled.
+func (p *planner) planDeployCancellations() (hosts []host) {
 	latest := p.next
 	if latest.ID == "" {
 		latest = p.stable
@@ -369,7 +369,7 @@ func (p *planner) describeDrift(changes []change) (drift string) {
 	for i, c := range changes {
 		ineligible := c.action == "" && p.stableDecisions[i].Matches && p.stable.Placement.Count == 0 &&
 			c.Availability == api.Schedulable
-		if !ineligible && (c.action == "" || c.action == api.PlacementKeep || c.ready || c.busy) {
+		if !ineligible && (c.action == "" || c.action == api.PlacementKeep || c.ready || c.commandPending) {
 			continue
 		}
 		if count++; count == 1 {
@@ -377,8 +377,8 @@ func (p *planner) describeDrift(changes []change) (drift string) {
 		}
 	}
 	switch want := p.stable.Placement.Count; {
-	case p.selected < want:
-		drift = fmt.Sprintf("only %d of %d nodes could be selected", p.selected, want)
+	case p.selectedCount < want:
+		drift = fmt.Sprintf("only %d of %d nodes could be selected", p.selectedCount, want)
 	case count == 0:
 		return ""
 	case count > 1:

@@ -32,7 +32,7 @@ func TestPlan(t *testing.T) {
 		labels   api.Labels
 		revision int64
 		edit     edit
-		want     string
+		want     string // the action, followed by "now" if it is ready to execute
 	}{
 		{"up to date", siteA, 2, nil, "keep"},
 		{"unrelated", siteB, 0, nil, ""},
@@ -47,10 +47,10 @@ func TestPlan(t *testing.T) {
 		{"last copy drained", siteA, 2, func(_ *desired, h *host) { h.Availability = api.Draining }, "blocked"},
 		{"stopped on the node", siteA, 1, func(_ *desired, h *host) { h.stopped = true }, "update"},
 		{"state unknown", siteA, 1, func(_ *desired, h *host) { h.state = api.DeploymentUnknown }, "update"},
-		{"command in progress", siteB, 2, func(_ *desired, h *host) { h.busy = true }, "remove"},
+		{"command in progress", siteB, 2, func(_ *desired, h *host) { h.commandPending = true }, "remove"},
 		{"operation being queued", siteA, 1, func(d *desired, _ *host) { d.operationPending = true }, "update"},
 		{"orphan", siteA, 0, func(_ *desired, h *host) { h.orphan = true }, "blocked"},
-		{"adopted elsewhere", siteB, 2, func(_ *desired, h *host) { h.adoptedLater = true }, "blocked"},
+		{"adopted elsewhere", siteB, 2, func(_ *desired, h *host) { h.adoptedAfterStable = true }, "blocked"},
 		{"backing off", siteA, 1, failed(3, 19*time.Minute), "update"},
 		{"backoff over", siteA, 1, failed(3, 20*time.Minute), "update now"},
 		{"backoff is capped", siteA, 1, failed(99, maxRetryDelay), "update now"},

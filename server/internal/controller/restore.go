@@ -44,17 +44,17 @@ func NodeReported(tx *store.Tx, nodeID string, asOf time.Time) error {
 // not expected to have any apps and have been connected for ReportTimeout.
 func (c *Controller) expireUnreported(ctx context.Context) error {
 	const (
-		seenAt      = `(SELECT seen_at FROM nodes WHERE id = unreported_nodes.node_id)`
-		reconnected = `reconnected_at = 0 AND ` + seenAt + ` > restored_at`
-		empty       = `reconnected_at > 0 AND ` + seenAt + ` >= reconnected_at + $1 AND NOT EXISTS (
+		seenAt              = `(SELECT seen_at FROM nodes WHERE id = unreported_nodes.node_id)`
+		reconnected         = `reconnected_at = 0 AND ` + seenAt + ` > restored_at`
+		timedOutWithoutApps = `reconnected_at > 0 AND ` + seenAt + ` >= reconnected_at + $1 AND NOT EXISTS (
 			SELECT 1 FROM deployments d WHERE d.node_id = unreported_nodes.node_id
 				AND d.state IN ('running', 'degraded', 'stopped') AND d.created_at <= restored_at)`
 	)
 	var due bool
-	within := c.cfg.ReportTimeout.Milliseconds()
+	timeoutMS := c.cfg.ReportTimeout.Milliseconds()
 	err := c.cfg.Store.View(ctx, func(tx *store.Tx) error {
-		return tx.QueryRow(`SELECT COUNT(*) > 0 FROM unreported_nodes WHERE `+reconnected+` OR `+empty,
-			within).Scan(&due)
+		return tx.QueryRow(`SELECT COUNT(*) > 0 FROM unreported_nodes WHERE `+reconnected+` OR `+timedOutWithoutApps,
+			timeoutMS).Scan(&due)
 	})
 	if err != nil || !due {
 		return err
@@ -62,7 +62,7 @@ func (c *Controller) expireUnreported(ctx context.Context) error {
 	return c.cfg.Store.Update(ctx, func(tx *store.Tx) error {
 		_, err := tx.Exec(`UPDATE unreported_nodes SET reconnected_at = ` + seenAt + ` WHERE ` + reconnected)
 		if err == nil {
-			_, err = tx.Exec(`DELETE FROM unreported_nodes WHERE `+empty, within)
+			_, err = tx.Exec(`DELETE FROM unreported_nodes WHERE `+timedOutWithoutApps, timeoutMS)
 		}
 		return err
 	})

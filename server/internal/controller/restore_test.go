@@ -8,6 +8,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
+// In these tests, letters are node names. A command is written as NODE:REVISION
+// for a deploy ("a:2") and as NODE:KIND otherwise ("a:remove").
+
 func TestRestoreWaitsForResumeAndReports(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
 		f.install(siteA)

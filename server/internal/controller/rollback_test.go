@@ -8,6 +8,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 )
 
+// In these tests, letters are node names. A command is written as NODE:REVISION
+// for a deploy ("a:2") and as NODE:KIND otherwise ("a:remove").
+
 var withRollback = oneByOne.Merge(api.RolloutPolicy{OnFailure: api.OnFailureRollback})
 
 func TestRollbackLeavesCanceledRolloutAlone(t *testing.T) {

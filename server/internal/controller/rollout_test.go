@@ -13,6 +13,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
+// In these tests, letters are node names. A command is written as NODE:REVISION
+// for a deploy ("a:2") and as NODE:KIND otherwise ("a:remove").
+
 func TestBatchesWaitUntilHealthIsConfirmed(t *testing.T) {
 	eachDB(t, "a b c d", func(f *fixture) {
 		res := f.deploy(siteA, api.RolloutPolicy{MaxParallel: "50%"})

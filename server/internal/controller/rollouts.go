@@ -143,7 +143,7 @@ func (c *Controller) describeProgress(tx *store.Tx, n api.RolloutNode) (string, 
 	return "waiting for " + presence, err
 }
 
-// transition calls fn to move an open rollout to a state. It does nothing if the
+// transition calls fn to move an unfinished rollout to a state. It does nothing if the
 // rollout is already in that state, unless a restore paused it. Otherwise, it
 // returns [api.RolloutFinished] for a rollout that has finished.
 func (c *Controller) transition(
@@ -183,8 +183,8 @@ func (c *Controller) ResumeRollout(ctx context.Context, req api.ResumeRolloutReq
 		if err != nil {
 			return err
 		}
-		running, err := deployment.AnyHostAccess(tx, d.id)
-		switch hostAccess := d.next.revision.HostAccess || running; {
+		deployedWithHostAccess, err := deployment.AnyHostAccess(tx, d.id)
+		switch hostAccess := d.next.revision.HostAccess || deployedWithHostAccess; {
 		case err != nil:
 			return err
 		case hostAccess && !auth.HasScope(ctx, api.ScopeAdmin):
@@ -210,7 +210,7 @@ func (c *Controller) CancelRollout(ctx context.Context, req api.ChangeRolloutReq
 		}
 		updating, err := r.Nodes(tx, api.RolloutNodeUpdating, api.PageRequest{Limit: rollout.NodesPerStep})
 		for i := 0; i < len(updating) && err == nil; i++ {
-			err = c.withdrawDeploy(tx, updating[i].DeploymentID, api.RolloutNodeSkipped)
+			err = c.cancelUnackedDeploy(tx, updating[i].DeploymentID, api.RolloutNodeSkipped)
 		}
 		return err
 	})

@@ -1,6 +1,6 @@
 // Package deployment stores deployments, applies their state changes and
 // summarizes them. On a node an app is identified by its name, and at most one
-// of its deployments there is live.
+// of its deployments there is live (currently installed).
 package deployment
 
 import (
@@ -18,9 +18,9 @@ import (
 // Row is a stored deployment.
 type Row struct {
 	api.Deployment
-	RevisionID  string // the revision may have been pruned
-	Seq         int64  // sequence number of the last command that applied to it
-	HostAccess  bool
+	RevisionID  string   // the revision may have been pruned
+	Seq         int64    // sequence number of the last command that applied to it
+	HostAccess  bool     // the revision has root-equivalent settings, such as bind mounts
 	Services    []string // names from the spec, as opposed to those the node reports
 	Desired     int      // expected instances, excluding completed ones
 	NodeActive  bool

@@ -57,13 +57,13 @@ type Change struct {
 // Update applies a change and records an event if the state differs. When d
 // becomes live, it replaces the app's previous deployment on the node.
 func Update(tx *store.Tx, d Row, c Change) error {
-	next := d.with(c)
+	next := d.withChange(c)
 	if reflect.DeepEqual(d, next) {
 		return nil
 	}
 	live := Live(c.State)
 	if live && !Live(d.State) {
-		if err := takeOver(tx, next, c.Reported); err != nil {
+		if err := makeCurrent(tx, next, c.Reported); err != nil {
 			return err
 		}
 	}
@@ -113,8 +113,8 @@ func updateRollout(tx *store.Tx, from api.DeploymentState, d Row) error {
 	return nil
 }
 
-// with returns a copy of d with the change applied.
-func (d Row) with(c Change) Row {
+// withChange returns a copy of d with the change applied.
+func (d Row) withChange(c Change) Row {
 	d.State, d.Message, d.Seq = c.State, c.Message, max(d.Seq, c.Seq)
 	switch {
 	case d.State.Settled() && !d.Present():
@@ -144,9 +144,9 @@ func (d Row) with(c Change) Row {
 	return d
 }
 
-// takeOver makes d the current deployment of its app on its node. A newer one
+// makeCurrent makes d the current deployment of its app on its node. A newer one
 // whose state is unknown is left alone, because its result may still arrive.
-func takeOver(tx *store.Tx, d Row, reported bool) error {
+func makeCurrent(tx *store.Tx, d Row, reported bool) error {
 	others, err := Active(tx, d.App, d.NodeID)
 	if err != nil {
 		return err

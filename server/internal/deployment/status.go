@@ -22,13 +22,13 @@ type Summary struct {
 type statusRow struct {
 	appName, nodeName, message      string
 	state                           api.DeploymentState
-	number                          int64
+	revision                        int64
 	ready, desired                  int
 	hostAccess, nodeActive, offline bool
 
-	// vacated means that the deploy failed on a node that has since been drained or
-	// relabeled, or has had the app removed.
-	vacated bool
+	// failedOnFormerNode means that the deploy failed on a node that has since been
+	// drained or relabeled, or has had the app removed.
+	failedOnFormerNode bool
 }
 
 // Summaries summarizes the named apps, or all apps if names is nil, with one
@@ -65,10 +65,10 @@ func querySummaries(tx *store.Tx, names []string) (map[string]Summary, error) {
 	_, err = store.Collect(rows, func(row store.Scanner) (r statusRow, err error) {
 		var n node.Row
 		var placement api.Placement
-		err = row.Scan(&r.appName, &r.nodeName, &r.message, &r.state, &r.number, &r.ready,
+		err = row.Scan(&r.appName, &r.nodeName, &r.message, &r.state, &r.revision, &r.ready,
 			&r.desired, &r.hostAccess, &r.nodeActive, &r.offline,
-			store.JSON(&n.Labels), store.JSON(&placement), &r.vacated)
-		r.vacated = r.vacated || !n.HasLabels(placement.Labels)
+			store.JSON(&n.Labels), store.JSON(&placement), &r.failedOnFormerNode)
+		r.failedOnFormerNode = r.failedOnFormerNode || !n.HasLabels(placement.Labels)
 		byApp[r.appName] = append(byApp[r.appName], r)
 		return r, err
 	})
@@ -97,9 +97,10 @@ func summarize(rows []statusRow) (s Summary) {
 			worst, s.Status.Message = severity, message
 		}
 	}
-	// A vacated node does not count either, but its failure still explains the status.
+	// A node that no longer has the app is not counted either, but its failed deploy
+	// can still provide the status message.
 	if slices.ContainsFunc(rows, func(r statusRow) bool { return Live(r.state) }) {
-		maps.DeleteFunc(current, func(_ string, r statusRow) bool { return r.vacated })
+		maps.DeleteFunc(current, func(_ string, r statusRow) bool { return r.failedOnFormerNode })
 	}
 	nodes := map[api.DeploymentState]int{}
 	for _, r := range current {
@@ -138,9 +139,9 @@ func fallbackRevision(rows []statusRow) int64 {
 	var active, failed int64
 	for _, r := range rows {
 		if r.state == api.DeploymentFailed {
-			failed = max(failed, r.number)
+			failed = max(failed, r.revision)
 		} else {
-			active = max(active, r.number)
+			active = max(active, r.revision)
 		}
 	}
 	if failed > active {
@@ -155,8 +156,8 @@ func (r statusRow) problem() (severity int, message string) {
 	firstLine, _, _ := strings.Cut(r.message, "\n")
 	switch {
 	case r.state == api.DeploymentFailed:
-		firstLine = strings.TrimPrefix(firstLine, fmt.Sprintf("revision %d of %s failed: ", r.number, r.appName))
-		return 1, fmt.Sprintf("revision %d failed on %s: %s", r.number, r.nodeName, firstLine)
+		firstLine = strings.TrimPrefix(firstLine, fmt.Sprintf("revision %d of %s failed: ", r.revision, r.appName))
+		return 1, fmt.Sprintf("revision %d failed on %s: %s", r.revision, r.nodeName, firstLine)
 	case r.offline && r.nodeActive:
 		return 2, fmt.Sprintf("node %s is offline", r.nodeName)
 	case r.state == api.DeploymentDegraded, r.state == api.DeploymentUnknown:

@@ -99,11 +99,11 @@ func (s *Service) countAttempt(ctx context.Context, ref string) (a approvalAttem
 // its agent chose. Labels can grant secrets and SSH access, which only admins may
 // assign.
 func checkApproverScope(tx *store.Tx, n node.Row, scope api.Scope) error {
-	var selfLabeled bool
-	if err := tx.QueryRow(`SELECT self_labeled FROM nodes WHERE id = $1`, n.ID).Scan(&selfLabeled); err != nil {
+	var hasAgentLabels bool
+	if err := tx.QueryRow(`SELECT self_labeled FROM nodes WHERE id = $1`, n.ID).Scan(&hasAgentLabels); err != nil {
 		return fmt.Errorf("read label source: %w", err)
 	}
-	if selfLabeled && !scope.Includes(api.ScopeAdmin) {
+	if hasAgentLabels && !scope.Includes(api.ScopeAdmin) {
 		return api.Errorf(api.InsufficientScope,
 			"node %s chose some of its own labels (%s), which can grant secrets and SSH access; "+
 				"approving it requires scope admin, but this token has scope %s", n.Name, n.Labels, scope)

@@ -60,7 +60,8 @@ func (s *Service) caStatus(tx *store.Tx) (api.CA, error) {
 	return ca, err
 }
 
-// StageCA implements [api.StageCA]. See PROTOCOL.md, "CA rotation".
+// StageCA implements [api.StageCA], which adds a new CA alongside the old one.
+// See PROTOCOL.md, "CA rotation".
 func (s *Service) StageCA(ctx context.Context, _ api.StageCARequest) (api.CA, error) {
 	return s.rotate(ctx, s.authority.Stage, "ca_staged", "")
 }

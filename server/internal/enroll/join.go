@@ -149,7 +149,7 @@ func (j *joinAttempt) admit(tx *store.Tx) error {
 			return err
 		}
 	}
-	name, labels, selfLabeled, err := j.nameAndLabels(tx)
+	name, labels, hasAgentLabels, err := j.nameAndLabels(tx)
 	if err != nil {
 		return err
 	}
@@ -169,7 +169,7 @@ func (j *joinAttempt) admit(tx *store.Tx) error {
 		WHERE id = $1`,
 		j.token.nodeID, name, store.JSON(labels), j.req.MachineID, uniqueMachineID, j.req.Hostname,
 		j.req.OS, j.req.Arch, j.req.AgentVersion, j.req.Tier, tx.Now.UnixMilli(), status,
-		encode(j.req.Approval), encode(spki), j.token.ca, selfLabeled)
+		encode(j.req.Approval), encode(spki), j.token.ca, hasAgentLabels)
 	if err != nil {
 		return fmt.Errorf("admit node: %w", err)
 	}
@@ -211,7 +211,7 @@ func checkNotEnrolled(tx *store.Tx, machineID, priorNodeID, replacedID string) e
 // came from the agent. Values from the token take precedence. Labels select nodes
 // for secrets, apps and SSH access, so the agent's labels are accepted only if an
 // operator will review them during approval.
-func (j *joinAttempt) nameAndLabels(tx *store.Tx) (name string, labels api.Labels, selfLabeled bool, err error) {
+func (j *joinAttempt) nameAndLabels(tx *store.Tx) (name string, labels api.Labels, hasAgentLabels bool, err error) {
 	var tokenLabels api.Labels
 	err = tx.QueryRow(`SELECT name, labels FROM nodes WHERE id = $1`, j.token.nodeID).
 		Scan(&name, store.JSON(&tokenLabels))

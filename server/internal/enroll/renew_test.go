@@ -37,7 +37,7 @@ func TestRenewCertifiesNewKey(t *testing.T) {
 	})
 }
 
-// The server seals data to the key that belongs to the presented certificate.
+// The server encrypts data with the key that belongs to the presented certificate.
 // After a lost renewal response, that is still the old one.
 func TestRenewRetainsKeysInUse(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {

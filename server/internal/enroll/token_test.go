@@ -38,6 +38,7 @@ func TestJoinRejectsUnusableTokens(t *testing.T) {
 func TestNodeNaming(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		long := strings.Repeat("x", 60)
+		// In want, "*" stands for the last 8 characters of the node ID.
 		for _, c := range []struct{ tokenName, hostname, want string }{
 			{"", "web-7.example.com", "web-7"},
 			{"", "WEB_8", "web-8"},

@@ -62,8 +62,8 @@ func wantPlaintext(t *testing.T, f *servertest.Fleet, stored api.File, want stri
 func TestEncryptedUploadsAreDeduplicated(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		first, other := putEncrypted(t, f, "one"), putEncrypted(t, f, "two")
-		if again := putEncrypted(t, f, "one"); again.Created || again.File != first.File || len(onDisk(t, f)) != 2 {
-			t.Errorf("second Put() = %+v with blobs %v, want the existing file", again, onDisk(t, f))
+		if again := putEncrypted(t, f, "one"); again.Created || again.File != first.File || len(listBlobs(t, f)) != 2 {
+			t.Errorf("second Put() = %+v with blobs %v, want the existing file", again, listBlobs(t, f))
 		}
 		wantPlaintext(t, f, first.File, "one")
 		if key(t, f, first.ID) == key(t, f, other.ID) {

@@ -41,8 +41,8 @@ func filesDir(f *servertest.Fleet) string {
 	return filepath.Join(string(f.Config.Blobs.(blob.Dir)), string(blob.Files))
 }
 
-// onDisk lists the files directory.
-func onDisk(t *testing.T, f *servertest.Fleet) (names []string) {
+// listBlobs lists the files directory.
+func listBlobs(t *testing.T, f *servertest.Fleet) (names []string) {
 	t.Helper()
 	entries, err := os.ReadDir(filesDir(f))
 	if err != nil {
@@ -137,7 +137,7 @@ func testRejectedUploads(t *testing.T, encrypt bool) {
 		if _, err := f.Files.Put(t.Context(), strings.NewReader("1234567890"), options); err != nil {
 			t.Errorf("Put() at the size limit: %v", err)
 		}
-		if got := onDisk(t, f); len(got) != 1 || f.Count(t, `FROM files`) != 1 {
+		if got := listBlobs(t, f); len(got) != 1 || f.Count(t, `FROM files`) != 1 {
 			t.Errorf("files on disk = %v, want only the valid upload", got)
 		}
 	})
@@ -153,7 +153,7 @@ func TestFullDisk(t *testing.T) {
 		_, err := f.Files.Put(t.Context(), strings.NewReader(strings.Repeat("x", 1<<20)), options)
 		wantError(t, "a file larger than the disk", err, api.StorageFull, "disk is full")
 	}
-	if got := onDisk(t, f); len(got) != 0 {
+	if got := listBlobs(t, f); len(got) != 0 {
 		t.Errorf("files on disk = %v, want none", got)
 	}
 	put(t, f, "small")
@@ -285,7 +285,7 @@ func TestDelete(t *testing.T) {
 			t.Errorf("Delete() of an old revision's file: %v", err)
 		}
 		wantError(t, "already deleted", remove(one.ID), api.NotFound, one.ID)
-		if got := onDisk(t, f); !slices.Equal(got, []string{two.SHA256}) {
+		if got := listBlobs(t, f); !slices.Equal(got, []string{two.SHA256}) {
 			t.Errorf("files on disk = %v, want only the second", got)
 		}
 		if got := f.EventKinds(t, one.ID); !slices.Equal(got, []string{"file_stored", "file_removed"}) {
@@ -312,7 +312,7 @@ func TestSweep(t *testing.T) {
 				t.Fatal(err)
 			}
 			slices.Sort(want)
-			if got := onDisk(t, f); !slices.Equal(got, want) {
+			if got := listBlobs(t, f); !slices.Equal(got, want) {
 				t.Errorf("files on disk = %v, want %v", got, want)
 			}
 		}

@@ -62,7 +62,7 @@ func (s *Service) Put(ctx context.Context, body io.Reader, o PutOptions) (res ap
 	}
 	// If this fails, Sweep later removes the unreferenced blob.
 	err = s.store.Mutate(ctx, func(tx *store.Tx) (err error) {
-		if res, err = s.record(tx, u); err != nil {
+		if res, err = s.findOrInsert(tx, u); err != nil {
 			return err
 		}
 		return recordUploader(tx, res.ID)
@@ -96,8 +96,8 @@ func (s *Service) receive(w io.Writer, body io.Reader, wantSHA256 string) ([]byt
 	return sum.Sum(nil), nil
 }
 
-// record adds an upload to the database unless its content is already there.
-func (s *Service) record(tx *store.Tx, u upload) (res api.PutFileResponse, err error) {
+// findOrInsert adds an upload to the database unless its content is already there.
+func (s *Service) findOrInsert(tx *store.Tx, u upload) (res api.PutFileResponse, err error) {
 	if err := markReplaced(tx, u.replaces); err != nil {
 		return res, err
 	}

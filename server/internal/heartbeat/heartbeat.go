@@ -67,13 +67,14 @@ func New(cfg Config) *Service {
 	}
 }
 
-// faultActiveRead is the crash point after the active deployments are read. It
-// is a named constant to exclude it from the command crash tests, which find
-// their crash points by searching for string literals passed to fault.CrashPoint.
-const faultActiveRead = "active read"
+// crashAfterDeploymentsRead names a crash point for fault injection. It is a
+// named constant to exclude it from the command crash tests, which find their
+// crash points by searching for string literals passed to fault.CrashPoint.
+const crashAfterDeploymentsRead = "active read"
 
 // Heartbeat implements [api.Heartbeat]. It writes to the database only if the
-// agent's journal was rolled back; [presence.Tracker.Flush] stores the rest later.
+// agent's journal (its on-disk record of commands) was rolled back;
+// [presence.Tracker.Flush] stores the rest later.
 func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res api.HeartbeatResponse, err error) {
 	caller := auth.CallerFrom(ctx)
 	followUp := s.presence.Record(caller, req)
@@ -105,7 +106,7 @@ func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res 
 	}
 	s.presence.RefreshConditions(caller.Node)
 	if err == nil && req.Hello != nil {
-		fault.CrashPoint(faultActiveRead)
+		fault.CrashPoint(crashAfterDeploymentsRead)
 	}
 	return res, err
 }

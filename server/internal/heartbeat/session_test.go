@@ -15,6 +15,10 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
+// A session identifies an agent process. In WithSession("e1", 5, "a"), e1 is the
+// epoch (the ID of the agent's command journal), 5 is the number of times that
+// the agent has started, and "a" is a random value that the process chose.
+
 // A restarted agent is never rejected or reported as a duplicate, even with
 // delayed requests from its earlier processes, two servers and server restarts.
 func TestRestartIsNotADuplicate(t *testing.T) {

@@ -30,20 +30,20 @@ var (
 
 // seriesKey identifies an instance on a node. The zero value is the node itself.
 type seriesKey struct {
-	owner   string // app name; in a buffer, the unverified deployment ID
-	service string
-	replica int
+	appOrDeployment string // app name; in a buffer, the unverified deployment ID
+	service         string
+	replica         int
 }
 
 func (k seriesKey) columns() []column {
-	if k.owner == "" {
+	if k.appOrDeployment == "" {
 		return nodeColumns
 	}
 	return instanceColumns
 }
 
 func (k seriesKey) compare(other seriesKey) int {
-	return cmp.Or(cmp.Compare(k.owner, other.owner), cmp.Compare(k.service, other.service),
+	return cmp.Or(cmp.Compare(k.appOrDeployment, other.appOrDeployment), cmp.Compare(k.service, other.service),
 		cmp.Compare(k.replica, other.replica))
 }
 
@@ -67,7 +67,7 @@ func newChunk() *chunk { return &chunk{series: map[seriesKey][]point{}} }
 // series is new and the chunk is full.
 func (c *chunk) put(key seriesKey, p point) bool {
 	points := c.series[key]
-	if points == nil && key.owner != "" && len(c.series) >= maxSeries {
+	if points == nil && key.appOrDeployment != "" && len(c.series) >= maxSeries {
 		return false
 	}
 	if i, found := search(points, p.at); found {
@@ -118,7 +118,7 @@ func (c *chunk) encode() []byte {
 			}
 			previous = p
 		}
-		data = appendField(data, []byte(key.owner))
+		data = appendField(data, []byte(key.appOrDeployment))
 		data = appendField(data, []byte(key.service))
 		data = binary.AppendVarint(data, int64(key.replica))
 		data = appendField(data, deltas)

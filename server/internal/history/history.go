@@ -32,9 +32,9 @@ type Service struct {
 	log               *slog.Logger
 	dropped           atomic.Int64
 
-	mu      sync.Mutex
-	buffers map[string]*buffer // by node ID
-	created int64              // number of buffers created so far
+	mu             sync.Mutex
+	buffers        map[string]*buffer // by node ID
+	buffersCreated int64
 }
 
 // A buffer holds the samples of one node that are not stored yet.
@@ -60,8 +60,8 @@ func (s *Service) Record(nodeID string, m api.Metrics) {
 	defer s.mu.Unlock()
 	b := s.buffers[nodeID]
 	if b == nil {
-		s.created++
-		b = &buffer{chunk: newChunk(), order: s.created}
+		s.buffersCreated++
+		b = &buffer{chunk: newChunk(), order: s.buffersCreated}
 		s.buffers[nodeID] = b
 	}
 	if b.latestAt == at {
@@ -100,9 +100,9 @@ func scaled[T int64 | float64](value *T, c column) int64 {
 // because a node's buffer was full.
 func (s *Service) Dropped() int64 { return s.dropped.Load() }
 
-// buffered returns a copy of each node's buffer. To see every sample, call it
+// copyBuffers returns a copy of each node's buffer. To see every sample, call it
 // before starting the transaction that reads the stored ones.
-func (s *Service) buffered(nodeIDs []string) []*chunk {
+func (s *Service) copyBuffers(nodeIDs []string) []*chunk {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	copies := make([]*chunk, len(nodeIDs))

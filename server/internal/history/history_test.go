@@ -49,6 +49,7 @@ func copyDeployment(t *testing.T, a *servertest.Agent, original, id string) {
 		FROM deployments WHERE id = $1`, original, id, a.ID)
 }
 
+// format prints the values of a series, one per time step, with "-" for no data.
 func format(s api.MetricSeries) string {
 	values := make([]any, len(s.Values))
 	for i, v := range s.Values {
@@ -73,6 +74,7 @@ func wantCPU(t *testing.T, f *servertest.Fleet, r api.MetricsRange, want string)
 	}
 }
 
+// appCPU returns each instance's CPU series as "NODE SERVICE.REPLICA [VALUES]".
 func appCPU(t *testing.T, f *servertest.Fleet, req api.AppMetricsRequest) (series []string, omitted int) {
 	t.Helper()
 	res, err := f.History.App(t.Context(), req)

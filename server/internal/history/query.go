@@ -25,16 +25,16 @@ func (s *Service) Node(ctx context.Context, req api.NodeMetricsRequest) (res api
 		return res, err
 	}
 	ids := []string{n.ID}
-	buffers := s.buffered(ids)
+	buffers := s.copyBuffers(ids)
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		w, err := s.window(tx, req.MetricsRange, ids, buffers)
 		if err != nil {
 			return err
 		}
-		var self seriesKey
-		series, err := s.read(tx, n.ID, buffers[0], w, func(key seriesKey) bool { return key == self })
+		var nodeKey seriesKey
+		series, err := s.read(tx, n.ID, buffers[0], w, func(key seriesKey) bool { return key == nodeKey })
 		res = w.response()
-		res.Series = w.series(n.Name, self, series[self])
+		res.Series = w.series(n.Name, nodeKey, series[nodeKey])
 		return err
 	})
 	return res, err
@@ -64,9 +64,9 @@ func (s *Service) App(ctx context.Context, req api.AppMetricsRequest) (res api.M
 		ids[i] = nodes[i].ID
 	}
 	match := func(key seriesKey) bool {
-		return key.owner == name && key.service == cmp.Or(req.Service, key.service)
+		return key.appOrDeployment == name && key.service == cmp.Or(req.Service, key.service)
 	}
-	buffers := s.buffered(ids)
+	buffers := s.copyBuffers(ids)
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		w, err := s.window(tx, req.MetricsRange, ids, buffers)
 		if err != nil {
@@ -74,15 +74,15 @@ func (s *Service) App(ctx context.Context, req api.AppMetricsRequest) (res api.M
 		}
 		res = w.response()
 		res.Omitted = len(nodes)
-		for i, room := 0, api.MaxMetricInstances; i < len(ids) && room > 0; i++ {
+		for i, remaining := 0, api.MaxMetricInstances; i < len(ids) && remaining > 0; i++ {
 			series, err := s.read(tx, ids[i], buffers[i], w, match)
 			if err != nil {
 				return err
 			}
-			for _, key := range sortedKeys(series)[:min(room, len(series))] {
+			for _, key := range sortedKeys(series)[:min(remaining, len(series))] {
 				res.Series = append(res.Series, w.series(nodes[i].Name, key, series[key])...)
 			}
-			if room -= len(series); room >= 0 {
+			if remaining -= len(series); remaining >= 0 {
 				res.Omitted--
 			}
 		}
@@ -100,7 +100,7 @@ func (s *Service) window(tx *store.Tx, r api.MetricsRange, nodeIDs []string, buf
 	var intervalS int64
 	for i, id := range nodeIDs {
 		var stored int64
-		args := levelFor(from, tx.Now).args(id, from, to)
+		args := levelFor(from, tx.Now).chunkQueryArgs(id, from, to)
 		if err := tx.QueryRow(`SELECT COALESCE(MAX(interval_s), 0)`+fromChunks, args...).Scan(&stored); err != nil {
 			return window{}, fmt.Errorf("read sampling interval: %w", err)
 		}

@@ -30,8 +30,8 @@ type level struct {
 // A raw chunk covers exactly one hourly point. Samples are retained for an extra
 // hour so that "the last day", extended to whole steps, is still available.
 var (
-	raw    = level{rawResolution, hour, int64(api.RawMetricsRetention.Seconds()) + hour}
-	hourly = level{hour, day, int64(api.MetricsRetention.Seconds())}
+	rawLevel    = level{rawResolution, hour, int64(api.RawMetricsRetention.Seconds()) + hour}
+	hourlyLevel = level{hour, day, int64(api.MetricsRetention.Seconds())}
 )
 
 // FlushInterval is how often [Service.Flush] must be called.
@@ -60,7 +60,7 @@ func (s *Service) FlushAll(ctx context.Context) error { return s.flush(ctx, s.fl
 
 func (s *Service) flush(ctx context.Context, nodeIDs []string) error {
 	for len(nodeIDs) > 0 {
-		buffers := s.buffered(nodeIDs[:min(maxNodesPerTx, len(nodeIDs))])
+		buffers := s.copyBuffers(nodeIDs[:min(maxNodesPerTx, len(nodeIDs))])
 		var done int
 		err := s.store.Update(ctx, func(tx *store.Tx) error {
 			written := 0
@@ -117,7 +117,7 @@ func (s *Service) merge(tx *store.Tx, nodeID string, buffered *chunk) (map[level
 	if err != nil {
 		return nil, err
 	}
-	samples, err := s.mergeLevel(tx, nodeID, raw, verified)
+	samples, err := s.mergeLevel(tx, nodeID, rawLevel, verified)
 	if err != nil {
 		return nil, err
 	}
@@ -128,8 +128,8 @@ func (s *Service) merge(tx *store.Tx, nodeID string, buffered *chunk) (map[level
 			averages.put(key, point{start, [3]int64{mean(points, 0), mean(points, 1), mean(points, 2)}})
 		}
 	}
-	rollups, err := s.mergeLevel(tx, nodeID, hourly, averages)
-	return map[level]chunkSet{raw: samples, hourly: rollups}, err
+	rollups, err := s.mergeLevel(tx, nodeID, hourlyLevel, averages)
+	return map[level]chunkSet{rawLevel: samples, hourlyLevel: rollups}, err
 }
 
 // mergeLevel loads the chunks that the points of src belong to and adds the points.
@@ -166,9 +166,9 @@ func resolveApps(tx *store.Tx, nodeID string, buffered *chunk) (*chunk, error) {
 	var services []string
 	for _, key := range sortedKeys(buffered.series) { // the node, then deployments by age
 		points := buffered.series[key]
-		if key.owner != id {
+		if key.appOrDeployment != id {
 			var err error
-			id = key.owner
+			id = key.appOrDeployment
 			app, services, err = deployment.Services(tx, nodeID, id)
 			if err != nil {
 				return nil, err
@@ -180,7 +180,7 @@ func resolveApps(tx *store.Tx, nodeID string, buffered *chunk) (*chunk, error) {
 		if key != (seriesKey{}) && !slices.Contains(services, key.service) {
 			continue
 		}
-		key.owner = app
+		key.appOrDeployment = app
 		for _, p := range points {
 			verified.put(key, p)
 		}
@@ -193,7 +193,7 @@ func resolveApps(tx *store.Tx, nodeID string, buffered *chunk) (*chunk, error) {
 func (s *Service) load(
 	tx *store.Tx, nodeID string, l level, from, to int64, match func(seriesKey) bool,
 ) (chunkSet, error) {
-	rows, err := tx.Query(`SELECT start_at / 1000, interval_s, data`+fromChunks, l.args(nodeID, from, to)...)
+	rows, err := tx.Query(`SELECT start_at / 1000, interval_s, data`+fromChunks, l.chunkQueryArgs(nodeID, from, to)...)
 	if err != nil {
 		return nil, fmt.Errorf("read metrics: %w", err)
 	}
@@ -218,15 +218,15 @@ func (s *Service) load(
 const fromChunks = `
 	FROM metric_chunks WHERE node_id = $1 AND resolution_s = $2 AND start_at > $3 AND start_at < $4`
 
-// args returns the arguments with which fromChunks selects the chunks that
+// chunkQueryArgs returns the arguments with which fromChunks selects the chunks that
 // overlap [from, to).
-func (l level) args(nodeID string, from, to int64) []any {
+func (l level) chunkQueryArgs(nodeID string, from, to int64) []any {
 	return []any{nodeID, l.resolution, (from - l.period) * 1000, to * 1000}
 }
 
 // Prune deletes the chunks in which every point has expired.
 func (s *Service) Prune(ctx context.Context) error {
-	return prune(ctx, s.store, []level{raw, hourly}, `
+	return prune(ctx, s.store, []level{rawLevel, hourlyLevel}, `
 		DELETE FROM metric_chunks WHERE (node_id, resolution_s, start_at) IN (
 			SELECT node_id, resolution_s, start_at FROM metric_chunks
 			WHERE resolution_s = $1 AND start_at <= $2 LIMIT $3)`)

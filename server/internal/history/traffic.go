@@ -22,7 +22,7 @@ type Traffic struct {
 	mu      sync.Mutex
 	pending map[appMinute]TrafficCounts // not stored yet
 	hosts   map[string]HostTotal
-	omitted float64
+	omitted float64 // number of times that a node left a host out of a sample
 }
 
 type appMinute struct {
@@ -44,8 +44,8 @@ func countsOf(t api.HostTraffic) TrafficCounts {
 	}
 }
 
-// plus returns c + other*weight.
-func (c TrafficCounts) plus(other TrafficCounts, weight float64) TrafficCounts {
+// plusScaled returns c + other*weight.
+func (c TrafficCounts) plusScaled(other TrafficCounts, weight float64) TrafficCounts {
 	c.Requests += other.Requests * weight
 	c.Slow += other.Slow * weight
 	c.DurationMS += other.DurationMS * weight
@@ -93,9 +93,9 @@ func (t *Traffic) Record(ctx context.Context, nodeID string, m api.Metrics) erro
 	defer t.mu.Unlock()
 	t.omitted += float64(m.TrafficOmitted)
 	for host, apps := range appsByHost {
-		t.hosts[host] = HostTotal{t.hosts[host].plus(byHost[host], 1), now}
+		t.hosts[host] = HostTotal{t.hosts[host].plusScaled(byHost[host], 1), now}
 		for _, app := range apps {
-			byApp[app] = byApp[app].plus(byHost[host], 1)
+			byApp[app] = byApp[app].plusScaled(byHost[host], 1)
 		}
 	}
 	// Divide the sample among the minutes that it covers. Otherwise, a steady rate
@@ -105,7 +105,7 @@ func (t *Traffic) Record(ctx context.Context, nodeID string, m api.Metrics) erro
 		share := float64(min(start+minute, now)-max(start, from)) / float64(now-from)
 		for app, counts := range byApp {
 			key := appMinute{app, start}
-			t.pending[key] = t.pending[key].plus(counts, share)
+			t.pending[key] = t.pending[key].plusScaled(counts, share)
 		}
 	}
 	return nil

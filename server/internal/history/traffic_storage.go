@@ -26,7 +26,7 @@ const (
 )
 
 // A row of traffic holds a single point.
-var trafficLevels = []level{{minute, minute, raw.retention}, {hour, hour, hourly.retention}}
+var trafficLevels = []level{{minute, minute, rawLevel.retention}, {hour, hour, hourlyLevel.retention}}
 
 // Flush stores the minutes for which every node should have sent its samples.
 // After a failure, they remain buffered.
@@ -77,7 +77,7 @@ func (t *Traffic) restorePending(taken map[appMinute]TrafficCounts) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for key, counts := range taken {
-		t.pending[key] = t.pending[key].plus(counts, 1)
+		t.pending[key] = t.pending[key].plusScaled(counts, 1)
 	}
 }
 
@@ -182,7 +182,7 @@ func readTraffic(tx *store.Tx, appName string, w window) ([]trafficStep, error) 
 			return nil, err
 		}
 		i, seconds := (at-w.start)/w.step, min(w.step, lastMinute+minute-roundDown(at, w.step))
-		steps[i] = trafficStep{steps[i].plus(c, 1.0/trafficScale), float64(seconds)}
+		steps[i] = trafficStep{steps[i].plusScaled(c, 1.0/trafficScale), float64(seconds)}
 	}
 	return steps, rows.Err()
 }

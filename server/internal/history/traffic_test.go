@@ -46,7 +46,9 @@ func requests(n int64, hosts ...string) *api.Metrics {
 	return m
 }
 
-// wantTraffic checks the first len(want) series of the app shop.
+// wantTraffic checks the first len(want) series of the app shop. In order, they
+// are the rates of requests, 4xx responses, 5xx responses and slow requests, and
+// the mean latency. Each has one value per time step, with "-" for no data.
 func wantTraffic(t *testing.T, f *servertest.Fleet, r api.MetricsRange, want ...string) {
 	t.Helper()
 	res, err := f.Traffic.App(servertest.Operator(t, api.ScopeRead, "shop"),

@@ -24,7 +24,7 @@ func timeRange(r api.MetricsRange, now time.Time) (from, to int64, err error) {
 	if !r.Since.IsZero() {
 		from = r.Since.Unix()
 	}
-	if from = max(from, now.Unix()-hourly.retention); from >= to {
+	if from = max(from, now.Unix()-hourlyLevel.retention); from >= to {
 		return 0, 0, api.Errorf(api.Invalid, "the time range must overlap the last 30 days")
 	}
 	return from, to, nil
@@ -33,10 +33,10 @@ func timeRange(r api.MetricsRange, now time.Time) (from, to int64, err error) {
 // levelFor returns the highest storage resolution whose retention period still
 // covers the given time.
 func levelFor(from int64, now time.Time) level {
-	if from >= now.Unix()-raw.retention {
-		return raw
+	if from >= now.Unix()-rawLevel.retention {
+		return rawLevel
 	}
-	return hourly
+	return hourlyLevel
 }
 
 // A window is the time axis of a response: [start, end) in whole steps.
@@ -53,7 +53,7 @@ func newWindow(from, to, step, maxGap int64, now time.Time) window {
 		step = defaultStep(max(maxGap, (to-from)/(defaultPoints+1)))
 	}
 	step = max(step, (to-from)/(api.MaxMetricPoints-2)+1) // alignment can add two values
-	step = roundUp(step, raw.resolution)
+	step = roundUp(step, rawLevel.resolution)
 	l := levelFor(roundDown(from, step), now)
 	step = roundUp(step, l.resolution)
 	return window{l, roundDown(from, step), roundUp(to, step), step}
@@ -86,7 +86,7 @@ func (w window) series(nodeName string, key seriesKey, points []point) (series [
 			}
 		}
 		series = append(series, api.MetricSeries{
-			Metric: c.metric, Node: nodeName, App: key.owner, Service: key.service, Replica: key.replica,
+			Metric: c.metric, Node: nodeName, App: key.appOrDeployment, Service: key.service, Replica: key.replica,
 			Values: values,
 		})
 	}

@@ -140,9 +140,9 @@ func (s *Server) collectNodes(tx *store.Tx, snapshot *metric.Snapshot) error {
 	if err != nil {
 		return err
 	}
-	deployed := map[string][]deployment.Row{}
+	deploymentsByNode := map[string][]deployment.Row{}
 	for _, d := range active {
-		deployed[d.NodeID] = append(deployed[d.NodeID], d)
+		deploymentsByNode[d.NodeID] = append(deploymentsByNode[d.NodeID], d)
 	}
 	type key struct {
 		status   api.NodeStatus
@@ -161,7 +161,7 @@ func (s *Server) collectNodes(tx *store.Tx, snapshot *metric.Snapshot) error {
 		}
 		byAvailability[n.Availability]++
 		collectNode(snapshot, n)
-		collectDeployments(snapshot, n, deployed[n.ID])
+		collectDeployments(snapshot, n, deploymentsByNode[n.ID])
 	}
 	for _, status := range []api.NodeStatus{api.StatusPending, api.StatusAwaiting, api.StatusActive} {
 		for _, presence := range []api.Presence{api.Online, api.Offline, api.PresenceUnknown} {

@@ -84,10 +84,10 @@ func requireApproved(next http.Handler) http.Handler {
 	})
 }
 
-// optionalNode identifies the caller of a public endpoint if it can, including
+// optionalNodeAuth identifies the caller of a public endpoint if it can, including
 // a node whose certificate has expired but is still renewable. An invalid
 // signature is still an error, so that the agent signs the request again.
-func (s *Server) optionalNode(next http.Handler) http.Handler {
+func (s *Server) optionalNodeAuth(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if sig, signed := r.Context().Value(signatureKey{}).(signatureResult); signed && sig.err != nil {
 			rest.WriteError(w, r, sig.err)

@@ -27,10 +27,10 @@ func (s *Server) AgentHandler() http.Handler {
 	r.NotFound(agentNotFound)
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.GetTrust, s.svc.Enroll.Trust)
-	}, s.optionalNode, s.agentHeaders(true))
+	}, s.optionalNodeAuth, s.agentHeaders(true))
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.Join, s.svc.Enroll.Join)
-	}, s.auditMembership(api.Join.Describe()), s.agentHeaders(false), s.unsealJoin)
+	}, s.auditMembership(api.Join.Describe()), s.agentHeaders(false), s.decryptJoin)
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.Renew, s.svc.Enroll.Renew)
 	}, s.requireNode(api.RenewGrace), s.agentHeaders(true))

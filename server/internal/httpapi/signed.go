@@ -86,9 +86,9 @@ func (s *Server) authenticateNode(r *http.Request, grace time.Duration) (auth.Ca
 	return sig.caller, auth.CheckExpiry(sig.caller.ExpiresAt, s.cfg.Clock(), grace)
 }
 
-// unsealJoin decrypts a sealed join request and signs the response to it. Plain
+// decryptJoin decodes an encrypted join request and signs the response to it. Plain
 // join requests pass through unchanged.
-func (s *Server) unsealJoin(next http.Handler) http.Handler {
+func (s *Server) decryptJoin(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if len(r.Header.Values(api.HeaderDigest)) == 0 {
 			next.ServeHTTP(w, r)

@@ -66,7 +66,7 @@ func (s *Service) Begin(ctx context.Context, r Request) (claimed context.Context
 	if err != nil || stored != nil {
 		return nil, stored, err
 	}
-	return store.WithBeginHook(ctx, s.claim(r)), nil, nil
+	return store.WithBeginHook(ctx, s.storeKeyHook(r)), nil, nil
 }
 
 // End marks r as finished and stores resp, even if ctx has been canceled. resp
@@ -124,8 +124,8 @@ func (s *Service) lookup(ctx context.Context, r Request) (stored *Response, err 
 	return &resp, nil
 }
 
-// claim returns the hook that stores the key.
-func (s *Service) claim(r Request) func(*store.Tx) error {
+// storeKeyHook returns the hook that stores the key.
+func (s *Service) storeKeyHook(r Request) func(*store.Tx) error {
 	return func(tx *store.Tx) error {
 		inserted, err := tx.ExecAffected(`
 			INSERT INTO idempotency_keys (scope, idempotency_key, request_hash, created_at)

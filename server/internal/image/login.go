@@ -54,7 +54,7 @@ func (s *Service) PutLogin(ctx context.Context, req api.PutRegistryLoginRequest)
 			return l, api.Errorf(api.Invalid,
 				"registry %s rejected the username or password; nothing was changed", l.Host)
 		case err != nil:
-			message += ", not verified: " + describe(err)
+			message += ", not verified: " + describeError(err)
 		default:
 			l.Verified = true
 		}

@@ -125,10 +125,10 @@ func isDenied(err error) bool {
 	return statusOf(err) == http.StatusUnauthorized || statusOf(err) == http.StatusForbidden
 }
 
-// describe explains a failed request without quoting err, which may contain the
+// describeError explains a failed request without quoting err, which may contain the
 // response. An image name can point at any host that the server can reach, and
 // must not become a way to read from it.
-func describe(err error) string {
+func describeError(err error) string {
 	switch status := statusOf(err); {
 	case isDenied(err):
 		return "access denied (check the name, or run `beckon registry login`)"

@@ -35,7 +35,7 @@ func (s *Service) Resolve(ctx context.Context, spec api.AppSpec) (digests map[st
 			s.failed.Add(1)
 			warnings = append(warnings, fmt.Sprintf(
 				"the server could not resolve image %s: %s; each node will resolve it itself",
-				reference.FamiliarString(l.tag), describe(l.err)))
+				reference.FamiliarString(l.tag), describeError(l.err)))
 			continue
 		}
 		s.resolved.Add(1)

@@ -22,7 +22,7 @@ import (
 func vaultID(name string) string { return "certificate/" + name }
 
 func queryCertificates(tx *store.Tx, clause string, args ...any) ([]api.Certificate, error) {
-	paused, err := isPaused(tx)
+	paused, err := isFleetPaused(tx)
 	if err != nil {
 		return nil, err
 	}
@@ -52,9 +52,9 @@ func loadUsage(tx *store.Tx, c *api.Certificate) ([]api.AppRoute, error) {
 	return routes, err
 }
 
-// checkCovers returns [api.Invalid] unless c is valid for the host of each
+// checkCoversHosts returns [api.Invalid] unless c is valid for the host of each
 // route. A wildcard host must be listed in the certificate exactly.
-func checkCovers(c api.Certificate, routes []api.AppRoute) error {
+func checkCoversHosts(c api.Certificate, routes []api.AppRoute) error {
 	leaf := x509.Certificate{DNSNames: c.Hosts}
 	for _, r := range routes {
 		if leaf.VerifyHostname(r.Host) != nil {
@@ -84,7 +84,7 @@ func CheckCertificates(tx *store.Tx, routes []api.AppRoute) (warnings []string, 
 			return nil, api.Errorf(api.Invalid,
 				"certificate %s for %s does not exist; upload it first", name, byName[name][0].Host)
 		}
-		if err := checkCovers(found[0], byName[name]); err != nil {
+		if err := checkCoversHosts(found[0], byName[name]); err != nil {
 			return nil, err
 		}
 		if paused = found[0].Paused; tx.Now.After(found[0].ExpiresAt) {
@@ -120,10 +120,11 @@ func parseCertificate(req api.PutCertificateRequest, now time.Time) (c api.Certi
 			"the certificate cannot be used for TLS; use an ECDSA P-256 or P-384 key, or RSA with 2048 to 8192 bits")
 	}
 	c = api.Certificate{
-		Name: req.Name, Issuer: sanitize(leaf.Issuer.CommonName, maxName), ExpiresAt: leaf.NotAfter, UpdatedAt: now,
+		Name: req.Name, Issuer: sanitize(leaf.Issuer.CommonName, maxNameBytes),
+		ExpiresAt: leaf.NotAfter, UpdatedAt: now,
 	}
 	for _, host := range leaf.DNSNames {
-		c.Hosts = append(c.Hosts, sanitize(host, maxName))
+		c.Hosts = append(c.Hosts, sanitize(host, maxNameBytes))
 	}
 	return c, nil
 }
@@ -135,7 +136,7 @@ func canHandshake(pair tls.Certificate) bool {
 	_ = server.SetDeadline(time.Now().Add(5 * time.Second)) // a pipe blocks if both sides write
 	go func() {
 		defer client.Close()
-		// Trust is not being tested, and the server sees any failure.
+		// The certificate chain is not being tested. Any error also fails the server's handshake.
 		_ = tls.Client(client, &tls.Config{InsecureSkipVerify: true}).Handshake()
 	}()
 	cfg := &tls.Config{Certificates: []tls.Certificate{pair}, SessionTicketsDisabled: true}
@@ -153,10 +154,10 @@ func (s *Service) PutCertificate(ctx context.Context, req api.PutCertificateRequ
 			return err
 		}
 		routes, err := loadUsage(tx, &c)
-		if err := cmp.Or(err, checkCovers(c, routes)); err != nil {
+		if err := cmp.Or(err, checkCoversHosts(c, routes)); err != nil {
 			return err
 		}
-		if c.Paused, err = isPaused(tx); err != nil {
+		if c.Paused, err = isFleetPaused(tx); err != nil {
 			return err
 		}
 		if err := s.saveCertificate(tx, c, pair); err != nil {
@@ -188,10 +189,10 @@ func (s *Service) saveCertificate(tx *store.Tx, c api.Certificate, pair []byte) 
 // certificateChanged makes the nodes that use a certificate fetch their ingress
 // configuration again.
 func (s *Service) certificateChanged(tx *store.Tx, name string) error {
-	const users = `(
+	const nodesUsingCert = `(
 		SELECT d.node_id FROM deployments d WHERE ` + deployment.IsActive + `
 			AND d.revision_id IN (SELECT revision_id FROM revision_hosts WHERE certificate = %s))`
-	tables, err := queryTables(tx, `n.ingress AND n.id IN `+fmt.Sprintf(users, "$1"), name)
+	tables, err := queryTables(tx, `n.ingress AND n.id IN `+fmt.Sprintf(nodesUsingCert, "$1"), name)
 	if err != nil {
 		return err
 	}
@@ -204,7 +205,7 @@ func (s *Service) certificateChanged(tx *store.Tx, name string) error {
 			}
 		}
 	}
-	return s.bumpCursors(tx, `ingress AND id IN `+fmt.Sprintf(users, "$2"), name)
+	return s.bumpCursors(tx, `ingress AND id IN `+fmt.Sprintf(nodesUsingCert, "$2"), name)
 }
 
 // ListCertificates implements [api.ListCertificates].

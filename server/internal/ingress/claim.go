@@ -58,8 +58,8 @@ func queryClaims(tx *store.Tx, condition string, args ...any) ([]api.AppRoute, e
 	return slices.Concat(routes...), err
 }
 
-// owners returns the first claim of each route.
-func owners(claims []api.AppRoute) (owned []api.AppRoute) {
+// winningClaims returns the first claim of each route.
+func winningClaims(claims []api.AppRoute) (owned []api.AppRoute) {
 	seen := map[string]bool{}
 	for _, c := range claims {
 		if !seen[c.Key()] {
@@ -95,23 +95,24 @@ func (s *Service) Claim(tx *store.Tx, r revision.Revision) (warnings []string, e
 		return nil, err
 	}
 	byHost := map[string][]api.AppRoute{}
-	for _, c := range owners(claims) {
+	for _, c := range winningClaims(claims) {
 		byHost[c.Host] = append(byHost[c.Host], c)
 	}
-	var mixed []string
+	var mixedTLSHosts []string
 	for _, route := range routes {
-		if differs, err := checkClaim(tx.CallerContext(), route, byHost[route.Host]); err != nil {
+		if tlsDiffers, err := checkClaim(tx.CallerContext(), route, byHost[route.Host]); err != nil {
 			return nil, err
-		} else if differs && !slices.Contains(mixed, route.Host) {
-			mixed = append(mixed, route.Host)
+		} else if tlsDiffers && !slices.Contains(mixedTLSHosts, route.Host) {
+			mixedTLSHosts = append(mixedTLSHosts, route.Host)
 		}
 		if err := checkAccess(tx.CallerContext(), route, byHost); err != nil {
 			return nil, err
 		}
 	}
-	if len(mixed) > 0 {
+	if len(mixedTLSHosts) > 0 {
 		warnings = append(warnings, fmt.Sprintf("other apps have different TLS settings for %s; "+
-			"deploy them with the same settings, because a node can use only one per host", api.Abbreviate(mixed)))
+			"deploy them with the same settings, because a node can use only one per host",
+			api.Abbreviate(mixedTLSHosts)))
 	}
 	return warnings, nil
 }
@@ -153,7 +154,7 @@ func indexRoutes(tx *store.Tx, revisionID string, routes []api.AppRoute) error {
 // Apps that share a host cannot all change their TLS settings at once. An admin
 // may therefore change them in one app, and anyone may then update the others to
 // match.
-func checkClaim(ctx context.Context, r api.AppRoute, existing []api.AppRoute) (differs bool, err error) {
+func checkClaim(ctx context.Context, r api.AppRoute, existing []api.AppRoute) (tlsDiffers bool, err error) {
 	var other api.AppRoute
 	var hasHost, matchesOtherApp bool
 	for _, e := range existing {
@@ -166,11 +167,11 @@ func checkClaim(ctx context.Context, r api.AppRoute, existing []api.AppRoute) (d
 		case e.SameTLS(r.Route):
 			matchesOtherApp = true
 		default:
-			other, differs = e, true
+			other, tlsDiffers = e, true
 		}
 	}
-	if !differs || matchesOtherApp || hasHost && auth.HasScope(ctx, api.ScopeAdmin) {
-		return differs, nil
+	if !tlsDiffers || matchesOtherApp || hasHost && auth.HasScope(ctx, api.ScopeAdmin) {
+		return tlsDiffers, nil
 	}
 	setting := "tls: " + string(other.TLS)
 	if other.Certificate != "" {

@@ -13,15 +13,15 @@ import (
 
 func TestConflictNamesTheOwner(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.must(f.plan("blog", "b", root)) // claims nothing
-		f.deploy("shop", "a", root)
+		f.must(f.plan("blog", "b", rootRoute)) // claims nothing
+		f.deploy("shop", "a", rootRoute)
 		same := api.Route{Host: "SHOP.example.com.", Path: "/"}
 		f.wantError(errorOf(f.plan("blog", "b", same)), api.RouteConflict, "app shop")
 		f.wantError(errorOf(f.tryDeploy("blog", "b", same)), api.RouteConflict, "app shop")
 		f.deploy("blog", "b", api.Route{Host: host, Path: "/blog"})
 
 		payload, err := json.Marshal(api.DeployPayload{
-			DeploymentID: "dep_1", AppID: "app_1", App: "raw", Revision: 1, Spec: *definition("a", root).Spec,
+			DeploymentID: "dep_1", AppID: "app_1", App: "raw", Revision: 1, Spec: *definition("a", rootRoute).Spec,
 		})
 		f.must(payload, err)
 		_, err = f.Commands.Send(f.ctx, api.SendCommandRequest{Node: "a", Kind: "deploy", Payload: payload})
@@ -40,7 +40,7 @@ func TestConcurrentClaimsHaveOneWinner(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range 6 {
 			wg.Go(func() {
-				if _, err := f.tryDeploy(fmt.Sprint("app-", i), []string{"a", "b"}[i%2], root); err != nil {
+				if _, err := f.tryDeploy(fmt.Sprint("app-", i), []string{"a", "b"}[i%2], rootRoute); err != nil {
 					f.wantError(err, api.RouteConflict, host)
 				}
 			})
@@ -62,15 +62,15 @@ func TestAppsCannotUseServerHostnames(t *testing.T) {
 
 func TestRouteIsReservedWhileRevisionMayRun(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.finish(f.deploy("broken", "a", root), api.OutcomeFailed)
-		f.install("shop", "a", root)
+		f.finish(f.deploy("broken", "a", rootRoute), api.OutcomeFailed)
+		f.install("shop", "a", rootRoute)
 
 		drop := f.deploy("shop", "a")
-		f.wantError(errorOf(f.plan("blog", "a", root)), api.RouteConflict, "app shop")
+		f.wantError(errorOf(f.plan("blog", "a", rootRoute)), api.RouteConflict, "app shop")
 		f.finish(drop, api.OutcomeFailed)
-		f.wantError(errorOf(f.plan("blog", "a", root)), api.RouteConflict, "app shop")
+		f.wantError(errorOf(f.plan("blog", "a", rootRoute)), api.RouteConflict, "app shop")
 		f.install("shop", "a")
-		f.install("blog", "a", root)
+		f.install("blog", "a", rootRoute)
 
 		removal, err := f.Apps.Delete(f.ctx, api.DeleteAppRequest{App: "blog"})
 		f.must(removal, err)
@@ -83,23 +83,23 @@ func TestRouteIsReservedWhileRevisionMayRun(t *testing.T) {
 
 func TestOfflineNodeDoesNotReserveRemovedRoute(t *testing.T) {
 	eachDB(t, func(_ *testing.T, f *fixture) {
-		f.install("shop", "", root)
+		f.install("shop", "", rootRoute)
 		f.onlyOnline()
-		f.wantError(errorOf(f.plan("blog", "b", root)), api.RouteConflict, "app shop")
+		f.wantError(errorOf(f.plan("blog", "b", rootRoute)), api.RouteConflict, "app shop")
 		f.onlyOnline(f.b)
 		f.install("shop", "")
-		f.install("blog", "b", root)
+		f.install("blog", "b", rootRoute)
 
 		// Node a returns with the old revision, which does not regain the route.
 		f.onlyOnline(f.a, f.b)
 		f.wantEqual("routes of shop", f.list(api.ListRoutesRequest{App: "shop"}), []api.RouteSummary{})
-		f.wantError(errorOf(f.plan("shop", "a", root)), api.RouteConflict, "app blog")
-		f.install("blog", "", root)
+		f.wantError(errorOf(f.plan("shop", "a", rootRoute)), api.RouteConflict, "app blog")
+		f.install("blog", "", rootRoute)
 		f.wantRoutes("blog shop.example.com/ acme")
 
 		f.onlyOnline()
 		f.must(f.Apps.Delete(f.ctx, api.DeleteAppRequest{App: "blog"}))
-		f.must(f.plan("wiki", "a", root))
+		f.must(f.plan("wiki", "a", rootRoute))
 	})
 }
 
@@ -108,7 +108,7 @@ func TestChangingTLSOfASharedHost(t *testing.T) {
 		plainRoot := api.Route{Host: host, TLS: api.TLSNone}
 		plainBlog := api.Route{Host: host, Path: "/blog", TLS: api.TLSNone}
 		admin, deployer := f.ctx, servertest.Operator(t, api.ScopeDeploy)
-		f.install("shop", "a", root)
+		f.install("shop", "a", rootRoute)
 		f.wantError(errorOf(f.plan("blog", "a", plainBlog)), api.RouteConflict, "app shop serves")
 		f.ctx = deployer
 		f.must(f.plan("shop", "a", plainRoot)) // the host is not shared yet
@@ -128,8 +128,8 @@ func TestChangingTLSOfASharedHost(t *testing.T) {
 
 func TestAdoptingOrphanedDeploymentReservesRoutes(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.must(f.upload(host))
-		d := f.deploy("shop", "a", custom).Items[0]
+		f.must(f.uploadCertificate(host))
+		d := f.deploy("shop", "a", customCertRoute).Items[0]
 		data := f.a.AckSecrets(t, d.CommandID).RecoveryData
 		for _, table := range []string{"rollout_nodes", "rollouts", "deployments", "revisions", "apps"} {
 			f.Exec(t, `DELETE FROM `+table)
@@ -140,7 +140,7 @@ func TestAdoptingOrphanedDeploymentReservesRoutes(t *testing.T) {
 			App:              "shop", RecoveryData: data,
 		}}}))
 
-		rival := f.deploy("blog", "b", root)
+		rival := f.deploy("blog", "b", rootRoute)
 		f.wantError(errorOf(f.Apps.Adopt(f.ctx, api.AdoptOrphanRequest{ID: d.ID})), api.RouteConflict, "app blog")
 		f.finish(rival, api.OutcomeFailed)
 		f.wantNudge(f.a, func() {
@@ -150,13 +150,13 @@ func TestAdoptingOrphanedDeploymentReservesRoutes(t *testing.T) {
 		})
 		f.wantRoutes("shop shop.example.com/ custom")
 		f.onlyOnline(f.b)
-		f.wantError(errorOf(f.plan("blog", "b", root)), api.RouteConflict, "app shop")
+		f.wantError(errorOf(f.plan("blog", "b", rootRoute)), api.RouteConflict, "app shop")
 	})
 }
 
 func TestNewRouteRequiresAccessToTheAppsOfItsHost(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.install("shop", "a", root, api.Route{Host: "*.example.com", TLS: api.TLSNone})
+		f.install("shop", "a", rootRoute, api.Route{Host: "*.example.com", TLS: api.TLSNone})
 		limited := servertest.Operator(t, api.ScopeDeploy, "blog")
 		for _, r := range []api.Route{{Host: "login.example.com"}, {Host: host, Path: "/login"}} {
 			f.ctx = limited

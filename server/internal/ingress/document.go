@@ -44,7 +44,7 @@ func (s *Service) buildDocument(tx *store.Tx, caller auth.Caller, seq int64) (d 
 	if err := tx.QueryRow(`SELECT routes_cursor FROM nodes WHERE id = $1`, caller.Node).Scan(&d.Cursor); err != nil {
 		return d, fmt.Errorf("read routes cursor: %w", err)
 	}
-	if d.Paused, err = isPaused(tx); err != nil || !p.settings.Enabled {
+	if d.Paused, err = isFleetPaused(tx); err != nil || !p.settings.Enabled {
 		return d, err
 	}
 	t, err := getTable(tx, caller.Node)

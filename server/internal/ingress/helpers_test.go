@@ -19,10 +19,10 @@ import (
 const host = "shop.example.com"
 
 var (
-	enabled = api.IngressSettings{Enabled: true}
-	serving = &api.IngressHealth{Ready: true, Reason: api.IngressServing}
-	root    = api.Route{Host: host}
-	custom  = api.Route{Host: host, Certificate: "site"}
+	enabled         = api.IngressSettings{Enabled: true}
+	serving         = &api.IngressHealth{Ready: true, Reason: api.IngressServing}
+	rootRoute       = api.Route{Host: host}
+	customCertRoute = api.Route{Host: host, Certificate: "site"}
 )
 
 // fixture is a server with the online nodes a and b. Only a has ingress enabled.
@@ -129,7 +129,7 @@ func (f *fixture) install(app, nodeName string, routes ...api.Route) []string {
 	return res.Warnings
 }
 
-func (f *fixture) upload(hosts ...string) (api.Certificate, error) {
+func (f *fixture) uploadCertificate(hosts ...string) (api.Certificate, error) {
 	return f.Ingress.PutCertificate(f.ctx, servertest.Certificate(f.t, f.Clock.Now(), hosts...))
 }
 

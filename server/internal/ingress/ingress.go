@@ -49,8 +49,8 @@ type proxy struct {
 	reported     *api.IngressSettings // nil if there is no report since the last restore
 }
 
-// applied reports whether the node's last report is for its current settings.
-func (p proxy) applied() bool {
+// settingsApplied reports whether the node's last report is for its current settings.
+func (p proxy) settingsApplied() bool {
 	if p.reported == nil {
 		return false
 	}
@@ -112,13 +112,14 @@ func (s *Service) describe(tx *store.Tx, ref string) (res api.NodeIngress, err e
 		return res, err
 	}
 	res = api.NodeIngress{
-		Node: n.Name, Settings: p.settings, Applied: p.applied(), Proxy: report.Proxy, InternalCA: report.InternalCA,
+		Node: n.Name, Settings: p.settings, Applied: p.settingsApplied(),
+		Proxy: report.Proxy, InternalCA: report.InternalCA,
 	}
 	// The health in heartbeats is not used, because it may be for other settings.
 	if res.Applied && p.settings.Enabled && n.Presence != api.Offline {
 		res.Health = report.Health
 	}
-	res.Paused, err = isPaused(tx)
+	res.Paused, err = isFleetPaused(tx)
 	return res, err
 }
 

@@ -24,8 +24,8 @@ func TestNodeRequirements(t *testing.T) {
 		enable := api.PutNodeIngressRequest{Node: "b", IngressSettings: enabled}
 		f.b.Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{Capabilities: []string{api.CapabilityAppServices}}})
 		f.wantError(errorOf(f.Ingress.Put(f.ctx, enable)), api.CapabilityMissing, "upgrade")
-		f.wantError(errorOf(f.plan("shop", "b", root)), api.CapabilityMissing, "ingress")
-		plan, err := f.plan("shop", "", root)
+		f.wantError(errorOf(f.plan("shop", "b", rootRoute)), api.CapabilityMissing, "ingress")
+		plan, err := f.plan("shop", "", rootRoute)
 		f.must(plan, err)
 		f.wantEqual("scheduled nodes", plan.Nodes, []string{"a"})
 
@@ -61,11 +61,11 @@ func TestHealthIsReportedOnlyForAppliedSettings(t *testing.T) {
 func TestNodeIsNotifiedWhenRoutesChange(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		var res api.DeployAppResponse
-		f.wantNudge(f.a, func() { res = f.deploy("shop", "", root) })
+		f.wantNudge(f.a, func() { res = f.deploy("shop", "", rootRoute) })
 		f.wantContains("warnings", res.Warnings, "`beckon node set b --ingress`")
 		before := f.cursor(f.a)
 		f.finish(res, api.OutcomeSucceeded)
-		f.install("shop", "", root)
+		f.install("shop", "", rootRoute)
 		f.install("worker", "")
 		f.wantEqual("cursor after deploys that change no route", f.cursor(f.a), before)
 		f.wantEqual("cursor without ingress", f.b.Heartbeat(t, api.HeartbeatRequest{}).Cursors.Routes, (*int64)(nil))
@@ -106,12 +106,12 @@ func TestDocumentSizeLimit(t *testing.T) {
 func TestCertificateLifecycle(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.b.PutIngress(t, enabled)
-		f.wantError(errorOf(f.plan("shop", "a", custom)), api.Invalid, "does not exist")
+		f.wantError(errorOf(f.plan("shop", "a", customCertRoute)), api.Invalid, "does not exist")
 		wildcard := api.Route{Host: "*.example.com", Certificate: "site"}
-		f.must(f.upload(host))
+		f.must(f.uploadCertificate(host))
 		f.wantError(errorOf(f.plan("shop", "a", wildcard)), api.Invalid, "does not cover")
-		f.must(f.upload(wildcard.Host))
-		f.install("shop", "a", custom, wildcard)
+		f.must(f.uploadCertificate(wildcard.Host))
+		f.install("shop", "a", customCertRoute, wildcard)
 
 		now := f.Clock.Now()
 		renewed, mismatched := servertest.Certificate(t, now, wildcard.Host), servertest.Certificate(t, now, host)
@@ -139,7 +139,7 @@ func TestCertificateLifecycle(t *testing.T) {
 		f.wantEqual("apps", page.Items[0].Apps, []string{"shop"})
 		remove := api.DeleteCertificateRequest{Name: "site"}
 		f.wantError(errorOf(f.Ingress.DeleteCertificate(f.ctx, remove)), api.CertificateInUse, "shop")
-		f.install("shop", "a", root)
+		f.install("shop", "a", rootRoute)
 		f.must(f.Ingress.DeleteCertificate(f.ctx, remove))
 		f.wantEqual("stored keys", f.Count(t, `FROM vault WHERE id LIKE 'certificate/%'`), 0)
 		f.wantError(errorOf(f.Apps.Rollback(f.ctx, api.RollbackAppRequest{App: "shop"})), api.Invalid, "does not exist")
@@ -148,7 +148,7 @@ func TestCertificateLifecycle(t *testing.T) {
 
 func TestRestorePausesIngressChanges(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.install("shop", "a", root)
+		f.install("shop", "a", rootRoute)
 		f.a.ReportIngress(t, reportOf(api.RouteActive, ""))
 		before := f.cursor(f.a)
 		f.must(nil, f.Store.Update(f.ctx, func(tx *store.Tx) error {
@@ -167,7 +167,7 @@ func TestRestorePausesIngressChanges(t *testing.T) {
 		f.wantEqual("differences", diff.Items, []api.Difference{{NodeID: f.b.ID, Node: "b", NodeApp: api.NodeApp{
 			Action: api.PlacementUpdate, Reason: "ingress is enabled on :80 and :443, but will be disabled",
 		}}})
-		if c, err := f.upload(host); err != nil || !c.Paused {
+		if c, err := f.uploadCertificate(host); err != nil || !c.Paused {
 			t.Errorf("PutCertificate() = %+v, %v; want it paused", c, err)
 		}
 

@@ -70,8 +70,8 @@ func Summaries(tx *store.Tx, appName string) ([]api.RouteSummary, error) {
 	all, err := store.Cached(tx, "route status", func() (map[string]status, error) {
 		return queryStatus(tx, `n.ingress`)
 	})
-	const unserved = "no node with this route has ingress enabled; run `beckon node set NODE --ingress`"
-	return summarize(owners(claims), all, unserved, tx.Now), err
+	const unservedMessage = "no node with this route has ingress enabled; run `beckon node set NODE --ingress`"
+	return summarize(winningClaims(claims), all, unservedMessage, tx.Now), err
 }
 
 func nodeSummaries(tx *store.Tx, ref string) ([]api.RouteSummary, error) {
@@ -84,8 +84,8 @@ func nodeSummaries(tx *store.Tx, ref string) ([]api.RouteSummary, error) {
 		return nil, err
 	}
 	all, err := queryStatus(tx, `n.ingress AND n.id = $1`, n.ID)
-	unserved := fmt.Sprintf("ingress is not enabled; run `beckon node set %s --ingress`", n.Name)
-	return summarize(t.routes, all, unserved, tx.Now), err
+	unservedMessage := fmt.Sprintf("ingress is not enabled; run `beckon node set %s --ingress`", n.Name)
+	return summarize(t.routes, all, unservedMessage, tx.Now), err
 }
 
 // status is the combined status of a route on its nodes.
@@ -123,7 +123,7 @@ func queryStatus(tx *store.Tx, condition string, args ...any) (map[string]status
 		}
 		for _, route := range tables[p.nodeID].routes {
 			key := statusKey(route)
-			all[key] = all[key].with(p, route, r.routeStatus(p, route, tx.Now), r.Certificates[route.Host])
+			all[key] = all[key].withNode(p, route, r.routeStatus(p, route, tx.Now), r.Certificates[route.Host])
 		}
 	}
 	return all, rows.Err()
@@ -168,9 +168,9 @@ func (r report) routeStatus(p proxy, route api.AppRoute, now time.Time) routeSta
 	return s
 }
 
-// with returns s combined with one more node's status. c is the zero value if
+// withNode returns s combined with one more node's status. c is the zero value if
 // the node reported no certificate.
-func (s status) with(p proxy, route api.AppRoute, r routeStatus, c api.CertificateStatus) status {
+func (s status) withNode(p proxy, route api.AppRoute, r routeStatus, c api.CertificateStatus) status {
 	if s.nodes++; s.nodes == 1 {
 		s.settings, s.route = p.settings, route
 		if p.reported != nil && p.reported.Enabled {
@@ -196,16 +196,16 @@ func isWorse(a, b api.CertificateStatus) bool {
 	return slices.Index(certificateStates, a.State) > slices.Index(certificateStates, b.State)
 }
 
-// summarize pairs each route with its status. unserved is the message for routes
+// summarize pairs each route with its status. unservedMessage is used for routes
 // that no node serves.
-func summarize(routes []api.AppRoute, all map[string]status, unserved string, now time.Time) []api.RouteSummary {
+func summarize(routes []api.AppRoute, all map[string]status, unservedMessage string, now time.Time) []api.RouteSummary {
 	items := make([]api.RouteSummary, len(routes))
 	for i, r := range routes {
 		s, ok := all[statusKey(r)]
 		if ok {
 			r = s.route
 		} else {
-			s.routeStatus = routeStatus{api.RoutePending, unserved}
+			s.routeStatus = routeStatus{api.RoutePending, unservedMessage}
 		}
 		if c := s.certificate; c != nil && c.ExpiresAt != nil && now.After(*c.ExpiresAt) {
 			s.certificate = new(*c) // copy c, which the cache shares

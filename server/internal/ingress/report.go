@@ -18,8 +18,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// maxName limits issuers, host names and proxy versions, in bytes.
-const maxName = 255
+// maxNameBytes limits issuers, host names and proxy versions, in bytes.
+const maxNameBytes = 255
 
 // The states that a node may report, from best to worst.
 var (
@@ -97,7 +97,7 @@ func newReport(req api.IngressReport, routes []api.AppRoute) (r report) {
 	h := *cmp.Or(req.Health, &api.IngressHealth{Reason: api.IngressStarting})
 	h.Reason, h.Message = api.IngressReason(sanitize(string(h.Reason), 40)), sanitize(h.Message, api.MaxMessage)
 	r = report{
-		Health: &h, Proxy: sanitize(req.Proxy, maxName), InternalCA: sanitizeCA(req.InternalCA),
+		Health: &h, Proxy: sanitize(req.Proxy, maxNameBytes), InternalCA: sanitizeCA(req.InternalCA),
 		Routes: map[string]routeStatus{}, Certificates: map[string]api.CertificateStatus{},
 	}
 	keys, usesTLS := map[string]bool{}, map[string]bool{}
@@ -111,7 +111,7 @@ func newReport(req api.IngressReport, routes []api.AppRoute) (r report) {
 		}
 	}
 	for _, c := range req.Certificates {
-		c.Issuer, c.Error = sanitize(c.Issuer, maxName), sanitize(c.Error, api.MaxRouteMessage)
+		c.Issuer, c.Error = sanitize(c.Issuer, maxNameBytes), sanitize(c.Error, api.MaxRouteMessage)
 		c.ExpiresAt = store.Time(max(0, store.Millis(c.ExpiresAt)))
 		if c.ExpiresAt != nil && c.ExpiresAt.Year() > 9999 { // cannot be encoded
 			c.ExpiresAt = nil

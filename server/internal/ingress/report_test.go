@@ -18,7 +18,7 @@ func TestListRoutesShowsTheWorstStatus(t *testing.T) {
 			f.wantContains("status", fmt.Sprintf("%s %d/%d: %s.", r.State, r.ActiveNodes, r.Nodes, r.Message), want)
 			return r
 		}
-		f.install("shop", "", root)
+		f.install("shop", "", rootRoute)
 		f.wantEqual("URL", check("", "pending 0/1: waiting for node a").URL, "https://"+host)
 		check("b", "pending 0/0: ingress is not enabled")
 		f.b.PutIngress(t, api.IngressSettings{Enabled: true, HTTPSAddress: ":8443"})
@@ -43,7 +43,7 @@ func TestListRoutesShowsTheWorstStatus(t *testing.T) {
 
 func TestNodeReportsAreSanitized(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.install("shop", "a", root)
+		f.install("shop", "a", rootRoute)
 		f.b.PutIngress(t, enabled)
 		f.install("blog", "b", api.Route{Host: "blog.example.com"})
 		list := func() api.RouteSummary { return f.list(api.ListRoutesRequest{App: "shop"})[0] }
@@ -75,7 +75,7 @@ func TestNodeReportsAreSanitized(t *testing.T) {
 func TestOnlyNotableChangesAreEvents(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		hosts := []string{host, "www.example.com", "shop.localhost"}
-		f.install("shop", "a", root, api.Route{Host: hosts[1]}, api.Route{Host: hosts[2]})
+		f.install("shop", "a", rootRoute, api.Route{Host: hosts[1]}, api.Route{Host: hosts[2]})
 		f.Exec(t, `DELETE FROM events`)
 		for _, c := range []api.CertificateStatus{
 			{State: api.CertPending},

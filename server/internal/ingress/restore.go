@@ -10,7 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-func isPaused(tx *store.Tx) (bool, error) {
+func isFleetPaused(tx *store.Tx) (bool, error) {
 	since, err := fleetpause.Since(tx)
 	return !since.IsZero(), err
 }
@@ -34,7 +34,7 @@ func (s *Service) FleetResumed(tx *store.Tx) error { return s.bumpCursors(tx, `T
 // Differences returns the nodes whose reported and stored settings differ.
 func Differences(tx *store.Tx) (items []api.Difference, err error) {
 	proxies, err := queryProxies(tx, `i.reported_settings NOT IN ('', i.settings)`)
-	for _, p := range slices.DeleteFunc(proxies, proxy.applied) {
+	for _, p := range slices.DeleteFunc(proxies, proxy.settingsApplied) {
 		reason := "the node's ingress settings differ from the stored ones and will be replaced"
 		if actual, desired := describeSettings(*p.reported), describeSettings(p.settings); actual != desired {
 			reason = fmt.Sprintf("ingress is %s, but will be %s", actual, desired)

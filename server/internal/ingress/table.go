@@ -67,7 +67,7 @@ func (t *table) checkSize(tx *store.Tx, nodeName string) error {
 	if err != nil {
 		return fmt.Errorf("encode routes: %w", err)
 	}
-	size := len(data) + bytes.Count(data, []byte(`"`)) // an envelope escapes quotes
+	size := len(data) + bytes.Count(data, []byte(`"`)) // the signed response embeds the JSON as a string
 	for _, name := range t.certificates {
 		var n int
 		err := tx.QueryRow(`SELECT COALESCE(MAX(size_bytes), 0) FROM certificates WHERE name = $1`, name).Scan(&n)

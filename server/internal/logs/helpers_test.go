@@ -150,7 +150,8 @@ func (f *fixture) node(name string) *fakeNode {
 	return &fakeNode{f.Join(f.t, name), f.t, map[string]int64{}}
 }
 
-// leases returns the node's history and follow leases.
+// leases returns the node's log requests: history leases ask for existing lines,
+// and follow leases for new ones.
 func (n *fakeNode) leases() (history, follow []api.LogLease) {
 	n.t.Helper()
 	synctest.Wait()

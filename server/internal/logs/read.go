@@ -16,8 +16,9 @@ import (
 )
 
 const (
-	// nodeTimeout is how long to wait for history from an online node. It
-	// allows for an agent that only discovers the lease at its next heartbeat.
+	// nodeTimeout is how long to wait for history (existing log lines) from an
+	// online node. It allows for an agent that only discovers the lease (the
+	// request for its logs) at its next heartbeat.
 	nodeTimeout = 20 * time.Second
 	// checkInterval is how often a reader checks for new or unresponsive nodes.
 	checkInterval = 2 * time.Second

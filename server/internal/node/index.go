@@ -17,10 +17,10 @@ import (
 // functions differ between databases.
 type indexEntry struct {
 	presence.Stored
-	sortKey string
-	status  api.NodeStatus
-	text    string // name and hostname in lowercase
-	labels  string // compact JSON
+	sortKey    string
+	status     api.NodeStatus
+	searchText string // name and hostname in lowercase
+	labels     string // compact JSON
 }
 
 // loadIndex returns the nodes that are not deleted, in list order. The result is
@@ -38,7 +38,7 @@ func loadIndex(tx *store.Tx) ([]indexEntry, error) {
 			var seen int64
 			err = row.Scan(&e.ID, &name, &hostname, &e.status, &e.labels, &e.Online, &seen)
 			e.LastSeen, e.sortKey = store.Time(seen), name+" "+e.ID
-			e.text = strings.ToLower(name + "\x00" + hostname)
+			e.searchText = strings.ToLower(name + "\x00" + hostname)
 			return e, err
 		})
 		slices.SortFunc(index, func(a, b indexEntry) int { return cmp.Compare(a.sortKey, b.sortKey) })
@@ -62,7 +62,7 @@ func (s *Service) search(tx *store.Tx, req api.ListNodesRequest) (ids []string, 
 		for i := 0; i < len(index) && len(ids) <= req.PageLimit(); i++ {
 			switch e := &index[i]; {
 			case req.Status != "" && e.status != req.Status,
-				!strings.Contains(e.text, text),
+				!strings.Contains(e.searchText, text),
 				req.Joined && !e.status.Joined(),
 				e.sortKey <= req.After,
 				slices.ContainsFunc(labels, e.lacksLabel),
