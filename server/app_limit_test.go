@@ -27,9 +27,10 @@ func TestAppLimitedTokenOnEveryRoute(t *testing.T) {
 		}
 		const spec = `{"spec": {"services": {"web": {"image": "x", "pull_policy": "never"}}}}`
 		var other api.DeployAppResponse
-		asCI("POST", "/api/v1/apps/shop/deployments", routedSpec("shop", "node-1")).
+		asCI("POST", "/api/v1/apps/shop/deployments", deployBodyWithRoute("shop", "node-1")).
 			decode(t, 201, new(api.DeployAppResponse))
-		s.asAdmin("POST", "/api/v1/apps/payroll/deployments", routedSpec("payroll", "node-1")).decode(t, 201, &other)
+		s.asAdmin("POST", "/api/v1/apps/payroll/deployments", deployBodyWithRoute("payroll", "node-1")).
+			decode(t, 201, &other)
 		s.send(s.client(true, agent), "POST", s.agentURL+api.PostReport.Path,
 			`{"volumes": [{"app": "shop", "key": "data"}, {"app": "payroll", "key": "data"}]}`,
 			http.Header{api.HeaderProtocol: {"1"}, api.HeaderAgentSession: {"e1.1.r1"}}).decode(t, 200, &struct{}{})

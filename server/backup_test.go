@@ -312,16 +312,16 @@ func TestRestoreReplacesExistingData(t *testing.T) {
 	}
 	var later api.CreatedJoinToken
 	s.asAdmin("POST", "/api/v1/join-tokens", `{}`).decode(t, 201, &later)
-	killed := Config{DataDir: durabletest.Copy(t, s.cfg.DataDir)} // includes the write-ahead log, as after a crash
-	before := durabletest.Files(t, killed.DataDir)
+	crashed := Config{DataDir: durabletest.Copy(t, s.cfg.DataDir)} // includes the write-ahead log, as after a crash
+	before := durabletest.Files(t, crashed.DataDir)
 	if before["beckon.db-wal"] == "" {
 		t.Fatal("copy has no write-ahead log")
 	}
-	_, err = Restore(t.Context(), killed, bytes.NewReader(data), RestoreOptions{})
+	_, err = Restore(t.Context(), crashed, bytes.NewReader(data), RestoreOptions{})
 	if !errors.Is(err, api.Conflict) || !strings.Contains(err.Error(), "--replace") {
 		t.Errorf("Restore() over existing data = %v, want a conflict that suggests --replace", err)
 	}
-	res, err := Restore(t.Context(), killed, bytes.NewReader(data), RestoreOptions{Replace: true})
+	res, err := Restore(t.Context(), crashed, bytes.NewReader(data), RestoreOptions{Replace: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -338,8 +338,8 @@ func TestRestoreReplacesExistingData(t *testing.T) {
 		!strings.Contains(res.AccessChanges[0].Summary, later.ID) || res.IncompleteReason != "" || res.Keys != "" {
 		t.Errorf("lost changes = %+v, want only the later join token", res.LostChanges)
 	}
-	wantHealthy(t, "restored", killed)
-	if st, _, err := openShared(t.Context(), killed); err != nil {
+	wantHealthy(t, "restored", crashed)
+	if st, _, err := openShared(t.Context(), crashed); err != nil {
 		t.Error(err)
 	} else {
 		n := 0
@@ -350,7 +350,7 @@ func TestRestoreReplacesExistingData(t *testing.T) {
 			t.Errorf("tokens created after the backup = %d, %v; want 0", n, err)
 		}
 	}
-	wantStarts(t, "restored", killed.DataDir)
+	wantStarts(t, "restored", crashed.DataDir)
 }
 
 // On a new machine, Restore uses an audit export to list the changes to

@@ -111,8 +111,8 @@ func TestServerStopsWhenAnotherTakesItsLock(t *testing.T) {
 	}
 }
 
-// markLegacy makes a database look as if a pre-release version had created it.
-const markLegacy = `UPDATE migrations SET name = '0001_init.sql' WHERE name LIKE '0001%'`
+// markLegacySQL makes a database look as if a pre-release version had created it.
+const markLegacySQL = `UPDATE migrations SET name = '0001_init.sql' WHERE name LIKE '0001%'`
 
 // wantLegacyRejected checks that the server and the maintenance commands reject
 // cfg's database without changing any file in its data directory.
@@ -143,7 +143,7 @@ func TestLegacySQLiteDatabaseIsLeftUntouched(t *testing.T) {
 	t.Parallel()
 	dir := populatedDataDir(t)
 	st := openUnchecked(t, "sqlite:"+filepath.Join(dir, backup.DatabaseFile))
-	execSQL(t, st, markLegacy)
+	execSQL(t, st, markLegacySQL)
 	crashed := durabletest.Copy(t, dir) // the change is still in the WAL
 	st.Close()
 	t.Run("after a crash", func(t *testing.T) { wantLegacyRejected(t, Config{DataDir: crashed}) })
@@ -168,7 +168,7 @@ func TestRestoreRejectsLegacyBackup(t *testing.T) {
 	dir := populatedDataDir(t)
 	target := durabletest.Copy(t, dir)
 	st := openUnchecked(t, "sqlite:"+filepath.Join(dir, backup.DatabaseFile))
-	execSQL(t, st, markLegacy)
+	execSQL(t, st, markLegacySQL)
 	var data bytes.Buffer
 	source := backup.Source{
 		Store: st, Blobs: blob.Dir(dir), Dir: dir, SecretKeyPath: filepath.Join(dir, backup.SecretKeyFile), Clock: time.Now,

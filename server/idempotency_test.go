@@ -19,15 +19,15 @@ func (s *testServer) sendWithKey(key, method, target, body string) response {
 	})
 }
 
-const stopWeb = `{"node": "web", "kind": "stop", "payload": {"app_id": "app_1", "app": "web"}}`
+const stopWebBody = `{"node": "web", "kind": "stop", "payload": {"app_id": "app_1", "app": "web"}}`
 
 func TestIdempotencyKeyReplaysResponse(t *testing.T) {
 	t.Parallel()
 	storetest.EachMigratedURL(t, func(t *testing.T, url string) {
 		s := startServer(t, Config{Database: url})
 		s.join("web")
-		first := s.sendWithKey("k1", "POST", "/api/v1/commands", stopWeb)
-		retry := s.sendWithKey("k1", "POST", "/api/v1/commands", stopWeb)
+		first := s.sendWithKey("k1", "POST", "/api/v1/commands", stopWebBody)
+		retry := s.sendWithKey("k1", "POST", "/api/v1/commands", stopWebBody)
 		if first.StatusCode != 201 || retry.StatusCode != 201 || string(first.body) != string(retry.body) ||
 			retry.Header.Get("Location") == "" || retry.Header.Get("Location") != first.Header.Get("Location") {
 			t.Errorf("responses = %d %s and %d %s, want identical 201s",
@@ -37,9 +37,9 @@ func TestIdempotencyKeyReplaysResponse(t *testing.T) {
 			t.Errorf("Idempotent-Replayed = %q then %q, want it only on the retry",
 				first.Header.Get("Idempotent-Replayed"), retry.Header.Get("Idempotent-Replayed"))
 		}
-		s.sendWithKey("k1", "POST", "/api/v1/commands", strings.Replace(stopWeb, "app_1", "app_2", 1)).
+		s.sendWithKey("k1", "POST", "/api/v1/commands", strings.Replace(stopWebBody, "app_1", "app_2", 1)).
 			wantError(t, "another body", api.IdempotencyKeyReused)
-		got := s.sendWithKey("k2", "POST", "/api/v1/commands", stopWeb)
+		got := s.sendWithKey("k2", "POST", "/api/v1/commands", stopWebBody)
 		if got.StatusCode != 201 || string(got.body) == string(first.body) {
 			t.Errorf("different key: got %d %s, want a new command", got.StatusCode, got.body)
 		}
@@ -54,8 +54,10 @@ func TestIdempotencyKeyReplaysResponse(t *testing.T) {
 		if got := s.sendWithKey("k3", "POST", "/api/v1/apps/later/deployments", `{}`); got.StatusCode != 201 {
 			t.Errorf("same key after a rejection: got %d %s, want 201", got.StatusCode, got.body)
 		}
-		s.sendWithKey(strings.Repeat("k", 256), "POST", "/api/v1/commands", stopWeb).wantError(t, "a long key", api.Invalid)
-		s.sendWithKey("\xff", "POST", "/api/v1/commands", stopWeb).wantError(t, "invalid UTF-8 in the key", api.Invalid)
+		s.sendWithKey(strings.Repeat("k", 256), "POST", "/api/v1/commands", stopWebBody).
+			wantError(t, "a long key", api.Invalid)
+		s.sendWithKey("\xff", "POST", "/api/v1/commands", stopWebBody).
+			wantError(t, "invalid UTF-8 in the key", api.Invalid)
 		s.sendWithKey("\xff", "DELETE", "/api/v1/join-tokens/x", ``).wantError(t, "invalid UTF-8 in the key", api.Invalid)
 	})
 }
@@ -70,7 +72,7 @@ func TestConcurrentRetriesTakeEffectOnce(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 16 {
 			wg.Go(func() {
-				got := s.sendWithKey("k1", "POST", "/api/v1/commands", stopWeb)
+				got := s.sendWithKey("k1", "POST", "/api/v1/commands", stopWebBody)
 				mu.Lock()
 				defer mu.Unlock()
 				if got.StatusCode == 201 {

@@ -11,8 +11,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
-// routedSpec returns the body of a deploy with one route for NAME.test.
-func routedSpec(name, nodeName string) string {
+// deployBodyWithRoute returns the body of a deploy with one route for NAME.test.
+func deployBodyWithRoute(name, nodeName string) string {
 	return fmt.Sprintf(`{"node": %q, "spec": {"services": {%q: {"image": "x", "pull_policy": "never",
 		"routes": [{"host": "%[2]s.test", "port": 80}]}}}}`, nodeName, name)
 }

@@ -78,7 +78,7 @@ func (s *testServer) populateFleet() {
 	const tokenBody = `{"name": "web", "auto_approve": true, "labels": {"site": "berlin", "a.b": "1", "a/b": "2"}}`
 	do("POST", "/api/v1/join-tokens", tokenBody, 201).decode(s.t, 201, &token)
 	_, certificate := s.joinWithToken(token.Token)
-	do("PUT", "/api/v1/apps/shop", routedSpec("shop", "web"), 201)
+	do("PUT", "/api/v1/apps/shop", deployBodyWithRoute("shop", "web"), 201)
 	do("PUT", "/api/v1/nodes/web/ingress", `{"enabled": true}`, 200)
 	var deployed api.DeployAppResponse
 	do("POST", "/api/v1/apps/shop/deployments", `{}`, 201).decode(s.t, 201, &deployed)

@@ -62,9 +62,9 @@ type mutationResult struct {
 	Items     []api.Deployment
 }
 
-// call sends an operator request, with param as the route's path parameter, and
+// checkRoute sends an operator request, with param as the route's path parameter, and
 // checks its audit entry and idempotency key.
-func (m *mutationChecker) call(method, route, param, body string) (result mutationResult) {
+func (m *mutationChecker) checkRoute(method, route, param, body string) (result mutationResult) {
 	m.t.Helper()
 	route = "/api/v1" + route
 	wantKeys := countRows(m.t, m.store, "idempotency_keys")
@@ -84,10 +84,10 @@ func (m *mutationChecker) call(method, route, param, body string) (result mutati
 }
 
 func (m *mutationChecker) checkEnrollmentRoutes() {
-	unused := m.call("POST", "/join-tokens", "", `{}`)
-	m.call("DELETE", "/join-tokens/{id}", unused.ID, "")
+	unused := m.checkRoute("POST", "/join-tokens", "", `{}`)
+	m.checkRoute("DELETE", "/join-tokens/{id}", unused.ID, "")
 
-	token := m.call("POST", "/join-tokens", "", `{"name": "db", "labels": {"role": "db"}}`)
+	token := m.checkRoute("POST", "/join-tokens", "", `{"name": "db", "labels": {"role": "db"}}`)
 	key, code := servertest.Key(m.t), seal.NewApprovalCode()
 	body, err := json.Marshal(api.JoinRequest{
 		Token:    token.Token,
@@ -100,7 +100,7 @@ func (m *mutationChecker) checkEnrollmentRoutes() {
 	m.wantAudited("POST "+api.Join.Path, func() response {
 		return m.send(m.client(false, nil), "POST", m.agentURL+api.Join.Path, string(body), nil)
 	})
-	m.call("POST", "/nodes/{node}/approve", "db", fmt.Sprintf(`{"code": %q}`, code))
+	m.checkRoute("POST", "/nodes/{node}/approve", "db", fmt.Sprintf(`{"code": %q}`, code))
 
 	_, certificate := m.join("leaving")
 	m.wantAudited("POST "+api.Leave.Path, func() response {
@@ -109,36 +109,36 @@ func (m *mutationChecker) checkEnrollmentRoutes() {
 }
 
 func (m *mutationChecker) checkCommandRoutes() {
-	queued := m.call("POST", "/commands", "", stopWeb)
-	m.call("POST", "/commands/{id}/cancel", queued.ID, `{}`)
-	acked := m.call("POST", "/commands", "", stopWeb)
+	queued := m.checkRoute("POST", "/commands", "", stopWebBody)
+	m.checkRoute("POST", "/commands/{id}/cancel", queued.ID, `{}`)
+	acked := m.checkRoute("POST", "/commands", "", stopWebBody)
 	execSQL(m.t, m.store, `UPDATE commands SET state = 'acked' WHERE id = $1`, acked.ID)
-	m.call("POST", "/commands/{id}/abandon", acked.ID, `{"reason": "test"}`)
+	m.checkRoute("POST", "/commands/{id}/abandon", acked.ID, `{"reason": "test"}`)
 
-	batch := m.call("POST", "/batches", "",
+	batch := m.checkRoute("POST", "/batches", "",
 		`{"labels": {"role": "db"}, "kind": "stop", "payload": {"app_id": "app_1", "app": "web"}}`)
 	execSQL(m.t, m.store, `UPDATE batches SET state = 'paused'`)
-	m.call("POST", "/batches/{id}/resume", batch.ID, `{}`)
-	m.call("POST", "/batches/{id}/cancel", batch.ID, `{}`)
+	m.checkRoute("POST", "/batches/{id}/resume", batch.ID, `{}`)
+	m.checkRoute("POST", "/batches/{id}/cancel", batch.ID, `{}`)
 }
 
 func (m *mutationChecker) checkAppRoutes(nodeID string) {
-	upload := m.call("PUT", "/files", "", "an archive")
-	m.call("DELETE", "/files/{id}", upload.ID, "")
+	upload := m.checkRoute("PUT", "/files", "", "an archive")
+	m.checkRoute("DELETE", "/files/{id}", upload.ID, "")
 
-	m.call("PUT", "/apps/{app}", "shop", `{"image": "shop:1", "node": "web"}`)
-	first := m.call("POST", "/apps/{app}/deployments", "shop", `{}`).Items[0]
+	m.checkRoute("PUT", "/apps/{app}", "shop", `{"image": "shop:1", "node": "web"}`)
+	first := m.checkRoute("POST", "/apps/{app}/deployments", "shop", `{}`).Items[0]
 	execSQL(m.t, m.store, `UPDATE revisions SET succeeded = TRUE`)
-	m.call("POST", "/apps/{app}/env", "shop", `{"set": {"A": "1"}}`)
-	m.call("POST", "/apps/{app}/start", "shop", `{}`)
-	m.call("POST", "/apps/{app}/restart", "shop", `{}`)
-	m.call("POST", "/apps/{app}/stop", "shop", `{}`)
-	m.call("POST", "/apps/{app}/rollback", "shop", `{"revision": 1}`)
-	m.call("POST", "/rollouts/{rollout}/pause", "shop", `{}`)
-	m.call("POST", "/rollouts/{rollout}/resume", "shop", `{}`)
-	m.call("POST", "/rollouts/{rollout}/cancel", "shop", `{}`)
-	m.call("POST", "/fleet/resume", "", `{}`)
-	m.call("DELETE", "/apps/{app}", "shop", "")
+	m.checkRoute("POST", "/apps/{app}/env", "shop", `{"set": {"A": "1"}}`)
+	m.checkRoute("POST", "/apps/{app}/start", "shop", `{}`)
+	m.checkRoute("POST", "/apps/{app}/restart", "shop", `{}`)
+	m.checkRoute("POST", "/apps/{app}/stop", "shop", `{}`)
+	m.checkRoute("POST", "/apps/{app}/rollback", "shop", `{"revision": 1}`)
+	m.checkRoute("POST", "/rollouts/{rollout}/pause", "shop", `{}`)
+	m.checkRoute("POST", "/rollouts/{rollout}/resume", "shop", `{}`)
+	m.checkRoute("POST", "/rollouts/{rollout}/cancel", "shop", `{}`)
+	m.checkRoute("POST", "/fleet/resume", "", `{}`)
+	m.checkRoute("DELETE", "/apps/{app}", "shop", "")
 
 	// Turn the first deployment into an orphan (running on the node but unknown to
 	// the server), as a restore would.
@@ -157,11 +157,11 @@ func (m *mutationChecker) checkAppRoutes(nodeID string) {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	m.call("DELETE", "/orphans/{id}", first.ID, "")
-	m.call("POST", "/orphans/{id}/adopt", first.ID, `{}`)
+	m.checkRoute("DELETE", "/orphans/{id}", first.ID, "")
+	m.checkRoute("POST", "/orphans/{id}/adopt", first.ID, `{}`)
 
 	execSQL(m.t, m.store, `INSERT INTO volumes VALUES ('vol_1', $1, 'shop', 'data', '', 0, FALSE, FALSE, 1)`, nodeID)
-	m.call("DELETE", "/volumes/{id}", "vol_1", "")
+	m.checkRoute("DELETE", "/volumes/{id}", "vol_1", "")
 }
 
 // checkPlanRoute checks that a plan, although it is a POST, leaves no audit entry.
@@ -176,39 +176,39 @@ func (m *mutationChecker) checkPlanRoute() {
 
 func (m *mutationChecker) checkAdminRoutes() {
 	certificate, _ := certificateBody(m.t)
-	m.call("PUT", "/certificates/{name}", "site", certificate)
-	m.call("DELETE", "/certificates/{name}", "site", "")
-	m.call("PUT", "/nodes/{node}/ingress", "web", `{"enabled": true}`)
-	m.call("PUT", "/settings", "", `{"log_level": "debug"}`)
-	m.call("PUT", "/nodes/{node}/settings", "web", `{"tier": 1}`)
-	m.call("POST", "/nodes/{node}/allow-signed", "web", `{"allow": true}`)
+	m.checkRoute("PUT", "/certificates/{name}", "site", certificate)
+	m.checkRoute("DELETE", "/certificates/{name}", "site", "")
+	m.checkRoute("PUT", "/nodes/{node}/ingress", "web", `{"enabled": true}`)
+	m.checkRoute("PUT", "/settings", "", `{"log_level": "debug"}`)
+	m.checkRoute("PUT", "/nodes/{node}/settings", "web", `{"tier": 1}`)
+	m.checkRoute("POST", "/nodes/{node}/allow-signed", "web", `{"allow": true}`)
 
-	m.call("POST", "/secrets/{secret}", "db", `{"values": {"PASSWORD": "x"}}`)
-	m.call("POST", "/secret-key", "", `{}`)
-	m.call("PUT", "/registry-logins/{host}", "registry.test", `{"username": "ci", "password": "x"}`)
-	m.call("DELETE", "/registry-logins/{host}", "registry.test", "")
-	m.call("PATCH", "/alert-rules/{kind}", "node_offline", `{"delay_s": 60}`)
-	m.call("PUT", "/alert-channels/{name}", "ops", `{"url": "ntfy://127.0.0.1:1/topic"}`)
-	m.call("POST", "/alert-channels/{name}/test", "ops", `{}`)
-	m.call("DELETE", "/alert-channels/{name}", "ops", "")
-	m.call("DELETE", "/secrets/{secret}", "db", "")
+	m.checkRoute("POST", "/secrets/{secret}", "db", `{"values": {"PASSWORD": "x"}}`)
+	m.checkRoute("POST", "/secret-key", "", `{}`)
+	m.checkRoute("PUT", "/registry-logins/{host}", "registry.test", `{"username": "ci", "password": "x"}`)
+	m.checkRoute("DELETE", "/registry-logins/{host}", "registry.test", "")
+	m.checkRoute("PATCH", "/alert-rules/{kind}", "node_offline", `{"delay_s": 60}`)
+	m.checkRoute("PUT", "/alert-channels/{name}", "ops", `{"url": "ntfy://127.0.0.1:1/topic"}`)
+	m.checkRoute("POST", "/alert-channels/{name}/test", "ops", `{}`)
+	m.checkRoute("DELETE", "/alert-channels/{name}", "ops", "")
+	m.checkRoute("DELETE", "/secrets/{secret}", "db", "")
 
-	grant := m.call("POST", "/access", "", `{"user": "deploy", "all_nodes": true, "key": "`+sshKey+`"}`)
-	m.call("DELETE", "/access/{grant}", grant.ID, "")
+	grant := m.checkRoute("POST", "/access", "", `{"user": "deploy", "all_nodes": true, "key": "`+sshKey+`"}`)
+	m.checkRoute("DELETE", "/access/{grant}", grant.ID, "")
 
 	m.wantAudited("POST "+api.CreateSignInLink.Path, func() response {
 		return m.asAdmin("POST", api.CreateSignInLink.Path, "")
 	})
 	_, sessionID := m.signIn(m.token)
-	m.call("DELETE", "/sessions/{id}", sessionID, "")
+	m.checkRoute("DELETE", "/sessions/{id}", sessionID, "")
 
-	m.call("POST", "/operator-tokens", "", `{"name": "ci", "scope": "read"}`)
-	m.call("DELETE", "/operator-tokens/{token}", "ci", "")
-	m.call("PATCH", "/nodes/{node}", "web", `{"set_labels": {"site": "a"}}`)
-	m.call("POST", "/nodes/{node}/revoke", "web", `{}`)
-	m.call("DELETE", "/nodes/{node}", "web", "")
-	m.call("POST", "/ca/stage", "", `{}`)
-	m.call("POST", "/ca/finish", "", `{"force": true}`)
+	m.checkRoute("POST", "/operator-tokens", "", `{"name": "ci", "scope": "read"}`)
+	m.checkRoute("DELETE", "/operator-tokens/{token}", "ci", "")
+	m.checkRoute("PATCH", "/nodes/{node}", "web", `{"set_labels": {"site": "a"}}`)
+	m.checkRoute("POST", "/nodes/{node}/revoke", "web", `{}`)
+	m.checkRoute("DELETE", "/nodes/{node}", "web", "")
+	m.checkRoute("POST", "/ca/stage", "", `{}`)
+	m.checkRoute("POST", "/ca/finish", "", `{"force": true}`)
 }
 
 func TestDeployAuditNamesPrivileges(t *testing.T) {

@@ -94,7 +94,7 @@ var sampleBodies = map[string][]string{
 	"PUT /api/v1/nodes/{node}/settings": {`{"tier": 1}`, `{"tier": 9}`},
 	"PUT /api/v1/settings":              {`{"log_level": "debug"}`, `{"log_level": "loud"}`},
 	"PUT /api/v1/apps/{app}":            {`{"image": "shop:1", "node": "web"}`, `{"image": ""}`, `{`},
-	"POST /api/v1/commands":             {strings.Replace(stopWeb, `"web"`, `"joined"`, 1), stopWeb},
+	"POST /api/v1/commands":             {strings.Replace(stopWebBody, `"web"`, `"joined"`, 1), stopWebBody},
 	"POST /api/v1/operator-tokens": {
 		`{"name": "ci", "scope": "read"}`, `{"name": "ops", "scope": "admin", "expires_in_s": 60}`, `{"name": "ci"}`,
 	},
@@ -203,7 +203,7 @@ func TestReadTokenCannotWriteOrSeeSecrets(t *testing.T) {
 		"nodes":           "web",
 		"apps":            "shop",
 		"secrets":         "db",
-		"commands":        create("POST", "/api/v1/commands", stopWeb).ID,
+		"commands":        create("POST", "/api/v1/commands", stopWebBody).ID,
 		"files":           create("PUT", "/api/v1/files", "an archive").ID,
 	}
 	var deployed api.DeployAppResponse

@@ -31,7 +31,7 @@ func TestListCursors(t *testing.T) {
 	s := startServer(t, Config{})
 	for _, name := range []string{"web", "db"} {
 		nodeID, _ := s.join(name)
-		s.asAdmin("PUT", "/api/v1/apps/"+name, routedSpec(name, "web"))
+		s.asAdmin("PUT", "/api/v1/apps/"+name, deployBodyWithRoute(name, "web"))
 		s.asAdmin("POST", "/api/v1/apps/"+name+"/deployments", `{}`)
 		s.asAdmin("POST", "/api/v1/secrets/"+name, `{"values": {"A": "1"}}`)
 		s.asAdmin("POST", "/api/v1/operator-tokens", `{"name": "`+name+`", "scope": "read"}`)

@@ -29,6 +29,8 @@ func TestServicesAreWired(t *testing.T) {
 			})
 		}
 	}
+	// A session ID is EPOCH.START_COUNT.RANDOM. A new epoch means that the agent lost
+	// its command journal.
 	agent := agentWithSession("e1.1.r1")
 	const capabilities = `"capabilities": ["app-services"]`
 	heartbeat := func(agent func(method, path, body string) response, extraFields string) (res api.HeartbeatResponse) {

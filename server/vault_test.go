@@ -22,6 +22,7 @@ func TestEncryptedDataSurvivesRekeyAndRestore(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{})
 	nodeID, _ := s.join("web")
+	// A node needs an encryption key to run an app that uses secrets.
 	execSQL(t, s.store, `UPDATE node_keys SET encryption_key = identity_key`)
 	var upload api.File
 	s.asAdmin("PUT", "/api/v1/files?encrypt=true", "canary-file").decode(t, 201, &upload)

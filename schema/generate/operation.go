@@ -179,7 +179,8 @@ func (d *docBuilder) successResponses(endpoint api.EndpointInfo) (out object) {
 	}
 	for _, status := range slices.Sorted(slices.Values(append([]int{endpoint.Status}, endpoint.AltStatuses...))) {
 		text := http.StatusText(status)
-		if doc := phrase(declaredName(endpoint.Response), d.source.types[declaredName(endpoint.Response)]); doc != "" {
+		if doc := uncapitalizedSummary(declaredName(endpoint.Response),
+			d.source.types[declaredName(endpoint.Response)]); doc != "" {
 			text += ": " + doc
 		}
 		if status == http.StatusAccepted {

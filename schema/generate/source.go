@@ -159,12 +159,12 @@ var docLink = regexp.MustCompile(`\[([A-Z][\w.]*)\]`)
 // summary returns the first sentence of a doc comment without its subject. For
 // example, "Join enrolls a node." becomes "Enrolls a node".
 func summary(name, text string) string {
-	first := phrase(name, text)
+	first := uncapitalizedSummary(name, text)
 	return strings.ToUpper(first[:min(1, len(first))]) + first[min(1, len(first)):]
 }
 
-// phrase is like summary but does not capitalize the result.
-func phrase(name, text string) string {
+// uncapitalizedSummary is like summary but does not capitalize the result.
+func uncapitalizedSummary(name, text string) string {
 	first, _, _ := strings.Cut(text+" ", ". ")
 	first = strings.TrimSuffix(strings.TrimSpace(strings.Split(first, "\n")[0]), ".")
 	for _, prefix := range []string{"A ", "An ", name + " ", "is ", "are "} {

@@ -38,9 +38,9 @@ const selectGrants = `
 		g.nodes, g.labels, g.all_nodes, g.created_at, g.expires_at, g.revoked
 	FROM grants g `
 
-// scan returns a function that scans a grant and derives its state at now. The
+// scanGrant returns a function that scans a grant and derives its state at now. The
 // grant's selector contains node IDs.
-func scan(now time.Time) func(store.Scanner) (api.Grant, error) {
+func scanGrant(now time.Time) func(store.Scanner) (api.Grant, error) {
 	return func(row store.Scanner) (g api.Grant, err error) {
 		var created, expires int64
 		var revoked bool
@@ -60,12 +60,12 @@ func scan(now time.Time) func(store.Scanner) (api.Grant, error) {
 	}
 }
 
-func list(tx *store.Tx, where string, args ...any) ([]api.Grant, error) {
+func queryGrants(tx *store.Tx, where string, args ...any) ([]api.Grant, error) {
 	rows, err := tx.Query(selectGrants+where, args...)
 	if err != nil {
 		return nil, fmt.Errorf("list grants: %w", err)
 	}
-	return store.Collect(rows, scan(tx.Now))
+	return store.Collect(rows, scanGrant(tx.Now))
 }
 
 // Fetch handles [api.GetAccess]. It returns the calling node's signed
@@ -83,7 +83,7 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 		if err != nil {
 			return fmt.Errorf("read access cursor: %w", err)
 		}
-		grants, err := list(tx, `
+		grants, err := queryGrants(tx, `
 			WHERE g.expires_at > $1 AND (g.all_nodes OR g.labels <> '{}' OR g.nodes LIKE '%' || $2 || '%')
 			ORDER BY g.id`, now.UnixMilli(), n.ID)
 		for _, g := range grants {
@@ -118,7 +118,7 @@ func (s *Service) List(ctx context.Context, req api.ListGrantsRequest) (page api
 			}
 			limit = math.MaxInt32 // labels are matched below, not in SQL
 		}
-		grants, err := list(tx, `
+		grants, err := queryGrants(tx, `
 			WHERE ($1 = '' OR g.id < $1) AND ($2 = '' OR g.local_user = $2) AND ($3 OR g.expires_at > $4)
 				AND ($5 = '' OR g.all_nodes OR g.labels <> '{}' OR g.nodes LIKE '%' || $5 || '%')
 			ORDER BY g.id DESC LIMIT $6`,

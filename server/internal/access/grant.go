@@ -43,7 +43,7 @@ func (s *Service) Create(ctx context.Context, req api.CreateGrantRequest) (creat
 		if err != nil {
 			return fmt.Errorf("store grant: %w", err)
 		}
-		grants, err := list(tx, `WHERE g.id = $1`, id)
+		grants, err := queryGrants(tx, `WHERE g.id = $1`, id)
 		if err != nil {
 			return err
 		}
@@ -90,7 +90,7 @@ func parseKey(text string) (ssh.PublicKey, string, error) {
 // checkSize rejects a grant that would make a node's access document too large.
 // It skips the per-node check in the common case that all grants together fit.
 func checkSize(tx *store.Tx, added api.Grant) error {
-	grants, err := list(tx, `WHERE g.expires_at > $1`, tx.Now.UnixMilli())
+	grants, err := queryGrants(tx, `WHERE g.expires_at > $1`, tx.Now.UnixMilli())
 	if err != nil || encodedSize(grants, func(api.Grant) bool { return true }) <= api.MaxAccessBytes {
 		return err
 	}
@@ -122,7 +122,7 @@ func checkNodeSize(grants []api.Grant, n node.Row) error {
 // NodeRelabeled makes a node fetch its grants again. It returns [api.TooLarge] if
 // the node gains a grant and would be over the size limit.
 func (s *Service) NodeRelabeled(tx *store.Tx, before, after node.Row) error {
-	grants, err := list(tx, `WHERE g.expires_at > $1`, tx.Now.UnixMilli())
+	grants, err := queryGrants(tx, `WHERE g.expires_at > $1`, tx.Now.UnixMilli())
 	if err != nil {
 		return err
 	}
@@ -192,7 +192,7 @@ func describe(g api.Grant) string {
 func (s *Service) Revoke(ctx context.Context, req api.RevokeGrantRequest) (res api.RevokeGrantResponse, err error) {
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		const where = `WHERE (g.id = $1 OR g.local_user = $1) AND g.expires_at > $2 ORDER BY g.id`
-		grants, err := list(tx, where, req.Grant, tx.Now.UnixMilli())
+		grants, err := queryGrants(tx, where, req.Grant, tx.Now.UnixMilli())
 		if err != nil {
 			return err
 		}

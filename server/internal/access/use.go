@@ -35,7 +35,7 @@ func (s *Service) RecordUses(ctx context.Context, req api.AccessLogRequest) (res
 			return err
 		}
 		for _, u := range req.Uses {
-			grants, err := list(tx, `WHERE g.id = $1`, u.GrantID)
+			grants, err := queryGrants(tx, `WHERE g.id = $1`, u.GrantID)
 			if err != nil {
 				return err
 			}

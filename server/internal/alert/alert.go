@@ -68,7 +68,7 @@ func New(st *store.Store, tracker *presence.Tracker, notifier *notify.Service) *
 func (s *Service) Evaluate(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var changed []record
+	var changed []storedAlert
 	err := s.store.View(ctx, func(tx *store.Tx) (err error) {
 		changed, s.timers, err = s.plan(tx)
 		return err
@@ -86,7 +86,7 @@ func (s *Service) Evaluate(ctx context.Context) error {
 }
 
 // plan observes the fleet and evaluates every enabled rule.
-func (s *Service) plan(tx *store.Tx) (changed []record, next map[api.AlertKind]timers, err error) {
+func (s *Service) plan(tx *store.Tx) (changed []storedAlert, next map[api.AlertKind]timers, err error) {
 	// After a restart, suspension or clock change, the stored state is stale
 	// until the agents have had time to reconnect.
 	if s.presence.IdleTime(time.Time{}, tx.Now) < s.presence.OfflineAfter()+reconnectTime {
@@ -109,7 +109,7 @@ func (s *Service) plan(tx *store.Tx) (changed []record, next map[api.AlertKind]t
 		if err != nil {
 			return nil, nil, fmt.Errorf("evaluate %s: %w", rule.Kind, err)
 		}
-		var records []record
+		var records []storedAlert
 		records, next[rule.Kind] = evaluate(observed, s.timers[rule.Kind])
 		for _, r := range records {
 			changed = append(changed, r.withDescription(s.kinds[i]))
@@ -118,7 +118,7 @@ func (s *Service) plan(tx *store.Tx) (changed []record, next map[api.AlertKind]t
 	return changed, next, nil
 }
 
-func observe(tx *store.Tx, k kind, rule api.AlertRule, firing []record) (s snapshot, err error) {
+func observe(tx *store.Tx, k kind, rule api.AlertRule, firing []storedAlert) (s snapshot, err error) {
 	s = snapshot{now: tx.Now, delay: time.Duration(rule.DelayS) * time.Second, firing: firing}
 	if s.findings, err = k.scan(tx, rule); err != nil {
 		return s, err

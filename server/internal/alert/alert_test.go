@@ -20,10 +20,10 @@ import (
 // fixture is a fleet with the nodes a and b, one channel and no alert delays.
 type fixture struct {
 	*servertest.Fleet
-	t      *testing.T
-	a, b   *servertest.Agent
-	online []*servertest.Agent
-	disk   int64 // percent used on node a; 0 means no measurement
+	t           *testing.T
+	a, b        *servertest.Agent
+	online      []*servertest.Agent
+	diskPercent int64 // percent used on node a; 0 means no measurement
 }
 
 func eachDB(t *testing.T, fn func(*testing.T, *fixture)) {
@@ -56,8 +56,8 @@ func (f *fixture) tick() {
 	f.Clock.Advance(2 * alert.Interval)
 	for _, a := range f.online {
 		req := api.HeartbeatRequest{Hello: &api.Hello{Capabilities: api.Capabilities()}}
-		if a == f.a && f.disk > 0 {
-			req.Metrics = &api.Metrics{Node: &api.NodeMetrics{DiskUsed: new(f.disk*(512<<30)/100 + 1)}}
+		if a == f.a && f.diskPercent > 0 {
+			req.Metrics = &api.Metrics{Node: &api.NodeMetrics{DiskUsed: new(f.diskPercent*(512<<30)/100 + 1)}}
 		}
 		a.Heartbeat(f.t, req)
 	}
@@ -101,7 +101,7 @@ func (f *fixture) list(state api.AlertState) []api.Alert {
 
 func (f *fixture) restart() { f.Reconfigure(func(*wiring.Config) {}) }
 
-func (f *fixture) markRestored() {
+func (f *fixture) simulateRestore() {
 	f.must(nil, f.Store.Update(f.t.Context(), func(tx *store.Tx) error {
 		return errors.Join(fleetpause.Set(tx), controller.PauseAfterRestore(tx))
 	}))
@@ -171,16 +171,16 @@ func TestStaleStateDoesNotFireAfterDowntime(t *testing.T) {
 
 func TestDiskNearlyFull(t *testing.T) {
 	eachDB(t, func(_ *testing.T, f *fixture) {
-		f.disk = 89
+		f.diskPercent = 89
 		f.expectNotifications()
-		f.disk = 90
+		f.diskPercent = 90
 		f.expectNotifications("Disk is nearly full on a (90% used)")
-		f.disk = 85
+		f.diskPercent = 85
 		f.expectNotifications()
-		f.disk = 0
+		f.diskPercent = 0
 		f.restart()
 		f.expectNotifications()
-		f.disk = 84
+		f.diskPercent = 84
 		f.expectNotifications("Resolved: Disk is nearly full on a")
 	})
 }
@@ -189,7 +189,7 @@ func TestLostSamplesDoNotRestartDiskDelay(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.must(f.Alerts.UpdateRule(t.Context(),
 			api.UpdateAlertRuleRequest{Kind: api.AlertDiskNearlyFull, DelayS: new(90)}))
-		for _, f.disk = range []int64{95, 0, 0, 95, 0} {
+		for _, f.diskPercent = range []int64{95, 0, 0, 95, 0} {
 			f.tick()
 		}
 		f.expectNotifications("Disk is nearly full on a (95% used)")
@@ -213,7 +213,7 @@ func TestAppUnhealthy(t *testing.T) {
 			}))
 		}
 		report(api.DeploymentDegraded)
-		f.markRestored()
+		f.simulateRestore()
 		f.expectNotifications()
 		report(api.DeploymentDegraded)
 		f.expectNotifications("App shop is unhealthy on a (service shop)")
@@ -266,7 +266,7 @@ func TestRestoredRolloutFiresOnlyAfterReview(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.deploy(onNodeA("shop:1"), api.OutcomeFailed)
 		f.must(nil, f.Controller.Reconcile(t.Context()))
-		f.markRestored()
+		f.simulateRestore()
 		f.expectNotifications()
 		f.must(f.Controller.ResumeFleet(servertest.Admin(t), api.ResumeFleetRequest{}))
 		f.expectNotifications("Rollout of shop revision 1 failed: the update failed on every node")

@@ -49,8 +49,8 @@ type member struct {
 	Reason string `json:"reason,omitempty"` // why it became obsolete
 }
 
-// A record is a stored alert. Its ID is empty until it is saved.
-type record struct {
+// A storedAlert is an alert with its targets. Its ID is empty until it is saved.
+type storedAlert struct {
 	api.Alert
 	members []member
 }
@@ -63,13 +63,13 @@ type timers struct{ failing, healthy map[target]time.Time }
 type snapshot struct {
 	now      time.Time
 	delay    time.Duration
-	firing   []record
+	firing   []storedAlert
 	findings map[target]finding
 }
 
 // evaluate returns the alerts that are new or changed, and the timers for the
 // next evaluation. It does no I/O and does not modify its arguments.
-func evaluate(s snapshot, previous timers) (changed []record, next timers) {
+func evaluate(s snapshot, previous timers) (changed []storedAlert, next timers) {
 	next = timers{failing: map[target]time.Time{}, healthy: map[target]time.Time{}}
 	alerted := map[target]bool{}
 	for _, r := range s.firing {
@@ -118,7 +118,7 @@ func evaluate(s snapshot, previous timers) (changed []record, next timers) {
 // fire returns an alert for the targets that have been failing for the rule's
 // delay. It reports false if there are none, or if the alert should wait for other
 // targets that began to fail within groupWait of the first.
-func (s snapshot) fire(targets []target, since map[target]time.Time) (r record, ok bool) {
+func (s snapshot) fire(targets []target, since map[target]time.Time) (r storedAlert, ok bool) {
 	slices.SortFunc(targets, func(a, b target) int {
 		return cmp.Or(since[a].Compare(since[b]), cmp.Compare(a.ID, b.ID))
 	})
@@ -135,7 +135,7 @@ func (s snapshot) fire(targets []target, since map[target]time.Time) (r record, 
 }
 
 // resolveIfEnded resolves the alert if none of its members is still affected.
-func (r *record) resolveIfEnded(now time.Time) {
+func (r *storedAlert) resolveIfEnded(now time.Time) {
 	var reason string
 	for _, m := range r.members {
 		if !m.Ended {
@@ -146,6 +146,6 @@ func (r *record) resolveIfEnded(now time.Time) {
 	r.resolve(now, reason)
 }
 
-func (r *record) resolve(now time.Time, reason string) {
+func (r *storedAlert) resolve(now time.Time, reason string) {
 	r.State, r.ResolvedAt, r.Resolution = api.AlertResolved, &now, reason
 }

@@ -11,7 +11,8 @@ import (
 )
 
 // Each timeline has one character per evaluation: failing (x), healthy (.),
-// unknown (?) or obsolete (-). The delay is four evaluations.
+// unknown (?) or obsolete (-). The delay is four evaluations. The timelines belong
+// to nodes a, b and c. Each expected change is "EVALUATION STATE [NODES]".
 func TestEvaluate(t *testing.T) {
 	statuses := map[byte]status{'x': failing, '.': healthy, '?': unknown, '-': obsolete}
 	for _, tt := range []struct{ name, timelines, want string }{
@@ -29,7 +30,7 @@ func TestEvaluate(t *testing.T) {
 	} {
 		var got []string
 		var state timers
-		var changed []record
+		var changed []storedAlert
 		s := snapshot{now: time.Unix(0, 0), delay: 4 * Interval, findings: map[target]finding{}}
 		timelines := strings.Fields(tt.timelines)
 		for step := range len(timelines[0]) {
@@ -41,7 +42,9 @@ func TestEvaluate(t *testing.T) {
 			for _, r := range changed {
 				r = r.withDescription(nodeOffline{})
 				got = append(got, fmt.Sprintf("%d %s %v", step, r.State, r.Nodes))
-				s.firing = slices.DeleteFunc(s.firing, func(old record) bool { return old.FiredAt.Equal(r.FiredAt) })
+				s.firing = slices.DeleteFunc(s.firing, func(old storedAlert) bool {
+					return old.FiredAt.Equal(r.FiredAt)
+				})
 				if r.State == api.AlertFiring {
 					s.firing = append(s.firing, r)
 				}

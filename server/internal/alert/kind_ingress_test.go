@@ -26,7 +26,7 @@ func TestIngressDown(t *testing.T) {
 		if got := page.Items[0].Remedy; !strings.Contains(got, "`beckon node show a`") {
 			t.Errorf("remedy = %q, want it to name the node", got)
 		}
-		f.markRestored()
+		f.simulateRestore()
 		f.expectNotifications()
 		f.a.PutIngress(t, api.IngressSettings{})
 		f.expectNotifications("Closed: " + title)

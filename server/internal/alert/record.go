@@ -26,13 +26,13 @@ func scanAlert(row store.Scanner, extra ...any) (a api.Alert, err error) {
 	return a, err
 }
 
-func loadFiring(tx *store.Tx) (map[api.AlertKind][]record, error) {
+func loadFiring(tx *store.Tx) (map[api.AlertKind][]storedAlert, error) {
 	rows, err := tx.Query(`SELECT ` + columns + `, members FROM alerts WHERE resolved_at = 0 ORDER BY id`)
 	if err != nil {
 		return nil, fmt.Errorf("list firing alerts: %w", err)
 	}
-	firing := map[api.AlertKind][]record{}
-	_, err = store.Collect(rows, func(row store.Scanner) (r record, err error) {
+	firing := map[api.AlertKind][]storedAlert{}
+	_, err = store.Collect(rows, func(row store.Scanner) (r storedAlert, err error) {
 		r.Alert, err = scanAlert(row, store.JSON(&r.members))
 		firing[r.Kind] = append(firing[r.Kind], r)
 		return r, err
@@ -42,7 +42,7 @@ func loadFiring(tx *store.Tx) (map[api.AlertKind][]record, error) {
 
 // save stores an alert. If it is new or resolved, save also records an event and
 // queues a notification.
-func (s *Service) save(tx *store.Tx, r record) error {
+func (s *Service) save(tx *store.Tx, r storedAlert) error {
 	if err := lockRule(tx, r.Kind); err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // withDescription returns r with its kind, nodes and text derived from its members.
-func (r record) withDescription(k kind) record {
+func (r storedAlert) withDescription(k kind) storedAlert {
 	var nodes []string
 	var detail string
 	resolved := r.State == api.AlertResolved

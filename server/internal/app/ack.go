@@ -73,7 +73,7 @@ func (h *CommandHooks) SealSecrets(tx *store.Tx, c command.Command, to auth.Call
 	if err != nil {
 		return res, fmt.Errorf("encode command secrets: %w", err)
 	}
-	if len(plaintext) > maxCommandSecrets {
+	if len(plaintext) > maxCommandSecretsBytes {
 		return res, ackTooLarge(p.App, len(plaintext))
 	}
 	res.Sealed, err = seal.Seal(key, seal.CommandInfo(to.Node, c.ID), plaintext)
@@ -152,9 +152,9 @@ func (c Config) revisionSecrets(
 	return secrets, err
 }
 
-// maxCommandSecrets is the largest encoded [api.CommandSecrets], in bytes, that
+// maxCommandSecretsBytes is the largest encoded [api.CommandSecrets], in bytes, that
 // fits in a response after encryption and base64 encoding.
-const maxCommandSecrets = (api.MaxBody - 4<<10) / 4 * 3
+const maxCommandSecretsBytes = (api.MaxBody - 4<<10) / 4 * 3
 
 // checkAckSize returns [api.SecretsTooLarge] if the spec and secrets of r would not
 // fit in the response to the agent's acknowledgement.
@@ -168,7 +168,7 @@ func (c Config) checkAckSize(tx *store.Tx, r revision.Revision) error {
 		return fmt.Errorf("encode command secrets: %w", err)
 	}
 	size, err := c.Secrets.Size(tx, r.Secrets)
-	if size += len(encoded) + len(`,"sets":[]`); err == nil && size > maxCommandSecrets {
+	if size += len(encoded) + len(`,"sets":[]`); err == nil && size > maxCommandSecretsBytes {
 		return ackTooLarge(r.App, size)
 	}
 	return err
@@ -177,5 +177,5 @@ func (c Config) checkAckSize(tx *store.Tx, r revision.Revision) error {
 func ackTooLarge(appName string, size int) error {
 	return api.Errorf(api.SecretsTooLarge,
 		"the spec and secret sets of %s take %d KiB to deliver, and the limit is %d KiB; "+
-			"move large values into mounted files", appName, (size+1023)>>10, maxCommandSecrets>>10)
+			"move large values into mounted files", appName, (size+1023)>>10, maxCommandSecretsBytes>>10)
 }

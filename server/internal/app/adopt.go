@@ -59,7 +59,7 @@ func checkAdoptable(tx *store.Tx, o api.Orphan) error {
 	return ignoreNotFound(err)
 }
 
-func (s *Service) adopt(tx *store.Tx, a record, o api.Orphan) error {
+func (s *Service) adopt(tx *store.Tx, a appRecord, o api.Orphan) error {
 	var data []byte
 	change := deployment.Change{State: o.State, Message: o.Message, Instances: o.Instances}
 	err := tx.QueryRow(`DELETE FROM orphans WHERE id = $1 RETURNING recovery_data, images`, o.ID).
@@ -138,7 +138,7 @@ func (s *Service) adoptRoutes(tx *store.Tx, r revision.Revision, change *deploym
 // A running app does not need the server's copy of its files and secret versions,
 // so missing ones only cause warnings.
 func (s *Service) recoverRevision(
-	tx *store.Tx, a record, recovery revision.Recovery,
+	tx *store.Tx, a appRecord, recovery revision.Recovery,
 ) (r revision.Revision, warnings []string, err error) {
 	r, spec := recovery.Revision, recovery.Spec
 	history, err := revision.List(tx, a.ID)
@@ -201,7 +201,7 @@ func secretValuesLost(appName, set string) error {
 
 // recoverApp restores an app's spec and placement. It backdates the change, so
 // that the newest revision wins in whatever order orphans are adopted.
-func (s *Service) recoverApp(tx *store.Tx, a record, recovery revision.Recovery) error {
+func (s *Service) recoverApp(tx *store.Tx, a appRecord, recovery revision.Recovery) error {
 	a.Placement, a.Rollout, a.specChanged = recovery.Placement, recovery.Rollout, false
 	if err := s.save(tx, &a, recovery.Spec); err != nil {
 		return err

@@ -56,19 +56,19 @@ type Service struct {
 	commands   *command.Service
 	controller *controller.Controller
 
-	// scheduling is a semaphore that serializes deploys of apps that run on a fixed
+	// schedulingLock is a semaphore that serializes deploys of apps that run on a fixed
 	// number of nodes (Placement.Count), so that each deploy accounts for the capacity
 	// that the previous one reserved.
-	scheduling chan struct{}
+	schedulingLock chan struct{}
 }
 
 // New returns a Service. commands must have been created with [CommandHooks].
 func New(cfg Config, commands *command.Service, c *controller.Controller) *Service {
-	return &Service{cfg: cfg, commands: commands, controller: c, scheduling: make(chan struct{}, 1)}
+	return &Service{cfg: cfg, commands: commands, controller: c, schedulingLock: make(chan struct{}, 1)}
 }
 
-// record is a stored app. Its ID is empty if the app does not exist yet.
-type record struct {
+// appRecord is a stored app. Its ID is empty if the app does not exist yet.
+type appRecord struct {
 	api.App
 	removing    bool
 	stopped     bool   // an operator stopped it on all nodes
@@ -76,8 +76,8 @@ type record struct {
 	drift       string // how the nodes running the app differ from those that should
 }
 
-// queryRecords returns the rows of the apps table that clause selects.
-func queryRecords(tx *store.Tx, clause string, args ...any) ([]record, error) {
+// queryAppRecords returns the rows of the apps table that clause selects.
+func queryAppRecords(tx *store.Tx, clause string, args ...any) ([]appRecord, error) {
 	rows, err := tx.Query(`
 		SELECT id, name, spec, placement, revision, host_access, removing, undeployed,
 			created_at, updated_at, rollout_policy, placement_drift, stopped
@@ -85,7 +85,7 @@ func queryRecords(tx *store.Tx, clause string, args ...any) ([]record, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list apps: %w", err)
 	}
-	return store.Collect(rows, func(row store.Scanner) (a record, err error) {
+	return store.Collect(rows, func(row store.Scanner) (a appRecord, err error) {
 		var created, updated int64
 		err = row.Scan(&a.ID, &a.Name, store.JSON(&a.Spec), store.JSON(&a.Placement), &a.Revision,
 			&a.HostAccess, &a.removing, &a.specChanged, &created, &updated, store.JSON(&a.Rollout),
@@ -95,10 +95,10 @@ func queryRecords(tx *store.Tx, clause string, args ...any) ([]record, error) {
 	})
 }
 
-// queryApps returns the apps that clause selects, with their status. It reads all
+// queryAppsWithStatus returns the apps that clause selects, with their status. It reads all
 // their active deployments.
-func queryApps(tx *store.Tx, clause string, args ...any) ([]record, error) {
-	apps, err := queryRecords(tx, clause, args...)
+func queryAppsWithStatus(tx *store.Tx, clause string, args ...any) ([]appRecord, error) {
+	apps, err := queryAppRecords(tx, clause, args...)
 	if err != nil || len(apps) == 0 {
 		return nil, err
 	}
@@ -133,29 +133,29 @@ func queryApps(tx *store.Tx, clause string, args ...any) ([]record, error) {
 	return apps, nil
 }
 
-// lookup returns the app with the given ID or name, if the caller may use it.
+// findAppOrPlaceholder returns the app with the given ID or name, if the caller may use it.
 // For an unknown app, it returns a record that has only a name. It omits the
 // status, so its cost does not depend on the number of nodes.
-func lookup(tx *store.Tx, ref string) (record, error) {
-	found, err := queryRecords(tx, `WHERE id = $1 OR name = $1`, ref)
+func findAppOrPlaceholder(tx *store.Tx, ref string) (appRecord, error) {
+	found, err := queryAppRecords(tx, `WHERE id = $1 OR name = $1`, ref)
 	if err != nil {
-		return record{}, err
+		return appRecord{}, err
 	}
-	a := record{App: api.App{Name: ref}}
+	a := appRecord{App: api.App{Name: ref}}
 	if len(found) > 0 {
 		a = found[0]
 	}
 	if a.ID != "" && !a.HostAccess {
 		if a.HostAccess, err = deployment.AnyHostAccess(tx, a.ID); err != nil {
-			return record{}, err
+			return appRecord{}, err
 		}
 	}
 	return a, auth.RequireApp(tx.CallerContext(), a.Name, ref)
 }
 
-// find is like lookup, but returns [api.NotFound] for an unknown app.
-func find(tx *store.Tx, ref string) (record, error) {
-	a, err := lookup(tx, ref)
+// findApp is like findAppOrPlaceholder, but returns [api.NotFound] for an unknown app.
+func findApp(tx *store.Tx, ref string) (appRecord, error) {
+	a, err := findAppOrPlaceholder(tx, ref)
 	if err == nil && a.ID == "" {
 		err = appNotFound(ref)
 	}
@@ -175,13 +175,13 @@ func Name(tx *store.Tx, ref string) (name string, err error) {
 	return name, err
 }
 
-// findWithStatus is like find, and includes the status.
-func findWithStatus(tx *store.Tx, ref string) (record, error) {
-	a, err := find(tx, ref)
+// findWithStatus is like findApp, and includes the status.
+func findWithStatus(tx *store.Tx, ref string) (appRecord, error) {
+	a, err := findApp(tx, ref)
 	if err != nil {
 		return a, err
 	}
-	found, err := queryApps(tx, `WHERE id = $1`, a.ID)
+	found, err := queryAppsWithStatus(tx, `WHERE id = $1`, a.ID)
 	if err != nil {
 		return a, err
 	}
@@ -200,7 +200,7 @@ func ignoreNotFound(err error) error {
 }
 
 // save creates or updates an app with the given spec and cancels its removal.
-func (s *Service) save(tx *store.Tx, a *record, spec api.AppSpec) error {
+func (s *Service) save(tx *store.Tx, a *appRecord, spec api.AppSpec) error {
 	a.ID = cmp.Or(a.ID, tx.NewID("app"))
 	tx.InvalidateCache()
 	_, err := tx.Exec(`
@@ -218,7 +218,7 @@ func (s *Service) save(tx *store.Tx, a *record, spec api.AppSpec) error {
 	return err
 }
 
-func (a record) recordEvent(tx *store.Tx, kind, message string) error {
+func (a appRecord) recordEvent(tx *store.Tx, kind, message string) error {
 	return event.Record(tx, api.Event{Kind: kind, AppID: a.ID, App: a.Name, Message: message})
 }
 
@@ -251,7 +251,7 @@ func (s *Service) Put(ctx context.Context, req api.PutAppRequest) (res api.PutAp
 	return res, err
 }
 
-func (s *Service) differsFromLatest(tx *store.Tx, a record, spec api.AppSpec) (bool, error) {
+func (s *Service) differsFromLatest(tx *store.Tx, a appRecord, spec api.AppSpec) (bool, error) {
 	history, err := revision.List(tx, a.ID)
 	if err != nil || len(history) == 0 {
 		return true, err
@@ -277,7 +277,7 @@ func (s *Service) List(ctx context.Context, req api.ListAppsRequest) (page api.P
 	filter.In("name", auth.AllowedApps(ctx))
 	clause, args := filter.PageClause("name", req.PageLimit())
 	err = s.cfg.Store.View(ctx, func(tx *store.Tx) error {
-		records, err := queryApps(tx, clause, args...)
+		records, err := queryAppsWithStatus(tx, clause, args...)
 		if err != nil {
 			return err
 		}
@@ -293,7 +293,7 @@ func (s *Service) List(ctx context.Context, req api.ListAppsRequest) (page api.P
 
 // States returns the state of every app by name.
 func States(tx *store.Tx) (map[string]api.AppState, error) {
-	apps, err := queryApps(tx, "")
+	apps, err := queryAppsWithStatus(tx, "")
 	states := map[string]api.AppState{}
 	for _, a := range apps {
 		states[a.Name] = a.Status.State

@@ -46,7 +46,7 @@ func TestStopSelectsServicesAndNodes(t *testing.T) {
 		f.deployWithResult(fromCompose(`services: {web: {image: web}, db: {image: db}}`), deployed)
 		f.join("node-2")
 		f.join("idle")
-		f.deploy(withPlacement(api.Placement{Node: "node-2"})).must(t)
+		f.deploy(appWithPlacement(api.Placement{Node: "node-2"})).must(t)
 		stop := func(nodeName string, services ...string) outcome[api.AppCommands] {
 			return try(f.Apps.Stop(f.ctx, api.ChangeAppRequest{App: "web", Node: nodeName, Services: services}))
 		}
@@ -62,8 +62,8 @@ func TestStopSelectsServicesAndNodes(t *testing.T) {
 
 func TestUndeployedApp(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.put(withPlacement(api.Placement{Node: "nobody"})).wantError(t, api.NotFound, `node "nobody"`)
-		res := f.put(withImage("web:1")).must(t)
+		f.put(appWithPlacement(api.Placement{Node: "nobody"})).wantError(t, api.NotFound, `node "nobody"`)
+		res := f.put(appWithImage("web:1")).must(t)
 		equal(t, "created", res.Created, true)
 		equal(t, "state", res.Status.State, api.AppNotDeployed)
 		equal(t, "stop commands", try(f.Apps.Stop(f.ctx, wholeApp)).must(t).Items, []api.CommandStatus{})
@@ -78,7 +78,7 @@ func TestUndeployedApp(t *testing.T) {
 func TestPutDuringRemovalKeepsApp(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		d, removal := f.deploySuccessfully(), f.remove(false)
-		equal(t, "created", f.put(withImage("web:1")).must(t).Created, false)
+		equal(t, "created", f.put(appWithImage("web:1")).must(t).Created, false)
 		f.finish(removal, succeeded)
 		f.wantState(d.ID, api.DeploymentRemoved, "")
 		equal(t, "app ID", f.get().must(t).ID, d.AppID)
@@ -93,7 +93,7 @@ func TestRemovalFinishesWhenNoNodeHasTheApp(t *testing.T) {
 		f.get().wantError(t, api.NotFound, "")
 
 		// A failed deploy does not delay the removal, but its node is cleaned up.
-		f.deployWithResult(withImage("web:1"), failed)
+		f.deployWithResult(appWithImage("web:1"), failed)
 		removal := f.remove(false)
 		f.get().wantError(t, api.NotFound, "")
 		f.finish(removal, succeeded)
@@ -112,7 +112,7 @@ func TestRemovalFinishesAfterConcurrentResults(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		agents := map[string]*servertest.Agent{"node-1": f.agent, "node-2": f.join("node-2")}
 		f.markOnline()
-		for _, d := range f.deploy(withPlacement(everywhere)).must(t).Items {
+		for _, d := range f.deploy(appWithPlacement(everywhere)).must(t).Items {
 			agents[d.Node].Run(t, d.CommandID, deployed)
 		}
 		var wg sync.WaitGroup
@@ -126,7 +126,7 @@ func TestRemovalFinishesAfterConcurrentResults(t *testing.T) {
 
 func TestPlacement(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		equal(t, "default node", f.put(withPlacement(api.Placement{})).must(t).Placement.Node, "node-1")
+		equal(t, "default node", f.put(appWithPlacement(api.Placement{})).must(t).Placement.Node, "node-1")
 		f.remove(false).must(t)
 		ssd, limited := api.Labels{"site": "a", "disk": "ssd"}, api.Labels{"tier": "limited"}
 		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "ssd", Labels: ssd}, api.JoinRequest{})
@@ -151,7 +151,7 @@ func TestPlacement(t *testing.T) {
 			{placement: api.Placement{Labels: limited}, code: api.NoEligibleNode},
 			{want: []string{"ssd"}}, // the last placement that was accepted
 		} {
-			def := withPlacement(tt.placement)
+			def := appWithPlacement(tt.placement)
 			if tt.code != "" {
 				f.plan(def).wantError(t, tt.code, "")
 				f.deploy(def).wantError(t, tt.code, "")
@@ -172,7 +172,7 @@ func TestListAppsAndDeployments(t *testing.T) {
 		f.join("idle")
 		var ids []string // newest first
 		for _, name := range []string{"zoo", "api", "web"} {
-			req := api.DeployAppRequest{App: name, AppDefinition: withImage("x")}
+			req := api.DeployAppRequest{App: name, AppDefinition: appWithImage("x")}
 			ids = slices.Insert(ids, 0, try(f.Apps.Deploy(f.ctx, req)).must(t).Items[0].ID)
 		}
 		nameOf := func(a api.App) string { return a.Name }
@@ -207,11 +207,11 @@ func TestAppStatus(t *testing.T) {
 			got := fmt.Sprintf("%s %d/%d on %d %s", s.State, s.Ready, s.Desired, s.Nodes, s.Message)
 			equal(t, "status", strings.TrimSpace(got), summary)
 		}
-		f.deployWithResult(withImage("web:1"), failed)
+		f.deployWithResult(appWithImage("web:1"), failed)
 		want("failed 0/1 on 1 revision 1 failed on node-1: no such image")
 		second := f.onNode(f.join("node-2"))
 		f.markOnline()
-		items := f.deploy(withPlacement(everywhere)).must(t).Items
+		items := f.deploy(appWithPlacement(everywhere)).must(t).Items
 		f.agent.Run(t, items[0].CommandID, deployed)
 		want("deploying 1/2 on 2")
 		second.agent.Run(t, items[1].CommandID, deployed)
@@ -225,7 +225,7 @@ func TestAppStatus(t *testing.T) {
 		equal(t, "events", pluck(events, func(e api.Event) string { return e.Kind + " " + e.Message }), []string{
 			"deployment_degraded service web: unhealthy", "deployment_running recovered: 1 of 1 instances ready",
 		})
-		f.deployWithResult(withImage("web:2"), failed)
+		f.deployWithResult(appWithImage("web:2"), failed)
 		want("running 2/2 on 2 revision 3 failed on node-1: no such image")
 
 		second.activeIDs()

@@ -28,7 +28,7 @@ func requireAdmin(tx *store.Tx, format string, args ...any) error {
 // authorizeChange checks that the caller may change an app or read its confidential
 // values. Only admins may do so if the app has host access (root-equivalent
 // settings such as privileged).
-func authorizeChange(tx *store.Tx, a record) error {
+func authorizeChange(tx *store.Tx, a appRecord) error {
 	if !a.HostAccess {
 		return nil
 	}
@@ -86,7 +86,7 @@ func authorizeUpload(tx *store.Tx, appName, fileID string) error {
 		return err
 	}
 	for _, name := range users {
-		if a, err := lookup(tx, name); err != nil {
+		if a, err := findAppOrPlaceholder(tx, name); err != nil {
 			return err
 		} else if a.HostAccess {
 			return requireAdmin(tx, "file %s belongs to app %s, which has host access", fileID, name)
@@ -114,12 +114,12 @@ func (h *CommandHooks) AuthorizeCommand(tx *store.Tx, kind api.AnyKind, payload 
 	if err != nil {
 		return api.Errorf(api.Invalid, "payload: app and app_id must be strings").WithCause(err)
 	}
-	a, err := lookup(tx, target.App)
+	a, err := findAppOrPlaceholder(tx, target.App)
 	if err != nil {
 		return err
 	}
 	if target.AppID != "" && target.AppID != a.ID {
-		others, err := queryRecords(tx, `WHERE id = $1`, target.AppID)
+		others, err := queryAppRecords(tx, `WHERE id = $1`, target.AppID)
 		if err != nil {
 			return err
 		}

@@ -13,7 +13,7 @@ import (
 )
 
 func privileged() api.AppDefinition {
-	return withService(api.Service{Image: "web:1", Container: api.ContainerOptions{Privileged: true}})
+	return appWithService(api.Service{Image: "web:1", Container: api.ContainerOptions{Privileged: true}})
 }
 
 func (f *fixture) sendRaw(kind string, payload any) outcome[api.SendCommandResponse] {
@@ -23,7 +23,7 @@ func (f *fixture) sendRaw(kind string, payload any) outcome[api.SendCommandRespo
 // tryProtectedOperations tries every way to change an app or to read its
 // confidential values, and returns the errors by operation name.
 func (f *fixture) tryProtectedOperations(ref, volumeID string) map[string]error {
-	def, env := withImage("x"), map[string]string{"A": "1"}
+	def, env := appWithImage("x"), map[string]string{"A": "1"}
 	return map[string]error{
 		"put":      f.put(def).err,
 		"deploy":   try(f.Apps.Deploy(f.ctx, api.DeployAppRequest{App: ref, AppDefinition: def})).err,
@@ -60,7 +60,7 @@ func TestHostAccessNeedsAdmin(t *testing.T) {
 		wantDenied(t, deployer.tryProtectedOperations("web", volumeID))
 		try(f.Apps.Restart(f.as(api.ScopeOperate).ctx, wholeApp)).must(t)
 
-		f.deployWithResult(withImage("x"), failed) // the privileged revision keeps running
+		f.deployWithResult(appWithImage("x"), failed) // the privileged revision keeps running
 		wantDenied(t, deployer.tryProtectedOperations(d.AppID, volumeID))
 		deployer.sendRaw("remove", api.RemovePayload{AppID: d.AppID, App: "web"}).
 			wantError(t, api.InsufficientScope, "")
@@ -83,14 +83,14 @@ func TestHostAccessOutlivesApp(t *testing.T) {
 			"volume":     try(f.Apps.DeleteVolume(deployer.ctx, api.DeleteVolumeRequest{ID: f.reportVolume()})).err,
 			"volumes":    deployer.remove(true).err,
 			"raw":        deployer.sendRaw("remove_volume", api.RemoveVolumePayload{App: "web", Key: "data"}).err,
-			"reuse name": deployer.deploy(withImage("x")).err,
+			"reuse name": deployer.deploy(appWithImage("x")).err,
 		})
 		f.finish(f.remove(true), succeeded)
 		f.reportUnexpected(found).must(t)
 		wantDenied(t, map[string]error{
 			"adopt":     deployer.adopt(found.DeploymentID).err,
 			"remove":    try(f.Apps.RemoveOrphan(deployer.ctx, api.RemoveOrphanRequest{ID: found.DeploymentID})).err,
-			"take over": deployer.deploy(withImage("x")).err,
+			"take over": deployer.deploy(appWithImage("x")).err,
 		})
 	})
 }
@@ -110,7 +110,8 @@ func TestAppLimitedToken(t *testing.T) {
 				"deployment":  try(f.Apps.GetDeployment(ctx, api.DeploymentRequest{ID: d.ID})).err,
 			})
 		}
-		own := try(f.Apps.Deploy(ctx, api.DeployAppRequest{App: "blog", AppDefinition: withImage("x")})).must(t).Items
+		own := try(f.Apps.Deploy(ctx, api.DeployAppRequest{App: "blog", AppDefinition: appWithImage("x")})).
+			must(t).Items
 		blog := try(f.Apps.Get(ctx, api.AppRequest{App: own[0].AppID})).must(t)
 		equal(t, "apps", try(f.Apps.List(ctx, api.ListAppsRequest{})).must(t).Items, []api.App{blog})
 		equal(t, "deployments", try(f.Apps.ListDeployments(ctx, api.ListDeploymentsRequest{})).must(t).Items, own)
@@ -126,7 +127,7 @@ func TestRawCommands(t *testing.T) {
 		f.sendRaw("deploy", f.ack(d).payload).wantError(t, api.Invalid, "revision_sha256")
 
 		f.setSecret("one")
-		spec := withService(api.Service{Image: "x", Secrets: []string{"db"}}).Spec
+		spec := appWithService(api.Service{Image: "x", Secrets: []string{"db"}}).Spec
 		raw := api.DeployPayload{DeploymentID: "dep_1", AppID: "app_1", App: "raw", Revision: 1, Spec: *spec}
 		f.as(api.ScopeDeploy).sendRaw("deploy", raw).wantError(t, api.InsufficientScope, "")
 		equal(t, "secret", f.agent.AckSecrets(t, f.sendRaw("deploy", raw).must(t).ID).Sets[0].Values["PW"], "one")
@@ -138,7 +139,7 @@ func TestRawCommands(t *testing.T) {
 func TestValuesAreConfidential(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.deploySuccessfully()
-		def := withService(api.Service{
+		def := appWithService(api.Service{
 			Image: "web:2", Env: map[string]string{"PW": "hunter2"}, Command: []string{"run", "hunter2"},
 			Mounts: []api.Mount{{Type: api.MountSecret, Source: "key", Target: "/run/secrets/key"}},
 		})
@@ -178,7 +179,7 @@ func TestNodeWithoutEncryptionKeyNeedsMutualTLS(t *testing.T) {
 		try(f.Images.PutLogin(f.ctx, login)).must(t)
 		contains(t, "sealed credentials", f.ack(f.queueDeploy()).secrets.Registries, "hunter2")
 		ack := func(signed bool) outcome[api.AckResponse] {
-			d := f.deploy(withPlacement(api.Placement{Node: "bash"})).must(t).Items[0]
+			d := f.deploy(appWithPlacement(api.Placement{Node: "bash"})).must(t).Items[0]
 			caller := auth.CallerFrom(agent.Context(t.Context()))
 			caller.Signed = signed
 			req := api.AckRequest{ID: d.CommandID, Capabilities: api.Capabilities()}
@@ -193,7 +194,7 @@ func TestNodeWithoutEncryptionKeyNeedsMutualTLS(t *testing.T) {
 
 func TestRawDeploysAreConfidential(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		spec := withService(api.Service{Image: "x", Env: map[string]string{"PW": "hunter2"}}).Spec
+		spec := appWithService(api.Service{Image: "x", Env: map[string]string{"PW": "hunter2"}}).Spec
 		raw := api.DeployPayload{DeploymentID: "dep_1", AppID: "app_1", App: "raw", Revision: 1, Spec: *spec}
 		stored := func() int {
 			equal(t, "Prune()", f.Apps.Prune(f.ctx, store.Retention{Age: time.Hour, Rows: 100}), nil)
@@ -230,7 +231,7 @@ func TestLimitedTokenCannotRegainSecretSetByRollback(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		limited := f.as(api.ScopeDeploy, "web")
 		f.setSecret("one")
-		f.deployWithResult(withService(api.Service{Image: "x", Secrets: []string{"db"}}), deployed)
+		f.deployWithResult(appWithService(api.Service{Image: "x", Secrets: []string{"db"}}), deployed)
 		f.agent.Run(t, limited.rollback(1).must(t).Items[0].CommandID, deployed)
 		f.deploySuccessfully() // an admin removes the secret set from the app
 		limited.rollback(1).wantError(t, api.SecretNotAllowed, "db")
@@ -240,7 +241,7 @@ func TestLimitedTokenCannotRegainSecretSetByRollback(t *testing.T) {
 
 func TestUploadsOfHostAccessAppsNeedAdmin(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		deployer, vpn, own := f.as(api.ScopeDeploy), privileged(), withImage("x")
+		deployer, vpn, own := f.as(api.ScopeDeploy), privileged(), appWithImage("x")
 		for _, spec := range []*api.AppSpec{vpn.Spec, own.Spec} {
 			service := spec.Services["web"]
 			service.Mounts = []api.Mount{{Type: api.MountFile, Source: "keys", Target: "/keys"}}

@@ -56,7 +56,7 @@ func parseDefinition(ctx context.Context, name string, in api.AppDefinition) (de
 	// other database writers.
 	if encoded, err := json.Marshal(def.spec); err != nil {
 		return def, fmt.Errorf("encode spec: %w", err)
-	} else if len(encoded) > maxCommandSecrets {
+	} else if len(encoded) > maxCommandSecretsBytes {
 		return def, ackTooLarge(name, len(encoded))
 	}
 	def.spec = new(compose.Normalize(*def.spec))
@@ -65,22 +65,22 @@ func parseDefinition(ctx context.Context, name string, in api.AppDefinition) (de
 
 // draft is the content of a revision that has been authorized but not stored.
 type draft struct {
-	plan.Snapshot          // nil Secrets select the current versions
-	app             record // includes the placement to deploy to
-	imageRevisionID string // ID of the revision whose images each node reuses
-	restored        int64  // number of the revision that a rollback restores
-	envBase         int64  // number of the revision that an environment change builds on
-	fileConflicts   api.ConflictPolicy
-	updatesApp      bool // the request supplied a spec or placement
-	redeploy        bool // the request reuses the spec of the latest revision
-	showValues      bool // the plan includes confidential values
-	warnings        []string
+	plan.Snapshot              // nil Secrets select the current versions
+	app              appRecord // includes the placement to deploy to
+	imageRevisionID  string    // ID of the revision whose images each node reuses
+	restoredRevision int64     // number of the revision that a rollback restores
+	envBaseRevision  int64     // number of the revision that an environment change builds on
+	fileConflicts    api.ConflictPolicy
+	updatesApp       bool // the request supplied a spec or placement
+	redeploy         bool // the request reuses the spec of the latest revision
+	showValues       bool // the plan includes confidential values
+	warnings         []string
 }
 
 // findForChange returns an app that the caller may change. If create is set, the
 // app need not exist.
-func findForChange(tx *store.Tx, ref string, create bool) (record, error) {
-	a, err := lookup(tx, ref)
+func findForChange(tx *store.Tx, ref string, create bool) (appRecord, error) {
+	a, err := findAppOrPlaceholder(tx, ref)
 	switch {
 	case err != nil:
 		return a, err
@@ -118,7 +118,7 @@ func (s *Service) draftDefinition(tx *store.Tx, ref string, def definition) (d d
 	return d, s.cfg.Secrets.CheckSets(tx, d.app.Name, d.Spec.SecretSets())
 }
 
-func checkExpectedRevision(a record, expected *int64) error {
+func checkExpectedRevision(a appRecord, expected *int64) error {
 	switch {
 	case expected == nil || *expected == a.Revision:
 		return nil
@@ -134,7 +134,7 @@ func checkExpectedRevision(a record, expected *int64) error {
 // completeSpec authorizes a spec from a request and fills in what the server
 // supplies: the stored content of files marked keep_existing, and the hashes of
 // uploads.
-func (s *Service) completeSpec(tx *store.Tx, a record, spec api.AppSpec) (_ api.AppSpec, err error) {
+func (s *Service) completeSpec(tx *store.Tx, a appRecord, spec api.AppSpec) (_ api.AppSpec, err error) {
 	if err := authorizeSpec(tx, spec); err != nil {
 		return spec, err
 	}

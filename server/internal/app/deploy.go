@@ -35,7 +35,7 @@ func (s *Service) Deploy(ctx context.Context, req api.DeployAppRequest) (api.Dep
 // deployDrafter does the slow parts of a deploy outside any transaction: it
 // parses the definition and resolves image tags.
 func (s *Service) deployDrafter(ctx context.Context, req api.DeployAppRequest) (drafter, error) {
-	var a record
+	var a appRecord
 	err := s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
 		a, err = findForChange(tx, req.App, req.HasSpec())
 		return err
@@ -138,7 +138,7 @@ func (s *Service) createRevision(tx *store.Tx, d *draft) (r revision.Revision, e
 	}
 	r = revision.Revision{
 		ID: id, AppID: a.ID, App: a.Name, Number: a.Revision, Digests: d.Digests, Secrets: d.Secrets,
-		ImageRevisionID: d.imageRevisionID, Restored: d.restored, FileConflicts: d.fileConflicts,
+		ImageRevisionID: d.imageRevisionID, Restored: d.restoredRevision, FileConflicts: d.fileConflicts,
 		CreatedBy: auth.OperatorFrom(tx.CallerContext()).DisplayName(), CreatedAt: tx.Now,
 	}
 	if err := s.cfg.Revisions.Create(tx, &r, d.Spec); err != nil {
@@ -151,8 +151,8 @@ func (s *Service) createRevision(tx *store.Tx, d *draft) (r revision.Revision, e
 		return r, err
 	}
 	auditSpec(tx, fmt.Sprintf("revision %d of %s", r.Number, a.Name), d.Spec, r.Secrets)
-	if d.restored > 0 {
-		message := fmt.Sprintf("rolled back %s to revision %d", a.Name, d.restored)
+	if d.restoredRevision > 0 {
+		message := fmt.Sprintf("rolled back %s to revision %d", a.Name, d.restoredRevision)
 		err = a.recordEvent(tx, "app_rolled_back", message)
 	} else if d.updatesApp {
 		err = a.recordEvent(tx, "app_stored", a.Name)

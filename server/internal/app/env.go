@@ -35,7 +35,7 @@ func (s *Service) UpdateEnv(ctx context.Context, req api.UpdateAppEnvRequest) (a
 		if err != nil {
 			return d, err
 		}
-		d.warnings, d.updatesApp, d.envBase = warnings, true, base.Number
+		d.warnings, d.updatesApp, d.envBaseRevision = warnings, true, base.Number
 		return d, editEnv(a.Name, d.Spec, req)
 	})
 }
@@ -44,7 +44,7 @@ func (s *Service) UpdateEnv(ctx context.Context, req api.UpdateAppEnvRequest) (a
 // progress. If all have failed, it returns the latest, because the change may be
 // the fix.
 func baseRevisionForEnvChange(
-	tx *store.Tx, a record, history revision.History,
+	tx *store.Tx, a appRecord, history revision.History,
 ) (base revision.Revision, warnings []string, err error) {
 	inUse, err := deployment.RevisionsInUse(tx, a.Name)
 	if err != nil {

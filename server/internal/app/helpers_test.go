@@ -107,18 +107,18 @@ func pluck[T, V any](items []T, field func(T) V) (values []V) {
 	return values
 }
 
-// withService returns an app on node-1 with one service, web.
-func withService(service api.Service) api.AppDefinition {
+// appWithService returns an app on node-1 with one service, web.
+func appWithService(service api.Service) api.AppDefinition {
 	return api.AppDefinition{
 		Spec:      &api.AppSpec{Services: map[string]api.Service{"web": service}},
 		Placement: api.Placement{Node: "node-1"},
 	}
 }
 
-func withImage(ref string) api.AppDefinition { return withService(api.Service{Image: ref}) }
+func appWithImage(ref string) api.AppDefinition { return appWithService(api.Service{Image: ref}) }
 
-func withPlacement(p api.Placement) api.AppDefinition {
-	return api.AppDefinition{Spec: withImage("web:1").Spec, Placement: p, Rollout: singleBatch}
+func appWithPlacement(p api.Placement) api.AppDefinition {
+	return api.AppDefinition{Spec: appWithImage("web:1").Spec, Placement: p, Rollout: singleBatch}
 }
 
 func fromCompose(document string) api.AppDefinition { return api.AppDefinition{Compose: document} }
@@ -139,7 +139,7 @@ func (f *fixture) deploy(def api.AppDefinition) outcome[api.DeployAppResponse] {
 // queueDeploy returns a new deployment whose command node-1 has not run yet.
 func (f *fixture) queueDeploy() api.Deployment {
 	f.t.Helper()
-	return f.deploy(withImage("web:1")).must(f.t).Items[0]
+	return f.deploy(appWithImage("web:1")).must(f.t).Items[0]
 }
 
 // deployWithResult deploys def on node-1 and reports the given result.
@@ -151,7 +151,7 @@ func (f *fixture) deployWithResult(def api.AppDefinition, result api.Result) api
 }
 
 func (f *fixture) deploySuccessfully() api.Deployment {
-	return f.deployWithResult(withImage("web:1"), deployed)
+	return f.deployWithResult(appWithImage("web:1"), deployed)
 }
 
 func (f *fixture) rollback(number int64) outcome[api.DeployAppResponse] {

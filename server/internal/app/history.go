@@ -16,8 +16,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-func findWithHistory(tx *store.Tx, ref string) (record, revision.History, error) {
-	a, err := find(tx, ref)
+func findWithHistory(tx *store.Tx, ref string) (appRecord, revision.History, error) {
+	a, err := findApp(tx, ref)
 	if err != nil {
 		return a, nil, err
 	}
@@ -25,7 +25,7 @@ func findWithHistory(tx *store.Tx, ref string) (record, revision.History, error)
 	return a, history, err
 }
 
-func findRevision(a record, history revision.History, number int64) (revision.Revision, error) {
+func findRevision(a appRecord, history revision.History, number int64) (revision.Revision, error) {
 	r, ok := history.Number(number)
 	switch {
 	case len(history) == 0:
@@ -99,15 +99,15 @@ func (s *Service) Export(ctx context.Context, req api.ExportAppRequest) (res api
 		if err != nil {
 			return err
 		}
-		owner := a.ID
+		specOwnerID := a.ID
 		if req.Revision != 0 {
 			r, err := findRevision(a, history, req.Revision)
 			if err != nil {
 				return err
 			}
-			owner = r.ID
+			specOwnerID = r.ID
 		}
-		spec, err := s.cfg.Revisions.Spec(tx, owner)
+		spec, err := s.cfg.Revisions.Spec(tx, specOwnerID)
 		if err := cmp.Or(err, authorizeChange(tx, a), authorizeSpec(tx, spec)); err != nil {
 			return err
 		}
@@ -174,9 +174,9 @@ func pruneRevisions(tx *store.Tx, appID, appName string) error {
 // Prune deletes the revisions and specs that are no longer retained, and the
 // finished rollouts and deployments that exceed the retention limits.
 func (s *Service) Prune(ctx context.Context, retention store.Retention) error {
-	var apps []record
+	var apps []appRecord
 	err := s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
-		apps, err = queryApps(tx, `
+		apps, err = queryAppsWithStatus(tx, `
 			WHERE id IN (SELECT app_id FROM revisions GROUP BY app_id HAVING COUNT(*) > $1)`,
 			api.RetainedRevisions)
 		return err

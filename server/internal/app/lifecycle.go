@@ -32,7 +32,7 @@ func (s *Service) changeServices(
 	ctx context.Context, kind api.Kind[api.ServicesPayload, api.DeploymentReport], req api.ChangeAppRequest,
 ) (api.AppCommands, error) {
 	return s.commands.RunOperation(ctx, req.Wait, func(tx *store.Tx) (op command.Operation, err error) {
-		a, err := find(tx, req.App)
+		a, err := findApp(tx, req.App)
 		if err != nil {
 			return op, err
 		}

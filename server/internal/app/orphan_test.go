@@ -48,7 +48,7 @@ func TestOrphanLifecycle(t *testing.T) {
 		other.reportStates(stateReport("dep_1", api.DeploymentRemoved)).wantError(t, api.NotOwner, "")
 		other.reportUnexpected(unexpectedReport("dep_1", "web")).wantError(t, api.NotOwner, "")
 
-		contains(t, "warnings", f.plan(withImage("web:1")).must(t).Warnings, "orphan of web on node-1, which")
+		contains(t, "warnings", f.plan(appWithImage("web:1")).must(t).Warnings, "orphan of web on node-1, which")
 		f.deploySuccessfully()
 		equal(t, "after a deploy of the name", f.orphanIDs(api.ListOrphansRequest{}), []string{"dep_3"})
 		other.revoke()
@@ -100,9 +100,9 @@ func TestRemoveOrphan(t *testing.T) {
 func TestAdoptRestoresApp(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		other := f.onNode(f.join("node-2"))
-		older := other.deployWithRecoveryData(withPlacement(api.Placement{Node: "node-2"}))
+		older := other.deployWithRecoveryData(appWithPlacement(api.Placement{Node: "node-2"}))
 		newer := f.deployWithRecoveryData(
-			withService(api.Service{Image: "web:2", Env: map[string]string{"PW": "canary"}}))
+			appWithService(api.Service{Image: "web:2", Env: map[string]string{"PW": "canary"}}))
 		newer.Images = images("a")
 		before := f.get().must(t)
 		for _, order := range [][]string{
@@ -130,7 +130,7 @@ func TestAdoptRestoresApp(t *testing.T) {
 
 func TestAdoptIntoRecreatedApp(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		found := f.deployWithRecoveryData(withImage("web:lost"))
+		found := f.deployWithRecoveryData(appWithImage("web:lost"))
 		f.finish(f.remove(false), succeeded)
 		current := f.deploySuccessfully()
 		f.reportUnexpected(found).must(t)
@@ -145,7 +145,7 @@ func TestAdoptIntoRecreatedApp(t *testing.T) {
 
 func TestAdoptRequiresAuthenticRecoveryData(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		tampered, replayed := f.deployWithRecoveryData(withImage("web:1")), unexpectedReport("dep_1", "web")
+		tampered, replayed := f.deployWithRecoveryData(appWithImage("web:1")), unexpectedReport("dep_1", "web")
 		replayed.RecoveryData = slices.Clone(tampered.RecoveryData)
 		tampered.RecoveryData[20] ^= 1
 		f.loseApps()
@@ -160,7 +160,7 @@ func TestAdoptWithLostFileAndSecret(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.setSecret("one")
 		archive := f.upload("binary", false)
-		found := f.deployWithRecoveryData(withService(api.Service{
+		found := f.deployWithRecoveryData(appWithService(api.Service{
 			Archive: archive, Command: []string{"./run"}, Secrets: []string{"db"},
 		}))
 		f.loseApps()
@@ -189,7 +189,7 @@ func TestAdoptedRevisionNeverGetsOtherSecretValues(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			eachDB(t, func(t *testing.T, f *fixture) {
 				f.setSecret("original")
-				found := f.deployWithRecoveryData(withService(api.Service{Image: "web", Secrets: []string{"db"}}))
+				found := f.deployWithRecoveryData(appWithService(api.Service{Image: "web", Secrets: []string{"db"}}))
 				f.loseApps()
 				try(f.Secrets.Delete(f.ctx, api.DeleteSecretRequest{Secret: "db"})).must(t)
 				f.Exec(t, `DELETE FROM secret_tombstones`)
@@ -220,7 +220,7 @@ func TestAdoptedRevisionNeverGetsOtherSecretValues(t *testing.T) {
 
 func TestRejoinedMachineReportsOrphans(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		unverified, found := f.deploySuccessfully(), f.deployWithRecoveryData(withImage("web:2"))
+		unverified, found := f.deploySuccessfully(), f.deployWithRecoveryData(appWithImage("web:2"))
 		rejoined := f.onNode(f.join("rejoined"))
 		f.Exec(t, `UPDATE nodes SET machine_id = 'same'`)
 		rejoined.reportUnexpected(found, unexpectedReport(unverified.ID, "forged")).must(t)

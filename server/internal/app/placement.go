@@ -76,7 +76,7 @@ func checkServices(appName string, requested []string, known ...[]string) error 
 // those that have the app, and those that tried to deploy its latest revision.
 // It returns [api.NotFound] if the app or one of the services is unknown.
 func LogSources(tx *store.Tx, ref string, services []string) (api.App, []node.Row, error) {
-	a, err := find(tx, ref)
+	a, err := findApp(tx, ref)
 	if err != nil {
 		return a.App, nil, err
 	}

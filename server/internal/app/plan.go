@@ -76,12 +76,12 @@ func (s *Service) buildPlan(tx *store.Tx, d draft, selection controller.Selectio
 		return p, err
 	}
 	p.Nodes, p.NodeCount = names[:min(len(names), api.MaxPage)], len(names)
-	p.RestoredRevision, p.Rollout = d.restored, d.app.Rollout.WithDefaults()
-	unserved, err := ingress.CheckNodes(tx, d.Spec.Routes(d.app.Name), nodes)
+	p.RestoredRevision, p.Rollout = d.restoredRevision, d.app.Rollout.WithDefaults()
+	routeWarnings, err := ingress.CheckNodes(tx, d.Spec.Routes(d.app.Name), nodes)
 	if err != nil {
 		return p, err
 	}
-	p.Warnings = slices.Concat(d.warnings, p.Warnings, selection.Warnings, unserved)
+	p.Warnings = slices.Concat(d.warnings, p.Warnings, selection.Warnings, routeWarnings)
 	if removed := slices.Sorted(maps.Values(unselected)); len(removed) > 0 {
 		p.RemovedNodes, p.RemovedCount = removed[:min(len(removed), api.MaxPage)], len(removed)
 	}
@@ -109,11 +109,11 @@ func warnAboutFailedBase(tx *store.Tx, p *api.Plan, d draft) error {
 					"run `beckon app rollback %s --revision %[2]d`", a.Revision, fallback, a.Name))
 		}
 		return err
-	case d.envBase > 0:
+	case d.envBaseRevision > 0:
 		counts, err := deployment.CountForRevision(tx, d.imageRevisionID)
 		if failed := counts[api.DeploymentFailed]; failed > 0 {
 			p.Warnings = append(p.Warnings, fmt.Sprintf(
-				"this change is based on revision %d, which failed on %d of its nodes", d.envBase, failed))
+				"this change is based on revision %d, which failed on %d of its nodes", d.envBaseRevision, failed))
 		}
 		return err
 	}

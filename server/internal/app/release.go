@@ -80,8 +80,8 @@ func (s *Service) commitRelease(
 		return rel, "", err
 	}
 	if preview.draft.app.Placement.Count > 0 {
-		s.scheduling <- struct{}{}
-		defer func() { <-s.scheduling }()
+		s.schedulingLock <- struct{}{}
+		defer func() { <-s.schedulingLock }()
 	}
 	err = s.cfg.Store.View(ctx, func(tx *store.Tx) error { return s.planRelease(tx, &preview) })
 	if err != nil {

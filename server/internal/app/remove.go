@@ -24,7 +24,7 @@ import (
 // of a removed app that still has volumes.
 func (s *Service) Delete(ctx context.Context, req api.DeleteAppRequest) (api.AppCommands, error) {
 	return s.commands.RunOperation(ctx, req.Wait, func(tx *store.Tx) (op command.Operation, err error) {
-		a, err := lookup(tx, req.App)
+		a, err := findAppOrPlaceholder(tx, req.App)
 		if err := cmp.Or(err, authorizeChange(tx, a)); err != nil {
 			return op, err
 		}
@@ -51,7 +51,7 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteAppRequest) (api.App
 
 // markForRemoval records that an app is being removed. It returns [api.Conflict] if
 // the app has changed since the record a was read and the removal was authorized.
-func (s *Service) markForRemoval(tx *store.Tx, a record, withVolumes bool) error {
+func (s *Service) markForRemoval(tx *store.Tx, a appRecord, withVolumes bool) error {
 	var changed bool
 	err := tx.QueryRow(`
 		SELECT COUNT(*) > 0 FROM apps WHERE name = $1 AND (id <> $2 OR revision <> $3 OR updated_at <> $4)`,
@@ -79,7 +79,7 @@ func (s *Service) markForRemoval(tx *store.Tx, a record, withVolumes bool) error
 }
 
 // removalNodes returns the active nodes that may have something to remove.
-func removalNodes(tx *store.Tx, a record, withVolumes bool) ([]node.Row, error) {
+func removalNodes(tx *store.Tx, a appRecord, withVolumes bool) ([]node.Row, error) {
 	deployed, err := servicesByNode(tx, a.Name)
 	if err != nil {
 		return nil, err
@@ -126,7 +126,7 @@ func setRemovalStatus(tx *store.Tx, a *api.App) error {
 func finishRemoval(tx *store.Tx, appName string) error {
 	// Writing the row serializes the results of different nodes. Otherwise the
 	// last two nodes to finish could each see the other as unfinished.
-	var a record
+	var a appRecord
 	err := tx.QueryRow(`UPDATE apps SET removing = TRUE WHERE name = $1 AND removing RETURNING id, name`,
 		appName).Scan(&a.ID, &a.Name)
 	if errors.Is(err, sql.ErrNoRows) {
@@ -177,7 +177,7 @@ func (s *Service) DeleteVolume(ctx context.Context, req api.DeleteVolumeRequest)
 // findAppAndNodeForChange returns the app and node of a volume or orphan, after
 // checking that the caller may change the app's volumes and orphans on that node.
 // The app need not exist.
-func findAppAndNodeForChange(tx *store.Tx, appName, nodeID string) (a record, n node.Row, err error) {
+func findAppAndNodeForChange(tx *store.Tx, appName, nodeID string) (a appRecord, n node.Row, err error) {
 	if a, err = findForChange(tx, appName, true); err != nil {
 		return a, n, err
 	}

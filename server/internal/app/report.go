@@ -67,11 +67,11 @@ func (s *Service) Report(ctx context.Context, req api.Report) (res api.ReportRes
 
 // nodeReport applies one report.
 type nodeReport struct {
-	tx           *store.Tx
-	revisions    *revision.Store
-	nodeID       string
-	stale        map[string]bool // apps with a command result newer than the report
-	staleVolumes map[string]bool // apps with a removal result newer than the report
+	tx              *store.Tx
+	revisions       *revision.Store
+	nodeID          string
+	staleApps       map[string]bool // apps with a command result newer than the report
+	staleVolumeApps map[string]bool // apps with a removal result newer than the report
 }
 
 func (r *nodeReport) findStaleApps(asOf *time.Time) error {
@@ -85,13 +85,13 @@ func (r *nodeReport) findStaleApps(asOf *time.Time) error {
 	if err != nil {
 		return fmt.Errorf("check for newer results: %w", err)
 	}
-	r.stale, r.staleVolumes = map[string]bool{}, map[string]bool{}
+	r.staleApps, r.staleVolumeApps = map[string]bool{}, map[string]bool{}
 	_, err = store.Collect(rows, func(row store.Scanner) (kind string, err error) {
 		var name string
 		err = row.Scan(&kind, &name)
-		r.stale[name] = true
+		r.staleApps[name] = true
 		if kind == api.Remove.Name() || kind == api.RemoveVolume.Name() {
-			r.staleVolumes[name] = true
+			r.staleVolumeApps[name] = true
 		}
 		return kind, err
 	})
@@ -116,7 +116,7 @@ func (r *nodeReport) apply(item api.UnexpectedDeployment) error {
 	case item.State == api.DeploymentStarting && cmp.Or(d.NodeID, r.nodeID) == r.nodeID:
 		return nil // ignore progress for a finished or unknown deploy
 	case o.NodeID == r.nodeID:
-		if r.stale[o.App] {
+		if r.staleApps[o.App] {
 			return nil
 		}
 		return updateOrphan(r.tx, o, item.DeploymentReport)
@@ -140,7 +140,7 @@ func (r *nodeReport) updateDeployment(d deployment.Row, item api.UnexpectedDeplo
 	switch {
 	case d.State == api.DeploymentStarting && item.State == api.DeploymentStarting:
 		return deployment.Update(r.tx, d, change)
-	case !d.State.Settled() || !item.State.Settled() || r.stale[d.App]:
+	case !d.State.Settled() || !item.State.Settled() || r.staleApps[d.App]:
 		return nil // the report is stale, or the deploy command determines the state
 	case item.State != api.DeploymentRemoved:
 		return deployment.Update(r.tx, d, change)
@@ -179,7 +179,7 @@ func (r *nodeReport) applyUnexpected(d deployment.Row, o api.Orphan, item api.Un
 		}
 	}
 	switch {
-	case o.ID != "" || r.stale[item.App] || !deployment.Live(item.State):
+	case o.ID != "" || r.staleApps[item.App] || !deployment.Live(item.State):
 		return nil
 	case d.NodeID != r.nodeID:
 		return createOrphan(r.tx, r.nodeID, item, spec)
@@ -218,7 +218,7 @@ func (r *nodeReport) storeVolumes(volumes []api.VolumeStatus) error {
 		return err
 	}
 	err = volume.Replace(r.tx, volume.Inventory{
-		NodeID: r.nodeID, Volumes: volumes, Stale: r.staleVolumes, HostAccess: hostAccess,
+		NodeID: r.nodeID, Volumes: volumes, Stale: r.staleVolumeApps, HostAccess: hostAccess,
 	})
 	if err != nil {
 		return err

@@ -10,7 +10,7 @@ import (
 
 func TestReportUpdatesState(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		d, neverRan, waiting := f.deploySuccessfully(), f.deployWithResult(withImage("x"), failed), f.queueDeploy()
+		d, neverRan, waiting := f.deploySuccessfully(), f.deployWithResult(appWithImage("x"), failed), f.queueDeploy()
 		want := f.EventKinds(t, d.ID)
 		for _, s := range []api.DeploymentState{
 			api.DeploymentDegraded, api.DeploymentUnknown, api.DeploymentRunning,
@@ -47,7 +47,7 @@ func TestProgressReports(t *testing.T) {
 func TestNodeCannotAffectOtherNodes(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		victim, hostile := f.deploySuccessfully(), f.onNode(f.join("hostile"))
-		own := hostile.deployWithResult(withPlacement(api.Placement{Node: "hostile"}), deployed)
+		own := hostile.deployWithResult(appWithPlacement(api.Placement{Node: "hostile"}), deployed)
 		for _, id := range []string{victim.ID, "dep_0"} {
 			hostile.report(api.Report{
 				Deployments: []api.DeploymentReport{
@@ -61,7 +61,7 @@ func TestNodeCannotAffectOtherNodes(t *testing.T) {
 		hostile.finish(try(f.Apps.Stop(f.ctx, api.ChangeAppRequest{App: "web", Node: "hostile"})),
 			success(stateReport(victim.ID, api.DeploymentStopped)))
 		raw := hostile.agent.Send(t, api.SendCommandRequest{Kind: "deploy", Payload: toJSON(api.DeployPayload{
-			DeploymentID: victim.ID, AppID: victim.AppID, App: "web", Revision: 9, Spec: *withImage("x").Spec,
+			DeploymentID: victim.ID, AppID: victim.AppID, App: "web", Revision: 9, Spec: *appWithImage("x").Spec,
 		})})
 		hostile.agent.Run(t, raw.ID, failed)
 		f.wantState(victim.ID, api.DeploymentRunning, "")
@@ -69,7 +69,7 @@ func TestNodeCannotAffectOtherNodes(t *testing.T) {
 		equal(t, "events of refused reports", f.Count(t, `FROM events WHERE kind = 'agent_forged'`), 0)
 
 		hostile.reportUnexpected(unexpectedReport("dep_1", "web")).must(t)
-		f.as(api.ScopeDeploy).deploy(withImage("web:2")).must(t)
+		f.as(api.ScopeDeploy).deploy(appWithImage("web:2")).must(t)
 	})
 }
 

@@ -52,7 +52,7 @@ func TestDeploymentStateFollowsCommand(t *testing.T) {
 
 func TestOnlySuccessfulDeployReplacesPrevious(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		first, second := f.deploySuccessfully(), f.deployWithResult(withImage("web:2"), failed)
+		first, second := f.deploySuccessfully(), f.deployWithResult(appWithImage("web:2"), failed)
 		f.wantState(first.ID, api.DeploymentRunning, "")
 		third := f.queueDeploy()
 		f.ack(third)
@@ -104,7 +104,9 @@ func TestLateResults(t *testing.T) {
 func TestDeployWaitsForResult(t *testing.T) {
 	servertest.EachDBSynctest(t, func(t *testing.T, fleet *servertest.Fleet) {
 		f, start := newFixture(t, fleet), time.Now()
-		req := api.DeployAppRequest{App: "web", AppDefinition: withImage("x"), WriteOptions: api.WriteOptions{Wait: 30}}
+		req := api.DeployAppRequest{
+			App: "web", AppDefinition: appWithImage("x"), WriteOptions: api.WriteOptions{Wait: 30},
+		}
 		equal(t, "status after a timeout", try(f.Apps.Deploy(f.ctx, req)).must(t).HTTPStatus(), 202)
 		equal(t, "wait", time.Since(start), 30*time.Second)
 

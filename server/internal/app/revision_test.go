@@ -24,8 +24,8 @@ func deployedImage(hexDigit string) api.Result {
 	return success(api.DeployResult{Instances: []api.Instance{readyInstance}, Images: images(hexDigit)})
 }
 
-func withFile(archive *api.Archive) api.AppDefinition {
-	def := withService(api.Service{
+func appWithFile(archive *api.Archive) api.AppDefinition {
+	def := appWithService(api.Service{
 		Image: "web:1", Mounts: []api.Mount{{Type: api.MountFile, Source: "conf", Target: "/conf", ReadOnly: true}},
 	})
 	def.Spec.Files = map[string]api.FileSource{"conf": {Archive: archive}}
@@ -35,12 +35,12 @@ func withFile(archive *api.Archive) api.AppDefinition {
 func TestRollbackTarget(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.rollback(0).wantError(t, api.NotFound, "")
-		f.put(withImage("web:1")).must(t)
+		f.put(appWithImage("web:1")).must(t)
 		f.rollback(0).wantError(t, api.NoEarlierRevision, "")
 		f.deploySuccessfully()
 		f.rollback(0).wantError(t, api.NoEarlierRevision, "")
-		f.deployWithResult(withImage("web:2"), deployed)
-		f.deployWithResult(withImage("web:3"), failed)
+		f.deployWithResult(appWithImage("web:2"), deployed)
+		f.deployWithResult(appWithImage("web:3"), failed)
 		for _, tt := range []struct {
 			requested, restored int64
 			want, warning       string
@@ -71,9 +71,11 @@ func TestRollbackTarget(t *testing.T) {
 func TestRollbackRestoresImagesAndSecrets(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		nodes := []*fixture{f, f.onNode(f.join("node-2")), f.onNode(f.join("node-3"))}
-		def := withService(api.Service{Image: "web:latest", Secrets: []string{"db"}})
+		def := appWithService(api.Service{Image: "web:latest", Secrets: []string{"db"}})
 		def.Placement, def.Rollout = everywhere, singleBatch
 		f.markOnline()
+		// Each string is one deploy, with one image ID digit per node. "!" makes the ID
+		// invalid, so the server records no image for that node.
 		for _, digits := range []string{"ab!", "ccc"} {
 			f.setSecret(digits)
 			for i, d := range f.deploy(def).must(t).Items {
@@ -108,7 +110,7 @@ func TestRevisionsPinDigests(t *testing.T) {
 		f.Reconfigure(func(c *wiring.Config) { c.ResolveImages, c.AgentURL = true, "https://localhost:8443" })
 		first, second := "sha256:"+strings.Repeat("1", 64), "sha256:"+strings.Repeat("2", 64)
 		digest.Store(first)
-		f.deployWithResult(withImage(registry.Listener.Addr().String()+"/web:latest"), deployed)
+		f.deployWithResult(appWithImage(registry.Listener.Addr().String()+"/web:latest"), deployed)
 		digest.Store(second)
 		sent := func(res outcome[api.DeployAppResponse]) string {
 			return f.ack(res.must(t).Items[0]).payload.Images["web"].Digest
@@ -122,12 +124,12 @@ func TestRevisionsPinDigests(t *testing.T) {
 
 func TestPlanComparesWithWhatRuns(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		equal(t, "action", f.plan(withImage("web")).must(t).Services[0].Action, api.ServiceCreate)
+		equal(t, "action", f.plan(appWithImage("web")).must(t).Services[0].Action, api.ServiceCreate)
 		f.get().wantError(t, api.NotFound, "")
-		f.deployWithResult(withImage("web"), deployedImage("a"))
-		f.deployWithResult(withImage("web"), deployedImage("b"))
-		f.deployWithResult(withImage("broken"), failed)
-		equal(t, "deploy plan", f.plan(withImage("web")).must(t).Services,
+		f.deployWithResult(appWithImage("web"), deployedImage("a"))
+		f.deployWithResult(appWithImage("web"), deployedImage("b"))
+		f.deployWithResult(appWithImage("broken"), failed)
+		equal(t, "deploy plan", f.plan(appWithImage("web")).must(t).Services,
 			[]api.ServicePlan{{Name: "web", Action: api.ServiceUnchanged, Image: "web", ResolvedOnNode: true}})
 		p := try(f.Apps.Plan(f.ctx, api.PlanAppRequest{App: "web", RollbackTo: new(int64(1))})).must(t)
 		equal(t, "rollback plan", p.Services,
@@ -138,11 +140,11 @@ func TestPlanComparesWithWhatRuns(t *testing.T) {
 
 func TestUpdateEnv(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.deployWithResult(withImage("web:1"), failed)
+		f.deployWithResult(appWithImage("web:1"), failed)
 		res := f.setEnv("A").must(t)
 		contains(t, "warnings", res.Warnings, "based on revision 1, which failed")
 		f.agent.Run(t, res.Items[0].CommandID, deployed)
-		f.deployWithResult(withImage("broken"), failed)
+		f.deployWithResult(appWithImage("broken"), failed)
 		contains(t, "warnings", f.setEnv("B").must(t).Warnings, "revision 3 failed")
 		var wg sync.WaitGroup
 		for _, key := range []string{"C", "D"} {
@@ -154,7 +156,7 @@ func TestUpdateEnv(t *testing.T) {
 		equal(t, "service", got, api.Service{Image: "web:1", Env: map[string]string{"B": "1", "C": "1", "D": "1"}})
 		try(f.Apps.UpdateEnv(f.ctx, unset)).wantError(t, api.NotFound, `"A"`)
 
-		f.put(withService(got)).must(t) // changes nothing
+		f.put(appWithService(got)).must(t) // changes nothing
 		f.setEnv("E").must(t)
 		f.put(fromCompose(`services: {web: {image: web}, db: {image: db}}`)).must(t)
 		f.setEnv("F").wantError(t, api.Invalid, "not deployed")
@@ -170,16 +172,16 @@ func TestRevisionRetention(t *testing.T) {
 			return pluck(page.Items, func(r api.Revision) int64 { return r.Number })
 		}
 		other := f.onNode(f.join("node-2"))
-		other.deployWithResult(withPlacement(api.Placement{Node: "node-2"}), deployed)
+		other.deployWithResult(appWithPlacement(api.Placement{Node: "node-2"}), deployed)
 		archive := f.upload("config", true)
-		f.deployWithResult(withFile(archive), deployed)
+		f.deployWithResult(appWithFile(archive), deployed)
 		f.setSecret("one")
-		f.deployWithResult(withService(api.Service{Image: "web", Secrets: []string{"db"}}), deployed)
+		f.deployWithResult(appWithService(api.Service{Image: "web", Secrets: []string{"db"}}), deployed)
 		f.reportStates(stateReport(f.deploySuccessfully().ID, api.DeploymentRemoved)).must(t)
 		deleteFile := api.DeleteFileRequest{ID: archive.FileID}
 		try(f.Files.Delete(f.ctx, deleteFile)).wantError(t, api.FileInUse, "web")
 		for range api.RetainedRevisions {
-			f.deployWithResult(withImage("broken"), failed)
+			f.deployWithResult(appWithImage("broken"), failed)
 		}
 		want := []int64{14, 13, 12, 11, 10, 9, 8, 7, 6, 5, 4, 1} // revision 4 succeeded last; revision 1 still runs
 		equal(t, "revisions", retained(), want)
@@ -201,9 +203,9 @@ func TestRollbackTargetOutlivesFailedDeploys(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.deploySuccessfully()
 		for range api.RetainedRevisions {
-			f.deployWithResult(withImage("broken"), failed)
+			f.deployWithResult(appWithImage("broken"), failed)
 		}
-		f.deployWithResult(withImage("web:2"), deployed)
+		f.deployWithResult(appWithImage("web:2"), deployed)
 		equal(t, "Prune()", f.Apps.Prune(f.ctx, store.Retention{Age: time.Hour, Rows: 100}), nil)
 		equal(t, "rollback target", f.rollback(0).must(t).RestoredRevision, 1)
 	})
@@ -237,15 +239,15 @@ func TestHistoryIsPrunedByAgeAndCount(t *testing.T) {
 
 func TestFileMounts(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.deploy(withFile(f.upload("plain", false))).wantError(t, api.Invalid, "encrypt=true")
+		f.deploy(appWithFile(f.upload("plain", false))).wantError(t, api.Invalid, "encrypt=true")
 		archive := f.upload("config", true)
 		limited := f.as(api.ScopeDeploy, "web")
-		limited.deploy(withFile(archive)).wantError(t, api.NotFound, archive.FileID)
-		got := f.ack(f.deploy(withFile(archive)).must(t).Items[0])
+		limited.deploy(appWithFile(archive)).wantError(t, api.NotFound, archive.FileID)
+		got := f.ack(f.deploy(appWithFile(archive)).must(t).Items[0])
 		contains(t, "file key", got.secrets.FileKeys[archive.FileID], "AGE-SECRET-KEY")
-		limited.deploy(withFile(archive)).must(t) // the app already uses it
+		limited.deploy(appWithFile(archive)).must(t) // the app already uses it
 		archive.SizeBytes = 1
-		f.deploy(withFile(archive)).wantError(t, api.Invalid, "does not match")
+		f.deploy(appWithFile(archive)).wantError(t, api.Invalid, "does not match")
 	})
 }
 
@@ -257,8 +259,8 @@ func TestDeployMustFitInAck(t *testing.T) {
 		}
 		try(f.Secrets.Set(f.ctx, api.SetSecretRequest{Secret: "db", Values: values})).must(t)
 		service := api.Service{Image: "web", Secrets: []string{"db"}}
-		f.deployWithResult(withService(service), deployed)
+		f.deployWithResult(appWithService(service), deployed)
 		service.Env = map[string]string{"A": large[:30<<10]}
-		f.deploy(withService(service)).wantError(t, api.SecretsTooLarge, "to deliver")
+		f.deploy(appWithService(service)).wantError(t, api.SecretsTooLarge, "to deliver")
 	})
 }

@@ -26,7 +26,7 @@ func (s *Service) rollbackDrafter(req api.RollbackAppRequest) drafter {
 			return draft{}, err
 		}
 		d, err := s.draftRevision(tx, a, target)
-		d.restored, d.fileConflicts = target.Number, req.FileConflicts
+		d.restoredRevision, d.fileConflicts = target.Number, req.FileConflicts
 		if req.Revision == 0 && !history[0].Completed() {
 			d.warnings = append(d.warnings, fmt.Sprintf(
 				"revision %d has not succeeded; restoring revision %d, the last one that did",
@@ -40,7 +40,7 @@ func (s *Service) rollbackDrafter(req api.RollbackAppRequest) drafter {
 	}
 }
 
-func rollbackTarget(a record, history revision.History, number int64) (revision.Revision, error) {
+func rollbackTarget(a appRecord, history revision.History, number int64) (revision.Revision, error) {
 	if number == 0 {
 		r, ok := history.Previous()
 		if !ok {
@@ -63,7 +63,7 @@ func rollbackTarget(a record, history revision.History, number int64) (revision.
 
 // draftRevision returns a draft with the exact spec, images, files and secret
 // versions of an existing revision.
-func (s *Service) draftRevision(tx *store.Tx, a record, r revision.Revision) (d draft, err error) {
+func (s *Service) draftRevision(tx *store.Tx, a appRecord, r revision.Revision) (d draft, err error) {
 	d = draft{app: a, imageRevisionID: r.ID}
 	if d.Snapshot, err = s.snapshot(tx, r); err != nil {
 		return d, err

@@ -8,7 +8,7 @@ import (
 
 func TestStatusWhenNothingRuns(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.put(withImage("web:1")).must(t)
+		f.put(appWithImage("web:1")).must(t)
 		f.reportUnexpected(unexpectedReport("dep_1", "web")).must(t)
 		contains(t, "message", f.get().must(t).Status.Message, "orphaned on node-1")
 		for state, want := range map[api.InstanceState]api.AppState{
@@ -16,7 +16,7 @@ func TestStatusWhenNothingRuns(t *testing.T) {
 		} {
 			instance := readyInstance
 			instance.State = state
-			f.deployWithResult(withImage("web:1"), success(api.DeployResult{Instances: []api.Instance{instance}}))
+			f.deployWithResult(appWithImage("web:1"), success(api.DeployResult{Instances: []api.Instance{instance}}))
 			equal(t, "state", f.get().must(t).Status.State, want)
 		}
 	})
@@ -25,13 +25,13 @@ func TestStatusWhenNothingRuns(t *testing.T) {
 func TestStatusAfterFailedUpdate(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.deploySuccessfully()
-		f.deployWithResult(withImage("web:2"),
+		f.deployWithResult(appWithImage("web:2"),
 			api.Result{Status: api.OutcomeFailed, Error: "revision 2 of web failed: boom"})
 		status := f.get().must(t).Status
 		equal(t, "fallback revision", status.FallbackRevision, 1)
 		equal(t, "message", status.Message, "revision 2 failed on node-1: boom")
 		contains(t, "warnings", f.plan(api.AppDefinition{}).must(t).Warnings, "revision 2, which failed")
-		omits(t, "warnings", f.plan(withImage("web:3")).must(t).Warnings, "failed")
+		omits(t, "warnings", f.plan(appWithImage("web:3")).must(t).Warnings, "failed")
 		f.deploySuccessfully()
 		equal(t, "fallback revision", f.get().must(t).Status.FallbackRevision, 0)
 	})

@@ -56,7 +56,7 @@ func (o *Operators) AuthenticateSession(ctx context.Context, credential string) 
 type SessionParams struct {
 	Operator           Operator
 	Method             string // api.AuthToken, api.AuthLink or api.AuthOIDC
-	Policy             string // see [Operators.EndStaleSessions]
+	OIDCConfigID       string // see [Operators.EndStaleSessions]
 	Address, UserAgent string
 	Replaces           string // the browser's previous credential, if any
 }
@@ -77,7 +77,7 @@ func CreateSession(tx *store.Tx, p SessionParams) (credential string, ttl time.D
 		INSERT INTO sessions (id, hash, actor_id, name, scope, apps, method, policy, address,
 			user_agent, created_at, expires_at)
 		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)`,
-		id, hash, op.ID, op.Name, op.Scope, store.JSON(op.Apps), p.Method, p.Policy, p.Address,
+		id, hash, op.ID, op.Name, op.Scope, store.JSON(op.Apps), p.Method, p.OIDCConfigID, p.Address,
 		p.UserAgent, tx.Now.UnixMilli(), expires.UnixMilli())
 	if err != nil {
 		return "", 0, fmt.Errorf("store session: %w", err)
@@ -161,20 +161,20 @@ func CountSessions(tx *store.Tx) (n int, err error) {
 }
 
 // EndStaleSessions deletes the OpenID Connect sessions that were created under a
-// different OpenID Connect configuration. policy identifies the current
+// different OpenID Connect configuration. oidcConfigID identifies the current
 // configuration. It writes only if there are any, so that a server can normally
 // start on a full disk.
-func (o *Operators) EndStaleSessions(ctx context.Context, policy string) error {
+func (o *Operators) EndStaleSessions(ctx context.Context, oidcConfigID string) error {
 	const stale = ` FROM sessions WHERE policy <> '' AND policy <> $1`
 	var n int
 	err := o.store.View(ctx, func(tx *store.Tx) error {
-		return tx.QueryRow(`SELECT COUNT(*)`+stale, policy).Scan(&n)
+		return tx.QueryRow(`SELECT COUNT(*)`+stale, oidcConfigID).Scan(&n)
 	})
 	if err != nil || n == 0 {
 		return err
 	}
 	return o.store.Update(ctx, func(tx *store.Tx) error {
-		_, err := tx.Exec(`DELETE`+stale, policy)
+		_, err := tx.Exec(`DELETE`+stale, oidcConfigID)
 		return err
 	})
 }

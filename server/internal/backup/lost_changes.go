@@ -42,8 +42,8 @@ func isCARotation(e api.AuditEntry) bool {
 }
 
 // routineEndpoints are known not to change access control or the cluster's
-// configuration. An endpoint's scope does not show that, because some requests
-// need a higher one.
+// configuration. The list cannot be derived from the endpoints' token scopes,
+// because some requests need a higher scope than their endpoint declares.
 var routineEndpoints = []api.AnyEndpoint{
 	api.PutApp, api.DeleteApp, api.DeployApp, api.RollbackApp, api.UpdateAppEnv,
 	api.StartApp, api.StopApp, api.RestartApp,

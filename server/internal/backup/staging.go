@@ -51,6 +51,7 @@ func existingFiles(dir string) (names []string, err error) {
 // Interrupted reports whether dir holds an unfinished restore that got past the
 // unpacking phase.
 func Interrupted(dir string) (bool, error) {
+	// Match every staging directory except unpackingDir.
 	matches, err := glob(dir, ".restore-[^u]*")
 	return len(matches) > 0, err
 }

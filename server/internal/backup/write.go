@@ -74,7 +74,7 @@ func (s Source) Write(ctx context.Context, w io.Writer, passphrase string) (m Ma
 	if err != nil {
 		return m, fmt.Errorf("encode manifest: %w", err)
 	}
-	if _, err = inMemory(manifestFile, data).write(tw, m.At); err == nil {
+	if _, err = entryFromBytes(manifestFile, data).write(tw, m.At); err == nil {
 		err = errors.Join(tw.Close(), gz.Close(), encrypted.Close())
 	}
 	if err != nil {
@@ -90,7 +90,7 @@ func closeAll(openFiles []io.Closer) {
 	}
 }
 
-func inMemory(name string, data []byte) entry {
+func entryFromBytes(name string, data []byte) entry {
 	return entry{name, int64(len(data)), bytes.NewReader(data)}
 }
 
@@ -139,9 +139,9 @@ func (s Source) collect(ctx context.Context) (m Manifest, entries []entry, openF
 		return m, nil, openFiles, err
 	}
 	m.CA = string(seal.PinOf(state.CAs[0]))
-	entries = []entry{{DatabaseFile, info.Size(), database}, inMemory(keysFile, data)}
+	entries = []entry{{DatabaseFile, info.Size(), database}, entryFromBytes(keysFile, data)}
 	if len(secretKeys) > 0 {
-		entries = append(entries, inMemory(SecretKeyFile, secretKeys))
+		entries = append(entries, entryFromBytes(SecretKeyFile, secretKeys))
 	}
 	for _, f := range uploads {
 		content, err := blob.OpenVerified(ctx, s.Blobs, blob.Files, file.Descriptor(f))

@@ -11,7 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/blob"
 )
 
-var abc = blob.Descriptor{SHA256: "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad", Size: 3}
+var abcDescriptor = blob.Descriptor{SHA256: "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad", Size: 3}
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -39,8 +39,8 @@ func write(t *testing.T, s blob.Store) blob.Writer {
 
 func commit(t *testing.T, w blob.Writer) {
 	t.Helper()
-	if got, err := w.Commit(); got != abc || err != nil {
-		t.Fatalf("Commit() = %+v, %v; want %+v", got, err, abc)
+	if got, err := w.Commit(); got != abcDescriptor || err != nil {
+		t.Fatalf("Commit() = %+v, %v; want %+v", got, err, abcDescriptor)
 	}
 	must(t, w.Close())
 }
@@ -56,17 +56,17 @@ func TestBlobLifecycle(t *testing.T) {
 	w := write(t, d)
 	wantList()
 	commit(t, w)
-	must(t, d.Delete(t.Context(), "other", abc.SHA256))
+	must(t, d.Delete(t.Context(), "other", abcDescriptor.SHA256))
 	for _, digest := range []string{"", "..", "../files"} {
 		if d.Delete(t.Context(), blob.Files, digest) == nil {
 			t.Errorf("Delete(%q) succeeded, want an error", digest)
 		}
 	}
-	wantList(abc.SHA256)
-	content, err := blob.OpenVerified(t.Context(), d, blob.Files, abc)
+	wantList(abcDescriptor.SHA256)
+	content, err := blob.OpenVerified(t.Context(), d, blob.Files, abcDescriptor)
 	must(t, err)
 	defer content.Close()
-	must(t, d.Delete(t.Context(), blob.Files, abc.SHA256))
+	must(t, d.Delete(t.Context(), blob.Files, abcDescriptor.SHA256))
 	wantList()
 	if data, err := io.ReadAll(content); string(data) != "abc" || err != nil {
 		t.Errorf("content = %q, %v; want abc", data, err)
@@ -89,7 +89,7 @@ func TestUncommittedBlobsAreRemoved(t *testing.T) {
 func TestCommitRepairsCorruptBlob(t *testing.T) {
 	d := newDir(t)
 	commit(t, write(t, d))
-	path := filepath.Join(string(d), "files", abc.SHA256)
+	path := filepath.Join(string(d), "files", abcDescriptor.SHA256)
 	for desc, corrupt := range map[string]func() error{
 		"modified":  func() error { return os.WriteFile(path, []byte("abd"), 0o600) },
 		"truncated": func() error { return os.Truncate(path, 1) },
@@ -97,11 +97,11 @@ func TestCommitRepairsCorruptBlob(t *testing.T) {
 		"directory": func() error { return errors.Join(os.Remove(path), os.Mkdir(path, 0o700)) },
 	} {
 		must(t, corrupt())
-		if _, err := blob.OpenVerified(t.Context(), d, blob.Files, abc); !errors.Is(err, blob.ErrCorrupt) {
+		if _, err := blob.OpenVerified(t.Context(), d, blob.Files, abcDescriptor); !errors.Is(err, blob.ErrCorrupt) {
 			t.Errorf("%s: OpenVerified() = %v, want ErrCorrupt", desc, err)
 		}
 		commit(t, write(t, d))
-		content, err := blob.OpenVerified(t.Context(), d, blob.Files, abc)
+		content, err := blob.OpenVerified(t.Context(), d, blob.Files, abcDescriptor)
 		must(t, err)
 		content.Close()
 	}

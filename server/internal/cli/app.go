@@ -66,8 +66,8 @@ To see them, run "beckon app export".`,
 	}
 }
 
-// appArg fetches the app that the first argument names.
-func (inv *invocation) appArg(ctx context.Context) (withRawJSON[api.App], error) {
+// fetchAppFromArg fetches the app that the first argument names.
+func (inv *invocation) fetchAppFromArg(ctx context.Context) (withRawJSON[api.App], error) {
 	name, err := inv.nameArg()
 	if err != nil {
 		return withRawJSON[api.App]{}, err
@@ -76,7 +76,7 @@ func (inv *invocation) appArg(ctx context.Context) (withRawJSON[api.App], error)
 }
 
 func showApp(ctx context.Context, inv *invocation) error {
-	res, err := inv.appArg(ctx)
+	res, err := inv.fetchAppFromArg(ctx)
 	if err != nil {
 		return err
 	}

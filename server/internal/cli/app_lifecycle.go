@@ -61,7 +61,7 @@ func removeAppCommand() *urfave.Command {
 }
 
 func removeApp(ctx context.Context, inv *invocation) error {
-	app, err := inv.appArg(ctx)
+	app, err := inv.fetchAppFromArg(ctx)
 	name := app.Value.Name
 	if errors.Is(err, api.NotFound) && inv.Bool("volumes") {
 		name = inv.Args().First() // a removed app can still have volumes
@@ -108,7 +108,7 @@ func runOperation(
 	if err != nil {
 		return err
 	}
-	res, err := send(writeOptions(limit.initial()))
+	res, err := send(writeOptions(limit.firstRequestWait()))
 	if err != nil {
 		return withInterruptHint(ctx, err, statusCmd)
 	}

@@ -41,7 +41,7 @@ func push(ctx context.Context, inv *invocation) error {
 		return err
 	}
 	uploaded := &api.Archive{FileID: "pending"}
-	spec, err := inv.pushSpec(name, current, uploaded)
+	spec, err := inv.specForPush(name, current, uploaded)
 	if err != nil {
 		return err
 	}
@@ -64,9 +64,9 @@ func push(ctx context.Context, inv *invocation) error {
 	return inv.saveApp(ctx, req, current, detail)
 }
 
-// pushSpec returns a spec that runs archive, with the flags applied on top of
+// specForPush returns a spec that runs archive, with the flags applied on top of
 // the app's current settings. A container app's settings are discarded.
-func (inv *invocation) pushSpec(app string, current api.AppSpec, archive *api.Archive) (api.AppSpec, error) {
+func (inv *invocation) specForPush(app string, current api.AppSpec, archive *api.Archive) (api.AppSpec, error) {
 	if len(current.Services) > 1 {
 		return api.AppSpec{}, cmdline.Usagef(
 			"app %s has %d services, and app push would replace them with one; use another name",

@@ -257,6 +257,7 @@ func TestPush(t *testing.T) {
 		api.AppExport{Spec: new(webApp().Spec)}, api.AppExport{Spec: &stack})
 	stub(f, api.PutApp, api.PutAppResponse{App: pushed})
 	const ports = `"ports":[{"target":8080,"host_ip":"127.0.0.1"}],`
+	// In args, "~" stands for a space within an argument.
 	for _, c := range []struct{ args, service, rest string }{
 		{
 			"--node web-1 --command ./run~--fast",

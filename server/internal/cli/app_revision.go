@@ -129,7 +129,7 @@ func exportApp(ctx context.Context, inv *invocation) error {
 // warnAboutFailedSpec warns if the app's latest revision is not the one that runs.
 // It ignores request errors, because the export request that follows reports them.
 func (inv *invocation) warnAboutFailedSpec(ctx context.Context) {
-	if res, err := inv.appArg(ctx); err == nil && res.Value.Status.FallbackRevision > 0 {
+	if res, err := inv.fetchAppFromArg(ctx); err == nil && res.Value.Status.FallbackRevision > 0 {
 		inv.warn(fmt.Sprintf("revision %d failed, so this spec is not deployed; for the one that is, add: --revision %d",
 			res.Value.Revision, res.Value.Status.FallbackRevision))
 	}
@@ -164,10 +164,10 @@ mounted files and never shows confidential values.`,
 }
 
 func diffApp(ctx context.Context, inv *invocation) error {
-	if inv.usesProject() {
+	if inv.usesLocalFiles() {
 		return diffProject(ctx, inv)
 	}
-	app, err := inv.projectArg()
+	app, err := inv.appNameArg()
 	if err != nil {
 		return err
 	}
@@ -183,7 +183,7 @@ func diffProject(ctx context.Context, inv *invocation) error {
 	if inv.IsSet("from") || inv.IsSet("to") {
 		return cmdline.Usagef("--from and --to require APP and cannot be combined with a Compose file")
 	}
-	app, def, err := inv.definition(ctx)
+	app, def, err := inv.loadAndUploadApp(ctx)
 	if err != nil {
 		return err
 	}

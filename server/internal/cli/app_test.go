@@ -11,6 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
+// In the command lines in this file, "~" stands for a space within an argument.
 func TestPutApp(t *testing.T) {
 	f := newFakeServer(t)
 	stub(f, api.PutApp, api.PutAppResponse{App: webApp(), Created: true})

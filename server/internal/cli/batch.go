@@ -100,7 +100,7 @@ func sendBatch(ctx context.Context, inv *invocation, payload json.RawMessage, li
 
 // runBatch creates a batch, waits for it and prints the result.
 func (inv *invocation) runBatch(ctx context.Context, limit waitLimit, req api.CreateBatchRequest) error {
-	req.WriteOptions = writeOptions(limit.initial())
+	req.WriteOptions = writeOptions(limit.firstRequestWait())
 	b, err := call(ctx, inv, api.Endpoint[api.CreateBatchRequest, api.Batch](api.CreateBatch), req)
 	if err != nil {
 		return withInterruptHint(ctx, err, "beckon batch list")
@@ -191,7 +191,7 @@ func batchState(b api.Batch) string {
 func (inv *invocation) reportBatch(b api.Batch) {
 	if inv.bar == nil || batchStopped(b) {
 		inv.bar.Clear()
-		inv.progress(b.ID, batchSummary(b), batchSummary(b))
+		inv.reportIfChanged(b.ID, batchSummary(b), batchSummary(b))
 		return
 	}
 	finished := 0

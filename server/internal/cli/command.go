@@ -197,7 +197,7 @@ func sendCommand(ctx context.Context, inv *invocation) error {
 func (inv *invocation) runCommand(
 	ctx context.Context, limit waitLimit, req api.SendCommandRequest, printText func(api.CommandStatus) error,
 ) error {
-	req.WriteOptions = writeOptions(limit.initial())
+	req.WriteOptions = writeOptions(limit.firstRequestWait())
 	sent, err := call(ctx, inv, api.Endpoint[api.SendCommandRequest, api.CommandStatus](api.SendCommand), req)
 	if err != nil {
 		return withInterruptHint(ctx, err, "beckon command list --node "+req.Node)

@@ -116,9 +116,9 @@ func (inv *invocation) changeContext(name, message string, change func(*contexts
 // warnIfOverridden warns if the environment prevents commands from using the
 // current context, which has the given name and URL.
 func (inv *invocation) warnIfOverridden(name, url string) {
-	harmless := map[string]string{apiclient.ContextEnv: name, apiclient.URLEnv: url, apiclient.TokenEnv: ""}
-	for _, variable := range slices.Sorted(maps.Keys(harmless)) {
-		if value := strings.TrimRight(os.Getenv(variable), "/"); value != "" && value != harmless[variable] {
+	nonOverridingValues := map[string]string{apiclient.ContextEnv: name, apiclient.URLEnv: url, apiclient.TokenEnv: ""}
+	for _, variable := range slices.Sorted(maps.Keys(nonOverridingValues)) {
+		if value := strings.TrimRight(os.Getenv(variable), "/"); value != "" && value != nonOverridingValues[variable] {
 			inv.warn(variable + " overrides the current context; unset it to use " + name)
 		}
 	}

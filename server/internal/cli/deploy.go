@@ -63,7 +63,7 @@ func fileConflictsFlag() urfave.Flag {
 }
 
 func deploy(ctx context.Context, inv *invocation) error {
-	app, def, err := inv.definition(ctx)
+	app, def, err := inv.loadAndUploadApp(ctx)
 	if err != nil {
 		return err
 	}

@@ -68,8 +68,8 @@ func runRollout[Req any](
 
 func (r *deployResult) running() bool { return r.Rollout.Value.State == api.RolloutRunning }
 
-// detailed reports whether there are few enough nodes to show each of them.
-func (r *deployResult) detailed() bool { return r.Rollout.Value.Nodes <= maxDetailedNodes }
+// showEachNode reports whether there are few enough nodes to show each of them.
+func (r *deployResult) showEachNode() bool { return r.Rollout.Value.Nodes <= maxDetailedNodes }
 
 // singleNode reports whether the rollout amounts to one deployment, in which
 // case the output does not mention rollouts or batches.
@@ -86,10 +86,10 @@ func (r *deployResult) refresh(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	if !r.detailed() {
+	if !r.showEachNode() {
 		r.Items = r.Items[:0]
 	}
-	if r.detailed() || rollout.Value.State != api.RolloutRunning {
+	if r.showEachNode() || rollout.Value.State != api.RolloutRunning {
 		if err := r.loadDeployments(ctx, inv); err != nil {
 			return err
 		}
@@ -140,7 +140,7 @@ func (r *deployResult) printProgress(ctx context.Context, inv *invocation) {
 	if inv.json {
 		return
 	}
-	if r.detailed() {
+	if r.showEachNode() {
 		for _, d := range values(r.Items) {
 			inv.reportDeployment(ctx, d)
 		}
@@ -154,9 +154,9 @@ func (r *deployResult) printProgress(ctx context.Context, inv *invocation) {
 func (inv *invocation) reportDeployment(ctx context.Context, d api.Deployment) {
 	node, state := deploymentNode(d), string(d.State)
 	if d.State.Settled() {
-		inv.progress(node, state, state+reasonSuffix(d.Message))
-	} else if key, note := inv.nodeNote(ctx, d.NodeID); note != "" {
-		inv.progress(node, state+key, state+note)
+		inv.reportIfChanged(node, state, state+reasonSuffix(d.Message))
+	} else if key, note := inv.describeNodeProblem(ctx, d.NodeID); note != "" {
+		inv.reportIfChanged(node, state+key, state+note)
 	} else if ctx.Err() == nil { // a canceled lookup says nothing about the node
 		inv.printSteps(d)
 	}
@@ -180,10 +180,10 @@ func (inv *invocation) printSteps(d api.Deployment) {
 	}
 }
 
-// nodeNote returns a deduplication key (see [invocation.progress]) and a message
+// describeNodeProblem returns a deduplication key (see [invocation.reportIfChanged]) and a message
 // suffix for a node that is not online or cannot write its state. Errors are
 // ignored because the note is only informational.
-func (inv *invocation) nodeNote(ctx context.Context, id string) (key, text string) {
+func (inv *invocation) describeNodeProblem(ctx context.Context, id string) (key, text string) {
 	n, err := call(ctx, inv, api.GetNode, api.NodeRequest{Node: id})
 	switch presence := n.Value.Presence; {
 	case err != nil:
@@ -208,7 +208,7 @@ func (inv *invocation) nodeNote(ctx context.Context, id string) (key, text strin
 func (r *deployResult) printResult(ctx context.Context, inv *invocation) (err error) {
 	inv.infof("")
 	rollout, deployments := r.Rollout.Value, values(r.Items)
-	if r.detailed() && len(deployments) > 0 {
+	if r.showEachNode() && len(deployments) > 0 {
 		err = inv.printDeployments(deployments)
 	} else {
 		err = inv.printFields(rolloutFields(inv, rollout)...)
@@ -230,7 +230,7 @@ func (r *deployResult) printResult(ctx context.Context, inv *invocation) (err er
 		}
 	}
 	nodes := fmt.Sprintf("%d of %s", rollout.Counts[api.RolloutNodeSucceeded], pluralize(rollout.Nodes, "node"))
-	if r.detailed() && len(names) == rollout.Nodes {
+	if r.showEachNode() && len(names) == rollout.Nodes {
 		nodes = formatNodes(names, len(names))
 	}
 	restored := ""

@@ -77,7 +77,7 @@ func runDiagnostics(ctx context.Context, inv *invocation, node string) error {
 	}
 	e := api.Endpoint[api.SendCommandRequest, api.CommandStatus](api.SendCommand)
 	sent, err := call(ctx, inv, e, api.SendCommandRequest{
-		WriteOptions: writeOptions(limit.initial()),
+		WriteOptions: writeOptions(limit.firstRequestWait()),
 		Node:         node,
 		Kind:         api.Diagnostics.Name(),
 		Payload:      payload,

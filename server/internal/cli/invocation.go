@@ -42,7 +42,7 @@ type invocation struct {
 func apiAction(fn func(context.Context, *invocation) error) urfave.ActionFunc {
 	return func(c *urfave.Context) error {
 		inv := newLocalInvocation(c)
-		if err := inv.connectSelected(); err != nil {
+		if err := inv.connectToSelectedServer(); err != nil {
 			return err
 		}
 		defer inv.client.HTTP.CloseIdleConnections()
@@ -77,8 +77,8 @@ func newLocalInvocation(c *urfave.Context) *invocation {
 	}
 }
 
-// connectSelected creates the API client for the server that the user selected.
-func (inv *invocation) connectSelected() error {
+// connectToSelectedServer creates the API client for the server that the user selected.
+func (inv *invocation) connectToSelectedServer() error {
 	target, err := apiclient.Resolve(inv.Context)
 	if err != nil {
 		return err

@@ -99,7 +99,7 @@ func (v *logView) watch(ctx context.Context, req api.AppLogsRequest, start time.
 		case delay == 2*initialRetryDelay:
 			v.infof("%v; retrying", err)
 		}
-		req.After = v.positions()
+		req.After = v.resumePositions()
 		if req.Follow {
 			// For an instance with no resume position, request everything
 			// logged since the command started.
@@ -174,7 +174,7 @@ func (v *logView) printLine(out *bufio.Writer, data []byte) error {
 		return cmdline.Unreachable(err)
 	}
 	if l.LogLine != nil {
-		v.record(l)
+		v.updateResumePosition(l)
 	}
 	line := ""
 	switch {
@@ -190,8 +190,8 @@ func (v *logView) printLine(out *bufio.Writer, data []byte) error {
 	return err
 }
 
-// record notes l as the latest line of its instance.
-func (v *logView) record(l api.AppLogLine) {
+// updateResumePosition notes l as the latest line of its instance.
+func (v *logView) updateResumePosition(l api.AppLogLine) {
 	v.multiNode = v.multiNode || v.node != "" && v.node != l.Node
 	v.node, v.latest[l.InstanceID] = l.Node, l
 	if len(v.latest) > maxLogPositions {
@@ -202,14 +202,14 @@ func (v *logView) record(l api.AppLogLine) {
 	}
 }
 
-// positions returns the value of [api.AppLogsRequest.After] that resumes the
+// resumePositions returns the value of [api.AppLogsRequest.After] that resumes the
 // stream.
-func (v *logView) positions() string {
-	var positions []string
+func (v *logView) resumePositions() string {
+	var resumePositions []string
 	for _, id := range slices.Sorted(maps.Keys(v.latest)) {
-		positions = append(positions, v.latest[id].Position())
+		resumePositions = append(resumePositions, v.latest[id].Position())
 	}
-	return strings.Join(positions, ",")
+	return strings.Join(resumePositions, ",")
 }
 
 // prefix names the source of a line, omitting what all lines have in common.

@@ -17,7 +17,7 @@ func drainNodeCommand() *urfave.Command {
 node, and its volumes stay behind. If an app cannot move, print the reason and exit
 with code 1. The node keeps draining until you run "beckon node uncordon".`,
 		ArgsUsage: "NODE",
-		Flags:     append(waitFlags(deployTimeout), previewFlag()),
+		Flags:     append(waitFlags(deployTimeout), nodeDryRunFlag()),
 		Action:    apiAction(drainNode),
 	}
 }
@@ -84,10 +84,10 @@ func (inv *invocation) awaitDrain(ctx context.Context, limit waitLimit, update *
 		}
 		for _, a := range apps {
 			line := string(a.Action) + reasonSuffix(a.Reason)
-			inv.progress(a.App, line, line)
+			inv.reportIfChanged(a.App, line, line)
 		}
 		if update.Node.Presence == api.Offline {
-			inv.progress(subject, "offline", "offline; its apps cannot be removed until it reconnects")
+			inv.reportIfChanged(subject, "offline", "offline; its apps cannot be removed until it reconnects")
 		}
 		return false, nil
 	})

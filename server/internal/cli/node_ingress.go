@@ -99,9 +99,9 @@ func setNodeIngress(ctx context.Context, inv *invocation, name string) error {
 	if err != nil {
 		return err
 	}
-	var outcome error
+	var waitErr error
 	if limit.timeout > 0 && (settings.Enabled || previous.Value.Settings.Enabled) {
-		outcome = inv.awaitIngress(ctx, limit, node.Value, &res)
+		waitErr = inv.awaitIngress(ctx, limit, node.Value, &res)
 	}
 	if !settings.Enabled && !inv.IsSet("ingress") {
 		inv.infof("ingress is disabled; enable it with: beckon node set %s --ingress", name)
@@ -109,7 +109,7 @@ func setNodeIngress(ctx context.Context, inv *invocation, name string) error {
 	if err := inv.print(res, func() error { return inv.printFields(ingressFields(res.Value)...) }); err != nil {
 		return err
 	}
-	return outcome
+	return waitErr
 }
 
 // awaitIngress refreshes res until the node has applied its settings, and returns

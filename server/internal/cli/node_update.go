@@ -15,7 +15,7 @@ import (
 	"golang.org/x/term"
 )
 
-func previewFlag() urfave.Flag {
+func nodeDryRunFlag() urfave.Flag {
 	return &urfave.BoolFlag{Name: "dry-run", Usage: "Print the effect on apps without changing the node"}
 }
 
@@ -29,7 +29,7 @@ after you confirm, but their volumes are kept. Labels also determine which secre
 SSH keys the node receives.`,
 		ArgsUsage: "NODE KEY=VALUE|KEY-...",
 		Flags: []urfave.Flag{
-			previewFlag(),
+			nodeDryRunFlag(),
 			&urfave.BoolFlag{Name: "yes", Usage: "Do not ask before removing apps from the node"},
 		},
 		Action: apiAction(labelNode),

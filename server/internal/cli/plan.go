@@ -72,15 +72,15 @@ func formatPlan(app string, plan api.Plan) string {
 	return strings.TrimSpace(formatList(title+" on "+formatNodes(plan.Nodes, plan.NodeCount), services) +
 		formatList("Rollout", policy) +
 		formatList("Nodes that lose the app after the rollout (volumes are kept)", removed) +
-		formatList("Changes", formatChanges(modifications(plan))) +
+		formatList("Changes", formatChanges(changesToExisting(plan))) +
 		formatList("Routes", routes) +
 		formatList("Public ports", ports) +
 		formatList(hostAccessHeading, plan.HostAccess))
 }
 
-// modifications returns the plan's changes, without the individual settings of
+// changesToExisting returns the plan's changes, without the individual settings of
 // services and routes that are created or removed as a whole.
-func modifications(plan api.Plan) []api.Change {
+func changesToExisting(plan api.Plan) []api.Change {
 	return slices.DeleteFunc(slices.Clone(plan.Changes), func(c api.Change) bool {
 		return slices.ContainsFunc(plan.Services, func(s api.ServicePlan) bool {
 			whole := s.Action == api.ServiceCreate && c.Op == "add" || s.Action == api.ServiceRemove && c.Op == "remove"

@@ -39,14 +39,14 @@ func (inv *invocation) anySet(flags []urfave.Flag) bool {
 	return slices.ContainsFunc(flags, func(f urfave.Flag) bool { return inv.IsSet(f.Names()[0]) })
 }
 
-// usesProject reports whether the command line refers to local files rather
+// usesLocalFiles reports whether the command line refers to local files rather
 // than to an app stored on the server.
-func (inv *invocation) usesProject() bool {
+func (inv *invocation) usesLocalFiles() bool {
 	return !inv.Args().Present() || inv.anySet(projectFlags())
 }
 
-// projectArg returns the APP argument of a command that also accepts --file.
-func (inv *invocation) projectArg() (string, error) {
+// appNameArg returns the APP argument of a command that also accepts --file.
+func (inv *invocation) appNameArg() (string, error) {
 	if name := inv.Args().First(); slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(name)) {
 		return "", cmdline.Usagef("%q is not an app name; to use a file, write: -f %[1]s", name)
 	}
@@ -58,7 +58,7 @@ func (inv *invocation) projectArg() (string, error) {
 // allowMissing, a missing local file is a warning rather than an error.
 func (inv *invocation) loadProject(ctx context.Context, allowMissing bool) (*compose.Project, error) {
 	if inv.Args().Present() {
-		if _, err := inv.projectArg(); err != nil {
+		if _, err := inv.appNameArg(); err != nil {
 			return nil, err
 		}
 	}
@@ -138,12 +138,12 @@ func parseAppDefinition(ctx context.Context, name, path string, data []byte) (*c
 	return project, nil
 }
 
-// definition returns the app that the command line describes, after uploading its
+// loadAndUploadApp returns the app that the command line describes, after uploading its
 // mounted files. If the command line names an app stored on the server instead of
 // local files, def has no spec.
-func (inv *invocation) definition(ctx context.Context) (name string, def api.AppDefinition, err error) {
-	if !inv.usesProject() {
-		if name, err = inv.projectArg(); err == nil {
+func (inv *invocation) loadAndUploadApp(ctx context.Context) (name string, def api.AppDefinition, err error) {
+	if !inv.usesLocalFiles() {
+		if name, err = inv.appNameArg(); err == nil {
 			err = inv.applyPlacementAndRolloutFlags(ctx, name, &def)
 		}
 		return name, def, err

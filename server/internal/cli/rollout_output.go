@@ -70,7 +70,7 @@ func (inv *invocation) reportRollout(ctx context.Context, r api.Rollout) {
 		line += "; " + r.Message
 	}
 	if inv.bar == nil {
-		inv.progress(subject, line, line)
+		inv.reportIfChanged(subject, line, line)
 	} else {
 		finished := r.Counts[api.RolloutNodeSucceeded] + r.Counts[api.RolloutNodeFailed] +
 			r.Counts[api.RolloutNodeSkipped]
@@ -84,7 +84,7 @@ func (inv *invocation) reportRollout(ctx context.Context, r api.Rollout) {
 		if offline == r.Nodes {
 			line += "; waiting for one to return (press Ctrl-C to stop waiting; the rollout continues)"
 		}
-		inv.progress(offlineSubject, key, line)
+		inv.reportIfChanged(offlineSubject, key, line)
 	}
 }
 

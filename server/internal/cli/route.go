@@ -113,6 +113,7 @@ func (inv *invocation) printRouteURLs(ctx context.Context, app string) error {
 	return printSection(inv, "URL | TARGET", rows)
 }
 
+// deployedTarget is like routeTarget, but appends the error of a failed route.
 func deployedTarget(r api.RouteSummary) string {
 	if r.State == api.RouteFailed {
 		return routeTarget(r) + " (failed: " + r.Message + ")"

@@ -42,7 +42,7 @@ func showVersion(ctx context.Context, inv *invocation) (err error) {
 }
 
 func (inv *invocation) serverVersion(ctx context.Context) (string, error) {
-	if err := inv.connectSelected(); err != nil {
+	if err := inv.connectToSelectedServer(); err != nil {
 		return "", err
 	}
 	defer inv.client.HTTP.CloseIdleConnections()

@@ -60,8 +60,8 @@ func (inv *invocation) optionalWaitLimit(flag string) (waitLimit, error) {
 	return waitLimit{wait, time.Now().Add(wait)}, nil
 }
 
-// initial returns how long the server may hold the first request.
-func (limit waitLimit) initial() time.Duration { return min(limit.timeout, initialWait) }
+// firstRequestWait returns how long the server may hold the first request.
+func (limit waitLimit) firstRequestWait() time.Duration { return min(limit.timeout, initialWait) }
 
 // timeoutError returns the error for an operation that is unfinished after the
 // wait, or nil if the command was not supposed to wait.
@@ -140,8 +140,8 @@ func isTransient(err error) bool {
 	return !pinMismatch
 }
 
-// progress prints line if key has changed since the last call for subject.
-func (inv *invocation) progress(subject, key, line string) {
+// reportIfChanged prints line if key has changed since the last call for subject.
+func (inv *invocation) reportIfChanged(subject, key, line string) {
 	if inv.lastProgress[subject] != key {
 		inv.lastProgress[subject] = key
 		inv.infof("%s: %s", subject, line)
@@ -156,9 +156,9 @@ func (inv *invocation) awaitCommands(
 	if limit.timeout == 0 || allTerminal(commands) {
 		return nil
 	}
-	detailed := len(commands) <= maxDetailedNodes
+	showEachNode := len(commands) <= maxDetailedNodes
 	for _, c := range commands {
-		if detailed && !c.Value.State.Terminal() {
+		if showEachNode && !c.Value.State.Terminal() {
 			inv.reportCommand(c.Value)
 		}
 	}
@@ -174,13 +174,13 @@ func (inv *invocation) awaitCommands(
 				return false, err
 			}
 			commands[i] = latest
-			if detailed {
+			if showEachNode {
 				inv.reportCommand(latest.Value)
 			}
 		}
-		if !detailed {
+		if !showEachNode {
 			counts := formatCommandCounts(commands)
-			inv.progress(pluralize(len(commands), "node"), counts, counts)
+			inv.reportIfChanged(pluralize(len(commands), "node"), counts, counts)
 		}
 		return allTerminal(commands), nil
 	})
@@ -189,7 +189,7 @@ func (inv *invocation) awaitCommands(
 
 // reportCommand reports a command's state and the reason for it.
 func (inv *invocation) reportCommand(c api.CommandStatus) {
-	inv.progress(commandNode(c), string(c.State), c.Kind+" "+commandState(c)+reasonSuffix(commandDetail(c)))
+	inv.reportIfChanged(commandNode(c), string(c.State), c.Kind+" "+commandState(c)+reasonSuffix(commandDetail(c)))
 }
 
 // formatCommandCounts returns text such as "2 failed, 498 succeeded".

@@ -59,9 +59,9 @@ func isLoopbackHTTP(u *url.URL) bool {
 	return u.Scheme == "http" && (u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback())
 }
 
-// policy returns a digest of the settings that determine access, or "" if c is
+// configID returns a digest of the settings that determine access, or "" if c is
 // nil.
-func (c *OIDCConfig) policy() string {
+func (c *OIDCConfig) configID() string {
 	if c == nil {
 		return ""
 	}

@@ -61,7 +61,7 @@ func (s *Service) FinishOIDC(w http.ResponseWriter, r *http.Request) (next strin
 	s.deleteCookie(w, r, flowCookie)
 	operator, err := s.oidc.authenticate(r.Context(), flow, r.URL.Query())
 	if err == nil {
-		params := auth.SessionParams{Operator: operator, Method: api.AuthOIDC, Policy: s.cfg.OIDC.policy()}
+		params := auth.SessionParams{Operator: operator, Method: api.AuthOIDC, OIDCConfigID: s.cfg.OIDC.configID()}
 		err = s.startSession(w, r, opOIDC, params, "")
 	}
 	if err != nil {

@@ -80,7 +80,7 @@ func New(cfg Config) *Service {
 // Start signs out OpenID Connect users if the settings that gave them access
 // have changed.
 func (s *Service) Start(ctx context.Context) error {
-	return s.cfg.Operators.EndStaleSessions(ctx, s.cfg.OIDC.policy())
+	return s.cfg.Operators.EndStaleSessions(ctx, s.cfg.OIDC.configID())
 }
 
 // Credential returns the browser's session credential, or "" if it has none.
