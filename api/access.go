@@ -59,7 +59,7 @@ func (k AccessKey) Validate() error {
 		return Errorf(Invalid, "options has %d items (maximum: 20)", len(k.Options))
 	}
 	for _, option := range k.Options {
-		if err := checkOption(option); err != nil {
+		if err := checkSSHKeyOption(option); err != nil {
 			return err
 		}
 	}
@@ -98,7 +98,7 @@ var (
 	valueOptions = []string{"command", "from", "permitlisten", "permitopen"}
 )
 
-func checkOption(option string) error {
+func checkSSHKeyOption(option string) error {
 	name, value, hasValue := strings.Cut(option, "=")
 	switch {
 	case !hasValue && slices.Contains(flagOptions, name):

@@ -52,6 +52,8 @@ func TestOpenSpec(t *testing.T) {
 	}
 }
 
+// Each want has the form "{TIER [CAPABILITIES]}", where the tier is the privilege
+// level that the command needs on the node.
 func TestRequirements(t *testing.T) {
 	for _, c := range []struct {
 		kind          api.AnyKind

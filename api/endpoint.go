@@ -146,25 +146,25 @@ func (w *Wait) UnmarshalText(text []byte) error {
 
 // Encode returns the request target (path and query) and headers for req.
 func (e Endpoint[Req, Res]) Encode(req Req) (target string, header http.Header) {
-	return encode(e.Path, reflect.ValueOf(&req).Elem())
+	return encodeParams(e.Path, reflect.ValueOf(&req).Elem())
 }
 
 // Encode is like [Endpoint.Encode]. params must have the same type as r.Params.
 func (r RawEndpoint) Encode(params any) (target string, header http.Header) {
-	return encode(r.Path, reflect.ValueOf(params))
+	return encodeParams(r.Path, reflect.ValueOf(params))
 }
 
-func encode(path string, req reflect.Value) (target string, header http.Header) {
+func encodeParams(path string, req reflect.Value) (target string, header http.Header) {
 	query, header := url.Values{}, http.Header{}
 	eachParam(req, func(in, name string, field reflect.Value) error {
 		switch {
 		case in == "path":
-			path = strings.Replace(path, "{"+name+"}", url.PathEscape(format(field)), 1)
+			path = strings.Replace(path, "{"+name+"}", url.PathEscape(formatParam(field)), 1)
 		case field.IsZero(): // zero values are omitted
 		case in == "query":
-			query.Set(name, format(field))
+			query.Set(name, formatParam(field))
 		case in == "header":
-			header.Set(name, format(field))
+			header.Set(name, formatParam(field))
 		}
 		return nil
 	})
@@ -180,7 +180,7 @@ func encode(path string, req reflect.Value) (target string, header http.Header) 
 func Decode(req any, get func(in, name string) (string, error)) error {
 	return eachParam(reflect.ValueOf(req).Elem(), func(in, name string, field reflect.Value) error {
 		s, err := get(in, name)
-		if err != nil || s != "" && parse(field, s) != nil {
+		if err != nil || s != "" && parseParam(field, s) != nil {
 			return Errorf(Invalid, "the %s parameter %q is malformed", in, name)
 		}
 		return nil
@@ -227,7 +227,7 @@ func eachParam(v reflect.Value, visit func(in, name string, field reflect.Value)
 	return nil
 }
 
-func format(field reflect.Value) string {
+func formatParam(field reflect.Value) string {
 	if m, ok := field.Interface().(encoding.TextMarshaler); ok {
 		text, err := m.MarshalText()
 		if err != nil {
@@ -238,7 +238,7 @@ func format(field reflect.Value) string {
 	return fmt.Sprint(field.Interface())
 }
 
-func parse(field reflect.Value, s string) error {
+func parseParam(field reflect.Value, s string) error {
 	if u, ok := field.Addr().Interface().(encoding.TextUnmarshaler); ok {
 		return u.UnmarshalText([]byte(s))
 	}

@@ -79,6 +79,7 @@ func (s IngressSettings) Validate() (err error) {
 	for _, cidr := range s.TrustedProxies {
 		v.check(isCIDR(cidr), "trusted_proxies", "invalid CIDR %q (example: 10.0.0.0/8)", Truncate(cidr, 60))
 	}
+	// literal rejects long values and braces, which the proxy would expand as placeholders.
 	literal := func(text string) bool { return len(text) <= 255 && !strings.ContainsAny(text, "{}") }
 	if s.ACMEEmail != "" {
 		a, err := mail.ParseAddress(s.ACMEEmail)

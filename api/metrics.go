@@ -136,7 +136,7 @@ func (m *InstanceMetrics) UnmarshalJSON(data []byte) error {
 		m.Replica, dropped = 0, append(dropped, "replica")
 	}
 	if err != nil || !isIdentifier(m.DeploymentID, 64) {
-		dropped = []string{""}
+		dropped = []string{""} // the empty name stands for the whole entry
 	}
 	m.Name, m.dropped = Truncate(m.Name, 255), dropped
 	return nil

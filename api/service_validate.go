@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-const containersOnly = "applies only to containers, not to a process"
+const containersOnlyMessage = "applies only to containers, not to a process"
 
 var (
 	imagePattern    = regexp.MustCompile(`^[a-zA-Z0-9\[][\w.:@/\[\]-]{0,254}$`)
@@ -57,10 +57,10 @@ func (s Service) validateSource(v validator, spec AppSpec) {
 	for _, field := range fieldsExcept(s, "archive", "command", "env", "secrets", "replicas", "job",
 		"depends_on", "ports", "readiness", "min_ready_s", "ready_timeout_s", "restart", "max_restarts",
 		"update_order", "stop_signal", "stop_grace_period_s", "resources", "node_env", "routes", "drain_timeout_s") {
-		v.check(false, field, containersOnly)
+		v.check(false, field, containersOnlyMessage)
 	}
 	for _, field := range fieldsExcept(s.Resources, "cpu_cores", "mem_bytes", "pids") {
-		v.check(false, "resources."+field, containersOnly)
+		v.check(false, "resources."+field, containersOnlyMessage)
 	}
 }
 
@@ -145,23 +145,23 @@ func (s Service) validateNetworking(v validator, spec AppSpec) {
 
 // validateOverlap checks that instances that run at the same time can coexist.
 func (s Service) validateOverlap(v validator) {
-	exclusive := func(used bool, what string) {
+	checkNotShared := func(used bool, what string) {
 		v.check(!used || s.ReplicaCount() <= 1, "replicas",
 			"replicas cannot share %s; remove it or use one replica", what)
 		v.check(!used || s.UpdateOrder != StartFirst, "update_order",
 			"old and new instances cannot share %s; remove it or use stop-first", what)
 	}
-	exclusive(slices.ContainsFunc(s.Ports, Port.fixed), "a fixed published port")
-	exclusive(s.Container.Name != "", "a container name")
+	checkNotShared(slices.ContainsFunc(s.Ports, Port.fixed), "a fixed published port")
+	checkNotShared(s.Container.Name != "", "a container name")
 	for _, a := range s.Networks {
-		exclusive(a.IPv4Address != "" || a.IPv6Address != "" || a.MACAddress != "", "a static address")
+		checkNotShared(a.IPv4Address != "" || a.IPv6Address != "" || a.MACAddress != "", "a static address")
 	}
 }
 
 func (s Service) validateMounts(v validator, spec AppSpec) {
 	targets := map[string]bool{}
 	claim := func(v validator, field, target string) {
-		v.check(isAbsolutePath(target), field, wantAbsolutePath)
+		v.check(isAbsolutePath(target), field, absolutePathMessage)
 		v.check(target != "/", field, "cannot be the root directory")
 		v.check(!targets[target], field, "another mount has the same target")
 		targets[target] = true
@@ -194,7 +194,7 @@ func (m Mount) validate(v validator, spec AppSpec) {
 			_, defined = spec.Volumes[m.Source]
 		}
 	case MountFile:
-		v.check(isRelativePath(m.Source), "source", wantRelativePath)
+		v.check(isRelativePath(m.Source), "source", relativePathMessage)
 		key, ok := spec.FileKey(m.Source)
 		defined = ok && (key == m.Source || !spec.Files[key].SingleFile)
 	case MountConfig:
@@ -202,7 +202,7 @@ func (m Mount) validate(v validator, spec AppSpec) {
 	case MountSecret:
 		_, defined = spec.SecretFiles[m.Source]
 	case MountBind:
-		v.check(isAbsolutePath(m.Source), "source", wantAbsolutePath)
+		v.check(isAbsolutePath(m.Source), "source", absolutePathMessage)
 	case MountTmpfs:
 		maxMode = 0o7777
 	default:
@@ -212,7 +212,7 @@ func (m Mount) validate(v validator, spec AppSpec) {
 	for _, field := range fieldsExcept(m, "type", "target", "read_only") {
 		v.check(slices.Contains(mountFields[m.Type], field), field, "does not apply to a %s mount", m.Type)
 	}
-	v.check(m.Subpath == "" || isRelativePath(m.Subpath), "subpath", wantRelativePath)
+	v.check(m.Subpath == "" || isRelativePath(m.Subpath), "subpath", relativePathMessage)
 	v.oneOf("propagation", m.Propagation, "private", "rprivate", "shared", "rshared", "slave", "rslave")
 	v.oneOf("selinux", m.SELinux, "z", "Z")
 	v.check(m.SizeBytes >= 0, "size_bytes", "must not be negative")
@@ -241,7 +241,7 @@ func (r Resources) validate(v validator) {
 
 // validate checks the options that Beckon interprets. The engine checks the rest.
 func (c ContainerOptions) validate(v validator, spec AppSpec) {
-	namespace := func(field, mode string, modes ...string) {
+	checkNamespace := func(field, mode string, modes ...string) {
 		if name, ok := strings.CutPrefix(mode, "service:"); ok {
 			owner, defined := spec.Services[name]
 			v.check(defined && owner.ReplicaCount() > 0, field,
@@ -250,9 +250,9 @@ func (c ContainerOptions) validate(v validator, spec AppSpec) {
 			v.oneOf(field, mode, append(modes, "service:NAME", "container:NAME")...)
 		}
 	}
-	namespace("network_mode", c.NetworkMode, "none", "host", "bridge")
-	namespace("pid", c.PID, "host")
-	namespace("ipc", c.IPC, "none", "private", "shareable", "host")
+	checkNamespace("network_mode", c.NetworkMode, "none", "host", "bridge")
+	checkNamespace("pid", c.PID, "host")
+	checkNamespace("ipc", c.IPC, "none", "private", "shareable", "host")
 	v.oneOf("uts", c.UTS, "host")
 	v.oneOf("cgroup", c.Cgroup, "host", "private")
 	v.engineName("name", c.Name)

@@ -27,10 +27,10 @@ func (s AppSpec) HostAccess() (paths []string) {
 		}
 	}
 	for key, v := range s.Volumes {
-		add("volumes."+key, v, map[string]bool{"driver": v.Driver == "local", "labels": confinedLabels(v.Labels)})
+		add("volumes."+key, v, map[string]bool{"driver": v.Driver == "local", "labels": noReservedLabels(v.Labels)})
 	}
 	for key, n := range s.Networks {
-		add("networks."+key, n, map[string]bool{"driver": n.Driver == "bridge", "labels": confinedLabels(n.Labels)},
+		add("networks."+key, n, map[string]bool{"driver": n.Driver == "bridge", "labels": noReservedLabels(n.Labels)},
 			"internal", "attachable", "enable_ipv6")
 	}
 	writable := s.writableSources()
@@ -59,25 +59,25 @@ const maxConfinedPids = 16384
 // Values that do not need host access.
 var (
 	// Docker grants these capabilities to every container.
-	defaultCapability = anyOf(`(?i)(CAP_)?(AUDIT_WRITE|CHOWN|DAC_OVERRIDE|FOWNER|FSETID|KILL|MKNOD|` +
+	isDefaultCapability = anyOf(`(?i)(CAP_)?(AUDIT_WRITE|CHOWN|DAC_OVERRIDE|FOWNER|FSETID|KILL|MKNOD|` +
 		`NET_BIND_SERVICE|NET_RAW|SETFCAP|SETGID|SETPCAP|SETUID|SYS_CHROOT)`)
-	namespacedSysctl = anyOf(`(net|fs\.mqueue)(\.[\w-]+)+`,
+	isNamespacedSysctl = anyOf(`(net|fs\.mqueue)(\.[\w-]+)+`,
 		`kernel\.(msgmax|msgmnb|msgmni|sem|shmall|shmmax|shmmni|shm_rmid_forced)`)
 	// The limits nice, rtprio and rttime would let a container starve the host.
 	// Locked memory counts toward the container's memory like any other.
-	confinedUlimit = anyOf("as", "core", "cpu", "data", "fsize", "locks", "memlock", "msgqueue",
+	isSafeUlimit = anyOf("as", "core", "cpu", "data", "fsize", "locks", "memlock", "msgqueue",
 		"nofile", "nproc", "rss", "sigpending", "stack")
 	// This excludes unsafe options that the engine accepts, such as dev, bind and
 	// rshared.
-	confinedTmpfsOption = anyOf("", "defaults", "rw", "ro", "exec", "noexec", "nosuid", "nodev",
+	isSafeTmpfsOption = anyOf("", "defaults", "rw", "ro", "exec", "noexec", "nosuid", "nodev",
 		"noatime", "nodiratime", "relatime", `(size|mode|uid|gid|nr_inodes|nr_blocks)=[\w.%]+`)
-	confinedSecurityOpt = anyOf(`no-new-privileges([:=]true)?`)
+	isSafeSecurityOpt = anyOf(`no-new-privileges([:=]true)?`)
 	// Other drivers make the engine connect to sockets from the host.
-	confinedLogDriver = anyOf("", "json-file", "local", "none")
-	confinedLogOption = anyOf("max-size", "max-file", "compress", "mode", "max-buffer-size", "tag",
+	isSafeLogDriver = anyOf("", "json-file", "local", "none")
+	isSafeLogOption = anyOf("max-size", "max-file", "compress", "mode", "max-buffer-size", "tag",
 		"labels", "labels-regex", "env", "env-regex")
 	// The mode bridge is absent because unrelated containers share that network.
-	confinedNamespace = anyOf("none", "private", "shareable", "service:.+")
+	isSafeNamespace = anyOf("none", "private", "shareable", "service:.+")
 )
 
 // Names and labels that could impersonate another owner's resource. Hex names are
@@ -93,25 +93,25 @@ var (
 func (c ContainerOptions) confinedFields() map[string]bool {
 	return map[string]bool{
 		"name":   !reservedName(c.Name),
-		"labels": confinedLabels(c.Labels),
+		"labels": noReservedLabels(c.Labels),
 		"tmpfs": every(maps.Values(c.Tmpfs), func(options string) bool {
-			return every(strings.SplitSeq(options, ","), confinedTmpfsOption)
+			return every(strings.SplitSeq(options, ","), isSafeTmpfsOption)
 		}),
-		"ulimits":       every(maps.Keys(c.Ulimits), confinedUlimit),
-		"sysctls":       every(maps.Keys(c.Sysctls), namespacedSysctl),
+		"ulimits":       every(maps.Keys(c.Ulimits), isSafeUlimit),
+		"sysctls":       every(maps.Keys(c.Sysctls), isNamespacedSysctl),
 		"oom_score_adj": c.OOMScoreAdj >= 0,
 		"logging": c.Logging == nil ||
-			confinedLogDriver(c.Logging.Driver) && every(maps.Keys(c.Logging.Options), confinedLogOption),
-		"network_mode": confinedNamespace(c.NetworkMode),
-		"pid":          confinedNamespace(c.PID),
-		"ipc":          confinedNamespace(c.IPC),
+			isSafeLogDriver(c.Logging.Driver) && every(maps.Keys(c.Logging.Options), isSafeLogOption),
+		"network_mode": isSafeNamespace(c.NetworkMode),
+		"pid":          isSafeNamespace(c.PID),
+		"ipc":          isSafeNamespace(c.IPC),
 		"cgroup":       c.Cgroup == "private",
-		"cap_add":      every(slices.Values(c.CapAdd), defaultCapability),
-		"security_opt": every(slices.Values(c.SecurityOpt), confinedSecurityOpt),
+		"cap_add":      every(slices.Values(c.CapAdd), isDefaultCapability),
+		"security_opt": every(slices.Values(c.SecurityOpt), isSafeSecurityOpt),
 	}
 }
 
-func confinedLabels(labels map[string]string) bool {
+func noReservedLabels(labels map[string]string) bool {
 	return every(maps.Keys(labels), func(key string) bool { return !reservedLabel(key) })
 }
 

@@ -129,7 +129,7 @@ func TestRedactRetainsVariableNames(t *testing.T) {
 	if value, ok := spec.Redact().Services["web"].Env["PASSWORD"]; !ok || value != "" {
 		t.Errorf("redacted PASSWORD = %q, %v; want an empty value", value, ok)
 	}
-	if spec.Services["web"].Env["PASSWORD"] != canary {
+	if spec.Services["web"].Env["PASSWORD"] != secretValue {
 		t.Error("Redact() changed the original")
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// canary stands for a confidential value.
-const canary = "hunter2"
+// secretValue stands for a confidential value.
+const secretValue = "hunter2"
 
 const baseSpec = `{
 	"services": {
@@ -51,7 +51,7 @@ func wantInvalid(t *testing.T, input any, err error, want string) {
 		return
 	}
 	if want == "" || !errors.Is(err, api.Invalid) ||
-		!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), canary) {
+		!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), secretValue) {
 		t.Errorf("%+v: error = %v, want %q", input, err, want)
 	}
 }

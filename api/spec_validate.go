@@ -84,7 +84,7 @@ func (s AppSpec) validateSize(v validator) {
 
 func (s AppSpec) validateFiles(v validator) {
 	for key, source := range sortedMap(s.Files) {
-		v.check(isRelativePath(key), "files", "key %q %s", Truncate(key, 100), wantRelativePath)
+		v.check(isRelativePath(key), "files", "key %q %s", Truncate(key, 100), relativePathMessage)
 		for other := range s.Files {
 			v.check(other == key || !PathContains(other, key), "files", "%q is inside another source", key)
 		}
@@ -122,7 +122,7 @@ func (a *Archive) validate(v validator) {
 func (s AppSpec) validateEngineResources(v validator) {
 	if s.Runtime() == RuntimeProcess {
 		for _, field := range fieldsExcept(s, "services") {
-			v.check(false, field, containersOnly)
+			v.check(false, field, containersOnlyMessage)
 		}
 	}
 	for key, volume := range sortedMap(s.Volumes) {
@@ -260,8 +260,8 @@ func isSingleLine(s string) bool {
 }
 
 const (
-	wantRelativePath = `must be a clean relative path without ".." or ":" (example: conf/app.ini)`
-	wantAbsolutePath = `must be a clean absolute path without ":" (example: /var/lib/data)`
+	relativePathMessage = `must be a clean relative path without ".." or ":" (example: conf/app.ini)`
+	absolutePathMessage = `must be a clean absolute path without ":" (example: /var/lib/data)`
 )
 
 // isMountPath reports whether s can be part of a mount. Colons are excluded

@@ -97,8 +97,8 @@ func (s *Store) loadSalt() ([]byte, error) {
 	return salt, nil
 }
 
-// stage ensures that the content behind a mount exists.
-func (s *Store) stage(ctx context.Context, rev Revision, m api.Mount, c content) error {
+// ensureContent ensures that the content behind a mount exists.
+func (s *Store) ensureContent(ctx context.Context, rev Revision, m api.Mount, c content) error {
 	isDir := m.Type == api.MountFile && !rev.Spec.Files[c.key].SingleFile
 	if info, err := os.Lstat(c.root()); err != nil || info.IsDir() != isDir {
 		if err := s.create(ctx, rev, m, c); err != nil {

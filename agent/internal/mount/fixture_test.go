@@ -119,12 +119,12 @@ func (f *fixture) deploy(rev Revision) []api.Mount {
 	return mounts
 }
 
-// crash starts to apply a revision and stops after n steps. It reports whether
+// applyFirstSteps simulates a crash after n steps of a merge. It reports whether
 // any steps remain.
-func (f *fixture) crash(rev Revision, policy api.ConflictPolicy, n int) (more bool) {
+func (f *fixture) applyFirstSteps(rev Revision, policy api.ConflictPolicy, n int) (more bool) {
 	f.must(f.withMerge(f.t.Context(), rev, []string{"web"}, func(m *merge) error {
 		steps, err := m.plan(f.t.Context(), policy)
-		f.must(errors.Join(err, m.registerSources(), m.begin(steps)))
+		f.must(errors.Join(err, m.registerSources(), m.saveIntent(steps)))
 		for _, s := range steps[:min(n, len(steps))] {
 			f.must(m.execute(s))
 		}

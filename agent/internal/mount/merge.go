@@ -37,25 +37,25 @@ func dataFileMode(name string, v version) fs.FileMode {
 // A merge brings uploaded changes into an app's writable data. Its paths are
 // relative to the project directory.
 type merge struct {
-	dir            string // the app's directory
-	id             string // the subdirectory of replacedDir for this merge's backups
-	data, replaced tree
+	dir           string // the app's directory
+	id            string // the subdirectory of replacedDir for this merge's backups
+	data, backups tree   // dataDir and replacedDir
 
 	sources      []string // the mount sources to merge
 	allSources   []string // the mount sources of all services
 	knownSources []string // the sources recorded in sources.json
 
-	spec     api.AppSpec
-	contents map[string]content // by key of spec.Files
-	upload   map[string]version
-	records  records
+	spec       api.AppSpec
+	contents   map[string]content // by key of spec.Files
+	upload     map[string]version // the uploaded version of each path
+	pathStates pathStates         // the merge state of each path
 }
 
 func openMerge(dir string, rev Revision, services []string, contents map[string]content) (*merge, error) {
 	m := &merge{
 		dir: dir, id: time.Now().UTC().Format("20060102T150405Z-") + rand.Text()[:6],
-		sources: rev.dataSources(services...), allSources: rev.dataSources(rev.Spec.ServiceNames()...),
-		spec: rev.Spec, contents: contents, upload: map[string]version{}, records: records{},
+		sources: rev.writableSources(services...), allSources: rev.writableSources(rev.Spec.ServiceNames()...),
+		spec: rev.Spec, contents: contents, upload: map[string]version{}, pathStates: pathStates{},
 	}
 	for _, c := range contents {
 		manifest, err := c.manifest()
@@ -69,18 +69,18 @@ func openMerge(dir string, rev Revision, services []string, contents map[string]
 			m.upload[name] = version{Kind: kindDir}
 		}
 	}
-	stored, err := load[records](filepath.Join(dir, baseFile))
+	stored, err := load[pathStates](filepath.Join(dir, baseFile))
 	if err != nil {
 		return nil, err
 	}
-	maps.Copy(m.records, stored)
+	maps.Copy(m.pathStates, stored)
 	if m.knownSources, err = loadSources(dir); err != nil {
 		return nil, err
 	}
 	if m.data, err = openTree(filepath.Join(dir, dataDir)); err != nil {
 		return nil, err
 	}
-	if m.replaced, err = openTree(filepath.Join(dir, replacedDir)); err != nil {
+	if m.backups, err = openTree(filepath.Join(dir, replacedDir)); err != nil {
 		return nil, errors.Join(err, m.data.Close())
 	}
 	return m, nil
@@ -88,10 +88,10 @@ func openMerge(dir string, rev Revision, services []string, contents map[string]
 
 func (m *merge) close() {
 	_ = m.data.Close()
-	_ = m.replaced.Close()
+	_ = m.backups.Close()
 }
 
-// apply carries out a plan. It stores the new records first, marked dirty, so
+// apply carries out a plan. It stores the new path states first, marked dirty, so
 // that the next merge can complete or undo the work after a crash.
 func (m *merge) apply(ctx context.Context, steps []step) error {
 	if err := m.registerSources(); err != nil {
@@ -100,8 +100,8 @@ func (m *merge) apply(ctx context.Context, steps []step) error {
 	if len(steps) == 0 {
 		return nil
 	}
-	before := maps.Clone(m.records)
-	if err := m.begin(steps); err != nil {
+	before := maps.Clone(m.pathStates)
+	if err := m.saveIntent(steps); err != nil {
 		return err
 	}
 	var failure error
@@ -110,7 +110,7 @@ func (m *merge) apply(ctx context.Context, steps []step) error {
 			failure = ctx.Err()
 		}
 		if failure != nil {
-			m.records.set(s.name, before[s.name]) // not attempted
+			m.pathStates.set(s.name, before[s.name]) // not attempted
 			continue
 		}
 		if err := m.execute(s); err != nil {
@@ -118,16 +118,16 @@ func (m *merge) apply(ctx context.Context, steps []step) error {
 			continue
 		}
 		fault.CrashPoint("mount-merge")
-		s.record.Dirty = false
-		if s.record.undoneBy(s.record.Base) {
-			s.record.Undo = nil
+		s.newState.Dirty = false
+		if s.newState.undoneBy(s.newState.Base) {
+			s.newState.Undo = nil
 		}
-		m.records.set(s.name, s.record)
+		m.pathStates.set(s.name, s.newState)
 	}
 	if err := disk.Sync(m.dir); err != nil {
 		return errors.Join(failure, err)
 	}
-	if err := errors.Join(failure, save(filepath.Join(m.dir, baseFile), m.records)); err != nil {
+	if err := errors.Join(failure, save(filepath.Join(m.dir, baseFile), m.pathStates)); err != nil {
 		return err
 	}
 	for _, source := range m.sources { // a restored backup may be a symlink
@@ -138,12 +138,12 @@ func (m *merge) apply(ctx context.Context, steps []step) error {
 	return nil
 }
 
-// begin records the intent to execute steps.
-func (m *merge) begin(steps []step) error {
+// saveIntent saves the path states of steps before any of them is executed.
+func (m *merge) saveIntent(steps []step) error {
 	for _, s := range steps {
-		m.records.set(s.name, s.record)
+		m.pathStates.set(s.name, s.newState)
 	}
-	return save(filepath.Join(m.dir, baseFile), m.records)
+	return save(filepath.Join(m.dir, baseFile), m.pathStates)
 }
 
 // registerSources lists the sources as volumes before they can hold any data.
@@ -177,7 +177,7 @@ func (m *merge) execute(s step) error {
 			return fmt.Errorf("back up the node's version: %w", err)
 		}
 	}
-	want := s.record.Base
+	want := s.newState.Base
 	if s.action == actionDelete {
 		return m.data.remove(s.name)
 	}
@@ -185,7 +185,7 @@ func (m *merge) execute(s step) error {
 		return err
 	}
 	if s.action == actionRestore {
-		return m.restore(s.name, s.record.Undo.Backup)
+		return m.restore(s.name, s.newState.Undo.Backup)
 	}
 	if want.Kind != kindFile || m.data.statRegular(s.name) == nil {
 		if err := m.data.remove(s.name); err != nil {
@@ -199,7 +199,7 @@ func (m *merge) execute(s step) error {
 		return m.data.Symlink(want.Target, s.name)
 	}
 	err := m.writeFile(s.name, want)
-	if change := s.record.Undo; err == nil && change.Base.Private != change.Merged.Private {
+	if change := s.newState.Undo; err == nil && change.Base.Private != change.Merged.Private {
 		// If the upload changes the file's mode, that overrides its mode on the node.
 		err = m.data.setMode(s.name, dataFileMode(s.name, want))
 	}
@@ -227,12 +227,12 @@ func (m *merge) writeFile(name string, v version) error {
 // backUp moves an entry to replacedDir, or copies it if it must keep its inode.
 func (m *merge) backUp(name string, keepInode bool) error {
 	backup := path.Join(m.id, name)
-	if err := m.replaced.mkdirAll(path.Dir(backup), 0o700); err != nil {
+	if err := m.backups.mkdirAll(path.Dir(backup), 0o700); err != nil {
 		return err
 	}
-	defer m.replaced.removeEmptyParents(backup) // in case of failure
+	defer m.backups.removeEmptyParents(backup) // in case of failure
 	if !keepInode {
-		return m.data.move(name, m.replaced, backup)
+		return m.data.move(name, m.backups, backup)
 	}
 	file, err := m.data.openRegular(name, os.O_RDONLY)
 	if err != nil {
@@ -246,7 +246,7 @@ func (m *merge) backUp(name string, keepInode bool) error {
 	if _, err := disk.Available(m.dir, info.Size()); err != nil {
 		return err
 	}
-	if err := m.replaced.replace(backup, io.LimitReader(file, info.Size()), info.Mode().Perm()); err != nil {
+	if err := m.backups.replace(backup, io.LimitReader(file, info.Size()), info.Mode().Perm()); err != nil {
 		return err
 	}
 	return disk.Sync(m.dir)
@@ -254,15 +254,15 @@ func (m *merge) backUp(name string, keepInode bool) error {
 
 // restore reverses backUp.
 func (m *merge) restore(name, backup string) error {
-	defer m.replaced.removeEmptyParents(backup)
-	info := m.replaced.statRegular(backup)
+	defer m.backups.removeEmptyParents(backup)
+	info := m.backups.statRegular(backup)
 	if info == nil || !m.isMountedFile(name) {
 		if err := m.data.remove(name); err != nil {
 			return err
 		}
-		return m.replaced.move(backup, m.data, name)
+		return m.backups.move(backup, m.data, name)
 	}
-	file, err := m.replaced.openRegular(backup, os.O_RDONLY)
+	file, err := m.backups.openRegular(backup, os.O_RDONLY)
 	if err != nil {
 		return err
 	}
@@ -270,5 +270,5 @@ func (m *merge) restore(name, backup string) error {
 	if err := m.data.overwrite(name, file, info.Mode()&0o100 != 0); err != nil {
 		return err
 	}
-	return m.replaced.Remove(backup)
+	return m.backups.Remove(backup)
 }

@@ -11,11 +11,16 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
+// mergeCase deploys the files in base, makes the edits on the node, and then
+// deploys the files in upload. Files are written as PATH=CONTENT, symlinks as
+// PATH=@TARGET, and a bare PATH in edits deletes the file. By convention, content
+// 1 is from the first upload, 2 from the second, and n was written on the node.
+// "Locally" means on the operator's machine.
 type mergeCase struct {
 	base, edits, upload string
 	conflicts           string
 	want                string
-	wantNode            string // if different with PreferNode
+	wantPreferNode      string // if different with PreferNode
 }
 
 var mergeCases = map[string]mergeCase{
@@ -27,23 +32,23 @@ var mergeCases = map[string]mergeCase{
 	"source was empty":  {edits: "b=n", upload: "a=2", want: "a=2 b=n"},
 	"types change": {
 		base: "a=1 d/e=1 l=@a", upload: "a/b=2 d=2 l=@d",
-		conflicts: "data/d", want: "a/b=2 d=2 l=@d", wantNode: "a/b=2 d/e=1 l=@d",
+		conflicts: "data/d", want: "a/b=2 d=2 l=@d", wantPreferNode: "a/b=2 d/e=1 l=@d",
 	},
 	"both changed": {
 		base: "a=1 b=1", edits: "a=n c=node", upload: "a=2 b=2 c=2",
-		conflicts: "data/a data/c", want: "a=2 b=2 c=2", wantNode: "a=n b=2 c=node",
+		conflicts: "data/a data/c", want: "a=2 b=2 c=2", wantPreferNode: "a=n b=2 c=node",
 	},
 	"changed locally, deleted on node": {
 		base: "a=1 k=1", edits: "a", upload: "a=2 k=1",
-		conflicts: "data/a", want: "a=2 k=1", wantNode: "k=1",
+		conflicts: "data/a", want: "a=2 k=1", wantPreferNode: "k=1",
 	},
 	"file replaces node data": {
 		base: "d/e=1", edits: "d/f=n", upload: "d=2",
-		conflicts: "data/d", want: "d=2", wantNode: "d/e=1 d/f=n",
+		conflicts: "data/d", want: "d=2", wantPreferNode: "d/e=1 d/f=n",
 	},
 	"directory replaces node data": {
 		base: "d=1", edits: "d=n", upload: "d/e=2",
-		conflicts: "data/d data/d/e", want: "d/e=2", wantNode: "d=n",
+		conflicts: "data/d data/d/e", want: "d/e=2", wantPreferNode: "d=n",
 	},
 }
 
@@ -70,7 +75,7 @@ func TestMergeAndUndo(t *testing.T) {
 			f, dir, old, next := c.setUp(t)
 			before := f.read(dir)
 			for policy, want := range map[api.ConflictPolicy]string{
-				api.PreferLocal: c.want, api.PreferNode: cmp.Or(c.wantNode, c.want),
+				api.PreferLocal: c.want, api.PreferNode: cmp.Or(c.wantPreferNode, c.want),
 			} {
 				if got := conflictsOf(f.prepare(next, "")); got != c.conflicts {
 					t.Errorf("conflicts = %q, want %q", got, c.conflicts)
@@ -95,14 +100,14 @@ func TestCrashAtEachStep(t *testing.T) {
 			f, dir, old, next := c.setUp(t)
 			before := f.read(dir)
 			for n, more := 0, true; more && !t.Failed(); n++ {
-				more = f.crash(next, api.PreferLocal, n)
+				more = f.applyFirstSteps(next, api.PreferLocal, n)
 				f.deploy(old)
 				f.expect(dir, before)
 
-				f.crash(next, api.PreferLocal, n)
+				f.applyFirstSteps(next, api.PreferLocal, n)
 				f.apply(next, api.PreferLocal)
 				f.expect(dir, c.want)
-				f.crash(old, "", n)
+				f.applyFirstSteps(old, "", n)
 				f.deploy(old)
 				f.expect(dir, before)
 			}
@@ -148,7 +153,7 @@ func TestSingleFileKeepsInode(t *testing.T) {
 	f.deploy(version("2"))
 	f.expect(mounted, ".=node")
 
-	f.crash(version("complete"), api.PreferLocal, 1)
+	f.applyFirstSteps(version("complete"), api.PreferLocal, 1)
 	f.write(mounted, ".=comp")
 	f.deploy(version("complete"))
 	f.deploy(f.revision("conf/app.ini", ""))

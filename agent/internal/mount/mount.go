@@ -66,7 +66,7 @@ func New(dir string, cache *file.Cache) *Store {
 type Revision struct {
 	App      string
 	Spec     api.AppSpec
-	FileKeys map[string]string // age identities by file ID
+	FileKeys map[string]string // keys (age identities) that decrypt uploads, by file ID
 }
 
 // mounts returns the file, config and secret mounts of the named services.
@@ -74,10 +74,11 @@ func (r Revision) mounts(services ...string) (all []api.Mount) {
 	for _, name := range services {
 		all = append(all, r.Spec.Services[name].Mounts...)
 	}
-	return slices.DeleteFunc(all, func(m api.Mount) bool { return !isManaged(m) })
+	return slices.DeleteFunc(all, func(m api.Mount) bool { return !isStoreMount(m) })
 }
 
-func isManaged(m api.Mount) bool {
+// isStoreMount reports whether the Store provides the files of m.
+func isStoreMount(m api.Mount) bool {
 	return m.Type == api.MountFile || m.Type == api.MountConfig || m.Type == api.MountSecret
 }
 
@@ -105,8 +106,8 @@ func (r Revision) keepsPrivateModes(key string) bool {
 	return r.Spec.FileIsWritable(key)
 }
 
-// dataSources returns the paths in dataDir that the named services mount.
-func (r Revision) dataSources(services ...string) (sources []string) {
+// writableSources returns the paths in dataDir that the named services mount.
+func (r Revision) writableSources(services ...string) (sources []string) {
 	for _, m := range r.mounts(services...) {
 		if r.isWritableData(m) {
 			sources = append(sources, m.Source)
@@ -137,7 +138,7 @@ func (s *Store) lock(app string) (unlock func(), err error) {
 func (s *Store) Resolve(rev Revision, service string) ([]api.Mount, error) {
 	mounts := slices.Clone(rev.Spec.Services[service].Mounts)
 	for i, m := range mounts {
-		if !isManaged(m) {
+		if !isStoreMount(m) {
 			continue
 		}
 		c, err := s.locate(rev, m)
@@ -163,7 +164,7 @@ func (s *Store) Resolve(rev Revision, service string) ([]api.Mount, error) {
 func (s *Store) Prepare(ctx context.Context, rev Revision, policy api.ConflictPolicy) (warnings []string, err error) {
 	err = s.withMerge(ctx, rev, rev.Spec.ServiceNames(), func(m *merge) error {
 		steps, err := m.plan(ctx, policy)
-		warnings = describeSteps(steps)
+		warnings = stepWarnings(steps)
 		return err
 	})
 	return warnings, err
@@ -200,7 +201,7 @@ func (s *Store) withMerge(ctx context.Context, rev Revision, services []string, 
 		if err != nil {
 			return err
 		}
-		if err := s.stage(ctx, rev, m, c); err != nil {
+		if err := s.ensureContent(ctx, rev, m, c); err != nil {
 			return fmt.Errorf("prepare %s mount %s: %w", m.Type, m.Source, err)
 		}
 		if rev.isWritableData(m) {
@@ -247,7 +248,7 @@ func (s *Store) Prune(app string, keep ...Revision) error {
 		}
 	}
 	dir := filepath.Join(s.dir, app)
-	if err := errors.Join(pruneContent(filepath.Join(dir, contentDir), ids), commit(dir)); err != nil {
+	if err := errors.Join(pruneContent(filepath.Join(dir, contentDir), ids), discardUndoRecords(dir)); err != nil {
 		return fmt.Errorf("prune mounted files: %w", err)
 	}
 	removeIfEmpty(dir)

@@ -14,6 +14,9 @@ import (
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
 
+// These tests write files as PATH=CONTENT. Content that starts with @ is the target
+// of a symlink, and content that starts with #! is executable.
+
 func TestReadOnlyContent(t *testing.T) {
 	f := newFixture(t)
 	f.mode = 0o600

@@ -45,31 +45,31 @@ const (
 )
 
 // decide performs the three-way merge of a path whose upload has changed or
-// whose last merge was interrupted. It compares the previous upload (r.Base),
+// whose last merge was interrupted. It compares the previous upload (state.Base),
 // the new upload (want) and the file on the node. It also reports whether the
 // node's version exists nowhere else and must be backed up first.
-func decide(r record, want, node version, policy api.ConflictPolicy) (a action, backup bool) {
-	undoing := r.undoneBy(want)
-	unmodified := slices.ContainsFunc(append(r.uploaded(), want), node.sameContent)
+func decide(state pathState, want, node version, policy api.ConflictPolicy) (a action, backup bool) {
+	undoing := state.undoneBy(want)
+	unmodified := slices.ContainsFunc(append(state.uploadedVersions(), want), node.sameContent)
 	backup = !unmodified && node.Kind != kindAbsent
 	switch {
-	case undoing && r.Undo.Backup != "":
+	case undoing && state.Undo.Backup != "":
 		return actionRestore, backup
-	case undoing && r.Undo.Absent && unmodified && want.Kind != kindDir:
+	case undoing && state.Undo.Absent && unmodified && want.Kind != kindDir:
 		return actionDelete, false
-	case undoing && (!r.Undo.Wrote || r.Undo.Absent), node == want:
+	case undoing && (!state.Undo.Wrote || state.Undo.Absent), node == want:
 		return actionKeep, false
-	case node.sameContent(want) && want.Exec == r.Base.Exec && want.Private == r.Base.Private && !r.Dirty:
+	case node.sameContent(want) && want.Exec == state.Base.Exec && want.Private == state.Base.Private && !state.Dirty:
 		return actionKeep, false
 	case want.Kind == kindAbsent: // only undoing deletes files
 		return actionKeep, false
 	case unmodified:
 		return actionWrite, false
-	case r.Base.Kind == kindAbsent && node.sameContent(r.Dropped):
+	case state.Base.Kind == kindAbsent && node.sameContent(state.Dropped):
 		return actionWrite, backup // the previous revision could not restore it
-	case r.Base.Kind == kindAbsent && want == r.Dropped:
+	case state.Base.Kind == kindAbsent && want == state.Dropped:
 		return actionKeep, false
-	case r.Dirty: // the file may be half written
+	case state.Dirty: // the file may be half written
 		return actionWrite, backup
 	case undoing, policy == api.PreferNode:
 		return actionKeep, false
@@ -81,15 +81,15 @@ func decide(r record, want, node version, policy api.ConflictPolicy) (a action, 
 
 // step is the planned change to one path.
 type step struct {
-	name    string
-	action  action
-	backup  string // path to back up first: name, a parent that is not a directory, or ""
-	record  record // to store before making the change
-	dropped bool   // the node has the file, but it is no longer uploaded
+	name     string
+	action   action
+	backup   string    // path to back up first: name, a parent that is not a directory, or ""
+	newState pathState // to store before making the change
+	dropped  bool      // the node has the file, but it is no longer uploaded
 }
 
-// describeSteps returns warnings about the files that steps keep or back up.
-func describeSteps(steps []step) (warnings []string) {
+// stepWarnings returns warnings about the files that steps keep or back up.
+func stepWarnings(steps []step) (warnings []string) {
 	var dropped, replaced []string
 	for _, s := range steps {
 		if s.dropped {
@@ -119,8 +119,8 @@ func (m *merge) plan(ctx context.Context, policy api.ConflictPolicy) (steps []st
 			return nil, err
 		}
 		if !exists { // if it was deleted on the node, start again from the upload
-			maps.DeleteFunc(m.records, func(name string, r record) bool {
-				return api.PathContains(source, name) && !r.Dirty
+			maps.DeleteFunc(m.pathStates, func(name string, state pathState) bool {
+				return api.PathContains(source, name) && !state.Dirty
 			})
 		}
 	}
@@ -160,12 +160,12 @@ func (m *merge) changedPaths() []string {
 		}
 	}
 	var deleted, written []string
-	for _, name := range sortedSet(slices.Collect(maps.Keys(m.upload)), slices.Collect(maps.Keys(m.records))) {
-		r, want := m.records[name], m.upload[name]
+	for _, name := range sortedSet(slices.Collect(maps.Keys(m.upload)), slices.Collect(maps.Keys(m.pathStates))) {
+		state, want := m.pathStates[name], m.upload[name]
 		switch {
-		case name == ".", !within(m.sources, name), want == r.Base && !r.Dirty:
+		case name == ".", !within(m.sources, name), want == state.Base && !state.Dirty:
 		case want.Kind == kindDir && within(empty, name) &&
-			r.Base.Kind != kindAbsent && want != r.Base && !r.undoneBy(want):
+			state.Base.Kind != kindAbsent && want != state.Base && !state.undoneBy(want):
 		case want.Kind == kindAbsent:
 			deleted = append(deleted, name)
 		default:
@@ -177,31 +177,31 @@ func (m *merge) changedPaths() []string {
 }
 
 func (m *merge) planPath(name string, policy api.ConflictPolicy, cleared map[string]bool) (step, error) {
-	r, want := m.records[name], m.upload[name]
-	if r.Undo != nil && r.Undo.Backup != "" {
-		reached, info, err := m.replaced.lookup(r.Undo.Backup)
+	state, want := m.pathStates[name], m.upload[name]
+	if state.Undo != nil && state.Undo.Backup != "" {
+		reached, info, err := m.backups.lookup(state.Undo.Backup)
 		if err != nil {
 			return step{}, err
 		}
-		if info == nil || reached != r.Undo.Backup {
+		if info == nil || reached != state.Undo.Backup {
 			// Either the merge was interrupted before it touched the node's
 			// version, or that version has been restored already.
-			r.Undo = &undoRecord{Base: r.Undo.Base, Merged: r.Undo.Merged}
+			state.Undo = &undoRecord{Base: state.Undo.Base, Merged: state.Undo.Merged}
 		}
 	}
-	reached, node, err := m.observe(name, r, cleared)
+	reached, node, err := m.observe(name, state, cleared)
 	if err != nil {
 		return step{}, err
 	}
-	undo := undoRecord{Base: r.Base, Merged: want}
-	if r.undoneBy(want) || r.Undo != nil && want == r.Base { // undoing or resuming
-		undo = *r.Undo
+	undo := undoRecord{Base: state.Base, Merged: want}
+	if state.undoneBy(want) || state.Undo != nil && want == state.Base { // undoing or resuming
+		undo = *state.Undo
 	}
-	a, backup := decide(r, want, node, policy)
-	s := step{name: name, action: a, record: record{Base: want, Dirty: a != actionKeep, Undo: &undo}}
-	s.record.Dropped = r.Dropped
-	if want.Kind == kindAbsent && !r.undoneBy(want) && node.Kind != kindAbsent && r.Base.Kind != kindDir {
-		s.record.Dropped, s.dropped = r.Base, true
+	a, backup := decide(state, want, node, policy)
+	s := step{name: name, action: a, newState: pathState{Base: want, Dirty: a != actionKeep, Undo: &undo}}
+	s.newState.Dropped = state.Dropped
+	if want.Kind == kindAbsent && !state.undoneBy(want) && node.Kind != kindAbsent && state.Base.Kind != kindDir {
+		s.newState.Dropped, s.dropped = state.Base, true
 	}
 	if backup {
 		s.backup = reached
@@ -219,7 +219,7 @@ func (m *merge) planPath(name string, policy api.ConflictPolicy, cleared map[str
 // observe returns the node's version of a path as it will be after earlier steps
 // have deleted the paths in cleared. If a parent exists but is not a directory,
 // that parent is returned as reached.
-func (m *merge) observe(name string, r record, cleared map[string]bool) (reached string, v version, err error) {
+func (m *merge) observe(name string, state pathState, cleared map[string]bool) (reached string, v version, err error) {
 	want, other := m.upload[name], version{Kind: kindOther}
 	reached, info, err := m.data.lookup(name)
 	sameSize := func(v version) bool { return v.SizeBytes == info.Size() }
@@ -229,7 +229,8 @@ func (m *merge) observe(name string, r record, cleared map[string]bool) (reached
 		v = other
 	case info.IsDir() && want.Kind != kindDir && !m.data.containsOnly(name, cleared):
 		v = other
-	case info.Mode().IsRegular() && !slices.ContainsFunc(append(r.uploaded(), want, r.Dropped), sameSize):
+	case info.Mode().IsRegular() &&
+		!slices.ContainsFunc(append(state.uploadedVersions(), want, state.Dropped), sameSize):
 		v = other // no need to read what may be a large database
 	default:
 		v, err = m.data.version(name, info)

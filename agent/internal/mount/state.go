@@ -40,8 +40,8 @@ func (v version) sameContent(other version) bool {
 	return v == other
 }
 
-// record is the merge state of one path in base.json.
-type record struct {
+// pathState is the merge state of one path in base.json.
+type pathState struct {
 	// Base is the last uploaded version, whether or not the node's file has it.
 	Base version `json:"base,omitzero"`
 	// Dropped is the last version before the path stopped being uploaded. It is
@@ -49,7 +49,7 @@ type record struct {
 	Dropped version `json:"dropped,omitzero"`
 	// Dirty is set while the node's file is being changed.
 	Dirty bool `json:"dirty,omitempty"`
-	// Undo is set from the time Base changes until Store.Prune commits the merge.
+	// Undo is set from the time Base changes until Store.Prune makes the merge final.
 	Undo *undoRecord `json:"undo,omitempty"`
 }
 
@@ -63,41 +63,43 @@ type undoRecord struct {
 }
 
 // undoneBy reports whether merging the given version reverts the last change.
-func (r record) undoneBy(want version) bool { return r.Undo != nil && r.Undo.Base == want }
-
-// uploaded returns the versions that a merge may have left on the node.
-func (r record) uploaded() []version {
-	if r.Dirty && r.Undo != nil {
-		return []version{r.Undo.Base, r.Undo.Merged}
-	}
-	return []version{r.Base}
+func (state pathState) undoneBy(want version) bool {
+	return state.Undo != nil && state.Undo.Base == want
 }
 
-// records is the content of base.json, by project-relative path.
-type records map[string]record
+// uploadedVersions returns the versions that a merge may have left on the node.
+func (state pathState) uploadedVersions() []version {
+	if state.Dirty && state.Undo != nil {
+		return []version{state.Undo.Base, state.Undo.Merged}
+	}
+	return []version{state.Base}
+}
 
-func (rs records) set(name string, r record) {
-	rs[name] = r
-	if r == (record{}) {
-		delete(rs, name)
+// pathStates is the content of base.json, by project-relative path.
+type pathStates map[string]pathState
+
+func (states pathStates) set(name string, state pathState) {
+	states[name] = state
+	if state == (pathState{}) {
+		delete(states, name)
 	}
 }
 
-// commit discards the undo records of the app in dir.
-func commit(dir string) error {
+// discardUndoRecords discards the undo records of the app in dir.
+func discardUndoRecords(dir string) error {
 	path := filepath.Join(dir, baseFile)
-	rs, err := load[records](path)
+	states, err := load[pathStates](path)
 	changed := false
-	for name, r := range rs {
-		if r.Undo != nil && !r.Dirty {
-			rs.set(name, record{Base: r.Base, Dropped: r.Dropped})
+	for name, state := range states {
+		if state.Undo != nil && !state.Dirty {
+			states.set(name, pathState{Base: state.Base, Dropped: state.Dropped})
 			changed = true
 		}
 	}
 	if !changed {
 		return err
 	}
-	return save(path, rs)
+	return save(path, states)
 }
 
 // load reads a JSON file, and returns the zero value if it is missing or

@@ -127,8 +127,8 @@ func (t tree) openDir(name string) (*os.File, error) {
 	return t.OpenFile(name, os.O_RDONLY|syscall.O_DIRECTORY, 0)
 }
 
-// openChecked opens name and fails unless it is a regular file.
-func (t tree) openChecked(name string, flag int) (*os.File, error) {
+// openIfRegular opens name and fails unless it is a regular file.
+func (t tree) openIfRegular(name string, flag int) (*os.File, error) {
 	file, err := t.OpenFile(name, flag, 0)
 	if err != nil {
 		return nil, err

@@ -11,7 +11,7 @@ import (
 // openRegular opens an existing regular file. It checks the type through an
 // O_PATH descriptor first, because merely opening a device can affect the host.
 func (t tree) openRegular(name string, flag int) (*os.File, error) {
-	handle, err := t.openChecked(name, unix.O_PATH)
+	handle, err := t.openIfRegular(name, unix.O_PATH)
 	if err != nil {
 		return nil, err
 	}

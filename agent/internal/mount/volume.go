@@ -26,7 +26,7 @@ var _ workload.VolumeStore = (*Store)(nil)
 // InUse reports whether spec mounts any of the data in the volume with the
 // given key. It returns false for keys that do not belong to a [Store].
 func InUse(spec api.AppSpec, key string) bool {
-	dir, sources := path.Clean(key), Revision{Spec: spec}.dataSources(spec.ServiceNames()...)
+	dir, sources := path.Clean(key), Revision{Spec: spec}.writableSources(spec.ServiceNames()...)
 	return strings.HasPrefix(key, "./") && slices.ContainsFunc(sources, func(source string) bool {
 		return api.PathContains(dir, source) || api.PathContains(source, dir)
 	})
@@ -129,12 +129,12 @@ func removeSource(dir, source string) error {
 	for parent := path.Dir(source); parent != "."; parent = path.Dir(parent) {
 		_ = os.Remove(filepath.Join(dir, dataDir, parent)) // fails unless it is empty
 	}
-	rs, err := load[records](filepath.Join(dir, baseFile))
+	states, err := load[pathStates](filepath.Join(dir, baseFile))
 	if err != nil {
 		return err
 	}
-	maps.DeleteFunc(rs, func(name string, _ record) bool { return api.PathContains(source, name) })
-	if err := save(filepath.Join(dir, baseFile), rs); err != nil {
+	maps.DeleteFunc(states, func(name string, _ pathState) bool { return api.PathContains(source, name) })
+	if err := save(filepath.Join(dir, baseFile), states); err != nil {
 		return err
 	}
 	sources = slices.DeleteFunc(sources, func(name string) bool { return api.PathContains(source, name) })

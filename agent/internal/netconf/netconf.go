@@ -1,5 +1,5 @@
-// Package netconf resolves the agent's network settings and creates links that
-// use them.
+// Package netconf resolves the agent's network settings and creates links
+// (clients for the server's agent API) that use them.
 package netconf
 
 import (
@@ -139,7 +139,8 @@ func (n Network) AnonymousLink(server string, pins ...seal.Pin) *link.Link {
 	cfg := n.Link
 	cfg.Server = server
 	if len(pins) == 0 {
-		cfg.ProxyCAs = nil // signed mode needs a pin to authenticate the server
+		// Behind a TLS-intercepting proxy, only a pinned CA can authenticate the server.
+		cfg.ProxyCAs = nil
 	}
 	return link.New(cfg, nil, pins...)
 }

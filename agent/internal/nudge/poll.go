@@ -58,9 +58,9 @@ func (w *Watcher) poll(ctx context.Context, reason string) error {
 	return nil
 }
 
-// retryStreamSoon schedules the next stream attempt within outageRetry.
+// retryStreamSoon schedules the next stream attempt within outageRetryDelay.
 func (w *Watcher) retryStreamSoon() {
-	if soon := time.Now().Add(outageRetry); w.nextStreamAt.After(soon) {
+	if soon := time.Now().Add(outageRetryDelay); w.nextStreamAt.After(soon) {
 		w.nextStreamAt = soon
 	}
 }

@@ -53,7 +53,7 @@ func (w *Watcher) listen(ctx context.Context) (worked bool, err error) {
 		case api.StreamReconnect:
 			cancel(errReconnect)
 		case api.StreamReplaced:
-			w.nextStreamAt = time.Now().Add(replacedRetry)
+			w.nextStreamAt = time.Now().Add(takeoverRetryDelay)
 			w.pollReason = "another agent process took over the stream"
 		case api.StreamRevoked:
 			w.cfg.Heartbeat.Wakeup.Notify() // events can be forged, so confirm with a heartbeat

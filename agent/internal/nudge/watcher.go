@@ -30,13 +30,13 @@ const (
 const Auto = "auto"
 
 const (
-	// streamRetry is how long to poll before trying a failed stream again.
-	streamRetry = 10 * time.Minute
-	// outageRetry replaces streamRetry if polling fails too, because an outage is
+	// streamRetryDelay is how long to poll before trying a failed stream again.
+	streamRetryDelay = 10 * time.Minute
+	// outageRetryDelay replaces streamRetryDelay if polling fails too, because an outage is
 	// no evidence that streams are blocked.
-	outageRetry = time.Minute
-	// replacedRetry applies after another agent process takes over the stream.
-	replacedRetry = time.Minute
+	outageRetryDelay = time.Minute
+	// takeoverRetryDelay applies after another agent process takes over the stream.
+	takeoverRetryDelay = time.Minute
 
 	// The watcher falls back to polling after maxShortStreams consecutive streams
 	// end within minStreamAge.
@@ -77,7 +77,7 @@ func NewWatcher(cfg Config) *Watcher {
 	last := cfg.Node.Cached().TransportFallback
 	w := &Watcher{cfg: cfg, pollReason: last.PollReason, http1Reason: last.HTTP1Reason}
 	if w.pollReason != "" && cfg.Transport == Auto {
-		w.nextStreamAt = time.Now().Add(outageRetry) // the network may have changed
+		w.nextStreamAt = time.Now().Add(outageRetryDelay) // the network may have changed
 	}
 	cfg.Link.ForceHTTP1(w.http1Reason != "")
 	cfg.Status.SetTransport(Interval, "just started")
@@ -157,9 +157,9 @@ func (w *Watcher) fallBack(ctx context.Context, worked bool, err error) error {
 		w.setTransport(Interval, "polling is disabled; "+reason)
 		return err
 	}
-	delay := streamRetry
+	delay := streamRetryDelay
 	if w.streamWorked && !worked { // the network supports streams; the server may be restarting
-		delay = outageRetry / 2
+		delay = outageRetryDelay / 2
 	}
 	if w.pollReason != reason {
 		w.pollReason = reason

@@ -74,20 +74,20 @@ func mountsConflict(prevSpec, spec api.AppSpec, from, to string) bool {
 	}
 	for _, old := range prevSpec.Services[from].Mounts {
 		for _, m := range spec.Services[to].Mounts {
-			if canRedirect(old, m) || canRedirect(m, old) {
+			if canReplaceSource(old, m) || canReplaceSource(m, old) {
 				return true
 			}
 		}
-		held := storagePath(prevSpec, old)
-		if held == "" || old.ReadOnly {
+		oldPath := storagePath(prevSpec, old)
+		if oldPath == "" || old.ReadOnly {
 			continue
 		}
 		stillShared := retained && slices.ContainsFunc(successor.Mounts, func(m api.Mount) bool {
-			return !m.ReadOnly && storagePath(spec, m) == held
+			return !m.ReadOnly && storagePath(spec, m) == oldPath
 		})
 		for _, m := range spec.Services[to].Mounts {
-			wanted := storagePath(spec, m)
-			if !stillShared && (api.PathContains(held, wanted) || api.PathContains(wanted, held)) {
+			newPath := storagePath(spec, m)
+			if !stillShared && (api.PathContains(oldPath, newPath) || api.PathContains(newPath, oldPath)) {
 				return true
 			}
 		}
@@ -95,10 +95,10 @@ func mountsConflict(prevSpec, spec api.AppSpec, from, to string) bool {
 	return false
 }
 
-// canRedirect reports whether a container with the mount outer can replace the
+// canReplaceSource reports whether a container with the mount outer can replace the
 // source of inner with a symlink. The engine would follow it on the host at the
 // next start, including an automatic restart by the engine.
-func canRedirect(outer, inner api.Mount) bool {
+func canReplaceSource(outer, inner api.Mount) bool {
 	return outer.Type == api.MountFile && inner.Type == api.MountFile && !outer.ReadOnly &&
 		outer.Source != inner.Source && api.PathContains(outer.Source, inner.Source)
 }

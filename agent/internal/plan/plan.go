@@ -53,7 +53,7 @@ func Plan(app desired.App, o Observed) []Step {
 		}
 	}
 	if p.target == nil {
-		p.restoreInherited()
+		p.restartUnmanagedInstances()
 		return p.steps
 	}
 	for _, slot := range p.target.Slots {
@@ -90,9 +90,9 @@ func (p *planner) addForInstance(action Action, inst Instance, reason string) {
 	}
 }
 
-// restoreInherited restarts the unmanaged instances that a failed deploy stopped
+// restartUnmanagedInstances restarts the unmanaged instances that a failed deploy stopped
 // while trying to replace them.
-func (p *planner) restoreInherited() {
+func (p *planner) restartUnmanagedInstances() {
 	for _, inst := range p.observed.Instances {
 		if len(p.old) == 0 && p.app.Inherited[inst.ID] && !inst.Up() {
 			p.addForInstance(Start, inst, "instance was running before the deploy")
@@ -136,7 +136,7 @@ func (p *planner) planStart(slot desired.Slot, reason string) {
 			p.addForInstance(Stop, old, "instance conflicts with the new revision")
 		}
 		p.add(Wait, slot, "waiting for the old instance to stop")
-	case ownerReplaced(p.target, slot, p.observed):
+	case namespaceOwnerReplaced(p.target, slot, p.observed):
 		p.addForInstance(Remove, inst, "the container whose namespace it shares was replaced")
 	case inst.Up():
 		p.addForInstance(Stop, inst, "instance must be restarted")

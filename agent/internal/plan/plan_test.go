@@ -36,7 +36,8 @@ func running(rev *desired.Revision) (o Observed) {
 	return o
 }
 
-func format(steps []Step) string {
+// formatSteps formats each step as "ACTION SERVICE.REPLICA", such as "stop a.1".
+func formatSteps(steps []Step) string {
 	var parts []string
 	for _, s := range steps {
 		parts = append(parts, string(s.Action)+" "+s.Slot.Name())
@@ -78,11 +79,11 @@ func TestPlanFirstStepsOfADeploy(t *testing.T) {
 		"address":     {services{"a": {Networks: fixedIP}}, services{"b": {Networks: fixedIP}}, stopOldFirst},
 	} {
 		app := desired.App{Current: revision(t, tc.old), Pending: revision(t, tc.next)}
-		if got := format(Plan(app, running(app.Current))); got != tc.want {
+		if got := formatSteps(Plan(app, running(app.Current))); got != tc.want {
 			t.Errorf("%s: Plan() = %q, want %q", name, got, tc.want)
 		}
 		if got := Plan(desired.App{}, running(app.Current)); got != nil {
-			t.Errorf("%s: Plan() without desired state = %q, want no steps", name, format(got))
+			t.Errorf("%s: Plan() without desired state = %q, want no steps", name, formatSteps(got))
 		}
 	}
 }
@@ -100,7 +101,7 @@ func TestPlanOrdersThroughCompletedJobs(t *testing.T) {
 	db, web := &o.Instances[0], &o.Instances[1]
 	expect := func(want string) {
 		t.Helper()
-		if got := format(Plan(desired.App{Current: rev}, o)); got != want {
+		if got := formatSteps(Plan(desired.App{Current: rev}, o)); got != want {
 			t.Errorf("Plan() = %q, want %q", got, want)
 		}
 	}
@@ -132,14 +133,14 @@ func TestPlanAfterExit(t *testing.T) {
 		rev := revision(t, services{"a": tc.service})
 		o := running(rev)
 		o.BootID, o.Instances[0].State, o.Instances[0].Exit = tc.bootID, workload.Exited, &workload.Exit{Code: tc.code}
-		if got := format(Plan(desired.App{Current: rev}, o)); got != tc.want {
+		if got := formatSteps(Plan(desired.App{Current: rev}, o)); got != tc.want {
 			t.Errorf("%s: Plan() = %q, want %q", name, got, tc.want)
 		}
 	}
 }
 
 func TestSlotsAssignsPorts(t *testing.T) {
-	at := func(n int) []api.Port { return []api.Port{{Target: 80, Published: n}} }
+	hostPort := func(n int) []api.Port { return []api.Port{{Target: 80, Published: n}} }
 	spec := api.AppSpec{Services: services{
 		"a": {Replicas: new(2), Ports: []api.Port{{Target: 80, Published: 1, PublishedEnd: 4}}},
 	}}
@@ -149,11 +150,11 @@ func TestSlotsAssignsPorts(t *testing.T) {
 		want  []int
 	}{
 		"new":       {PortUsage{}, []int{2, 3}},
-		"retained":  {PortUsage{Previous: map[string][]api.Port{"a.2": at(2)}}, []int{3, 2}},
-		"held":      {PortUsage{Previous: map[string][]api.Port{"a.2": at(1)}, Held: at(1)}, []int{2, 1}},
-		"taken":     {PortUsage{Previous: map[string][]api.Port{"a.2": at(1)}}, []int{2, 3}},
-		"reserved":  {PortUsage{Reserved: at(2)}, []int{3, 4}},
-		"exhausted": {PortUsage{Reserved: append(at(2), at(3)...)}, nil},
+		"retained":  {PortUsage{Previous: map[string][]api.Port{"a.2": hostPort(2)}}, []int{3, 2}},
+		"held":      {PortUsage{Previous: map[string][]api.Port{"a.2": hostPort(1)}, Held: hostPort(1)}, []int{2, 1}},
+		"taken":     {PortUsage{Previous: map[string][]api.Port{"a.2": hostPort(1)}}, []int{2, 3}},
+		"reserved":  {PortUsage{Reserved: hostPort(2)}, []int{3, 4}},
+		"exhausted": {PortUsage{Reserved: append(hostPort(2), hostPort(3)...)}, nil},
 	} {
 		slots, err := Slots(spec, tc.usage, isFree)
 		var got []int

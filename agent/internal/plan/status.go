@@ -89,7 +89,7 @@ func Assess(rev *desired.Revision, slot desired.Slot, o Observed) Status {
 	case !exists:
 		return needsStart(slot, o, "instance does not exist")
 	case inst.State == workload.Created, slot.ObsoleteRun == desired.RunID(inst.Instance),
-		ownerReplaced(rev, slot, o), ownerRestarted(rev, inst, o):
+		namespaceOwnerReplaced(rev, slot, o), namespaceOwnerRestarted(rev, inst, o):
 		return needsStart(slot, o, "waiting to start")
 	case inst.State == workload.Exited:
 		return assessExited(rev, slot, inst, o)
@@ -142,9 +142,9 @@ func assessUp(rev *desired.Revision, slot desired.Slot, inst Instance, o Observe
 	service := rev.Spec.Services[slot.Service]
 	p, hasProbe := probe.For(service)
 	explicit := hasProbe && !p.Implicit
-	checked := explicit || inst.Health != ""
+	hasExplicitCheck := explicit || inst.Health != ""
 	minReady := time.Duration(service.MinReadyS) * time.Second
-	if minReady == 0 && !checked && !hasProbe {
+	if minReady == 0 && !hasExplicitCheck && !hasProbe {
 		minReady = defaultMinReady
 	}
 	status := Status{
@@ -170,7 +170,7 @@ func assessUp(rev *desired.Revision, slot desired.Slot, inst Instance, o Observe
 		status.Message = "readiness probe: " + cmp.Or(inst.Probe.Message, "no result yet")
 	case !slot.WasReady && inst.Uptime < minReady:
 		status.Message = fmt.Sprintf("checking that it stays up for %s", minReady)
-	case checked:
+	case hasExplicitCheck:
 		status.Phase, status.Health = Ready, api.Healthy
 	default:
 		status.Phase, status.Health = Ready, ""
@@ -224,15 +224,15 @@ func OwnerIDs(rev *desired.Revision, service string, o Observed) map[string]stri
 	return ids
 }
 
-// ownerReplaced reports whether a slot's instance refers to the namespace of an
+// namespaceOwnerReplaced reports whether a slot's instance refers to the namespace of an
 // instance that no longer exists.
-func ownerReplaced(rev *desired.Revision, slot desired.Slot, o Observed) bool {
+func namespaceOwnerReplaced(rev *desired.Revision, slot desired.Slot, o Observed) bool {
 	return len(slot.OwnerIDs) > 0 && !maps.Equal(slot.OwnerIDs, OwnerIDs(rev, slot.Service, o))
 }
 
-// ownerRestarted reports whether an instance has joined the namespace of one that
+// namespaceOwnerRestarted reports whether an instance has joined the namespace of one that
 // has restarted since. Docker leaves it in the old namespace, without a network.
-func ownerRestarted(rev *desired.Revision, inst Instance, o Observed) bool {
+func namespaceOwnerRestarted(rev *desired.Revision, inst Instance, o Observed) bool {
 	owners := OwnerIDs(rev, inst.Service, o)
 	return inst.State == workload.Running && slices.ContainsFunc(o.Instances, func(owner Instance) bool {
 		// Start times are precise but follow the wall clock. Also comparing the

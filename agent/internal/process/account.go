@@ -34,12 +34,12 @@ var (
 	smallIDRange = idRange{60_706, 478}
 )
 
-func isAppID(id int) bool {
+func isAppUID(id int) bool {
 	return largeIDRange.contains(int64(id)) || smallIDRange.contains(int64(id))
 }
 
-// allocateID returns a number that is unused both as a user and as a group ID.
-func (d *Driver) allocateID() (int, error) {
+// allocateUID returns a number that is unused both as a user and as a group ID.
+func (d *Driver) allocateUID() (int, error) {
 	pool := largeIDRange
 	if uidMap, err := os.ReadFile("/proc/self/uid_map"); err == nil && !isMapped(string(uidMap), pool) {
 		pool = smallIDRange
@@ -114,8 +114,8 @@ func ownerOf(path string) Owner {
 	return Owner{}
 }
 
-// mkdirShared creates a directory that apps can traverse but not list.
-func mkdirShared(path string) error {
+// mkdirTraversable creates a directory that apps can traverse but not list.
+func mkdirTraversable(path string) error {
 	mode := fs.FileMode(0o700)
 	if os.Geteuid() == 0 {
 		mode = 0o711

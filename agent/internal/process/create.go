@@ -89,13 +89,13 @@ func (d *Driver) Create(s Spec, populate func(root string, owner *Owner) error) 
 func (d *Driver) install(staged instanceDir, app string) error {
 	d.dirMu.Lock()
 	defer d.dirMu.Unlock()
-	if err := mkdirShared(filepath.Join(d.dir, app)); err != nil {
+	if err := mkdirTraversable(filepath.Join(d.dir, app)); err != nil {
 		return err
 	}
 	return os.Rename(string(staged), filepath.Join(d.dir, app, staged.id()))
 }
 
-// mkdirLocked creates a directory and locks it so that sweep skips it. The
+// mkdirLocked creates a directory and locks it so that removeTempDirs skips it. The
 // release function deletes the directory.
 func mkdirLocked(path string) (release func(), err error) {
 	if err := os.Mkdir(path, 0o700); err != nil {
@@ -109,7 +109,7 @@ func mkdirLocked(path string) (release func(), err error) {
 		return nil, errors.Join(err, dir.Close())
 	}
 	return func() {
-		_ = disk.RemoveAll(path) // sweep removes any leftovers
+		_ = disk.RemoveAll(path) // removeTempDirs deletes any leftovers
 		_ = dir.Close()
 	}, nil
 }
@@ -168,8 +168,8 @@ func (d *Driver) Remove(ctx context.Context, id string) error {
 	return nil
 }
 
-// sweep deletes directories left by an interrupted Create or Remove.
-func (d *Driver) sweep() error {
+// removeTempDirs deletes directories left by an interrupted Create or Remove.
+func (d *Driver) removeTempDirs() error {
 	entries, err := os.ReadDir(d.dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

@@ -42,8 +42,8 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// idle is a script that runs until it is stopped.
-const idle = "echo ready; exec sleep 3600"
+// idleScript is a script that runs until it is stopped.
+const idleScript = "echo ready; exec sleep 3600"
 
 // fixture is a Runtime with real supervisors.
 type fixture struct {
@@ -136,7 +136,7 @@ func (f *fixture) run(app, script string, service api.Service) (id string) {
 }
 
 func (f *fixture) path(id, name string) string {
-	inst, err := f.driver.mustFind(id)
+	inst, err := f.driver.findExisting(id)
 	f.must(err)
 	return inst.path(name)
 }

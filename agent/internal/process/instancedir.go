@@ -57,8 +57,8 @@ type desiredState struct {
 	MaxRestarts int           `json:"max_restarts,omitempty"`
 }
 
-// retries reports whether [OnFailure] restarts an instance that has exited.
-func (d desiredState) retries(s state) bool {
+// shouldRetry reports whether [OnFailure] restarts an instance that has exited.
+func (d desiredState) shouldRetry(s state) bool {
 	return s.failed() && (d.MaxRestarts == 0 || s.Restarts < d.MaxRestarts)
 }
 
@@ -217,7 +217,7 @@ func shouldRun(desired desiredState, s state) bool {
 	case !desired.Up:
 		return false
 	case desired.Restart == OnFailure && s.Phase == phaseExited:
-		return desired.retries(s)
+		return desired.shouldRetry(s)
 	}
 	return desired.Restart != Never
 }

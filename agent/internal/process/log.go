@@ -159,7 +159,7 @@ func logFile(dir string, n int) string {
 
 // Tail returns the last limit lines of an instance's log, oldest first.
 func (d *Driver) Tail(id string, limit int) ([]Line, error) {
-	inst, err := d.mustFind(id)
+	inst, err := d.findExisting(id)
 	if err != nil {
 		return nil, err
 	}

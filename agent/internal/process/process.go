@@ -49,10 +49,10 @@ type Driver struct {
 
 	dirMu sync.Mutex // guards the directories that instances share, and ID allocation
 
-	mu       sync.Mutex
-	children map[int]bool        // PIDs of supervisors that this process must reap
-	backoffs map[string]*backoff // by instance ID
-	swept    bool
+	mu              sync.Mutex
+	children        map[int]bool        // PIDs of supervisors that this process must reap
+	backoffs        map[string]*backoff // by instance ID
+	tempDirsRemoved bool
 }
 
 // New returns a Driver. It does not create any files.

@@ -23,7 +23,7 @@ const (
 // periodically. Repeated restarts of an instance back off to one per minute.
 func (d *Driver) Recover() (started []string, err error) {
 	d.reap()
-	if err := d.sweepOnce(); err != nil {
+	if err := d.removeTempDirsOnce(); err != nil {
 		return nil, err
 	}
 	all, err := d.instanceDirs("")
@@ -43,16 +43,16 @@ func (d *Driver) Recover() (started []string, err error) {
 	return started, errs
 }
 
-// sweepOnce deletes the directories left by an interrupted Create or Remove. Only
+// removeTempDirsOnce deletes the directories left by an interrupted Create or Remove. Only
 // the first call has an effect.
-func (d *Driver) sweepOnce() error {
+func (d *Driver) removeTempDirsOnce() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.swept {
+	if d.tempDirsRemoved {
 		return nil
 	}
-	d.swept = true
-	return d.sweep()
+	d.tempDirsRemoved = true
+	return d.removeTempDirs()
 }
 
 // recoverInstance starts an instance if it needs a supervisor and its backoff

@@ -37,7 +37,7 @@ func TestProcessSurvivesAgentCrash(t *testing.T) {
 // next agent must use that supervisor instead of launching another.
 func TestCrashDuringStartDoesNotDuplicateProcess(t *testing.T) {
 	f := newFixture(t)
-	id := f.create(f.spec("shop", "echo >>runs; wc -l <runs; "+idle, api.Service{Restart: api.RestartAlways}))
+	id := f.create(f.spec("shop", "echo >>runs; wc -l <runs; "+idleScript, api.Service{Restart: api.RestartAlways}))
 	gate := filepath.Join(t.TempDir(), "gate")
 	f.must(syscall.Mkfifo(gate, 0o600))
 	crashing := New(Config{
@@ -71,7 +71,7 @@ func TestCrashDuringStartDoesNotDuplicateProcess(t *testing.T) {
 func TestRecoverAfterReboot(t *testing.T) {
 	f := newFixture(t)
 	runAndKill := func(policy api.RestartPolicy) string {
-		id := f.run("shop", idle, api.Service{Restart: policy})
+		id := f.run("shop", idleScript, api.Service{Restart: policy})
 		f.killSupervisor(id)
 		return id
 	}
@@ -108,7 +108,7 @@ func TestRecoverAfterReboot(t *testing.T) {
 func TestCorruptInstanceIsListedAndRemovable(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	f := newFixture(t)
-	f.create(f.spec("neighbor", idle, api.Service{}))
+	f.create(f.spec("neighbor", idleScript, api.Service{}))
 	id := f.run("shop", "echo done", api.Service{})
 	f.waitState(id, workload.Exited)
 	for name := range durabletest.Files(t, f.path(id, ".")) {
@@ -134,7 +134,7 @@ func TestCorruptRunningInstanceCanBeStopped(t *testing.T) {
 		specFile: damage, desiredFile: damage, stateFile: damage, lockFile: {""},
 	} {
 		for _, content := range contents {
-			id := f.run("shop", idle, api.Service{Restart: api.RestartAlways, StopGracePeriodS: new(0)})
+			id := f.run("shop", idleScript, api.Service{Restart: api.RestartAlways, StopGracePeriodS: new(0)})
 			f.must(os.WriteFile(f.path(id, name), []byte(content), 0o600))
 			inst, err := f.Inspect(t.Context(), id)
 			if err != nil || name != lockFile && !strings.Contains(fmt.Sprint(inst.Warnings), "corrupt") {
@@ -149,7 +149,7 @@ func TestCorruptRunningInstanceCanBeStopped(t *testing.T) {
 func TestSupervisorExitsWhenFilesAreDeleted(t *testing.T) {
 	testenv.SkipIfShort(t)
 	f := newFixture(t)
-	id := f.run("shop", idle, api.Service{Restart: api.RestartAlways})
+	id := f.run("shop", idleScript, api.Service{Restart: api.RestartAlways})
 	pid := f.supervisorPID(id)
 	f.waitLine(id, "ready")
 	f.must(os.RemoveAll(f.path(id, ".")))
@@ -162,9 +162,9 @@ func TestFullDisk(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	dir := durabletest.SmallDisk(t, 96<<20)
 	f := fixtureIn(t, dir)
-	id := f.run("shop", idle, api.Service{})
+	id := f.run("shop", idleScript, api.Service{})
 	filler := durabletest.Fill(t, dir)
-	_, err := f.Create(t.Context(), f.spec("shop", idle, api.Service{}))
+	_, err := f.Create(t.Context(), f.spec("shop", idleScript, api.Service{}))
 	f.expectError(err, "not enough disk space")
 	f.waitState(id, workload.Running)
 	f.must(f.Stop(t.Context(), id))
@@ -173,5 +173,5 @@ func TestFullDisk(t *testing.T) {
 	f.waitState(id, workload.Running)
 	f.must(f.Remove(t.Context(), id))
 	f.must(os.Remove(filler))
-	f.waitLine(f.run("shop", idle, api.Service{}), "ready")
+	f.waitLine(f.run("shop", idleScript, api.Service{}), "ready")
 }

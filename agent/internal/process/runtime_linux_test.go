@@ -27,7 +27,7 @@ func TestEnvironmentAndPorts(t *testing.T) {
 	f := fixtureIn(t, t.TempDir())
 	l := f.listen("127.0.0.77:0")
 	port := l.Addr().(*net.TCPAddr).Port
-	id := f.create(f.spec("shop", "env; cat page/hello.txt; "+idle, api.Service{
+	id := f.create(f.spec("shop", "env; cat page/hello.txt; "+idleScript, api.Service{
 		Env:   map[string]string{"TEXT": "x", "PORT": "1", "HOME": "/elsewhere", instanceEnv: "forged"},
 		Ports: []api.Port{{Target: 80, Published: port, HostIP: "127.0.0.77"}},
 	}))
@@ -71,7 +71,7 @@ func TestAppsAreIsolated(t *testing.T) {
 		t.Skip("requires root")
 	}
 	f := newFixture(t)
-	victim := f.run("a", `echo x >$BECKON_DATA_DIR/db; chmod -R 777 . $BECKON_DATA_DIR; `+idle, api.Service{})
+	victim := f.run("a", `echo x >$BECKON_DATA_DIR/db; chmod -R 777 . $BECKON_DATA_DIR; `+idleScript, api.Service{})
 	f.waitLine(victim, "ready")
 	attacker := api.Service{Env: map[string]string{
 		"PID":  fmt.Sprint(f.waitState(victim, workload.Running).PID),
@@ -130,9 +130,9 @@ func TestDataAndUserOutliveInstances(t *testing.T) {
 
 func TestStopSignalAndGracePeriod(t *testing.T) {
 	f := newFixture(t)
-	const script = `trap 'echo saving' USR1; setsid sh -c '` + idle + `' & while :; do wait; done`
+	const script = `trap 'echo saving' USR1; setsid sh -c '` + idleScript + `' & while :; do wait; done`
 	id := f.run("shop", script, api.Service{StopSignal: "usr1", StopGracePeriodS: new(1), Restart: api.RestartAlways})
-	replica := f.run("shop", idle, api.Service{})
+	replica := f.run("shop", idleScript, api.Service{})
 	f.waitLine(id, "ready")
 	f.until("both processes", func() bool { return len(instancePIDs(id)) == 2 })
 	start := time.Now()
@@ -181,7 +181,7 @@ func TestCreateRejectsUnsafeArchive(t *testing.T) {
 		"(..)":            f.archive("../out"),
 		"not a valid tar": strings.NewReader(strings.Repeat("hello", 300)),
 	} {
-		s := f.spec("shop", idle, api.Service{})
+		s := f.spec("shop", idleScript, api.Service{})
 		s.Archive = archive
 		_, err := f.Create(t.Context(), s)
 		f.expectError(err, want)

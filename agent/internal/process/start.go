@@ -34,7 +34,7 @@ const (
 //
 // It returns [workload.ErrPortInUse] if one of the instance's ports is bound.
 func (d *Driver) Start(ctx context.Context, id string) error {
-	inst, err := d.mustFind(id)
+	inst, err := d.findExisting(id)
 	if err != nil {
 		return err
 	}
@@ -75,8 +75,8 @@ func (d *Driver) Start(ctx context.Context, id string) error {
 	return d.waitForStart(ctx, inst, runID)
 }
 
-// mustFind returns an instance's directory, or [workload.ErrNotFound].
-func (d *Driver) mustFind(id string) (instanceDir, error) {
+// findExisting returns an instance's directory, or [workload.ErrNotFound].
+func (d *Driver) findExisting(id string) (instanceDir, error) {
 	inst, found, err := d.find(id)
 	if err == nil && !found {
 		err = fmt.Errorf("instance %s: %w", id, workload.ErrNotFound)
@@ -199,7 +199,7 @@ func pollUntil(ctx context.Context, done func() bool) error {
 // Stop sends an instance its stop signal and kills it after its grace period.
 // It stays stopped until the next Start, regardless of its restart policy.
 func (d *Driver) Stop(ctx context.Context, id string) error {
-	inst, err := d.mustFind(id)
+	inst, err := d.findExisting(id)
 	if err != nil {
 		return err
 	}

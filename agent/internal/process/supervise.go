@@ -45,15 +45,15 @@ func Supervise(dir string, log *slog.Logger) error {
 
 // supervisor runs and monitors one instance.
 type supervisor struct {
-	inst    instanceDir
-	spec    spec
-	desired desiredState // as read at startup
-	state   state
-	signals <-chan os.Signal
-	log     *slog.Logger
-	output  *logWriter
-	limiter *limiter
-	dirty   bool // the last attempt to save state failed
+	inst       instanceDir
+	spec       spec
+	desired    desiredState // as read at startup
+	state      state
+	signals    <-chan os.Signal
+	log        *slog.Logger
+	output     *logWriter
+	limiter    *limiter
+	saveFailed bool // the last attempt to save state failed
 }
 
 // newSupervisor loads the instance's files and changes to its root directory.
@@ -111,7 +111,7 @@ func (s *supervisor) run() (err error) {
 		s.state.Restarts++
 	}
 	s.save()
-	if s.dirty {
+	if s.saveFailed {
 		return errors.New("failed to write final state")
 	}
 	return nil
@@ -134,7 +134,7 @@ func (s *supervisor) shouldRestart() bool {
 	case !desired.Up || s.removed():
 		return false
 	case desired.Restart == OnFailure:
-		return desired.retries(s.state)
+		return desired.shouldRetry(s.state)
 	}
 	return desired.Restart == Always
 }
@@ -183,7 +183,7 @@ func (s *supervisor) runOnce() (stopRequested bool) {
 			if s.removed() {
 				stopRequested = true
 				c.terminate(s.spec.StopSignal, s.spec.StopGracePeriod)
-			} else if s.dirty { // disk space may have been freed
+			} else if s.saveFailed { // disk space may have been freed
 				s.save()
 			}
 		}
@@ -204,7 +204,7 @@ func (s *supervisor) removed() bool {
 // running matters more.
 func (s *supervisor) save() {
 	err := save(s.inst, stateFile, s.state)
-	s.dirty = err != nil
+	s.saveFailed = err != nil
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.log.Error("failed to write state", "err", err)
 	}

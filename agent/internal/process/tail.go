@@ -20,7 +20,7 @@ const followInterval = 250 * time.Millisecond
 // Read calls emit for each line an instance logged after the given time. If
 // limit is not negative, only the last limit lines are read.
 func (d *Driver) Read(_ context.Context, id string, after time.Time, limit int, emit func(api.LogLine) error) error {
-	inst, err := d.mustFind(id)
+	inst, err := d.findExisting(id)
 	if err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func (d *Driver) Read(_ context.Context, id string, after time.Time, limit int, 
 // Follow calls emit for each line an instance logs after the given time, until
 // ctx is done. It returns nil if the instance is removed.
 func (d *Driver) Follow(ctx context.Context, id string, after time.Time, emit func(api.LogLine) error) error {
-	inst, err := d.mustFind(id)
+	inst, err := d.findExisting(id)
 	if err != nil {
 		return err
 	}
@@ -130,7 +130,7 @@ func (t *tailer) next(enough func(oldest Line, count int) bool) (unread []Line, 
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("read log: %w", err)
 		}
-		lines = append(parse(content), lines...)
+		lines = append(parseLines(content), lines...)
 	}
 	for _, l := range lines {
 		if l.Seq > t.seq {
@@ -149,11 +149,11 @@ func (t *tailer) readNew(file *os.File) ([]Line, error) {
 	}
 	content = content[:bytes.LastIndexByte(content, '\n')+1]
 	t.offset += int64(len(content))
-	return parse(content), nil
+	return parseLines(content), nil
 }
 
-// parse decodes log lines, skipping those truncated by a full disk or a crash.
-func parse(content []byte) (lines []Line) {
+// parseLines decodes log lines, skipping those truncated by a full disk or a crash.
+func parseLines(content []byte) (lines []Line) {
 	for raw := range bytes.Lines(content) {
 		var line Line
 		if json.Unmarshal(raw, &line) == nil {

@@ -33,14 +33,14 @@ func (d *Driver) ensureData(app string) (*Owner, error) {
 	d.dirMu.Lock()
 	defer d.dirMu.Unlock()
 	data := d.dataDir(app)
-	err := errors.Join(mkdirShared(d.dir), mkdirShared(filepath.Join(d.dir, volumesDir)))
+	err := errors.Join(mkdirTraversable(d.dir), mkdirTraversable(filepath.Join(d.dir, volumesDir)))
 	if err == nil {
 		err = os.MkdirAll(data, 0o700)
 	}
 	if err != nil || os.Geteuid() != 0 {
 		return nil, err
 	}
-	id, err := d.appID(app)
+	id, err := d.appUID(app)
 	if err != nil {
 		return nil, err
 	}
@@ -60,22 +60,22 @@ func (d *Driver) EnsureDataDir(app string) (dir string, owner *Owner, err error)
 	return d.dataDir(app), owner, err
 }
 
-// appID returns the Unix user and group ID of an app. It reuses the ID of the
+// appUID returns the Unix user and group ID of an app. It reuses the ID of the
 // app's existing instances or data directory, or else allocates a new one.
-func (d *Driver) appID(app string) (int, error) {
+func (d *Driver) appUID(app string) (int, error) {
 	instances, err := d.instanceDirs(app)
 	if err != nil {
 		return 0, err
 	}
 	for _, inst := range instances {
-		if s, err := load[spec](inst, specFile); err == nil && s.Owner != nil && isAppID(s.Owner.UID) {
+		if s, err := load[spec](inst, specFile); err == nil && s.Owner != nil && isAppUID(s.Owner.UID) {
 			return s.Owner.UID, nil
 		}
 	}
-	if id := ownerOf(filepath.Dir(d.dataDir(app))).GID; isAppID(id) {
+	if id := ownerOf(filepath.Dir(d.dataDir(app))).GID; isAppUID(id) {
 		return id, nil
 	}
-	return d.allocateID()
+	return d.allocateUID()
 }
 
 // chownTree changes the owner of everything in dir, and finally of dir itself.

@@ -13,9 +13,10 @@ import (
 // serverView tracks what the server knows about the node's deployments. The maps
 // are keyed by deployment ID.
 type serverView struct {
-	mu       sync.Mutex
-	asOf     time.Time       // server time of the last reset; zero before the first
-	active   map[string]bool // deployments that the server expects on this node
+	mu     sync.Mutex
+	asOf   time.Time       // server time of the last reset; zero before the first
+	active map[string]bool // deployments that the server expects on this node
+	// reported holds the last report of each deployment, whether expected or not.
 	reported map[string]api.UnexpectedDeployment
 
 	progress   map[string]string // last reported message of each running deploy
@@ -58,26 +59,26 @@ func (v *serverView) diff(asOf time.Time, observed app.Observation) (r api.Repor
 		return r
 	}
 	r.AsOf = &asOf
-	add := func(inst api.UnexpectedDeployment) {
-		if v.active[inst.DeploymentID] {
-			r.Deployments = append(r.Deployments, inst.DeploymentReport)
-		} else if inst.Validate() == nil { // skip instances with corrupt labels
-			r.UnexpectedDeployments = append(r.UnexpectedDeployments, inst)
+	add := func(deployment api.UnexpectedDeployment) {
+		if v.active[deployment.DeploymentID] {
+			r.Deployments = append(r.Deployments, deployment.DeploymentReport)
+		} else if deployment.Validate() == nil { // skip deployments with corrupt labels
+			r.UnexpectedDeployments = append(r.UnexpectedDeployments, deployment)
 		}
 	}
 	present := map[string]bool{}
-	for _, inst := range observed.Deployments {
-		present[inst.DeploymentID] = true
-		last := v.reported[inst.DeploymentID]
-		if inst.State != "" && !reflect.DeepEqual(last.DeploymentReport, inst.DeploymentReport) {
-			add(inst)
+	for _, deployment := range observed.Deployments {
+		present[deployment.DeploymentID] = true
+		last := v.reported[deployment.DeploymentID]
+		if deployment.State != "" && !reflect.DeepEqual(last.DeploymentReport, deployment.DeploymentReport) {
+			add(deployment)
 		}
 	}
-	for id, inst := range v.reported {
+	for id, deployment := range v.reported {
 		if observed.Complete && !present[id] {
-			inst.State, inst.Instances, inst.RecoveryData = api.DeploymentRemoved, nil, nil
-			inst.Message = "the deployment no longer exists on the node"
-			add(inst)
+			deployment.State, deployment.Instances, deployment.RecoveryData = api.DeploymentRemoved, nil, nil
+			deployment.Message = "the deployment no longer exists on the node"
+			add(deployment)
 		}
 	}
 	for _, d := range observed.Progress {
@@ -102,19 +103,19 @@ func (v *serverView) markReported(r api.Report) {
 	if r.Volumes != nil {
 		v.volumes, v.hadVolumes = r.Volumes, v.hadVolumes || len(r.Volumes) > 0
 	}
-	instances := slices.Clone(r.UnexpectedDeployments)
+	deployments := slices.Clone(r.UnexpectedDeployments)
 	for _, d := range r.Deployments {
 		if d.State == api.DeploymentStarting {
 			v.progress[d.DeploymentID], v.progressAt = d.Message, time.Now()
 			continue
 		}
-		instances = append(instances, api.UnexpectedDeployment{DeploymentReport: d})
+		deployments = append(deployments, api.UnexpectedDeployment{DeploymentReport: d})
 	}
-	for _, inst := range instances {
-		v.reported[inst.DeploymentID] = inst
-		if inst.State == api.DeploymentRemoved {
-			delete(v.active, inst.DeploymentID)
-			delete(v.reported, inst.DeploymentID)
+	for _, deployment := range deployments {
+		v.reported[deployment.DeploymentID] = deployment
+		if deployment.State == api.DeploymentRemoved {
+			delete(v.active, deployment.DeploymentID)
+			delete(v.reported, deployment.DeploymentID)
 		}
 	}
 }

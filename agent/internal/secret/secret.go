@@ -54,8 +54,8 @@ func (r ReadRequest) Validate() error {
 	return nil
 }
 
-// Allowed and denied reads use separate outboxes, so that a flood of denials
-// cannot evict the record of a successful read.
+// Allowed and denied reads use separate outboxes (upload queues on disk), so that
+// a flood of denials cannot evict the record of a successful read.
 const (
 	readsOutbox   = "secret-reads"
 	denialsOutbox = "secret-denials"
@@ -72,13 +72,13 @@ type Config struct {
 
 // Service serves the secret sets stored in the state directory.
 type Service struct {
-	cfg      Config
-	recorded loop.Signal // notified when a read is journaled
-	mu       sync.Mutex  // serializes Read
+	cfg          Config
+	readRecorded loop.Signal // notified when a read is journaled
+	mu           sync.Mutex  // serializes Read
 }
 
 // New returns a Service.
-func New(cfg Config) *Service { return &Service{cfg: cfg, recorded: loop.NewSignal()} }
+func New(cfg Config) *Service { return &Service{cfg: cfg, readRecorded: loop.NewSignal()} }
 
 // Read implements [ReadEndpoint]. Root and the agent's user may read any set;
 // other users may read only sets assigned to them. Nothing is returned unless
@@ -96,13 +96,13 @@ func (s *Service) Read(ctx context.Context, req ReadRequest) (res api.SecretSets
 		return res, api.Errorf(api.Unavailable,
 			"secret sets are not available yet: the agent has not reached the server since joining")
 	}
-	defer s.recorded.Notify()
+	defer s.readRecorded.Notify()
 	uid := localapi.CallerUID(ctx)
 	for _, name := range req.Sets {
 		set, denied := findSet(stored.Sets, name, uid)
 		if denied != nil {
 			read := api.SecretRead{Set: name, Denied: true}
-			err = errors.Join(err, denied, s.record(denialsOutbox, read, uid, req.Command))
+			err = errors.Join(err, denied, s.recordRead(denialsOutbox, read, uid, req.Command))
 		}
 		res.Sets = append(res.Sets, set)
 	}
@@ -111,7 +111,7 @@ func (s *Service) Read(ctx context.Context, req ReadRequest) (res api.SecretSets
 	}
 	for _, set := range res.Sets {
 		read := api.SecretRead{Set: set.Name, Version: set.Version}
-		if err := s.record(readsOutbox, read, uid, req.Command); err != nil {
+		if err := s.recordRead(readsOutbox, read, uid, req.Command); err != nil {
 			return api.SecretSets{}, err
 		}
 	}
@@ -151,7 +151,7 @@ func userName(uid int) string {
 	return strconv.Itoa(uid)
 }
 
-func (s *Service) record(outbox string, read api.SecretRead, uid int, command string) error {
+func (s *Service) recordRead(outbox string, read api.SecretRead, uid int, command string) error {
 	read.User = api.Truncate(userName(uid), 255)
 	read.Command = api.Truncate(strings.ToValidUTF8(command, ""), 255)
 	read.At = s.cfg.Clock().UTC()

@@ -26,7 +26,7 @@ func NewUploader(service *Service, l *link.Link, runner *loop.Runner, interval t
 
 // Run uploads until ctx is done or the node is revoked.
 func (u *Uploader) Run(ctx context.Context) error {
-	return u.runner.Run(ctx, "secret-reads", u.service.recorded, u.step)
+	return u.runner.Run(ctx, "secret-reads", u.service.readRecorded, u.step)
 }
 
 func (u *Uploader) step(ctx context.Context) (time.Duration, error) {

@@ -18,14 +18,14 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// Identity is one generation of the node's credentials. The key and certificate
+// Identity is one version of the node's credentials. The key and certificate
 // are stored in one file so that they are replaced atomically.
 type Identity struct {
 	NodeID              string          `json:"node_id"`
 	Name                string          `json:"name"`
 	Server              string          `json:"server"`                 // https://host:port
 	Key                 string          `json:"key"`                    // PEM, PKCS #8, Ed25519
-	PreviousKey         string          `json:"previous_key,omitempty"` // decrypts data sealed before the last renewal
+	PreviousKey         string          `json:"previous_key,omitempty"` // decrypts data from before the last renewal
 	Certificate         string          `json:"certificate"`
 	CAs                 []string        `json:"cas"` // newest first
 	SigningCertificates []string        `json:"signing_certificates"`
@@ -96,20 +96,20 @@ func (id *Identity) TLS() tls.Certificate { return id.pair }
 // SigningKeys returns the keys that verify the server's signatures.
 func (id *Identity) SigningKeys() seal.Keys { return id.trust.Keys }
 
-// Pins returns the pins of the trusted CAs, newest first.
+// Pins returns the fingerprints of the trusted CAs, newest first.
 func (id *Identity) Pins() []seal.Pin { return id.trust.Pins() }
 
-// Open decrypts data sealed to the node's current or previous key, since data
+// Open decrypts data encrypted to the node's current or previous key, since data
 // may arrive after a renewal. It returns [api.Invalid] if neither key works.
 func (id *Identity) Open(info seal.Info, sealed []byte) ([]byte, error) {
-	plaintext, err := open(id.Key, info, sealed)
+	plaintext, err := decryptWithKey(id.Key, info, sealed)
 	if err != nil && id.PreviousKey != "" {
-		plaintext, err = open(id.PreviousKey, info, sealed)
+		plaintext, err = decryptWithKey(id.PreviousKey, info, sealed)
 	}
 	return plaintext, err
 }
 
-func open(key string, info seal.Info, sealed []byte) ([]byte, error) {
+func decryptWithKey(key string, info seal.Info, sealed []byte) ([]byte, error) {
 	private, err := parseKey(key)
 	if err != nil {
 		return nil, err
@@ -166,7 +166,7 @@ func (k Key) CSR() (string, error) {
 // sent to the server in place of the code.
 func (k Key) ApprovalHash() []byte { return k.Code.Hash(k.private.Public().(ed25519.PublicKey)) }
 
-// EncryptionKey returns the encoded public key used to seal data to the node.
+// EncryptionKey returns the encoded public key used to encrypt data to the node.
 func (k Key) EncryptionKey() []byte { return seal.SealingKey(k.private).PublicKey().Bytes() }
 
 func (k *Key) parse() (err error) {

@@ -56,11 +56,11 @@ func TestInconsistentIdentityIsRejected(t *testing.T) {
 			if err := f.CompleteJoin(&bad); err == nil || !strings.Contains(err.Error(), "invalid identity") {
 				t.Errorf("CompleteJoin() = %v, want invalid identity", err)
 			}
-			f.wantFiles(firstFile)
+			f.wantFiles(identityFile1)
 			f.must(f.SaveIdentity(&bad)) // simulate tampering or a bad restore
 			f.reopen()
 			f.wantIdentity(valid)
-			f.wantFiles(firstFile, secondFile+corruptSuffix)
+			f.wantFiles(identityFile1, identityFile2+corruptSuffix)
 		})
 	}
 }
@@ -256,7 +256,7 @@ func TestCompleteJoinClearsRevocation(t *testing.T) {
 	if revoked, err := f.Revocation(); revoked != nil || err != nil {
 		t.Errorf("Revocation() = %+v, %v; want nil", revoked, err)
 	}
-	f.wantFiles(firstFile)
+	f.wantFiles(identityFile1)
 }
 
 // Revoke deletes the node's keys and retains its name. It does not touch
@@ -266,7 +266,7 @@ func TestRevokedNodeLosesItsKeys(t *testing.T) {
 	f.must(f.SaveIdentity(a.identity("node_1")))
 	f.must(f.SaveIdentity(a.identity("node_1")))
 	f.must(f.Revoke("node_0"))
-	f.wantFiles(firstFile, secondFile, "revoked.json")
+	f.wantFiles(identityFile1, identityFile2, "revoked.json")
 	f.must(f.Revoke("node_1"))
 	f.wantFiles("revoked.json")
 	want := a.identity("node_1")
@@ -286,7 +286,7 @@ func TestResetRemovesIdentity(t *testing.T) {
 		f.must(f.Revoke("node_0"))
 		_, err := f.JoinKey("bkn_join_a")
 		f.must(err)
-		f.must(corrupt(f.Path(secondFile)))
+		f.must(corrupt(f.Path(identityFile2)))
 		if id, err := f.Identity(); id == nil || err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
@@ -295,7 +295,7 @@ func TestResetRemovesIdentity(t *testing.T) {
 			f.must(os.WriteFile(f.Path(name), nil, 0o600))
 		}
 		f.must(f.Reset())
-		f.must(os.RemoveAll(f.Path(secondFile + ".elsewhere")))
+		f.must(os.RemoveAll(f.Path(identityFile2 + ".elsewhere")))
 		f.wantFiles(retained...)
 		f.reopen()
 		if id, err := f.Identity(); id != nil || err != nil {

@@ -79,12 +79,12 @@ func (d *Dir) Path(name string) string { return filepath.Join(d.path, name) }
 // valid one remains. An identity in an older format is left in place and
 // reported as [ErrOldFormat].
 func (d *Dir) Identity() (*Identity, error) {
-	names, err := d.generations()
+	names, err := d.identityFiles()
 	if err != nil {
 		return nil, err
 	}
 	for _, name := range slices.Backward(names) {
-		id, err := d.read(name)
+		id, err := d.readIdentity(name)
 		if err == nil || errors.Is(err, ErrOldFormat) {
 			return id, err
 		}
@@ -104,8 +104,8 @@ func (d *Dir) Identity() (*Identity, error) {
 		ErrCorrupt, d.Path(corrupt[len(corrupt)-1]))
 }
 
-// generations lists the names of identity files, oldest first.
-func (d *Dir) generations() (names []string, err error) {
+// identityFiles lists the names of identity files, oldest first.
+func (d *Dir) identityFiles() (names []string, err error) {
 	names, err = d.list(func(name string) bool { return generation(name) > 0 })
 	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(generation(a), generation(b)) })
 	return names, err
@@ -136,7 +136,7 @@ func (d *Dir) list(match func(name string) bool) (names []string, err error) {
 	return names, nil
 }
 
-func (d *Dir) read(name string) (*Identity, error) {
+func (d *Dir) readIdentity(name string) (*Identity, error) {
 	var file struct {
 		Identity
 		OldGeneration *int64 `json:"generation"` // present only in the old format
@@ -198,7 +198,7 @@ func (d *Dir) quarantine(name string, cause error) error {
 // SaveIdentity writes id to a new numbered file, called a generation. Older
 // generations remain until [Dir.PruneIdentities].
 func (d *Dir) SaveIdentity(id *Identity) error {
-	names, err := d.generations()
+	names, err := d.identityFiles()
 	if err != nil {
 		return err
 	}
@@ -212,7 +212,7 @@ func (d *Dir) SaveIdentity(id *Identity) error {
 // PruneIdentities removes all but the newest generation. Call it after the
 // server has accepted that generation.
 func (d *Dir) PruneIdentities() error {
-	names, err := d.generations()
+	names, err := d.identityFiles()
 	if err != nil {
 		return err
 	}

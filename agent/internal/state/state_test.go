@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	firstFile     = "identity-000001.json"
-	secondFile    = "identity-000002.json"
+	identityFile1 = "identity-000001.json"
+	identityFile2 = "identity-000002.json"
 	corruptSuffix = ".corrupt-1796040000" // Unix time of the test clock
 )
 
@@ -56,11 +56,11 @@ func TestCorruptIdentityFallsBackToOlderGeneration(t *testing.T) {
 			f.must(f.SaveIdentity(first))
 			f.must(f.SaveIdentity(second))
 			f.wantIdentity(second)
-			f.must(corrupt(f.Path(secondFile)))
+			f.must(corrupt(f.Path(identityFile2)))
 			f.reopen()
 			f.wantIdentity(first)
-			_, err := os.Lstat(f.Path(secondFile + corruptSuffix))
-			if err != nil || !strings.Contains(f.log.String(), secondFile+corruptSuffix) {
+			_, err := os.Lstat(f.Path(identityFile2 + corruptSuffix))
+			if err != nil || !strings.Contains(f.log.String(), identityFile2+corruptSuffix) {
 				t.Errorf("file was not quarantined and logged: %v\n%s", err, f.log)
 			}
 			f.wantIdentity(first) // a second read returns the same identity
@@ -79,10 +79,10 @@ func TestAllGenerationsCorrupt(t *testing.T) {
 			f := open(t)
 			f.must(f.SaveIdentity(a.identity("node_1")))
 			f.must(f.SaveIdentity(a.identity("node_1")))
-			valid, err := os.ReadFile(f.Path(firstFile))
+			valid, err := os.ReadFile(f.Path(identityFile1))
 			f.must(err)
-			f.must(corrupt(f.Path(firstFile)))
-			f.must(corrupt(f.Path(secondFile)))
+			f.must(corrupt(f.Path(identityFile1)))
+			f.must(corrupt(f.Path(identityFile2)))
 			for range 2 {
 				f.reopen()
 				id, err := f.Identity()
@@ -90,7 +90,7 @@ func TestAllGenerationsCorrupt(t *testing.T) {
 					t.Fatalf("Identity() = %+v, %v; want ErrCorrupt", id, err)
 				}
 				for _, want := range []string{
-					f.Path(secondFile + corruptSuffix),
+					f.Path(identityFile2 + corruptSuffix),
 					"restore a valid copy under its original name",
 					"beckon-agent join",
 				} {
@@ -99,7 +99,7 @@ func TestAllGenerationsCorrupt(t *testing.T) {
 					}
 				}
 			}
-			f.must(os.WriteFile(f.Path(firstFile), valid, 0o600)) // apply the suggested remedy
+			f.must(os.WriteFile(f.Path(identityFile1), valid, 0o600)) // apply the suggested remedy
 			if id, err := f.Identity(); err != nil || id == nil || id.NodeID != "node_1" {
 				t.Errorf("Identity() after restore = %+v, %v", id, err)
 			}
@@ -110,7 +110,7 @@ func TestAllGenerationsCorrupt(t *testing.T) {
 func TestOldFormatIsRefusedAndLeftInPlace(t *testing.T) {
 	f := open(t)
 	f.must(f.SaveIdentity(newAuthority(t).identity("node_1")))
-	f.must(editFile(f.Path(firstFile), func(data []byte) []byte {
+	f.must(editFile(f.Path(identityFile1), func(data []byte) []byte {
 		return []byte(strings.Replace(string(data), `"trust_generation"`, `"generation"`, 1))
 	}))
 	for name, dir := range map[string]*state.Dir{"read-write": f.Dir, "read-only": f.readOnly()} {
@@ -118,7 +118,7 @@ func TestOldFormatIsRefusedAndLeftInPlace(t *testing.T) {
 			t.Errorf("%s: Identity() = %v, %v, want ErrOldFormat", name, id, err)
 		}
 	}
-	f.wantFiles(firstFile)
+	f.wantFiles(identityFile1)
 }
 
 func TestIdentityIsNilBeforeJoin(t *testing.T) {
@@ -139,7 +139,7 @@ func TestBackupCopiesAreIgnored(t *testing.T) {
 	f, a := open(t), newAuthority(t)
 	first, second := a.identity("node_1"), a.identity("node_1")
 	f.must(f.SaveIdentity(first))
-	data, err := os.ReadFile(f.Path(firstFile))
+	data, err := os.ReadFile(f.Path(identityFile1))
 	f.must(err)
 	copies := []string{
 		"identity-000009.json.bak", "identity-000009.json~", "identity-copy.json",
@@ -152,7 +152,7 @@ func TestBackupCopiesAreIgnored(t *testing.T) {
 	f.wantIdentity(second)
 	f.must(f.PruneIdentities())
 	f.wantIdentity(second)
-	f.wantFiles(append(copies, secondFile)...)
+	f.wantFiles(append(copies, identityFile2)...)
 }
 
 func TestPruneIdentities(t *testing.T) {
@@ -189,7 +189,7 @@ func TestFilesArePrivate(t *testing.T) {
 	_, err := f.JoinKey("bkn_join_a")
 	f.must(err)
 	f.must(f.Revoke("node_0"))
-	for _, name := range []string{firstFile, "pending-join.json", "revoked.json"} {
+	for _, name := range []string{identityFile1, "pending-join.json", "revoked.json"} {
 		f.wantMode(name, 0o600)
 		f.must(os.Chmod(f.Path(name), 0o644))
 	}
@@ -199,13 +199,13 @@ func TestFilesArePrivate(t *testing.T) {
 	if _, err := f.readOnly().Identity(); err != nil {
 		t.Error(err)
 	}
-	f.wantMode(firstFile, 0o644) // unchanged in read-only mode
+	f.wantMode(identityFile1, 0o644) // unchanged in read-only mode
 	f.wantIdentity(id)
 	_, err = f.JoinKey("bkn_join_a")
 	f.must(err)
 	_, err = f.Revocation()
 	f.must(err)
-	for _, name := range []string{firstFile, "pending-join.json", "revoked.json"} {
+	for _, name := range []string{identityFile1, "pending-join.json", "revoked.json"} {
 		f.wantMode(name, 0o600)
 	}
 	if n := strings.Count(f.log.String(), "tightened"); n != 3 {
@@ -231,12 +231,12 @@ func TestOtherUsersFileIsRejected(t *testing.T) {
 	if os.Geteuid() != 0 {
 		testenv.SkipOrFailInCI(t, "chown requires root; run the tests with sudo")
 	}
-	f.must(os.Chown(f.Path(secondFile), 12345, 12345))
+	f.must(os.Chown(f.Path(identityFile2), 12345, 12345))
 	if id, err := f.readOnly().Identity(); err != nil || id == nil || id.NodeID != "node_2" {
 		t.Errorf("read-only Identity() = %+v, %v; want node_2", id, err)
 	}
 	f.wantIdentity(first)
-	f.wantFiles(firstFile, secondFile+corruptSuffix)
+	f.wantFiles(identityFile1, identityFile2+corruptSuffix)
 	if !strings.Contains(f.log.String(), "belongs to user 12345 and this agent runs as 0") {
 		t.Errorf("log does not report the wrong owner:\n%s", f.log)
 	}
@@ -251,18 +251,18 @@ func TestReadOnlyDoesNotQuarantine(t *testing.T) {
 			f.must(f.SaveIdentity(first))
 			f.must(f.SaveIdentity(a.identity("node_1")))
 			f.must(os.WriteFile(f.Path(".tmp-1"), nil, 0o600))
-			f.must(corrupt(f.Path(secondFile)))
+			f.must(corrupt(f.Path(identityFile2)))
 			before := fmt.Sprint(f.names())
 			if id, err := f.readOnly().Identity(); err != nil || id == nil || id.Certificate != first.Certificate {
 				t.Errorf("Identity() = %+v, %v; want the older generation", id, err)
 			}
-			f.must(corrupt(f.Path(firstFile)))
+			f.must(corrupt(f.Path(identityFile1)))
 			_, err := f.readOnly().Identity()
-			if !errors.Is(err, state.ErrCorrupt) || !strings.Contains(err.Error(), f.Path(secondFile)) {
+			if !errors.Is(err, state.ErrCorrupt) || !strings.Contains(err.Error(), f.Path(identityFile2)) {
 				t.Errorf("Identity() = %v, want ErrCorrupt naming the file", err)
 			}
 			before = strings.ReplaceAll(before, ".elsewhere", "")
-			after := strings.ReplaceAll(fmt.Sprint(f.names()), firstFile+".elsewhere ", "")
+			after := strings.ReplaceAll(fmt.Sprint(f.names()), identityFile1+".elsewhere ", "")
 			after = strings.ReplaceAll(after, ".elsewhere", "")
 			if after != before {
 				t.Errorf("files changed from %s to %s", before, after)
@@ -285,7 +285,7 @@ func TestRemoveTempFiles(t *testing.T) {
 	f.reopen()
 	f.wantIdentity(id)
 	f.must(f.RemoveTempFiles())
-	f.wantFiles(firstFile)
+	f.wantFiles(identityFile1)
 	f.wantIdentity(id)
 }
 
@@ -317,7 +317,7 @@ func TestUnwritableDirectory(t *testing.T) {
 			t.Errorf("%s on a full disk = %v, want ENOSPC", name, err)
 		}
 	}
-	f.wantFiles(firstFile, "filler")
+	f.wantFiles(identityFile1, "filler")
 	f.wantIdentity(id)
 	f.must(os.Remove(f.Path("filler")))
 	durabletest.ReadOnly(t, dir)

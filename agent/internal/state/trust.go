@@ -21,8 +21,8 @@ func (id *Identity) TrustStore() (t seal.TrustStore, err error) {
 	return t, err
 }
 
-// HasCurrentTrust reports whether the identity is at the given trust generation
-// and has a certificate from the newest CA.
+// HasCurrentTrust reports whether the identity has the given generation (version)
+// of the trusted CAs and keys, and a certificate from the newest CA.
 func (id *Identity) HasCurrentTrust(generation int64) bool {
 	t, err := id.TrustStore()
 	return err == nil && id.TrustGeneration == generation && id.leaf.CheckSignatureFrom(t.CAs[0]) == nil

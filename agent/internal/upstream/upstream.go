@@ -22,8 +22,9 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// filesPerPool is fixed, so that scaling a service needs no reload. It exceeds
-// the limit on replicas and is divisible by the common counts.
+// filesPerPool is the number of links for each service port. It is fixed, so that
+// scaling a service needs no reload. It exceeds the limit on replicas and is
+// divisible by common replica counts, which spreads requests evenly.
 const filesPerPool = 120
 
 // Addresses for a pool that has no endpoints.
