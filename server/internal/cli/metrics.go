@@ -41,7 +41,7 @@ func appTrafficCommand() *urfave.Command {
 			return api.AppTrafficRequest{App: name, MetricsRange: r}
 		})
 	c.Name = "traffic"
-	c.Description += "\n\nValues cover all of the app's hosts and nodes. Requests appear within two minutes."
+	c.Description += "\n\nValues cover all of the app's domains and nodes. Requests appear within two minutes."
 	return c
 }
 
