@@ -18,8 +18,8 @@ import (
 // reconcileCrashPoints are reached while the server's deployments are compared
 // with the node's instances.
 var reconcileCrashPoints = []crashPoint{
-	{"server", "active read"},
-	{"agent", "instances seen"},
+	{"server", "deployments read"},
+	{"agent", "report built"},
 	{"server", "report stored"},
 	{"agent", "report sent"},
 }

@@ -92,7 +92,7 @@ func (r *Reporter) step(ctx context.Context) (time.Duration, error) {
 	if itemCount(report) == 0 {
 		return delay, nil
 	}
-	fault.CrashPoint("instances seen")
+	fault.CrashPoint("report built")
 	return delay, r.send(ctx, report)
 }
 

@@ -189,6 +189,8 @@ func (s *serverFixture) checkExclusiveSession(ctx context.Context, n *node) erro
 	if _, err := n.heartbeat(ctx, minimalHeartbeat); err != nil {
 		return err
 	}
+	// A session ID is JOURNAL_EPOCH.START_COUNT.RANDOM: e2.1.r2 is an agent with another
+	// journal, and e1.2.r3 is the original agent after a restart.
 	_, err := client.Call(ctx, n.clientForSession("e2.1.r2"), api.Heartbeat, minimalHeartbeat)
 	if err := expectCode("a concurrent session with a different journal", err, api.Unavailable); err != nil {
 		return err

@@ -11,7 +11,7 @@ import (
 // In these tests, letters are node names. A command is written as NODE:REVISION
 // for a deploy ("a:2") and as NODE:KIND otherwise ("a:remove").
 
-func TestRestoreWaitsForResumeAndReports(t *testing.T) {
+func TestControllerWaitsForResumeAndNodeReportsAfterRestore(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
 		f.install(siteA)
 		f.setNode("b", "labels", "{}")

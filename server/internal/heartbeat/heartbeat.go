@@ -70,7 +70,7 @@ func New(cfg Config) *Service {
 // crashAfterDeploymentsRead names a crash point for fault injection. It is a
 // named constant to exclude it from the command crash tests, which find their
 // crash points by searching for string literals passed to fault.CrashPoint.
-const crashAfterDeploymentsRead = "active read"
+const crashAfterDeploymentsRead = "deployments read"
 
 // Heartbeat implements [api.Heartbeat]. It writes to the database only if the
 // agent's journal (its on-disk record of commands) was rolled back;
