@@ -31,6 +31,11 @@ const (
 	// CapabilityIngress means that the agent applies a [RoutesDocument], understands
 	// [Service.Routes] and runs the [SyncRoutes] command.
 	CapabilityIngress = "ingress"
+	// CapabilityDatabases means that the agent runs the db.* commands and
+	// understands [Service.Databases].
+	CapabilityDatabases = "databases"
+	// CapabilityBackups means that the agent runs the volume.* and backup.* commands.
+	CapabilityBackups = "backups"
 )
 
 // Capabilities returns the names of all capabilities in this version of the
@@ -39,7 +44,7 @@ func Capabilities() []string {
 	return []string{
 		CapabilityConfigDigest, CapabilityDiagnostics, CapabilityReleaseInfo, CapabilitySelfStats,
 		CapabilityLinkCapabilities, CapabilityAppServices, CapabilityAppVolumes, CapabilityNodeValues,
-		CapabilityIngress,
+		CapabilityIngress, CapabilityDatabases, CapabilityBackups,
 	}
 }
 

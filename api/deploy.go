@@ -21,6 +21,7 @@ var Deploy = Kind[DeployPayload, DeployResult]{
 	recovery:   RecoveryRerun,
 	lane:       func(p DeployPayload) string { return appLane(p.App) },
 	supersedes: true,
+	waitsFor:   DeployPayload.waitsFor,
 	requires:   DeployPayload.requirements,
 	checkJSON:  rejectUnknownSpecFields,
 }
@@ -55,7 +56,7 @@ type DeployPayload struct {
 	NodeValues map[string]string `json:"node_values,omitempty"`
 }
 
-// CommandSecrets is the confidential input of a deploy command. It is delivered
+// CommandSecrets is the confidential input of a command. It is delivered
 // in the response to an ack. See PROTOCOL.md, "Acknowledgement".
 type CommandSecrets struct {
 	// JSON-encoded [RevisionContent], bound to the command by revision_sha256.
@@ -65,8 +66,12 @@ type CommandSecrets struct {
 	// Current credentials for the registries that the spec refers to.
 	Registries []RegistryCredential `json:"registries,omitempty"`
 	// The private key (an age identity) that decrypts each encrypted upload, by
-	// file ID.
+	// file or transfer ID.
 	FileKeys map[string]string `json:"file_keys,omitempty"`
+	// Current credentials of the linked databases, or of the one to provision.
+	Databases []DatabaseCredential `json:"databases,omitempty"`
+	// URL of the dump for a db.import command.
+	ImportURL string `json:"import_url,omitempty"`
 	// Copy of the revision that only the server can decrypt. The agent returns it
 	// in an [UnexpectedDeployment], so that a restored server can adopt the app.
 	RecoveryData []byte `json:"recovery_data,omitempty"`
@@ -118,10 +123,20 @@ func (p DeployPayload) requirements() Requirements {
 	if p.Spec.UsesIngress() {
 		r.Capabilities = append(r.Capabilities, CapabilityIngress)
 	}
+	if len(p.Spec.Databases()) > 0 {
+		r.Capabilities = append(r.Capabilities, CapabilityDatabases)
+	}
 	if p.HostAccess || len(p.Spec.HostAccess()) > 0 {
 		r.Tier = TierManage
 	}
 	return r
+}
+
+func (p DeployPayload) waitsFor() string {
+	if len(p.Spec.Databases()) > 0 {
+		return DatabaseLane
+	}
+	return ""
 }
 
 // OpenSpec returns the complete, valid spec of the command. If the payload has a

@@ -85,6 +85,7 @@ const (
 	CertificateInUse     Code = "certificate_in_use"
 	NodeInUse            Code = "node_in_use"
 	NoEligibleNode       Code = "no_eligible_node"
+	InvalidState         Code = "invalid_state"
 	SecretMissing        Code = "secret_missing"
 	SecretNotAllowed     Code = "secret_not_allowed"
 	SecretsTooLarge      Code = "secrets_too_large"
@@ -401,6 +402,10 @@ var codes = map[Code]codeInfo{
 	NoEligibleNode: {
 		http.StatusServiceUnavailable, ActionGiveUp, 5,
 		"No selected node can run the app. The detail names the missing requirement or the nodes to upgrade.",
+	},
+	InvalidState: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"The current state of the resource does not allow the request. The detail explains what to do first.",
 	},
 	SecretMissing: {
 		http.StatusConflict, ActionGiveUp, 5,

@@ -14,6 +14,8 @@ type Health struct {
 	Registry *RegistryHealth `json:"registry,omitempty"`
 	// State of the reverse proxy. Omitted unless ingress is enabled.
 	Ingress *IngressHealth `json:"ingress,omitempty"`
+	// Why the node does not offer managed databases. Truncated to 4 KiB.
+	IsolationError string `json:"isolation_error,omitempty"`
 
 	dropped []string
 }
@@ -69,6 +71,7 @@ func (h *Health) UnmarshalJSON(data []byte) error {
 	if h.Registry != nil {
 		h.Registry.Error = Truncate(h.Registry.Error, MaxMessage)
 	}
+	h.IsolationError = Truncate(h.IsolationError, MaxMessage)
 	h.Features, h.dropped = sanitizeCapabilities(h.Features), dropped
 	return nil
 }

@@ -15,6 +15,8 @@ type Kind[P Payload, R any] struct {
 	recovery   RecoveryPolicy
 	lane       func(P) string // names the queue; see [Kind.Lane]
 	supersedes bool
+	serverOnly bool                        // operators cannot send it directly
+	waitsFor   func(P) string              // optional
 	preempts   func(P) bool                // optional
 	requires   func(P) Requirements        // optional; can only raise the tier
 	checkJSON  func(json.RawMessage) error // optional; an additional check in Parse
@@ -56,6 +58,7 @@ type AnyKind interface {
 	Timeout() time.Duration
 	RecoveryPolicy() RecoveryPolicy
 	Supersedes() bool
+	ServerOnly() bool
 	Types() (payload, result reflect.Type)
 	// Check validates an operator-supplied payload. See [Kind.Check].
 	Check(payload json.RawMessage) error
@@ -72,6 +75,9 @@ var Kinds = []AnyKind{
 	RemoveVolume,
 	Diagnostics,
 	SyncRoutes,
+	DBProvision, DBStop, DBRemove, DBBackup, DBRestore, DBVerify, DBImport, DBExport, DBPurge,
+	VolumeBackup, VolumeRestore, VolumeVerify,
+	UploadBackup, PruneBackups,
 }
 
 // LookupKind returns the kind with the given name, or an [Invalid] error.
@@ -124,6 +130,19 @@ func (k Kind[P, R]) Types() (payload, result reflect.Type) {
 // Lane returns the name of the agent's queue for a command with payload p.
 // Commands in one queue run sequentially; different queues run concurrently.
 func (k Kind[P, R]) Lane(p P) string { return k.lane(p) }
+
+// WaitsFor returns the name of another queue whose earlier commands must finish
+// before a command with payload p starts, or "" if there is none.
+func (k Kind[P, R]) WaitsFor(p P) string {
+	if k.waitsFor == nil {
+		return ""
+	}
+	return k.waitsFor(p)
+}
+
+// ServerOnly reports whether the server queues commands of this kind only for its
+// own purposes, such as an [Operation]. Operators cannot send them directly.
+func (k Kind[P, R]) ServerOnly() bool { return k.serverOnly }
 
 func (k Kind[P, R]) sealed() {}
 

@@ -47,6 +47,10 @@ type Service struct {
 	// Names of up to 20 secret sets to inject as environment variables. Later
 	// sets override earlier ones, and all of them override env and node_env.
 	Secrets []string `json:"secrets,omitempty"`
+	// Names of up to 8 managed databases to link to. Each sets DATABASE_URL_NAME,
+	// and the first also sets DATABASE_URL, PGHOST, PGPORT, PGDATABASE, PGUSER and
+	// PGPASSWORD. These override all other variables.
+	Databases []string `json:"databases,omitempty"`
 	// Instances per node. Default: 1.
 	Replicas *int `json:"replicas,omitempty" limit:"0..100"`
 	// Run to completion once per configuration. Implied if another service

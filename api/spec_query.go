@@ -213,3 +213,12 @@ func (p Port) overlaps(other Port) bool {
 	}
 	return a == b || a.Is4() == b.Is4() && (a.IsUnspecified() || b.IsUnspecified())
 }
+
+// Databases returns the sorted names of the managed databases that services link to.
+func (s AppSpec) Databases() (names []string) {
+	for _, service := range s.Services {
+		names = append(names, service.Databases...)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}

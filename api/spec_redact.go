@@ -27,7 +27,7 @@ func (s Service) redact() Service {
 	c := s.Container
 	return Service{
 		Image: s.Image, Archive: s.Archive, Platform: s.Platform, PullPolicy: s.PullPolicy,
-		Env: keysOnly(s.Env), NodeEnv: s.NodeEnv, Secrets: s.Secrets,
+		Env: keysOnly(s.Env), NodeEnv: s.NodeEnv, Secrets: s.Secrets, Databases: s.Databases,
 		Replicas: s.Replicas, Job: s.Job, DependsOn: s.DependsOn,
 		Ports: s.Ports, Mounts: s.Mounts, Networks: keysOnly(s.Networks),
 		Routes: s.Routes, DrainTimeoutS: s.DrainTimeoutS,

@@ -187,6 +187,19 @@ func (v validator) check(ok bool, field, format string, args ...any) {
 	}
 }
 
+// idPattern matches IDs that are safe to use in file names, container names and SQL.
+var idPattern = regexp.MustCompile(`^[a-z]{1,8}_[0-9a-z-]{1,50}$`)
+
+func (v validator) id(field, id string) {
+	v.check(idPattern.MatchString(id), field, "must be a valid ID")
+}
+
+func (v validator) optionalID(field, id string) {
+	if id != "" {
+		v.id(field, id)
+	}
+}
+
 func (v validator) inRange(field string, n, lo, hi int) {
 	v.check(n >= lo && n <= hi, field, "must be %d to %d", lo, hi)
 }
