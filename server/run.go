@@ -208,6 +208,7 @@ func (s *Server) pruneHistory(ctx context.Context) error {
 	return errors.Join(
 		s.svc.Commands.Prune(ctx, retention),
 		s.svc.Apps.Prune(ctx, retention),
+		s.svc.Operations.Prune(ctx, retention),
 		s.svc.Alerts.Prune(ctx, retention),
 		s.svc.Events.Prune(ctx, retention),
 	)

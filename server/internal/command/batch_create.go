@@ -26,7 +26,7 @@ type member struct {
 func (s *Service) CreateBatch(
 	ctx context.Context, req api.CreateBatchRequest,
 ) (res api.CreateBatchResponse, err error) {
-	k, err := validate(req.Kind, req.Payload)
+	k, err := validateRaw(req.Kind, req.Payload)
 	if err != nil {
 		return res, err
 	}

@@ -188,6 +188,12 @@ func (s *Service) ack(
 			state, err := s.abortUnacked(tx, c, api.Expired, "not_delivered")
 			return res, terminalAckError(state, c), err
 		}
+		if stale, err := unsafeAfterRestore(tx, c); err != nil {
+			return res, nil, err
+		} else if stale {
+			state, err := s.abortUnacked(tx, c, api.Lost, "server_restored")
+			return res, terminalAckError(state, c), err
+		}
 		if canceled, err := inCanceledBatch(tx, c); err != nil {
 			return res, nil, err
 		} else if canceled {
@@ -200,7 +206,7 @@ func (s *Service) ack(
 	// The ack itself lists the capabilities, because an agent that is too old to
 	// check a command's requirements may ack it before its first heartbeat.
 	if err = checkCapabilities(c.Node, c.Requires, capabilities); err == nil {
-		res, err = s.secrets.SealSecrets(tx, c, caller)
+		res, err = s.sealSecrets(tx, c, caller)
 	}
 	// Abort only on a permanent error. The agent retries the others.
 	if cause, ok := errors.AsType[*api.Error](err); ok && cause.NextAction() == api.ActionGiveUp {
@@ -211,6 +217,17 @@ func (s *Service) ack(
 		err = s.applyMissingTransitions(tx, &c, api.Succeeded, caller.Session)
 	}
 	return res, nil, err
+}
+
+// unsafeAfterRestore reports whether c acts on stored data and predates a server
+// restore. It may have run or been canceled since, so running it could destroy
+// newer data.
+func unsafeAfterRestore(tx *store.Tx, c Command) (bool, error) {
+	if k, err := api.LookupKind(c.Kind); err != nil || !k.ServerOnly() {
+		return false, nil
+	}
+	complete, err := event.HistoryComplete(tx, c.CreatedAt)
+	return !complete, err
 }
 
 // abortAtAck terminates a command that the agent cannot run. It is marked canceled

@@ -30,7 +30,7 @@ type options struct {
 // Send implements [api.SendCommand]. It queues a command and waits up to
 // req.Wait for it to finish.
 func (s *Service) Send(ctx context.Context, req api.SendCommandRequest) (res api.SendCommandResponse, err error) {
-	k, err := validate(req.Kind, req.Payload)
+	k, err := validateRaw(req.Kind, req.Payload)
 	if err != nil {
 		return res, err
 	}
@@ -93,6 +93,15 @@ func encodePayload(k api.AnyKind, p api.Payload) (json.RawMessage, error) {
 	}
 	_, err = validate(k.Name(), payload)
 	return payload, err
+}
+
+// validateRaw is like validate for a command that an operator sends directly.
+func validateRaw(kind string, payload json.RawMessage) (api.AnyKind, error) {
+	if k, err := api.LookupKind(kind); err == nil && k.ServerOnly() {
+		return nil, api.Errorf(api.Invalid,
+			"%s commands cannot be sent directly; use `beckon db`, `beckon volume` or `beckon backup`", kind)
+	}
+	return validate(kind, payload)
 }
 
 // validate validates the kind and payload of a new command.

@@ -145,34 +145,18 @@ func (s *Service) Await(ctx context.Context, ids []string, wait time.Duration) (
 	return list, err
 }
 
-// waitWhile calls check immediately and after each notification on one of the hub
-// topics, until check returns false, wait elapses, ctx is done or the server
-// shuts down.
+// waitWhile is the hub's WaitWhile for a check that reads the database.
 func (s *Service) waitWhile(
 	ctx context.Context, wait time.Duration, topics []string, check func(*store.Tx) (pending bool, err error),
 ) error {
-	sub := s.hub.Subscribe(topics...)
-	defer sub.Unsubscribe()
-	timeout := time.NewTimer(wait)
-	defer timeout.Stop()
-	readCtx := context.WithoutCancel(ctx) // the final check runs even if the client has disconnected
-	for waiting := wait > 0; ; {
-		var pending bool
-		err := s.store.View(readCtx, func(tx *store.Tx) (err error) {
+	return s.hub.WaitWhile(ctx, wait, topics, func() (pending bool, err error) {
+		// The final check runs even if the client has disconnected.
+		err = s.store.View(context.WithoutCancel(ctx), func(tx *store.Tx) (err error) {
 			pending, err = check(tx)
 			return err
 		})
-		if err != nil || !pending || !waiting {
-			return err
-		}
-		select {
-		case <-timeout.C:
-			waiting = false
-		case <-ctx.Done():
-			waiting = false
-		case _, waiting = <-sub.C(): // closed at shutdown
-		}
-	}
+		return pending, err
+	})
 }
 
 // Counts returns, for each non-terminal state, the number of commands in it and

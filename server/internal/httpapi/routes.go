@@ -129,6 +129,7 @@ func (s *Server) OperatorHandler() http.Handler {
 		rest.Bind(r, api.PutSettings, s.svc.NodeConfig.PutSettings)
 		s.bindAppRoutes(r)
 		s.bindControllerRoutes(r)
+		s.bindDatabaseRoutes(r)
 		s.bindAlertRoutes(r)
 		s.bindIngressRoutes(r)
 		rest.BindRaw(r, api.PutFile, s.putFile)
@@ -216,6 +217,12 @@ func (s *Server) bindIngressRoutes(r *rest.Router) {
 	rest.Bind(r, api.PutCertificate, s.svc.Ingress.PutCertificate)
 	rest.BindList(r, api.ListCertificates, s.svc.Ingress.ListCertificates)
 	rest.Bind(r, api.DeleteCertificate, s.svc.Ingress.DeleteCertificate)
+}
+
+// bindDatabaseRoutes binds the operator endpoints for databases and operations.
+func (s *Server) bindDatabaseRoutes(r *rest.Router) {
+	rest.BindList(r, api.ListOperations, s.svc.Operations.List)
+	rest.Bind(r, api.GetOperation, s.svc.Operations.Get)
 }
 
 // bindAlertRoutes binds the operator endpoints for alerts and notifications.

@@ -7,6 +7,7 @@
 package nudge
 
 import (
+	"context"
 	"sync"
 	"time"
 )
@@ -110,4 +111,28 @@ func (h *Hub) Close() {
 		}
 	}
 	h.topics = nil
+}
+
+// WaitWhile calls check immediately and after each notification on one of the
+// topics, until it returns false or an error. When wait elapses, ctx is done or
+// the hub closes, it calls check once more and returns.
+func (h *Hub) WaitWhile(
+	ctx context.Context, wait time.Duration, topics []string, check func() (pending bool, err error),
+) error {
+	sub := h.Subscribe(topics...)
+	defer sub.Unsubscribe()
+	timeout := time.NewTimer(wait)
+	defer timeout.Stop()
+	for waiting := wait > 0; ; {
+		if pending, err := check(); err != nil || !pending || !waiting {
+			return err
+		}
+		select {
+		case <-timeout.C:
+			waiting = false
+		case <-ctx.Done():
+			waiting = false
+		case _, waiting = <-sub.C():
+		}
+	}
 }

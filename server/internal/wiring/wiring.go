@@ -31,6 +31,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/nodeconfig"
 	"github.com/beckon-fleet/beckon/server/internal/notify"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
+	"github.com/beckon-fleet/beckon/server/internal/operation"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/presence"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
@@ -91,6 +92,7 @@ type Services struct {
 	Notifier   *notify.Service
 	Alerts     *alert.Service
 	Commands   *command.Service
+	Operations *operation.Service
 	Controller *controller.Controller
 	Apps       *app.Service
 	Logs       *logs.Service
@@ -141,6 +143,7 @@ func New(cfg Config) (*Services, error) {
 		Store: st, Hub: hub, Nodes: s.Nodes, Revisions: revision.NewStore(cfg.Vault),
 		Secrets: s.Secrets, Files: s.Files, Images: s.Images, Ingress: s.Ingress,
 	}
+	s.Operations = operation.New(st, hub, s.Nodes)
 	appHooks := app.NewCommandHooks(apps)
 	var err error
 	s.Commands, err = command.New(command.Config{
