@@ -111,6 +111,7 @@ func (w *worker) instanceSpec(
 	id.App, id.AppID, id.DeploymentID, id.Revision = w.name, rev.AppID, rev.DeploymentID, rev.Number
 	return workload.InstanceSpec{
 		Identity: id, Config: config, Volumes: rev.Spec.Volumes, Networks: rev.Spec.Networks,
+		DatabaseIDs: rev.DatabaseIDs(slot.Service),
 	}, nil
 }
 

@@ -136,8 +136,8 @@ func (r *Revision) Slot(id workload.Identity) *Slot {
 	return nil
 }
 
-// Env returns a service's environment, including its secret sets. It fails if a
-// set is missing.
+// Env returns a service's environment, including its secret sets and database
+// credentials. It fails if one of those is missing.
 func (r *Revision) Env(service string) (map[string]string, error) {
 	env := map[string]string{}
 	maps.Copy(env, r.Spec.Services[service].Env)
@@ -148,7 +148,9 @@ func (r *Revision) Env(service string) (map[string]string, error) {
 		}
 		maps.Copy(env, r.Secrets.Sets[i].Values)
 	}
-	return env, nil
+	linked, err := r.databases(service)
+	maps.Copy(env, databaseEnv(linked))
+	return env, err
 }
 
 // SecretValues returns the values that must be masked in messages and logs.
@@ -161,6 +163,9 @@ func (r *Revision) SecretValues() (values []string) {
 	}
 	for _, login := range r.Secrets.Registries {
 		values = append(values, login.Password)
+	}
+	for _, database := range r.Secrets.Databases {
+		values = append(values, database.Password, database.URL())
 	}
 	return values
 }

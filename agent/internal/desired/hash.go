@@ -60,6 +60,9 @@ func (r *Revision) hashInputs(slot Slot) (map[string]any, error) {
 	for key := range service.Attachments() {
 		inputs["network "+key] = r.Spec.Networks[key]
 	}
+	for _, id := range r.DatabaseIDs(slot.Service) {
+		inputs["database "+id] = true
+	}
 	owners := service.NamespaceOwners()
 	for _, other := range r.Slots { // namespace owners sort first, so they are already hashed
 		if other.Replica == 1 && slices.Contains(owners, other.Service) {

@@ -6,6 +6,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -27,6 +28,10 @@ const (
 	maxLanes = 8  // maximum number of commands running at once
 	maxIDLen = 64 // maximum length of a command ID in bytes
 )
+
+// ErrOutcomeUnknown is wrapped by a handler that cannot tell whether its command
+// took effect. The result is then unknown instead of failed.
+var ErrOutcomeUnknown = errors.New("the outcome is unknown")
 
 // KeySource supplies the server's command signing keys, which can rotate.
 type KeySource interface {
@@ -96,6 +101,7 @@ type task struct {
 	kind     api.AnyKind
 	tier     api.Tier           // required for this payload
 	preempts bool               // see [api.Kind.Preempts]
+	waitsFor string             // see [api.Kind.WaitsFor]
 	resumed  bool               // accepted or started by a previous agent process
 	secrets  api.CommandSecrets // from the most recent ack
 	run      func(context.Context, api.CommandSecrets) (any, error)
@@ -144,12 +150,29 @@ func HandleWithSecrets[P api.Payload, R any](
 		t := task{preempts: k.Preempts(p), run: func(ctx context.Context, secrets api.CommandSecrets) (any, error) {
 			return fn(ctx, p, secrets)
 		}}
+		t.waitsFor = k.WaitsFor(p)
 		if len(probe) > 0 {
 			t.probe = func(ctx context.Context) (any, string, error) { return probe[0](ctx, p) }
 		}
 		return k.Lane(p), t, nil
 	}}
 }
+
+// WithOutput returns an error that makes a command fail with err and still report
+// output, such as a backup that it took before failing. It returns nil if err is nil.
+func WithOutput(err error, output any) error {
+	if err == nil {
+		return nil
+	}
+	return outputError{err, output}
+}
+
+type outputError struct {
+	error
+	output any
+}
+
+func (e outputError) Unwrap() error { return e.error }
 
 // commandIDKey is the context key for the ID of the running command.
 type commandIDKey struct{}
@@ -268,7 +291,8 @@ func (d *Dispatcher) ackAndEnqueue(ctx context.Context) error {
 			}
 			continue
 		}
-		if blocked[name] != nil {
+		if err := cmp.Or(blocked[name], blocked[t.waitsFor]); err != nil {
+			blocked[name] = err
 			continue
 		}
 		var allowed bool

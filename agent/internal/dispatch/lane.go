@@ -22,8 +22,10 @@ const (
 // lane is a queue of commands that modify the same resource. It exists only
 // while it has a running or waiting job.
 type lane struct {
-	waiting []job
-	current *preemption // belongs to the running or most recent job
+	waiting  []job
+	current  *preemption   // belongs to the running or most recent job
+	queued   chan struct{} // signaled when a job is added
+	lastDone chan struct{} // closed when the most recently queued job has run
 }
 
 // job is a command that is queued or running in a lane.
@@ -31,7 +33,9 @@ type job struct {
 	id string
 	task
 	*preemption
-	stuck <-chan outcome // non-nil while a timed-out handler is still running
+	stuck <-chan outcome  // non-nil while a timed-out handler is still running
+	done  chan struct{}   // closed when the job has run
+	after <-chan struct{} // done channel of a job in another lane that must run first, or nil
 }
 
 // outcome is the return value of a handler or probe.
@@ -49,7 +53,7 @@ func (d *Dispatcher) enqueue(ctx context.Context, name string, j job) {
 	defer d.mu.Unlock()
 	l := d.lanes[name]
 	if l == nil {
-		l = &lane{}
+		l = &lane{queued: make(chan struct{}, 1)}
 		d.lanes[name] = l
 		d.wg.Go(func() { d.runLane(ctx, name) })
 	}
@@ -60,12 +64,33 @@ func (d *Dispatcher) enqueue(ctx context.Context, name string, j job) {
 		})
 	}
 	if j.preempts {
+		l.waiting = slices.DeleteFunc(l.waiting, func(old job) bool {
+			return old.blocked() && !old.mayHaveStarted(d.cfg.Journal) && d.supersede(old, j)
+		})
 		l.current.preempt(j)
 		for _, old := range l.waiting {
 			old.preempt(j)
 		}
 	}
-	l.waiting = append(l.waiting, j)
+	if other := d.lanes[j.waitsFor]; j.waitsFor != "" && other != nil {
+		j.after = other.lastDone
+	}
+	j.done = make(chan struct{})
+	l.waiting, l.lastDone = append(l.waiting, j), j.done
+	select {
+	case l.queued <- struct{}{}:
+	default:
+	}
+}
+
+// blocked reports whether the job is waiting for a job in another lane.
+func (j job) blocked() bool {
+	select {
+	case <-j.after:
+		return false
+	default:
+		return j.after != nil
+	}
 }
 
 // mayHaveStarted reports whether a previous agent process may have started the
@@ -99,7 +124,16 @@ func (d *Dispatcher) runLane(ctx context.Context, name string) {
 			d.mu.Unlock()
 			return
 		}
+		first := l.waiting[0]
 		d.mu.Unlock()
+		if first.blocked() { // wait without a concurrency slot, which the other lane may need
+			select {
+			case <-first.after:
+			case <-l.queued:
+			case <-ctx.Done():
+			}
+			continue
+		}
 		select {
 		case d.slots <- struct{}{}:
 		case <-ctx.Done():
@@ -108,6 +142,7 @@ func (d *Dispatcher) runLane(ctx context.Context, name string) {
 		j, ok := d.next(l)
 		if ok {
 			d.runWithRetry(ctx, &j)
+			close(j.done)
 		}
 		<-d.slots
 		// A lane never runs two handlers at once. A stuck handler may never return, so
@@ -151,7 +186,7 @@ func (d *Dispatcher) runWithRetry(ctx context.Context, j *job) {
 func (d *Dispatcher) next(l *lane) (j job, ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if len(l.waiting) == 0 {
+	if len(l.waiting) == 0 || l.waiting[0].blocked() {
 		return j, false
 	}
 	j, l.waiting = l.waiting[0], l.waiting[1:]
@@ -284,7 +319,12 @@ func (d *Dispatcher) recordOutcome(ctx context.Context, j *job, out outcome, r a
 	if apiErr, ok := errors.AsType[*api.Error](out.err); ok {
 		r.Reason, r.Error = string(apiErr.Code), apiErr.Detail
 	}
+	if e, ok := errors.AsType[outputError](out.err); ok {
+		r.Output, _ = json.Marshal(e.output) // the failure is reported even without its output
+	}
 	switch {
+	case errors.Is(out.err, ErrOutcomeUnknown):
+		r.Status, r.Reason = api.OutcomeUnknown, "interrupted"
 	case j.stuck != nil:
 		r.Status, r.Reason = api.OutcomeUnknown, "stuck"
 	case j.supersededBy != "" && r.Attempt == 1: // an earlier attempt may have changed something

@@ -35,6 +35,10 @@ const (
 // A namespace names and labels the engine resources of one agent.
 type namespace struct{ name, nodeID string }
 
+// DatabaseNamespace returns the namespace of an agent's managed databases. In it,
+// each database is an app whose name is the database ID.
+func DatabaseNamespace(agentNamespace string) string { return agentNamespace + "-db" }
+
 // resourceName returns the default name of a network or volume. It is
 // unambiguous because namespaces and app names contain no underscore.
 func (n namespace) resourceName(app, key string) string { return n.name + "_" + app + "_" + key }

@@ -230,6 +230,13 @@ func (p *containerPlan) addNetworks(ns namespace, spec workload.InstanceSpec) (e
 			}
 		}
 	}
+	for _, id := range spec.DatabaseIDs {
+		// Without aliases, apps that share a database do not resolve each other's services.
+		p.metadata.Networks = append(p.metadata.Networks, attachment{
+			Name:    namespace{name: DatabaseNamespace(ns.name)}.resourceName(id, api.DefaultNetwork),
+			Network: api.NetworkSpec{External: true},
+		})
+	}
 	return err
 }
 

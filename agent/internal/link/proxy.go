@@ -213,10 +213,10 @@ func (p *ProxyConfig) wrapDial(next dialFunc, proxyCAs *x509.CertPool) dialFunc 
 	}
 }
 
-// verifyChain verifies the proxy's certificate against the system roots and
-// then against proxyCAs.
-func (p *ProxyConfig) verifyChain(chain []*x509.Certificate, proxyCAs *x509.CertPool) error {
-	o := x509.VerifyOptions{DNSName: p.proxy.Hostname(), Intermediates: x509.NewCertPool()}
+// verifyHost verifies a host's certificate against the system roots and then
+// against proxyCAs.
+func verifyHost(chain []*x509.Certificate, host string, proxyCAs *x509.CertPool) error {
+	o := x509.VerifyOptions{DNSName: host, Intermediates: x509.NewCertPool()}
 	for _, c := range chain[1:] {
 		o.Intermediates.AddCert(c)
 	}
@@ -225,7 +225,12 @@ func (p *ProxyConfig) verifyChain(chain []*x509.Certificate, proxyCAs *x509.Cert
 		o.Roots = proxyCAs
 		_, err = chain[0].Verify(o)
 	}
-	if err != nil {
+	return err
+}
+
+// verifyChain verifies the proxy's certificate.
+func (p *ProxyConfig) verifyChain(chain []*x509.Certificate, proxyCAs *x509.CertPool) error {
+	if err := verifyHost(chain, p.proxy.Hostname(), proxyCAs); err != nil {
 		return fmt.Errorf("certificate issued by %q is not trusted: %w; "+
 			"use the host name in the proxy's certificate and pass its CA with --proxy-ca",
 			chain[0].Issuer.String(), err)

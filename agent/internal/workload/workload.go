@@ -105,6 +105,8 @@ type InstanceSpec struct {
 	Config   api.Service
 	Volumes  map[string]api.VolumeSpec  // the app's volumes, by key
 	Networks map[string]api.NetworkSpec // the app's networks, by key
+	// DatabaseIDs lists the managed databases whose networks a container joins.
+	DatabaseIDs []string
 
 	ImageID string    // local image to run, for a container
 	Archive io.Reader // verified tar or tar.gz to extract, for a process
