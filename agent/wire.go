@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/beckon-fleet/beckon/agent/internal/access"
 	"github.com/beckon-fleet/beckon/agent/internal/app"
@@ -249,7 +250,11 @@ func registerHandlers(
 	dispatch.Handle(d, api.RemoveVolume, apps.RemoveVolume)
 	dispatch.Handle(d, api.Diagnostics, diagnostics.Diagnose)
 	dispatch.Handle(d, api.SyncRoutes, routes.SyncRoutes)
-	if missing := d.UnhandledKinds(); len(missing) > 0 {
+	missing := slices.DeleteFunc(d.UnhandledKinds(), func(name string) bool {
+		k, _ := api.LookupKind(name)
+		return k.ServerOnly()
+	})
+	if len(missing) > 0 {
 		return fmt.Errorf("no handler registered for command kinds %v", missing)
 	}
 	return nil

@@ -149,7 +149,16 @@ func New(cfg Config) (*Services, error) {
 	s.Commands, err = command.New(command.Config{
 		Store: st, Hub: hub, Authority: authority, Nodes: s.Nodes, Tracer: cfg.Tracer,
 		Secrets: appHooks, Authorizer: appHooks,
-		Observers: []command.Observer{appHooks, command.DiagnosticsObserver{}, command.NopObserver{api.SyncRoutes}},
+		Observers: []command.Observer{
+			appHooks, command.DiagnosticsObserver{}, command.NopObserver{api.SyncRoutes},
+
+			command.NopObserver{api.DBProvision, api.DBStop, api.DBRemove, api.DBPurge},
+
+			command.NopObserver{
+				api.DBBackup, api.DBRestore, api.DBVerify, api.DBImport, api.DBExport,
+				api.VolumeBackup, api.VolumeRestore, api.VolumeVerify, api.UploadBackup, api.PruneBackups,
+			},
+		},
 	})
 	if err != nil {
 		return nil, err

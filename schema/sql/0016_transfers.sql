@@ -1,0 +1,1 @@
+-- Files on their way between operators, nodes and backup storage.

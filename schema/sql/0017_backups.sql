@@ -1,0 +1,1 @@
+-- Backups of databases, volumes and the server, and their schedules.
