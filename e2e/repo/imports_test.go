@@ -19,7 +19,7 @@ var layers = map[string][][]string{
 		{"event", "audit", "idempotency", "volume", "fleetpause"},
 		{"auth", "vault", "rest"},
 		{"presence", "file", "image", "signin", "notify"},
-		{"node", "dbrecord"},
+		{"node", "backuprecord", "dbrecord"},
 		{"command", "nodeconfig", "access", "secret"},
 		{"revision", "rollout", "operation"},
 		{"deployment"},
