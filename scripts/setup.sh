@@ -170,7 +170,9 @@ debian_archive() {
 }
 
 # need_unpacked NAME RELEASE PACKAGE... unpacks the packages of a Debian release
-# into the directory NAME of the test cache, without installing them.
+# into the directory NAME of the test cache, without installing them. If
+# with_libraries is set, it also unpacks the libraries that they depend on,
+# except for the large ones that belong to LLVM and Perl.
 need_unpacked() {
 	local dir=${XDG_CACHE_HOME:-$HOME/.cache}/beckon/packages/$1 release=$2
 	shift 2
@@ -188,7 +190,13 @@ need_unpacked() {
 	local apt=(apt-get -qq -o "Dir::Etc::SourceList=$work/sources.list" -o Dir::Etc::SourceParts=/dev/null
 		-o "Dir::State::Lists=$work/lists" -o Dir::State::status=/dev/null -o "Dir::Cache=$work"
 		-o Acquire::Languages=none -o "APT::Sandbox::User=$(id -un)")
-	(cd "$work" && "${apt[@]}" update && "${apt[@]}" download "$@") || die "cannot download: $*"
+	"${apt[@]}" update || die "cannot list the packages of Debian $release"
+	local libraries=()
+	if [[ -n ${with_libraries:-} ]]; then
+		mapfile -t libraries < <("${apt[@]}" install --simulate --no-install-recommends "$@" |
+			awk '$1 == "Inst" && $2 ~ /^z?lib/ && $2 !~ /llvm|z3|perl/ { print $2 }')
+	fi
+	(cd "$work" && "${apt[@]}" download "$@" "${libraries[@]}") || die "cannot download: $*"
 	for deb in "$work"/*.deb; do dpkg -x "$deb" "$work/root"; done
 	mv "$work/root" "$dir"
 	rm -rf "$work"
@@ -203,15 +211,27 @@ need_app_images() {
 # need_compose provides Docker Compose v2, which Debian 12 lacks.
 need_compose() { need_unpacked compose trixie docker-compose; }
 
-# need_ingress_tools builds Caddy and the ACME test server Pebble, unless they are
-# cached. Debian's Caddy is too old.
-need_ingress_tools() {
-	local module=$root/scripts/ingresstools
-	! cmp -s "$module/go.mod" "$ingress_tools/go.mod" || return 0
-	log "building Caddy and Pebble into $ingress_tools (this takes a few minutes, once)"
-	CGO_ENABLED=0 GOBIN=$ingress_tools go -C "$module" install -trimpath -tags=nobadger,nomysql,nopgx tool
-	cp "$module/go.mod" "$ingress_tools/go.mod"
+# need_postgres VERSION RELEASE provides the files for a PostgreSQL image, unless
+# that version is installed.
+need_postgres() {
+	[[ ! -e /usr/lib/postgresql/$1/bin/postgres ]] || return 0
+	with_libraries=1 need_unpacked "postgres$1" "$2" "postgresql-$1" "postgresql-client-$1" libc-bin
 }
+
+# need_tools MODULE DIR [FLAG...] builds the tools of a Go module in scripts into
+# DIR, unless they are cached.
+need_tools() {
+	local module=$root/scripts/$1 dir=$2
+	shift 2
+	! cmp -s "$module/go.mod" "$dir/go.mod" || return 0
+	log "building the tools of $module into $dir (this takes a few minutes, once)"
+	CGO_ENABLED=0 GOBIN=$dir go -C "$module" install -trimpath "$@" tool
+	cp "$module/go.mod" "$dir/go.mod"
+}
+
+# need_ingress_tools builds Caddy and the ACME test server Pebble. Debian's Caddy
+# is too old.
+need_ingress_tools() { need_tools ingresstools "$ingress_tools" -tags=nobadger,nomysql,nopgx; }
 
 # need_suite installs the additional packages of one suite in e2e.
 need_suite() {
@@ -222,6 +242,11 @@ need_suite() {
 		need_packages podman=podman /usr/lib/podman/netavark=netavark /usr/lib/podman/aardvark-dns=aardvark-dns
 		;;
 	console) need_packages chromium=chromium ;;
+	database)
+		need_postgres 15 bookworm
+		need_postgres 17 trixie
+		need_tools s3server "${XDG_CACHE_HOME:-$HOME/.cache}/beckon/s3server"
+		;;
 	ingress)
 		need_packages /sbin/setcap=libcap2-bin
 		need_ingress_tools

@@ -109,7 +109,7 @@ func (e *Engine) command() (args, env []string) {
 	args = []string{"dockerd", "--config-file", path, "--host", e.Host, "--data-root", data, "--dns", "127.0.0.1"}
 	switch e.kind {
 	case Docker26:
-		env = []string{"PATH=" + unpackedPath(e.t, "docker26/usr/sbin") + ":" + os.Getenv("PATH")}
+		env = []string{"PATH=" + unpackedPath(e.t, "app", "docker26/usr/sbin") + ":" + os.Getenv("PATH")}
 	case Podman:
 		config, env = podmanConfig, []string{"CONTAINERS_CONF=" + path}
 		args = []string{
@@ -181,7 +181,7 @@ func (e *Engine) Docker(args ...string) string {
 // Compose is like [Engine.Docker] for Docker Compose v2.
 func (e *Engine) Compose(args ...string) string {
 	e.t.Helper()
-	return e.mustRun(unpackedPath(e.t, "compose/usr/libexec/docker/cli-plugins/docker-compose"), args)
+	return e.mustRun(unpackedPath(e.t, "app", "compose/usr/libexec/docker/cli-plugins/docker-compose"), args)
 }
 
 func (e *Engine) mustRun(binary string, args []string) string {
@@ -207,8 +207,8 @@ func (e *Engine) run(binary string, args []string) (string, error) {
 }
 
 // unpackedPath returns the path of a file in the Debian packages that
-// scripts/setup.sh unpacks.
-func unpackedPath(t testing.TB, name string) string {
+// scripts/setup.sh unpacks for a suite.
+func unpackedPath(t testing.TB, suite, name string) string {
 	t.Helper()
 	cache, err := os.UserCacheDir()
 	if err != nil {
@@ -216,7 +216,7 @@ func unpackedPath(t testing.TB, name string) string {
 	}
 	path := filepath.Join(cache, "beckon", "packages", name)
 	if _, err := os.Stat(path); err != nil {
-		testenv.SkipOrFailInCI(t, "run scripts/setup.sh test-full app: "+err.Error())
+		testenv.SkipOrFailInCI(t, "run scripts/setup.sh test-full "+suite+": "+err.Error())
 	}
 	return path
 }
