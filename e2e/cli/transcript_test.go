@@ -85,6 +85,7 @@ func setup(e *testscript.Env, binDir string) error {
 	e.Setenv("PROXY", proc.FreeAddr(t))
 	e.Setenv("BECKON_URL", "http://"+e.Getenv("OPERATORS"))
 	e.Setenv("BECKON_TOKEN", "")
+	e.Setenv("BECKON_NO_DATABASES", "1")
 	if host, ok := os.LookupEnv("DOCKER_HOST"); ok {
 		e.Setenv("DOCKER_HOST", host)
 	}

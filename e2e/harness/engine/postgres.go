@@ -33,7 +33,8 @@ func InstalledPostgres(t testing.TB) int {
 //
 // The image has the paths, users, volume and stop signal of the official image,
 // and the contrib extensions. It differs in that its entrypoint always fails,
-// its shell is BusyBox, its only locale is C.UTF-8, and it has no JIT compiler.
+// its utilities other than bash are BusyBox, its only locale is C.UTF-8, and it
+// has no JIT compiler.
 func (e *Engine) ImportPostgres(version int) {
 	e.t.Helper()
 	e.Docker("load", "--input", e.postgresArchive(version))

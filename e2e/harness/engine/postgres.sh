@@ -24,14 +24,14 @@ loader=$(compgen -G "$source/usr/lib/$triplet/ld-linux*" || compgen -G "$source/
 interpreter=$(ldd /bin/sh | awk '/ld-linux/ { print $1 }')
 install -D "$loader" "$root$interpreter"
 mkdir -p "$root/lib/$triplet"
-for binary in /bin/busybox "$root/$home"/bin/{postgres,psql,pg_dump} "$root/$home"/lib/{pgcrypto,uuid-ossp}.so; do
+for binary in /bin/{busybox,bash} "$root/$home"/{bin/{postgres,psql},lib/{pgcrypto,uuid-ossp}.so}; do
 	if ldd "$binary" >/dev/null 2>&1; then # BusyBox may be static
 		"$loader" --library-path "$libraries" --list "$binary"
 	fi
 done | awk '$2 == "=>" { print $3 }' | sort -u | xargs cp -t "$root/lib/$triplet"
 
 cd "$root"
-cp /bin/busybox bin/
+cp /bin/{busybox,bash} bin/
 "$root/bin/busybox" --install bin
 ln -s /run var/run
 ln -s /usr/share/zoneinfo/Etc/UTC etc/localtime

@@ -128,14 +128,15 @@ func (p *Process) read(ext string) string {
 }
 
 // Environ returns the current environment without BECKON_ variables, plus
-// GORACE and the extra KEY=VALUE pairs.
+// GORACE and the extra KEY=VALUE pairs. Unless extra has BECKON_NO_DATABASES=0,
+// it disables managed databases, for which an agent would change the firewall.
 func Environ(extra ...string) (env []string) {
 	for _, pair := range os.Environ() {
 		if !strings.HasPrefix(pair, "BECKON_") {
 			env = append(env, pair)
 		}
 	}
-	return append(append(env, "GORACE="+RaceOptions), extra...)
+	return append(append(env, "GORACE="+RaceOptions, "BECKON_NO_DATABASES=1"), extra...)
 }
 
 // RaceOptions is the GORACE value for child processes: exit on the first data
