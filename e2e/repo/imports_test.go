@@ -37,7 +37,7 @@ var layers = map[string][][]string{
 	},
 	"agent": {
 		{"workload", "disk", "redact", "hostinfo", "link", "localapi", "boltfile", "state", "retry", "upstream"},
-		{"archive", "journal", "desired", "file", "loop", "netconf"},
+		{"archive", "journal", "desired", "file", "loop", "netconf", "sqldump"},
 		{"docker", "process", "mount", "dispatch", "probe"},
 		{"plan", "caddy"},
 		{"app", "access", "secret", "logs", "status", "ingress"},
@@ -89,7 +89,7 @@ var moduleImporters = map[string][]string{
 	"github.com/go-chi/chi/v5":               {"server/internal/rest", "server/internal/httpapi"},
 	"github.com/google/go-containerregistry": {"server/internal/image", "e2e/app", "e2e/security"},
 	"github.com/google/uuid":                 {"server/internal/store"},
-	"github.com/jackc/pgx/v5":                {"server/internal/store"},
+	"github.com/jackc/pgx/v5":                {"server/internal/store", "agent/internal/sqldump", "agent/internal/postgres"},
 	"github.com/moby/moby":                   {"agent/internal/docker"},
 	"github.com/moby/patternmatcher":         {"server/internal/cli/pack"},
 	"github.com/nicholas-fedor/shoutrrr":     {"server/internal/notify"},
@@ -210,8 +210,8 @@ func allowedImporters(importPath string) []string {
 func TestBinariesAreIndependent(t *testing.T) {
 	for binary, forbidden := range map[string][]string{
 		"agent/cmd/beckon-agent": {
-			module + "/server/...", "modernc.org/sqlite/...", "github.com/jackc/pgx/...",
-			"github.com/go-chi/chi/...",
+			module + "/server/...", "modernc.org/sqlite/...", "github.com/go-chi/chi/...",
+			"github.com/jackc/pgx/v5", // its driver; the agent needs only the subpackage pgconn
 		},
 		"server/cmd/beckon": {
 			module + "/agent/...", module + "/server/internal/conformance",
