@@ -114,7 +114,7 @@ func (s *scanner) next() (item, error) {
 				return it, unexpectedEOF(s.err, "its last statement is incomplete or lacks a semicolon")
 			}
 		}
-		it.text, it.outline = string(bytes.TrimSpace(s.text)), string(s.outline)
+		it.text, it.outline = string(bytes.TrimRight(s.text, " \t")), string(s.outline)
 		return it, nil
 	}
 }

@@ -21,7 +21,7 @@ var (
 	ownerPattern       = regexp.MustCompile(`^alter [^,]* owner to \S+$`)
 	// cleanPattern matches what pg_dump --clean writes to remove existing objects. It
 	// replaces a view with an empty one to break a dependency cycle.
-	cleanPattern  = regexp.MustCompile(`^(drop |alter .* drop |create or replace view )`)
+	cleanPattern  = regexp.MustCompile(`^(drop |alter .* drop |create or replace view |select pg_catalog lo_unlink )`)
 	copyInPattern = regexp.MustCompile(`^copy .* from stdin( |$)`)
 )
 
