@@ -175,14 +175,11 @@ func startCLI(t *testing.T, b *testbed.Testbed, args ...string) func(wantSuccess
 // runCLIWithAgentCrash runs the CLI while the agent is killed at point and
 // restarted.
 func (f *crashFixture) runCLIWithAgentCrash(point string, wantSuccess bool, args ...string) (output string) {
-	f.t.Logf("beckon %v with a crash at %q", args, point)
-	f.Node.CrashAt(point)
-	waitForCLI := startCLI(f.t, f.Testbed, args...)
-	if code, err := f.Node.Process.Wait(wait.Timeout); err != nil || code != 137 {
-		f.t.Fatalf("agent did not crash: exit code %d (error: %v)\n%s", code, err, waitForCLI(wantSuccess))
+	output, err := f.RunWithAgentCrash(point, nil, args...)
+	if (err == nil) != wantSuccess {
+		f.t.Fatalf("beckon %v: error = %v, want success = %t\n%s", args, err, wantSuccess, output)
 	}
-	f.Node.Start("")
-	return waitForCLI(wantSuccess)
+	return output
 }
 
 func (f *crashFixture) crashDuringUpdate(point string) {

@@ -1,8 +1,6 @@
 package testbed
 
 import (
-	"context"
-	"net"
 	"os"
 	"path/filepath"
 	"testing"
@@ -31,14 +29,7 @@ type Ingress struct {
 func NewIngress(t testing.TB, binDir string) *Ingress {
 	t.Helper()
 	b := &Ingress{PathDir: t.TempDir(), Testbed: newUnstarted(t, binDir, engine.Docker)}
-	listener, err := net.Listen("tcp", b.Engine.Network.GatewayIP+":0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	b.Proxy = mitmproxy.New(t, listener, func(ctx context.Context, network, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, network, b.Server.AgentAddr)
-	})
-	b.Server.Flags = []string{"--allow-signed", "--agent-url", "https://" + listener.Addr().String()}
+	b.Proxy = b.intercept()
 	b.Server.Start("")
 
 	app := filepath.Join(b.Dir, "echo", "echoapp")

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -17,6 +18,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
+	"github.com/beckon-fleet/beckon/e2e/harness/mitmproxy"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
@@ -67,14 +69,35 @@ func newUnstarted(t testing.TB, binDir string, kind engine.Kind) *Testbed {
 // testbed shares b's server and project directory.
 func (b *Testbed) AddNode(name string) *Testbed {
 	b.t.Helper()
+	other := b.withNewEngine()
+	other.join(name)
+	return other
+}
+
+// withNewEngine returns a copy of b with a new engine that can reach the server.
+func (b *Testbed) withNewEngine() *Testbed {
+	b.t.Helper()
 	other := *b
 	other.Engine = newEngine(b.t, engine.Docker)
 	serverIP, _, _ := strings.Cut(b.Server.AgentAddr, ":")
 	if err := other.Engine.Network.AddRoute(serverIP); err != nil {
 		b.t.Fatal(err)
 	}
-	other.join(name)
 	return &other
+}
+
+// intercept starts a TLS-intercepting proxy and configures the server, which must
+// not be running yet, to send agents to it.
+func (b *Testbed) intercept(options ...func(*http.Server)) *mitmproxy.Proxy {
+	b.t.Helper()
+	listener, err := net.Listen("tcp", b.Engine.Network.GatewayIP+":0")
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	b.Server.Flags = []string{"--allow-signed", "--agent-url", "https://" + listener.Addr().String()}
+	return mitmproxy.New(b.t, listener, func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, b.Server.AgentAddr)
+	}, options...)
 }
 
 func newEngine(t testing.TB, kind engine.Kind) *engine.Engine {
@@ -198,4 +221,28 @@ func (b *Testbed) WaitForStatus(app string, state api.AppState, ready int) {
 		}
 		return err
 	})
+}
+
+// RunWithAgentCrash runs the CLI while the agent is killed at a crash point and
+// restarted. If whileDown is not nil, it is called before the restart.
+func (b *Testbed) RunWithAgentCrash(point string, whileDown func(), args ...string) (out string, err error) {
+	b.t.Helper()
+	b.t.Logf("beckon %v with a crash at %q", args, point)
+	b.Node.CrashAt(point)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		out, err = b.TryBeckon(args...)
+	}()
+	b.t.Cleanup(func() { <-done })
+	if code, waitErr := b.Node.Process.Wait(wait.Timeout); waitErr != nil || code != 137 {
+		<-done
+		b.t.Fatalf("agent did not crash: exit code %d (error: %v)\n%s", code, waitErr, out)
+	}
+	if whileDown != nil {
+		whileDown()
+	}
+	b.Node.Start("")
+	<-done
+	return out, err
 }
