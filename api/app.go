@@ -109,6 +109,8 @@ type SingleService struct {
 	Restart   RestartPolicy `json:"restart,omitempty"`
 	MinReadyS int           `json:"min_ready_s,omitempty" limit:"0..240"`
 	Secrets   []string      `json:"secrets,omitempty"`
+	// Names of the managed databases to link to.
+	Databases []string `json:"databases,omitempty"`
 	// A route without a port of its own forwards to port.
 	Routes []Route `json:"routes,omitempty"`
 }

@@ -220,7 +220,7 @@ var RotateDatabasePassword = Endpoint[RotatePasswordRequest, OperationResponse]{
 // RotatePasswordRequest holds the parameters of [RotateDatabasePassword].
 type RotatePasswordRequest struct {
 	DatabaseActionRequest
-	// Default: a random password.
+	// Requires the admin scope. Default: a random password.
 	Password string `json:"password,omitempty"`
 }
 
@@ -241,7 +241,7 @@ type DatabaseLogsRequest struct {
 	DatabaseRequest
 	// Number of most recent lines, at most 5000. Default: 200.
 	Tail int `query:"tail" json:"-"`
-	// Cursor of an earlier response. Only newer lines are returned.
+	// Cursor of an earlier response. The oldest lines after it are returned.
 	After int64 `query:"after" json:"-"`
 }
 

@@ -66,7 +66,7 @@ func (s SingleService) isSet() bool { return len(fieldsExcept(s)) > 0 }
 // Errors have the code [Invalid].
 func (s SingleService) ToSpec(app string) (AppSpec, error) {
 	service := Service{
-		Image: s.Image, Archive: s.Archive, Env: s.Env, Secrets: s.Secrets, Resources: s.Resources,
+		Image: s.Image, Archive: s.Archive, Env: s.Env, Secrets: s.Secrets, Databases: s.Databases, Resources: s.Resources,
 		Restart: cmp.Or(s.Restart, RestartUnlessStopped), MinReadyS: s.MinReadyS,
 		Routes: slices.Clone(s.Routes),
 	}

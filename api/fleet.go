@@ -33,7 +33,7 @@ var ListDifferences = Endpoint[ListDifferencesRequest, Page[Difference]]{
 type ListDifferencesRequest struct{ PageRequest }
 
 // Difference is an app that is not in its desired state on a node. If app is empty,
-// it concerns the node's ingress settings instead.
+// it concerns a database or else the node's ingress settings.
 type Difference struct {
 	NodeID string `json:"node_id"`
 	// Node name.

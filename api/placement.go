@@ -100,10 +100,20 @@ type NodeUpdate struct {
 
 // NodeApp describes what the server will do with one app on a node.
 type NodeApp struct {
-	// App name.
-	App    string          `json:"app"`
-	Action PlacementAction `json:"action"`
-	Reason string          `json:"reason,omitempty"`
+	// App name. It is empty if the entry is about a database.
+	App string `json:"app"`
+	// Name of a managed database, such as one that blocks a drain.
+	Database string          `json:"database,omitempty"`
+	Action   PlacementAction `json:"action"`
+	Reason   string          `json:"reason,omitempty"`
+}
+
+// Name returns the app's name, or a description such as "database orders".
+func (a NodeApp) Name() string {
+	if a.Database != "" {
+		return "database " + a.Database
+	}
+	return a.App
 }
 
 // PlacementAction is a pending change to an app on a node.

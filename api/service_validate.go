@@ -30,6 +30,7 @@ func (s Service) validate(v validator, spec AppSpec) {
 		v.check(ValidName(name) && !slices.Contains(s.Secrets[:i], name),
 			"secrets", "invalid or duplicate secret set name %q", Truncate(name, 40))
 	}
+	s.validateDatabases(v)
 	s.validateLifecycle(v, spec)
 	s.validateChecks(v)
 	s.validateNetworking(v, spec)
@@ -37,6 +38,17 @@ func (s Service) validate(v validator, spec AppSpec) {
 	s.validateOverlap(v)
 	s.Resources.validate(v.at("resources"))
 	s.Container.validate(v.at("container"), spec)
+}
+
+func (s Service) validateDatabases(v validator) {
+	const limit = 8
+	v.check(len(s.Databases) <= limit, "databases", "at most %d databases are allowed", limit)
+	for i, name := range s.Databases[:min(len(s.Databases), limit)] {
+		v.check(ValidName(name) && !slices.Contains(s.Databases[:i], name),
+			"databases", "invalid or duplicate database name %q", Truncate(name, 40))
+	}
+	v.check(len(s.Databases) == 0 || s.Container.NetworkMode == "", "databases",
+		"cannot be combined with network_mode, because the service must join the database's network")
 }
 
 func (s Service) validateSource(v validator, spec AppSpec) {

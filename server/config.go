@@ -55,6 +55,9 @@ type Config struct {
 	// move to another node. It applies to apps that run on a fixed number of nodes
 	// (deployed with --count). The default is 5 minutes.
 	RescheduleAfter time.Duration
+	// PostgresImage is the image of new managed databases, in which {version} stands
+	// for the major version. The default is postgres:{version}.
+	PostgresImage string
 
 	// RetentionDays is how long finished commands, finished deployments and
 	// events are retained. The default is 90.

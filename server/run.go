@@ -63,6 +63,7 @@ func (s *Server) Run(ctx context.Context, listeners Listeners) error {
 	wg.Go(func() { failed <- s.lock.Maintain(ctx, s.cfg.Log) })
 	wg.Go(func() { s.svc.Hub.Streams.Run(ctx) })
 	wg.Go(func() { s.svc.Controller.Run(ctx, s.cfg.Intervals.Sweep) })
+	wg.Go(func() { s.svc.Databases.Run(ctx, s.cfg.Intervals.Sweep) })
 	wg.Go(func() { s.svc.Notifier.Run(ctx) })
 	s.startJobs(ctx, &wg)
 
@@ -168,6 +169,7 @@ func (s *Server) startJobs(ctx context.Context, wg *sync.WaitGroup) {
 		{"prune idempotency keys", time.Hour, s.svc.Idempotency.Sweep},
 		{"prune unused files", time.Hour, s.svc.Files.Sweep},
 		{"prune secret reads and deliveries", time.Hour, s.svc.Secrets.Sweep},
+		{"prune database logs", time.Hour, s.svc.Databases.PruneLogs},
 		{"prune SSH grants", time.Hour, s.svc.Access.Sweep},
 		{"purge removed nodes", time.Hour, s.svc.Enroll.Purge},
 		{"warn about a paused fleet", time.Hour, s.warnIfPaused},

@@ -122,6 +122,7 @@ func open(ctx context.Context, cfg Config, certificate *pki.ExternalCertificate)
 		Protocol:            cfg.Protocol,
 		AllowSigned:         cfg.AllowSigned,
 		ResolveImages:       !cfg.NoResolveImages,
+		PostgresImage:       cfg.PostgresImage,
 		NotifyTransport:     cfg.NotifyTransport,
 	})
 	if err == nil {

@@ -23,7 +23,9 @@ CREATE TABLE databases (
 
   provisioned_by   TEXT NOT NULL,    -- command ID
   password_stale   BOOLEAN NOT NULL,
-  password_version BIGINT NOT NULL,
+  password_since   TEXT NOT NULL,    -- sorts after the IDs of deployments with an older password
+  redeploying      BOOLEAN NOT NULL,
+  duplicate_node   TEXT NOT NULL,    -- name
   command_id       TEXT NOT NULL,
   command_ended_at BIGINT NOT NULL,
   retry_at         BIGINT NOT NULL

@@ -10,6 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/dbrecord"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -59,7 +60,7 @@ func (h *CommandHooks) SealSecrets(tx *store.Tx, c command.Command, to auth.Call
 		return res, err
 	}
 	key, err := node.EncryptionKey(tx, to.Node, to.Key)
-	if errors.Is(err, api.NoEncryptionKey) && !to.Signed && len(versions) == 0 {
+	if errors.Is(err, api.NoEncryptionKey) && !to.Signed && len(versions) == 0 && len(secrets.Databases) == 0 {
 		secrets.Registries = nil
 		return api.AckResponse{Secrets: &secrets}, nil
 	}
@@ -103,7 +104,9 @@ func (h *CommandHooks) commandSecrets(
 	if err != nil {
 		return secrets, nil, err
 	}
-	secrets, err = h.cfg.revisionSecrets(tx, r, d.ID)
+	if secrets, err = h.cfg.revisionSecrets(tx, r, d.ID); err == nil {
+		secrets.Databases, err = dbrecord.LinkCredentials(tx, h.cfg.Vault, c.NodeID, r.App, r.Redacted)
+	}
 	return secrets, r.Secrets, err
 }
 
@@ -156,6 +159,9 @@ func (c Config) revisionSecrets(
 // fits in a response after encryption and base64 encoding.
 const maxCommandSecretsBytes = (api.MaxBody - 4<<10) / 4 * 3
 
+// maxCredentialBytes is an upper bound for an encoded [api.DatabaseCredential].
+const maxCredentialBytes = 2 << 10
+
 // checkAckSize returns [api.SecretsTooLarge] if the spec and secrets of r would not
 // fit in the response to the agent's acknowledgement.
 func (c Config) checkAckSize(tx *store.Tx, r revision.Revision) error {
@@ -168,6 +174,7 @@ func (c Config) checkAckSize(tx *store.Tx, r revision.Revision) error {
 		return fmt.Errorf("encode command secrets: %w", err)
 	}
 	size, err := c.Secrets.Size(tx, r.Secrets)
+	size += len(r.Redacted.Databases()) * maxCredentialBytes
 	if size += len(encoded) + len(`,"sets":[]`); err == nil && size > maxCommandSecretsBytes {
 		return ackTooLarge(r.App, size)
 	}

@@ -28,6 +28,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
 // Config holds the dependencies of a [Service] and a [CommandHooks].
@@ -40,6 +41,7 @@ type Config struct {
 	Files     *file.Service
 	Images    *image.Service
 	Ingress   *ingress.Service
+	Vault     *vault.Vault
 }
 
 // wakeController notifies the controller and waiting requests once tx commits.

@@ -147,6 +147,9 @@ func authorizeRawDeploy(tx *store.Tx, payload json.RawMessage) error {
 	if err == nil && len(p.Spec.Routes(p.App)) > 0 {
 		return api.Errorf(api.Invalid, "a raw deploy command cannot claim routes; use `beckon deploy`")
 	}
+	if err == nil && len(p.Spec.Databases()) > 0 {
+		return api.Errorf(api.Invalid, "a raw deploy command cannot link to databases; use `beckon deploy`")
+	}
 	return err
 }
 
@@ -159,6 +162,9 @@ func auditSpec(tx *store.Tx, subject string, spec api.AppSpec, versions map[stri
 			}
 		}
 		subject += " (secret sets: " + strings.Join(sets, ", ") + ")"
+	}
+	if names := spec.Databases(); len(names) > 0 {
+		subject += " (databases: " + strings.Join(names, ", ") + ")"
 	}
 	if paths := spec.HostAccess(); len(paths) > 0 {
 		subject += " (host access: " + strings.Join(paths, ", ") + ")"

@@ -35,7 +35,7 @@ func (s *Service) UpdateEnv(ctx context.Context, req api.UpdateAppEnvRequest) (a
 		if err != nil {
 			return d, err
 		}
-		d.warnings, d.updatesApp, d.envBaseRevision = warnings, true, base.Number
+		d.warnings, d.updatesApp, d.envBaseRevision = append(d.warnings, warnings...), true, base.Number
 		return d, editEnv(a.Name, d.Spec, req)
 	})
 }

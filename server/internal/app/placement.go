@@ -2,11 +2,13 @@ package app
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/dbrecord"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -35,6 +37,42 @@ func choosePlacement(tx *store.Tx, requested, stored api.Placement) (api.Placeme
 			"there are %d active nodes; specify a node or labels (in the CLI, --node or --label)", len(nodes))
 	}
 	return api.Placement{Node: nodes[0].Name}, nil
+}
+
+// followDatabases checks the draft's database links. Unless a placement is
+// requested or the stored one uses labels or a count, it places the app on the
+// node that has the databases.
+func (d *draft) followDatabases(tx *store.Tx, requested api.Placement) error {
+	linked, err := dbrecord.ResolveLinks(tx, d.app.Name, d.Spec)
+	if err != nil || len(linked) == 0 {
+		return err
+	}
+	db, stored := linked[0], d.app.Placement
+	if requested.Node != "" && requested.Node != db.Node && requested.Node != db.NodeID {
+		return api.Errorf(api.Invalid, "the app links to database %s and must run on its node, %s, not on %s; "+
+			"change or remove the placement", db.Name, db.Node, requested.Node)
+	}
+	if !requested.IsEmpty() || stored.Node == "" && !stored.IsEmpty() {
+		return nil
+	}
+	d.app.Placement = api.Placement{Node: db.Node}
+	if stored.Node == "" || stored.Node == db.Node || stored.Node == db.NodeID {
+		return nil
+	}
+	var hasData bool
+	err = tx.QueryRow(`
+		SELECT COUNT(*) > 0 FROM volumes v JOIN nodes n ON n.id = v.node_id
+		WHERE v.app = $1 AND (n.id = $2 OR n.name = $2)`, d.app.Name, stored.Node).Scan(&hasData)
+	if err != nil {
+		return fmt.Errorf("check for volumes: %w", err)
+	}
+	if hasData {
+		return api.Errorf(api.InvalidState, "database %s is on node %s, but the app has volumes on %s, "+
+			"which do not move; to move the app without them, deploy it with --node %[2]s", db.Name, db.Node, stored.Node)
+	}
+	d.warnings = append(d.warnings,
+		fmt.Sprintf("the app moves from node %s to %s, which has database %s", stored.Node, db.Node, db.Name))
+	return nil
 }
 
 // loadNodes returns the nodes with the given IDs, sorted and without duplicates.

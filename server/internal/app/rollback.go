@@ -71,6 +71,9 @@ func (s *Service) draftRevision(tx *store.Tx, a appRecord, r revision.Revision) 
 	if err := cmp.Or(authorizeChange(tx, a), authorizeSpec(tx, d.Spec)); err != nil {
 		return d, err
 	}
+	if err := d.followDatabases(tx, api.Placement{}); err != nil {
+		return d, err
+	}
 	// An admin may have removed a secret set from the app since this revision.
 	if err := s.cfg.Secrets.CheckSets(tx, a.Name, d.Spec.SecretSets()); err != nil {
 		return d, err

@@ -51,6 +51,7 @@ var routineEndpoints = []api.AnyEndpoint{
 	api.PutFile, api.DeleteFile, api.DeleteVolume, api.AdoptOrphan, api.RemoveOrphan,
 	api.SendCommand, api.CancelCommand, api.AbandonCommand,
 	api.CreateBatch, api.ResumeBatch, api.CancelBatch,
+	api.CreateDatabase, api.StartDatabase, api.StopDatabase,
 	api.TestAlertChannel,
 	api.CreateSignInLink, api.RevokeSession, // a restore ends all sessions
 }

@@ -137,6 +137,7 @@ func appFields(inv *invocation, a api.App) []field {
 		{"updated", inv.timestamp(&a.UpdatedAt)},
 		{"volumes", strings.Join(slices.Sorted(maps.Keys(a.Spec.Volumes)), ", ")},
 		{"secrets", strings.Join(a.Spec.SecretSets(), ", ")},
+		{"databases", strings.Join(a.Spec.Databases(), ", ")},
 	}
 	if a.HostAccess {
 		fields = append(fields, field{"host access", "yes"})

@@ -84,7 +84,7 @@ func (inv *invocation) awaitDrain(ctx context.Context, limit waitLimit, update *
 		}
 		for _, a := range apps {
 			line := string(a.Action) + reasonSuffix(a.Reason)
-			inv.reportIfChanged(a.App, line, line)
+			inv.reportIfChanged(a.Name(), line, line)
 		}
 		if update.Node.Presence == api.Offline {
 			inv.reportIfChanged(subject, "offline", "offline; its apps cannot be removed until it reconnects")

@@ -147,7 +147,7 @@ func formatAppEffects(apps []api.NodeApp) string {
 	var lines []string
 	for _, a := range apps {
 		if a.Action != api.PlacementKeep {
-			lines = append(lines, fmt.Sprintf("%-7s  %s%s", a.Action, a.App, reasonSuffix(a.Reason)))
+			lines = append(lines, fmt.Sprintf("%-7s  %s%s", a.Action, a.Name(), reasonSuffix(a.Reason)))
 		}
 	}
 	return formatList("Apps", lines)
@@ -157,7 +157,7 @@ func formatAppEffects(apps []api.NodeApp) string {
 func appsWithAction(apps []api.NodeApp, actions ...api.PlacementAction) (names []string) {
 	for _, a := range apps {
 		if slices.Contains(actions, a.Action) {
-			names = append(names, a.App)
+			names = append(names, a.Name())
 		}
 	}
 	return names

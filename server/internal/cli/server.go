@@ -16,6 +16,7 @@ import (
 	"github.com/beckon-fleet/beckon/internal/version"
 	"github.com/beckon-fleet/beckon/server"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
+	"github.com/beckon-fleet/beckon/server/internal/database"
 	urfave "github.com/urfave/cli/v2"
 )
 
@@ -84,6 +85,11 @@ func serverFlags() []urfave.Flag {
 			Usage:   "Export command traces to the OTLP/HTTP endpoint at `URL`",
 			Action: cmdline.RejectPassword("otlp-endpoint",
 				"OTEL_EXPORTER_OTLP_ENDPOINT", "set OTEL_EXPORTER_OTLP_ENDPOINT instead"),
+		},
+		&urfave.StringFlag{
+			Name:  "postgres-image",
+			Value: database.DefaultImage,
+			Usage: "Image `TEMPLATE` for new managed databases; {version} stands for the major version",
 		},
 		&urfave.DurationFlag{
 			Name:  "reschedule-after",
@@ -173,6 +179,9 @@ func checkServerFlags(c *urfave.Context) error {
 		return cmdline.Usagef("--retention-days must be at least 8 (agents retry results " +
 			"for a week) and --retention-rows at least 1000")
 	}
+	if image := c.String("postgres-image"); !strings.Contains(image, "{version}") {
+		return cmdline.Usagef("--postgres-image: %q must contain {version} (example: mirror.example.com/postgres:{version})", image)
+	}
 	if c.Duration("reschedule-after") <= 0 {
 		return cmdline.Usagef("--reschedule-after must be positive")
 	}
@@ -219,6 +228,7 @@ func runServer(c *urfave.Context) error {
 		TrustedProxies:  trusted,
 		OTLPEndpoint:    c.String("otlp-endpoint"),
 		RescheduleAfter: c.Duration("reschedule-after"),
+		PostgresImage:   c.String("postgres-image"),
 		RetentionDays:   c.Int("retention-days"),
 		RetentionRows:   c.Int("retention-rows"),
 		Log:             log,

@@ -33,6 +33,11 @@ func specFlags(commandUsage string) []urfave.Flag {
 			Usage: "Set environment variables from the secret set `NAME` " +
 				"(see \"beckon secret --help\"); later sets take precedence, \"\" removes all",
 		}),
+		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
+			Name: "database",
+			Usage: "Link to the managed database `NAME`, which sets DATABASE_URL and places the app " +
+				"on its node; \"\" removes all",
+		}),
 		&urfave.StringSliceFlag{
 			Name:  "port",
 			Usage: "`PORT[/udp]` that the app listens on; published on a free port on 127.0.0.1 by default",
@@ -76,6 +81,9 @@ func (inv *invocation) applySpecFlags(s *api.Service) (err error) {
 	}
 	if inv.IsSet("secret") {
 		s.Secrets = inv.nonemptyItems("secret")
+	}
+	if inv.IsSet("database") {
+		s.Databases = inv.nonemptyItems("database")
 	}
 	if err := inv.applyPortAndRouteFlags(s); err != nil {
 		return err

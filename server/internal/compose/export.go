@@ -138,6 +138,7 @@ func exportService(s api.Service) object {
 		{extensionKey, object{
 			{"archive", exportArchive(s.Archive)},
 			{"secrets", s.Secrets},
+			{"databases", s.Databases},
 			{"node_env", s.NodeEnv},
 			{"job", s.Job},
 			{"readiness", exportOptional(s.Readiness, func(r api.Readiness) object {

@@ -63,6 +63,7 @@ func (c *converter) rollout(ext rolloutExtension) api.RolloutPolicy {
 type serviceExtension struct {
 	NodeEnv      map[string]string `yaml:"node_env"`
 	Secrets      []string          `yaml:"secrets"`
+	Databases    []string          `yaml:"databases"`
 	Readiness    *api.Readiness    `yaml:"readiness"`
 	Job          bool              `yaml:"job"`
 	MinReady     types.Duration    `yaml:"min_ready"`

@@ -102,7 +102,7 @@ var keyTable = map[string][]rule{
 		{"oom_kill_disable=false provider storage_opt umask", refused, unsupported},
 	},
 	"services.*.x-beckon": {
-		{"secrets node_env readiness job min_ready ready_timeout archive routes drain_timeout", honored, ""},
+		{"secrets databases node_env readiness job min_ready ready_timeout archive routes drain_timeout", honored, ""},
 		{"databases", refused, unsupported},
 	},
 	"services.*.x-beckon.readiness": {{"http port disable", honored, ""}},

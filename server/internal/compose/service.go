@@ -46,6 +46,7 @@ func (c *converter) service(at string, s types.ServiceConfig, ext serviceExtensi
 		Env:           s.Environment.Resolve(c.env.Resolve).ToMapping(),
 		NodeEnv:       ext.NodeEnv,
 		Secrets:       ext.Secrets,
+		Databases:     ext.Databases,
 		Replicas:      cmp.Or(s.Scale, deploy.Replicas),
 		Job:           ext.Job,
 		DependsOn:     c.dependencies(at+".depends_on", s.DependsOn),

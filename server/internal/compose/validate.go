@@ -64,6 +64,7 @@ var (
 		{"ready_timeout", "x-beckon.ready_timeout"},
 		{"routes", "x-beckon.routes"},
 		{"secrets", "x-beckon.secrets"},
+		{"databases", "x-beckon.databases"},
 		{"container.name", "container_name"},
 		{"container.device_requests", "deploy.resources.reservations.devices"},
 		{"container.", ""},

@@ -11,6 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/dbrecord"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/node"
@@ -49,6 +50,17 @@ func (c *Controller) Select(tx *store.Tx, r revision.Revision, p api.Placement) 
 	s.target, err = newTarget(r, params{
 		Placement: p, Admin: operator.Scope.Includes(api.ScopeAdmin), Operator: cmp.Or(operator.Name, operator.ID),
 	})
+	if err != nil {
+		return s, err
+	}
+	databases, err := dbrecord.ResolveLinks(tx, r.App, r.Redacted)
+	for _, db := range databases {
+		s.target.DatabaseNode = db.NodeID
+		if db.State == api.DatabaseStopped {
+			s.Warnings = append(s.Warnings,
+				fmt.Sprintf("database %s is stopped; start it with `beckon db start %[1]s`", db.Name))
+		}
+	}
 	var ids []string
 	if err == nil && p.Node != "" {
 		s.target.Placement.Node, err = c.checkNamedNode(tx, s.target)
@@ -301,7 +313,7 @@ func (c *Controller) deploy(tx *store.Tx, t target, h host) (id string, err erro
 	if p.NodeValues, err = r.Redacted.NodeValues(h.ID, h.Name, h.Labels); err != nil {
 		return "", err
 	}
-	p.KeepStopped = p.KeepStopped || t.RollbackOf > 0
+	p.KeepStopped = p.KeepStopped || t.keepStopped || t.RollbackOf > 0
 	sources := []string{r.ImageRevisionID}
 	if h.revision >= r.Number { // an image tag may have moved since the node first ran r
 		sources, p.ExactImages, p.RequireVolumes = append(sources, r.ID), true, true

@@ -23,6 +23,9 @@ type params struct {
 	// volumes from a deployment with host access (root-equivalent settings).
 	Admin    bool   `json:"admin"`
 	Operator string `json:"operator"`
+	// DatabaseNode is the ID of the node that had the app's databases. If they are
+	// recreated elsewhere, it takes another deploy to move the app.
+	DatabaseNode string `json:"database_node,omitempty"`
 }
 
 // target is a rollout with its revision and placement. The zero value means that
@@ -32,6 +35,7 @@ type target struct {
 	params
 	revision     revision.Revision
 	requirements api.Requirements
+	keepStopped  bool
 }
 
 func newTarget(r revision.Revision, p params) (target, error) {
@@ -55,10 +59,14 @@ func loadTarget(tx *store.Tx, r rollout.Rollout) (t target, err error) {
 }
 
 func (t target) schedulerApp() scheduler.App {
-	return scheduler.App{
+	app := scheduler.App{
 		Placement: t.Placement, Spec: t.revision.Redacted, Requirements: t.requirements,
-		NeedsEncryptionKey: len(t.revision.Secrets) > 0,
+		NeedsEncryptionKey: len(t.revision.Secrets) > 0, DatabaseNode: t.DatabaseNode,
 	}
+	if t.DatabaseNode != "" {
+		app.Features, app.NeedsEncryptionKey = []string{api.FeatureManagedDatabases}, true
+	}
+	return app
 }
 
 // userInitiated reports whether the rollout is neither an automatic rollback nor

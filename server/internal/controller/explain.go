@@ -103,9 +103,14 @@ func (p *planner) dependsOnOtherNodes() bool {
 }
 
 // NodeApps returns the apps that a node has or is about to get, according to the
-// state in tx.
+// state in tx. For a draining node, it also lists the databases.
 func (c *Controller) NodeApps(tx *store.Tx, nodeID string) ([]api.NodeApp, error) {
 	items, err := c.planAllApps(tx, nodeID)
+	if err != nil {
+		return nil, err
+	}
+	databases, err := databaseDifferences(tx, nodeID)
+	items = append(items, databases...)
 	apps := make([]api.NodeApp, len(items))
 	for i, item := range items {
 		apps[i] = item.NodeApp
@@ -124,7 +129,7 @@ func (c *Controller) ListNodeApps(
 		}
 		apps, err := c.NodeApps(tx, n.ID)
 		if err == nil {
-			page, err = paginate(apps, req.PageRequest, func(a api.NodeApp) string { return a.App })
+			page, err = paginate(apps, req.PageRequest, api.NodeApp.Name)
 		}
 		return err
 	})
@@ -140,12 +145,16 @@ func (c *Controller) ListDifferences(
 		if err != nil {
 			return err
 		}
+		databases, err := databaseDifferences(tx, "")
+		if err != nil {
+			return err
+		}
 		proxies, err := ingress.Differences(tx)
-		items = slices.DeleteFunc(append(items, proxies...), func(d api.Difference) bool {
+		items = slices.DeleteFunc(slices.Concat(items, databases, proxies), func(d api.Difference) bool {
 			return d.Action == api.PlacementKeep && (d.DesiredRevision == 0 || d.DesiredRevision == d.ActualRevision)
 		})
 		if err == nil {
-			page, err = paginate(items, req.PageRequest, func(d api.Difference) string { return d.App + " " + d.Node })
+			page, err = paginate(items, req.PageRequest, func(d api.Difference) string { return d.Name() + " " + d.Node })
 		}
 		return err
 	})

@@ -1,6 +1,5 @@
-// Package dbrecord stores the records of managed databases. Package database
-// implements their lifecycle. To create one from a backup, pass a function that
-// queues the restore to database.Service.Create.
+// Package dbrecord stores the records and passwords of managed databases, and
+// decides which apps may link to them. Package database implements their lifecycle.
 package dbrecord
 
 import (
@@ -31,26 +30,34 @@ type Record struct {
 	Usage           api.DatabaseUsage
 	ReportedAt      int64
 
-	ProvisionedBy   string // ID of the last db.provision command known to be applied
-	PasswordStale   bool   // the node may not have the current password
-	PasswordVersion int64
-	CommandID       string // newest provision, stop, remove or purge command, until it ends
-	CommandEndedAt  int64
-	RetryAt         int64 // earliest time of the next automatic command
+	ProvisionedBy  string // ID of the last db.provision command known to be applied
+	PasswordStale  bool   // the node may not have the current password
+	CommandID      string // newest provision, stop, remove or purge command, until it ends
+	CommandEndedAt int64
+	RetryAt        int64 // earliest time of the next automatic command
+
+	// PasswordSince is a deployment ID that was generated when the password last
+	// changed. IDs are ordered by time, so deployments with lower ones predate it.
+	PasswordSince string
+	// Redeploying is set until the linked apps have been redeployed after that change.
+	Redeploying bool
+	// DuplicateNode names a node that reported another database with the same name to
+	// a restored server.
+	DuplicateNode string
 
 	// State is computed when the record is read. An unfinished operation takes
 	// precedence over what the node reported, so only its result ends a state such
 	// as "restoring".
-	State      api.DatabaseState
-	NodeActive bool
+	State                    api.DatabaseState
+	NodeActive, NodeDraining bool
 }
 
 const selectRecords = `
 	SELECT d.id, d.name, d.node_id, COALESCE(n.name, d.node), d.version, d.image, d.storage_bytes, d.mem_bytes,
 		d.allowed_apps, d.want_stopped, d.awaiting_restore, d.created_at, d.removed_at,
 		d.running, d.has_run, d.message, d.usage, d.reported_at,
-		d.provisioned_by, d.password_stale, d.password_version, d.command_id, d.command_ended_at, d.retry_at,
-		COALESCE(n.status, '') = 'active',
+		d.provisioned_by, d.password_stale, d.password_since, d.command_id, d.command_ended_at, d.retry_at,
+		d.redeploying, d.duplicate_node, COALESCE(n.status, '') = 'active', COALESCE(n.availability, '') = 'draining',
 		COALESCE((SELECT kind FROM operations
 			WHERE database_id = d.id AND ended_at = 0
 				AND kind IN ('create', 'start', 'stop', 'restore', 'import', 'remove')
@@ -71,8 +78,8 @@ func scan(row store.Scanner) (r Record, err error) {
 	err = row.Scan(&r.ID, &r.Name, &r.NodeID, &r.Node, &r.Version, &r.Image, &r.StorageBytes, &r.MemBytes,
 		store.JSON(&r.AllowedApps), &r.WantStopped, &r.AwaitingRestore, &r.CreatedAt, &r.RemovedAt,
 		&r.Running, &r.HasRun, &r.Message, store.JSON(&r.Usage), &r.ReportedAt,
-		&r.ProvisionedBy, &r.PasswordStale, &r.PasswordVersion, &r.CommandID, &r.CommandEndedAt, &r.RetryAt,
-		&r.NodeActive, &unfinished)
+		&r.ProvisionedBy, &r.PasswordStale, &r.PasswordSince, &r.CommandID, &r.CommandEndedAt, &r.RetryAt,
+		&r.Redeploying, &r.DuplicateNode, &r.NodeActive, &r.NodeDraining, &unfinished)
 	switch {
 	case r.RemovedAt != 0:
 		r.State = api.DatabaseRemoved
@@ -113,23 +120,30 @@ func Find(tx *store.Tx, ref string) (Record, error) {
 	return list[0], err
 }
 
+// OnNode returns a node's databases, other than removed ones, sorted by name.
+func OnNode(tx *store.Tx, nodeID string) ([]Record, error) {
+	return Select(tx, `WHERE d.node_id = $1 AND d.removed_at = 0 ORDER BY d.name`, nodeID)
+}
+
 // Save inserts or updates a record.
 func Save(tx *store.Tx, r Record) error {
 	_, err := tx.Exec(`
 		INSERT INTO databases (id, name, node_id, version, created_at, node, image, storage_bytes, mem_bytes,
 			allowed_apps, want_stopped, awaiting_restore, removed_at, running, has_run, message, usage, reported_at,
-			provisioned_by, password_stale, password_version, command_id, command_ended_at, retry_at)
+			provisioned_by, password_stale, password_since, command_id, command_ended_at, retry_at,
+			redeploying, duplicate_node)
 		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18,
-			$19, $20, $21, $22, $23, $24)
+			$19, $20, $21, $22, $23, $24, $25, $26)
 		ON CONFLICT (id) DO UPDATE SET node = $6, image = $7, storage_bytes = $8, mem_bytes = $9,
 			allowed_apps = $10, want_stopped = $11, awaiting_restore = $12, removed_at = $13,
 			running = $14, has_run = $15, message = $16, usage = $17, reported_at = $18,
-			provisioned_by = $19, password_stale = $20, password_version = $21,
-			command_id = $22, command_ended_at = $23, retry_at = $24`,
+			provisioned_by = $19, password_stale = $20, password_since = $21,
+			command_id = $22, command_ended_at = $23, retry_at = $24, redeploying = $25, duplicate_node = $26`,
 		r.ID, r.Name, r.NodeID, r.Version, r.CreatedAt, r.Node, r.Image, r.StorageBytes, r.MemBytes,
 		store.JSON(r.AllowedApps), r.WantStopped, r.AwaitingRestore, r.RemovedAt,
 		r.Running, r.HasRun, r.Message, store.JSON(r.Usage), r.ReportedAt,
-		r.ProvisionedBy, r.PasswordStale, r.PasswordVersion, r.CommandID, r.CommandEndedAt, r.RetryAt)
+		r.ProvisionedBy, r.PasswordStale, r.PasswordSince, r.CommandID, r.CommandEndedAt, r.RetryAt,
+		r.Redeploying, r.DuplicateNode)
 	if err != nil {
 		return fmt.Errorf("store database: %w", err)
 	}

@@ -9,6 +9,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/app"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/database"
+	"github.com/beckon-fleet/beckon/server/internal/dbrecord"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -60,7 +62,24 @@ func (s *Service) DeleteNode(ctx context.Context, req api.DeleteNodeRequest) (n 
 	return n, err
 }
 
+// checkNoDatabases returns an error with the given code if a node has databases.
+func checkNoDatabases(tx *store.Tx, id string, code api.Code) error {
+	records, err := dbrecord.OnNode(tx, id)
+	if err != nil || len(records) == 0 {
+		return err
+	}
+	var names []string
+	for _, r := range records {
+		names = append(names, r.Name)
+	}
+	return api.Errorf(code, "node %s still has databases (%s); remove them with `beckon db remove` first, "+
+		"or use --force to keep only their off-node backups", records[0].Node, api.Abbreviate(names))
+}
+
 func checkNotInUse(tx *store.Tx, n node.Row) error {
+	if err := checkNoDatabases(tx, n.ID, api.NodeInUse); err != nil {
+		return err
+	}
 	running, err := app.RunningDeployments(tx, n.ID)
 	if err != nil || len(running) == 0 {
 		return err
@@ -72,7 +91,7 @@ func checkNotInUse(tx *store.Tx, n node.Row) error {
 
 // Leave implements [api.Leave], which removes the calling node. Unless req.Force
 // is set, it returns [api.DuplicateIdentity] if two agents share the node's
-// identity and [api.WorkloadsRunning] if apps may still be running on it.
+// identity and [api.WorkloadsRunning] if it may still have apps or databases.
 func (s *Service) Leave(ctx context.Context, req api.LeaveRequest) (api.LeaveResponse, error) {
 	id := auth.CallerFrom(ctx).Node
 	err := s.store.Mutate(ctx, func(tx *store.Tx) error {
@@ -98,6 +117,9 @@ func (s *Service) checkCanLeave(tx *store.Tx, id string) error {
 		return api.Errorf(api.DuplicateIdentity,
 			"two agents are using the identity of node %s, and leaving would remove both; "+
 				"stop the copied agent and remove its state directory instead, or leave with --force", n.Name)
+	}
+	if err := checkNoDatabases(tx, id, api.WorkloadsRunning); err != nil {
+		return err
 	}
 	running, err := app.RunningDeployments(tx, id)
 	if err != nil || len(running) == 0 {
@@ -140,6 +162,9 @@ func (s *Service) remove(tx *store.Tx, id string, status api.NodeStatus, reason 
 		return err
 	}
 	if err := app.NodeRemoved(tx, id, reason); err != nil {
+		return err
+	}
+	if err := database.NodeRemoved(tx, id); err != nil {
 		return err
 	}
 	return event.Record(tx, api.Event{Kind: "node_" + string(status), NodeID: id, Message: name + ": " + reason})

@@ -56,6 +56,7 @@ func (s *Server) AgentHandler() http.Handler {
 		rest.Bind(r, api.Ack, s.svc.Commands.Ack)
 		rest.Bind(r, api.PostResult, s.svc.Commands.Result)
 		rest.Bind(r, api.PostReport, s.svc.Apps.Report)
+		rest.Bind(r, api.PostDatabaseReport, s.svc.Databases.Report)
 		rest.Bind(r, api.GetAccess, s.svc.Access.Fetch)
 		rest.Bind(r, api.PostAccessLog, s.svc.Access.RecordUses)
 		rest.Bind(r, api.GetRoutes, s.svc.Ingress.Fetch)
@@ -221,6 +222,15 @@ func (s *Server) bindIngressRoutes(r *rest.Router) {
 
 // bindDatabaseRoutes binds the operator endpoints for databases and operations.
 func (s *Server) bindDatabaseRoutes(r *rest.Router) {
+	rest.Bind(r, api.CreateDatabase, s.svc.Databases.CreateEmpty)
+	rest.BindList(r, api.ListDatabases, s.svc.Databases.List)
+	rest.Bind(r, api.GetDatabase, s.svc.Databases.Get)
+	rest.Bind(r, api.UpdateDatabase, s.svc.Databases.Update)
+	rest.Bind(r, api.StartDatabase, s.svc.Databases.Start)
+	rest.Bind(r, api.StopDatabase, s.svc.Databases.Stop)
+	rest.Bind(r, api.DeleteDatabase, s.svc.Databases.Delete)
+	rest.Bind(r, api.RotateDatabasePassword, s.svc.Databases.RotatePassword)
+	rest.Bind(r, api.GetDatabaseLogs, s.svc.Databases.Logs)
 	rest.BindList(r, api.ListOperations, s.svc.Operations.List)
 	rest.Bind(r, api.GetOperation, s.svc.Operations.Get)
 }

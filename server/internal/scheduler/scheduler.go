@@ -22,6 +22,7 @@ type App struct {
 	Requirements       api.Requirements
 	Features           []string // must appear in the node's current health report
 	NeedsEncryptionKey bool
+	DatabaseNode       string // ID of the only node that can run the app, because it has its databases
 }
 
 // Node is an active node. Fields that the node has not reported have their zero
@@ -83,9 +84,13 @@ func Schedule(app App, nodes []Node) []Decision {
 	labelKeys := slices.Sorted(maps.Keys(app.Placement.Labels))
 	filter := newFilter(app)
 	var candidates []candidate
+	lacksDatabases := "does not have " + describeDatabases(app.Spec)
 	for i := range nodes {
 		n, d := &nodes[i], &decisions[i]
 		*d = Decision{NodeID: n.ID, NodeName: n.Name, Reason: mismatchReason(app.Placement, labelKeys, n)}
+		if d.Reason == "" && app.DatabaseNode != "" && app.DatabaseNode != n.ID {
+			d.Reason = lacksDatabases
+		}
 		if d.Reason == "" {
 			d.Matches, d.Reason = true, filter.ineligibleReason(n)
 			candidates = append(candidates, candidate{Node: n, decision: d, ineligibleReason: d.Reason})
@@ -94,7 +99,7 @@ func Schedule(app App, nodes []Node) []Decision {
 	if app.Placement.Count > 0 {
 		selectCount(app, candidates)
 	} else {
-		selectAll(app.Placement, candidates)
+		selectAll(app, candidates)
 	}
 	return decisions
 }
@@ -107,9 +112,14 @@ func mismatchReason(p api.Placement, labelKeys []string, n *Node) string {
 	case p.Node != "" && p.Node != n.ID && p.Node != n.Name:
 		return "the app is placed on node " + p.Node
 	}
-	for _, key := range labelKeys {
-		if value, ok := n.Labels[key]; !ok || value != p.Labels[key] {
-			return fmt.Sprintf("does not have the label %s=%s", key, p.Labels[key])
+	return labelMismatch(p.Labels, labelKeys, n)
+}
+
+// labelMismatch describes the first of the labels that n lacks, or returns "".
+func labelMismatch(labels api.Labels, sortedKeys []string, n *Node) string {
+	for _, key := range sortedKeys {
+		if value, ok := n.Labels[key]; !ok || value != labels[key] {
+			return fmt.Sprintf("does not have the label %s=%s", key, labels[key])
 		}
 	}
 	return ""
@@ -117,12 +127,16 @@ func mismatchReason(p api.Placement, labelKeys []string, n *Node) string {
 
 // selectAll selects the nodes for an app that runs on one named node or on every
 // node that matches its labels.
-func selectAll(p api.Placement, candidates []candidate) {
+func selectAll(app App, candidates []candidate) {
+	p := app.Placement
 	reason := "has the labels " + p.Labels.String()
 	blocked := "no other matching node can run the app; add one, or remove the app"
 	if p.Node != "" {
 		reason = "named in the app's placement"
 		blocked = "the app is placed on this node by name; deploy it to another node, or remove it"
+	}
+	if app.DatabaseNode != "" {
+		blocked = "the app must stay with " + describeDatabases(app.Spec)
 	}
 	hasAlternative := slices.ContainsFunc(candidates, func(c candidate) bool {
 		return c.Online && !c.draining() && (c.HasApp || c.ineligibleReason == "")

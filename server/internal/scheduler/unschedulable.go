@@ -26,6 +26,9 @@ func Unschedulable(app App, decisions []Decision) error {
 	switch p := app.Placement; {
 	case len(matching) > 0:
 		return api.Errorf(api.NoEligibleNode, "no node can run the app. %s", Summarize(matching))
+	case app.DatabaseNode != "":
+		return api.Errorf(api.NoNodeMatches, "the app must run on the node that has %s, "+
+			"which its placement does not select; deploy it to that node", describeDatabases(app.Spec))
 	case p.Node != "":
 		return api.Errorf(api.NoNodeMatches, "there is no active node %q", p.Node)
 	case len(p.Labels) > 0:

@@ -18,6 +18,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
+	"github.com/beckon-fleet/beckon/server/internal/database"
 	"github.com/beckon-fleet/beckon/server/internal/enroll"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/file"
@@ -66,6 +67,7 @@ type Config struct {
 	Protocol          api.ProtocolRange // supported protocol versions
 	AllowSigned       bool              // let any node sign requests instead of using mutual TLS
 	ResolveImages     bool              // contact image registries
+	PostgresImage     string            // see database.Config.Image
 	NotifyTransport   http.RoundTripper // sends notifications; nil means http.DefaultTransport
 }
 
@@ -95,6 +97,7 @@ type Services struct {
 	Operations *operation.Service
 	Controller *controller.Controller
 	Apps       *app.Service
+	Databases  *database.Service
 	Logs       *logs.Service
 	History    *history.Service
 	Traffic    *history.Traffic
@@ -141,9 +144,13 @@ func New(cfg Config) (*Services, error) {
 
 	apps := app.Config{
 		Store: st, Hub: hub, Nodes: s.Nodes, Revisions: revision.NewStore(cfg.Vault),
-		Secrets: s.Secrets, Files: s.Files, Images: s.Images, Ingress: s.Ingress,
+		Secrets: s.Secrets, Files: s.Files, Images: s.Images, Ingress: s.Ingress, Vault: cfg.Vault,
 	}
 	s.Operations = operation.New(st, hub, s.Nodes)
+	databases := database.Config{
+		Store: st, Hub: hub, Vault: cfg.Vault, Nodes: s.Nodes, Operations: s.Operations,
+		Log: cfg.Log, Image: cfg.PostgresImage,
+	}
 	appHooks := app.NewCommandHooks(apps)
 	var err error
 	s.Commands, err = command.New(command.Config{
@@ -152,7 +159,7 @@ func New(cfg Config) (*Services, error) {
 		Observers: []command.Observer{
 			appHooks, command.DiagnosticsObserver{}, command.NopObserver{api.SyncRoutes},
 
-			command.NopObserver{api.DBProvision, api.DBStop, api.DBRemove, api.DBPurge},
+			s.Operations.Observe(database.NewObserver(databases)),
 
 			command.NopObserver{
 				api.DBBackup, api.DBRestore, api.DBVerify, api.DBImport, api.DBExport,
@@ -168,6 +175,7 @@ func New(cfg Config) (*Services, error) {
 		RescheduleAfter: cfg.RescheduleAfter, ReportTimeout: s.Presence.OfflineAfter(),
 	})
 	s.Apps = app.New(apps, s.Commands, s.Controller)
+	s.Databases = database.New(databases, s.Commands, s.Controller)
 	s.History = history.New(st, cfg.Clock, cfg.HeartbeatInterval, cfg.Log)
 	s.Traffic = history.NewTraffic(st, cfg.Clock)
 	s.Logs = logs.New(st, hub, s.Nodes, cfg.Clock, cfg.Log, cfg.Stopping)

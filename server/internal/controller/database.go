@@ -1,0 +1,89 @@
+package controller
+
+import (
+	"fmt"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/dbrecord"
+	"github.com/beckon-fleet/beckon/server/internal/deployment"
+	"github.com/beckon-fleet/beckon/server/internal/revision"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// Redeploy deploys the revision that a node has of an app again, so that it gets
+// the current database credentials. Stopped services stay stopped.
+//
+// It does nothing while the node is offline or something else is changing the app,
+// so call it until the node has a new deployment. It returns the error of
+// [command.Service.CheckNode] if the node cannot accept the deploy.
+func (c *Controller) Redeploy(tx *store.Tx, appName, nodeID string) error {
+	d, err := loadDesired(tx, appName)
+	if err != nil || d.id == "" || d.removing || d.operationPending || d.next.State == api.RolloutRunning {
+		return err
+	}
+	f, err := c.loadFleet(tx, nodeID)
+	if err != nil || len(f.nodes) == 0 {
+		return err
+	}
+	all, err := observeWithAttempts(tx, d, nodeID)
+	if err != nil {
+		return err
+	}
+	h := f.hosts(all)[0]
+	if !h.Online || h.unreported || h.orphan || h.commandPending || !deployment.Live(h.state) {
+		return nil
+	}
+	current, err := deployment.Get(tx, h.deploymentID)
+	if err != nil {
+		return err
+	}
+	t := target{keepStopped: true}
+	if t.revision, err = revision.Get(tx, current.RevisionID); err != nil {
+		return err
+	}
+	if err := lockApp(tx, d.id); err != nil {
+		return err
+	}
+	_, err = c.deploy(tx, t, h)
+	return err
+}
+
+// HasReported reports whether the server knows which apps a node has. After a
+// restore, that takes a report from the node.
+func HasReported(tx *store.Tx, nodeID string) (reported bool, err error) {
+	err = tx.QueryRow(`SELECT COUNT(*) = 0 FROM unreported_nodes WHERE node_id = $1`, nodeID).Scan(&reported)
+	if err != nil {
+		return false, fmt.Errorf("check whether the node has reported: %w", err)
+	}
+	return reported, nil
+}
+
+// databaseDifferences lists the databases that block a drain or are waiting for a
+// new password. An empty node ID means all nodes.
+func databaseDifferences(tx *store.Tx, nodeID string) (items []api.Difference, err error) {
+	var filter store.Filter
+	filter.Require(`d.removed_at = 0 AND n.status = 'active'`)
+	filter.Add("d.node_id = ?", nodeID)
+	clause, args := filter.Clause("ORDER BY d.name")
+	records, err := dbrecord.Select(tx, clause, args...)
+	for _, r := range records {
+		change := api.NodeApp{Database: r.Name, Action: api.PlacementBlocked}
+		switch {
+		case r.NodeDraining:
+			change.Reason = "cannot be drained: a database stays on its node; " +
+				"remove it, and recreate it elsewhere with `beckon db create --from-backup`"
+		case nodeID != "":
+			continue
+		case r.DuplicateNode != "":
+			change.Reason = fmt.Sprintf("node %s has another database with this name; see `beckon db show %s`",
+				r.DuplicateNode, r.Name)
+		case r.PasswordStale && r.CommandID == "":
+			change.Action = api.PlacementUpdate
+			change.Reason = "gets a new password, and its linked apps are redeployed; see `beckon db show " + r.Name + "`"
+		default:
+			continue
+		}
+		items = append(items, api.Difference{NodeID: r.NodeID, Node: r.Node, NodeApp: change})
+	}
+	return items, err
+}

@@ -1,0 +1,224 @@
+package database
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/backuprecord"
+	"github.com/beckon-fleet/beckon/server/internal/controller"
+	"github.com/beckon-fleet/beckon/server/internal/dbrecord"
+	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
+	"github.com/beckon-fleet/beckon/server/internal/operation"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+const (
+	// retryDelay is the time between a failed command and the next automatic one.
+	retryDelay = 5 * time.Minute
+	// coalesceDelay is the minimum time between passes of [Service.Run].
+	coalesceDelay = 50 * time.Millisecond
+)
+
+// Run calls [Service.Reconcile] once per interval, and whenever a database or a
+// deployment changes, until ctx is done.
+func (s *Service) Run(ctx context.Context, interval time.Duration) {
+	sub := s.cfg.Hub.Subscribe(controller.Topic)
+	defer sub.Unsubscribe()
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		case <-sub.C():
+		}
+		if err := s.Reconcile(ctx); err != nil && ctx.Err() == nil {
+			s.cfg.Log.Error("background job failed; will retry", "job", "reconcile databases", "err", err)
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(coalesceDelay):
+		}
+	}
+}
+
+// Reconcile takes the next automatic step for each database that needs one. It
+// applies passwords that nodes lack, redeploys the apps that have an old password,
+// and purges databases that were removed [api.DatabasePurgeDelay] ago.
+func (s *Service) Reconcile(ctx context.Context) error {
+	var due []dbrecord.Record
+	err := s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
+		due, err = dbrecord.Select(tx, `
+			WHERE d.command_id = '' AND (d.password_stale OR d.redeploying OR d.removed_at BETWEEN 1 AND $1)`,
+			tx.Now.Add(-api.DatabasePurgeDelay).UnixMilli())
+		return err
+	})
+	for _, r := range due {
+		if stepErr := s.cfg.Store.Update(ctx, func(tx *store.Tx) error { return s.step(tx, r.ID) }); stepErr != nil {
+			err = errors.Join(err, fmt.Errorf("database %s: %w", r.Name, stepErr))
+		}
+	}
+	return err
+}
+
+func (s *Service) step(tx *store.Tx, id string) error {
+	r, err := dbrecord.Find(tx, id)
+	if errors.Is(err, api.NotFound) {
+		return nil
+	} else if err != nil || r.CommandID != "" {
+		return err
+	}
+	pausedAt, err := fleetpause.Since(tx)
+	if err != nil {
+		return err
+	}
+	paused := !pausedAt.IsZero()
+	switch gone := r.RemovedAt != 0 || !r.NodeActive; {
+	case gone && (r.Redeploying || r.PasswordStale):
+		r.PasswordStale = false
+		return s.finishRotation(tx, r, []string{"the database is " + string(r.State)})
+	case r.Redeploying && !r.PasswordStale && (!paused || r.CommandEndedAt >= pausedAt.UnixMilli()):
+		// During a pause, only a password that an operator has applied since counts.
+		return s.redeployApps(tx, r)
+	case paused || tx.Now.UnixMilli() < r.RetryAt:
+		return nil
+	case r.RemovedAt != 0 && !tx.Now.Before(purgeTime(r)):
+		return s.beginPurge(tx, r)
+	case r.PasswordStale && r.State == api.DatabaseRunning:
+		return s.repairPassword(tx, r)
+	}
+	return nil
+}
+
+// repairPassword applies the stored password, unless that could cut off an app
+// that the server cannot redeploy.
+func (s *Service) repairPassword(tx *store.Tx, r dbrecord.Record) error {
+	if reported, err := controller.HasReported(tx, r.NodeID); err != nil || !reported {
+		return err
+	}
+	links, err := loadLinks(tx, r)
+	if err != nil || slices.ContainsFunc(links, func(l link) bool { return l.obstacle(r) != "" }) {
+		return err
+	}
+	return s.queueAutomatic(tx, &r, func() error { return s.provision(tx, &r, r.DatabaseSpec) })
+}
+
+// queueAutomatic calls queue if the node is online, and stores the record. If the
+// node cannot accept the command, it is tried again later.
+func (s *Service) queueAutomatic(tx *store.Tx, r *dbrecord.Record, queue func() error) error {
+	if online, err := s.nodeOnline(tx, r.NodeID); err != nil || !online {
+		return err
+	}
+	if err := queue(); isRejection(err) {
+		r.RetryAt = tx.Now.Add(retryDelay).UnixMilli()
+		s.cfg.Log.Warn("node cannot accept a database command; will retry", "database", r.Name, "err", err)
+	} else if err != nil {
+		return err
+	}
+	return dbrecord.Save(tx, *r)
+}
+
+// isRejection reports whether a command was refused, rather than failing to be
+// stored.
+func isRejection(err error) bool {
+	cause, ok := errors.AsType[*api.Error](err)
+	return ok && cause.NextAction() == api.ActionGiveUp
+}
+
+// redeployApps redeploys each app that has an old password once. When none is left
+// to wait for, it ends the rotation.
+func (s *Service) redeployApps(tx *store.Tx, r dbrecord.Record) error {
+	if reported, err := controller.HasReported(tx, r.NodeID); err != nil || !reported {
+		return err
+	}
+	links, err := loadLinks(tx, r)
+	if err != nil {
+		return err
+	}
+	var failures []string
+	waiting := false
+	for _, l := range links {
+		if !l.hasOldPassword(r) {
+			continue
+		}
+		failure, err := s.redeployApp(tx, r, l)
+		if err != nil {
+			return err
+		}
+		if waiting = waiting || failure == ""; failure != "" {
+			failures = append(failures, failure)
+		}
+	}
+	if waiting {
+		return nil
+	}
+	return s.finishRotation(tx, r, failures)
+}
+
+// redeployApp returns why the app cannot get the password, or "" if it may yet.
+func (s *Service) redeployApp(tx *store.Tx, r dbrecord.Record, l link) (failure string, err error) {
+	if failure = l.obstacle(r); failure != "" {
+		return failure, nil
+	}
+	if failure, err = l.redeployFailure(tx, r); err != nil || failure != "" {
+		return failure, err
+	}
+	if err = s.controller.Redeploy(tx, l.app, r.NodeID); isRejection(err) {
+		return fmt.Sprintf("app %s could not be redeployed (%s)", l.app, api.AsError(err).Detail), nil
+	}
+	return "", err
+}
+
+// finishRotation ends the database's unfinished rotate-password operations.
+func (s *Service) finishRotation(tx *store.Tx, r dbrecord.Record, failures []string) error {
+	state, message := api.OperationSucceeded, ""
+	if len(failures) > 0 {
+		state, message = api.OperationFailed, "the password was changed, but "+strings.Join(failures, "; ")
+	}
+	operations, err := operation.Unfinished(tx)
+	if err != nil {
+		return err
+	}
+	for _, op := range operations {
+		if op.Kind == api.OperationRotatePassword && op.Subject.DatabaseID == r.ID {
+			if err := s.cfg.Operations.Finish(tx, op, state, message); err != nil {
+				return err
+			}
+		}
+	}
+	r.Redeploying = false
+	return dbrecord.Save(tx, r)
+}
+
+// beginPurge deletes the backups of a removed database. The record goes last, once
+// the node has deleted its files or is gone.
+func (s *Service) beginPurge(tx *store.Tx, r dbrecord.Record) error {
+	if purged, err := backuprecord.PurgeDatabase(tx, r.ID); err != nil || !purged {
+		return err
+	}
+	if !r.NodeActive {
+		return purge(tx, r)
+	}
+	r.RetryAt = tx.Now.Add(retryDelay).UnixMilli() // in case the node is offline
+	if err := dbrecord.Save(tx, r); err != nil {
+		return err
+	}
+	return s.queueAutomatic(tx, &r, func() error {
+		return enqueue(tx, s, &r, api.DBPurge, api.DBPayload{DatabaseID: r.ID})
+	})
+}
+
+// purge deletes the record and log of a removed database.
+func purge(tx *store.Tx, r dbrecord.Record) error {
+	if _, err := tx.Exec(`DELETE FROM databases WHERE id = $1`, r.ID); err != nil {
+		return fmt.Errorf("delete database: %w", err)
+	}
+	return event.Record(tx, newEvent(r, "database_purged", ""))
+}

@@ -1,0 +1,172 @@
+package database
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/backuprecord"
+	"github.com/beckon-fleet/beckon/server/internal/dbrecord"
+	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// Report implements [api.PostDatabaseReport].
+func (s *Service) Report(ctx context.Context, req api.DatabaseReport) (api.EmptyResult, error) {
+	nodeID := auth.CallerFrom(ctx).Node
+	return api.EmptyResult{}, s.cfg.Store.Update(ctx, func(tx *store.Tx) error {
+		for _, status := range req.Databases {
+			r, err := findOwn(tx, nodeID, status.DatabaseID)
+			switch {
+			case errors.Is(err, api.NotFound):
+				err = s.adopt(tx, nodeID, status)
+			case err == nil && r.RemovedAt == 0:
+				err = s.applyStatus(tx, r, status)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		for _, log := range req.Logs {
+			_, err := findOwn(tx, nodeID, log.DatabaseID)
+			if err == nil {
+				err = appendLog(tx, log)
+			}
+			if err != nil && !errors.Is(err, api.NotFound) {
+				return err
+			}
+		}
+		return backuprecord.Reconcile(tx, nodeID, req.Backups)
+	})
+}
+
+// findOwn returns [api.NotOwner] for a database of another node.
+func findOwn(tx *store.Tx, nodeID, id string) (dbrecord.Record, error) {
+	r, err := dbrecord.Find(tx, id)
+	if err == nil && r.NodeID != nodeID {
+		err = api.Errorf(api.NotOwner, "database %s belongs to another node", id)
+	}
+	return r, err
+}
+
+// reorderWindow is how long after a command's result a report that was taken
+// before that result may still arrive.
+const reorderWindow = 10 * time.Second
+
+func (s *Service) applyStatus(tx *store.Tx, r dbrecord.Record, status api.DatabaseStatus) error {
+	running := status.State == api.DatabaseRunning
+	diverged := status.ProvisionedBy != "" && status.ProvisionedBy != r.ProvisionedBy
+	changing := r.CommandID != "" || tx.Now.Sub(time.UnixMilli(r.CommandEndedAt)).Abs() < reorderWindow
+	if changing && (diverged || running != r.Running) {
+		return nil
+	}
+	if diverged {
+		if err := s.resolveDivergence(tx, &r, status); err != nil {
+			return err
+		}
+	}
+	before := r
+	setStatus(tx, &r, running, status)
+	r.WantStopped = r.WantStopped && !running
+	if kind := transitionEvent(before, r); kind != "" {
+		if err := event.RecordStateChange(tx, newEvent(r, kind, r.Message)); err != nil {
+			return err
+		}
+	}
+	return dbrecord.Save(tx, r)
+}
+
+// setStatus copies what a node observed into r.
+func setStatus(tx *store.Tx, r *dbrecord.Record, running bool, status api.DatabaseStatus) {
+	// Retain the reason for a failed start, which a later report may not repeat.
+	if running || r.Running || status.Message != "" {
+		r.Message = cleanMessage(status.Message)
+	}
+	if !running || status.UsedBytes == nil && r.Running {
+		status.UsedBytes = r.Usage.UsedBytes
+	}
+	r.Running, r.HasRun = running, r.HasRun || running
+	r.Usage, r.ReportedAt = status.DatabaseUsage, tx.Now.UnixMilli()
+}
+
+func transitionEvent(before, after dbrecord.Record) (kind string) {
+	switch {
+	case before.Running && !after.Running:
+		return "database_down"
+	case !after.Running:
+		return ""
+	case after.Usage.ReadOnly && !before.Usage.ReadOnly:
+		return "database_read_only"
+	case !before.Running:
+		return "database_up"
+	case before.Usage.ReadOnly && !after.Usage.ReadOnly:
+		return "database_writable"
+	}
+	return ""
+}
+
+// resolveDivergence handles a database that was last provisioned by another
+// command than the recorded one, so that its password is uncertain.
+func (s *Service) resolveDivergence(tx *store.Tx, r *dbrecord.Record, status api.DatabaseStatus) error {
+	s.cfg.wake(tx)
+	r.ProvisionedBy, r.PasswordStale = status.ProvisionedBy, true
+	var known bool
+	err := tx.QueryRow(`SELECT COUNT(*) > 0 FROM commands WHERE id = $1`, status.ProvisionedBy).Scan(&known)
+	if err != nil {
+		return fmt.Errorf("look up command: %w", err)
+	}
+	if known {
+		// A result was lost or the node's disk was rolled back. The record is current.
+		return nil
+	}
+	// The server was restored, and the node is ahead of it. The stored password may
+	// have been rotated because it leaked, so it must not come back.
+	if status.Spec != nil {
+		r.StorageBytes, r.MemBytes = status.Spec.StorageBytes, status.Spec.MemBytes
+	}
+	if err := s.changePassword(tx, r, rand.Text()); err != nil {
+		return err
+	}
+	return event.RecordStateChange(tx,
+		newEvent(*r, "database_diverged", "changed after the server's backup; it will get a new password"))
+}
+
+// adopt records a database that was created after the backup that the server was
+// restored from. No app may link to it until an admin allows that again.
+func (s *Service) adopt(tx *store.Tx, nodeID string, status api.DatabaseStatus) error {
+	if neverRestored, err := event.HistoryComplete(tx, 0); err != nil || neverRestored || status.Spec == nil {
+		return err
+	}
+	if existing, err := dbrecord.OnNode(tx, nodeID); err != nil || len(existing) >= api.MaxNodeDatabases {
+		return err
+	}
+	n, err := node.Find(tx, nodeID)
+	if err != nil {
+		return err
+	}
+	if other, err := findCurrent(tx, status.Spec.Name); err != nil || other.DuplicateNode != "" {
+		return err
+	} else if other.ID != "" {
+		other.DuplicateNode = n.Name
+		return dbrecord.Save(tx, other)
+	}
+	r := dbrecord.Record{
+		ID: status.DatabaseID, DatabaseSpec: *status.Spec, NodeID: n.ID, Node: n.Name,
+		CreatedAt: tx.Now.UnixMilli(), ProvisionedBy: status.ProvisionedBy,
+		HasRun: true, // assume that it has data
+	}
+	setStatus(tx, &r, status.State == api.DatabaseRunning, status)
+	r.WantStopped = status.State == api.DatabaseStopped && status.Message == ""
+	if err := s.changePassword(tx, &r, rand.Text()); err != nil {
+		return err
+	}
+	if err := dbrecord.Save(tx, r); err != nil {
+		return err
+	}
+	return event.Record(tx, newEvent(r, "database_adopted", "found on node "+n.Name))
+}
