@@ -153,6 +153,7 @@ var AgentEndpoints = []AnyEndpoint{
 	PostDatabaseReport,
 	ListLogLeases, PostLog,
 	GetFile, HeadFile,
+	GetUpload, PutUploadChunk, GetDownload,
 }
 
 // OperatorEndpoints lists the endpoints of the operator API.
@@ -180,6 +181,7 @@ var OperatorEndpoints = []AnyEndpoint{
 	ListAlerts, ListAlertRules, UpdateAlertRule,
 	PutAlertChannel, ListAlertChannels, DeleteAlertChannel, TestAlertChannel,
 	PutFile, ListFiles, DeleteFile,
+	CreateTransfer, GetTransfer, DeleteTransfer, PutTransferContent, GetTransferContent,
 	SetSecret, ListSecrets, GetSecret, DeleteSecret, RekeySecrets,
 	CreateGrant, ListGrants, RevokeGrant, ListAccessLog,
 	ListDeployments, GetDeployment,

@@ -87,6 +87,7 @@ func EventKinds() []string {
 		"orphan_found", "orphan_removed", "orphan_adopted",
 		"secret_stored", "secret_removed", "secret_read_denied", "secrets_rekeyed",
 		"access_granted", "access_revoked", "access_used",
+		"transfer_uploaded", "transfer_downloaded",
 		"file_replaced", "registry_login_stored", "registry_login_removed",
 		"ingress_configured", "route_failed",
 		"certificate_stored", "certificate_removed", "certificate_issued", "certificate_failed",

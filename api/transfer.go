@@ -1,13 +1,15 @@
 package api
 
 import (
+	"net/http"
 	"strings"
 	"time"
 )
 
 // Transfer limits. See PROTOCOL.md, "Transfers".
 const (
-	// TransferChunkBytes is a chunk size that passes a proxy with a 1 MB body limit.
+	// TransferChunkBytes is the size of every chunk of a transfer but the last.
+	// Even when encrypted, a chunk passes a proxy with a 1 MB body limit.
 	TransferChunkBytes = 896 << 10
 	// TransferTTL is how long the server retains an upload or an export.
 	TransferTTL = 24 * time.Hour
@@ -22,10 +24,90 @@ type Transfer struct {
 	Complete bool `json:"complete"`
 	// SHA-256 of a complete transfer, in lowercase hex.
 	SHA256    string    `json:"sha256,omitempty"`
-	ExpiresAt time.Time `json:"expires_at"`
+	ExpiresAt time.Time `json:"expires_at,omitzero"`
 }
 
-// Download identifies an age-encrypted file for a node to fetch. Its key is in
+// CreateTransfer starts the upload of a dump to import. The transfer is deleted
+// after 24 hours.
+var CreateTransfer = Endpoint[CreateTransferRequest, Transfer]{
+	Method: http.MethodPost, Path: "/api/v1/transfers", Scope: ScopeAdmin, Status: http.StatusCreated,
+}
+
+// CreateTransferRequest holds the parameters of [CreateTransfer].
+type CreateTransferRequest struct{ WriteOptions }
+
+// GetTransfer returns the progress of an upload or an export.
+var GetTransfer = Endpoint[TransferRequest, Transfer]{
+	Method: http.MethodGet, Path: "/api/v1/transfers/{id}", Scope: ScopeAdmin, Errors: []Code{NotFound},
+}
+
+// TransferRequest identifies a transfer.
+type TransferRequest struct {
+	ID string `path:"id" json:"-"`
+}
+
+// DeleteTransfer deletes an upload or an export before it expires.
+var DeleteTransfer = Endpoint[DeleteTransferRequest, Transfer]{
+	Method: http.MethodDelete, Path: "/api/v1/transfers/{id}", Scope: ScopeAdmin, Errors: []Code{NotFound},
+}
+
+// DeleteTransferRequest identifies the transfer to delete.
+type DeleteTransferRequest struct {
+	WriteOptions
+	ID string `path:"id" json:"-"`
+}
+
+// PutTransferContent appends the body to an upload. Send the whole file with
+// complete=true, or send it in parts. The size of every part but the last must be
+// a multiple of 917504 bytes. After a failure, get the transfer and continue from
+// its size_bytes.
+var PutTransferContent = RawEndpoint{
+	Method: http.MethodPut, Path: "/api/v1/transfers/{id}/content", Scope: ScopeAdmin,
+	RequestContentType: "application/octet-stream", ContentType: "application/json",
+	Params: PutTransferRequest{}, Response: Transfer{}, Errors: []Code{NotFound, Conflict, InvalidState, TooLarge},
+}
+
+// PutTransferRequest positions a part of an upload.
+type PutTransferRequest struct {
+	ID string `path:"id" json:"-"`
+	// Position of the part in the unencrypted file, in bytes. The request fails
+	// with conflict unless it equals the transfer's size_bytes.
+	Offset int64 `query:"offset" json:"-"`
+	// Whether this is the last part, which may be empty.
+	Complete bool `query:"complete" json:"-"`
+}
+
+// GetTransferContent downloads a complete export, decrypted. The ETag is
+// `"sha256:<hex>"`. Downloads are audited.
+var GetTransferContent = RawEndpoint{
+	Method: http.MethodGet, Path: "/api/v1/transfers/{id}/content", Scope: ScopeAdmin,
+	ContentType: "application/octet-stream", Params: GetFileRequest{}, Ranges: true,
+	Errors: []Code{NotFound, InvalidState},
+}
+
+// GetUpload returns the progress of an upload that the server expects from the
+// calling node. Other nodes get not_found.
+var GetUpload = Endpoint[TransferRequest, Transfer]{
+	Method: http.MethodGet, Path: "/agent/v1/transfers/{id}", Errors: []Code{NotFound},
+}
+
+// PutUploadChunk appends one chunk, encrypted with age, to an upload that the
+// server expects from the calling node. See PROTOCOL.md, "Transfers".
+var PutUploadChunk = RawEndpoint{
+	Method: http.MethodPut, Path: "/agent/v1/transfers/{id}/content",
+	RequestContentType: "application/octet-stream", ContentType: "application/json",
+	Params: PutTransferRequest{}, Response: Transfer{}, Errors: []Code{NotFound, Conflict, InvalidState, TooLarge},
+}
+
+// GetDownload returns the ciphertext of a transfer that a command has granted to
+// the calling node. Other nodes get not_found. Agents must verify the content
+// against the digest in the signed command. See PROTOCOL.md, "Transfers".
+var GetDownload = RawEndpoint{
+	Method: http.MethodGet, Path: "/agent/v1/transfers/{id}/content", ContentType: "application/octet-stream",
+	Params: GetFileRequest{}, Ranges: true, Errors: []Code{NotFound},
+}
+
+// Download identifies an encrypted file for a node to fetch. Its key is in
 // [CommandSecrets.FileKeys], under the transfer ID.
 type Download struct {
 	TransferID string `json:"transfer_id"`

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -21,12 +22,51 @@ func Backup(ctx context.Context, cfg Config, w io.Writer, passphrase string) (m 
 	if err != nil {
 		return m, err
 	}
-	source := backup.Source{
+	m, err = backupSource(cfg, st).Write(ctx, w, passphrase)
+	return m, errors.Join(err, st.Close())
+}
+
+func backupSource(cfg Config, st *store.Store) backup.Source {
+	return backup.Source{
 		Store: st, Blobs: blob.Dir(cfg.DataDir), Dir: cfg.DataDir, SecretKeyPath: cfg.SecretKeyFile,
 		Version: cfg.Version, Clock: cfg.Clock,
 	}
-	m, err = source.Write(ctx, w, passphrase)
-	return m, errors.Join(err, st.Close())
+}
+
+// OpenStoredBackup opens a backup of the server in cfg's backup storage, for use
+// with [Restore]. name is a file name or [api.LatestBackup]. It returns the file
+// name and the content, or [api.NotFound]. The data directory need not exist.
+func OpenStoredBackup(ctx context.Context, cfg Config, name string) (string, io.ReadCloser, error) {
+	storage, err := cfg.openBackupStorage()
+	if err != nil {
+		return "", nil, err
+	}
+	return backup.OpenStored(ctx, storage, name)
+}
+
+// openBackupStorage validates the storage settings. It does no I/O on the storage,
+// so an outage cannot prevent the server from starting.
+func (c Config) openBackupStorage() (blob.Bucket, error) {
+	if strings.Contains(c.BackupStorage, "://") {
+		return blob.NewS3(c.BackupStorage, c.S3Endpoint, c.S3Region)
+	}
+	if c.S3Endpoint != "" || c.S3Region != "" {
+		return nil, api.Errorf(api.Invalid, "--s3-endpoint and --s3-region require --backup-storage s3://BUCKET")
+	}
+	dataDir, err := filepath.Abs(c.DataDir)
+	if err != nil {
+		return nil, err
+	}
+	defaultDir := filepath.Join(dataDir, backup.StorageDir)
+	dir, err := filepath.Abs(cmp.Or(c.BackupStorage, defaultDir))
+	if err != nil {
+		return nil, err
+	}
+	if api.PathContains(dataDir, dir) && !api.PathContains(defaultDir, dir) {
+		return nil, api.Errorf(api.Invalid, "backup storage %s is in the data directory, where a restore would "+
+			"move it aside; use %s or a directory elsewhere", dir, defaultDir)
+	}
+	return blob.DirBucket(dir), nil
 }
 
 // RestoreOptions configures [Restore]. The zero value restores an unencrypted

@@ -24,6 +24,17 @@ type Config struct {
 	// SecretKeyFile is the path of the key that encrypts secrets in the
 	// database. The default is a file in DataDir.
 	SecretKeyFile string
+	// BackupStorage holds off-node backup copies and scheduled backups of the
+	// server. It is a directory or s3://BUCKET/PREFIX. The default is a directory
+	// in DataDir.
+	BackupStorage string
+	// S3Endpoint is the URL of an S3-compatible service. The default is Amazon S3.
+	S3Endpoint string
+	// S3Region is the region of the bucket. By default it is detected.
+	S3Region string
+	// MaxTransferSize limits each dump and backup copy that is sent to the server,
+	// in bytes. The default is 256 GiB.
+	MaxTransferSize int64
 
 	// AgentURL is the URL at which nodes reach the agent API. The default is
 	// https://localhost:8443.

@@ -65,6 +65,7 @@ func (s *Server) Run(ctx context.Context, listeners Listeners) error {
 	wg.Go(func() { s.svc.Controller.Run(ctx, s.cfg.Intervals.Sweep) })
 	wg.Go(func() { s.svc.Databases.Run(ctx, s.cfg.Intervals.Sweep) })
 	wg.Go(func() { s.svc.Notifier.Run(ctx) })
+	wg.Go(func() { s.svc.Transfers.Run(ctx) })
 	s.startJobs(ctx, &wg)
 
 	var err error

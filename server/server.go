@@ -89,6 +89,10 @@ func recoverDataDir(ctx context.Context, cfg Config) error {
 }
 
 func open(ctx context.Context, cfg Config, certificate *pki.ExternalCertificate) (*Server, error) {
+	storage, err := cfg.openBackupStorage()
+	if err != nil {
+		return nil, err
+	}
 	st, authority, err := openStoreAndKeys(ctx, cfg)
 	if err != nil {
 		return nil, err
@@ -108,6 +112,10 @@ func open(ctx context.Context, cfg Config, certificate *pki.ExternalCertificate)
 		Authority:           authority,
 		Vault:               v,
 		Blobs:               blobs,
+		BackupStorage:       storage,
+		ServerBackup:        backupSource(cfg, st),
+		TransferDir:         filepath.Join(cfg.DataDir, "transfers"),
+		MaxTransferSize:     cfg.MaxTransferSize,
 		Clock:               cfg.Clock,
 		Log:                 cfg.Log,
 		Tracer:              s.tracer,

@@ -101,6 +101,14 @@ func Upload[Res any](
 	return result, decodeResponse(resp, data, &result)
 }
 
+// Put is like [Upload] for a body that is in memory. params must have the same type
+// as e.Params.
+func Put[Res any](ctx context.Context, c *Client, e api.RawEndpoint, params any, data []byte) (Res, error) {
+	var header http.Header
+	e.Path, header = e.Encode(params)
+	return Upload[Res](ctx, c, e, header, bytes.NewReader(data), int64(len(data)))
+}
+
 func newRequest[Req, Res any](
 	ctx context.Context, c *Client, e api.Endpoint[Req, Res], req Req,
 ) (*http.Request, error) {

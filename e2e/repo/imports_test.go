@@ -18,7 +18,7 @@ var layers = map[string][][]string{
 		{"store", "stream", "trace", "metric", "pki", "nudge", "blob", "compose", "plan", "scheduler"},
 		{"event", "audit", "idempotency", "volume", "fleetpause"},
 		{"auth", "vault", "rest"},
-		{"presence", "file", "image", "signin", "notify"},
+		{"presence", "file", "transfer", "image", "signin", "notify"},
 		{"node", "backuprecord", "dbrecord"},
 		{"command", "nodeconfig", "access", "secret"},
 		{"revision", "rollout", "operation"},
@@ -37,7 +37,7 @@ var layers = map[string][][]string{
 	},
 	"agent": {
 		{"workload", "disk", "redact", "hostinfo", "link", "localapi", "boltfile", "state", "retry", "upstream"},
-		{"archive", "journal", "desired", "file", "loop", "netconf", "sqldump"},
+		{"archive", "journal", "desired", "file", "transfer", "loop", "netconf", "sqldump"},
 		{"docker", "process", "mount", "dispatch", "probe"},
 		{"plan", "caddy"},
 		{"app", "access", "secret", "logs", "status", "ingress"},
@@ -66,8 +66,9 @@ var packageImporters = map[string][]string{
 	"api/client": append([]string{
 		"agent/internal/doctor", "agent/internal/enroll", "agent/internal/retry", "agent/internal/nudge",
 		"agent/internal/link", "agent/internal/localapi", "agent/internal/probe", "server/internal/conformance",
-		"server/internal/console",
+		"server/internal/console", "agent/internal/file", "agent/internal/transfer",
 	}, cliPackages...),
+	"internal/agechunk":    {"server/internal/transfer", "agent/internal/transfer"},
 	"internal/cmdline":     cliPackages,
 	"internal/durable":     {"..."},
 	"internal/fault":       {"..."},
@@ -79,7 +80,9 @@ var packageImporters = map[string][]string{
 // moduleImporters lists who may import each third-party module. Confining a
 // module to few packages keeps it replaceable.
 var moduleImporters = map[string][]string{
-	"filippo.io/age":                         {"server/internal/backup", "server/internal/file", "agent/internal/file"},
+	"filippo.io/age": {
+		"internal/agechunk", "server/internal/backup", "server/internal/file", "agent/internal/file",
+	},
 	"github.com/chromedp":                    {"e2e/harness/browser"},
 	"github.com/containerd/errdefs":          {"agent/internal/docker"},
 	"github.com/coreos/go-oidc/v3":           {"server/internal/signin"},
@@ -90,6 +93,7 @@ var moduleImporters = map[string][]string{
 	"github.com/google/go-containerregistry": {"server/internal/image", "e2e/app", "e2e/security"},
 	"github.com/google/uuid":                 {"server/internal/store"},
 	"github.com/jackc/pgx/v5":                {"server/internal/store", "agent/internal/sqldump", "agent/internal/postgres"},
+	"github.com/minio/minio-go/v7":           {"server/internal/blob"},
 	"github.com/moby/moby":                   {"agent/internal/docker"},
 	"github.com/moby/patternmatcher":         {"server/internal/cli/pack"},
 	"github.com/nicholas-fedor/shoutrrr":     {"server/internal/notify"},

@@ -9,12 +9,12 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
 	"sync"
 
 	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/api/client"
 )
 
 // Client downloads files from the server. It does not verify their content;
@@ -63,7 +63,7 @@ func (c *Client) check(resp *http.Response, id string, offset int64, prevETag st
 	if offset > 0 && prevETag != "" && etag != prevETag {
 		return 0, api.Errorf(api.NotFound, "file %s changed during the download: deploy again", id)
 	}
-	start, err := responseOffset(resp)
+	start, err := client.ResponseOffset(resp)
 	switch {
 	case err != nil:
 		return 0, err
@@ -72,22 +72,6 @@ func (c *Client) check(resp *http.Response, id string, offset int64, prevETag st
 	}
 	c.setETag(id, etag)
 	return offset - start, nil
-}
-
-// responseOffset returns the file offset of the first byte of the response
-// body.
-func responseOffset(resp *http.Response) (int64, error) {
-	if resp.StatusCode == http.StatusOK {
-		return 0, nil
-	}
-	contentRange := resp.Header.Get("Content-Range")
-	spec, ok := strings.CutPrefix(contentRange, "bytes ")
-	first, _, dash := strings.Cut(spec, "-")
-	start, err := strconv.ParseInt(first, 10, 64)
-	if !ok || !dash || err != nil || start < 0 {
-		return 0, fmt.Errorf("partial response has invalid Content-Range %q", contentRange)
-	}
-	return start, nil
 }
 
 func (c *Client) lastETag(id string) string {

@@ -245,6 +245,16 @@ func (l *Link) listen(
 	return opened, err
 }
 
+// Put sends data to endpoint e and returns the response, with the same errors as
+// [Call]. params must have the same type as e.Params. The caller sets the timeout.
+func Put[Res any](ctx context.Context, l *Link, e api.RawEndpoint, params any, data []byte) (Res, error) {
+	l.mu.Lock()
+	c := l.client
+	l.mu.Unlock()
+	res, err := client.Put[Res](ctx, c, e, params, data)
+	return res, explainClosedConn(err)
+}
+
 // downloadIdleTimeout is how long a download may stall before it is aborted.
 const downloadIdleTimeout = time.Minute
 

@@ -113,9 +113,11 @@ func (r *lazyGzipReader) Read(b []byte) (n int, err error) {
 func isSignatureExempt(path string, resp *http.Response) bool {
 	mediaType, _, err := mime.ParseMediaType(resp.Header.Get("Content-Type"))
 	files, _, _ := strings.Cut(api.GetFile.Path, "{")
+	transfers, _, _ := strings.Cut(api.GetDownload.Path, "{")
 	streamPath := strings.HasSuffix(path, api.Stream.Path) || strings.HasSuffix(path, api.ProbeStream.Path)
 	isEvents := mediaType == api.Stream.ContentType && streamPath
-	isFile := mediaType == api.GetFile.ContentType && strings.Contains(path, files)
+	isFile := mediaType == api.GetFile.ContentType &&
+		(strings.Contains(path, files) || strings.Contains(path, transfers))
 	return err == nil && resp.StatusCode < 300 && (isEvents || isFile)
 }
 

@@ -52,6 +52,7 @@ var routineEndpoints = []api.AnyEndpoint{
 	api.SendCommand, api.CancelCommand, api.AbandonCommand,
 	api.CreateBatch, api.ResumeBatch, api.CancelBatch,
 	api.CreateDatabase, api.StartDatabase, api.StopDatabase,
+	api.CreateTransfer, api.DeleteTransfer, api.PutTransferContent, api.GetTransferContent,
 	api.TestAlertChannel,
 	api.CreateSignInLink, api.RevokeSession, // a restore ends all sessions
 }

@@ -20,9 +20,12 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// unpackError reports a failure to unpack a backup as either a full disk or a
-// corrupt backup.
+// unpackError reports a failure to unpack a backup as a storage outage, a full
+// disk or a corrupt backup.
 func unpackError(cause error) error {
+	if errors.Is(cause, api.Unavailable) {
+		return cause
+	}
 	if store.IsDiskFull(cause) {
 		return api.Errorf(api.StorageFull,
 			"not enough disk space to unpack the backup; nothing was changed").WithCause(cause)

@@ -25,6 +25,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/notify"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/transfer"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
@@ -168,6 +169,9 @@ func (t Target) prepare(ctx context.Context, stagingDir string, m Manifest) (tim
 			return err
 		}
 		if err := notify.DiscardAfterRestore(tx); err != nil {
+			return err
+		}
+		if err := transfer.DiscardAfterRestore(tx); err != nil {
 			return err
 		}
 		if err := fleetpause.Set(tx); err != nil {

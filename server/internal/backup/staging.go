@@ -23,6 +23,9 @@ const (
 	committedDir     = ".restore-committed"  // existing files are being archived
 	installingDir    = ".restore-installing" // new files are being moved into place
 
+	// verifyDirPrefix starts the name of the directory of a test restore.
+	verifyDirPrefix = ".verify-"
+
 	// PreviousDirPrefix starts the name of the directory that preserves the
 	// files a restore replaced.
 	PreviousDirPrefix = "before-restore-"
@@ -31,7 +34,7 @@ const (
 // isPreserved reports whether a restore leaves the named directory entry alone.
 func isPreserved(name string) bool {
 	return name == store.DirLockFile || name == DatabaseFile+store.LockSuffix || name == "lost+found" ||
-		strings.HasPrefix(name, PreviousDirPrefix) || strings.HasPrefix(name, ".restore-")
+		name == StorageDir || strings.HasPrefix(name, PreviousDirPrefix) || strings.HasPrefix(name, ".restore-")
 }
 
 // existingFiles lists the entries of dir that a restore would replace.
@@ -63,6 +66,9 @@ func Interrupted(dir string) (bool, error) {
 func Recover(dir string, hasTimeline func(timeline string) (bool, error)) error {
 	if err := os.RemoveAll(filepath.Join(dir, unpackingDir)); err != nil {
 		return fmt.Errorf("discard incomplete restore: %w", err)
+	}
+	if err := removeGlob(dir, verifyDirPrefix+"*"); err != nil {
+		return fmt.Errorf("discard incomplete test restore: %w", err)
 	}
 	matches, err := glob(dir, pendingDirPrefix+"*")
 	if err != nil {
@@ -173,7 +179,7 @@ func glob(dir, pattern string) ([]string, error) {
 func removeGlob(dir, pattern string) error {
 	matches, err := glob(dir, pattern)
 	for _, path := range matches {
-		err = errors.Join(err, os.Remove(path))
+		err = errors.Join(err, os.RemoveAll(path))
 	}
 	return err
 }

@@ -25,6 +25,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
+// tempPrefix marks files that the next server start removes after a crash.
+const tempPrefix = ".tmp-"
+
 // Source is the server to back up. It may be running.
 type Source struct {
 	Store         *store.Store
@@ -163,7 +166,7 @@ func (s Source) collect(ctx context.Context) (m Manifest, entries []entry, openF
 // snapshot copies the database to a temporary file and unlinks it, so the copy
 // does not outlive the process.
 func (s Source) snapshot(ctx context.Context, m *Manifest, read func(*store.Tx) error) (*os.File, error) {
-	temp, err := os.CreateTemp(s.Dir, ".tmp-") // if killed before the unlink, the next server start removes it
+	temp, err := os.CreateTemp(s.Dir, tempPrefix)
 	if err != nil {
 		return nil, fmt.Errorf("create snapshot file: %w", err)
 	}

@@ -1,6 +1,8 @@
 // Package blob stores bulk data, addressed by its SHA-256 digest. It holds only
 // content: the package that owns a namespace records in the database which blobs
 // exist and why, and deletes those that it no longer needs.
+//
+// It also provides [Bucket], which stores backups by name in a directory or in S3.
 package blob
 
 import (

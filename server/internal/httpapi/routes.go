@@ -65,6 +65,9 @@ func (s *Server) AgentHandler() http.Handler {
 		rest.Bind(r, api.PostLog, s.svc.Logs.Post)
 		rest.BindRaw(r, api.GetFile, s.getFile)
 		rest.BindRaw(r, api.HeadFile, s.getFile)
+		rest.Bind(r, api.GetUpload, s.svc.Transfers.GetUpload)
+		rest.BindRaw(r, api.PutUploadChunk, putTransfer(s.svc.Transfers.PutChunk))
+		rest.BindRaw(r, api.GetDownload, s.getDownload)
 	}, s.requireNode(0), s.agentHeaders(false), s.requireSession, requireApproved)
 	return r
 }
@@ -133,6 +136,7 @@ func (s *Server) OperatorHandler() http.Handler {
 		s.bindDatabaseRoutes(r)
 		s.bindAlertRoutes(r)
 		s.bindIngressRoutes(r)
+		s.bindTransferRoutes(r)
 		rest.BindRaw(r, api.PutFile, s.putFile)
 		rest.BindList(r, api.ListFiles, s.svc.Files.List)
 		rest.Bind(r, api.DeleteFile, s.svc.Files.Delete)

@@ -1,6 +1,7 @@
 package rest
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -31,7 +32,8 @@ func (u uploadReader) Read(p []byte) (int, error) {
 // any time as long as it makes progress.
 //
 // If it returns an error, it has not written a response. The error is
-// [api.RangeUnsatisfiable] if the byte range is malformed or out of bounds.
+// [api.RangeUnsatisfiable] if the byte range is malformed or out of bounds, or
+// that of the first read from content. A later failure truncates the response.
 func ServeContent(w http.ResponseWriter, r *http.Request, etag string, size int64, content io.ReadSeeker) error {
 	// The protocol has no 412 or multipart responses. RFC 9110, section 14.2,
 	// requires ignoring Range on HEAD requests and for unknown units.
@@ -50,39 +52,63 @@ func ServeContent(w http.ResponseWriter, r *http.Request, etag string, size int6
 	h.Set("Content-Type", "application/octet-stream")
 	h.Set("Accept-Ranges", "bytes")
 	h.Set("ETag", etag)
-	out := &downloadWriter{ResponseWriter: w}
-	http.ServeContent(out, r, "", time.Time{}, content)
-	if out.errorStatus == 0 {
+	in, out := &errReader{ReadSeeker: content}, &downloadWriter{ResponseWriter: w}
+	http.ServeContent(out, r, "", time.Time{}, in)
+	if out.started {
+		return nil
+	}
+	if in.err == nil && out.status < http.StatusBadRequest {
+		w.WriteHeader(out.status) // there is no body
 		return nil
 	}
 	h.Set("Cache-Control", "no-store, no-transform")
-	if out.errorStatus != http.StatusRequestedRangeNotSatisfiable {
+	for _, name := range []string{"Content-Length", "Content-Range", "Content-Disposition", "ETag"} {
+		h.Del(name)
+	}
+	if in.err != nil {
+		return in.err
+	}
+	if out.status != http.StatusRequestedRangeNotSatisfiable {
 		return fmt.Errorf("serve content: %s", strings.TrimSpace(out.errorBody.String()))
 	}
 	h.Set("Content-Range", fmt.Sprintf("bytes */%d", size))
 	return api.Errorf(api.RangeUnsatisfiable, "invalid Range for a file of %d bytes", size)
 }
 
-// downloadWriter extends the deadline before each write. It captures net/http's
-// plain-text errors so that they can be replaced with JSON.
+// errReader records read errors, which [http.ServeContent] ignores.
+type errReader struct {
+	io.ReadSeeker
+	err error
+}
+
+func (r *errReader) Read(p []byte) (int, error) {
+	n, err := r.ReadSeeker.Read(p)
+	if err != nil && !errors.Is(err, io.EOF) {
+		r.err = err
+	}
+	return n, err
+}
+
+// downloadWriter extends the deadline before each write. It withholds the status
+// until there is content to send, and captures net/http's plain-text errors, so
+// that failures can be reported as JSON.
 type downloadWriter struct {
 	http.ResponseWriter
-	errorStatus int
-	errorBody   strings.Builder
+	status    int
+	started   bool
+	errorBody strings.Builder
 }
 
-func (w *downloadWriter) WriteHeader(status int) {
-	if status >= http.StatusBadRequest {
-		w.errorStatus = status
-		return
-	}
-	w.ResponseWriter.WriteHeader(status)
-}
+func (w *downloadWriter) WriteHeader(status int) { w.status = status }
 
 func (w *downloadWriter) Write(p []byte) (int, error) {
-	if w.errorStatus != 0 {
+	if w.status >= http.StatusBadRequest {
 		return w.errorBody.Write(p)
 	}
 	extendWriteDeadline(w.ResponseWriter)
+	if !w.started {
+		w.started = true
+		w.ResponseWriter.WriteHeader(w.status)
+	}
 	return w.ResponseWriter.Write(p)
 }

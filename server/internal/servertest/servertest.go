@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/backup"
 	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -72,12 +73,14 @@ func EachDBSynctest(t *testing.T, fn func(*testing.T, *Fleet)) {
 func New(t *testing.T, url string) *Fleet {
 	t.Helper()
 	clock := &Clock{now: time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC)}
-	authority, err := pki.Open(t.TempDir(), clock.Now, nil)
+	dir := t.TempDir()
+	keyFile := filepath.Join(dir, backup.SecretKeyFile)
+	authority, err := pki.Open(dir, clock.Now, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	st := storetest.Open(t, url, clock.Now)
-	v, err := vault.Open(t.Context(), st, filepath.Join(t.TempDir(), "secret.key"))
+	v, err := vault.Open(t.Context(), st, keyFile)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,6 +93,9 @@ func New(t *testing.T, url string) *Fleet {
 		Authority:           authority,
 		Vault:               v,
 		Blobs:               blobs,
+		BackupStorage:       blob.DirBucket(filepath.Join(dir, backup.StorageDir)),
+		ServerBackup:        backup.Source{Store: st, Blobs: blobs, Dir: dir, SecretKeyPath: keyFile, Clock: clock.Now},
+		TransferDir:         filepath.Join(dir, "transfers"),
 		Clock:               clock.Now,
 		Log:                 slog.New(slog.DiscardHandler),
 		AuditCheckpointFile: filepath.Join(t.TempDir(), "checkpoint"),

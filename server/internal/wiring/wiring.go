@@ -15,6 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/app"
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/backup"
 	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
@@ -40,6 +41,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/signin"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/trace"
+	"github.com/beckon-fleet/beckon/server/internal/transfer"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
@@ -54,6 +56,11 @@ type Config struct {
 	Log       *slog.Logger
 	Tracer    *trace.Tracer   // nil disables tracing
 	Stopping  <-chan struct{} // closed at shutdown to end log and event streams; may be nil
+
+	BackupStorage   blob.Bucket
+	ServerBackup    backup.Source // what a backup of the server contains
+	TransferDir     string        // holds uploads and exports; created on first use
+	MaxTransferSize int64         // in bytes; 0 means transfer.DefaultMaxSize
 
 	MaxFileSize         int64 // in bytes; 0 means api.MaxFile
 	AuditCheckpointFile string
@@ -82,6 +89,9 @@ type Services struct {
 	Events      *event.Service
 	Audit       *audit.Service
 	Idempotency *idempotency.Service
+
+	Transfers     *transfer.Service
+	ServerBackups *backup.Storage
 
 	Presence   *presence.Tracker
 	Nodes      *node.Service
@@ -120,6 +130,12 @@ func New(cfg Config) (*Services, error) {
 		Store: st, Operators: s.Operators, Audit: s.Audit, Clock: cfg.Clock, Log: cfg.Log,
 		PublicURL: cfg.PublicURL, OIDC: cfg.OIDC,
 	})
+
+	s.Transfers = transfer.New(transfer.Config{
+		Store: st, Vault: cfg.Vault, Storage: cfg.BackupStorage, Dir: cfg.TransferDir,
+		MaxSize: cfg.MaxTransferSize, Log: cfg.Log,
+	})
+	s.ServerBackups = backup.NewStorage(cfg.BackupStorage, cfg.ServerBackup, cfg.Vault)
 
 	s.Presence = presence.New(st, hub.Streams, cfg.Clock, cfg.HeartbeatInterval, cfg.Protocol)
 	s.Nodes = node.New(st, authority, s.Presence, cfg.AllowSigned)

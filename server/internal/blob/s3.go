@@ -1,0 +1,139 @@
+package blob
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+const (
+	minPartSize = 16 << 20
+	maxParts    = 10_000 // per object, a limit of S3
+
+	// An upload is abandoned if it takes longer than putTimeout plus the time that
+	// it needs at minPutRate.
+	putTimeout = 5 * time.Minute
+	minPutRate = 64 << 10 // bytes per second
+)
+
+// S3 is a [Bucket] in Amazon S3 or a compatible service.
+type S3 struct {
+	client         *minio.Client
+	bucket, prefix string
+}
+
+// NewS3 returns the bucket at location, which has the form s3://BUCKET[/PREFIX].
+// endpoint defaults to Amazon S3, and an empty region is detected. Credentials come
+// from the AWS_* variables, the AWS credentials file or the machine's IAM role.
+//
+// It sends no requests. It returns [api.Invalid] if a setting is malformed.
+func NewS3(location, endpoint, region string) (*S3, error) {
+	rest, ok := strings.CutPrefix(location, "s3://")
+	bucket, prefix, _ := strings.Cut(rest, "/")
+	if !ok || s3utils.CheckValidBucketName(bucket) != nil { // not quoted: it may contain credentials
+		return nil, api.Errorf(api.Invalid, "invalid backup storage: use a directory or s3://BUCKET/PREFIX")
+	}
+	u, err := url.Parse(strings.TrimSuffix(cmp.Or(endpoint, "https://s3.amazonaws.com"), "/"))
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.String() != u.Scheme+"://"+u.Host {
+		return nil, api.Errorf(api.Invalid,
+			"invalid S3 endpoint: use a URL without a path or credentials (example: https://s3.example.com)")
+	}
+	client, err := minio.New(u.Host, &minio.Options{
+		Secure: u.Scheme == "https", Region: region, MaxRetries: 3,
+		Creds: credentials.NewChainCredentials([]credentials.Provider{
+			&credentials.EnvAWS{}, &credentials.FileAWSCredentials{},
+			&credentials.IAM{Client: &http.Client{Timeout: 5 * time.Second}},
+		}),
+	})
+	if err != nil {
+		return nil, api.Errorf(api.Invalid, "invalid S3 endpoint: %v", err)
+	}
+	return &S3{client: client, bucket: bucket, prefix: strings.Trim(path.Clean("/"+prefix), "/")}, nil
+}
+
+func (s *S3) key(name string) string { return path.Join(s.prefix, name) }
+
+// String implements [Bucket].
+func (s *S3) String() string { return "s3://" + path.Join(s.bucket, s.prefix) }
+
+// Put implements [Bucket]. Parts are streamed from content, not buffered.
+func (s *S3) Put(ctx context.Context, name string, content io.ReaderAt, size int64) error {
+	ctx, cancel := context.WithTimeout(ctx, putTimeout+time.Duration(size/minPutRate)*time.Second)
+	defer cancel()
+	if size > minPartSize {
+		// Parts that a crash left behind cost money. Not every policy allows this.
+		_ = s.client.RemoveIncompleteUpload(ctx, s.bucket, s.key(name))
+	}
+	_, err := s.client.PutObject(ctx, s.bucket, s.key(name), io.NewSectionReader(content, 0, size), size,
+		minio.PutObjectOptions{PartSize: uint64(max(minPartSize, size/maxParts+1)), NumThreads: 2})
+	return s3Error(err)
+}
+
+// Get implements [Bucket].
+func (s *S3) Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
+	var options minio.GetObjectOptions
+	if err := options.SetRange(offset, offset+length-1); err != nil {
+		return nil, err
+	}
+	body, info, _, err := minio.Core{Client: s.client}.GetObject(ctx, s.bucket, s.key(name), options)
+	switch code := minio.ToErrorResponse(err).Code; {
+	case code == "NoSuchKey", code == "InvalidRange":
+		return nil, fmt.Errorf("%w: %s: %w", ErrCorrupt, name, err)
+	case err != nil:
+		return nil, s3Error(err)
+	case info.Size >= 0 && info.Size < length:
+		body.Close()
+		return nil, fmt.Errorf("%w: %s is truncated", ErrCorrupt, name)
+	}
+	return body, nil
+}
+
+// Delete implements [Bucket].
+func (s *S3) Delete(ctx context.Context, name string) error {
+	err := s.client.RemoveObject(ctx, s.bucket, s.key(name), minio.RemoveObjectOptions{})
+	if minio.ToErrorResponse(err).Code == "NoSuchKey" {
+		return nil
+	}
+	return s3Error(err)
+}
+
+// List implements [Bucket].
+func (s *S3) List(ctx context.Context, dir string) (objects []Object, err error) {
+	for o := range s.client.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.key(dir) + "/"}) {
+		if o.Err != nil {
+			return nil, s3Error(o.Err)
+		}
+		if !strings.HasSuffix(o.Key, "/") {
+			objects = append(objects, Object{dir + "/" + path.Base(o.Key), o.Size})
+		}
+	}
+	if ctx.Err() != nil { // the listing may be incomplete
+		return nil, ctx.Err()
+	}
+	slices.SortFunc(objects, func(a, b Object) int { return cmp.Compare(a.Name, b.Name) })
+	return objects, nil
+}
+
+// s3Error adds a remedy to the errors that a wrong setting causes.
+func s3Error(err error) error {
+	switch response := minio.ToErrorResponse(err); {
+	case response.Code == "NoSuchBucket":
+		return fmt.Errorf("%w (create the bucket or correct --backup-storage)", err)
+	case response.StatusCode == http.StatusForbidden:
+		return fmt.Errorf("%w (check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and the bucket policy)", err)
+	}
+	return err
+}

@@ -1,0 +1,342 @@
+package transfer
+
+import (
+	"bytes"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/internal/agechunk"
+	"github.com/beckon-fleet/beckon/server/internal/blob"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/vault"
+)
+
+// A copy in backup storage consists of copies/ID.data and copies/ID.manifest. The
+// manifest is written last and deleted first.
+const (
+	copiesDir       = "copies"
+	manifestSuffix  = ".manifest"
+	manifestPurpose = "transfer manifest"
+	maxManifestSize = 1 << 20
+)
+
+func dataName(id string) string     { return copiesDir + "/" + id + ".data" }
+func manifestName(id string) string { return copiesDir + "/" + id + manifestSuffix }
+
+const (
+	sweepInterval = 10 * time.Second
+	retryDelay    = time.Minute // after backup storage fails
+)
+
+// manifest lets a restored server use a copy that its database lacks. It is
+// encrypted with [vault.Vault.Encrypt], so only the same cluster can read it.
+type manifest struct {
+	ID               string `json:"id"`
+	SizeBytes        int64  `json:"size_bytes"`
+	SHA256           string `json:"sha256"`
+	CiphertextSHA256 string `json:"ciphertext_sha256"`
+	Key              string `json:"key"`
+	Metadata         string `json:"metadata"` // base64
+}
+
+func (s *Service) storageError(err error) error {
+	return api.Errorf(api.Unavailable, "backup storage %s failed: %v", s.cfg.Storage, err).WithCause(err)
+}
+
+func (s *Service) notify() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Run calls [Service.Sweep] after changes and periodically, until ctx is done.
+func (s *Service) Run(ctx context.Context) {
+	tick := time.NewTicker(sweepInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		case <-s.wake:
+		}
+		if err := s.Sweep(ctx); err != nil && ctx.Err() == nil {
+			s.cfg.Log.Error("failed to store or delete transfers; will retry", "err", err)
+		}
+	}
+}
+
+// Sweep removes deleted and expired transfers and moves retained copies to backup
+// storage. It touches only objects that the database has a record of. Calls must
+// not overlap.
+func (s *Service) Sweep(ctx context.Context) error {
+	var due []record
+	var paused time.Time
+	err := s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
+		if paused, err = fleetpause.Since(tx); err != nil {
+			return err
+		}
+		due, err = list(tx, `
+			WHERE retry_at <= $1 AND (deleted OR expires_at BETWEEN 1 AND $1 OR expires_at = 0 AND NOT in_storage)`,
+			tx.Now.UnixMilli())
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	for _, r := range due {
+		if !r.Retained {
+			err = errors.Join(err, s.remove(ctx, r))
+		}
+	}
+	// After one failure the other copies wait too, because each attempt can be slow.
+	var failure error
+	for _, r := range due {
+		switch {
+		case !r.Retained, r.deleted && !paused.IsZero():
+			continue
+		case errors.Is(failure, api.Unavailable):
+		case r.deleted:
+			failure = s.remove(ctx, r)
+			err = errors.Join(err, failure)
+		default:
+			failure = s.moveToStorage(ctx, r)
+			err = errors.Join(err, failure)
+		}
+		if failure != nil && ctx.Err() == nil {
+			err = errors.Join(err, s.postpone(ctx, r.ID, failure))
+		}
+	}
+	return err
+}
+
+func (s *Service) postpone(ctx context.Context, id string, failure error) error {
+	message := failure.Error()
+	if e, ok := errors.AsType[*api.Error](failure); ok {
+		message = e.Detail
+	}
+	return s.cfg.Store.Update(ctx, func(tx *store.Tx) error {
+		_, err := tx.Exec(`UPDATE transfers SET storage_error = $2, retry_at = $3 WHERE id = $1`,
+			id, strings.ToValidUTF8(message, "?"), tx.Now.Add(retryDelay).UnixMilli())
+		return err
+	})
+}
+
+// moveToStorage stores a retained copy and its manifest, and removes its staging
+// file. If that file is lost, it deletes the transfer so that its owner notices.
+func (s *Service) moveToStorage(ctx context.Context, r record) error {
+	var encrypted []byte
+	err := s.cfg.Store.View(ctx, func(tx *store.Tx) error {
+		key, err := s.key(tx, r)
+		if err != nil {
+			return err
+		}
+		data, err := json.Marshal(manifest{r.ID, r.SizeBytes, r.SHA256, r.ciphertextSHA256, key.String(), r.metadata})
+		if err == nil {
+			encrypted, err = s.cfg.Vault.Encrypt(tx, manifestPurpose, data)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	size := agechunk.CiphertextSize(r.SizeBytes)
+	if info, err := os.Stat(s.stagingPath(r.ID)); errors.Is(err, os.ErrNotExist) || err == nil && info.Size() != size {
+		s.cfg.Log.Error("discarding a backup copy whose staging file is missing or truncated", "transfer", r.ID)
+		return s.cfg.Store.Update(ctx, func(tx *store.Tx) error { return s.Delete(tx, r.ID) })
+	}
+	f, err := os.Open(s.stagingPath(r.ID))
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if err = s.cfg.Storage.Put(ctx, dataName(r.ID), f, size); err == nil {
+		err = s.cfg.Storage.Put(ctx, manifestName(r.ID), bytes.NewReader(encrypted), int64(len(encrypted)))
+	}
+	if err != nil {
+		return s.storageError(err)
+	}
+	err = s.cfg.Store.Update(ctx, func(tx *store.Tx) error {
+		_, err := tx.Exec(`UPDATE transfers SET in_storage = TRUE, storage_error = '' WHERE id = $1`, r.ID)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return os.Remove(f.Name()) // after a crash, it is removed with the copy
+}
+
+// remove removes a deleted or expired transfer, unless an export still reads its
+// content.
+func (s *Service) remove(ctx context.Context, r record) error {
+	var removable bool
+	err := s.cfg.Store.Update(ctx, func(tx *store.Tx) (err error) {
+		// Check again, in case it was retained or exported just before it expired.
+		removable, err = tx.ExecAffected(`
+			UPDATE transfers SET deleted = TRUE
+			WHERE id = $1 AND (deleted OR expires_at > 0) AND NOT EXISTS (
+				SELECT 1 FROM transfers e WHERE e.content_id = $1 AND e.id <> $1 AND NOT e.deleted)`, r.ID)
+		return err
+	})
+	if err != nil || !removable {
+		return err
+	}
+	if r.Retained {
+		for _, name := range []string{manifestName(r.ID), dataName(r.ID)} {
+			if err := s.cfg.Storage.Delete(ctx, name); err != nil {
+				return s.storageError(err)
+			}
+		}
+	}
+	defer s.lock(r.ID)()
+	if err := os.RemoveAll(s.stagingPath(r.ID)); err != nil {
+		return err
+	}
+	return s.cfg.Store.Update(ctx, func(tx *store.Tx) error { return deleteRecord(tx, r.ID) })
+}
+
+// StoredCopy is a copy in backup storage that the database has no record of.
+type StoredCopy struct {
+	ID       string
+	Metadata []byte // as passed to [Service.Retain]
+	manifest manifest
+}
+
+// Scan compares backup storage with the database. It returns this cluster's
+// unknown copies, such as those made after the backup that the server was restored
+// from, and the IDs of stored copies that are missing or have the wrong size. It
+// changes nothing, and returns [api.Unavailable] if backup storage fails.
+func (s *Service) Scan(ctx context.Context) (unknown []StoredCopy, missing []string, err error) {
+	// Read the records before and after listing, so that a copy that is stored or
+	// deleted meanwhile is not reported.
+	before, err := allRecords(ctx, s.cfg.Store)
+	if err != nil {
+		return nil, nil, err
+	}
+	sizes, err := listCopies(ctx, s.cfg.Storage)
+	if err != nil {
+		return nil, nil, s.storageError(err)
+	}
+	after, err := allRecords(ctx, s.cfg.Store)
+	if err != nil {
+		return nil, nil, err
+	}
+	missing = findMissing(before, after, sizes)
+	for name, size := range sizes {
+		id, isManifest := strings.CutSuffix(path.Base(name), manifestSuffix)
+		if !isManifest || before[id].ID != "" || after[id].ID != "" || size == 0 || size > maxManifestSize {
+			continue
+		}
+		found, err := s.readManifest(ctx, name, size)
+		switch {
+		case errors.Is(err, vault.ErrDecrypt), errors.Is(err, blob.ErrCorrupt): // not this cluster's, or deleted
+		case err != nil:
+			return nil, nil, err
+		case found.ID == id && sizes[dataName(id)] == agechunk.CiphertextSize(found.manifest.SizeBytes):
+			unknown = append(unknown, found)
+		}
+	}
+	slices.SortFunc(unknown, func(a, b StoredCopy) int { return strings.Compare(a.ID, b.ID) })
+	return unknown, missing, nil
+}
+
+// CheckStorage returns the number of copies that should be in storage and the IDs
+// of those that are missing or have the wrong size. It contacts storage only if
+// there are any copies.
+func CheckStorage(ctx context.Context, st *store.Store, storage blob.Bucket) (total int, missing []string, err error) {
+	before, err := allRecords(ctx, st)
+	for _, r := range before {
+		if r.Stored && !r.deleted {
+			total++
+		}
+	}
+	if err != nil || total == 0 {
+		return 0, nil, err
+	}
+	sizes, err := listCopies(ctx, storage)
+	if err != nil {
+		return total, nil, err
+	}
+	after, err := allRecords(ctx, st)
+	return total, findMissing(before, after, sizes), err
+}
+
+func allRecords(ctx context.Context, st *store.Store) (byID map[string]record, err error) {
+	err = st.View(ctx, func(tx *store.Tx) error {
+		records, err := list(tx, `WHERE purpose = $1`, Copy)
+		byID = make(map[string]record, len(records))
+		for _, r := range records {
+			byID[r.ID] = r
+		}
+		return err
+	})
+	return byID, err
+}
+
+// listCopies returns the sizes of the objects that make up copies, by name.
+func listCopies(ctx context.Context, storage blob.Bucket) (map[string]int64, error) {
+	objects, err := storage.List(ctx, copiesDir)
+	sizes := make(map[string]int64, len(objects))
+	for _, o := range objects {
+		sizes[o.Name] = o.Size
+	}
+	return sizes, err
+}
+
+func findMissing(before, after map[string]record, sizes map[string]int64) (missing []string) {
+	for id, r := range after {
+		if before[id].Stored && !r.deleted && sizes[dataName(id)] != agechunk.CiphertextSize(r.SizeBytes) {
+			missing = append(missing, id)
+		}
+	}
+	slices.Sort(missing)
+	return missing
+}
+
+func (s *Service) readManifest(ctx context.Context, name string, size int64) (c StoredCopy, err error) {
+	encrypted, err := blob.ReadRange(ctx, s.cfg.Storage, name, 0, size)
+	if err != nil {
+		return c, s.storageError(err)
+	}
+	err = s.cfg.Store.View(ctx, func(tx *store.Tx) error {
+		data, err := s.cfg.Vault.Decrypt(tx, manifestPurpose, encrypted)
+		if err != nil {
+			return err
+		}
+		return json.Unmarshal(data, &c.manifest)
+	})
+	if err != nil {
+		return c, fmt.Errorf("read %s: %w", name, err)
+	}
+	c.ID = c.manifest.ID
+	c.Metadata, err = base64.StdEncoding.DecodeString(c.manifest.Metadata)
+	return c, err
+}
+
+// Adopt records a copy that [Service.Scan] found, as retained and stored. It is
+// idempotent.
+func (s *Service) Adopt(tx *store.Tx, c StoredCopy) error {
+	m := c.manifest
+	if known, err := list(tx, `WHERE id = $1`, m.ID); err != nil || len(known) > 0 {
+		return err
+	}
+	if err := s.cfg.Vault.Put(tx, keyID(m.ID), []byte(m.Key)); err != nil {
+		return err
+	}
+	t := api.Transfer{ID: m.ID, SizeBytes: m.SizeBytes, SHA256: m.SHA256}
+	return insert(tx, record{
+		Info:      Info{Transfer: t, Purpose: Copy, Retained: true, Stored: true},
+		contentID: m.ID, ciphertextSHA256: m.CiphertextSHA256, metadata: m.Metadata,
+	})
+}
