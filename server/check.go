@@ -15,6 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/transfer"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
@@ -30,7 +31,7 @@ const (
 )
 
 // CheckResult reports the state of one component: keys, database, secrets,
-// files or audit.
+// files, backups (only if there are off-node copies) or audit.
 type CheckResult struct {
 	Component string      `json:"component"`
 	Status    CheckStatus `json:"status"`
@@ -65,6 +66,7 @@ func Check(ctx context.Context, cfg Config) (results []CheckResult, err error) {
 	}
 	results = append(results, CheckResult{"database", CheckOK, "integrity check passed; schema is current"})
 	results = append(results, checkSecrets(ctx, cfg, st), checkFiles(ctx, cfg, st))
+	results = append(results, checkBackupStorage(ctx, cfg, st)...)
 	if keysErr == nil {
 		results = append(results, checkAudit(ctx, cfg, st, authority))
 	}
@@ -128,4 +130,26 @@ func checkFiles(ctx context.Context, cfg Config, st *store.Store) CheckResult {
 		}
 	}
 	return CheckResult{"files", CheckOK, fmt.Sprintf("uploads verified: %d", intact)}
+}
+
+// checkBackupStorage checks that the off-node copies, if any, exist and have the
+// right size. It does not read them, because they can be very large.
+func checkBackupStorage(ctx context.Context, cfg Config, st *store.Store) []CheckResult {
+	storage, err := cfg.openBackupStorage()
+	if err != nil {
+		return []CheckResult{failed("backups", err)}
+	}
+	result := CheckResult{Component: "backups", Status: CheckWarning}
+	switch total, missing, err := transfer.CheckStorage(ctx, st, storage); {
+	case err != nil:
+		result.Detail = fmt.Sprintf("cannot check backup storage %s: %v", storage, err)
+	case total == 0:
+		return nil
+	case len(missing) > 0:
+		result.Detail = fmt.Sprintf("off-node copies missing or truncated in %s: %d of %d; "+
+			"pass the server's --backup-storage, or take new backups", storage, len(missing), total)
+	default:
+		result.Status, result.Detail = CheckOK, fmt.Sprintf("off-node copies present in %s: %d", storage, total)
+	}
+	return []CheckResult{result}
 }

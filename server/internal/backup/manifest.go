@@ -33,10 +33,11 @@ type Manifest struct {
 	At      time.Time `json:"at"`      // all writes committed before this time are included
 	CA      string    `json:"ca_sha256"`
 	store.Contents
-	SHA256         map[string]string   `json:"sha256"`            // hex hash of each entry, by name
-	DamagedUploads []string            `json:"damaged,omitempty"` // IDs of uploads omitted as corrupt or missing
-	DeletedUploads []string            `json:"removed,omitempty"` // IDs of uploads deleted during the backup
-	Audit          api.AuditCheckpoint `json:"audit"`             // latest audit entry included
+	SHA256         map[string]string   `json:"sha256"`                   // hex hash of each entry, by name
+	DamagedUploads []string            `json:"damaged,omitempty"`        // IDs of uploads omitted as corrupt or missing
+	DeletedUploads []string            `json:"removed,omitempty"`        // IDs of uploads deleted during the backup
+	OmittedCopies  int                 `json:"omitted_copies,omitempty"` // off-node copies of which only the key is included
+	Audit          api.AuditCheckpoint `json:"audit"`                    // latest audit entry included
 }
 
 // crashPoint names a place where tests can kill the process. See package fault.

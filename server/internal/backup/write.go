@@ -22,6 +22,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/transfer"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
@@ -124,6 +125,9 @@ func (s Source) collect(ctx context.Context) (m Manifest, entries []entry, openF
 			return err
 		}
 		if secretKeys, _, err = vault.Verify(tx, s.SecretKeyPath); err != nil {
+			return err
+		}
+		if m.OmittedCopies, err = transfer.CountStored(tx); err != nil {
 			return err
 		}
 		m.Audit, _, err = audit.LastEntry(tx)

@@ -5,10 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -45,8 +44,11 @@ func restoreCommand() *urfave.Command {
 		Usage:     "Restore the server from a backup",
 		Description: `Run this on the server host with the server stopped. The restore is atomic: if it
 is interrupted, either the old or the restored data is intact. A SQLite backup can
-be restored to PostgreSQL and vice versa. Use "-" as FILE to read from stdin.`,
-		Flags: append(dataFlags(), passphraseFlag(),
+be restored to PostgreSQL and vice versa. Use "-" as FILE to read from stdin.
+
+To restore a scheduled backup from backup storage, use "latest" as FILE, or its name or
+ID together with --backup-storage. This requires --passphrase-file.`,
+		Flags: append(slices.Concat(dataFlags(), storageFlags()), passphraseFlag(),
 			&urfave.BoolFlag{
 				Name:  "replace",
 				Usage: "Replace existing data, which is moved aside rather than deleted",
@@ -68,7 +70,7 @@ func checkCommand() *urfave.Command {
 		Usage: "Check the integrity of the server's data",
 		Description: `Run this on the server host. The server can keep running. The exit code is 1 if any
 check fails.`,
-		Flags:  dataFlags(),
+		Flags:  slices.Concat(dataFlags(), storageFlags()),
 		Action: localAction(checkServer),
 	}
 }
@@ -154,6 +156,10 @@ func (inv *invocation) printBackupSummary(result backupResult) {
 	for _, id := range result.DamagedUploads {
 		inv.infof("Skipped corrupt file %s. Upload the same archive again to repair it.", id)
 	}
+	if result.OmittedCopies > 0 {
+		inv.infof("The backup contains the keys of %s, but not the data, which stays in backup storage.",
+			pluralize(result.OmittedCopies, "off-node backup"))
+	}
 	if !result.Encrypted {
 		inv.infof("The backup is not encrypted and grants full control of the cluster. " +
 			"Store it securely or use --passphrase-file.")
@@ -170,18 +176,11 @@ func restoreBackup(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	var r io.Reader = inv.App.Reader
-	if path := inv.Args().First(); path != "-" {
-		file, err := os.Open(path)
-		if errors.Is(err, fs.ErrNotExist) {
-			return cmdline.Usagef("file %s does not exist", path)
-		}
-		if err != nil {
-			return err
-		}
-		defer file.Close()
-		r = file
+	r, err := inv.openServerBackup(ctx, passphrase != "")
+	if err != nil {
+		return err
 	}
+	defer r.Close()
 	res, err := server.Restore(ctx, maintenanceConfig(inv.Context), r, server.RestoreOptions{
 		Passphrase: passphrase, Replace: inv.Bool("replace"), AuditFile: inv.String("audit"),
 	})
@@ -204,6 +203,10 @@ func (inv *invocation) printRestoreSummary(res backup.RestoreResult) error {
 	}
 	if res.PreviousSchema != "" {
 		inv.infof("The previous database tables were moved to schema %s.", res.PreviousSchema)
+	}
+	if m.OmittedCopies > 0 {
+		inv.infof("The backup does not contain the data of %s. Start the server with the same backup storage.",
+			pluralize(m.OmittedCopies, "off-node backup"))
 	}
 	switch res.Keys {
 	case backup.KeysRetained:

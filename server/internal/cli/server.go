@@ -33,7 +33,7 @@ If --agent-listen and --operator-listen are the same, connections to the host na
 --agent-url reach the agent API, and all others reach the operator API.
 
 The environment variable of a repeatable flag takes a comma-separated list.`,
-		Flags:       withEnvVars(slices.Concat(dataFlags(), serverFlags(), consoleFlags())),
+		Flags:       withEnvVars(slices.Concat(dataFlags(), serverFlags(), storageFlags(), transferFlags(), consoleFlags())),
 		Action:      runServer,
 		Subcommands: []*urfave.Command{serverTokenCommand()},
 	}
@@ -155,6 +155,9 @@ func maintenanceConfig(c *urfave.Context) server.Config {
 		DataDir:       c.String("data"),
 		Database:      c.String("database"),
 		SecretKeyFile: c.String("secret-key-file"),
+		BackupStorage: c.String("backup-storage"),
+		S3Endpoint:    c.String("s3-endpoint"),
+		S3Region:      c.String("s3-region"),
 		Version:       version.String(),
 		Log:           slog.New(slog.DiscardHandler),
 	}
@@ -203,6 +206,10 @@ func runServer(c *urfave.Context) error {
 	if err != nil {
 		return err
 	}
+	maxTransferSize, err := parseSize(c.String("max-transfer-size"))
+	if err != nil {
+		return cmdline.Usagef("--max-transfer-size: invalid size %q (example: 500GiB)", c.String("max-transfer-size"))
+	}
 	log := slog.New(slog.NewTextHandler(c.App.ErrWriter, nil))
 	listeners, err := listen(c)
 	if err != nil {
@@ -225,6 +232,10 @@ func runServer(c *urfave.Context) error {
 		AllowSigned:     c.Bool("allow-signed"),
 		NoResolveImages: c.Bool("no-resolve-images"),
 		SecretKeyFile:   c.String("secret-key-file"),
+		BackupStorage:   c.String("backup-storage"),
+		S3Endpoint:      c.String("s3-endpoint"),
+		S3Region:        c.String("s3-region"),
+		MaxTransferSize: maxTransferSize,
 		TrustedProxies:  trusted,
 		OTLPEndpoint:    c.String("otlp-endpoint"),
 		RescheduleAfter: c.Duration("reschedule-after"),

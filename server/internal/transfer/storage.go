@@ -251,6 +251,12 @@ func (s *Service) Scan(ctx context.Context) (unknown []StoredCopy, missing []str
 	return unknown, missing, nil
 }
 
+// CountStored returns the number of copies in backup storage.
+func CountStored(tx *store.Tx) (n int, err error) {
+	err = tx.QueryRow(`SELECT COUNT(*) FROM transfers WHERE in_storage AND NOT deleted`).Scan(&n)
+	return n, err
+}
+
 // CheckStorage returns the number of copies that should be in storage and the IDs
 // of those that are missing or have the wrong size. It contacts storage only if
 // there are any copies.
