@@ -14,6 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/access"
 	"github.com/beckon-fleet/beckon/agent/internal/desired"
 	"github.com/beckon-fleet/beckon/agent/internal/dispatch"
+	"github.com/beckon-fleet/beckon/agent/internal/isolation"
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
 	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/localapi"
@@ -34,6 +35,7 @@ type Agent struct {
 	appStore   *desired.Store
 	link       *link.Link
 	dispatcher *dispatch.Dispatcher
+	isolation  *isolation.Manager
 
 	tasks         []task // started immediately
 	approvedTasks []task // started once the node is approved
@@ -122,6 +124,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	err := tasks.wait()
 	a.dispatcher.Wait()
+	a.isolation.Close()
 
 	if errors.Is(err, api.NodeRevoked) {
 		return errors.Join(err, a.dir.Revoke(a.node.ID()), access.RemoveCachedGrants(a.publicDir),

@@ -35,6 +35,10 @@ type Config struct {
 	Tier *int
 	// Docker is the Docker socket URL, such as unix:///var/run/docker.sock.
 	Docker string
+	// Databases lets the node offer managed databases. The agent then installs
+	// firewall rules and runs its own binary, which must be beckon-agent, in
+	// probe containers.
+	Databases bool
 
 	// Proxy is the URL of a forward proxy, or "none". It defaults to HTTPS_PROXY and
 	// then to the value used to join.

@@ -18,6 +18,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/file"
 	"github.com/beckon-fleet/beckon/agent/internal/heartbeat"
 	"github.com/beckon-fleet/beckon/agent/internal/ingress"
+	"github.com/beckon-fleet/beckon/agent/internal/isolation"
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
 	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/localapi"
@@ -51,6 +52,7 @@ type services struct {
 	resultReady loop.Signal
 	events      *report.Events
 	dispatcher  *dispatch.Dispatcher
+	isolation   *isolation.Manager
 	workloads
 	secrets *secret.Service
 	ssh     *access.Service
@@ -96,6 +98,11 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 	}
 	routes := docsync.NewRoutesSyncer(docs, dir, proxy)
 
+	isolator, err := newIsolation(cfg, dir, id, tracker, trigger)
+	if err != nil {
+		return nil, err
+	}
+
 	// Command execution.
 	dispatcher := dispatch.New(dispatch.Config{
 		Node: id.NodeID, Keys: node, Tier: node, Journal: j,
@@ -124,7 +131,7 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 	return wireLoops(cfg, network, services{
 		dir: dir, publicDir: publicDir, node: node, journal: j, link: l,
 		jitter: jitter, tracker: tracker, trigger: trigger, runner: runner,
-		resultReady: resultReady, events: events, dispatcher: dispatcher,
+		resultReady: resultReady, events: events, dispatcher: dispatcher, isolation: isolator,
 		workloads: w, secrets: secrets, ssh: ssh, appLogs: appLogs, ingress: proxy, docs: docs, routes: routes,
 	})
 }
@@ -219,14 +226,14 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 
 	a := &Agent{
 		dir: s.dir, publicDir: s.publicDir, node: s.node, journal: s.journal, link: s.link, dispatcher: s.dispatcher,
-		cfg: cfg, appStore: s.appStore,
+		cfg: cfg, appStore: s.appStore, isolation: s.isolation,
 		tasks: []task{
 			heartbeats, watcher, fetcher, sampler, s.apps, s.ingress,
 			processWatchdog{s.processes, log},
 			enroll.NewApprovalReminder(s.node, log),
 		},
 		approvedTasks: []task{
-			results, reporter, leases, secretsSyncer, accessSyncer, s.routes,
+			results, reporter, leases, secretsSyncer, accessSyncer, s.routes, s.isolation,
 			ingress.NewReporter(s.ingress, s.link, s.runner),
 			secret.NewUploader(s.secrets, s.link, s.runner, resync),
 			access.NewUploader(s.ssh, s.link, s.runner, resync),

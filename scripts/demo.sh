@@ -150,7 +150,7 @@ start_agent() {
 		die "cannot create a join token"
 	log "joining this machine as node $node"
 	read -ra words <<<"$line"
-	PATH=$root/bin:$ingress_tools:$PATH setsid "${words[@]}" --state "$dir/agent" >"$dir/agent.log" 2>&1 </dev/null &
+	BECKON_NO_DATABASES=1 PATH=$root/bin:$ingress_tools:$PATH setsid "${words[@]}" --state "$dir/agent" >"$dir/agent.log" 2>&1 </dev/null &
 	agent=$!
 	wait_for 30 online || die "the node did not come online"
 	node_id=$(bin/beckon node show "$node" -o json | jq -r .id)

@@ -41,7 +41,7 @@ var layers = map[string][][]string{
 		{"docker", "process", "mount", "dispatch", "probe"},
 		{"plan", "caddy"},
 		{"app", "access", "secret", "logs", "status", "ingress"},
-		{"enroll", "metrics", "report"},
+		{"enroll", "metrics", "report", "isolation"},
 		{"docsync"},
 		{"command"},
 		{"nudge"},

@@ -30,6 +30,7 @@ identity in its state directory, which must persist across restarts.`,
 			leaveCommand(),
 			authorizedKeysCommand(),
 			superviseCommand(),
+			probeCommand(),
 			cmdline.CompletionCommand(),
 		},
 	}
@@ -49,6 +50,13 @@ func dockerFlag() urfave.Flag {
 		Name:        "docker",
 		Usage:       "Docker daemon socket `URL`",
 		DefaultText: "$DOCKER_HOST or unix:///var/run/docker.sock",
+	}
+}
+
+func noDatabasesFlag() urfave.Flag {
+	return &urfave.BoolFlag{
+		Name: "no-databases", EnvVars: []string{"BECKON_NO_DATABASES"},
+		Usage: "Do not offer managed databases, which need firewall rules and an isolation self-check",
 	}
 }
 
@@ -91,6 +99,7 @@ func agentConfig(c *urfave.Context) agent.Config {
 	return agent.Config{
 		StateDir:         c.String("state"),
 		Docker:           c.String("docker"),
+		Databases:        !c.Bool("no-databases"),
 		Transport:        c.String("transport"),
 		Version:          version.String(),
 		Proxy:            c.String("proxy"),

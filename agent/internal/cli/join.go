@@ -55,7 +55,7 @@ command once with --rejoin.
 				Name:  "rejoin",
 				Usage: "Discard the current identity and join as a new node",
 			},
-			stateFlag(), dockerFlag(), transportFlag(),
+			stateFlag(), dockerFlag(), transportFlag(), noDatabasesFlag(),
 		}, proxyFlags()...),
 		Action: join,
 	}
@@ -98,7 +98,7 @@ func join(c *urfave.Context) error {
 		return nil
 	}
 	if cmdline.IsTerminal(c.App.ErrWriter) {
-		printUnit(c.App.ErrWriter, c.String("state"))
+		printUnit(c.App.ErrWriter, c.String("state"), cfg.Databases)
 	}
 	return run(c)
 }
@@ -117,13 +117,17 @@ func parseLabels(pairs []string) (api.Labels, error) {
 
 // printUnit prints a systemd unit for the agent, which would otherwise exit
 // with the terminal. The unit needs no proxy flags because join saves them.
-func printUnit(w io.Writer, state string) {
+func printUnit(w io.Writer, state string, databases bool) {
 	binary, err := os.Executable()
 	if err != nil {
 		binary = "/usr/local/bin/beckon-agent"
 	}
 	if absolute, err := filepath.Abs(state); err == nil {
 		state = absolute
+	}
+	flags := "--state " + state
+	if !databases {
+		flags += " --no-databases"
 	}
 	fmt.Fprintf(w, `
 The agent is running in the foreground. To run it as a service, save this as
@@ -136,7 +140,7 @@ Wants=network-online.target
 After=network-online.target docker.service
 
 [Service]
-ExecStart=%s run --state %s
+ExecStart=%s run %s
 Restart=always
 RestartSec=5
 RestartPreventExitStatus=77
@@ -145,5 +149,5 @@ KillMode=process
 [Install]
 WantedBy=multi-user.target
 
-`, binary, state)
+`, binary, flags)
 }

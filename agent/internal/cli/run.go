@@ -20,7 +20,7 @@ anywhere else. Everything after CMD is passed to it unchanged:
 
   beckon-agent run --secret db psql -c 'SELECT 1'`,
 		Flags: append(proxyFlags(),
-			stateFlag(), dockerFlag(), transportFlag(),
+			stateFlag(), dockerFlag(), transportFlag(), noDatabasesFlag(),
 			&urfave.StringSliceFlag{
 				Name:  "secret",
 				Usage: "Pass the secret set `NAME` to CMD; later sets take precedence",

@@ -127,6 +127,7 @@ func (c *checker) newLink() *link.Link {
 // first failure. It reports whether the server authenticated the node.
 func (c *checker) run(ctx context.Context, l *link.Link) bool {
 	c.checkDocker(ctx)
+	c.checkIsolation()
 	c.pass("proxy", l.ProxyRoute())
 	if c.network.Link.Dial == nil && !c.checkFirstHop(ctx) {
 		return false

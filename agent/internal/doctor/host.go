@@ -9,6 +9,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/agent/internal/status"
 )
 
 // checkStateDir loads the identity, which supplies the default server and pins, and
@@ -69,4 +70,18 @@ func (c *checker) checkDocker(ctx context.Context) {
 		return
 	}
 	c.pass("docker", "version "+version)
+}
+
+// checkIsolation reports the result of the running agent's isolation self-check.
+// It reports nothing if no agent is running or managed databases are turned off.
+func (c *checker) checkIsolation() {
+	const check = "managed databases"
+	s, err := status.Read(c.cfg.StateDir, c.cfg.Log)
+	switch {
+	case err != nil || s.Isolation == nil || s.Isolation.Disabled:
+	case s.Isolation.Error != "":
+		c.warn(check, "unavailable: "+s.Isolation.Error, "")
+	default:
+		c.pass(check, "the isolation self-check passed")
+	}
 }

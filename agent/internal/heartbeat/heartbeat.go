@@ -162,6 +162,10 @@ func (s *Sender) buildRequest() (api.HeartbeatRequest, error) {
 		if h := req.Health.Ingress; h != nil && h.Ready {
 			req.Health.Features = []string{api.FeatureIngress, api.FeatureTrafficMetrics}
 		}
+		if req.Health.IsolationError = s.cfg.Status.Isolation().Error; req.Health.IsolationError == "" {
+			req.Health.Features = append(req.Health.Features,
+				api.FeatureNetworkIsolation, api.FeatureTenantIsolation, api.FeatureManagedDatabases)
+		}
 	}
 	return req, nil
 }

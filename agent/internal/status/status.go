@@ -58,6 +58,15 @@ type Status struct {
 	Proxy *api.Proxy `json:"proxy,omitempty"`
 	// Runtimes is the health of each runtime, by name.
 	Runtimes map[string]api.RuntimeHealth `json:"runtimes,omitempty"`
+	// Isolation reports whether the node offers managed databases.
+	Isolation *Isolation `json:"isolation,omitempty"`
+}
+
+// Isolation is the result of the isolation self-check. The zero value means that
+// it passed, so the node offers managed databases.
+type Isolation struct {
+	Disabled bool   `json:"disabled,omitempty"` // managed databases are turned off
+	Error    string `json:"error,omitempty"`    // why the node does not offer them
 }
 
 // Read returns the status of the node in stateDir, whether or not its agent is

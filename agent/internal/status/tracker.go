@@ -26,6 +26,7 @@ type Tracker struct {
 	mu        sync.Mutex
 	transport api.TransportStatus
 	runtimes  Runtimes
+	isolation Isolation
 
 	writeMu  sync.Mutex // held while writing the file
 	written  Status
@@ -41,7 +42,9 @@ type Runtimes struct {
 
 // NewTracker returns a Tracker that writes its status file to dir.
 func NewTracker(dir *state.Dir, l *link.Link, log *slog.Logger) *Tracker {
-	return &Tracker{dir: dir, link: l, log: log}
+	return &Tracker{
+		dir: dir, link: l, log: log, isolation: Isolation{Error: "the isolation self-check has not finished yet"},
+	}
 }
 
 // Transport returns how the agent is currently notified of new work.
@@ -76,6 +79,20 @@ func (t *Tracker) SetRuntimes(r Runtimes) {
 	t.runtimes = r
 }
 
+// Isolation returns the result of the last isolation self-check.
+func (t *Tracker) Isolation() Isolation {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.isolation
+}
+
+// SetIsolation records the result of an isolation self-check.
+func (t *Tracker) SetIsolation(i Isolation) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.isolation = i
+}
+
 // RecordHeartbeat updates the status file after a successful heartbeat.
 func (t *Tracker) RecordHeartbeat() { t.writeStatus(nil) }
 
@@ -105,6 +122,7 @@ func (t *Tracker) writeStatus(failure error) {
 		ProxyRoute:      t.link.ProxyRoute(),
 		Proxy:           t.link.InterceptingProxy(),
 		Runtimes:        t.Runtimes().Health,
+		Isolation:       new(t.Isolation()),
 	}
 	if failure != nil {
 		next.LastHeartbeatAt, next.LastFailure = t.written.LastHeartbeatAt, FormatError(failure)
@@ -125,6 +143,7 @@ func needsRewrite(prev, next Status) bool {
 		prev.ProxyRoute != next.ProxyRoute,
 		prev.LastFailure != next.LastFailure,
 		(prev.Proxy == nil) != (next.Proxy == nil),
+		prev.Isolation == nil || *prev.Isolation != *next.Isolation,
 		!maps.Equal(prev.Runtimes, next.Runtimes):
 		return true
 	case prev.LastHeartbeatAt == nil:

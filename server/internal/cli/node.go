@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -208,6 +209,12 @@ func nodeFields(inv *invocation, n api.Node) []field {
 		{"certificate expires", inv.timestamp(n.CertificateExpiresAt)},
 		{"created", inv.timestamp(&n.CreatedAt)},
 		{"joined", inv.timestamp(n.JoinedAt)},
+	}
+	switch h := n.Health; {
+	case h != nil && slices.Contains(h.Features, api.FeatureManagedDatabases):
+		fields = append(fields, field{"managed databases", "available"})
+	case h != nil && h.IsolationError != "":
+		fields = append(fields, field{"managed databases", "unavailable: " + h.IsolationError})
 	}
 	switch {
 	case n.Proxy != nil:

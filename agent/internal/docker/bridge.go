@@ -1,0 +1,47 @@
+package docker
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+)
+
+// BridgeNameOption is the driver option that names a network's host interface.
+const BridgeNameOption = "com.docker.network.bridge.name"
+
+// Bridge is a network of the bridge driver.
+type Bridge struct {
+	App       string
+	Network   string // name in the engine
+	Interface string // name on the engine's host
+}
+
+// Bridges returns the bridge networks that belong to the given namespace.
+func (d *Driver) Bridges(ctx context.Context, namespaceName string) (bridges []Bridge, err error) {
+	networks, err := d.listNetworks(ctx)
+	for _, n := range networks {
+		if n.Driver == "bridge" && (namespace{name: namespaceName}).owns("", n.Labels) {
+			bridges = append(bridges, Bridge{
+				App: n.Labels[labelApp], Network: n.Name,
+				Interface: cmp.Or(n.Options[BridgeNameOption], fmt.Sprintf("br-%.12s", n.ID)),
+			})
+		}
+	}
+	return bridges, err
+}
+
+// CheckHostBridges returns [Unsupported] unless the engine is of a kind that
+// creates Docker's bridges on the agent's machine.
+func (d *Driver) CheckHostBridges(ctx context.Context) error {
+	f, err := d.detectFeatures(ctx)
+	switch {
+	case err != nil:
+		return err
+	case f.podman:
+		return errorf(Unsupported, "Podman is not supported: use Docker Engine")
+	case !f.routable:
+		return errorf(Unsupported, "Docker Desktop, rootless Docker and remote engines are not supported: "+
+			"run Docker Engine as root on the agent's machine")
+	}
+	return nil
+}
