@@ -19,6 +19,8 @@ func TestEveryCrashPointIsTested(t *testing.T) {
 	tested := slices.Concat(commandCrashPoints, batchCrashPoints, controllerCrashPoints)
 	// See TestKillMatrixCoversReconciler in e2e/app and TestAgentKillsDropNoRequests in e2e/ingress.
 	coveredElsewhere := append(repofile.ReconcilerCrashPoints(t), repofile.CrashPoints(t, "agent/internal/ingress")...)
+	// See TestVolumeCommandsSurviveAgentKills in e2e/database.
+	coveredElsewhere = append(coveredElsewhere, repofile.CrashPoints(t, "agent/internal/volumebackup")...)
 	for _, name := range coveredElsewhere {
 		tested = append(tested, crashPoint{"agent", name})
 	}

@@ -38,8 +38,8 @@ var layers = map[string][][]string{
 	"agent": {
 		{"workload", "disk", "redact", "hostinfo", "link", "localapi", "boltfile", "state", "retry", "upstream"},
 		{"archive", "journal", "desired", "file", "transfer", "loop", "netconf", "sqldump"},
-		{"docker", "process", "mount", "dispatch", "probe"},
-		{"plan", "caddy"},
+		{"docker", "process", "mount", "dispatch", "probe", "volumetar"},
+		{"plan", "caddy", "volumebackup"},
 		{"app", "access", "secret", "logs", "status", "ingress"},
 		{"enroll", "metrics", "report", "isolation"},
 		{"docsync"},
@@ -114,7 +114,7 @@ var moduleImporters = map[string][]string{
 	"golang.org/x/crypto":      {"api/seal", "server/internal/access", "e2e/security"},
 	"golang.org/x/sys": {
 		"agent/internal/hostinfo", "agent/internal/process", "agent/internal/localapi",
-		"agent/internal/disk", "agent/internal/mount", "e2e/harness/browser/launcher",
+		"agent/internal/disk", "agent/internal/mount", "agent/internal/volumetar", "e2e/harness/browser/launcher",
 	},
 	"gopkg.in/cenkalti/backoff.v1": {"agent/internal/link"}, // to disable reconnects in r3labs/sse
 	"modernc.org/sqlite":           {"server/internal/store", "e2e/bench"},

@@ -164,7 +164,7 @@ func (e *executor) plan() ([]plan.Step, error) {
 	}
 	e.w.recordOutcomes(observed, e.running)
 	e.w.updateTraffic(e.ctx, observed)
-	steps := plan.Plan(e.w.state(), observed)
+	steps := plan.Plan(e.w.plannedState(), observed)
 	e.w.publish(e.ctx, observed, steps)
 	return steps, nil
 }

@@ -128,7 +128,7 @@ func (w *worker) prepareStorage(ctx context.Context, slot desired.Slot) error {
 		return err
 	}
 	for _, key := range lost {
-		if mountsVolume(rev.Spec, slot.Service, key) || strings.HasPrefix(key, slot.Name()+":") {
+		if slotMountsVolume(rev.Spec, slot, key) {
 			return lostVolumeError(key)
 		}
 	}

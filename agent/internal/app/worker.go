@@ -35,9 +35,10 @@ type worker struct {
 	wakeup loop.Signal // restarts the background loop after a command
 
 	// lock is held while either a command or the background loop reconciles the
-	// app. It guards observer.
-	lock     chan struct{}
-	observer observer
+	// app. It guards observer and suspended.
+	lock      chan struct{}
+	observer  observer
+	suspended []string // names of slots; see Manager.Suspend
 
 	routing routing
 

@@ -50,8 +50,18 @@ type Store struct {
 // NewStore returns a Store for dir, which is created on first use. It deletes
 // partially written files, so no other Store may be using dir.
 func NewStore(dir string, transfers Transfers, clock func() time.Time) *Store {
-	_ = durable.RemoveTempFiles(dir) // they only waste space
-	return &Store{dir: dir, transfers: transfers, clock: clock}
+	s := &Store{dir: dir, transfers: transfers, clock: clock}
+	// Errors are ignored, because these files only waste space.
+	_ = durable.RemoveTempFiles(dir)
+	entries, _ := os.ReadDir(dir)
+	for _, entry := range entries {
+		if id, ok := strings.CutSuffix(entry.Name(), dataSuffix); ok {
+			if _, err := os.Lstat(s.path(id, manifestSuffix)); errors.Is(err, fs.ErrNotExist) {
+				_ = s.Delete(id)
+			}
+		}
+	}
+	return s
 }
 
 func (s *Store) path(id, suffix string) string { return filepath.Join(s.dir, id+suffix) }

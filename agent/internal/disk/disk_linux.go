@@ -20,3 +20,11 @@ func Sync(dir string) error {
 	}
 	return nil
 }
+
+// Exchange atomically swaps two files or directories on the same file system.
+func Exchange(a, b string) error {
+	if err := unix.Renameat2(unix.AT_FDCWD, a, unix.AT_FDCWD, b, unix.RENAME_EXCHANGE); err != nil {
+		return &os.LinkError{Op: "exchange", Old: a, New: b, Err: err}
+	}
+	return nil
+}

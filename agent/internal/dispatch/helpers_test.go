@@ -127,10 +127,31 @@ func (f *fixture) registerHandlers() {
 		func(context.Context, api.SyncRoutesPayload) (res api.SyncRoutesResult, err error) { return res, nil })
 	dispatch.Handle(d, api.Diagnostics,
 		func(context.Context, api.DiagnosticsPayload) (res api.Diagnosis, err error) { return res, nil })
+	handleAsNoOp(d, api.DBProvision)
+	handleAsNoOp(d, api.DBStop)
+	handleAsNoOp(d, api.DBRemove)
+	handleAsNoOp(d, api.DBBackup)
+	handleAsNoOp(d, api.DBRestore)
+	handleAsNoOp(d, api.DBVerify)
+	handleAsNoOp(d, api.DBImport)
+	handleAsNoOp(d, api.DBExport)
+	handleAsNoOp(d, api.UploadBackup)
+	handleAsNoOp(d, api.PruneBackups)
+	handleAsNoOp(d, api.VolumeBackup)
+	handleAsNoOp(d, api.VolumeRestore)
+	handleAsNoOp(d, api.VolumeVerify)
+	dispatch.Handle(d, api.DBPurge, func(ctx context.Context, p api.DBPayload) (res api.EmptyResult, err error) {
+		_, err = f.run(ctx, p.DatabaseID)
+		return res, err
+	})
 	dispatch.Handle(d, api.Remove, func(ctx context.Context, p api.RemovePayload) (res api.RemoveResult, err error) {
 		_, err = f.run(ctx, p.AppID)
 		return res, err
 	})
+}
+
+func handleAsNoOp[P api.Payload, R any](d *dispatch.Dispatcher, k api.Kind[P, R]) {
+	dispatch.Handle(d, k, func(context.Context, P) (res R, err error) { return res, nil })
 }
 
 func (f *fixture) run(ctx context.Context, app string) ([]string, error) {

@@ -166,15 +166,23 @@ func (d *Driver) volumeSizes(ctx context.Context) map[string]*int64 {
 // RemoveVolume deletes a volume that the agent created. It returns [NotFound]
 // if there is none, and [Conflict] if a container mounts it.
 func (d *Driver) RemoveVolume(ctx context.Context, app, key string) error {
+	name, err := d.findVolume(ctx, app, key)
+	if err == nil {
+		_, err = requestFor(ctx, d, (*client.Client).VolumeRemove, name, client.VolumeRemoveOptions{})
+	}
+	return err
+}
+
+// findVolume returns the engine's name for a volume that the agent created.
+func (d *Driver) findVolume(ctx context.Context, app, key string) (name string, err error) {
 	volumes, err := d.listVolumes(ctx)
 	if err != nil {
-		return err
+		return "", err
 	}
 	for _, v := range volumes {
 		if v.App == app && (v.Key == key || v.Key+"@"+v.Location == key) {
-			_, err := requestFor(ctx, d, (*client.Client).VolumeRemove, v.Location, client.VolumeRemoveOptions{})
-			return err
+			return v.Location, nil
 		}
 	}
-	return errorf(NotFound, "app %s has no volume %s", app, key)
+	return "", errorf(NotFound, "app %s has no volume %s", app, key)
 }

@@ -66,15 +66,15 @@ func (t externalTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return transport.RoundTrip(r)
 }
 
-// numericHost matches notations such as 2130706433 and 0x7f.1, which some proxies
-// accept as IP addresses.
-var numericHost = regexp.MustCompile(`(?i)(^|\.)(\d+|0x[0-9a-f]*)\.?$`)
+// disguisedHost matches hosts such as 2130706433, 0x7f.1 and app.localhost, which
+// some proxies map to a loopback address without using DNS.
+var disguisedHost = regexp.MustCompile(`(?i)(^|\.)(\d+|0x[0-9a-f]*|localhost)\.?$`)
 
 // checkHost checks a host that a proxy will resolve. It allows a name that the
 // node cannot resolve, because many proxied networks have no public DNS.
 func checkHost(ctx context.Context, host string) error {
 	addrs, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
-	if len(addrs) == 0 && numericHost.MatchString(host) {
+	if len(addrs) == 0 && disguisedHost.MatchString(host) {
 		return ErrForbiddenAddress
 	}
 	for _, addr := range addrs {

@@ -9,6 +9,7 @@
 //	content/ID/       an extracted upload, config or secret; immutable
 //	data/PATH         writable data, by project-relative path
 //	replaced/ID/PATH  backups of the files in data/ that a merge overwrote
+//	restore/          staging for a volume restore that is in progress
 //	sources.json      the paths in data/ that have been mounted
 //	base.json         the last uploaded version of each path in data/
 //
@@ -38,6 +39,7 @@ const (
 	contentDir  = "content"
 	dataDir     = "data"
 	replacedDir = "replaced"
+	restoreDir  = "restore"
 	sourcesFile = "sources.json"
 	baseFile    = "base.json"
 )

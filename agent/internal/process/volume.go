@@ -114,6 +114,27 @@ func (r *Runtime) Volumes(ctx context.Context, withSizes bool) (all []api.Volume
 	return all, nil
 }
 
+// VolumeFiles locates an app's data directory. It returns [workload.ErrNotFound]
+// if there is no such volume.
+func (r *Runtime) VolumeFiles(_ context.Context, app, key string) (files workload.VolumeFiles, err error) {
+	data := r.driver.dataDir(app)
+	if _, err := os.Lstat(data); key != DataVolume || !validName(app) || errors.Is(err, fs.ErrNotExist) {
+		return files, fmt.Errorf("volume %s: %w", key, workload.ErrNotFound)
+	}
+	return workload.VolumeFiles{
+		Path: data, StagingDir: filepath.Join(filepath.Dir(data), "restore"), Owner: new(workload.Owner(ownerOf(data))),
+	}, nil
+}
+
+// CreateVolume creates an app's data directory and allocates its user ID.
+func (r *Runtime) CreateVolume(_ context.Context, app, key string, _ api.VolumeSpec) error {
+	if key != DataVolume || !validName(app) {
+		return fmt.Errorf("volume %s: %w", key, workload.ErrNotFound)
+	}
+	_, err := r.driver.ensureData(app)
+	return err
+}
+
 // RemoveVolume deletes an app's data directory and releases its user ID. It
 // fails while the app has instances, and returns [workload.ErrNotFound] if
 // there is no such volume.

@@ -160,3 +160,21 @@ type Usage struct {
 	MemBytes int64
 	At       time.Time // when it was measured; zero means just now
 }
+
+// VolumeFiles tells where the files of a volume are on the node.
+type VolumeFiles struct {
+	// Path is the volume's directory or, if MayBeFile is set, its only file.
+	Path      string
+	MayBeFile bool
+	// StagingDir is a path on the same file system that is reserved for restores.
+	// No app can reach it. It need not exist, but its parent does.
+	StagingDir string
+	// Owner must own all of the files. It is nil if they can have any owner.
+	Owner *Owner
+	// MountedBy names the running containers that mount a Docker volume, including
+	// those that the agent did not create.
+	MountedBy []string
+}
+
+// Owner is a numeric Unix user and group.
+type Owner struct{ UID, GID int }
