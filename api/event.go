@@ -83,7 +83,7 @@ func EventKinds() []string {
 		"placement_add", "placement_update", "placement_move", "placement_remove", "fleet_resumed",
 		"operation_started", "operation_succeeded", "operation_failed", "operation_unknown",
 		"database_running", "database_stopped", "database_storage_full", "database_writable",
-		"database_adopted", "database_password_stale", "database_removed", "database_purged",
+		"database_adopted", "database_password_stale", "database_lost", "database_removed", "database_purged",
 		"orphan_found", "orphan_removed", "orphan_adopted",
 		"secret_stored", "secret_removed", "secret_read_denied", "secrets_rekeyed",
 		"access_granted", "access_revoked", "access_used",

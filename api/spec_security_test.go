@@ -15,7 +15,7 @@ import (
 // restrictive class.
 var fieldClasses = map[string]map[string]string{
 	"public": {
-		"services": `image archive.file_id archive.sha256 archive.size_bytes platform pull_policy secrets
+		"services": `image archive.file_id archive.sha256 archive.size_bytes platform pull_policy secrets databases
 			replicas job depends_on.condition depends_on.restart min_ready_s ready_timeout_s restart
 			max_restarts update_order stop_signal stop_grace_period_s node_env drain_timeout_s`,
 		"services.routes":    "host path strip_path port redirect tls certificate",

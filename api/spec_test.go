@@ -74,6 +74,8 @@ func TestValidateSpec(t *testing.T) {
 		{web(`"env": {"A=hunter2": ""}`), "services.web.env"},
 		{web(`"image": "a/../../containers"`), "services.web.image"},
 		{web(`"secrets": ["db", "db"]`), "duplicate"},
+		{web(`"databases": ["db", "db"]`), "duplicate"},
+		{web(`"databases": ["db"], "container": {"network_mode": "none"}`), "cannot be combined with network_mode"},
 		{web(`"depends_on": {"none": {}}`), `"none" is not defined`},
 		{web(`"depends_on": {"web": {}}`), "cycle: web -> web"},
 		{web(`"depends_on": {"My_db.1": {"condition": "x"}}`), "condition"},

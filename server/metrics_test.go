@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/dbrecord"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 	"github.com/prometheus/common/expfmt"
@@ -88,6 +89,16 @@ func (s *testServer) populateFleet() {
 		{"service": "shop", "state": "stopped"}, {"service": "canary", "state": "running"}]`)
 	s.execSQL(`INSERT INTO volumes VALUES ('vol_1', $1, 'shop', 'canary', '', 700, TRUE, FALSE, 1)`,
 		deployed.Items[0].NodeID)
+	err := s.store.Update(s.t.Context(), func(tx *store.Tx) error {
+		return dbrecord.Save(tx, dbrecord.Record{
+			ID: "db_1", DatabaseSpec: api.DatabaseSpec{Name: "orders"}, NodeID: deployed.Items[0].NodeID,
+			Running: true, ReportedAt: tx.Now.UnixMilli(),
+			Usage: api.DatabaseUsage{UsedBytes: new(int64(900)), Connections: new(3), ReadOnly: true},
+		})
+	})
+	if err != nil {
+		s.t.Fatal(err)
+	}
 	usage := `"deployment_id": "` + deployed.Items[0].ID + `", "cpu_cores": 0.5, "mem_bytes": 300, "restarts": 4`
 	heartbeat := func(client *http.Client, extraFields string) {
 		s.t.Helper()
@@ -173,6 +184,10 @@ func TestMetrics(t *testing.T) {
 			`beckon_app_instances_ready{app="shop",node="web",service="shop"}`:                     1,
 			`beckon_app_instances_desired{app="shop",node="web",service="shop"}`:                   2,
 			`beckon_app_volume_bytes{app="shop",node="web"}`:                                       700,
+			`beckon_database_state{database="orders",node="web",state="running"}`:                  1,
+			`beckon_database_used_bytes{database="orders"}`:                                        900,
+			`beckon_database_connections{database="orders"}`:                                       3,
+			`beckon_database_read_only{database="orders"}`:                                         1,
 			`beckon_routes{app="shop",state="active"}`:                                             1,
 			`beckon_route_certificate_expires_timestamp_seconds{host="shop.test",tls="acme"}`:      4102444800,
 			`beckon_ingress_requests_total{code="2xx",host="shop.test"}`:                           5,

@@ -27,6 +27,7 @@ func TestEveryMutatingRouteIsAudited(t *testing.T) {
 		m.checkAppRoutes(nodeID)
 		m.checkAdminRoutes()
 		m.checkPlanRoute()
+		m.checkDatabaseRoutes()
 		for _, e := range api.OperatorEndpoints {
 			if d := e.Describe(); d.Method != http.MethodGet && !m.covered[d.Method+" "+d.Path] {
 				t.Errorf("%s %s is not covered by this test", d.Method, d.Path)
@@ -106,6 +107,28 @@ func (m *mutationChecker) checkEnrollmentRoutes() {
 	m.wantAudited("POST "+api.Leave.Path, func() response {
 		return m.send(m.client(false, certificate), "POST", m.agentURL+api.Leave.Path, `{}`, nil)
 	})
+}
+
+func (m *mutationChecker) checkDatabaseRoutes() {
+	const password = "chosen-password"
+	agent := (&servertest.Fleet{Store: m.store, Services: m.svc}).JoinDatabaseNode(m.t, "postgres")
+	run := func(method, route, body string) {
+		id := m.checkRoute(method, route, "orders", body).ID
+		agent.Run(m.t, agent.Operation(m.t, id).CommandID, api.Result{Status: api.OutcomeSucceeded})
+	}
+	run("POST", "/databases", `{"name": "orders", "password": "`+password+`"}`)
+	run("POST", "/databases/{database}/rotate-password", `{"password": "`+password+`"}`)
+	run("PATCH", "/databases/{database}", `{"storage_bytes": 1073741824, "allowed_apps": ["shop"]}`)
+	run("POST", "/databases/{database}/stop", `{}`)
+	run("POST", "/databases/{database}/start", `{}`)
+	run("DELETE", "/databases/{database}", "")
+	for table, column := range map[string]string{
+		"audit": "summary", "events": "message", "commands": "payload", "idempotency_keys": "response",
+	} {
+		if agent.Count(m.t, "FROM "+table+" WHERE "+column+" LIKE $1", "%"+password+"%") > 0 {
+			m.t.Errorf("table %s contains a database password", table)
+		}
+	}
 }
 
 func (m *mutationChecker) checkCommandRoutes() {

@@ -63,6 +63,8 @@ var conversions = map[string]string{
 		{type: volume, target: /b}, {type: config, source: conf, target: /conf, read_only: true},
 		{type: secret, source: key, target: /run/secrets/k, mode: 256, read_only: true}]`,
 
+	`x-beckon: {databases: [orders, users]}`: `
+		databases: [orders, users]`,
 	`x-beckon: {secrets: [pay], readiness: {http: /up, port: $NUM}, min_ready: 5s, ready_timeout: 2m}`: `
 		secrets: [pay], readiness: {http: /up, port: 3}, min_ready_s: 5, ready_timeout_s: 120`,
 	`x-beckon: {routes: [{host: a$NUM.test, path: /a, strip_path: "true", port: $NUM}], drain_timeout: 0}`: `

@@ -14,6 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/backuprecord"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/dbrecord"
+	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/operation"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -224,7 +225,13 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteDatabaseRequest) (ap
 
 // markRemoved frees the database's name and starts the delay before its purge.
 func markRemoved(tx *store.Tx, r *dbrecord.Record) error {
-	r.RemovedAt = cmp.Or(r.RemovedAt, tx.Now.UnixMilli())
+	if r.RemovedAt != 0 {
+		return nil
+	}
+	r.RemovedAt = tx.Now.UnixMilli()
 	r.Running, r.PasswordStale, r.Usage, r.Message = false, false, api.DatabaseUsage{}, ""
-	return dbrecord.DeletePassword(tx, r.ID)
+	if err := dbrecord.DeletePassword(tx, r.ID); err != nil {
+		return err
+	}
+	return event.Record(tx, newEvent(*r, "database_removed", ""))
 }

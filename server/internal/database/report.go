@@ -97,13 +97,13 @@ func setStatus(tx *store.Tx, r *dbrecord.Record, running bool, status api.Databa
 func transitionEvent(before, after dbrecord.Record) (kind string) {
 	switch {
 	case before.Running && !after.Running:
-		return "database_down"
+		return "database_stopped"
 	case !after.Running:
 		return ""
 	case after.Usage.ReadOnly && !before.Usage.ReadOnly:
-		return "database_read_only"
+		return "database_storage_full"
 	case !before.Running:
-		return "database_up"
+		return "database_running"
 	case before.Usage.ReadOnly && !after.Usage.ReadOnly:
 		return "database_writable"
 	}
@@ -133,7 +133,7 @@ func (s *Service) resolveDivergence(tx *store.Tx, r *dbrecord.Record, status api
 		return err
 	}
 	return event.RecordStateChange(tx,
-		newEvent(*r, "database_diverged", "changed after the server's backup; it will get a new password"))
+		newEvent(*r, "database_password_stale", "changed after the server's backup; it will get a new password"))
 }
 
 // adopt records a database that was created after the backup that the server was

@@ -36,6 +36,9 @@ func collectApps(tx *store.Tx, snapshot *metric.Snapshot) error {
 	if err := collectRoutes(tx, snapshot); err != nil {
 		return err
 	}
+	if err := collectDatabases(tx, snapshot); err != nil {
+		return err
+	}
 	orphans, err := app.CountOrphans(tx)
 	snapshot.Add(metric.Orphans, float64(orphans))
 	return err

@@ -88,6 +88,22 @@ var (
 		"Used space on the file system that holds the agent's state directory.", "node")
 )
 
+// Metrics of managed databases, other than removed ones.
+var (
+	DatabaseState = gauge("beckon_database_state",
+		"Always 1, labeled with the node and state of the database.", "database", "node", "state")
+	DatabaseStorage = gauge("beckon_database_storage_bytes",
+		"Size at which the database becomes read-only.", "database")
+	DatabaseUsed = gauge("beckon_database_used_bytes",
+		"Size of the database when it was last measured.", "database")
+	DatabaseConnections = gauge("beckon_database_connections",
+		"Client connections to the running database.", "database")
+	DatabaseReadOnly = gauge("beckon_database_read_only",
+		"Whether the storage limit has disabled writes (1) or not (0).", "database")
+	DatabaseReported = gauge("beckon_database_reported_timestamp_seconds",
+		"Time at which the node last reported the database.", "database")
+)
+
 // Traffic metrics, summed across nodes.
 var (
 	IngressRequests = counter("beckon_ingress_requests_total",

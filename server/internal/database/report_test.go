@@ -1,0 +1,230 @@
+package database_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/operation"
+	"github.com/beckon-fleet/beckon/server/internal/servertest"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+func TestReportUpdatesStateAndUsage(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		full := f.status(api.DatabaseRunning)
+		full.Message = "storage is full"
+		full.DatabaseUsage = api.DatabaseUsage{UsedBytes: new(int64(500)), Connections: new(3), ReadOnly: true}
+		f.report(full)
+		f.report(full)
+		equal(t, "usage", f.get().DatabaseUsage, full.DatabaseUsage)
+		equal(t, "message", f.get().Message, full.Message)
+		f.report(f.status(api.DatabaseRunning))
+		f.report(f.status(api.DatabaseFailed))
+		equal(t, "state", f.get().State, api.DatabaseStopped)
+		equal(t, "usage", f.get().DatabaseUsage, api.DatabaseUsage{UsedBytes: full.UsedBytes})
+		f.report(f.status(api.DatabaseRunning))
+		equal(t, "events", f.EventKinds(t, f.id),
+			[]string{"database_storage_full", "database_writable", "database_stopped", "database_running"})
+
+		f.elapse(time.Hour)
+		contains(t, "warnings", f.get().Warnings, "stopped reporting")
+	})
+}
+
+func TestReportDoesNotOverrideOperations(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.finish(f.stop(), succeeded)
+		f.report(f.status(api.DatabaseRunning))
+		equal(t, "state after a delayed report", f.get().State, api.DatabaseStopped)
+		f.elapse(api.DatabaseReportInterval)
+		f.report(f.status(api.DatabaseRunning))
+		equal(t, "state after the next report", f.get().State, api.DatabaseRunning)
+
+		f.check(f.Store.Update(f.ctx, func(tx *store.Tx) error {
+			_, err := operation.Create(tx, api.Operation{Kind: api.OperationRestore, Subject: api.Subject{DatabaseID: f.id}})
+			return err
+		}))
+		f.report(f.status(api.DatabaseRunning))
+		equal(t, "state during a restore", f.get().State, api.DatabaseRestoring)
+		f.remove(true).wantError(t, api.InvalidState, "is restoring")
+	})
+}
+
+func TestReportOfAnotherNodesDatabaseIsRejected(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		other := f.JoinDatabaseNode(t, "db-2")
+		own := api.DatabaseStatus{DatabaseID: other.CreateDatabase(t, "users").ID, State: api.DatabaseRunning, Message: "x"}
+		for name, report := range map[string]api.DatabaseReport{
+			"status": {Databases: []api.DatabaseStatus{own, f.status(api.DatabaseStopped)}},
+			"logs":   {Databases: []api.DatabaseStatus{own}, Logs: []api.DatabaseLog{{DatabaseID: f.id}}},
+		} {
+			servertest.WantCode(t, name, other.ReportDatabases(t, report), api.NotOwner)
+		}
+		equal(t, "state", f.get().State, api.DatabaseRunning)
+		equal(t, "message of the node's own database", f.Database(t, "users").Message, "")
+	})
+}
+
+// log reports the lines with numbers from first to last.
+func (f *fixture) log(first, last int, suffix string) {
+	f.t.Helper()
+	log := api.DatabaseLog{DatabaseID: f.id}
+	for i := first; i <= last; i++ {
+		log.Lines = append(log.Lines, api.DatabaseLogLine{At: time.Unix(int64(i), 5), Line: fmt.Sprint(i, suffix)})
+	}
+	f.check(f.ReportDatabases(f.t, api.DatabaseReport{Logs: []api.DatabaseLog{log}}))
+}
+
+func (f *fixture) logs(tail int, after int64) (lines []string, cursor int64) {
+	f.t.Helper()
+	req := api.DatabaseLogsRequest{DatabaseRequest: api.DatabaseRequest{Database: "orders"}, Tail: tail, After: after}
+	res := try(f.Databases.Logs(f.ctx, req)).must(f.t)
+	for _, l := range res.Lines {
+		lines = append(lines, l.Line)
+	}
+	return lines, res.Cursor
+}
+
+func TestLogs(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.log(1, 3, "\x00")
+		f.log(2, 4, "\x00")
+		lines, _ := f.logs(0, 0)
+		equal(t, "lines after overlapping reports", lines, []string{"1", "2", "3", "4"})
+		lines, cursor := f.logs(2, 0)
+		equal(t, "tail", lines, []string{"3", "4"})
+
+		f.elapse(api.DatabaseLogRetention)
+		f.check(f.Databases.PruneLogs(f.ctx))
+		equal(t, "lines at the end of the retention", f.Count(t, `FROM database_logs`), 4)
+		f.elapse(time.Second)
+		f.check(f.Databases.PruneLogs(f.ctx))
+		equal(t, "lines after the retention", f.Count(t, `FROM database_logs`), 0)
+
+		f.log(5, 7, "")
+		lines, _ = f.logs(2, cursor)
+		equal(t, "lines after the cursor", lines, []string{"5", "6"})
+	})
+}
+
+func TestLogLimits(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.Exec(t, `
+			WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 4999)
+			INSERT INTO database_logs (database_id, seq, at_ns, received_at, line) SELECT $1, i, i, i, $2 FROM n`,
+			f.id, strings.Repeat("x", 300))
+		f.log(1, 3, "")
+		equal(t, "stored lines", f.Count(t, `FROM database_logs`), 5000)
+		equal(t, "oldest lines", f.Count(t, `FROM database_logs WHERE seq <= 2`), 0)
+		lines, _ := f.logs(5000, 0)
+		if size := len(strings.Join(lines, "")); size > api.MaxBody || lines[len(lines)-1] != "3" {
+			t.Errorf("got %d bytes ending with %q, want the newest lines that fit in a response", size, lines[len(lines)-1])
+		}
+	})
+}
+
+func unknownDatabase(id, name string) api.DatabaseStatus {
+	return api.DatabaseStatus{
+		DatabaseID: id, State: api.DatabaseRunning, ProvisionedBy: "cmd_lost",
+		Spec: new(api.CreateDatabaseRequest{Name: name, Version: 15}.Spec()),
+	}
+}
+
+// reportApps posts the node's first app report after a restore.
+func (f *fixture) reportApps(r api.Report) {
+	f.t.Helper()
+	try(f.Apps.Report(f.Context(f.ctx), r)).must(f.t)
+}
+
+func running(deploymentID string) api.DeploymentReport {
+	return api.DeploymentReport{
+		DeploymentID: deploymentID, State: api.DeploymentRunning,
+		Instances: []api.Instance{{Service: "shop", Replica: 1, State: api.InstanceRunning}},
+	}
+}
+
+func TestRestoredServerAdoptsDatabases(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		found := []api.DatabaseStatus{unknownDatabase("db_users", "users"), unknownDatabase("db_new", "orders")}
+		f.report(found...)
+		equal(t, "databases on a server that was never restored", f.Count(t, `FROM databases`), 1)
+
+		f.restoreServer()
+		f.report(found...)
+		users := f.Database(t, "users")
+		equal(t, "state", users.State, api.DatabaseRunning)
+		equal(t, "version", users.Version, 15)
+		equal(t, "allowed apps", users.AllowedApps, []string{})
+		contains(t, "warnings", f.get().Warnings, "another database with this name")
+		diff := try(f.Controller.ListDifferences(f.ctx, api.ListDifferencesRequest{})).must(t)
+		contains(t, "differences", diff, `"database":"orders","action":"blocked"`)
+		contains(t, "differences", diff, `"database":"users","action":"update"`)
+
+		f.finish(f.remove(true), succeeded)
+		f.report(found...)
+		equal(t, "database with the name", f.get().ID, "db_new")
+	})
+}
+
+func TestRestoredServerRepairsPassword(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		d, oldPassword := f.deployShop("orders"), f.password
+		f.restoreServer()
+		newer := unknownDatabase(f.id, "orders")
+		newer.Spec.StorageBytes = 99 << 30
+		f.report(newer)
+		f.reportApps(api.Report{Deployments: []api.DeploymentReport{running(d.ID)}})
+		f.reconcile()
+		equal(t, "limit", f.get().StorageBytes, 99<<30)
+		f.deploy("shop", linkedApp("orders")).wantError(t, api.InvalidState, "beckon db start orders")
+
+		f.resumeFleet()
+		f.provision(f.reconcile("db.provision")[0].ID)
+		if f.password == oldPassword {
+			t.Error("the password from the backup came back")
+		}
+		equal(t, "password of the app", f.runDeploy(f.reconcile("deploy")[0].ID, api.InstanceRunning)[0].Password, f.password)
+		f.reconcile()
+		equal(t, "warnings", f.get().Warnings, nil)
+	})
+}
+
+func TestPasswordRepairDoesNotCutOffOrphans(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		d := f.deploy("shop", linkedApp("orders")).must(t).Items[0]
+		orphan := api.UnexpectedDeployment{
+			DeploymentReport: running(d.ID), AppID: d.AppID, App: "shop", Revision: 1,
+			RecoveryData: f.AckSecrets(t, d.CommandID).RecoveryData,
+		}
+		for _, table := range []string{"rollout_nodes", "rollouts", "deployments", "commands"} {
+			f.Exec(t, `DELETE FROM `+table)
+		}
+		f.restoreServer()
+		f.report(unknownDatabase(f.id, "orders"))
+		f.resumeFleet()
+		f.reconcile() // the node has not reported its apps
+		f.reportApps(api.Report{UnexpectedDeployments: []api.UnexpectedDeployment{orphan}})
+		f.reconcile()
+		contains(t, "warnings", f.get().Warnings, "app shop is an orphan")
+
+		try(f.Apps.Adopt(f.ctx, api.AdoptOrphanRequest{ID: d.ID})).must(t)
+		f.provision(f.reconcile("db.provision")[0].ID)
+		f.reconcile("deploy")
+	})
+}
+
+func TestRolledBackNodeGetsCurrentPassword(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		snapshot := f.status(api.DatabaseRunning)
+		f.provision(f.rotate().must(t).CommandID)
+		f.reconcile()
+		want := f.password
+		f.elapse(time.Minute)
+		f.report(snapshot)
+		f.provision(f.reconcile("db.provision")[0].ID)
+		equal(t, "password", f.password, want)
+	})
+}
