@@ -28,6 +28,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/mount"
 	"github.com/beckon-fleet/beckon/agent/internal/netconf"
 	"github.com/beckon-fleet/beckon/agent/internal/nudge"
+	"github.com/beckon-fleet/beckon/agent/internal/postgres"
 	"github.com/beckon-fleet/beckon/agent/internal/process"
 	"github.com/beckon-fleet/beckon/agent/internal/report"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
@@ -53,6 +54,7 @@ type services struct {
 	events      *report.Events
 	dispatcher  *dispatch.Dispatcher
 	isolation   *isolation.Manager
+	data        dataServices
 	workloads
 	secrets *secret.Service
 	ssh     *access.Service
@@ -102,6 +104,10 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 	if err != nil {
 		return nil, err
 	}
+	data, err := wireData(cfg, dir, id.NodeID, l, isolator)
+	if err != nil {
+		return nil, err
+	}
 
 	// Command execution.
 	dispatcher := dispatch.New(dispatch.Config{
@@ -114,6 +120,7 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 		return nil, err
 	}
 	diagnostics := doctor.NewHandler(cfg.doctorConfig(), network, node, l)
+	data.registerHandlers(dispatcher)
 	if err := registerHandlers(dispatcher, w.apps, diagnostics, routes); err != nil {
 		return nil, errors.Join(err, w.appStore.Close())
 	}
@@ -131,7 +138,7 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 	return wireLoops(cfg, network, services{
 		dir: dir, publicDir: publicDir, node: node, journal: j, link: l,
 		jitter: jitter, tracker: tracker, trigger: trigger, runner: runner,
-		resultReady: resultReady, events: events, dispatcher: dispatcher, isolation: isolator,
+		resultReady: resultReady, events: events, dispatcher: dispatcher, isolation: isolator, data: data,
 		workloads: w, secrets: secrets, ssh: ssh, appLogs: appLogs, ingress: proxy, docs: docs, routes: routes,
 	})
 }
@@ -228,13 +235,14 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 		dir: s.dir, publicDir: s.publicDir, node: s.node, journal: s.journal, link: s.link, dispatcher: s.dispatcher,
 		cfg: cfg, appStore: s.appStore, isolation: s.isolation,
 		tasks: []task{
-			heartbeats, watcher, fetcher, sampler, s.apps, s.ingress,
+			heartbeats, watcher, fetcher, sampler, s.apps, s.ingress, s.data.databases,
 			processWatchdog{s.processes, log},
 			enroll.NewApprovalReminder(s.node, log),
 		},
 		approvedTasks: []task{
 			results, reporter, leases, secretsSyncer, accessSyncer, s.routes, s.isolation,
 			ingress.NewReporter(s.ingress, s.link, s.runner),
+			postgres.NewReporter(s.data.databases, s.link, s.runner),
 			secret.NewUploader(s.secrets, s.link, s.runner, resync),
 			access.NewUploader(s.ssh, s.link, s.runner, resync),
 		},

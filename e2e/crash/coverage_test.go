@@ -21,6 +21,8 @@ func TestEveryCrashPointIsTested(t *testing.T) {
 	coveredElsewhere := append(repofile.ReconcilerCrashPoints(t), repofile.CrashPoints(t, "agent/internal/ingress")...)
 	// See TestVolumeCommandsSurviveAgentKills in e2e/database.
 	coveredElsewhere = append(coveredElsewhere, repofile.CrashPoints(t, "agent/internal/volumebackup")...)
+	// See the kill matrix in e2e/database.
+	coveredElsewhere = append(coveredElsewhere, repofile.CrashPoints(t, "agent/internal/postgres")...)
 	for _, name := range coveredElsewhere {
 		tested = append(tested, crashPoint{"agent", name})
 	}

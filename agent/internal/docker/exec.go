@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"strings"
 	"sync"
 	"syscall"
@@ -43,13 +44,7 @@ func (e *ExitError) Error() string {
 //
 // The engine cannot signal the process, so canceling ctx only closes its streams.
 func (d *Driver) Exec(ctx context.Context, id string, cmd Command) error {
-	created, err := requestFor(ctx, d, (*client.Client).ExecCreate, id, client.ExecCreateOptions{
-		Cmd: cmd.Args, User: cmd.User, AttachStdin: cmd.Stdin != nil, AttachStdout: true, AttachStderr: true,
-	})
-	if err != nil {
-		return err
-	}
-	stream, err := requestFor(ctx, d, (*client.Client).ExecAttach, created.ID, client.ExecAttachOptions{})
+	execID, stream, err := d.startExec(ctx, id, cmd.Args, cmd.User, cmd.Stdin != nil)
 	if err != nil {
 		return err
 	}
@@ -73,11 +68,55 @@ func (d *Driver) Exec(ctx context.Context, id string, cmd Command) error {
 	if err := cmp.Or(context.Cause(ctx), stdin.err, copyErr); err != nil {
 		return err
 	}
-	code, err := d.execExitCode(ctx, created.ID)
+	code, err := d.execExitCode(ctx, execID)
 	if err == nil && code != 0 {
 		return &ExitError{Code: code, Stderr: string(stderr)}
 	}
 	return err
+}
+
+// DialExec runs a command in a running container and returns a connection to its
+// standard input and output. Reads return [io.EOF] once the command has exited.
+// As with [Driver.Exec], closing the connection does not kill the process.
+func (d *Driver) DialExec(ctx context.Context, id string, args []string) (net.Conn, error) {
+	_, stream, err := d.startExec(ctx, id, args, "", true)
+	if err != nil {
+		return nil, err
+	}
+	local, remote := net.Pipe()
+	conn := &execConn{Conn: local, stream: stream.Conn}
+	conn.copies.Go(func() {
+		_, _ = io.Copy(stream.Conn, remote)
+	})
+	conn.copies.Go(func() {
+		defer remote.Close()
+		_, _ = stdcopy.StdCopy(remote, io.Discard, stream.Reader)
+	})
+	return conn, nil
+}
+
+// An execConn is one end of a pipe whose other end is copied to and from a stream.
+type execConn struct {
+	net.Conn
+	stream io.Closer
+	copies sync.WaitGroup
+}
+
+func (c *execConn) Close() error {
+	defer c.copies.Wait()
+	return errors.Join(c.stream.Close(), c.Conn.Close())
+}
+
+func (d *Driver) startExec(
+	ctx context.Context, id string, args []string, user string, withStdin bool,
+) (execID string, stream client.ExecAttachResult, err error) {
+	created, err := requestFor(ctx, d, (*client.Client).ExecCreate, id, client.ExecCreateOptions{
+		Cmd: args, User: user, AttachStdin: withStdin, AttachStdout: true, AttachStderr: true,
+	})
+	if err == nil {
+		stream, err = requestFor(ctx, d, (*client.Client).ExecAttach, created.ID, client.ExecAttachOptions{})
+	}
+	return created.ID, stream, err
 }
 
 // execExitCode waits for the exit code, which the engine may record shortly after

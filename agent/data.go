@@ -1,0 +1,54 @@
+package agent
+
+import (
+	"github.com/beckon-fleet/beckon/agent/internal/backup"
+	"github.com/beckon-fleet/beckon/agent/internal/dispatch"
+	"github.com/beckon-fleet/beckon/agent/internal/docker"
+	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/postgres"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/agent/internal/transfer"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// dataServices holds the services for managed databases and backups.
+type dataServices struct {
+	backups   *backup.Store
+	databases *postgres.Manager
+}
+
+func wireData(
+	cfg Config, dir *state.Dir, nodeID string, l *link.Link, firewall postgres.Firewall,
+) (dataServices, error) {
+	ns, err := dir.Namespace()
+	if err != nil {
+		return dataServices{}, err
+	}
+	engine, err := docker.New(docker.Config{
+		Host: cfg.Docker, Dial: cfg.Dial, Namespace: docker.DatabaseNamespace(ns.Name), NodeID: nodeID,
+	})
+	if err != nil {
+		return dataServices{}, err
+	}
+	transfers := transfer.New(dir.Path("transfers"), l)
+	backups := backup.NewStore(dir.Path("backups"), transfers, l.Now)
+	databases, err := postgres.New(postgres.Config{
+		NodeID: nodeID, Dir: dir.Path("databases"), Engine: engine, Firewall: firewall,
+		Backups: backups, Transfers: transfers, HTTP: l.ExternalClient(), Log: cfg.Log,
+	})
+	return dataServices{backups: backups, databases: databases}, err
+}
+
+func (s dataServices) registerHandlers(d *dispatch.Dispatcher) {
+	dispatch.HandleWithSecrets(d, api.DBProvision, s.databases.Provision)
+	dispatch.Handle(d, api.DBStop, s.databases.Stop)
+	dispatch.Handle(d, api.DBRemove, s.databases.Remove)
+	dispatch.Handle(d, api.DBPurge, s.databases.Purge)
+	dispatch.Handle(d, api.DBBackup, s.databases.Backup)
+	dispatch.HandleWithSecrets(d, api.DBRestore, s.databases.Restore)
+	dispatch.HandleWithSecrets(d, api.DBVerify, s.databases.Verify)
+	dispatch.HandleWithSecrets(d, api.DBImport, s.databases.Import)
+	dispatch.Handle(d, api.DBExport, s.backups.Upload)
+	dispatch.Handle(d, api.UploadBackup, s.backups.Upload)
+	dispatch.Handle(d, api.PruneBackups, s.backups.Prune)
+}
