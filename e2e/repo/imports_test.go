@@ -104,6 +104,7 @@ var moduleImporters = map[string][]string{
 	"github.com/sirupsen/logrus":             {"server/internal/compose"},
 	"github.com/compose-spec/compose-go":     {"server/internal/compose"},
 	"golang.org/x/term":                      {"server/internal/cli", "server/internal/cli/terminal"},
+	"github.com/xrash/smetrics":              {"internal/cmdline"},
 	"github.com/urfave/cli/v2":               cliPackages,
 	"go.etcd.io/bbolt": {
 		"agent/internal/boltfile", "agent/internal/desired", "agent/internal/journal", "e2e/bench",

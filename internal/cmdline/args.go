@@ -2,10 +2,12 @@ package cmdline
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
+	"github.com/xrash/smetrics"
 )
 
 // commandLine is a command line with its flags separated from its positional
@@ -37,17 +39,37 @@ func splitArgs(root command, args []string) (l commandLine, err error) {
 			args, err = l.addFlag(arg, args)
 		case l.cmd.takesChildCommand():
 			l.args, args = append([]string{arg}, args...), nil
-		case len(l.cmd.Subcommands) == 0:
+		case len(l.args) == 0 && l.cmd.Command.Command(arg) != nil:
+			l.cmd = l.cmd.child(l.cmd.Command.Command(arg))
+		case len(l.cmd.Subcommands) == 0, l.cmd.isHybrid():
 			l.args = append(l.args, arg)
 		default:
-			sub := l.cmd.Command.Command(arg)
-			if sub == nil {
-				return l, fmt.Errorf("unknown command %q (available: %s)", arg, l.cmd.subcommandNames())
-			}
-			l.cmd = l.cmd.child(sub)
+			return l, l.cmd.unknownCommand(arg)
 		}
 	}
+	if err == nil && l.cmd.isHybrid() && l.argLooksLikeCommand() {
+		err = fmt.Errorf("%w; for a file of that name, write ./%s", l.cmd.unknownCommand(l.args[0]), l.args[0])
+	}
 	return l, err
+}
+
+var commandNamePattern = regexp.MustCompile(`^[a-zA-Z]+$`)
+
+// argLooksLikeCommand reports whether the first argument of a hybrid command was
+// probably meant as a subcommand. That is so for a plain word that resembles one,
+// or that comes with none of the command's own flags.
+func (l *commandLine) argLooksLikeCommand() bool {
+	if len(l.args) == 0 || !commandNamePattern.MatchString(l.args[0]) {
+		return false
+	}
+	resembles := func(sub *cli.Command) bool {
+		return smetrics.WagnerFischer(strings.ToLower(l.args[0]), sub.Name, 1, 1, 1) <= 2
+	}
+	isOwnFlag := func(flag string) bool {
+		name, _, _ := strings.Cut(strings.TrimPrefix(flag, "--"), "=")
+		return findFlag(l.cmd.Flags, name) != nil
+	}
+	return slices.ContainsFunc(l.cmd.Subcommands, resembles) || !slices.ContainsFunc(l.flags, isOwnFlag)
 }
 
 func isFlag(arg string) bool { return strings.HasPrefix(arg, "-") && arg != "-" }
@@ -107,7 +129,7 @@ func allowsEmpty(flag cli.Flag) bool {
 // checkArgs checks that the command is runnable and that the number of
 // arguments matches its ArgsUsage.
 func (l *commandLine) checkArgs() error {
-	if l.cmd.Action == nil {
+	if l.cmd.Action == nil || l.cmd.isHybrid() && len(l.args)+len(l.flags) == 0 {
 		return fmt.Errorf("missing command (available: %s)", l.cmd.subcommandNames())
 	}
 	names := strings.Fields(l.cmd.ArgsUsage)

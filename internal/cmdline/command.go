@@ -26,6 +26,9 @@ func rootCommand(app *cli.App) command {
 }
 
 func (c command) child(sub *cli.Command) command {
+	if c.isHybrid() {
+		c.Command = &cli.Command{} // its flags apply only to its own action
+	}
 	inherited := slices.DeleteFunc(c.withInheritedFlags().Flags, func(f cli.Flag) bool {
 		return findFlag(sub.Flags, f.Names()[0]) != nil
 	})
@@ -44,6 +47,8 @@ func (c command) Synopsis() string {
 	args := c.ArgsUsage
 	if c.Action == nil {
 		args = "COMMAND"
+	} else if c.isHybrid() {
+		args += "|COMMAND"
 	} else if len(c.Subcommands) > 0 {
 		args = "[COMMAND]"
 	}
@@ -53,6 +58,13 @@ func (c command) Synopsis() string {
 // takesChildCommand reports whether the arguments are another program's command
 // line, whose flags must not be parsed.
 func (c command) takesChildCommand() bool { return c.ArgsUsage == "[CMD...]" }
+
+// isHybrid reports whether the command takes either a file or a subcommand.
+func (c command) isHybrid() bool { return c.ArgsUsage == "FILE" && len(c.Subcommands) > 0 }
+
+func (c command) unknownCommand(name string) error {
+	return fmt.Errorf("unknown command %q (available: %s)", name, c.subcommandNames())
+}
 
 func (c command) subcommandNames() string {
 	var names []string

@@ -91,7 +91,7 @@ func completions(ctx context.Context, app *cli.App, words []string) []string {
 			candidates = append(candidates, fmt.Sprintf("--%s\t%s", f.Names()[0], usage))
 		}
 		candidates = append(candidates, "--help\tShow help")
-	case len(line.cmd.Subcommands) > 0:
+	case len(line.cmd.Subcommands) > 0 && len(line.args) == 0 && !strings.ContainsAny(current, "./"):
 		for _, sub := range line.cmd.VisibleCommands() {
 			candidates = append(candidates, sub.Name+"\t"+sub.Usage)
 		}

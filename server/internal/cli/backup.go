@@ -13,7 +13,6 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
-	"github.com/beckon-fleet/beckon/internal/durable"
 	"github.com/beckon-fleet/beckon/server"
 	"github.com/beckon-fleet/beckon/server/internal/backup"
 	urfave "github.com/urfave/cli/v2"
@@ -27,9 +26,14 @@ func backupCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:      "backup",
 		ArgsUsage: "FILE",
-		Usage:     "Back up the database, keys and uploads",
-		Description: `Run this on the server host. The server can keep running. Use "-" as FILE to write
-to stdout. Anyone with an unencrypted backup can impersonate the server.`,
+		Usage:     "Back up the server to a file, or manage backups and their schedules",
+		Description: `With FILE, back up the server's database, keys and uploads. Run this on the server
+host. The server can keep running. Use "-" as FILE to write to stdout. Anyone with
+an unencrypted backup can impersonate the server.
+
+The subcommands use the API to manage backups of databases, volumes and the server.
+To take one, use "beckon db backup", "beckon volume backup" or a schedule.`,
+		Subcommands: append(backupSubcommands(), backupScheduleCommand()),
 		Flags: append(dataFlags(), passphraseFlag(),
 			&urfave.BoolFlag{Name: "replace", Usage: "Overwrite the backup file if it already exists"},
 		),
@@ -126,18 +130,10 @@ func writeBackup(ctx context.Context, inv *invocation) error {
 		}
 		return err
 	}
-	if info, err := os.Stat(path); err == nil && (info.IsDir() || !inv.Bool("replace")) {
-		return cmdline.WithHint(cmdline.Usagef("%s already exists", path),
-			"choose another file, or overwrite it with --replace")
-	}
 	var m backup.Manifest
-	err = durable.WriteWith(path, 0o600, func(temp string) error {
-		f, err := os.OpenFile(temp, os.O_WRONLY, 0)
-		if err != nil {
-			return err
-		}
-		m, err = server.Backup(ctx, maintenanceConfig(inv.Context), f, passphrase)
-		return errors.Join(err, f.Close())
+	err = inv.writeOutputFile(path, func(w io.Writer) (err error) {
+		m, err = server.Backup(ctx, maintenanceConfig(inv.Context), w, passphrase)
+		return err
 	})
 	if err != nil {
 		return err

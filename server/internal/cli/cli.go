@@ -1,6 +1,6 @@
 // Package cli implements the commands of the beckon binary. Most are clients of
-// the operator API. The server, backup, restore and check commands access the
-// data directory directly.
+// the operator API. The server, backup FILE, restore and check commands access
+// the data directory directly.
 package cli
 
 import (
@@ -17,10 +17,10 @@ func NewApp() *urfave.App {
 		Name:    "beckon",
 		Usage:   "Deploy and manage software on machines behind NAT and proxies",
 		Version: version.String(),
-		Description: `The server, backup, restore and check commands run on the server host. The other
-commands use the API of the server that you saved with "beckon login". In scripts,
-set BECKON_URL and BECKON_TOKEN instead, and BECKON_CA_SHA256 to trust the cluster
-CA by its fingerprint. Flags override the environment, which overrides the
+		Description: `The server, backup FILE, restore and check commands run on the server host. The
+other commands use the API of the server that you saved with "beckon login". In
+scripts, set BECKON_URL and BECKON_TOKEN instead, and BECKON_CA_SHA256 to trust the
+cluster CA by its fingerprint. Flags override the environment, which overrides the
 current context.`,
 		Flags: append([]urfave.Flag{cmdline.OutputFlag()}, apiclient.Flags()...),
 		Commands: []*urfave.Command{
@@ -43,6 +43,8 @@ current context.`,
 			routeCommand(),
 			certificateCommand(),
 			volumeCommand(),
+			databaseCommand(),
+			operationCommand(),
 			registryCommand(),
 			fileCommand(),
 			secretCommand(),

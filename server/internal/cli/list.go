@@ -37,11 +37,14 @@ func (l list[Req, T]) command() *urfave.Command {
 }
 
 // appCommand is like command, for a list that takes an app as its argument.
-func (l list[Req, T]) appCommand(name string) *urfave.Command {
+func (l list[Req, T]) appCommand(name string) *urfave.Command { return l.commandWithArgs(name, "APP") }
+
+// commandWithArgs is like command, for a list whose first argument is a name.
+func (l list[Req, T]) commandWithArgs(name, argsUsage string) *urfave.Command {
 	c := l.command()
-	c.Name, c.ArgsUsage = name, "APP"
+	c.Name, c.ArgsUsage = name, argsUsage
 	c.Action = apiAction(func(ctx context.Context, inv *invocation) error {
-		if _, err := inv.nameArg(); err != nil {
+		if _, err := inv.nameArg(); err != nil && inv.Args().Present() {
 			return err
 		}
 		return l.run(ctx, inv)

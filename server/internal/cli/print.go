@@ -48,6 +48,11 @@ func cells(row []string) []string {
 // field is one labeled value in a detail view.
 type field struct{ name, value string }
 
+// omitEmpty removes the fields that have no value.
+func omitEmpty(fields []field) []field {
+	return slices.DeleteFunc(fields, func(f field) bool { return cell(f.value) == placeholder })
+}
+
 // printFields prints one field per line. A multiline value is indented below
 // its name.
 func (inv *invocation) printFields(fields ...field) error {

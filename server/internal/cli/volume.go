@@ -34,6 +34,11 @@ removal of the app. Writable file mounts and the data directories of apps that r
 without containers are listed as volumes too.`,
 		Subcommands: []*urfave.Command{
 			volumes.command(),
+			backupVolumeCommand(),
+			backupList("List backups of volumes, newest first", func(inv *invocation) api.SubjectFilter {
+				return api.SubjectFilter{Type: api.SubjectVolume, App: inv.Args().Get(0), Volume: inv.Args().Get(1)}
+			}).commandWithArgs("backups", "[APP] [KEY]"),
+			restoreVolumeCommand(),
 			{
 				Name:  "remove",
 				Usage: "Delete an unused volume and its data",
@@ -68,6 +73,90 @@ func (inv *invocation) appVolumes(ctx context.Context, app, node string) ([]api.
 	})
 }
 
+// findVolumes returns an app's volumes with the given key, limited to --node if
+// that is set. It returns [api.NotFound] if there are none.
+func (inv *invocation) findVolumes(ctx context.Context, app, key string) ([]api.Volume, error) {
+	volumes, err := inv.appVolumes(ctx, app, inv.String("node"))
+	if err != nil {
+		return nil, err
+	}
+	if volumes = slices.DeleteFunc(volumes, func(v api.Volume) bool { return v.Key != key }); len(volumes) == 0 {
+		return nil, cmdline.WithHint(api.Errorf(api.NotFound, "volume %q of app %s not found", key, app),
+			"see: beckon volume list --app "+app)
+	}
+	return volumes, nil
+}
+
+// findVolumeID is like findVolumes, but requires exactly one match.
+func (inv *invocation) findVolumeID(ctx context.Context, app, key string) (string, error) {
+	volumes, err := inv.findVolumes(ctx, app, key)
+	if err != nil {
+		return "", err
+	}
+	if len(volumes) > 1 {
+		return "", cmdline.Usagef("volume %s exists on %d nodes; specify --node", key, len(volumes))
+	}
+	return volumes[0].ID, nil
+}
+
+func backupVolumeCommand() *urfave.Command {
+	return &urfave.Command{
+		Name:  "backup",
+		Usage: "Back up a volume and copy the backup off its node",
+		Description: `The services that mount the volume are stopped while it is read, and then started
+again. ` + copyHelp,
+		ArgsUsage: "APP KEY",
+		Flags: append(backupWaitFlags(), liveFlag(),
+			&urfave.StringFlag{Name: "node", Usage: "Back up the volume on `NODE`, if several nodes have it"}),
+		Action: apiAction(func(ctx context.Context, inv *invocation) error {
+			app, err := inv.nameArg()
+			if err != nil {
+				return err
+			}
+			id, err := inv.findVolumeID(ctx, app, inv.Args().Get(1))
+			if err != nil {
+				return err
+			}
+			return perform(ctx, inv, api.BackupVolume, func(w api.WriteOptions) api.BackupVolumeRequest {
+				return api.BackupVolumeRequest{WriteOptions: w, ID: id, Live: inv.Bool("live")}
+			})
+		}),
+	}
+}
+
+func liveFlag() urfave.Flag {
+	return &urfave.BoolFlag{
+		Name:  "live",
+		Usage: "Do not stop the volume's services; files that change during the backup may be inconsistent",
+	}
+}
+
+func restoreVolumeCommand() *urfave.Command {
+	return &urfave.Command{
+		Name:  "restore",
+		Usage: "Replace the contents of a volume with a backup",
+		Description: `The node, app and key default to those of the backup. A missing volume is created,
+and an existing one is backed up first. The services that mount the volume are
+stopped during the restore. If it fails, the volume is unchanged.`,
+		ArgsUsage: "BACKUP",
+		Flags: append(destructiveFlags(api.BackupSafety),
+			&urfave.StringFlag{Name: "node", Usage: "Restore on `NODE`"},
+			&urfave.StringFlag{Name: "app", Usage: "Restore into a volume of `APP`"},
+			&urfave.StringFlag{Name: "volume", Usage: "Restore into the volume named `KEY`"}),
+		Action: apiAction(func(ctx context.Context, inv *invocation) error {
+			if err := inv.confirmSkipBackup(ctx, "replace the contents of the volume"); err != nil {
+				return err
+			}
+			return perform(ctx, inv, api.RestoreVolume, func(w api.WriteOptions) api.RestoreVolumeRequest {
+				return api.RestoreVolumeRequest{
+					WriteOptions: w, Backup: inv.Args().First(), SkipBackup: inv.Bool("skip-backup"),
+					Node: inv.String("node"), App: inv.String("app"), Volume: inv.String("volume"),
+				}
+			})
+		}),
+	}
+}
+
 func removeVolume(ctx context.Context, inv *invocation) error {
 	app, err := inv.nameArg()
 	if err != nil {
@@ -76,16 +165,12 @@ func removeVolume(ctx context.Context, inv *invocation) error {
 	if inv.IsSet("node") && inv.Bool("all-nodes") {
 		return cmdline.Usagef("--node cannot be combined with --all-nodes")
 	}
-	volumes, err := inv.appVolumes(ctx, app, inv.String("node"))
+	key, statusCmd := inv.Args().Get(1), "beckon volume list --app "+app
+	volumes, err := inv.findVolumes(ctx, app, key)
 	if err != nil {
 		return err
 	}
-	key, statusCmd := inv.Args().Get(1), "beckon volume list --app "+app
-	volumes = slices.DeleteFunc(volumes, func(v api.Volume) bool { return v.Key != key })
-	switch {
-	case len(volumes) == 0:
-		return cmdline.WithHint(api.Errorf(api.NotFound, "volume %q of app %s not found", key, app), "see: "+statusCmd)
-	case len(volumes) > 1 && !inv.Bool("all-nodes"):
+	if len(volumes) > 1 && !inv.Bool("all-nodes") {
 		return cmdline.Usagef("volume %s exists on %d nodes; specify --node or --all-nodes", key, len(volumes))
 	}
 	limit, err := inv.waitLimit()

@@ -25,13 +25,13 @@ const (
 
 func waitFlags(timeout time.Duration) []urfave.Flag {
 	return []urfave.Flag{
-		&urfave.DurationFlag{
-			Name:  "timeout",
-			Value: timeout,
-			Usage: "Maximum `DURATION` to wait for the result",
-		},
+		timeoutFlag(timeout),
 		&urfave.BoolFlag{Name: "detach", Usage: "Return without waiting for the result"},
 	}
+}
+
+func timeoutFlag(timeout time.Duration) urfave.Flag {
+	return &urfave.DurationFlag{Name: "timeout", Value: timeout, Usage: "Maximum `DURATION` to wait for the result"}
 }
 
 // waitLimit is how long a command waits for its result.

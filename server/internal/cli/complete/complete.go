@@ -2,6 +2,7 @@
 package complete
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -15,8 +16,8 @@ import (
 )
 
 // Names is a [cmdline.Completer] for nodes, apps, services, secret sets,
-// certificates and contexts. It sends only GET requests, and returns nothing on
-// error.
+// certificates, databases, backups, schedules, operations and contexts. It sends
+// only GET requests, and returns nothing on error.
 func Names(c *urfave.Context, value cmdline.Completion) []string {
 	switch kind := value.Placeholder; {
 	case kind == "CONTEXT":
@@ -30,6 +31,20 @@ func Names(c *urfave.Context, value cmdline.Completion) []string {
 	case kind == "APP", value.Flag == "app", value.Flag == "allow-app":
 		return list(c, api.ListApps, func(page api.PageRequest) api.ListAppsRequest {
 			return api.ListAppsRequest{PageRequest: page}
+		})
+	case kind == "DATABASE":
+		return list(c, api.ListDatabases, func(page api.PageRequest) api.ListDatabasesRequest {
+			return api.ListDatabasesRequest{PageRequest: page}
+		})
+	case kind == "BACKUP":
+		return backups(c, value)
+	case kind == "SCHEDULE":
+		return list(c, api.ListBackupSchedules, func(page api.PageRequest) api.ListBackupsRequest {
+			return api.ListBackupsRequest{PageRequest: page}
+		})
+	case kind == "OPERATION":
+		return list(c, api.ListOperations, func(page api.PageRequest) api.ListOperationsRequest {
+			return api.ListOperationsRequest{PageRequest: page}
 		})
 	case kind == "SERVICE" && len(value.Args) > 0:
 		return services(c, value.Args[0])
@@ -45,12 +60,32 @@ func Names(c *urfave.Context, value cmdline.Completion) []string {
 	return nil
 }
 
+// backups returns the IDs of the backups that suit the command.
+func backups(c *urfave.Context, value cmdline.Completion) (names []string) {
+	var filter api.SubjectFilter
+	switch value.Command {
+	case "beckon volume restore":
+		filter.Type = api.SubjectVolume
+	case "beckon db create":
+		filter.Type = api.SubjectDatabase
+	case "beckon db restore", "beckon db export":
+		filter.Type, names = api.SubjectDatabase, []string{api.LatestBackup}
+		if len(value.Args) > 0 {
+			filter.Database = value.Args[0]
+		}
+	}
+	return append(names, list(c, api.ListBackups, func(page api.PageRequest) api.ListBackupsRequest {
+		return api.ListBackupsRequest{PageRequest: page, SubjectFilter: filter}
+	})...)
+}
+
 type named struct {
+	ID   string `json:"id"`
 	Name string `json:"name"`
 }
 
-// list returns the names of all items, or none. Given a partial list, the shell
-// could mistake a prefix for unambiguous.
+// list returns the names of all items, or their IDs if they have no names. It
+// never returns a partial list, in which a prefix could seem unambiguous.
 func list[Req, T any](c *urfave.Context, e api.Endpoint[Req, api.Page[T]], request func(api.PageRequest) Req) []string {
 	operator, err := apiclient.New(c)
 	if err != nil {
@@ -64,7 +99,7 @@ func list[Req, T any](c *urfave.Context, e api.Endpoint[Req, api.Page[T]], reque
 			return nil
 		}
 		for _, item := range page.Items {
-			names = append(names, item.Name)
+			names = append(names, cmp.Or(item.Name, item.ID))
 		}
 		if next.After = page.Next; next.After == "" {
 			return names

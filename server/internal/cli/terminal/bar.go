@@ -34,9 +34,19 @@ func (b *Bar) Set(done, total int64, label string) {
 	width := min(30, columns/4)
 	percent := int(min(100, 100*max(done, 0)/max(total, 1)))
 	filled := width * percent / 100
-	b.line = Overwrite(fmt.Sprintf("[%s%s] %3d%% %s",
-		strings.Repeat("#", filled), strings.Repeat("-", width-filled), percent,
-		strings.Join(strings.Fields(cmdline.Printable(label)), " ")), columns)
+	b.draw(fmt.Sprintf("[%s%s] %3d%% ", strings.Repeat("#", filled), strings.Repeat("-", width-filled), percent), label)
+}
+
+// SetText displays only the sanitized label, for work of unknown size.
+func (b *Bar) SetText(label string) {
+	if b != nil {
+		b.draw("", label)
+	}
+}
+
+func (b *Bar) draw(prefix, label string) {
+	columns, _ := Size(b.w)
+	b.line = Overwrite(prefix+strings.Join(strings.Fields(cmdline.Printable(label)), " "), columns)
 	fmt.Fprint(b.w, b.line)
 }
 

@@ -51,7 +51,8 @@ func stateColor(text string) (color Color) {
 			"unavailable":
 			return Red
 		case "degraded", "unknown", "warning", "paused", "pending", "awaiting", "waiting", "starting",
-			"restarting", "deploying", "updating", "removing", "draining", "cordoned", "rolled", "not":
+			"restarting", "deploying", "updating", "removing", "draining", "cordoned", "rolled", "not",
+			"creating", "stopping", "restoring", "importing", "read", "overdue":
 			color = Yellow
 		case "running", "online", "active", "healthy", "succeeded", "completed", "ok", "resolved":
 			if color == "" {
