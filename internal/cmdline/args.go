@@ -65,11 +65,15 @@ func (l *commandLine) argLooksLikeCommand() bool {
 	resembles := func(sub *cli.Command) bool {
 		return smetrics.WagnerFischer(strings.ToLower(l.args[0]), sub.Name, 1, 1, 1) <= 2
 	}
-	isOwnFlag := func(flag string) bool {
+	return slices.ContainsFunc(l.cmd.Subcommands, resembles) || !l.hasOwnFlag()
+}
+
+// hasOwnFlag reports whether any of the flags is not an inherited one.
+func (l *commandLine) hasOwnFlag() bool {
+	return slices.ContainsFunc(l.flags, func(flag string) bool {
 		name, _, _ := strings.Cut(strings.TrimPrefix(flag, "--"), "=")
 		return findFlag(l.cmd.Flags, name) != nil
-	}
-	return slices.ContainsFunc(l.cmd.Subcommands, resembles) || !slices.ContainsFunc(l.flags, isOwnFlag)
+	})
 }
 
 func isFlag(arg string) bool { return strings.HasPrefix(arg, "-") && arg != "-" }
@@ -129,7 +133,7 @@ func allowsEmpty(flag cli.Flag) bool {
 // checkArgs checks that the command is runnable and that the number of
 // arguments matches its ArgsUsage.
 func (l *commandLine) checkArgs() error {
-	if l.cmd.Action == nil || l.cmd.isHybrid() && len(l.args)+len(l.flags) == 0 {
+	if l.cmd.Action == nil || l.cmd.isHybrid() && len(l.args) == 0 && !l.hasOwnFlag() {
 		return fmt.Errorf("missing command (available: %s)", l.cmd.subcommandNames())
 	}
 	names := strings.Fields(l.cmd.ArgsUsage)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -273,13 +274,16 @@ func TestExportWritesOnlyVerifiedFiles(t *testing.T) {
 	sum := sha256.Sum256([]byte("dump"))
 	stub(f, api.ExportDatabase, started(op))
 	stub(f, api.GetTransfer, api.Transfer{ID: "xfr_1", SizeBytes: 4, Complete: true, SHA256: hex.EncodeToString(sum[:])})
-	serve := func(content string) any {
-		return func(w http.ResponseWriter, r *http.Request) {
-			w.Header().Set("Content-Type", "application/octet-stream")
-			http.ServeContent(w, r, "", time.Time{}, strings.NewReader(content))
+	var downloads atomic.Int32
+	f.mux.HandleFunc("GET "+api.GetTransferContent.Path, func(w http.ResponseWriter, r *http.Request) {
+		content := "dump"
+		if downloads.Add(1) > 2 {
+			content = "junk"
 		}
-	}
-	stub(f, api.GetTransferContent, serve("dump"), serve("dump"), serve("junk"))
+		w.Header().Set("Content-Type", "application/octet-stream")
+		w.Header().Set("ETag", `"`+hex.EncodeToString(sum[:])+`"`)
+		http.ServeContent(w, r, "", time.Time{}, strings.NewReader(content))
+	})
 	path := filepath.Join(dir, "orders.dump")
 	if code, out, errOut := f.run("db export orders -"); code != 0 || out != "dump" {
 		t.Errorf("export to stdout: exit %d with %q (%s), want only the dump", code, out, errOut)
