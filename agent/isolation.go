@@ -22,6 +22,6 @@ func newIsolation(
 	}
 	return isolation.New(isolation.Config{
 		Enabled: cfg.Databases, Tier: id.Tier, Namespace: ns.Name, Engine: engine,
-		Status: tracker, Heartbeat: trigger.Wakeup, Log: cfg.Log,
+		ResultFile: dir.Path("isolation-check"), Status: tracker, Heartbeat: trigger.Wakeup, Log: cfg.Log,
 	}), nil
 }

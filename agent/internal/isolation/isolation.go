@@ -19,24 +19,19 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-const (
-	// checkInterval is how often the firewall rules are read and repaired.
-	checkInterval = 10 * time.Second
-	// The self-check starts containers, so it runs rarely unless the engine
-	// restarts or the forwarding rules change.
-	selfCheckInterval = 24 * time.Hour
-	maxRetryInterval  = 10 * time.Minute
-)
+// checkInterval is how often the firewall rules are read and repaired.
+const checkInterval = 10 * time.Second
 
 // Config holds the dependencies of a [Manager].
 type Config struct {
-	Enabled   bool           // if false, the Manager touches neither Docker nor the firewall
-	Tier      *int           // the node's tier as set at join time; nil means no limit
-	Namespace string         // namespace of the agent's apps
-	Engine    *docker.Driver // a driver for the [ProbeNamespace]
-	Status    *status.Tracker
-	Heartbeat loop.Signal // notified when the result changes
-	Log       *slog.Logger
+	Enabled    bool           // if false, the Manager touches neither Docker nor the firewall
+	Tier       *int           // the node's tier as set at join time; nil means no limit
+	Namespace  string         // namespace of the agent's apps
+	Engine     *docker.Driver // a driver for the [ProbeNamespace]
+	ResultFile string         // path at which a passing result is stored
+	Status     *status.Tracker
+	Heartbeat  loop.Signal // notified when the result changes
+	Log        *slog.Logger
 }
 
 // ProbeNamespace returns the namespace of an agent's probe containers.
@@ -48,12 +43,13 @@ type Manager struct {
 	cfg         Config
 	unsupported error // why this agent can never offer managed databases
 	firewall    *firewall
-	last        selfCheckResult // used only by Run
+	file        resultFile
+	last        result // used only by Run
 }
 
 // New returns a Manager. It changes nothing on the machine.
 func New(cfg Config) *Manager {
-	m := &Manager{cfg: cfg, firewall: newFirewall(cfg.Namespace, cfg.Log)}
+	m := &Manager{cfg: cfg, firewall: newFirewall(cfg.Namespace, cfg.Log), file: resultFile(cfg.ResultFile)}
 	switch {
 	case !cfg.Enabled:
 		m.unsupported = errors.New("disabled by the agent's --no-databases option")
@@ -97,6 +93,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	if m.unsupported != nil {
 		return nil
 	}
+	m.last = m.file.load()
 	for ctx.Err() == nil {
 		if err := m.check(ctx); ctx.Err() == nil {
 			m.publish(err)
@@ -122,22 +119,33 @@ func (m *Manager) check(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if inputs := info.BootID + forwardingRules(rules, m.firewall.bridgePrefix); m.last.due(inputs, time.Now()) {
-		err := m.selfCheck(ctx)
-		m.last = m.last.next(inputs, err, time.Now())
+	inputs := hexHash(fmt.Sprint(info.BootID, m.firewall.rules(), forwardingRules(rules, m.firewall.bridgePrefix)))
+	if !m.last.due(inputs, time.Now()) {
+		return m.last.err
 	}
-	return m.last.err
+	// Without the file, the next self-check removes what a crash leaves behind.
+	if err := m.file.remove(); err != nil {
+		return err
+	}
+	err = m.selfCheck(ctx)
+	m.last = m.last.next(inputs, err, time.Now())
+	if err == nil {
+		if err := m.file.save(inputs); err != nil {
+			m.cfg.Log.Warn("failed to store the result of the isolation self-check", "err", err)
+		}
+	}
+	return err
 }
 
 func (m *Manager) publish(err error) {
-	result := status.Isolation{}
+	next := status.Isolation{}
 	if err != nil {
-		result.Error = api.Truncate(err.Error(), api.MaxMessage)
+		next.Error = api.Truncate(err.Error(), api.MaxMessage)
 	}
-	if previous := m.cfg.Status.Isolation(); previous == result {
+	if m.cfg.Status.Isolation() == next {
 		return
 	}
-	m.cfg.Status.SetIsolation(result)
+	m.cfg.Status.SetIsolation(next)
 	m.cfg.Heartbeat.Notify()
 	if err != nil {
 		m.cfg.Log.Warn("managed databases are unavailable", "reason", err)
@@ -155,28 +163,4 @@ func (m *Manager) Close() {
 	if err := m.firewall.removeIfUnused(ctx); err != nil {
 		m.cfg.Log.Warn("failed to remove the unused firewall rules", "err", err)
 	}
-}
-
-// selfCheckResult is the outcome of a self-check. The zero value is always due.
-type selfCheckResult struct {
-	inputs   string // the engine's boot ID and the forwarding rules at the time
-	err      error
-	at       time.Time
-	interval time.Duration // until the next self-check
-}
-
-func (r selfCheckResult) due(inputs string, now time.Time) bool {
-	return inputs != r.inputs || now.Sub(r.at) >= r.interval
-}
-
-// next returns the result that follows r. Repeated failures back off.
-func (r selfCheckResult) next(inputs string, err error, now time.Time) selfCheckResult {
-	interval := selfCheckInterval
-	switch {
-	case err != nil && r.err != nil:
-		interval = min(2*r.interval, maxRetryInterval)
-	case err != nil:
-		interval = checkInterval
-	}
-	return selfCheckResult{inputs: inputs, err: err, at: now, interval: interval}
 }
