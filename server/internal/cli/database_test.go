@@ -281,7 +281,7 @@ func TestExportWritesOnlyVerifiedFiles(t *testing.T) {
 			content = "junk"
 		}
 		w.Header().Set("Content-Type", "application/octet-stream")
-		w.Header().Set("ETag", `"`+hex.EncodeToString(sum[:])+`"`)
+		w.Header().Set("ETag", api.FileETag(hex.EncodeToString(sum[:])))
 		http.ServeContent(w, r, "", time.Time{}, strings.NewReader(content))
 	})
 	path := filepath.Join(dir, "orders.dump")
