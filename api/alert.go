@@ -18,6 +18,11 @@ const (
 
 	AlertIngressDown        AlertKind = "ingress_down"        // a node's reverse proxy is not ready
 	AlertCertificateFailing AlertKind = "certificate_failing" // a route's certificate is missing or expiring
+
+	AlertBackupFailed     AlertKind = "backup_failed"      // the latest backup, copy or verification failed
+	AlertBackupOverdue    AlertKind = "backup_overdue"     // a scheduled backup or its off-node copy is late
+	AlertDatabaseDown     AlertKind = "database_down"      // a managed database is not running
+	AlertDatabaseReadOnly AlertKind = "database_read_only" // a managed database reached its storage limit
 )
 
 // AlertState indicates whether an alert's problem persists.

@@ -26,7 +26,9 @@ CREATE TABLE backups (
   copy_state       TEXT NOT NULL,   -- '' if no copy is planned
   copy_error       TEXT NOT NULL,
   copy_ended_at    BIGINT NOT NULL,
-  copy_id          TEXT NOT NULL,   -- names the copy in backup storage
+  copy_id          TEXT NOT NULL,   -- transfer that holds the copy
+  copy_missing     BOOLEAN NOT NULL,
+  upload_id        TEXT NOT NULL,   -- transfer that the node is uploading
   verify_state     TEXT NOT NULL,   -- '' if never requested
   verify_error     TEXT NOT NULL,
   verify_ended_at  BIGINT NOT NULL,
@@ -42,10 +44,14 @@ CREATE INDEX backups_node_id_idx ON backups (node_id);
 
 -- The passphrase of a schedule that backs up the server is in the vault.
 CREATE TABLE backup_schedules (
-  name           TEXT PRIMARY KEY,
-  subject        TEXT NOT NULL,   -- JSON
-  policy         TEXT NOT NULL,   -- JSON
-  created_at     BIGINT NOT NULL,
-  covers_from    BIGINT NOT NULL, -- when the subject or timing last changed
-  next_run_at    BIGINT NOT NULL
+  name         TEXT PRIMARY KEY,
+  subject      TEXT NOT NULL,   -- JSON
+  subject_key  TEXT NOT NULL,
+  database_id  TEXT NOT NULL,
+  node_id      TEXT NOT NULL,
+  policy       TEXT NOT NULL,   -- JSON
+  keep         BIGINT NOT NULL, -- from the policy
+  created_at   BIGINT NOT NULL,
+  active_since BIGINT NOT NULL, -- when the timing or destination last changed
+  next_run_at  BIGINT NOT NULL
 );

@@ -54,7 +54,11 @@ func New(st *store.Store, tracker *presence.Tracker, notifier *notify.Service) *
 		store: st, presence: tracker, notifier: notifier,
 		kinds: []kind{
 			appUnhealthy{},
+			backupFailed{},
+			backupOverdue{},
 			certificateFailing{},
+			databaseDown{},
+			databaseReadOnly{},
 			diskNearlyFull{tracker},
 			ingressDown{},
 			nodeOffline{},

@@ -18,10 +18,11 @@ const (
 )
 
 // A target is the subject of an alert, such as a node or an app on a node. Targets
-// with the same App, which may be empty, can share an alert.
+// with the same App and Group, which may be empty, can share an alert.
 type target struct {
-	App string `json:"app,omitempty"`
-	ID  string `json:"id"` // defined by the kind; usually a node ID
+	App   string `json:"app,omitempty"`
+	Group string `json:"group,omitempty"`
+	ID    string `json:"id"` // defined by the kind; usually a node ID
 }
 
 type status int
@@ -100,15 +101,16 @@ func evaluate(s snapshot, previous timers) (changed []storedAlert, next timers) 
 			changed = append(changed, r)
 		}
 	}
-	pending := map[string][]target{} // by app
+	pending := map[string][]target{} // by app and group
 	for t, f := range s.findings {
 		if f.status == failing && !alerted[t] {
 			next.failing[t] = cmp.Or(previous.failing[t], s.now)
-			pending[t.App] = append(pending[t.App], t)
+			key := t.App + "/" + t.Group
+			pending[key] = append(pending[key], t)
 		}
 	}
-	for _, app := range slices.Sorted(maps.Keys(pending)) {
-		if r, ok := s.fire(pending[app], next.failing); ok {
+	for _, key := range slices.Sorted(maps.Keys(pending)) {
+		if r, ok := s.fire(pending[key], next.failing); ok {
 			changed = append(changed, r)
 		}
 	}

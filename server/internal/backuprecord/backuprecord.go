@@ -33,8 +33,10 @@ type Record struct {
 	OnNode               bool // the node has the file, as far as the server knows
 	NodeActive           bool // computed when the record is read
 
-	Copy   Step
-	CopyID string // names the copy in backup storage
+	Copy        Step
+	CopyID      string // transfer that holds the copy of a database or volume backup
+	CopyMissing bool   // the last scan of backup storage did not find the copy
+	UploadID    string // transfer that the node is uploading
 
 	Verification Step
 	VerifiedAt   int64 // last successful verification
@@ -75,8 +77,20 @@ func (r Record) HasLocalFile() bool { return r.OnNode && r.NodeActive }
 // HasCopy reports whether the backup is in the server's backup storage.
 func (r Record) HasCopy() bool { return r.Copy.State == api.BackupSucceeded }
 
+// Uploaded reports whether the server can read a database or volume backup without
+// its node. The copy may still be on its way to backup storage.
+func (r Record) Uploaded() bool { return r.CopyID != "" && !r.CopyMissing }
+
+// Available reports whether the backup's data exists anywhere.
+func (r Record) Available() bool {
+	return r.State == api.BackupSucceeded && (r.HasLocalFile() || r.HasCopy() || r.Uploaded())
+}
+
 // API returns the record as operators see it.
 func (r Record) API() api.Backup {
+	if r.State == api.BackupFailed {
+		r.Copy = Step{} // there is nothing to copy
+	}
 	return api.Backup{
 		ID: r.ID, Subject: r.Subject, Kind: r.Kind, Schedule: r.Schedule, State: r.State, Error: r.Error,
 		Version: r.Version, SizeBytes: r.SizeBytes, SHA256: r.SHA256, DurationMS: r.DurationMS,
@@ -104,6 +118,7 @@ const selectRecords = `
 		COALESCE(n.name, b.node), b.kind, b.schedule, b.state, b.error,
 		b.version, b.size_bytes, b.sha256, b.duration_ms, b.created_at, b.deleted_at, b.on_node,
 		COALESCE(n.status, '') = 'active', b.copy_state, b.copy_error, b.copy_ended_at, b.copy_id,
+		b.copy_missing, b.upload_id,
 		b.verify_state, b.verify_error, b.verify_ended_at, b.verified_at, b.auto_verify,
 		b.command_id, b.failures, b.retry_at
 	FROM backups b LEFT JOIN nodes n ON n.id = b.node_id `
@@ -113,7 +128,7 @@ func scan(row store.Scanner) (r Record, err error) {
 	err = row.Scan(&r.ID, &s.Type, &s.DatabaseID, &s.Database, &s.App, &s.Volume, &s.NodeID,
 		&s.Node, &r.Kind, &r.Schedule, &r.State, &r.Error,
 		&r.Version, &r.SizeBytes, &r.SHA256, &r.DurationMS, &r.CreatedAt, &r.DeletedAt, &r.OnNode,
-		&r.NodeActive, &c.State, &c.Error, &c.EndedAt, &r.CopyID,
+		&r.NodeActive, &c.State, &c.Error, &c.EndedAt, &r.CopyID, &r.CopyMissing, &r.UploadID,
 		&v.State, &v.Error, &v.EndedAt, &r.VerifiedAt, &r.AutoVerify,
 		&r.CommandID, &r.Failures, &r.RetryAt)
 	return r, err
@@ -160,18 +175,20 @@ func Save(tx *store.Tx, r Record) error {
 		INSERT INTO backups (id, subject_key, subject_type, database_id, database_name, app, volume, node_id, node,
 			kind, schedule, state, error, version, size_bytes, sha256, duration_ms, created_at, deleted_at, on_node,
 			copy_state, copy_error, copy_ended_at, copy_id,
-			verify_state, verify_error, verify_ended_at, verified_at, auto_verify, command_id, failures, retry_at)
+			verify_state, verify_error, verify_ended_at, verified_at, auto_verify, command_id, failures, retry_at,
+			copy_missing, upload_id)
 		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20,
-			$21, $22, $23, $24, $25, $26, $27, $28, $29, $30, $31, $32)
+			$21, $22, $23, $24, $25, $26, $27, $28, $29, $30, $31, $32, $33, $34)
 		ON CONFLICT (id) DO UPDATE SET node = $9, kind = $10, schedule = $11, state = $12, error = $13,
 			version = $14, size_bytes = $15, sha256 = $16, duration_ms = $17, created_at = $18, deleted_at = $19,
 			on_node = $20, copy_state = $21, copy_error = $22, copy_ended_at = $23, copy_id = $24,
 			verify_state = $25, verify_error = $26, verify_ended_at = $27, verified_at = $28, auto_verify = $29,
-			command_id = $30, failures = $31, retry_at = $32`,
+			command_id = $30, failures = $31, retry_at = $32, copy_missing = $33, upload_id = $34`,
 		r.ID, SubjectKey(s), s.Type, s.DatabaseID, s.Database, s.App, s.Volume, s.NodeID, s.Node,
 		r.Kind, r.Schedule, r.State, r.Error, r.Version, r.SizeBytes, r.SHA256, r.DurationMS,
 		r.CreatedAt, r.DeletedAt, r.OnNode, c.State, c.Error, c.EndedAt, r.CopyID,
-		v.State, v.Error, v.EndedAt, r.VerifiedAt, r.AutoVerify, r.CommandID, r.Failures, r.RetryAt)
+		v.State, v.Error, v.EndedAt, r.VerifiedAt, r.AutoVerify, r.CommandID, r.Failures, r.RetryAt,
+		r.CopyMissing, r.UploadID)
 	if err != nil {
 		return fmt.Errorf("store backup: %w", err)
 	}
@@ -188,9 +205,10 @@ func Summary(tx *store.Tx, s api.Subject) (api.BackupSummary, error) {
 func Summarize(list []Record) api.BackupSummary {
 	var backupAt, copyAt, verifiedAt int64
 	var backupError, copyError, verifyError string
+	var superseded bool // a newer backup has succeeded
 	var verified Record // has the most recent verification result
 	for _, r := range list {
-		if r.State == api.BackupFailed && backupAt == 0 && r.Kind != api.BackupSafety {
+		if r.State == api.BackupFailed && !superseded && r.Kind != api.BackupSafety {
 			backupError = cmp.Or(backupError, "backup "+r.ID+" failed: "+r.Error)
 		}
 		if r.State != api.BackupSucceeded {
@@ -206,6 +224,8 @@ func Summarize(list []Record) api.BackupSummary {
 			copyAt = max(copyAt, r.CreatedAt)
 		}
 		backupAt, verifiedAt = max(backupAt, r.CreatedAt), max(verifiedAt, r.VerifiedAt)
+		// A safety backup precedes a restore, so it says nothing about the current data.
+		superseded = superseded || r.Kind != api.BackupSafety
 	}
 	if verified.Verification.State == api.BackupFailed {
 		verifyError = "verification of backup " + verified.ID + " failed: " + verified.Verification.Error

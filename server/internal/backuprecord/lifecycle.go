@@ -115,7 +115,7 @@ func Reconcile(tx *store.Tx, nodeID string, backups []api.LocalBackup) error {
 		case r.DeletedAt != 0:
 			r.OnNode = true
 			err = Save(tx, r)
-		default:
+		case r.State == api.BackupFailed: // a running command may still replace a pending one
 			err = Complete(tx, r.ID, &b, "")
 		}
 		if err != nil {
@@ -208,6 +208,15 @@ func PurgeDatabase(tx *store.Tx, databaseID string) (purged bool, err error) {
 		}
 	}
 	return true, nil
+}
+
+// Lock makes a transaction that starts to use a backup conflict with a concurrent
+// one that deletes it.
+func Lock(tx *store.Tx, id string) error {
+	if _, err := tx.Exec(`UPDATE backups SET deleted_at = deleted_at WHERE id = $1`, id); err != nil {
+		return fmt.Errorf("lock backup: %w", err)
+	}
+	return nil
 }
 
 // InUse maps the ID of each backup that an unfinished operation creates or reads to

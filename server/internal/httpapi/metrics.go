@@ -78,6 +78,9 @@ func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
 		for state, at := range since {
 			snapshot.AddTime(metric.OldestCommand, &at, string(state))
 		}
+		if err := collectBackups(tx, snapshot); err != nil {
+			return err
+		}
 		return collectApps(tx, snapshot)
 	})
 	if err != nil {
@@ -106,6 +109,7 @@ func (s *Server) collectServer(snapshot *metric.Snapshot) {
 	// increase in a series that first appears with the value 1.
 	events := map[string]int{
 		"node_offline": 0, "deployment_failed": 0, "deployment_unknown": 0, "deployment_degraded": 0,
+		"backup_failed": 0, "backup_copy_failed": 0, "backup_verification_failed": 0,
 	}
 	for _, state := range api.States {
 		events["command_"+string(state)] = 0

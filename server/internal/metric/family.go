@@ -104,6 +104,21 @@ var (
 		"Time at which the node last reported the database.", "database")
 )
 
+// Backup metrics, reported for each schedule and, with an empty schedule label, for
+// all backups of each database.
+var (
+	BackupLastSuccess = gauge("beckon_backup_last_success_timestamp_seconds",
+		"Creation time of the newest successful backup.", "schedule", "database")
+	BackupLastCopy = gauge("beckon_backup_last_copy_timestamp_seconds",
+		"Creation time of the newest backup that is in backup storage.", "schedule", "database")
+	BackupLastVerified = gauge("beckon_backup_last_verified_timestamp_seconds",
+		"Time of the most recent successful verification.", "schedule", "database")
+	BackupFailing = gauge("beckon_backup_failing",
+		"Whether the latest backup, copy or verification failed (1) or not (0).", "schedule", "database")
+	BackupOverdue = gauge("beckon_backup_overdue",
+		"Whether a scheduled backup or its off-node copy is late (1) or not (0).", "schedule", "database")
+)
+
 // Traffic metrics, summed across nodes.
 var (
 	IngressRequests = counter("beckon_ingress_requests_total",
