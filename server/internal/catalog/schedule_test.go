@@ -1,0 +1,254 @@
+package catalog_test
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/server/internal/servertest"
+)
+
+const day = 24 * time.Hour
+
+func TestSchedulesRetainOnlyTheirOwnBackups(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		manual := f.backUp()
+		f.schedule("long", api.BackupPolicy{Cron: "@daily", Keep: 3})
+		f.schedule("short", api.BackupPolicy{Cron: "@daily", Keep: 1, Verify: true})
+		for range 4 {
+			f.advance(day)
+		}
+		f.advance(0)
+		equal(t, "backups of long", len(f.list("long")), 3)
+		equal(t, "backups of short", len(f.list("short")), 1)
+		equal(t, "verification", f.list("short")[0].Verification.State, api.BackupSucceeded)
+		equal(t, "manual backup", f.backup(manual.ID).State, api.BackupSucceeded)
+		equal(t, "files on the node", len(f.a.files), 5)
+		equal(t, "copies", f.copies(), 5)
+
+		f.must(f.Backups.DeleteSchedule(f.ctx, api.BackupScheduleRequest{Name: "long"}))
+		f.advance(day)
+		equal(t, "backups of a deleted schedule", len(f.list("long")), 3)
+	})
+}
+
+func TestVerificationWaitsForTheCopy(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.schedule("nightly", api.BackupPolicy{Cron: "@daily", Verify: true})
+		f.storage.down = true
+		f.advance(day)
+		equal(t, "commands", strings.Join(f.a.ran, " "), "db.provision db.backup backup.upload")
+		f.storage.down = false
+		f.advance(time.Hour)
+		equal(t, "commands", strings.Join(f.a.ran, " "), "db.provision db.backup backup.upload db.verify")
+	})
+}
+
+func TestScheduleCatchesUpOnce(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.schedule("hourly", api.BackupPolicy{Cron: "@hourly"})
+		f.a.offline = true
+		for range 3 {
+			f.advance(time.Hour)
+		}
+		equal(t, "backups while the node is offline", len(f.list("")), 0)
+		equal(t, "overdue", f.schedules()[0].Overdue, true)
+
+		f.a.offline = false
+		f.advance(0)
+		f.advance(0)
+		equal(t, "backups after its return", len(f.list("")), 1)
+		equal(t, "overdue", f.schedules()[0].Overdue, false)
+
+		// Two servers start after a day of downtime.
+		f.Clock.Advance(day)
+		var wg sync.WaitGroup
+		for _, server := range []*servertest.Fleet{f.Restarted(), f.Restarted()} {
+			wg.Go(func() {
+				if err := server.Backups.Reconcile(t.Context()); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
+		equal(t, "backups after the downtime", len(f.list("")), 2)
+
+		f.Clock.Advance(2 * time.Hour)
+		f.check(f.Backups.Reconcile(t.Context()))
+		equal(t, "backups while one is unfinished", len(f.list("")), 2)
+	})
+}
+
+func TestScheduleRecordsWhyItCannotRun(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.schedule("nightly", api.BackupPolicy{Cron: "@daily", Keep: 1})
+		f.advance(day)
+		good := f.list("")[0].ID
+		f.succeed(f.Databases.Stop(f.ctx, named("orders")))
+		for range 12 {
+			f.advance(day)
+		}
+		contains(t, "error", f.schedules()[0].Backups.Error, "database orders is stopped")
+		all := f.list("")
+		equal(t, "records", len(all), 11)
+		equal(t, "oldest backup", all[len(all)-1].ID, good)
+	})
+}
+
+func TestDeletionWaitsWhileTheFleetIsPaused(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		manual := f.backUp()
+		f.schedule("nightly", api.BackupPolicy{Cron: "@daily", Keep: 1})
+		f.pauseAsRestored()
+		f.must(f.Backups.Delete(f.ctx, api.BackupActionRequest{ID: manual.ID}))
+		f.advance(day)
+		f.advance(day)
+		equal(t, "backups, files and copies", [3]int{len(f.list("")), len(f.a.files), f.copies()}, [3]int{2, 3, 3})
+		f.resume()
+		equal(t, "backups, files and copies", [3]int{len(f.list("")), len(f.a.files), f.copies()}, [3]int{1, 1, 1})
+	})
+}
+
+func TestPutSchedule(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		policy := api.BackupPolicy{Cron: "0 3 * * *", TimeZone: "Asia/Tokyo"}
+		f.schedule("nightly", policy)
+		got := f.schedules()[0]
+		equal(t, "keep", got.Keep, api.DefaultBackupKeep)
+		equal(t, "next run", got.NextRunAt, time.Date(2026, 11, 30, 18, 0, 0, 0, time.UTC))
+
+		// Applying the same timing again must not skip a run that is due.
+		f.Clock.Advance(7 * time.Hour)
+		policy.Keep = 2
+		f.schedule("nightly", policy)
+		equal(t, "next run", f.schedules()[0].NextRunAt, got.NextRunAt)
+
+		for want, req := range map[api.Code]api.PutBackupScheduleRequest{
+			api.NameTaken: {Name: "nightly", VolumeID: f.a.addVolume("files")},
+			api.NotFound:  {Name: "other", Database: "missing"},
+			api.Invalid:   {Name: "other", Server: true},
+		} {
+			req.BackupPolicy = policy
+			_, err := f.Backups.PutSchedule(f.ctx, req)
+			servertest.WantCode(t, "PutSchedule", err, want)
+		}
+		page, err := f.Backups.ListSchedules(f.ctx, api.ListBackupsRequest{SubjectFilter: api.SubjectFilter{App: "shop"}})
+		f.check(err)
+		equal(t, "schedules of shop", len(page.Items), 0)
+	})
+}
+
+func TestServerSchedule(t *testing.T) {
+	testenv.SkipUnlessFull(t) // deriving keys from the passphrase is slow
+	eachDB(t, func(t *testing.T, f *fixture) {
+		stored := func() []api.Backup {
+			list, err := f.ServerBackups.List(f.ctx)
+			f.check(err)
+			return list
+		}
+		f.must(f.Backups.PutSchedule(f.ctx, api.PutBackupScheduleRequest{
+			Name: "server", Server: true, Passphrase: "correct horse",
+			BackupPolicy: api.BackupPolicy{Cron: "@daily", Keep: 1, Verify: true},
+		}))
+		f.advance(day)
+		id := f.succeed(f.Backups.RunSchedule(f.ctx, api.BackupScheduleRequest{Name: "server"})).BackupID
+		f.advance(0)
+		if list := stored(); len(list) != 1 || list[0].ID != id {
+			t.Fatalf("stored backups = %+v, want only %s", list, id)
+		}
+		f.check(f.ServerBackups.Verify(f.ctx, stored()[0], "correct horse"))
+		equal(t, "verification", f.backup(id).Verification.State, api.BackupSucceeded)
+
+		f.storage.down = true
+		op := f.finish(f.Backups.RunSchedule(f.ctx, api.BackupScheduleRequest{Name: "server"}))
+		contains(t, "error", op.Error, "connection refused")
+		equal(t, "state", f.backup(op.BackupID).State, api.BackupFailed)
+		f.storage.down = false
+
+		// A restored server finds its own backup pending, and writes no new one.
+		f.Exec(t, `UPDATE backups SET state = 'pending', copy_state = 'pending', retry_at = 1 WHERE id = $1`, id)
+		f.pauseAsRestored()
+		f.advance(day)
+		equal(t, "state", f.backup(id).State, api.BackupSucceeded)
+		equal(t, "stored backups", len(stored()), 1)
+
+		f.Exec(t, `DELETE FROM backups`)
+		f.check(f.Backups.ScanStorage(f.ctx))
+		equal(t, "kind of a later backup", f.backup(id).Kind, api.BackupRecovered)
+
+		values := f.Count(t, `FROM vault`)
+		f.must(f.Backups.DeleteSchedule(f.ctx, api.BackupScheduleRequest{Name: "server"}))
+		equal(t, "values in the vault", f.Count(t, `FROM vault`), values-1)
+	})
+}
+
+// wantAlerts lets the rules' delays pass and checks the firing alerts.
+func (f *fixture) wantAlerts(want ...string) {
+	f.t.Helper()
+	for range 10 {
+		f.advance(0)
+		f.check(f.Alerts.Evaluate(f.ctx))
+	}
+	page, err := f.Alerts.List(f.ctx, api.ListAlertsRequest{State: api.AlertFiring})
+	f.check(err)
+	var got []string
+	for _, a := range page.Items {
+		got = append(got, a.Summary)
+	}
+	if slices.Sort(got); !slices.Equal(got, want) {
+		f.t.Errorf("alerts = %q, want %q", got, want)
+	}
+}
+
+func TestBackupAlerts(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		const failed = "A backup, copy or verification failed on a (database orders)"
+		f.schedule("nightly", api.BackupPolicy{Cron: "@daily", Verify: true})
+		f.storage.down = true
+		f.advance(12 * time.Hour)
+		f.wantAlerts(failed)
+		f.advance(6 * time.Hour)
+		f.wantAlerts("A backup or its off-node copy is overdue on a (schedule nightly)", failed)
+
+		f.storage.down, f.a.results["db.verify"] = false, failure("corrupt")
+		f.wantAlerts(failed)
+		clear(f.a.results)
+		f.advance(day)
+		f.wantAlerts()
+	})
+}
+
+func TestServerBackupAlertIsSeparate(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.schedule("nightly", api.BackupPolicy{Cron: "@daily"})
+		f.must(f.Backups.PutSchedule(f.ctx, api.PutBackupScheduleRequest{
+			Name: "server", Server: true, Passphrase: "correct horse", BackupPolicy: api.BackupPolicy{Cron: "@daily"},
+		}))
+		f.pauseAsRestored() // holds back the server's schedule
+		f.a.results["db.backup"] = failure("disk full")
+		f.advance(day)
+		f.wantAlerts("A backup or its off-node copy is overdue for the server",
+			"A backup or its off-node copy is overdue on a (schedule nightly)",
+			"A backup, copy or verification failed on a (database orders)")
+	})
+}
+
+func TestDatabaseAlerts(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		report := func(status api.DatabaseStatus) {
+			f.advance(time.Minute)
+			status.DatabaseID = f.orders.ID
+			f.check(f.a.ReportDatabases(t, api.DatabaseReport{Databases: []api.DatabaseStatus{status}}))
+		}
+		report(api.DatabaseStatus{State: api.DatabaseRunning, DatabaseUsage: api.DatabaseUsage{ReadOnly: true}})
+		f.wantAlerts("A database is full and read-only on a (orders)")
+		report(api.DatabaseStatus{State: api.DatabaseStopped, Message: "out of memory"})
+		f.wantAlerts("A database is down on a (orders)")
+		f.succeed(f.Databases.Stop(f.ctx, named("orders")))
+		f.wantAlerts()
+	})
+}
