@@ -53,6 +53,8 @@ var routineEndpoints = []api.AnyEndpoint{
 	api.CreateBatch, api.ResumeBatch, api.CancelBatch,
 	api.CreateDatabase, api.StartDatabase, api.StopDatabase,
 	api.CreateTransfer, api.DeleteTransfer, api.PutTransferContent, api.GetTransferContent,
+	api.BackupDatabase, api.RestoreDatabase, api.ImportDatabase, api.ExportDatabase,
+	api.BackupVolume, api.RestoreVolume, api.VerifyBackup, api.DeleteBackup, api.RunBackupSchedule,
 	api.TestAlertChannel,
 	api.CreateSignInLink, api.RevokeSession, // a restore ends all sessions
 }

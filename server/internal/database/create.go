@@ -2,7 +2,6 @@ package database
 
 import (
 	"cmp"
-	"context"
 	"crypto/rand"
 	"strconv"
 	"strings"
@@ -15,27 +14,13 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// CreateEmpty implements [api.CreateDatabase] for a request without a backup.
-func (s *Service) CreateEmpty(ctx context.Context, req api.CreateDatabaseRequest) (api.OperationResponse, error) {
-	if req.FromBackup != "" {
-		return api.OperationResponse{}, api.Errorf(api.Invalid, "from_backup is not supported")
-	}
-	return s.cfg.Operations.Start(ctx, req.Wait, func(tx *store.Tx) (api.Operation, error) {
-		return s.Create(tx, req, nil)
-	})
-}
-
-// A Restorer queues the command that loads a backup into a new database, and
-// returns its ID.
-type Restorer func(dbrecord.Record) (commandID string, err error)
-
 // Create places a new database, queues its provisioning and returns the operation.
-// If req.FromBackup is set, the caller must authorize its use and apply its
-// defaults to req, and restore is called to load it. Otherwise restore may be nil.
+// If req.FromBackup is set, the caller must authorize its use, apply its defaults
+// to req, and add the restore to the operation.
 //
 // It returns [api.NameTaken], or [api.NoEligibleNode] with each node's missing
 // requirement.
-func (s *Service) Create(tx *store.Tx, req api.CreateDatabaseRequest, restore Restorer) (op api.Operation, err error) {
+func (s *Service) Create(tx *store.Tx, req api.CreateDatabaseRequest) (op api.Operation, err error) {
 	if other, err := findCurrent(tx, req.Name); err != nil {
 		return op, err
 	} else if other.State == api.DatabaseLost {
@@ -63,17 +48,9 @@ func (s *Service) Create(tx *store.Tx, req api.CreateDatabaseRequest, restore Re
 	if err := dbrecord.Save(tx, r); err != nil {
 		return op, err
 	}
-	commandIDs := []string{r.CommandID}
-	if req.FromBackup != "" {
-		id, err := restore(r)
-		if err != nil {
-			return op, err
-		}
-		commandIDs = append(commandIDs, id)
-	}
 	noteAllowedApps(tx, r)
 	op = api.Operation{Kind: api.OperationCreate, Subject: r.Subject(), BackupID: req.FromBackup}
-	return operation.Create(tx, op, commandIDs...)
+	return operation.Create(tx, op, r.CommandID)
 }
 
 // findCurrent returns the database that has a name now, or the zero value.

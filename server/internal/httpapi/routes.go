@@ -134,6 +134,7 @@ func (s *Server) OperatorHandler() http.Handler {
 		s.bindAppRoutes(r)
 		s.bindControllerRoutes(r)
 		s.bindDatabaseRoutes(r)
+	s.bindBackupRoutes(r)
 		s.bindAlertRoutes(r)
 		s.bindIngressRoutes(r)
 		s.bindTransferRoutes(r)
@@ -226,7 +227,7 @@ func (s *Server) bindIngressRoutes(r *rest.Router) {
 
 // bindDatabaseRoutes binds the operator endpoints for databases and operations.
 func (s *Server) bindDatabaseRoutes(r *rest.Router) {
-	rest.Bind(r, api.CreateDatabase, s.svc.Databases.CreateEmpty)
+	rest.Bind(r, api.CreateDatabase, s.svc.Backups.CreateDatabase)
 	rest.BindList(r, api.ListDatabases, s.svc.Databases.List)
 	rest.Bind(r, api.GetDatabase, s.svc.Databases.Get)
 	rest.Bind(r, api.UpdateDatabase, s.svc.Databases.Update)
@@ -237,6 +238,24 @@ func (s *Server) bindDatabaseRoutes(r *rest.Router) {
 	rest.Bind(r, api.GetDatabaseLogs, s.svc.Databases.Logs)
 	rest.BindList(r, api.ListOperations, s.svc.Operations.List)
 	rest.Bind(r, api.GetOperation, s.svc.Operations.Get)
+}
+
+// bindBackupRoutes binds the operator endpoints for backups and their schedules.
+func (s *Server) bindBackupRoutes(r *rest.Router) {
+	rest.Bind(r, api.BackupDatabase, s.svc.Backups.BackupDatabase)
+	rest.Bind(r, api.RestoreDatabase, s.svc.Backups.RestoreDatabase)
+	rest.Bind(r, api.ImportDatabase, s.svc.Backups.ImportDatabase)
+	rest.Bind(r, api.ExportDatabase, s.svc.Backups.ExportDatabase)
+	rest.Bind(r, api.BackupVolume, s.svc.Backups.BackupVolume)
+	rest.Bind(r, api.RestoreVolume, s.svc.Backups.RestoreVolume)
+	rest.BindList(r, api.ListBackups, s.svc.Backups.List)
+	rest.Bind(r, api.GetBackup, s.svc.Backups.Get)
+	rest.Bind(r, api.DeleteBackup, s.svc.Backups.Delete)
+	rest.Bind(r, api.VerifyBackup, s.svc.Backups.Verify)
+	rest.Bind(r, api.PutBackupSchedule, s.svc.Backups.PutSchedule)
+	rest.BindList(r, api.ListBackupSchedules, s.svc.Backups.ListSchedules)
+	rest.Bind(r, api.RunBackupSchedule, s.svc.Backups.RunSchedule)
+	rest.Bind(r, api.DeleteBackupSchedule, s.svc.Backups.DeleteSchedule)
 }
 
 // bindAlertRoutes binds the operator endpoints for alerts and notifications.

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
 // JoinDatabaseNode creates an active node that is online and offers managed
@@ -29,9 +28,7 @@ func (a *Agent) OfferDatabases(t testing.TB) {
 // QueueDatabase requests an empty database, without provisioning it.
 func (f *Fleet) QueueDatabase(t testing.TB, req api.CreateDatabaseRequest) (api.Operation, error) {
 	t.Helper()
-	res, err := f.Operations.Start(Admin(t), 0, func(tx *store.Tx) (api.Operation, error) {
-		return f.Databases.Create(tx, req, nil)
-	})
+	res, err := f.Backups.CreateDatabase(Admin(t), req)
 	return res.Operation, err
 }
 

@@ -117,6 +117,7 @@ func (s *Service) Sweep(ctx context.Context) error {
 		if failure != nil && ctx.Err() == nil {
 			err = errors.Join(err, s.postpone(ctx, r.ID, failure))
 		}
+		s.cfg.Hub.Nudge(StoredTopic)
 	}
 	return err
 }

@@ -20,12 +20,16 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/agechunk"
 	"github.com/beckon-fleet/beckon/server/internal/blob"
+	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
 // DefaultMaxSize is the default size limit of a transfer, in bytes.
 const DefaultMaxSize = 256 << 30
+
+// StoredTopic is nudged after each attempt to move a copy to backup storage.
+const StoredTopic = "transfer-stored"
 
 // Purpose determines who may write and read a transfer.
 type Purpose string
@@ -40,6 +44,7 @@ const (
 // Config holds the dependencies of a [Service].
 type Config struct {
 	Store   *store.Store
+	Hub     *nudge.Hub
 	Vault   *vault.Vault
 	Storage blob.Bucket // backup storage
 	Dir     string      // holds the staging files; created on first use

@@ -17,6 +17,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/backup"
 	"github.com/beckon-fleet/beckon/server/internal/blob"
+	"github.com/beckon-fleet/beckon/server/internal/catalog"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/database"
@@ -108,6 +109,7 @@ type Services struct {
 	Controller *controller.Controller
 	Apps       *app.Service
 	Databases  *database.Service
+	Backups    *catalog.Service
 	Logs       *logs.Service
 	History    *history.Service
 	Traffic    *history.Traffic
@@ -132,7 +134,7 @@ func New(cfg Config) (*Services, error) {
 	})
 
 	s.Transfers = transfer.New(transfer.Config{
-		Store: st, Vault: cfg.Vault, Storage: cfg.BackupStorage, Dir: cfg.TransferDir,
+		Store: st, Hub: hub, Vault: cfg.Vault, Storage: cfg.BackupStorage, Dir: cfg.TransferDir,
 		MaxSize: cfg.MaxTransferSize, Log: cfg.Log,
 	})
 	s.ServerBackups = backup.NewStorage(cfg.BackupStorage, cfg.ServerBackup, cfg.Vault)
@@ -167,6 +169,10 @@ func New(cfg Config) (*Services, error) {
 		Store: st, Hub: hub, Vault: cfg.Vault, Nodes: s.Nodes, Operations: s.Operations,
 		Log: cfg.Log, Image: cfg.PostgresImage,
 	}
+	backups := catalog.Config{
+		Store: st, Hub: hub, Vault: cfg.Vault, Operations: s.Operations, Transfers: s.Transfers,
+		ServerBackups: s.ServerBackups, Clock: cfg.Clock, Log: cfg.Log,
+	}
 	appHooks := app.NewCommandHooks(apps)
 	var err error
 	s.Commands, err = command.New(command.Config{
@@ -174,13 +180,7 @@ func New(cfg Config) (*Services, error) {
 		Secrets: appHooks, Authorizer: appHooks,
 		Observers: []command.Observer{
 			appHooks, command.DiagnosticsObserver{}, command.NopObserver{api.SyncRoutes},
-
-			s.Operations.Observe(database.NewObserver(databases)),
-
-			command.NopObserver{
-				api.DBBackup, api.DBRestore, api.DBVerify, api.DBImport, api.DBExport,
-				api.VolumeBackup, api.VolumeRestore, api.VolumeVerify, api.UploadBackup, api.PruneBackups,
-			},
+			s.Operations.Observe(database.NewObserver(databases)), s.Operations.Observe(catalog.NewObserver(backups)),
 		},
 	})
 	if err != nil {
@@ -192,6 +192,7 @@ func New(cfg Config) (*Services, error) {
 	})
 	s.Apps = app.New(apps, s.Commands, s.Controller)
 	s.Databases = database.New(databases, s.Commands, s.Controller)
+	s.Backups = catalog.New(backups, s.Commands, s.Databases)
 	s.History = history.New(st, cfg.Clock, cfg.HeartbeatInterval, cfg.Log)
 	s.Traffic = history.NewTraffic(st, cfg.Clock)
 	s.Logs = logs.New(st, hub, s.Nodes, cfg.Clock, cfg.Log, cfg.Stopping)
