@@ -6,8 +6,10 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
 	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/postgres"
+	"github.com/beckon-fleet/beckon/agent/internal/process"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/agent/internal/transfer"
+	"github.com/beckon-fleet/beckon/agent/internal/volumebackup"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -15,10 +17,11 @@ import (
 type dataServices struct {
 	backups   *backup.Store
 	databases *postgres.Manager
+	volumes   *volumebackup.Service
 }
 
 func wireData(
-	cfg Config, dir *state.Dir, nodeID string, l *link.Link, firewall postgres.Firewall,
+	cfg Config, dir *state.Dir, nodeID string, l *link.Link, firewall postgres.Firewall, w workloads,
 ) (dataServices, error) {
 	ns, err := dir.Namespace()
 	if err != nil {
@@ -32,11 +35,15 @@ func wireData(
 	}
 	transfers := transfer.New(dir.Path("transfers"), l)
 	backups := backup.NewStore(dir.Path("backups"), transfers, l.Now)
+	volumes := volumebackup.New(volumebackup.Config{
+		Dir: dir.Path("volume-restores"), Backups: backups, Apps: w.apps,
+		Docker: w.engine, Mounts: w.mounts, Processes: process.NewRuntime(w.processes), Log: cfg.Log,
+	})
 	databases, err := postgres.New(postgres.Config{
 		NodeID: nodeID, Dir: dir.Path("databases"), Engine: engine, Firewall: firewall,
 		Backups: backups, Transfers: transfers, HTTP: l.ExternalClient(), Log: cfg.Log,
 	})
-	return dataServices{backups: backups, databases: databases}, err
+	return dataServices{backups: backups, databases: databases, volumes: volumes}, err
 }
 
 func (s dataServices) registerHandlers(d *dispatch.Dispatcher) {
@@ -48,6 +55,9 @@ func (s dataServices) registerHandlers(d *dispatch.Dispatcher) {
 	dispatch.HandleWithSecrets(d, api.DBRestore, s.databases.Restore)
 	dispatch.HandleWithSecrets(d, api.DBVerify, s.databases.Verify)
 	dispatch.HandleWithSecrets(d, api.DBImport, s.databases.Import)
+	dispatch.Handle(d, api.VolumeBackup, s.volumes.Backup)
+	dispatch.HandleWithSecrets(d, api.VolumeRestore, s.volumes.Restore)
+	dispatch.HandleWithSecrets(d, api.VolumeVerify, s.volumes.Verify)
 	dispatch.Handle(d, api.DBExport, s.backups.Upload)
 	dispatch.Handle(d, api.UploadBackup, s.backups.Upload)
 	dispatch.Handle(d, api.PruneBackups, s.backups.Prune)

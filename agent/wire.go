@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/beckon-fleet/beckon/agent/internal/access"
 	"github.com/beckon-fleet/beckon/agent/internal/app"
@@ -104,10 +103,6 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 	if err != nil {
 		return nil, err
 	}
-	data, err := wireData(cfg, dir, id.NodeID, l, isolator)
-	if err != nil {
-		return nil, err
-	}
 
 	// Command execution.
 	dispatcher := dispatch.New(dispatch.Config{
@@ -118,6 +113,10 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 	w, err := wireWorkloads(cfg, dir, id.NodeID, l, dispatcher, events, proxy)
 	if err != nil {
 		return nil, err
+	}
+	data, err := wireData(cfg, dir, id.NodeID, l, isolator, w)
+	if err != nil {
+		return nil, errors.Join(err, w.appStore.Close())
 	}
 	diagnostics := doctor.NewHandler(cfg.doctorConfig(), network, node, l)
 	data.registerHandlers(dispatcher)
@@ -147,6 +146,7 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 type workloads struct {
 	engine    *docker.Driver
 	processes *process.Driver
+	mounts    *mount.Store
 	appStore  *desired.Store
 	apps      *app.Manager
 }
@@ -171,17 +171,18 @@ func wireWorkloads(
 	}
 	processes := process.New(process.Config{Dir: process.DefaultDir(cfg.StateDir), Log: cfg.Log})
 	files := file.NewCache(dir.Path("downloads"), file.New(l))
+	mounts := mount.New(dir.Path(state.MountsDir), files)
 	apps := app.New(app.Config{
 		Runtimes: map[api.Runtime]workload.Runtime{
 			api.RuntimeDocker: engine, api.RuntimeProcess: process.NewRuntime(processes),
 		},
-		Store: store, Images: engine, Files: files, Mounts: mount.New(dir.Path(state.MountsDir), files),
+		Store: store, Images: engine, Files: files, Mounts: mounts,
 		Ingress: proxy, Events: events, Commands: commands, Changed: events.Wakeup(),
 		HashKey: ns.HashKey, DockerMarker: dir.Path("containers"),
 		ReconcileInterval: cfg.Intervals.Reconcile, InventoryInterval: cfg.Intervals.Observe,
 		Clock: cfg.Clock, Log: cfg.Log,
 	}, stored)
-	return workloads{engine: engine, processes: processes, appStore: store, apps: apps}, nil
+	return workloads{engine: engine, processes: processes, mounts: mounts, appStore: store, apps: apps}, nil
 }
 
 // wireLoops constructs the background loops and returns an Agent that runs them.
@@ -235,7 +236,7 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 		dir: s.dir, publicDir: s.publicDir, node: s.node, journal: s.journal, link: s.link, dispatcher: s.dispatcher,
 		cfg: cfg, appStore: s.appStore, isolation: s.isolation,
 		tasks: []task{
-			heartbeats, watcher, fetcher, sampler, s.apps, s.ingress, s.data.databases,
+			heartbeats, watcher, fetcher, sampler, s.apps, s.ingress, s.data.databases, s.data.volumes,
 			processWatchdog{s.processes, log},
 			enroll.NewApprovalReminder(s.node, log),
 		},
@@ -265,11 +266,7 @@ func registerHandlers(
 	dispatch.Handle(d, api.RemoveVolume, apps.RemoveVolume)
 	dispatch.Handle(d, api.Diagnostics, diagnostics.Diagnose)
 	dispatch.Handle(d, api.SyncRoutes, routes.SyncRoutes)
-	missing := slices.DeleteFunc(d.UnhandledKinds(), func(name string) bool {
-		k, _ := api.LookupKind(name)
-		return k.ServerOnly()
-	})
-	if len(missing) > 0 {
+	if missing := d.UnhandledKinds(); len(missing) > 0 {
 		return fmt.Errorf("no handler registered for command kinds %v", missing)
 	}
 	return nil
