@@ -27,6 +27,7 @@ func TestEveryMutatingRouteIsAudited(t *testing.T) {
 		m.checkAppRoutes(nodeID)
 		m.checkAdminRoutes()
 		m.checkPlanRoute()
+		m.checkTransferRoutes()
 		m.checkDatabaseRoutes()
 		for _, e := range api.OperatorEndpoints {
 			if d := e.Describe(); d.Method != http.MethodGet && !m.covered[d.Method+" "+d.Path] {

@@ -9,7 +9,6 @@ import (
 	"io"
 	"os"
 	"path"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -62,7 +61,8 @@ func (s *Storage) cluster(ctx context.Context) (id string, err error) {
 
 func (s *Storage) objectName(ctx context.Context, b api.Backup) (string, error) {
 	cluster, err := s.cluster(ctx)
-	return fmt.Sprintf("%s/%s-%s-%s.tar.gz.age", storedDir, b.CreatedAt.UTC().Format(storedTimeLayout), cluster, b.ID), err
+	at := b.CreatedAt.UTC().Format(storedTimeLayout)
+	return fmt.Sprintf("%s/%s-%s-%s.tar.gz.age", storedDir, at, cluster, b.ID), err
 }
 
 func storageError(bucket blob.Bucket, err error) error {
@@ -116,8 +116,8 @@ func (s *Storage) Verify(ctx context.Context, b api.Backup, passphrase string) e
 		return err
 	}
 	defer content.Close()
-	dir := filepath.Join(s.source.Dir, verifyDirPrefix+b.ID)
-	if err := os.Mkdir(dir, 0o700); err != nil {
+	dir, err := os.MkdirTemp(s.source.Dir, verifyDirPrefix)
+	if err != nil {
 		return fmt.Errorf("create scratch directory: %w", err)
 	}
 	defer os.RemoveAll(dir)

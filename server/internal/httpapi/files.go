@@ -48,5 +48,6 @@ func (s *Server) getFile(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer content.Close()
+	w.Header().Set("Cache-Control", "private, no-transform")
 	return rest.ServeContent(w, r, api.FileETag(f.SHA256), f.SizeBytes, content)
 }

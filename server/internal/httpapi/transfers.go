@@ -11,7 +11,10 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/metric"
 	"github.com/beckon-fleet/beckon/server/internal/rest"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/transfer"
 )
 
 // bindTransferRoutes binds the operator endpoints for uploads and exports.
@@ -74,4 +77,11 @@ func (s *Server) getExport(w http.ResponseWriter, r *http.Request) error {
 	w.Header().Set("Content-Disposition",
 		mime.FormatMediaType("attachment", map[string]string{"filename": content.FileName}))
 	return rest.ServeContent(w, r, api.FileETag(content.SHA256), content.Size(), content)
+}
+
+func collectTransfers(tx *store.Tx, snapshot *metric.Snapshot) error {
+	staged, stored, err := transfer.Usage(tx)
+	snapshot.Add(metric.TransferBytes, float64(staged), "staging")
+	snapshot.Add(metric.TransferBytes, float64(stored), "storage")
+	return err
 }

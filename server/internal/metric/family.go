@@ -22,6 +22,8 @@ var (
 		"Total time spent in committed writes, including queueing.")
 	Events = counter("beckon_events_total",
 		"Events recorded by this server process, by kind.", "kind")
+	TransferBytes = gauge("beckon_transfer_bytes",
+		"Size of dumps and off-node backup copies, by location: staging or storage.", "location")
 	DroppedSamples = counter("beckon_history_dropped_samples_total",
 		"Samples left out of the metrics history because a node's buffer was full.")
 	ImageLookups = counter("beckon_image_lookups_total",

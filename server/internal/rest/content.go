@@ -48,7 +48,6 @@ func ServeContent(w http.ResponseWriter, r *http.Request, etag string, size int6
 	}
 
 	h := w.Header()
-	h.Set("Cache-Control", "private, no-transform")
 	h.Set("Content-Type", "application/octet-stream")
 	h.Set("Accept-Ranges", "bytes")
 	h.Set("ETag", etag)

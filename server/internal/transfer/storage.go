@@ -96,26 +96,15 @@ func (s *Service) Sweep(ctx context.Context) error {
 		return err
 	}
 	for _, r := range due {
-		if !r.Retained {
-			err = errors.Join(err, s.remove(ctx, r))
-		}
-	}
-	// After one failure the other copies wait too, because each attempt can be slow.
-	var failure error
-	for _, r := range due {
+		var failure error
 		switch {
-		case !r.Retained, r.deleted && !paused.IsZero():
-			continue
-		case errors.Is(failure, api.Unavailable):
-		case r.deleted:
-			failure = s.remove(ctx, r)
-			err = errors.Join(err, failure)
-		default:
+		case r.Retained && !r.deleted:
 			failure = s.moveToStorage(ctx, r)
-			err = errors.Join(err, failure)
+		case !r.Retained || paused.IsZero():
+			failure = s.remove(ctx, r)
 		}
-		if failure != nil && ctx.Err() == nil {
-			err = errors.Join(err, s.postpone(ctx, r.ID, failure))
+		if failure != nil {
+			err = errors.Join(err, failure, s.postpone(ctx, r.ID, failure))
 		}
 		s.cfg.Hub.Nudge(StoredTopic)
 	}
@@ -193,16 +182,19 @@ func (s *Service) remove(ctx context.Context, r record) error {
 	if err != nil || !removable {
 		return err
 	}
+	// The staging file goes first, so that an outage of storage cannot fill the disk.
+	unlock := s.lock(r.ID)
+	err = os.RemoveAll(s.stagingPath(r.ID))
+	unlock()
+	if err != nil {
+		return err
+	}
 	if r.Retained {
 		for _, name := range []string{manifestName(r.ID), dataName(r.ID)} {
 			if err := s.cfg.Storage.Delete(ctx, name); err != nil {
 				return s.storageError(err)
 			}
 		}
-	}
-	defer s.lock(r.ID)()
-	if err := os.RemoveAll(s.stagingPath(r.ID)); err != nil {
-		return err
 	}
 	return s.cfg.Store.Update(ctx, func(tx *store.Tx) error { return deleteRecord(tx, r.ID) })
 }
@@ -256,6 +248,16 @@ func (s *Service) Scan(ctx context.Context) (unknown []StoredCopy, missing []str
 func CountStored(tx *store.Tx) (n int, err error) {
 	err = tx.QueryRow(`SELECT COUNT(*) FROM transfers WHERE in_storage AND NOT deleted`).Scan(&n)
 	return n, err
+}
+
+// Usage returns the number of bytes in staging files and in backup storage, before
+// encryption.
+func Usage(tx *store.Tx) (staged, stored int64, err error) {
+	err = tx.QueryRow(`
+		SELECT CAST(COALESCE(SUM(CASE WHEN in_storage THEN 0 ELSE size_bytes END), 0) AS BIGINT),
+			CAST(COALESCE(SUM(CASE WHEN in_storage THEN size_bytes ELSE 0 END), 0) AS BIGINT)
+		FROM transfers WHERE content_id = id AND (in_storage OR NOT deleted)`).Scan(&staged, &stored)
+	return staged, stored, err
 }
 
 // CheckStorage returns the number of copies that should be in storage and the IDs
