@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"sync"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/disk"
 	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/retry"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/internal/agechunk"
@@ -22,6 +24,11 @@ import (
 // retryFor is how long a transfer may make no progress before its command fails.
 const retryFor = 10 * time.Minute
 
+// signedInterval spaces the chunk requests of all transfers in signed mode. The
+// server accepts 4096 signed requests per minute from a node, and heartbeats must
+// not be crowded out. It allows about 36 MB/s.
+const signedInterval = 25 * time.Millisecond
+
 // Client transfers files over a link. It is safe for concurrent use.
 type Client struct {
 	dir  string
@@ -29,6 +36,7 @@ type Client struct {
 
 	mu     sync.Mutex
 	active map[string]chan struct{} // by transfer ID; closed when the download ends
+	next   time.Time                // earliest start of the next signed request
 }
 
 // New returns a Client that spools downloads in dir, which is created on first
@@ -55,26 +63,27 @@ func (c *Client) Upload(ctx context.Context, u api.Upload, plaintext io.Reader) 
 	if _, err := agechunk.Encrypt(u.Recipient, nil); err != nil {
 		return api.Errorf(api.Invalid, "recipient: %v", err)
 	}
-	_, err := client.SendChunks(ctx, upload{c.link, u}, plaintext, client.TransferOptions{RetryFor: retryFor})
+	_, err := client.SendChunks(ctx, upload{c, u}, plaintext, client.TransferOptions{RetryFor: retryFor})
 	return err
 }
 
 // upload implements [client.ChunkTarget].
 type upload struct {
-	link *link.Link
-	api.Upload
+	*Client
+	to api.Upload
 }
 
 func (u upload) Status(ctx context.Context) (api.Transfer, error) {
-	return link.Call(ctx, u.link, api.GetUpload, api.TransferRequest{ID: u.TransferID}, 0)
+	return link.Call(ctx, u.link, api.GetUpload, api.TransferRequest{ID: u.to.TransferID}, 0)
 }
 
 func (u upload) Put(ctx context.Context, offset int64, chunk []byte, last bool) (api.Transfer, error) {
-	ciphertext, err := agechunk.Encrypt(u.Recipient, chunk)
+	ciphertext, err := agechunk.Encrypt(u.to.Recipient, chunk)
 	if err != nil {
 		return api.Transfer{}, err
 	}
-	params := api.PutTransferRequest{ID: u.TransferID, Offset: offset, Complete: last}
+	u.throttle(ctx)
+	params := api.PutTransferRequest{ID: u.to.TransferID, Offset: offset, Complete: last}
 	return link.Put[api.Transfer](ctx, u.link, api.PutUploadChunk, params, ciphertext)
 }
 
@@ -124,9 +133,29 @@ func (c *Client) spool(ctx context.Context, d api.Download, f *os.File) error {
 	}
 	path, _ := api.GetDownload.Encode(api.GetFileRequest{ID: d.TransferID})
 	return client.Download{
-		Source: c.link, Path: path, SHA256: d.SHA256, Size: d.SizeBytes, RangeSize: agechunk.Size,
+		Source: download{c}, Path: path, SHA256: d.SHA256, Size: d.SizeBytes, RangeSize: agechunk.Size,
 		TransferOptions: client.TransferOptions{RetryFor: retryFor},
 	}.ToFile(ctx, f)
+}
+
+// download implements [client.Getter].
+type download struct{ *Client }
+
+func (d download) Get(ctx context.Context, path string, header http.Header) (*http.Response, error) {
+	d.throttle(ctx)
+	return d.link.Get(ctx, path, header)
+}
+
+// throttle waits until the next chunk request may start.
+func (c *Client) throttle(ctx context.Context) {
+	if c.link.InterceptingProxy() == nil {
+		return
+	}
+	c.mu.Lock()
+	wait := max(0, time.Until(c.next))
+	c.next = time.Now().Add(wait + signedInterval)
+	c.mu.Unlock()
+	retry.Sleep(ctx, wait)
 }
 
 // lock serializes downloads of the same transfer, such as a restore and a

@@ -294,7 +294,7 @@ func TestTransfersExpireUnlessRetained(t *testing.T) {
 		f.sweep()
 		f.wantFiles(0, 2)
 		f.wantContent(f.download(retained, transfer.Copy))
-		if keys := f.Count(t, `vault WHERE id LIKE 'transfer/%'`); keys != 1 || f.Count(t, "transfers") != 1 {
+		if keys := f.Count(t, `FROM vault WHERE id LIKE 'transfer/%'`); keys != 1 || f.Count(t, `FROM transfers`) != 1 {
 			t.Errorf("%d keys remain, want only the key and the row of the retained copy", keys)
 		}
 	})

@@ -175,11 +175,11 @@ func (s *Service) appendChunk(
 	if err := s.writeAt(r.ID, ciphertext, agechunk.CiphertextSize(req.Offset)); err != nil {
 		return t, diskError(err)
 	}
-	commit, audited := s.cfg.Store.Update, r.Complete && r.Purpose == Import
-	if audited {
-		commit = s.cfg.Store.Mutate
+	audited := r.Complete && r.Purpose == Import
+	if !audited {
+		ctx = store.WithoutHooks(ctx)
 	}
-	return r.Transfer, commit(ctx, func(tx *store.Tx) error {
+	return r.Transfer, s.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
 		updated, err := tx.ExecAffected(`
 			UPDATE transfers SET size_bytes = $3, sha256 = $4, ciphertext_sha256 = $5, hash_state = $6
 			WHERE id = $1 AND size_bytes = $2 AND sha256 = '' AND NOT deleted`,
