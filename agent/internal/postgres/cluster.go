@@ -165,7 +165,10 @@ func errVersionChange(from, to int) error {
 // initialize runs initdb. The data directory appears only once it is complete.
 func (c cluster) initialize(ctx context.Context, version int) error {
 	const script = `set -e
-postgres --version | grep -q "(PostgreSQL) $1" || { echo "the image has $(postgres --version), not version $1" >&2; exit 1; }
+if ! postgres --version | grep -q "(PostgreSQL) $1"; then
+  echo "the image has $(postgres --version), not version $1" >&2
+  exit 1
+fi
 cd "$0"
 rm -rf initdb-*
 initdb --pgdata="$2" --username=` + superuser + ` --auth=reject --encoding=UTF8 --locale=C.UTF-8 --data-checksums

@@ -69,7 +69,8 @@ func serverFlags(memBytes int64) (flags []string) {
 	return flags
 }
 
-// containerSpec returns the container of a database.
+// containerSpec returns the container of a database. Changing it restarts every
+// database when the agent is upgraded.
 func containerSpec(r record, network api.NetworkSpec) workload.InstanceSpec {
 	const tmpfsOptions = "rw,noexec,nosuid,nodev,mode=1777,size=16m"
 	service := api.Service{
@@ -158,11 +159,15 @@ func (m *Manager) createContainer(
 func (m *Manager) start(ctx context.Context, r record) (cluster, error) {
 	container, err := m.ensureContainer(ctx, r)
 	c := cluster{m.cfg.Engine, container.ID}
-	if err != nil || container.State == workload.Running && container.Health == "" {
+	running := container.State == workload.Running
+	if err != nil || running && container.Health == "" && container.Addresses != "" {
 		return c, err
 	}
 	if err := m.cfg.Firewall.Protect(ctx); err != nil {
 		return c, fmt.Errorf("isolate the database's network: %w", err)
+	}
+	if running && container.Addresses == "" {
+		return c, m.cfg.Engine.Cleanup(ctx, r.ID) // reconnects it to its network
 	}
 	return c, m.cfg.Engine.Start(ctx, container.ID) // also resumes a paused container
 }

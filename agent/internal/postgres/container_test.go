@@ -255,8 +255,8 @@ func (f *fixture) testPasswords() {
 		f.must(err)
 		log, err := f.cfg.Engine.Tail(f.t.Context(), container, 1000)
 		f.must(err)
-		if text := f.engine.Docker("inspect", container) + string(record) + strings.Join(log, "\n"); strings.Contains(
-			text, password[:8]) {
+		text := f.engine.Docker("inspect", container) + string(record) + strings.Join(log, "\n")
+		if strings.Contains(text, password[:8]) {
 			f.t.Errorf("password %q appears in:\n%s", password, text)
 		}
 	}
@@ -275,6 +275,10 @@ func (f *fixture) testLifecycle() {
 		}
 		return nil
 	})
+	f.wantSQL("TABLE t", "42")
+
+	f.engine.Docker("network", "disconnect", "beckon-db_"+f.payload.DatabaseID+"_default", f.container())
+	f.superviseOnce()
 	f.wantSQL("TABLE t", "42")
 
 	f.payload.MemBytes = 256 << 20
@@ -310,12 +314,13 @@ func (f *fixture) testVersionChange() {
 	_, err := f.tryProvision(other)
 	f.wantError(err, "cannot be used with version")
 
-	// The wrong image for the right version fails to start, and is rolled back.
-	wrongImage := f.payload
-	wrongImage.Image = other.Image
 	if f.container() != container {
 		f.t.Error("the container was replaced")
 	}
+
+	// The wrong image for the right version fails to start, and is rolled back.
+	wrongImage := f.payload
+	wrongImage.Image = other.Image
 	_, err = f.tryProvision(wrongImage)
 	f.wantError(err, "incompatible")
 	f.wantSQL("TABLE t", "42")

@@ -67,21 +67,12 @@ func (c cluster) importDump(ctx context.Context, dump *sqldump.Dump) (api.Import
 	summary := dump.Summary()
 	summary.SkippedStatements = loaded.SkippedStatements
 	summary.SourceVersion = cmp.Or(summary.SourceVersion, loaded.SourceVersion)
-	if e, ok := errors.AsType[*api.Error](err); ok && loaded.ErrorLine > 0 {
+	if script != nil && script.Err() != nil {
+		err = script.Err() // the conversion failed
+	} else if e, ok := errors.AsType[*api.Error](err); ok && loaded.ErrorLine > 0 {
 		err = api.Errorf(e.Code, "in the output of 'pg_restore --file=-', %s", e.Detail)
 	}
-	if script != nil {
-		err = cmp.Or(conversionError(script.Err()), err)
-	}
 	return summary, cmp.Or(dump.Err(), err)
-}
-
-// conversionError returns the error of [cluster.convert] that err wraps, if any.
-func conversionError(err error) error {
-	if e, ok := errors.AsType[*api.Error](err); ok {
-		return e
-	}
-	return nil
 }
 
 // convert writes an archive as an SQL script.

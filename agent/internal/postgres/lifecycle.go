@@ -81,7 +81,6 @@ func (m *Manager) provision(
 		}
 		return nil
 	case previous != nil:
-		db.clean = false // restores the password
 		return errors.Join(err, m.rollBack(ctx, db, *previous))
 	case !wasRunning:
 		return errors.Join(err, m.stop(ctx, db.id))
@@ -113,8 +112,14 @@ func (m *Manager) apply(ctx context.Context, r record, mayCreate bool) error {
 }
 
 // rollBack returns a database to its record after a failed command.
-func (m *Manager) rollBack(ctx context.Context, db *database, r record) error {
-	if err := m.converge(ctx, db, r); err != nil {
+func (m *Manager) rollBack(ctx context.Context, db *database, r record) (err error) {
+	db.clean = false // the cleanup restores the password
+	if r.Stopped {
+		err = m.converge(ctx, db, r)
+	} else {
+		_, err = m.prepare(ctx, db, r)
+	}
+	if err != nil {
 		return fmt.Errorf("restore the previous configuration: %w", err)
 	}
 	return nil

@@ -16,7 +16,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/backup"
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
@@ -156,9 +155,9 @@ func (m *Manager) withCluster(ctx context.Context, id string, fn func(cluster, r
 	return m.runTask(ctx, db, *r, fn)
 }
 
-// runTask starts the database if necessary and runs fn. The caller must hold
-// db.busy.
-func (m *Manager) runTask(ctx context.Context, db *database, r record, fn func(cluster, record) error) error {
+// prepare returns a database's cluster once it is ready and clean. The caller must
+// hold db.busy.
+func (m *Manager) prepare(ctx context.Context, db *database, r record) (cluster, error) {
 	c, err := m.start(ctx, r)
 	if err == nil {
 		err = c.waitReady(ctx, r.Spec.Version)
@@ -166,6 +165,13 @@ func (m *Manager) runTask(ctx context.Context, db *database, r record, fn func(c
 	if err == nil {
 		err = m.cleanUp(ctx, db, c, r)
 	}
+	return c, err
+}
+
+// runTask starts the database if necessary and runs fn. The caller must hold
+// db.busy.
+func (m *Manager) runTask(ctx context.Context, db *database, r record, fn func(cluster, record) error) error {
+	c, err := m.prepare(ctx, db, r)
 	if err != nil {
 		return err
 	}
@@ -192,9 +198,3 @@ func errNoRecord(id string) error {
 	return api.Errorf(api.NotFound, "this node has no record of database %s; "+
 		"if the agent's state was lost, run 'beckon db start' to take over the data", id)
 }
-
-// Timeouts of background work.
-const (
-	observeTimeout = 30 * time.Second
-	repairTimeout  = 5 * time.Minute
-)

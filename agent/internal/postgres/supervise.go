@@ -15,9 +15,13 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// superviseInterval is how often each database is repaired and measured. A
-// database can exceed its storage limit by what it writes in that time.
-const superviseInterval = 10 * time.Second
+const (
+	// superviseInterval is how often each database is repaired and measured. A
+	// database can exceed its storage limit by what it writes in that time.
+	superviseInterval = 10 * time.Second
+	observeTimeout    = 30 * time.Second
+	repairTimeout     = 5 * time.Minute
+)
 
 // Run keeps the databases in their recorded state until ctx is done. It does not
 // need the server.
