@@ -90,7 +90,7 @@ func waitForIsolationError(t *testing.T, b *testbed.Testbed, want string) {
 func TestDatabaseNetworkIsIsolated(t *testing.T) {
 	b := newIsolationBed(t)
 	b.CreateDatabase("shop", "--allow", "one", "--allow", "two")
-	db := b.Engine.Docker("ps", "--quiet", "--no-trunc", "--filter", "expose=5432")
+	db := b.Engine.Docker("ps", "--quiet", "--filter", "label=beckon.service=beckon-postgres")
 	network := b.inspect(db, "{{range $name, $_ := .NetworkSettings.Networks}}{{$name}}{{end}}")
 	onNetwork := fmt.Sprintf("{{(index .NetworkSettings.Networks %q).IPAddress}}", network)
 	dbIP, gateway := b.inspect(db, onNetwork), b.inspect(network, "{{(index .IPAM.Config 0).Gateway}}")
@@ -145,7 +145,7 @@ func TestDatabaseNetworkIsIsolated(t *testing.T) {
 		t.Errorf("the database publishes %s", ports)
 	}
 	// The agent may probe a linked app at this address.
-	if got := b.Shell("busybox wget -T 10 -Y off -qO- http://" + b.inspect(two, onNetwork)); got != "two" {
+	if got := b.Shell("curl -sS -m 10 --noproxy '*' http://" + b.inspect(two, onNetwork)); got != "two" {
 		t.Errorf("response to the node = %q, want two", got)
 	}
 
