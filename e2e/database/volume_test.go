@@ -147,8 +147,8 @@ func TestVolumeBackupAndRestore(t *testing.T) {
 		"--volume", waitForVolume(t, b, "files", "data").Location+":/data", testbed.BusyBox)
 	b.BeckonFails("stop intruder first", "volume", "restore", ids[1])
 
-	b.Beckon("app", "remove", "files", "--volumes", "--yes", "--detach")
 	b.Engine.Docker("rm", "--force", "intruder")
+	b.Beckon("app", "remove", "files", "--volumes")
 	other := b.AddNode("node-2")
 	for _, id := range ids {
 		b.Beckon("volume", "restore", id, "--node", "node-2")
@@ -165,7 +165,7 @@ func TestProcessDataBackupAndRestore(t *testing.T) {
 	b.Write("dist/readme", "")
 	b.Beckon("app", "push", "clock", "dist", "--command", "sleep 600")
 	b.Beckon("deploy", "clock")
-	t.Cleanup(func() { b.Beckon("app", "remove", "clock", "--yes") })
+	t.Cleanup(func() { b.Beckon("app", "remove", "clock") })
 	file := filepath.Join(waitForVolume(t, b, "clock", "process:data").Location, "state")
 	if err := os.WriteFile(file, []byte("saved"), 0o600); err != nil {
 		t.Fatal(err)
