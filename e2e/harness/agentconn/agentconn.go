@@ -25,6 +25,7 @@ import (
 // Identity is the subset of an agent's identity file that is needed to connect.
 // Keys and certificates are PEM-encoded.
 type Identity struct {
+	NodeID      string   `json:"node_id"`
 	Key         string   `json:"key"`
 	Certificate string   `json:"certificate"`
 	CAs         []string `json:"cas"`

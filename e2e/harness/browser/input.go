@@ -65,6 +65,13 @@ func (b *Browser) Type(keys string) {
 	run(b, chromedp.KeyEvent(keys))
 }
 
+// ChooseFile selects a local file in a file input.
+func (b *Browser) ChooseFile(selector, path string) {
+	b.t.Helper()
+	b.locate(selector, "")
+	run(b, chromedp.SetUploadFiles(selector, []string{path}))
+}
+
 // Download clicks a link and returns the contents of the file that it saves.
 func (b *Browser) Download(label, filename string) string {
 	b.t.Helper()

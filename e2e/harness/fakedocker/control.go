@@ -67,6 +67,13 @@ func (e *Engine) DeleteContainers(image string) {
 	e.Modify(image, func(c *Container) { c.State.Running, c.Removed = false, true })
 }
 
+// AddNetwork creates a network that has no labels.
+func (e *Engine) AddNetwork(name string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.networks[name] = resource{ID: name + "@0", Name: name}
+}
+
 // DeleteNetworks deletes every network. Containers that were on one cannot
 // start until they are connected again.
 func (e *Engine) DeleteNetworks() {
