@@ -1103,6 +1103,58 @@ paths:
           $ref: '#/components/responses/Problem503.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
+  /agent/v1/databases/report:
+    post:
+      operationId: PostDatabaseReport
+      tags:
+        - databases
+      summary: Reports the calling node's databases and local backups
+      description: PostDatabaseReport reports the calling node's databases and local
+        backups. It is idempotent. If it names another node's database, nothing is
+        stored and it fails with not_owner. See PROTOCOL.md, "Managed databases".
+      parameters:
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/DatabaseReport'
+      responses:
+        "200":
+          description: 'OK: an empty JSON object'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/EmptyResult'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
+        "403":
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.not_owner.signing_not_allowed'
+        "409":
+          $ref: '#/components/responses/Problem409.duplicate_identity'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "426":
+          $ref: '#/components/responses/Problem426.upgrade_required'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/logs:
     get:
       operationId: ListLogLeases
@@ -1372,6 +1424,233 @@ paths:
           $ref: '#/components/responses/Problem404.not_found'
         "409":
           $ref: '#/components/responses/Problem409.duplicate_identity'
+        "426":
+          $ref: '#/components/responses/Problem426.upgrade_required'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /agent/v1/transfers/{id}:
+    get:
+      operationId: GetUpload
+      tags:
+        - transfers
+      summary: Returns the progress of an upload that the server expects from the
+        calling node
+      description: GetUpload returns the progress of an upload that the server expects
+        from the calling node. Other nodes get not_found.
+      parameters:
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+        - name: id
+          in: path
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: a temporary file on its way between an operator and a
+            node'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Transfer'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
+        "403":
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.duplicate_identity'
+        "426":
+          $ref: '#/components/responses/Problem426.upgrade_required'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /agent/v1/transfers/{id}/content:
+    put:
+      operationId: PutUploadChunk
+      tags:
+        - transfers
+      summary: Appends one chunk, encrypted with age, to an upload that the server
+        expects from the calling node
+      description: PutUploadChunk appends one chunk, encrypted with age, to an upload
+        that the server expects from the calling node. See PROTOCOL.md, "Transfers".
+      parameters:
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+        - name: id
+          in: path
+          required: true
+          schema:
+            type: string
+        - name: offset
+          in: query
+          description: Position of the part in the unencrypted file, in bytes. The
+            request fails with conflict unless it equals the transfer's size_bytes.
+          schema:
+            type: integer
+            format: int64
+        - name: complete
+          in: query
+          description: Whether this is the last part, which may be empty.
+          schema:
+            type: boolean
+      requestBody:
+        required: true
+        content:
+          application/octet-stream:
+            schema: {}
+      responses:
+        "200":
+          description: 'OK: a temporary file on its way between an operator and a
+            node'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Transfer'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
+        "403":
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.duplicate_identity.invalid_state'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "426":
+          $ref: '#/components/responses/Problem426.upgrade_required'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    get:
+      operationId: GetDownload
+      tags:
+        - transfers
+      summary: Returns the ciphertext of a transfer that a command has granted to
+        the calling node
+      description: GetDownload returns the ciphertext of a transfer that a command
+        has granted to the calling node. Other nodes get not_found. Agents must verify
+        the content against the digest in the signed command. See PROTOCOL.md, "Transfers".
+      parameters:
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+        - name: id
+          in: path
+          required: true
+          schema:
+            type: string
+        - name: Range
+          in: header
+          description: Single byte range, such as bytes=100-.
+          schema:
+            type: string
+        - name: If-Range
+          in: header
+          description: ETag of the partial download. On a mismatch, the whole file
+            is returned.
+          schema:
+            type: string
+        - name: If-None-Match
+          in: header
+          description: ETag of the cached copy. On a match, the response is 304.
+          schema:
+            type: string
+      responses:
+        "200":
+          description: OK
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            ETag:
+              $ref: '#/components/headers/ETag'
+            Accept-Ranges:
+              $ref: '#/components/headers/Accept-Ranges'
+            Content-Length:
+              $ref: '#/components/headers/Content-Length'
+          content:
+            application/octet-stream:
+              schema:
+                type: string
+        "206":
+          description: Partial Content
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            ETag:
+              $ref: '#/components/headers/ETag'
+            Accept-Ranges:
+              $ref: '#/components/headers/Accept-Ranges'
+            Content-Length:
+              $ref: '#/components/headers/Content-Length'
+            Content-Range:
+              $ref: '#/components/headers/Content-Range'
+          content:
+            application/octet-stream:
+              schema:
+                type: string
+        "304":
+          description: 'Not Modified: the ETag still matches'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            ETag:
+              $ref: '#/components/headers/ETag'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
+        "403":
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.duplicate_identity'
+        "416":
+          $ref: '#/components/responses/Problem416.range_unsatisfiable'
         "426":
           $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
@@ -1763,6 +2042,31 @@ components:
                     enum:
                       - acked_elsewhere
                       - duplicate_identity
+    Problem409.conflict.duplicate_identity.invalid_state:
+      description: |-
+        Conflict
+
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `duplicate_identity`: Another agent is using this node's identity, probably because a state directory or machine was cloned. One of them must rejoin.
+        * `invalid_state`: The current state of the resource does not allow the request. The detail explains what to do first.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - conflict
+                      - duplicate_identity
+                      - invalid_state
     Problem409.duplicate_identity:
       description: |-
         Conflict
@@ -2337,6 +2641,35 @@ components:
         size_bytes:
           type: integer
           format: int64
+    BackupResult:
+      description: BackupResult is the output of a command that can take a backup.
+        A command that fails after taking the backup has this output too.
+      type: object
+      properties:
+        backup:
+          $ref: '#/components/schemas/LocalBackup'
+          description: The requested, safety or final backup. Omitted if none was
+            taken.
+        warnings:
+          type: array
+          items:
+            type: string
+    BackupSource:
+      description: BackupSource identifies a backup to read.
+      type: object
+      required:
+        - backup_id
+        - sha256
+      properties:
+        backup_id:
+          type: string
+        sha256:
+          type: string
+          description: SHA-256 of the unencrypted backup, in lowercase hex.
+        copy:
+          $ref: '#/components/schemas/Download'
+          description: The off-node copy, if there is one. A restore uses it if the
+            local file is missing or corrupt. A verification always uses it.
     CertificateState:
       description: |-
         CertificateState describes whether a host has a usable certificate.
@@ -2446,6 +2779,7 @@ components:
         - certificate_in_use
         - node_in_use
         - no_eligible_node
+        - invalid_state
         - secret_missing
         - secret_not_allowed
         - secrets_too_large
@@ -2519,8 +2853,8 @@ components:
           $ref: '#/components/schemas/Trace'
           description: Trace context of the request that created the command, if any.
     CommandSecrets:
-      description: CommandSecrets is the confidential input of a deploy command. It
-        is delivered in the response to an ack. See PROTOCOL.md, "Acknowledgement".
+      description: CommandSecrets is the confidential input of a command. It is delivered
+        in the response to an ack. See PROTOCOL.md, "Acknowledgement".
       type: object
       properties:
         revision:
@@ -2543,7 +2877,16 @@ components:
           additionalProperties:
             type: string
           description: The private key (an age identity) that decrypts each encrypted
-            upload, by file ID.
+            upload, by file or transfer ID.
+        databases:
+          type: array
+          items:
+            $ref: '#/components/schemas/DatabaseCredential'
+          description: Current credentials of the linked databases, or of the one
+            to provision.
+        import_url:
+          type: string
+          description: URL of the dump for a db.import command.
         recovery_data:
           type: string
           contentEncoding: base64
@@ -2807,6 +3150,267 @@ components:
           format: int64
           description: Changes with the node's routes document. Omitted until ingress
             is configured on the node or the server is restored from a backup.
+    DBBackupPayload:
+      description: DBBackupPayload is the payload of a db.backup command.
+      type: object
+      required:
+        - database_id
+        - backup_id
+      properties:
+        database_id:
+          type: string
+        backup_id:
+          type: string
+    DBImportPayload:
+      description: DBImportPayload is the payload of a db.import command.
+      type: object
+      required:
+        - database_id
+      properties:
+        database_id:
+          type: string
+        upload:
+          $ref: '#/components/schemas/Download'
+          description: The uploaded dump. If omitted, the agent fetches CommandSecrets.ImportURL.
+        mode:
+          $ref: '#/components/schemas/ImportMode'
+          description: 'Default: empty.'
+        safety_backup_id:
+          type: string
+          description: Backup to take of the current data. If it fails, nothing is
+            replaced.
+    DBImportResult:
+      description: DBImportResult is the output of a db.import command, even one that
+        failed.
+      type: object
+      properties:
+        backup:
+          $ref: '#/components/schemas/LocalBackup'
+          description: The requested, safety or final backup. Omitted if none was
+            taken.
+        warnings:
+          type: array
+          items:
+            type: string
+        format:
+          type: string
+          description: One of plain, custom or tar, followed by +gzip if it was compressed.
+        read_bytes:
+          type: integer
+          format: int64
+          description: Bytes read, after decompression.
+        source_version:
+          type: string
+          description: Version of the server that the dump came from, such as 15.4.
+        skipped_statements:
+          type: integer
+          description: Number of statements that were left out, such as grants and
+            owner changes.
+        error_line:
+          type: integer
+          description: Line of a plain SQL dump at which the import failed.
+    DBPayload:
+      description: DBPayload is the payload of a db.stop or db.purge command.
+      type: object
+      required:
+        - database_id
+      properties:
+        database_id:
+          type: string
+    DBProvisionPayload:
+      description: DBProvisionPayload is the payload of a db.provision command.
+      type: object
+      required:
+        - database_id
+        - name
+        - version
+        - image
+        - storage_bytes
+        - mem_bytes
+      properties:
+        database_id:
+          type: string
+        name:
+          type: string
+        version:
+          type: integer
+          description: PostgreSQL major version. It cannot be changed.
+        image:
+          type: string
+          description: Container image reference.
+        storage_bytes:
+          type: integer
+          format: int64
+          description: Size at which the database becomes read-only.
+        mem_bytes:
+          type: integer
+          format: int64
+          description: Memory limit of the container.
+        require_data:
+          type: boolean
+          description: Fails the command instead of replacing lost data with an empty
+            database.
+    DBRemovePayload:
+      description: DBRemovePayload is the payload of a db.remove command.
+      type: object
+      required:
+        - database_id
+      properties:
+        database_id:
+          type: string
+        final_backup_id:
+          type: string
+          description: Backup to take first. If it fails, nothing is deleted.
+    DBRestorePayload:
+      description: DBRestorePayload is the payload of a db.restore or db.verify command.
+      type: object
+      required:
+        - database_id
+        - source
+      properties:
+        database_id:
+          type: string
+        source:
+          $ref: '#/components/schemas/BackupSource'
+        safety_backup_id:
+          type: string
+          description: Backup to take of the current data. If it fails, nothing is
+            replaced.
+    DatabaseCredential:
+      description: DatabaseCredential gives access to a managed database.
+      type: object
+      required:
+        - database_id
+        - name
+        - password
+      properties:
+        database_id:
+          type: string
+        name:
+          type: string
+          description: Name of the managed database.
+        password:
+          type: string
+    DatabaseLog:
+      description: DatabaseLog holds new lines of a database's log.
+      type: object
+      required:
+        - database_id
+        - lines
+      properties:
+        database_id:
+          type: string
+        lines:
+          type: array
+          items:
+            $ref: '#/components/schemas/DatabaseLogLine'
+          description: Oldest first.
+    DatabaseLogLine:
+      description: DatabaseLogLine is a line of a PostgreSQL log.
+      type: object
+      required:
+        - at
+        - line
+      properties:
+        at:
+          type: string
+          format: date-time
+        line:
+          type: string
+    DatabaseReport:
+      description: DatabaseReport describes some or all of a node's databases and
+        backups.
+      type: object
+      properties:
+        databases:
+          type: array
+          items:
+            $ref: '#/components/schemas/DatabaseStatus'
+        backups:
+          type: array
+          items:
+            $ref: '#/components/schemas/LocalBackup'
+          description: Backups of databases and volumes that are on the node's disk.
+        logs:
+          type: array
+          items:
+            $ref: '#/components/schemas/DatabaseLog'
+    DatabaseSpec:
+      description: DatabaseSpec is the configuration of a managed database.
+      type: object
+      required:
+        - name
+        - version
+        - image
+        - storage_bytes
+        - mem_bytes
+      properties:
+        name:
+          type: string
+        version:
+          type: integer
+          description: PostgreSQL major version. It cannot be changed.
+        image:
+          type: string
+          description: Container image reference.
+        storage_bytes:
+          type: integer
+          format: int64
+          description: Size at which the database becomes read-only.
+        mem_bytes:
+          type: integer
+          format: int64
+          description: Memory limit of the container.
+    DatabaseState:
+      description: |-
+        DatabaseState is the lifecycle state of a Database.
+
+        * `failed`: The database could not be created and has never run.
+        * `lost`: The node was revoked, has left or was deleted.
+        * `removed`: Only the backups remain.
+      type: string
+      enum:
+        - creating
+        - starting
+        - running
+        - stopping
+        - stopped
+        - restoring
+        - importing
+        - removing
+        - failed
+        - lost
+        - removed
+    DatabaseStatus:
+      description: DatabaseStatus is a database as observed by its node.
+      type: object
+      required:
+        - database_id
+        - state
+      properties:
+        database_id:
+          type: string
+        state:
+          $ref: '#/components/schemas/DatabaseState'
+          description: One of running, stopped or failed.
+        spec:
+          $ref: '#/components/schemas/DatabaseSpec'
+          description: The applied configuration, from which a restored server can
+            recover a database that it has no record of.
+        provisioned_by:
+          type: string
+          description: ID of the last db.provision command that was applied.
+        used_bytes:
+          type: integer
+          format: int64
+        connections:
+          type: integer
+        read_only:
+          type: boolean
+          description: Whether writes are disabled because the storage limit was reached.
+        message:
+          type: string
+          description: Why the database is down or read-only.
     Dependency:
       description: Dependency is a condition that another service must meet.
       type: object
@@ -3049,6 +3653,27 @@ components:
           minimum: 0
           maximum: 60
           description: 'Seconds to hold the test stream open. Default: 20.'
+    Download:
+      description: Download identifies an encrypted file for a node to fetch. Its
+        key is in CommandSecrets.FileKeys, under the transfer ID.
+      type: object
+      required:
+        - transfer_id
+        - sha256
+        - size_bytes
+      properties:
+        transfer_id:
+          type: string
+        sha256:
+          type: string
+          description: SHA-256 of the ciphertext, in lowercase hex.
+        size_bytes:
+          type: integer
+          format: int64
+          description: Size of the ciphertext.
+    EmptyResult:
+      description: EmptyResult is an empty JSON object.
+      type: object
     Envelope:
       description: Envelope is a JSON document signed by the server. Every message
         that changes a node's state is sent in one. See PROTOCOL.md, "Envelopes".
@@ -3224,6 +3849,10 @@ components:
         ingress:
           $ref: '#/components/schemas/IngressHealth'
           description: State of the reverse proxy. Omitted unless ingress is enabled.
+        isolation_error:
+          type: string
+          description: Why the node does not offer managed databases. Truncated to
+            4 KiB.
     HealthCheck:
       description: HealthCheck is a command that the engine runs in the container.
         Omitted fields are inherited from the image.
@@ -3444,6 +4073,16 @@ components:
           type: integer
           format: int64
           description: Requests that took more than a second.
+    ImportMode:
+      description: |-
+        ImportMode determines what an import does with existing data.
+
+        * `empty`: Fail unless the database is empty.
+        * `replace`: Replace all existing data.
+      type: string
+      enum:
+        - empty
+        - replace
     IngressHealth:
       description: IngressHealth is the state of a node's proxy.
       type: object
@@ -3818,6 +4457,37 @@ components:
       properties:
         status:
           $ref: '#/components/schemas/NodeStatus'
+    LocalBackup:
+      description: LocalBackup describes a complete backup file on a node.
+      type: object
+      required:
+        - backup_id
+        - subject
+        - size_bytes
+        - sha256
+        - created_at
+        - duration_ms
+      properties:
+        backup_id:
+          type: string
+        subject:
+          $ref: '#/components/schemas/Subject'
+          description: The node fields are omitted.
+        version:
+          type: integer
+          description: PostgreSQL major version of a database backup.
+        size_bytes:
+          type: integer
+          format: int64
+        sha256:
+          type: string
+          description: SHA-256 of the file, in lowercase hex.
+        created_at:
+          type: string
+          format: date-time
+        duration_ms:
+          type: integer
+          format: int64
     LogLease:
       description: LogLease requests the output of the instances of an app on a node.
       type: object
@@ -4217,6 +4887,16 @@ components:
         sha256:
           type: string
           description: Hex SHA-256 fingerprint of the certificate.
+    PruneBackupsPayload:
+      description: PruneBackupsPayload is the payload of a backup.prune command.
+      type: object
+      required:
+        - backup_ids
+      properties:
+        backup_ids:
+          type: array
+          items:
+            type: string
     PullPolicy:
       description: |-
         PullPolicy determines when an image is fetched from its registry.
@@ -4780,6 +5460,13 @@ components:
             type: string
           description: Names of up to 20 secret sets to inject as environment variables.
             Later sets override earlier ones, and all of them override env and node_env.
+        databases:
+          type: array
+          items:
+            type: string
+          description: Names of up to 8 managed databases to link to. Each sets DATABASE_URL_NAME,
+            and the first also sets DATABASE_URL, PGHOST, PGPORT, PGDATABASE, PGUSER
+            and PGPASSWORD. These override all other variables.
         replicas:
           type: integer
           minimum: 0
@@ -4924,6 +5611,41 @@ components:
         message:
           type: string
           description: the write error, if not writable
+    Subject:
+      description: Subject identifies the data that a backup, schedule or operation
+        applies to.
+      type: object
+      required:
+        - type
+      properties:
+        type:
+          $ref: '#/components/schemas/SubjectType'
+        database_id:
+          type: string
+        database:
+          type: string
+          description: Database name.
+        app:
+          type: string
+          description: Name of the app that owns the volume.
+        volume:
+          type: string
+          description: Volume key.
+        node_id:
+          type: string
+        node:
+          type: string
+          description: Node name.
+    SubjectType:
+      description: |-
+        SubjectType is the kind of data that a Subject refers to.
+
+        * `server`: The Beckon server's own database, keys and uploads.
+      type: string
+      enum:
+        - database
+        - volume
+        - server
     Subnet:
       description: Subnet is an address pool of a network.
       type: object
@@ -4987,6 +5709,30 @@ components:
           type: string
         tracestate:
           type: string
+    Transfer:
+      description: A Transfer is a temporary file on its way between an operator and
+        a node.
+      type: object
+      required:
+        - id
+        - size_bytes
+        - complete
+      properties:
+        id:
+          type: string
+        size_bytes:
+          type: integer
+          format: int64
+          description: Bytes stored so far, which is the offset of the next chunk.
+        complete:
+          type: boolean
+          description: A complete transfer cannot be changed.
+        sha256:
+          type: string
+          description: SHA-256 of a complete transfer, in lowercase hex.
+        expires_at:
+          type: string
+          format: date-time
     TransportStatus:
       description: TransportStatus describes how an agent is notified of new work.
       type: object
@@ -5122,6 +5868,62 @@ components:
       enum:
         - stop-first
         - start-first
+    UploadBackupPayload:
+      description: UploadBackupPayload is the payload of a backup.upload or db.export
+        command.
+      type: object
+      required:
+        - backup_id
+        - transfer_id
+        - recipient
+      properties:
+        backup_id:
+          type: string
+        transfer_id:
+          type: string
+        recipient:
+          type: string
+          description: Public key (an age recipient) with which to encrypt the file.
+    VolumeBackupPayload:
+      description: VolumeBackupPayload is the payload of a volume.backup command.
+      type: object
+      required:
+        - app
+        - volume
+        - backup_id
+      properties:
+        app:
+          type: string
+          description: App name.
+        volume:
+          type: string
+          description: Key as in VolumeStatus.
+        backup_id:
+          type: string
+        live:
+          type: boolean
+          description: Do not stop the services that mount the volume.
+    VolumeRestorePayload:
+      description: VolumeRestorePayload is the payload of a volume.restore or volume.verify
+        command.
+      type: object
+      required:
+        - app
+        - volume
+        - source
+      properties:
+        app:
+          type: string
+          description: App name.
+        volume:
+          type: string
+          description: Key as in VolumeStatus.
+        source:
+          $ref: '#/components/schemas/BackupSource'
+        safety_backup_id:
+          type: string
+          description: Backup to take if the volume exists. If it fails, nothing is
+            replaced.
     VolumeSpec:
       description: VolumeSpec declares a named volume. Setting name, external, driver_opts
         or a driver other than local counts as host access, which requires the admin

@@ -3072,6 +3072,1673 @@ paths:
           $ref: '#/components/responses/Problem503.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/volumes/{id}/backups:
+    post:
+      operationId: BackupVolume
+      tags:
+        - volumes
+      summary: Backs up a volume on its node
+      description: BackupVolume backs up a volume on its node. The backup is then
+        copied to the server's backup storage in the background.
+      security:
+        - operatorToken:
+            - operate
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: id
+          in: path
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/BackupVolumeRequest'
+      responses:
+        "200":
+          description: 'OK: the current state of a new operation'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "202":
+          description: 'Accepted: the current state of a new operation. The operation
+            is still in progress'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Location:
+              $ref: '#/components/headers/Location'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.node_inactive.tier_too_low'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused.no_encryption_key'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/volumes/restore:
+    post:
+      operationId: RestoreVolume
+      tags:
+        - volumes
+      summary: Takes a safety backup and atomically replaces the contents of a volume
+        with a backup
+      description: RestoreVolume takes a safety backup and atomically replaces the
+        contents of a volume with a backup. It creates the volume if necessary.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/RestoreVolumeRequest'
+      responses:
+        "200":
+          description: 'OK: the current state of a new operation'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "202":
+          description: 'Accepted: the current state of a new operation. The operation
+            is still in progress'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Location:
+              $ref: '#/components/headers/Location'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.node_inactive.tier_too_low'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused.no_encryption_key'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/databases:
+    post:
+      operationId: CreateDatabase
+      tags:
+        - databases
+      summary: Places a new database on a node and starts it
+      security:
+        - operatorToken:
+            - deploy
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/CreateDatabaseRequest'
+      responses:
+        "200":
+          description: 'OK: the current state of a new operation'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "202":
+          description: 'Accepted: the current state of a new operation. The operation
+            is still in progress'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Location:
+              $ref: '#/components/headers/Location'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.name_taken.node_inactive.tier_too_low'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused.no_encryption_key'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.no_eligible_node.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    get:
+      operationId: ListDatabases
+      tags:
+        - databases
+      summary: Lists databases by name
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+        - name: node
+          in: query
+          description: Filter by node ID or name.
+          schema:
+            type: string
+        - name: all
+          in: query
+          description: Include removed databases whose backups have not been purged.
+          schema:
+            type: boolean
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/DatabasePage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/databases/{database}:
+    get:
+      operationId: GetDatabase
+      tags:
+        - databases
+      summary: Returns a database
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - name: database
+          in: path
+          description: Database ID or name.
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: a managed PostgreSQL database'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Database'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    patch:
+      operationId: UpdateDatabase
+      tags:
+        - databases
+      summary: Changes a database's limits or allowed apps
+      description: UpdateDatabase changes a database's limits or allowed apps. Changing
+        the memory limit restarts a running database.
+      security:
+        - operatorToken:
+            - deploy
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - $ref: '#/components/parameters/DatabaseActionRequest.Database'
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/UpdateDatabaseRequest'
+      responses:
+        "200":
+          description: 'OK: the current state of a new operation'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "202":
+          description: 'Accepted: the current state of a new operation. The operation
+            is still in progress'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Location:
+              $ref: '#/components/headers/Location'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.node_inactive.tier_too_low'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused.no_encryption_key'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    delete:
+      operationId: DeleteDatabase
+      tags:
+        - databases
+      summary: Takes a final backup and deletes a database
+      description: DeleteDatabase takes a final backup and deletes a database. Its
+        backups are deleted 7 days later. It fails while an app links to it, unless
+        it is lost.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - $ref: '#/components/parameters/DatabaseActionRequest.Database'
+        - name: skip_backup
+          in: query
+          description: Do not take a final backup.
+          schema:
+            type: boolean
+      responses:
+        "200":
+          description: 'OK: the current state of a new operation'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "202":
+          description: 'Accepted: the current state of a new operation. The operation
+            is still in progress'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Location:
+              $ref: '#/components/headers/Location'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.node_inactive.tier_too_low'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused.no_encryption_key'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/databases/{database}/start:
+    post:
+      operationId: StartDatabase
+      tags:
+        - databases
+      summary: Starts a stopped database, or retries creating a failed one
+      security:
+        - operatorToken:
+            - operate
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: database
+          in: path
+          description: Database ID or name.
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/DatabaseActionRequest'
+      responses:
+        "200":
+          description: 'OK: the current state of a new operation'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "202":
+          description: 'Accepted: the current state of a new operation. The operation
+            is still in progress'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Location:
+              $ref: '#/components/headers/Location'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.node_inactive.tier_too_low'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused.no_encryption_key'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/databases/{database}/stop:
+    post:
+      operationId: StopDatabase
+      tags:
+        - databases
+      summary: Stops a database and retains its data
+      security:
+        - operatorToken:
+            - operate
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: database
+          in: path
+          description: Database ID or name.
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/DatabaseActionRequest'
+      responses:
+        "200":
+          description: 'OK: the current state of a new operation'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "202":
+          description: 'Accepted: the current state of a new operation. The operation
+            is still in progress'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Location:
+              $ref: '#/components/headers/Location'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.node_inactive.tier_too_low'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused.no_encryption_key'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/databases/{database}/rotate-password:
+    post:
+      operationId: RotateDatabasePassword
+      tags:
+        - databases
+      summary: Changes the password and redeploys the linked apps
+      security:
+        - operatorToken:
+            - deploy
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - $ref: '#/components/parameters/DatabaseActionRequest.Database'
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/RotatePasswordRequest'
+      responses:
+        "200":
+          description: 'OK: the current state of a new operation'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "202":
+          description: 'Accepted: the current state of a new operation. The operation
+            is still in progress'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Location:
+              $ref: '#/components/headers/Location'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.node_inactive.tier_too_low'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused.no_encryption_key'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/databases/{database}/logs:
+    get:
+      operationId: GetDatabaseLogs
+      tags:
+        - databases
+      summary: Returns the stored lines of a database's log, oldest first
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - $ref: '#/components/parameters/DatabaseRequest.Database'
+        - name: tail
+          in: query
+          description: 'Number of most recent lines, at most 5000. Default: 200.'
+          schema:
+            type: integer
+        - name: after
+          in: query
+          description: Cursor of an earlier response. The oldest lines after it are
+            returned.
+          schema:
+            type: integer
+            format: int64
+      responses:
+        "200":
+          description: 'OK: the response of GetDatabaseLogs'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/DatabaseLogs'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/databases/{database}/backups:
+    post:
+      operationId: BackupDatabase
+      tags:
+        - databases
+      summary: Backs up a running database on its node
+      description: BackupDatabase backs up a running database on its node. The backup
+        is then copied to the server's backup storage in the background.
+      security:
+        - operatorToken:
+            - operate
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: database
+          in: path
+          description: Database ID or name.
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/DatabaseActionRequest'
+      responses:
+        "200":
+          description: 'OK: the current state of a new operation'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "202":
+          description: 'Accepted: the current state of a new operation. The operation
+            is still in progress'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Location:
+              $ref: '#/components/headers/Location'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.node_inactive.tier_too_low'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused.no_encryption_key'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/databases/{database}/restore:
+    post:
+      operationId: RestoreDatabase
+      tags:
+        - databases
+      summary: Takes a safety backup and atomically replaces the contents of a running
+        database with a backup, which may be of another database
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - $ref: '#/components/parameters/DatabaseActionRequest.Database'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/RestoreDatabaseRequest'
+      responses:
+        "200":
+          description: 'OK: the current state of a new operation'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "202":
+          description: 'Accepted: the current state of a new operation. The operation
+            is still in progress'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Location:
+              $ref: '#/components/headers/Location'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.node_inactive.tier_too_low'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused.no_encryption_key'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/databases/{database}/import:
+    post:
+      operationId: ImportDatabase
+      tags:
+        - databases
+      summary: Atomically loads a dump in plain, custom or tar format, which may be
+        compressed with gzip, into a running database
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - $ref: '#/components/parameters/DatabaseActionRequest.Database'
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/ImportDatabaseRequest'
+      responses:
+        "200":
+          description: 'OK: the current state of a new operation'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "202":
+          description: 'Accepted: the current state of a new operation. The operation
+            is still in progress'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Location:
+              $ref: '#/components/headers/Location'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.node_inactive.tier_too_low'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused.no_encryption_key'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/databases/{database}/export:
+    post:
+      operationId: ExportDatabase
+      tags:
+        - databases
+      summary: Makes a backup available for download for 24 hours
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - $ref: '#/components/parameters/DatabaseActionRequest.Database'
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/ExportDatabaseRequest'
+      responses:
+        "200":
+          description: 'OK: the current state of a new operation'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "202":
+          description: 'Accepted: the current state of a new operation. The operation
+            is still in progress'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Location:
+              $ref: '#/components/headers/Location'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.node_inactive.tier_too_low'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused.no_encryption_key'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/backups:
+    get:
+      operationId: ListBackups
+      tags:
+        - backups
+      summary: Lists backups, newest first
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+        - $ref: '#/components/parameters/SubjectFilter.Type'
+        - $ref: '#/components/parameters/SubjectFilter.Database'
+        - $ref: '#/components/parameters/SubjectFilter.App'
+        - $ref: '#/components/parameters/SubjectFilter.Volume'
+        - $ref: '#/components/parameters/SubjectFilter.Node'
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/BackupPage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/backups/{id}:
+    get:
+      operationId: GetBackup
+      tags:
+        - backups
+      summary: Returns a backup
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - name: id
+          in: path
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: a backup of a database, a volume or the server'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Backup'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    delete:
+      operationId: DeleteBackup
+      tags:
+        - backups
+      summary: Deletes a backup that no operation is using
+      description: DeleteBackup deletes a backup that no operation is using. Its files
+        are deleted in the background.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: id
+          in: path
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: a backup of a database, a volume or the server'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Backup'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.invalid_state'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/backups/{id}/verify:
+    post:
+      operationId: VerifyBackup
+      tags:
+        - backups
+      summary: Restores a database backup into a scratch database, or checks the integrity
+        of a volume backup
+      description: VerifyBackup restores a database backup into a scratch database,
+        or checks the integrity of a volume backup. It reads the off-node copy if
+        there is one.
+      security:
+        - operatorToken:
+            - operate
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: id
+          in: path
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/BackupActionRequest'
+      responses:
+        "200":
+          description: 'OK: the current state of a new operation'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "202":
+          description: 'Accepted: the current state of a new operation. The operation
+            is still in progress'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Location:
+              $ref: '#/components/headers/Location'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.node_inactive.tier_too_low'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused.no_encryption_key'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/backup-schedules/{name}:
+    put:
+      operationId: PutBackupSchedule
+      tags:
+        - backup-schedules
+      summary: Creates or replaces a schedule
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: name
+          in: path
+          required: true
+          schema:
+            type: string
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/PutBackupScheduleRequest'
+      responses:
+        "200":
+          description: 'OK: backs up one subject periodically'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/BackupSchedule'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.invalid_state.name_taken'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    delete:
+      operationId: DeleteBackupSchedule
+      tags:
+        - backup-schedules
+      summary: Deletes a schedule and retains its backups
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: name
+          in: path
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: backs up one subject periodically'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/BackupSchedule'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/backup-schedules:
+    get:
+      operationId: ListBackupSchedules
+      tags:
+        - backup-schedules
+      summary: Lists schedules by name
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+        - $ref: '#/components/parameters/SubjectFilter.Type'
+        - $ref: '#/components/parameters/SubjectFilter.Database'
+        - $ref: '#/components/parameters/SubjectFilter.App'
+        - $ref: '#/components/parameters/SubjectFilter.Volume'
+        - $ref: '#/components/parameters/SubjectFilter.Node'
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/BackupSchedulePage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/backup-schedules/{name}/run:
+    post:
+      operationId: RunBackupSchedule
+      tags:
+        - backup-schedules
+      summary: Takes a backup now, which counts toward the schedule's retention
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: name
+          in: path
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/BackupScheduleRequest'
+      responses:
+        "200":
+          description: 'OK: the current state of a new operation'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "202":
+          description: 'Accepted: the current state of a new operation. The operation
+            is still in progress'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Location:
+              $ref: '#/components/headers/Location'
+            Preference-Applied:
+              $ref: '#/components/headers/Preference-Applied'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.node_inactive.tier_too_low'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused.no_encryption_key'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/operations:
+    get:
+      operationId: ListOperations
+      tags:
+        - operations
+      summary: Lists operations, newest first
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+        - $ref: '#/components/parameters/SubjectFilter.Type'
+        - $ref: '#/components/parameters/SubjectFilter.Database'
+        - $ref: '#/components/parameters/SubjectFilter.App'
+        - $ref: '#/components/parameters/SubjectFilter.Volume'
+        - $ref: '#/components/parameters/SubjectFilter.Node'
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/OperationPage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/operations/{id}:
+    get:
+      operationId: GetOperation
+      tags:
+        - operations
+      summary: Returns an operation
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - name: id
+          in: path
+          required: true
+          schema:
+            type: string
+        - name: Prefer
+          in: header
+          description: Seconds to wait for the operation to end, in the form wait=30
+            (RFC 7240).
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: tracks a request that acts on a database, a volume or
+            a backup'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Operation'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/nodes/{node}/ingress:
     get:
       operationId: GetNodeIngress
@@ -4052,6 +5719,328 @@ paths:
           $ref: '#/components/responses/Problem409.conflict.file_in_use.idempotency_key_in_use'
         "422":
           $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/transfers:
+    post:
+      operationId: CreateTransfer
+      tags:
+        - transfers
+      summary: Starts the upload of a dump to import
+      description: CreateTransfer starts the upload of a dump to import. The transfer
+        is deleted after 24 hours.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/CreateTransferRequest'
+      responses:
+        "201":
+          description: 'Created: a temporary file on its way between an operator and
+            a node'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Transfer'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/transfers/{id}:
+    get:
+      operationId: GetTransfer
+      tags:
+        - transfers
+      summary: Returns the progress of an upload or an export
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - name: id
+          in: path
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: a temporary file on its way between an operator and a
+            node'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Transfer'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    delete:
+      operationId: DeleteTransfer
+      tags:
+        - transfers
+      summary: Deletes an upload or an export before it expires
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: id
+          in: path
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: a temporary file on its way between an operator and a
+            node'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Transfer'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/transfers/{id}/content:
+    put:
+      operationId: PutTransferContent
+      tags:
+        - transfers
+      summary: Appends the body to an upload
+      description: PutTransferContent appends the body to an upload. Send the whole
+        file with complete=true, or send it in parts. The size of every part but the
+        last must be a multiple of 917504 bytes. After a failure, get the transfer
+        and continue from its size_bytes.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - name: id
+          in: path
+          required: true
+          schema:
+            type: string
+        - name: offset
+          in: query
+          description: Position of the part in the unencrypted file, in bytes. The
+            request fails with conflict unless it equals the transfer's size_bytes.
+          schema:
+            type: integer
+            format: int64
+        - name: complete
+          in: query
+          description: Whether this is the last part, which may be empty.
+          schema:
+            type: boolean
+      requestBody:
+        required: true
+        content:
+          application/octet-stream:
+            schema: {}
+      responses:
+        "200":
+          description: 'OK: a temporary file on its way between an operator and a
+            node'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Transfer'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.invalid_state'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    get:
+      operationId: GetTransferContent
+      tags:
+        - transfers
+      summary: Downloads a complete export, decrypted
+      description: GetTransferContent downloads a complete export, decrypted. The
+        ETag is `"sha256:<hex>"`. Downloads are audited.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - name: id
+          in: path
+          required: true
+          schema:
+            type: string
+        - name: Range
+          in: header
+          description: Single byte range, such as bytes=100-.
+          schema:
+            type: string
+        - name: If-Range
+          in: header
+          description: ETag of the partial download. On a mismatch, the whole file
+            is returned.
+          schema:
+            type: string
+        - name: If-None-Match
+          in: header
+          description: ETag of the cached copy. On a match, the response is 304.
+          schema:
+            type: string
+      responses:
+        "200":
+          description: OK
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            ETag:
+              $ref: '#/components/headers/ETag'
+            Accept-Ranges:
+              $ref: '#/components/headers/Accept-Ranges'
+            Content-Length:
+              $ref: '#/components/headers/Content-Length'
+          content:
+            application/octet-stream:
+              schema:
+                type: string
+        "206":
+          description: Partial Content
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            ETag:
+              $ref: '#/components/headers/ETag'
+            Accept-Ranges:
+              $ref: '#/components/headers/Accept-Ranges'
+            Content-Length:
+              $ref: '#/components/headers/Content-Length'
+            Content-Range:
+              $ref: '#/components/headers/Content-Range'
+          content:
+            application/octet-stream:
+              schema:
+                type: string
+        "304":
+          description: 'Not Modified: the ETag still matches'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            ETag:
+              $ref: '#/components/headers/ETag'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.invalid_state'
+        "416":
+          $ref: '#/components/responses/Problem416.range_unsatisfiable'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -5993,6 +7982,20 @@ components:
       required: true
       schema:
         type: string
+    DatabaseActionRequest.Database:
+      name: database
+      in: path
+      description: Database ID or name.
+      required: true
+      schema:
+        type: string
+    DatabaseRequest.Database:
+      name: database
+      in: path
+      description: Database ID or name.
+      required: true
+      schema:
+        type: string
     MetricsRange.Since:
       name: since
       in: query
@@ -6032,6 +8035,35 @@ components:
         200 count as 200.'
       schema:
         type: integer
+    SubjectFilter.App:
+      name: app
+      in: query
+      description: Filter volumes by app name.
+      schema:
+        type: string
+    SubjectFilter.Database:
+      name: database
+      in: query
+      description: Filter by database ID or name. A name also matches removed databases.
+      schema:
+        type: string
+    SubjectFilter.Node:
+      name: node
+      in: query
+      description: Filter by node ID or name.
+      schema:
+        type: string
+    SubjectFilter.Type:
+      name: type
+      in: query
+      schema:
+        $ref: '#/components/schemas/SubjectType'
+    SubjectFilter.Volume:
+      name: volume
+      in: query
+      description: Filter by volume key.
+      schema:
+        type: string
     WriteOptions.IdempotencyKey:
       name: Idempotency-Key
       in: header
@@ -6448,6 +8480,70 @@ components:
                       - route_conflict
                       - secret_missing
                       - tier_too_low
+    Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.name_taken.node_inactive.tier_too_low:
+      description: |-
+        Conflict
+
+        * `capability_missing`: The node's agent lacks a capability that the command requires. Upgrade the agent.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `invalid_state`: The current state of the resource does not allow the request. The detail explains what to do first.
+        * `name_taken`: The name is already in use. Choose a different one.
+        * `node_inactive`: The node is not active and cannot receive commands.
+        * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - capability_missing
+                      - conflict
+                      - idempotency_key_in_use
+                      - invalid_state
+                      - name_taken
+                      - node_inactive
+                      - tier_too_low
+    Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.node_inactive.tier_too_low:
+      description: |-
+        Conflict
+
+        * `capability_missing`: The node's agent lacks a capability that the command requires. Upgrade the agent.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `invalid_state`: The current state of the resource does not allow the request. The detail explains what to do first.
+        * `node_inactive`: The node is not active and cannot receive commands.
+        * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - capability_missing
+                      - conflict
+                      - idempotency_key_in_use
+                      - invalid_state
+                      - node_inactive
+                      - tier_too_low
     Problem409.capability_missing.conflict.idempotency_key_in_use.node_inactive.tier_too_low:
       description: |-
         Conflict
@@ -6658,6 +8754,58 @@ components:
                     enum:
                       - conflict
                       - idempotency_key_in_use
+    Problem409.conflict.idempotency_key_in_use.invalid_state:
+      description: |-
+        Conflict
+
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `invalid_state`: The current state of the resource does not allow the request. The detail explains what to do first.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - conflict
+                      - idempotency_key_in_use
+                      - invalid_state
+    Problem409.conflict.idempotency_key_in_use.invalid_state.name_taken:
+      description: |-
+        Conflict
+
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `invalid_state`: The current state of the resource does not allow the request. The detail explains what to do first.
+        * `name_taken`: The name is already in use. Choose a different one.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - conflict
+                      - idempotency_key_in_use
+                      - invalid_state
+                      - name_taken
     Problem409.conflict.idempotency_key_in_use.last_admin_token:
       description: |-
         Conflict
@@ -7020,6 +9168,50 @@ components:
                       - conflict
                       - idempotency_key_in_use
                       - token_used
+    Problem409.conflict.invalid_state:
+      description: |-
+        Conflict
+
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `invalid_state`: The current state of the resource does not allow the request. The detail explains what to do first.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - conflict
+                      - invalid_state
+    Problem409.invalid_state:
+      description: |-
+        Conflict
+
+        * `invalid_state`: The current state of the resource does not allow the request. The detail explains what to do first.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - invalid_state
     Problem409.node_inactive:
       description: |-
         Conflict
@@ -7106,6 +9298,29 @@ components:
                   code:
                     enum:
                       - encoding_unsupported
+    Problem416.range_unsatisfiable:
+      description: |-
+        Requested Range Not Satisfiable
+
+        * `range_unsatisfiable`: The requested range starts past the end of the file; Content-Range gives the file size.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+        Content-Range:
+          $ref: '#/components/headers/Content-Range'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - range_unsatisfiable
     Problem422.idempotency_key_reused:
       description: |-
         Unprocessable Entity
@@ -7127,6 +9342,29 @@ components:
                   code:
                     enum:
                       - idempotency_key_reused
+    Problem422.idempotency_key_reused.no_encryption_key:
+      description: |-
+        Unprocessable Entity
+
+        * `idempotency_key_reused`: The Idempotency-Key was already used for a different request. Use a new key.
+        * `no_encryption_key`: The node cannot receive secrets because it has no encryption key. Its agent must supply one when joining or renewing.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - idempotency_key_reused
+                      - no_encryption_key
     Problem422.idempotency_key_reused.no_encryption_key.secrets_too_large:
       description: |-
         Unprocessable Entity
@@ -7453,6 +9691,10 @@ components:
         * `disk_nearly_full`: a node's disk usage reached the threshold
         * `ingress_down`: a node's reverse proxy is not ready
         * `certificate_failing`: a route's certificate is missing or expiring
+        * `backup_failed`: the latest backup, copy or verification failed
+        * `backup_overdue`: a scheduled backup or its off-node copy is late
+        * `database_down`: a managed database is not running
+        * `database_read_only`: a managed database reached its storage limit
       type: string
       enum:
         - node_offline
@@ -7461,6 +9703,10 @@ components:
         - disk_nearly_full
         - ingress_down
         - certificate_failing
+        - backup_failed
+        - backup_overdue
+        - database_down
+        - database_read_only
     AlertPage:
       description: Page is one page of a list. It may hold fewer items than the limit
         even when more follow.
@@ -7947,6 +10193,232 @@ components:
         - schedulable
         - cordoned
         - draining
+    Backup:
+      description: Backup is a backup of a database, a volume or the server.
+      type: object
+      required:
+        - id
+        - subject
+        - kind
+        - state
+        - on_node
+        - created_at
+      properties:
+        id:
+          type: string
+        subject:
+          $ref: '#/components/schemas/Subject'
+        kind:
+          $ref: '#/components/schemas/BackupKind'
+        schedule:
+          type: string
+          description: Name of the schedule that created the backup and determines
+            its retention.
+        state:
+          $ref: '#/components/schemas/BackupState'
+          description: Outcome of creating the backup.
+        error:
+          type: string
+        version:
+          type: integer
+          description: PostgreSQL major version of a database backup.
+        size_bytes:
+          type: integer
+          format: int64
+        sha256:
+          type: string
+        duration_ms:
+          type: integer
+          format: int64
+        on_node:
+          type: boolean
+          description: Whether an active node has the file.
+        copy:
+          $ref: '#/components/schemas/BackupStep'
+          description: Progress of the encrypted copy in the server's backup storage.
+            A failed copy is retried. Omitted if no copy is planned.
+        verification:
+          $ref: '#/components/schemas/BackupStep'
+          description: The most recent test restore, if any.
+        created_at:
+          type: string
+          format: date-time
+    BackupActionRequest:
+      description: BackupActionRequest identifies the backup to act on.
+      type: object
+      additionalProperties: false
+    BackupKind:
+      description: |-
+        BackupKind is the reason why a backup exists.
+
+        * `safety`: Taken before a restore or import.
+        * `final`: Taken before a database was removed.
+        * `recovered`: Found on a node by a restored server.
+      type: string
+      enum:
+        - manual
+        - scheduled
+        - safety
+        - final
+        - recovered
+    BackupPage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/Backup'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
+    BackupResult:
+      description: BackupResult is the output of a command that can take a backup.
+        A command that fails after taking the backup has this output too.
+      type: object
+      properties:
+        backup:
+          $ref: '#/components/schemas/LocalBackup'
+          description: The requested, safety or final backup. Omitted if none was
+            taken.
+        warnings:
+          type: array
+          items:
+            type: string
+    BackupSchedule:
+      description: A BackupSchedule backs up one subject periodically.
+      type: object
+      required:
+        - name
+        - subject
+        - cron
+        - backups
+        - next_run_at
+        - created_at
+      properties:
+        name:
+          type: string
+        subject:
+          $ref: '#/components/schemas/Subject'
+        cron:
+          type: string
+          description: A five-field cron expression, or a shorthand such as `@daily`
+            or `@every 6h`.
+        time_zone:
+          type: string
+          description: 'IANA time zone of the expression. Default: UTC.'
+        keep:
+          type: integer
+          description: 'Number of successful backups to retain, at most 1000. Default:
+            7.'
+        verify:
+          type: boolean
+          description: Verify each backup.
+        local_only:
+          type: boolean
+          description: Do not copy backups off the node.
+        live:
+          type: boolean
+          description: Do not stop services while backing up a volume.
+        backups:
+          $ref: '#/components/schemas/BackupSummary'
+          description: Covers only the backups of this schedule.
+        next_run_at:
+          type: string
+          format: date-time
+        overdue:
+          type: boolean
+          description: Whether a backup or its off-node copy is late.
+        created_at:
+          type: string
+          format: date-time
+    BackupSchedulePage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/BackupSchedule'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
+    BackupScheduleRequest:
+      description: BackupScheduleRequest identifies a schedule.
+      type: object
+      additionalProperties: false
+    BackupSource:
+      description: BackupSource identifies a backup to read.
+      type: object
+      required:
+        - backup_id
+        - sha256
+      properties:
+        backup_id:
+          type: string
+        sha256:
+          type: string
+          description: SHA-256 of the unencrypted backup, in lowercase hex.
+        copy:
+          $ref: '#/components/schemas/Download'
+          description: The off-node copy, if there is one. A restore uses it if the
+            local file is missing or corrupt. A verification always uses it.
+    BackupState:
+      description: BackupState is the progress of a Backup or a BackupStep.
+      type: string
+      enum:
+        - pending
+        - succeeded
+        - failed
+    BackupStep:
+      description: BackupStep is the progress of copying or verifying a backup.
+      type: object
+      required:
+        - state
+      properties:
+        state:
+          $ref: '#/components/schemas/BackupState'
+        error:
+          type: string
+        ended_at:
+          type: string
+          format: date-time
+    BackupSummary:
+      description: BackupSummary describes how recently a subject was backed up.
+      type: object
+      properties:
+        last_backup_at:
+          type: string
+          format: date-time
+          description: Creation time of the newest successful backup.
+        last_copy_at:
+          type: string
+          format: date-time
+          description: Creation time of the newest backup that has an off-node copy.
+        last_verified_at:
+          type: string
+          format: date-time
+          description: Time of the most recent successful verification.
+        error:
+          type: string
+          description: Set if the most recent backup, copy or verification failed.
+    BackupVolumeRequest:
+      description: BackupVolumeRequest holds the parameters of BackupVolume.
+      type: object
+      properties:
+        live:
+          type: boolean
+          description: Do not stop the services that mount the volume. Files that
+            change during the backup may be inconsistent.
+      additionalProperties: false
     Batch:
       description: Batch is a command sent to multiple nodes, with its progress.
       type: object
@@ -8282,6 +10754,7 @@ components:
         - certificate_in_use
         - node_in_use
         - no_eligible_node
+        - invalid_state
         - secret_missing
         - secret_not_allowed
         - secrets_too_large
@@ -8696,6 +11169,49 @@ components:
         ended_at:
           type: string
           format: date-time
+    CreateDatabaseRequest:
+      description: CreateDatabaseRequest describes a new database.
+      type: object
+      required:
+        - name
+      properties:
+        name:
+          type: string
+          description: Lowercase letters, digits and hyphens.
+        version:
+          type: integer
+          description: 'PostgreSQL major version, 14 to 17. Default: that of from_backup,
+            or 17.'
+        storage_bytes:
+          type: integer
+          format: int64
+          description: 'Default: that of the database that from_backup came from,
+            or 10 GiB.'
+        mem_bytes:
+          type: integer
+          format: int64
+          description: 'Default: that of the database that from_backup came from,
+            or 512 MiB.'
+        node:
+          type: string
+          description: 'Node ID or name. Default: the eligible node with the fewest
+            databases.'
+        labels:
+          $ref: '#/components/schemas/Labels'
+          description: Labels that the node must have.
+        allowed_apps:
+          type: array
+          items:
+            type: string
+          description: Names of the apps that may link to the database.
+        password:
+          type: string
+          description: 'Default: a random password.'
+        from_backup:
+          type: string
+          description: ID of a backup to restore into the new database. Requires the
+            admin scope.
+      additionalProperties: false
     CreateGrantRequest:
       description: CreateGrantRequest describes a new grant. At least one of nodes,
         labels and all_nodes is required.
@@ -8810,6 +11326,10 @@ components:
       description: CreateSignInLinkRequest is the empty request of CreateSignInLink.
       type: object
       additionalProperties: false
+    CreateTransferRequest:
+      description: CreateTransferRequest holds the parameters of CreateTransfer.
+      type: object
+      additionalProperties: false
     CreatedJoinToken:
       description: CreatedJoinToken is a new join token with everything needed to
         use it.
@@ -8900,6 +11420,343 @@ components:
         token:
           type: string
           description: Bearer token (`bkn_op_…`). It cannot be retrieved later.
+    DBBackupPayload:
+      description: DBBackupPayload is the payload of a db.backup command.
+      type: object
+      required:
+        - database_id
+        - backup_id
+      properties:
+        database_id:
+          type: string
+        backup_id:
+          type: string
+    DBImportPayload:
+      description: DBImportPayload is the payload of a db.import command.
+      type: object
+      required:
+        - database_id
+      properties:
+        database_id:
+          type: string
+        upload:
+          $ref: '#/components/schemas/Download'
+          description: The uploaded dump. If omitted, the agent fetches CommandSecrets.ImportURL.
+        mode:
+          $ref: '#/components/schemas/ImportMode'
+          description: 'Default: empty.'
+        safety_backup_id:
+          type: string
+          description: Backup to take of the current data. If it fails, nothing is
+            replaced.
+    DBImportResult:
+      description: DBImportResult is the output of a db.import command, even one that
+        failed.
+      type: object
+      properties:
+        backup:
+          $ref: '#/components/schemas/LocalBackup'
+          description: The requested, safety or final backup. Omitted if none was
+            taken.
+        warnings:
+          type: array
+          items:
+            type: string
+        format:
+          type: string
+          description: One of plain, custom or tar, followed by +gzip if it was compressed.
+        read_bytes:
+          type: integer
+          format: int64
+          description: Bytes read, after decompression.
+        source_version:
+          type: string
+          description: Version of the server that the dump came from, such as 15.4.
+        skipped_statements:
+          type: integer
+          description: Number of statements that were left out, such as grants and
+            owner changes.
+        error_line:
+          type: integer
+          description: Line of a plain SQL dump at which the import failed.
+    DBPayload:
+      description: DBPayload is the payload of a db.stop or db.purge command.
+      type: object
+      required:
+        - database_id
+      properties:
+        database_id:
+          type: string
+    DBProvisionPayload:
+      description: DBProvisionPayload is the payload of a db.provision command.
+      type: object
+      required:
+        - database_id
+        - name
+        - version
+        - image
+        - storage_bytes
+        - mem_bytes
+      properties:
+        database_id:
+          type: string
+        name:
+          type: string
+        version:
+          type: integer
+          description: PostgreSQL major version. It cannot be changed.
+        image:
+          type: string
+          description: Container image reference.
+        storage_bytes:
+          type: integer
+          format: int64
+          description: Size at which the database becomes read-only.
+        mem_bytes:
+          type: integer
+          format: int64
+          description: Memory limit of the container.
+        require_data:
+          type: boolean
+          description: Fails the command instead of replacing lost data with an empty
+            database.
+    DBRemovePayload:
+      description: DBRemovePayload is the payload of a db.remove command.
+      type: object
+      required:
+        - database_id
+      properties:
+        database_id:
+          type: string
+        final_backup_id:
+          type: string
+          description: Backup to take first. If it fails, nothing is deleted.
+    DBRestorePayload:
+      description: DBRestorePayload is the payload of a db.restore or db.verify command.
+      type: object
+      required:
+        - database_id
+        - source
+      properties:
+        database_id:
+          type: string
+        source:
+          $ref: '#/components/schemas/BackupSource'
+        safety_backup_id:
+          type: string
+          description: Backup to take of the current data. If it fails, nothing is
+            replaced.
+    Database:
+      description: Database is a managed PostgreSQL database. It stays on one node.
+      type: object
+      required:
+        - id
+        - name
+        - version
+        - image
+        - storage_bytes
+        - mem_bytes
+        - node_id
+        - node
+        - node_online
+        - state
+        - host
+        - allowed_apps
+        - linked_apps
+        - backups
+        - created_at
+      properties:
+        id:
+          type: string
+        name:
+          type: string
+        version:
+          type: integer
+          description: PostgreSQL major version. It cannot be changed.
+        image:
+          type: string
+          description: Container image reference.
+        storage_bytes:
+          type: integer
+          format: int64
+          description: Size at which the database becomes read-only.
+        mem_bytes:
+          type: integer
+          format: int64
+          description: Memory limit of the container.
+        node_id:
+          type: string
+        node:
+          type: string
+          description: Node name.
+        node_online:
+          type: boolean
+          description: If false, the state and usage may be out of date.
+        state:
+          $ref: '#/components/schemas/DatabaseState'
+        message:
+          type: string
+          description: Why the database is down or read-only.
+        used_bytes:
+          type: integer
+          format: int64
+        connections:
+          type: integer
+        read_only:
+          type: boolean
+          description: Whether writes are disabled because the storage limit was reached.
+        host:
+          type: string
+          description: Host name for linked apps.
+        allowed_apps:
+          type: array
+          items:
+            type: string
+          description: Names of the apps that may link to the database.
+        linked_apps:
+          type: array
+          items:
+            type: string
+          description: Names of the apps that link to the database.
+        backups:
+          $ref: '#/components/schemas/BackupSummary'
+        warnings:
+          type: array
+          items:
+            type: string
+          description: Problems that need attention, such as a failed backup.
+        created_at:
+          type: string
+          format: date-time
+        reported_at:
+          type: string
+          format: date-time
+        purge_at:
+          type: string
+          format: date-time
+          description: When the backups of a removed database will be deleted.
+    DatabaseActionRequest:
+      description: DatabaseActionRequest identifies the database to act on.
+      type: object
+      additionalProperties: false
+    DatabaseLogLine:
+      description: DatabaseLogLine is a line of a PostgreSQL log.
+      type: object
+      required:
+        - at
+        - line
+      properties:
+        at:
+          type: string
+          format: date-time
+        line:
+          type: string
+    DatabaseLogs:
+      description: DatabaseLogs is the response of GetDatabaseLogs.
+      type: object
+      required:
+        - lines
+        - cursor
+      properties:
+        lines:
+          type: array
+          items:
+            $ref: '#/components/schemas/DatabaseLogLine'
+        cursor:
+          type: integer
+          format: int64
+          description: Value to pass as the after parameter to get newer lines.
+    DatabasePage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/Database'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
+    DatabaseSpec:
+      description: DatabaseSpec is the configuration of a managed database.
+      type: object
+      required:
+        - name
+        - version
+        - image
+        - storage_bytes
+        - mem_bytes
+      properties:
+        name:
+          type: string
+        version:
+          type: integer
+          description: PostgreSQL major version. It cannot be changed.
+        image:
+          type: string
+          description: Container image reference.
+        storage_bytes:
+          type: integer
+          format: int64
+          description: Size at which the database becomes read-only.
+        mem_bytes:
+          type: integer
+          format: int64
+          description: Memory limit of the container.
+    DatabaseState:
+      description: |-
+        DatabaseState is the lifecycle state of a Database.
+
+        * `failed`: The database could not be created and has never run.
+        * `lost`: The node was revoked, has left or was deleted.
+        * `removed`: Only the backups remain.
+      type: string
+      enum:
+        - creating
+        - starting
+        - running
+        - stopping
+        - stopped
+        - restoring
+        - importing
+        - removing
+        - failed
+        - lost
+        - removed
+    DatabaseStatus:
+      description: DatabaseStatus is a database as observed by its node.
+      type: object
+      required:
+        - database_id
+        - state
+      properties:
+        database_id:
+          type: string
+        state:
+          $ref: '#/components/schemas/DatabaseState'
+          description: One of running, stopped or failed.
+        spec:
+          $ref: '#/components/schemas/DatabaseSpec'
+          description: The applied configuration, from which a restored server can
+            recover a database that it has no record of.
+        provisioned_by:
+          type: string
+          description: ID of the last db.provision command that was applied.
+        used_bytes:
+          type: integer
+          format: int64
+        connections:
+          type: integer
+        read_only:
+          type: boolean
+          description: Whether writes are disabled because the storage limit was reached.
+        message:
+          type: string
+          description: Why the database is down or read-only.
     Dependency:
       description: Dependency is a condition that another service must meet.
       type: object
@@ -8982,6 +11839,11 @@ components:
           type: array
           items:
             type: string
+        databases:
+          type: array
+          items:
+            type: string
+          description: Names of the managed databases to link to.
         routes:
           type: array
           items:
@@ -9327,7 +12189,7 @@ components:
           description: 'Seconds to hold the test stream open. Default: 20.'
     Difference:
       description: Difference is an app that is not in its desired state on a node.
-        If app is empty, it concerns the node's ingress settings instead.
+        If app is empty, it concerns a database or else the node's ingress settings.
       type: object
       required:
         - node_id
@@ -9342,7 +12204,10 @@ components:
           description: Node name.
         app:
           type: string
-          description: App name.
+          description: App name. It is empty if the entry is about a database.
+        database:
+          type: string
+          description: Name of a managed database, such as one that blocks a drain.
         action:
           $ref: '#/components/schemas/PlacementAction'
         reason:
@@ -9370,6 +12235,24 @@ components:
           type: string
           description: Cursor to pass as the after parameter. Omitted on the last
             page.
+    Download:
+      description: Download identifies an encrypted file for a node to fetch. Its
+        key is in CommandSecrets.FileKeys, under the transfer ID.
+      type: object
+      required:
+        - transfer_id
+        - sha256
+        - size_bytes
+      properties:
+        transfer_id:
+          type: string
+        sha256:
+          type: string
+          description: SHA-256 of the ciphertext, in lowercase hex.
+        size_bytes:
+          type: integer
+          format: int64
+          description: Size of the ciphertext.
     DuplicateAgent:
       description: DuplicateAgent describes a second agent using a node's identity,
         typically after a state directory or machine was cloned. It receives no commands,
@@ -9390,6 +12273,9 @@ components:
         address:
           type: string
           description: Address of the duplicate as seen by the server.
+    EmptyResult:
+      description: EmptyResult is an empty JSON object.
+      type: object
     Envelope:
       description: Envelope is a JSON document signed by the server. Every message
         that changes a node's state is sent in one. See PROTOCOL.md, "Envelopes".
@@ -9568,6 +12454,19 @@ components:
             - placement_move
             - placement_remove
             - fleet_resumed
+            - operation_started
+            - operation_succeeded
+            - operation_failed
+            - operation_unknown
+            - database_running
+            - database_stopped
+            - database_storage_full
+            - database_writable
+            - database_adopted
+            - database_password_stale
+            - database_lost
+            - database_removed
+            - database_purged
             - orphan_found
             - orphan_removed
             - orphan_adopted
@@ -9578,6 +12477,18 @@ components:
             - access_granted
             - access_revoked
             - access_used
+            - backup_created
+            - backup_failed
+            - backup_copied
+            - backup_copy_failed
+            - backup_verified
+            - backup_verification_failed
+            - backup_recovered
+            - backup_deleted
+            - backup_schedule_set
+            - backup_schedule_deleted
+            - transfer_uploaded
+            - transfer_downloaded
             - file_replaced
             - registry_login_stored
             - registry_login_removed
@@ -9630,6 +12541,14 @@ components:
           type: string
           description: Cursor to pass as the after parameter. Omitted on the last
             page.
+    ExportDatabaseRequest:
+      description: ExportDatabaseRequest holds the parameters of ExportDatabase.
+      type: object
+      properties:
+        backup:
+          type: string
+          description: 'Backup ID or `latest`. Default: take a new manual backup.'
+      additionalProperties: false
     FailureAction:
       description: |-
         FailureAction is what a rollout does when it reaches its failure limit.
@@ -9933,6 +12852,10 @@ components:
         ingress:
           $ref: '#/components/schemas/IngressHealth'
           description: State of the reverse proxy. Omitted unless ingress is enabled.
+        isolation_error:
+          type: string
+          description: Why the node does not offer managed databases. Truncated to
+            4 KiB.
     HealthCheck:
       description: HealthCheck is a command that the engine runs in the container.
         Omitted fields are inherited from the image.
@@ -10028,6 +12951,52 @@ components:
           type: string
           format: date-time
           description: Expiry of the token or session. Omitted if it does not expire.
+    ImportDatabaseRequest:
+      description: ImportDatabaseRequest names a dump by either transfer_id or url.
+      type: object
+      properties:
+        transfer_id:
+          type: string
+          description: ID of a complete upload, which is deleted when the import ends.
+        url:
+          type: string
+          description: HTTP or HTTPS URL for the node to download. It is treated as
+            a secret.
+        mode:
+          $ref: '#/components/schemas/ImportMode'
+          description: 'Default: empty. The replace mode takes a safety backup.'
+      additionalProperties: false
+    ImportMode:
+      description: |-
+        ImportMode determines what an import does with existing data.
+
+        * `empty`: Fail unless the database is empty.
+        * `replace`: Replace all existing data.
+      type: string
+      enum:
+        - empty
+        - replace
+    ImportSummary:
+      description: ImportSummary describes the dump that an import read.
+      type: object
+      properties:
+        format:
+          type: string
+          description: One of plain, custom or tar, followed by +gzip if it was compressed.
+        read_bytes:
+          type: integer
+          format: int64
+          description: Bytes read, after decompression.
+        source_version:
+          type: string
+          description: Version of the server that the dump came from, such as 15.4.
+        skipped_statements:
+          type: integer
+          description: Number of statements that were left out, such as grants and
+            owner changes.
+        error_line:
+          type: integer
+          description: Line of a plain SQL dump at which the import failed.
     IngressHealth:
       description: IngressHealth is the state of a node's proxy.
       type: object
@@ -10303,6 +13272,37 @@ components:
       type: object
       additionalProperties:
         type: string
+    LocalBackup:
+      description: LocalBackup describes a complete backup file on a node.
+      type: object
+      required:
+        - backup_id
+        - subject
+        - size_bytes
+        - sha256
+        - created_at
+        - duration_ms
+      properties:
+        backup_id:
+          type: string
+        subject:
+          $ref: '#/components/schemas/Subject'
+          description: The node fields are omitted.
+        version:
+          type: integer
+          description: PostgreSQL major version of a database backup.
+        size_bytes:
+          type: integer
+          format: int64
+        sha256:
+          type: string
+          description: SHA-256 of the file, in lowercase hex.
+        created_at:
+          type: string
+          format: date-time
+        duration_ms:
+          type: integer
+          format: int64
     LogLevel:
       description: LogLevel is the minimum severity that the agent logs.
       type: string
@@ -10634,7 +13634,10 @@ components:
       properties:
         app:
           type: string
-          description: App name.
+          description: App name. It is empty if the entry is about a database.
+        database:
+          type: string
+          description: Name of a managed database, such as one that blocks a drain.
         action:
           $ref: '#/components/schemas/PlacementAction'
         reason:
@@ -10864,6 +13867,156 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/NodeApp'
+    Operation:
+      description: An Operation tracks a request that acts on a database, a volume
+        or a backup. It consists of one or more commands.
+      type: object
+      required:
+        - id
+        - kind
+        - state
+        - subject
+        - created_at
+      properties:
+        id:
+          type: string
+        kind:
+          $ref: '#/components/schemas/OperationKind'
+        state:
+          $ref: '#/components/schemas/OperationState'
+        subject:
+          $ref: '#/components/schemas/Subject'
+          description: The database or volume that the operation acts on.
+        command_id:
+          type: string
+          description: The command that is in progress, or else the last one.
+        waiting_on:
+          type: string
+          description: What an unfinished operation is waiting for.
+        backup_id:
+          type: string
+          description: The backup that is created, restored, verified or exported.
+        safety_backup_id:
+          type: string
+          description: The backup of the data that a restore or import replaced.
+        transfer_id:
+          type: string
+          description: The transfer to download once an export has succeeded.
+        import:
+          $ref: '#/components/schemas/ImportSummary'
+          description: Details of a finished import.
+        error:
+          type: string
+          description: Why the operation failed or its outcome is unknown.
+        warnings:
+          type: array
+          items:
+            type: string
+        requested_by:
+          type: string
+          description: Name of the requesting operator. Omitted for a scheduled operation.
+        created_at:
+          type: string
+          format: date-time
+        ended_at:
+          type: string
+          format: date-time
+    OperationKind:
+      description: OperationKind is what an Operation does.
+      type: string
+      enum:
+        - create
+        - update
+        - start
+        - stop
+        - remove
+        - rotate_password
+        - backup
+        - restore
+        - verify
+        - import
+        - export
+    OperationPage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/Operation'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
+    OperationResponse:
+      description: OperationResponse is the current state of a new operation.
+      type: object
+      required:
+        - id
+        - kind
+        - state
+        - subject
+        - created_at
+      properties:
+        id:
+          type: string
+        kind:
+          $ref: '#/components/schemas/OperationKind'
+        state:
+          $ref: '#/components/schemas/OperationState'
+        subject:
+          $ref: '#/components/schemas/Subject'
+          description: The database or volume that the operation acts on.
+        command_id:
+          type: string
+          description: The command that is in progress, or else the last one.
+        waiting_on:
+          type: string
+          description: What an unfinished operation is waiting for.
+        backup_id:
+          type: string
+          description: The backup that is created, restored, verified or exported.
+        safety_backup_id:
+          type: string
+          description: The backup of the data that a restore or import replaced.
+        transfer_id:
+          type: string
+          description: The transfer to download once an export has succeeded.
+        import:
+          $ref: '#/components/schemas/ImportSummary'
+          description: Details of a finished import.
+        error:
+          type: string
+          description: Why the operation failed or its outcome is unknown.
+        warnings:
+          type: array
+          items:
+            type: string
+        requested_by:
+          type: string
+          description: Name of the requesting operator. Omitted for a scheduled operation.
+        created_at:
+          type: string
+          format: date-time
+        ended_at:
+          type: string
+          format: date-time
+    OperationState:
+      description: |-
+        OperationState is the progress of an Operation.
+
+        * `pending`: The node has not accepted the first command yet.
+        * `unknown`: The operation may or may not have taken effect.
+      type: string
+      enum:
+        - pending
+        - running
+        - succeeded
+        - failed
+        - unknown
     OperatorToken:
       description: OperatorToken is the metadata of an operator token, without its
         secret.
@@ -11174,6 +14327,11 @@ components:
           type: array
           items:
             type: string
+        databases:
+          type: array
+          items:
+            type: string
+          description: Names of the managed databases to link to.
         routes:
           type: array
           items:
@@ -11270,6 +14428,16 @@ components:
         sha256:
           type: string
           description: Hex SHA-256 fingerprint of the certificate.
+    PruneBackupsPayload:
+      description: PruneBackupsPayload is the payload of a backup.prune command.
+      type: object
+      required:
+        - backup_ids
+      properties:
+        backup_ids:
+          type: array
+          items:
+            type: string
     PullPolicy:
       description: |-
         PullPolicy determines when an image is fetched from its registry.
@@ -11355,6 +14523,11 @@ components:
           type: array
           items:
             type: string
+        databases:
+          type: array
+          items:
+            type: string
+          description: Names of the managed databases to link to.
         routes:
           type: array
           items:
@@ -11423,6 +14596,46 @@ components:
           items:
             type: string
           description: Compose keys that were ignored.
+    PutBackupScheduleRequest:
+      description: PutBackupScheduleRequest describes a schedule for exactly one of
+        database, volume_id and server.
+      type: object
+      required:
+        - cron
+      properties:
+        database:
+          type: string
+          description: Database ID or name.
+        volume_id:
+          type: string
+        server:
+          type: boolean
+          description: Back up the server itself.
+        passphrase:
+          type: string
+          description: Encrypts backups of the server. It is required for a new schedule
+            and is never returned.
+        cron:
+          type: string
+          description: A five-field cron expression, or a shorthand such as `@daily`
+            or `@every 6h`.
+        time_zone:
+          type: string
+          description: 'IANA time zone of the expression. Default: UTC.'
+        keep:
+          type: integer
+          description: 'Number of successful backups to retain, at most 1000. Default:
+            7.'
+        verify:
+          type: boolean
+          description: Verify each backup.
+        local_only:
+          type: boolean
+          description: Do not copy backups off the node.
+        live:
+          type: boolean
+          description: Do not stop services while backing up a volume.
+      additionalProperties: false
     PutCertificateRequest:
       description: PutCertificateRequest carries a certificate and its private key.
       type: object
@@ -11744,6 +14957,43 @@ components:
         - always
         - unless-stopped
         - on-failure
+    RestoreDatabaseRequest:
+      description: RestoreDatabaseRequest holds the parameters of RestoreDatabase.
+      type: object
+      required:
+        - backup
+      properties:
+        backup:
+          type: string
+          description: Backup ID, or `latest` for the database's newest backup other
+            than a safety backup.
+        skip_backup:
+          type: boolean
+          description: Do not take a safety backup.
+      additionalProperties: false
+    RestoreVolumeRequest:
+      description: RestoreVolumeRequest holds the parameters of RestoreVolume. The
+        node, app and volume default to those of the backup.
+      type: object
+      required:
+        - backup
+      properties:
+        backup:
+          type: string
+          description: Backup ID.
+        node:
+          type: string
+          description: Node ID or name.
+        app:
+          type: string
+          description: App name.
+        volume:
+          type: string
+          description: Volume key.
+        skip_backup:
+          type: boolean
+          description: Do not take a safety backup.
+      additionalProperties: false
     Result:
       description: Result is the outcome of a command as reported by the agent.
       type: object
@@ -12052,6 +15302,14 @@ components:
         - rolled_back
         - canceled
         - superseded
+    RotatePasswordRequest:
+      description: RotatePasswordRequest holds the parameters of RotateDatabasePassword.
+      type: object
+      properties:
+        password:
+          type: string
+          description: 'Requires the admin scope. Default: a random password.'
+      additionalProperties: false
     Route:
       description: Route sends the HTTP requests for a host and path to a service,
         or redirects them. See PROTOCOL.md, "Ingress".
@@ -12622,6 +15880,13 @@ components:
             type: string
           description: Names of up to 20 secret sets to inject as environment variables.
             Later sets override earlier ones, and all of them override env and node_env.
+        databases:
+          type: array
+          items:
+            type: string
+          description: Names of up to 8 managed databases to link to. Each sets DATABASE_URL_NAME,
+            and the first also sets DATABASE_URL, PGHOST, PGPORT, PGDATABASE, PGUSER
+            and PGPASSWORD. These override all other variables.
         replicas:
           type: integer
           minimum: 0
@@ -13115,6 +16380,41 @@ components:
           type: string
           format: date-time
           description: When a restore paused automatic changes. Omitted after ResumeFleet.
+    Subject:
+      description: Subject identifies the data that a backup, schedule or operation
+        applies to.
+      type: object
+      required:
+        - type
+      properties:
+        type:
+          $ref: '#/components/schemas/SubjectType'
+        database_id:
+          type: string
+        database:
+          type: string
+          description: Database name.
+        app:
+          type: string
+          description: Name of the app that owns the volume.
+        volume:
+          type: string
+          description: Volume key.
+        node_id:
+          type: string
+        node:
+          type: string
+          description: Node name.
+    SubjectType:
+      description: |-
+        SubjectType is the kind of data that a Subject refers to.
+
+        * `server`: The Beckon server's own database, keys and uploads.
+      type: string
+      enum:
+        - database
+        - volume
+        - server
     Subnet:
       description: Subnet is an address pool of a network.
       type: object
@@ -13167,6 +16467,30 @@ components:
         - internal
         - custom
         - none
+    Transfer:
+      description: A Transfer is a temporary file on its way between an operator and
+        a node.
+      type: object
+      required:
+        - id
+        - size_bytes
+        - complete
+      properties:
+        id:
+          type: string
+        size_bytes:
+          type: integer
+          format: int64
+          description: Bytes stored so far, which is the offset of the next chunk.
+        complete:
+          type: boolean
+          description: A complete transfer cannot be changed.
+        sha256:
+          type: string
+          description: SHA-256 of a complete transfer, in lowercase hex.
+        expires_at:
+          type: string
+          format: date-time
     TransportStatus:
       description: TransportStatus describes how an agent is notified of new work.
       type: object
@@ -13279,6 +16603,23 @@ components:
             type: string
           description: Names of variables to delete.
       additionalProperties: false
+    UpdateDatabaseRequest:
+      description: UpdateDatabaseRequest holds the settings to change. Omitted ones
+        are retained.
+      type: object
+      properties:
+        storage_bytes:
+          type: integer
+          format: int64
+        mem_bytes:
+          type: integer
+          format: int64
+        allowed_apps:
+          type: array
+          items:
+            type: string
+          description: Replaces the list. Requires the admin scope.
+      additionalProperties: false
     UpdateNodeRequest:
       description: UpdateNodeRequest describes changes to a node. Omitted fields are
         unchanged.
@@ -13312,6 +16653,22 @@ components:
       enum:
         - stop-first
         - start-first
+    UploadBackupPayload:
+      description: UploadBackupPayload is the payload of a backup.upload or db.export
+        command.
+      type: object
+      required:
+        - backup_id
+        - transfer_id
+        - recipient
+      properties:
+        backup_id:
+          type: string
+        transfer_id:
+          type: string
+        recipient:
+          type: string
+          description: Public key (an age recipient) with which to encrypt the file.
     Volume:
       description: Volume is a volume as last reported by its node.
       type: object
@@ -13353,6 +16710,25 @@ components:
         reported_at:
           type: string
           format: date-time
+    VolumeBackupPayload:
+      description: VolumeBackupPayload is the payload of a volume.backup command.
+      type: object
+      required:
+        - app
+        - volume
+        - backup_id
+      properties:
+        app:
+          type: string
+          description: App name.
+        volume:
+          type: string
+          description: Key as in VolumeStatus.
+        backup_id:
+          type: string
+        live:
+          type: boolean
+          description: Do not stop the services that mount the volume.
     VolumePage:
       description: Page is one page of a list. It may hold fewer items than the limit
         even when more follow.
@@ -13368,6 +16744,27 @@ components:
           type: string
           description: Cursor to pass as the after parameter. Omitted on the last
             page.
+    VolumeRestorePayload:
+      description: VolumeRestorePayload is the payload of a volume.restore or volume.verify
+        command.
+      type: object
+      required:
+        - app
+        - volume
+        - source
+      properties:
+        app:
+          type: string
+          description: App name.
+        volume:
+          type: string
+          description: Key as in VolumeStatus.
+        source:
+          $ref: '#/components/schemas/BackupSource'
+        safety_backup_id:
+          type: string
+          description: Backup to take if the volume exists. If it fails, nothing is
+            replaced.
     VolumeSpec:
       description: VolumeSpec declares a named volume. Setting name, external, driver_opts
         or a driver other than local counts as host access, which requires the admin
