@@ -17,13 +17,14 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/fakedb"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// fleet is a real server and real agents in this process. Only Docker, Caddy and
-// the machines' hardware are simulated.
+// fleet is a real server and real agents in this process. Only Docker, Caddy,
+// PostgreSQL and the machines' hardware are simulated.
 type fleet struct {
 	*simcluster.Cluster
 	dir      string
@@ -36,8 +37,9 @@ type machine struct {
 	cpu, memory, disk float64 // typical usage, from 0 to 1
 	internalCA        string  // CA certificate of the simulated Caddy; empty if ingress is disabled
 
-	docker *fakedocker.Engine
-	agent  *simcluster.Agent // nil while the machine is off
+	docker    *fakedocker.Engine
+	databases *fakedb.Node
+	agent     *simcluster.Agent // nil while the machine is off
 }
 
 func (m *machine) startDocker(t *testing.T) {
@@ -100,6 +102,7 @@ func (f *fleet) add(m machine) {
 
 func (f *fleet) join(m machine, approve bool) {
 	m.startDocker(f.T)
+	m.databases = fakedb.New(filepath.Join(f.dir, m.name))
 	f.machines[m.name] = &m
 	token := simcluster.Must(f.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{
 		Name: m.name, Labels: api.Labels{"site": m.site, "role": m.role}, AutoApprove: approve, AllowMachineReuse: true,
@@ -116,7 +119,7 @@ func (f *fleet) agentConfig(m *machine) agent.Config {
 		JitterSeed: simcluster.JitterSeed(m.name),
 		Intervals:  agent.Intervals{Observe: 5 * time.Minute, Reconcile: 5 * time.Minute},
 		WrapTransport: func(next http.RoundTripper) http.RoundTripper {
-			return fakeHardwareTransport{m, fakeProxyTransport{m, next}}
+			return fakeHardwareTransport{m, fakeProxyTransport{m, m.databases.Wrap(f.T, m.docker, next)}}
 		},
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			switch {

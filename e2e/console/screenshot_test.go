@@ -48,6 +48,21 @@ func (s *showcase) scenes() []scene {
 		{"routes", "/routes", nil},
 		{"certificates", "/certificates", nil},
 		{"volumes", "/volumes", nil},
+		{"volume", "/volumes/grafana/ops-1?key=data", nil},
+		{"databases", "/databases", nil},
+		{"database", "/databases/catalog", nil},
+		{"database-read-only", "/databases/analytics", nil},
+		{"database-removed", "/databases/legacy", nil},
+		{"database-backups", "/databases/catalog/backups", nil},
+		{"database-operations", "/databases/catalog/operations", nil},
+		{"database-logs", "/databases/catalog/logs", nil},
+		{"database-app", "/apps/search", nil},
+		{"database-node", "/nodes/db-1", nil},
+		{"backups", "/backups", nil},
+		{"backup", "/backups/" + s.backupID, nil},
+		{"backup-schedules", "/backups/schedules", nil},
+		{"operations", "/operations", nil},
+		{"operation", "/operations/" + s.operationID, nil},
 		{"alerts", "/alerts", nil},
 		{"alert-settings", "/alerts/settings", nil},
 		{"commands", "/commands", nil},
@@ -67,6 +82,10 @@ func (s *showcase) scenes() []scene {
 		{"dialog-rollback", "/apps/shop", clickAndWaitFor("Roll back", "#dialog")},
 		{"dialog-ingress", "/nodes/web-1/ingress", clickAndWaitFor("Edit settings", "#dialog")},
 		{"dialog-certificate", "/certificates", clickAndWaitFor("Upload certificate", "#dialog")},
+		{"dialog-database", "/databases", clickAndWaitFor("Create database", "#dialog")},
+		{"dialog-import", "/databases/catalog", clickAndWaitFor("Import a file", "#dialog")},
+		{"dialog-restore", "/databases/catalog/backups", clickAndWaitFor("Restore", "#dialog")},
+		{"dialog-schedule", "/databases/catalog/backups", clickAndWaitFor("Add schedule", "#dialog")},
 		{"connect", "/connect", nil},
 		{"connect-command", "/connect", clickAndWaitFor("Create join command", "#join-progress > *")},
 		{"connect-approve", "/connect/store-oslo", nil},
@@ -111,7 +130,8 @@ func TestEveryPageHasAScene(t *testing.T) {
 		mux.Handle(match[1], http.NotFoundHandler())
 		missing[match[1]] = true
 	}
-	for _, s := range (&showcase{rolloutID: "id", commandID: "id", batchID: "id"}).scenes() {
+	ids := showcase{rolloutID: "id", commandID: "id", batchID: "id", backupID: "id", operationID: "id"}
+	for _, s := range ids.scenes() {
 		_, pattern := mux.Handler(httptest.NewRequest(http.MethodGet, s.path, nil))
 		if pattern == "" {
 			t.Errorf("scene %s matches no page", s.name)
@@ -152,7 +172,7 @@ func TestScenes(t *testing.T) {
 		b.Open("/")
 		signIn(b, sc.Token)
 		show(b, scene{"overview-empty", "/", nil}, scene{"nodes-empty", "/nodes", nil},
-			scene{"routes-empty", "/routes", nil})
+			scene{"routes-empty", "/routes", nil}, scene{"databases-empty", "/databases", nil})
 	})
 	t.Run("populated", func(t *testing.T) {
 		s := newShowcase(t)

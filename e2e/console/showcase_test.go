@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/fakedb"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/testcert"
@@ -62,6 +63,7 @@ volumes: {data: {}}`, service, image)
 type showcase struct {
 	*fleet
 	rolloutID, commandID, batchID string
+	backupID, operationID         string
 	backup                        []byte // predates some of the deployments
 }
 
@@ -144,7 +146,8 @@ func (s *showcase) simulatePastActivity() {
 	s.deploy("shop", "web", shopCompose("2.3.1"))
 	s.backup = s.Backup()
 	s.deploy("grafana", "ops", statefulCompose("grafana", "grafana/grafana:12.2"))
-	time.Sleep(40 * time.Minute)
+	s.addDatabases()
+	time.Sleep(35 * time.Minute)
 
 	s.powerOff("web-1") // leaves a gap in its charts and a resolved alert
 	time.Sleep(7 * time.Minute)
@@ -169,6 +172,36 @@ func (s *showcase) simulatePastActivity() {
 	s.deploy("shop", "web", shopCompose("2.4.0"))
 	s.join(machine{name: "store-oslo", site: "oslo", role: "store"}, false)
 	s.printLogs("example/shop:2.4.0")
+}
+
+// addDatabases takes five minutes.
+func (s *showcase) addDatabases() {
+	for name, storage := range map[string]int64{"catalog": 0, "analytics": fakedb.UsedBytes, "legacy": 0} {
+		simcluster.Must(s.Cluster, api.CreateDatabase, api.CreateDatabaseRequest{
+			Name: name, Node: "db-1", StorageBytes: storage, AllowedApps: []string{"search", "shop"},
+		})
+	}
+	time.Sleep(time.Minute)
+	catalog := api.DatabaseActionRequest{Database: "catalog"}
+	s.backupID = simcluster.Must(s.Cluster, api.BackupDatabase, catalog).BackupID
+	s.deploy("search", "database", `services: {api: {image: "example/search:1.4", x-beckon: {databases: [catalog]}}}`)
+
+	volume := simcluster.Must(s.Cluster, api.ListVolumes, api.ListVolumesRequest{App: "grafana"}).Items[0]
+	often := api.BackupPolicy{Cron: "*/30 * * * *", Verify: true}
+	for _, req := range []api.PutBackupScheduleRequest{
+		{Name: "catalog", Database: "catalog", BackupPolicy: often},
+		{Name: "dashboards", VolumeID: volume.ID, BackupPolicy: often},
+		{Name: "server", Server: true, Passphrase: "example passphrase", BackupPolicy: api.BackupPolicy{Cron: "@hourly"}},
+	} {
+		simcluster.Must(s.Cluster, api.PutBackupSchedule, req)
+	}
+	simcluster.Must(s.Cluster, api.DeleteDatabase, api.DeleteDatabaseRequest{
+		DatabaseActionRequest: api.DatabaseActionRequest{Database: "legacy"},
+	})
+	s.operationID = simcluster.Must(s.Cluster, api.ImportDatabase, api.ImportDatabaseRequest{
+		DatabaseActionRequest: catalog, URL: fakedb.InvalidDumpURL,
+	}).ID
+	time.Sleep(2 * time.Minute)
 }
 
 func (s *showcase) printLogs(image string) {

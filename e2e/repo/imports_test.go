@@ -89,6 +89,7 @@ var moduleImporters = map[string][]string{
 	"golang.org/x/oauth2":                    {"server/internal/signin"},
 	"github.com/distribution/reference":      {"server/internal/image", "agent/internal/docker"},
 	"github.com/dustin/go-humanize":          {"server/internal/console/...", "agent/internal/postgres"},
+	"github.com/docker/go-units":             {"server/internal/console/form"},
 	"github.com/go-chi/chi/v5":               {"server/internal/rest", "server/internal/httpapi"},
 	"github.com/google/go-containerregistry": {"server/internal/image", "e2e/app", "e2e/security"},
 	"github.com/google/uuid":                 {"server/internal/store"},

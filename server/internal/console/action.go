@@ -22,6 +22,7 @@ func allActions() map[string]anyAction {
 	for _, group := range []map[string]anyAction{
 		nodeActions, connectActions, appActions, editorActions, rolloutActions, commandActions,
 		recoveryActions, secretActions, accessActions, tokenActions, alertActions, settingsActions, ingressActions,
+		databaseActions, backupActions,
 	} {
 		maps.Copy(all, group)
 	}
@@ -71,11 +72,12 @@ type dialog struct {
 	Plan        *api.Plan
 }
 
-// set changes the initial value of a field.
-func (d *dialog) set(name string, value any) {
-	i := slices.IndexFunc(d.Fields, func(f form.Field) bool { return f.Name == name })
-	d.Fields[i].Value = fmt.Sprint(value)
+func (d *dialog) field(name string) *form.Field {
+	return &d.Fields[slices.IndexFunc(d.Fields, func(f form.Field) bool { return f.Name == name })]
 }
+
+// set changes the initial value of a field.
+func (d *dialog) set(name string, value any) { d.field(name).Value = fmt.Sprint(value) }
 
 func serveAction(r *request) error {
 	a, ok := r.console.actions[r.PathValue("action")]

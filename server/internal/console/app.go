@@ -27,6 +27,7 @@ type appPage struct {
 	Deployments api.Page[api.Deployment]
 	Routes      api.Page[api.RouteSummary] // only the first few
 	Traffic     []chart.Chart
+	Databases   []api.Database // the linked ones that the user may see
 }
 
 func loadApp(r *request) appPage {
@@ -40,6 +41,11 @@ func loadApp(r *request) appPage {
 	p.Routes = get(r, api.ListRoutes, api.ListRoutesRequest{PageRequest: api.PageRequest{Limit: 5}, App: h.App.Name})
 	if len(p.Routes.Items) > 0 {
 		p.Traffic = trafficCharts(r, h.App.Name)
+	}
+	for _, name := range h.App.Spec.Databases() {
+		if db := getOptional(r, api.GetDatabase, api.DatabaseRequest{Database: name}); db != nil {
+			p.Databases = append(p.Databases, *db)
+		}
 	}
 	return p
 }

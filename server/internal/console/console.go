@@ -59,6 +59,9 @@ func New(cfg Config) *Console {
 	c.authenticated("GET /audit/download", downloadAudit)
 	c.authenticated("GET /actions/{action...}", serveAction)
 	c.authenticated("POST /actions/{action...}", serveAction)
+	for _, pattern := range transferRoutes {
+		c.authenticated(pattern, forwardTransfer)
+	}
 	for _, p := range allPages() {
 		c.authenticated("GET "+p.pattern, p.serve)
 	}

@@ -21,7 +21,7 @@ func templateFuncs(clock func() time.Time, appLimited bool) template.FuncMap {
 		"static":      func(file string) string { return "/static/" + staticVersion() + "/" + file },
 		"relative":    func(t time.Time) string { return relativeTime(t, clock()) },
 		"rfc3339":     func(t time.Time) string { return t.UTC().Format(time.RFC3339) },
-		"bytes":       func(n int64) string { return humanize.IBytes(uint64(max(n, 0))) },
+		"bytes":       formatBytes,
 		"count":       count,
 		"join":        func(items []string) string { return strings.Join(items, ", ") },
 		"names":       listNames,
@@ -47,6 +47,13 @@ func templateFuncs(clock func() time.Time, appLimited bool) template.FuncMap {
 		"rolloutProgress": rolloutProgress,
 		"batchProgress":   batchProgress,
 
+		"databaseStatus":      databaseStatus,
+		"databaseStorage":     databaseStorage,
+		"databaseUnavailable": databaseUnavailable,
+		"restorable":          restorable,
+		"chunkBytes":          func() int { return api.TransferChunkBytes },
+		"hasPrefix":           strings.HasPrefix,
+
 		"expiryStatus":      func(t time.Time) status { return expiryStatus(t, clock()) },
 		"certificateStatus": func(r api.RouteSummary) status { return certificateStatus(r, clock()) },
 	}
@@ -71,6 +78,8 @@ func relativeTime(t, now time.Time) string {
 	return humanize.RelTime(t, now, "ago", "")
 }
 
+func formatBytes(n int64) string { return humanize.IBytes(uint64(max(n, 0))) }
+
 // count returns a phrase such as "1 node" or "5,000 nodes".
 func count(n int, noun string) string { return english.Plural(n, noun, "") }
 
@@ -86,8 +95,8 @@ func listNames(names []string, total int) string {
 // titleFor converts an API constant such as rolled_back to "Rolled back".
 func titleFor(constant any) string {
 	s := strings.ReplaceAll(fmt.Sprint(constant), "_", " ")
-	if s == "" {
-		return ""
+	if s == "" || strings.Contains(s, ".") { // a command kind such as db.stop
+		return s
 	}
 	return strings.ToUpper(s[:1]) + s[1:]
 }

@@ -39,12 +39,14 @@ type nodePage struct {
 	Charts      []chart.Chart
 	Deployments api.Page[api.Deployment]
 	Drain       []api.NodeApp // apps that a draining node still has
+	Databases   []api.Database
 }
 
 func loadNode(r *request) nodePage {
 	p := nodePage{nodeHeader: loadNodeHeader(r)}
 	p.Charts = nodeCharts(r, p.Node)
 	p.Deployments = loadDeployments(r, api.ListDeploymentsRequest{Node: p.Node.ID})
+	p.Databases = currentDatabases(r, p.Node.ID)
 	if p.Node.Availability == api.Draining {
 		p.Drain = get(r, api.ListNodeApps, api.ListNodeAppsRequest{Node: p.Node.ID}).Items
 	}
@@ -178,7 +180,7 @@ func previewNodeUpdate(r *request, req api.UpdateNodeRequest) (effects []string)
 	for _, a := range update.Apps {
 		if a.Action != api.PlacementKeep {
 			effects = append(effects,
-				fmt.Sprintf("%s: %s on %s (%s)", titleFor(a.Action), a.App, update.Node.Name, a.Reason))
+				fmt.Sprintf("%s: %s on %s (%s)", titleFor(a.Action), a.Name(), update.Node.Name, a.Reason))
 		}
 	}
 	return effects

@@ -42,6 +42,7 @@ func loadOverview(r *request) overviewPage {
 		Events:    get(r, api.ListEvents, api.ListEventsRequest{PageRequest: firstRows, NewestFirst: true}).Items,
 	}
 	p.Attention = append(p.Attention, failingChannels(r)...)
+	p.Attention = append(p.Attention, databaseProblems(r)...)
 	running := 0
 	for _, app := range apps.Items {
 		if app.Status.State == api.AppRunning {
@@ -68,6 +69,19 @@ func failingChannels(r *request) (items []attentionItem) {
 		if c.LastError != "" {
 			title := "Notifications to " + c.Name + " are failing"
 			items = append(items, attentionItem{status{severityWarning, title}, c.LastError, "/alerts/settings"})
+		}
+	}
+	return items
+}
+
+// databaseProblems lists the databases that apps cannot use. Alerts cover failed
+// and overdue backups.
+func databaseProblems(r *request) (items []attentionItem) {
+	for _, db := range currentDatabases(r, "") {
+		s := databaseStatus(db)
+		if s.Severity == severityError || s.Severity == severityWarning {
+			s.Text = fmt.Sprintf("Database %s: %s", db.Name, strings.ToLower(s.Text))
+			items = append(items, attentionItem{s, db.Message, "/databases/" + db.Name})
 		}
 	}
 	return items
@@ -114,7 +128,7 @@ func needsAttention(
 		switch {
 		case a.App != "":
 			add(severityError, a.Summary, "Open the app to see the cause.", "/apps/"+a.App)
-		case a.Kind != api.AlertNodeOffline:
+		case a.Kind != api.AlertNodeOffline && a.Kind != api.AlertDatabaseReadOnly: // listed from current state
 			add(severityError, a.Summary, strings.ReplaceAll(a.Remedy, "`", `"`), "/alerts?state=firing#"+a.ID)
 		}
 	}

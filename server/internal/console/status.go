@@ -32,9 +32,9 @@ func statusOf(state any) status {
 	case "ok", "online", "active", "running", "healthy", "completed", "succeeded", "resolved", "verified", "valid":
 		s.Severity = severityOK
 	case "pending", "waiting", "queued", "delivered", "acked",
-		"starting", "deploying", "updating", "removing", "unused":
+		"starting", "deploying", "updating", "removing", "unused", "creating", "stopping", "restoring", "importing":
 		s.Severity = severityPending
-	case "warning", "degraded", "paused", "restarting", "awaiting_approval", "rolled_back", "expired":
+	case "warning", "degraded", "paused", "restarting", "awaiting_approval", "rolled_back", "expired", "overdue":
 		s.Severity = severityWarning
 	case "failure", "failed", "rejected", "unhealthy", "offline", "firing", "denied", "unavailable":
 		s.Severity = severityError
@@ -48,8 +48,8 @@ func statusOf(state any) status {
 	return s
 }
 
-// progressStatus is statusOf for rollouts and batches, where "running" means
-// unfinished rather than healthy.
+// progressStatus is statusOf for rollouts, batches and operations, where "running"
+// means unfinished rather than healthy.
 func progressStatus(state any) status {
 	if fmt.Sprint(state) == "running" {
 		return status{severityPending, "In progress"}

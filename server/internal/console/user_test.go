@@ -2,6 +2,7 @@ package console_test
 
 import (
 	"context"
+	"encoding/json"
 	"io"
 	"net"
 	"net/http"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/fakedb"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 	"golang.org/x/net/html"
@@ -33,6 +35,8 @@ func startNodes(sc *simcluster.Cluster, names ...string) (agents []*simcluster.A
 			}
 			return sc.DialFromAgent(ctx, network, address)
 		}
+		wrap, databases := cfg.WrapTransport, fakedb.New(cfg.StateDir)
+		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper { return databases.Wrap(sc.T, engine, wrap(next)) }
 		agents = append(agents, sc.StartAgent(cfg))
 	}
 	time.Sleep(5 * time.Second)
@@ -66,7 +70,12 @@ func (u user) post(path string, form url.Values) response { return u.send(http.M
 // send takes additional headers as alternating names and values.
 func (u user) send(method, path string, form url.Values, headers ...string) response {
 	u.t.Helper()
-	req, err := http.NewRequest(method, origin+path, strings.NewReader(form.Encode()))
+	return u.sendBody(method, path, form.Encode(), headers...)
+}
+
+func (u user) sendBody(method, path, content string, headers ...string) response {
+	u.t.Helper()
+	req, err := http.NewRequest(method, origin+path, strings.NewReader(content))
 	if err != nil {
 		u.t.Fatal(err)
 	}
@@ -105,6 +114,14 @@ func (r response) expect(status int, want string) response {
 		r.t.Fatalf("%s %s = %d %q, want %d with %q", r.Request.Method, r.Request.URL, r.StatusCode, got, status, want)
 	}
 	return r
+}
+
+// decode parses a JSON response.
+func (r response) decode(value any) {
+	r.t.Helper()
+	if err := json.Unmarshal([]byte(r.body), value); err != nil {
+		r.t.Fatalf("%s %s = %d %q: %v", r.Request.Method, r.Request.URL, r.StatusCode, r.body, err)
+	}
 }
 
 // attributes returns the values of an attribute that start with prefix.

@@ -9,12 +9,13 @@ import (
 	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/docker/go-units"
 )
 
 // Field describes a form control and its label.
 type Field struct {
 	Name, Label string
-	Type        string   // "textarea" or an HTML input type; default: text
+	Type        string   // "textarea" or an HTML input type (a file is submitted as a transfer ID); default: text
 	Options     []Option // if set, the control is a drop-down list
 	Value       string   // initial value; "true" checks a checkbox
 	Placeholder string
@@ -64,6 +65,14 @@ func (v *Values) Secret(name string) string {
 	return v.Text(name)
 }
 
+// OptionalSecret is like [Values.Secret], but an empty field stays empty.
+func (v *Values) OptionalSecret(name string) string {
+	if v.Form.Get(name) == "" {
+		return ""
+	}
+	return v.Secret(name)
+}
+
 // Bool reports whether a checkbox is checked.
 func (v *Values) Bool(name string) bool { return v.Form.Get(name) == "true" }
 
@@ -82,6 +91,27 @@ func (v *Values) OptionalInt(name string) *int {
 		return nil
 	}
 	return new(v.Int(name))
+}
+
+// Bytes returns a size such as "512m" or "1.5 GiB", or 0 if the field is empty.
+// Units are binary, as in the CLI.
+func (v *Values) Bytes(name string) int64 {
+	if v.String(name) == "" {
+		return 0
+	}
+	n, err := units.RAMInBytes(v.String(name))
+	if err != nil || n <= 0 {
+		v.Fail("%s must be a size (example: 10 GiB)", name)
+	}
+	return n
+}
+
+// OptionalBytes is like [Values.Bytes], but returns nil if the field is empty.
+func (v *Values) OptionalBytes(name string) *int64 {
+	if v.String(name) == "" {
+		return nil
+	}
+	return new(v.Bytes(name))
 }
 
 // List splits a field at commas. It returns nil if there are no items.

@@ -13,6 +13,8 @@ func TestMalformedFieldsAreInvalid(t *testing.T) {
 		"1.5":      func(v *Values) { v.Int("f") },
 		"site":     func(v *Values) { v.Labels("f") },
 		"a=1, a=2": func(v *Values) { v.Labels("f") },
+		"10 cats":  func(v *Values) { v.Bytes("f") },
+		"0":        func(v *Values) { v.OptionalBytes("f") },
 		"{":        func(v *Values) { v.JSON("f") },
 	} {
 		v := &Values{Form: url.Values{"f": {input}}}

@@ -2,6 +2,7 @@
 
 import { $, $$, element, errorText, on, parseResponse, request } from "./dom.js";
 import { refresh } from "./live.js";
+import { upload } from "./upload.js";
 
 const dialog = $("#dialog");
 const selectedRows = () => $$("[data-select]:checked");
@@ -54,13 +55,26 @@ on("submit", "[data-form]", async (form, event) => {
   if (form.ariaBusy === "true") return;
   form.ariaBusy = "true";
   try {
-    await submit(form, event.submitter);
+    if (event.submitter?.name === "curl" || (await uploadFile(form))) await submit(form, event.submitter);
   } catch (error) {
     const message = `No response from the server (${error.message}). Check whether the change was made before trying again.`;
     showFeedback(form, [element("p", "callout error", message)]);
   }
   form.ariaBusy = "false";
 });
+
+// uploadFile reports whether the form's file, if it has one, was uploaded.
+async function uploadFile(form) {
+  const input = $("[data-upload]", form);
+  try {
+    if (input) await upload(input);
+    return true;
+  } catch (error) {
+    const message = `The upload stopped: ${error.message}.${form.isConnected ? " Submit again to resume." : ""}`;
+    showFeedback(form, [element("p", "callout error", message)]);
+    return false;
+  }
+}
 
 // submit posts a form. The response is JSON if the action is complete, and
 // otherwise HTML to display: an error, a preview or a result.

@@ -1,0 +1,212 @@
+package console_test
+
+import (
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/fakedb"
+	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+)
+
+var orders = api.DatabaseActionRequest{Database: "orders"}
+
+func createDatabase(sc *simcluster.Cluster, name string) {
+	simcluster.Must(sc, api.CreateDatabase, api.CreateDatabaseRequest{Name: name, Node: "web-1"})
+	waitForAgents()
+}
+
+// operate is like do, but waits for the agents and returns the page that the action
+// leads to.
+func (a *actionTester) operate(page, action string, fields ...string) response {
+	a.t.Helper()
+	var result struct{ Location string }
+	a.do(page, action, fields...).decode(&result)
+	waitForAgents()
+	return a.admin.get(result.Location)
+}
+
+// upload sends a file as the console's JavaScript does, and returns its transfer ID.
+func (u user) upload(content string) string {
+	u.t.Helper()
+	var transfer api.Transfer
+	u.sendBody(http.MethodPost, "/transfers", "{}", "Content-Type", "application/json").decode(&transfer)
+	u.sendBody(http.MethodPut, "/transfers/"+transfer.ID+"/content?offset=0&complete=true", content,
+		"Content-Type", "application/octet-stream").expect(http.StatusOK, "")
+	return transfer.ID
+}
+
+func (a *actionTester) testDatabases() {
+	const db, ok = "/databases/orders", http.StatusOK
+	a.expectText("/databases", "No databases yet")
+	a.operate("/databases", "database/create",
+		"name=orders", "version=15", "storage=1.5g", "memory=256 MiB", "node=web-1", "password=s3cret-one").
+		expect(ok, "orders Running PostgreSQL 15 on web-1").expect(ok, "of 1.5 GiB Connections 3 Memory limit 256 MiB")
+	a.operate(db, "database/limits", "storage=1g").expect(ok, "orders Read-only").expect(ok, "Memory limit 256 MiB")
+	a.expectText("/", "Database orders: read-only")
+	a.operate(db, "database/limits", "storage=2g").expect(ok, "orders Running")
+	a.operate(db, "database/stop").expect(ok, "orders Stopped")
+	a.operate(db, "database/start").expect(ok, "orders Running")
+	a.operate(db, "database/rotate-password", "password=s3cret-two").expect(ok, "Rotate password of orders Succeeded")
+	a.do(db, "database/access", "apps=shop, blog")
+	a.expectText(db, "Allowed blog, shop")
+	a.do(db, "database/access", "apps=")
+	a.expectText(db, "Allowed None")
+	a.expectText(db+"/logs", "ready to accept connections")
+
+	a.operate(db, "database/import-file", "transfer_id="+a.admin.upload("-- first")).expect(ok, "orders Succeeded")
+	a.operate(db, "database/backup").expect(ok, "Backup of orders Succeeded")
+	backup := a.firstLink(db+"/backups", "/backups/")
+	a.operate(backup, "backup/verify").expect(ok, "Verify orders Succeeded")
+	a.admin.get(backup).expect(ok, "Off-node copy Succeeded").expect(ok, "Verification Succeeded")
+	failed := a.operate(db, "database/import-url", "url="+fakedb.InvalidDumpURL+"?s3cret", "replace=true").
+		expect(ok, "Import into orders Failed").expect(ok, "failed at line 2 of the dump")
+	if strings.Contains(failed.body, "s3cret") {
+		a.t.Errorf("the operation's page shows the import URL: %s", textOf(failed.doc))
+	}
+	a.operate(db, "database/import-file", "transfer_id="+a.admin.upload("-- second"), "replace=true")
+	a.expectExport(db, "-- second")
+	a.expectExport(backup, "-- first")
+	a.operate(backup, "database/restore").expect(ok, "Restore orders Succeeded").expect(ok, "Safety backup")
+	a.expectExport(db, "-- first")
+
+	a.do(db+"/backups", "schedule/create", "name=nightly", "zone=Asia/Tokyo", "keep=3", "local=true")
+	a.do(db+"/backups", "schedule/edit", "cron=0 4 * * *")
+	want := api.BackupPolicy{Cron: "0 4 * * *", TimeZone: "Asia/Tokyo", Keep: 3, Verify: true, LocalOnly: true}
+	if got := simcluster.Must(a.sc, api.ListBackupSchedules, api.ListBackupsRequest{}).Items[0]; got.BackupPolicy != want {
+		a.t.Errorf("policy after editing = %+v, want %+v", got.BackupPolicy, want)
+	}
+	a.operate(db+"/backups", "schedule/run").expect(ok, "Backup of orders Succeeded")
+	a.expectText("/backups", "Scheduled: nightly")
+	a.do("/backups/schedules", "schedule/delete")
+	a.do(backup, "backup/delete")
+	a.admin.get(backup).expect(http.StatusNotFound, "")
+
+	a.operate(db, "database/remove").expect(ok, "orders Removed").expect(ok, "its backups will be deleted in 6 days")
+	a.operate(db, "database/create-from-backup", "node=web-2").expect(ok, "orders Running PostgreSQL 15 on web-2")
+	a.expectExport(db, "-- first")
+	a.operate(db, "database/remove", "skip_backup=true").expect(ok, "orders Removed")
+}
+
+// expectExport exports from a database's or a backup's page and checks the download.
+func (a *actionTester) expectExport(page, want string) {
+	a.t.Helper()
+	link := a.operate(page, "database/export").expect(http.StatusOK, "Download").attributes("href", "/transfers/")[0]
+	if got := a.admin.get(link).expect(http.StatusOK, "").body; got != want {
+		a.t.Errorf("export from %s = %q, want %q", page, got, want)
+	}
+	a.admin.send(http.MethodGet, link, nil, "Range", "bytes=3-").expect(http.StatusPartialContent, want[3:])
+}
+
+func (a *actionTester) testVolumeBackups() {
+	const ok = http.StatusOK
+	a.do("/deploy", "app/deploy", "app=notes", "node=web-1", "compose="+shopCompose)
+	waitForAgents()
+	volume := a.firstLink("/volumes?app=notes", "/volumes/")
+	a.operate(volume, "volume/backup").expect(ok, "Backup of notes/data Succeeded")
+	backup := a.firstLink(volume, "/backups/")
+	a.operate(volume, "volume/restore", "backup="+strings.TrimPrefix(backup, "/backups/")).
+		expect(ok, "Restore notes/data Succeeded Volume on web-1")
+	a.operate(backup, "volume/restore", "node=web-2").expect(ok, "Restore notes/data Succeeded Volume on web-2")
+
+	a.do(volume, "schedule/create", "name=notes", "live=true")
+	a.do(volume, "schedule/edit", "keep=2")
+	got := simcluster.Must(a.sc, api.ListBackupSchedules, api.ListBackupsRequest{}).Items[0]
+	if got.Subject.String() != "volume notes/data" || !got.Live || got.Keep != 2 {
+		a.t.Errorf("schedule after editing = %+v, want a live one of notes/data that retains 2", got)
+	}
+	a.do(volume, "schedule/delete")
+	a.do("/apps/notes", "app/remove", "volumes=true")
+	waitForAgents()
+}
+
+func (a *actionTester) testServerBackups() {
+	const schedules = "/backups/schedules"
+	a.do(schedules, "schedule/create-server", "name=server", "passphrase=a s3cret passphrase")
+	a.do(schedules, "schedule/edit", "keep=30")
+	a.expectText(schedules, "retains 30")
+	again := url.Values{"name": {"server"}, "server": {"true"}, "cron": {"@daily"}}
+	a.admin.post("/actions/schedule/create-server", again).expect(http.StatusOK, "Schedule server exists")
+	a.do(schedules, "schedule/delete")
+	a.expectText(schedules, "No schedules yet")
+}
+
+func TestDatabaseActionsDependOnScopeAndState(t *testing.T) {
+	t.Parallel()
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		startNodes(sc, "web-1")
+		createDatabase(sc, "orders")
+		expectActions := func(u user, want string) {
+			t.Helper()
+			var got []string
+			for _, target := range u.get("/databases/orders").attributes("data-dialog", "") {
+				name, _, _ := strings.Cut(strings.TrimPrefix(target, "/actions/database/"), "?")
+				got = append(got, name)
+			}
+			if strings.Join(got, " ") != want {
+				t.Errorf("actions = %v, want %s", got, want)
+			}
+		}
+		admin := signIn(sc, sc.Token)
+		expectActions(signInWithScope(sc, "operator", api.ScopeOperate), "stop backup")
+		expectActions(signInWithScope(sc, "deployer", api.ScopeDeploy), "stop backup limits rotate-password")
+		expectActions(admin, "stop remove backup limits import-file import-url export rotate-password access")
+
+		simcluster.Must(sc, api.UpdateDatabase,
+			api.UpdateDatabaseRequest{DatabaseActionRequest: orders, AllowedApps: []string{"shop"}})
+		sc.DeployDefinition("shop", api.AppDefinition{
+			Compose: `services: {web: {image: web, x-beckon: {databases: [orders]}}}`,
+		})
+		simcluster.Must(sc, api.StopDatabase, orders)
+		waitForAgents()
+		expectActions(admin, "start limits access")
+		admin.get("/databases/orders").expect(http.StatusOK, "Linked shop The database cannot be removed")
+		admin.get("/apps/shop").expect(http.StatusOK, "Linked databases").expect(http.StatusOK, "PostgreSQL 17 Stopped")
+		admin.get("/nodes/web-1").expect(http.StatusOK, "Databases Offered").expect(http.StatusOK, "orders PostgreSQL 17")
+	})
+}
+
+func TestLostDatabaseOffersRecovery(t *testing.T) {
+	t.Parallel()
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		agents := startNodes(sc, "web-1")
+		createDatabase(sc, "orders")
+		createDatabase(sc, "unprotected")
+		simcluster.Must(sc, api.PutBackupSchedule, api.PutBackupScheduleRequest{
+			Name: "often", Database: "orders", BackupPolicy: api.BackupPolicy{Cron: "@every 10m"},
+		})
+		simcluster.Must(sc, api.BackupDatabase, orders)
+		waitForAgents()
+		agents[0].Stop()
+		time.Sleep(30 * time.Minute)
+		simcluster.Must(sc, api.BackupDatabase, orders)
+
+		admin := signIn(sc, sc.Token)
+		admin.get("/databases/orders").expect(http.StatusOK, "orders Running (stale)").expect(http.StatusOK, "Waiting on:")
+		admin.get("/backups/schedules").expect(http.StatusOK, "Overdue")
+		admin.get("/nodes/web-1").expect(http.StatusOK, "Databases Not offered The node has no current health report")
+
+		simcluster.Must(sc, api.RevokeNode, api.RevokeNodeRequest{Node: "web-1"})
+		waitForAgents()
+		admin.get("/").expect(http.StatusOK, "Database orders: lost")
+		admin.get("/databases/orders").expect(http.StatusOK, "Restore into a new database")
+		admin.get("/databases/unprotected").expect(http.StatusOK, "It has no backup")
+	})
+}
+
+func TestUploadsRequireAdminAndSameOrigin(t *testing.T) {
+	t.Parallel()
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		admin, deployer := signIn(sc, sc.Token), signInWithScope(sc, "deployer", api.ScopeDeploy)
+		id := simcluster.Must(sc, api.CreateTransfer, api.CreateTransferRequest{}).ID
+		for method, path := range map[string]string{
+			http.MethodPost: "/transfers", http.MethodPut: "/transfers/" + id + "/content?complete=true",
+		} {
+			deployer.sendBody(method, path, "{}", "Content-Type", "application/json").expect(http.StatusForbidden, "scope")
+			admin.sendBody(method, path, "{}", "Origin", "http://evil.test").expect(http.StatusForbidden, "evil.test")
+		}
+	})
+}
