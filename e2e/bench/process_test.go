@@ -95,18 +95,19 @@ func cpuTime(b *testing.B, pid string) time.Duration {
 	return total
 }
 
-var rssLine = regexp.MustCompile(`(?m)^VmRSS:\s+(\d+) kB$`)
-
 // rss returns the resident set size of the process in bytes.
-func (p process) rss(b *testing.B) float64 {
+func (p process) rss(b *testing.B) float64 { return statusBytes(b, p.pid, "VmRSS") }
+
+// statusBytes returns a memory size from /proc/PID/status.
+func statusBytes(b *testing.B, pid, field string) float64 {
 	b.Helper()
-	data, err := os.ReadFile("/proc/" + p.pid + "/status")
+	data, err := os.ReadFile("/proc/" + pid + "/status")
 	if err != nil {
 		b.Fatal(err)
 	}
-	m := rssLine.FindSubmatch(data)
+	m := regexp.MustCompile(`(?m)^` + field + `:\s+(\d+) kB$`).FindSubmatch(data)
 	if m == nil {
-		b.Fatalf("no VmRSS in /proc/%s/status", p.pid)
+		b.Fatalf("no %s in /proc/%s/status", field, pid)
 	}
 	kib, err := strconv.ParseFloat(string(m[1]), 64)
 	if err != nil {

@@ -32,7 +32,8 @@ type Testbed struct {
 	Server *cluster.Cluster
 	Node   *cluster.Node
 	Engine *engine.Engine
-	Dir    string // working directory of the CLI
+	Dir    string   // working directory of the CLI
+	Env    []string // additional environment of the CLI
 
 	t testing.TB
 }
@@ -122,6 +123,7 @@ func (b *Testbed) TryBeckon(args ...string) (string, error) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, filepath.Join(b.Server.BinDir, "beckon"), args...)
 	cmd.Dir, cmd.Env = b.Dir, proc.Environ("BECKON_URL="+b.Server.URL, "BECKON_TOKEN="+b.Server.Token)
+	cmd.Env = append(cmd.Env, b.Env...)
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
