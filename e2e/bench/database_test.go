@@ -80,7 +80,7 @@ func BenchmarkDatabaseMemory(b *testing.B) {
 		backup := cluster.Must(bed.Server, api.ListBackups, api.ListBackupsRequest{}).Items[0]
 		bed.Beckon("backup", "verify", backup.ID)
 		bed.Beckon("db", "export", "bench", "bench.dump", "--backup", backup.ID, "--replace")
-		bed.Beckon("db", "import", "bench", "bench.dump", "--replace", "--yes")
+		bed.Beckon("db", "import", "bench", "bench.dump", "--replace")
 		return backup.SizeBytes >> 20, peakMiB(b, agentPID), peakMiB(b, serverPID)
 	}
 	small, agentSmall, serverSmall := run(25)

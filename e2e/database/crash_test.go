@@ -80,8 +80,8 @@ func expectNoScratchDatabase(t *testing.T, b *testbed.Database) {
 // precede the swap, and in the database otherwise.
 func TestKillDuringRestoreAndImport(t *testing.T) {
 	for name, args := range map[string][]string{
-		"restore": {"db", "restore", "orders", "latest", "--yes"},
-		"import":  {"db", "import", "orders", "orders.dump", "--replace", "--yes"},
+		"restore": {"db", "restore", "orders", "latest"},
+		"import":  {"db", "import", "orders", "orders.dump", "--replace"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b, restored := newLedger(t, 100)
@@ -117,7 +117,7 @@ func TestPowerFailureDuringRestore(t *testing.T) {
 		out, err := b.RunWithAgentCrash(point, func() {
 			b.Engine.Kill()
 			b.Engine.Start()
-		}, "db", "restore", "orders", "latest", "--yes")
+		}, "db", "restore", "orders", "latest")
 		if err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
@@ -137,7 +137,7 @@ func TestKillDuringRemoveAndCreate(t *testing.T) {
 		writeLedger(b, 1)
 		want := ledgerChecksum(b)
 		b.Beckon("app", "remove", "client")
-		if out, err := b.RunWithAgentCrash(point, nil, "db", "remove", "orders", "--yes"); err != nil {
+		if out, err := b.RunWithAgentCrash(point, nil, "db", "remove", "orders"); err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
 		if left := b.Engine.Docker("volume", "ls", "--quiet", "--filter", "name=db_"); left != "" {
@@ -173,7 +173,7 @@ func TestTruncatedDumpChangesNothing(t *testing.T) {
 	} {
 		t.Log(name)
 		b.Write("partial", dump)
-		b.BeckonFails("truncated", "db", "import", "orders", "partial", "--replace", "--yes")
+		b.BeckonFails("truncated", "db", "import", "orders", "partial", "--replace")
 		expectLedger(t, b, want)
 		expectNoScratchDatabase(t, b)
 	}
@@ -208,20 +208,20 @@ func TestFullDiskChangesNothing(t *testing.T) {
 
 	t.Log("the data volume is full")
 	fillDisk(b, volumes, 30)
-	expectUnchanged("disk space", "db", "restore", "orders", "latest", "--yes")
+	expectUnchanged("disk space", "db", "restore", "orders", "latest")
 
 	t.Log("the data volume fills up during an import")
 	fillDisk(b, volumes, 200)
 	b.Write("huge.sql", "CREATE TABLE huge AS SELECT repeat('x', 1000) FROM generate_series(1, 1000000);")
-	expectUnchanged("space", "db", "import", "orders", "huge.sql", "--replace", "--yes")
+	expectUnchanged("space", "db", "import", "orders", "huge.sql", "--replace")
 	b.Shell("rm " + volumes + "/filler")
 
 	t.Log("there is no room for a backup")
 	fillDisk(b, backups, 1)
 	expectUnchanged("space", "db", "backup", "orders")
-	expectUnchanged("safety backup failed", "db", "restore", "orders", "latest", "--yes")
+	expectUnchanged("safety backup failed", "db", "restore", "orders", "latest")
 	b.Beckon("app", "remove", "client")
-	b.BeckonFails("nothing was deleted", "db", "remove", "orders", "--yes")
+	b.BeckonFails("nothing was deleted", "db", "remove", "orders")
 	b.DeployClient("orders")
 	expectLedger(t, b, want)
 

@@ -55,8 +55,8 @@ func destroyNode(t *testing.T, b *testbed.Database) {
 // recoverOrders follows the guide for a lost node: it recreates the database
 // "orders" on b's node from its newest backup, and moves the client app there.
 func recoverOrders(b *testbed.Database) {
-	b.Beckon("node", "revoke", "node-1", "--yes")
-	b.Beckon("db", "remove", "orders", "--yes")
+	b.Beckon("node", "revoke", "node-1")
+	b.Beckon("db", "remove", "orders")
 	b.CreateDatabase("orders", "--from-backup", "orders:latest")
 	b.DeployClient("orders")
 }
@@ -70,7 +70,7 @@ func TestBackupAndRestore(t *testing.T) {
 	want := ledgerChecksum(b)
 	b.Beckon("db", "backup", "orders")
 	writeLedger(b, 1)
-	b.Beckon("db", "restore", "orders", "latest", "--yes")
+	b.Beckon("db", "restore", "orders", "latest")
 	expectLedger(t, b, want)
 }
 
@@ -90,7 +90,7 @@ func testLostNode(t *testing.T, cfg testbed.DatabaseConfig) {
 	first := testbed.NewDatabase(t, suite.BinDir(t), cfg)
 	first.CreateDatabase("orders")
 	first.DeployClient("orders")
-	passwords := []string{first.Exec("client", "psql", "printenv PGPASSWORD")}
+	passwords := []string{first.Exec("client", "psql", "echo $PGPASSWORD")}
 
 	// An import sends rows as plain text, unlike a backup, which compresses them.
 	first.Write("seed.sql", fmt.Sprintf(`CREATE TABLE %[1]s (id serial PRIMARY KEY, entry text NOT NULL);
@@ -111,7 +111,7 @@ func testLostNode(t *testing.T, cfg testbed.DatabaseConfig) {
 	if got := second.SQL("SHOW server_version"); !strings.HasPrefix(got, fmt.Sprint(cfg.Version, ".")) {
 		t.Errorf("server version = %s, want %d", got, cfg.Version)
 	}
-	passwords = append(passwords, second.Exec("client", "psql", "printenv PGPASSWORD"))
+	passwords = append(passwords, second.Exec("client", "psql", "echo $PGPASSWORD"))
 	second.Beckon("db", "export", "orders", "orders.dump")
 
 	recordings := map[string]string{"the logs": first.Server.Logs(), "the data directory": readTree(t, first.Server.DataDir)}
