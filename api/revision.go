@@ -212,6 +212,8 @@ type ServicePlan struct {
 	AddedRoutes []string `json:"added_routes,omitempty"`
 	// Host and path of each route that the service loses on any node.
 	RemovedRoutes []string `json:"removed_routes,omitempty"`
+	// Names of the managed databases that the service links to.
+	Databases []string `json:"databases,omitempty"`
 	// Ports published on an address other than loopback.
 	PublicPorts []Port `json:"public_ports,omitempty"`
 }

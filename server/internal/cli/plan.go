@@ -97,6 +97,9 @@ func serviceNotes(s api.ServicePlan) string {
 	if s.Job {
 		notes = append(notes, "job")
 	}
+	for _, name := range s.Databases {
+		notes = append(notes, "links to database "+name)
+	}
 	if s.StopFirstReason != "" {
 		notes = append(notes, "stops first because of "+s.StopFirstReason)
 	}

@@ -139,6 +139,7 @@ func TestRemoveAndPurge(t *testing.T) {
 
 		f.elapse(time.Second)
 		f.removeWithBackup()
+		try(f.Enroll.DeleteNode(f.ctx, api.DeleteNodeRequest{Node: "db-1"})).wantError(t, api.NodeInUse, "not been copied")
 		equal(t, "purge time", *f.get().PurgeAt, f.Clock.Now().Add(7*24*time.Hour))
 		equal(t, "stored passwords", f.Count(t, `FROM vault WHERE id LIKE 'database/%'`), 0)
 		f.report(f.status(api.DatabaseRunning))

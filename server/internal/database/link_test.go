@@ -12,6 +12,8 @@ import (
 func TestLinkedAppRunsWithItsDatabase(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.JoinDatabaseNode(t, "db-2")
+		plan := try(f.Apps.Plan(f.ctx, api.PlanAppRequest{App: "shop", AppDefinition: linkedApp("orders")})).must(t)
+		equal(t, "planned links", plan.Services[0].Databases, []string{"orders"})
 		res := f.deploy("shop", api.AppDefinition{
 			Compose: "services: {shop: {image: shop, x-beckon: {databases: [orders]}}}",
 		}).must(t)

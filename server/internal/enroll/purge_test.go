@@ -106,10 +106,12 @@ func TestPurgeCoversAllNodeTables(t *testing.T) {
 		return err
 	})
 	want := []string{
-		"batch_nodes", "commands", "deployments", "events", "grant_uses",
+		"batch_nodes", "commands", "deployments", "grant_uses",
 		"join_tokens", "log_leases", "metric_chunks", "node_ingress", "node_keys", "orphans", "rollout_nodes",
-		"secret_deliveries", "secret_reads", "unreported_nodes", "volumes",
+		"secret_deliveries", "secret_reads", "transfer_grants", "unreported_nodes", "volumes",
 	}
+	outliveNode := []string{"backup_schedules", "backups", "databases", "events", "operations"}
+	tables = slices.DeleteFunc(tables, func(name string) bool { return slices.Contains(outliveNode, name) })
 	if err != nil || !slices.Equal(tables, want) {
 		t.Errorf("tables with node_id = %v, want %v (%v); add new ones to purgeStep and TestPurgeDeletesRemovedNodes",
 			tables, want, err)

@@ -9,6 +9,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/app"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/backuprecord"
 	"github.com/beckon-fleet/beckon/server/internal/database"
 	"github.com/beckon-fleet/beckon/server/internal/dbrecord"
 	"github.com/beckon-fleet/beckon/server/internal/event"
@@ -62,22 +63,33 @@ func (s *Service) DeleteNode(ctx context.Context, req api.DeleteNodeRequest) (n 
 	return n, err
 }
 
-// checkNoDatabases returns an error with the given code if a node has databases.
-func checkNoDatabases(tx *store.Tx, id string, code api.Code) error {
+// checkNoData returns an error with the given code if a node has databases, or
+// backups whose off-node copy is unfinished, such as that of a removed database.
+func checkNoData(tx *store.Tx, id string, code api.Code) error {
 	records, err := dbrecord.OnNode(tx, id)
-	if err != nil || len(records) == 0 {
+	if err != nil {
 		return err
 	}
 	var names []string
 	for _, r := range records {
 		names = append(names, r.Name)
 	}
-	return api.Errorf(code, "node %s still has databases (%s); remove them with `beckon db remove` first, "+
-		"or use --force to keep only their off-node backups", records[0].Node, api.Abbreviate(names))
+	if len(names) > 0 {
+		return api.Errorf(code, "node %s still has databases (%s); remove them with `beckon db remove` first, "+
+			"or use --force to keep only their off-node backups", records[0].Node, api.Abbreviate(names))
+	}
+	uncopied, err := backuprecord.Select(tx,
+		`WHERE b.node_id = $1 AND b.on_node AND b.deleted_at = 0 AND b.copy_state IN ('pending', 'failed')`, id)
+	if err != nil || len(uncopied) == 0 {
+		return err
+	}
+	b := uncopied[0]
+	return api.Errorf(code, "backup %s of %s has not been copied off node %s yet; "+
+		"wait for the copy (see `beckon backup show %[1]s`), or use --force to give it up", b.ID, b.Subject, b.Subject.Node)
 }
 
 func checkNotInUse(tx *store.Tx, n node.Row) error {
-	if err := checkNoDatabases(tx, n.ID, api.NodeInUse); err != nil {
+	if err := checkNoData(tx, n.ID, api.NodeInUse); err != nil {
 		return err
 	}
 	running, err := app.RunningDeployments(tx, n.ID)
@@ -118,7 +130,7 @@ func (s *Service) checkCanLeave(tx *store.Tx, id string) error {
 			"two agents are using the identity of node %s, and leaving would remove both; "+
 				"stop the copied agent and remove its state directory instead, or leave with --force", n.Name)
 	}
-	if err := checkNoDatabases(tx, id, api.WorkloadsRunning); err != nil {
+	if err := checkNoData(tx, id, api.WorkloadsRunning); err != nil {
 		return err
 	}
 	running, err := app.RunningDeployments(tx, id)

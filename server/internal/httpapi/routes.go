@@ -134,7 +134,7 @@ func (s *Server) OperatorHandler() http.Handler {
 		s.bindAppRoutes(r)
 		s.bindControllerRoutes(r)
 		s.bindDatabaseRoutes(r)
-	s.bindBackupRoutes(r)
+		s.bindBackupRoutes(r)
 		s.bindAlertRoutes(r)
 		s.bindIngressRoutes(r)
 		s.bindTransferRoutes(r)

@@ -56,7 +56,7 @@ func Build(current []Current, next Snapshot, showValues bool) (api.Plan, error) 
 		p.Services = append(p.Services, api.ServicePlan{
 			Name: name, Action: actions[name], Downtime: downtime[name], Job: next.Spec.IsJob(name),
 			Image: ref, ResolvedOnNode: ref != "" && !strings.Contains(ref, "@"),
-			PublicPorts: publicPorts(next.Spec.Services[name]),
+			PublicPorts: publicPorts(next.Spec.Services[name]), Databases: next.Spec.Services[name].Databases,
 		})
 	}
 	for _, name := range slices.Sorted(maps.Keys(actions)) {
