@@ -183,7 +183,8 @@ func checkServerFlags(c *urfave.Context) error {
 			"for a week) and --retention-rows at least 1000")
 	}
 	if image := c.String("postgres-image"); !strings.Contains(image, "{version}") {
-		return cmdline.Usagef("--postgres-image: %q must contain {version} (example: mirror.example.com/postgres:{version})", image)
+		return cmdline.Usagef(
+			"--postgres-image: %q must contain {version} (example: mirror.example.com/postgres:{version})", image)
 	}
 	if c.Duration("reschedule-after") <= 0 {
 		return cmdline.Usagef("--reschedule-after must be positive")
