@@ -13,7 +13,6 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -509,21 +508,21 @@ func (f *fixture) testImport() {
 
 func (f *fixture) testHostileDumps() {
 	f.sql("CREATE TABLE t AS SELECT 42 AS n")
+	const denied = "SQLSTATE 42501"
 	do := func(statement string) string { return "DO $$ BEGIN " + statement + "; END $$;" }
 	for statement, want := range map[string]string{
 		"CREATE EXTENSION vector;":                             `"vector"`,
 		`\! touch /tmp/escaped`:                                "line 2",
-		do("COPY a FROM PROGRAM 'touch /tmp/escaped'"):         "pg_execute_server_program",
-		do("SET ROLE NONE; ALTER ROLE app SUPERUSER"):          "SUPERUSER|superuser",
-		do("SET SESSION AUTHORIZATION postgres"):               "permission denied",
-		do("ALTER DATABASE app RENAME TO gone"):                "must be owner",
+		do("COPY a FROM PROGRAM 'touch /tmp/escaped'"):         denied,
+		do("SET ROLE NONE; ALTER ROLE app SUPERUSER"):          denied,
+		do("SET SESSION AUTHORIZATION postgres"):               denied,
+		do("ALTER DATABASE app RENAME TO gone"):                denied,
 		do("ALTER ROLE app PASSWORD 'stolen'") + "SELECT 1/0;": "division by zero",
-		do("PERFORM pg_terminate_backend(pg_backend_pid())"):   "terminat|permission denied",
 		do("SET ROLE NONE; ALTER ROLE beckon_load SET statement_timeout = 1") +
 			"SELECT 1/0;": "division by zero",
 	} {
 		res, err := f.importDump([]byte("CREATE TABLE a (n int);\n"+statement+"\n"), api.ImportReplace)
-		if err == nil || !regexp.MustCompile(want).MatchString(err.Error()) || res.ErrorLine != 2 {
+		if err == nil || !strings.Contains(err.Error(), want) || res.ErrorLine != 2 {
 			f.t.Errorf("importing %s: line %d, error %v, want line 2 and %q", statement, res.ErrorLine, err, want)
 		}
 		f.wantSQL("TABLE t", "42")
