@@ -161,7 +161,7 @@ func launch(ts *testscript.TestScript, name, binary string, args ...string) *pro
 	var env []string
 	for _, key := range []string{
 		"PATH", "GORACE", "HOME", "TMPDIR", "DOCKER_HOST", "BECKON_URL", "BECKON_TOKEN", "BECKON_AGENT_STATE",
-		"HTTPS_PROXY",
+		"HTTPS_PROXY", "BECKON_NO_DATABASES",
 	} {
 		if value := ts.Getenv(key); value != "" {
 			env = append(env, key+"="+value)
