@@ -166,8 +166,9 @@ func TestStoredServerBackups(t *testing.T) {
 	ctx, cfg := t.Context(), Config{DataDir: t.TempDir(), BackupStorage: t.TempDir(), Log: discardLog}
 	_, _, err := OpenStoredBackup(ctx, cfg, api.LatestBackup)
 	servertest.WantCode(t, "empty storage", err, api.NotFound)
-	s, other := openIdle(t, cfg), openIdle(t, Config{DataDir: t.TempDir(), BackupStorage: cfg.BackupStorage, Log: discardLog})
+	s := openIdle(t, cfg)
 	defer s.Close()
+	other := openIdle(t, Config{DataDir: t.TempDir(), BackupStorage: cfg.BackupStorage, Log: discardLog})
 	defer other.Close()
 	backups, b := s.svc.ServerBackups, s.storeBackup("bkp_1")
 	other.storeBackup("bkp_2")

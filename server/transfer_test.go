@@ -179,7 +179,8 @@ func TestSignedUploadCannotBeAltered(t *testing.T) {
 	s.svc.ReplayCache = auth.NewReplayCache(s.startedAt().Truncate(time.Second))
 	nodeID, certificate := s.join("one")
 	proxy, u := s.client(false, nil), s.expectUpload(transfer.Copy, nodeID)
-	path, chunk := "/agent/v1/transfers/"+u.TransferID+"/content", dump[:api.TransferChunkBytes]
+	path, _ := api.PutUploadChunk.Encode(api.PutTransferRequest{ID: u.TransferID})
+	chunk := dump[:api.TransferChunkBytes]
 	req := s.sign(certificate, "PUT", path, encryptChunk(t, u, chunk))
 	replaced, ended := req, req
 	replaced.body, ended.target = encryptChunk(t, u, strings.ToUpper(chunk)), path+"?complete=true"
@@ -203,6 +204,7 @@ func TestSignedUploadCannotBeAltered(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	path, _ = api.GetDownload.Encode(api.GetFileRequest{ID: u.TransferID})
 	got, _ := s.sendCaptured(proxy, s.sign(certificate, "GET", path, ""))
 	plaintext, err := io.ReadAll(key.NewReader(bytes.NewReader(got.body), int64(len(got.body))))
 	if string(plaintext) != chunk || bytes.Contains(got.body, []byte("row data")) {

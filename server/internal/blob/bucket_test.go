@@ -49,7 +49,8 @@ func testBucket(t *testing.T, b Bucket) {
 		{"a/2", 10, 1, "", ErrCorrupt},
 		{"a/9", 0, 1, "", ErrCorrupt},
 	} {
-		if got, err := ReadRange(ctx, b, tt.name, tt.offset, tt.length); string(got) != tt.want || !errors.Is(err, tt.wantErr) {
+		got, err := ReadRange(ctx, b, tt.name, tt.offset, tt.length)
+		if string(got) != tt.want || !errors.Is(err, tt.wantErr) {
 			t.Errorf("ReadRange(%+v) = %q, %v", tt, got, err)
 		}
 	}

@@ -68,7 +68,9 @@ func (s *Server) getExport(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	operator, e := auth.OperatorFrom(r.Context()), api.GetTransferContent
-	action := audit.Action{ActorID: operator.ID, Actor: operator.Name, Operation: e.Method + " " + e.Path, Target: req.ID}
+	action := audit.Action{
+		ActorID: operator.ID, Actor: operator.Name, Operation: e.Method + " " + e.Path, Target: req.ID,
+	}
 	action.Address, _, _ = net.SplitHostPort(r.RemoteAddr) // empty if not host:port
 	content, err := s.svc.Transfers.OpenExport(s.svc.Audit.WithAction(r.Context(), action), req.ID)
 	if err != nil {
