@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/backuprecord"
 	"github.com/beckon-fleet/beckon/server/internal/dbrecord"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
@@ -90,6 +91,14 @@ func (s *testServer) populateFleet() {
 	s.execSQL(`INSERT INTO volumes VALUES ('vol_1', $1, 'shop', 'canary', '', 700, TRUE, FALSE, 1)`,
 		deployed.Items[0].NodeID)
 	err := s.store.Update(s.t.Context(), func(tx *store.Tx) error {
+		done := backuprecord.Step{State: api.BackupSucceeded}
+		err := backuprecord.Save(tx, backuprecord.Record{
+			ID: "bk_1", Subject: api.Subject{Type: api.SubjectDatabase, DatabaseID: "db_1"}, Schedule: "yearly",
+			State: api.BackupSucceeded, Copy: done, Verification: done, CreatedAt: 5000, VerifiedAt: 6000,
+		})
+		if err != nil {
+			return err
+		}
 		return dbrecord.Save(tx, dbrecord.Record{
 			ID: "db_1", DatabaseSpec: api.DatabaseSpec{Name: "orders"}, NodeID: deployed.Items[0].NodeID,
 			Running: true, ReportedAt: tx.Now.UnixMilli(),
@@ -99,6 +108,7 @@ func (s *testServer) populateFleet() {
 	if err != nil {
 		s.t.Fatal(err)
 	}
+	do("PUT", "/api/v1/backup-schedules/yearly", `{"database": "orders", "cron": "@yearly"}`, 200)
 	usage := `"deployment_id": "` + deployed.Items[0].ID + `", "cpu_cores": 0.5, "mem_bytes": 300, "restarts": 4`
 	heartbeat := func(client *http.Client, extraFields string) {
 		s.t.Helper()
@@ -188,6 +198,11 @@ func TestMetrics(t *testing.T) {
 			`beckon_database_used_bytes{database="orders"}`:                                        900,
 			`beckon_database_connections{database="orders"}`:                                       3,
 			`beckon_database_read_only{database="orders"}`:                                         1,
+			`beckon_backup_last_success_timestamp_seconds{database="orders",schedule=""}`:          5,
+			`beckon_backup_last_copy_timestamp_seconds{database="orders",schedule="yearly"}`:       5,
+			`beckon_backup_last_verified_timestamp_seconds{database="orders",schedule="yearly"}`:   6,
+			`beckon_backup_failing{database="orders",schedule="yearly"}`:                           0,
+			`beckon_backup_overdue{database="orders",schedule="yearly"}`:                           0,
 			`beckon_routes{app="shop",state="active"}`:                                             1,
 			`beckon_route_certificate_expires_timestamp_seconds{host="shop.test",tls="acme"}`:      4102444800,
 			`beckon_ingress_requests_total{code="2xx",host="shop.test"}`:                           5,

@@ -29,6 +29,7 @@ func TestEveryMutatingRouteIsAudited(t *testing.T) {
 		m.checkPlanRoute()
 		m.checkTransferRoutes()
 		m.checkDatabaseRoutes()
+		m.checkBackupRoutes()
 		for _, e := range api.OperatorEndpoints {
 			if d := e.Describe(); d.Method != http.MethodGet && !m.covered[d.Method+" "+d.Path] {
 				t.Errorf("%s %s is not covered by this test", d.Method, d.Path)
@@ -123,11 +124,50 @@ func (m *mutationChecker) checkDatabaseRoutes() {
 	run("POST", "/databases/{database}/stop", `{}`)
 	run("POST", "/databases/{database}/start", `{}`)
 	run("DELETE", "/databases/{database}", "")
+	m.wantNotStored(agent.Fleet, password)
+}
+
+func (m *mutationChecker) checkBackupRoutes() {
+	const secret = "import-signature-or-passphrase"
+	agent := (&servertest.Fleet{Store: m.store, Services: m.svc}).JoinDatabaseNode(m.t, "backups")
+	db := agent.CreateDatabase(m.t, "ledger")
+	execSQL(m.t, m.store, `INSERT INTO volumes VALUES ('vol_files', $1, 'files', 'data', '', 0, FALSE, FALSE, 1)`, agent.ID)
+	// run completes an operation and returns the ID of its backup.
+	run := func(route, param, body string) string {
+		op := agent.Operation(m.t, m.checkRoute("POST", route, param, body).ID)
+		var output api.BackupResult
+		if op.Kind == api.OperationBackup {
+			output.Backup = &api.LocalBackup{
+				BackupID: op.BackupID, Subject: op.Subject, Version: db.Version, SizeBytes: 1, SHA256: strings.Repeat("0", 64),
+			}
+		}
+		agent.Run(m.t, op.CommandID, servertest.Succeeded(m.t, output))
+		return op.BackupID
+	}
+	backup := run("/databases/{database}/backups", db.Name, `{}`)
+	run("/backups/{id}/verify", backup, `{}`)
+	run("/databases/{database}/restore", db.Name, `{"backup": "latest"}`)
+	run("/databases/{database}/import", db.Name, `{"url": "https://dumps.test/?`+secret+`"}`)
+	run("/databases/{database}/export", db.Name, `{"backup": "latest"}`)
+	m.checkRoute("DELETE", "/backups/{id}", backup, "")
+	run("/volumes/restore", "", `{"backup": "`+run("/volumes/{id}/backups", "vol_files", `{}`)+`"}`)
+
+	const schedule = "/backup-schedules/{name}"
+	m.checkRoute("PUT", schedule, "server", `{"server": true, "cron": "@yearly", "passphrase": "`+secret+`"}`)
+	m.checkRoute("PUT", schedule, "ledger", `{"database": "ledger", "cron": "@yearly"}`)
+	run(schedule+"/run", "ledger", `{}`)
+	m.checkRoute("DELETE", schedule, "ledger", "")
+	m.wantNotStored(agent.Fleet, secret)
+}
+
+// wantNotStored checks that no record of a request contains secret.
+func (m *mutationChecker) wantNotStored(f *servertest.Fleet, secret string) {
+	m.t.Helper()
 	for table, column := range map[string]string{
 		"audit": "summary", "events": "message", "commands": "payload", "idempotency_keys": "response",
 	} {
-		if agent.Count(m.t, "FROM "+table+" WHERE "+column+" LIKE $1", "%"+password+"%") > 0 {
-			m.t.Errorf("table %s contains a database password", table)
+		if f.Count(m.t, "FROM "+table+" WHERE "+column+" LIKE $1", "%"+secret+"%") > 0 {
+			m.t.Errorf("table %s contains the secret %q", table, secret)
 		}
 	}
 }

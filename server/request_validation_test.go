@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
 // listPaths returns the path of every paginated operator endpoint.
@@ -59,6 +60,9 @@ func TestListCursors(t *testing.T) {
 		execSQL(t, s.store, `INSERT INTO volumes VALUES ($1, $2, 'x', 'data', '', 0, FALSE, FALSE, 1)`,
 			"vol_"+name, nodeID)
 		s.asAdmin("POST", "/api/v1/apps/web/deployments", `{"labels": {"site": "a"}}`)
+		s.asAdmin("POST", "/api/v1/volumes/vol_"+name+"/backups", `{}`)
+		s.asAdmin("PUT", "/api/v1/backup-schedules/"+name, `{"volume_id": "vol_`+name+`", "cron": "@yearly"}`)
+		(&servertest.Fleet{Store: s.store, Services: s.svc}).JoinDatabaseNode(t, "postgres-"+name).CreateDatabase(t, name)
 	}
 	get := func(target string) (page api.Page[struct{ ID, Name, Seq any }]) {
 		s.asAdmin("GET", target, "").decode(t, 200, &page)
@@ -67,7 +71,7 @@ func TestListCursors(t *testing.T) {
 
 	cursors := map[string]string{} // by path
 	for _, path := range listPaths(t) {
-		want := get(path).Items
+		want := get(path + "?limit=200").Items
 		page := get(path + "?limit=1")
 		got := page.Items
 		for page.Next != "" && len(got) <= len(want) {

@@ -72,11 +72,13 @@ func (backupFailed) defaults() api.AlertRule {
 }
 
 func (backupFailed) scan(tx *store.Tx, _ api.AlertRule) (map[target]finding, error) {
+	// For a removed database, only the copy can still succeed.
 	failed, err := backuprecord.Select(tx, `
 		WHERE b.id IN (
 			SELECT MAX(id) FROM backups
 			WHERE deleted_at = 0 AND 'failed' IN (state, copy_state, verify_state) GROUP BY subject_key)
-		AND (b.database_id = '' OR b.database_id IN (SELECT id FROM databases WHERE removed_at = 0))`)
+		AND (b.database_id = '' OR b.copy_state = 'failed'
+			OR b.database_id IN (SELECT id FROM databases WHERE removed_at = 0))`)
 	if err != nil {
 		return nil, err
 	}

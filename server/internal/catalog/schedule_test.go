@@ -219,6 +219,10 @@ func TestBackupAlerts(t *testing.T) {
 		clear(f.a.results)
 		f.advance(day)
 		f.wantAlerts()
+
+		f.storage.down = true
+		f.succeed(f.Databases.Delete(f.ctx, api.DeleteDatabaseRequest{DatabaseActionRequest: named("orders")}))
+		f.wantAlerts(failed) // the copy of the final backup
 	})
 }
 

@@ -120,46 +120,8 @@ type Services struct {
 // New constructs the services in dependency order. It does no I/O and starts no
 // goroutines.
 func New(cfg Config) (*Services, error) {
-	st, authority, hub := cfg.Store, cfg.Authority, nudge.NewHub(cfg.StreamMaxAge)
-	s := &Services{Hub: hub, Vault: cfg.Vault}
-	s.Verifier = auth.NewVerifier(authority, cfg.Clock)
-	s.ReplayCache = auth.NewReplayCache(cfg.Clock().UTC())
-	s.Operators = auth.NewOperators(st)
-	s.Events = event.New(st, cfg.Stopping, cfg.Log)
-	s.Audit = audit.New(st, authority, cfg.AuditCheckpointFile, cfg.Log)
-	s.Idempotency = idempotency.New(st)
-	s.SignIn = signin.New(signin.Config{
-		Store: st, Operators: s.Operators, Audit: s.Audit, Clock: cfg.Clock, Log: cfg.Log,
-		PublicURL: cfg.PublicURL, OIDC: cfg.OIDC,
-	})
-
-	s.Transfers = transfer.New(transfer.Config{
-		Store: st, Hub: hub, Vault: cfg.Vault, Storage: cfg.BackupStorage, Dir: cfg.TransferDir,
-		MaxSize: cfg.MaxTransferSize, Log: cfg.Log,
-	})
-	s.ServerBackups = backup.NewStorage(cfg.BackupStorage, cfg.ServerBackup, cfg.Vault)
-
-	s.Presence = presence.New(st, hub.Streams, cfg.Clock, cfg.HeartbeatInterval, cfg.Protocol)
-	s.Nodes = node.New(st, authority, s.Presence, cfg.AllowSigned)
-	s.NodeConfig = nodeconfig.New(st, hub, authority, s.Nodes)
-	s.Access = access.New(st, hub, authority, cfg.Clock)
-	s.Secrets = secret.New(st, hub, authority, cfg.Vault, app.Consumers{}, cfg.Clock)
-	s.Files = file.New(st, cfg.Blobs, cfg.Vault, cfg.MaxFileSize, app.Consumers{}, cfg.Log)
-	images := image.Config{Store: st, Vault: cfg.Vault, Log: cfg.Log, AgentURL: cfg.AgentURL}
-	if cfg.ResolveImages {
-		images.Transport = http.DefaultTransport // honors HTTPS_PROXY and NO_PROXY
-	}
-	s.Images = image.New(images)
-	s.Notifier = notify.New(notify.Config{
-		Store: st, Vault: cfg.Vault, Hub: hub, Log: cfg.Log,
-		PublicURL: cfg.PublicURL, Transport: cfg.NotifyTransport,
-	})
-	s.Alerts = alert.New(st, s.Presence, s.Notifier)
-	s.Ingress = ingress.New(ingress.Config{
-		Store: st, Hub: hub, Authority: authority, Vault: cfg.Vault, Nodes: s.Nodes,
-		ServerURLs: []string{cfg.PublicURL, cfg.AgentURL},
-	})
-
+	s := newBaseServices(cfg)
+	st, authority, hub := cfg.Store, cfg.Authority, s.Hub
 	apps := app.Config{
 		Store: st, Hub: hub, Nodes: s.Nodes, Revisions: revision.NewStore(cfg.Vault),
 		Secrets: s.Secrets, Files: s.Files, Images: s.Images, Ingress: s.Ingress, Vault: cfg.Vault,
@@ -207,6 +169,50 @@ func New(cfg Config) (*Services, error) {
 		Secrets: s.Secrets, Access: s.Access, Controller: s.Controller,
 	})
 	return s, nil
+}
+
+// newBaseServices constructs the services that do not depend on the command queue.
+func newBaseServices(cfg Config) *Services {
+	st, authority, hub := cfg.Store, cfg.Authority, nudge.NewHub(cfg.StreamMaxAge)
+	s := &Services{Hub: hub, Vault: cfg.Vault}
+	s.Verifier = auth.NewVerifier(authority, cfg.Clock)
+	s.ReplayCache = auth.NewReplayCache(cfg.Clock().UTC())
+	s.Operators = auth.NewOperators(st)
+	s.Events = event.New(st, cfg.Stopping, cfg.Log)
+	s.Audit = audit.New(st, authority, cfg.AuditCheckpointFile, cfg.Log)
+	s.Idempotency = idempotency.New(st)
+	s.SignIn = signin.New(signin.Config{
+		Store: st, Operators: s.Operators, Audit: s.Audit, Clock: cfg.Clock, Log: cfg.Log,
+		PublicURL: cfg.PublicURL, OIDC: cfg.OIDC,
+	})
+
+	s.Transfers = transfer.New(transfer.Config{
+		Store: st, Hub: hub, Vault: cfg.Vault, Storage: cfg.BackupStorage, Dir: cfg.TransferDir,
+		MaxSize: cfg.MaxTransferSize, Log: cfg.Log,
+	})
+	s.ServerBackups = backup.NewStorage(cfg.BackupStorage, cfg.ServerBackup, cfg.Vault)
+
+	s.Presence = presence.New(st, hub.Streams, cfg.Clock, cfg.HeartbeatInterval, cfg.Protocol)
+	s.Nodes = node.New(st, authority, s.Presence, cfg.AllowSigned)
+	s.NodeConfig = nodeconfig.New(st, hub, authority, s.Nodes)
+	s.Access = access.New(st, hub, authority, cfg.Clock)
+	s.Secrets = secret.New(st, hub, authority, cfg.Vault, app.Consumers{}, cfg.Clock)
+	s.Files = file.New(st, cfg.Blobs, cfg.Vault, cfg.MaxFileSize, app.Consumers{}, cfg.Log)
+	images := image.Config{Store: st, Vault: cfg.Vault, Log: cfg.Log, AgentURL: cfg.AgentURL}
+	if cfg.ResolveImages {
+		images.Transport = http.DefaultTransport // honors HTTPS_PROXY and NO_PROXY
+	}
+	s.Images = image.New(images)
+	s.Notifier = notify.New(notify.Config{
+		Store: st, Vault: cfg.Vault, Hub: hub, Log: cfg.Log,
+		PublicURL: cfg.PublicURL, Transport: cfg.NotifyTransport,
+	})
+	s.Alerts = alert.New(st, s.Presence, s.Notifier)
+	s.Ingress = ingress.New(ingress.Config{
+		Store: st, Hub: hub, Authority: authority, Vault: cfg.Vault, Nodes: s.Nodes,
+		ServerURLs: []string{cfg.PublicURL, cfg.AgentURL},
+	})
+	return s
 }
 
 // Start loads stored state and cleans up work that a previous process left
