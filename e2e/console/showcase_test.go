@@ -187,11 +187,12 @@ func (s *showcase) addDatabases() {
 	s.deploy("search", "database", `services: {api: {image: "example/search:1.4", x-beckon: {databases: [catalog]}}}`)
 
 	volume := simcluster.Must(s.Cluster, api.ListVolumes, api.ListVolumesRequest{App: "grafana"}).Items[0]
+	hourly := api.BackupPolicy{Cron: "@hourly"}
 	often := api.BackupPolicy{Cron: "*/30 * * * *", Verify: true}
 	for _, req := range []api.PutBackupScheduleRequest{
 		{Name: "catalog", Database: "catalog", BackupPolicy: often},
 		{Name: "dashboards", VolumeID: volume.ID, BackupPolicy: often},
-		{Name: "server", Server: true, Passphrase: "example passphrase", BackupPolicy: api.BackupPolicy{Cron: "@hourly"}},
+		{Name: "server", Server: true, Passphrase: "example passphrase", BackupPolicy: hourly},
 	} {
 		simcluster.Must(s.Cluster, api.PutBackupSchedule, req)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/console/form"
@@ -116,6 +117,18 @@ func restorable(b api.Backup) bool {
 func restorableBackups(r *request, filter api.SubjectFilter) []api.Backup {
 	backups := get(r, api.ListBackups, api.ListBackupsRequest{SubjectFilter: filter}).Items
 	return slices.DeleteFunc(backups, func(b api.Backup) bool { return !restorable(b) })
+}
+
+// stepStatus describes a copy or verification without a column heading: "Copied",
+// "Copy failed" or "Not copied".
+func stepStatus(step *api.BackupStep, name, done string) status {
+	switch {
+	case step == nil:
+		return status{severityInactive, "Not " + strings.ToLower(done)}
+	case step.State == api.BackupSucceeded:
+		return status{severityOK, done}
+	}
+	return status{statusOf(step.State).Severity, name + " " + string(step.State)}
 }
 
 func backupLabel(b api.Backup) string {
@@ -243,10 +256,11 @@ func newScheduleFields(subject api.SubjectType) []form.Field {
 }
 
 func policyFields(subject api.SubjectType, p api.BackupPolicy) []form.Field {
+	keep := cmp.Or(p.Keep, api.DefaultBackupKeep)
 	fields := []form.Field{
 		{Name: "cron", Label: "When", Value: p.Cron, Required: true, Help: "A cron expression, @daily or @every 6h."},
 		{Name: "zone", Label: "Time zone", Value: p.TimeZone, Placeholder: "UTC", Help: "For example, Europe/Berlin."},
-		{Name: "keep", Label: "Backups to retain", Type: "number", Value: fmt.Sprint(cmp.Or(p.Keep, api.DefaultBackupKeep))},
+		{Name: "keep", Label: "Backups to retain", Type: "number", Value: fmt.Sprint(keep)},
 		{Name: "verify", Label: "Verify each backup", Type: "checkbox", Value: fmt.Sprint(p.Verify)},
 	}
 	if subject == api.SubjectServer {
@@ -300,7 +314,9 @@ func findSchedule(r *request, name string) *api.BackupSchedule {
 
 func previewNewSchedule(r *request, req api.PutBackupScheduleRequest) []string {
 	if s := findSchedule(r, req.Name); s != nil {
-		return []string{fmt.Sprintf("Schedule %s exists (%s). If it backs up the same data, it is replaced.", s.Name, s.Subject)}
+		return []string{
+			fmt.Sprintf("Schedule %s exists (%s). If it backs up the same data, it is replaced.", s.Name, s.Subject),
+		}
 	}
 	return nil
 }

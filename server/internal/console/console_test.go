@@ -41,7 +41,8 @@ func TestPagesRespectScopes(t *testing.T) {
 		simcluster.Must(sc, api.BackupDatabase, api.DatabaseActionRequest{Database: "orders"})
 		simcluster.Must(sc, api.ExportDatabase, api.ExportDatabaseRequest{DatabaseActionRequest: orders})
 		simcluster.Must(sc, api.PutBackupSchedule, api.PutBackupScheduleRequest{
-			Name: "server", Server: true, Passphrase: "hunter2-in-secret", BackupPolicy: api.BackupPolicy{Cron: "@yearly"},
+			Name: "server", Server: true, Passphrase: "hunter2-in-secret",
+			BackupPolicy: api.BackupPolicy{Cron: "@yearly"},
 		})
 		sc.SetSecret("db", "hunter2-in-secret", "web-1")
 		waitForAgents()
@@ -63,7 +64,9 @@ func TestPagesRespectScopes(t *testing.T) {
 				t.Errorf("%s shows a confidential value or an action to a read token", path)
 			}
 		}
-		paths := []string{"/apps/shop/edit", "/actions/app/rollback?app=shop", "/audit/download", "/tokens", "/transfers/x/content"}
+		paths := []string{
+			"/apps/shop/edit", "/actions/app/rollback?app=shop", "/audit/download", "/tokens", "/transfers/x/content",
+		}
 		for _, path := range paths {
 			reader.get(path).expect(http.StatusForbidden, "scope")
 		}
@@ -91,7 +94,9 @@ func TestEveryRouteIsDeniedAfterSignOut(t *testing.T) {
 			t.Errorf("the stream closed after %v, want within a token check of the sign-out at 25s", elapsed)
 		}
 
-		streams := []string{"/live", "/apps/x/logs/stream", "/apps/x/logs/download", "/audit/download", "/transfers/x/content"}
+		streams := []string{
+			"/live", "/apps/x/logs/stream", "/apps/x/logs/download", "/audit/download", "/transfers/x/content",
+		}
 		for _, pattern := range slices.Concat(console.PagePatterns(), streams) {
 			path := regexp.MustCompile(`\{\w+\}`).ReplaceAllString(strings.TrimSuffix(pattern, "{$}"), "x")
 			if next := u.get(path).expect(http.StatusOK, "Operator token").formValues().Get("next"); next != path {

@@ -2,7 +2,6 @@ package console
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -87,7 +86,8 @@ type databaseLogsPage struct {
 
 func loadDatabaseLogs(r *request) databaseLogsPage {
 	h, values := loadDatabaseHeader(r), form.Values{Form: r.Form}
-	req := api.DatabaseLogsRequest{DatabaseRequest: api.DatabaseRequest{Database: h.Database.ID}, Tail: values.Int("tail")}
+	req := api.DatabaseLogsRequest{Tail: values.Int("tail")}
+	req.Database = h.Database.ID
 	r.err = cmp.Or(r.err, values.Err())
 	return databaseLogsPage{h, get(r, api.GetDatabaseLogs, req).Lines}
 }
@@ -117,7 +117,8 @@ func databaseUnavailable(n api.Node) string {
 	case slices.Contains(n.Health.Features, api.FeatureManagedDatabases):
 		return ""
 	}
-	return cmp.Or(n.Health.IsolationError, "Run beckon-agent doctor on the machine, and check that the agent is up to date.")
+	return cmp.Or(n.Health.IsolationError,
+		"Run beckon-agent doctor on the machine, and check that the agent is up to date.")
 }
 
 var (
@@ -228,7 +229,9 @@ var databaseActions = map[string]anyAction{
 		endpoint: api.DeleteDatabase, destructive: true, prepare: explainRemoval, redirect: databaseURL,
 		label: "Remove", title: "Remove $database?", message: "Removing $database",
 		build: func(v *form.Values) api.DeleteDatabaseRequest {
-			return api.DeleteDatabaseRequest{DatabaseActionRequest: targetDatabase(v), SkipBackup: v.Bool("skip_backup")}
+			return api.DeleteDatabaseRequest{
+				DatabaseActionRequest: targetDatabase(v), SkipBackup: v.Bool("skip_backup"),
+			}
 		},
 	},
 	"database/backup": simpleDatabaseAction{
@@ -321,7 +324,8 @@ func limitFields(storage, memory string) []form.Field {
 func newDatabaseFields(minVersion int, storage, memory string) []form.Field {
 	version := form.Field{Name: "version", Label: "Version"}
 	for v := api.MaxPostgresVersion; v >= max(minVersion, api.MinPostgresVersion); v-- {
-		version.Options = append(version.Options, form.Option{Value: strconv.Itoa(v), Label: fmt.Sprint("PostgreSQL ", v)})
+		major := strconv.Itoa(v)
+		version.Options = append(version.Options, form.Option{Value: major, Label: "PostgreSQL " + major})
 	}
 	return slices.Concat(
 		[]form.Field{{Name: "name", Label: "Name", Help: nameHelp, Required: true}, version, allowedAppsField},

@@ -19,13 +19,13 @@ func createDatabase(sc *simcluster.Cluster, name string) {
 	waitForAgents()
 }
 
-// operate is like do, but waits for the agents and returns the page that the action
-// leads to.
+// operate is like do, but lets the operation finish and returns the page that the
+// action leads to.
 func (a *actionTester) operate(page, action string, fields ...string) response {
 	a.t.Helper()
 	var result struct{ Location string }
 	a.do(page, action, fields...).decode(&result)
-	waitForAgents()
+	time.Sleep(3 * time.Second)
 	return a.admin.get(result.Location)
 }
 
@@ -55,6 +55,8 @@ func (a *actionTester) testDatabases() {
 	a.expectText(db, "Allowed blog, shop")
 	a.do(db, "database/access", "apps=")
 	a.expectText(db, "Allowed None")
+	a.expectText(db, "No backup has an off-node copy")
+	waitForAgents()
 	a.expectText(db+"/logs", "ready to accept connections")
 
 	a.operate(db, "database/import-file", "transfer_id="+a.admin.upload("-- first")).expect(ok, "orders Succeeded")
@@ -76,11 +78,12 @@ func (a *actionTester) testDatabases() {
 	a.do(db+"/backups", "schedule/create", "name=nightly", "zone=Asia/Tokyo", "keep=3", "local=true")
 	a.do(db+"/backups", "schedule/edit", "cron=0 4 * * *")
 	want := api.BackupPolicy{Cron: "0 4 * * *", TimeZone: "Asia/Tokyo", Keep: 3, Verify: true, LocalOnly: true}
-	if got := simcluster.Must(a.sc, api.ListBackupSchedules, api.ListBackupsRequest{}).Items[0]; got.BackupPolicy != want {
+	got := simcluster.Must(a.sc, api.ListBackupSchedules, api.ListBackupsRequest{}).Items[0]
+	if got.BackupPolicy != want {
 		a.t.Errorf("policy after editing = %+v, want %+v", got.BackupPolicy, want)
 	}
 	a.operate(db+"/backups", "schedule/run").expect(ok, "Backup of orders Succeeded")
-	a.expectText("/backups", "Scheduled: nightly")
+	a.admin.get("/backups").expect(ok, "Scheduled: nightly").expect(ok, "Not copied").expect(ok, "Copied Verified")
 	a.do("/backups/schedules", "schedule/delete")
 	a.do(backup, "backup/delete")
 	a.admin.get(backup).expect(http.StatusNotFound, "")
@@ -165,7 +168,8 @@ func TestDatabaseActionsDependOnScopeAndState(t *testing.T) {
 		expectActions(admin, "start limits access")
 		admin.get("/databases/orders").expect(http.StatusOK, "Linked shop The database cannot be removed")
 		admin.get("/apps/shop").expect(http.StatusOK, "Linked databases").expect(http.StatusOK, "PostgreSQL 17 Stopped")
-		admin.get("/nodes/web-1").expect(http.StatusOK, "Databases Offered").expect(http.StatusOK, "orders PostgreSQL 17")
+		admin.get("/nodes/web-1").expect(http.StatusOK, "Databases Offered").
+			expect(http.StatusOK, "orders PostgreSQL 17")
 	})
 }
 
@@ -185,7 +189,8 @@ func TestLostDatabaseOffersRecovery(t *testing.T) {
 		simcluster.Must(sc, api.BackupDatabase, orders)
 
 		admin := signIn(sc, sc.Token)
-		admin.get("/databases/orders").expect(http.StatusOK, "orders Running (stale)").expect(http.StatusOK, "Waiting on:")
+		admin.get("/databases/orders").expect(http.StatusOK, "orders Running (stale)").
+			expect(http.StatusOK, "Waiting on:")
 		admin.get("/backups/schedules").expect(http.StatusOK, "Overdue")
 		admin.get("/nodes/web-1").expect(http.StatusOK, "Databases Not offered The node has no current health report")
 
@@ -205,7 +210,8 @@ func TestUploadsRequireAdminAndSameOrigin(t *testing.T) {
 		for method, path := range map[string]string{
 			http.MethodPost: "/transfers", http.MethodPut: "/transfers/" + id + "/content?complete=true",
 		} {
-			deployer.sendBody(method, path, "{}", "Content-Type", "application/json").expect(http.StatusForbidden, "scope")
+			deployer.sendBody(method, path, "{}", "Content-Type", "application/json").
+				expect(http.StatusForbidden, "scope")
 			admin.sendBody(method, path, "{}", "Origin", "http://evil.test").expect(http.StatusForbidden, "evil.test")
 		}
 	})

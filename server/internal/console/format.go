@@ -50,6 +50,7 @@ func templateFuncs(clock func() time.Time, appLimited bool) template.FuncMap {
 		"databaseStatus":      databaseStatus,
 		"databaseStorage":     databaseStorage,
 		"databaseUnavailable": databaseUnavailable,
+		"stepStatus":          stepStatus,
 		"restorable":          restorable,
 		"chunkBytes":          func() int { return api.TransferChunkBytes },
 		"hasPrefix":           strings.HasPrefix,

@@ -36,7 +36,9 @@ func startNodes(sc *simcluster.Cluster, names ...string) (agents []*simcluster.A
 			return sc.DialFromAgent(ctx, network, address)
 		}
 		wrap, databases := cfg.WrapTransport, fakedb.New(cfg.StateDir)
-		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper { return databases.Wrap(sc.T, engine, wrap(next)) }
+		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
+			return databases.Wrap(sc.T, engine, wrap(next))
+		}
 		agents = append(agents, sc.StartAgent(cfg))
 	}
 	time.Sleep(5 * time.Second)

@@ -12,10 +12,11 @@ import (
 	"github.com/docker/go-units"
 )
 
-// Field describes a form control and its label.
+// Field describes a form control and its label. A field of type "file" is
+// uploaded first, and its value is the transfer ID.
 type Field struct {
 	Name, Label string
-	Type        string   // "textarea" or an HTML input type (a file is submitted as a transfer ID); default: text
+	Type        string   // "textarea" or an HTML input type; default: text
 	Options     []Option // if set, the control is a drop-down list
 	Value       string   // initial value; "true" checks a checkbox
 	Placeholder string
