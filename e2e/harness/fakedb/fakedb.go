@@ -4,7 +4,8 @@
 // A [Node] wraps the agent's transport and runs the db.*, volume.* and backup.*
 // commands in its place. The server is real, and so are the encrypted transfers. A
 // database holds only the bytes that were last imported or restored, and its
-// backups contain the same bytes.
+// backups contain the same bytes. The agent's journal lacks these commands, so
+// after a restart the server may record that the node's state was reverted.
 package fakedb
 
 import (
