@@ -207,15 +207,16 @@ func TestCLIRejectsBadImports(t *testing.T) {
 	}
 	const secret = "?signature=s3cr3t"
 	for source, message := range map[string]string{
-		"http://127.0.0.1:1/":                        "link-local",
-		"http://localhost:1/":                        "link-local",
-		"http://[::1]:1/":                            "link-local",
-		"http://169.254.169.254/":                    "link-local",
-		url + "/redirect?to=http://169.254.169.254/": "link-local",
+		"http://127.0.0.1:1/":                        "are not allowed",
+		"http://localhost:1/":                        "are not allowed",
+		"http://[::1]:1/":                            "are not allowed",
+		"http://169.254.169.254/":                    "are not allowed",
+		url + "/redirect?to=http://169.254.169.254/": "are not allowed",
 		url + "/missing":                             "404",
 		"file:///etc/passwd":                         "must be an http or https URL",
 	} {
-		if out := b.BeckonFails(message, "db", "import", "orders", source+secret, "--replace"); strings.Contains(out, secret) {
+		out := b.BeckonFails(message, "db", "import", "orders", source+secret, "--replace")
+		if strings.Contains(out, secret) {
 			t.Errorf("importing %s printed the URL: %s", source, out)
 		}
 	}

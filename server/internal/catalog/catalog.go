@@ -202,5 +202,5 @@ func findForDatabase(tx *store.Tx, db api.Subject, ref string) (backuprecord.Rec
 		}
 	}
 	return backuprecord.Record{}, api.Errorf(api.NotFound,
-		"%s has no backups; take one with `beckon db backup %s`", db, db.Database)
+		"%s has no backups of its own to use as the latest; give an ID from `beckon db backups %s`", db, db.Database)
 }

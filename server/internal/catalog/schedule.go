@@ -70,8 +70,12 @@ func findOrNewSchedule(tx *store.Tx, req api.PutBackupScheduleRequest) (sched ba
 	sched, err = backupschedule.Find(tx, req.Name)
 	switch {
 	case err == nil && backuprecord.SubjectKey(sched.Subject) != backuprecord.SubjectKey(subject):
+		other := sched.Subject.String()
+		if sched.Subject.Node != "" {
+			other += " on node " + sched.Subject.Node
+		}
 		return sched, api.Errorf(api.NameTaken, "schedule %s already backs up something else (%s); "+
-			"choose another name, or run `beckon backup schedule remove %[1]s` first", req.Name, sched.Subject)
+			"choose another name, or run `beckon backup schedule remove %[1]s` first", req.Name, other)
 	case !errors.Is(err, api.NotFound):
 		return sched, err
 	case req.Server && req.Passphrase == "":

@@ -22,8 +22,8 @@ func backupSubcommands() []*urfave.Command {
 		{
 			Name:  "verify",
 			Usage: "Check that a backup can be restored",
-			Description: `A database backup is restored into a scratch database, and a volume backup is read
-to its end. The off-node copy is used if there is one.`,
+			Description: `A database backup is restored into a scratch database, and other backups are read
+to their end. The off-node copy is used if there is one.`,
 			ArgsUsage: "BACKUP",
 			Flags:     waitFlags(dataTimeout),
 			Action: apiAction(func(ctx context.Context, inv *invocation) error {

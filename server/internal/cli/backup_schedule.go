@@ -18,7 +18,7 @@ func backupScheduleCommand() *urfave.Command {
 		request: func(inv *invocation, pageReq api.PageRequest) api.ListBackupsRequest {
 			return api.ListBackupsRequest{PageRequest: pageReq, SubjectFilter: subjectFilter(inv)}
 		},
-		header:       "SCHEDULE | SUBJECT | CRON | KEEP | OPTIONS | LAST BACKUP | VERIFIED | NEXT | STATUS",
+		header:       "SCHEDULE | SUBJECT | NODE | CRON | KEEP | OPTIONS | LAST BACKUP | VERIFIED | NEXT | STATUS",
 		row:          scheduleRow,
 		emptyMessage: "no schedules; create one with: beckon backup schedule set NAME --cron @daily --database DATABASE",
 	}
@@ -71,9 +71,9 @@ func scheduleRow(inv *invocation, s api.BackupSchedule) []string {
 		status = "no backup yet"
 	}
 	return []string{
-		s.Name, s.Subject.String(), s.Cron + " " + s.TimeZone, formatNonzero(s.Keep), strings.Join(options, ", "),
-		inv.relativeTime(s.Backups.LastBackupAt), inv.relativeTime(s.Backups.LastVerifiedAt),
-		inv.relativeTime(&s.NextRunAt), status,
+		s.Name, s.Subject.String(), s.Subject.Node, s.Cron + " " + s.TimeZone, formatNonzero(s.Keep),
+		strings.Join(options, ", "), inv.relativeTime(s.Backups.LastBackupAt),
+		inv.relativeTime(s.Backups.LastVerifiedAt), inv.relativeTime(&s.NextRunAt), status,
 	}
 }
 

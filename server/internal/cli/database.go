@@ -18,7 +18,7 @@ func databaseCommand() *urfave.Command {
 		usage: "List databases",
 		flags: []urfave.Flag{
 			&urfave.StringFlag{Name: "node", Usage: "Filter by `NODE`"},
-			&urfave.BoolFlag{Name: "all", Usage: "Include removed databases that still have backups"},
+			&urfave.BoolFlag{Name: "all", Usage: "Include removed databases whose backups have not expired"},
 		},
 		endpoint: api.ListDatabases,
 		request: func(inv *invocation, pageReq api.PageRequest) api.ListDatabasesRequest {
@@ -58,9 +58,7 @@ to it can connect, and they are placed on the same node.`,
 			},
 			databaseLogsCommand(),
 			backupDatabaseCommand(),
-			backupList("List a database's backups, newest first", func(inv *invocation) api.SubjectFilter {
-				return api.SubjectFilter{Database: inv.Args().First()}
-			}).commandWithArgs("backups", "DATABASE"),
+			databaseBackupsCommand(),
 			restoreDatabaseCommand(),
 			importDatabaseCommand(),
 			exportDatabaseCommand(),
@@ -162,8 +160,8 @@ func createDatabase(ctx context.Context, inv *invocation, name string) (err erro
 		req.WriteOptions = w
 		return req
 	})
-	if err == nil && len(req.AllowedApps) == 0 && req.FromBackup == "" {
-		inv.infof("to allow an app, run: beckon db update %s --allow APP", name)
+	if err == nil && len(req.AllowedApps) == 0 {
+		inv.infof("no app may link to it yet; to allow one, run: beckon db update %s --allow APP", name)
 	}
 	return err
 }

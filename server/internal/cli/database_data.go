@@ -25,6 +25,26 @@ func backupDatabaseCommand() *urfave.Command {
 	return c
 }
 
+func databaseBackupsCommand() *urfave.Command {
+	backups := backupList("List a database's backups, newest first", func(inv *invocation) api.SubjectFilter {
+		return api.SubjectFilter{Database: inv.Args().First()}
+	})
+	c := backups.commandWithArgs("backups", "DATABASE")
+	c.Description = "The list includes the backups of removed databases that had the same name."
+	c.Action = databaseAction(func(ctx context.Context, inv *invocation, name string) error {
+		// Backups can outlast their database, so a name is unknown only if it has none.
+		page, err := backups.collect(ctx, inv, "", 1)
+		if err == nil && len(page.Items) == 0 {
+			_, err = call(ctx, inv, api.GetDatabase, api.DatabaseRequest{Database: name})
+		}
+		if err != nil {
+			return err
+		}
+		return backups.run(ctx, inv)
+	})
+	return c
+}
+
 func restoreDatabaseCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "restore",
@@ -227,7 +247,8 @@ func (inv *invocation) downloadDump(ctx context.Context, name string, w io.Write
 	}
 	defer inv.bar.Clear()
 	defer inv.discardTransfer(ctx, id)
-	transfer, err := client.DownloadTransfer(ctx, inv.client, id, w, inv.transferProgress("downloading", info.Value.SizeBytes))
+	progress := inv.transferProgress("downloading", info.Value.SizeBytes)
+	transfer, err := client.DownloadTransfer(ctx, inv.client, id, w, progress)
 	result = exportResult{BackupID: op.Value.BackupID, SizeBytes: transfer.SizeBytes, SHA256: transfer.SHA256}
 	return result, cmdline.WithHint(err, retryHint)
 }

@@ -42,11 +42,12 @@ func showDatabaseLogs(ctx context.Context, inv *invocation, name string) error {
 		}
 		req.After = max(req.After, res.Value.Cursor)
 		for _, l := range res.Value.Lines[max(len(res.Value.Lines)-tail, 0):] {
+			text := l.At.UTC().Format(timestampLayout) + " " + l.Line
 			if inv.json {
 				data, _ := json.Marshal(l) // it was decoded from JSON
-				l.Line = cmdline.PrintableJSON(string(data))
+				text = cmdline.PrintableJSON(string(data))
 			}
-			if err := inv.printf("%s", l.Line); err != nil {
+			if err := inv.printf("%s", text); err != nil {
 				return err
 			}
 		}

@@ -18,20 +18,20 @@ import (
 var ordersSubject = api.Subject{Type: api.SubjectDatabase, Database: "orders", Node: "web-1"}
 
 func ordersOperation(kind api.OperationKind, state api.OperationState) api.Operation {
-	return api.Operation{ID: "op_1", Kind: kind, State: state, Subject: ordersSubject, BackupID: "bak_1"}
+	return api.Operation{ID: "op_1", Kind: kind, State: state, Subject: ordersSubject, BackupID: "bk_1"}
 }
 
 func started(op api.Operation) api.OperationResponse { return api.OperationResponse{Operation: op} }
 
 func ordersBackup(copyStep *api.BackupStep) api.Backup {
 	return api.Backup{
-		ID: "bak_1", Subject: ordersSubject, Kind: api.BackupManual, State: api.BackupSucceeded,
+		ID: "bk_1", Subject: ordersSubject, Kind: api.BackupManual, State: api.BackupSucceeded,
 		SizeBytes: 2048, OnNode: true, Copy: copyStep, CreatedAt: *ago(time.Hour),
 	}
 }
 
 func TestOperationOutcomes(t *testing.T) {
-	const progress = "restore of database orders: pending: node web-1 is offline"
+	const progress = "restore of database orders: pending (waiting on node web-1, offline)"
 	const unknownHint = "hint: it may or may not have taken effect; check the data before you try again"
 	for _, tt := range []struct {
 		state       api.OperationState
@@ -40,8 +40,8 @@ func TestOperationOutcomes(t *testing.T) {
 		out, errOut string
 	}{
 		{
-			api.OperationSucceeded, "", 0, "database orders on node web-1 restored from backup bak_1\n",
-			lines(progress, "the previous data is in backup bak_2"),
+			api.OperationSucceeded, "", 0, "database orders on node web-1 restored from backup bk_1\n",
+			lines(progress, "the previous data is in backup bk_2"),
 		},
 		{api.OperationFailed, "", 1, "", lines(progress, "beckon: restore of database orders failed: reason")},
 		{api.OperationUnknown, "", 1, "", lines(progress,
@@ -59,7 +59,7 @@ func TestOperationOutcomes(t *testing.T) {
 		f := newFakeServer(t)
 		first := ordersOperation(api.OperationRestore, api.OperationPending)
 		last := ordersOperation(api.OperationRestore, tt.state)
-		first.WaitingOn, last.Error, last.SafetyBackupID = "node web-1 is offline", "reason", "bak_2"
+		first.WaitingOn, last.Error, last.SafetyBackupID = "node web-1, offline", "reason", "bk_2"
 		stub(f, api.RestoreDatabase, started(first))
 		stub(f, api.GetOperation, last)
 		code, out, errOut := f.run("db restore orders latest " + tt.flags)
@@ -79,9 +79,9 @@ func TestUnknownOutcomeInJSON(t *testing.T) {
 
 func TestBackupReportsOffNodeCopy(t *testing.T) {
 	const (
-		stored  = "backup bak_1 of database orders (2 KiB) is stored on node web-1 "
+		stored  = "backup bk_1 of database orders (2 KiB) is stored on node web-1 "
 		copying = "copying the backup off node web-1"
-		pending = "the off-node copy is not finished; check with: beckon backup show bak_1"
+		pending = "the off-node copy is not finished; check with: beckon backup show bk_1"
 	)
 	for _, tt := range []struct {
 		step        api.BackupStep
@@ -95,7 +95,7 @@ func TestBackupReportsOffNodeCopy(t *testing.T) {
 		{api.BackupStep{State: api.BackupSucceeded}, "--no-wait-copy", 0, "only\n", lines(pending)},
 		{api.BackupStep{State: api.BackupPending}, "--timeout 200ms", 8, "only\n", lines(copying, pending,
 			"beckon: timed out after 200ms waiting for the off-node copy",
-			"hint: the operation continues in the background; check with: beckon backup show bak_1")},
+			"hint: the operation continues in the background; check with: beckon backup show bk_1")},
 	} {
 		f := newFakeServer(t)
 		stub(f, api.BackupDatabase, started(ordersOperation(api.OperationBackup, api.OperationSucceeded)))
@@ -109,7 +109,7 @@ func TestBackupReportsOffNodeCopy(t *testing.T) {
 		}
 		_, out, _ = f.run("db backup orders -o json " + tt.flags)
 		err := json.Unmarshal([]byte(out), &result)
-		if err != nil || result.BackupID != "bak_1" || result.Backup.Copy == nil || *result.Backup.Copy != tt.step {
+		if err != nil || result.BackupID != "bk_1" || result.Backup.Copy == nil || *result.Backup.Copy != tt.step {
 			t.Errorf("JSON output = %s (%v), want the operation and copy %+v", out, err, tt.step)
 		}
 	}
@@ -144,11 +144,11 @@ func TestDatabaseAndBackupRequests(t *testing.T) {
 		"db rm a --skip-backup --yes":            `DELETE /api/v1/databases/a?skip_backup=true`,
 		"db rotate-password a --password-file -": `POST /api/v1/databases/a/rotate-password {"password":"password"}`,
 		"db import a https://h/d --replace":      `POST /api/v1/databases/a/import {"url":"https://h/d","mode":"replace"}`,
-		"backup verify bak_1":                    `POST /api/v1/backups/bak_1/verify`,
-		"backup rm bak_1 --yes":                  `DELETE /api/v1/backups/bak_1`,
+		"backup verify bk_1":                     `POST /api/v1/backups/bk_1/verify`,
+		"backup rm bk_1 --yes":                   `DELETE /api/v1/backups/bk_1`,
 		"volume backup web data --live":          `POST /api/v1/volumes/vol_web-1/backups {"live":true}`,
-		"volume restore bak_1 --node n --volume v": `POST /api/v1/volumes/restore ` +
-			`{"backup":"bak_1","node":"n","volume":"v"}`,
+		"volume restore bk_1 --node n --volume v": `POST /api/v1/volumes/restore ` +
+			`{"backup":"bk_1","node":"n","volume":"v"}`,
 		"backup schedule set s --cron @daily --volume web/data --verify": `PUT /api/v1/backup-schedules/s ` +
 			`{"volume_id":"vol_web-1","cron":"@daily","keep":7,"verify":true}`,
 		"backup schedule run s": `POST /api/v1/backup-schedules/s/run`,
@@ -174,8 +174,8 @@ func TestDatabaseAndBackupUsageErrors(t *testing.T) {
 		"db update a":                               "nothing to change",
 		"db remove a --skip-backup":                 "add --yes to confirm",
 		"db restore a latest --skip-backup":         "add --yes to confirm",
-		"volume restore bak_1 --skip-backup":        "add --yes to confirm",
-		"backup remove bak_1":                       "add --yes to confirm",
+		"volume restore bk_1 --skip-backup":         "add --yes to confirm",
+		"backup remove bk_1":                        "add --yes to confirm",
 		"db import a missing.sql":                   "no such file",
 		"db import a .":                             "is a directory",
 		"db export a . --replace":                   "not a regular file",
@@ -199,20 +199,20 @@ func TestDatabaseAndBackupUsageErrors(t *testing.T) {
 
 func TestCreateFromLatestRestorableBackup(t *testing.T) {
 	f := newFakeServer(t)
-	lost := api.Backup{ID: "bak_2", Subject: ordersSubject, State: api.BackupSucceeded}
+	lost := api.Backup{ID: "bk_2", Subject: ordersSubject, State: api.BackupSucceeded}
 	copied := ordersBackup(&api.BackupStep{State: api.BackupSucceeded})
 	copied.OnNode = false
 	stub(f, api.ListBackups, api.Page[api.Backup]{Items: []api.Backup{
-		{ID: "bak_4", State: api.BackupFailed},
-		{ID: "bak_3", State: api.BackupSucceeded, Kind: api.BackupSafety, OnNode: true},
+		{ID: "bk_4", State: api.BackupFailed},
+		{ID: "bk_3", State: api.BackupSucceeded, Kind: api.BackupSafety, OnNode: true},
 		lost, copied,
 	}}, api.Page[api.Backup]{Items: []api.Backup{lost}})
 	stub(f, api.CreateDatabase, started(ordersOperation(api.OperationCreate, api.OperationSucceeded)))
 	_, out, errOut := f.run("db create orders --from-backup old:latest")
-	checkContains(t, lines(f.requests...), "database=old", `"from_backup":"bak_1"`)
-	checkContains(t, out+errOut, "created on node web-1 from backup bak_1",
-		"warning: skipping backup bak_2, which was lost with node web-1",
-		"using backup bak_1, taken at 2026-11-30 11:00:00 UTC (1h ago)")
+	checkContains(t, lines(f.requests...), "database=old", `"from_backup":"bk_1"`)
+	checkContains(t, out+errOut, "created on node web-1 from backup bk_1",
+		"warning: skipping backup bk_2, which was lost with node web-1",
+		"using backup bk_1, taken at 2026-11-30 11:00:00 UTC (1h ago)")
 	if code, _, errOut := f.run("db create orders --from-backup old:latest"); code != 4 {
 		t.Errorf("without a usable backup: exit %d (%s), want 4", code, errOut)
 	}
@@ -250,10 +250,10 @@ func TestFollowDatabaseLogs(t *testing.T) {
 	f := newFakeServer(t)
 	stub(f, api.GetDatabaseLogs,
 		api.DatabaseLogs{Lines: []api.DatabaseLogLine{{Line: "old"}}, Cursor: 7},
-		api.DatabaseLogs{Lines: []api.DatabaseLogLine{{Line: "new"}}, Cursor: 8},
+		api.DatabaseLogs{Lines: []api.DatabaseLogLine{{At: serverTime, Line: "new"}}, Cursor: 8},
 		api.Errorf(api.NotFound, "database not found"))
 	code, out, errOut := f.run("db logs orders --tail 0 --follow")
-	checkOutput(t, "db logs", code, out, errOut, 4, "new\n", "beckon: database not found\n")
+	checkOutput(t, "db logs", code, out, errOut, 4, "2026-11-30 12:00:00 UTC new\n", "beckon: database not found\n")
 	checkContains(t, f.lastRequest(), "after=8", "tail=5000")
 }
 
@@ -307,10 +307,12 @@ func TestExportWritesOnlyVerifiedFiles(t *testing.T) {
 
 func TestCompletesDatabasesAndBackups(t *testing.T) {
 	f := newFakeServer(t)
-	stub(f, api.ListDatabases, api.Page[api.Database]{Items: []api.Database{{DatabaseSpec: api.DatabaseSpec{Name: "orders"}}}})
+	orders := api.Database{DatabaseSpec: api.DatabaseSpec{Name: "orders"}}
+	stub(f, api.ListDatabases, api.Page[api.Database]{Items: []api.Database{orders}})
 	stub(f, api.ListBackups, api.Page[api.Backup]{Items: []api.Backup{ordersBackup(nil)}})
 	for line, want := range map[string]string{
-		"db restore ": "orders\n", "db restore orders ": "bak_1\nlatest\n", "backup show ": "bak_1\n", "backup ./": ":files\n",
+		"db restore ": "orders\n", "db restore orders ": "bk_1\nlatest\n", "backup show ": "bk_1\n",
+		"backup ./": ":files\n",
 	} {
 		args := append([]string{"__complete", "--url", f.URL, "--token", "bkn_op_x"}, strings.Split(line, " ")...)
 		code, out, errOut := runCLI(args...)

@@ -161,7 +161,10 @@ func (inv *invocation) waitForOperation(ctx context.Context, limit waitLimit, op
 	statusCmd := "beckon operation wait " + id
 	if limit.timeout > 0 && !op.Value.State.Terminal() {
 		_, err := inv.poll(ctx, limit, func(ctx context.Context) (bool, error) {
-			progress := string(op.Value.State) + reasonSuffix(op.Value.WaitingOn)
+			progress := string(op.Value.State)
+			if op.Value.WaitingOn != "" {
+				progress += " (waiting on " + op.Value.WaitingOn + ")"
+			}
 			inv.reportIfChanged(name, progress, progress)
 			latest, err := call(ctx, inv, api.GetOperation, api.OperationRequest{ID: id, Wait: longPollWait(time.Now())})
 			if err == nil {
@@ -180,7 +183,11 @@ func (inv *invocation) waitForOperation(ctx context.Context, limit waitLimit, op
 	case api.OperationSucceeded:
 		return nil
 	case api.OperationFailed:
-		return cmdline.Failedf("%s failed%s", name, reason)
+		err := cmdline.Failedf("%s failed%s", name, reason)
+		if op.Value.Kind == api.OperationCreate {
+			err.Hint = "to free the name and start over, run: beckon db remove " + op.Value.Subject.Database
+		}
+		return err
 	default:
 		err := cmdline.Failedf("the outcome of the %s is unknown%s", name, reason)
 		err.Code = "outcome_unknown"
@@ -227,12 +234,13 @@ func (inv *invocation) printSuccess(op api.Operation) error {
 		if op.BackupID != "" {
 			text += " from backup " + op.BackupID
 		}
-		next = "to use it in an allowed app, add `x-beckon: {databases: [" + op.Subject.Database +
-			"]}` to a service and deploy"
+		next = fmt.Sprintf("to use it in an app, add `x-beckon: {databases: [%s]}` to a service and deploy\n"+
+			"to back it up daily, run: beckon backup schedule set %[1]s --database %[1]s --cron @daily --verify",
+			op.Subject.Database)
 	case api.OperationRemove:
-		if id := cmp.Or(op.BackupID, op.SafetyBackupID); id != "" {
-			next = fmt.Sprintf("its backups are deleted in %s; until then, undo with: beckon db create %s --from-backup %s",
-				formatDuration(api.DatabasePurgeDelay), op.Subject.Database, id)
+		if op.BackupID != "" {
+			next = fmt.Sprintf("its backups are deleted in 7 days; to undo, run: beckon db create %s --from-backup %s",
+				op.Subject.Database, op.BackupID)
 		}
 	case api.OperationRestore:
 		text = fmt.Sprintf("%s on node %s restored from backup %s", subject, op.Subject.Node, op.BackupID)

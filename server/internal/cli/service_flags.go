@@ -35,7 +35,7 @@ func specFlags(commandUsage string) []urfave.Flag {
 		}),
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
 			Name: "database",
-			Usage: "Link to the managed database `NAME`, which sets DATABASE_URL and places the app " +
+			Usage: "Link to the managed `DATABASE`, which sets DATABASE_URL and places the app " +
 				"on its node; \"\" removes all",
 		}),
 		&urfave.StringSliceFlag{
