@@ -49,9 +49,11 @@ func TestDatabaseSupervision(t *testing.T) {
 	b.Beckon("db", "update", "orders", "--storage", "1GiB")
 	b.SQL("INSERT INTO t VALUES ('last')")
 
+	client := b.Container("client", "psql")
 	b.Engine.Kill()
 	b.Node.Process.Kill()
 	b.Engine.Start()
+	b.Engine.Docker("start", client) // it has no restart policy
 	waitForRow := func() {
 		t.Helper()
 		wait.For(t, "the app to read its last write", func() error {

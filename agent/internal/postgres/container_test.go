@@ -208,7 +208,9 @@ func (f *fixture) restore(ctx context.Context, src api.BackupSource, safetyID st
 }
 
 func (f *fixture) importDump(dump []byte, mode api.ImportMode) (api.DBImportResult, error) {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(dump) }))
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = w.Write(dump)
+	}))
 	defer server.Close()
 	p := api.DBImportPayload{DatabaseID: f.payload.DatabaseID, Mode: mode}
 	return f.Import(f.command(), p, api.CommandSecrets{ImportURL: server.URL})
@@ -217,8 +219,9 @@ func (f *fixture) importDump(dump []byte, mode api.ImportMode) (api.DBImportResu
 func (f *fixture) cluster() cluster { return cluster{f.cfg.Engine, f.container()} }
 
 func (f *fixture) testHardening() {
-	const format = `{{.Config.User}} {{.HostConfig.ReadonlyRootfs}} {{.HostConfig.CapDrop}} {{.HostConfig.SecurityOpt}} ` +
-		`{{.HostConfig.Memory}} {{len .HostConfig.PortBindings}} {{len .Mounts}} {{.HostConfig.RestartPolicy.Name}}`
+	const format = `{{.Config.User}} {{.HostConfig.ReadonlyRootfs}} {{.HostConfig.CapDrop}} ` +
+		`{{.HostConfig.SecurityOpt}} {{.HostConfig.Memory}} ` +
+		`{{len .HostConfig.PortBindings}} {{len .Mounts}} {{.HostConfig.RestartPolicy.Name}}`
 	const want = "postgres true [ALL] [no-new-privileges] 536870912 0 1 unless-stopped"
 	if got := f.engine.Docker("inspect", "--format", format, f.container()); got != want {
 		f.t.Errorf("container settings = %s, want %s", got, want)
@@ -496,7 +499,8 @@ func (f *fixture) testImport() {
 			}
 			f.wantSQL("SELECT count(*) FROM t", "0")
 			res, err := f.importDump(data, api.ImportReplace)
-			if err != nil || res.Format != name || !strings.HasPrefix(res.SourceVersion, fmt.Sprint(f.payload.Version)) {
+			major, _, _ := strings.Cut(res.SourceVersion, ".")
+			if err != nil || res.Format != name || major != fmt.Sprint(f.payload.Version) {
 				f.t.Fatalf("Import() = %+v, %v, want format %s", res, err, name)
 			}
 			f.wantSQL(checksum, want)

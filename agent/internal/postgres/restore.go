@@ -194,7 +194,8 @@ const reserveBytes = 64 << 20
 func checkSpace(free, dumpBytes int64) error {
 	if dumpBytes > (free-reserveBytes)/2 || free < reserveBytes {
 		return fmt.Errorf("not enough disk space on this node: loading the dump next to the current data "+
-			"needs at least %s, but only %s are free", formatSize(2*min(dumpBytes, 1<<60)+reserveBytes), formatSize(free))
+			"needs at least %s, but only %s are free",
+			formatSize(2*min(dumpBytes, 1<<60)+reserveBytes), formatSize(free))
 	}
 	return nil
 }
