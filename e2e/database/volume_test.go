@@ -249,7 +249,8 @@ func TestVolumeCommandsWithFullDisk(t *testing.T) {
 	d := testbed.NewDatabase(t, suite.BinDir(t), testbed.DatabaseConfig{})
 	b := d.Testbed
 	volumes, backups := b.Engine.Docker("info", "--format", "{{.DockerRootDir}}/volumes"), b.Node.State+"/backups"
-	d.Shell(fmt.Sprintf("mkdir -p %[2]s && mount -t tmpfs volumes %[1]s && mount -t tmpfs backups %[2]s", volumes, backups))
+	d.Shell(fmt.Sprintf("mkdir -p %[2]s && mount -t tmpfs volumes %[1]s && mount -t tmpfs backups %[2]s",
+		volumes, backups))
 	deployFiles(b)
 	b.Exec("files", "web", "head -c 8000000 /dev/urandom > /data/large")
 	id := backUpVolume(t, b, "files", "data")

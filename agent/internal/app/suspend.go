@@ -33,7 +33,8 @@ func (m *Manager) Suspend(ctx context.Context, app, key string) error {
 	}
 	if state.Current == nil {
 		instances, err := w.list(ctx, "")
-		if slices.ContainsFunc(instances, func(inst workload.Instance) bool { return plan.Instance{Instance: inst}.Up() }) {
+		isUp := func(inst workload.Instance) bool { return plan.Instance{Instance: inst}.Up() }
+		if slices.ContainsFunc(instances, isUp) {
 			return errors.New("the agent has no stored state for the app and could not start it again; " +
 				"deploy or stop the app first")
 		}
@@ -127,10 +128,12 @@ func (m *Manager) SetVolumeUnfilled(app, key string, unfilled bool) error {
 		return nil
 	}
 	return w.commit(func(state *desired.App) {
-		if rev := state.Current; rev != nil && unfilled {
-			rev.UnfilledVolumes = append(slices.Clone(rev.UnfilledVolumes), key)
-		} else if rev != nil {
-			rev.UnfilledVolumes = slices.DeleteFunc(slices.Clone(rev.UnfilledVolumes), func(k string) bool { return k == key })
+		if rev := state.Current; rev != nil {
+			keys := slices.DeleteFunc(slices.Clone(rev.UnfilledVolumes), func(k string) bool { return k == key })
+			if unfilled {
+				keys = append(keys, key)
+			}
+			rev.UnfilledVolumes = keys
 		}
 	})
 }

@@ -48,8 +48,9 @@ func (d *Driver) VolumeFiles(ctx context.Context, app, key string) (files worklo
 	// The engine deletes the parent directory along with the volume.
 	files.StagingDir = filepath.Join(filepath.Dir(files.Path), "beckon-restore")
 	all, err := d.listContainers(ctx, nil)
+	isVolume := func(m container.MountPoint) bool { return m.Name == name }
 	for _, c := range all {
-		if isActive(c.State) && slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool { return m.Name == name }) {
+		if isActive(c.State) && slices.ContainsFunc(c.Mounts, isVolume) {
 			files.MountedBy = append(files.MountedBy, strings.TrimPrefix(strings.Join(c.Names, ","), "/"))
 		}
 	}

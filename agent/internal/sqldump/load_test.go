@@ -142,6 +142,7 @@ func TestLoadPGDumpOutput(t *testing.T) {
 func TestLoadReportsFailingLine(t *testing.T) {
 	address := newDatabase(t)
 	mustExec(t, connect(t, address), "CREATE TABLE t (n int)")
+	const insert = "INSERT INTO t VALUES (1);\n"
 	for _, tc := range []struct {
 		script, want string
 		line         int
@@ -150,7 +151,7 @@ func TestLoadReportsFailingLine(t *testing.T) {
 		{"SELECT 1;\nCOPY t FROM stdin;\n1\n2\nthree\n4\n\\.\n", "invalid input syntax", 5},
 		{"COPY t FROM stdin;\r\n1\r\n\\.\r\nCOPY missing FROM stdin;\r\n1\r\n\\.\r\n", "does not exist", 4},
 		{"COPY t FROM stdin;\n1\n2\n3", "inside COPY data", 4},
-		{strings.Repeat("INSERT INTO t VALUES (1);\n", 1500) + "INSERT INTO t VALUES (1/0);\nINSERT INTO t VALUES (1);", "division by zero", 1501},
+		{strings.Repeat(insert, 1500) + "INSERT INTO t VALUES (1/0);\n" + insert, "division by zero", 1501},
 		{"INSERT INTO t VALUES (1) RETURNING n;\nINSERT INTO t VALUES (x);\nINSERT INTO t VALUES (1);", `"x"`, 2},
 		{"SET standard_conforming_strings = off;\nSELECT '\\';';\nSELECT 1/0;", "division by zero", 3},
 		{"\nCREATE EXTENSION IF NOT EXISTS \"no-such\" WITH SCHEMA public;", `needs the extension "no-such"`, 2},

@@ -179,9 +179,9 @@ func (s *scanner) takeWord() {
 		return
 	}
 	word := strings.ToLower(string(s.text[start:]))
+	followsBegin := bytes.HasPrefix(s.outline, []byte("create ")) && bytes.HasSuffix(s.outline, []byte(" begin"))
 	switch {
-	case word == "atomic" && bytes.HasPrefix(s.outline, []byte("create ")) && bytes.HasSuffix(s.outline, []byte(" begin")),
-		word == "case" && s.blocks > 0:
+	case word == "atomic" && followsBegin, word == "case" && s.blocks > 0:
 		s.blocks++
 	case word == "end" && s.blocks > 0:
 		s.blocks--

@@ -90,7 +90,8 @@ func TestRoundTrip(t *testing.T) {
 	)
 	for _, location := range []string{source, in("sparse")} {
 		archive, target := archiveOf(t, location), filepath.Join(tempDir(t), "data")
-		must(t, Verify(t.Context(), bytes.NewReader(archive)), Extract(t.Context(), bytes.NewReader(archive), target, nil))
+		must(t, Verify(t.Context(), bytes.NewReader(archive)))
+		must(t, Extract(t.Context(), bytes.NewReader(archive), target, nil))
 		if got, want := describe(t, target), describe(t, location); got != want {
 			t.Errorf("extracted:\n%swant:\n%s", got, want)
 		}
@@ -152,6 +153,7 @@ func TestExtractCannotEscape(t *testing.T) {
 		return tar.Header{Typeflag: typeflag, Name: name, Linkname: target}
 	}
 	root, link := entry(tar.TypeDir, ".", ""), entry(tar.TypeSymlink, "link", outside)
+	fileLink := entry(tar.TypeSymlink, "f", outside+"/secret")
 	for name, headers := range map[string][]tar.Header{
 		"no entries":                nil,
 		"root is a symlink":         {entry(tar.TypeSymlink, ".", outside), entry(tar.TypeReg, "new", "")},
@@ -160,14 +162,14 @@ func TestExtractCannotEscape(t *testing.T) {
 		"absolute path":             {root, entry(tar.TypeReg, outside+"/new", "")},
 		"file below a symlink":      {root, link, entry(tar.TypeReg, "link/new", "")},
 		"directory over a symlink":  {root, link, entry(tar.TypeDir, "link", ""), entry(tar.TypeReg, "link/new", "")},
-		"file over a symlink":       {root, entry(tar.TypeSymlink, "f", outside+"/secret"), entry(tar.TypeReg, "f", "")},
+		"file over a symlink":       {root, fileLink, entry(tar.TypeReg, "f", "")},
 		"hard link to the outside":  {root, entry(tar.TypeLink, "f", outside+"/secret")},
 		"hard link through symlink": {root, link, entry(tar.TypeLink, "f", "link/secret")},
 		"device":                    {root, entry(tar.TypeBlock, "sda", "")},
 	} {
 		dir := t.TempDir()
 		owner := workload.Owner{UID: os.Geteuid(), GID: os.Getegid()}
-		if err := Extract(t.Context(), bytes.NewReader(craft(headers...)), filepath.Join(dir, "data"), &owner); err == nil {
+		if Extract(t.Context(), bytes.NewReader(craft(headers...)), filepath.Join(dir, "data"), &owner) == nil {
 			t.Errorf("%s: the archive was accepted", name)
 		}
 		if _, err := os.Lstat(filepath.Join(dir, "new")); err == nil || describe(t, outside) != before {
