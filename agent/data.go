@@ -20,6 +20,7 @@ type dataServices struct {
 	volumes   *volumebackup.Service
 }
 
+// wireData constructs the services for managed databases and backups.
 func wireData(
 	cfg Config, dir *state.Dir, nodeID string, l *link.Link, firewall postgres.Firewall, w workloads,
 ) (dataServices, error) {

@@ -18,8 +18,8 @@ import (
 // rest of the app is still reconciled. The caller must then call [Manager.Resume],
 // even after an error.
 //
-// A suspension is deliberately not stored. If the agent crashes, the next one starts
-// the replicas at once, without waiting for the server.
+// A suspension is deliberately not persisted. After a crash, the restarted agent
+// starts the replicas immediately, without waiting for the server.
 func (m *Manager) Suspend(ctx context.Context, app, key string) error {
 	w := m.worker(app)
 	release, err := w.acquire(ctx)
@@ -47,7 +47,7 @@ func (m *Manager) Suspend(ctx context.Context, app, key string) error {
 		}
 	}
 	if err = w.converge(ctx, services); err == nil {
-		err = w.cleanUp(ctx) // what remains of the last deploy may change writable mounts
+		err = w.cleanUp(ctx) // leftovers of the last deploy could write to the mounts
 	}
 	if err != nil {
 		return errors.New(w.sanitize(fmt.Sprintf("stop the services that mount the volume: %v", err)))
@@ -119,21 +119,21 @@ func (m *Manager) VolumeSpec(app, key string) api.VolumeSpec {
 	return api.VolumeSpec{}
 }
 
-// SetVolumeUnfilled durably records whether a volume is only an empty placeholder
-// for a restore. Such a volume counts as lost, so no replica starts with it until the
-// restore completes or an operator deploys the app.
-func (m *Manager) SetVolumeUnfilled(app, key string, unfilled bool) error {
+// SetAwaitingRestore durably records whether a volume is only an empty placeholder
+// for a restore. Such a volume is treated as missing, so no replica starts with it
+// until the restore completes or an operator deploys the app.
+func (m *Manager) SetAwaitingRestore(app, key string, awaiting bool) error {
 	w := m.worker(app)
-	if rev := w.state().Current; rev == nil || slices.Contains(rev.UnfilledVolumes, key) == unfilled {
+	if rev := w.state().Current; rev == nil || slices.Contains(rev.AwaitingRestore, key) == awaiting {
 		return nil
 	}
 	return w.commit(func(state *desired.App) {
 		if rev := state.Current; rev != nil {
-			keys := slices.DeleteFunc(slices.Clone(rev.UnfilledVolumes), func(k string) bool { return k == key })
-			if unfilled {
+			keys := slices.DeleteFunc(slices.Clone(rev.AwaitingRestore), func(k string) bool { return k == key })
+			if awaiting {
 				keys = append(keys, key)
 			}
-			rev.UnfilledVolumes = keys
+			rev.AwaitingRestore = keys
 		}
 	})
 }

@@ -67,15 +67,15 @@ func TestSuspensionEndsWithTheAgent(t *testing.T) {
 	}
 }
 
-func TestNoReplicaStartsWithAnUnfilledVolume(t *testing.T) {
+func TestNoReplicaStartsWithAVolumeAwaitingRestore(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.deployStack()
-		f.must(nil, f.SetVolumeUnfilled("shop", "data", true))
+		f.must(nil, f.SetAwaitingRestore("shop", "data", true))
 		f.deleteContainer("db")
 		f.restartAgent()
 		time.Sleep(5 * time.Minute)
 		f.wantChanges("")
-		f.must(nil, f.SetVolumeUnfilled("shop", "data", false))
+		f.must(nil, f.SetAwaitingRestore("shop", "data", false))
 		time.Sleep(5 * time.Minute)
 		f.wantChanges("start db.1@1")
 	})

@@ -132,7 +132,7 @@ func (w *worker) lostVolumes(ctx context.Context, rev *desired.Revision) ([]stri
 	return slices.DeleteFunc(slices.Clone(rev.Volumes), func(key string) bool {
 		return slices.ContainsFunc(volumes, func(v api.VolumeStatus) bool {
 			return v.App == w.name && (v.Key == key || mount.Includes(v.Key, key)) &&
-				!slices.Contains(rev.UnfilledVolumes, v.Key)
+				!slices.Contains(rev.AwaitingRestore, v.Key)
 		})
 	}), nil
 }

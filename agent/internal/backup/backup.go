@@ -153,7 +153,9 @@ func (c *spaceChecker) Write(p []byte) (int, error) {
 // Open returns the verified content of a backup. It downloads the off-node copy
 // if the local file is missing or corrupt, and returns [api.NotFound] if there is
 // no such copy.
-func (s *Store) Open(ctx context.Context, src api.BackupSource, secrets api.CommandSecrets) (io.ReadCloser, error) {
+func (s *Store) Open(
+	ctx context.Context, src api.BackupSource, secrets api.CommandSecrets,
+) (io.ReadCloser, error) {
 	content, err := s.openLocal(src.BackupID, src.SHA256)
 	if err != nil && src.Copy != nil {
 		return s.download(ctx, *src.Copy, secrets)

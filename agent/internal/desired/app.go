@@ -51,9 +51,9 @@ type Revision struct {
 	LongRunning []string `json:"long_running,omitempty"`
 	// Volumes holds the keys of the volumes that were in use after the deploy.
 	Volumes []string `json:"volumes,omitempty"`
-	// UnfilledVolumes holds the keys of the volumes that a restore has created but
-	// not filled. They count as lost.
-	UnfilledVolumes []string `json:"unfilled_volumes,omitempty"`
+	// AwaitingRestore holds the keys of the volumes that a restore has created but
+	// not yet written to. They are treated as missing, so no replica mounts them.
+	AwaitingRestore []string `json:"awaiting_restore,omitempty"`
 }
 
 // A Slot is the desired state of one replica of a service.

@@ -14,7 +14,8 @@ func (r *Revision) databases(service string) (linked []api.DatabaseCredential, e
 	for _, name := range r.Spec.Services[service].Databases {
 		i := slices.IndexFunc(r.Secrets.Databases, func(c api.DatabaseCredential) bool { return c.Name == name })
 		if i < 0 {
-			return nil, fmt.Errorf("server did not send the credentials of database %s; deploy the app again", name)
+			return nil, fmt.Errorf("server did not send the credentials of database %s; deploy the app again",
+				name)
 		}
 		if err := r.Secrets.Databases[i].Validate(); err != nil {
 			return nil, err

@@ -30,8 +30,8 @@ func (d *Driver) Bridges(ctx context.Context, namespaceName string) (bridges []B
 	return bridges, err
 }
 
-// CheckHostBridges returns [Unsupported] unless the engine is of a kind that
-// creates Docker's bridges on the agent's machine.
+// CheckHostBridges returns [Unsupported] unless the engine is Docker Engine running
+// as root on the agent's machine, where the host firewall covers its bridges.
 func (d *Driver) CheckHostBridges(ctx context.Context) error {
 	f, err := d.detectFeatures(ctx)
 	switch {

@@ -63,7 +63,7 @@ func (d *Driver) Exec(ctx context.Context, id string, cmd Command) error {
 	stream.Close()
 	wg.Wait()
 	if cmd.Stdin != nil && errors.Is(copyErr, syscall.ECONNRESET) {
-		copyErr = nil // the process left input unread, so its exit code decides
+		copyErr = nil // the process left input unread; rely on its exit code
 	}
 	if err := cmp.Or(context.Cause(ctx), stdin.err, copyErr); err != nil {
 		return err

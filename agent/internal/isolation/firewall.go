@@ -103,7 +103,7 @@ func (f *firewall) ensure(ctx context.Context) error {
 
 // install replaces the chain and the jumps to it atomically.
 func (f *firewall) install(ctx context.Context, command string, current []string) error {
-	if err := restore(ctx, command, append(f.reset(current), f.rules()...)); err != nil {
+	if err := iptablesRestore(ctx, command, append(f.flushCommands(current), f.rules()...)); err != nil {
 		return err
 	}
 	current, err := listRules(ctx, command, table)
@@ -119,8 +119,8 @@ func (f *firewall) install(ctx context.Context, command string, current []string
 	return nil
 }
 
-// reset returns the commands that leave the chain empty and unreferenced.
-func (f *firewall) reset(current []string) []string {
+// flushCommands returns the commands that leave the chain empty and unreferenced.
+func (f *firewall) flushCommands(current []string) []string {
 	commands := []string{":" + f.chain + " - [0:0]"}
 	for _, rule := range current {
 		if strings.HasSuffix(rule, " -j "+f.chain) {
@@ -139,8 +139,8 @@ func (f *firewall) owns(rule string) bool {
 // moving theirs to the top.
 func (f *firewall) relevantRules(rules []string) []string {
 	return slices.DeleteFunc(slices.Clone(rules), func(rule string) bool {
-		hooked := chainOf(rule) == "INPUT" || chainOf(rule) == "FORWARD"
-		return !f.owns(rule) && (!hooked || strings.Contains(rule, " -j "+chainPrefix))
+		inParentChain := chainOf(rule) == "INPUT" || chainOf(rule) == "FORWARD"
+		return !f.owns(rule) && (!inParentChain || strings.Contains(rule, " -j "+chainPrefix))
 	})
 }
 
@@ -155,7 +155,8 @@ func (f *firewall) removeIfUnused(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(interfaces, func(i net.Interface) bool { return strings.HasPrefix(i.Name, f.bridgePrefix) }) {
+	isBridge := func(i net.Interface) bool { return strings.HasPrefix(i.Name, f.bridgePrefix) }
+	if slices.ContainsFunc(interfaces, isBridge) {
 		return nil
 	}
 	for command := range f.installed {
@@ -163,7 +164,7 @@ func (f *firewall) removeIfUnused(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := restore(ctx, command, append(f.reset(current), "-X "+f.chain)); err != nil {
+		if err := iptablesRestore(ctx, command, append(f.flushCommands(current), "-X "+f.chain)); err != nil {
 			return err
 		}
 		delete(f.installed, command)
@@ -202,8 +203,8 @@ func listRules(ctx context.Context, command, table string) ([]string, error) {
 	return strings.Split(strings.TrimSpace(out), "\n"), err
 }
 
-// restore applies commands to the table in one transaction.
-func restore(ctx context.Context, command string, commands []string) error {
+// iptablesRestore applies commands to the table in one transaction.
+func iptablesRestore(ctx context.Context, command string, commands []string) error {
 	input := "*" + table + "\n" + strings.Join(commands, "\n") + "\nCOMMIT\n"
 	_, err := runIPTables(ctx, input, command+"-restore", "--wait", "--noflush")
 	return err

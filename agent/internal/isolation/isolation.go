@@ -75,9 +75,9 @@ func (m *Manager) Network(databaseID string) api.NetworkSpec {
 	}
 }
 
-// Protect installs the firewall rules, unless they are intact. It must succeed
+// EnsureRules installs the firewall rules, unless they are intact. It must succeed
 // before a database container is started. It is safe for concurrent use.
-func (m *Manager) Protect(ctx context.Context) error {
+func (m *Manager) EnsureRules(ctx context.Context) error {
 	err := m.unsupported
 	if err == nil {
 		err = m.firewall.ensure(ctx)
@@ -123,7 +123,8 @@ func (m *Manager) check(ctx context.Context) error {
 	if !m.last.due(inputs, time.Now()) {
 		return m.last.err
 	}
-	// Without the file, the next self-check removes what a crash leaves behind.
+	// Delete the cached result first. If the agent crashes now, it then repeats the
+	// self-check on restart, which removes the leftover probe containers.
 	if err := m.file.remove(); err != nil {
 		return err
 	}

@@ -30,8 +30,8 @@ func TestUnsupportedAgentExplainsWhy(t *testing.T) {
 		if got := cfg.Status.Isolation().Error; !strings.Contains(got, want) {
 			t.Errorf("status = %q, want %q", got, want)
 		}
-		if err := m.Protect(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("Protect() = %v, want %q", err, want)
+		if err := m.EnsureRules(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("EnsureRules() = %v, want %q", err, want)
 		}
 	}
 }

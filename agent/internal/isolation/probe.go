@@ -22,8 +22,9 @@ const ProbeCommand = "isolation-probe"
 // probeBinary is the path of the agent's binary in the probe image.
 const probeBinary = "/beckon-agent"
 
-// Listen accepts connections on PostgreSQL's port. It returns after a while, so
-// that a probe container exits even if the agent does not remove it.
+// Listen accepts connections on PostgreSQL's port. It returns after
+// selfCheckTimeout, so that a probe container exits even if the agent does not
+// remove it.
 func Listen(ctx context.Context) error {
 	listener, err := net.Listen("tcp", fmt.Sprintf(":%d", api.PostgresPort))
 	if err != nil {

@@ -202,7 +202,8 @@ func (p *probes) findAddresses(ctx context.Context) (gateway netip.Addr, err err
 	for _, role := range containerRoles {
 		if p.addresses[role] == "" {
 			output, _ := p.engine.Tail(ctx, p.containers[role], 3)
-			return gateway, fmt.Errorf("the isolation probe %s is not running: %s", role, strings.Join(output, " "))
+			return gateway, fmt.Errorf("the isolation probe %s is not running: %s",
+				role, strings.Join(output, " "))
 		}
 	}
 	return gateway, nil

@@ -88,7 +88,9 @@ func checkHost(ctx context.Context, host string) error {
 func checkAddress(addr netip.Addr) error {
 	addr = addr.Unmap().WithZone("")
 	own, err := net.InterfaceAddrs()
-	isOwn := slices.ContainsFunc(own, func(a net.Addr) bool { return strings.HasPrefix(a.String(), addr.String()+"/") })
+	isOwn := slices.ContainsFunc(own, func(a net.Addr) bool {
+		return strings.HasPrefix(a.String(), addr.String()+"/")
+	})
 	if isOwn || !addr.IsGlobalUnicast() || slices.Contains(metadataAddresses, addr.String()) {
 		return ErrForbiddenAddress
 	}

@@ -40,9 +40,9 @@ func (m *Manager) dump(ctx context.Context, c cluster, r record, backupID string
 	})
 }
 
-// dumpAgain is like dump for data that is about to be deleted. It replaces the
+// dumpFresh is like dump for data that is about to be deleted. It replaces the
 // backup of an interrupted attempt, which lacks the writes since then.
-func (m *Manager) dumpAgain(ctx context.Context, c cluster, r record, backupID string) (*api.LocalBackup, error) {
+func (m *Manager) dumpFresh(ctx context.Context, c cluster, r record, backupID string) (*api.LocalBackup, error) {
 	if err := m.cfg.Backups.Delete(backupID); err != nil {
 		return nil, err
 	}

@@ -19,32 +19,34 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// A cluster is a PostgreSQL server in a container.
+// A cluster is one PostgreSQL server in a container. The name is PostgreSQL's term
+// for a server's data directory and has nothing to do with a Beckon cluster.
 type cluster struct {
 	engine      *docker.Driver
 	containerID string
 }
 
-// taskName marks the processes and sessions of a command, so that they can be
-// found and killed after the agent has crashed. Their children inherit the mark.
+// A task is a process or PostgreSQL session that runs on behalf of a db.* command.
+// It has taskName as its application name, as do its child processes, so that it
+// can be found and killed after the agent has crashed.
 const (
 	taskName = "beckon-task"
 	taskEnv  = "PGAPPNAME=" + taskName
 )
 
-// task returns the arguments that run a program as part of a command.
-func task(args ...string) []string { return append([]string{"env", taskEnv}, args...) }
+// taskArgs returns the arguments that run a process as a task.
+func taskArgs(args ...string) []string { return append([]string{"env", taskEnv}, args...) }
 
-// output runs a program and returns its trimmed output.
+// output runs a process and returns its trimmed output.
 func (c cluster) output(ctx context.Context, stdin io.Reader, args ...string) (string, error) {
 	var out strings.Builder
 	err := c.engine.Exec(ctx, c.containerID, docker.Command{Args: args, Stdin: stdin, Stdout: &out})
 	return strings.TrimSpace(out.String()), toolError(err)
 }
 
-// psql returns the arguments that run a script from standard input and print its
+// psqlArgs returns the arguments that run a script from standard input and print its
 // rows, with columns separated by "|".
-func psql(role, database string) []string {
+func psqlArgs(role, database string) []string {
 	return []string{
 		"psql", "--no-psqlrc", "--quiet", "--no-align", "--tuples-only", "--no-password",
 		"--set=ON_ERROR_STOP=1", "--set=VERBOSITY=terse", "--username=" + role, "--dbname=" + database,
@@ -58,24 +60,27 @@ SET lock_timeout = '1min';
 SET client_min_messages = error;
 `
 
-// admin runs SQL as the superuser, as part of a command.
+// admin runs SQL as the superuser, as a task.
 func (c cluster) admin(ctx context.Context, script string) (string, error) {
-	return c.output(ctx, strings.NewReader(sessionSettings+script), task(psql(superuser, "postgres")...)...)
+	return c.output(ctx, strings.NewReader(sessionSettings+script),
+		taskArgs(psqlArgs(superuser, "postgres")...)...)
 }
 
-// query is like admin, but can run concurrently with a command and its cleanup.
+// query is like admin, but is not a task, so a concurrent cleanup does not kill it.
 func (c cluster) query(ctx context.Context, script string) (string, error) {
-	return c.output(ctx, strings.NewReader(sessionSettings+script), psql(superuser, "postgres")...)
+	return c.output(ctx, strings.NewReader(sessionSettings+script), psqlArgs(superuser, "postgres")...)
 }
 
-// stream runs a program and copies all of its output to w. The process stays until
-// [cluster.killTasks], because Docker discards output that is still unread two
-// seconds after a process has exited, and reports success.
+// stream runs a process and copies all of its output to w.
+//
+// Docker discards output that is still unread two seconds after a process exits, and
+// reports success. A wrapper script therefore prints a random trailer to mark the
+// end of the output, and then sleeps until [cluster.killTasks] kills it.
 func (c cluster) stream(ctx context.Context, w io.Writer, stdin io.Reader, args ...string) error {
 	const script = `"$@" && printf %s "$0" && exec sleep 86400`
 	trailer := rand.Text()
 	err := c.engine.Exec(ctx, c.containerID, docker.Command{
-		Args:  task(append([]string{"sh", "-c", script, trailer}, args...)...),
+		Args:  taskArgs(append([]string{"sh", "-c", script, trailer}, args...)...),
 		Stdin: stdin, Stdout: &trailerWriter{w: w, trailer: []byte(trailer)},
 	})
 	if errors.Is(err, errTrailer) {
@@ -111,7 +116,7 @@ func (t *trailerWriter) Write(p []byte) (int, error) {
 // errorLine matches the most specific line in the error output of a client tool.
 var errorLine = regexp.MustCompile(`(?:ERROR|FATAL|PANIC):  .*`)
 
-// toolError reduces the error output of a program to one line. The other lines can
+// toolError reduces the error output of a process to one line. The other lines can
 // quote rows, which do not belong in a command's result.
 func toolError(err error) error {
 	exit, ok := errors.AsType[*docker.ExitError](err)
@@ -137,7 +142,8 @@ done; true`
 
 // dataVersion returns the major version of the data, or 0 if there is no data.
 func (c cluster) dataVersion(ctx context.Context) (int, error) {
-	out, err := c.output(ctx, nil, "sh", "-c", `if [ -e "$PGDATA" ]; then cat "$PGDATA/PG_VERSION"; else echo 0; fi`)
+	out, err := c.output(ctx, nil, "sh", "-c",
+		`if [ -e "$PGDATA" ]; then cat "$PGDATA/PG_VERSION"; else echo 0; fi`)
 	if err != nil {
 		return 0, fmt.Errorf("read the data directory: %w", err)
 	}
@@ -177,7 +183,8 @@ sync .`
 	if err := c.killTasks(ctx); err != nil {
 		return err
 	}
-	_, err := c.output(ctx, nil, task("sh", "-c", script, volumeDir, strconv.Itoa(version), "initdb-"+rand.Text())...)
+	_, err := c.output(ctx, nil,
+		taskArgs("sh", "-c", script, volumeDir, strconv.Itoa(version), "initdb-"+rand.Text())...)
 	if err != nil {
 		return fmt.Errorf("initialize the database: %w", err)
 	}

@@ -46,8 +46,8 @@ host ` + liveDB + ` ` + appRole + ` all scram-sha-256
 
 // serverFlags returns the settings of a server with the given memory limit.
 func serverFlags(memBytes int64) (flags []string) {
-	share := func(divisor, most int64) string {
-		return strconv.FormatInt(min(memBytes/divisor, most)>>10, 10) + "kB"
+	memFraction := func(divisor, limit int64) string {
+		return strconv.FormatInt(min(memBytes/divisor, limit)>>10, 10) + "kB"
 	}
 	for _, setting := range []string{
 		"listen_addresses=*",
@@ -55,9 +55,9 @@ func serverFlags(memBytes int64) (flags []string) {
 		"hba_file=" + socketDir + "/pg_hba.conf",
 		"max_connections=" + strconv.Itoa(maxAppConnections+reservedConnections),
 		"max_locks_per_transaction=256", // pg_dump locks every table
-		"shared_buffers=" + share(4, memBytes),
-		"effective_cache_size=" + share(2, memBytes),
-		"maintenance_work_mem=" + share(8, 1<<30),
+		"shared_buffers=" + memFraction(4, memBytes),
+		"effective_cache_size=" + memFraction(2, memBytes),
+		"maintenance_work_mem=" + memFraction(8, 1<<30),
 		// Anyone with the read scope sees the log, so leave out statements and rows.
 		"log_min_error_statement=panic",
 		"log_error_verbosity=terse",
@@ -69,8 +69,8 @@ func serverFlags(memBytes int64) (flags []string) {
 	return flags
 }
 
-// containerSpec returns the container of a database. Changing it restarts every
-// database when the agent is upgraded.
+// containerSpec returns the container spec of a database. Any change to this
+// function's output restarts every database when the agent is upgraded.
 func containerSpec(r record, network api.NetworkSpec) workload.InstanceSpec {
 	const tmpfsOptions = "rw,noexec,nosuid,nodev,mode=1777,size=16m"
 	service := api.Service{
@@ -163,7 +163,7 @@ func (m *Manager) start(ctx context.Context, r record) (cluster, error) {
 	if err != nil || running && container.Health == "" && container.Addresses != "" {
 		return c, err
 	}
-	if err := m.cfg.Firewall.Protect(ctx); err != nil {
+	if err := m.cfg.Firewall.EnsureRules(ctx); err != nil {
 		return c, fmt.Errorf("isolate the database's network: %w", err)
 	}
 	if running && container.Addresses == "" {
@@ -183,8 +183,8 @@ func (m *Manager) stop(ctx context.Context, id string) error {
 	return err
 }
 
-// running returns the database's cluster. ok is false if no container is running.
-func (m *Manager) running(ctx context.Context, id string) (c cluster, ok bool, err error) {
+// runningCluster returns the database's cluster. ok is false if no container is running.
+func (m *Manager) runningCluster(ctx context.Context, id string) (c cluster, ok bool, err error) {
 	all, err := m.cfg.Engine.List(ctx, id)
 	for _, container := range all {
 		if container.State == workload.Running {

@@ -30,8 +30,8 @@ import (
 // internalNetwork stands in for the firewall, which has its own tests.
 type internalNetwork struct{}
 
-func (internalNetwork) Network(string) api.NetworkSpec { return api.NetworkSpec{Internal: true} }
-func (internalNetwork) Protect(context.Context) error  { return nil }
+func (internalNetwork) Network(string) api.NetworkSpec    { return api.NetworkSpec{Internal: true} }
+func (internalNetwork) EnsureRules(context.Context) error { return nil }
 
 // A fixture is a Manager with one database on a real engine.
 type fixture struct {
@@ -419,9 +419,9 @@ func (f *fixture) testRestore() {
 func (f *fixture) testInterruptedCommand() {
 	f.sql("CREATE TABLE t AS SELECT 42 AS n")
 	f.admin("CREATE DATABASE " + scratchDB)
-	f.engine.Docker(slices.Concat([]string{"exec", "-d", f.container()}, task(psql(loadRole, scratchDB)...),
+	f.engine.Docker(slices.Concat([]string{"exec", "-d", f.container()}, taskArgs(psqlArgs(loadRole, scratchDB)...),
 		[]string{"-c", "SELECT pg_sleep(600)"})...)
-	f.engine.Docker(append([]string{"exec", "-d", f.container()}, task("sh", "-c", "sleep 600; true")...)...)
+	f.engine.Docker(append([]string{"exec", "-d", f.container()}, taskArgs("sh", "-c", "sleep 600; true")...)...)
 	f.admin("ALTER DATABASE app ALLOW_CONNECTIONS false")
 	started := f.admin("SELECT min(backend_start) FROM pg_stat_activity")
 	f.restartAgent()
@@ -442,7 +442,8 @@ func (f *fixture) testStorageLimit() {
 	// The limit also applies to a session that is already open.
 	done := make(chan error, 1)
 	go func() {
-		_, err := f.trySQL(`\! until [ -e /tmp/continue ]; do touch /tmp/connected; sleep 0.1; done`, "INSERT INTO t VALUES (1)")
+		_, err := f.trySQL(`\! until [ -e /tmp/continue ]; do touch /tmp/connected; sleep 0.1; done`,
+			"INSERT INTO t VALUES (1)")
 		done <- err
 	}()
 	f.engine.Docker("exec", f.container(), "sh", "-c", "until [ -e /tmp/connected ]; do sleep 0.1; done")

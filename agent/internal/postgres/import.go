@@ -40,7 +40,7 @@ func (m *Manager) Import(
 		content, err := m.cfg.Transfers.Download(ctx, *p.Upload, secrets.FileKeys[p.Upload.TransferID])
 		return content, p.Upload.SizeBytes, err
 	}
-	res, err := m.replace(ctx, p.DatabaseID, l, p.SafetyBackupID, p.Mode)
+	res, err := m.replaceContents(ctx, p.DatabaseID, l, p.SafetyBackupID, p.Mode)
 	return res, dispatch.WithOutput(err, res)
 }
 
@@ -82,7 +82,8 @@ func (c cluster) convert(ctx context.Context, w io.Writer, archive *sqldump.Dump
 		_, err = io.Copy(io.Discard, archive) // verifies the gzip checksum
 	}
 	if err != nil {
-		return api.Errorf(api.Invalid, "cannot read the archive, which may be truncated or corrupt: %v", detail(err))
+		return api.Errorf(api.Invalid, "cannot read the archive, which may be truncated or corrupt: %v",
+			detail(err))
 	}
 	return nil
 }
@@ -100,7 +101,7 @@ func (c cluster) loadSQL(ctx context.Context, script *sqldump.Dump) (api.ImportS
 	config.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
 		// BusyBox cat would use sendfile, which locks the pipe while it waits for input.
 		const relay = `exec 3<>/dev/tcp/127.0.0.1/$0 && { dd bs=64k <&0 >&3 2>/dev/null & exec dd bs=64k <&3; }`
-		return c.engine.DialExec(ctx, c.containerID, task("bash", "-c", relay, strconv.Itoa(api.PostgresPort)))
+		return c.engine.DialExec(ctx, c.containerID, taskArgs("bash", "-c", relay, strconv.Itoa(api.PostgresPort)))
 	}
 	conn, err := pgconn.ConnectConfig(ctx, config)
 	if err != nil {

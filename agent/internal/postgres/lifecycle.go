@@ -43,9 +43,10 @@ func verifierFor(id string, secrets api.CommandSecrets) (string, error) {
 }
 
 func (m *Manager) provision(
-	ctx context.Context, db *database, previous *record, next record, requireData bool, logins []api.RegistryCredential,
+	ctx context.Context, db *database, previous *record, next record, requireData bool,
+	logins []api.RegistryCredential,
 ) error {
-	c, wasRunning, err := m.running(ctx, db.id)
+	c, wasRunning, err := m.runningCluster(ctx, db.id)
 	switch {
 	case err != nil:
 		return err
@@ -111,7 +112,7 @@ func (m *Manager) apply(ctx context.Context, r record, mayCreate bool) error {
 	return c.configure(ctx, r.Verifier, mayCreate)
 }
 
-// rollBack returns a database to its record after a failed command.
+// rollBack reverts a database to its recorded state after a failed command.
 func (m *Manager) rollBack(ctx context.Context, db *database, r record) (err error) {
 	db.clean = false // the cleanup restores the password
 	if r.Stopped {
@@ -182,7 +183,7 @@ func (m *Manager) finalBackup(
 		return res, nil
 	}
 	err = m.runTask(ctx, db, *r, func(c cluster, r record) (err error) {
-		res.Backup, err = m.dumpAgain(ctx, c, r, backupID)
+		res.Backup, err = m.dumpFresh(ctx, c, r, backupID)
 		return err
 	})
 	if err != nil && r.Stopped {
@@ -231,7 +232,8 @@ func (m *Manager) Purge(ctx context.Context, p api.DBPayload) (res api.EmptyResu
 		return res, err
 	}
 	if exists || r != nil && !r.Removed {
-		return res, api.Errorf(api.InvalidState, "database %s still exists on this node; remove it first", p.DatabaseID)
+		return res, api.Errorf(api.InvalidState, "database %s still exists on this node; remove it first",
+			p.DatabaseID)
 	}
 	backups, err := m.cfg.Backups.List()
 	for _, b := range backups {

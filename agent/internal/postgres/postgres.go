@@ -27,8 +27,8 @@ import (
 type Firewall interface {
 	// Network returns the settings of a database's network.
 	Network(databaseID string) api.NetworkSpec
-	// Protect installs or repairs the rules for all such networks.
-	Protect(ctx context.Context) error
+	// EnsureRules installs or repairs the rules for all such networks.
+	EnsureRules(ctx context.Context) error
 }
 
 // Config holds the dependencies of a [Manager].
@@ -63,10 +63,10 @@ type database struct {
 	// clean is false while an interrupted command may have left something behind.
 	// It is guarded by busy.
 	clean bool
-	// observing keeps an older observation from overwriting a newer one.
-	observing sync.Mutex
-	// supervised is set during an iteration of the supervisor.
-	supervised atomic.Bool
+	// observeMu keeps an older observation from overwriting a newer one.
+	observeMu sync.Mutex
+	// supervising is set during an iteration of the supervisor.
+	supervising atomic.Bool
 
 	// Guarded by Manager.mu.
 	record *record            // nil until the database has run
@@ -84,7 +84,7 @@ func New(cfg Config) (*Manager, error) {
 		return nil, fmt.Errorf("load databases: %w", err)
 	}
 	for _, r := range records {
-		// The databases of an earlier identity keep running unmanaged, as its apps do.
+		// Databases created under an earlier node ID keep running unmanaged, as apps do.
 		if r.NodeID == cfg.NodeID {
 			m.databases[r.ID] = &database{id: r.ID, record: r}
 		}

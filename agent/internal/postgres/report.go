@@ -90,7 +90,7 @@ func (r *Reporter) newLogs(ctx context.Context, id string) []api.DatabaseLog {
 	ctx, cancel := context.WithTimeout(ctx, observeTimeout)
 	defer cancel()
 	engine := r.manager.cfg.Engine
-	containers, _ := engine.List(ctx, id) // the status explains a failure
+	containers, _ := engine.List(ctx, id) // a failure is reported in the status
 	if len(containers) == 0 {
 		return nil
 	}
@@ -100,7 +100,9 @@ func (r *Reporter) newLogs(ctx context.Context, id string) []api.DatabaseLog {
 	}
 	var lines []api.DatabaseLogLine
 	err := engine.Read(ctx, containers[0].ID, after, limit, func(l api.LogLine) error {
-		lines = append(lines, api.DatabaseLogLine{At: l.At, Line: api.Truncate(l.Line, api.MaxDatabaseLogLineBytes)})
+		lines = append(lines, api.DatabaseLogLine{
+			At: l.At, Line: api.Truncate(l.Line, api.MaxDatabaseLogLineBytes),
+		})
 		return nil
 	})
 	if err != nil {

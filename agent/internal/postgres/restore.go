@@ -26,8 +26,8 @@ type loader struct {
 	maxExpansion int64
 }
 
-// loadOptions configures a session of the load role. The commit of the swap
-// flushes everything that was written before it.
+// loadOptions configures a session of the load role. Asynchronous commit is safe,
+// because committing the swap flushes all earlier writes to disk.
 const loadOptions = "-c role=" + appRole + " -c default_transaction_read_only=off -c synchronous_commit=off"
 
 // Restore handles the db.restore command.
@@ -35,7 +35,7 @@ func (m *Manager) Restore(
 	ctx context.Context, p api.DBRestorePayload, secrets api.CommandSecrets,
 ) (api.BackupResult, error) {
 	l := m.backupLoader(p.Source, secrets, m.cfg.Backups.Open)
-	res, err := m.replace(ctx, p.DatabaseID, l, p.SafetyBackupID, api.ImportReplace)
+	res, err := m.replaceContents(ctx, p.DatabaseID, l, p.SafetyBackupID, api.ImportReplace)
 	return res.BackupResult, dispatch.WithOutput(err, res.BackupResult)
 }
 
@@ -67,7 +67,7 @@ func (m *Manager) backupLoader(
 
 // restoreArchive loads a backup into the scratch database.
 func (c cluster) restoreArchive(ctx context.Context, dump *sqldump.Dump) (api.ImportSummary, error) {
-	_, err := c.output(ctx, dump, task("PGOPTIONS="+loadOptions, "pg_restore", "--format=custom", "--exit-on-error",
+	_, err := c.output(ctx, dump, taskArgs("PGOPTIONS="+loadOptions, "pg_restore", "--format=custom", "--exit-on-error",
 		"--no-owner", "--no-privileges", "--no-password", "--username="+loadRole, "--dbname="+scratchDB)...)
 	if err != nil {
 		return dump.Summary(), fmt.Errorf("restore the backup: %w", err)
@@ -75,9 +75,9 @@ func (c cluster) restoreArchive(ctx context.Context, dump *sqldump.Dump) (api.Im
 	return dump.Summary(), nil
 }
 
-// replace atomically replaces the contents of a database. The safety backup comes
-// after the load, so that it has the writes that the app made in the meantime.
-func (m *Manager) replace(
+// replaceContents atomically replaces the contents of a database. The safety backup
+// is taken after the load, so that it includes the app's writes in the meantime.
+func (m *Manager) replaceContents(
 	ctx context.Context, id string, l loader, safetyBackupID string, mode api.ImportMode,
 ) (res api.DBImportResult, err error) {
 	err = m.withCluster(ctx, id, func(c cluster, r record) error {
@@ -100,7 +100,7 @@ func (m *Manager) replace(
 			return err
 		}
 		if safetyBackupID != "" {
-			if _, err := m.dumpAgain(ctx, c, r, safetyBackupID); err != nil {
+			if _, err := m.dumpFresh(ctx, c, r, safetyBackupID); err != nil {
 				return fmt.Errorf("nothing was replaced, because the safety backup failed: %w", err)
 			}
 		}
@@ -186,7 +186,7 @@ func (c cluster) loadScratch(
 }
 
 // reserveBytes is the disk space that a load must leave free. PostgreSQL shuts down
-// if it cannot write its log, which would take the live database with it.
+// if it cannot write its write-ahead log, which would also stop the live database.
 const reserveBytes = 64 << 20
 
 // checkSpace rejects a dump that clearly does not fit. Its rows are written twice,

@@ -15,7 +15,7 @@ import (
 const (
 	superuser = "postgres"
 	appRole   = api.PostgresUser
-	// dumpRole reads all rows, even those that the app has hidden from itself.
+	// dumpRole reads all rows, regardless of grants and row-level security.
 	dumpRole = "beckon_dump"
 	// loadRole can only switch to the app role. Unlike a session of that role, it
 	// is not subject to the app's settings and connection limit.
@@ -139,7 +139,7 @@ SELECT EXISTS (SELECT FROM pg_class WHERE oid >= 16384 AND relpersistence <> 't'
   OR EXISTS (SELECT FROM pg_type WHERE oid >= 16384 AND typtype IN ('d', 'e', 'r'))
   OR EXISTS (SELECT FROM pg_largeobject_metadata);
 `
-	out, err := c.output(ctx, strings.NewReader(script), task(psql(dumpRole, liveDB)...)...)
+	out, err := c.output(ctx, strings.NewReader(script), taskArgs(psqlArgs(dumpRole, liveDB)...)...)
 	if err == nil && out != "f" {
 		err = api.Errorf(api.InvalidState, "the database is not empty; use --replace to overwrite its contents")
 	}

@@ -30,9 +30,9 @@ func (m *Manager) Run(ctx context.Context) error {
 	defer wg.Wait()
 	for ctx.Err() == nil {
 		for _, db := range m.all() {
-			if db.supervised.CompareAndSwap(false, true) { // a slow database must not delay the others
+			if db.supervising.CompareAndSwap(false, true) { // a slow database must not delay the others
 				wg.Go(func() {
-					defer db.supervised.Store(false)
+					defer db.supervising.Store(false)
 					m.supervise(ctx, db)
 				})
 			}
@@ -78,7 +78,7 @@ func (m *Manager) converge(ctx context.Context, db *database, r record) error {
 	readyCtx, cancel := context.WithTimeout(ctx, superviseInterval)
 	defer cancel()
 	if db.clean && m.statusOf(db).State == api.DatabaseRunning || c.waitReady(readyCtx, r.Spec.Version) != nil {
-		return nil // observe finds the reason
+		return nil // nothing to clean up, or not ready, which observe then reports
 	}
 	return m.cleanUp(ctx, db, c, r)
 }
@@ -86,8 +86,8 @@ func (m *Manager) converge(ctx context.Context, db *database, r record) error {
 // observe measures a database, enforces its storage limit, and stores and returns
 // its status. repairErr is the error of the preceding repair, if any.
 func (m *Manager) observe(ctx context.Context, db *database, repairErr error) api.DatabaseStatus {
-	db.observing.Lock()
-	defer db.observing.Unlock()
+	db.observeMu.Lock()
+	defer db.observeMu.Unlock()
 	status, err := m.measure(ctx, db)
 	if err = cmp.Or(repairErr, err); err != nil {
 		status.Message = cmp.Or(status.Message, api.Truncate(detail(err), api.MaxMessage))
@@ -101,8 +101,8 @@ func (m *Manager) observe(ctx context.Context, db *database, repairErr error) ap
 // observeBusy is like observe for a database that a command is using. It ignores
 // downtime, which the command may be causing and reports itself.
 func (m *Manager) observeBusy(ctx context.Context, db *database) {
-	db.observing.Lock()
-	defer db.observing.Unlock()
+	db.observeMu.Lock()
+	defer db.observeMu.Unlock()
 	if status, err := m.measure(ctx, db); err == nil && status.State == api.DatabaseRunning {
 		m.setStatus(db, status)
 	}
@@ -164,7 +164,8 @@ func (m *Manager) setStatus(db *database, status api.DatabaseStatus) {
 		return
 	}
 	if status.Message != "" {
-		m.cfg.Log.Warn("database needs attention", "database", db.id, "state", status.State, "reason", status.Message)
+		m.cfg.Log.Warn("database needs attention", "database", db.id, "state", status.State,
+			"reason", status.Message)
 	}
 	m.changed.Notify()
 }

@@ -122,7 +122,8 @@ func (r *Runtime) VolumeFiles(_ context.Context, app, key string) (files workloa
 		return files, fmt.Errorf("volume %s: %w", key, workload.ErrNotFound)
 	}
 	return workload.VolumeFiles{
-		Path: data, StagingDir: filepath.Join(filepath.Dir(data), "restore"), Owner: new(workload.Owner(ownerOf(data))),
+		Path: data, StagingDir: filepath.Join(filepath.Dir(data), "restore"),
+		Owner: new(workload.Owner(ownerOf(data))),
 	}, nil
 }
 

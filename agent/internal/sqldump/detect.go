@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// header is what the first bytes of a dump reveal.
+// header is the metadata parsed from the first bytes of a dump.
 type header struct {
 	format        Format
 	sourceVersion string
@@ -23,29 +23,32 @@ const (
 	tarBlockBytes  = 512
 	tarMagicOffset = 257
 
-	usePGDump  = "use pg_dump's plain, custom or tar format, optionally compressed with gzip"
-	decompress = "extract it first, or compress the dump once with gzip"
+	remedyUsePGDump  = "use pg_dump's plain, custom or tar format, optionally compressed with gzip"
+	remedyDecompress = "extract it first, or compress the dump once with gzip"
 )
 
-// foreignMagic lists the binary files that are mistaken for dumps.
-var foreignMagic = []struct{ prefix, name, remedy string }{
-	{"PK\x03\x04", "a zip archive", decompress},
-	{"7z\xbc\xaf", "a 7-Zip archive", decompress},
-	{"BZh", "compressed with bzip2", decompress},
-	{"\xfd7zXZ", "compressed with xz", decompress},
-	{"\x28\xb5\x2f\xfd", "compressed with zstd", decompress},
-	{"\x04\x22\x4d\x18", "compressed with lz4", decompress},
-	{gzipMagic, "compressed with gzip twice", decompress},
+// unsupportedMagic lists the binary files that are mistaken for dumps.
+var unsupportedMagic = []struct{ prefix, name, remedy string }{
+	{"PK\x03\x04", "a zip archive", remedyDecompress},
+	{"7z\xbc\xaf", "a 7-Zip archive", remedyDecompress},
+	{"BZh", "compressed with bzip2", remedyDecompress},
+	{"\xfd7zXZ", "compressed with xz", remedyDecompress},
+	{"\x28\xb5\x2f\xfd", "compressed with zstd", remedyDecompress},
+	{"\x04\x22\x4d\x18", "compressed with lz4", remedyDecompress},
+	{gzipMagic, "compressed with gzip twice", remedyDecompress},
 	{"age-encryption.org/", "encrypted with age", "decrypt it first"},
-	{"SQLite format 3", "an SQLite database", usePGDump},
+	{"SQLite format 3", "an SQLite database", remedyUsePGDump},
 }
 
-// foreignText lists the text files that are mistaken for dumps.
-var foreignText = []struct {
+// unsupportedText lists the text files that are mistaken for dumps.
+var unsupportedText = []struct {
 	pattern      *regexp.Regexp
 	name, remedy string
 }{
-	{regexp.MustCompile(`^\s*<`), "an HTML or XML document", "check that the download did not return an error page"},
+	{
+		regexp.MustCompile(`^\s*<`), "an HTML or XML document",
+		"check that the download did not return an error page",
+	},
 	{regexp.MustCompile(`^\s*[{\[]`), "a JSON document", "check that the download did not return an error"},
 	{
 		regexp.MustCompile(`^(\s|--.*\n)*(-- (MySQL|MariaDB) dump|-- phpMyAdmin|/\*M?!\d{5})`),
@@ -73,21 +76,21 @@ func detect(head []byte) (header, error) {
 	case strings.HasPrefix(text, "toc.dat\x00"):
 		return parseArchiveHeader(head[min(tarBlockBytes, len(head)):], Tar)
 	case strings.HasPrefix(text[min(tarMagicOffset, len(text)):], "ustar") && strings.Contains(text, "\x00"):
-		return header{}, unsupported("a tar archive that pg_dump did not create", usePGDump)
+		return header{}, unsupported("a tar archive that pg_dump did not create", remedyUsePGDump)
 	case isUTF16(head):
 		return header{}, unsupported("UTF-16 text",
 			"convert it to UTF-8, or use pg_dump --file instead of PowerShell's > operator")
 	}
-	for _, f := range foreignMagic {
+	for _, f := range unsupportedMagic {
 		if strings.HasPrefix(text, f.prefix) {
 			return header{}, unsupported(f.name, f.remedy)
 		}
 	}
 	if strings.Contains(text, "\x00") {
 		start := strconv.QuoteToASCII(text[:min(8, len(text))])
-		return header{}, unsupported("binary data that starts with "+start, usePGDump)
+		return header{}, unsupported("binary data that starts with "+start, remedyUsePGDump)
 	}
-	for _, f := range foreignText {
+	for _, f := range unsupportedText {
 		if f.pattern.Match(head) {
 			return header{}, unsupported(f.name, f.remedy)
 		}
@@ -122,11 +125,11 @@ func parseArchiveHeader(data []byte, format Format) (header, error) {
 	major, minor := fixed[0], fixed[1]
 	r.intBytes = int(fixed[3])
 	if magic != archiveMagic || major != 1 || minor < 10 || r.intBytes < 1 || r.intBytes > 8 {
-		return header{}, unsupported("a pg_dump archive with a corrupt or unknown header", usePGDump)
+		return header{}, unsupported("a pg_dump archive with a corrupt or unknown header", remedyUsePGDump)
 	}
 	const customFormatCode = 1
 	if format == Custom && fixed[5] != customFormatCode {
-		return header{}, unsupported("only the table of contents of a directory-format dump", usePGDump)
+		return header{}, unsupported("only the table of contents of a directory-format dump", remedyUsePGDump)
 	}
 	h := header{format: format}
 	if minor >= 15 {

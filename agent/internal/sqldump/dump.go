@@ -149,6 +149,6 @@ func readError(err error) error {
 
 func invalid(format string, args ...any) *api.Error { return api.Errorf(api.Invalid, format, args...) }
 
-func truncated(evidence string) error {
-	return invalid("the dump is truncated: %s; create or copy it again", evidence)
+func truncated(reason string) error {
+	return invalid("the dump is truncated: %s; create or copy it again", reason)
 }

@@ -79,7 +79,9 @@ func TestOpenDetectsFormat(t *testing.T) {
 			if err != nil || d.Err() != nil || string(got) != tc.content {
 				t.Errorf("read %q, %v; want %q", got, err, tc.content)
 			}
-			want := api.ImportSummary{Format: tc.format + suffix, ReadBytes: int64(len(got)), SourceVersion: tc.version}
+			want := api.ImportSummary{
+				Format: tc.format + suffix, ReadBytes: int64(len(got)), SourceVersion: tc.version,
+			}
 			if d.Summary() != want {
 				t.Errorf("summary = %+v, want %+v", d.Summary(), want)
 			}

@@ -119,9 +119,9 @@ func (s *scanner) next() (item, error) {
 	}
 }
 
-func unexpectedEOF(err error, evidence string) error {
+func unexpectedEOF(err error, reason string) error {
 	if errors.Is(err, io.EOF) {
-		return truncated(evidence)
+		return truncated(reason)
 	}
 	return err
 }

@@ -109,7 +109,8 @@ func (s *script) checkMetaCommand(text string) error {
 
 // unsupportedMetaCommand omits the arguments, which may contain a password.
 func unsupportedMetaCommand(text string) error {
-	return invalid("the psql meta-command %.20s is not supported; remove it from the dump", strings.Fields(text)[0])
+	return invalid("the psql meta-command %.20s is not supported; remove it from the dump",
+		strings.Fields(text)[0])
 }
 
 // checkComplete returns an error if the script should not end here.

@@ -34,9 +34,9 @@ type Client struct {
 	dir  string
 	link *link.Link
 
-	mu     sync.Mutex
-	active map[string]chan struct{} // by transfer ID; closed when the download ends
-	next   time.Time                // earliest start of the next signed request
+	mu          sync.Mutex
+	active      map[string]chan struct{} // by transfer ID; closed when the download ends
+	nextRequest time.Time                // earliest start of the next signed request
 }
 
 // New returns a Client that spools downloads in dir, which is created on first
@@ -152,8 +152,8 @@ func (c *Client) throttle(ctx context.Context) {
 		return
 	}
 	c.mu.Lock()
-	wait := max(0, time.Until(c.next))
-	c.next = time.Now().Add(wait + signedInterval)
+	wait := max(0, time.Until(c.nextRequest))
+	c.nextRequest = time.Now().Add(wait + signedInterval)
 	c.mu.Unlock()
 	retry.Sleep(ctx, wait)
 }

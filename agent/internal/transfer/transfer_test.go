@@ -142,7 +142,9 @@ func TestDownloadRejectsSubstitutedContent(t *testing.T) {
 	key, dir := newKey(t), t.TempDir()
 	_, d := encrypt(t, key, content)
 	forged, _ := encrypt(t, key, bytes.ToUpper(content))
-	withLink(t, func(w http.ResponseWriter, r *http.Request) { serve(w, r, d, forged) }, func(t *testing.T, l *link.Link) {
+	withLink(t, func(w http.ResponseWriter, r *http.Request) {
+		serve(w, r, d, forged)
+	}, func(t *testing.T, l *link.Link) {
 		if _, err := New(dir, l).Download(t.Context(), d, key.String()); !errors.Is(err, client.ErrDigestMismatch) {
 			t.Errorf("Download() = %v, want a digest mismatch", err)
 		}
@@ -166,7 +168,9 @@ func TestUploadIsEncryptedAndResumes(t *testing.T) {
 			panic(http.ErrAbortHandler) // lose the response
 		}
 		w.Header().Set("Content-Type", "application/json")
-		json.NewEncoder(w).Encode(api.Transfer{SizeBytes: int64(len(stored)), Complete: complete, SHA256: digestOf(stored)})
+		json.NewEncoder(w).Encode(api.Transfer{
+			SizeBytes: int64(len(stored)), Complete: complete, SHA256: digestOf(stored),
+		})
 	}, func(t *testing.T, l *link.Link) {
 		u := api.Upload{TransferID: "xfer_1", Recipient: key.Recipient().String()}
 		if err := New(t.TempDir(), l).Upload(t.Context(), u, bytes.NewReader(content)); err != nil {

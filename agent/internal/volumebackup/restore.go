@@ -59,7 +59,7 @@ func (r *restore) run(ctx context.Context) (err error) {
 		if exists && previous.Inode != 0 && previous.Inode == inodeOf(r.files.Path) {
 			// Restoring again would discard what the app has written since.
 			r.result.Backup = r.cfg.Backups.Get(r.payload.SafetyBackupID)
-			return r.cfg.Apps.SetVolumeUnfilled(v.app, v.key, false)
+			return r.cfg.Apps.SetAwaitingRestore(v.app, v.key, false)
 		}
 		r.record.Created = r.record.Created || previous.Created && isEmptyDir(r.files.Path)
 		if id := r.payload.SafetyBackupID; id != "" && exists { // the app may have run since it was taken
@@ -121,7 +121,7 @@ func (r *restore) create(ctx context.Context) (err error) {
 	if err := r.saveRecord(v.app, r.record); err != nil {
 		return err
 	}
-	if err := apps.SetVolumeUnfilled(v.app, v.key, true); err != nil {
+	if err := apps.SetAwaitingRestore(v.app, v.key, true); err != nil {
 		return err
 	}
 	if err := v.store.CreateVolume(ctx, v.app, v.key, apps.VolumeSpec(v.app, v.key)); err != nil {
@@ -146,7 +146,7 @@ func (r *restore) swap(ctx context.Context) error {
 	fault.CrashPoint("volume swapped")
 	err := errors.Join(durable.SyncDir(filepath.Dir(r.files.Path)), durable.SyncDir(r.files.StagingDir))
 	if err == nil {
-		err = r.cfg.Apps.SetVolumeUnfilled(v.app, v.key, false)
+		err = r.cfg.Apps.SetAwaitingRestore(v.app, v.key, false)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: the data was replaced, but saving that failed: %w", dispatch.ErrOutcomeUnknown, err)
@@ -196,7 +196,7 @@ type record struct {
 	Created    bool   `json:"created,omitempty"`
 	StagingDir string `json:"staging_dir,omitempty"`
 	// Inode number of the completely staged data. The swap has happened if and only
-	// if the volume has this number, so no separate write has to record it.
+	// if the volume's path has this inode, so it needs no separate record.
 	Inode uint64 `json:"inode,omitempty"`
 }
 

@@ -38,7 +38,7 @@ type Apps interface {
 	Suspend(ctx context.Context, app, key string) error
 	Resume(ctx context.Context, app string) error
 	VolumeSpec(app, key string) api.VolumeSpec
-	SetVolumeUnfilled(app, key string, unfilled bool) error
+	SetAwaitingRestore(app, key string, awaiting bool) error
 }
 
 // Config holds the dependencies of a [Service]. All fields are required.

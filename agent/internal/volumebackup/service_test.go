@@ -25,12 +25,12 @@ type fixture struct {
 	// Calls of Suspend and Resume, each with the content of ./data at that time.
 	calls                 []string
 	suspendErr, resumeErr error
-	unfilled              map[string]bool
+	awaiting              map[string]bool
 }
 
 func newFixture(t *testing.T) *fixture {
 	dir := t.TempDir()
-	f := &fixture{t: t, mounts: mount.New(filepath.Join(dir, "mounts"), nil), unfilled: map[string]bool{}}
+	f := &fixture{t: t, mounts: mount.New(filepath.Join(dir, "mounts"), nil), awaiting: map[string]bool{}}
 	f.Service = New(Config{
 		Dir: filepath.Join(dir, "restores"), Backups: backup.NewStore(filepath.Join(dir, "backups"), nil, time.Now),
 		Apps: f, Mounts: f.mounts, Log: slog.New(slog.DiscardHandler),
@@ -52,8 +52,8 @@ func (f *fixture) Resume(context.Context, string) error {
 
 func (f *fixture) VolumeSpec(string, string) api.VolumeSpec { return api.VolumeSpec{} }
 
-func (f *fixture) SetVolumeUnfilled(_, key string, unfilled bool) error {
-	f.unfilled[key] = unfilled
+func (f *fixture) SetAwaitingRestore(_, key string, awaiting bool) error {
+	f.awaiting[key] = awaiting
 	return nil
 }
 
@@ -122,7 +122,8 @@ func TestBackupSuspendsAndAlwaysResumes(t *testing.T) {
 		f.must(err)
 	}
 	f.want("first", "suspend first, resume first")
-	if res, err := f.backup("bk_2", false); err != nil || !strings.Contains(strings.Join(res.Warnings, ""), "crashed") {
+	if res, err := f.backup("bk_2", false); err != nil ||
+		!strings.Contains(strings.Join(res.Warnings, ""), "crashed") {
 		t.Errorf("Backup() = %+v, %v; want a warning", res, err)
 	}
 	f.calls, f.suspendErr = nil, errors.New("stop timed out")
@@ -164,7 +165,8 @@ func TestRepeatedRestoreRetainsNewWrites(t *testing.T) {
 func TestFailedRestoreChangesNothing(t *testing.T) {
 	f := newFixture(t)
 	b := f.backupAndChange()
-	if _, err := f.restore("cmd_1", "./data", b, "invalid ID"); err == nil || !strings.Contains(err.Error(), "safety") {
+	if _, err := f.restore("cmd_1", "./data", b, "invalid ID"); err == nil ||
+		!strings.Contains(err.Error(), "safety") {
 		t.Errorf("Restore() = %v, want the safety backup to fail", err)
 	}
 	f.want("second", "suspend second, resume second")
@@ -186,8 +188,8 @@ func TestRestoreCreatesVolume(t *testing.T) {
 	f := newFixture(t)
 	b := f.backupAndChange()
 	res, err := f.restore("cmd_1", "./a/copy", b, "bk_safety")
-	if err != nil || res.Backup != nil || f.read("./a/copy") != "first" || f.unfilled["./a/copy"] {
-		t.Errorf("Restore() = %+v, %v; unfilled volumes: %v", res, err, f.unfilled)
+	if err != nil || res.Backup != nil || f.read("./a/copy") != "first" || f.awaiting["./a/copy"] {
+		t.Errorf("Restore() = %+v, %v; awaiting restore: %v", res, err, f.awaiting)
 	}
 	for _, key := range []string{"./../escape", "./a/../b", "./.", "./data/inner", "./a", "./", mount.ReplacedVolume} {
 		if _, err := f.restore("cmd_2", key, b, ""); err == nil {
@@ -195,8 +197,8 @@ func TestRestoreCreatesVolume(t *testing.T) {
 		}
 	}
 	f.suspendErr = errors.New("stop timed out")
-	if _, err := f.restore("cmd_3", "./failed", b, ""); err == nil || !f.unfilled["./failed"] {
-		t.Errorf("Restore() = %v; unfilled volumes: %v", err, f.unfilled)
+	if _, err := f.restore("cmd_3", "./failed", b, ""); err == nil || !f.awaiting["./failed"] {
+		t.Errorf("Restore() = %v; awaiting restore: %v", err, f.awaiting)
 	}
 	if volumes, err := f.mounts.Volumes(t.Context(), false); err != nil || len(volumes) != 2 {
 		t.Errorf("volumes = %+v, %v; want ./a/copy and ./data", volumes, err)

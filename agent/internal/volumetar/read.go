@@ -94,11 +94,11 @@ func checkEntry(h *tar.Header, unfinished []*tar.Header) error {
 		if h.Name != "." || h.Typeflag != tar.TypeDir && h.Typeflag != tar.TypeReg {
 			return errors.New(`the first entry must be a directory or file named "."`)
 		}
-	case !isInside(h.Name):
+	case !isLocalName(h.Name):
 		return errors.New("the name is not a path inside the volume")
 	case !slices.ContainsFunc(unfinished, isParent):
 		return errors.New("its parent is not a directory that precedes it")
-	case h.Typeflag == tar.TypeLink && !isInside(h.Linkname):
+	case h.Typeflag == tar.TypeLink && !isLocalName(h.Linkname):
 		return errors.New("the target of the hard link is not inside the volume")
 	case !slices.Contains([]byte{tar.TypeDir, tar.TypeReg, tar.TypeSymlink, tar.TypeLink, tar.TypeFifo}, h.Typeflag):
 		return fmt.Errorf("unsupported type %q", h.Typeflag)
@@ -106,7 +106,7 @@ func checkEntry(h *tar.Header, unfinished []*tar.Header) error {
 	return nil
 }
 
-func isInside(name string) bool {
+func isLocalName(name string) bool {
 	return name != "." && name == path.Clean(name) && filepath.IsLocal(name) && len(name) <= maxNameBytes
 }
 

@@ -161,7 +161,7 @@ type Usage struct {
 	At       time.Time // when it was measured; zero means just now
 }
 
-// VolumeFiles tells where the files of a volume are on the node.
+// VolumeFiles describes where the files of a volume are on the node.
 type VolumeFiles struct {
 	// Path is the volume's directory or, if MayBeFile is set, its only file.
 	Path      string
