@@ -16036,6 +16036,11 @@ components:
           items:
             type: string
           description: Host and path of each route that the service loses on any node.
+        databases:
+          type: array
+          items:
+            type: string
+          description: Names of the managed databases that the service links to.
         public_ports:
           type: array
           items:
