@@ -33,7 +33,7 @@ func (s *Service) Create(tx *store.Tx, req api.CreateDatabaseRequest) (op api.Op
 		ID: tx.NewID("db"), DatabaseSpec: req.Spec(), AllowedApps: sortedSet(req.AllowedApps),
 		AwaitingRestore: req.FromBackup != "", CreatedAt: tx.Now.UnixMilli(),
 	}
-	r.Image = s.image(r.Version)
+	r.Image = s.cfg.image(r.Version)
 	n, err := s.chooseNode(tx, req, r.MemBytes)
 	if err != nil {
 		return op, err
@@ -62,8 +62,8 @@ func findCurrent(tx *store.Tx, name string) (dbrecord.Record, error) {
 	return found[0], nil
 }
 
-func (s *Service) image(version int) string {
-	return strings.ReplaceAll(cmp.Or(s.cfg.Image, DefaultImage), "{version}", strconv.Itoa(version))
+func (c Config) image(version int) string {
+	return strings.ReplaceAll(cmp.Or(c.Image, DefaultImage), "{version}", strconv.Itoa(version))
 }
 
 // chooseNode returns the eligible node that has the fewest databases.

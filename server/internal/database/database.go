@@ -19,6 +19,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/dbrecord"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/image"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/operation"
@@ -35,6 +36,7 @@ type Config struct {
 	Hub        *nudge.Hub
 	Vault      *vault.Vault
 	Nodes      *node.Service
+	Images     *image.Service
 	Operations *operation.Service
 	Log        *slog.Logger
 	// Image is the image of new databases, in which {version} stands for the
@@ -114,7 +116,7 @@ func (s *Service) describe(tx *store.Tx, r dbrecord.Record) (d api.Database, err
 		return d, err
 	}
 	if r.RemovedAt != 0 {
-		d.PurgeAt = new(purgeTime(r))
+		d.PurgeAt = new(r.PurgeTime())
 		return d, nil
 	}
 	links, err := loadLinks(tx, r)
@@ -160,10 +162,6 @@ func (s *Service) nodeOnline(tx *store.Tx, id string) (bool, error) {
 	return len(nodes) > 0 && nodes[0].Online, err
 }
 
-func purgeTime(r dbrecord.Record) time.Time {
-	return time.UnixMilli(r.RemovedAt).UTC().Add(api.DatabasePurgeDelay)
-}
-
 // sortedSet returns the distinct names in order. The result is never nil.
 func sortedSet(names []string) []string {
 	return append([]string{}, slices.Compact(slices.Sorted(slices.Values(names)))...)
@@ -180,6 +178,11 @@ func newEvent(r dbrecord.Record, kind, detail string) api.Event {
 // NodeRemoved records that the databases of a node that left or was revoked are
 // lost. Their records and off-node backups remain until an operator removes them.
 func NodeRemoved(tx *store.Tx, nodeID string) error {
+	_, err := tx.Exec(`
+		UPDATE databases SET duplicate_node = '' WHERE duplicate_node = (SELECT name FROM nodes WHERE id = $1)`, nodeID)
+	if err != nil {
+		return fmt.Errorf("clear name conflicts of databases: %w", err)
+	}
 	records, err := dbrecord.OnNode(tx, nodeID)
 	if err != nil {
 		return err

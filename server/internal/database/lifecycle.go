@@ -109,7 +109,7 @@ func (s *Service) Stop(ctx context.Context, req api.DatabaseActionRequest) (api.
 }
 
 // Update implements [api.UpdateDatabase]. The allowed apps change at once. The
-// limits of a database that is not running apply when it starts.
+// limits of a database that was stopped or has never run apply when it starts.
 func (s *Service) Update(ctx context.Context, req api.UpdateDatabaseRequest) (api.OperationResponse, error) {
 	update := func(tx *store.Tx, r *dbrecord.Record, _ *api.Operation) error {
 		if req.AllowedApps != nil {
@@ -128,7 +128,8 @@ func (s *Service) Update(ctx context.Context, req api.UpdateDatabaseRequest) (ap
 		spec.MemBytes = *cmp.Or(req.MemBytes, &r.MemBytes)
 		tx.Note(fmt.Sprintf("limits of database %s: %d MiB storage, %d MiB memory",
 			r.Name, spec.StorageBytes>>20, spec.MemBytes>>20))
-		if r.Running {
+		// The node restarts a crashed database on its own, with the limits that it has.
+		if r.HasRun && !r.WantStopped {
 			return s.provision(tx, r, spec)
 		}
 		r.DatabaseSpec = spec
@@ -200,7 +201,7 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteDatabaseRequest) (ap
 		if r.State == api.DatabaseLost {
 			err = markRemoved(tx, r)
 			op.Warnings = []string{fmt.Sprintf("no final backup was taken, because node %s is gone; "+
-				"the existing backups will be deleted at %s", r.Node, purgeTime(*r).Format(time.RFC3339))}
+				"the existing backups will be deleted at %s", r.Node, r.PurgeTime().Format(time.RFC3339))}
 			return err
 		}
 		if err := requireIdle(r, api.DatabaseRunning, api.DatabaseStopped, api.DatabaseFailed); err != nil {
@@ -213,14 +214,23 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteDatabaseRequest) (ap
 			return api.Errorf(api.InvalidState, "database %s is linked to %s; "+
 				"first remove those apps or deploy them without the link", r.Name, api.Abbreviate(appNames(links)))
 		}
-		if !req.SkipBackup && r.HasRun && !r.AwaitingRestore {
-			if op.BackupID, err = backuprecord.Begin(tx, r.Subject(), api.BackupFinal); err != nil {
-				return err
-			}
+		if req.SkipBackup {
+			tx.Note("without a final backup")
+		} else if op.BackupID, err = beginFinalBackup(tx, *r); err != nil {
+			return err
 		}
 		return enqueue(tx, s, r, api.DBRemove, api.DBRemovePayload{DatabaseID: r.ID, FinalBackupID: op.BackupID})
 	}
 	return s.change(ctx, req.DatabaseActionRequest, api.OperationRemove, remove)
+}
+
+// beginFinalBackup returns the ID of a new final backup, or "" if the database
+// cannot have data. A restored server cannot rule that out for an older database.
+func beginFinalBackup(tx *store.Tx, r dbrecord.Record) (id string, err error) {
+	if complete, err := event.HistoryComplete(tx, r.CreatedAt); err != nil || complete && !r.HasRun {
+		return "", err
+	}
+	return backuprecord.Begin(tx, r.Subject(), api.BackupFinal)
 }
 
 // markRemoved frees the database's name and starts the delay before its purge.

@@ -221,3 +221,66 @@ func TestListPagesThroughReusedNames(t *testing.T) {
 		equal(t, "current databases", len(try(f.Databases.List(f.ctx, api.ListDatabasesRequest{})).must(t).Items), 2)
 	})
 }
+
+func TestUpdateReachesCrashedDatabase(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.report(f.status(api.DatabaseFailed))
+		req := api.UpdateDatabaseRequest{DatabaseActionRequest: orders, MemBytes: new(int64(1 << 30))}
+		try(f.Databases.Update(f.ctx, req)).must(t)
+		contains(t, "payload", f.reconcile("db.provision")[0].Payload, `"mem_bytes":1073741824`)
+	})
+}
+
+// The server's backup was taken while the database was being created.
+func TestRestoredServerTakesFinalBackup(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.Exec(t, `UPDATE databases SET awaiting_restore = TRUE, has_run = FALSE, running = FALSE`)
+		f.restoreServer()
+		contains(t, "payload", f.CommandStatus(t, f.remove(false).must(t).CommandID).Payload, "final_backup_id")
+	})
+}
+
+func TestReportShowsThatDatabaseHasRun(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.Exec(t, `UPDATE databases SET has_run = FALSE, running = FALSE`) // the result was lost
+		f.report(f.status(api.DatabaseStopped))
+		equal(t, "state", f.get().State, api.DatabaseStopped)
+	})
+}
+
+func TestRemoveNamesOnlyFinalBackupThatExists(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		op := f.finish(f.remove(false), succeeded)
+		equal(t, "operation state", op.State, api.OperationSucceeded)
+		equal(t, "final backup", op.BackupID, "")
+	})
+}
+
+func TestNameConflictEndsWithItsNode(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		other := f.JoinDatabaseNode(t, "db-2")
+		f.restoreServer()
+		status := api.DatabaseStatus{DatabaseID: "db_other", State: api.DatabaseRunning, Spec: new(f.get().DatabaseSpec)}
+		f.check(other.ReportDatabases(t, api.DatabaseReport{Databases: []api.DatabaseStatus{status}}))
+		contains(t, "warnings", f.get().Warnings, "remove this one")
+		try(f.Enroll.Revoke(f.ctx, api.RevokeNodeRequest{Node: other.ID})).must(t)
+		equal(t, "warnings", f.get().Warnings, nil)
+	})
+}
+
+func TestProvisionUsesRegistryLoginOfConfiguredImage(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		for _, host := range []string{"docker.io", "other.test"} {
+			try(f.Images.PutLogin(f.ctx, api.PutRegistryLoginRequest{Host: host, Username: "ci", Password: "secret"})).must(t)
+		}
+		start := func() []api.RegistryCredential {
+			id := f.start().must(t).CommandID
+			logins := f.AckSecrets(t, id).Registries
+			try(f.Result(t, id, succeeded)).must(t)
+			return logins
+		}
+		equal(t, "logins", start(), []api.RegistryCredential{{Host: "docker.io", Username: "ci", Password: "secret"}})
+		f.Exec(t, `UPDATE databases SET image = 'other.test/pg:17'`)
+		equal(t, "logins for an image that the node chose", start(), nil)
+	})
+}

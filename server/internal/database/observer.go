@@ -51,7 +51,15 @@ func (o *Observer) CommandSecrets(tx *store.Tx, c command.Command) (*api.Command
 		return nil, r.RequireState()
 	}
 	credential, err := r.Credential(tx, o.cfg.Vault)
-	return &api.CommandSecrets{Databases: []api.DatabaseCredential{credential}}, err
+	secrets := &api.CommandSecrets{Databases: []api.DatabaseCredential{credential}}
+	// The image of an adopted database comes from its node, which must not be able to
+	// choose the registry whose credentials it receives.
+	if err == nil && r.Image == o.cfg.image(r.Version) {
+		secrets.Registries, err = o.cfg.Images.Credentials(tx, api.AppSpec{
+			Services: map[string]api.Service{r.Name: {Image: r.Image}},
+		})
+	}
+	return secrets, err
 }
 
 // CommandChanged implements [command.Observer].
@@ -124,6 +132,14 @@ func removeEnded(
 		return err
 	}
 	if err := addWarnings(tx, c.ID, output.Warnings...); err != nil || failure != "" {
+		return err
+	}
+	op, err := operation.ForCommand(tx, c.ID)
+	if err == nil && op.ID != "" && output.Backup == nil { // the data was already gone
+		op.BackupID = ""
+		err = operation.Save(tx, op)
+	}
+	if err != nil {
 		return err
 	}
 	return markRemoved(tx, r)

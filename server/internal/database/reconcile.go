@@ -89,7 +89,7 @@ func (s *Service) step(tx *store.Tx, id string) error {
 		return s.redeployApps(tx, r)
 	case paused || tx.Now.UnixMilli() < r.RetryAt:
 		return nil
-	case r.RemovedAt != 0 && !tx.Now.Before(purgeTime(r)):
+	case r.RemovedAt != 0 && !tx.Now.Before(r.PurgeTime()):
 		return s.beginPurge(tx, r)
 	case r.PasswordStale && r.State == api.DatabaseRunning:
 		return s.repairPassword(tx, r)

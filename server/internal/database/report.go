@@ -90,7 +90,7 @@ func setStatus(tx *store.Tx, r *dbrecord.Record, running bool, status api.Databa
 	if !running || status.UsedBytes == nil && r.Running {
 		status.UsedBytes = r.Usage.UsedBytes
 	}
-	r.Running, r.HasRun = running, r.HasRun || running
+	r.Running, r.HasRun = running, r.HasRun || running || status.ProvisionedBy != ""
 	r.Usage, r.ReportedAt = status.DatabaseUsage, tx.Now.UnixMilli()
 }
 

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -157,6 +158,11 @@ func MarkRestored(tx *store.Tx, id string) error {
 		return fmt.Errorf("mark database as restored: %w", err)
 	}
 	return nil
+}
+
+// PurgeTime returns when the backups of a removed database are deleted.
+func (r Record) PurgeTime() time.Time {
+	return time.UnixMilli(r.RemovedAt).UTC().Add(api.DatabasePurgeDelay)
 }
 
 // Subject returns the database as the subject of an operation or backup.

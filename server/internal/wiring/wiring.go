@@ -129,7 +129,7 @@ func New(cfg Config) (*Services, error) {
 	s.Operations = operation.New(st, hub, s.Nodes)
 	databases := database.Config{
 		Store: st, Hub: hub, Vault: cfg.Vault, Nodes: s.Nodes, Operations: s.Operations,
-		Log: cfg.Log, Image: cfg.PostgresImage,
+		Log: cfg.Log, Images: s.Images, Image: cfg.PostgresImage,
 	}
 	backups := catalog.Config{
 		Store: st, Hub: hub, Vault: cfg.Vault, Operations: s.Operations, Transfers: s.Transfers,
