@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
@@ -48,6 +49,11 @@ func (s *Service) createFromBackup(tx *store.Tx, req api.CreateDatabaseRequest) 
 	}
 	if op, err = s.databases.Create(tx, req); err != nil {
 		return op, err
+	}
+	if original.RemovedAt != 0 {
+		op.Warnings = []string{fmt.Sprintf("the new database has no backups or schedules, and the backups of "+
+			"the removed one will be deleted at %s; run `beckon backup schedule set`",
+			original.PurgeTime().Format(time.RFC3339))}
 	}
 	return op, s.beginRestore(tx, op, r)
 }
@@ -130,7 +136,9 @@ func (s *Service) startRestore(
 	tx *store.Tx, target api.Subject, r backuprecord.Record, skipBackup bool,
 ) (op api.Operation, err error) {
 	op = api.Operation{Kind: api.OperationRestore, Subject: target, BackupID: r.ID}
-	if !skipBackup {
+	if skipBackup {
+		tx.Note("without a safety backup")
+	} else {
 		op.SafetyBackupID = backuprecord.New(tx, target, api.BackupSafety).ID // stored by queueRestore
 	}
 	if op, err = operation.Create(tx, op); err != nil {

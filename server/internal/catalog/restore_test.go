@@ -72,7 +72,9 @@ func TestCreateFromBackupAfterLosingTheNode(t *testing.T) {
 		servertest.WantCode(t, "creating from a backup without a copy", err, api.InvalidState)
 		contains(t, "error", err.Error(), "has no off-node copy")
 
-		db := f.createDatabase(api.CreateDatabaseRequest{Name: "orders", FromBackup: copied.ID})
+		op := f.succeed(f.Backups.CreateDatabase(f.ctx, api.CreateDatabaseRequest{Name: "orders", FromBackup: copied.ID}))
+		contains(t, "warnings", strings.Join(op.Warnings, "\n"), "no backups or schedules")
+		db := f.Database(t, "orders")
 		equal(t, "data", f.b.data[db.ID], "v1")
 		equal(t, "settings", db.DatabaseSpec, f.orders.DatabaseSpec)
 		equal(t, "databases awaiting a restore", f.Count(t, `FROM databases WHERE awaiting_restore`), 0)

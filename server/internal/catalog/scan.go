@@ -31,6 +31,9 @@ func (s *Service) scanCopies(ctx context.Context) error {
 		missing[id] = true
 	}
 	err = s.markMissing(ctx, `b.copy_id <> ''`, func(r backuprecord.Record) bool { return missing[r.CopyID] })
+	if err != nil {
+		return err // adoptCopy would take the replacement of a missing copy for a duplicate
+	}
 	for _, c := range unknown {
 		err = errors.Join(err, s.cfg.Store.Update(ctx, func(tx *store.Tx) error { return s.adoptCopy(tx, c) }))
 	}
@@ -124,12 +127,18 @@ func (s *Service) scanServerBackups(ctx context.Context) error {
 		name: "recover backup",
 		list: func(*store.Tx) ([]string, error) { return ids, nil },
 		plan: func(tx *store.Tx, id string) (*task, error) {
-			if r, err := backuprecord.Lookup(tx, id); err != nil || r.ID != "" {
+			r, err := backuprecord.Lookup(tx, id)
+			switch {
+			case err != nil:
 				return nil, err
-			}
-			r := backuprecord.Record{
-				ID: id, Subject: api.Subject{Type: api.SubjectServer}, Kind: api.BackupRecovered,
-				CreatedAt: stored[id].CreatedAt.UnixMilli(),
+			case r.ID == "":
+				r = backuprecord.Record{
+					ID: id, Subject: api.Subject{Type: api.SubjectServer}, Kind: api.BackupRecovered,
+					CreatedAt: stored[id].CreatedAt.UnixMilli(),
+				}
+			case r.Subject.Type != api.SubjectServer || r.State != api.BackupFailed || r.DeletedAt != 0:
+				// A backup that was stored despite its failure is recovered too.
+				return nil, nil
 			}
 			return &task{run: func() error { return recordStored(tx, r, stored[id], "backup_recovered") }}, nil
 		},

@@ -10,6 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
+	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
 const day = 24 * time.Hour
@@ -254,5 +255,30 @@ func TestDatabaseAlerts(t *testing.T) {
 		f.wantAlerts("A database is down on a (orders)")
 		f.succeed(f.Databases.Stop(f.ctx, named("orders")))
 		f.wantAlerts()
+	})
+}
+
+func TestRestoredServerDoesNotOverwriteServerBackup(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.must(f.Backups.PutSchedule(f.ctx, api.PutBackupScheduleRequest{
+			Name: "server", Server: true, Passphrase: "correct horse", BackupPolicy: api.BackupPolicy{Cron: "@daily"},
+		}))
+		res, err := f.Backups.RunSchedule(f.ctx, api.BackupScheduleRequest{Name: "server"})
+		f.pauseAsRestored()
+		contains(t, "error", f.finish(res, err).Error, "before the server was restored")
+		objects, err := f.storage.List(f.ctx, "server")
+		f.check(err)
+		equal(t, "stored backups", len(objects), 0)
+
+		// The original server finishes it, or the storage is configured correctly.
+		var cluster string
+		f.check(f.Store.View(f.ctx, func(tx *store.Tx) (err error) {
+			cluster, err = f.Config.Vault.Fingerprint(tx, "cluster", nil)
+			return err
+		}))
+		name := res.CreatedAt.Format("server/20060102T150405Z-") + cluster[:8] + "-" + res.BackupID + ".tar.gz.age"
+		f.check(f.storage.Put(f.ctx, name, strings.NewReader("data"), 4))
+		f.check(f.Backups.ScanStorage(f.ctx))
+		equal(t, "state", f.backup(res.BackupID).State, api.BackupSucceeded)
 	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/backuprecord"
+	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/operation"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -120,15 +121,9 @@ func (s *Service) workOnServerBackup(ctx context.Context, r backuprecord.Record)
 	if r.DeletedAt != 0 {
 		return b, s.cfg.ServerBackups.Delete(ctx, b)
 	}
-	if r.State == api.BackupPending && r.RetryAt != 0 {
-		// An earlier attempt may have finished. In particular, a restored server
-		// finds the backup that it came from pending.
-		stored, err := s.cfg.ServerBackups.List(ctx)
-		if err != nil {
-			return b, err
-		}
-		if i := slices.IndexFunc(stored, func(b api.Backup) bool { return b.ID == r.ID }); i >= 0 {
-			return stored[i], nil
+	if r.State == api.BackupPending {
+		if stored, err := s.findWritten(ctx, r); err != nil || stored.ID != "" {
+			return stored, err
 		}
 	}
 	var passphrase string
@@ -143,6 +138,30 @@ func (s *Service) workOnServerBackup(ctx context.Context, r backuprecord.Record)
 		return s.cfg.ServerBackups.Write(ctx, b, passphrase)
 	}
 	return b, s.cfg.ServerBackups.Verify(ctx, b, passphrase)
+}
+
+// findWritten returns a pending backup if an earlier attempt has stored it, and the
+// zero value if it should be written now.
+//
+// A restored server never writes a backup that it inherited. The original server may
+// be storing one under the same name, with the data that the name promises.
+func (s *Service) findWritten(ctx context.Context, r backuprecord.Record) (b api.Backup, err error) {
+	var own bool
+	err = s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
+		own, err = event.HistoryComplete(tx, r.CreatedAt)
+		return err
+	})
+	if err != nil || own && r.RetryAt == 0 {
+		return b, err
+	}
+	stored, err := s.cfg.ServerBackups.List(ctx)
+	if i := slices.IndexFunc(stored, func(b api.Backup) bool { return b.ID == r.ID }); i >= 0 {
+		return stored[i], nil
+	}
+	if err == nil && !own {
+		err = api.Errorf(api.NotFound, "the backup was started before the server was restored, and is not in backup storage")
+	}
+	return b, err
 }
 
 // recordServerWork releases the lease and stores the outcome of the work that the
