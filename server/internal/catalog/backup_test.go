@@ -232,6 +232,17 @@ func TestRestoredServerRecoversLaterBackups(t *testing.T) {
 	})
 }
 
+func TestUnreadableManifestDoesNotBlockRecovery(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		id := f.backUp().ID
+		f.Exec(t, `DELETE FROM backups`)
+		f.Exec(t, `DELETE FROM transfers`)
+		f.check(f.storage.Put(f.ctx, "copies/archived.manifest", strings.NewReader("data"), 4))
+		servertest.WantCode(t, "ScanStorage", f.Backups.ScanStorage(f.ctx), api.Unavailable)
+		equal(t, "copy state", f.backup(id).Copy.State, api.BackupSucceeded)
+	})
+}
+
 func TestListFiltersAndPages(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		first, second := f.backUp().ID, f.backUp().ID

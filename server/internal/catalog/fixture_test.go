@@ -57,6 +57,13 @@ func (s *flakyStorage) List(ctx context.Context, dir string) ([]blob.Object, err
 	return s.Bucket.List(ctx, dir)
 }
 
+func (s *flakyStorage) Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
+	if strings.Contains(name, "archived") {
+		return nil, errors.New("the object is archived")
+	}
+	return s.Bucket.Get(ctx, name, offset, length)
+}
+
 func eachDB(t *testing.T, fn func(*testing.T, *fixture)) {
 	t.Helper()
 	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) {

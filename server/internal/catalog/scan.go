@@ -23,15 +23,15 @@ func (s *Service) ScanStorage(ctx context.Context) error {
 
 func (s *Service) scanCopies(ctx context.Context) error {
 	unknown, missingIDs, err := s.cfg.Transfers.Scan(ctx)
-	if err != nil {
+	if err != nil && !errors.Is(err, transfer.ErrUnreadableManifest) {
 		return err
 	}
 	missing := map[string]bool{}
 	for _, id := range missingIDs {
 		missing[id] = true
 	}
-	err = s.markMissing(ctx, `b.copy_id <> ''`, func(r backuprecord.Record) bool { return missing[r.CopyID] })
-	if err != nil {
+	isMissing := func(r backuprecord.Record) bool { return missing[r.CopyID] }
+	if err := s.markMissing(ctx, `b.copy_id <> ''`, isMissing); err != nil {
 		return err // adoptCopy would take the replacement of a missing copy for a duplicate
 	}
 	for _, c := range unknown {

@@ -206,10 +206,15 @@ type StoredCopy struct {
 	manifest manifest
 }
 
+// ErrUnreadableManifest reports that [Service.Scan] skipped a copy. The rest of its
+// results are valid.
+var ErrUnreadableManifest = errors.New("skipped a copy with an unreadable manifest")
+
 // Scan compares backup storage with the database. It returns this cluster's
 // unknown copies, such as those made after the backup that the server was restored
 // from, and the IDs of stored copies that are missing or have the wrong size. It
-// changes nothing, and returns [api.Unavailable] if backup storage fails.
+// changes nothing, and returns [api.Unavailable] if backup storage fails, or
+// [ErrUnreadableManifest].
 func (s *Service) Scan(ctx context.Context) (unknown []StoredCopy, missing []string, err error) {
 	// Read the records before and after listing, so that a copy that is stored or
 	// deleted meanwhile is not reported.
@@ -226,6 +231,7 @@ func (s *Service) Scan(ctx context.Context) (unknown []StoredCopy, missing []str
 		return nil, nil, err
 	}
 	missing = findMissing(before, after, sizes)
+	var skipped error
 	for name, size := range sizes {
 		id, isManifest := strings.CutSuffix(path.Base(name), manifestSuffix)
 		if !isManifest || before[id].ID != "" || after[id].ID != "" || size == 0 || size > maxManifestSize {
@@ -234,14 +240,14 @@ func (s *Service) Scan(ctx context.Context) (unknown []StoredCopy, missing []str
 		found, err := s.readManifest(ctx, name, size)
 		switch {
 		case errors.Is(err, vault.ErrDecrypt), errors.Is(err, blob.ErrCorrupt): // not this cluster's, or deleted
-		case err != nil:
-			return nil, nil, err
+		case err != nil: // for example, a lifecycle rule has archived it
+			skipped = fmt.Errorf("%w (%s): %w", ErrUnreadableManifest, name, err)
 		case found.ID == id && sizes[dataName(id)] == agechunk.CiphertextSize(found.manifest.SizeBytes):
 			unknown = append(unknown, found)
 		}
 	}
 	slices.SortFunc(unknown, func(a, b StoredCopy) int { return strings.Compare(a.ID, b.ID) })
-	return unknown, missing, nil
+	return unknown, missing, skipped
 }
 
 // CountStored returns the number of copies in backup storage.
