@@ -47,7 +47,9 @@ to their end. The off-node copy is used if there is one.`,
 }
 
 // backupList describes a list of the backups that filter selects.
-func backupList(usage string, filter func(*invocation) api.SubjectFilter) list[api.ListBackupsRequest, api.Backup] {
+func backupList(
+	usage string, filter func(*invocation) api.SubjectFilter,
+) list[api.ListBackupsRequest, api.Backup] {
 	return list[api.ListBackupsRequest, api.Backup]{
 		usage:    usage,
 		endpoint: api.ListBackups,
@@ -187,7 +189,7 @@ func (inv *invocation) resolveBackup(ctx context.Context, ref string) (string, e
 		"see: beckon db backups "+database)
 }
 
-const copyHelp = `The command waits for the encrypted off-node copy as well. If only the copy
+const offNodeCopyHelp = `The command waits for the encrypted off-node copy as well. If only the copy
 fails, it prints a warning and exits with 0, and the server retries the copy.`
 
 func noWaitCopyFlag() urfave.Flag {

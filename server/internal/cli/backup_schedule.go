@@ -56,10 +56,14 @@ func backupScheduleCommand() *urfave.Command {
 
 func scheduleRow(inv *invocation, s api.BackupSchedule) []string {
 	var options []string
-	for i, set := range []bool{s.Verify, s.LocalOnly, s.Live} {
-		if set {
-			options = append(options, []string{"verify", "local-only", "live"}[i])
-		}
+	if s.Verify {
+		options = append(options, "verify")
+	}
+	if s.LocalOnly {
+		options = append(options, "local-only")
+	}
+	if s.Live {
+		options = append(options, "live")
 	}
 	status := "ok"
 	switch {
@@ -89,13 +93,17 @@ reset to their defaults, except that an existing schedule keeps its passphrase.`
 				Name: "cron", Required: true,
 				Usage: "Run at the times given by `EXPR`, such as \"0 3 * * *\", @daily or \"@every 6h\"",
 			},
-			&urfave.StringFlag{Name: "time-zone", Usage: "Interpret --cron in the IANA time `ZONE`", DefaultText: "UTC"},
+			&urfave.StringFlag{
+				Name: "time-zone", Usage: "Interpret --cron in the IANA time `ZONE`", DefaultText: "UTC",
+			},
 			&urfave.StringFlag{Name: "database", Usage: "Back up `DATABASE`"},
 			&urfave.StringFlag{Name: "volume", Usage: "Back up the volume `APP/KEY`"},
 			&urfave.StringFlag{Name: "node", Usage: "Back up the volume on `NODE`, if several nodes have it"},
 			&urfave.BoolFlag{Name: "server", Usage: "Back up the server itself; requires --passphrase-file"},
 			passphraseFlag(),
-			&urfave.IntFlag{Name: "keep", Value: api.DefaultBackupKeep, Usage: "Retain the latest `N` successful backups"},
+			&urfave.IntFlag{
+				Name: "keep", Value: api.DefaultBackupKeep, Usage: "Retain the latest `N` successful backups",
+			},
 			&urfave.BoolFlag{Name: "verify", Usage: "Verify each backup"},
 			&urfave.BoolFlag{Name: "local-only", Usage: "Do not copy backups off the node"},
 			liveFlag(),

@@ -113,12 +113,17 @@ With --from-backup, the version and limits default to those of the backed-up dat
 		ArgsUsage: "NAME",
 		Flags: append([]urfave.Flag{
 			&urfave.IntFlag{
-				Name:        "version",
-				Usage:       fmt.Sprintf("PostgreSQL major version `N`, %d to %d", api.MinPostgresVersion, api.MaxPostgresVersion),
+				Name: "version",
+				Usage: fmt.Sprintf("PostgreSQL major version `N`, %d to %d",
+					api.MinPostgresVersion, api.MaxPostgresVersion),
 				DefaultText: fmt.Sprint(api.MaxPostgresVersion),
 			},
-			&urfave.StringFlag{Name: "storage", Usage: storageUsage, DefaultText: formatSize(api.DefaultDatabaseStorageBytes)},
-			&urfave.StringFlag{Name: "memory", Usage: memoryUsage, DefaultText: formatSize(api.DefaultDatabaseMemBytes)},
+			&urfave.StringFlag{
+				Name: "storage", Usage: storageUsage, DefaultText: formatSize(api.DefaultDatabaseStorageBytes),
+			},
+			&urfave.StringFlag{
+				Name: "memory", Usage: memoryUsage, DefaultText: formatSize(api.DefaultDatabaseMemBytes),
+			},
 			&urfave.StringFlag{Name: "node", Usage: "Place the database on `NODE`"},
 			labelFlag("Place the database on a node that matches every given `KEY=VALUE` label"),
 			&urfave.StringSliceFlag{Name: "allow", Usage: "Allow `APP` to link to the database"},
@@ -182,7 +187,8 @@ func (inv *invocation) databaseLimits() (storageBytes, memBytes int64, err error
 
 func passwordFlag() urfave.Flag {
 	return &urfave.StringFlag{
-		Name: "password-file", Usage: "Read the password from `FILE`, or from stdin for \"-\"", DefaultText: "random",
+		Name: "password-file", Usage: "Read the password from `FILE`, or from stdin for \"-\"",
+		DefaultText: "random",
 	}
 }
 

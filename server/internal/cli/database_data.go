@@ -21,7 +21,7 @@ import (
 func backupDatabaseCommand() *urfave.Command {
 	c := databaseOperationCommand("backup", "Back up a database and copy the backup off its node",
 		api.BackupDatabase, backupWaitFlags())
-	c.Description = "The database keeps running.\n\n" + copyHelp
+	c.Description = "The database keeps running.\n\n" + offNodeCopyHelp
 	return c
 }
 
@@ -65,7 +65,8 @@ The current data is saved in a safety backup. If the restore fails, it is unchan
 			}
 			return perform(ctx, inv, api.RestoreDatabase, func(w api.WriteOptions) api.RestoreDatabaseRequest {
 				return api.RestoreDatabaseRequest{
-					DatabaseActionRequest: databaseTarget(w, name), Backup: id, SkipBackup: inv.Bool("skip-backup"),
+					DatabaseActionRequest: databaseTarget(w, name), Backup: id,
+					SkipBackup: inv.Bool("skip-backup"),
 				}
 			})
 		}),
@@ -115,7 +116,7 @@ func importDatabase(ctx context.Context, inv *invocation, name string) (err erro
 }
 
 // uploadDump uploads the file at path, or stdin for "-", and returns the transfer
-// ID. It first checks that the database can take it.
+// ID. It first checks that the database is running.
 func (inv *invocation) uploadDump(ctx context.Context, database, path string) (string, error) {
 	r, size := inv.App.Reader, int64(0)
 	if path == "-" {
@@ -140,7 +141,8 @@ func (inv *invocation) uploadDump(ctx context.Context, database, path string) (s
 		return "", err
 	}
 	if state := db.Value.State; state != api.DatabaseRunning {
-		return "", api.Errorf(api.InvalidState, "database %s is %s; an import needs it to be running", database, state)
+		return "", api.Errorf(api.InvalidState, "database %s is %s; an import needs it to be running",
+			database, state)
 	}
 	defer inv.bar.Clear()
 	transfer, err := client.UploadTransfer(ctx, inv.client, r, inv.transferProgress("uploading "+path, size))
@@ -183,7 +185,8 @@ appears only after its checksum has been verified. Use "-" to write to stdout.`,
 		ArgsUsage: "DATABASE FILE",
 		Flags: []urfave.Flag{
 			&urfave.StringFlag{
-				Name: "backup", Usage: "Export an existing `BACKUP`, or \"latest\"", DefaultText: "take a new backup",
+				Name: "backup", Usage: "Export an existing `BACKUP`, or \"latest\"",
+				DefaultText: "take a new backup",
 			},
 			&urfave.BoolFlag{Name: "replace", Usage: "Overwrite FILE if it already exists"},
 			timeoutFlag(dataTimeout),
@@ -229,9 +232,13 @@ func exportDatabase(ctx context.Context, inv *invocation, name string) error {
 }
 
 // downloadDump exports a database, writes the dump to w and verifies its digest.
-func (inv *invocation) downloadDump(ctx context.Context, name string, w io.Writer) (result exportResult, err error) {
+func (inv *invocation) downloadDump(
+	ctx context.Context, name string, w io.Writer,
+) (result exportResult, err error) {
 	limit, op, err := startOperation(ctx, inv, api.ExportDatabase, func(w api.WriteOptions) api.ExportDatabaseRequest {
-		return api.ExportDatabaseRequest{DatabaseActionRequest: databaseTarget(w, name), Backup: inv.String("backup")}
+		return api.ExportDatabaseRequest{
+			DatabaseActionRequest: databaseTarget(w, name), Backup: inv.String("backup"),
+		}
 	})
 	if err != nil {
 		return result, err

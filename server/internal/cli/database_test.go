@@ -273,7 +273,9 @@ func TestExportWritesOnlyVerifiedFiles(t *testing.T) {
 	op.TransferID = "xfr_1"
 	sum := sha256.Sum256([]byte("dump"))
 	stub(f, api.ExportDatabase, started(op))
-	stub(f, api.GetTransfer, api.Transfer{ID: "xfr_1", SizeBytes: 4, Complete: true, SHA256: hex.EncodeToString(sum[:])})
+	stub(f, api.GetTransfer, api.Transfer{
+		ID: "xfr_1", SizeBytes: 4, Complete: true, SHA256: hex.EncodeToString(sum[:]),
+	})
 	var downloads atomic.Int32
 	f.mux.HandleFunc("GET "+api.GetTransferContent.Path, func(w http.ResponseWriter, r *http.Request) {
 		content := "dump"

@@ -37,7 +37,8 @@ func fleetDiffCommand() *urfave.Command {
 		header: "APP | NODE | ACTUAL | DESIRED | ACTION | REASON",
 		row: func(_ *invocation, d api.Difference) []string {
 			return []string{
-				d.Name(), cmp.Or(d.Node, d.NodeID), formatNonzero(d.ActualRevision), formatNonzero(d.DesiredRevision),
+				d.Name(), cmp.Or(d.Node, d.NodeID), formatNonzero(d.ActualRevision),
+				formatNonzero(d.DesiredRevision),
 				string(d.Action), d.Reason,
 			}
 		},

@@ -12,7 +12,7 @@ import (
 	urfave "github.com/urfave/cli/v2"
 )
 
-// dataTimeout is the default wait for an operation that copies data.
+// dataTimeout is the default --timeout of an operation that copies data.
 const dataTimeout = 2 * time.Hour
 
 func operationCommand() *urfave.Command {
@@ -116,7 +116,8 @@ func (inv *invocation) printOperation(op api.Operation) error {
 
 // startOperation sends the request that starts an operation.
 func startOperation[Req any](
-	ctx context.Context, inv *invocation, e api.Endpoint[Req, api.OperationResponse], request func(api.WriteOptions) Req,
+	ctx context.Context, inv *invocation, e api.Endpoint[Req, api.OperationResponse],
+	request func(api.WriteOptions) Req,
 ) (limit waitLimit, op withRawJSON[api.Operation], err error) {
 	if limit, err = inv.waitLimit(); err != nil {
 		return limit, op, err
@@ -127,7 +128,8 @@ func startOperation[Req any](
 
 // perform starts an operation, waits for it and prints its outcome.
 func perform[Req any](
-	ctx context.Context, inv *invocation, e api.Endpoint[Req, api.OperationResponse], request func(api.WriteOptions) Req,
+	ctx context.Context, inv *invocation, e api.Endpoint[Req, api.OperationResponse],
+	request func(api.WriteOptions) Req,
 ) error {
 	limit, op, err := startOperation(ctx, inv, e, request)
 	if err != nil {
@@ -156,7 +158,9 @@ func (inv *invocation) finishOperation(ctx context.Context, limit waitLimit, op 
 
 // waitForOperation updates op until it ends. It returns nil only if op succeeded,
 // or is in progress and the command is not supposed to wait.
-func (inv *invocation) waitForOperation(ctx context.Context, limit waitLimit, op *withRawJSON[api.Operation]) error {
+func (inv *invocation) waitForOperation(
+	ctx context.Context, limit waitLimit, op *withRawJSON[api.Operation],
+) error {
 	id, name := op.Value.ID, operationName(op.Value)
 	statusCmd := "beckon operation wait " + id
 	if limit.timeout > 0 && !op.Value.State.Terminal() {
@@ -166,7 +170,9 @@ func (inv *invocation) waitForOperation(ctx context.Context, limit waitLimit, op
 				progress += " (waiting on " + op.Value.WaitingOn + ")"
 			}
 			inv.reportIfChanged(name, progress, progress)
-			latest, err := call(ctx, inv, api.GetOperation, api.OperationRequest{ID: id, Wait: longPollWait(time.Now())})
+			latest, err := call(ctx, inv, api.GetOperation, api.OperationRequest{
+				ID: id, Wait: longPollWait(time.Now()),
+			})
 			if err == nil {
 				*op = latest
 			}
@@ -273,7 +279,8 @@ func formatDump(dump *api.ImportSummary) string {
 		text += ", from PostgreSQL " + dump.SourceVersion
 	}
 	if dump.SkippedStatements > 0 {
-		text += ", " + pluralize(dump.SkippedStatements, "statement") + " skipped (such as grants and owner changes)"
+		text += ", " + pluralize(dump.SkippedStatements, "statement") +
+			" skipped (such as grants and owner changes)"
 	}
 	return text
 }

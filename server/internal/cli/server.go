@@ -33,7 +33,9 @@ If --agent-listen and --operator-listen are the same, connections to the host na
 --agent-url reach the agent API, and all others reach the operator API.
 
 The environment variable of a repeatable flag takes a comma-separated list.`,
-		Flags:       withEnvVars(slices.Concat(dataFlags(), serverFlags(), storageFlags(), transferFlags(), consoleFlags())),
+		Flags: withEnvVars(slices.Concat(
+			dataFlags(), serverFlags(), storageFlags(), transferFlags(), consoleFlags(),
+		)),
 		Action:      runServer,
 		Subcommands: []*urfave.Command{serverTokenCommand()},
 	}
@@ -209,7 +211,8 @@ func runServer(c *urfave.Context) error {
 	}
 	maxTransferSize, err := parseSize(c.String("max-transfer-size"))
 	if err != nil {
-		return cmdline.Usagef("--max-transfer-size: invalid size %q (example: 500GiB)", c.String("max-transfer-size"))
+		return cmdline.Usagef("--max-transfer-size: invalid size %q (example: 500GiB)",
+			c.String("max-transfer-size"))
 	}
 	log := slog.New(slog.NewTextHandler(c.App.ErrWriter, nil))
 	listeners, err := listen(c)

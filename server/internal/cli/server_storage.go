@@ -52,7 +52,7 @@ func (inv *invocation) openServerBackup(ctx context.Context, hasPassphrase bool)
 		return file, err
 	case arg != api.LatestBackup && inv.String("backup-storage") == "":
 		return nil, cmdline.Usagef("file %s does not exist", arg)
-	case !hasPassphrase: // it also proves that nobody else put the backup there
+	case !hasPassphrase: // decryption also authenticates the backup
 		return nil, cmdline.Usagef("file %s does not exist, and restoring from backup storage requires "+
 			"--passphrase-file", arg)
 	}

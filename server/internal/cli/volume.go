@@ -36,7 +36,9 @@ without containers are listed as volumes too.`,
 			volumes.command(),
 			backupVolumeCommand(),
 			backupList("List backups of volumes, newest first", func(inv *invocation) api.SubjectFilter {
-				return api.SubjectFilter{Type: api.SubjectVolume, App: inv.Args().Get(0), Volume: inv.Args().Get(1)}
+				return api.SubjectFilter{
+					Type: api.SubjectVolume, App: inv.Args().Get(0), Volume: inv.Args().Get(1),
+				}
 			}).commandWithArgs("backups", "[APP] [KEY]"),
 			restoreVolumeCommand(),
 			{
@@ -104,7 +106,7 @@ func backupVolumeCommand() *urfave.Command {
 		Name:  "backup",
 		Usage: "Back up a volume and copy the backup off its node",
 		Description: `The services that mount the volume are stopped while it is read, and then started
-again. ` + copyHelp,
+again. ` + offNodeCopyHelp,
 		ArgsUsage: "APP KEY",
 		Flags: append(backupWaitFlags(), liveFlag(),
 			&urfave.StringFlag{Name: "node", Usage: "Back up the volume on `NODE`, if several nodes have it"}),

@@ -31,7 +31,9 @@ func waitFlags(timeout time.Duration) []urfave.Flag {
 }
 
 func timeoutFlag(timeout time.Duration) urfave.Flag {
-	return &urfave.DurationFlag{Name: "timeout", Value: timeout, Usage: "Maximum `DURATION` to wait for the result"}
+	return &urfave.DurationFlag{
+		Name: "timeout", Value: timeout, Usage: "Maximum `DURATION` to wait for the result",
+	}
 }
 
 // waitLimit is how long a command waits for its result.

@@ -10,15 +10,17 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/console/form"
 )
 
-// listRequest returns the page and filters that the browser asked for.
-func listRequest(r *request) api.ListBackupsRequest {
+// backupListRequest returns the page and filters that the browser asked for.
+func backupListRequest(r *request) api.ListBackupsRequest {
 	return api.ListBackupsRequest{PageRequest: r.pageRequest(), SubjectFilter: api.SubjectFilter{
 		Type: api.SubjectType(r.FormValue("type")), Database: r.FormValue("database"),
 		App: r.FormValue("app"), Node: r.FormValue("node"),
 	}}
 }
 
-func loadBackups(r *request) api.Page[api.Backup] { return get(r, api.ListBackups, listRequest(r)) }
+func loadBackups(r *request) api.Page[api.Backup] {
+	return get(r, api.ListBackups, backupListRequest(r))
+}
 
 type schedulesPage struct {
 	Schedules []api.BackupSchedule
@@ -26,12 +28,12 @@ type schedulesPage struct {
 }
 
 func loadSchedules(r *request) schedulesPage {
-	page := get(r, api.ListBackupSchedules, listRequest(r))
+	page := get(r, api.ListBackupSchedules, backupListRequest(r))
 	return schedulesPage{page.Items, page.Next}
 }
 
 func loadOperations(r *request) api.Page[api.Operation] {
-	return get(r, api.ListOperations, api.ListOperationsRequest(listRequest(r)))
+	return get(r, api.ListOperations, api.ListOperationsRequest(backupListRequest(r)))
 }
 
 type backupPage struct {
@@ -66,7 +68,9 @@ type volumePage struct {
 }
 
 func loadVolume(r *request) volumePage {
-	v := findVolume(r, api.Subject{App: r.PathValue("app"), NodeID: r.PathValue("node"), Volume: r.FormValue("key")})
+	v := findVolume(r, api.Subject{
+		App: r.PathValue("app"), NodeID: r.PathValue("node"), Volume: r.FormValue("key"),
+	})
 	return volumePage{v, loadSubjectBackups(r, api.SubjectFilter{App: v.App, Volume: v.Key, Node: v.NodeID})}
 }
 
@@ -113,7 +117,7 @@ func restorable(b api.Backup) bool {
 	return b.State == api.BackupSucceeded && (b.OnNode || b.Copy != nil && b.Copy.State == api.BackupSucceeded)
 }
 
-// restorableBackups returns those of the most recent backups that can be restored.
+// restorableBackups returns the restorable backups on the first page of results.
 func restorableBackups(r *request, filter api.SubjectFilter) []api.Backup {
 	backups := get(r, api.ListBackups, api.ListBackupsRequest{SubjectFilter: filter}).Items
 	return slices.DeleteFunc(backups, func(b api.Backup) bool { return !restorable(b) })
@@ -136,7 +140,8 @@ func backupLabel(b api.Backup) string {
 		b.CreatedAt.UTC().Format("2006-01-02 15:04:05 UTC"), b.Kind, formatBytes(b.SizeBytes))
 }
 
-// backupField offers the backup that the button named, or else the given choices.
+// backupField returns a select field with the backup in the "backup" parameter or,
+// if there is none, with the given choices.
 func backupField(r *request, choices []api.Backup) form.Field {
 	field := form.Field{Name: "backup", Label: "Backup", Options: form.Options("", "Choose a backup")}
 	if id := r.FormValue("backup"); id != "" {
@@ -258,8 +263,14 @@ func newScheduleFields(subject api.SubjectType) []form.Field {
 func policyFields(subject api.SubjectType, p api.BackupPolicy) []form.Field {
 	keep := cmp.Or(p.Keep, api.DefaultBackupKeep)
 	fields := []form.Field{
-		{Name: "cron", Label: "When", Value: p.Cron, Required: true, Help: "A cron expression, @daily or @every 6h."},
-		{Name: "zone", Label: "Time zone", Value: p.TimeZone, Placeholder: "UTC", Help: "For example, Europe/Berlin."},
+		{
+			Name: "cron", Label: "When", Value: p.Cron, Required: true,
+			Help: "A cron expression, @daily or @every 6h.",
+		},
+		{
+			Name: "zone", Label: "Time zone", Value: p.TimeZone, Placeholder: "UTC",
+			Help: "For example, Europe/Berlin.",
+		},
 		{Name: "keep", Label: "Backups to retain", Type: "number", Value: fmt.Sprint(keep)},
 		{Name: "verify", Label: "Verify each backup", Type: "checkbox", Value: fmt.Sprint(p.Verify)},
 	}
@@ -292,7 +303,9 @@ func fillSchedule(r *request, d *dialog) {
 	case api.SubjectDatabase:
 		d.Fields = append(d.Fields, form.Field{Name: "database", Type: "hidden", Value: s.Subject.DatabaseID})
 	case api.SubjectVolume:
-		d.Fields = append(d.Fields, form.Field{Name: "volume_id", Type: "hidden", Value: findVolume(r, s.Subject).ID})
+		d.Fields = append(d.Fields, form.Field{
+			Name: "volume_id", Type: "hidden", Value: findVolume(r, s.Subject).ID,
+		})
 	case api.SubjectServer:
 		passphrase := d.field("passphrase")
 		passphrase.Required, passphrase.Placeholder = false, "Unchanged"
@@ -315,7 +328,8 @@ func findSchedule(r *request, name string) *api.BackupSchedule {
 func previewNewSchedule(r *request, req api.PutBackupScheduleRequest) []string {
 	if s := findSchedule(r, req.Name); s != nil {
 		return []string{
-			fmt.Sprintf("Schedule %s exists (%s). If it backs up the same data, it is replaced.", s.Name, s.Subject),
+			fmt.Sprintf("Schedule %s exists (%s). If it backs up the same data, it is replaced.",
+				s.Name, s.Subject),
 		}
 	}
 	return nil

@@ -253,7 +253,8 @@ var databaseActions = map[string]anyAction{
 		},
 		build: func(v *form.Values) api.RestoreDatabaseRequest {
 			return api.RestoreDatabaseRequest{
-				DatabaseActionRequest: targetDatabase(v), Backup: v.String("backup"), SkipBackup: v.Bool("skip_backup"),
+				DatabaseActionRequest: targetDatabase(v), Backup: v.String("backup"),
+				SkipBackup: v.Bool("skip_backup"),
 			}
 		},
 	},
@@ -264,7 +265,7 @@ var databaseActions = map[string]anyAction{
 		fields: []form.Field{{Name: "transfer_id", Label: "Dump", Type: "file", Required: true}, importModeField},
 		build: func(v *form.Values) api.ImportDatabaseRequest {
 			req := parseImport(v)
-			req.TransferID = v.Secret("transfer_id") // the file is not uploaded for Show curl
+			req.TransferID = v.Secret("transfer_id") // "Show curl" prints a placeholder and uploads nothing
 			return req
 		},
 	},
@@ -297,8 +298,8 @@ var databaseActions = map[string]anyAction{
 	},
 }
 
-// adminOnly hides an action from other users, for a request that needs more than
-// its endpoint's scope.
+// adminOnly returns e with the admin scope, which hides its action from other
+// users. Use it for a request whose fields need more than the endpoint's scope.
 func adminOnly[Req, Res any](e api.Endpoint[Req, Res]) api.Endpoint[Req, Res] {
 	e.Scope = api.ScopeAdmin
 	return e

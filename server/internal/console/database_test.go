@@ -168,7 +168,7 @@ func TestDatabaseActionsDependOnScopeAndState(t *testing.T) {
 		expectActions(admin, "start limits access")
 		admin.get("/databases/orders").expect(http.StatusOK, "Linked shop The database cannot be removed")
 		admin.get("/apps/shop").expect(http.StatusOK, "Linked databases").expect(http.StatusOK, "PostgreSQL 17 Stopped")
-		admin.get("/nodes/web-1").expect(http.StatusOK, "Databases Offered").
+		admin.get("/nodes/web-1").expect(http.StatusOK, "Databases Available").
 			expect(http.StatusOK, "orders PostgreSQL 17")
 	})
 }
@@ -192,7 +192,7 @@ func TestLostDatabaseOffersRecovery(t *testing.T) {
 		admin.get("/databases/orders").expect(http.StatusOK, "orders Running (stale)").
 			expect(http.StatusOK, "Waiting on:")
 		admin.get("/backups/schedules").expect(http.StatusOK, "Overdue")
-		admin.get("/nodes/web-1").expect(http.StatusOK, "Databases Not offered The node has no current health report")
+		admin.get("/nodes/web-1").expect(http.StatusOK, "Databases Unavailable The node has no current health report")
 
 		simcluster.Must(sc, api.RevokeNode, api.RevokeNodeRequest{Node: "web-1"})
 		waitForAgents()

@@ -60,7 +60,7 @@ func Names(c *urfave.Context, value cmdline.Completion) []string {
 	return nil
 }
 
-// backups returns the IDs of the backups that suit the command.
+// backups returns the IDs of the backups that are valid for the command.
 func backups(c *urfave.Context, value cmdline.Completion) (names []string) {
 	var filter api.SubjectFilter
 	switch value.Command {
