@@ -131,14 +131,16 @@ func (m *mutationChecker) checkBackupRoutes() {
 	const secret = "import-signature-or-passphrase"
 	agent := (&servertest.Fleet{Store: m.store, Services: m.svc}).JoinDatabaseNode(m.t, "backups")
 	db := agent.CreateDatabase(m.t, "ledger")
-	execSQL(m.t, m.store, `INSERT INTO volumes VALUES ('vol_files', $1, 'files', 'data', '', 0, FALSE, FALSE, 1)`, agent.ID)
+	execSQL(m.t, m.store,
+		`INSERT INTO volumes VALUES ('vol_files', $1, 'files', 'data', '', 0, FALSE, FALSE, 1)`, agent.ID)
 	// run completes an operation and returns the ID of its backup.
 	run := func(route, param, body string) string {
 		op := agent.Operation(m.t, m.checkRoute("POST", route, param, body).ID)
 		var output api.BackupResult
 		if op.Kind == api.OperationBackup {
 			output.Backup = &api.LocalBackup{
-				BackupID: op.BackupID, Subject: op.Subject, Version: db.Version, SizeBytes: 1, SHA256: strings.Repeat("0", 64),
+				BackupID: op.BackupID, Subject: op.Subject, Version: db.Version, SizeBytes: 1,
+				SHA256: strings.Repeat("0", 64),
 			}
 		}
 		agent.Run(m.t, op.CommandID, servertest.Succeeded(m.t, output))

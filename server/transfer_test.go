@@ -34,7 +34,9 @@ func (s *testServer) update(fn func(*store.Tx) error) {
 func (s *testServer) expectUpload(purpose transfer.Purpose, nodeID string) (u api.Upload) {
 	s.t.Helper()
 	s.update(func(tx *store.Tx) (err error) {
-		u, err = s.svc.Transfers.Expect(tx, transfer.Expected{Purpose: purpose, NodeID: nodeID, FileName: "orders.dump"})
+		u, err = s.svc.Transfers.Expect(tx, transfer.Expected{
+			Purpose: purpose, NodeID: nodeID, FileName: "orders.dump",
+		})
 		return err
 	})
 	return u

@@ -75,7 +75,8 @@ func BenchmarkDatabaseMemory(b *testing.B) {
 	agentPID, serverPID := strings.TrimSpace(string(children)), strconv.Itoa(bed.Server.Process.PID())
 	run := func(addedMiB int) (dumpMiB int64, agent, server float64) {
 		// The rows of pgbench compress too well to make a large dump.
-		bed.SQL(fmt.Sprintf("INSERT INTO noise SELECT gen_random_bytes(1024) FROM generate_series(1, %d)", addedMiB<<10))
+		bed.SQL(fmt.Sprintf("INSERT INTO noise SELECT gen_random_bytes(1024) FROM generate_series(1, %d)",
+			addedMiB<<10))
 		bed.Beckon("db", "backup", "bench")
 		backup := cluster.Must(bed.Server, api.ListBackups, api.ListBackupsRequest{}).Items[0]
 		bed.Beckon("backup", "verify", backup.ID)

@@ -173,7 +173,8 @@ func TestCLIImportAndExport(t *testing.T) {
 	dump, err := os.ReadFile(filepath.Join(b.Dir, "out"))
 	if sum := sha256.Sum256(dump); err != nil || hex.EncodeToString(sum[:]) != export.SHA256 ||
 		len(dump) <= api.TransferChunkBytes {
-		t.Fatalf("exported %d bytes with SHA-256 %x (%v), want several chunks with %s", len(dump), sum, err, export.SHA256)
+		t.Fatalf("exported %d bytes with SHA-256 %x (%v), want several chunks with %s",
+			len(dump), sum, err, export.SHA256)
 	}
 	b.expect(`^sha256: +`+export.SHA256, "backup", "show", export.BackupID)
 	b.BeckonFails("already exists", "db", "export", "orders", "out")

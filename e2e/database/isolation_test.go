@@ -135,7 +135,8 @@ func TestDatabaseNetworkIsIsolated(t *testing.T) {
 		}
 	}
 	for container, want := range map[string]bool{one: true, unlinked: false} {
-		_, err := b.Engine.TryDocker("exec", container, "sh", "-c", "nc -w 3 "+api.DatabaseHost("shop")+" 5432 -e true")
+		_, err := b.Engine.TryDocker("exec", container, "sh", "-c",
+			"nc -w 3 "+api.DatabaseHost("shop")+" 5432 -e true")
 		if (err == nil) != want {
 			t.Errorf("connecting by name: error = %v, want success = %v", err, want)
 		}

@@ -114,7 +114,9 @@ func testLostNode(t *testing.T, cfg testbed.DatabaseConfig) {
 	passwords = append(passwords, second.Exec("client", "psql", "echo $PGPASSWORD"))
 	second.Beckon("db", "export", "orders", "orders.dump")
 
-	recordings := map[string]string{"the logs": first.Server.Logs(), "the data directory": readTree(t, first.Server.DataDir)}
+	recordings := map[string]string{
+		"the logs": first.Server.Logs(), "the data directory": readTree(t, first.Server.DataDir),
+	}
 	if cfg.Intercept {
 		traffic := first.Proxy.Traffic()
 		if int64(len(traffic)) < 3*backup.SizeBytes {
@@ -167,7 +169,8 @@ func TestRecoverFromLostServerAndNode(t *testing.T) {
 	writeLedger(first, 100)
 	first.Beckon("db", "backup", "orders")
 	first.Write("passphrase", "correct horse battery staple\n")
-	first.Beckon("backup", "schedule", "set", "server", "--cron", "@daily", "--server", "--passphrase-file", "passphrase")
+	first.Beckon("backup", "schedule", "set", "server", "--cron", "@daily", "--server",
+		"--passphrase-file", "passphrase")
 	first.Beckon("backup", "schedule", "run", "server")
 	writeLedger(first, 100)
 	want := ledgerChecksum(first)

@@ -21,10 +21,12 @@ func TestScheduledBackups(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	storage := t.TempDir()
-	b := testbed.NewDatabase(t, suite.BinDir(t), testbed.DatabaseConfig{ServerFlags: []string{"--backup-storage", storage}})
+	b := testbed.NewDatabase(t, suite.BinDir(t),
+		testbed.DatabaseConfig{ServerFlags: []string{"--backup-storage", storage}})
 	b.CreateDatabase("orders")
 	setSchedule := func(cron string) {
-		b.Beckon("backup", "schedule", "set", "often", "--database", "orders", "--cron", cron, "--keep", "1", "--verify")
+		b.Beckon("backup", "schedule", "set", "often", "--database", "orders", "--cron", cron,
+			"--keep", "1", "--verify")
 	}
 	// waitForVerified waits until there is only one backup, which is verified.
 	waitForVerified := func(otherThan string) (id string) {
@@ -35,7 +37,8 @@ func TestScheduledBackups(t *testing.T) {
 				return fmt.Errorf("got %d backups, error %v", len(page.Items), err)
 			}
 			only := page.Items[0]
-			if id = only.ID; id == otherThan || only.Verification == nil || only.Verification.State != api.BackupSucceeded {
+			if id = only.ID; id == otherThan || only.Verification == nil ||
+				only.Verification.State != api.BackupSucceeded {
 				return fmt.Errorf("backup is %+v", only)
 			}
 			return nil

@@ -58,7 +58,8 @@ func writeFiles(b *testbed.Testbed, dir string) {
 // describeFiles returns the metadata and checksums of files in the web service.
 func describeFiles(b *testbed.Testbed, paths string) string {
 	return b.Exec("files", "web", fmt.Sprintf(
-		`find %[1]s | sort | xargs stat -c '%%N %%a %%u:%%g %%h %%Y'; find %[1]s -type f | sort | xargs md5sum`, paths))
+		`find %[1]s | sort | xargs stat -c '%%N %%a %%u:%%g %%h %%Y'; find %[1]s -type f | sort | xargs md5sum`,
+		paths))
 }
 
 func expectFiles(t *testing.T, b *testbed.Testbed, paths, want string) {

@@ -11,7 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// serverTarget stands for the server's own backups. It never shares an alert with
+// serverTarget represents the server's own backups. It never shares an alert with
 // nodes.
 var serverTarget = target{Group: "server"}
 

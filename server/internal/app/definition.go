@@ -112,7 +112,7 @@ func (s *Service) draftDefinition(tx *store.Tx, ref string, def definition) (d d
 		return d, err
 	}
 	d.redeploy = def.spec == nil && !d.app.specChanged
-	if err := d.followDatabases(tx, def.placement); err != nil {
+	if err := d.placeWithDatabases(tx, def.placement); err != nil {
 		return d, err
 	}
 	if d.app.Placement, err = choosePlacement(tx, def.placement, d.app.Placement); err != nil {

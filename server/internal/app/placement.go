@@ -39,10 +39,10 @@ func choosePlacement(tx *store.Tx, requested, stored api.Placement) (api.Placeme
 	return api.Placement{Node: nodes[0].Name}, nil
 }
 
-// followDatabases checks the draft's database links. Unless a placement is
+// placeWithDatabases checks the draft's database links. Unless a placement is
 // requested or the stored one uses labels or a count, it places the app on the
 // node that has the databases.
-func (d *draft) followDatabases(tx *store.Tx, requested api.Placement) error {
+func (d *draft) placeWithDatabases(tx *store.Tx, requested api.Placement) error {
 	linked, err := dbrecord.ResolveLinks(tx, d.app.Name, d.Spec)
 	if err != nil || len(linked) == 0 {
 		return err
@@ -68,7 +68,8 @@ func (d *draft) followDatabases(tx *store.Tx, requested api.Placement) error {
 	}
 	if hasData {
 		return api.Errorf(api.InvalidState, "database %s is on node %s, but the app has volumes on %s, "+
-			"which do not move; to move the app without them, deploy it with --node %[2]s", db.Name, db.Node, stored.Node)
+			"which do not move; to move the app without them, deploy it with --node %[2]s",
+			db.Name, db.Node, stored.Node)
 	}
 	d.warnings = append(d.warnings,
 		fmt.Sprintf("the app moves from node %s to %s, which has database %s", stored.Node, db.Node, db.Name))

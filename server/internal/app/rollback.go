@@ -71,7 +71,7 @@ func (s *Service) draftRevision(tx *store.Tx, a appRecord, r revision.Revision) 
 	if err := cmp.Or(authorizeChange(tx, a), authorizeSpec(tx, d.Spec)); err != nil {
 		return d, err
 	}
-	if err := d.followDatabases(tx, api.Placement{}); err != nil {
+	if err := d.placeWithDatabases(tx, api.Placement{}); err != nil {
 		return d, err
 	}
 	// An admin may have removed a secret set from the app since this revision.

@@ -36,7 +36,7 @@ type Manifest struct {
 	SHA256         map[string]string   `json:"sha256"`                   // hex hash of each entry, by name
 	DamagedUploads []string            `json:"damaged,omitempty"`        // IDs of uploads omitted as corrupt or missing
 	DeletedUploads []string            `json:"removed,omitempty"`        // IDs of uploads deleted during the backup
-	OmittedCopies  int                 `json:"omitted_copies,omitempty"` // off-node copies of which only the key is included
+	OmittedCopies  int                 `json:"omitted_copies,omitempty"` // off-node copies; only keys are included
 	Audit          api.AuditCheckpoint `json:"audit"`                    // latest audit entry included
 }
 

@@ -197,7 +197,8 @@ func OpenStored(ctx context.Context, bucket blob.Bucket, name string) (string, i
 		return "", nil, err
 	}
 	if len(backups) == 0 {
-		return "", nil, api.Errorf(api.NotFound, "%s contains no backups of a server; check --backup-storage", bucket)
+		return "", nil, api.Errorf(api.NotFound, "%s contains no backups of a server; check --backup-storage",
+			bucket)
 	}
 	slices.Reverse(backups)
 	var newest, newestPerCluster []string

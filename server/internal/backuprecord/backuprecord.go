@@ -1,8 +1,8 @@
 // Package backuprecord stores the records of backups. Package catalog takes,
 // copies, verifies and deletes the backups themselves.
 //
-// The package that queues a command which takes a backup calls [Begin] for the
-// backup's ID, and [Complete] when the command ends.
+// Code that queues a backup command calls [Begin] to get the backup's ID, and
+// [Complete] with the command's result.
 package backuprecord
 
 import (
@@ -86,7 +86,7 @@ func (r Record) Available() bool {
 	return r.State == api.BackupSucceeded && (r.HasLocalFile() || r.HasCopy() || r.Uploaded())
 }
 
-// API returns the record as operators see it.
+// API converts the record to its operator API representation.
 func (r Record) API() api.Backup {
 	if r.State == api.BackupFailed {
 		r.Copy = Step{} // there is nothing to copy
@@ -224,7 +224,7 @@ func Summarize(list []Record) api.BackupSummary {
 			copyAt = max(copyAt, r.CreatedAt)
 		}
 		backupAt, verifiedAt = max(backupAt, r.CreatedAt), max(verifiedAt, r.VerifiedAt)
-		// A safety backup precedes a restore, so it says nothing about the current data.
+		// A safety backup holds data that was then replaced, so it clears no error.
 		superseded = superseded || r.Kind != api.BackupSafety
 	}
 	if verified.Verification.State == api.BackupFailed {

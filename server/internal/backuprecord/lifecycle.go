@@ -38,8 +38,8 @@ func Complete(tx *store.Tx, id string, local *api.LocalBackup, failure string) e
 		return err
 	}
 	switch {
-	case local != nil && r.describedBy(*local):
-		return succeed(tx, r, *local)
+	case local != nil && r.matchesLocal(*local):
+		return markSucceeded(tx, r, *local)
 	case local != nil:
 		failure = "the node returned an invalid description of the backup"
 	case failure == "":
@@ -53,13 +53,13 @@ func Complete(tx *store.Tx, id string, local *api.LocalBackup, failure string) e
 	return RecordEvent(tx, r, "backup_failed", r.Error)
 }
 
-// describedBy reports whether b is a valid description of r.
-func (r Record) describedBy(b api.LocalBackup) bool {
+// matchesLocal reports whether b is a valid description of r.
+func (r Record) matchesLocal(b api.LocalBackup) bool {
 	b.Subject.NodeID = r.Subject.NodeID
 	return b.Validate() == nil && b.BackupID == r.ID && SubjectKey(b.Subject) == SubjectKey(r.Subject)
 }
 
-func succeed(tx *store.Tx, r Record, b api.LocalBackup) error {
+func markSucceeded(tx *store.Tx, r Record, b api.LocalBackup) error {
 	r.State, r.Error, r.OnNode = api.BackupSucceeded, "", true
 	r.Version, r.SizeBytes, r.SHA256, r.DurationMS = b.Version, b.SizeBytes, b.SHA256, max(0, b.DurationMS)
 	r.CreatedAt = max(r.CreatedAt, tx.ClampMillis(b.CreatedAt))
@@ -111,7 +111,7 @@ func Reconcile(tx *store.Tx, nodeID string, backups []api.LocalBackup) error {
 		case !ok && recovered < maxRecovered:
 			recovered++
 			err = recoverBackup(tx, nodeID, b)
-		case !ok || r.OnNode || !r.describedBy(b):
+		case !ok || r.OnNode || !r.matchesLocal(b):
 		case r.DeletedAt != 0:
 			r.OnNode = true
 			err = Save(tx, r)
@@ -143,7 +143,7 @@ func recoverBackup(tx *store.Tx, nodeID string, b api.LocalBackup) (err error) {
 	if err := tx.QueryRow(`SELECT name FROM nodes WHERE id = $1`, nodeID).Scan(&subject.Node); err != nil {
 		return fmt.Errorf("read node name: %w", err)
 	}
-	return succeed(tx, Record{ID: b.BackupID, Subject: subject, Kind: api.BackupRecovered}, b)
+	return markSucceeded(tx, Record{ID: b.BackupID, Subject: subject, Kind: api.BackupRecovered}, b)
 }
 
 // ownDatabaseName returns the name of a database that a node claims to have a

@@ -80,7 +80,7 @@ func (s Schedule) Backups(tx *store.Tx) ([]backuprecord.Record, error) {
 	return slices.DeleteFunc(list, func(r backuprecord.Record) bool { return r.Schedule != s.Name }), err
 }
 
-// Describe returns the schedule as operators see it.
+// Describe returns the schedule as the operator API reports it.
 func (s Schedule) Describe(tx *store.Tx) (api.BackupSchedule, error) {
 	list, err := s.Backups(tx)
 	if err != nil {
@@ -94,7 +94,7 @@ func (s Schedule) Describe(tx *store.Tx) (api.BackupSchedule, error) {
 	}, err
 }
 
-// DescribeAll returns all schedules as operators see them, sorted by name.
+// DescribeAll calls [Schedule.Describe] for all schedules, sorted by name.
 func DescribeAll(tx *store.Tx) ([]api.BackupSchedule, error) {
 	list, err := Select(tx, `ORDER BY s.name`)
 	described := make([]api.BackupSchedule, len(list))

@@ -25,12 +25,13 @@ func Expired(backups []backuprecord.Record, schedules []Schedule, inUse map[stri
 	failed := filter(backups, func(r backuprecord.Record) bool { return r.State == api.BackupFailed })
 	succeeded := filter(backups, func(r backuprecord.Record) bool { return r.State == api.BackupSucceeded })
 	safety := filter(succeeded, func(r backuprecord.Record) bool { return r.Kind == api.BackupSafety })
-	expired := slices.Concat(failed[min(KeepFailed, len(failed)):], surplus(safety, api.BackupPolicy{Keep: KeepSafety}))
+	expired := slices.Concat(failed[min(KeepFailed, len(failed)):],
+		expiredByPolicy(safety, api.BackupPolicy{Keep: KeepSafety}))
 	for _, s := range schedules {
 		own := filter(succeeded, func(r backuprecord.Record) bool {
 			return r.Schedule == s.Name && backuprecord.SubjectKey(r.Subject) == backuprecord.SubjectKey(s.Subject)
 		})
-		expired = append(expired, surplus(own, s.BackupPolicy)...)
+		expired = append(expired, expiredByPolicy(own, s.BackupPolicy)...)
 	}
 	return filter(expired, func(r backuprecord.Record) bool {
 		copying := r.UploadID != "" || r.Uploaded() && r.Copy.State == api.BackupPending
@@ -38,15 +39,17 @@ func Expired(backups []backuprecord.Record, schedules []Schedule, inUse map[stri
 	})
 }
 
-// surplus returns the successful backups that a policy does not retain.
-func surplus(backups []backuprecord.Record, p api.BackupPolicy) (expired []backuprecord.Record) {
-	good := func(r backuprecord.Record) bool { return r.Available() && r.Verification.State != api.BackupFailed }
+// expiredByPolicy returns the successful backups that p does not retain.
+func expiredByPolicy(backups []backuprecord.Record, p api.BackupPolicy) (expired []backuprecord.Record) {
+	usable := func(r backuprecord.Record) bool { return r.Available() && r.Verification.State != api.BackupFailed }
 	// The newest backup with each of these properties is retained beyond the limit.
 	protected := []int{
-		slices.IndexFunc(backups, good),
+		slices.IndexFunc(backups, usable),
 		slices.IndexFunc(backups, backuprecord.Record.HasCopy),
-		slices.IndexFunc(backups, func(r backuprecord.Record) bool { return good(r) && r.HasCopy() }),
-		slices.IndexFunc(backups, func(r backuprecord.Record) bool { return good(r) && p.Verify && r.VerifiedAt != 0 }),
+		slices.IndexFunc(backups, func(r backuprecord.Record) bool { return usable(r) && r.HasCopy() }),
+		slices.IndexFunc(backups, func(r backuprecord.Record) bool {
+			return usable(r) && p.Verify && r.VerifiedAt != 0
+		}),
 	}
 	kept := 0
 	for i, r := range backups {

@@ -36,7 +36,8 @@ func NextRun(p api.BackupPolicy, t time.Time) (time.Time, error) {
 	if text, ok := strings.CutPrefix(p.Cron, "@every "); ok {
 		// The parser would round it up to one second.
 		if interval, _ := time.ParseDuration(text); interval < time.Second {
-			return t, api.Errorf(api.Invalid, "invalid cron expression %q: the interval must be at least 1s", p.Cron)
+			return t, api.Errorf(api.Invalid, "invalid cron expression %q: the interval must be at least 1s",
+				p.Cron)
 		}
 	}
 	next := schedule.Next(t.In(zone))

@@ -152,7 +152,8 @@ func TestNewS3RejectsInvalidSettings(t *testing.T) {
 		{"s3://bucket", "https://s3.example.com/bucket"},
 		{"s3://bucket", "https://key:hunter2@s3.example.com"},
 	} {
-		if _, err := NewS3(tt[0], tt[1], ""); !errors.Is(err, api.Invalid) || strings.Contains(err.Error(), "hunter2") {
+		if _, err := NewS3(tt[0], tt[1], ""); !errors.Is(err, api.Invalid) ||
+			strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("NewS3(%q) = %v, want an invalid error without the password", tt, err)
 		}
 	}

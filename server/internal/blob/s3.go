@@ -74,7 +74,8 @@ func (s *S3) Put(ctx context.Context, name string, content io.ReaderAt, size int
 	ctx, cancel := context.WithTimeout(ctx, putTimeout+time.Duration(size/minPutRate)*time.Second)
 	defer cancel()
 	if size > minPartSize {
-		// Parts that a crash left behind cost money. Not every policy allows this.
+		// Abort multipart uploads left by a crash, since their parts are billed. The
+		// error is ignored because the bucket policy may forbid this.
 		_ = s.client.RemoveIncompleteUpload(ctx, s.bucket, s.key(name))
 	}
 	_, err := s.client.PutObject(ctx, s.bucket, s.key(name), io.NewSectionReader(content, 0, size), size,

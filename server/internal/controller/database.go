@@ -10,7 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Redeploy deploys the revision that a node has of an app again, so that it gets
+// Redeploy deploys an app's current revision to a node again, so that the app gets
 // the current database credentials. Stopped services stay stopped.
 //
 // It does nothing while the node is offline or something else is changing the app,

@@ -154,7 +154,9 @@ func (c *Controller) ListDifferences(
 			return d.Action == api.PlacementKeep && (d.DesiredRevision == 0 || d.DesiredRevision == d.ActualRevision)
 		})
 		if err == nil {
-			page, err = paginate(items, req.PageRequest, func(d api.Difference) string { return d.Name() + " " + d.Node })
+			page, err = paginate(items, req.PageRequest, func(d api.Difference) string {
+				return d.Name() + " " + d.Node
+			})
 		}
 		return err
 	})

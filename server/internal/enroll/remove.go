@@ -85,7 +85,8 @@ func checkNoData(tx *store.Tx, id string, code api.Code) error {
 	}
 	b := uncopied[0]
 	return api.Errorf(code, "backup %s of %s has not been copied off node %s yet; "+
-		"wait for the copy (see `beckon backup show %[1]s`), or use --force to give it up", b.ID, b.Subject, b.Subject.Node)
+		"wait for the copy (see `beckon backup show %[1]s`), or use --force to discard the backup",
+		b.ID, b.Subject, b.Subject.Node)
 }
 
 func checkNotInUse(tx *store.Tx, n node.Row) error {

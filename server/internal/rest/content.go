@@ -33,7 +33,7 @@ func (u uploadReader) Read(p []byte) (int, error) {
 //
 // If it returns an error, it has not written a response. The error is
 // [api.RangeUnsatisfiable] if the byte range is malformed or out of bounds, or
-// that of the first read from content. A later failure truncates the response.
+// the error of the first read from content. A later failure truncates the response.
 func ServeContent(w http.ResponseWriter, r *http.Request, etag string, size int64, content io.ReadSeeker) error {
 	// The protocol has no 412 or multipart responses. RFC 9110, section 14.2,
 	// requires ignoring Range on HEAD requests and for unknown units.

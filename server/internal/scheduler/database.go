@@ -53,7 +53,7 @@ func databaseIneligibleReason(n *Node, memBytes int64, count int) string {
 	case n.MemBytes > 0 && memBytes > n.MemBytes:
 		return fmt.Sprintf("has less memory than the database's limit of %d MiB", memBytes>>20)
 	}
-	// An empty app is enough to apply the remaining checks of a container runtime.
+	// Reuse the health checks that apply to any container app.
 	f := filter{runtime: api.RuntimeDocker}
 	f.Features = []string{api.FeatureManagedDatabases, api.FeatureTenantIsolation}
 	if reason := f.checkHealth(n); reason != "" || n.Online {

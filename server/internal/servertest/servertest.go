@@ -89,12 +89,14 @@ func New(t *testing.T, url string) *Fleet {
 		t.Fatal(err)
 	}
 	f := &Fleet{Clock: clock, Store: st, Authority: authority, Config: wiring.Config{
-		Store:               st,
-		Authority:           authority,
-		Vault:               v,
-		Blobs:               blobs,
-		BackupStorage:       blob.DirBucket(filepath.Join(dir, backup.StorageDir)),
-		ServerBackup:        backup.Source{Store: st, Blobs: blobs, Dir: dir, SecretKeyPath: keyFile, Clock: clock.Now},
+		Store:         st,
+		Authority:     authority,
+		Vault:         v,
+		Blobs:         blobs,
+		BackupStorage: blob.DirBucket(filepath.Join(dir, backup.StorageDir)),
+		ServerBackup: backup.Source{
+			Store: st, Blobs: blobs, Dir: dir, SecretKeyPath: keyFile, Clock: clock.Now,
+		},
 		TransferDir:         filepath.Join(dir, "transfers"),
 		Clock:               clock.Now,
 		Log:                 slog.New(slog.DiscardHandler),

@@ -17,7 +17,7 @@ import (
 )
 
 // readTimeout limits one read from backup storage. It is short enough for the
-// error to reach a client before that gives up.
+// error to reach the client before its own timeout.
 const readTimeout = 45 * time.Second
 
 // Content is a file to serve. Reading it returns [api.NotFound] if it is missing
@@ -28,7 +28,7 @@ type Content struct {
 	FileName string // set for an export
 }
 
-// OpenDownload handles [api.GetDownload]. The content is the ciphertext.
+// OpenDownload implements [api.GetDownload]. The content is the ciphertext.
 func (s *Service) OpenDownload(ctx context.Context, id string) (Content, error) {
 	var r record
 	err := s.cfg.Store.View(ctx, func(tx *store.Tx) error {
@@ -52,7 +52,7 @@ func (s *Service) OpenDownload(ctx context.Context, id string) (Content, error) 
 	return Content{SectionReader: io.NewSectionReader(chunks, 0, size), SHA256: r.ciphertextSHA256}, nil
 }
 
-// OpenExport handles [api.GetTransferContent]. The content is the plaintext. A
+// OpenExport implements [api.GetTransferContent]. The content is the plaintext. A
 // download consists of many range requests, so consecutive requests with the same
 // token are audited once.
 func (s *Service) OpenExport(ctx context.Context, id string) (Content, error) {
@@ -85,7 +85,7 @@ func (s *Service) OpenExport(ctx context.Context, id string) (Content, error) {
 		}
 		chunk, err := key.Decrypt(ciphertext)
 		if err != nil {
-			return nil, s.corrupt(ctx, r, err)
+			return nil, s.corruptError(ctx, r, err)
 		}
 		return chunk, nil
 	}}
@@ -107,12 +107,12 @@ func (s *Service) readChunk(ctx context.Context, r record, i int64) ([]byte, err
 		}
 	}
 	if errors.Is(err, blob.ErrCorrupt) {
-		return nil, s.corrupt(ctx, r, err)
+		return nil, s.corruptError(ctx, r, err)
 	}
 	return chunk, diskError(err)
 }
 
-func (s *Service) corrupt(ctx context.Context, r record, cause error) error {
+func (s *Service) corruptError(ctx context.Context, r record, cause error) error {
 	s.cfg.Log.ErrorContext(ctx, "stored transfer is missing or corrupt", "transfer", r.contentID, "err", cause)
 	return api.Errorf(api.NotFound, "the server's copy of the file (%s) is missing or corrupt", r.contentID).
 		WithCause(cause)

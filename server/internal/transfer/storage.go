@@ -82,9 +82,9 @@ func (s *Service) Run(ctx context.Context) {
 // not overlap.
 func (s *Service) Sweep(ctx context.Context) error {
 	var due []record
-	var paused time.Time
+	var pausedAt time.Time
 	err := s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
-		if paused, err = fleetpause.Since(tx); err != nil {
+		if pausedAt, err = fleetpause.Since(tx); err != nil {
 			return err
 		}
 		due, err = list(tx, `
@@ -100,18 +100,18 @@ func (s *Service) Sweep(ctx context.Context) error {
 		switch {
 		case r.Retained && !r.deleted:
 			failure = s.moveToStorage(ctx, r)
-		case !r.Retained || paused.IsZero():
+		case !r.Retained || pausedAt.IsZero():
 			failure = s.remove(ctx, r)
 		}
 		if failure != nil {
-			err = errors.Join(err, failure, s.postpone(ctx, r.ID, failure))
+			err = errors.Join(err, failure, s.scheduleRetry(ctx, r.ID, failure))
 		}
 		s.cfg.Hub.Nudge(StoredTopic)
 	}
 	return err
 }
 
-func (s *Service) postpone(ctx context.Context, id string, failure error) error {
+func (s *Service) scheduleRetry(ctx context.Context, id string, failure error) error {
 	message := failure.Error()
 	if e, ok := errors.AsType[*api.Error](failure); ok {
 		message = e.Detail
@@ -124,7 +124,8 @@ func (s *Service) postpone(ctx context.Context, id string, failure error) error 
 }
 
 // moveToStorage stores a retained copy and its manifest, and removes its staging
-// file. If that file is lost, it deletes the transfer so that its owner notices.
+// file. If that file is lost, it deletes the transfer, and package catalog then has
+// the node upload the backup again.
 func (s *Service) moveToStorage(ctx context.Context, r record) error {
 	var encrypted []byte
 	err := s.cfg.Store.View(ctx, func(tx *store.Tx) error {
@@ -132,7 +133,9 @@ func (s *Service) moveToStorage(ctx context.Context, r record) error {
 		if err != nil {
 			return err
 		}
-		data, err := json.Marshal(manifest{r.ID, r.SizeBytes, r.SHA256, r.ciphertextSHA256, key.String(), r.metadata})
+		data, err := json.Marshal(manifest{
+			r.ID, r.SizeBytes, r.SHA256, r.ciphertextSHA256, key.String(), r.metadata,
+		})
 		if err == nil {
 			encrypted, err = s.cfg.Vault.Encrypt(tx, manifestPurpose, data)
 		}
@@ -142,7 +145,8 @@ func (s *Service) moveToStorage(ctx context.Context, r record) error {
 		return err
 	}
 	size := agechunk.CiphertextSize(r.SizeBytes)
-	if info, err := os.Stat(s.stagingPath(r.ID)); errors.Is(err, os.ErrNotExist) || err == nil && info.Size() != size {
+	info, err := os.Stat(s.stagingPath(r.ID))
+	if errors.Is(err, os.ErrNotExist) || err == nil && info.Size() != size {
 		s.cfg.Log.Error("discarding a backup copy whose staging file is missing or truncated", "transfer", r.ID)
 		return s.cfg.Store.Update(ctx, func(tx *store.Tx) error { return s.Delete(tx, r.ID) })
 	}
@@ -182,7 +186,7 @@ func (s *Service) remove(ctx context.Context, r record) error {
 	if err != nil || !removable {
 		return err
 	}
-	// The staging file goes first, so that an outage of storage cannot fill the disk.
+	// Delete the staging file first, so that a storage outage cannot fill the disk.
 	unlock := s.lock(r.ID)
 	err = os.RemoveAll(s.stagingPath(r.ID))
 	unlock()
@@ -269,7 +273,9 @@ func Usage(tx *store.Tx) (staged, stored int64, err error) {
 // CheckStorage returns the number of copies that should be in storage and the IDs
 // of those that are missing or have the wrong size. It contacts storage only if
 // there are any copies.
-func CheckStorage(ctx context.Context, st *store.Store, storage blob.Bucket) (total int, missing []string, err error) {
+func CheckStorage(
+	ctx context.Context, st *store.Store, storage blob.Bucket,
+) (total int, missing []string, err error) {
 	before, err := allRecords(ctx, st)
 	for _, r := range before {
 		if r.Stored && !r.deleted {

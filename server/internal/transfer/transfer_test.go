@@ -239,7 +239,9 @@ func TestSizeLimit(t *testing.T) {
 		var u api.Upload
 		expect := func(size int64) error {
 			return f.update(func(tx *store.Tx) (err error) {
-				u, err = f.Transfers.Expect(tx, transfer.Expected{Purpose: transfer.Copy, NodeID: f.node.ID, SizeBytes: size})
+				u, err = f.Transfers.Expect(tx, transfer.Expected{
+					Purpose: transfer.Copy, NodeID: f.node.ID, SizeBytes: size,
+				})
 				return err
 			})
 		}
@@ -294,7 +296,8 @@ func TestTransfersExpireUnlessRetained(t *testing.T) {
 		f.sweep()
 		f.wantFiles(0, 2)
 		f.wantContent(f.download(retained, transfer.Copy))
-		if keys := f.Count(t, `FROM vault WHERE id LIKE 'transfer/%'`); keys != 1 || f.Count(t, `FROM transfers`) != 1 {
+		if keys := f.Count(t, `FROM vault WHERE id LIKE 'transfer/%'`); keys != 1 ||
+			f.Count(t, `FROM transfers`) != 1 {
 			t.Errorf("%d keys remain, want only the key and the row of the retained copy", keys)
 		}
 	})
@@ -354,7 +357,8 @@ func TestStorageFailureIsReportedAndRetried(t *testing.T) {
 		deleted, id := f.retainCopy(), f.retainCopy()
 		f.delete(deleted)
 		servertest.WantCode(t, "sweep", f.Transfers.Sweep(t.Context()), api.Unavailable)
-		if info, err := f.find(id); err != nil || info.Stored || !strings.Contains(info.StoreError, "connection refused") {
+		if info, err := f.find(id); err != nil || info.Stored ||
+			!strings.Contains(info.StoreError, "connection refused") {
 			t.Errorf("Find() = %+v, %v; want the storage error", info, err)
 		}
 		f.wantFiles(1, 0)

@@ -23,10 +23,10 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// minFreeBytes is the disk space that uploads must leave for the database.
+// minFreeBytes is the disk space that uploads must leave for the server's database.
 const minFreeBytes = 256 << 20
 
-// Create handles [api.CreateTransfer].
+// Create implements [api.CreateTransfer].
 func (s *Service) Create(ctx context.Context, _ api.CreateTransferRequest) (api.Transfer, error) {
 	var r record
 	err := s.cfg.Store.Mutate(ctx, func(tx *store.Tx) (err error) {
@@ -46,7 +46,7 @@ func findForOperator(tx *store.Tx, id string) (record, error) {
 	return r, err
 }
 
-// Get handles [api.GetTransfer].
+// Get implements [api.GetTransfer].
 func (s *Service) Get(ctx context.Context, req api.TransferRequest) (api.Transfer, error) {
 	var r record
 	err := s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
@@ -56,7 +56,7 @@ func (s *Service) Get(ctx context.Context, req api.TransferRequest) (api.Transfe
 	return r.Transfer, err
 }
 
-// Discard handles [api.DeleteTransfer].
+// Discard implements [api.DeleteTransfer].
 func (s *Service) Discard(ctx context.Context, req api.DeleteTransferRequest) (api.Transfer, error) {
 	var r record
 	err := s.cfg.Store.Mutate(ctx, func(tx *store.Tx) (err error) {
@@ -69,7 +69,7 @@ func (s *Service) Discard(ctx context.Context, req api.DeleteTransferRequest) (a
 	return r.Transfer, err
 }
 
-// GetUpload handles [api.GetUpload].
+// GetUpload implements [api.GetUpload].
 func (s *Service) GetUpload(ctx context.Context, req api.TransferRequest) (api.Transfer, error) {
 	r, _, err := s.findUpload(ctx, req.ID, auth.CallerFrom(ctx).Node)
 	return r.Transfer, err
@@ -91,7 +91,7 @@ func (s *Service) findUpload(ctx context.Context, id, uploader string) (r record
 	return r, key, err
 }
 
-// PutContent handles [api.PutTransferContent]. Each chunk of body is stored as it
+// PutContent implements [api.PutTransferContent]. Each chunk of body is stored as it
 // arrives. Only the request that completes the upload is audited.
 func (s *Service) PutContent(
 	ctx context.Context, req api.PutTransferRequest, body io.Reader,
@@ -113,7 +113,7 @@ func (s *Service) PutContent(
 	}
 }
 
-// PutChunk handles [api.PutUploadChunk].
+// PutChunk implements [api.PutUploadChunk].
 func (s *Service) PutChunk(ctx context.Context, req api.PutTransferRequest, body io.Reader) (api.Transfer, error) {
 	node := auth.CallerFrom(ctx).Node
 	_, key, err := s.findUpload(ctx, req.ID, node)
@@ -150,7 +150,8 @@ func (s *Service) lock(id string) (unlock func()) {
 }
 
 // appendChunk encrypts and stores a chunk. The file is synced before the database
-// records its new size, so a crash leaves at most a chunk that is overwritten.
+// records its new size, so a crash leaves at most one unrecorded chunk, which the
+// retry overwrites.
 func (s *Service) appendChunk(
 	ctx context.Context, uploader string, req api.PutTransferRequest, chunk []byte,
 ) (t api.Transfer, err error) {
