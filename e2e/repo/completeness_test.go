@@ -133,6 +133,7 @@ func TestEndpointsAndKindsAreComplete(t *testing.T) {
 	handlers := boundVariables(t, "agent", "dispatch.Handle", "dispatch.HandleWithSecrets")
 	listed := listedPaths()
 	tests, transcripts := testSources(t), repofile.Read(t, "e2e/cli/testdata/*.txtar")
+	databaseSuite := repofile.Read(t, "e2e/database/*_test.go")
 	for _, d := range apiDecls(t) {
 		require := func(found bool, missing string) {
 			if !found {
@@ -144,6 +145,10 @@ func TestEndpointsAndKindsAreComplete(t *testing.T) {
 			_, err := api.LookupKind(d.kind)
 			require(err == nil, "entry in api.Kinds")
 			require(handlers[d.name], "handler in package agent")
+			if args, ok := databaseSuiteArgsForKind[d.kind]; ok {
+				require(strings.Contains(databaseSuite, args), "CLI test in e2e/database")
+				continue
+			}
 			command := cmp.Or(cliCommandForKind[d.kind], "--kind "+d.kind)
 			require(strings.Contains(transcripts, command), "transcript in e2e/cli/testdata")
 			continue
@@ -170,6 +175,25 @@ var cliCommandForKind = map[string]string{
 
 	"remove_volume": "exec beckon volume remove ",
 	"diagnostics":   "exec beckon node doctor ",
+}
+
+// databaseSuiteArgsForKind maps the command kinds that need a private container
+// engine, which transcripts lack, to the CLI arguments that lead to them.
+var databaseSuiteArgsForKind = map[string]string{
+	"db.provision":   `"db", "create"`,
+	"db.stop":        `"db", "stop"`,
+	"db.remove":      `"db", "remove"`,
+	"db.purge":       "", // sent 7 days after a removal, never by a CLI command
+	"db.backup":      `"db", "backup"`,
+	"db.restore":     `"db", "restore"`,
+	"db.verify":      `"backup", "verify"`,
+	"db.import":      `"db", "import"`,
+	"db.export":      `"db", "export"`,
+	"volume.backup":  `"volume", "backup"`,
+	"volume.restore": `"volume", "restore"`,
+	"volume.verify":  `"backup", "verify"`,
+	"backup.upload":  `"db", "backup"`,
+	"backup.prune":   `"--keep"`,
 }
 
 // listedPaths returns the paths in api.AgentEndpoints and api.OperatorEndpoints.
