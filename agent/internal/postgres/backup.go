@@ -4,7 +4,10 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"sync"
+	"time"
 
+	"github.com/beckon-fleet/beckon/agent/internal/retry"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/fault"
 )
@@ -28,16 +31,38 @@ func (m *Manager) dump(ctx context.Context, c cluster, r record, backupID string
 		Subject: api.Subject{Type: api.SubjectDatabase, DatabaseID: r.ID, Database: r.Spec.Name},
 	}
 	return m.cfg.Backups.Create(b, func(w io.Writer) error {
-		// Without a timeout, a session that holds an exclusive lock would block all of
-		// the node's database commands.
-		err := c.stream(ctx, w, nil, "pg_dump", "--format=custom", "--lock-wait-timeout=10min",
-			"--no-password", "--username="+dumpRole, "--dbname="+liveDB)
-		if err != nil {
+		if err := c.dump(ctx, w, dumpLockTimeout); err != nil {
 			return fmt.Errorf("dump the database: %w", err)
 		}
 		fault.CrashPoint("database dumped")
 		return nil
 	})
+}
+
+// dumpLockTimeout keeps an app that holds an exclusive lock from blocking all of the
+// node's database commands.
+const dumpLockTimeout = 10 * time.Minute
+
+// dump writes an archive of the live database. It fails once it has waited for one
+// lock for lockTimeout. The --lock-wait-timeout option of pg_dump covers only tables,
+// and not views or sequences.
+func (c cluster) dump(ctx context.Context, w io.Writer, lockTimeout time.Duration) error {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	blocked := fmt.Sprintf(`SELECT EXISTS (SELECT FROM pg_locks JOIN pg_stat_activity USING (pid)
+  WHERE usename = '%s' AND waitstart < now() - interval '%d ms');
+`, dumpRole, lockTimeout.Milliseconds())
+	wg.Go(func() {
+		for retry.Sleep(ctx, lockTimeout/10); ctx.Err() == nil; retry.Sleep(ctx, lockTimeout/10) {
+			if out, _ := c.query(ctx, blocked); out == "t" { // pg_dump notices if the server is gone
+				cancel(fmt.Errorf("another session has held an exclusive lock for %v; end its transaction", lockTimeout))
+			}
+		}
+	})
+	return c.stream(ctx, w, nil, "pg_dump", "--format=custom", "--no-password",
+		"--username="+dumpRole, "--dbname="+liveDB)
 }
 
 // dumpFresh is like dump for data that is about to be deleted. It replaces the

@@ -58,6 +58,8 @@ func TestContainers(t *testing.T) {
 		{"version change", (*fixture).testVersionChange},
 		{"lost data", (*fixture).testLostData},
 		{"restore", (*fixture).testRestore},
+		{"restore with app functions", (*fixture).testRestoreWithAppFunctions},
+		{"blocked dump", (*fixture).testBlockedDump},
 		{"interrupted command", (*fixture).testInterruptedCommand},
 		{"storage limit", (*fixture).testStorageLimit},
 		{"import", (*fixture).testImport},
@@ -414,6 +416,38 @@ func (f *fixture) testRestore() {
 	_, err = f.restore(f.command(), sourceOf(res.Backup), "")
 	f.must(err)
 	f.wantSQL("TABLE t", "2")
+}
+
+// Each schema here is valid, but fails to load with the defaults of pg_restore.
+func (f *fixture) testRestoreWithAppFunctions() {
+	f.sql(`CREATE TABLE t AS SELECT 1 AS n; CREATE POLICY p ON t USING (n > 0);
+		ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE MATERIALIZED VIEW v AS TABLE t;
+		ALTER ROLE app IN DATABASE app SET work_mem = '5MB'`)
+	_, err := f.restore(f.command(), f.backup(), "")
+	f.must(err)
+	f.wantSQL("SELECT n, current_setting('work_mem') FROM v", "1|5MB")
+
+	f.sql(`CREATE FUNCTION lowest() RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 0';
+		CREATE FUNCTION valid(int) RETURNS bool IMMUTABLE LANGUAGE sql AS 'SELECT $1 > lowest()';
+		ALTER TABLE t ADD CHECK (valid(n)); SELECT lo_from_bytea(77, 'blob')`)
+	src := f.backup()
+	f.sql("UPDATE t SET n = 2")
+	_, err = f.restore(f.command(), src, "")
+	f.must(err)
+	f.wantSQL("SELECT t.n, v.n, convert_from(lo_get(77), 'UTF8') FROM t, v", "1|1|blob")
+	f.wantNoLeftovers()
+}
+
+func (f *fixture) testBlockedDump() {
+	f.sql("CREATE MATERIALIZED VIEW v AS SELECT 1 AS n")
+	f.engine.Docker("exec", "-d", f.container(), "psql", f.url(), "-c", "REFRESH MATERIALIZED VIEW v; SELECT pg_sleep(600)")
+	wait.For(f.t, "the view to be locked", func() error {
+		if f.admin("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") != "1" {
+			return errors.New("no session is sleeping")
+		}
+		return nil
+	})
+	f.wantError(f.cluster().dump(f.t.Context(), io.Discard, time.Second), "exclusive lock")
 }
 
 func (f *fixture) testInterruptedCommand() {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 	"sync"
 	"time"
 
@@ -21,6 +22,8 @@ type loader struct {
 	open func(context.Context) (io.ReadCloser, int64, error)
 	// load loads the dump into the scratch database.
 	load func(cluster, context.Context, *sqldump.Dump) (api.ImportSummary, error)
+	// fallback, if set, makes a second attempt after load failed to resolve a name.
+	fallback func(cluster, context.Context, *sqldump.Dump) (api.ImportSummary, error)
 	// maxExpansion limits the uncompressed dump to a multiple of the storage limit.
 	// Zero means no limit.
 	maxExpansion int64
@@ -59,16 +62,21 @@ func (m *Manager) backupLoader(
 	} else if src.Copy != nil {
 		size = src.Copy.SizeBytes
 	}
-	return loader{load: cluster.restoreArchive, open: func(ctx context.Context) (io.ReadCloser, int64, error) {
+	// pg_restore is faster, but insists on an empty search path, with which functions
+	// that use unqualified names fail.
+	l := loader{load: cluster.restoreArchive, fallback: cluster.importDump}
+	l.open = func(ctx context.Context) (io.ReadCloser, int64, error) {
 		content, err := open(ctx, src, secrets)
 		return content, size, err
-	}}
+	}
+	return l
 }
 
 // restoreArchive loads a backup into the scratch database.
 func (c cluster) restoreArchive(ctx context.Context, dump *sqldump.Dump) (api.ImportSummary, error) {
 	_, err := c.output(ctx, dump, taskArgs("PGOPTIONS="+loadOptions, "pg_restore", "--format=custom", "--exit-on-error",
-		"--no-owner", "--no-privileges", "--no-password", "--username="+loadRole, "--dbname="+scratchDB)...)
+		"--no-owner", "--no-privileges", "--enable-row-security", "--no-password",
+		"--username="+loadRole, "--dbname="+scratchDB)...)
 	if err != nil {
 		return dump.Summary(), fmt.Errorf("restore the backup: %w", err)
 	}
@@ -149,7 +157,19 @@ func (c cluster) commit(ctx context.Context, r record, marker swapMarker) error 
 }
 
 // loadScratch creates the scratch database and fills it.
-func (c cluster) loadScratch(
+func (c cluster) loadScratch(ctx context.Context, spec api.DatabaseSpec, l loader) (api.ImportSummary, error) {
+	summary, err := c.attemptLoad(ctx, spec, l)
+	if err == nil || l.fallback == nil || !strings.Contains(err.Error(), "does not exist") {
+		return summary, err
+	}
+	if _, err := c.admin(ctx, "DROP DATABASE IF EXISTS "+scratchDB+" WITH (FORCE);\n"); err != nil {
+		return summary, fmt.Errorf("drop the scratch database: %w", err)
+	}
+	l.load = l.fallback
+	return c.attemptLoad(ctx, spec, l)
+}
+
+func (c cluster) attemptLoad(
 	ctx context.Context, spec api.DatabaseSpec, l loader,
 ) (summary api.ImportSummary, err error) {
 	var wg sync.WaitGroup

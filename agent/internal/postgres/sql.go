@@ -116,12 +116,17 @@ func (c cluster) swap(ctx context.Context, marker swapMarker) error {
 		return err
 	}
 	// The first statement signals all sessions, so that the second waits for them
-	// together.
+	// together. Settings from ALTER ROLE ... IN DATABASE belong to the database's OID,
+	// so they have to be moved.
 	_, err = c.admin(ctx, fmt.Sprintf(`
 ALTER DATABASE %[1]s ALLOW_CONNECTIONS false;
 SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname IN ('%[1]s', '%[2]s');
 SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE datname IN ('%[1]s', '%[2]s');
+SELECT oid AS live FROM pg_database WHERE datname = '%[1]s' \gset
+SELECT oid AS scratch FROM pg_database WHERE datname = '%[2]s' \gset
 BEGIN;
+DELETE FROM pg_db_role_setting WHERE setdatabase = :scratch;
+UPDATE pg_db_role_setting SET setdatabase = :scratch WHERE setdatabase = :live;
 ALTER DATABASE %[1]s RENAME TO %[3]s;
 ALTER DATABASE %[2]s RENAME TO %[1]s;
 COMMENT ON DATABASE %[1]s IS '%[4]x';

@@ -134,6 +134,7 @@ func TestScriptErrors(t *testing.T) {
 		{"SELECT $a$ ;", "truncated", 1},
 		{"SELECT 1; /* /* */", "inside a comment", 1},
 		{"COPY t FROM stdin;\n1\n", "inside COPY data", 1},
+		{"COPY t FROM stdout;\n1\n", "inside COPY data", 1}, // the server would wait for rows forever
 		{"COPY t FROM stdin; SELECT 1;\n\\.\n", "last statement on its line", 1},
 		{"SELECT 1;\n\x00\x00\x00", "null byte", 2},
 		{headerComment + "\nSELECT 1;\n", "final comment", 3},

@@ -2,6 +2,7 @@ package sqldump
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -22,8 +23,17 @@ var (
 	// cleanPattern matches what pg_dump --clean writes to remove existing objects. It
 	// replaces a view with an empty one to break a dependency cycle.
 	cleanPattern  = regexp.MustCompile(`^(drop |alter .* drop |create or replace view |select pg_catalog lo_unlink )`)
-	copyInPattern = regexp.MustCompile(`^copy .* from stdin( |$)`)
+	copyInPattern = regexp.MustCompile(`^copy .* from std(in|out)( |$)`) // synonyms to the server
 )
+
+// strictSettings are the statements of pg_dump's preamble with which a valid database
+// can fail to load. An empty search path breaks functions that use unqualified names
+// and are called by an index, constraint or materialized view. Turning off row
+// security is an error for a materialized view of a table that forces it.
+var strictSettings = []string{
+	"SELECT pg_catalog.set_config('search_path', '', false);",
+	"SET row_security = off;",
+}
 
 // Comments that pg_dump writes.
 const (
@@ -58,6 +68,8 @@ func (s *script) filter(it item) (string, error) {
 	switch {
 	case strings.HasPrefix(o, "insert "):
 		return it.text, nil
+	case s.inPreamble && slices.Contains(strictSettings, it.text):
+		return "", nil
 	case o == "create schema public":
 		return "CREATE SCHEMA IF NOT EXISTS public", nil
 	case strings.HasPrefix(o, "create database "):
