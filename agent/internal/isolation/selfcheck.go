@@ -46,15 +46,21 @@ type connection struct{ from, to role }
 // allowed lists the connections that must succeed. Each role connects to itself,
 // which shows that a blocked connection had a working client and listener.
 var allowed = []connection{
-	{host, host}, {database, database}, {linkedApp, linkedApp}, {unlinkedApp, unlinkedApp},
+	{host, host},
+	{database, database},
+	{linkedApp, linkedApp},
+	{unlinkedApp, unlinkedApp},
 	{linkedApp, database},
 }
 
 // blocked lists the connections that must fail. Those from the database to the
 // apps' own networks are routed by the host, like any traffic to the outside.
 var blocked = []connection{
-	{unlinkedApp, linkedApp}, {unlinkedApp, database},
-	{database, host}, {database, unlinkedApp}, {database, linkedApp},
+	{unlinkedApp, linkedApp},
+	{unlinkedApp, database},
+	{database, host},
+	{database, unlinkedApp},
+	{database, linkedApp},
 }
 
 // selfCheck creates probe containers and tests the connections between them.

@@ -35,8 +35,13 @@ func TestNextRun(t *testing.T) {
 		}
 	}
 	for _, p := range []api.BackupPolicy{
-		{Cron: "nightly"}, {Cron: "0 0 3 * * *"}, {Cron: "0 0 30 2 *"}, {Cron: "TZ=UTC"}, {Cron: "@every -1h"},
-		{Cron: "@daily", TimeZone: "Local"}, {Cron: "@daily", TimeZone: "Mars/Olympus"},
+		{Cron: "nightly"},
+		{Cron: "0 0 3 * * *"},
+		{Cron: "0 0 30 2 *"},
+		{Cron: "TZ=UTC"},
+		{Cron: "@every -1h"},
+		{Cron: "@daily", TimeZone: "Local"},
+		{Cron: "@daily", TimeZone: "Mars/Olympus"},
 	} {
 		if _, err := NextRun(p, at(t, "2026-06-01 12:00")); !errors.Is(err, api.Invalid) {
 			t.Errorf("NextRun(%+v) error = %v, want invalid", p, err)
@@ -130,7 +135,8 @@ func TestExpired(t *testing.T) {
 		{
 			"only the schedule's own backups count and expire",
 			[]string{"manual", "weekly", "other-database", "", "", "weekly", "final", "recovered", "other-database"},
-			api.BackupPolicy{Keep: 1}, "", "4",
+			api.BackupPolicy{Keep: 1},
+			"", "4",
 		},
 		{"failures do not count", []string{"pending", "failed", "failed", ""}, api.BackupPolicy{Keep: 1}, "", ""},
 		{"lost files do not count", []string{"gone", "", "gone"}, api.BackupPolicy{Keep: 1}, "", "2"},

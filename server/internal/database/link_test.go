@@ -64,7 +64,8 @@ func TestAllowedAppsCannotBeBypassed(t *testing.T) {
 		f.allow(deployer, "shop", "blog").wantError(t, api.InsufficientScope, "admin")
 		try(f.Databases.RotatePassword(deployer, api.RotatePasswordRequest{DatabaseActionRequest: orders, Password: "known-to-me"})).
 			wantError(t, api.InsufficientScope, "admin")
-		try(f.Commands.Send(f.ctx, api.SendCommandRequest{Node: f.ID, Kind: "deploy", Payload: json.RawMessage(`{
+		try(f.Commands.Send(f.ctx, api.SendCommandRequest{
+			Node: f.ID, Kind: "deploy", Payload: json.RawMessage(`{
 			"deployment_id": "dep_1", "app_id": "app_1", "app": "shop", "revision": 1,
 			"spec": {"services": {"shop": {"image": "shop", "databases": ["orders"]}}}}`),
 		})).wantError(t, api.Invalid, "cannot link to databases")

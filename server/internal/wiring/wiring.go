@@ -141,7 +141,9 @@ func New(cfg Config) (*Services, error) {
 		Store: st, Hub: hub, Authority: authority, Nodes: s.Nodes, Tracer: cfg.Tracer,
 		Secrets: appHooks, Authorizer: appHooks,
 		Observers: []command.Observer{
-			appHooks, command.DiagnosticsObserver{}, command.NopObserver{api.SyncRoutes},
+			appHooks,
+			command.DiagnosticsObserver{},
+			command.NopObserver{api.SyncRoutes},
 			s.Operations.Observe(database.NewObserver(databases)), s.Operations.Observe(catalog.NewObserver(backups)),
 		},
 	})
