@@ -189,6 +189,21 @@ func WithCommandID(ctx context.Context, id string) context.Context {
 	return context.WithValue(ctx, commandIDKey{}, id)
 }
 
+// attemptKey is the context key for the attempt number of the running command.
+type attemptKey struct{}
+
+// IsRerun reports whether an earlier attempt at the command whose handler received
+// ctx was interrupted, and so may have taken effect.
+func IsRerun(ctx context.Context) bool {
+	attempt, _ := ctx.Value(attemptKey{}).(int)
+	return attempt > 1
+}
+
+// WithAttempt returns the context of an attempt at a command, counting from 1.
+func WithAttempt(ctx context.Context, attempt int) context.Context {
+	return context.WithValue(ctx, attemptKey{}, attempt)
+}
+
 // UnhandledKinds returns the names of the command kinds that have no handler.
 func (d *Dispatcher) UnhandledKinds() (names []string) {
 	for _, k := range api.Kinds {

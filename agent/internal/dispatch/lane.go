@@ -239,7 +239,7 @@ func (d *Dispatcher) run(ctx context.Context, j *job) error {
 	}
 	fault.CrashPoint("started")
 	r := api.Result{StartedAt: d.timestamp(), Attempt: attempt}
-	return d.recordOutcome(ctx, j, d.runHandler(ctx, j), r)
+	return d.recordOutcome(ctx, j, d.runHandler(WithAttempt(ctx, attempt), j), r)
 }
 
 // ensureAck reports whether the job may run. It repeats the ack if the previous

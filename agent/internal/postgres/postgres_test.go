@@ -19,6 +19,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/beckon-fleet/beckon/agent/internal/dispatch"
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
@@ -226,6 +227,20 @@ func TestFetchErrorsOmitTheURL(t *testing.T) {
 		}
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("fetch(%s) = %v, want %q without the query", address, err, want)
+		}
+	}
+}
+
+func TestRerunThatCannotCheckTheSwapIsUnknown(t *testing.T) {
+	m, err := New(Config{Dir: t.TempDir()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for attempt, want := range map[int]bool{1: false, 2: true} {
+		ctx := dispatch.WithAttempt(t.Context(), attempt)
+		_, err := m.Import(ctx, api.DBImportPayload{DatabaseID: "db_1"}, api.CommandSecrets{})
+		if err == nil || errors.Is(err, dispatch.ErrOutcomeUnknown) != want {
+			t.Errorf("attempt %d: error = %v, want an unknown outcome: %t", attempt, err, want)
 		}
 	}
 }

@@ -88,11 +88,13 @@ func (c cluster) restoreArchive(ctx context.Context, dump *sqldump.Dump) (api.Im
 func (m *Manager) replaceContents(
 	ctx context.Context, id string, l loader, safetyBackupID string, mode api.ImportMode,
 ) (res api.DBImportResult, err error) {
+	mayHaveSwapped := dispatch.IsRerun(ctx)
 	err = m.withCluster(ctx, id, func(c cluster, r record) error {
 		last, err := c.lastSwap(ctx)
 		if err != nil {
 			return err
 		}
+		mayHaveSwapped = false
 		if last.CommandID != "" && last.CommandID == dispatch.CommandID(ctx) {
 			res.ImportSummary = last.Summary // an earlier attempt succeeded
 			return nil
@@ -119,6 +121,10 @@ func (m *Manager) replaceContents(
 		fault.CrashPoint("database swapped")
 		return nil
 	})
+	if mayHaveSwapped { // for example, the engine is still down after a reboot
+		err = fmt.Errorf("check whether the interrupted attempt replaced the data: %v: %w",
+			err, dispatch.ErrOutcomeUnknown)
+	}
 	if safetyBackupID != "" {
 		res.Backup = m.cfg.Backups.Get(safetyBackupID)
 	}

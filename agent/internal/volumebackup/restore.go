@@ -52,6 +52,10 @@ func (r *restore) run(ctx context.Context) (err error) {
 	r.files, err = v.files(ctx)
 	exists := err == nil
 	if !exists && !errors.Is(err, workload.ErrNotFound) {
+		if dispatch.IsRerun(ctx) { // for example, the engine is still down after a reboot
+			return fmt.Errorf("check whether the interrupted attempt replaced the data: %v: %w",
+				err, dispatch.ErrOutcomeUnknown)
+		}
 		return err
 	}
 	r.record = record{CommandID: dispatch.CommandID(ctx), Created: !exists}
