@@ -21,11 +21,12 @@ import (
 // It returns [api.NameTaken], or [api.NoEligibleNode] with each node's missing
 // requirement.
 func (s *Service) Create(tx *store.Tx, req api.CreateDatabaseRequest) (op api.Operation, err error) {
-	if other, err := findCurrent(tx, req.Name); err != nil {
+	if other, err := findByName(tx, req.Name); err != nil {
 		return op, err
 	} else if other.State == api.DatabaseLost {
 		return op, api.Errorf(api.NameTaken, "database %s was lost with node %s; "+
-			"run `beckon db remove %[1]s` to free its name, which keeps its backups for 7 days", other.Name, other.Node)
+			"run `beckon db remove %[1]s` to free its name, which keeps its backups for 7 days",
+			other.Name, other.Node)
 	} else if other.ID != "" {
 		return op, api.Errorf(api.NameTaken, "a database named %q already exists", req.Name)
 	}
@@ -53,8 +54,9 @@ func (s *Service) Create(tx *store.Tx, req api.CreateDatabaseRequest) (op api.Op
 	return operation.Create(tx, op, r.CommandID)
 }
 
-// findCurrent returns the database that has a name now, or the zero value.
-func findCurrent(tx *store.Tx, name string) (dbrecord.Record, error) {
+// findByName returns the database with the given name, ignoring removed ones, or
+// the zero value.
+func findByName(tx *store.Tx, name string) (dbrecord.Record, error) {
 	found, err := dbrecord.Select(tx, `WHERE d.name = $1 AND d.removed_at = 0`, name)
 	if len(found) == 0 {
 		return dbrecord.Record{}, err
@@ -67,7 +69,9 @@ func (c Config) image(version int) string {
 }
 
 // chooseNode returns the eligible node that has the fewest databases.
-func (s *Service) chooseNode(tx *store.Tx, req api.CreateDatabaseRequest, memBytes int64) (*scheduler.Node, error) {
+func (s *Service) chooseNode(
+	tx *store.Tx, req api.CreateDatabaseRequest, memBytes int64,
+) (*scheduler.Node, error) {
 	var ids []string
 	if req.Node != "" {
 		n, err := node.Find(tx, req.Node)

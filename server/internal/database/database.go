@@ -72,7 +72,9 @@ func (s *Service) Get(ctx context.Context, req api.DatabaseRequest) (res api.Dat
 }
 
 // List implements [api.ListDatabases].
-func (s *Service) List(ctx context.Context, req api.ListDatabasesRequest) (page api.Page[api.Database], err error) {
+func (s *Service) List(
+	ctx context.Context, req api.ListDatabasesRequest,
+) (page api.Page[api.Database], err error) {
 	// Removed databases can share a name, so the page key includes the ID.
 	const key = `d.name || ' ' || d.id`
 	err = s.cfg.Store.View(ctx, func(tx *store.Tx) error {
@@ -95,7 +97,9 @@ func (s *Service) List(ctx context.Context, req api.ListDatabasesRequest) (page 
 			items[i], err = s.describe(tx, records[i])
 		}
 		if err == nil {
-			page, err = store.Paginate(items, req.PageLimit(), func(d api.Database) string { return d.Name + " " + d.ID })
+			page, err = store.Paginate(items, req.PageLimit(), func(d api.Database) string {
+				return d.Name + " " + d.ID
+			})
 		}
 		return err
 	})
@@ -125,7 +129,7 @@ func (s *Service) describe(tx *store.Tx, r dbrecord.Record) (d api.Database, err
 }
 
 // reportTimeout is how long a connected node may omit a database from its reports
-// before that is pointed out.
+// before the database gets a warning.
 const reportTimeout = 10 * api.DatabaseReportInterval
 
 func warnings(r dbrecord.Record, d api.Database, links []link, now time.Time) (list []string) {
@@ -140,7 +144,8 @@ func warnings(r dbrecord.Record, d api.Database, links []link, now time.Time) (l
 	}
 	idle := r.State == api.DatabaseRunning || r.State == api.DatabaseStopped
 	add(idle && r.AwaitingRestore,
-		"the backup was not restored, so apps cannot link to the database; run `beckon db restore %s BACKUP`", r.Name)
+		"the backup was not restored, so apps cannot link to the database; run `beckon db restore %s BACKUP`",
+		r.Name)
 	add(idle && d.NodeOnline && now.Sub(time.UnixMilli(r.ReportedAt)) > reportTimeout,
 		"node %s has stopped reporting the database, so its state may be out of date", r.Node)
 	add(r.PasswordStale && r.CommandID == "",
@@ -148,10 +153,11 @@ func warnings(r dbrecord.Record, d api.Database, links []link, now time.Time) (l
 	add(r.DuplicateNode != "", "node %s has another database with this name, which was created after the "+
 		"server's backup; remove this one to recover that one", r.DuplicateNode)
 	for _, l := range links {
-		if obstacle := l.obstacle(r); obstacle != "" {
-			list = append(list, obstacle)
+		if blocker := l.rotationBlocker(r); blocker != "" {
+			list = append(list, blocker)
 		} else {
-			add(!r.Redeploying && l.hasOldPassword(r), "app %s has an old password; run `beckon deploy %[1]s`", l.app)
+			add(!r.Redeploying && l.hasOldPassword(r),
+				"app %s has an old password; run `beckon deploy %[1]s`", l.app)
 		}
 	}
 	return list

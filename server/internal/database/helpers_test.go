@@ -122,7 +122,9 @@ func (f *fixture) start() outcome[api.OperationResponse] {
 func (f *fixture) stop() outcome[api.OperationResponse] { return try(f.Databases.Stop(f.ctx, orders)) }
 
 func (f *fixture) remove(skipBackup bool) outcome[api.OperationResponse] {
-	return try(f.Databases.Delete(f.ctx, api.DeleteDatabaseRequest{DatabaseActionRequest: orders, SkipBackup: skipBackup}))
+	return try(f.Databases.Delete(f.ctx, api.DeleteDatabaseRequest{
+		DatabaseActionRequest: orders, SkipBackup: skipBackup,
+	}))
 }
 
 func (f *fixture) rotate() outcome[api.OperationResponse] {

@@ -20,10 +20,10 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// change runs a request as an operation. fn may modify the record and the
+// startOperation runs a request as an operation. fn may modify the record and the
 // operation, and may queue one command. If it queues none, the operation succeeds
-// at once.
-func (s *Service) change(
+// immediately.
+func (s *Service) startOperation(
 	ctx context.Context, req api.DatabaseActionRequest, kind api.OperationKind,
 	fn func(*store.Tx, *dbrecord.Record, *api.Operation) error,
 ) (api.OperationResponse, error) {
@@ -82,17 +82,18 @@ func (s *Service) provision(tx *store.Tx, r *dbrecord.Record, spec api.DatabaseS
 // Start implements [api.StartDatabase]. For a running database, it applies the
 // settings and password again.
 func (s *Service) Start(ctx context.Context, req api.DatabaseActionRequest) (api.OperationResponse, error) {
-	return s.change(ctx, req, api.OperationStart, func(tx *store.Tx, r *dbrecord.Record, _ *api.Operation) error {
+	start := func(tx *store.Tx, r *dbrecord.Record, _ *api.Operation) error {
 		if err := requireIdle(r, api.DatabaseStopped, api.DatabaseFailed, api.DatabaseRunning); err != nil {
 			return err
 		}
 		return s.provision(tx, r, r.DatabaseSpec)
-	})
+	}
+	return s.startOperation(ctx, req, api.OperationStart, start)
 }
 
 // Stop implements [api.StopDatabase].
 func (s *Service) Stop(ctx context.Context, req api.DatabaseActionRequest) (api.OperationResponse, error) {
-	return s.change(ctx, req, api.OperationStop, func(tx *store.Tx, r *dbrecord.Record, op *api.Operation) error {
+	stop := func(tx *store.Tx, r *dbrecord.Record, op *api.Operation) error {
 		if err := requireIdle(r, api.DatabaseRunning, api.DatabaseStopped); err != nil {
 			return err
 		}
@@ -105,7 +106,8 @@ func (s *Service) Stop(ctx context.Context, req api.DatabaseActionRequest) (api.
 				api.Abbreviate(appNames(links))}
 		}
 		return enqueue(tx, s, r, api.DBStop, api.DBPayload{DatabaseID: r.ID})
-	})
+	}
+	return s.startOperation(ctx, req, api.OperationStop, stop)
 }
 
 // Update implements [api.UpdateDatabase]. The allowed apps change at once. The
@@ -135,7 +137,7 @@ func (s *Service) Update(ctx context.Context, req api.UpdateDatabaseRequest) (ap
 		r.DatabaseSpec = spec
 		return nil
 	}
-	return s.change(ctx, req.DatabaseActionRequest, api.OperationUpdate, update)
+	return s.startOperation(ctx, req.DatabaseActionRequest, api.OperationUpdate, update)
 }
 
 // setAllowedApps refuses to remove an app that is linked, because that app would
@@ -170,7 +172,9 @@ func noteAllowedApps(tx *store.Tx, r dbrecord.Record) {
 
 // RotatePassword implements [api.RotateDatabasePassword]. [Service.Reconcile] ends
 // the operation once the linked apps are redeployed.
-func (s *Service) RotatePassword(ctx context.Context, req api.RotatePasswordRequest) (api.OperationResponse, error) {
+func (s *Service) RotatePassword(
+	ctx context.Context, req api.RotatePasswordRequest,
+) (api.OperationResponse, error) {
 	rotate := func(tx *store.Tx, r *dbrecord.Record, op *api.Operation) error {
 		if req.Password != "" && !auth.HasScope(ctx, api.ScopeAdmin) {
 			return api.Errorf(api.InsufficientScope,
@@ -185,11 +189,11 @@ func (s *Service) RotatePassword(ctx context.Context, req api.RotatePasswordRequ
 		op.WaitingOn = "linked apps to be redeployed"
 		return s.provision(tx, r, r.DatabaseSpec)
 	}
-	return s.change(ctx, req.DatabaseActionRequest, api.OperationRotatePassword, rotate)
+	return s.startOperation(ctx, req.DatabaseActionRequest, api.OperationRotatePassword, rotate)
 }
 
 // changePassword stores a password that neither the database nor its linked apps
-// have yet. There is no way back: the server retries until the node applies it.
+// have yet. It is never rolled back: the server retries until the node applies it.
 func (s *Service) changePassword(tx *store.Tx, r *dbrecord.Record, password string) error {
 	r.PasswordStale, r.Redeploying, r.PasswordSince = true, true, tx.NewID("dep")
 	return dbrecord.SetPassword(tx, s.cfg.Vault, r.ID, password)
@@ -221,7 +225,7 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteDatabaseRequest) (ap
 		}
 		return enqueue(tx, s, r, api.DBRemove, api.DBRemovePayload{DatabaseID: r.ID, FinalBackupID: op.BackupID})
 	}
-	return s.change(ctx, req.DatabaseActionRequest, api.OperationRemove, remove)
+	return s.startOperation(ctx, req.DatabaseActionRequest, api.OperationRemove, remove)
 }
 
 // beginFinalBackup returns the ID of a new final backup, or "" if the database

@@ -16,7 +16,9 @@ func TestCreate(t *testing.T) {
 		f.OfferDatabases(t)
 		second := f.JoinDatabaseNode(t, "db-2")
 		const password = "p@ss:w/rd #?%"
-		op := try(f.QueueDatabase(t, api.CreateDatabaseRequest{Name: "users", Version: 15, Password: password})).must(t)
+		op := try(f.QueueDatabase(t, api.CreateDatabaseRequest{
+			Name: "users", Version: 15, Password: password,
+		})).must(t)
 		equal(t, "node with the fewest databases", op.Subject.Node, "db-2")
 		equal(t, "operation state", op.State, api.OperationPending)
 		d := f.Database(t, "users")
@@ -101,7 +103,9 @@ func TestLateResultResolvesUnknownOperation(t *testing.T) {
 func TestUpdateLimits(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		update := func(size int64) outcome[api.OperationResponse] {
-			return try(f.Databases.Update(f.ctx, api.UpdateDatabaseRequest{DatabaseActionRequest: orders, StorageBytes: &size}))
+			return try(f.Databases.Update(f.ctx, api.UpdateDatabaseRequest{
+				DatabaseActionRequest: orders, StorageBytes: &size,
+			}))
 		}
 		f.finish(update(1<<30), failed)
 		equal(t, "limit after a failure", f.get().StorageBytes, api.DefaultDatabaseStorageBytes)
@@ -139,7 +143,8 @@ func TestRemoveAndPurge(t *testing.T) {
 
 		f.elapse(time.Second)
 		f.removeWithBackup()
-		try(f.Enroll.DeleteNode(f.ctx, api.DeleteNodeRequest{Node: "db-1"})).wantError(t, api.NodeInUse, "not been copied")
+		try(f.Enroll.DeleteNode(f.ctx, api.DeleteNodeRequest{Node: "db-1"})).
+			wantError(t, api.NodeInUse, "not been copied")
 		equal(t, "purge time", *f.get().PurgeAt, f.Clock.Now().Add(7*24*time.Hour))
 		equal(t, "stored passwords", f.Count(t, `FROM vault WHERE id LIKE 'database/%'`), 0)
 		f.report(f.status(api.DatabaseRunning))
@@ -198,7 +203,8 @@ func TestNodeWithDatabase(t *testing.T) {
 		equal(t, "events", f.EventKinds(t, f.id), []string{"database_lost"})
 
 		replacement := f.JoinDatabaseNode(t, "db-2")
-		try(f.QueueDatabase(t, api.CreateDatabaseRequest{Name: "orders"})).wantError(t, api.NameTaken, "db remove orders")
+		try(f.QueueDatabase(t, api.CreateDatabaseRequest{Name: "orders"})).
+			wantError(t, api.NameTaken, "db remove orders")
 		op := f.remove(false).must(t)
 		equal(t, "operation state", op.State, api.OperationSucceeded)
 		contains(t, "warnings", op.Warnings, "no final backup")
@@ -260,7 +266,9 @@ func TestNameConflictEndsWithItsNode(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		other := f.JoinDatabaseNode(t, "db-2")
 		f.restoreServer()
-		status := api.DatabaseStatus{DatabaseID: "db_other", State: api.DatabaseRunning, Spec: new(f.get().DatabaseSpec)}
+		status := api.DatabaseStatus{
+			DatabaseID: "db_other", State: api.DatabaseRunning, Spec: new(f.get().DatabaseSpec),
+		}
 		f.check(other.ReportDatabases(t, api.DatabaseReport{Databases: []api.DatabaseStatus{status}}))
 		contains(t, "warnings", f.get().Warnings, "remove this one")
 		try(f.Enroll.Revoke(f.ctx, api.RevokeNodeRequest{Node: other.ID})).must(t)
@@ -271,7 +279,9 @@ func TestNameConflictEndsWithItsNode(t *testing.T) {
 func TestProvisionUsesRegistryLoginOfConfiguredImage(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		for _, host := range []string{"docker.io", "other.test"} {
-			try(f.Images.PutLogin(f.ctx, api.PutRegistryLoginRequest{Host: host, Username: "ci", Password: "secret"})).must(t)
+			try(f.Images.PutLogin(f.ctx, api.PutRegistryLoginRequest{
+				Host: host, Username: "ci", Password: "secret",
+			})).must(t)
 		}
 		start := func() []api.RegistryCredential {
 			id := f.start().must(t).CommandID

@@ -10,7 +10,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// A link is a deployment or an orphan that uses a database.
+// A link is a deployment that uses a database. It can also be an orphan: an app
+// that a restored server found on the node but has no record of.
 type link struct {
 	app, deploymentID, revisionID string // revisionID is empty for an orphan
 }
@@ -48,9 +49,9 @@ func appNames(links []link) (names []string) {
 // hasOldPassword reports whether the deployment predates the current password.
 func (l link) hasOldPassword(r dbrecord.Record) bool { return l.deploymentID < r.PasswordSince }
 
-// obstacle explains why the app cannot be given a new password, or returns "".
-// Obstacles arise only from a server restore.
-func (l link) obstacle(r dbrecord.Record) string {
+// rotationBlocker returns why the app cannot be given a new password, or "". This
+// happens only after a server restore.
+func (l link) rotationBlocker(r dbrecord.Record) string {
 	switch {
 	case l.revisionID == "":
 		return fmt.Sprintf("app %s is an orphan and cannot get a new password; see `beckon orphan list`", l.app)
@@ -73,5 +74,6 @@ func (l link) redeployFailure(tx *store.Tx, r dbrecord.Record) (string, error) {
 	if len(failed) == 0 {
 		return "", err
 	}
-	return fmt.Sprintf("app %s could not be redeployed (%s); run `beckon deploy %[1]s`", l.app, failed[0].Message), nil
+	return fmt.Sprintf("app %s could not be redeployed (%s); run `beckon deploy %[1]s`",
+		l.app, failed[0].Message), nil
 }

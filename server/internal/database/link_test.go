@@ -41,10 +41,12 @@ func TestInvalidLinks(t *testing.T) {
 			return def
 		}
 		f.deploy("shop", linkedApp("missing")).wantError(t, api.NotFound, "beckon db create missing --allow shop")
-		f.deploy("blog", linkedApp("orders")).wantError(t, api.InvalidState, "db update orders --allow shop --allow blog")
+		f.deploy("blog", linkedApp("orders")).wantError(t, api.InvalidState,
+			"db update orders --allow shop --allow blog")
 		f.deploy("shop", linkedApp("orders", "users")).wantError(t, api.Invalid, "must be on one node")
 		f.deploy("shop", placed(api.Placement{Node: "db-2"})).wantError(t, api.Invalid, "must run on its node, db-1")
-		f.deploy("shop", placed(api.Placement{Labels: api.Labels{"a": "b"}})).wantError(t, api.NoNodeMatches, "database orders")
+		f.deploy("shop", placed(api.Placement{Labels: api.Labels{"a": "b"}})).
+			wantError(t, api.NoNodeMatches, "database orders")
 		f.deploy("shop", api.AppDefinition{
 			Compose: "services: {shop: {image: shop, network_mode: host, x-beckon: {databases: [orders]}}}",
 		}).wantError(t, api.Invalid, "x-beckon.databases: cannot be combined with network_mode")
@@ -62,7 +64,9 @@ func TestAllowedAppsCannotBeBypassed(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		deployer := servertest.Operator(t, api.ScopeDeploy)
 		f.allow(deployer, "shop", "blog").wantError(t, api.InsufficientScope, "admin")
-		try(f.Databases.RotatePassword(deployer, api.RotatePasswordRequest{DatabaseActionRequest: orders, Password: "known-to-me"})).
+		try(f.Databases.RotatePassword(deployer, api.RotatePasswordRequest{
+			DatabaseActionRequest: orders, Password: "known-to-me",
+		})).
 			wantError(t, api.InsufficientScope, "admin")
 		try(f.Commands.Send(f.ctx, api.SendCommandRequest{
 			Node: f.ID, Kind: "deploy", Payload: json.RawMessage(`{
@@ -105,7 +109,8 @@ func TestDeployFollowsRecreatedDatabase(t *testing.T) {
 
 		res := f.deploy("shop", api.AppDefinition{}).must(t)
 		contains(t, "warnings", res.Warnings, "moves from node db-1 to db-2")
-		equal(t, "linked database", f.runDeploy(res.Items[0].CommandID, api.InstanceRunning)[0].DatabaseID, recreated.ID)
+		equal(t, "linked database",
+			f.runDeploy(res.Items[0].CommandID, api.InstanceRunning)[0].DatabaseID, recreated.ID)
 	})
 }
 
@@ -147,7 +152,8 @@ func TestRotationReachesStoppedApp(t *testing.T) {
 		op := f.rotate().must(t)
 		f.provision(op.CommandID)
 		f.reconcile("stop") // the redeploy waits for other commands
-		f.Run(t, stop.ID, servertest.Succeeded(t, api.DeploymentReport{DeploymentID: d.ID, State: api.DeploymentStopped}))
+		f.Run(t, stop.ID,
+			servertest.Succeeded(t, api.DeploymentReport{DeploymentID: d.ID, State: api.DeploymentStopped}))
 		f.runDeploy(f.reconcile("deploy")[0].ID, api.InstanceStopped)
 		f.reconcile()
 		equal(t, "operation state", f.Operation(t, op.ID).State, api.OperationSucceeded)
@@ -179,7 +185,8 @@ func TestFailedRotationIsRetried(t *testing.T) {
 		f.reconcile()
 		f.elapse(5 * time.Minute)
 		f.provision(f.reconcile("db.provision")[0].ID)
-		equal(t, "password of the app", f.runDeploy(f.reconcile("deploy")[0].ID, api.InstanceRunning)[0].Password, f.password)
+		equal(t, "password of the app",
+			f.runDeploy(f.reconcile("deploy")[0].ID, api.InstanceRunning)[0].Password, f.password)
 	})
 }
 

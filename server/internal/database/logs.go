@@ -54,7 +54,8 @@ func appendLog(tx *store.Tx, log api.DatabaseLog) error {
 		stored[key{l.At.UnixNano(), l.Line}]++
 	}
 	var seq int64
-	err = tx.QueryRow(`SELECT COALESCE(MAX(seq), 0) FROM database_logs WHERE database_id = $1`, log.DatabaseID).Scan(&seq)
+	err = tx.QueryRow(`SELECT COALESCE(MAX(seq), 0) FROM database_logs WHERE database_id = $1`,
+		log.DatabaseID).Scan(&seq)
 	if err != nil {
 		return fmt.Errorf("read database log: %w", err)
 	}
@@ -99,7 +100,9 @@ func (s *Service) Logs(ctx context.Context, req api.DatabaseLogsRequest) (res ap
 		lines, err := queryLog(tx, `WHERE database_id = $1 AND seq > $2 ORDER BY seq `+order+` LIMIT $3`,
 			r.ID, req.After, limit)
 		if err == nil {
-			page, err = store.Paginate(lines, limit, func(l logLine) string { return strconv.FormatInt(l.seq, 10) })
+			page, err = store.Paginate(lines, limit, func(l logLine) string {
+				return strconv.FormatInt(l.seq, 10)
+			})
 		}
 		return err
 	})

@@ -30,7 +30,8 @@ type payload struct {
 	api.DatabaseSpec
 }
 
-func load(tx *store.Tx, c command.Command) (r dbrecord.Record, p payload, err error) {
+// loadCommandTarget decodes the payload of c and returns the database that it names.
+func loadCommandTarget(tx *store.Tx, c command.Command) (r dbrecord.Record, p payload, err error) {
 	if err := api.Unmarshal([]byte(c.Payload), &p); err != nil {
 		return r, p, fmt.Errorf("decode command payload: %w", err)
 	}
@@ -43,7 +44,7 @@ func (o *Observer) CommandSecrets(tx *store.Tx, c command.Command) (*api.Command
 	if c.Kind != api.DBProvision.Name() {
 		return nil, nil
 	}
-	r, _, err := load(tx, c)
+	r, _, err := loadCommandTarget(tx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +68,7 @@ func (o *Observer) CommandChanged(tx *store.Tx, c command.Command, to api.State,
 	if !to.Terminal() {
 		return nil
 	}
-	r, p, err := load(tx, c)
+	r, p, err := loadCommandTarget(tx, c)
 	if errors.Is(err, api.NotFound) {
 		return nil // purged
 	} else if err != nil {
@@ -122,7 +123,8 @@ func changeFailed(tx *store.Tx, r *dbrecord.Record, c command.Command, failure s
 	if !r.PasswordStale || !r.Running || c.Kind != api.DBProvision.Name() {
 		return nil
 	}
-	return addWarnings(tx, c.ID, "the server keeps trying to apply the new password, and then redeploys linked apps")
+	return addWarnings(tx, c.ID,
+		"the server keeps trying to apply the new password, and then redeploys linked apps")
 }
 
 func removeEnded(

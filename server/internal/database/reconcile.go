@@ -61,14 +61,15 @@ func (s *Service) Reconcile(ctx context.Context) error {
 		return err
 	})
 	for _, r := range due {
-		if stepErr := s.cfg.Store.Update(ctx, func(tx *store.Tx) error { return s.step(tx, r.ID) }); stepErr != nil {
+		stepErr := s.cfg.Store.Update(ctx, func(tx *store.Tx) error { return s.reconcileDatabase(tx, r.ID) })
+		if stepErr != nil {
 			err = errors.Join(err, fmt.Errorf("database %s: %w", r.Name, stepErr))
 		}
 	}
 	return err
 }
 
-func (s *Service) step(tx *store.Tx, id string) error {
+func (s *Service) reconcileDatabase(tx *store.Tx, id string) error {
 	r, err := dbrecord.Find(tx, id)
 	if errors.Is(err, api.NotFound) {
 		return nil
@@ -85,7 +86,8 @@ func (s *Service) step(tx *store.Tx, id string) error {
 		r.PasswordStale = false
 		return s.finishRotation(tx, r, []string{"the database is " + string(r.State)})
 	case r.Redeploying && !r.PasswordStale && (!paused || r.CommandEndedAt >= pausedAt.UnixMilli()):
-		// During a pause, only a password that an operator has applied since counts.
+		// While the fleet is paused, redeploy only if an operator has applied the
+		// password since the pause began.
 		return s.redeployApps(tx, r)
 	case paused || tx.Now.UnixMilli() < r.RetryAt:
 		return nil
@@ -104,7 +106,7 @@ func (s *Service) repairPassword(tx *store.Tx, r dbrecord.Record) error {
 		return err
 	}
 	links, err := loadLinks(tx, r)
-	if err != nil || slices.ContainsFunc(links, func(l link) bool { return l.obstacle(r) != "" }) {
+	if err != nil || slices.ContainsFunc(links, func(l link) bool { return l.rotationBlocker(r) != "" }) {
 		return err
 	}
 	return s.queueAutomatic(tx, &r, func() error { return s.provision(tx, &r, r.DatabaseSpec) })
@@ -152,7 +154,9 @@ func (s *Service) redeployApps(tx *store.Tx, r dbrecord.Record) error {
 		if err != nil {
 			return err
 		}
-		if waiting = waiting || failure == ""; failure != "" {
+		if failure == "" {
+			waiting = true
+		} else {
 			failures = append(failures, failure)
 		}
 	}
@@ -162,9 +166,10 @@ func (s *Service) redeployApps(tx *store.Tx, r dbrecord.Record) error {
 	return s.finishRotation(tx, r, failures)
 }
 
-// redeployApp returns why the app cannot get the password, or "" if it may yet.
+// redeployApp returns why the app cannot get the password, or "" if its redeploy
+// is pending or in progress.
 func (s *Service) redeployApp(tx *store.Tx, r dbrecord.Record, l link) (failure string, err error) {
-	if failure = l.obstacle(r); failure != "" {
+	if failure = l.rotationBlocker(r); failure != "" {
 		return failure, nil
 	}
 	if failure, err = l.redeployFailure(tx, r); err != nil || failure != "" {
@@ -197,8 +202,8 @@ func (s *Service) finishRotation(tx *store.Tx, r dbrecord.Record, failures []str
 	return dbrecord.Save(tx, r)
 }
 
-// beginPurge deletes the backups of a removed database. The record goes last, once
-// the node has deleted its files or is gone.
+// beginPurge deletes the backups of a removed database. The record is deleted last,
+// once the node has deleted its files or is gone.
 func (s *Service) beginPurge(tx *store.Tx, r dbrecord.Record) error {
 	if purged, err := backuprecord.PurgeDatabase(tx, r.ID); err != nil || !purged {
 		return err

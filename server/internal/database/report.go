@@ -21,7 +21,7 @@ func (s *Service) Report(ctx context.Context, req api.DatabaseReport) (api.Empty
 	nodeID := auth.CallerFrom(ctx).Node
 	return api.EmptyResult{}, s.cfg.Store.Update(ctx, func(tx *store.Tx) error {
 		for _, status := range req.Databases {
-			r, err := findOwn(tx, nodeID, status.DatabaseID)
+			r, err := findOnNode(tx, nodeID, status.DatabaseID)
 			switch {
 			case errors.Is(err, api.NotFound):
 				err = s.adopt(tx, nodeID, status)
@@ -33,7 +33,7 @@ func (s *Service) Report(ctx context.Context, req api.DatabaseReport) (api.Empty
 			}
 		}
 		for _, log := range req.Logs {
-			_, err := findOwn(tx, nodeID, log.DatabaseID)
+			_, err := findOnNode(tx, nodeID, log.DatabaseID)
 			if err == nil {
 				err = appendLog(tx, log)
 			}
@@ -45,8 +45,8 @@ func (s *Service) Report(ctx context.Context, req api.DatabaseReport) (api.Empty
 	})
 }
 
-// findOwn returns [api.NotOwner] for a database of another node.
-func findOwn(tx *store.Tx, nodeID, id string) (dbrecord.Record, error) {
+// findOnNode returns a database, or [api.NotOwner] if it is on another node.
+func findOnNode(tx *store.Tx, nodeID, id string) (dbrecord.Record, error) {
 	r, err := dbrecord.Find(tx, id)
 	if err == nil && r.NodeID != nodeID {
 		err = api.Errorf(api.NotOwner, "database %s belongs to another node", id)
@@ -110,8 +110,8 @@ func transitionEvent(before, after dbrecord.Record) (kind string) {
 	return ""
 }
 
-// resolveDivergence handles a database that was last provisioned by another
-// command than the recorded one, so that its password is uncertain.
+// resolveDivergence handles a database whose last db.provision command is not
+// the recorded one, which means that its password is unknown.
 func (s *Service) resolveDivergence(tx *store.Tx, r *dbrecord.Record, status api.DatabaseStatus) error {
 	s.cfg.wake(tx)
 	r.ProvisionedBy, r.PasswordStale = status.ProvisionedBy, true
@@ -125,7 +125,7 @@ func (s *Service) resolveDivergence(tx *store.Tx, r *dbrecord.Record, status api
 		return nil
 	}
 	// The server was restored, and the node is ahead of it. The stored password may
-	// have been rotated because it leaked, so it must not come back.
+	// have been rotated because it leaked, so it must not be applied again.
 	if status.Spec != nil {
 		r.StorageBytes, r.MemBytes = status.Spec.StorageBytes, status.Spec.MemBytes
 	}
@@ -149,7 +149,7 @@ func (s *Service) adopt(tx *store.Tx, nodeID string, status api.DatabaseStatus) 
 	if err != nil {
 		return err
 	}
-	if other, err := findCurrent(tx, status.Spec.Name); err != nil || other.DuplicateNode != "" {
+	if other, err := findByName(tx, status.Spec.Name); err != nil || other.DuplicateNode != "" {
 		return err
 	} else if other.ID != "" {
 		other.DuplicateNode = n.Name

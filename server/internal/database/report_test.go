@@ -44,7 +44,9 @@ func TestReportDoesNotOverrideOperations(t *testing.T) {
 		equal(t, "state after the next report", f.get().State, api.DatabaseRunning)
 
 		f.check(f.Store.Update(f.ctx, func(tx *store.Tx) error {
-			_, err := operation.Create(tx, api.Operation{Kind: api.OperationRestore, Subject: api.Subject{DatabaseID: f.id}})
+			_, err := operation.Create(tx, api.Operation{
+				Kind: api.OperationRestore, Subject: api.Subject{DatabaseID: f.id},
+			})
 			return err
 		}))
 		f.report(f.status(api.DatabaseRunning))
@@ -56,7 +58,9 @@ func TestReportDoesNotOverrideOperations(t *testing.T) {
 func TestReportOfAnotherNodesDatabaseIsRejected(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		other := f.JoinDatabaseNode(t, "db-2")
-		own := api.DatabaseStatus{DatabaseID: other.CreateDatabase(t, "users").ID, State: api.DatabaseRunning, Message: "x"}
+		own := api.DatabaseStatus{
+			DatabaseID: other.CreateDatabase(t, "users").ID, State: api.DatabaseRunning, Message: "x",
+		}
 		for name, report := range map[string]api.DatabaseReport{
 			"status": {Databases: []api.DatabaseStatus{own, f.status(api.DatabaseStopped)}},
 			"logs":   {Databases: []api.DatabaseStatus{own}, Logs: []api.DatabaseLog{{DatabaseID: f.id}}},
@@ -121,7 +125,8 @@ func TestLogLimits(t *testing.T) {
 		equal(t, "oldest lines", f.Count(t, `FROM database_logs WHERE seq <= 2`), 0)
 		lines, _ := f.logs(5000, 0)
 		if size := len(strings.Join(lines, "")); size > api.MaxBody || lines[len(lines)-1] != "3" {
-			t.Errorf("got %d bytes ending with %q, want the newest lines that fit in a response", size, lines[len(lines)-1])
+			t.Errorf("got %d bytes ending with %q, want the newest lines that fit in a response",
+				size, lines[len(lines)-1])
 		}
 	})
 }
@@ -186,7 +191,8 @@ func TestRestoredServerRepairsPassword(t *testing.T) {
 		if f.password == oldPassword {
 			t.Error("the password from the backup came back")
 		}
-		equal(t, "password of the app", f.runDeploy(f.reconcile("deploy")[0].ID, api.InstanceRunning)[0].Password, f.password)
+		equal(t, "password of the app",
+			f.runDeploy(f.reconcile("deploy")[0].ID, api.InstanceRunning)[0].Password, f.password)
 		f.reconcile()
 		equal(t, "warnings", f.get().Warnings, nil)
 	})

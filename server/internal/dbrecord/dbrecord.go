@@ -167,11 +167,14 @@ func (r Record) PurgeTime() time.Time {
 
 // Subject returns the database as the subject of an operation or backup.
 func (r Record) Subject() api.Subject {
-	return api.Subject{Type: api.SubjectDatabase, DatabaseID: r.ID, Database: r.Name, NodeID: r.NodeID, Node: r.Node}
+	return api.Subject{
+		Type: api.SubjectDatabase, DatabaseID: r.ID, Database: r.Name, NodeID: r.NodeID, Node: r.Node,
+	}
 }
 
-// RequireState returns [api.InvalidState], with advice, unless the database is in
-// one of the given states.
+// RequireState returns [api.InvalidState], with a remedy, unless the database is in
+// one of the given states. With no states, it always returns the error that
+// describes the current state.
 func (r Record) RequireState(states ...api.DatabaseState) error {
 	if slices.Contains(states, r.State) {
 		return nil
@@ -183,7 +186,8 @@ func (r Record) RequireState(states ...api.DatabaseState) error {
 	case api.DatabaseFailed:
 		problem = fmt.Sprintf("could not be created; run `beckon db start %s` to try again", r.Name)
 	case api.DatabaseLost:
-		problem = fmt.Sprintf("was lost with node %s; remove it, then run `beckon db create --from-backup`", r.Node)
+		problem = fmt.Sprintf("was lost with node %s; remove it, then run `beckon db create --from-backup`",
+			r.Node)
 	case api.DatabaseRemoved:
 		problem = "was removed; recover it with `beckon db create --from-backup`"
 	}

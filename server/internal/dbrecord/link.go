@@ -44,7 +44,8 @@ func (r Record) checkLink(app string) error {
 		return err
 	case !slices.Contains(r.AllowedApps, app):
 		return api.Errorf(api.InvalidState,
-			"app %s may not link to database %s; an admin can allow it with `%s`", app, r.Name, r.AllowCommand(app))
+			"app %s may not link to database %s; an admin can allow it with `%s`", app, r.Name,
+			r.AllowCommand(app))
 	case r.AwaitingRestore:
 		return api.Errorf(api.InvalidState, "database %s is empty until its backup is restored; "+
 			"wait for the restore, or retry it with `beckon db restore %[1]s BACKUP`", r.Name)
