@@ -74,7 +74,8 @@ func (m *Manager) backupLoader(
 
 // restoreArchive loads a backup into the scratch database.
 func (c cluster) restoreArchive(ctx context.Context, dump *sqldump.Dump) (api.ImportSummary, error) {
-	_, err := c.output(ctx, dump, taskArgs("PGOPTIONS="+loadOptions, "pg_restore", "--format=custom", "--exit-on-error",
+	_, err := c.output(ctx, dump, taskArgs("PGOPTIONS="+loadOptions,
+		"pg_restore", "--format=custom", "--exit-on-error",
 		"--no-owner", "--no-privileges", "--enable-row-security", "--no-password",
 		"--username="+loadRole, "--dbname="+scratchDB)...)
 	if err != nil {

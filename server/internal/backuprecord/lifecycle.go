@@ -154,7 +154,8 @@ func ownDatabaseName(tx *store.Tx, nodeID string, claimed api.Subject) (name str
 	err = tx.QueryRow(`
 		SELECT COALESCE((SELECT name FROM databases WHERE id = $1), ''),
 			COALESCE((SELECT node_id FROM databases WHERE id = $1), ''),
-			EXISTS (SELECT 1 FROM databases d JOIN nodes n ON n.id = d.node_id WHERE d.id = $1 AND n.status = 'active'),
+			EXISTS (SELECT 1 FROM databases d JOIN nodes n ON n.id = d.node_id
+				WHERE d.id = $1 AND n.status = 'active'),
 			EXISTS (SELECT 1 FROM databases WHERE name = $2 AND node_id <> $3)`,
 		claimed.DatabaseID, claimed.Database, nodeID).Scan(&name, &owner, &ownerActive, &nameTaken)
 	switch {

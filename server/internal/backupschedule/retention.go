@@ -79,7 +79,8 @@ func SubjectsOverLimit(tx *store.Tx) ([]string, error) {
 		UNION
 		SELECT s.subject_key FROM backup_schedules s
 		WHERE s.keep < (SELECT COUNT(*) FROM backups b
-			WHERE b.subject_key = s.subject_key AND b.schedule = s.name AND b.deleted_at = 0 AND b.state = 'succeeded')`,
+			WHERE b.subject_key = s.subject_key AND b.schedule = s.name
+				AND b.deleted_at = 0 AND b.state = 'succeeded')`,
 		KeepFailed, KeepSafety)
 	if err != nil {
 		return nil, fmt.Errorf("find backups beyond their retention: %w", err)

@@ -17,12 +17,14 @@ func TestBackupIsCopiedVerifiedAndDeleted(t *testing.T) {
 			t.Fatalf("backup = %+v, copy = %+v; want a copied backup of v1", b, b.Copy)
 		}
 		f.succeed(f.Backups.Verify(f.ctx, api.BackupActionRequest{ID: b.ID}))
-		if s := f.Database(t, "orders").Backups; s.LastBackupAt == nil || s.LastCopyAt == nil || s.LastVerifiedAt == nil {
+		if s := f.Database(t, "orders").Backups; s.LastBackupAt == nil || s.LastCopyAt == nil ||
+			s.LastVerifiedAt == nil {
 			t.Errorf("summary = %+v, want all times set", s)
 		}
 
 		f.a.results["db.verify"] = failure("pg_restore: corrupt")
-		equal(t, "state", f.finish(f.Backups.Verify(f.ctx, api.BackupActionRequest{ID: b.ID})).State, api.OperationFailed)
+		equal(t, "state", f.finish(f.Backups.Verify(f.ctx, api.BackupActionRequest{ID: b.ID})).State,
+			api.OperationFailed)
 		equal(t, "backup state", f.backup(b.ID).State, api.BackupSucceeded)
 		contains(t, "summary error", f.Database(t, "orders").Backups.Error, "pg_restore: corrupt")
 
@@ -54,7 +56,8 @@ func TestBackupWithoutValidOutputFails(t *testing.T) {
 		} {
 			f.a.results["db.backup"] = result
 			op := f.finish(f.Backups.BackupDatabase(f.ctx, named("orders")))
-			if b := f.backup(op.BackupID); op.State != api.OperationFailed || b.State != api.BackupFailed || b.Copy != nil {
+			if b := f.backup(op.BackupID); op.State != api.OperationFailed ||
+				b.State != api.BackupFailed || b.Copy != nil {
 				t.Errorf("after %+v: operation = %+v, backup = %+v; want both failed", result, op, b)
 			}
 			contains(t, "summary error", f.Database(t, "orders").Backups.Error, op.Error)
@@ -134,7 +137,8 @@ func TestRecreatedDatabaseHasItsOwnBackups(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.schedule("nightly", api.BackupPolicy{Cron: "@daily", Keep: 1})
 		f.advance(24 * time.Hour)
-		final := f.succeed(f.Databases.Delete(f.ctx, api.DeleteDatabaseRequest{DatabaseActionRequest: named("orders")}))
+		final := f.succeed(f.Databases.Delete(f.ctx,
+			api.DeleteDatabaseRequest{DatabaseActionRequest: named("orders")}))
 		equal(t, "schedules after the removal", len(f.schedules()), 0)
 		equal(t, "copy of the final backup", f.backup(final.BackupID).Copy.State, api.BackupSucceeded)
 		old := f.list("")
@@ -204,7 +208,8 @@ func TestReportCompletesBackupWhoseResultWasLost(t *testing.T) {
 		equal(t, "state after losing the result", f.backup(res.BackupID).State, api.BackupFailed)
 		f.check(f.a.report())
 		f.settle()
-		if b := f.backup(res.BackupID); b.Kind != api.BackupManual || b.Copy == nil || b.Copy.State != api.BackupSucceeded {
+		if b := f.backup(res.BackupID); b.Kind != api.BackupManual || b.Copy == nil ||
+			b.Copy.State != api.BackupSucceeded {
 			t.Errorf("backup = %+v, want a copied manual backup", b)
 		}
 	})
@@ -246,7 +251,8 @@ func TestUnreadableManifestDoesNotBlockRecovery(t *testing.T) {
 func TestListFiltersAndPages(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		first, second := f.backUp().ID, f.backUp().ID
-		volume := f.succeed(f.Backups.BackupVolume(f.ctx, api.BackupVolumeRequest{ID: f.b.addVolume("files")})).BackupID
+		volume := f.succeed(f.Backups.BackupVolume(f.ctx,
+			api.BackupVolumeRequest{ID: f.b.addVolume("files")})).BackupID
 		for filter, want := range map[api.SubjectFilter][]string{
 			{}:                            {volume, second, first},
 			{Database: "orders"}:          {second, first},

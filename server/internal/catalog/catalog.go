@@ -78,10 +78,10 @@ func enqueue[P api.Payload, R any](
 	return command.Enqueue(tx, s.commands, n, kind, payload)
 }
 
-// offline reports whether a node is active but has stopped sending heartbeats.
+// nodeOffline reports whether a node is active but has stopped sending heartbeats.
 // Background work waits for such a node instead of queuing commands that would
 // expire.
-func offline(tx *store.Tx, nodeID string) (bool, error) {
+func nodeOffline(tx *store.Tx, nodeID string) (bool, error) {
 	n, err := node.Find(tx, nodeID)
 	if errors.Is(err, api.NotFound) {
 		return false, nil
@@ -89,26 +89,10 @@ func offline(tx *store.Tx, nodeID string) (bool, error) {
 	return n.Status == api.StatusActive && !n.Online && !n.LastSeen.IsZero(), err
 }
 
-// filterSubjects returns the conditions of a filter, for the table alias b.
-func filterSubjects(tx *store.Tx, f api.SubjectFilter) (filter store.Filter, err error) {
-	if f.Node != "" {
-		n, err := node.Find(tx, f.Node)
-		if err != nil {
-			return filter, err
-		}
-		filter.Add("b.node_id = ?", n.ID)
-	}
-	filter.Add("b.subject_type = ?", string(f.Type))
-	filter.Add("(b.database_id = ? OR b.database_name = ?)", f.Database)
-	filter.Add("b.app = ?", f.App)
-	filter.Add("b.volume = ?", f.Volume)
-	return filter, nil
-}
-
 // List implements [api.ListBackups].
 func (s *Service) List(ctx context.Context, req api.ListBackupsRequest) (page api.Page[api.Backup], err error) {
 	err = s.cfg.Store.View(ctx, func(tx *store.Tx) error {
-		filter, err := filterSubjects(tx, req.SubjectFilter)
+		filter, err := operation.FilterSubjects(tx, "b", req.SubjectFilter)
 		if err != nil {
 			return err
 		}
@@ -202,5 +186,6 @@ func findForDatabase(tx *store.Tx, db api.Subject, ref string) (backuprecord.Rec
 		}
 	}
 	return backuprecord.Record{}, api.Errorf(api.NotFound,
-		"%s has no backups of its own to use as the latest; give an ID from `beckon db backups %s`", db, db.Database)
+		"%s has no backups of its own to use as the latest; give an ID from `beckon db backups %s`",
+		db, db.Database)
 }

@@ -28,8 +28,8 @@ func retryLater(tx *store.Tx, r *backuprecord.Record) {
 	r.Failures++
 }
 
-// unfinishedCopies returns the backups whose copy may be able to advance, newest
-// first.
+// unfinishedCopies returns the backups whose off-node copy is pending or has
+// failed and has no upload in progress, newest first.
 func unfinishedCopies(tx *store.Tx) ([]string, error) {
 	return queryKeys(tx, `
 		SELECT id FROM backups
@@ -52,10 +52,10 @@ func (s *Service) planCopy(tx *store.Tx, backupID string) (*task, error) {
 	case !r.HasLocalFile() || r.RetryAt > tx.Now.UnixMilli():
 		return nil, nil
 	}
-	if wait, err := offline(tx, r.Subject.NodeID); err != nil || wait {
+	if wait, err := nodeOffline(tx, r.Subject.NodeID); err != nil || wait {
 		return nil, err
 	}
-	// One upload per subject at a time, so that a slow link builds up no queue.
+	// One upload per subject at a time, so that uploads do not pile up on a slow link.
 	uploads, err := queryKeys(tx, `SELECT id FROM backups WHERE subject_key = $1 AND upload_id <> ''`,
 		backuprecord.SubjectKey(r.Subject))
 	if err != nil || len(uploads) > 0 {
@@ -86,7 +86,7 @@ func (s *Service) queueUpload(tx *store.Tx, r backuprecord.Record) error {
 	return backuprecord.Save(tx, r)
 }
 
-func (o *Observer) uploadEnded(tx *store.Tx, e ending) error {
+func (o *Observer) uploadEnded(tx *store.Tx, e commandResult) error {
 	r, err := backuprecord.Lookup(tx, e.BackupID)
 	if err != nil || r.CommandID != e.commandID {
 		return err
@@ -107,7 +107,7 @@ func (o *Observer) uploadEnded(tx *store.Tx, e ending) error {
 		retryLater(tx, &r)
 		return recordCopy(tx, r, failure)
 	}
-	// A copy that went missing is given up only now that it has a replacement.
+	// The record of a missing copy is deleted only once it has a replacement.
 	if err := o.cfg.Transfers.Delete(tx, r.CopyID); err != nil {
 		return err
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// tombstoneAge is how long the record of a deleted backup outlasts its files. A
-// report or a scan of storage that began earlier could otherwise revive it.
+// tombstoneAge is how long the record of a deleted backup is retained after its
+// files are gone. An earlier report or storage scan could otherwise recreate it.
 const tombstoneAge = 24 * time.Hour
 
 // maxPrunedPerCommand keeps a backup.prune payload small.
@@ -31,13 +31,13 @@ func planRetention(tx *store.Tx, subjectKey string) (*task, error) {
 		return nil, err
 	}
 	expired := backupschedule.Expired(backups, schedules, inUse)
-	return forEach(expired, func(r backuprecord.Record) error {
+	return taskForEach(expired, func(r backuprecord.Record) error {
 		return backuprecord.Delete(tx, r, "retention")
 	}), nil
 }
 
-// forEach returns a task that applies fn to each record, or nil if there are none.
-func forEach(records []backuprecord.Record, fn func(backuprecord.Record) error) *task {
+// taskForEach returns a task that applies fn to each record, or nil if there are none.
+func taskForEach(records []backuprecord.Record, fn func(backuprecord.Record) error) *task {
 	if len(records) == 0 {
 		return nil
 	}
@@ -56,7 +56,7 @@ func deletedWithCopies(tx *store.Tx) ([]string, error) {
 
 func (s *Service) planCopyDeletion(tx *store.Tx, backupID string) (*task, error) {
 	records, err := backuprecord.Select(tx, `WHERE b.id = $1 AND b.copy_id <> ''`, backupID)
-	return forEach(records, func(r backuprecord.Record) error {
+	return taskForEach(records, func(r backuprecord.Record) error {
 		if err := s.cfg.Transfers.Delete(tx, r.CopyID); err != nil {
 			return err
 		}
@@ -75,7 +75,7 @@ func nodesToPrune(tx *store.Tx) ([]string, error) {
 }
 
 func (s *Service) planPrune(tx *store.Tx, nodeID string) (*task, error) {
-	if wait, err := offline(tx, nodeID); err != nil || wait {
+	if wait, err := nodeOffline(tx, nodeID); err != nil || wait {
 		return nil, err
 	}
 	records, err := backuprecord.Select(tx, `WHERE `+prunable+` AND b.node_id = $2 ORDER BY b.id LIMIT $3`,
@@ -93,14 +93,14 @@ func (s *Service) planPrune(tx *store.Tx, nodeID string) (*task, error) {
 			if err != nil {
 				return err
 			}
-			return forEach(records, func(r backuprecord.Record) error {
+			return taskForEach(records, func(r backuprecord.Record) error {
 				r.CommandID = commandID
 				return backuprecord.Save(tx, r)
 			}).run()
 		},
 		fail: func(reason string) error {
 			s.cfg.Log.Warn("cannot delete backups from a node; will retry", "node", nodeID, "err", reason)
-			return forEach(records, func(r backuprecord.Record) error {
+			return taskForEach(records, func(r backuprecord.Record) error {
 				retryLater(tx, &r)
 				return backuprecord.Save(tx, r)
 			}).run()
@@ -108,7 +108,7 @@ func (s *Service) planPrune(tx *store.Tx, nodeID string) (*task, error) {
 	}, nil
 }
 
-func pruneEnded(tx *store.Tx, e ending) error {
+func pruneEnded(tx *store.Tx, e commandResult) error {
 	for _, id := range e.BackupIDs {
 		r, err := backuprecord.Lookup(tx, id)
 		if err != nil {
@@ -128,7 +128,7 @@ func pruneEnded(tx *store.Tx, e ending) error {
 }
 
 // isOldTombstone matches the deleted backups that have had no files since time $1.
-// That of a server backup loses its copy state when its file is deleted.
+// For a server backup, an empty copy_state means that its file was deleted.
 const isOldTombstone = `
 	b.deleted_at <> 0 AND b.deleted_at < $1 AND b.retry_at < $1 AND b.copy_id = '' AND b.command_id = ''
 	AND (b.subject_type <> 'server' OR b.copy_state = '')
@@ -141,7 +141,7 @@ func oldTombstones(tx *store.Tx) ([]string, error) {
 func planTombstoneRemoval(tx *store.Tx, backupID string) (*task, error) {
 	records, err := backuprecord.Select(tx, `WHERE `+isOldTombstone+` AND b.id = $2`,
 		tx.Now.Add(-tombstoneAge).UnixMilli(), backupID)
-	return forEach(records, func(r backuprecord.Record) error {
+	return taskForEach(records, func(r backuprecord.Record) error {
 		_, err := tx.Exec(`DELETE FROM backups WHERE id = $1`, r.ID)
 		return err
 	}), err

@@ -71,7 +71,9 @@ func eachDB(t *testing.T, fn func(*testing.T, *fixture)) {
 		f.storage = &flakyStorage{Bucket: f.Config.BackupStorage}
 		f.Reconfigure(func(cfg *wiring.Config) { cfg.BackupStorage = f.storage })
 		f.a, f.b = f.addNode("a"), f.addNode("b")
-		f.orders = f.createDatabase(api.CreateDatabaseRequest{Name: "orders", Node: "a", Version: 16, StorageBytes: 1 << 30})
+		f.orders = f.createDatabase(api.CreateDatabaseRequest{
+			Name: "orders", Node: "a", Version: 16, StorageBytes: 1 << 30,
+		})
 		f.a.data[f.orders.ID] = "v1"
 		fn(t, f)
 	})
@@ -173,7 +175,9 @@ func (f *fixture) backUp() api.Backup {
 }
 
 func (f *fixture) restore(database, backup string) (api.OperationResponse, error) {
-	return f.Backups.RestoreDatabase(f.ctx, api.RestoreDatabaseRequest{DatabaseActionRequest: named(database), Backup: backup})
+	return f.Backups.RestoreDatabase(f.ctx, api.RestoreDatabaseRequest{
+		DatabaseActionRequest: named(database), Backup: backup,
+	})
 }
 
 func (f *fixture) backup(id string) api.Backup {

@@ -32,7 +32,7 @@ func (*Observer) Kinds() []api.AnyKind {
 	}
 }
 
-// payload has the fields of the payloads of all observed kinds.
+// payload is the union of the payloads of the observed kinds.
 type payload struct {
 	DatabaseID     string           `json:"database_id"`
 	BackupID       string           `json:"backup_id"`
@@ -68,8 +68,8 @@ func (o *Observer) CommandSecrets(tx *store.Tx, c command.Command) (*api.Command
 	return &api.CommandSecrets{ImportURL: string(url)}, err
 }
 
-// An ending is a command that has reached a terminal state.
-type ending struct {
+// commandResult holds the payload and outcome of a command that has finished.
+type commandResult struct {
 	payload
 	commandID string
 	state     api.OperationState
@@ -83,7 +83,7 @@ func (o *Observer) CommandChanged(tx *store.Tx, c command.Command, to api.State,
 	if !to.Terminal() {
 		return nil
 	}
-	e := ending{commandID: c.ID}
+	e := commandResult{commandID: c.ID}
 	if e.payload, err = decodePayload(c); err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func (o *Observer) CommandChanged(tx *store.Tx, c command.Command, to api.State,
 
 // updateOperation adds a command's warnings to its operation, if it still has one,
 // and applies edit.
-func updateOperation(tx *store.Tx, e ending, edit func(*api.Operation)) error {
+func updateOperation(tx *store.Tx, e commandResult, edit func(*api.Operation)) error {
 	op, err := operation.ForCommand(tx, e.commandID)
 	if err != nil || op.ID == "" {
 		return err
@@ -129,8 +129,9 @@ func updateOperation(tx *store.Tx, e ending, edit func(*api.Operation)) error {
 	return operation.Save(tx, op)
 }
 
-// failOperation ends the operation of a command that claimed to have succeeded.
-func (o *Observer) failOperation(tx *store.Tx, e ending, reason string) error {
+// failOperation fails the operation of a command that reported success but did
+// not produce the expected backup or upload.
+func (o *Observer) failOperation(tx *store.Tx, e commandResult, reason string) error {
 	op, err := operation.ForCommand(tx, e.commandID)
 	if err != nil || op.ID == "" || op.State == api.OperationFailed || e.failure != "" {
 		return err
@@ -138,7 +139,7 @@ func (o *Observer) failOperation(tx *store.Tx, e ending, reason string) error {
 	return o.cfg.Operations.Finish(tx, op, api.OperationFailed, reason)
 }
 
-func (o *Observer) backupEnded(tx *store.Tx, e ending) error {
+func (o *Observer) backupEnded(tx *store.Tx, e commandResult) error {
 	failure := cmp.Or(e.failure, "the node reported success but returned no backup")
 	if err := backuprecord.Complete(tx, e.BackupID, e.output.Backup, failure); err != nil {
 		return err
@@ -153,7 +154,7 @@ func (o *Observer) backupEnded(tx *store.Tx, e ending) error {
 	return o.failOperation(tx, e, r.Error)
 }
 
-func restoreEnded(tx *store.Tx, e ending) error {
+func restoreEnded(tx *store.Tx, e commandResult) error {
 	// If the outcome is unknown, the record stays so that a report can complete it.
 	var failure string
 	if e.state == api.OperationUnknown {
@@ -174,13 +175,14 @@ func restoreEnded(tx *store.Tx, e ending) error {
 	return updateOperation(tx, e, func(op *api.Operation) {
 		op.SafetyBackupID = safety.ID
 		if summary := e.output.ImportSummary; op.Kind == api.OperationImport && summary != (api.ImportSummary{}) {
-			summary.Format, summary.SourceVersion = api.Truncate(summary.Format, 32), api.Truncate(summary.SourceVersion, 64)
+			summary.Format = api.Truncate(summary.Format, 32)
+			summary.SourceVersion = api.Truncate(summary.SourceVersion, 64)
 			op.Import = &summary
 		}
 	})
 }
 
-func (o *Observer) importEnded(tx *store.Tx, e ending) error {
+func (o *Observer) importEnded(tx *store.Tx, e commandResult) error {
 	if e.Upload != nil {
 		if err := o.cfg.Transfers.Delete(tx, e.Upload.TransferID); err != nil {
 			return err
@@ -192,7 +194,7 @@ func (o *Observer) importEnded(tx *store.Tx, e ending) error {
 	return restoreEnded(tx, e)
 }
 
-func (o *Observer) exportEnded(tx *store.Tx, e ending) error {
+func (o *Observer) exportEnded(tx *store.Tx, e commandResult) error {
 	r, err := backuprecord.Lookup(tx, e.BackupID)
 	if err != nil {
 		return err
@@ -211,7 +213,9 @@ func (o *Observer) exportEnded(tx *store.Tx, e ending) error {
 }
 
 // uploadFailure returns why a command did not deliver r to the server, or "".
-func (o *Observer) uploadFailure(tx *store.Tx, e ending, r backuprecord.Record) (failure string, err error) {
+func (o *Observer) uploadFailure(
+	tx *store.Tx, e commandResult, r backuprecord.Record,
+) (failure string, err error) {
 	if e.failure != "" {
 		return e.failure, nil
 	}

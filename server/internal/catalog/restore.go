@@ -19,7 +19,9 @@ import (
 )
 
 // CreateDatabase implements [api.CreateDatabase], including from_backup.
-func (s *Service) CreateDatabase(ctx context.Context, req api.CreateDatabaseRequest) (api.OperationResponse, error) {
+func (s *Service) CreateDatabase(
+	ctx context.Context, req api.CreateDatabaseRequest,
+) (api.OperationResponse, error) {
 	return s.cfg.Operations.Start(ctx, req.Wait, func(tx *store.Tx) (api.Operation, error) {
 		if req.FromBackup == "" {
 			return s.databases.Create(tx, req)
@@ -59,7 +61,9 @@ func (s *Service) createFromBackup(tx *store.Tx, req api.CreateDatabaseRequest) 
 }
 
 // RestoreDatabase implements [api.RestoreDatabase].
-func (s *Service) RestoreDatabase(ctx context.Context, req api.RestoreDatabaseRequest) (api.OperationResponse, error) {
+func (s *Service) RestoreDatabase(
+	ctx context.Context, req api.RestoreDatabaseRequest,
+) (api.OperationResponse, error) {
 	return s.cfg.Operations.Start(ctx, req.Wait, func(tx *store.Tx) (op api.Operation, err error) {
 		db, err := findRunning(tx, req.Database)
 		if err != nil {
@@ -101,7 +105,8 @@ func (s *Service) RestoreVolume(ctx context.Context, req api.RestoreVolumeReques
 			return op, err
 		}
 		target := api.Subject{
-			Type: api.SubjectVolume, App: cmp.Or(req.App, r.Subject.App), Volume: cmp.Or(req.Volume, r.Subject.Volume),
+			Type: api.SubjectVolume, App: cmp.Or(req.App, r.Subject.App),
+			Volume: cmp.Or(req.Volume, r.Subject.Volume),
 			NodeID: n.ID, Node: n.Name,
 		}
 		if err := s.checkVolumeNode(tx, target); err != nil {
@@ -167,7 +172,8 @@ func (s *Service) beginRestore(tx *store.Tx, op api.Operation, r backuprecord.Re
 		return err
 	}
 	if r.Copy.State == "" {
-		op.Warnings = append(op.Warnings, "backup "+r.ID+" existed only on its node and is now copied to backup storage")
+		op.Warnings = append(op.Warnings,
+			"backup "+r.ID+" existed only on its node and is now copied to backup storage")
 	}
 	r.Copy, r.RetryAt = backuprecord.Step{State: api.BackupPending}, 0
 	if err := backuprecord.Save(tx, r); err != nil {
@@ -185,7 +191,7 @@ func readableOn(r backuprecord.Record, nodeID string) bool {
 
 // checkCopyPossible returns [api.InvalidState] if a backup's node is offline.
 func checkCopyPossible(tx *store.Tx, r backuprecord.Record) error {
-	if down, err := offline(tx, r.Subject.NodeID); err != nil || !down {
+	if down, err := nodeOffline(tx, r.Subject.NodeID); err != nil || !down {
 		return err
 	}
 	return api.Errorf(api.InvalidState, "backup %s has no off-node copy and node %s is offline; "+
@@ -194,7 +200,7 @@ func checkCopyPossible(tx *store.Tx, r backuprecord.Record) error {
 
 // queueRestore adds the command that restores r to an operation, and stores it.
 func (s *Service) queueRestore(tx *store.Tx, op api.Operation, r backuprecord.Record) error {
-	source, err := s.source(tx, r)
+	source, err := s.backupSource(tx, r)
 	if err != nil {
 		return err
 	}
@@ -229,8 +235,8 @@ func (s *Service) queueRestore(tx *store.Tx, op api.Operation, r backuprecord.Re
 	return operation.Save(tx, op)
 }
 
-// source describes where a node can read a backup.
-func (s *Service) source(tx *store.Tx, r backuprecord.Record) (api.BackupSource, error) {
+// backupSource describes where a node can read a backup.
+func (s *Service) backupSource(tx *store.Tx, r backuprecord.Record) (api.BackupSource, error) {
 	source := api.BackupSource{BackupID: r.ID, SHA256: r.SHA256}
 	if !r.Uploaded() {
 		return source, nil
@@ -252,7 +258,7 @@ func (s *Service) planRestore(tx *store.Tx, operationID string) (*task, error) {
 	if err != nil || op.State.Terminal() || op.WaitingOn == "" {
 		return nil, err
 	}
-	current, err := event.HistoryComplete(tx, op.CreatedAt.UnixMilli())
+	historyComplete, err := event.HistoryComplete(tx, op.CreatedAt.UnixMilli())
 	if err != nil {
 		return nil, err
 	}
@@ -261,7 +267,7 @@ func (s *Service) planRestore(tx *store.Tx, operationID string) (*task, error) {
 		op.SafetyBackupID = ""
 		return s.cfg.Operations.Finish(tx, op, state, reason)
 	}
-	if !current {
+	if !historyComplete {
 		// The restore may have run already, and repeating it would destroy newer data.
 		return &task{run: func() error {
 			return end(api.OperationUnknown, "the server was restored from a backup during the operation")

@@ -72,7 +72,9 @@ func TestCreateFromBackupAfterLosingTheNode(t *testing.T) {
 		servertest.WantCode(t, "creating from a backup without a copy", err, api.InvalidState)
 		contains(t, "error", err.Error(), "has no off-node copy")
 
-		op := f.succeed(f.Backups.CreateDatabase(f.ctx, api.CreateDatabaseRequest{Name: "orders", FromBackup: copied.ID}))
+		op := f.succeed(f.Backups.CreateDatabase(f.ctx, api.CreateDatabaseRequest{
+			Name: "orders", FromBackup: copied.ID,
+		}))
 		contains(t, "warnings", strings.Join(op.Warnings, "\n"), "no backups or schedules")
 		db := f.Database(t, "orders")
 		equal(t, "data", f.b.data[db.ID], "v1")
@@ -90,7 +92,8 @@ func TestRestoreOnAnotherNodeWaitsForTheCopy(t *testing.T) {
 		"copied":          {func(*fixture) {}, api.OperationSucceeded, ""},
 		"storage is down": {func(f *fixture) { f.storage.down = true }, api.OperationSucceeded, ""},
 		"upload fails": {
-			func(f *fixture) { f.a.results["backup.upload"] = failure("proxy error") }, api.OperationFailed, "proxy error",
+			func(f *fixture) { f.a.results["backup.upload"] = failure("proxy error") },
+			api.OperationFailed, "proxy error",
 		},
 		"node goes offline": {func(f *fixture) { f.a.offline = true }, api.OperationFailed, "node a is offline"},
 		"node is revoked":   {func(f *fixture) { f.a.revoke() }, api.OperationFailed, "has no off-node copy"},
@@ -106,7 +109,9 @@ func TestRestoreOnAnotherNodeWaitsForTheCopy(t *testing.T) {
 				f.schedule("local", api.BackupPolicy{Cron: "@yearly", LocalOnly: true})
 				id := f.succeed(f.Backups.RunSchedule(f.ctx, api.BackupScheduleRequest{Name: "local"})).BackupID
 				f.a.held = "backup.upload"
-				op := f.finish(f.Backups.CreateDatabase(f.ctx, api.CreateDatabaseRequest{Name: "copy", Node: "b", FromBackup: id}))
+				op := f.finish(f.Backups.CreateDatabase(f.ctx, api.CreateDatabaseRequest{
+					Name: "copy", Node: "b", FromBackup: id,
+				}))
 				equal(t, "waiting on", op.WaitingOn, "the copy of backup "+id+" from node a")
 				equal(t, "database state", f.Database(t, "copy").State, api.DatabaseCreating)
 
@@ -168,10 +173,14 @@ func TestImportDeletesItsUpload(t *testing.T) {
 		load := func(content string) api.Operation {
 			upload, err := f.Transfers.Create(f.ctx, api.CreateTransferRequest{})
 			f.check(err)
-			req := api.ImportDatabaseRequest{DatabaseActionRequest: named("orders"), TransferID: upload.ID, Mode: api.ImportReplace}
+			req := api.ImportDatabaseRequest{
+				DatabaseActionRequest: named("orders"), TransferID: upload.ID, Mode: api.ImportReplace,
+			}
 			_, err = f.Backups.ImportDatabase(f.ctx, req)
 			servertest.WantCode(t, "importing an incomplete upload", err, api.InvalidState)
-			f.must(f.Transfers.PutContent(f.ctx, api.PutTransferRequest{ID: upload.ID, Complete: true}, strings.NewReader(content)))
+			f.must(f.Transfers.PutContent(f.ctx, api.PutTransferRequest{
+				ID: upload.ID, Complete: true,
+			}, strings.NewReader(content)))
 			op := f.finish(f.Backups.ImportDatabase(f.ctx, req))
 			_, err = f.Transfers.Get(f.ctx, api.TransferRequest{ID: upload.ID})
 			servertest.WantCode(t, "the upload after the import", err, api.NotFound)
@@ -180,7 +189,9 @@ func TestImportDeletesItsUpload(t *testing.T) {
 		equal(t, "safety backup", f.backup(load("imported").SafetyBackupID).SHA256, digest("v1"))
 		equal(t, "data", f.a.data[f.orders.ID], "imported")
 
-		f.a.results["db.import"] = api.Result{Status: api.OutcomeFailed, Error: "syntax error", Output: []byte(`{"error_line": 42}`)}
+		f.a.results["db.import"] = api.Result{
+			Status: api.OutcomeFailed, Error: "syntax error", Output: []byte(`{"error_line": 42}`),
+		}
 		if op := load("broken"); op.State != api.OperationFailed || op.Import == nil || op.Import.ErrorLine != 42 {
 			t.Errorf("operation = %+v, want a failure at line 42", op)
 		}
@@ -190,7 +201,9 @@ func TestImportDeletesItsUpload(t *testing.T) {
 func TestExport(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		export := func(backup string) (api.OperationResponse, error) {
-			return f.Backups.ExportDatabase(f.ctx, api.ExportDatabaseRequest{DatabaseActionRequest: named("orders"), Backup: backup})
+			return f.Backups.ExportDatabase(f.ctx, api.ExportDatabaseRequest{
+				DatabaseActionRequest: named("orders"), Backup: backup,
+			})
 		}
 		download := func(op api.Operation) string {
 			file, err := f.Transfers.OpenExport(f.ctx, op.TransferID)

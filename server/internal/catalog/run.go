@@ -56,7 +56,7 @@ func (s *Service) loop(ctx context.Context, interval time.Duration, run func(con
 	}
 }
 
-// sleep waits for d and reports whether ctx is still live.
+// sleep waits for d and reports whether it did so before ctx was done.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
@@ -69,7 +69,8 @@ func sleep(ctx context.Context, d time.Duration) bool {
 // A job is one kind of background work.
 type job struct {
 	name string
-	// deletes is set if the job must wait while the fleet is paused.
+	// deletes is set if the job deletes data, so it does not run while the fleet
+	// is paused.
 	deletes bool
 	// list returns the keys of the objects that may need work.
 	list func(*store.Tx) ([]string, error)

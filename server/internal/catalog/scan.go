@@ -14,8 +14,8 @@ import (
 
 // ScanStorage compares backup storage with the records. It records the backups that
 // a restored server does not know, and marks copies that have disappeared so that
-// their nodes upload them again. A missing copy is not given up, because the storage
-// may only be unmounted or misconfigured.
+// their nodes upload them again. The record of a missing copy is retained, because
+// the storage may only be unmounted or misconfigured.
 func (s *Service) ScanStorage(ctx context.Context) error {
 	defer s.cfg.Hub.Nudge(topic)
 	return errors.Join(s.scanCopies(ctx), s.scanServerBackups(ctx))
@@ -41,7 +41,9 @@ func (s *Service) scanCopies(ctx context.Context) error {
 }
 
 // markMissing updates CopyMissing in the records that match an SQL condition.
-func (s *Service) markMissing(ctx context.Context, condition string, missing func(backuprecord.Record) bool) error {
+func (s *Service) markMissing(
+	ctx context.Context, condition string, missing func(backuprecord.Record) bool,
+) error {
 	changed := func(tx *store.Tx, extra string, args ...any) (ids []string, err error) {
 		records, err := backuprecord.Select(tx, `WHERE b.deleted_at = 0 AND `+condition+extra, args...)
 		for _, r := range records {

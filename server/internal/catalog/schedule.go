@@ -79,7 +79,8 @@ func findOrNewSchedule(tx *store.Tx, req api.PutBackupScheduleRequest) (sched ba
 	case !errors.Is(err, api.NotFound):
 		return sched, err
 	case req.Server && req.Passphrase == "":
-		return sched, api.Errorf(api.Invalid, "backups of the server contain its keys, so a passphrase is required")
+		return sched, api.Errorf(api.Invalid,
+			"backups of the server contain its keys, so a passphrase is required")
 	}
 	return backupschedule.Schedule{Name: req.Name, Subject: subject, CreatedAt: tx.Now.UnixMilli()}, nil
 }
@@ -126,7 +127,7 @@ func (s *Service) ListSchedules(
 		}
 		items := []api.BackupSchedule{}
 		for _, sched := range list {
-			if !matches(req.SubjectFilter, sched.Subject) || len(items) > req.PageLimit() {
+			if !subjectMatches(req.SubjectFilter, sched.Subject) || len(items) > req.PageLimit() {
 				continue
 			}
 			item, err := sched.Describe(tx)
@@ -141,8 +142,8 @@ func (s *Service) ListSchedules(
 	return page, err
 }
 
-// matches reports whether a filter selects a subject, ignoring the node.
-func matches(f api.SubjectFilter, s api.Subject) bool {
+// subjectMatches reports whether a filter selects a subject, ignoring the node.
+func subjectMatches(f api.SubjectFilter, s api.Subject) bool {
 	return cmp.Or(f.Type, s.Type) == s.Type && slices.Contains([]string{"", s.DatabaseID, s.Database}, f.Database) &&
 		cmp.Or(f.App, s.App) == s.App && cmp.Or(f.Volume, s.Volume) == s.Volume
 }
@@ -217,7 +218,9 @@ func (s *Service) planSchedule(tx *store.Tx, name string) (*task, error) {
 		if errors.Is(err, api.NotFound) || db.State == api.DatabaseRemoved {
 			return &task{run: func() error { return deleteSchedule(tx, sched) }}, nil
 		}
-		settled := []api.DatabaseState{api.DatabaseRunning, api.DatabaseStopped, api.DatabaseFailed, api.DatabaseLost}
+		settled := []api.DatabaseState{
+			api.DatabaseRunning, api.DatabaseStopped, api.DatabaseFailed, api.DatabaseLost,
+		}
 		if err != nil || !slices.Contains(settled, db.State) {
 			return nil, err
 		}
@@ -261,7 +264,7 @@ func mustWait(tx *store.Tx, sched backupschedule.Schedule) (bool, error) {
 		return true, err
 	}
 	if sched.Subject.Type != api.SubjectServer {
-		return offline(tx, sched.Subject.NodeID)
+		return nodeOffline(tx, sched.Subject.NodeID)
 	}
 	// A restored server's state has not been reviewed, and it may be a trial restore
 	// next to the real server. Its backup must not become the latest one.

@@ -137,7 +137,8 @@ func TestPutSchedule(t *testing.T) {
 			_, err := f.Backups.PutSchedule(f.ctx, req)
 			servertest.WantCode(t, "PutSchedule", err, want)
 		}
-		page, err := f.Backups.ListSchedules(f.ctx, api.ListBackupsRequest{SubjectFilter: api.SubjectFilter{App: "shop"}})
+		page, err := f.Backups.ListSchedules(f.ctx,
+			api.ListBackupsRequest{SubjectFilter: api.SubjectFilter{App: "shop"}})
 		f.check(err)
 		equal(t, "schedules of shop", len(page.Items), 0)
 	})

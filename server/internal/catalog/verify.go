@@ -25,7 +25,8 @@ func (s *Service) startVerification(tx *store.Tx, backupID string) (op api.Opera
 		return op, err
 	}
 	if r.Verification.State == api.BackupPending {
-		return op, api.Errorf(api.InvalidState, "backup %s is already being verified; see `beckon operation list`", r.ID)
+		return op, api.Errorf(api.InvalidState,
+			"backup %s is already being verified; see `beckon operation list`", r.ID)
 	}
 	r.Verification, r.AutoVerify = backuprecord.Step{State: api.BackupPending}, false
 	if err := backuprecord.Save(tx, r); err != nil {
@@ -47,7 +48,7 @@ func (s *Service) startVerification(tx *store.Tx, backupID string) (op api.Opera
 
 func (s *Service) queueVerification(tx *store.Tx, r backuprecord.Record) (commandID string, err error) {
 	subject := r.Subject
-	source, err := s.source(tx, r)
+	source, err := s.backupSource(tx, r)
 	if err != nil {
 		return "", err
 	}
@@ -115,7 +116,7 @@ func (s *Service) planVerification(tx *store.Tx, backupID string) (*task, error)
 		r.AutoVerify = false
 		return &task{run: func() error { return backuprecord.Save(tx, r) }}, nil
 	}
-	if wait, err := offline(tx, r.Subject.NodeID); err != nil || wait {
+	if wait, err := nodeOffline(tx, r.Subject.NodeID); err != nil || wait {
 		return nil, err
 	}
 	return &task{

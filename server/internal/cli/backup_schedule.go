@@ -18,9 +18,10 @@ func backupScheduleCommand() *urfave.Command {
 		request: func(inv *invocation, pageReq api.PageRequest) api.ListBackupsRequest {
 			return api.ListBackupsRequest{PageRequest: pageReq, SubjectFilter: subjectFilter(inv)}
 		},
-		header:       "SCHEDULE | SUBJECT | NODE | CRON | KEEP | OPTIONS | LAST BACKUP | VERIFIED | NEXT | STATUS",
-		row:          scheduleRow,
-		emptyMessage: "no schedules; create one with: beckon backup schedule set NAME --cron @daily --database DATABASE",
+		header: "SCHEDULE | SUBJECT | NODE | CRON | KEEP | OPTIONS | LAST BACKUP | VERIFIED | NEXT | STATUS",
+		row:    scheduleRow,
+		emptyMessage: "no schedules; create one with: " +
+			"beckon backup schedule set NAME --cron @daily --database DATABASE",
 	}
 	return &urfave.Command{
 		Name:  "schedule",

@@ -79,7 +79,8 @@ func databaseDifferences(tx *store.Tx, nodeID string) (items []api.Difference, e
 				r.DuplicateNode, r.Name)
 		case r.PasswordStale && r.CommandID == "":
 			change.Action = api.PlacementUpdate
-			change.Reason = "gets a new password, and its linked apps are redeployed; see `beckon db show " + r.Name + "`"
+			change.Reason = "gets a new password, and its linked apps are redeployed; " +
+				"see `beckon db show " + r.Name + "`"
 		default:
 			continue
 		}

@@ -72,7 +72,8 @@ func Outcome(c command.Command, to api.State, result *api.Result) (state api.Ope
 	case result != nil:
 		return api.OperationFailed, cmp.Or(reason, "the "+c.Kind+" command failed")
 	case to == api.Expired:
-		return api.OperationFailed, fmt.Sprintf("the %s command expired before node %s accepted it", c.Kind, c.Node)
+		return api.OperationFailed, fmt.Sprintf("the %s command expired before node %s accepted it",
+			c.Kind, c.Node)
 	}
 	return api.OperationFailed, fmt.Sprintf("the %s command was %s (%s)", c.Kind, to, reason)
 }

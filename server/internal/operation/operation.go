@@ -30,7 +30,8 @@ func scan(row store.Scanner) (op api.Operation, err error) {
 	s := &op.Subject
 	err = row.Scan(&op.ID, &op.Kind, &op.State, &s.Type, &s.DatabaseID, &s.Database, &s.App, &s.Volume,
 		&s.NodeID, &s.Node, &op.CommandID, &op.BackupID, &op.SafetyBackupID, &op.TransferID,
-		store.JSON(&op.Import), &op.WaitingOn, &op.Error, store.JSON(&op.Warnings), &op.RequestedBy, &created, &ended)
+		store.JSON(&op.Import), &op.WaitingOn, &op.Error, store.JSON(&op.Warnings),
+		&op.RequestedBy, &created, &ended)
 	op.CreatedAt, op.EndedAt = time.UnixMilli(created).UTC(), store.Time(ended)
 	return op, err
 }
@@ -79,8 +80,9 @@ func Save(tx *store.Tx, op api.Operation) error {
 		ON CONFLICT (id) DO UPDATE SET state = $12, command_id = $13, backup_id = $14, safety_backup_id = $15,
 			transfer_id = $16, import_summary = $17, waiting_on = $18, error = $19, warnings = $20, ended_at = $21`,
 		op.ID, op.Kind, s.Type, s.DatabaseID, s.Database, s.App, s.Volume, s.NodeID, s.Node,
-		op.RequestedBy, op.CreatedAt.UnixMilli(), op.State, op.CommandID, op.BackupID, op.SafetyBackupID, op.TransferID,
-		store.JSON(op.Import), op.WaitingOn, op.Error, store.JSON(op.Warnings), store.Millis(op.EndedAt))
+		op.RequestedBy, op.CreatedAt.UnixMilli(), op.State, op.CommandID, op.BackupID, op.SafetyBackupID,
+		op.TransferID, store.JSON(op.Import), op.WaitingOn, op.Error, store.JSON(op.Warnings),
+		store.Millis(op.EndedAt))
 	if err != nil {
 		return fmt.Errorf("store operation: %w", err)
 	}

@@ -79,21 +79,15 @@ func (s *Service) describeWait(tx *store.Tx, op *api.Operation) error {
 }
 
 // List implements [api.ListOperations].
-func (s *Service) List(ctx context.Context, req api.ListOperationsRequest) (page api.Page[api.Operation], err error) {
+func (s *Service) List(
+	ctx context.Context, req api.ListOperationsRequest,
+) (page api.Page[api.Operation], err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
-		var filter store.Filter
-		if req.Node != "" {
-			n, err := node.Find(tx, req.Node)
-			if err != nil {
-				return err
-			}
-			filter.Add("o.node_id = ?", n.ID)
+		filter, err := FilterSubjects(tx, "o", req.SubjectFilter)
+		if err != nil {
+			return err
 		}
 		filter.Add("o.id < ?", req.After)
-		filter.Add("o.subject_type = ?", string(req.Type))
-		filter.Add("(o.database_id = ? OR o.database_name = ?)", req.Database)
-		filter.Add("o.app = ?", req.App)
-		filter.Add("o.volume = ?", req.Volume)
 		clause, args := filter.PageClause("o.id DESC", req.PageLimit())
 		rows, err := tx.Query(selectOperations+clause, args...)
 		if err != nil {
@@ -106,6 +100,23 @@ func (s *Service) List(ctx context.Context, req api.ListOperationsRequest) (page
 		return err
 	})
 	return page, err
+}
+
+// FilterSubjects returns the SQL conditions of f for the operations or backups table
+// with the given alias. It returns [api.NotFound] if f names an unknown node.
+func FilterSubjects(tx *store.Tx, alias string, f api.SubjectFilter) (filter store.Filter, err error) {
+	if f.Node != "" {
+		n, err := node.Find(tx, f.Node)
+		if err != nil {
+			return filter, err
+		}
+		filter.Add(alias+".node_id = ?", n.ID)
+	}
+	filter.Add(alias+".subject_type = ?", string(f.Type))
+	filter.Add("("+alias+".database_id = ? OR "+alias+".database_name = ?)", f.Database)
+	filter.Add(alias+".app = ?", f.App)
+	filter.Add(alias+".volume = ?", f.Volume)
+	return filter, nil
 }
 
 // Prune deletes finished operations beyond the retention limits.

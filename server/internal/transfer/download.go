@@ -66,7 +66,8 @@ func (s *Service) OpenExport(ctx context.Context, id string) (Content, error) {
 	})
 	if operator := auth.OperatorFrom(ctx); err == nil && r.downloadedBy != operator.ID {
 		err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
-			if _, err := tx.Exec(`UPDATE transfers SET downloaded_by = $2 WHERE id = $1`, id, operator.ID); err != nil {
+			_, err := tx.Exec(`UPDATE transfers SET downloaded_by = $2 WHERE id = $1`, id, operator.ID)
+			if err != nil {
 				return err
 			}
 			return event.Record(tx, api.Event{

@@ -144,14 +144,16 @@ func New(cfg Config) (*Services, error) {
 			appHooks,
 			command.DiagnosticsObserver{},
 			command.NopObserver{api.SyncRoutes},
-			s.Operations.Observe(database.NewObserver(databases)), s.Operations.Observe(catalog.NewObserver(backups)),
+			s.Operations.Observe(database.NewObserver(databases)),
+			s.Operations.Observe(catalog.NewObserver(backups)),
 		},
 	})
 	if err != nil {
 		return nil, err
 	}
 	s.Controller = controller.New(controller.Config{
-		Store: st, Hub: hub, Nodes: s.Nodes, Commands: s.Commands, Ingress: s.Ingress, Audit: s.Audit, Log: cfg.Log,
+		Store: st, Hub: hub, Nodes: s.Nodes, Commands: s.Commands, Ingress: s.Ingress,
+		Audit: s.Audit, Log: cfg.Log,
 		RescheduleAfter: cfg.RescheduleAfter, ReportTimeout: s.Presence.OfflineAfter(),
 	})
 	s.Apps = app.New(apps, s.Commands, s.Controller)
@@ -163,7 +165,8 @@ func New(cfg Config) (*Services, error) {
 
 	s.Heartbeats = heartbeat.New(heartbeat.Config{
 		Store: st, Hub: hub, Authority: authority, Presence: s.Presence, Nodes: s.Nodes,
-		Commands: s.Commands, AppLogs: s.Logs, History: s.History, Traffic: s.Traffic, Clock: cfg.Clock, Log: cfg.Log,
+		Commands: s.Commands, AppLogs: s.Logs, History: s.History, Traffic: s.Traffic,
+		Clock: cfg.Clock, Log: cfg.Log,
 	})
 	s.Enroll = enroll.New(enroll.Config{
 		Store: st, Hub: hub, Authority: authority, Presence: s.Presence, Nodes: s.Nodes,

@@ -34,7 +34,8 @@ func (b *Bar) Set(done, total int64, label string) {
 	width := min(30, columns/4)
 	percent := int(min(100, 100*max(done, 0)/max(total, 1)))
 	filled := width * percent / 100
-	b.draw(fmt.Sprintf("[%s%s] %3d%% ", strings.Repeat("#", filled), strings.Repeat("-", width-filled), percent), label)
+	cells := strings.Repeat("#", filled) + strings.Repeat("-", width-filled)
+	b.draw(fmt.Sprintf("[%s] %3d%% ", cells, percent), label)
 }
 
 // SetText displays only the sanitized label, for work of unknown size.

@@ -17,9 +17,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
-// leaseTime is how long a claim on a backup of the server lasts without renewal.
-// The lease is stored as the record's RetryAt.
-const leaseTime = time.Minute
+// leaseDuration is how long the lease on a server backup lasts without renewal.
+// Its expiry time is stored as the record's RetryAt.
+const leaseDuration = time.Minute
 
 // startOnServer starts an operation that [Service.ProcessServerBackups] carries out.
 func (s *Service) startOnServer(tx *store.Tx, op api.Operation) (api.Operation, error) {
@@ -38,8 +38,8 @@ func (s *Service) passphrase(tx *store.Tx, r backuprecord.Record) (string, error
 	return string(passphrase), err
 }
 
-// ProcessServerBackups writes, verifies and deletes the backups of the server that
-// are waiting for it. Several servers may call it concurrently.
+// ProcessServerBackups writes, verifies and deletes the server backups that are
+// due. Several servers may call it concurrently.
 func (s *Service) ProcessServerBackups(ctx context.Context) error {
 	var ids []string
 	var paused bool
@@ -49,7 +49,7 @@ func (s *Service) ProcessServerBackups(ctx context.Context) error {
 			return err
 		}
 		paused = !pausedAt.IsZero()
-		ids, err = queryKeys(tx, `SELECT b.id FROM backups b WHERE `+needsServer+` ORDER BY b.id`,
+		ids, err = queryKeys(tx, `SELECT b.id FROM backups b WHERE `+serverBackupDue+` ORDER BY b.id`,
 			tx.Now.UnixMilli(), paused)
 		return err
 	})
@@ -59,16 +59,17 @@ func (s *Service) ProcessServerBackups(ctx context.Context) error {
 	return err
 }
 
-// needsServer matches the unclaimed backups of the server that have work to do at
-// time $1. $2 is whether the fleet is paused.
-const needsServer = `b.subject_key = 'server' AND b.retry_at <= $1 AND (
+// serverBackupDue matches the server backups that are not leased at time $1 and
+// must be written, verified or deleted. $2 is whether the fleet is paused.
+const serverBackupDue = `b.subject_key = 'server' AND b.retry_at <= $1 AND (
 	b.deleted_at = 0 AND (b.state = 'pending' OR b.verify_state = 'pending')
 	OR b.deleted_at <> 0 AND b.copy_state <> '' AND NOT $2)`
 
 func (s *Service) processServerBackup(ctx context.Context, id string, paused bool) error {
 	var claimed []backuprecord.Record
 	err := s.cfg.Store.Update(ctx, func(tx *store.Tx) (err error) {
-		claimed, err = backuprecord.Select(tx, `WHERE `+needsServer+` AND b.id = $3`, tx.Now.UnixMilli(), paused, id)
+		claimed, err = backuprecord.Select(tx, `WHERE `+serverBackupDue+` AND b.id = $3`,
+			tx.Now.UnixMilli(), paused, id)
 		if len(claimed) == 0 {
 			return err
 		}
@@ -93,7 +94,7 @@ func (s *Service) processServerBackup(ctx context.Context, id string, paused boo
 }
 
 func renewLease(tx *store.Tx, id string) error {
-	_, err := tx.Exec(`UPDATE backups SET retry_at = $2 WHERE id = $1`, id, tx.Now.Add(leaseTime).UnixMilli())
+	_, err := tx.Exec(`UPDATE backups SET retry_at = $2 WHERE id = $1`, id, tx.Now.Add(leaseDuration).UnixMilli())
 	return err
 }
 
@@ -104,7 +105,7 @@ func (s *Service) whileLeased(ctx context.Context, id string, work func() error)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	wg.Go(func() {
-		for sleep(ctx, leaseTime/3) {
+		for sleep(ctx, leaseDuration/3) {
 			err := s.cfg.Store.Update(ctx, func(tx *store.Tx) error { return renewLease(tx, id) })
 			if err != nil && ctx.Err() == nil {
 				s.cfg.Log.Warn("failed to renew the lease on a backup", "backup", id, "err", err)
@@ -159,7 +160,8 @@ func (s *Service) findWritten(ctx context.Context, r backuprecord.Record) (b api
 		return stored[i], nil
 	}
 	if err == nil && !own {
-		err = api.Errorf(api.NotFound, "the backup was started before the server was restored, and is not in backup storage")
+		err = api.Errorf(api.NotFound,
+			"the backup was started before the server was restored, and is not in backup storage")
 	}
 	return b, err
 }

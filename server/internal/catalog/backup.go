@@ -12,7 +12,9 @@ import (
 )
 
 // BackupDatabase implements [api.BackupDatabase].
-func (s *Service) BackupDatabase(ctx context.Context, req api.DatabaseActionRequest) (api.OperationResponse, error) {
+func (s *Service) BackupDatabase(
+	ctx context.Context, req api.DatabaseActionRequest,
+) (api.OperationResponse, error) {
 	return s.cfg.Operations.Start(ctx, req.Wait, func(tx *store.Tx) (api.Operation, error) {
 		db, err := dbrecord.Find(tx, req.Database)
 		if err != nil {

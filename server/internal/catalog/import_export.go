@@ -17,7 +17,9 @@ import (
 func importURLKey(commandID string) string { return "import/" + commandID + "/url" }
 
 // ImportDatabase implements [api.ImportDatabase].
-func (s *Service) ImportDatabase(ctx context.Context, req api.ImportDatabaseRequest) (api.OperationResponse, error) {
+func (s *Service) ImportDatabase(
+	ctx context.Context, req api.ImportDatabaseRequest,
+) (api.OperationResponse, error) {
 	return s.cfg.Operations.Start(ctx, req.Wait, func(tx *store.Tx) (op api.Operation, err error) {
 		db, err := findRunning(tx, req.Database)
 		if err != nil {
@@ -46,13 +48,17 @@ func (s *Service) ImportDatabase(ctx context.Context, req api.ImportDatabaseRequ
 			return op, err
 		}
 		tx.Note("import from " + origin)
-		op = api.Operation{Kind: api.OperationImport, Subject: db.Subject(), SafetyBackupID: payload.SafetyBackupID}
+		op = api.Operation{
+			Kind: api.OperationImport, Subject: db.Subject(), SafetyBackupID: payload.SafetyBackupID,
+		}
 		return operation.Create(tx, op, commandID)
 	})
 }
 
 // ExportDatabase implements [api.ExportDatabase].
-func (s *Service) ExportDatabase(ctx context.Context, req api.ExportDatabaseRequest) (api.OperationResponse, error) {
+func (s *Service) ExportDatabase(
+	ctx context.Context, req api.ExportDatabaseRequest,
+) (api.OperationResponse, error) {
 	return s.cfg.Operations.Start(ctx, req.Wait, func(tx *store.Tx) (op api.Operation, err error) {
 		db, err := dbrecord.Find(tx, req.Database)
 		if err != nil {
@@ -89,7 +95,8 @@ func (s *Service) startExport(tx *store.Tx, r backuprecord.Record, commandIDs ..
 	if err := backuprecord.Lock(tx, r.ID); err != nil {
 		return op, err
 	}
-	fileName := fmt.Sprintf("%s-%s.dump", r.Subject.Database, time.UnixMilli(r.CreatedAt).UTC().Format("20060102-150405"))
+	createdAt := time.UnixMilli(r.CreatedAt).UTC().Format("20060102-150405")
+	fileName := fmt.Sprintf("%s-%s.dump", r.Subject.Database, createdAt)
 	if r.Uploaded() {
 		export, err := s.cfg.Transfers.Export(tx, r.CopyID, fileName)
 		if err != nil {
@@ -102,12 +109,15 @@ func (s *Service) startExport(tx *store.Tx, r backuprecord.Record, commandIDs ..
 		return op, s.cfg.Operations.Finish(tx, op, api.OperationSucceeded, "")
 	}
 	upload, err := s.cfg.Transfers.Expect(tx, transfer.Expected{
-		Purpose: transfer.Export, NodeID: r.Subject.NodeID, SizeBytes: r.SizeBytes, SHA256: r.SHA256, FileName: fileName,
+		Purpose: transfer.Export, NodeID: r.Subject.NodeID, SizeBytes: r.SizeBytes,
+		SHA256: r.SHA256, FileName: fileName,
 	})
 	if err != nil {
 		return op, err
 	}
-	commandID, err := enqueue(tx, s, r.Subject.NodeID, api.DBExport, api.UploadBackupPayload{BackupID: r.ID, Upload: upload})
+	commandID, err := enqueue(tx, s, r.Subject.NodeID, api.DBExport, api.UploadBackupPayload{
+		BackupID: r.ID, Upload: upload,
+	})
 	if err != nil {
 		return op, err
 	}
