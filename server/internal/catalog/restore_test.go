@@ -83,6 +83,28 @@ func TestCreateFromBackupAfterLosingTheNode(t *testing.T) {
 	})
 }
 
+func TestFailedRecoveryPostponesThePurge(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		b := f.backUp()
+		f.a.revoke()
+		f.succeed(f.Databases.Delete(f.ctx, api.DeleteDatabaseRequest{DatabaseActionRequest: named("orders")}))
+		f.b.results["db.restore"] = failure("not enough disk space")
+		op := f.finish(f.Backups.CreateDatabase(f.ctx, api.CreateDatabaseRequest{Name: "orders", FromBackup: b.ID}))
+		equal(t, "operation state", op.State, api.OperationFailed)
+
+		f.advance(api.DatabasePurgeDelay)
+		f.check(f.Databases.Reconcile(f.ctx))
+		equal(t, "backups after the purge delay", len(f.list("")), 1)
+
+		delete(f.b.results, "db.restore")
+		f.succeed(f.Backups.RestoreDatabase(f.ctx, api.RestoreDatabaseRequest{
+			DatabaseActionRequest: named("orders"), Backup: b.ID, SkipBackup: true,
+		}))
+		f.check(f.Databases.Reconcile(f.ctx))
+		equal(t, "backups after the recovery", len(f.list("")), 0)
+	})
+}
+
 func TestRestoreOnAnotherNodeWaitsForTheCopy(t *testing.T) {
 	for name, tt := range map[string]struct {
 		then      func(*fixture)

@@ -205,6 +205,9 @@ func (s *Service) finishRotation(tx *store.Tx, r dbrecord.Record, failures []str
 // beginPurge deletes the backups of a removed database. The record is deleted last,
 // once the node has deleted its files or is gone.
 func (s *Service) beginPurge(tx *store.Tx, r dbrecord.Record) error {
+	if failed, err := hasFailedRecovery(tx, r.ID); err != nil || failed {
+		return err
+	}
 	if purged, err := backuprecord.PurgeDatabase(tx, r.ID); err != nil || !purged {
 		return err
 	}
@@ -218,6 +221,22 @@ func (s *Service) beginPurge(tx *store.Tx, r dbrecord.Record) error {
 	return s.queueAutomatic(tx, &r, func() error {
 		return enqueue(tx, s, &r, api.DBPurge, api.DBPayload{DatabaseID: r.ID})
 	})
+}
+
+// hasFailedRecovery reports whether another database was created from a backup of
+// this one and never received the data. It includes removed databases, because
+// removing one is the first step of trying again.
+func hasFailedRecovery(tx *store.Tx, id string) (failed bool, err error) {
+	err = tx.QueryRow(`
+		SELECT EXISTS (
+			SELECT 1 FROM databases d
+			JOIN operations o ON o.database_id = d.id AND o.kind = 'create'
+			JOIN backups b ON b.id = o.backup_id
+			WHERE d.awaiting_restore AND b.database_id = $1)`, id).Scan(&failed)
+	if err != nil {
+		return false, fmt.Errorf("check for failed recoveries: %w", err)
+	}
+	return failed, nil
 }
 
 // purge deletes the record and log of a removed database.
