@@ -63,6 +63,7 @@ func TestContainers(t *testing.T) {
 		{"interrupted command", (*fixture).testInterruptedCommand},
 		{"storage limit", (*fixture).testStorageLimit},
 		{"import", (*fixture).testImport},
+		{"role settings", (*fixture).testRoleSettings},
 		{"hostile dumps", (*fixture).testHostileDumps},
 		{"remove", (*fixture).testRemove},
 	} {
@@ -543,6 +544,20 @@ func (f *fixture) testImport() {
 	}
 	f.wantSQL("SELECT tableowner FROM pg_tables WHERE tablename = 't'", appRole)
 	f.wantNoLeftovers()
+}
+
+func (f *fixture) testRoleSettings() {
+	f.sql("ALTER ROLE app SET work_mem = '5MB'; ALTER ROLE app IN DATABASE app SET lock_timeout = '7s'")
+	const (
+		dump = `DO $$ BEGIN ALTER ROLE app SET work_mem = '6MB'; ALTER ROLE app IN DATABASE app RESET ALL; END $$;`
+		show = "SELECT current_setting('work_mem'), current_setting('lock_timeout')"
+	)
+	_, err := f.importDump([]byte(dump+"SELECT 1/0;"), api.ImportReplace)
+	f.wantError(err, "division by zero")
+	f.wantSQL(show, "5MB|7s")
+	_, err = f.importDump([]byte(dump), api.ImportReplace)
+	f.must(err)
+	f.wantSQL(show, "5MB|7s")
 }
 
 func (f *fixture) testHostileDumps() {

@@ -32,7 +32,7 @@ const (
 func (m *Manager) Import(
 	ctx context.Context, p api.DBImportPayload, secrets api.CommandSecrets,
 ) (api.DBImportResult, error) {
-	l := loader{load: cluster.importDump, maxExpansion: maxImportExpansion}
+	l := loader{load: cluster.importUntrusted, maxExpansion: maxImportExpansion}
 	l.open = func(ctx context.Context) (io.ReadCloser, int64, error) {
 		if p.Upload == nil {
 			return fetch(ctx, m.cfg.HTTP, secrets.ImportURL)
@@ -42,6 +42,15 @@ func (m *Manager) Import(
 	}
 	res, err := m.replaceContents(ctx, p.DatabaseID, l, p.SafetyBackupID, p.Mode)
 	return res, dispatch.WithOutput(err, res)
+}
+
+// importUntrusted is like importDump, but has the swap or the cleanup revert the
+// dump's changes to the settings of the app role.
+func (c cluster) importUntrusted(ctx context.Context, dump *sqldump.Dump) (api.ImportSummary, error) {
+	if _, err := c.admin(ctx, saveAppSettings); err != nil {
+		return dump.Summary(), fmt.Errorf("save the settings of the app role: %w", err)
+	}
+	return c.importDump(ctx, dump)
 }
 
 // importDump loads an untrusted dump into the scratch database. An archive is

@@ -68,6 +68,23 @@ ALTER ROLE %[1]s PASSWORD '%[6]s';
 	return nil
 }
 
+// A dump runs as the app role, and PostgreSQL lets every role change its own
+// settings. They are saved in a table, so that they can be reverted after a crash.
+const (
+	saveAppSettings = `CREATE TABLE saved_app_settings AS
+  SELECT * FROM pg_db_role_setting WHERE setrole = '` + appRole + `'::regrole;
+`
+	revertAppSettings = `SELECT to_regclass('saved_app_settings') IS NOT NULL AS saved \gset
+\if :saved
+  BEGIN;
+  DELETE FROM pg_db_role_setting WHERE setrole = '` + appRole + `'::regrole;
+  INSERT INTO pg_db_role_setting TABLE saved_app_settings;
+  DROP TABLE saved_app_settings;
+  COMMIT;
+\endif
+`
+)
+
 // cleanUp ends the processes and sessions of earlier commands, drops their
 // databases, and reverts what a dump can change outside the scratch database.
 func (c cluster) cleanUp(ctx context.Context, verifier string) error {
@@ -76,6 +93,7 @@ func (c cluster) cleanUp(ctx context.Context, verifier string) error {
 		_, err = c.admin(ctx, fmt.Sprintf(`
 SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity
   WHERE pid <> pg_backend_pid() AND (usename = '%[2]s' OR application_name = '%[3]s');
+`+revertAppSettings+`
 SELECT 'ALTER DATABASE %[4]s ALLOW_CONNECTIONS true' FROM pg_database
   WHERE datname = '%[4]s' AND NOT datallowconn \gexec
 DROP DATABASE IF EXISTS %[5]s WITH (FORCE);
@@ -122,6 +140,7 @@ func (c cluster) swap(ctx context.Context, marker swapMarker) error {
 ALTER DATABASE %[1]s ALLOW_CONNECTIONS false;
 SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname IN ('%[1]s', '%[2]s');
 SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE datname IN ('%[1]s', '%[2]s');
+`+revertAppSettings+`
 SELECT oid AS live FROM pg_database WHERE datname = '%[1]s' \gset
 SELECT oid AS scratch FROM pg_database WHERE datname = '%[2]s' \gset
 BEGIN;
