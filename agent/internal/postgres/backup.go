@@ -56,8 +56,9 @@ func (c cluster) dump(ctx context.Context, w io.Writer, lockTimeout time.Duratio
 `, dumpRole, lockTimeout.Milliseconds())
 	wg.Go(func() {
 		for retry.Sleep(ctx, lockTimeout/10); ctx.Err() == nil; retry.Sleep(ctx, lockTimeout/10) {
-			if out, _ := c.query(ctx, blocked); out == "t" { // pg_dump notices if the server is gone
-				cancel(fmt.Errorf("another session has held an exclusive lock for %v; end its transaction", lockTimeout))
+			if out, _ := c.query(ctx, blocked); out == "t" { // pg_dump itself fails if the server is down
+				cancel(fmt.Errorf("another session has held an exclusive lock for %v; end its transaction",
+					lockTimeout))
 			}
 		}
 	})

@@ -62,7 +62,7 @@ func (m *Manager) backupLoader(
 	} else if src.Copy != nil {
 		size = src.Copy.SizeBytes
 	}
-	// pg_restore is faster, but insists on an empty search path, with which functions
+	// pg_restore is faster, but always sets an empty search path, with which functions
 	// that use unqualified names fail.
 	l := loader{load: cluster.restoreArchive, fallback: cluster.importDump}
 	l.open = func(ctx context.Context) (io.ReadCloser, int64, error) {

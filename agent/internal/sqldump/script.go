@@ -23,7 +23,7 @@ var (
 	// cleanPattern matches what pg_dump --clean writes to remove existing objects. It
 	// replaces a view with an empty one to break a dependency cycle.
 	cleanPattern  = regexp.MustCompile(`^(drop |alter .* drop |create or replace view |select pg_catalog lo_unlink )`)
-	copyInPattern = regexp.MustCompile(`^copy .* from std(in|out)( |$)`) // synonyms to the server
+	copyInPattern = regexp.MustCompile(`^copy .* from std(in|out)( |$)`) // PostgreSQL treats both as stdin
 )
 
 // strictSettings are the statements of pg_dump's preamble with which a valid database

@@ -258,7 +258,8 @@ func mustWait(tx *store.Tx, sched backupschedule.Schedule) (bool, error) {
 	if sched.NextRunAt > tx.Now.UnixMilli() {
 		return true, nil
 	}
-	pending, err := queryKeys(tx, `SELECT id FROM backups WHERE subject_key = $1 AND schedule = $2 AND state = 'pending'`,
+	pending, err := queryKeys(tx,
+		`SELECT id FROM backups WHERE subject_key = $1 AND schedule = $2 AND state = 'pending'`,
 		backuprecord.SubjectKey(sched.Subject), sched.Name)
 	if err != nil || len(pending) > 0 {
 		return true, err

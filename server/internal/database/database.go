@@ -149,7 +149,8 @@ func warnings(r dbrecord.Record, d api.Database, links []link, now time.Time) (l
 	add(idle && d.NodeOnline && now.Sub(time.UnixMilli(r.ReportedAt)) > reportTimeout,
 		"node %s has stopped reporting the database, so its state may be out of date", r.Node)
 	add(r.PasswordStale && r.CommandID == "",
-		"the node does not have the current password yet; `beckon db start %s` applies it and redeploys linked apps", r.Name)
+		"the node does not have the current password yet; "+
+			"`beckon db start %s` applies it and redeploys linked apps", r.Name)
 	add(r.DuplicateNode != "", "node %s has another database with this name, which was created after the "+
 		"server's backup; remove this one to recover that one", r.DuplicateNode)
 	for _, l := range links {
