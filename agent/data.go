@@ -41,7 +41,7 @@ func wireData(
 		Docker: w.engine, Mounts: w.mounts, Processes: process.NewRuntime(w.processes), Log: cfg.Log,
 	})
 	databases, err := postgres.New(postgres.Config{
-		NodeID: nodeID, Dir: dir.Path("databases"), Engine: engine, Firewall: firewall,
+		Dir: dir.Path("databases"), Engine: engine, Firewall: firewall,
 		Backups: backups, Transfers: transfers, HTTP: l.ExternalClient(), Log: cfg.Log,
 	})
 	return dataServices{backups: backups, databases: databases, volumes: volumes}, err

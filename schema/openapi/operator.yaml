@@ -12463,6 +12463,7 @@ components:
             - database_storage_full
             - database_writable
             - database_adopted
+            - database_unmanaged
             - database_password_stale
             - database_lost
             - database_removed

@@ -87,7 +87,7 @@ func newFixture(t *testing.T, e *engine.Engine, version int) *fixture {
 		DatabaseID: newID("db"), DatabaseSpec: api.CreateDatabaseRequest{Name: "orders", Version: version}.Spec(),
 	}}
 	f.Manager, err = New(Config{
-		NodeID: "node_1", Dir: filepath.Join(dir, "databases"), Engine: driver, Firewall: internalNetwork{},
+		Dir: filepath.Join(dir, "databases"), Engine: driver, Firewall: internalNetwork{},
 		Backups: backup.NewStore(filepath.Join(dir, "backups"), nil, time.Now), HTTP: http.DefaultClient,
 		Log: slog.New(slog.NewTextHandler(t.Output(), nil)),
 	})

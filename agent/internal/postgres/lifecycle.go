@@ -23,7 +23,7 @@ func (m *Manager) Provision(
 		return status, err
 	}
 	next := record{
-		ID: p.DatabaseID, NodeID: m.cfg.NodeID, Spec: p.DatabaseSpec, Verifier: verifier,
+		ID: p.DatabaseID, Spec: p.DatabaseSpec, Verifier: verifier,
 		ProvisionedBy: dispatch.CommandID(ctx),
 	}
 	db, previous := m.acquire(p.DatabaseID)

@@ -33,7 +33,6 @@ type Firewall interface {
 
 // Config holds the dependencies of a [Manager].
 type Config struct {
-	NodeID    string
 	Dir       string         // holds a record for each database; created on first use
 	Engine    *docker.Driver // in [docker.DatabaseNamespace]
 	Firewall  Firewall
@@ -84,10 +83,7 @@ func New(cfg Config) (*Manager, error) {
 		return nil, fmt.Errorf("load databases: %w", err)
 	}
 	for _, r := range records {
-		// Databases created under an earlier node ID keep running unmanaged, as apps do.
-		if r.NodeID == cfg.NodeID {
-			m.databases[r.ID] = &database{id: r.ID, record: r}
-		}
+		m.databases[r.ID] = &database{id: r.ID, record: r}
 	}
 	return m, nil
 }

@@ -59,17 +59,17 @@ func TestProvisionRevalidatesThePassword(t *testing.T) {
 	}
 }
 
-func testRecord(id, nodeID string) record {
+func testRecord(id string) record {
 	return record{
-		ID: id, NodeID: nodeID, Spec: api.CreateDatabaseRequest{Name: "orders"}.Spec(),
+		ID: id, Spec: api.CreateDatabaseRequest{Name: "orders"}.Spec(),
 		Verifier: "SCRAM-SHA-256$4096:a$b:c",
 	}
 }
 
-func TestNewLoadsOnlyValidRecordsOfThisNode(t *testing.T) {
+func TestNewLoadsOnlyValidRecords(t *testing.T) {
 	corruptions := map[string]func(testing.TB, string){
 		"SQL in the verifier": func(t testing.TB, path string) {
-			r := testRecord("db_bad", "node_1")
+			r := testRecord("db_bad")
 			r.Verifier += "'; --"
 			data, _ := json.Marshal(r)
 			if err := os.WriteFile(path, data, 0o600); err != nil {
@@ -84,14 +84,14 @@ func TestNewLoadsOnlyValidRecordsOfThisNode(t *testing.T) {
 	}
 	for name, corrupt := range corruptions {
 		store := recordStore(t.TempDir())
-		good := testRecord("db_good", "node_1")
-		for _, r := range []record{good, testRecord("db_bad", "node_1"), testRecord("db_old", "node_0")} {
+		good := testRecord("db_good")
+		for _, r := range []record{good, testRecord("db_bad")} {
 			if err := store.save(r); err != nil {
 				t.Fatal(err)
 			}
 		}
 		corrupt(t, store.path("db_bad"))
-		m, err := New(Config{NodeID: "node_1", Dir: string(store), Log: slog.New(slog.DiscardHandler)})
+		m, err := New(Config{Dir: string(store), Log: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			t.Fatalf("%s: New() = %v", name, err)
 		}
@@ -103,7 +103,7 @@ func TestNewLoadsOnlyValidRecordsOfThisNode(t *testing.T) {
 
 func TestOnlyContainerSettingsReplaceTheContainer(t *testing.T) {
 	hash := func(change func(*record)) string {
-		r := testRecord("db_1", "node_1")
+		r := testRecord("db_1")
 		change(&r)
 		return containerSpec(r, api.NetworkSpec{}).ConfigHash
 	}

@@ -17,11 +17,11 @@ import (
 
 // A record is the desired state of a database. It is first written once the
 // database has run, so a database with a record must never be initialized again.
+// It survives a rejoin; the server decides whether the new node owns the database.
 type record struct {
-	ID     string           `json:"id"`
-	NodeID string           `json:"node_id"`
-	Spec   api.DatabaseSpec `json:"spec"`
-	Image  api.NodeImage    `json:"image"`
+	ID    string           `json:"id"`
+	Spec  api.DatabaseSpec `json:"spec"`
+	Image api.NodeImage    `json:"image"`
 	// SCRAM verifier of the app's password.
 	Verifier string `json:"verifier"`
 	// ID of the last db.provision command that succeeded.

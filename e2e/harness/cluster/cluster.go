@@ -209,12 +209,29 @@ func (c *Cluster) Join(name string, flags ...string) *Node {
 	}
 	n := &Node{ID: token.NodeID, Name: name, State: filepath.Join(stateRoot, name), cluster: c}
 	n.faultFile = filepath.Join(c.logDir, name+".fault")
+	n.join(token, flags...)
+	return n
+}
+
+// Rejoin kills the agent and joins again as a new node that replaces the current
+// one. It does not start the agent.
+func (n *Node) Rejoin() {
+	n.cluster.t.Helper()
+	n.Process.Kill()
+	token := Must(n.cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{
+		Replaces: n.ID, Labels: Labels, AllowMachineReuse: true, AutoApprove: true,
+	})
+	n.ID = token.NodeID
+	n.join(token, "--rejoin")
+}
+
+func (n *Node) join(token api.CreatedJoinToken, flags ...string) {
+	n.cluster.t.Helper()
 	args := []string{"join", "--no-run", "--url", token.URL, "--token", token.Token, "--ca-sha256", token.CASHA256}
 	code, err := n.run("join", append(args, flags...)...).Wait(wait.Timeout)
 	if err != nil || code != 0 {
-		c.t.Fatalf("join: exit code %d, %v\n%s", code, err, n.Process.Stderr())
+		n.cluster.t.Fatalf("join: exit code %d, %v\n%s", code, err, n.Process.Stderr())
 	}
-	return n
 }
 
 // CrashAt is like [Cluster.CrashAt] for the agent.

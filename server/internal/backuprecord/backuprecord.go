@@ -195,6 +195,16 @@ func Save(tx *store.Tx, r Record) error {
 	return nil
 }
 
+// Move gives all records of a subject, including deleted ones, the node of to.
+func Move(tx *store.Tx, from, to api.Subject) error {
+	_, err := tx.Exec(`UPDATE backups SET subject_key = $2, node_id = $3, node = $4 WHERE subject_key = $1`,
+		SubjectKey(from), SubjectKey(to), to.NodeID, to.Node)
+	if err != nil {
+		return fmt.Errorf("move backups: %w", err)
+	}
+	return nil
+}
+
 // Summary describes how recently a subject was backed up.
 func Summary(tx *store.Tx, s api.Subject) (api.BackupSummary, error) {
 	list, err := OfSubject(tx, s)

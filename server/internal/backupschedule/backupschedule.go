@@ -66,6 +66,16 @@ func Save(tx *store.Tx, s Schedule) error {
 	return nil
 }
 
+// Move gives all schedules of a subject the node of to.
+func Move(tx *store.Tx, from, to api.Subject) error {
+	_, err := tx.Exec(`UPDATE backup_schedules SET subject_key = $2, node_id = $3, subject = $4 WHERE subject_key = $1`,
+		backuprecord.SubjectKey(from), backuprecord.SubjectKey(to), to.NodeID, store.JSON(to))
+	if err != nil {
+		return fmt.Errorf("move backup schedules: %w", err)
+	}
+	return nil
+}
+
 // Delete deletes the named schedule, but not its backups.
 func Delete(tx *store.Tx, name string) error {
 	if _, err := tx.Exec(`DELETE FROM backup_schedules WHERE name = $1`, name); err != nil {

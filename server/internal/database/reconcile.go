@@ -56,7 +56,8 @@ func (s *Service) Reconcile(ctx context.Context) error {
 	var due []dbrecord.Record
 	err := s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
 		due, err = dbrecord.Select(tx, `
-			WHERE d.command_id = '' AND (d.password_stale OR d.redeploying OR d.removed_at BETWEEN 1 AND $1)`,
+			WHERE d.command_id = ''
+				AND (d.password_stale AND n.status = 'active' OR d.redeploying OR d.removed_at BETWEEN 1 AND $1)`,
 			tx.Now.Add(-api.DatabasePurgeDelay).UnixMilli())
 		return err
 	})
@@ -82,8 +83,8 @@ func (s *Service) reconcileDatabase(tx *store.Tx, id string) error {
 	}
 	paused := !pausedAt.IsZero()
 	switch gone := r.RemovedAt != 0 || !r.NodeActive; {
-	case gone && (r.Redeploying || r.PasswordStale):
-		r.PasswordStale = false
+	case gone && r.Redeploying:
+		// PasswordStale stays set, for a node that takes the database over.
 		return s.finishRotation(tx, r, []string{"the database is " + string(r.State)})
 	case r.Redeploying && !r.PasswordStale && (!paused || r.CommandEndedAt >= pausedAt.UnixMilli()):
 		// While the fleet is paused, redeploy only if an operator has applied the

@@ -19,39 +19,69 @@ import (
 // Report implements [api.PostDatabaseReport].
 func (s *Service) Report(ctx context.Context, req api.DatabaseReport) (api.EmptyResult, error) {
 	nodeID := auth.CallerFrom(ctx).Node
-	return api.EmptyResult{}, s.cfg.Store.Update(ctx, func(tx *store.Tx) error {
-		for _, status := range req.Databases {
-			r, err := findOnNode(tx, nodeID, status.DatabaseID)
-			switch {
-			case errors.Is(err, api.NotFound):
-				err = s.adopt(tx, nodeID, status)
-			case err == nil && r.RemovedAt == 0:
-				err = s.applyStatus(tx, r, status)
-			}
-			if err != nil {
-				return err
-			}
-		}
-		for _, log := range req.Logs {
-			_, err := findOnNode(tx, nodeID, log.DatabaseID)
-			if err == nil {
-				err = appendLog(tx, log)
-			}
-			if err != nil && !errors.Is(err, api.NotFound) {
-				return err
-			}
-		}
-		return backuprecord.Reconcile(tx, nodeID, req.Backups)
+	var unmanaged []api.DatabaseStatus
+	reportErr := s.cfg.Store.Update(ctx, func(tx *store.Tx) (err error) {
+		unmanaged, err = s.applyReport(tx, nodeID, req)
+		return err
 	})
+	for _, status := range unmanaged { // separately, because a rejected report is rolled back
+		if err := s.recordUnmanaged(ctx, nodeID, status); err != nil {
+			return api.EmptyResult{}, err
+		}
+	}
+	return api.EmptyResult{}, reportErr
+}
+
+// applyReport stores a report. It returns the databases that it ignored or rejected,
+// even with an error.
+func (s *Service) applyReport(
+	tx *store.Tx, nodeID string, req api.DatabaseReport,
+) (unmanaged []api.DatabaseStatus, err error) {
+	if err := s.takeOver(tx, nodeID, req); err != nil {
+		return nil, err
+	}
+	for _, status := range req.Databases {
+		r, err := findOnNode(tx, nodeID, status.DatabaseID)
+		switch {
+		case errors.Is(err, api.NotFound):
+			if err = s.adopt(tx, nodeID, status); err == nil {
+				_, err = findOnNode(tx, nodeID, status.DatabaseID)
+			}
+		case err == nil && r.RemovedAt == 0:
+			err = s.applyStatus(tx, r, status)
+		}
+		switch {
+		case errors.Is(err, api.NotFound):
+			unmanaged = append(unmanaged, status)
+		case errors.Is(err, api.NotOwner):
+			return append(unmanaged, status), err
+		case err != nil:
+			return nil, err
+		}
+	}
+	for _, log := range req.Logs {
+		_, err := findOnNode(tx, nodeID, log.DatabaseID)
+		if err == nil {
+			err = appendLog(tx, log)
+		}
+		if err != nil && !errors.Is(err, api.NotFound) {
+			return unmanaged, err
+		}
+	}
+	return unmanaged, backuprecord.Reconcile(tx, nodeID, req.Backups)
 }
 
 // findOnNode returns a database, or [api.NotOwner] if it is on another node.
 func findOnNode(tx *store.Tx, nodeID, id string) (dbrecord.Record, error) {
 	r, err := dbrecord.Find(tx, id)
 	if err == nil && r.NodeID != nodeID {
-		err = api.Errorf(api.NotOwner, "database %s belongs to another node", id)
+		err = errNotOwner(id)
 	}
 	return r, err
+}
+
+func errNotOwner(id string) error {
+	return api.Errorf(api.NotOwner, "database %s belongs to another node", id)
 }
 
 // reorderWindow is how long after a command's result a report that was taken

@@ -1,0 +1,57 @@
+package database
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/suite"
+	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
+)
+
+func TestRejoinedNodeTakesOverDatabase(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	t.Parallel()
+	b := testbed.NewDatabase(t, suite.BinDir(t), testbed.DatabaseConfig{})
+	b.CreateDatabase("orders")
+	b.DeployClient("orders")
+	writeLedger(b, 100)
+	backedUp := ledgerChecksum(b)
+	b.Beckon("backup", "schedule", "set", "nightly", "--cron", "@yearly", "--database", "orders", "--local-only")
+	b.Beckon("backup", "schedule", "run", "nightly")
+	localBackup := cluster.Must(b.Server, api.ListBackups, api.ListBackupsRequest{}).Items[0]
+	writeLedger(b, 10)
+	want := ledgerChecksum(b)
+	orders := api.DatabaseRequest{Database: "orders"}
+	id := cluster.Must(b.Server, api.GetDatabase, orders).ID
+	container := b.Container(id, "beckon-postgres")
+
+	b.Node.Rejoin()
+	b.Node.Rejoin()
+	b.Node.Start("")
+	b.WaitForDatabaseFeature()
+	wait.For(t, "the takeover", func() error {
+		if db := cluster.Must(b.Server, api.GetDatabase, orders); db.NodeID != b.Node.ID || db.State != api.DatabaseRunning {
+			return fmt.Errorf("database is %s on %s", db.State, db.NodeID)
+		}
+		return nil
+	})
+	b.Beckon("deploy", "client", "--node", "node-1")
+	expectLedger(t, b, want)
+	if got := b.Containers(id, "beckon-postgres"); !slices.Equal(got, []string{container}) {
+		t.Errorf("containers of the database = %v, want only the original, %s", got, container)
+	}
+
+	b.Beckon("backup", "schedule", "run", "nightly")
+	newBackup := cluster.Must(b.Server, api.ListBackups, api.ListBackupsRequest{}).Items[0]
+	b.Beckon("db", "restore", "orders", localBackup.ID)
+	expectLedger(t, b, backedUp)
+	b.Beckon("db", "restore", "orders", newBackup.ID)
+	expectLedger(t, b, want)
+	b.Beckon("db", "rotate-password", "orders")
+	expectLedger(t, b, want)
+}
