@@ -186,7 +186,8 @@ func (r Record) RequireState(states ...api.DatabaseState) error {
 	case api.DatabaseFailed:
 		problem = fmt.Sprintf("could not be created; run `beckon db start %s` to try again", r.Name)
 	case api.DatabaseLost:
-		problem = fmt.Sprintf("was lost with node %s; remove it, then run `beckon db create --from-backup`",
+		problem = fmt.Sprintf("was lost with node %s; if that machine is joining again with --replaces, wait for it "+
+			"to take the database over; otherwise remove it, then run `beckon db create --from-backup`",
 			r.Node)
 	case api.DatabaseRemoved:
 		problem = "was removed; recover it with `beckon db create --from-backup`"
