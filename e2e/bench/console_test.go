@@ -28,7 +28,7 @@ type consolePage struct {
 
 var consolePages = []consolePage{
 	{"/nodes", "nodes", "idle-1", false},
-	{"/nodes?q=IDLE-0", "search", "idle-0", true}, // one match, so every node is checked
+	{"/nodes?q=IDLE-0", "search", "idle-0", true}, // too few matches to fill a page, so it scans all nodes
 	{"/apps", "apps", "/apps/web", true},
 	{"/commands", "commands", "idle-", false},
 	{"/events", "events", "idle-", false},

@@ -25,8 +25,9 @@ func newPgbench(b *testing.B, scale int) *testbed.Database {
 }
 
 // BenchmarkDatabaseBackup times whole backup and restore operations with the CLI,
-// without the off-node copy and the safety backup. They take turns with bare
-// pg_dump and pg_restore, which use a file inside the database's container.
+// without the off-node copy and the safety backup. The baseline is plain pg_dump
+// and pg_restore, which run in the same rounds and use a file inside the
+// database's container.
 func BenchmarkDatabaseBackup(b *testing.B) {
 	const rounds, scale = 5, 50
 	bed := newPgbench(b, scale)
@@ -45,7 +46,7 @@ func BenchmarkDatabaseBackup(b *testing.B) {
 		measure("backup", func() { bed.Beckon("backup", "schedule", "run", "local") })
 		measure("pg_dump", func() { shell("pg_dump -U app -Fc -f $PGDATA/../bare.dump app") })
 		measure("restore", func() { bed.Beckon("db", "restore", "bench", "latest", "--skip-backup", "--yes") })
-		// The access rules admit only this role to a second database.
+		// Only the beckon_load role may connect to the scratch database.
 		admin("CREATE DATABASE beckon_scratch OWNER app")
 		measure("pg_restore", func() {
 			shell("pg_restore -U beckon_load --role app -d beckon_scratch --exit-on-error $PGDATA/../bare.dump")

@@ -11,7 +11,7 @@ import (
 )
 
 // BenchmarkDeployStack measures the first deploy of a four-service Compose
-// project. Beckon and Docker Compose take turns on the same engine and files.
+// project. Beckon and Docker Compose run alternately on the same engine and files.
 func BenchmarkDeployStack(b *testing.B) {
 	const rounds = 5
 	bed := testbed.New(b, binaries.Dir(b), engine.Docker)

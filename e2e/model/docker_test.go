@@ -64,7 +64,7 @@ func (p *agentProcess) serveDocker(w http.ResponseWriter, r *http.Request) {
 func (m *machine) recordEngineViolation() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.engineViolation = cmp.Or(m.engineViolation, m.checkEngine(), m.checkParallel())
+	m.engineViolation = cmp.Or(m.engineViolation, m.checkEngine(), m.checkMaxParallel())
 }
 
 func (p *agentProcess) killed() bool {

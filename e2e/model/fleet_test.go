@@ -39,7 +39,7 @@ type fleet struct {
 
 	mu                    sync.Mutex
 	breakpoint            *breakpoint
-	engineViolation       error           // first error from checkEngine or checkParallel
+	engineViolation       error           // first error from checkEngine or checkMaxParallel
 	acked                 map[string]bool // IDs of the commands whose ack an agent has received
 	commands              []*trackedCommand
 	accepted              map[string]api.Outcome // first result that the server accepted, by command ID
@@ -70,11 +70,11 @@ type machine struct {
 	revoked       bool
 	usedApps      int // number of preinstalled apps that commands have targeted
 
-	operations            []operation // requests for the stackModel app, oldest first
-	volumes               []string    // volumes that must always exist
-	outage                *time.Timer // ends the last engine outage; nil if there was none
-	nameReserved          atomic.Bool // the next request to create a container fails
-	deletedBeforeExitSeen []string    // images of containers deleted before the agent may have seen them exit
+	operations           []operation // requests for the stackModel app, oldest first
+	volumes              []string    // volumes that must always exist
+	outage               *time.Timer // ends the last engine outage; nil if there was none
+	nameReserved         atomic.Bool // the next request to create a container fails
+	imagesAllowedToRerun []string    // a container was deleted, possibly before the agent saw it exit
 
 	rolloutMachineState
 	partitioned atomic.Bool               // requests to the server fail

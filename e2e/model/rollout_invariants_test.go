@@ -51,12 +51,12 @@ func (m *machine) updating() bool {
 	return len(all[0].Starts) == 0 || all[0].State.ExitCode == 1 || time.Since(all[0].Starts[0]) < minReady
 }
 
-// checkParallel verifies that at most max_parallel nodes are updating. It runs
+// checkMaxParallel verifies that at most max_parallel nodes are updating. It runs
 // after every change to a container. By design, a node that goes offline after
 // acknowledging its deploy does not count toward the limit. An update can
 // continue after its rollout has ended, so the check uses the highest limit of
 // any release so far.
-func (f *fleet) checkParallel() error {
+func (f *fleet) checkMaxParallel() error {
 	limit := 0
 	for _, r := range f.releases {
 		limit = max(limit, map[string]int{"1": 1, "2": 2, "50%": (len(f.machines) + 1) / 2}[r.policy.MaxParallel])

@@ -93,7 +93,7 @@ func (m *machine) expectedState(commands []api.CommandStatus) (e expectation, vi
 		}
 		e.apply(op, c.State)
 	}
-	for _, image := range m.deletedBeforeExitSeen {
+	for _, image := range m.imagesAllowedToRerun {
 		e.maxJobRuns[image]++
 	}
 	return e, violations

@@ -38,8 +38,9 @@ const (
 	stackJob = "migrate"
 )
 
-// stackCompose takes the image of each service from a variable. Only the engine
-// restarts db and proxy, and only the agent restarts web.
+// stackCompose takes the image of each service from a variable. The db and proxy
+// services have a restart policy, so Docker restarts them. The web service has
+// none, so only the agent can restart it.
 const stackCompose = `
 services:
   db:
@@ -161,7 +162,7 @@ func deleteContainers(m *machine, s step) error {
 	for _, c := range m.containers(stackServices[s.variant]) {
 		m.engine.DeleteContainers(c.Config.Image)
 		if busy || m.restored {
-			m.deletedBeforeExitSeen = append(m.deletedBeforeExitSeen, c.Config.Image)
+			m.imagesAllowedToRerun = append(m.imagesAllowedToRerun, c.Config.Image)
 		}
 	}
 	return err

@@ -56,7 +56,7 @@ func dockerFlag() urfave.Flag {
 func noDatabasesFlag() urfave.Flag {
 	return &urfave.BoolFlag{
 		Name: "no-databases", EnvVars: []string{"BECKON_NO_DATABASES"},
-		Usage: "Do not offer managed databases, which need firewall rules and an isolation self-check",
+		Usage: "Do not offer managed databases, which need firewall rules and a network isolation self-check",
 	}
 }
 

@@ -169,5 +169,5 @@ func auditSpec(tx *store.Tx, subject string, spec api.AppSpec, versions map[stri
 	if paths := spec.HostAccess(); len(paths) > 0 {
 		subject += " (host access: " + strings.Join(paths, ", ") + ")"
 	}
-	tx.Note(subject)
+	tx.AddAuditNote(subject)
 }

@@ -63,7 +63,7 @@ func (s *Service) markForRemoval(tx *store.Tx, a appRecord, withVolumes bool) er
 		return api.Errorf(api.Conflict, "app %s changed while its removal was being prepared; try again", a.Name)
 	}
 	if withVolumes {
-		tx.Note("delete all volumes of " + a.Name)
+		tx.AddAuditNote("delete all volumes of " + a.Name)
 	}
 	_, err = tx.Exec(`
 		UPDATE apps SET removing = TRUE, remove_volumes = $2, removal_restored = FALSE WHERE id = $1`,
@@ -167,7 +167,7 @@ func (s *Service) DeleteVolume(ctx context.Context, req api.DeleteVolumeRequest)
 				"volume %q of %s is in use on %s; remove the app or deploy it without the mount first",
 				v.Key, v.App, v.Node)
 		}
-		tx.Note(fmt.Sprintf("delete volume %q of %s on %s", v.Key, v.App, v.Node))
+		tx.AddAuditNote(fmt.Sprintf("delete volume %q of %s on %s", v.Key, v.App, v.Node))
 		p := api.RemoveVolumePayload{App: v.App, Key: v.Key}
 		id, err := command.Enqueue(tx, s.commands, n, api.RemoveVolume, p)
 		return []string{id}, err

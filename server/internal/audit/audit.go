@@ -64,7 +64,7 @@ type Action struct {
 // for action. The entry commits if and only if the change does.
 func (s *Service) WithAction(ctx context.Context, action Action) context.Context {
 	return store.WithPreCommitHook(ctx, func(tx *store.Tx) error {
-		return s.append(tx, action, api.AuditOK, summarize(tx.Notes()), 1)
+		return s.append(tx, action, api.AuditOK, summarize(tx.AuditNotes()), 1)
 	})
 }
 
@@ -76,7 +76,7 @@ func (s *Service) WithOptionalAction(ctx context.Context, action *Action) contex
 		if action.Operation == "" {
 			return nil
 		}
-		return s.append(tx, *action, api.AuditOK, summarize(tx.Notes()), 1)
+		return s.append(tx, *action, api.AuditOK, summarize(tx.AuditNotes()), 1)
 	})
 }
 
@@ -129,7 +129,7 @@ const (
 )
 
 // summarize joins the first few change descriptions that a transaction recorded
-// with [store.Tx.Note].
+// with [store.Tx.AddAuditNote].
 func summarize(notes []string) string {
 	text := strings.Join(notes[:min(len(notes), maxNotes)], "; ")
 	if more := len(notes) - maxNotes; more > 0 {

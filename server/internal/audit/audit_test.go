@@ -34,7 +34,7 @@ func mutate(t *testing.T, f *servertest.Fleet, s *audit.Service, n int) {
 		ctx := s.WithAction(t.Context(), audit.Action{Actor: "ci", Operation: "POST /api/v1/test", Target: fmt.Sprint(i)})
 		// Only Mutate writes an entry; the follow-up Update does not.
 		for _, write := range []func(context.Context, func(*store.Tx) error) error{f.Store.Mutate, f.Store.Update} {
-			if err := write(ctx, func(tx *store.Tx) error { tx.Note("changed"); return nil }); err != nil {
+			if err := write(ctx, func(tx *store.Tx) error { tx.AddAuditNote("changed"); return nil }); err != nil {
 				t.Fatal(err)
 			}
 		}

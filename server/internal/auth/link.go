@@ -38,7 +38,7 @@ func (o *Operators) CreateLink(ctx context.Context) (link api.SignInLink, err er
 		if err != nil {
 			return fmt.Errorf("store sign-in link: %w", err)
 		}
-		tx.Note("sign-in link created")
+		tx.AddAuditNote("sign-in link created")
 		return nil
 	})
 	return link, err

@@ -47,7 +47,7 @@ func (s *Service) ImportDatabase(
 		if err != nil {
 			return op, err
 		}
-		tx.Note("import from " + origin)
+		tx.AddAuditNote("import from " + origin)
 		op = api.Operation{
 			Kind: api.OperationImport, Subject: db.Subject(), SafetyBackupID: payload.SafetyBackupID,
 		}
@@ -90,7 +90,7 @@ func (s *Service) ExportDatabase(
 // startExport starts the export of r, after the given commands. It needs no node if
 // the backup has an off-node copy.
 func (s *Service) startExport(tx *store.Tx, r backuprecord.Record, commandIDs ...string) (api.Operation, error) {
-	tx.Note("export backup " + r.ID)
+	tx.AddAuditNote("export backup " + r.ID)
 	op := api.Operation{Kind: api.OperationExport, Subject: r.Subject, BackupID: r.ID}
 	if err := backuprecord.Lock(tx, r.ID); err != nil {
 		return op, err

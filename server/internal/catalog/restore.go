@@ -142,7 +142,7 @@ func (s *Service) startRestore(
 ) (op api.Operation, err error) {
 	op = api.Operation{Kind: api.OperationRestore, Subject: target, BackupID: r.ID}
 	if skipBackup {
-		tx.Note("without a safety backup")
+		tx.AddAuditNote("without a safety backup")
 	} else {
 		op.SafetyBackupID = backuprecord.New(tx, target, api.BackupSafety).ID // stored by queueRestore
 	}
@@ -155,7 +155,7 @@ func (s *Service) startRestore(
 // beginRestore adds the restore of r to a new operation. If the target node cannot
 // read the backup yet, the operation waits for the off-node copy.
 func (s *Service) beginRestore(tx *store.Tx, op api.Operation, r backuprecord.Record) error {
-	tx.Note(fmt.Sprintf("from backup %s of %s", r.ID, r.Subject))
+	tx.AddAuditNote(fmt.Sprintf("from backup %s of %s", r.ID, r.Subject))
 	if err := backuprecord.Lock(tx, r.ID); err != nil {
 		return err
 	}

@@ -45,7 +45,7 @@ func (s *Service) PutSchedule(
 		}
 		sched.BackupPolicy = policy
 		if req.Passphrase != "" {
-			tx.Note("set the passphrase")
+			tx.AddAuditNote("set the passphrase")
 			if err := s.cfg.Vault.Put(tx, passphraseKey(req.Name), []byte(req.Passphrase)); err != nil {
 				return err
 			}

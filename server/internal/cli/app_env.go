@@ -63,7 +63,7 @@ func listEnv(ctx context.Context, inv *invocation) error {
 	}
 	revision := inv.Int64("revision")
 	if revision == 0 {
-		inv.warnAboutFailedSpec(ctx)
+		inv.warnIfLatestRevisionFailed(ctx)
 	}
 	spec, err := inv.exportSpec(ctx, app, revision)
 	if err != nil {

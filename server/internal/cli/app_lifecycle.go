@@ -38,7 +38,7 @@ jobs that have completed.`,
 			if err != nil {
 				return err
 			}
-			return runOperation(ctx, inv, name+" of "+app, "beckon command list --app "+app,
+			return runAppCommands(ctx, inv, name+" of "+app, "beckon command list --app "+app,
 				func(w api.WriteOptions) (withRawJSON[appCommands], error) {
 					return call(ctx, inv, endpoint, api.ChangeAppRequest{
 						WriteOptions: w, App: app, Services: inv.Args().Tail(), Node: inv.String("node"),
@@ -68,7 +68,7 @@ func removeApp(ctx context.Context, inv *invocation) error {
 	} else if err != nil {
 		return err
 	}
-	err = runOperation(ctx, inv, "removal of "+name, "beckon command list --app "+name,
+	err = runAppCommands(ctx, inv, "removal of "+name, "beckon command list --app "+name,
 		func(w api.WriteOptions) (withRawJSON[appCommands], error) {
 			e := api.Endpoint[api.DeleteAppRequest, appCommands](api.DeleteApp)
 			return call(ctx, inv, e, api.DeleteAppRequest{WriteOptions: w, App: name, Volumes: inv.Bool("volumes")})
@@ -97,10 +97,10 @@ func (inv *invocation) reportKeptVolumes(ctx context.Context, app string) {
 	}
 }
 
-// runOperation calls send, which queues commands, then waits for them and
+// runAppCommands calls send, which queues commands, then waits for them and
 // prints the results. Messages refer to the operation by name and suggest
 // statusCmd for checking progress.
-func runOperation(
+func runAppCommands(
 	ctx context.Context, inv *invocation, name, statusCmd string,
 	send func(api.WriteOptions) (withRawJSON[appCommands], error),
 ) error {
@@ -112,15 +112,15 @@ func runOperation(
 	if err != nil {
 		return withInterruptHint(ctx, err, statusCmd)
 	}
-	return inv.awaitOperation(ctx, limit, name, statusCmd, res.Value)
+	return inv.awaitAppCommands(ctx, limit, name, statusCmd, res.Value)
 }
 
-// awaitOperation waits for the queued commands and prints their results.
-func (inv *invocation) awaitOperation(
+// awaitAppCommands waits for the queued commands and prints their results.
+func (inv *invocation) awaitAppCommands(
 	ctx context.Context, limit waitLimit, name, statusCmd string, queued appCommands,
 ) error {
 	if b := queued.Batch; b != nil && b.Value.Nodes > min(len(queued.Items), maxDetailedNodes) {
-		return inv.awaitLargeOperation(ctx, limit, name, queued)
+		return inv.awaitAppBatch(ctx, limit, name, queued)
 	}
 	if err := inv.awaitCommands(ctx, limit, queued.Items); err != nil {
 		return cmdline.WithHint(err, backgroundHint(statusCmd))
@@ -149,9 +149,9 @@ func (inv *invocation) awaitOperation(
 	return inv.commandsError(limit, name, backgroundHint(statusCmd), queued.Items)
 }
 
-// awaitLargeOperation follows the batch of an operation that has too many
+// awaitAppBatch follows the batch of an operation that has too many
 // commands to list. It prints counts, and the problems grouped by cause.
-func (inv *invocation) awaitLargeOperation(
+func (inv *invocation) awaitAppBatch(
 	ctx context.Context, limit waitLimit, name string, queued appCommands,
 ) (err error) {
 	if err := inv.awaitBatch(ctx, limit, queued.Batch, inv.reportBatch); err != nil {

@@ -109,7 +109,7 @@ func exportApp(ctx context.Context, inv *invocation) error {
 	if !inv.json {
 		req.Format = "compose"
 		if req.Revision == 0 {
-			inv.warnAboutFailedSpec(ctx)
+			inv.warnIfLatestRevisionFailed(ctx)
 		}
 	}
 	res, err := call(ctx, inv, api.ExportApp, req)
@@ -126,9 +126,10 @@ func exportApp(ctx context.Context, inv *invocation) error {
 	})
 }
 
-// warnAboutFailedSpec warns if the app's latest revision is not the one that runs.
-// It ignores request errors, because the export request that follows reports them.
-func (inv *invocation) warnAboutFailedSpec(ctx context.Context) {
+// warnIfLatestRevisionFailed warns if the app is running an earlier revision
+// because its latest one failed. It ignores request errors, because the export
+// request that follows reports them.
+func (inv *invocation) warnIfLatestRevisionFailed(ctx context.Context) {
 	if res, err := inv.fetchAppFromArg(ctx); err == nil && res.Value.Status.FallbackRevision > 0 {
 		inv.warn(fmt.Sprintf("revision %d failed, so this spec is not deployed; for the one that is, add: --revision %d",
 			res.Value.Revision, res.Value.Status.FallbackRevision))

@@ -23,7 +23,7 @@ func backupSubcommands() []*urfave.Command {
 			Name:  "verify",
 			Usage: "Check that a backup can be restored",
 			Description: `A database backup is restored into a scratch database, and other backups are read
-to their end. The off-node copy is used if there is one.`,
+in full. The off-node copy is used if there is one.`,
 			ArgsUsage: "BACKUP",
 			Flags:     waitFlags(dataTimeout),
 			Action: apiAction(func(ctx context.Context, inv *invocation) error {
@@ -31,7 +31,7 @@ to their end. The off-node copy is used if there is one.`,
 				if err != nil {
 					return err
 				}
-				return perform(ctx, inv, api.VerifyBackup, func(w api.WriteOptions) api.BackupActionRequest {
+				return runOperation(ctx, inv, api.VerifyBackup, func(w api.WriteOptions) api.BackupActionRequest {
 					return api.BackupActionRequest{WriteOptions: w, ID: id}
 				})
 			}),

@@ -40,7 +40,7 @@ func backupScheduleCommand() *urfave.Command {
 					if err != nil {
 						return err
 					}
-					return perform(ctx, inv, api.RunBackupSchedule, func(w api.WriteOptions) api.BackupScheduleRequest {
+					return runOperation(ctx, inv, api.RunBackupSchedule, func(w api.WriteOptions) api.BackupScheduleRequest {
 						return api.BackupScheduleRequest{WriteOptions: w, Name: name}
 					})
 				}),

@@ -86,7 +86,7 @@ func databaseAction(fn func(ctx context.Context, inv *invocation, name string) e
 	})
 }
 
-func databaseTarget(w api.WriteOptions, name string) api.DatabaseActionRequest {
+func databaseActionRequest(w api.WriteOptions, name string) api.DatabaseActionRequest {
 	return api.DatabaseActionRequest{WriteOptions: w, Database: name}
 }
 
@@ -97,8 +97,8 @@ func databaseOperationCommand(
 	return &urfave.Command{
 		Name: name, Usage: usage, ArgsUsage: "DATABASE", Flags: flags,
 		Action: databaseAction(func(ctx context.Context, inv *invocation, name string) error {
-			return perform(ctx, inv, e, func(w api.WriteOptions) api.DatabaseActionRequest {
-				return databaseTarget(w, name)
+			return runOperation(ctx, inv, e, func(w api.WriteOptions) api.DatabaseActionRequest {
+				return databaseActionRequest(w, name)
 			})
 		}),
 	}
@@ -156,12 +156,12 @@ func createDatabase(ctx context.Context, inv *invocation, name string) (err erro
 		return err
 	}
 	if inv.String("from-backup") == api.LatestBackup {
-		return cmdline.Usagef("--from-backup: specify whose backup to use, as in orders:latest")
+		return cmdline.Usagef("--from-backup: specify the source database, as in orders:latest")
 	}
 	if req.FromBackup, err = inv.resolveBackup(ctx, inv.String("from-backup")); err != nil {
 		return err
 	}
-	err = perform(ctx, inv, api.CreateDatabase, func(w api.WriteOptions) api.CreateDatabaseRequest {
+	err = runOperation(ctx, inv, api.CreateDatabase, func(w api.WriteOptions) api.CreateDatabaseRequest {
 		req.WriteOptions = w
 		return req
 	})
@@ -237,8 +237,8 @@ func updateDatabaseCommand() *urfave.Command {
 			if inv.IsSet("allow") {
 				req.AllowedApps = append([]string{}, inv.nonemptyItems("allow")...)
 			}
-			return perform(ctx, inv, api.UpdateDatabase, func(w api.WriteOptions) api.UpdateDatabaseRequest {
-				req.DatabaseActionRequest = databaseTarget(w, name)
+			return runOperation(ctx, inv, api.UpdateDatabase, func(w api.WriteOptions) api.UpdateDatabaseRequest {
+				req.DatabaseActionRequest = databaseActionRequest(w, name)
 				return req
 			})
 		}),
@@ -250,8 +250,8 @@ func rotateDatabasePassword(ctx context.Context, inv *invocation, name string) e
 	if err != nil {
 		return err
 	}
-	return perform(ctx, inv, api.RotateDatabasePassword, func(w api.WriteOptions) api.RotatePasswordRequest {
-		return api.RotatePasswordRequest{DatabaseActionRequest: databaseTarget(w, name), Password: password}
+	return runOperation(ctx, inv, api.RotateDatabasePassword, func(w api.WriteOptions) api.RotatePasswordRequest {
+		return api.RotatePasswordRequest{DatabaseActionRequest: databaseActionRequest(w, name), Password: password}
 	})
 }
 
@@ -259,14 +259,15 @@ func removeDatabase(ctx context.Context, inv *invocation, name string) error {
 	if err := inv.confirmSkipBackup(ctx, "delete database "+name); err != nil {
 		return err
 	}
-	return perform(ctx, inv, api.DeleteDatabase, func(w api.WriteOptions) api.DeleteDatabaseRequest {
+	return runOperation(ctx, inv, api.DeleteDatabase, func(w api.WriteOptions) api.DeleteDatabaseRequest {
 		return api.DeleteDatabaseRequest{
-			DatabaseActionRequest: databaseTarget(w, name), SkipBackup: inv.Bool("skip-backup"),
+			DatabaseActionRequest: databaseActionRequest(w, name), SkipBackup: inv.Bool("skip-backup"),
 		}
 	})
 }
 
-// databaseState returns the state, qualified if it is stale or restricts writes.
+// databaseState returns the state, with a suffix if the node is offline or the
+// database is read-only.
 func databaseState(db api.Database) string {
 	switch {
 	case db.State == api.DatabaseLost || db.State == api.DatabaseRemoved:

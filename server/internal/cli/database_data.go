@@ -32,7 +32,7 @@ func databaseBackupsCommand() *urfave.Command {
 	c := backups.commandWithArgs("backups", "DATABASE")
 	c.Description = "The list includes the backups of removed databases that had the same name."
 	c.Action = databaseAction(func(ctx context.Context, inv *invocation, name string) error {
-		// Backups can outlast their database, so a name is unknown only if it has none.
+		// Backups can outlast their database, so check that it exists only if it has no backups.
 		page, err := backups.collect(ctx, inv, "", 1)
 		if err == nil && len(page.Items) == 0 {
 			_, err = call(ctx, inv, api.GetDatabase, api.DatabaseRequest{Database: name})
@@ -52,7 +52,8 @@ func restoreDatabaseCommand() *urfave.Command {
 		Description: `BACKUP is a backup ID, "latest" for the database's newest backup, or OTHER:latest for
 that of another database. Safety backups are never selected as the latest.
 
-The current data is saved in a safety backup. If the restore fails, it is unchanged.`,
+The current data is first saved in a safety backup. If the restore fails, the
+database is unchanged.`,
 		ArgsUsage: "DATABASE BACKUP",
 		Flags:     destructiveFlags(api.BackupSafety),
 		Action: databaseAction(func(ctx context.Context, inv *invocation, name string) error {
@@ -63,9 +64,9 @@ The current data is saved in a safety backup. If the restore fails, it is unchan
 			if err := inv.confirmSkipBackup(ctx, "replace the contents of database "+name); err != nil {
 				return err
 			}
-			return perform(ctx, inv, api.RestoreDatabase, func(w api.WriteOptions) api.RestoreDatabaseRequest {
+			return runOperation(ctx, inv, api.RestoreDatabase, func(w api.WriteOptions) api.RestoreDatabaseRequest {
 				return api.RestoreDatabaseRequest{
-					DatabaseActionRequest: databaseTarget(w, name), Backup: id,
+					DatabaseActionRequest: databaseActionRequest(w, name), Backup: id,
 					SkipBackup: inv.Bool("skip-backup"),
 				}
 			})
@@ -103,7 +104,7 @@ func importDatabase(ctx context.Context, inv *invocation, name string) (err erro
 		return err
 	}
 	limit, op, err := startOperation(ctx, inv, api.ImportDatabase, func(w api.WriteOptions) api.ImportDatabaseRequest {
-		req.DatabaseActionRequest = databaseTarget(w, name)
+		req.DatabaseActionRequest = databaseActionRequest(w, name)
 		return req
 	})
 	if _, rejected := errors.AsType[*api.Error](err); rejected && req.TransferID != "" {
@@ -237,7 +238,7 @@ func (inv *invocation) downloadDump(
 ) (result exportResult, err error) {
 	limit, op, err := startOperation(ctx, inv, api.ExportDatabase, func(w api.WriteOptions) api.ExportDatabaseRequest {
 		return api.ExportDatabaseRequest{
-			DatabaseActionRequest: databaseTarget(w, name), Backup: inv.String("backup"),
+			DatabaseActionRequest: databaseActionRequest(w, name), Backup: inv.String("backup"),
 		}
 	})
 	if err != nil {

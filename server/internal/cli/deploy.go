@@ -30,8 +30,8 @@ previous revision. After a timeout (exit code 8), the deploy continues.
 Without --node or --label, the nodes are selected by x-beckon.placement in the file,
 or else by the app's previous --node or --label. If neither is set and the cluster
 has only one active node, that node is used.
-Without --label, --count and --spread choose among the nodes that match the labels
-from the file or from the app's previous deploy.
+If you use --count or --spread without --label, nodes are chosen from those that match
+the labels in the file or in the app's previous deploy.
 
 Nodes are updated in batches, starting with a canary. Rollout options are saved with
 the app. The exit code is 1 if a node fails or the rollout stops early. Offline nodes

@@ -157,7 +157,7 @@ func (inv *invocation) reportDeployment(ctx context.Context, d api.Deployment) {
 		inv.reportIfChanged(node, state, state+reasonSuffix(d.Message))
 	} else if key, note := inv.describeNodeProblem(ctx, d.NodeID); note != "" {
 		inv.reportIfChanged(node, state+key, state+note)
-	} else if ctx.Err() == nil { // a canceled lookup says nothing about the node
+	} else if ctx.Err() == nil { // a canceled lookup does not mean that the node has a problem
 		inv.printSteps(d)
 	}
 }

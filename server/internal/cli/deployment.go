@@ -122,7 +122,8 @@ func deploySucceeded(d api.Deployment) bool {
 	return d.State == api.DeploymentRunning || d.State == api.DeploymentStopped
 }
 
-// describeOutcome summarizes successful deployments in words that precede "on NODE".
+// describeOutcome returns the status phrase for successful deployments, such as
+// "running". The caller appends "on NODE".
 func describeOutcome(deployments []api.Deployment) string {
 	for _, d := range deployments {
 		if slices.ContainsFunc(d.Instances, api.Instance.Ready) {

@@ -50,7 +50,7 @@ command that started it is detached or interrupted.`,
 				}),
 			},
 			{
-				Name: "wait", Usage: "Wait for an operation to end", ArgsUsage: "OPERATION",
+				Name: "wait", Usage: "Wait for an operation to finish", ArgsUsage: "OPERATION",
 				Description: "The exit code is 1 if the operation failed or its outcome is unknown.",
 				Flags:       []urfave.Flag{timeoutFlag(dataTimeout), noWaitCopyFlag()},
 				Action: apiAction(func(ctx context.Context, inv *invocation) error {
@@ -126,8 +126,8 @@ func startOperation[Req any](
 	return limit, op, withInterruptHint(ctx, err, "beckon operation list")
 }
 
-// perform starts an operation, waits for it and prints its outcome.
-func perform[Req any](
+// runOperation starts an operation, waits for it and prints its outcome.
+func runOperation[Req any](
 	ctx context.Context, inv *invocation, e api.Endpoint[Req, api.OperationResponse],
 	request func(api.WriteOptions) Req,
 ) error {
@@ -156,7 +156,7 @@ func (inv *invocation) finishOperation(ctx context.Context, limit waitLimit, op 
 	}), outcome)
 }
 
-// waitForOperation updates op until it ends. It returns nil only if op succeeded,
+// waitForOperation updates op until it finishes. It returns nil only if op succeeded,
 // or is in progress and the command is not supposed to wait.
 func (inv *invocation) waitForOperation(
 	ctx context.Context, limit waitLimit, op *withRawJSON[api.Operation],

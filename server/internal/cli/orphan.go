@@ -79,7 +79,7 @@ func removeOrphan(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	return runOperation(ctx, inv, "removal of "+id, "beckon orphan list",
+	return runAppCommands(ctx, inv, "removal of "+id, "beckon orphan list",
 		func(w api.WriteOptions) (withRawJSON[appCommands], error) {
 			e := api.Endpoint[api.RemoveOrphanRequest, appCommands](api.RemoveOrphan)
 			return call(ctx, inv, e, api.RemoveOrphanRequest{WriteOptions: w, ID: id})

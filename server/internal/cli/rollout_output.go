@@ -82,7 +82,7 @@ func (inv *invocation) reportRollout(ctx context.Context, r api.Rollout) {
 	if key := fmt.Sprint(offline); offline > 0 && inv.lastProgress[offlineSubject] != key {
 		line := inv.rolloutNodeNames(ctx, r, api.RolloutNodeOffline)
 		if offline == r.Nodes {
-			line += "; waiting for one to return (press Ctrl-C to stop waiting; the rollout continues)"
+			line += "; waiting for a node to reconnect (press Ctrl-C to stop waiting; the rollout continues)"
 		}
 		inv.reportIfChanged(offlineSubject, key, line)
 	}

@@ -67,7 +67,7 @@ func TestRolloutExitCodes(t *testing.T) {
 		{api.RolloutRolledBack, nil, 1, "follow the rollback"},
 		{api.RolloutCanceled, nil, 1, "keep this revision"},
 		{api.RolloutSuperseded, nil, 1, "follow the newer rollout"},
-		{api.RolloutRunning, nodeCounts{"offline": 5000}, 8, "waiting for one to return"},
+		{api.RolloutRunning, nodeCounts{"offline": 5000}, 8, "waiting for a node to reconnect"},
 	} {
 		f, r := newDeployServer(t), fleetRollout(tt.state, tt.counts)
 		stub(f, api.DeployApp, api.DeployAppResponse{Revision: 4, Rollout: r})

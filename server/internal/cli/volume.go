@@ -119,7 +119,7 @@ again. ` + offNodeCopyHelp,
 			if err != nil {
 				return err
 			}
-			return perform(ctx, inv, api.BackupVolume, func(w api.WriteOptions) api.BackupVolumeRequest {
+			return runOperation(ctx, inv, api.BackupVolume, func(w api.WriteOptions) api.BackupVolumeRequest {
 				return api.BackupVolumeRequest{WriteOptions: w, ID: id, Live: inv.Bool("live")}
 			})
 		}),
@@ -149,7 +149,7 @@ stopped during the restore. If it fails, the volume is unchanged.`,
 			if err := inv.confirmSkipBackup(ctx, "replace the contents of the volume"); err != nil {
 				return err
 			}
-			return perform(ctx, inv, api.RestoreVolume, func(w api.WriteOptions) api.RestoreVolumeRequest {
+			return runOperation(ctx, inv, api.RestoreVolume, func(w api.WriteOptions) api.RestoreVolumeRequest {
 				return api.RestoreVolumeRequest{
 					WriteOptions: w, Backup: inv.Args().First(), SkipBackup: inv.Bool("skip-backup"),
 					Node: inv.String("node"), App: inv.String("app"), Volume: inv.String("volume"),
@@ -192,5 +192,5 @@ func removeVolume(ctx context.Context, inv *invocation) error {
 		}
 		queued.Items = append(queued.Items, res.Value.Items...)
 	}
-	return inv.awaitOperation(ctx, limit, "removal of volume "+key, statusCmd, queued)
+	return inv.awaitAppCommands(ctx, limit, "removal of volume "+key, statusCmd, queued)
 }

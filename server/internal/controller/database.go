@@ -74,9 +74,9 @@ func databaseDifferences(tx *store.Tx, nodeID string) (items []api.Difference, e
 				"remove it, and recreate it elsewhere with `beckon db create --from-backup`"
 		case nodeID != "":
 			continue
-		case r.DuplicateNode != "":
+		case r.NameConflictNode != "":
 			change.Reason = fmt.Sprintf("node %s has another database with this name; see `beckon db show %s`",
-				r.DuplicateNode, r.Name)
+				r.NameConflictNode, r.Name)
 		case r.PasswordStale && r.CommandID == "":
 			change.Action = api.PlacementUpdate
 			change.Reason = "gets a new password, and its linked apps are redeployed; " +

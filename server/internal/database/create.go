@@ -49,7 +49,7 @@ func (s *Service) Create(tx *store.Tx, req api.CreateDatabaseRequest) (op api.Op
 	if err := dbrecord.Save(tx, r); err != nil {
 		return op, err
 	}
-	noteAllowedApps(tx, r)
+	auditAllowedApps(tx, r)
 	op = api.Operation{Kind: api.OperationCreate, Subject: r.Subject(), BackupID: req.FromBackup}
 	return operation.Create(tx, op, r.CommandID)
 }

@@ -3,7 +3,7 @@
 // nodes. Backups and restores are in package catalog.
 //
 // A database has at most one unfinished provision, stop, remove or purge command.
-// Its record changes when that command ends; see [Observer].
+// Its record changes when that command finishes; see [Observer].
 package database
 
 import (
@@ -151,8 +151,8 @@ func warnings(r dbrecord.Record, d api.Database, links []link, now time.Time) (l
 	add(r.PasswordStale && r.CommandID == "",
 		"the node does not have the current password yet; "+
 			"`beckon db start %s` applies it and redeploys linked apps", r.Name)
-	add(r.DuplicateNode != "", "node %s has another database with this name, which was created after the "+
-		"server's backup; remove this one to recover that one", r.DuplicateNode)
+	add(r.NameConflictNode != "", "node %s has another database with this name, which was created after the "+
+		"server's backup; remove this one so that the server can adopt the other", r.NameConflictNode)
 	for _, l := range links {
 		if blocker := l.rotationBlocker(r); blocker != "" {
 			list = append(list, blocker)

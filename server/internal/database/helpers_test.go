@@ -36,7 +36,7 @@ func eachDB(t *testing.T, test func(*testing.T, *fixture)) {
 		op := try(f.QueueDatabase(t, api.CreateDatabaseRequest{Name: "orders", AllowedApps: []string{"shop"}})).must(t)
 		f.id = op.Subject.DatabaseID
 		f.provision(op.CommandID)
-		f.elapse(time.Minute)
+		f.advanceClock(time.Minute)
 		test(t, f)
 	})
 }
@@ -91,8 +91,8 @@ func (f *fixture) check(err error) {
 	}
 }
 
-// elapse lets time pass with the node online at the end.
-func (f *fixture) elapse(d time.Duration) {
+// advanceClock advances the clock by d and leaves the node online.
+func (f *fixture) advanceClock(d time.Duration) {
 	f.Clock.Advance(d)
 	f.OfferDatabases(f.t)
 	f.FlushAndSweep(f.t)
@@ -192,12 +192,12 @@ func (f *fixture) deployShop(databases ...string) api.Deployment {
 
 // restoreServer marks the current state as restored from a backup.
 func (f *fixture) restoreServer() {
-	f.elapse(time.Minute)
+	f.advanceClock(time.Minute)
 	f.check(f.Store.Update(f.ctx, func(tx *store.Tx) error {
 		_, err := event.BeginTimeline(tx, tx.Now)
 		return errors.Join(err, fleetpause.Set(tx), controller.PauseAfterRestore(tx))
 	}))
-	f.elapse(time.Minute)
+	f.advanceClock(time.Minute)
 }
 
 func (f *fixture) resumeFleet() {

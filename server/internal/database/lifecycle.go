@@ -70,7 +70,7 @@ func enqueue[P api.Payload, R any](tx *store.Tx, s *Service, r *dbrecord.Record,
 }
 
 // provision queues the command that applies spec and the current password and
-// starts the database. The record gets spec when the command succeeds.
+// starts the database. The record is updated with spec when the command succeeds.
 func (s *Service) provision(tx *store.Tx, r *dbrecord.Record, spec api.DatabaseSpec) error {
 	if _, err := node.EncryptionKey(tx, r.NodeID, ""); err != nil {
 		return err
@@ -128,9 +128,10 @@ func (s *Service) Update(ctx context.Context, req api.UpdateDatabaseRequest) (ap
 		spec := r.DatabaseSpec
 		spec.StorageBytes = *cmp.Or(req.StorageBytes, &r.StorageBytes)
 		spec.MemBytes = *cmp.Or(req.MemBytes, &r.MemBytes)
-		tx.Note(fmt.Sprintf("limits of database %s: %d MiB storage, %d MiB memory",
+		tx.AddAuditNote(fmt.Sprintf("limits of database %s: %d MiB storage, %d MiB memory",
 			r.Name, spec.StorageBytes>>20, spec.MemBytes>>20))
-		// The node restarts a crashed database on its own, with the limits that it has.
+		// Send the new limits even if the database has crashed. Otherwise, the node
+		// would restart it with the old ones.
 		if r.HasRun && !r.WantStopped {
 			return s.provision(tx, r, spec)
 		}
@@ -161,17 +162,18 @@ func setAllowedApps(tx *store.Tx, r *dbrecord.Record, apps []string) error {
 		}
 	}
 	r.AllowedApps = sortedSet(apps)
-	noteAllowedApps(tx, *r)
+	auditAllowedApps(tx, *r)
 	return nil
 }
 
-// noteAllowedApps adds the allowed apps to the request's audit entry.
-func noteAllowedApps(tx *store.Tx, r dbrecord.Record) {
-	tx.Note(fmt.Sprintf("database %s allows apps: %s", r.Name, cmp.Or(strings.Join(r.AllowedApps, ", "), "none")))
+// auditAllowedApps adds the allowed apps to the request's audit entry.
+func auditAllowedApps(tx *store.Tx, r dbrecord.Record) {
+	tx.AddAuditNote(fmt.Sprintf("database %s allows apps: %s",
+		r.Name, cmp.Or(strings.Join(r.AllowedApps, ", "), "none")))
 }
 
-// RotatePassword implements [api.RotateDatabasePassword]. [Service.Reconcile] ends
-// the operation once the linked apps are redeployed.
+// RotatePassword implements [api.RotateDatabasePassword]. [Service.Reconcile]
+// finishes the operation once the linked apps are redeployed.
 func (s *Service) RotatePassword(
 	ctx context.Context, req api.RotatePasswordRequest,
 ) (api.OperationResponse, error) {
@@ -195,7 +197,7 @@ func (s *Service) RotatePassword(
 // changePassword stores a password that neither the database nor its linked apps
 // have yet. It is never rolled back: the server retries until the node applies it.
 func (s *Service) changePassword(tx *store.Tx, r *dbrecord.Record, password string) error {
-	r.PasswordStale, r.Redeploying, r.PasswordSince = true, true, tx.NewID("dep")
+	r.PasswordStale, r.Redeploying, r.PasswordCutoffID = true, true, tx.NewID("dep")
 	return dbrecord.SetPassword(tx, s.cfg.Vault, r.ID, password)
 }
 
@@ -211,15 +213,16 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteDatabaseRequest) (ap
 		if err := requireIdle(r, api.DatabaseRunning, api.DatabaseStopped, api.DatabaseFailed); err != nil {
 			return err
 		}
-		// If the name is in use twice, the apps may be linked to the other database.
+		// Ignore links if another database has the same name, because the apps may be
+		// using that one.
 		if links, err := loadLinks(tx, *r); err != nil {
 			return err
-		} else if len(links) > 0 && r.DuplicateNode == "" {
+		} else if len(links) > 0 && r.NameConflictNode == "" {
 			return api.Errorf(api.InvalidState, "database %s is linked to %s; "+
 				"first remove those apps or deploy them without the link", r.Name, api.Abbreviate(appNames(links)))
 		}
 		if req.SkipBackup {
-			tx.Note("without a final backup")
+			tx.AddAuditNote("without a final backup")
 		} else if op.BackupID, err = beginFinalBackup(tx, *r); err != nil {
 			return err
 		}
@@ -229,7 +232,8 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteDatabaseRequest) (ap
 }
 
 // beginFinalBackup returns the ID of a new final backup, or "" if the database
-// cannot have data. A restored server cannot rule that out for an older database.
+// has never run and so has no data. If the server was restored after the database
+// was created, HasRun may be out of date, so a backup is always taken.
 func beginFinalBackup(tx *store.Tx, r dbrecord.Record) (id string, err error) {
 	if complete, err := event.HistoryComplete(tx, r.CreatedAt); err != nil || complete && !r.HasRun {
 		return "", err

@@ -40,7 +40,7 @@ func TestCreate(t *testing.T) {
 func TestCreateNamesMissingRequirements(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.JoinDatabaseNode(t, "stale")
-		f.elapse(time.Hour)
+		f.advanceClock(time.Hour)
 		f.UpdateNode(t, api.UpdateNodeRequest{Node: "db-1", Availability: api.Cordoned})
 		f.Join(t, "old").Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{}})
 		f.Join(t, "open").Heartbeat(t, api.HeartbeatRequest{Health: &api.Health{
@@ -141,7 +141,7 @@ func TestRemoveAndPurge(t *testing.T) {
 		equal(t, "state after a failed final backup", f.get().State, api.DatabaseRunning)
 		contains(t, "warnings", f.get().Warnings, failed.Error)
 
-		f.elapse(time.Second)
+		f.advanceClock(time.Second)
 		f.removeWithBackup()
 		try(f.Enroll.DeleteNode(f.ctx, api.DeleteNodeRequest{Node: "db-1"})).
 			wantError(t, api.NodeInUse, "not been copied")
@@ -152,13 +152,13 @@ func TestRemoveAndPurge(t *testing.T) {
 		f.start().wantError(t, api.InvalidState, "--from-backup")
 		successor := f.CreateDatabase(t, "orders")
 
-		f.elapse(api.DatabasePurgeDelay - time.Second)
+		f.advanceClock(api.DatabasePurgeDelay - time.Second)
 		f.reconcile()
 		equal(t, "backups before the purge", f.backups(), 1)
-		f.elapse(time.Second)
+		f.advanceClock(time.Second)
 		f.Run(t, f.reconcile("db.purge")[0].ID, failed)
 		f.reconcile()
-		f.elapse(5 * time.Minute)
+		f.advanceClock(5 * time.Minute)
 		purge := f.reconcile("db.purge")[0]
 		contains(t, "payload", purge.Payload, f.id)
 		f.Run(t, purge.ID, succeeded)
@@ -173,7 +173,7 @@ func TestPurgeWaitsForFleetResume(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.removeWithBackup()
 		f.restoreServer()
-		f.elapse(api.DatabasePurgeDelay)
+		f.advanceClock(api.DatabasePurgeDelay)
 		f.revoke()
 		f.reconcile()
 		equal(t, "backups during the pause", f.backups(), 1)
@@ -228,7 +228,7 @@ func TestListPagesThroughReusedNames(t *testing.T) {
 	})
 }
 
-func TestUpdateReachesCrashedDatabase(t *testing.T) {
+func TestUpdateSendsLimitsToCrashedDatabase(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.report(f.status(api.DatabaseFailed))
 		req := api.UpdateDatabaseRequest{DatabaseActionRequest: orders, MemBytes: new(int64(1 << 30))}
@@ -254,7 +254,7 @@ func TestReportShowsThatDatabaseHasRun(t *testing.T) {
 	})
 }
 
-func TestRemoveNamesOnlyFinalBackupThatExists(t *testing.T) {
+func TestRemoveOmitsBackupIDIfNoBackupWasTaken(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		op := f.finish(f.remove(false), succeeded)
 		equal(t, "operation state", op.State, api.OperationSucceeded)
@@ -262,7 +262,7 @@ func TestRemoveNamesOnlyFinalBackupThatExists(t *testing.T) {
 	})
 }
 
-func TestNameConflictEndsWithItsNode(t *testing.T) {
+func TestRevokingNodeClearsNameConflict(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		other := f.JoinDatabaseNode(t, "db-2")
 		f.restoreServer()

@@ -47,7 +47,7 @@ func appNames(links []link) (names []string) {
 }
 
 // hasOldPassword reports whether the deployment predates the current password.
-func (l link) hasOldPassword(r dbrecord.Record) bool { return l.deploymentID < r.PasswordSince }
+func (l link) hasOldPassword(r dbrecord.Record) bool { return l.deploymentID < r.PasswordCutoffID }
 
 // rotationBlocker returns why the app cannot be given a new password, or "". This
 // happens only after a server restore.
@@ -69,7 +69,7 @@ func (l link) redeployFailure(tx *store.Tx, r dbrecord.Record) (string, error) {
 	filter.Add("d.node_id = ?", r.NodeID)
 	filter.Add("d.revision_id = ?", l.revisionID)
 	filter.Add("d.state = ?", string(api.DeploymentFailed))
-	filter.Add("d.id > ?", r.PasswordSince)
+	filter.Add("d.id > ?", r.PasswordCutoffID)
 	failed, err := deployment.List(tx, filter, api.PageRequest{Limit: 1})
 	if len(failed) == 0 {
 		return "", err

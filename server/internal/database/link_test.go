@@ -145,7 +145,7 @@ func TestRotationRedeploysLinkedApps(t *testing.T) {
 	})
 }
 
-func TestRotationReachesStoppedApp(t *testing.T) {
+func TestRotationRedeploysStoppedApp(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		d := f.deployShop("orders")
 		stop := try(f.Apps.Stop(f.ctx, api.ChangeAppRequest{App: "shop"})).must(t).Items[0]
@@ -183,14 +183,14 @@ func TestFailedRotationIsRetried(t *testing.T) {
 		equal(t, "operation state", op.State, api.OperationFailed)
 		contains(t, "warnings", op.Warnings, "keeps trying")
 		f.reconcile()
-		f.elapse(5 * time.Minute)
+		f.advanceClock(5 * time.Minute)
 		f.provision(f.reconcile("db.provision")[0].ID)
 		equal(t, "password of the app",
 			f.runDeploy(f.reconcile("deploy")[0].ID, api.InstanceRunning)[0].Password, f.password)
 	})
 }
 
-func TestRotationEndsWhenNodeIsLost(t *testing.T) {
+func TestRotationFailsWhenNodeIsLost(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.deployShop("orders")
 		op := f.rotate().must(t)

@@ -85,13 +85,13 @@ func (o *Observer) CommandChanged(tx *store.Tx, c command.Command, to api.State,
 	_, failure := operation.Outcome(c, to, result)
 	switch {
 	case c.Kind == api.DBRemove.Name():
-		err = removeEnded(tx, &r, c, p.FinalBackupID, decodeOutput[api.BackupResult](result), failure)
+		err = applyRemoveResult(tx, &r, c, p.FinalBackupID, decodeOutput[api.BackupResult](result), failure)
 	case c.Kind == api.DBPurge.Name() && failure == "":
 		return purge(tx, r)
 	case c.Kind == api.DBPurge.Name() || !current || r.RemovedAt != 0:
 		// The next report has a more recent state than a late result.
 	case failure != "":
-		err = changeFailed(tx, &r, c, failure)
+		err = recordCommandFailure(tx, &r, c, failure)
 	case c.Kind == api.DBStop.Name():
 		r.WantStopped = true
 		setStatus(tx, &r, false, decodeOutput[api.DatabaseStatus](result))
@@ -114,9 +114,10 @@ func decodeOutput[R any](result *api.Result) (output R) {
 	return output
 }
 
-// changeFailed leaves the state as it was: a database that fails to start remains
-// stopped, or failed if it has never run.
-func changeFailed(tx *store.Tx, r *dbrecord.Record, c command.Command, failure string) error {
+// recordCommandFailure records why a provision or stop command failed. It does not
+// change the state: a database that fails to start remains stopped, or failed if
+// it has never run.
+func recordCommandFailure(tx *store.Tx, r *dbrecord.Record, c command.Command, failure string) error {
 	if !r.Running {
 		r.Message = cleanMessage(failure)
 	}
@@ -127,7 +128,7 @@ func changeFailed(tx *store.Tx, r *dbrecord.Record, c command.Command, failure s
 		"the server keeps trying to apply the new password, and then redeploys linked apps")
 }
 
-func removeEnded(
+func applyRemoveResult(
 	tx *store.Tx, r *dbrecord.Record, c command.Command, backupID string, output api.BackupResult, failure string,
 ) error {
 	if err := backuprecord.Complete(tx, backupID, output.Backup, failure); err != nil {

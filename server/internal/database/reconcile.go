@@ -135,8 +135,8 @@ func isRejection(err error) bool {
 	return ok && cause.NextAction() == api.ActionGiveUp
 }
 
-// redeployApps redeploys each app that has an old password once. When none is left
-// to wait for, it ends the rotation.
+// redeployApps makes one attempt to redeploy each app that has an old password. It
+// finishes the rotation when no redeploy is pending.
 func (s *Service) redeployApps(tx *store.Tx, r dbrecord.Record) error {
 	if reported, err := controller.HasReported(tx, r.NodeID); err != nil || !reported {
 		return err
@@ -182,7 +182,7 @@ func (s *Service) redeployApp(tx *store.Tx, r dbrecord.Record, l link) (failure 
 	return "", err
 }
 
-// finishRotation ends the database's unfinished rotate-password operations.
+// finishRotation completes the database's unfinished rotate-password operations.
 func (s *Service) finishRotation(tx *store.Tx, r dbrecord.Record, failures []string) error {
 	state, message := api.OperationSucceeded, ""
 	if len(failures) > 0 {

@@ -179,10 +179,10 @@ func (s *Service) adopt(tx *store.Tx, nodeID string, status api.DatabaseStatus) 
 	if err != nil {
 		return err
 	}
-	if other, err := findByName(tx, status.Spec.Name); err != nil || other.DuplicateNode != "" {
+	if other, err := findByName(tx, status.Spec.Name); err != nil || other.NameConflictNode != "" {
 		return err
 	} else if other.ID != "" {
-		other.DuplicateNode = n.Name
+		other.NameConflictNode = n.Name
 		return dbrecord.Save(tx, other)
 	}
 	r := dbrecord.Record{

@@ -29,7 +29,7 @@ func TestReportUpdatesStateAndUsage(t *testing.T) {
 		equal(t, "events", f.EventKinds(t, f.id),
 			[]string{"database_storage_full", "database_writable", "database_stopped", "database_running"})
 
-		f.elapse(time.Hour)
+		f.advanceClock(time.Hour)
 		contains(t, "warnings", f.get().Warnings, "stopped reporting")
 	})
 }
@@ -39,7 +39,7 @@ func TestReportDoesNotOverrideOperations(t *testing.T) {
 		f.finish(f.stop(), succeeded)
 		f.report(f.status(api.DatabaseRunning))
 		equal(t, "state after a delayed report", f.get().State, api.DatabaseStopped)
-		f.elapse(api.DatabaseReportInterval)
+		f.advanceClock(api.DatabaseReportInterval)
 		f.report(f.status(api.DatabaseRunning))
 		equal(t, "state after the next report", f.get().State, api.DatabaseRunning)
 
@@ -101,10 +101,10 @@ func TestLogs(t *testing.T) {
 		lines, cursor := f.logs(2, 0)
 		equal(t, "tail", lines, []string{"3", "4"})
 
-		f.elapse(api.DatabaseLogRetention)
+		f.advanceClock(api.DatabaseLogRetention)
 		f.check(f.Databases.PruneLogs(f.ctx))
 		equal(t, "lines at the end of the retention", f.Count(t, `FROM database_logs`), 4)
-		f.elapse(time.Second)
+		f.advanceClock(time.Second)
 		f.check(f.Databases.PruneLogs(f.ctx))
 		equal(t, "lines after the retention", f.Count(t, `FROM database_logs`), 0)
 
@@ -228,7 +228,7 @@ func TestRolledBackNodeGetsCurrentPassword(t *testing.T) {
 		f.provision(f.rotate().must(t).CommandID)
 		f.reconcile()
 		want := f.password
-		f.elapse(time.Minute)
+		f.advanceClock(time.Minute)
 		f.report(snapshot)
 		f.provision(f.reconcile("db.provision")[0].ID)
 		equal(t, "password", f.password, want)

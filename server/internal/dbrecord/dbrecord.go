@@ -37,14 +37,15 @@ type Record struct {
 	CommandEndedAt int64
 	RetryAt        int64 // earliest time of the next automatic command
 
-	// PasswordSince is a deployment ID that was generated when the password last
-	// changed. IDs are ordered by time, so deployments with lower ones predate it.
-	PasswordSince string
+	// PasswordCutoffID (column password_since) is a deployment ID generated when the
+	// password last changed. IDs are ordered by time, so deployments with lower IDs
+	// have an old password.
+	PasswordCutoffID string
 	// Redeploying is set until the linked apps have been redeployed after that change.
 	Redeploying bool
-	// DuplicateNode names a node that reported another database with the same name to
-	// a restored server.
-	DuplicateNode string
+	// NameConflictNode (column duplicate_node) names a node that reported another
+	// database with the same name after a server restore.
+	NameConflictNode string
 
 	// State is computed when the record is read. An unfinished operation takes
 	// precedence over what the node reported, so only its result ends a state such
@@ -79,8 +80,8 @@ func scan(row store.Scanner) (r Record, err error) {
 	err = row.Scan(&r.ID, &r.Name, &r.NodeID, &r.Node, &r.Version, &r.Image, &r.StorageBytes, &r.MemBytes,
 		store.JSON(&r.AllowedApps), &r.WantStopped, &r.AwaitingRestore, &r.CreatedAt, &r.RemovedAt,
 		&r.Running, &r.HasRun, &r.Message, store.JSON(&r.Usage), &r.ReportedAt,
-		&r.ProvisionedBy, &r.PasswordStale, &r.PasswordSince, &r.CommandID, &r.CommandEndedAt, &r.RetryAt,
-		&r.Redeploying, &r.DuplicateNode, &r.NodeActive, &r.NodeDraining, &unfinished)
+		&r.ProvisionedBy, &r.PasswordStale, &r.PasswordCutoffID, &r.CommandID, &r.CommandEndedAt, &r.RetryAt,
+		&r.Redeploying, &r.NameConflictNode, &r.NodeActive, &r.NodeDraining, &unfinished)
 	switch {
 	case r.RemovedAt != 0:
 		r.State = api.DatabaseRemoved
@@ -143,8 +144,8 @@ func Save(tx *store.Tx, r Record) error {
 		r.ID, r.Name, r.NodeID, r.Version, r.CreatedAt, r.Node, r.Image, r.StorageBytes, r.MemBytes,
 		store.JSON(r.AllowedApps), r.WantStopped, r.AwaitingRestore, r.RemovedAt,
 		r.Running, r.HasRun, r.Message, store.JSON(r.Usage), r.ReportedAt,
-		r.ProvisionedBy, r.PasswordStale, r.PasswordSince, r.CommandID, r.CommandEndedAt, r.RetryAt,
-		r.Redeploying, r.DuplicateNode)
+		r.ProvisionedBy, r.PasswordStale, r.PasswordCutoffID, r.CommandID, r.CommandEndedAt, r.RetryAt,
+		r.Redeploying, r.NameConflictNode)
 	if err != nil {
 		return fmt.Errorf("store database: %w", err)
 	}

@@ -25,11 +25,11 @@ func Record(tx *store.Tx, e api.Event) error {
 	if err != nil {
 		return fmt.Errorf("record event: %w", err)
 	}
-	tx.Note(describe(e))
+	tx.AddAuditNote(describe(e))
 	if strings.HasPrefix(e.Kind, agentKindPrefix) {
 		e.Kind = strings.TrimSuffix(agentKindPrefix, "_")
 	}
-	tx.Count(e.Kind)
+	tx.IncrementCounter(e.Kind)
 	return nil
 }
 
@@ -136,7 +136,8 @@ func (s *Service) List(ctx context.Context, req api.ListEventsRequest) (page api
 		filter.Add("e.id "+direction+" ?", req.After)
 		filter.Add("e.node_id IN (SELECT id FROM nodes WHERE name = ? UNION ALL SELECT ?)", req.Node)
 		if api.ValidName(req.App) {
-			filter.Add("e.app <> '' AND e.app = ?", req.App) // <> selects the partial index
+			// The redundant <> condition lets the query planner use the partial index.
+			filter.Add("e.app <> '' AND e.app = ?", req.App)
 		} else {
 			filter.Add("e.app_id = ?", req.App)
 		}

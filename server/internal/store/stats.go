@@ -10,7 +10,7 @@ import (
 type Stats struct {
 	Updates  int            // number of committed write transactions
 	Duration time.Duration  // their total latency, including time spent waiting
-	Counters map[string]int // totals by the name passed to Tx.Count
+	Counters map[string]int // totals by the name passed to Tx.IncrementCounter
 }
 
 type statsRecorder struct {

@@ -19,7 +19,7 @@ func TestStatsCountCommittedUpdates(t *testing.T) {
 		for i := range callers {
 			wg.Go(func() {
 				err := s.Update(t.Context(), func(tx *store.Tx) error {
-					tx.Count("tried")
+					tx.IncrementCounter("tried")
 					if i%2 == 0 {
 						return errors.New("rejected")
 					}

@@ -21,7 +21,7 @@ type Tx struct {
 	tx          *sql.Tx
 	rows        []*sql.Rows
 	afterCommit []func()
-	notes       []string
+	auditNotes  []string
 
 	counters []string
 
@@ -90,15 +90,15 @@ func (t *Tx) ClampMillis(at time.Time) int64 { return max(0, min(at.UnixMilli(),
 // nudge an agent. fn does not run if the transaction fails.
 func (t *Tx) AfterCommit(fn func()) { t.afterCommit = append(t.afterCommit, fn) }
 
-// Count increments the named counter in [Stats] if the transaction commits.
+// IncrementCounter increments the named counter in [Stats] if the transaction commits.
 // Names must come from a small, fixed set.
-func (t *Tx) Count(name string) { t.counters = append(t.counters, name) }
+func (t *Tx) IncrementCounter(name string) { t.counters = append(t.counters, name) }
 
-// Note adds a line describing the transaction's changes, for its audit entry.
-func (t *Tx) Note(text string) { t.notes = append(t.notes, text) }
+// AddAuditNote adds a line describing the transaction's changes, for its audit entry.
+func (t *Tx) AddAuditNote(text string) { t.auditNotes = append(t.auditNotes, text) }
 
-// Notes returns the lines added by [Tx.Note].
-func (t *Tx) Notes() []string { return t.notes }
+// AuditNotes returns the lines added by [Tx.AddAuditNote].
+func (t *Tx) AuditNotes() []string { return t.auditNotes }
 
 // withRecovery converts a panic or runtime.Goexit (as in t.Fatal) in fn into an
 // error, so that it cannot abort the other updates in a group commit.

@@ -31,7 +31,7 @@ func (s *Service) Create(ctx context.Context, _ api.CreateTransferRequest) (api.
 	var r record
 	err := s.cfg.Store.Mutate(ctx, func(tx *store.Tx) (err error) {
 		r, _, err = s.create(tx, record{Info: Info{Purpose: Import}})
-		tx.Note("created transfer " + r.ID)
+		tx.AddAuditNote("created transfer " + r.ID)
 		return err
 	})
 	return r.Transfer, err
@@ -63,7 +63,7 @@ func (s *Service) Discard(ctx context.Context, req api.DeleteTransferRequest) (a
 		if r, err = findForOperator(tx, req.ID); err != nil {
 			return err
 		}
-		tx.Note("deleted transfer " + r.ID)
+		tx.AddAuditNote("deleted transfer " + r.ID)
 		return s.Delete(tx, r.ID)
 	})
 	return r.Transfer, err
