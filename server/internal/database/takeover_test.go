@@ -100,7 +100,7 @@ func TestRemovedDatabaseIsNotTakenOver(t *testing.T) {
 		servertest.WantCode(t, "report", f.reportFrom(f.Agent), api.NotOwner)
 		wantEvents("once the name is reused", 2)
 
-		f.elapse(api.DatabasePurgeDelay + time.Minute)
+		f.advanceClock(api.DatabasePurgeDelay + time.Minute)
 		f.reconcile() // the node is told to delete nothing
 		equal(t, "records after the purge", f.Count(t, `FROM databases`), 1)
 		f.check(f.reportFrom(f.Agent))
