@@ -33,15 +33,26 @@ type connTracker struct {
 // backoff delays are long, and suppressing a dial would delay recovery.
 const maxOutageDials = 10
 
+// heartbeatDials is how many of those dials are reserved for heartbeats. All loops
+// dial when the agent starts, and could otherwise leave none to detect recovery.
+const heartbeatDials = 4
+
+// heartbeatKey is the context key that marks a heartbeat request.
+type heartbeatKey struct{}
+
 // allowDial counts a dial, or returns the last error if the limit has been
 // reached.
-func (c *connTracker) allowDial() error {
+func (c *connTracker) allowDial(ctx context.Context) error {
+	limit := maxOutageDials
+	if ctx.Value(heartbeatKey{}) == nil {
+		limit -= heartbeatDials
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.dials == 0 {
 		c.firstDialAt = time.Now()
 	}
-	if c.dials >= maxOutageDials && c.lastErr != nil && time.Since(c.firstDialAt) < time.Minute {
+	if c.dials >= limit && c.lastErr != nil && time.Since(c.firstDialAt) < time.Minute {
 		return c.lastErr
 	}
 	c.dials++
@@ -66,7 +77,7 @@ func (c *connTracker) recordResult(err error) {
 
 // Dial implements http.Transport.DialContext.
 func (c *connTracker) Dial(ctx context.Context, network, address string) (net.Conn, error) {
-	if err := c.allowDial(); err != nil {
+	if err := c.allowDial(ctx); err != nil {
 		return nil, err
 	}
 	raw, err := c.dial(ctx, network, address)

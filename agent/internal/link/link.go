@@ -195,6 +195,9 @@ func Call[Req, Res any](
 ) (Res, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout+wait)
 	defer cancel()
+	if e.Path == api.Heartbeat.Path {
+		ctx = context.WithValue(ctx, heartbeatKey{}, true)
+	}
 	l.mu.Lock()
 	c, conns, oldTransports, start := l.client, l.conns, l.oldTransports, time.Now()
 	l.mu.Unlock()

@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"net"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/beckon-fleet/beckon/api"
 )
 
 // Dials are limited only during the first minute of an outage. Suppressing a
@@ -18,7 +21,7 @@ func TestDialLimitDuringOutage(t *testing.T) {
 		for range 3 {
 			for second := range 180 {
 				before := c.dials
-				_, err := c.Dial(t.Context(), "tcp", "server:443")
+				_, err := c.Dial(context.WithValue(t.Context(), heartbeatKey{}, true), "tcp", "server:443")
 				c.recordResult(err)
 				dialed := c.dials > before
 				if !errors.Is(err, errRefused) || dialed != (second < maxOutageDials || second >= 60) {
@@ -27,6 +30,30 @@ func TestDialLimitDuringOutage(t *testing.T) {
 				time.Sleep(time.Second)
 			}
 			c.recordResult(nil)
+		}
+	})
+}
+
+func TestOtherRequestsLeaveDialsForHeartbeats(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var dials atomic.Int64
+		l := New(Config{
+			Server: "https://server", Clock: time.Now,
+			Dial: func(context.Context, string, string) (net.Conn, error) {
+				dials.Add(1)
+				return nil, errors.New("connection refused")
+			},
+		}, nil)
+		defer l.Close()
+		for range 20 {
+			_, _ = Call(t.Context(), l, api.PostDatabaseReport, api.DatabaseReport{}, 0)
+		}
+		others := dials.Load()
+		for range 20 {
+			_, _ = Call(t.Context(), l, api.Heartbeat, api.HeartbeatRequest{}, 0)
+		}
+		if heartbeats := dials.Load() - others; others != 6 || heartbeats != 4 {
+			t.Errorf("dials = %d for other requests and %d for heartbeats, want 6 and 4", others, heartbeats)
 		}
 	})
 }
