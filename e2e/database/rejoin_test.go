@@ -34,12 +34,7 @@ func TestRejoinedNodeTakesOverDatabase(t *testing.T) {
 	b.Node.Rejoin()
 	b.Node.Start("")
 	b.WaitForDatabaseFeature()
-	wait.For(t, "the takeover", func() error {
-		if db := cluster.Must(b.Server, api.GetDatabase, orders); db.NodeID != b.Node.ID || db.State != api.DatabaseRunning {
-			return fmt.Errorf("database is %s on %s", db.State, db.NodeID)
-		}
-		return nil
-	})
+	waitForOrders(t, b, api.DatabaseRunning)
 	b.Beckon("deploy", "client", "--node", "node-1")
 	expectLedger(t, b, want)
 	if got := b.Containers(id, "beckon-postgres"); !slices.Equal(got, []string{container}) {
@@ -54,4 +49,37 @@ func TestRejoinedNodeTakesOverDatabase(t *testing.T) {
 	expectLedger(t, b, want)
 	b.Beckon("db", "rotate-password", "orders")
 	expectLedger(t, b, want)
+}
+
+func TestRevokedNodeRejoinsAndTakesOverDatabase(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	t.Parallel()
+	b := testbed.NewDatabase(t, suite.BinDir(t), testbed.DatabaseConfig{})
+	b.CreateDatabase("orders")
+	b.DeployClient("orders")
+	writeLedger(b, 10)
+	want := ledgerChecksum(b)
+
+	b.Beckon("node", "revoke", "node-1")
+	if _, err := b.Node.Process.Wait(wait.Timeout); err != nil { // it cleans up before it exits
+		t.Fatal(err)
+	}
+	b.Node.Rejoin()
+	b.Node.Start("")
+	b.WaitForDatabaseFeature()
+	waitForOrders(t, b, api.DatabaseRunning)
+	b.Beckon("deploy", "client", "--node", "node-1")
+	expectLedger(t, b, want)
+}
+
+// waitForOrders waits until the database "orders" has the given state on b's node.
+func waitForOrders(t *testing.T, b *testbed.Database, state api.DatabaseState) {
+	t.Helper()
+	wait.For(t, "the database to be "+string(state), func() error {
+		db := cluster.Must(b.Server, api.GetDatabase, api.DatabaseRequest{Database: "orders"})
+		if db.NodeID != b.Node.ID || db.State != state {
+			return fmt.Errorf("database is %s on %s", db.State, db.NodeID)
+		}
+		return nil
+	})
 }

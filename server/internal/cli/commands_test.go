@@ -52,6 +52,8 @@ func TestTokens(t *testing.T) {
 	if want := `POST /api/v1/join-tokens {"auto_approve":true}`; f.requests[1] != want {
 		t.Errorf("sent %s, want %s", f.requests[1], want)
 	}
+	_, _, errOut = f.run("token create --replaces old")
+	checkContains(t, errOut, "will join as the replacement for old.")
 	code, out, errOut = f.run("token list")
 	checkOutput(t, "token list", code, out, errOut, 0, lines(
 		"TOKEN                                     NODE   STATE   CREATED  EXPIRES  USED",
@@ -126,9 +128,15 @@ func TestNodes(t *testing.T) {
 	}
 	code, out, errOut = f.run("node show web-9")
 	checkOutput(t, "node show web-9", code, out, errOut, 4, "", "beckon: node web-9 not found\n")
+	stub(f, api.ListDatabases, api.Page[api.Database]{
+		Items: []api.Database{{DatabaseSpec: api.DatabaseSpec{Name: "orders"}}},
+	})
 	code, out, errOut = f.run("node revoke web-1")
 	checkOutput(t, "node revoke", code, out, errOut, 0, "node web-1 ("+idWeb1+") revoked; "+
-		"unacknowledged commands are canceled and acknowledged commands are marked lost\n", "")
+		"unacknowledged commands are canceled and acknowledged commands are marked lost\n", lines(
+		"warning: these databases are now lost: orders",
+		"to keep their data, join the machine again with: beckon token create --replaces web-1"))
+	checkContains(t, f.lastRequest(), "node="+idWeb1)
 	code, out, errOut = f.run("node revoke web-1")
 	checkOutput(t, "node revoke again", code, out, errOut, 5, "", "beckon: node web-1 is already revoked\n")
 }

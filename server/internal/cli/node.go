@@ -175,11 +175,32 @@ func revokeNode(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
+	defer reportLostDatabases(ctx, inv, res.Value)
 	return inv.print(res, func() error {
 		return inv.printf("node %s revoked; unacknowledged commands are canceled and "+
 			"acknowledged commands are marked lost",
 			nameWithID(res.Value.Name, res.Value.ID))
 	})
+}
+
+// reportLostDatabases names the databases of a revoked node. The revocation has
+// succeeded, so a failure to list them is only a warning.
+func reportLostDatabases(ctx context.Context, inv *invocation, n api.Node) {
+	res, err := call(ctx, inv, api.ListDatabases, api.ListDatabasesRequest{
+		PageRequest: api.PageRequest{Limit: api.MaxNodeDatabases}, Node: n.ID,
+	})
+	if err != nil {
+		inv.infof("warning: could not list the node's databases: %v", err)
+		return
+	}
+	var names []string
+	for _, db := range res.Value.Items {
+		names = append(names, db.Name)
+	}
+	if len(names) > 0 {
+		inv.infof("warning: these databases are now lost: %s", strings.Join(names, ", "))
+		inv.infof("to keep their data, join the machine again with: beckon token create --replaces %s", n.Name)
+	}
 }
 
 func nodeFields(inv *invocation, n api.Node) []field {

@@ -110,13 +110,15 @@ func createToken(ctx context.Context, inv *invocation) error {
 		if err := inv.printf("%s", t.Command); err != nil {
 			return err
 		}
+		joinsAs := nameWithID(t.Node, t.NodeID)
+		if replaced := inv.String("replaces"); replaced != "" && inv.String("name") == "" {
+			joinsAs = "the replacement for " + replaced // t.Node is only a placeholder
+		}
 		if t.AutoApprove {
-			inv.infof("The machine will join as %s. Check its status with: beckon node list",
-				nameWithID(t.Node, t.NodeID))
+			inv.infof("The machine will join as %s. Check its status with: beckon node list", joinsAs)
 			return nil
 		}
-		inv.infof("The machine will join as %s and print an approval code. Approve it with:",
-			nameWithID(t.Node, t.NodeID))
+		inv.infof("The machine will join as %s and print an approval code. Approve it with:", joinsAs)
 		// Without --name, use the ID, because the node is renamed when it
 		// joins.
 		inv.infof("  beckon node approve %s --code CODE", cmp.Or(inv.String("name"), t.NodeID))

@@ -52,6 +52,17 @@ func TestReplacementTakesOverDatabase(t *testing.T) {
 	})
 }
 
+func TestReplacementOfRevokedNodeTakesOverDatabase(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.revoke()
+		next := f.JoinWith(t, api.CreateJoinTokenRequest{Replaces: "db-1"}, api.JoinRequest{})
+		f.check(f.reportFrom(next))
+		db := f.get()
+		equal(t, "state", db.State, api.DatabaseRunning)
+		equal(t, "node", []string{db.NodeID, db.Node}, []string{next.ID, "db-1"})
+	})
+}
+
 func TestOnlyOneReplacementTakesOverDatabase(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		sibling := f.JoinUnapproved(t, api.CreateJoinTokenRequest{Name: "db-2", Replaces: f.ID}, api.JoinRequest{})

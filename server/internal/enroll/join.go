@@ -202,9 +202,9 @@ func checkNotEnrolled(tx *store.Tx, machineID, priorNodeID, replacedID string) e
 		return fmt.Errorf("find node by machine ID: %w", err)
 	}
 	return api.Errorf(api.MachineEnrolled,
-		"this machine is already enrolled as node %s (%s); run `beckon node revoke %s` or create a "+
-			"token with --replaces %s; cloned machines each need their own machine-id, and a second agent "+
-			"on one machine needs a token with --allow-machine-reuse", name, id, name, name)
+		"this machine is already enrolled as node %s (%s); to join it again, use a token from "+
+			"`beckon token create --replaces %[1]s`; cloned machines each need their own machine-id, and a "+
+			"second agent on one machine needs a token with --allow-machine-reuse", name, id)
 }
 
 // nameAndLabels returns the new node's name and labels, and whether any label

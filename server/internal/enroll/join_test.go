@@ -206,7 +206,7 @@ func TestDuplicateMachineErrorNamesNode(t *testing.T) {
 		_, err := f.Enroll.Join(t.Context(), req)
 		servertest.WantCode(t, "cloned machine", err, api.MachineEnrolled)
 		if err == nil || !strings.Contains(err.Error(), "original") ||
-			!strings.Contains(err.Error(), "beckon node revoke original") {
+			!strings.Contains(err.Error(), "beckon token create --replaces original") {
 			t.Errorf("Join() = %v, want a suggestion to revoke the original", err)
 		}
 		page, err := f.Events.List(t.Context(), api.ListEventsRequest{Node: token.NodeID})
@@ -267,8 +267,9 @@ func TestJoinReplacesNode(t *testing.T) {
 		if n, err := f.Nodes.Get(t.Context(), api.NodeRequest{Node: "web-1"}); err != nil || n.ID != res.NodeID {
 			t.Errorf("Get(web-1) = %s, %v; want the new node", n.ID, err)
 		}
-		_, err = f.Enroll.CreateToken(t.Context(), api.CreateJoinTokenRequest{Replaces: old.ID})
-		servertest.WantCode(t, "replacing a revoked node", err, api.NodeInactive)
+		pending := f.Token(t, api.CreateJoinTokenRequest{})
+		_, err = f.Enroll.CreateToken(t.Context(), api.CreateJoinTokenRequest{Replaces: pending.NodeID})
+		servertest.WantCode(t, "replacing a pending node", err, api.NodeInactive)
 		_, err = f.Enroll.CreateToken(t.Context(), api.CreateJoinTokenRequest{Replaces: "unknown"})
 		servertest.WantCode(t, "replacing an unknown node", err, api.NotFound)
 	})

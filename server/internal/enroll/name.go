@@ -1,10 +1,13 @@
 package enroll
 
 import (
+	"database/sql"
+	"errors"
 	"fmt"
 	"strings"
 	"unicode"
 
+	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -34,7 +37,10 @@ func generateName(tx *store.Tx, token joinToken, hostname string) (string, error
 	suffix := idSuffix(token.nodeID)
 	name := nameFromHostname(hostname)
 	if token.replaces != "" {
-		if err := tx.QueryRow(`SELECT name FROM nodes WHERE id = $1`, token.replaces).Scan(&name); err != nil {
+		err := tx.QueryRow(`SELECT name FROM nodes WHERE id = $1`, token.replaces).Scan(&name)
+		if errors.Is(err, sql.ErrNoRows) {
+			return "", tokenError(api.TokenInvalid, "replaces a node whose records were deleted")
+		} else if err != nil {
 			return "", fmt.Errorf("read replaced node: %w", err)
 		}
 	}

@@ -91,15 +91,16 @@ func (s *Service) tokenResponse(t api.JoinToken, token string, pin seal.Pin) api
 	}
 }
 
-// resolveReplaced returns the ID of the node to replace, or "" if ref is empty.
+// resolveReplaced returns the ID of the node to replace, or "" if ref is empty. The
+// node may already be removed, so that its machine can still take over its databases.
 func resolveReplaced(tx *store.Tx, ref string) (string, error) {
 	if ref == "" {
 		return "", nil
 	}
 	n, err := node.Find(tx, ref)
-	if err == nil && n.Status != api.StatusActive {
+	if err == nil && (n.Status == api.StatusPending || n.Status == api.StatusAwaiting) {
 		err = api.Errorf(api.NodeInactive,
-			"node %s has status %s; only an active node can be replaced", n.Name, n.Status)
+			"node %s has status %s; a node that was never active cannot be replaced", n.Name, n.Status)
 	}
 	return n.ID, err
 }
