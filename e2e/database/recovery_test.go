@@ -233,3 +233,24 @@ func TestCopyIsRetriedAfterStorageOutage(t *testing.T) {
 		t.Fatalf("database = %+v, want a verified backup and no warning", db)
 	}
 }
+
+func TestRestoredServerLearnsOfRemovedDatabase(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	t.Parallel()
+	b := testbed.NewDatabase(t, suite.BinDir(t), testbed.DatabaseConfig{})
+	b.CreateDatabase("orders")
+	b.Write("passphrase", "correct horse battery staple\n")
+	b.Beckon("backup", "server.bak", "--data", b.Server.DataDir, "--passphrase-file", "passphrase")
+	b.Beckon("db", "remove", "orders")
+
+	b.Server.Process.Kill()
+	b.Beckon("restore", "server.bak", "--replace", "--data", b.Server.DataDir, "--passphrase-file", "passphrase")
+	b.Server.Start("")
+	waitForOrders(t, b, api.DatabaseStopped)
+	db := cluster.Must(b.Server, api.GetDatabase, api.DatabaseRequest{Database: "orders"})
+	if !strings.Contains(db.Message, "beckon db remove orders") {
+		t.Errorf("message = %q, want the command that removes the database", db.Message)
+	}
+	b.Beckon("db", "remove", "orders")
+	waitForOrders(t, b, api.DatabaseRemoved)
+}

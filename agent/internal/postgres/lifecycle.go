@@ -51,7 +51,7 @@ func (m *Manager) provision(
 	case err != nil:
 		return err
 	case previous != nil && previous.Removed:
-		return api.Errorf(api.InvalidState, "database %s was removed from this node", next.Spec.Name)
+		return errRemoved(next.Spec.Name)
 	case previous != nil && previous.Spec.Version != next.Spec.Version:
 		return errVersionChange(previous.Spec.Version, next.Spec.Version)
 	case previous == nil && wasRunning: // the record was lost, or a first attempt was interrupted

@@ -143,8 +143,10 @@ func (m *Manager) withCluster(ctx context.Context, id string, fn func(cluster, r
 	db, r := m.acquire(id)
 	defer m.release(ctx, db)
 	switch {
-	case r == nil || r.Removed:
+	case r == nil:
 		return errNoRecord(id)
+	case r.Removed:
+		return errRemoved(r.Spec.Name)
 	case r.Stopped:
 		return api.Errorf(api.InvalidState, "database %s is stopped; start it first", r.Spec.Name)
 	}
@@ -193,4 +195,9 @@ func (m *Manager) cleanUp(ctx context.Context, db *database, c cluster, r record
 func errNoRecord(id string) error {
 	return api.Errorf(api.NotFound, "this node has no record of database %s; "+
 		"if the agent's state was lost, run 'beckon db start' to take over the data", id)
+}
+
+func errRemoved(name string) *api.Error {
+	return api.Errorf(api.InvalidState,
+		"database %s was removed from this node; run 'beckon db remove %[1]s' to remove it from the server", name)
 }

@@ -54,7 +54,13 @@ func (r *Reporter) reportAll(ctx context.Context) error {
 			continue
 		}
 		report := api.DatabaseReport{Backups: backups[db.id]}
-		if !record.Removed {
+		if record.Removed {
+			// A restored server may not know about the removal. Without a spec, the
+			// status cannot cause the database to be adopted.
+			report.Databases = []api.DatabaseStatus{{
+				DatabaseID: db.id, State: api.DatabaseStopped, Message: errRemoved(record.Spec.Name).Detail,
+			}}
+		} else {
 			report.Logs = r.newLogs(ctx, db.id)
 			status := m.statusOf(db)
 			if status.Spec == nil {

@@ -51,7 +51,7 @@ var routineEndpoints = []api.AnyEndpoint{
 	api.PutFile, api.DeleteFile, api.DeleteVolume, api.AdoptOrphan, api.RemoveOrphan,
 	api.SendCommand, api.CancelCommand, api.AbandonCommand,
 	api.CreateBatch, api.ResumeBatch, api.CancelBatch,
-	api.CreateDatabase, api.StartDatabase, api.StopDatabase,
+	api.StartDatabase, api.StopDatabase,
 	api.CreateTransfer, api.DeleteTransfer, api.PutTransferContent, api.GetTransferContent,
 	api.BackupDatabase, api.RestoreDatabase, api.ImportDatabase, api.ExportDatabase,
 	api.BackupVolume, api.RestoreVolume, api.VerifyBackup, api.DeleteBackup, api.RunBackupSchedule,

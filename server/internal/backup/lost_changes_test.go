@@ -15,6 +15,7 @@ func TestLostChangesAreListedUnlessRoutine(t *testing.T) {
 		"DELETE /api/v1/alert-channels/{name}": true,
 		"POST /agent/v1/leave":                 true,
 		"beckon server token":                  true,
+		"POST /api/v1/databases":               true,
 		"POST /api/v1/unknown":                 true,
 		"POST /api/v1/apps/{app}/deployments":  false,
 		"POST /api/v1/fleet/resume":            false,
