@@ -173,15 +173,26 @@ type databaseDown struct{}
 func (databaseDown) defaults() api.AlertRule {
 	return api.AlertRule{
 		Kind: api.AlertDatabaseDown, Title: "Database down", Enabled: true, DelayS: 120,
-		Description: "A managed database that no operator stopped is not running.",
+		Description: "A managed database is lost, or is not running although no operator stopped it.",
 	}
 }
 
 func (databaseDown) scan(tx *store.Tx, _ api.AlertRule) (map[target]finding, error) {
-	return scanDatabases(tx, func(db dbrecord.Record) bool {
+	found, err := scanDatabases(tx, func(db dbrecord.Record) bool {
 		down := []api.DatabaseState{api.DatabaseStopped, api.DatabaseFailed, api.DatabaseStarting}
 		return !db.WantStopped && !db.Running && slices.Contains(down, db.State)
 	})
+	if err != nil {
+		return nil, err
+	}
+	lost, err := dbrecord.Select(tx,
+		`WHERE d.removed_at = 0 AND COALESCE(n.status, '') <> 'active' ORDER BY d.name`)
+	names := problems{}
+	for _, db := range lost {
+		names[db.NodeID] = append(names[db.NodeID], db.Name)
+		found[target{ID: db.NodeID}] = finding{status: failing, node: db.Node, detail: api.Abbreviate(names[db.NodeID])}
+	}
+	return found, err
 }
 
 func (databaseDown) check(tx *store.Tx, _ api.AlertRule, t target) (finding, error) {

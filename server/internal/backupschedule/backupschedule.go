@@ -97,6 +97,18 @@ func (s Schedule) Describe(tx *store.Tx) (api.BackupSchedule, error) {
 		return api.BackupSchedule{}, err
 	}
 	summary := backuprecord.Summarize(list)
+	var nodeActive bool
+	err = tx.QueryRow(`SELECT COUNT(*) > 0 FROM nodes WHERE id = $1 AND status = 'active'`, s.Subject.NodeID).
+		Scan(&nodeActive)
+	switch {
+	case err != nil:
+		return api.BackupSchedule{}, fmt.Errorf("read the node of a backup schedule: %w", err)
+	case nodeActive || s.Subject.Type == api.SubjectServer:
+	case s.Subject.Type == api.SubjectDatabase:
+		summary.Error = "the database was lost with its node"
+	default:
+		summary.Error = "its node was removed; remove the schedule and set it again"
+	}
 	overdue, err := s.Overdue(summary, tx.Now)
 	return api.BackupSchedule{
 		Name: s.Name, Subject: s.Subject, BackupPolicy: s.BackupPolicy, Backups: summary, Overdue: overdue,

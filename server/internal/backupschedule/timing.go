@@ -29,7 +29,7 @@ func NextRun(p api.BackupPolicy, t time.Time) (time.Time, error) {
 	if strings.Contains(p.Cron, "=") {
 		return t, api.Errorf(api.Invalid, "invalid cron expression %q: set the time zone separately", p.Cron)
 	}
-	schedule, err := cron.ParseStandard(p.Cron)
+	schedule, err := cron.ParseStandard(normalizeSunday(p.Cron))
 	if err != nil {
 		return t, api.Errorf(api.Invalid, "invalid cron expression %q: %v (example: 0 3 * * *)", p.Cron, err)
 	}
@@ -45,6 +45,25 @@ func NextRun(p api.BackupPolicy, t time.Time) (time.Time, error) {
 		return t, api.Errorf(api.Invalid, "the cron expression %q matches no date", p.Cron)
 	}
 	return next.UTC(), nil
+}
+
+// normalizeSunday rewrites day 7 of the week as day 0. Both mean Sunday in a
+// crontab, but the parser accepts only 0.
+func normalizeSunday(expr string) string {
+	fields := strings.Fields(expr)
+	if len(fields) != 5 {
+		return expr
+	}
+	days := strings.Split(fields[4], ",")
+	for i, day := range days {
+		if day == "7" {
+			days[i] = "0"
+		} else if first, ok := strings.CutSuffix(day, "-7"); ok {
+			days[i] = first + "-6,0"
+		}
+	}
+	fields[4] = strings.Join(days, ",")
+	return strings.Join(fields, " ")
 }
 
 // Overdue reports whether a backup, or its off-node copy, should have succeeded by

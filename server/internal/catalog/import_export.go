@@ -64,6 +64,10 @@ func (s *Service) ExportDatabase(
 		if err != nil {
 			return op, err
 		}
+		if req.Backup == "" && (db.State == api.DatabaseRemoved || db.State == api.DatabaseLost) {
+			return op, api.Errorf(api.InvalidState,
+				"database %s is %s; export its newest backup with --backup latest", db.Name, db.State)
+		}
 		if req.Backup == "" {
 			r := backuprecord.New(tx, db.Subject(), api.BackupManual)
 			commandID, err := s.queueBackup(tx, r, false)

@@ -259,6 +259,23 @@ func TestDatabaseAlerts(t *testing.T) {
 	})
 }
 
+func TestLostDatabaseRaisesAlertAndFailsSchedule(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.schedule("yearly", api.BackupPolicy{Cron: "@yearly"})
+		f.must(f.Enroll.Revoke(f.ctx, api.RevokeNodeRequest{Node: f.a.ID}))
+		f.wantAlerts("A database is down on a (orders)")
+		page, err := f.Backups.ListSchedules(f.ctx, api.ListBackupsRequest{})
+		f.check(err)
+		contains(t, "error of the schedule", page.Items[0].Backups.Error, "was lost")
+
+		op := f.succeed(f.Databases.Delete(f.ctx, api.DeleteDatabaseRequest{DatabaseActionRequest: named("orders")}))
+		contains(t, "warnings", strings.Join(op.Warnings, "\n"), "schedules are deleted with the database: yearly")
+		_, err = f.Backups.ExportDatabase(f.ctx, api.ExportDatabaseRequest{DatabaseActionRequest: named("orders")})
+		contains(t, "error of an export", api.AsError(err).Detail, "--backup latest")
+		f.wantAlerts()
+	})
+}
+
 func TestRestoredServerDoesNotOverwriteServerBackup(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.must(f.Backups.PutSchedule(f.ctx, api.PutBackupScheduleRequest{

@@ -182,6 +182,11 @@ func (inv *invocation) databaseLimits() (storageBytes, memBytes int64, err error
 			return 0, 0, cmdline.Usagef("--%s: invalid size %q (examples: 512m, 20g)", flag, inv.String(flag))
 		}
 	}
+	limits := api.CreateDatabaseRequest{Name: "db", StorageBytes: sizes[0], MemBytes: sizes[1]}
+	if err := limits.Validate(); err != nil {
+		flagNames := strings.NewReplacer("storage_bytes", "--storage", "mem_bytes", "--memory")
+		return 0, 0, cmdline.Usagef("%s", flagNames.Replace(api.AsError(err).Detail))
+	}
 	return sizes[0], sizes[1], nil
 }
 

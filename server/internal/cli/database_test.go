@@ -321,3 +321,8 @@ func TestCompletesDatabasesAndBackups(t *testing.T) {
 		checkOutput(t, line, code, out, errOut, 0, want, "")
 	}
 }
+
+func TestDatabaseLimitErrorNamesFlag(t *testing.T) {
+	_, _, errOut := newFakeServer(t).run("db create orders --memory 1m")
+	checkContains(t, errOut, "--memory: must be 128 MiB")
+}

@@ -138,9 +138,11 @@ func warnings(r dbrecord.Record, d api.Database, links []link, now time.Time) (l
 			list = append(list, fmt.Sprintf(format, args...))
 		}
 	}
+	// Lists show only the start of the warnings, so the most important one is first.
+	add(r.State == api.DatabaseLost, "%s", api.AsError(r.RequireState()).Detail)
 	add(d.Backups.Error != "", "%s", d.Backups.Error)
 	if r.State == api.DatabaseLost {
-		return append(list, api.AsError(r.RequireState()).Detail)
+		return list
 	}
 	idle := r.State == api.DatabaseRunning || r.State == api.DatabaseStopped
 	add(idle && r.AwaitingRestore,

@@ -12,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/backuprecord"
+	"github.com/beckon-fleet/beckon/server/internal/backupschedule"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/dbrecord"
 	"github.com/beckon-fleet/beckon/server/internal/event"
@@ -205,9 +206,12 @@ func (s *Service) changePassword(tx *store.Tx, r *dbrecord.Record, password stri
 func (s *Service) Delete(ctx context.Context, req api.DeleteDatabaseRequest) (api.OperationResponse, error) {
 	remove := func(tx *store.Tx, r *dbrecord.Record, op *api.Operation) (err error) {
 		if r.State == api.DatabaseLost {
-			err = markRemoved(tx, r)
-			op.Warnings = []string{fmt.Sprintf("no final backup was taken, because node %s is gone; "+
-				"the existing backups will be deleted at %s", r.Node, r.PurgeTime().Format(time.RFC3339))}
+			if err := markRemoved(tx, r); err != nil {
+				return err
+			}
+			op.Warnings, err = deletedScheduleWarnings(tx, r.ID)
+			op.Warnings = append(op.Warnings, fmt.Sprintf("no final backup was taken, because node %s is gone; "+
+				"the existing backups will be deleted at %s", r.Node, r.PurgeTime().Format(time.RFC3339)))
 			return err
 		}
 		if err := requireIdle(r, api.DatabaseRunning, api.DatabaseStopped, api.DatabaseFailed); err != nil {
@@ -229,6 +233,20 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteDatabaseRequest) (ap
 		return enqueue(tx, s, r, api.DBRemove, api.DBRemovePayload{DatabaseID: r.ID, FinalBackupID: op.BackupID})
 	}
 	return s.startOperation(ctx, req.DatabaseActionRequest, api.OperationRemove, remove)
+}
+
+// deletedScheduleWarnings names the backup schedules of a database that was just
+// removed, if it has any. Package catalog deletes them.
+func deletedScheduleWarnings(tx *store.Tx, id string) ([]string, error) {
+	schedules, err := backupschedule.Select(tx, `WHERE s.database_id = $1 ORDER BY s.name`, id)
+	if err != nil || len(schedules) == 0 {
+		return nil, err
+	}
+	var names []string
+	for _, s := range schedules {
+		names = append(names, s.Name)
+	}
+	return []string{"these backup schedules are deleted with the database: " + api.Abbreviate(names)}, nil
 }
 
 // beginFinalBackup returns the ID of a new final backup, or "" if the database

@@ -145,6 +145,13 @@ func applyRemoveResult(
 	if err != nil {
 		return err
 	}
+	warnings, err := deletedScheduleWarnings(tx, r.ID)
+	if err == nil {
+		err = addWarnings(tx, c.ID, warnings...)
+	}
+	if err != nil {
+		return err
+	}
 	return markRemoved(tx, r)
 }
 
