@@ -11280,7 +11280,8 @@ components:
           description: 'Lifetime in seconds. Default: 3600. Maximum: 30 days.'
         replaces:
           type: string
-          description: ID or name of an active node to revoke when the new one joins.
+          description: ID or name of a node to revoke when the new one joins. It may
+            already be revoked.
         allow_machine_reuse:
           type: boolean
           description: Allow the join even if an active node has the same machine
