@@ -2,6 +2,7 @@ package bench
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strconv"
@@ -27,7 +28,8 @@ func newPgbench(b *testing.B, scale int) *testbed.Database {
 // BenchmarkDatabaseBackup times whole backup and restore operations with the CLI,
 // without the off-node copy and the safety backup. The baseline is plain pg_dump
 // and pg_restore, which run in the same rounds and use a file inside the
-// database's container.
+// database's container. The dump
+// step, as timed by the agent, lasts until the file is hashed and flushed to disk.
 func BenchmarkDatabaseBackup(b *testing.B) {
 	const rounds, scale = 5, 50
 	bed := newPgbench(b, scale)
@@ -44,6 +46,8 @@ func BenchmarkDatabaseBackup(b *testing.B) {
 	}
 	for range rounds {
 		measure("backup", func() { bed.Beckon("backup", "schedule", "run", "local") })
+		backup := cluster.Must(bed.Server, api.ListBackups, api.ListBackupsRequest{}).Items[0]
+		seconds["dump"] = append(seconds["dump"], float64(backup.DurationMS)/1000)
 		measure("pg_dump", func() { shell("pg_dump -U app -Fc -f $PGDATA/../bare.dump app") })
 		measure("restore", func() { bed.Beckon("db", "restore", "bench", "latest", "--skip-backup", "--yes") })
 		// Only the beckon_load role may connect to the scratch database.
@@ -53,10 +57,16 @@ func BenchmarkDatabaseBackup(b *testing.B) {
 		})
 		admin("DROP DATABASE beckon_scratch")
 	}
+	for _, name := range slices.Sorted(maps.Keys(seconds)) {
+		b.Logf("%s: %.2f s", name, seconds[name])
+	}
 	median := func(name string) float64 { return slices.Sorted(slices.Values(seconds[name]))[rounds/2] }
 	results.add(b, result{
 		name: "Back up a 750 MB pgbench database (median)", unit: "s", metric: "s/backup",
 		value: median("backup"), baseline: median("pg_dump"), baselineName: "pg_dump",
+	}, result{
+		name: "Dump step of that backup (median)", unit: "s", metric: "s/dump",
+		value: median("dump"), baseline: median("pg_dump"), baselineName: "pg_dump",
 	}, result{
 		name: "Restore a 750 MB pgbench database (median)", unit: "s", metric: "s/restore",
 		value: median("restore"), baseline: median("pg_restore"), baselineName: "pg_restore",
