@@ -55,7 +55,10 @@ func BenchmarkDatabaseBackup(b *testing.B) {
 		measure("pg_restore", func() {
 			shell("pg_restore -U beckon_load --role app -d beckon_scratch --exit-on-error $PGDATA/../bare.dump")
 		})
+		// A restore also drops the old data, which forces a checkpoint of the new data.
+		start := time.Now()
 		admin("DROP DATABASE beckon_scratch")
+		seconds["drop"] = append(seconds["drop"], time.Since(start).Seconds())
 	}
 	for _, name := range slices.Sorted(maps.Keys(seconds)) {
 		b.Logf("%s: %.2f s", name, seconds[name])

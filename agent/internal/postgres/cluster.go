@@ -77,10 +77,12 @@ func (c cluster) query(ctx context.Context, script string) (string, error) {
 // reports success. A wrapper script therefore prints a random trailer to mark the
 // end of the output, and then sleeps until [cluster.killTasks] kills it.
 func (c cluster) stream(ctx context.Context, w io.Writer, stdin io.Reader, args ...string) error {
-	const script = `"$@" && printf %s "$0" && exec sleep 86400`
+	// The tools write 4 KiB at a time, and each write would wake the container
+	// runtime, the engine and the agent.
+	const script = `"$@" | dd ibs=65536 obs=1048576 2>/dev/null && printf %s "$0" && exec sleep 86400`
 	trailer := rand.Text()
 	err := c.engine.Exec(ctx, c.containerID, docker.Command{
-		Args:  taskArgs(append([]string{"sh", "-c", script, trailer}, args...)...),
+		Args:  taskArgs(append([]string{"bash", "-o", "pipefail", "-c", script, trailer}, args...)...),
 		Stdin: stdin, Stdout: &trailerWriter{w: w, trailer: []byte(trailer)},
 	})
 	if errors.Is(err, errTrailer) {
