@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Benchmarks the binaries against baselines from the same run and prints a
-# table. It takes about twenty minutes. The process under test is pinned to the
+# table. It takes about thirty minutes. The process under test is pinned to the
 # first CPU and the load generator to the rest. Arguments go to the test binary.
 #
 #   scripts/bench.sh -test.bench CommandLatency -test.count 6   repeat one, for benchstat
@@ -24,4 +24,4 @@ if ((last > 0)) && have taskset && taskset -c "0-$last" true 2>/dev/null; then
 	pin=(taskset -c "1-$last")
 fi
 cd e2e/bench
-"${pin[@]}" "$dir/bench.test" -test.run '^$' -test.bench . -test.benchtime 1x -test.timeout 40m "$@"
+"${pin[@]}" "$dir/bench.test" -test.run '^$' -test.bench . -test.benchtime 1x -test.timeout 60m "$@"
