@@ -73,7 +73,7 @@ type Placement struct {
 }
 
 // AppDefinition is an app as an operator supplies it: a typed spec, a Compose
-// document, or the fields of a single service. The placement defaults to the one
+// document, a git repository, or the fields of a single service. The placement defaults to the one
 // in the Compose document, or else the app's current one. If neither is set and
 // only one node is active, that node is used.
 type AppDefinition struct {
@@ -82,6 +82,12 @@ type AppDefinition struct {
 	Compose string `json:"compose,omitempty"`
 	// Variables to interpolate into the Compose document.
 	Variables map[string]string `json:"variables,omitempty"`
+	// Compose project in a git repository, which the server fetches. Only a deploy
+	// or a plan accepts it.
+	Git *ComposeSource `json:"git,omitempty"`
+	// Whether to copy the app's images into the built-in registry. If set, it
+	// overrides the spec. Default: true if the spec or the stored app enables it.
+	Mirror *bool `json:"mirror,omitempty"`
 	// Rollout policy. Fields that are set override those in the Compose document.
 	// Default: the app's current policy.
 	Rollout RolloutPolicy `json:"rollout,omitzero"`
@@ -96,10 +102,12 @@ type AppDefinition struct {
 // Unless noted, its fields are those of [Service].
 type SingleService struct {
 	Image   string            `json:"image,omitempty" limit:"..255"`
+	Build   *BuildSpec        `json:"build,omitempty"`
 	Archive *Archive          `json:"archive,omitempty"`
 	Command []string          `json:"command,omitempty"`
 	Env     map[string]string `json:"env,omitempty"`
-	// TCP port that the instance listens on, or 0 for none.
+	// TCP port that the instance listens on. Default: 8080 with build and routes, and
+	// otherwise none.
 	Port int `json:"port,omitempty" limit:"0..65535"`
 	// Node address at which to publish the port, as IP:PORT. Requires port.
 	// Default: a free port on 127.0.0.1, or none if a route forwards to the port.
@@ -147,6 +155,9 @@ func (r PutAppRequest) Validate() error {
 	}
 	if !r.HasSpec() {
 		return Errorf(Invalid, "specify an image, an archive, a spec or a compose document")
+	}
+	if r.Git != nil {
+		return Errorf(Invalid, "git: an app from a repository must be deployed; it cannot be stored without deploying")
 	}
 	return r.validate(r.App)
 }
@@ -252,6 +263,8 @@ type DeployAppRequest struct {
 	// How to resolve a mounted file that changed both in the upload and on the
 	// node. Default: a conflict fails the deploy.
 	FileConflicts ConflictPolicy `json:"file_conflicts,omitempty"`
+	// Build every image again without cached layers, for this deploy only.
+	NoCache bool `json:"no_cache,omitempty"`
 }
 
 // Validate returns an [Invalid] error for the first invalid field.
@@ -298,7 +311,9 @@ func (a AppCommands) Waited() bool { return a.WaitApplied }
 
 // DeployApp deploys an app's current spec as a new revision. It atomically
 // creates the revision and its rollout, and returns 201. With "Prefer: wait=N",
-// it returns 200 once the rollout has ended or paused, or 202 after N seconds.
+// it returns 200 once the rollout has ended or paused, or 202 after N seconds. If
+// there is anything to fetch, build or mirror, it starts a [Build] instead, which
+// creates the revision when it succeeds.
 var DeployApp = Endpoint[DeployAppRequest, DeployAppResponse]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/deployments", Scope: ScopeDeploy, Status: http.StatusCreated,
 	AltStatuses: []int{http.StatusOK, http.StatusAccepted},
@@ -348,8 +363,11 @@ func (r RollbackAppRequest) Validate() error {
 
 // DeployAppResponse is the new revision and its rollout.
 type DeployAppResponse struct {
-	Rollout  Rollout `json:"rollout"`
-	Revision int64   `json:"revision"`
+	// The build that precedes the revision, if the deploy fetches, builds or mirrors
+	// anything. Until it succeeds, rollout and revision are omitted.
+	Build    *Build  `json:"build,omitempty"`
+	Rollout  Rollout `json:"rollout,omitzero"`
+	Revision int64   `json:"revision,omitempty"`
 	// Up to 50 of the deployments created so far, failures first.
 	Items []Deployment `json:"items"`
 	// Revision that a rollback restored.
@@ -364,8 +382,12 @@ type DeployAppResponse struct {
 func (r DeployAppResponse) HTTPStatus() int { return waitStatus(r.WaitApplied, r.Done()) }
 
 // Done reports whether the rollout has ended or paused and, if it has only one
-// node, whether that node's deployment has succeeded or failed.
+// node, whether that node's deployment has succeeded or failed. A deploy whose build
+// has failed or was canceled is also done.
 func (r DeployAppResponse) Done() bool {
+	if r.Build != nil && r.Build.State != BuildSucceeded {
+		return r.Build.State.Terminal()
+	}
 	done := r.Rollout.State != RolloutRunning
 	for _, d := range r.Items {
 		done = done && (r.Rollout.Nodes > 1 || d.State.Settled())

@@ -36,6 +36,10 @@ const (
 	CapabilityDatabases = "databases"
 	// CapabilityBackups means that the agent runs the volume.* and backup.* commands.
 	CapabilityBackups = "backups"
+	// CapabilityRegistry means that the agent pulls images from [RegistryHost].
+	CapabilityRegistry = "registry"
+	// CapabilityBuilds means that the agent runs the [BuildImage] command.
+	CapabilityBuilds = "builds"
 )
 
 // Capabilities returns the names of all capabilities in this version of the
@@ -44,7 +48,7 @@ func Capabilities() []string {
 	return []string{
 		CapabilityConfigDigest, CapabilityDiagnostics, CapabilityReleaseInfo, CapabilitySelfStats,
 		CapabilityLinkCapabilities, CapabilityAppServices, CapabilityAppVolumes, CapabilityNodeValues,
-		CapabilityIngress, CapabilityDatabases, CapabilityBackups,
+		CapabilityIngress, CapabilityDatabases, CapabilityBackups, CapabilityRegistry, CapabilityBuilds,
 	}
 }
 

@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-// HasSpec reports whether the definition describes services in any of its three
+// HasSpec reports whether the definition describes services in any of its four
 // forms, rather than only a placement.
 func (d AppDefinition) HasSpec() bool {
-	return d.Spec != nil || d.Compose != "" || d.SingleService.isSet()
+	return d.Spec != nil || d.Compose != "" || d.Git != nil || d.SingleService.isSet()
 }
 
 // validate checks the definition of the app with the given name or ID. The
@@ -22,12 +22,18 @@ func (d AppDefinition) validate(app string) error {
 	switch {
 	case d.Spec != nil && d.Compose != "", single && (d.Spec != nil || d.Compose != ""):
 		return Errorf(Invalid, "specify only one of spec, compose and the fields of a single service")
+	case d.Git != nil && (d.Spec != nil || d.Compose != "" || single):
+		return Errorf(Invalid, "git cannot be combined with spec, compose or the fields of a single service")
 	case len(d.Variables) > 0 && d.Compose == "":
 		return Errorf(Invalid, "variables requires compose")
 	case d.HasSpec() && !isIdentifier(app, 63):
 		return invalidAppName()
 	case d.Spec != nil:
 		return d.Spec.Validate()
+	case d.Git != nil:
+		var err error
+		d.Git.validate(validator{prefix: "git.", err: &err})
+		return err
 	case single:
 		_, err := d.ToSpec(app)
 		return err
@@ -65,8 +71,12 @@ func (s SingleService) isSet() bool { return len(fieldsExcept(s)) > 0 }
 // ToSpec expands the shorthand into a valid spec with one service named app.
 // Errors have the code [Invalid].
 func (s SingleService) ToSpec(app string) (AppSpec, error) {
+	if s.Build != nil && len(s.Routes) > 0 {
+		s.Port = cmp.Or(s.Port, s.Routes[0].Port, DefaultBuildPort)
+	}
 	service := Service{
-		Image: s.Image, Archive: s.Archive, Env: s.Env, Secrets: s.Secrets, Databases: s.Databases, Resources: s.Resources,
+		Image: s.Image, Build: s.Build, Archive: s.Archive,
+		Env: s.Env, Secrets: s.Secrets, Databases: s.Databases, Resources: s.Resources,
 		Restart: cmp.Or(s.Restart, RestartUnlessStopped), MinReadyS: s.MinReadyS,
 		Routes: slices.Clone(s.Routes),
 	}

@@ -61,6 +61,8 @@ type DeployPayload struct {
 type CommandSecrets struct {
 	// JSON-encoded [RevisionContent], bound to the command by revision_sha256.
 	Revision []byte `json:"revision,omitempty"`
+	// JSON-encoded [BuildInput], bound to a build command by input_sha256.
+	Build []byte `json:"build,omitempty"`
 	// Secret sets, at the versions that the revision pins.
 	Sets []SecretSet `json:"sets,omitempty"`
 	// Current credentials for the registries that the spec refers to.
@@ -126,6 +128,9 @@ func (p DeployPayload) requirements() Requirements {
 	if len(p.Spec.Databases()) > 0 {
 		r.Capabilities = append(r.Capabilities, CapabilityDatabases)
 	}
+	if p.Spec.UsesRegistry() {
+		r.Capabilities = append(r.Capabilities, CapabilityRegistry)
+	}
 	if p.HostAccess || len(p.Spec.HostAccess()) > 0 {
 		r.Tier = TierManage
 	}
@@ -180,6 +185,7 @@ func (p DeployPayload) verifiedSpec(secrets CommandSecrets) (AppSpec, error) {
 func (s AppSpec) validateResolved() error {
 	err := s.Validate()
 	v := validator{err: &err}
+	v.check(!s.NeedsBuild() && s.Source == nil, "spec", "a deploy command cannot fetch, build or mirror anything")
 	for _, a := range s.Archives() {
 		v.check(a.SHA256 != "" && a.SizeBytes > 0, "archive", "file %s needs sha256 and size_bytes", a.FileID)
 	}

@@ -154,6 +154,8 @@ var AgentEndpoints = []AnyEndpoint{
 	ListLogLeases, PostLog,
 	GetFile, HeadFile,
 	GetUpload, PutUploadChunk, GetDownload,
+	GetRegistry, GetBlob,
+	PostBuildLog, ResolveBaseImage, GetBuildBlob, PutBuildBlob, PutBuildManifest,
 }
 
 // OperatorEndpoints lists the endpoints of the operator API.
@@ -178,6 +180,10 @@ var OperatorEndpoints = []AnyEndpoint{
 	ListOperations, GetOperation,
 	GetNodeIngress, PutNodeIngress, ListRoutes, PutCertificate, ListCertificates, DeleteCertificate,
 	PutRegistryLogin, ListRegistryLogins, DeleteRegistryLogin,
+	ListImages, DeleteImage, PruneImages,
+	ListBuilds, GetBuild, GetBuildLog, CancelBuild, ListBuilders, GetNodeBuilder, PutNodeBuilder,
+	PutGitCredential, ListGitCredentials, DeleteGitCredential,
+	PutWebhook, GetWebhook, DeleteWebhook, DeliverWebhook,
 	ListAlerts, ListAlertRules, UpdateAlertRule,
 	PutAlertChannel, ListAlertChannels, DeleteAlertChannel, TestAlertChannel,
 	PutFile, ListFiles, DeleteFile,

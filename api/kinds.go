@@ -78,6 +78,7 @@ var Kinds = []AnyKind{
 	DBProvision, DBStop, DBRemove, DBBackup, DBRestore, DBVerify, DBImport, DBExport, DBPurge,
 	VolumeBackup, VolumeRestore, VolumeVerify,
 	UploadBackup, PruneBackups,
+	BuildImage,
 }
 
 // LookupKind returns the kind with the given name, or an [Invalid] error.

@@ -13,6 +13,10 @@ type Revision struct {
 	Number int64 `json:"number"`
 	// Image reference of each service, with @DIGEST if the server resolved it.
 	Images map[string]string `json:"images,omitempty"`
+	// The build that produced the revision's images, if any.
+	BuildID string `json:"build_id,omitempty"`
+	// Commits that the revision was built from.
+	Commits []GitCommit `json:"commits,omitempty"`
 	// Version of each secret set, by set name.
 	Secrets map[string]int64 `json:"secrets,omitempty"`
 	// Revision that this one restored, if it is a rollback.
@@ -198,7 +202,11 @@ type ServicePlan struct {
 	// Each node resolves the tag itself, and replaces the service if the tag now
 	// refers to a different image.
 	ResolvedOnNode bool `json:"resolved_on_node,omitempty"`
-	Job            bool `json:"job,omitempty"`
+	// The image is built first, and the service is replaced if the image changes.
+	Build bool `json:"build,omitempty"`
+	// The image is first copied into the built-in registry.
+	Mirror bool `json:"mirror,omitempty"`
+	Job    bool `json:"job,omitempty"`
 	// Whether a running service will be briefly unavailable.
 	Downtime bool `json:"downtime,omitempty"`
 	// Whether the service has routes and will be briefly unavailable. The proxy

@@ -52,12 +52,13 @@ func (s Service) validateDatabases(v validator) {
 }
 
 func (s Service) validateSource(v validator, spec AppSpec) {
-	v.check((s.Image == "") != (s.Archive == nil), "image",
+	v.check((s.Image == "" && s.Build == nil) != (s.Archive == nil), "image",
 		"specify either an image (to run a container) or an archive (to run a process)")
 	if s.Archive == nil {
 		v.check(spec.Runtime() == RuntimeDocker, "image", "an app cannot mix containers and processes")
-		v.check(imagePattern.MatchString(s.Image) && !strings.Contains(s.Image, ".."),
-			"image", "must be an image reference of at most 255 characters (example: registry/name:tag)")
+		v.check(s.Image == "" || s.Build == nil, "build", "cannot be combined with image")
+		v.optionalImage("image", s.Image)
+		s.Build.validate(v.at("build"), spec)
 		v.check(s.Platform == "" || platformPattern.MatchString(s.Platform),
 			"platform", "must be OS/ARCH[/VARIANT] (example: linux/arm64)")
 		v.oneOf("pull_policy", string(s.PullPolicy), "always", "missing", "never")

@@ -17,16 +17,24 @@ type AppSpec struct {
 	Configs map[string]InlineFile `json:"configs,omitempty"`
 	// Compose secrets by key. Their content is write-only.
 	SecretFiles map[string]InlineFile `json:"secret_files,omitempty"`
+	// Copy the services' images into the built-in registry on each deploy, so that
+	// nodes need no access to other registries.
+	Mirror bool `json:"mirror,omitempty"`
+	// The repository that the spec was loaded from. A deploy without a definition
+	// loads it from there again.
+	Source *ComposeSource `json:"source,omitempty"`
 	// True if values were removed, leaving only the structure. A redacted spec
 	// cannot be deployed.
 	Redacted bool `json:"redacted,omitempty"`
 }
 
-// Service is one image or process and its settings. Exactly one of image and
-// archive must be set. Defaults are those of Docker Compose unless noted.
+// Service is one image or process and its settings. Exactly one of image, build
+// and archive must be set. Defaults are those of Docker Compose unless noted.
 type Service struct {
 	// Container image reference, such as registry/name:tag.
 	Image string `json:"image,omitempty" limit:"..255"`
+	// How to build the image from source.
+	Build *BuildSpec `json:"build,omitempty"`
 	// Uploaded archive to extract and run as a process.
 	Archive *Archive `json:"archive,omitempty"`
 	// Image platform, such as linux/amd64. Default: the node's.

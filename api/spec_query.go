@@ -51,6 +51,9 @@ func (s AppSpec) SecretSets() (names []string) {
 func (s AppSpec) Archives() (archives []*Archive) {
 	for _, name := range s.ServiceNames() {
 		archives = append(archives, s.Services[name].Archive)
+		if build := s.Services[name].Build; build != nil {
+			archives = append(archives, build.Context)
+		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(s.Files)) {
 		archives = append(archives, s.Files[key].Archive)
@@ -173,7 +176,7 @@ func (s Service) InstanceConfig() Service {
 	s.Replicas, s.DependsOn, s.Readiness = nil, nil, nil
 	s.Ports, s.Routes, s.DrainTimeoutS = s.InstancePorts(), nil, nil
 	s.MinReadyS, s.ReadyTimeoutS = 0, 0
-	s.PullPolicy, s.UpdateOrder = "", ""
+	s.PullPolicy, s.UpdateOrder, s.Build = "", "", nil
 	return deepCopy(s)
 }
 

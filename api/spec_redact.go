@@ -6,7 +6,7 @@ package api
 // configs and secret files retain their names but have empty values.
 func (s AppSpec) Redact() AppSpec {
 	return AppSpec{
-		Redacted: true,
+		Redacted: true, Mirror: s.Mirror, Source: s.Source.redact(),
 		Services: mapValues(s.Services, Service.redact),
 		Volumes: mapValues(s.Volumes, func(v VolumeSpec) VolumeSpec {
 			return VolumeSpec{Name: v.Name, External: v.External, Driver: v.Driver}
@@ -26,7 +26,7 @@ func (s AppSpec) Redact() AppSpec {
 func (s Service) redact() Service {
 	c := s.Container
 	return Service{
-		Image: s.Image, Archive: s.Archive, Platform: s.Platform, PullPolicy: s.PullPolicy,
+		Image: s.Image, Build: s.Build.redact(), Archive: s.Archive, Platform: s.Platform, PullPolicy: s.PullPolicy,
 		Env: keysOnly(s.Env), NodeEnv: s.NodeEnv, Secrets: s.Secrets, Databases: s.Databases,
 		Replicas: s.Replicas, Job: s.Job, DependsOn: s.DependsOn,
 		Ports: s.Ports, Mounts: s.Mounts, Networks: keysOnly(s.Networks),

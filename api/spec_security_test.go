@@ -18,6 +18,11 @@ var fieldClasses = map[string]map[string]string{
 		"services": `image archive.file_id archive.sha256 archive.size_bytes platform pull_policy secrets databases
 			replicas job depends_on.condition depends_on.restart min_ready_s ready_timeout_s restart
 			max_restarts update_order stop_signal stop_grace_period_s node_env drain_timeout_s`,
+		"services.build": `context.file_id context.sha256 context.size_bytes git.url git.ref git.dir platforms
+			timeout_s strategy secrets no_cache pull network dockerfile target builder_image
+			output_dir spa nodejs_image server_image`,
+		"source":             "url ref dir files profiles",
+		"":                   "mirror",
 		"services.routes":    "host path strip_path port redirect tls certificate",
 		"services.ports":     "target published published_end host_ip protocol",
 		"services.mounts":    "source target read_only no_copy subpath create_host_path selinux size_bytes mode uid gid",
@@ -38,6 +43,8 @@ var fieldClasses = map[string]map[string]string{
 		"services.networks":     "aliases ipv4_address ipv6_address mac_address priority",
 		"services.health_check": "test interval_ms timeout_ms start_period_ms start_interval_ms retries",
 		"services.container":    "hostname domainname user group_add working_dir expose dns dns_search dns_opt extra_hosts",
+		"services.build":        "args labels extra_hosts dockerfile_inline install_cmd build_cmd",
+		"source":                "variables",
 		"configs":               "content keep_existing",
 		"secret_files":          "content keep_existing",
 	},
@@ -53,7 +60,7 @@ func classOf(path string) string {
 	for class, groups := range fieldClasses {
 		for parent, names := range groups {
 			for name := range strings.FieldsSeq(names) {
-				prefix, wildcard := strings.CutSuffix(parent+"."+name, "*")
+				prefix, wildcard := strings.CutSuffix(strings.TrimPrefix(parent+"."+name, "."), "*")
 				if path == prefix || wildcard && class == "confidential host" && strings.HasPrefix(path, prefix) {
 					return class
 				}
@@ -82,7 +89,10 @@ func singleFieldValues(typ reflect.Type, set bool) map[string]reflect.Value {
 	case reflect.Struct:
 		for field := range typ.Fields() {
 			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
-			wrap("."+name, field.Type, func(outer, v reflect.Value) { outer.FieldByIndex(field.Index).Set(v) })
+			if !field.Anonymous {
+				name = "." + name
+			}
+			wrap(name, field.Type, func(outer, v reflect.Value) { outer.FieldByIndex(field.Index).Set(v) })
 		}
 	case reflect.Pointer:
 		wrap("", typ.Elem(), func(outer, v reflect.Value) { outer.Set(v.Addr()) })

@@ -47,6 +47,7 @@ func (s AppSpec) Validate() (err error) {
 	}
 
 	s.validateFiles(v)
+	s.Source.validate(v.at("source"))
 	s.validateEngineResources(v)
 	if s.validateRoutes(v); err != nil {
 		return err

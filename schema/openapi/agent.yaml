@@ -1659,6 +1659,469 @@ paths:
           $ref: '#/components/responses/Problem503.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
+  /agent/v1/registry:
+    get:
+      operationId: GetRegistry
+      tags:
+        - registry
+      summary: Describes the built-in registry
+      description: GetRegistry describes the built-in registry. Agents call it periodically
+        to determine their RegistryHealth. It fails with unavailable if the server
+        cannot read the registry's storage. See PROTOCOL.md, "Registry".
+      parameters:
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+      responses:
+        "200":
+          description: 'OK: describes the built-in registry to a node'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Registry'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
+        "403":
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
+        "409":
+          $ref: '#/components/responses/Problem409.duplicate_identity'
+        "426":
+          $ref: '#/components/responses/Problem426.upgrade_required'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /agent/v1/registry/blobs/{digest}:
+    get:
+      operationId: GetBlob
+      tags:
+        - registry
+      summary: Returns a manifest, configuration or layer of an image that is assigned
+        to the calling node
+      description: GetBlob returns a manifest, configuration or layer of an image
+        that is assigned to the calling node. Other nodes get not_found. The ETag
+        is `"sha256:<hex>"`. Agents must verify the content against the digest. See
+        PROTOCOL.md, "Registry".
+      parameters:
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+        - name: digest
+          in: path
+          description: Digest, as sha256:HEX.
+          required: true
+          schema:
+            type: string
+        - name: Range
+          in: header
+          description: Single byte range, such as bytes=100-.
+          schema:
+            type: string
+        - name: If-Range
+          in: header
+          description: ETag of the partial download. On a mismatch, the whole blob
+            is returned.
+          schema:
+            type: string
+        - name: If-None-Match
+          in: header
+          description: ETag of the cached copy. On a match, the response is 304.
+          schema:
+            type: string
+      responses:
+        "200":
+          description: OK
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            ETag:
+              $ref: '#/components/headers/ETag'
+            Accept-Ranges:
+              $ref: '#/components/headers/Accept-Ranges'
+            Content-Length:
+              $ref: '#/components/headers/Content-Length'
+          content:
+            application/octet-stream:
+              schema:
+                type: string
+        "206":
+          description: Partial Content
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            ETag:
+              $ref: '#/components/headers/ETag'
+            Accept-Ranges:
+              $ref: '#/components/headers/Accept-Ranges'
+            Content-Length:
+              $ref: '#/components/headers/Content-Length'
+            Content-Range:
+              $ref: '#/components/headers/Content-Range'
+          content:
+            application/octet-stream:
+              schema:
+                type: string
+        "304":
+          description: 'Not Modified: the ETag still matches'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            ETag:
+              $ref: '#/components/headers/ETag'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
+        "403":
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.duplicate_identity'
+        "416":
+          $ref: '#/components/responses/Problem416.range_unsatisfiable'
+        "426":
+          $ref: '#/components/responses/Problem426.upgrade_required'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /agent/v1/builds/{task}/log:
+    post:
+      operationId: PostBuildLog
+      tags:
+        - builds
+      summary: Appends to the log of a task that the calling node runs
+      description: PostBuildLog appends to the log of a task that the calling node
+        runs. The agent calls it at least every 3 seconds, with or without lines,
+        to learn of a cancellation. It fails with not_found if the server does not
+        know the task, and the agent must then stop the build. See PROTOCOL.md, "Builds".
+      parameters:
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+        - name: task
+          in: path
+          description: Task ID.
+          required: true
+          schema:
+            type: string
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/PostBuildLogRequest'
+      responses:
+        "200":
+          description: 'OK: tells the agent whether to continue'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/PostBuildLogResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
+        "403":
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.duplicate_identity'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "426":
+          $ref: '#/components/responses/Problem426.upgrade_required'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /agent/v1/builds/{task}/base-images:
+    post:
+      operationId: ResolveBaseImage
+      tags:
+        - builds
+      summary: Resolves a reference to the built-in registry for a running task, and
+        lets the calling node read that image until the task ends
+      description: ResolveBaseImage resolves a reference to the built-in registry
+        for a running task, and lets the calling node read that image until the task
+        ends. It fails with not_found if the image does not exist or the operator
+        who started the build may not read it.
+      parameters:
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+        - name: task
+          in: path
+          description: Task ID.
+          required: true
+          schema:
+            type: string
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/ResolveBaseImageRequest'
+      responses:
+        "200":
+          description: 'OK: identifies a manifest or index'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/ManifestDigest'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
+        "403":
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.duplicate_identity'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "426":
+          $ref: '#/components/responses/Problem426.upgrade_required'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /agent/v1/builds/{task}/blobs/{digest}:
+    get:
+      operationId: GetBuildBlob
+      tags:
+        - builds
+      summary: Returns how much of a blob the server has for a running task of the
+        calling node
+      description: GetBuildBlob returns how much of a blob the server has for a running
+        task of the calling node. The blob is complete if an earlier build of the
+        app pushed it, and has size 0 if its upload has not begun.
+      parameters:
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+        - name: task
+          in: path
+          description: Task ID.
+          required: true
+          schema:
+            type: string
+        - name: digest
+          in: path
+          description: Digest, as sha256:HEX.
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: a temporary file on its way between an operator and a
+            node'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Transfer'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
+        "403":
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.duplicate_identity'
+        "426":
+          $ref: '#/components/responses/Problem426.upgrade_required'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    put:
+      operationId: PutBuildBlob
+      tags:
+        - builds
+      summary: Appends one chunk to a blob of a running task of the calling node
+      description: PutBuildBlob appends one chunk to a blob of a running task of the
+        calling node. If the complete blob does not match its digest, the server discards
+        it and fails with invalid.
+      parameters:
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+        - $ref: '#/components/parameters/BuildBlobRequest.Task'
+        - $ref: '#/components/parameters/BuildBlobRequest.Digest'
+        - name: offset
+          in: query
+          description: Position of the chunk in bytes. The request fails with conflict
+            unless it equals the blob's size_bytes.
+          schema:
+            type: integer
+            format: int64
+        - name: complete
+          in: query
+          description: Whether this is the last chunk, which may be empty.
+          schema:
+            type: boolean
+      requestBody:
+        required: true
+        content:
+          application/octet-stream:
+            schema: {}
+      responses:
+        "200":
+          description: 'OK: a temporary file on its way between an operator and a
+            node'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Transfer'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
+        "403":
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.duplicate_identity'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "426":
+          $ref: '#/components/responses/Problem426.upgrade_required'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /agent/v1/builds/{task}/manifest:
+    put:
+      operationId: PutBuildManifest
+      tags:
+        - builds
+      summary: Stores the image manifest of a running task of the calling node
+      description: PutBuildManifest stores the image manifest of a running task of
+        the calling node. It fails with invalid if a blob is missing or the image
+        is for another platform.
+      parameters:
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+        - name: task
+          in: path
+          description: Task ID.
+          required: true
+          schema:
+            type: string
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/PutBuildManifestRequest'
+      responses:
+        "200":
+          description: 'OK: identifies a manifest or index'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/ManifestDigest'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
+        "403":
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.duplicate_identity'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "426":
+          $ref: '#/components/responses/Problem426.upgrade_required'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
 components:
   securitySchemes:
     nodeCertificate:
@@ -1666,6 +2129,20 @@ components:
       description: The client certificate issued on join. It is verified per request,
         not in the handshake.
   parameters:
+    BuildBlobRequest.Digest:
+      name: digest
+      in: path
+      description: Digest, as sha256:HEX.
+      required: true
+      schema:
+        type: string
+    BuildBlobRequest.Task:
+      name: task
+      in: path
+      description: Task ID.
+      required: true
+      schema:
+        type: string
     X-Agent-Session:
       name: X-Agent-Session
       in: header
@@ -2041,6 +2518,29 @@ components:
                   code:
                     enum:
                       - acked_elsewhere
+                      - duplicate_identity
+    Problem409.conflict.duplicate_identity:
+      description: |-
+        Conflict
+
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `duplicate_identity`: Another agent is using this node's identity, probably because a state directory or machine was cloned. One of them must rejoin.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - conflict
                       - duplicate_identity
     Problem409.conflict.duplicate_identity.invalid_state:
       description: |-
@@ -2609,6 +3109,14 @@ components:
           additionalProperties:
             $ref: '#/components/schemas/InlineFile'
           description: Compose secrets by key. Their content is write-only.
+        mirror:
+          type: boolean
+          description: Copy the services' images into the built-in registry on each
+            deploy, so that nodes need no access to other registries.
+        source:
+          $ref: '#/components/schemas/ComposeSource'
+          description: The repository that the spec was loaded from. A deploy without
+            a definition loads it from there again.
         redacted:
           type: boolean
           description: True if values were removed, leaving only the structure. A
@@ -2670,6 +3178,175 @@ components:
           $ref: '#/components/schemas/Download'
           description: The off-node copy, if there is one. A restore uses it if the
             local file is missing or corrupt. A verification always uses it.
+    BuildPayload:
+      description: BuildPayload is the payload of a build command.
+      type: object
+      required:
+        - task_id
+        - app
+        - service
+        - platform
+        - context
+        - input_sha256
+        - slot
+        - timeout_s
+      properties:
+        task_id:
+          type: string
+        app:
+          type: string
+          description: App name.
+        service:
+          type: string
+        platform:
+          type: string
+          description: Platform to build for, such as linux/amd64.
+        context:
+          $ref: '#/components/schemas/Archive'
+          description: Source directory. Its key is in CommandSecrets.FileKeys.
+        input_sha256:
+          type: string
+          description: SHA-256 of the build field of CommandSecrets, in lowercase
+            hex.
+        slot:
+          type: integer
+          minimum: 0
+          maximum: 15
+          description: Builds with the same slot run one at a time.
+        timeout_s:
+          type: integer
+          minimum: 1
+          maximum: 14400
+          description: Seconds allowed for building and pushing the image.
+        mem_bytes:
+          type: integer
+          format: int64
+          description: Memory limit of the build's containers. Zero means unlimited.
+    BuildResult:
+      description: BuildResult is the output of a successful build command.
+      type: object
+      required:
+        - digest
+        - strategy
+      properties:
+        digest:
+          type: string
+          description: Digest that PutBuildManifest returned.
+        strategy:
+          $ref: '#/components/schemas/BuildStrategy'
+        warnings:
+          type: array
+          items:
+            type: string
+          description: Notices, such as a memory limit that the node cannot enforce.
+    BuildSpec:
+      description: BuildSpec describes how to build a service's image. Exactly one
+        of context and git must be set. Nodes that only run the app never receive
+        it. See PROTOCOL.md, "Builds".
+      type: object
+      properties:
+        context:
+          $ref: '#/components/schemas/Archive'
+          description: Source directory, uploaded with encrypt=true.
+        git:
+          $ref: '#/components/schemas/GitSource'
+          description: Repository that the server fetches on each deploy.
+        platforms:
+          type: array
+          items:
+            type: string
+          maxItems: 8
+          description: Platforms to build for, such as linux/arm64, in addition to
+            those of the nodes that the placement selects.
+        timeout_s:
+          type: integer
+          minimum: 0
+          maximum: 14400
+          description: 'Seconds allowed for building and pushing the image. Default:
+            1800.'
+        strategy:
+          $ref: '#/components/schemas/BuildStrategy'
+          description: 'Default: the strategy that the other settings imply, or else
+            the one that the builder detects from the files.'
+        args:
+          type: object
+          additionalProperties:
+            type: string
+          description: Build arguments or, for static sites and buildpacks, environment
+            variables of the build. They can appear in logs and in the image.
+        secrets:
+          type: object
+          additionalProperties:
+            type: string
+          description: Secrets for RUN --mount=type=secret. Each ID maps to a key
+            of secret_files.
+        labels:
+          type: object
+          additionalProperties:
+            type: string
+          description: Labels to add to the image.
+        no_cache:
+          type: boolean
+          description: Do not use cached layers or the image of an earlier build.
+        pull:
+          type: boolean
+          description: Pull base images even if the builder has them.
+        network:
+          type: string
+          description: 'Network of the build''s containers: default or none.'
+        extra_hosts:
+          type: array
+          items:
+            type: string
+          description: Entries of the form HOST:IP.
+        dockerfile:
+          type: string
+          description: 'Path of the Dockerfile in the source directory. Default: Dockerfile.'
+        dockerfile_inline:
+          type: string
+          description: Content of the Dockerfile, instead of a path.
+        target:
+          type: string
+          description: 'Dockerfile stage to build. Default: the last one.'
+        install_cmd:
+          type: string
+          maxLength: 1000
+          description: Shell command that installs dependencies, such as `npm ci`.
+        build_cmd:
+          type: string
+          maxLength: 1000
+          description: Shell command that builds the site, such as `npm run build`.
+        output_dir:
+          type: string
+          maxLength: 255
+          description: Directory to serve, relative to the source directory.
+        spa:
+          $ref: '#/components/schemas/SPAMode'
+          description: 'Whether to serve index.html for unknown paths. Default: auto.'
+        nodejs_image:
+          type: string
+          maxLength: 255
+          description: 'Image in which the commands run. Default: node:lts.'
+        server_image:
+          type: string
+          maxLength: 255
+          description: 'nginx image that serves the site. Default: nginx:stable-alpine.'
+        builder_image:
+          type: string
+          maxLength: 255
+          description: 'Cloud Native Buildpacks builder image. Default: heroku/builder:24.'
+    BuildStrategy:
+      description: |-
+        BuildStrategy is a method of building an image.
+
+        * `dockerfile`: build a Dockerfile with BuildKit
+        * `static`: build a site with Node.js and serve it with nginx
+        * `buildpacks`: run Cloud Native Buildpacks (experimental)
+      type: string
+      enum:
+        - dockerfile
+        - static
+        - buildpacks
     CertificateState:
       description: |-
         CertificateState describes whether a host has a usable certificate.
@@ -2861,6 +3538,10 @@ components:
           type: string
           contentEncoding: base64
           description: JSON-encoded RevisionContent, bound to the command by revision_sha256.
+        build:
+          type: string
+          contentEncoding: base64
+          description: JSON-encoded BuildInput, bound to a build command by input_sha256.
         sets:
           type: array
           items:
@@ -2916,6 +3597,47 @@ components:
           format: int64
           description: Version of the command queue, comparable to `cursors.commands`
             in a heartbeat response.
+    ComposeSource:
+      description: ComposeSource is a Compose project in a git repository. Its files
+        can refer to anything else in the repository, but not to the server's files
+        or environment.
+      type: object
+      required:
+        - url
+      properties:
+        url:
+          type: string
+          minLength: 1
+          maxLength: 1024
+          description: An https, http or ssh URL, or USER@HOST:PATH. It must not contain
+            a password or token; store those with PutGitCredential.
+        ref:
+          type: string
+          maxLength: 255
+          description: 'Branch, tag or full commit hash. Default: the repository''s
+            default branch.'
+        dir:
+          type: string
+          description: 'Subdirectory. Default: the root of the repository.'
+        files:
+          type: array
+          items:
+            type: string
+          maxItems: 10
+          description: 'Compose files, relative to dir. Default: the files that Docker
+            Compose would find there.'
+        profiles:
+          type: array
+          items:
+            type: string
+          maxItems: 20
+          description: Compose profiles to enable.
+        variables:
+          type: object
+          additionalProperties:
+            type: string
+          description: Variables to interpolate. They override those in the repository's
+            .env file.
     Config:
       description: Config is the effective configuration of a node's agent. The agent
         uses its own defaults for omitted fields.
@@ -3823,6 +4545,27 @@ components:
         - ok
         - warning
         - failure
+    GitSource:
+      description: GitSource is a directory in a git repository. The server fetches
+        it, so nodes need neither access to the repository nor its credentials.
+      type: object
+      required:
+        - url
+      properties:
+        url:
+          type: string
+          minLength: 1
+          maxLength: 1024
+          description: An https, http or ssh URL, or USER@HOST:PATH. It must not contain
+            a password or token; store those with PutGitCredential.
+        ref:
+          type: string
+          maxLength: 255
+          description: 'Branch, tag or full commit hash. Default: the repository''s
+            default branch.'
+        dir:
+          type: string
+          description: 'Subdirectory. Default: the root of the repository.'
     Health:
       description: Health describes a node's current ability to run workloads. A report
         expires after six heartbeat intervals or 60 seconds, whichever is longer.
@@ -4593,6 +5336,15 @@ components:
           type: object
           additionalProperties:
             type: string
+    ManifestDigest:
+      description: ManifestDigest identifies a manifest or index.
+      type: object
+      required:
+        - digest
+      properties:
+        digest:
+          type: string
+          description: Digest, as sha256:HEX.
     Metrics:
       description: Metrics is a sample of the resource usage of a node and its instances.
         Values that could not be measured are omitted. Out-of-range values are dropped
@@ -4825,6 +5577,35 @@ components:
         protocol:
           type: string
           description: 'Either tcp or udp. Default: tcp.'
+    PostBuildLogRequest:
+      description: PostBuildLogRequest carries lines of a build's output.
+      type: object
+      required:
+        - offset
+      properties:
+        offset:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Number of lines that precede these. The server skips lines
+            that it has.
+        lines:
+          type: array
+          items:
+            type: string
+          maxItems: 500
+          description: Lines of at most 2000 bytes, with secrets masked.
+        strategy:
+          $ref: '#/components/schemas/BuildStrategy'
+          description: Omitted until the agent has chosen it.
+    PostBuildLogResponse:
+      description: PostBuildLogResponse tells the agent whether to continue.
+      type: object
+      properties:
+        cancel:
+          type: boolean
+          description: The task has ended on the server, and the agent must stop the
+            build.
     PostLogRequest:
       description: PostLogRequest carries log lines from one instance, or a note about
         missing lines.
@@ -4909,6 +5690,19 @@ components:
         - always
         - missing
         - never
+    PutBuildManifestRequest:
+      description: PutBuildManifestRequest carries a Docker or OCI image manifest.
+      type: object
+      required:
+        - media_type
+        - content
+      properties:
+        media_type:
+          type: string
+        content:
+          type: string
+          contentEncoding: base64
+          description: The exact bytes of the manifest.
     Readiness:
       description: Readiness is a probe that the agent runs from outside an instance,
         during a deploy and periodically afterward.
@@ -4927,6 +5721,20 @@ components:
         disable:
           type: boolean
           description: Run no probe, not even the default one.
+    Registry:
+      description: Registry describes the built-in registry to a node.
+      type: object
+      required:
+        - host
+        - chunk_bytes
+      properties:
+        host:
+          type: string
+          description: Host name that selects the registry in image references.
+        chunk_bytes:
+          type: integer
+          format: int64
+          description: Size of every chunk of a blob upload but the last.
     RegistryCredential:
       description: RegistryCredential authenticates pulls from an image registry.
       type: object
@@ -5073,6 +5881,17 @@ components:
     ReportResponse:
       description: ReportResponse is empty.
       type: object
+    ResolveBaseImageRequest:
+      description: ResolveBaseImageRequest names an image that a build needs.
+      type: object
+      required:
+        - image
+      properties:
+        image:
+          type: string
+          minLength: 1
+          maxLength: 255
+          description: Reference that starts with "beckon.internal/".
     Resources:
       description: Resources holds the resource limits of an instance.
       type: object
@@ -5308,6 +6127,18 @@ components:
         message:
           type: string
           description: Human-readable explanation and remedy. Truncated to 4 KiB.
+    SPAMode:
+      description: |-
+        SPAMode determines whether a static site is a single-page application.
+
+        * `auto`: detect it from the built site
+        * `yes`: serve index.html for unknown paths
+        * `no`: return 404 for unknown paths
+      type: string
+      enum:
+        - auto
+        - yes
+        - no
     SecretRead:
       description: SecretRead records that a process on a node requested a secret
         set.
@@ -5414,14 +6245,17 @@ components:
             and bound to the enclosing Envelope.
     Service:
       description: Service is one image or process and its settings. Exactly one of
-        image and archive must be set. Defaults are those of Docker Compose unless
-        noted.
+        image, build and archive must be set. Defaults are those of Docker Compose
+        unless noted.
       type: object
       properties:
         image:
           type: string
           maxLength: 255
           description: Container image reference, such as registry/name:tag.
+        build:
+          $ref: '#/components/schemas/BuildSpec'
+          description: How to build the image from source.
         archive:
           $ref: '#/components/schemas/Archive'
           description: Uploaded archive to extract and run as a process.

@@ -1672,7 +1672,8 @@ paths:
       description: 'DeployApp deploys an app''s current spec as a new revision. It
         atomically creates the revision and its rollout, and returns 201. With "Prefer:
         wait=N", it returns 200 once the rollout has ended or paused, or 202 after
-        N seconds.'
+        N seconds. If there is anything to fetch, build or mirror, it starts a Build
+        instead, which creates the revision when it succeeds.'
       security:
         - operatorToken:
             - deploy
@@ -5201,6 +5202,901 @@ paths:
           $ref: '#/components/responses/Problem503.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/images:
+    get:
+      operationId: ListImages
+      tags:
+        - images
+      summary: Lists the images in the built-in registry, sorted by repository and
+        then newest first
+      security:
+        - operatorToken:
+            - read
+      x-app-limited-tokens: true
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+        - name: repository
+          in: query
+          description: 'Default: all repositories.'
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/ImagePage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    delete:
+      operationId: DeleteImage
+      tags:
+        - images
+      summary: Removes a tag, or all tags of a digest
+      description: DeleteImage removes a tag, or all tags of a digest. Garbage collection
+        deletes the content once no tag, revision or build needs it.
+      security:
+        - operatorToken:
+            - deploy
+      x-app-limited-tokens: true
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: reference
+          in: query
+          description: REPOSITORY[:TAG] or REPOSITORY@DIGEST, optionally after "beckon.internal/".
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: a manifest or a multi-platform index in the built-in registry'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Image'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/images/prune:
+    post:
+      operationId: PruneImages
+      tags:
+        - images
+      summary: Runs garbage collection now
+      description: PruneImages runs garbage collection now. It also runs periodically.
+        It fails with invalid_state while the fleet is paused after a server restore.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/PruneImagesRequest'
+      responses:
+        "200":
+          description: 'OK: describes what garbage collection deleted'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/PruneImagesResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.invalid_state'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/builds:
+    get:
+      operationId: ListBuilds
+      tags:
+        - builds
+      summary: Lists the retained builds, newest first
+      security:
+        - operatorToken:
+            - read
+      x-app-limited-tokens: true
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+        - name: app
+          in: query
+          description: 'App name. Default: all apps.'
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/BuildPage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/builds/{id}:
+    get:
+      operationId: GetBuild
+      tags:
+        - builds
+      summary: Returns a build
+      security:
+        - operatorToken:
+            - read
+      x-app-limited-tokens: true
+      parameters:
+        - name: id
+          in: path
+          required: true
+          schema:
+            type: string
+        - name: Prefer
+          in: header
+          description: Seconds to wait for the build to end, in the form wait=30 (RFC
+            7240).
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: prepares the images of one deploy: it fetches the sources,
+            builds or mirrors each image, and then creates the revision'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Build'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/builds/{id}/log:
+    get:
+      operationId: GetBuildLog
+      tags:
+        - builds
+      summary: Returns up to 1000 lines of a build's log
+      description: 'GetBuildLog returns up to 1000 lines of a build''s log. To follow
+        the log, repeat the request with after set to next, and with "Prefer: wait=30",
+        until complete is true. It requires the deploy scope because a log can show
+        build arguments.'
+      security:
+        - operatorToken:
+            - deploy
+      x-app-limited-tokens: true
+      parameters:
+        - name: id
+          in: path
+          required: true
+          schema:
+            type: string
+        - name: after
+          in: query
+          description: 'Return only lines with a higher number. Default: 0.'
+          schema:
+            type: integer
+            format: int64
+        - name: tail
+          in: query
+          description: 'Start this many lines before the current end. Default: at
+            the beginning.'
+          schema:
+            type: integer
+        - name: Prefer
+          in: header
+          description: Seconds to wait for a line if there is none, in the form wait=30
+            (RFC 7240).
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: a part of a build''s log'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/BuildLog'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/builds/{id}/cancel:
+    post:
+      operationId: CancelBuild
+      tags:
+        - builds
+      summary: Ends a build without deploying anything
+      description: CancelBuild ends a build without deploying anything. Its builders
+        stop within seconds. It fails with invalid_state if the build has succeeded
+        or failed.
+      security:
+        - operatorToken:
+            - deploy
+      x-app-limited-tokens: true
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: id
+          in: path
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/CancelBuildRequest'
+      responses:
+        "200":
+          description: 'OK: prepares the images of one deploy: it fetches the sources,
+            builds or mirrors each image, and then creates the revision'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Build'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.invalid_state'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/builders:
+    get:
+      operationId: ListBuilders
+      tags:
+        - builders
+      summary: Lists the nodes that are enabled as builders, sorted by name
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/BuilderPage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/nodes/{node}/builder:
+    get:
+      operationId: GetNodeBuilder
+      tags:
+        - nodes
+      summary: Returns a node's builder settings
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - name: node
+          in: path
+          description: Node ID or name.
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: a node''s builder settings and current load'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Builder'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    put:
+      operationId: PutNodeBuilder
+      tags:
+        - nodes
+      summary: Replaces a node's builder settings
+      description: PutNodeBuilder replaces a node's builder settings. Running builds
+        are unaffected.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: node
+          in: path
+          description: Node ID or name.
+          required: true
+          schema:
+            type: string
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/PutNodeBuilderRequest'
+      responses:
+        "200":
+          description: 'OK: a node''s builder settings and current load'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Builder'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.node_inactive.tier_too_low'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/git-credentials:
+    put:
+      operationId: PutGitCredential
+      tags:
+        - git-credentials
+      summary: Stores the credential for the repositories at or below a URL
+      description: PutGitCredential stores the credential for the repositories at
+        or below a URL. The longest matching URL applies. Credentials never leave
+        the server, except to authenticate with the git host.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/PutGitCredentialRequest'
+      responses:
+        "200":
+          description: 'OK: a stored credential for git repositories, without its
+            secret'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/GitCredential'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    get:
+      operationId: ListGitCredentials
+      tags:
+        - git-credentials
+      summary: Lists git credentials, sorted by URL
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/GitCredentialPage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    delete:
+      operationId: DeleteGitCredential
+      tags:
+        - git-credentials
+      summary: Deletes a git credential
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: url
+          in: query
+          description: URL under which the credential is stored.
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: a stored credential for git repositories, without its
+            secret'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/GitCredential'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/apps/{app}/webhook:
+    put:
+      operationId: PutWebhook
+      tags:
+        - apps
+      summary: Creates an app's webhook or replaces its settings
+      description: PutWebhook creates an app's webhook or replaces its settings. The
+        URL does not change. It fails with invalid_state if the app has no git source.
+      security:
+        - operatorToken:
+            - deploy
+      x-app-limited-tokens: true
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: app
+          in: path
+          description: App ID or name.
+          required: true
+          schema:
+            type: string
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/PutWebhookRequest'
+      responses:
+        "200":
+          description: 'OK: redeploys an app when one of its git repositories receives
+            a push'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Webhook'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.invalid_state'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    get:
+      operationId: GetWebhook
+      tags:
+        - apps
+      summary: Returns an app's webhook
+      security:
+        - operatorToken:
+            - read
+      x-app-limited-tokens: true
+      parameters:
+        - name: app
+          in: path
+          description: App ID or name.
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: redeploys an app when one of its git repositories receives
+            a push'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Webhook'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    delete:
+      operationId: DeleteWebhook
+      tags:
+        - apps
+      summary: Deletes an app's webhook
+      security:
+        - operatorToken:
+            - deploy
+      x-app-limited-tokens: true
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: app
+          in: path
+          description: App ID or name.
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: redeploys an app when one of its git repositories receives
+            a push'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Webhook'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/webhooks/{id}:
+    post:
+      operationId: DeliverWebhook
+      tags:
+        - webhooks
+      summary: Receives an event from GitHub, GitLab or Gitea, authenticated by the
+        webhook's secret
+      description: 'DeliverWebhook receives an event from GitHub, GitLab or Gitea,
+        authenticated by the webhook''s secret. It returns 202 if a push started a
+        build, and 200 if the event was ignored. The event only selects whether to
+        deploy: the server always fetches the repositories and refs that the app names.'
+      security: []
+      parameters:
+        - name: id
+          in: path
+          required: true
+          schema:
+            type: string
+      requestBody:
+        required: true
+        content:
+          application/octet-stream:
+            schema: {}
+      responses:
+        "200":
+          description: 'OK: the outcome of a request from a git host'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/WebhookDelivery'
+        "202":
+          description: 'Accepted: the outcome of a request from a git host. The operation
+            is still in progress'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/WebhookDelivery'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.signature_invalid'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
   /api/v1/alerts:
     get:
       operationId: ListAlerts
@@ -8200,6 +9096,29 @@ components:
                     enum:
                       - operator_token_invalid
                       - operator_token_missing
+    Problem401.signature_invalid:
+      description: |-
+        Unauthorized
+
+        * `signature_invalid`: Signature verification failed.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+        WWW-Authenticate:
+          $ref: '#/components/headers/WWW-Authenticate'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - signature_invalid
     Problem403.approval_code_wrong.insufficient_scope:
       description: |-
         Forbidden
@@ -9974,6 +10893,14 @@ components:
           additionalProperties:
             $ref: '#/components/schemas/InlineFile'
           description: Compose secrets by key. Their content is write-only.
+        mirror:
+          type: boolean
+          description: Copy the services' images into the built-in registry on each
+            deploy, so that nodes need no access to other registries.
+        source:
+          $ref: '#/components/schemas/ComposeSource'
+          description: The repository that the spec was loaded from. A deploy without
+            a definition loads it from there again.
         redacted:
           type: boolean
           description: True if values were removed, leaving only the structure. A
@@ -10504,6 +11431,412 @@ components:
         - paused
         - done
         - canceled
+    Build:
+      description: 'A Build prepares the images of one deploy: it fetches the sources,
+        builds or mirrors each image, and then creates the revision. Until it succeeds,
+        the app is unchanged, or does not exist yet. A later deploy of the app cancels
+        it.'
+      type: object
+      required:
+        - id
+        - app
+        - state
+        - created_at
+      properties:
+        id:
+          type: string
+        app:
+          type: string
+          description: App name.
+        state:
+          $ref: '#/components/schemas/BuildState'
+        message:
+          type: string
+          description: What an unfinished build is waiting for, or why the build failed
+            or was canceled.
+        commits:
+          type: array
+          items:
+            $ref: '#/components/schemas/GitCommit'
+          description: Commits that were fetched.
+        tasks:
+          type: array
+          items:
+            $ref: '#/components/schemas/BuildTask'
+        revision:
+          type: integer
+          format: int64
+          description: Revision that a successful build created.
+        rollout_id:
+          type: string
+          description: Rollout of that revision.
+        warnings:
+          type: array
+          items:
+            type: string
+          description: Ignored Compose keys and other notices.
+        created_by:
+          type: string
+          description: Name of the operator, or "webhook".
+        created_at:
+          type: string
+          format: date-time
+        ended_at:
+          type: string
+          format: date-time
+    BuildLog:
+      description: BuildLog is a part of a build's log.
+      type: object
+      required:
+        - lines
+        - next
+        - complete
+      properties:
+        lines:
+          type: array
+          items:
+            $ref: '#/components/schemas/BuildLogLine'
+        next:
+          type: integer
+          format: int64
+          description: Value of after for the next request.
+        complete:
+          type: boolean
+          description: Whether the build has ended and no lines follow.
+    BuildLogLine:
+      description: BuildLogLine is one line of a build's log.
+      type: object
+      required:
+        - number
+        - at
+        - line
+      properties:
+        number:
+          type: integer
+          format: int64
+          description: Position in the log, starting at 1.
+        at:
+          type: string
+          format: date-time
+          description: Time at which the server received the line.
+        task_id:
+          type: string
+          description: The task that wrote the line. Omitted for messages about the
+            whole build.
+        service:
+          type: string
+          description: Service of that task.
+        platform:
+          type: string
+          description: Platform of that task.
+        line:
+          type: string
+    BuildPage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/Build'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
+    BuildPayload:
+      description: BuildPayload is the payload of a build command.
+      type: object
+      required:
+        - task_id
+        - app
+        - service
+        - platform
+        - context
+        - input_sha256
+        - slot
+        - timeout_s
+      properties:
+        task_id:
+          type: string
+        app:
+          type: string
+          description: App name.
+        service:
+          type: string
+        platform:
+          type: string
+          description: Platform to build for, such as linux/amd64.
+        context:
+          $ref: '#/components/schemas/Archive'
+          description: Source directory. Its key is in CommandSecrets.FileKeys.
+        input_sha256:
+          type: string
+          description: SHA-256 of the build field of CommandSecrets, in lowercase
+            hex.
+        slot:
+          type: integer
+          minimum: 0
+          maximum: 15
+          description: Builds with the same slot run one at a time.
+        timeout_s:
+          type: integer
+          minimum: 1
+          maximum: 14400
+          description: Seconds allowed for building and pushing the image.
+        mem_bytes:
+          type: integer
+          format: int64
+          description: Memory limit of the build's containers. Zero means unlimited.
+    BuildResult:
+      description: BuildResult is the output of a successful build command.
+      type: object
+      required:
+        - digest
+        - strategy
+      properties:
+        digest:
+          type: string
+          description: Digest that PutBuildManifest returned.
+        strategy:
+          $ref: '#/components/schemas/BuildStrategy'
+        warnings:
+          type: array
+          items:
+            type: string
+          description: Notices, such as a memory limit that the node cannot enforce.
+    BuildSpec:
+      description: BuildSpec describes how to build a service's image. Exactly one
+        of context and git must be set. Nodes that only run the app never receive
+        it. See PROTOCOL.md, "Builds".
+      type: object
+      properties:
+        context:
+          $ref: '#/components/schemas/Archive'
+          description: Source directory, uploaded with encrypt=true.
+        git:
+          $ref: '#/components/schemas/GitSource'
+          description: Repository that the server fetches on each deploy.
+        platforms:
+          type: array
+          items:
+            type: string
+          maxItems: 8
+          description: Platforms to build for, such as linux/arm64, in addition to
+            those of the nodes that the placement selects.
+        timeout_s:
+          type: integer
+          minimum: 0
+          maximum: 14400
+          description: 'Seconds allowed for building and pushing the image. Default:
+            1800.'
+        strategy:
+          $ref: '#/components/schemas/BuildStrategy'
+          description: 'Default: the strategy that the other settings imply, or else
+            the one that the builder detects from the files.'
+        args:
+          type: object
+          additionalProperties:
+            type: string
+          description: Build arguments or, for static sites and buildpacks, environment
+            variables of the build. They can appear in logs and in the image.
+        secrets:
+          type: object
+          additionalProperties:
+            type: string
+          description: Secrets for RUN --mount=type=secret. Each ID maps to a key
+            of secret_files.
+        labels:
+          type: object
+          additionalProperties:
+            type: string
+          description: Labels to add to the image.
+        no_cache:
+          type: boolean
+          description: Do not use cached layers or the image of an earlier build.
+        pull:
+          type: boolean
+          description: Pull base images even if the builder has them.
+        network:
+          type: string
+          description: 'Network of the build''s containers: default or none.'
+        extra_hosts:
+          type: array
+          items:
+            type: string
+          description: Entries of the form HOST:IP.
+        dockerfile:
+          type: string
+          description: 'Path of the Dockerfile in the source directory. Default: Dockerfile.'
+        dockerfile_inline:
+          type: string
+          description: Content of the Dockerfile, instead of a path.
+        target:
+          type: string
+          description: 'Dockerfile stage to build. Default: the last one.'
+        install_cmd:
+          type: string
+          maxLength: 1000
+          description: Shell command that installs dependencies, such as `npm ci`.
+        build_cmd:
+          type: string
+          maxLength: 1000
+          description: Shell command that builds the site, such as `npm run build`.
+        output_dir:
+          type: string
+          maxLength: 255
+          description: Directory to serve, relative to the source directory.
+        spa:
+          $ref: '#/components/schemas/SPAMode'
+          description: 'Whether to serve index.html for unknown paths. Default: auto.'
+        nodejs_image:
+          type: string
+          maxLength: 255
+          description: 'Image in which the commands run. Default: node:lts.'
+        server_image:
+          type: string
+          maxLength: 255
+          description: 'nginx image that serves the site. Default: nginx:stable-alpine.'
+        builder_image:
+          type: string
+          maxLength: 255
+          description: 'Cloud Native Buildpacks builder image. Default: heroku/builder:24.'
+    BuildState:
+      description: |-
+        BuildState is the progress of a Build or BuildTask.
+
+        * `queued`: waiting to start
+        * `running`: in progress
+        * `succeeded`: a task has its image; a build has created its revision
+        * `failed`: ended with an error, timed out or was interrupted
+        * `canceled`: ended by an operator, a later deploy or another task's failure
+      type: string
+      enum:
+        - queued
+        - running
+        - succeeded
+        - failed
+        - canceled
+    BuildStrategy:
+      description: |-
+        BuildStrategy is a method of building an image.
+
+        * `dockerfile`: build a Dockerfile with BuildKit
+        * `static`: build a site with Node.js and serve it with nginx
+        * `buildpacks`: run Cloud Native Buildpacks (experimental)
+      type: string
+      enum:
+        - dockerfile
+        - static
+        - buildpacks
+    BuildTask:
+      description: A BuildTask produces one image. It either builds a service for
+        one platform on a node, or mirrors a service's image on the server.
+      type: object
+      required:
+        - id
+        - service
+        - state
+      properties:
+        id:
+          type: string
+        service:
+          type: string
+        state:
+          $ref: '#/components/schemas/BuildState'
+        platform:
+          type: string
+          description: Platform to build for. Omitted when mirroring.
+        mirror_of:
+          type: string
+          description: Reference of the image to mirror. Omitted when building.
+        strategy:
+          $ref: '#/components/schemas/BuildStrategy'
+          description: Omitted until the builder has detected it.
+        node_id:
+          type: string
+          description: ID of the node that runs the task.
+        node:
+          type: string
+          description: Name of that node.
+        image:
+          type: string
+          description: Resulting image, as beckon.internal/REPOSITORY@DIGEST.
+        reused:
+          type: boolean
+          description: Whether the image comes from an earlier build with the same
+            input.
+        message:
+          type: string
+          description: What the task is waiting for, or why it failed.
+        failure_log:
+          type: array
+          items:
+            type: string
+          description: Up to 30 of the last log lines of a failed task. Omitted for
+            tokens that cannot read build logs.
+        started_at:
+          type: string
+          format: date-time
+        ended_at:
+          type: string
+          format: date-time
+    Builder:
+      description: Builder is a node's builder settings and current load.
+      type: object
+      required:
+        - node_id
+        - node
+        - enabled
+        - running
+      properties:
+        node_id:
+          type: string
+        node:
+          type: string
+          description: Node name.
+        enabled:
+          type: boolean
+          description: Whether the node builds images for other nodes, which then
+            trust it with their code. Any node may build an app that runs only on
+            that node.
+        max_concurrent:
+          type: integer
+          minimum: 0
+          maximum: 16
+          description: 'Number of images to build at a time. Default: 1.'
+        mem_bytes:
+          type: integer
+          format: int64
+          description: 'Memory limit of each build, at least 64 MiB. Default: half
+            of the node''s memory, divided by max_concurrent.'
+        platforms:
+          type: array
+          items:
+            type: string
+          maxItems: 8
+          description: Platforms that the node can build for by emulation, in addition
+            to its own.
+        running:
+          type: integer
+          description: Number of images that the node is building.
+    BuilderPage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/Builder'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     CA:
       description: CA is the status of the cluster's certificate authority. The signing
         and encryption keys are rotated together with it.
@@ -10546,6 +11879,10 @@ components:
         pending_count:
           type: integer
           description: Total number of pending nodes.
+    CancelBuildRequest:
+      description: CancelBuildRequest identifies the build to cancel.
+      type: object
+      additionalProperties: false
     CancelCommandRequest:
       description: CancelCommandRequest identifies the command to cancel.
       type: object
@@ -10853,6 +12190,47 @@ components:
           type: string
           description: Cursor to pass as the after parameter. Omitted on the last
             page.
+    ComposeSource:
+      description: ComposeSource is a Compose project in a git repository. Its files
+        can refer to anything else in the repository, but not to the server's files
+        or environment.
+      type: object
+      required:
+        - url
+      properties:
+        url:
+          type: string
+          minLength: 1
+          maxLength: 1024
+          description: An https, http or ssh URL, or USER@HOST:PATH. It must not contain
+            a password or token; store those with PutGitCredential.
+        ref:
+          type: string
+          maxLength: 255
+          description: 'Branch, tag or full commit hash. Default: the repository''s
+            default branch.'
+        dir:
+          type: string
+          description: 'Subdirectory. Default: the root of the repository.'
+        files:
+          type: array
+          items:
+            type: string
+          maxItems: 10
+          description: 'Compose files, relative to dir. Default: the files that Docker
+            Compose would find there.'
+        profiles:
+          type: array
+          items:
+            type: string
+          maxItems: 20
+          description: Compose profiles to enable.
+        variables:
+          type: object
+          additionalProperties:
+            type: string
+          description: Variables to interpolate. They override those in the repository's
+            .env file.
     Condition:
       description: Condition describes one aspect of a node's status. Conditions are
         computed on demand and never block commands. Their status is Unknown, with
@@ -11795,6 +13173,15 @@ components:
           additionalProperties:
             type: string
           description: Variables to interpolate into the Compose document.
+        git:
+          $ref: '#/components/schemas/ComposeSource'
+          description: Compose project in a git repository, which the server fetches.
+            Only a deploy or a plan accepts it.
+        mirror:
+          type: boolean
+          description: 'Whether to copy the app''s images into the built-in registry.
+            If set, it overrides the spec. Default: true if the spec or the stored
+            app enables it.'
         rollout:
           $ref: '#/components/schemas/RolloutPolicy'
           description: 'Rollout policy. Fields that are set override those in the
@@ -11807,6 +13194,8 @@ components:
         image:
           type: string
           maxLength: 255
+        build:
+          $ref: '#/components/schemas/BuildSpec'
         archive:
           $ref: '#/components/schemas/Archive'
         command:
@@ -11821,7 +13210,8 @@ components:
           type: integer
           minimum: 0
           maximum: 65535
-          description: TCP port that the instance listens on, or 0 for none.
+          description: 'TCP port that the instance listens on. Default: 8080 with
+            build and routes, and otherwise none.'
         publish:
           type: string
           description: 'Node address at which to publish the port, as IP:PORT. Requires
@@ -11870,15 +13260,22 @@ components:
           $ref: '#/components/schemas/ConflictPolicy'
           description: 'How to resolve a mounted file that changed both in the upload
             and on the node. Default: a conflict fails the deploy.'
+        no_cache:
+          type: boolean
+          description: Build every image again without cached layers, for this deploy
+            only.
       additionalProperties: false
     DeployAppResponse:
       description: DeployAppResponse is the new revision and its rollout.
       type: object
       required:
-        - rollout
-        - revision
         - items
       properties:
+        build:
+          $ref: '#/components/schemas/Build'
+          description: The build that precedes the revision, if the deploy fetches,
+            builds or mirrors anything. Until it succeeds, rollout and revision are
+            omitted.
         rollout:
           $ref: '#/components/schemas/Rollout'
         revision:
@@ -12689,6 +14086,91 @@ components:
           type: integer
           description: Number of active nodes that have not reported their apps since
             the restore.
+    GitCommit:
+      description: GitCommit is the commit that a GitSource referred to when it was
+        fetched.
+      type: object
+      required:
+        - url
+        - hash
+      properties:
+        url:
+          type: string
+        ref:
+          type: string
+          description: Full name of the branch or tag, such as refs/heads/main. Omitted
+            if the source names a commit.
+        hash:
+          type: string
+        subject:
+          type: string
+          description: First line of the commit message.
+    GitCredential:
+      description: GitCredential is a stored credential for git repositories, without
+        its secret.
+      type: object
+      required:
+        - url
+        - updated_at
+      properties:
+        url:
+          type: string
+          description: The repository, or the host or group of repositories, that
+            it is used for.
+        username:
+          type: string
+        public_key:
+          type: string
+          description: Public half of the SSH key, in authorized_keys format.
+        host_key_fingerprints:
+          type: array
+          items:
+            type: string
+          description: SHA-256 fingerprints of the trusted SSH host keys.
+        apps:
+          type: array
+          items:
+            type: string
+          description: 'Names of the apps that may use it. Default: all apps.'
+        updated_at:
+          type: string
+          format: date-time
+    GitCredentialPage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/GitCredential'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
+    GitSource:
+      description: GitSource is a directory in a git repository. The server fetches
+        it, so nodes need neither access to the repository nor its credentials.
+      type: object
+      required:
+        - url
+      properties:
+        url:
+          type: string
+          minLength: 1
+          maxLength: 1024
+          description: An https, http or ssh URL, or USER@HOST:PATH. It must not contain
+            a password or token; store those with PutGitCredential.
+        ref:
+          type: string
+          maxLength: 255
+          description: 'Branch, tag or full commit hash. Default: the repository''s
+            default branch.'
+        dir:
+          type: string
+          description: 'Subdirectory. Default: the root of the repository.'
     Grant:
       description: Grant is a time-limited authorization for an SSH key to log in
         to nodes as a local user.
@@ -12953,6 +14435,57 @@ components:
           type: string
           format: date-time
           description: Expiry of the token or session. Omitted if it does not expire.
+    Image:
+      description: Image is a manifest or a multi-platform index in the built-in registry.
+      type: object
+      required:
+        - repository
+        - digest
+        - size_bytes
+        - pushed_at
+      properties:
+        repository:
+          type: string
+        digest:
+          type: string
+          description: Manifest digest, as sha256:HEX.
+        tags:
+          type: array
+          items:
+            type: string
+        platforms:
+          type: array
+          items:
+            type: string
+          description: Platforms, such as linux/amd64.
+        size_bytes:
+          type: integer
+          format: int64
+          description: Compressed size of all layers. Images may share layers.
+        used_by:
+          type: array
+          items:
+            type: string
+          description: Revisions and builds that retain the image, such as "shop revision
+            4".
+        pushed_at:
+          type: string
+          format: date-time
+    ImagePage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/Image'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     ImportDatabaseRequest:
       description: ImportDatabaseRequest names a dump by either transfer_id or url.
       type: object
@@ -14284,6 +15817,15 @@ components:
           additionalProperties:
             type: string
           description: Variables to interpolate into the Compose document.
+        git:
+          $ref: '#/components/schemas/ComposeSource'
+          description: Compose project in a git repository, which the server fetches.
+            Only a deploy or a plan accepts it.
+        mirror:
+          type: boolean
+          description: 'Whether to copy the app''s images into the built-in registry.
+            If set, it overrides the spec. Default: true if the spec or the stored
+            app enables it.'
         rollout:
           $ref: '#/components/schemas/RolloutPolicy'
           description: 'Rollout policy. Fields that are set override those in the
@@ -14296,6 +15838,8 @@ components:
         image:
           type: string
           maxLength: 255
+        build:
+          $ref: '#/components/schemas/BuildSpec'
         archive:
           $ref: '#/components/schemas/Archive'
         command:
@@ -14310,7 +15854,8 @@ components:
           type: integer
           minimum: 0
           maximum: 65535
-          description: TCP port that the instance listens on, or 0 for none.
+          description: 'TCP port that the instance listens on. Default: 8080 with
+            build and routes, and otherwise none.'
         publish:
           type: string
           description: 'Node address at which to publish the port, as IP:PORT. Requires
@@ -14440,6 +15985,25 @@ components:
           type: array
           items:
             type: string
+    PruneImagesRequest:
+      description: PruneImagesRequest holds the parameters of PruneImages.
+      type: object
+      additionalProperties: false
+    PruneImagesResponse:
+      description: PruneImagesResponse describes what garbage collection deleted.
+      type: object
+      required:
+        - manifests
+        - blobs
+        - freed_bytes
+      properties:
+        manifests:
+          type: integer
+        blobs:
+          type: integer
+        freed_bytes:
+          type: integer
+          format: int64
     PullPolicy:
       description: |-
         PullPolicy determines when an image is fetched from its registry.
@@ -14480,6 +16044,15 @@ components:
           additionalProperties:
             type: string
           description: Variables to interpolate into the Compose document.
+        git:
+          $ref: '#/components/schemas/ComposeSource'
+          description: Compose project in a git repository, which the server fetches.
+            Only a deploy or a plan accepts it.
+        mirror:
+          type: boolean
+          description: 'Whether to copy the app''s images into the built-in registry.
+            If set, it overrides the spec. Default: true if the spec or the stored
+            app enables it.'
         rollout:
           $ref: '#/components/schemas/RolloutPolicy'
           description: 'Rollout policy. Fields that are set override those in the
@@ -14492,6 +16065,8 @@ components:
         image:
           type: string
           maxLength: 255
+        build:
+          $ref: '#/components/schemas/BuildSpec'
         archive:
           $ref: '#/components/schemas/Archive'
         command:
@@ -14506,7 +16081,8 @@ components:
           type: integer
           minimum: 0
           maximum: 65535
-          description: TCP port that the instance listens on, or 0 for none.
+          description: 'TCP port that the instance listens on. Default: 8080 with
+            build and routes, and otherwise none.'
         publish:
           type: string
           description: 'Node address at which to publish the port, as IP:PORT. Requires
@@ -14680,6 +16256,74 @@ components:
         created:
           type: boolean
           description: Omitted if the server already had the file.
+    PutGitCredentialRequest:
+      description: PutGitCredentialRequest carries a password for an HTTP URL or a
+        key for an SSH URL.
+      type: object
+      required:
+        - url
+      properties:
+        url:
+          type: string
+          minLength: 1
+          maxLength: 1024
+          description: Repository URL or a prefix of whole path elements, such as
+            https://github.com/example.
+        username:
+          type: string
+          maxLength: 255
+          description: 'Default: git.'
+        password:
+          type: string
+          maxLength: 16384
+          description: Password or access token.
+        ssh_key:
+          type: string
+          maxLength: 16384
+          description: 'Unencrypted private key in PEM format. Default for an SSH
+            URL: the server generates a key, whose public half can be added as a deploy
+            key.'
+        known_hosts:
+          type: string
+          maxLength: 16384
+          description: 'Trusted host keys in known_hosts format. Default for an SSH
+            URL: the keys that the host presents now.'
+        apps:
+          type: array
+          items:
+            type: string
+          description: 'Names of the apps that may use the credential. Default: all
+            apps.'
+      additionalProperties: false
+    PutNodeBuilderRequest:
+      description: PutNodeBuilderRequest holds a node's new builder settings.
+      type: object
+      required:
+        - enabled
+      properties:
+        enabled:
+          type: boolean
+          description: Whether the node builds images for other nodes, which then
+            trust it with their code. Any node may build an app that runs only on
+            that node.
+        max_concurrent:
+          type: integer
+          minimum: 0
+          maximum: 16
+          description: 'Number of images to build at a time. Default: 1.'
+        mem_bytes:
+          type: integer
+          format: int64
+          description: 'Memory limit of each build, at least 64 MiB. Default: half
+            of the node''s memory, divided by max_concurrent.'
+        platforms:
+          type: array
+          items:
+            type: string
+          maxItems: 8
+          description: Platforms that the node can build for by emulation, in addition
+            to its own.
+      additionalProperties: false
     PutNodeIngressRequest:
       description: PutNodeIngressRequest is the complete set of a node's ingress settings.
       type: object
@@ -14793,6 +16437,23 @@ components:
           maxItems: 8
           description: HTTPS URLs of the agent listener in failover order, without
             a trailing slash.
+      additionalProperties: false
+    PutWebhookRequest:
+      description: PutWebhookRequest holds the settings of a webhook.
+      type: object
+      required:
+        - secret
+      properties:
+        secret:
+          type: string
+          minLength: 16
+          maxLength: 255
+          description: Secret that is also entered at the git host. It is never returned.
+        allow_host_access:
+          type: boolean
+          description: Let a push deploy a spec that has host access, which gives
+            everyone who can push root access to the app's nodes. Requires the admin
+            scope.
       additionalProperties: false
     Readiness:
       description: Readiness is a probe that the agent runs from outside an instance,
@@ -15055,6 +16716,14 @@ components:
             type: string
           description: Image reference of each service, with @DIGEST if the server
             resolved it.
+        build_id:
+          type: string
+          description: The build that produced the revision's images, if any.
+        commits:
+          type: array
+          items:
+            $ref: '#/components/schemas/GitCommit'
+          description: Commits that the revision was built from.
         secrets:
           type: object
           additionalProperties:
@@ -15475,6 +17144,18 @@ components:
         message:
           type: string
           description: Human-readable explanation and remedy. Truncated to 4 KiB.
+    SPAMode:
+      description: |-
+        SPAMode determines whether a static site is a single-page application.
+
+        * `auto`: detect it from the built site
+        * `yes`: serve index.html for unknown paths
+        * `no`: return 404 for unknown paths
+      type: string
+      enum:
+        - auto
+        - yes
+        - no
     Sample:
       description: Sample is the latest Metrics received from a node.
       type: object
@@ -15836,14 +17517,17 @@ components:
             have a late result.
     Service:
       description: Service is one image or process and its settings. Exactly one of
-        image and archive must be set. Defaults are those of Docker Compose unless
-        noted.
+        image, build and archive must be set. Defaults are those of Docker Compose
+        unless noted.
       type: object
       properties:
         image:
           type: string
           maxLength: 255
           description: Container image reference, such as registry/name:tag.
+        build:
+          $ref: '#/components/schemas/BuildSpec'
+          description: How to build the image from source.
         archive:
           $ref: '#/components/schemas/Archive'
           description: Uploaded archive to extract and run as a process.
@@ -16014,6 +17698,13 @@ components:
           type: boolean
           description: Each node resolves the tag itself, and replaces the service
             if the tag now refers to a different image.
+        build:
+          type: boolean
+          description: The image is built first, and the service is replaced if the
+            image changes.
+        mirror:
+          type: boolean
+          description: The image is first copied into the built-in registry.
         job:
           type: boolean
         downtime:
@@ -16796,3 +18487,49 @@ components:
           type: object
           additionalProperties:
             type: string
+    Webhook:
+      description: A Webhook redeploys an app when one of its git repositories receives
+        a push.
+      type: object
+      required:
+        - id
+        - app
+        - url
+        - updated_at
+      properties:
+        id:
+          type: string
+        app:
+          type: string
+        url:
+          type: string
+          description: Where the git host sends its requests. It is only a path if
+            the server has no public URL.
+        allow_host_access:
+          type: boolean
+          description: Whether a push may deploy a spec that has host access.
+        created_by:
+          type: string
+        updated_at:
+          type: string
+          format: date-time
+        last_delivery:
+          $ref: '#/components/schemas/WebhookDelivery'
+          description: The latest request with a valid signature.
+    WebhookDelivery:
+      description: WebhookDelivery is the outcome of a request from a git host.
+      type: object
+      required:
+        - message
+        - received_at
+      properties:
+        build_id:
+          type: string
+          description: The build that the push started. Omitted if it was ignored
+            or refused.
+        message:
+          type: string
+          description: What happened, such as why the request was ignored.
+        received_at:
+          type: string
+          format: date-time

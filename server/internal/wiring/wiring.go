@@ -144,6 +144,7 @@ func New(cfg Config) (*Services, error) {
 			appHooks,
 			command.DiagnosticsObserver{},
 			command.NopObserver{api.SyncRoutes},
+			command.NopObserver{api.BuildImage},
 			s.Operations.Observe(database.NewObserver(databases)),
 			s.Operations.Observe(catalog.NewObserver(backups)),
 		},

@@ -1,0 +1,1 @@
+-- Builds, their tasks and logs, and builder settings.

@@ -1,0 +1,1 @@
+-- The images that were built or mirrored for a revision.

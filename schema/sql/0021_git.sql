@@ -1,0 +1,1 @@
+-- Git credentials and webhooks.
