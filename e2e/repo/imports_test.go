@@ -15,7 +15,7 @@ import (
 // A subpackage belongs to its parent. Add each new package here.
 var layers = map[string][][]string{
 	"server": {
-		{"store", "stream", "trace", "metric", "pki", "nudge", "blob", "compose", "plan", "scheduler"},
+		{"store", "stream", "trace", "metric", "pki", "nudge", "blob", "compose", "pack", "plan", "scheduler"},
 		{"event", "audit", "idempotency", "volume", "fleetpause"},
 		{"auth", "vault", "rest"},
 		{"presence", "file", "transfer", "image", "signin", "notify"},
@@ -96,7 +96,7 @@ var moduleImporters = map[string][]string{
 	"github.com/jackc/pgx/v5":                {"server/internal/store", "agent/internal/sqldump", "agent/internal/postgres"},
 	"github.com/minio/minio-go/v7":           {"server/internal/blob"},
 	"github.com/moby/moby":                   {"agent/internal/docker"},
-	"github.com/moby/patternmatcher":         {"server/internal/cli/pack"},
+	"github.com/moby/patternmatcher":         {"server/internal/pack"},
 	"github.com/nicholas-fedor/shoutrrr":     {"server/internal/notify"},
 	"github.com/opencontainers":              {"agent/internal/docker"},
 	"github.com/pires/go-proxyproto":         {"server"},

@@ -7,7 +7,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
-	"github.com/beckon-fleet/beckon/server/internal/cli/pack"
+	"github.com/beckon-fleet/beckon/server/internal/pack"
 	urfave "github.com/urfave/cli/v2"
 )
 

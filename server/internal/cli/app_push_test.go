@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/server/internal/cli/pack"
+	"github.com/beckon-fleet/beckon/server/internal/pack"
 )
 
 // writeTree creates a temporary directory from a map of paths to contents. A

@@ -11,8 +11,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
-	"github.com/beckon-fleet/beckon/server/internal/cli/pack"
 	"github.com/beckon-fleet/beckon/server/internal/compose"
+	"github.com/beckon-fleet/beckon/server/internal/pack"
 )
 
 // uploadMounts uploads the project's local files and records them in its spec.

@@ -35,6 +35,7 @@ type Archive struct {
 	Size      int64    // compressed size in bytes
 	SHA256    []byte   // digest of the compressed data
 	FileCount int      // number of regular files
+	Warnings  []string // files that may have been included by mistake
 }
 
 // Remove closes and deletes the temporary file.
@@ -80,7 +81,7 @@ func Mount(ctx context.Context, path, rel string) (*Archive, error) {
 			return fmt.Errorf("%w: not a regular file or directory", ErrInvalid)
 		}
 		if projectDir, ok := strings.CutSuffix(filepath.ToSlash(path), "/"+rel); ok {
-			matcher, err := readIgnoreFile(projectDir + "/")
+			matcher, err := readIgnoreFile(projectDir+"/", IgnoreFile, IgnoreFile)
 			if err != nil {
 				return err
 			}
@@ -108,22 +109,35 @@ func create(source string, fill func(*walker) error) (*Archive, error) {
 	return a, nil
 }
 
-func readIgnoreFile(dir string) (*patternmatcher.PatternMatcher, error) {
-	data, err := os.ReadFile(filepath.Join(dir, IgnoreFile))
+// maxIgnoreFileBytes bounds the memory and time that an ignore file can cost.
+const maxIgnoreFileBytes = 256 << 10
+
+// readIgnoreFile returns a matcher for the patterns in the named file of dir, if
+// it exists, followed by extra.
+func readIgnoreFile(dir, name string, extra ...string) (*patternmatcher.PatternMatcher, error) {
+	var data []byte
+	f, err := os.Open(filepath.Join(dir, name))
+	if err == nil {
+		defer f.Close()
+		data, err = io.ReadAll(io.LimitReader(f, maxIgnoreFileBytes+1))
+	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
+	if len(data) > maxIgnoreFileBytes {
+		return nil, fmt.Errorf("%w: %s is larger than %d KiB", ErrInvalid, name, maxIgnoreFileBytes>>10)
+	}
 	patterns, err := ignorefile.ReadAll(bytes.NewReader(data))
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", IgnoreFile, err)
+		return nil, fmt.Errorf("read %s: %w", name, err)
 	}
 	// Check patterns individually because the library's error does not name them.
 	for _, pattern := range patterns {
 		if _, err := patternmatcher.New([]string{pattern}); err != nil {
-			return nil, fmt.Errorf("%w: %s: %q: %w", ErrInvalid, IgnoreFile, pattern, err)
+			return nil, fmt.Errorf("%w: %s: %q: %w", ErrInvalid, name, pattern, err)
 		}
 	}
-	return patternmatcher.New(append(patterns, IgnoreFile))
+	return patternmatcher.New(append(patterns, extra...))
 }
 
 func (a *Archive) write(fill func(*walker) error) error {
@@ -137,7 +151,7 @@ func (a *Archive) write(fill func(*walker) error) error {
 	if err := errors.Join(w.tw.Close(), zw.Close()); err != nil {
 		return err
 	}
-	a.FileCount, a.SHA256 = w.fileCount, hash.Sum(nil)
+	a.FileCount, a.Warnings, a.SHA256 = w.fileCount, w.warnings, hash.Sum(nil)
 	if a.Size, err = a.File.Seek(0, io.SeekCurrent); err != nil {
 		return err
 	}
@@ -151,6 +165,7 @@ type walker struct {
 	filters   []filter
 	keepModes bool
 	fileCount int
+	warnings  []string
 }
 
 // filter holds the patterns of one ignore file.
@@ -165,11 +180,17 @@ func (w *walker) addTree(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	matcher, err := readIgnoreFile(dir)
+	matcher, err := readIgnoreFile(dir, IgnoreFile, IgnoreFile)
 	if err != nil {
 		return err
 	}
 	w.filters = append(w.filters, filter{PatternMatcher: matcher})
+	return walk(ctx, dir, w.visit)
+}
+
+// walk calls visit for each entry below dir, in lexical order. name is the
+// slash-separated path from dir.
+func walk(ctx context.Context, dir string, visit func(name, path string, entry fs.DirEntry) error) error {
 	return filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return err
@@ -178,7 +199,7 @@ func (w *walker) addTree(ctx context.Context, dir string) error {
 		if err != nil || rel == "." {
 			return err
 		}
-		return w.visit(filepath.ToSlash(rel), path, entry)
+		return visit(filepath.ToSlash(rel), path, entry)
 	})
 }
 
@@ -209,7 +230,7 @@ func (w *walker) visit(name, path string, entry fs.DirEntry) error {
 			return fmt.Errorf("symbolic link %s points to %s, which may be outside the directory; "+
 				"replace it with a copy or add it to %s", name, target, IgnoreFile)
 		}
-		return w.tw.WriteHeader(&tar.Header{Typeflag: tar.TypeSymlink, Name: name, Linkname: target, Mode: 0o777})
+		return w.addSymlink(name, target)
 	case kind.IsRegular():
 		return w.addFile(name, path)
 	}
@@ -236,6 +257,10 @@ func (w *walker) mode(info fs.FileInfo) int64 {
 
 func (w *walker) addDir(name string, info fs.FileInfo) error {
 	return w.tw.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: name + "/", Mode: w.mode(info)})
+}
+
+func (w *walker) addSymlink(name, target string) error {
+	return w.tw.WriteHeader(&tar.Header{Typeflag: tar.TypeSymlink, Name: name, Linkname: target, Mode: 0o777})
 }
 
 func (w *walker) addFile(name, path string) error {
