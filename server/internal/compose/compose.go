@@ -20,8 +20,8 @@ import (
 type Project struct {
 	// Name is a valid app name.
 	Name string
-	// Spec is in the form that [Normalize] returns. It is valid once Uploads have
-	// been attached.
+	// Spec is in the form that [Normalize] returns. It is valid once Uploads and
+	// Contexts have been attached.
 	Spec      api.AppSpec
 	Placement api.Placement
 	// Rollout has only the fields that the file sets.
@@ -29,6 +29,15 @@ type Project struct {
 	// Uploads maps keys of Spec.Files to absolute local paths. The caller must
 	// upload each one and set the Archive of its entry.
 	Uploads map[string]string
+	// Contexts maps service names to the absolute paths of local build contexts.
+	// The caller must upload each one and set the service's Build.Context.
+	Contexts map[string]string
+	// Dockerfiles maps service names to the absolute paths of Dockerfiles outside
+	// their contexts. Their content is already in Spec.
+	Dockerfiles map[string]string
+	// Mirror is the value for [api.AppDefinition.Mirror]: nil unless the file sets
+	// x-beckon.mirror.
+	Mirror *bool
 	// Warnings lists ignored keys, unset variables and missing files, sorted.
 	Warnings []string
 }

@@ -26,7 +26,9 @@ type converter struct {
 	spec        api.AppSpec
 	disabled    map[string]bool // services whose profiles are not enabled
 	sources     []localSource
-	inlineBytes int // total size of the configs and secrets read so far
+	contexts    map[string]string // see [Project.Contexts]
+	dockerfiles map[string]string // see [Project.Dockerfiles]
+	inlineBytes int               // total size of the configs and secrets read so far
 }
 
 // allowsLocalFiles reports whether the project may refer to local files.
@@ -41,6 +43,7 @@ func (c *converter) convert(model map[string]any, profiles []string) *Project {
 		c.refuse("services", "an app needs 1 to %d services; found %d, and %d in disabled profiles",
 			api.MaxServices, len(services), len(c.disabled))
 	}
+	c.dropPulledBuilds(services)
 	c.checkKeys(model, "", "")
 	if len(services) > api.MaxServices || !c.checkTypes(model) {
 		return nil
@@ -48,7 +51,11 @@ func (c *converter) convert(model map[string]any, profiles []string) *Project {
 
 	var ext projectExtension
 	c.decode(extensionKey, model[extensionKey], &ext)
-	c.spec = api.AppSpec{Services: map[string]api.Service{}, Files: map[string]api.FileSource{}}
+	c.contexts, c.dockerfiles = map[string]string{}, map[string]string{}
+	c.spec = api.AppSpec{
+		Services: map[string]api.Service{}, Files: map[string]api.FileSource{},
+		Mirror: deref(ext.Mirror), Source: ext.Source.composeSource(),
+	}
 	for key, u := range ext.Files {
 		c.spec.Files[path.Clean(key)] = api.FileSource{Archive: u.archive(), SingleFile: u.SingleFile}
 	}
@@ -58,10 +65,13 @@ func (c *converter) convert(model map[string]any, profiles []string) *Project {
 	c.spec.Configs = c.inlineFiles("configs", api.MountConfig, model)
 	c.spec.SecretFiles = c.inlineFiles("secrets", api.MountSecret, model)
 	p := &Project{
-		Name:      appName(c.env[consts.ComposeProjectName]),
-		Placement: c.placement(ext.Placement),
-		Rollout:   c.rollout(ext.Rollout),
-		Uploads:   c.resolveBindSources(),
+		Name:        appName(c.env[consts.ComposeProjectName]),
+		Placement:   c.placement(ext.Placement),
+		Rollout:     c.rollout(ext.Rollout),
+		Uploads:     c.resolveBindSources(),
+		Contexts:    c.contexts,
+		Dockerfiles: c.dockerfiles,
+		Mirror:      ext.Mirror,
 	}
 	if p.Name == "" {
 		c.refuse("name", "the project has no usable name; set this key or specify an app name")

@@ -40,6 +40,8 @@ func Export(name string, spec api.AppSpec, placement api.Placement, rollout api.
 				{"on_failure", rollout.OnFailure},
 				{"min_healthy", exportOptional(rollout.MinHealthyS, exportSeconds)},
 			}},
+			{"mirror", spec.Mirror},
+			{"source", exportOptional(spec.Source, exportSource)},
 			{"files", exportMap(spec.Files, func(f api.FileSource) object {
 				return append(exportArchive(f.Archive), field{"single_file", f.SingleFile})
 			})},
@@ -108,6 +110,7 @@ func exportService(s api.Service) object {
 	devices := exportList(s.Container.DeviceRequests, exportDeviceRequest)
 	return slices.Concat(object{
 		{"image", s.Image},
+		{"build", exportOptional(s.Build, exportBuild)},
 		{"platform", s.Platform},
 		{"pull_policy", s.PullPolicy},
 		{"entrypoint", exportCommand(s.Entrypoint)},
@@ -137,6 +140,7 @@ func exportService(s api.Service) object {
 		}},
 		{extensionKey, object{
 			{"archive", exportArchive(s.Archive)},
+			{"build", exportBuildExtension(deref(s.Build))},
 			{"secrets", s.Secrets},
 			{"databases", s.Databases},
 			{"node_env", s.NodeEnv},

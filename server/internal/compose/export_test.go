@@ -20,6 +20,10 @@ func checkRoundTrip(t tester, spec api.AppSpec, placement api.Placement, rollout
 	must(t, err)
 	want := Project{
 		Name: "shop", Spec: Normalize(spec), Placement: placement, Rollout: rollout, Uploads: map[string]string{},
+		Contexts: map[string]string{}, Dockerfiles: map[string]string{},
+	}
+	if spec.Mirror {
+		want.Mirror = new(true)
 	}
 	for key := range want.Spec.SecretFiles {
 		want.Spec.SecretFiles[key] = api.InlineFile{KeepExisting: true}
@@ -47,6 +51,7 @@ var trickyText = rapid.OneOf(
 // leaves the field to the test.
 var validValues = map[string][]any{
 	"Service.Image": nil, "Service.Archive": nil, "Service.Mounts": nil, "Service.Networks": nil,
+	"Service.Build": nil, "BuildSpec.Context": nil, "BuildSpec.Git": nil,
 	"Service.Env": nil, "Service.DependsOn": nil,
 
 	"Service.Platform":              {"linux/arm64"},
@@ -85,6 +90,13 @@ var validValues = map[string][]any{
 	"Subnet.CIDR":                   {"10.0.0.0/24"},
 	"Subnet.IPRange":                {"10.0.0.0/25"},
 	"Subnet.Gateway":                {"10.0.0.1"},
+
+	"BuildSpec.Platforms":      {[]string{"linux/arm64", "linux/amd64", "linux/arm64"}},
+	"BuildSettings.Strategy":   {"dockerfile", "static", "buildpacks"},
+	"BuildSettings.Secrets":    {map[string]string{"a": "token", "b": "token", "key": "key"}},
+	"BuildSettings.Network":    {"default", "none"},
+	"BuildSettings.ExtraHosts": {[]string{"b:::2", "a:host-gateway", "b:::1"}},
+	"StaticSettings.SPA":       {"auto", "yes", "no"},
 
 	"Service.Routes": {[]api.Route{
 		{Host: "*.example.com", Path: "/api", StripPath: true, Port: 80, Certificate: "1"},
@@ -143,6 +155,8 @@ func drawSpec(t *rapid.T) api.AppSpec {
 		Attachment *api.NetworkAttachment
 		Volume     api.VolumeSpec
 		Network    api.NetworkSpec
+		Build      api.BuildSpec
+		Mirror     bool
 	}
 	mounts := []api.Mount{
 		{Type: api.MountSecret, Source: "key"},
@@ -169,7 +183,17 @@ func drawSpec(t *rapid.T) api.AppSpec {
 			"binary": {Content: rapid.SliceOf(rapid.SampledFrom([]byte("\xff\x00$A\n"))).Draw(t, "binary")},
 			"text":   {Content: []byte(trickyText.Draw(t, "text"))},
 		},
-		SecretFiles: map[string]api.InlineFile{"key": {Content: []byte("secret")}},
+		SecretFiles: map[string]api.InlineFile{"key": {Content: []byte("secret")}, "token": {Content: []byte("t")}},
+	}
+	repository := api.ParseGitSource("git@example.com:shop.git#v1:a/$A")
+	if rapid.Bool().Draw(t, "git") {
+		parts.Build.Git = &repository
+		spec.Source = &api.ComposeSource{
+			GitSource: repository, Files: []string{"a.yaml"}, Profiles: []string{"1"},
+			Variables: map[string]string{"x-a": "$A", "B": ""},
+		}
+	} else {
+		parts.Build.Context = &api.Archive{FileID: "c"}
 	}
 	assemble := func() bool {
 		web := parts.Service
@@ -178,7 +202,8 @@ func drawSpec(t *rapid.T) api.AppSpec {
 		if parts.Attachment != nil {
 			web.Networks = map[string]api.NetworkAttachment{"default": *parts.Attachment}
 		}
-		spec.Services = map[string]api.Service{"web": web, "x-db.1": {Image: "db"}}
+		spec.Services = map[string]api.Service{"web": web, "x-db.1": {Build: &parts.Build, PullPolicy: "always"}}
+		spec.Mirror = parts.Mirror
 		spec.Volumes = map[string]api.VolumeSpec{"data": parts.Volume, "unused": {}}
 		spec.Networks = map[string]api.NetworkSpec{"default": parts.Network}
 		return spec.Validate() == nil

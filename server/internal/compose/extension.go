@@ -17,6 +17,28 @@ type projectExtension struct {
 	Placement placementExtension `yaml:"placement"`
 	Rollout   rolloutExtension   `yaml:"rollout"`
 	Files     map[string]upload  `yaml:"files"`
+	Mirror    *bool              `yaml:"mirror"`
+	Source    *sourceExtension   `yaml:"source"`
+}
+
+// sourceExtension is [api.ComposeSource] with YAML keys.
+type sourceExtension struct {
+	URL       string            `yaml:"url"`
+	Ref       string            `yaml:"ref"`
+	Dir       string            `yaml:"dir"`
+	Files     []string          `yaml:"files"`
+	Profiles  []string          `yaml:"profiles"`
+	Variables map[string]string `yaml:"variables"`
+}
+
+func (s *sourceExtension) composeSource() *api.ComposeSource {
+	if s == nil {
+		return nil
+	}
+	return &api.ComposeSource{
+		GitSource: api.GitSource{URL: s.URL, Ref: s.Ref, Dir: s.Dir},
+		Files:     s.Files, Profiles: s.Profiles, Variables: s.Variables,
+	}
 }
 
 type placementExtension struct {
@@ -69,6 +91,7 @@ type serviceExtension struct {
 	MinReady     types.Duration    `yaml:"min_ready"`
 	ReadyTimeout types.Duration    `yaml:"ready_timeout"`
 	Archive      upload            `yaml:"archive"`
+	Build        *buildExtension   `yaml:"build"`
 	Routes       []routeExtension  `yaml:"routes"`
 	DrainTimeout *types.Duration   `yaml:"drain_timeout"`
 }

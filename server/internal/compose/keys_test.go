@@ -120,15 +120,16 @@ func TestAllProblemsAreReportedAtOnce(t *testing.T) {
 	_, err := LoadDocument(t.Context(), "app", `
 x-beckon: {placement: {zone: a}, x-typo: 1}
 services:
-  a: {build: ., imgae: a, pull_policy: build, x-beckon: {readiness: {path: /}, job: [1]}}
+  a: {build: {ssh: [default]}, imgae: a, x-beckon: {readiness: {path: /}, job: [1]}}
   b:
     image: b
+    pull_policy: build
     deploy: {x-beckon: {}}
     oom_kill_disable: true
     volumes: [{type: bind, source: /a, target: /a, bind: {recursive: disabled}}]
 networks: {n: {enable_ipv4: false}}`, nil)
 	wantError(t, err, "x-beckon.placement.zone: unknown key", "x-beckon.x-typo: unknown key",
-		"services.a.build: building images", "services.a.imgae: unknown key", "services.a.pull_policy:",
+		"services.a.build.ssh: a builder", "services.a.imgae: unknown key", "services.b.pull_policy:",
 		"services.a.x-beckon.readiness.path: unknown key", "services.a.x-beckon: 'job'",
 		"services.b.deploy.x-beckon: unknown key", "services.b.oom_kill_disable:",
 		"services.b.volumes[0].bind.recursive:", "networks.n.enable_ipv4:")

@@ -115,18 +115,20 @@ func mountsOf(spec api.AppSpec, kind api.MountType) iter.Seq[*api.Mount] {
 	}
 }
 
-// inlineFiles converts the configs or secrets that services mount.
+// inlineFiles converts the configs or secrets that services mount or build with.
 func (c *converter) inlineFiles(
 	section string, kind api.MountType, model map[string]any,
 ) map[string]api.InlineFile {
 	files, executable := map[string]api.InlineFile{}, map[string]bool{}
-	for m := range mountsOf(c.spec, kind) {
-		at := section + "." + m.Source
-		if raw, ok := asMap(model[section])[m.Source]; !ok {
+	for key := range usedKeys(c.spec, kind) {
+		at := section + "." + key
+		if raw, ok := asMap(model[section])[key]; ok {
+			files[key], executable[key] = c.inlineFile(at, asMap(raw))
+		} else {
 			c.refuse(at, "used by a service but not defined")
-		} else if _, done := files[m.Source]; !done {
-			files[m.Source], executable[m.Source] = c.inlineFile(at, asMap(raw))
 		}
+	}
+	for m := range mountsOf(c.spec, kind) {
 		// Docker Compose mounts the original file, so scripts stay executable.
 		if executable[m.Source] && m.Mode == nil {
 			m.Mode = new(0o555)

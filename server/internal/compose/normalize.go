@@ -27,10 +27,10 @@ func Normalize(spec api.AppSpec) api.AppSpec {
 		}
 	}
 	spec.Networks = retain(spec.Networks, networks)
-	spec.Volumes = retain(spec.Volumes, mountedKeys(spec, api.MountVolume))
-	spec.Files = retain(spec.Files, mountedKeys(spec, api.MountFile))
-	spec.Configs = retain(spec.Configs, mountedKeys(spec, api.MountConfig))
-	spec.SecretFiles = retain(spec.SecretFiles, mountedKeys(spec, api.MountSecret))
+	spec.Volumes = retain(spec.Volumes, usedKeys(spec, api.MountVolume))
+	spec.Files = retain(spec.Files, usedKeys(spec, api.MountFile))
+	spec.Configs = retain(spec.Configs, usedKeys(spec, api.MountConfig))
+	spec.SecretFiles = retain(spec.SecretFiles, usedKeys(spec, api.MountSecret))
 	// Beckon does not create external resources, so only their names matter.
 	for key, v := range spec.Volumes {
 		if v.External {
@@ -45,7 +45,9 @@ func Normalize(spec api.AppSpec) api.AppSpec {
 	return spec
 }
 
-func mountedKeys(spec api.AppSpec, kind api.MountType) map[string]bool {
+// usedKeys returns the keys of the volumes, files, configs or secrets that
+// services mount or build with.
+func usedKeys(spec api.AppSpec, kind api.MountType) map[string]bool {
 	keys := map[string]bool{}
 	for m := range mountsOf(spec, kind) {
 		key := m.Source
@@ -53,6 +55,13 @@ func mountedKeys(spec api.AppSpec, kind api.MountType) map[string]bool {
 			key, _ = spec.FileKey(m.Source)
 		}
 		keys[key] = true
+	}
+	if kind == api.MountSecret {
+		for _, s := range spec.Services {
+			for _, key := range deref(s.Build).Secrets {
+				keys[key] = true
+			}
+		}
 	}
 	return keys
 }
@@ -88,6 +97,10 @@ func normalizeService(s *api.Service) {
 	// compose-go parses CPU limits with single precision.
 	cores := strconv.FormatFloat(s.Resources.CPUCores, 'g', -1, 32)
 	s.Resources.CPUCores, _ = strconv.ParseFloat(cores, 64)
+	if b := s.Build; b != nil {
+		s.PullPolicy = ""
+		b.Platforms, b.ExtraHosts = unique(b.Platforms), normalizeHosts(b.ExtraHosts)
+	}
 	normalizeMounts(s.Mounts)
 	normalizeContainer(&s.Container)
 }
@@ -112,16 +125,12 @@ func normalizeMounts(mounts []api.Mount) {
 
 func normalizeContainer(o *api.ContainerOptions) {
 	for _, list := range []*[]string{
-		&o.GroupAdd, &o.Expose, &o.DNS, &o.DNSSearch, &o.DNSOpt, &o.ExtraHosts,
+		&o.GroupAdd, &o.Expose, &o.DNS, &o.DNSSearch, &o.DNSOpt,
 		&o.CapAdd, &o.CapDrop, &o.SecurityOpt, &o.DeviceCgroupRules,
 	} {
 		*list = unique(*list)
 	}
-	slices.SortStableFunc(o.ExtraHosts, func(a, b string) int {
-		a, _, _ = strings.Cut(a, ":")
-		b, _, _ = strings.Cut(b, ":")
-		return strings.Compare(a, b)
-	})
+	o.ExtraHosts = normalizeHosts(o.ExtraHosts)
 	for _, target := range slices.Sorted(maps.Keys(o.Tmpfs)) {
 		options := o.Tmpfs[target]
 		delete(o.Tmpfs, target)
@@ -142,6 +151,16 @@ func normalizeContainer(o *api.ContainerOptions) {
 			v.SetZero()
 		}
 	}
+}
+
+// normalizeHosts sorts HOST:IP entries by host and removes duplicates.
+func normalizeHosts(entries []string) []string {
+	slices.SortStableFunc(entries, func(a, b string) int {
+		a, _, _ = strings.Cut(a, ":")
+		b, _, _ = strings.Cut(b, ":")
+		return strings.Compare(a, b)
+	})
+	return unique(entries)
 }
 
 // unique removes repeated items in place and preserves the order.

@@ -27,6 +27,7 @@ func (c *converter) convertServices(services map[string]any) {
 		}
 		configs[name], c.spec.Services[name] = s, c.service(at, s, ext)
 	}
+	c.shareBuilds(configs)
 	aliases := map[networkAlias]string{}
 	for _, name := range slices.Sorted(maps.Keys(configs)) {
 		c.addLinks(configs[name], aliases)
@@ -38,6 +39,7 @@ func (c *converter) service(at string, s types.ServiceConfig, ext serviceExtensi
 	deploy := deref(s.Deploy)
 	service := api.Service{
 		Image:         s.Image,
+		Build:         c.build(at, s, ext.Build),
 		Archive:       ext.Archive.archive(),
 		Platform:      s.Platform,
 		PullPolicy:    c.pullPolicy(at+".pull_policy", s.PullPolicy),
@@ -61,6 +63,9 @@ func (c *converter) service(at string, s types.ServiceConfig, ext serviceExtensi
 		StopSignal:    s.StopSignal,
 		Resources:     c.resources(at, s),
 		Container:     containerOptions(s),
+	}
+	if service.Build != nil {
+		service.Image = "" // Beckon names the images that it builds.
 	}
 	service.Restart, service.MaxRestarts = c.restartPolicy(at, s)
 	if s.StopGracePeriod != nil {
@@ -108,8 +113,7 @@ func (c *converter) pullPolicy(at, policy string) api.PullPolicy {
 		return api.PullPolicy(policy)
 	case types.PullPolicyIfNotPresent:
 		return api.PullMissing
-	case types.PullPolicyBuild:
-		c.refuse(at, "building images is not supported; use always, missing or never")
+	case types.PullPolicyBuild: // see shareBuilds
 	default:
 		c.warn(at, "ignored: each deploy resolves the tag")
 	}

@@ -16,6 +16,11 @@ func (c *converter) validate(p *Project) {
 		source.Archive = &api.Archive{FileID: "pending"}
 		spec.Files[key] = source
 	}
+	for _, s := range spec.Services {
+		if b := s.Build; b != nil && b.Git == nil && b.Context == nil {
+			b.Context = &api.Archive{FileID: "pending"}
+		}
+	}
 	if err := spec.Validate(); err != nil {
 		detail := api.AsError(err).Detail
 		field, _, _ := strings.Cut(detail, ": ")
@@ -47,7 +52,7 @@ func HostAccess(spec api.AppSpec) (keys []string) {
 
 // The Compose keys of spec fields that have different names, by path prefix.
 var (
-	topLevelKeys = [][2]string{{"secret_files", "secrets"}, {"files", "x-beckon.files"}}
+	topLevelKeys = [][2]string{{"secret_files", "secrets"}, {"files", "x-beckon.files"}, {"source", "x-beckon.source"}}
 	serviceKeys  = [][2]string{
 		{"env", "environment"},
 		{"health_check", "healthcheck"},
@@ -56,6 +61,19 @@ var (
 		{"replicas", "deploy.replicas"},
 		{"update_order", "deploy.update_config.order"},
 		{"archive", "x-beckon.archive"},
+		{"build.git.url", "build.context"},
+		{"build.git.ref", "build.context"},
+		{"build.git.dir", "build.context"},
+		{"build.context.", "x-beckon.build.context."},
+		{"build.strategy", "x-beckon.build.strategy"},
+		{"build.install_cmd", "x-beckon.build.install_cmd"},
+		{"build.build_cmd", "x-beckon.build.build_cmd"},
+		{"build.output_dir", "x-beckon.build.output_dir"},
+		{"build.spa", "x-beckon.build.spa"},
+		{"build.nodejs_image", "x-beckon.build.nodejs_image"},
+		{"build.server_image", "x-beckon.build.server_image"},
+		{"build.builder_image", "x-beckon.build.builder_image"},
+		{"build.timeout", "x-beckon.build.timeout"},
 		{"drain_timeout", "x-beckon.drain_timeout"},
 		{"job", "x-beckon.job"},
 		{"min_ready", "x-beckon.min_ready"},
