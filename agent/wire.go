@@ -266,6 +266,7 @@ func registerHandlers(
 	dispatch.Handle(d, api.RemoveVolume, apps.RemoveVolume)
 	dispatch.Handle(d, api.Diagnostics, diagnostics.Diagnose)
 	dispatch.Handle(d, api.SyncRoutes, routes.SyncRoutes)
+	dispatch.Handle(d, api.BuildImage, refuseBuild)
 	if missing := d.UnhandledKinds(); len(missing) > 0 {
 		return fmt.Errorf("no handler registered for command kinds %v", missing)
 	}
