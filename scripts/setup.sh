@@ -171,8 +171,8 @@ debian_archive() {
 
 # need_unpacked NAME RELEASE PACKAGE... unpacks the packages of a Debian release
 # into the directory NAME of the test cache, without installing them. If
-# with_libraries is set, it also unpacks the libraries that they depend on,
-# except for the large ones that belong to LLVM and Perl.
+# with_libraries is set, it also unpacks the C and Node.js libraries that they
+# depend on, except for the large ones that belong to LLVM and Perl.
 need_unpacked() {
 	local dir=${XDG_CACHE_HOME:-$HOME/.cache}/beckon/packages/$1 release=$2
 	shift 2
@@ -194,7 +194,7 @@ need_unpacked() {
 	local libraries=()
 	if [[ -n ${with_libraries:-} ]]; then
 		mapfile -t libraries < <("${apt[@]}" install --simulate --no-install-recommends "$@" |
-			awk '$1 == "Inst" && $2 ~ /^z?lib/ && $2 !~ /llvm|z3|perl/ { print $2 }')
+			awk '$1 == "Inst" && $2 ~ /^(z?lib|node-)/ && $2 !~ /llvm|z3|perl/ { print $2 }')
 	fi
 	(cd "$work" && "${apt[@]}" download "$@" "${libraries[@]}") || die "cannot download: $*"
 	for deb in "$work"/*.deb; do dpkg -x "$deb" "$work/root"; done
@@ -241,6 +241,7 @@ need_suite() {
 		need_unpacked docker26 trixie docker.io
 		need_packages podman=podman /usr/lib/podman/netavark=netavark /usr/lib/podman/aardvark-dns=aardvark-dns
 		;;
+	build) with_libraries=1 need_unpacked nodejs bookworm nodejs npm ;;
 	console) need_packages chromium=chromium ;;
 	database)
 		need_postgres 15 bookworm

@@ -1,7 +1,9 @@
 package engine
 
 import (
+	"crypto/sha256"
 	_ "embed"
+	"fmt"
 	"os"
 	"path/filepath"
 
@@ -16,6 +18,7 @@ var rootfsScript string
 type Image struct {
 	Name         string
 	Binaries     map[string]string // host paths, by name in the image's /bin
+	Scripts      map[string]string // content of executable files, by path in the image
 	Instructions []string          // Dockerfile instructions, such as CMD
 }
 
@@ -44,6 +47,38 @@ func (e *Engine) RootFS(image Image) string {
 	for name, path := range image.Binaries {
 		add(name, path)
 	}
+	for name, content := range image.Scripts {
+		path := filepath.Join(dir, "root", name)
+		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+			e.t.Fatal(err)
+		}
+		if err := os.WriteFile(path, []byte(content), 0o755); err != nil {
+			e.t.Fatal(err)
+		}
+	}
 	e.mustRun("bash", args)
 	return filepath.Join(dir, "rootfs.tar")
+}
+
+// cachedArchive returns the path of the archive that a script writes to its first
+// argument. It runs the script again only if the script or the binary has changed.
+func (e *Engine) cachedArchive(name, binary, script string, args ...string) string {
+	e.t.Helper()
+	info, err := os.Stat(binary)
+	if err != nil {
+		e.t.Fatal(err)
+	}
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		e.t.Fatal(err)
+	}
+	key := sha256.Sum256(fmt.Append(nil, script, info.ModTime().Unix()))
+	path := filepath.Join(cache, "beckon", "images", fmt.Sprintf("%s-%x.tar", name, key[:6]))
+	if _, err := os.Stat(path); err != nil {
+		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+			e.t.Fatal(err)
+		}
+		e.mustRun("bash", append([]string{"-c", script, name, path}, args...))
+	}
+	return path
 }

@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"crypto/sha256"
 	_ "embed"
 	"fmt"
 	"os"
@@ -47,23 +46,8 @@ func (e *Engine) postgresArchive(version int) string {
 	if _, err := os.Stat(postgresBinary(source, version)); err != nil {
 		source = unpackedPath(e.t, "database", fmt.Sprintf("postgres%d", version))
 	}
-	binary, err := os.Stat(postgresBinary(source, version))
-	if err != nil {
-		e.t.Fatal(err)
-	}
-	cache, err := os.UserCacheDir()
-	if err != nil {
-		e.t.Fatal(err)
-	}
-	key := sha256.Sum256(fmt.Append(nil, postgresScript, binary.ModTime().Unix()))
-	path := filepath.Join(cache, "beckon", "images", fmt.Sprintf("postgres%d-%x.tar", version, key[:6]))
-	if _, err := os.Stat(path); err != nil {
-		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			e.t.Fatal(err)
-		}
-		e.mustRun("bash", []string{"-c", postgresScript, "postgres", path, source, fmt.Sprint(version)})
-	}
-	return path
+	name := fmt.Sprintf("postgres%d", version)
+	return e.cachedArchive(name, postgresBinary(source, version), postgresScript, source, fmt.Sprint(version))
 }
 
 func postgresBinary(root string, version int) string {
