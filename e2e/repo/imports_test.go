@@ -38,7 +38,7 @@ var layers = map[string][][]string{
 	"agent": {
 		{"workload", "disk", "redact", "hostinfo", "link", "localapi", "boltfile", "state", "retry", "upstream"},
 		{"archive", "journal", "desired", "file", "transfer", "loop", "netconf", "sqldump", "backup"},
-		{"docker", "process", "mount", "dispatch", "probe", "volumetar"},
+		{"docker", "process", "mount", "dispatch", "probe", "volumetar", "staticsite"},
 		{"plan", "caddy", "volumebackup"},
 		{"app", "access", "secret", "logs", "status", "ingress", "postgres"},
 		{"enroll", "metrics", "report", "isolation"},
