@@ -29,6 +29,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/nudge"
 	"github.com/beckon-fleet/beckon/agent/internal/postgres"
 	"github.com/beckon-fleet/beckon/agent/internal/process"
+	"github.com/beckon-fleet/beckon/agent/internal/registry"
 	"github.com/beckon-fleet/beckon/agent/internal/report"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
 	"github.com/beckon-fleet/beckon/agent/internal/secret"
@@ -161,7 +162,10 @@ func wireWorkloads(
 	if err != nil {
 		return workloads{}, err
 	}
-	engine, err := docker.New(docker.Config{Host: cfg.Docker, Dial: cfg.Dial, Namespace: ns.Name, NodeID: nodeID})
+	engine, err := docker.New(docker.Config{
+		Host: cfg.Docker, Dial: cfg.Dial, Namespace: ns.Name, NodeID: nodeID,
+		Registry: registry.NewProxy(dir.Path("pushes"), registry.LinkServer{Link: l}),
+	})
 	if err != nil {
 		return workloads{}, err
 	}

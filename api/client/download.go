@@ -36,7 +36,7 @@ func DownloadTransfer(
 		Source: c, Path: path, SHA256: t.SHA256, Size: t.SizeBytes, RangeSize: api.TransferChunkBytes,
 		TransferOptions: TransferOptions{operatorRetryFor, progress},
 	}
-	return t, d.resume(ctx, w, strings.NewReader(""))
+	return t, d.ToWriter(ctx, w)
 }
 
 // A Getter requests files from the server.
@@ -81,6 +81,12 @@ type Download struct {
 	TransferOptions
 }
 
+// ToWriter writes the file to w. It returns [ErrDigestMismatch] if what it wrote
+// is corrupt.
+func (d Download) ToWriter(ctx context.Context, w io.Writer) error {
+	return d.resume(ctx, w, strings.NewReader(""))
+}
+
 // ToFile appends what is missing from f, which was just opened for reading and
 // writing. If what f held turns out to be corrupt, it starts over. It returns
 // [ErrDigestMismatch] if the download is corrupt.
@@ -111,7 +117,7 @@ func (d Download) resume(ctx context.Context, w io.Writer, have io.Reader) error
 	}
 	out := &progressWriter{w: io.MultiWriter(w, sum), offset: offset, options: d.TransferOptions}
 	for out.offset < d.Size {
-		err := d.retry(ctx, func(ctx context.Context) error {
+		err := d.Retry(ctx, func(ctx context.Context) error {
 			before := out.offset
 			if err := d.fetchRange(ctx, out); out.offset == before && out.err == nil {
 				return cmp.Or(err, io.ErrUnexpectedEOF)

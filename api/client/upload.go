@@ -62,7 +62,7 @@ type ChunkTarget interface {
 // returns the complete transfer. It fails unless the target then has exactly that
 // content. It holds one chunk in memory at a time.
 func SendChunks(ctx context.Context, target ChunkTarget, r io.Reader, o TransferOptions) (t api.Transfer, err error) {
-	err = o.retry(ctx, func(ctx context.Context) (err error) {
+	err = o.Retry(ctx, func(ctx context.Context) (err error) {
 		t, err = target.Status(ctx)
 		return err
 	})
@@ -94,7 +94,7 @@ func sendChunk(
 	ctx context.Context, target ChunkTarget, t api.Transfer, offset int64, chunk []byte, o TransferOptions,
 ) (api.Transfer, error) {
 	stale := false // a failed request may have taken effect
-	err := o.retry(ctx, func(ctx context.Context) (err error) {
+	err := o.Retry(ctx, func(ctx context.Context) (err error) {
 		if stale {
 			if t, err = target.Status(ctx); err != nil {
 				return err
@@ -136,9 +136,9 @@ const (
 	maxRetryDelay = 10 * time.Second
 )
 
-// retry calls attempt until it succeeds, the server rejects it, or o.RetryFor has
-// passed since the first failure.
-func (o TransferOptions) retry(ctx context.Context, attempt func(context.Context) error) error {
+// Retry calls attempt until it succeeds, the server rejects it, or o.RetryFor has
+// passed since the first failure. Each attempt may take two minutes.
+func (o TransferOptions) Retry(ctx context.Context, attempt func(context.Context) error) error {
 	var deadline time.Time
 	for delay := minRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
 		attemptCtx, cancel := context.WithTimeout(ctx, chunkTimeout)

@@ -12,8 +12,8 @@ import (
 	"syscall"
 )
 
-// minFreeBytes is the number of bytes that uploads must leave free.
-const minFreeBytes = 64 << 20
+// MinFreeBytes is the number of bytes that uploads and pulls must leave free.
+const MinFreeBytes = 64 << 20
 
 // Available returns the number of bytes that uploads may use on the file system
 // of dir. It returns an error if that is less than need.
@@ -22,7 +22,7 @@ func Available(dir string, need int64) (int64, error) {
 	if err := syscall.Statfs(dir, &stat); err != nil {
 		return 0, fmt.Errorf("check free disk space: %w", err)
 	}
-	free := max(0, int64(stat.Bavail)*int64(stat.Bsize)-minFreeBytes)
+	free := max(0, int64(stat.Bavail)*int64(stat.Bsize)-MinFreeBytes)
 	if free < need {
 		return 0, fmt.Errorf("not enough disk space on this node: "+
 			"%d bytes are needed, but only %d are available", need, free)

@@ -16,6 +16,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/beckon-fleet/beckon/agent/internal/registry"
 	"github.com/beckon-fleet/beckon/agent/internal/workload"
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/client"
@@ -28,7 +29,8 @@ const (
 	connectTimeout      = 10 * time.Second // connecting and other quick requests
 	requestTimeout      = time.Minute      // all other requests
 	defaultStallTimeout = 2 * time.Minute  // a pull that makes no progress
-	streamTimeout       = time.Hour        // a whole pull or log stream
+	streamTimeout       = time.Hour        // a whole log stream
+	transferTimeout     = 5 * time.Hour    // a whole pull or push; commands have shorter deadlines
 )
 
 // DialFunc opens a network connection, like [net.Dialer.DialContext].
@@ -46,6 +48,8 @@ type Config struct {
 	Namespace string
 	// NodeID is recorded in a label, for information only.
 	NodeID string
+	// Registry gives the engine access to the built-in registry. It may be nil.
+	Registry *registry.Proxy
 }
 
 // Driver is a client for one Docker engine. It connects on demand, so it can be
@@ -56,6 +60,8 @@ type Driver struct {
 	host         string // as configured, for error messages
 	hostURL      *url.URL
 	stallTimeout time.Duration
+	registry     *registry.Proxy
+	transfers    sync.Map // IDs of the running transfers; see Driver.newTransfer
 
 	// setupLock serializes changes to resources that containers share. Engines
 	// before 25 would otherwise create several networks with the same name.
@@ -86,7 +92,7 @@ func New(cfg Config) (*Driver, error) {
 	d := &Driver{
 		namespace:   namespace{name: cmp.Or(cfg.Namespace, "beckon"), nodeID: cfg.NodeID},
 		dialContext: cfg.Dial, host: host, hostURL: hostURL, stallTimeout: defaultStallTimeout,
-		setupLock: semaphore.NewWeighted(1), healthChecks: newHealthChecker(),
+		setupLock: semaphore.NewWeighted(1), healthChecks: newHealthChecker(), registry: cfg.Registry,
 	}
 	engine, err := d.newClient()
 	if err != nil {

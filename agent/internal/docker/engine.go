@@ -31,12 +31,14 @@ type features struct {
 	version, apiVersion string
 	platform            ocispec.Platform
 	podman              bool
-	routable            bool   // container addresses are on the agent's machine
-	pidsLimit           bool   // the pids cgroup controller is available
-	customPools         bool   // default-address-pools is set
-	logDriver           string // the default log driver
-	logsProbed          bool   // whether logsRotate is known
-	logsRotate          bool   // the default log options include max-size
+	desktop             bool     // Docker Desktop
+	storageDirs         []string // where the engine may store images, if it is on the agent's machine
+	routable            bool     // container addresses are on the agent's machine
+	pidsLimit           bool     // the pids cgroup controller is available
+	customPools         bool     // default-address-pools is set
+	logDriver           string   // the default log driver
+	logsProbed          bool     // whether logsRotate is known
+	logsRotate          bool     // the default log options include max-size
 }
 
 // API versions that introduced settings.
@@ -182,15 +184,19 @@ func (d *Driver) loadFeatures(ctx context.Context) (f features, err error) {
 		}
 		resp, err := engine.Info(ctx, client.InfoOptions{})
 		info := resp.Info
+		desktop := strings.Contains(info.OperatingSystem, "Docker Desktop")
 		f = features{
 			detectedAt: time.Now(), version: v.Version, apiVersion: engine.ClientVersion(),
 			platform: ocispec.Platform{OS: v.Os, Architecture: v.Arch},
 			podman: slices.ContainsFunc(v.Components, func(c system.ComponentVersion) bool {
 				return strings.HasPrefix(c.Name, "Podman")
 			}),
-			routable: !strings.Contains(info.OperatingSystem, "Docker Desktop") &&
-				!slices.Contains(info.SecurityOptions, "name=rootless") && d.engineHost() == loopback,
+			desktop:   desktop,
+			routable:  !desktop && !slices.Contains(info.SecurityOptions, "name=rootless") && d.engineHost() == loopback,
 			pidsLimit: info.PidsLimit, customPools: len(info.DefaultAddressPools) > 0, logDriver: info.LoggingDriver,
+		}
+		if !desktop && d.hostURL.Scheme == "unix" {
+			f.storageDirs = storageDirs(info)
 		}
 		return err
 	})

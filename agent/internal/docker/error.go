@@ -36,7 +36,10 @@ const (
 	ImageUnknown        Reason = "image_unknown"        // the image is neither cached nor in the registry
 	ImageDenied         Reason = "image_denied"         // login required, or the repository does not exist
 	RegistryBusy        Reason = "registry_busy"        // rate limit or server error
-	RegistryUnreachable Reason = "registry_unreachable" // network or TLS failure
+	RegistryUnreachable Reason = "registry_unreachable" // network failure
+	RegistryUntrusted   Reason = "registry_untrusted"   // invalid certificate, or plain HTTP
+	ImageCorrupt        Reason = "image_corrupt"        // content does not match its digest
+	DiskFull            Reason = "disk_full"            // no space for the image
 
 	Refused Reason = "refused" // any other error; see Error.Detail
 )

@@ -42,6 +42,9 @@ type Image struct {
 // fails, the image cached under the tag is returned with a warning, unless Exact
 // is set or the pull policy is "always".
 //
+// An image in the built-in registry is always selected by digest, which the
+// reference or req.Pin must have. No other image is substituted for it.
+//
 // If a pulled image is for the wrong platform, its ID is returned along with
 // the error, so that the caller can prune it.
 func (d *Driver) EnsureImage(ctx context.Context, req ImageRequest) (Image, error) {
@@ -53,12 +56,19 @@ func (d *Driver) EnsureImage(ctx context.Context, req ImageRequest) (Image, erro
 	if err != nil {
 		return Image{}, err
 	}
+	if reference.Domain(ref) == api.RegistryHost {
+		return d.ensureInternalImage(ctx, f, req, ref, source)
+	}
+	if d.namespace.isReserved(ref.String()) {
+		return Image{}, errorf(Refused, "image name %s is reserved for the agent's cache: "+
+			"use the image's name in its registry", req.Reference)
+	}
 	var result Image
 	img, err := d.cachedImage(ctx, f, req, source)
 	if err == nil && img == nil {
-		img, result.Pulled, err = d.pullImage(ctx, req, source)
+		img, result.Pulled, err = d.pullImage(ctx, f, req, source)
 		if err != nil && !req.Exact && req.Policy != api.PullAlways && !errors.Is(err, workload.ErrUnavailable) {
-			if img, _ = d.findImage(ctx, reference.FamiliarString(ref)); img != nil {
+			if img, _ = d.findNamedImage(ctx, ref); img != nil {
 				result.Warnings = []string{
 					fmt.Sprintf("using the cached image %s, which may be outdated: %v", req.Reference, err),
 				}
@@ -121,7 +131,7 @@ func (d *Driver) cachedImage(
 				"load it again or deploy a new revision", req.Reference, req.Pin.ID)
 		}
 	}
-	img, err := d.findImage(ctx, reference.FamiliarString(source))
+	img, err := d.findNamedImage(ctx, source)
 	switch {
 	case err != nil:
 		return nil, err
@@ -143,15 +153,12 @@ func (d *Driver) cachedImage(
 
 // pullImage pulls source and reports whether the image is new to the node.
 func (d *Driver) pullImage(
-	ctx context.Context, req ImageRequest, source reference.Named,
+	ctx context.Context, f features, req ImageRequest, source reference.Named,
 ) (img *image.InspectResponse, isNew bool, err error) {
-	var before client.ImageListResult
-	for range 5 { // With the containerd store, listing fails if an image is deleted meanwhile.
-		before, err = request(ctx, d, (*client.Client).ImageList, client.ImageListOptions{})
-		if !errors.Is(err, NotFound) {
-			break
-		}
+	if err := f.checkSpace(0); err != nil {
+		return nil, false, err
 	}
+	before, err := d.listImages(ctx)
 	if err != nil {
 		return nil, false, err
 	}
@@ -161,7 +168,29 @@ func (d *Driver) pullImage(
 	if img, err = d.findImage(ctx, source.String()); img == nil {
 		return nil, false, cmp.Or(err, errorf(Refused, "pull of image %s did not complete: try again", req.Reference))
 	}
-	return img, !slices.ContainsFunc(before.Items, func(s image.Summary) bool { return sameImage(s.ID, img.ID) }), nil
+	return img, !slices.ContainsFunc(before, func(s image.Summary) bool { return sameImage(s.ID, img.ID) }), nil
+}
+
+func (d *Driver) listImages(ctx context.Context) (images []image.Summary, err error) {
+	var list client.ImageListResult
+	for range 5 { // With the containerd store, listing fails if an image is deleted meanwhile.
+		list, err = request(ctx, d, (*client.Client).ImageList, client.ImageListOptions{})
+		if !errors.Is(err, NotFound) {
+			break
+		}
+	}
+	return list.Items, err
+}
+
+// findNamedImage is like findImage for a reference from a spec. Engines also
+// resolve ID prefixes and short names, which must not give an app another app's
+// image from the built-in registry.
+func (d *Driver) findNamedImage(ctx context.Context, ref reference.Named) (*image.InspectResponse, error) {
+	img, err := d.findImage(ctx, reference.FamiliarString(ref))
+	if img != nil && d.namespace.isPrivate(img) && !hasReference(img, ref.String()) {
+		return nil, nil
+	}
+	return img, err
 }
 
 // findImage returns the local image with a name or ID, or nil if there is none.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/beckon-fleet/beckon/api"
 	"github.com/distribution/reference"
 	"github.com/moby/moby/api/types/image"
 	"github.com/moby/moby/client"
@@ -31,14 +32,60 @@ func (n namespace) pinTag(ref reference.Named, imageID string, pulled bool) stri
 		n.pinPrefix(), origin, path.Base(ref.Name()), tag, shortHash(ref.String()+imageID))
 }
 
+// internalTag returns the local name of an image from the built-in registry, such
+// as localhost/beckon/internal/shop/web:1.4-0123456789ab. The engine cannot name
+// an image by digest unless it pulled it from that host itself, so this tag is how
+// the image is found again.
+func (n namespace) internalTag(ref reference.Named, digest, platform string) string {
+	_, tag, _ := strings.Cut(digest, ":")
+	tag = tag[:12]
+	if tagged, ok := ref.(reference.Tagged); ok {
+		tag = fmt.Sprintf("%.64s-%s", tagged.Tag(), tag)
+	}
+	if p := parsePlatform(platform); p != nil {
+		tag += "-" + p.Architecture + p.Variant
+	}
+	return n.pinPrefix() + "internal/" + reference.Path(ref) + ":" + tag
+}
+
+// transferPath returns the prefix of the repositories on the agent's loopback
+// endpoint. It follows the host and port.
+func (n namespace) transferPath() string { return "/" + n.name + "/transfer/" }
+
+// isTransferName reports whether name belongs to the agent's loopback endpoint.
+func (n namespace) isTransferName(name string) bool {
+	host, _, ok := strings.Cut(name, n.transferPath())
+	return ok && strings.HasPrefix(host, loopback+":") && !strings.Contains(host, "/")
+}
+
+// isReserved reports whether name has the form of a name that the agent generates.
+func (n namespace) isReserved(name string) bool {
+	return strings.HasPrefix(name, n.pinPrefix()) || n.isTransferName(name)
+}
+
+// isPrivate reports whether img is on this node only because the agent built it or
+// pulled it from the built-in registry.
+func (n namespace) isPrivate(img *image.InspectResponse) bool {
+	return len(img.RepoTags) > 0 && !slices.ContainsFunc(img.RepoTags, func(tag string) bool {
+		return !n.isReserved(tag) || strings.HasPrefix(tag, n.pinPrefix()+"pulled/") ||
+			strings.HasPrefix(tag, n.pinPrefix()+"cached/")
+	})
+}
+
 // displayName returns the most recognizable reference that resolves to img.
 func (n namespace) displayName(img *image.InspectResponse, original string) string {
 	if hasReference(img, original) {
 		return original
 	}
-	for _, tag := range img.RepoTags {
-		if strings.HasPrefix(tag, n.pinPrefix()) {
-			return tag
+	prefixes := []string{n.pinPrefix()}
+	if ref, err := reference.ParseDockerRef(original); err == nil && api.IsInternalImage(original) {
+		prefixes = []string{n.pinPrefix() + "internal/" + reference.Path(ref) + ":", n.pinPrefix()}
+	}
+	for _, prefix := range prefixes {
+		for _, tag := range img.RepoTags {
+			if strings.HasPrefix(tag, prefix) {
+				return tag
+			}
 		}
 	}
 	return img.ID
@@ -97,6 +144,19 @@ func (d *Driver) RemoveImage(ctx context.Context, id string) error {
 		}
 	}
 	return nil
+}
+
+// EvictImage is like [Driver.RemoveImage], but does nothing unless the agent pulled
+// the image and so can pull it again.
+func (d *Driver) EvictImage(ctx context.Context, id string) error {
+	img, err := d.findImage(ctx, id)
+	if img == nil || !slices.ContainsFunc(img.RepoTags, func(tag string) bool {
+		prefix := d.namespace.pinPrefix()
+		return strings.HasPrefix(tag, prefix+"pulled/") || strings.HasPrefix(tag, prefix+"internal/")
+	}) {
+		return err
+	}
+	return d.RemoveImage(ctx, id)
 }
 
 // ownReferences returns the pin tags of img and the references that the agent's

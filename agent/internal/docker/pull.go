@@ -2,25 +2,52 @@ package docker
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
 
+	"github.com/beckon-fleet/beckon/agent/internal/retry"
 	"github.com/distribution/reference"
 	"github.com/moby/moby/api/pkg/authconfig"
 	"github.com/moby/moby/api/types/registry"
 	"github.com/moby/moby/client"
 )
 
-// pull downloads image from its registry. It fails after two minutes without
-// progress or one hour in total.
+// pullRetryDelays are the delays before each retry of a pull. The engine does not
+// pass on a registry's Retry-After header.
+var pullRetryDelays = []time.Duration{time.Second, 4 * time.Second}
+
+// pull downloads an image from its registry. It retries if the registry is busy or
+// the connection is interrupted.
 func (d *Driver) pull(ctx context.Context, ref reference.Named, req ImageRequest) error {
 	options, err := pullOptions(ref, req)
 	if err != nil {
 		return err
 	}
 	image := reference.FamiliarString(ref)
-	return d.call(ctx, streamTimeout, func(ctx context.Context, engine *client.Client) error {
+	for attempt := 0; ; attempt++ {
+		err := d.pullOnce(ctx, image, options)
+		if !isTransientPullError(err) || attempt == len(pullRetryDelays) {
+			return err
+		}
+		if retry.Sleep(ctx, pullRetryDelays[attempt]); ctx.Err() != nil {
+			return errors.Join(err, ctx.Err())
+		}
+	}
+}
+
+// isTransientPullError reports whether a pull may succeed if it is repeated at
+// once. That excludes a registry that cannot be reached at all, so that an offline
+// node falls back to its cached image without delay.
+func isTransientPullError(err error) bool {
+	return errors.Is(err, RegistryBusy) || errors.Is(err, RegistryUnreachable) &&
+		(strings.Contains(err.Error(), "connection reset") || strings.Contains(err.Error(), "EOF"))
+}
+
+// pullOnce fails after two minutes without progress.
+func (d *Driver) pullOnce(ctx context.Context, image string, options client.ImagePullOptions) error {
+	return d.call(ctx, transferTimeout, func(ctx context.Context, engine *client.Client) error {
 		pullCtx, stop := context.WithCancel(ctx)
 		defer stop()
 		stallTimer := time.AfterFunc(d.stallTimeout, stop)
@@ -93,17 +120,35 @@ func registryError(image, text string) *Error {
 		patterns []string
 	}{
 		{
+			DiskFull,
+			"not enough disk space on this node for image %s: free some space",
+			[]string{"no space left on device", "disk quota exceeded"},
+		},
+		{
+			ImageCorrupt,
+			"image %s does not match its digest: it is corrupt in the registry, or a proxy modified it",
+			[]string{"verification failed", "unexpected commit digest", "digest did not match", "does not match digest"},
+		},
+		{
+			RegistryUntrusted,
+			"the registry for image %s has an untrusted certificate or uses plain HTTP: " +
+				"add its CA to the engine, or configure it as an insecure registry",
+			[]string{"x509", "http response to https client"},
+		},
+		{
 			WrongPlatform,
 			"image %s is not available for this platform: use another image or set platform",
 			[]string{"no matching manifest", "no match for platform", "no image found in"},
 		},
 		{
 			RegistryBusy,
+			"the registry's rate limit for image %s was reached: try again later, or run 'beckon registry login'",
+			[]string{"toomanyrequests", "too many requests", "rate limit"},
+		},
+		{
+			RegistryBusy,
 			"registry for image %s is temporarily unavailable: try again later",
-			[]string{
-				"toomanyrequests", "too many requests", "rate limit", "http status: 5",
-				": 500 ", ": 502 ", ": 503 ", ": 504 ",
-			},
+			[]string{"http status: 5", ": 500 ", ": 502 ", ": 503 ", ": 504 "},
 		},
 		{
 			ImageDenied,
@@ -118,11 +163,11 @@ func registryError(image, text string) *Error {
 		},
 		{
 			RegistryUnreachable,
-			"cannot reach the registry for image %s: check the name, network, proxy and certificate",
+			"cannot reach the registry for image %s: check the name, network and proxy",
 			[]string{
 				"no such host", "connection refused", "connection reset",
 				"timeout", "timed out", "no route to host", "unreachable",
-				"server misbehaving", "x509", "tls:", "http response to https client", "eof",
+				"server misbehaving", "tls:", "eof",
 			},
 		},
 	} {

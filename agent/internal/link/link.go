@@ -68,6 +68,7 @@ type Link struct {
 	proxy         *api.Proxy      // TLS-intercepting proxy, if any
 	streamCtx     context.Context // canceled when the certificate or server changes
 	cancelStreams context.CancelFunc
+	nextChunk     time.Time // see ThrottleChunk
 }
 
 // New returns a link that trusts only servers whose CA matches one of pins.
@@ -265,6 +266,16 @@ const downloadIdleTimeout = time.Minute
 // the caller must close, or the same errors as [Call]. Reading the body fails
 // if no data arrives for a minute.
 func (l *Link) Get(ctx context.Context, path string, header http.Header) (*http.Response, error) {
+	return l.get(ctx, path, header, l.HTTP1Forced())
+}
+
+// GetBulk is like [Link.Get] but uses a connection of its own. On a slow network,
+// heartbeats would otherwise queue behind the data that is in flight.
+func (l *Link) GetBulk(ctx context.Context, path string, header http.Header) (*http.Response, error) {
+	return l.get(ctx, path, header, true)
+}
+
+func (l *Link) get(ctx context.Context, path string, header http.Header, http1 bool) (*http.Response, error) {
 	l.mu.Lock()
 	c := l.client
 	l.mu.Unlock()
@@ -275,7 +286,7 @@ func (l *Link) Get(ctx context.Context, path string, header http.Header) (*http.
 	r.Header = header.Clone()
 	r.Header.Set("Accept-Encoding", "identity") // transparent decompression would hide the bytes sent
 	w := &watchdog{
-		RoundTripper: headerTransport{c.HTTP.Transport, c.Header},
+		RoundTripper: headerTransport{c.HTTP.Transport.(protocolSwitch).pick(http1), c.Header},
 		openTimeout:  downloadIdleTimeout,
 		idleTimeout:  downloadIdleTimeout,
 	}

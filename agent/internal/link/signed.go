@@ -82,6 +82,27 @@ func (s signingTransport) signAndSend(r *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
+// chunkInterval spaces the chunk requests of all transfers in signed mode. The
+// server accepts 4096 signed requests per minute from a node, and heartbeats must
+// not be crowded out. With chunks of 896 KiB, it allows about 36 MB/s.
+const chunkInterval = 25 * time.Millisecond
+
+// ThrottleChunk waits until the next request of a chunked transfer may start, or
+// until ctx is done.
+func (l *Link) ThrottleChunk(ctx context.Context) {
+	if l.InterceptingProxy() == nil {
+		return
+	}
+	l.mu.Lock()
+	wait := max(0, time.Until(l.nextChunk))
+	l.nextChunk = time.Now().Add(wait + chunkInterval)
+	l.mu.Unlock()
+	select {
+	case <-ctx.Done():
+	case <-time.After(wait):
+	}
+}
+
 // decompress undoes gzip compression added by a proxy, because the signature
 // covers the bytes that the server sent.
 func decompress(resp *http.Response) {
@@ -114,10 +135,11 @@ func isSignatureExempt(path string, resp *http.Response) bool {
 	mediaType, _, err := mime.ParseMediaType(resp.Header.Get("Content-Type"))
 	files, _, _ := strings.Cut(api.GetFile.Path, "{")
 	transfers, _, _ := strings.Cut(api.GetDownload.Path, "{")
+	blobs, _, _ := strings.Cut(api.GetBlob.Path, "{")
 	streamPath := strings.HasSuffix(path, api.Stream.Path) || strings.HasSuffix(path, api.ProbeStream.Path)
 	isEvents := mediaType == api.Stream.ContentType && streamPath
 	isFile := mediaType == api.GetFile.ContentType &&
-		(strings.Contains(path, files) || strings.Contains(path, transfers))
+		(strings.Contains(path, files) || strings.Contains(path, transfers) || strings.Contains(path, blobs))
 	return err == nil && resp.StatusCode < 300 && (isEvents || isFile)
 }
 

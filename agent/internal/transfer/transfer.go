@@ -15,7 +15,6 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/disk"
 	"github.com/beckon-fleet/beckon/agent/internal/link"
-	"github.com/beckon-fleet/beckon/agent/internal/retry"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/internal/agechunk"
@@ -24,19 +23,13 @@ import (
 // retryFor is how long a transfer may make no progress before its command fails.
 const retryFor = 10 * time.Minute
 
-// signedInterval spaces the chunk requests of all transfers in signed mode. The
-// server accepts 4096 signed requests per minute from a node, and heartbeats must
-// not be crowded out. It allows about 36 MB/s.
-const signedInterval = 25 * time.Millisecond
-
 // Client transfers files over a link. It is safe for concurrent use.
 type Client struct {
 	dir  string
 	link *link.Link
 
-	mu          sync.Mutex
-	active      map[string]chan struct{} // by transfer ID; closed when the download ends
-	nextRequest time.Time                // earliest start of the next signed request
+	mu     sync.Mutex
+	active map[string]chan struct{} // by transfer ID; closed when the download ends
 }
 
 // New returns a Client that spools downloads in dir, which is created on first
@@ -82,7 +75,7 @@ func (u upload) Put(ctx context.Context, offset int64, chunk []byte, last bool) 
 	if err != nil {
 		return api.Transfer{}, err
 	}
-	u.throttle(ctx)
+	u.link.ThrottleChunk(ctx)
 	params := api.PutTransferRequest{ID: u.to.TransferID, Offset: offset, Complete: last}
 	return link.Put[api.Transfer](ctx, u.link, api.PutUploadChunk, params, ciphertext)
 }
@@ -142,20 +135,8 @@ func (c *Client) spool(ctx context.Context, d api.Download, f *os.File) error {
 type download struct{ *Client }
 
 func (d download) Get(ctx context.Context, path string, header http.Header) (*http.Response, error) {
-	d.throttle(ctx)
+	d.link.ThrottleChunk(ctx)
 	return d.link.Get(ctx, path, header)
-}
-
-// throttle waits until the next chunk request may start.
-func (c *Client) throttle(ctx context.Context) {
-	if c.link.InterceptingProxy() == nil {
-		return
-	}
-	c.mu.Lock()
-	wait := max(0, time.Until(c.nextRequest))
-	c.nextRequest = time.Now().Add(wait + signedInterval)
-	c.mu.Unlock()
-	retry.Sleep(ctx, wait)
 }
 
 // lock serializes downloads of the same transfer, such as a restore and a
