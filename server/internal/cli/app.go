@@ -62,6 +62,7 @@ To see them, run "beckon app export".`,
 			removeAppCommand(),
 			putAppCommand(),
 			pushCommand(),
+			webhookCommand(),
 		},
 	}
 }
@@ -94,7 +95,11 @@ func showApp(ctx context.Context, inv *invocation) error {
 			defer inv.infof("the instances shown are from a sample of %d deployments; "+
 				"for all, run: beckon deployment list --app %s", len(deployments), app.Name)
 		}
-		fields := append(appFields(inv, app), appRolloutFields(rollout.Value, deployments, partial)...)
+		builds, err := inv.appBuildFields(ctx, app)
+		if err != nil {
+			return err
+		}
+		fields := slices.Concat(appFields(inv, app), builds, appRolloutFields(rollout.Value, deployments, partial))
 		if err := inv.printFields(fields...); err != nil {
 			return err
 		}
@@ -180,10 +185,16 @@ func serviceRows(spec api.AppSpec) (rows [][]string) {
 	return rows
 }
 
-// serviceSource returns a service's image or the file ID of its archive.
+// serviceSource returns a service's image, what it is built from, or the file ID
+// of its archive.
 func serviceSource(s api.Service) string {
-	if s.Archive != nil {
+	switch {
+	case s.Archive != nil:
 		return s.Archive.FileID
+	case s.Build != nil && s.Build.Git != nil:
+		return "build " + s.Build.Git.String()
+	case s.Build != nil && s.Build.Context != nil:
+		return "build " + s.Build.Context.FileID
 	}
 	return shortenDigest(s.Image)
 }

@@ -65,7 +65,7 @@ func historyCommand() *urfave.Command {
 		request: func(inv *invocation, pageReq api.PageRequest) api.ListRevisionsRequest {
 			return api.ListRevisionsRequest{PageRequest: pageReq, App: inv.Args().First()}
 		},
-		header:       "REVISION | DEPLOYMENTS | DEPLOYED | BY | IMAGES",
+		header:       "REVISION | DEPLOYMENTS | DEPLOYED | BY | IMAGES | BUILD | COMMIT",
 		row:          revisionRow,
 		emptyMessage: "the app has never been deployed; deploy it with: beckon deploy APP",
 	}
@@ -81,10 +81,18 @@ func revisionRow(inv *invocation, r api.Revision) []string {
 		number += fmt.Sprintf(" (rollback to %d)", r.RestoredRevision)
 	}
 	images := slices.Compact(slices.Sorted(maps.Values(r.Images)))
-	return []string{
+	row := []string{
 		number, formatCounts(r.Deployments), inv.relativeTime(&r.CreatedAt), r.CreatedBy,
 		shortenDigest(strings.Join(images, ", ")),
 	}
+	if r.BuildID == "" && len(r.Commits) == 0 {
+		return row
+	}
+	commits := formatCommits(r.Commits)
+	if len(r.Commits) == 1 {
+		commits += " " + truncate(r.Commits[0].Subject, 40)
+	}
+	return append(row, r.BuildID, commits)
 }
 
 func exportCommand() *urfave.Command {
@@ -154,7 +162,7 @@ func diffCommand() *urfave.Command {
 are shown if your token can export the app.
 
 With --file, or without APP, show what "beckon deploy" would change. This uploads
-mounted files and never shows confidential values.`,
+mounted files and build contexts, and never shows confidential values.`,
 		ArgsUsage: "[APP]",
 		Flags: append([]urfave.Flag{
 			revisionFlag("from", "Compare from revision `N` instead of the preceding one"),

@@ -18,7 +18,7 @@ const deployTimeout = 30 * time.Minute
 func deployCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "deploy",
-		Usage: "Deploy a Compose file, or redeploy an app",
+		Usage: "Deploy a Compose file or source code, or redeploy an app",
 		Description: `Print the plan, create a new revision, and follow its rollout to the app's
 nodes. Unchanged services keep running, and a node where the deploy fails keeps the
 previous revision. After a timeout (exit code 8), the deploy continues.
@@ -26,6 +26,8 @@ previous revision. After a timeout (exit code 8), the deploy continues.
   beckon deploy                       # deploy compose.yaml under its project name
   beckon deploy shop -f prod.yaml     # deploy prod.yaml as the app "shop"
   beckon deploy shop                  # redeploy "shop" from its stored spec
+  beckon deploy site --build .        # build this directory and run it as "site"
+  beckon deploy shop --git URL        # deploy the Compose file in a git repository
 
 Without --node or --label, the nodes are selected by x-beckon.placement in the file,
 or else by the app's previous --node or --label. If neither is set and the cluster
@@ -39,10 +41,19 @@ that were selected by label are updated when they reconnect and do not count as
 failures.
 
 Relative bind mounts are uploaded and stored encrypted, even with --dry-run. To
-exclude files, list them in .beckonignore in the project or mounted directory.`,
+exclude files, list them in .beckonignore in the project or mounted directory.
+
+If anything must be fetched, built or mirrored, the deploy starts with a build and
+prints its log. A failed build changes nothing. The build continues if you interrupt
+the command, and counts toward the timeout only if you set --timeout.
+
+The options from --strategy to --min-ready require --build. Those that you omit keep
+their values from the previous deploy, and "" resets a build option. With --route, the
+default --port is 8080. With --git, --file is a path in the repository, and --env-file
+is a local file whose variables are saved with the app.`,
 		ArgsUsage: "[APP]",
-		Flags: slices.Concat(projectFlags(), placementFlags(), rolloutFlags(),
-			[]urfave.Flag{dryRunFlag(), fileConflictsFlag()}, waitFlags(deployTimeout)),
+		Flags: slices.Concat(projectFlags(), sourceFlags(), placementFlags(), rolloutFlags(),
+			[]urfave.Flag{dryRunFlag(), fileConflictsFlag()}, waitFlags(deployTimeout), singleServiceFlags()),
 		Action: apiAction(deploy),
 	}
 }
@@ -63,21 +74,25 @@ func fileConflictsFlag() urfave.Flag {
 }
 
 func deploy(ctx context.Context, inv *invocation) error {
-	app, def, err := inv.loadAndUploadApp(ctx)
+	app, def, err := inv.loadDeploy(ctx)
 	if err != nil {
 		return err
 	}
-	if _, err := os.Stat("compose.yaml"); err == nil && def.Spec == nil {
+	if _, err := os.Stat("compose.yaml"); err == nil && !def.HasSpec() {
 		inv.infof("using the stored spec of %s; to deploy compose.yaml instead, add: -f compose.yaml", app)
 	}
-	_, err = inv.showPlan(ctx, api.PlanAppRequest{App: app, AppDefinition: def})
+	plan, err := inv.showPlan(ctx, api.PlanAppRequest{App: app, AppDefinition: def})
 	if err != nil || inv.Bool("dry-run") {
 		return err
+	}
+	if !def.HasSpec() {
+		inv.noteStoredContexts(ctx, app, plan)
 	}
 	return runRollout(ctx, inv, app, api.DeployApp, api.DeployAppRequest{
 		WriteOptions:  writeOptions(0),
 		App:           app,
 		AppDefinition: def,
+		NoCache:       inv.Bool("no-cache"),
 		FileConflicts: api.ConflictPolicy(inv.String("file-conflicts")),
 	})
 }

@@ -7,24 +7,27 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
+	"github.com/beckon-fleet/beckon/server/internal/cli/buildlog"
 )
 
 // deployResult is [api.DeployAppResponse] with the original JSON of its parts
 // preserved.
 type deployResult struct {
 	App              string                        `json:"app"`
-	Revision         int64                         `json:"revision"`
+	Build            *api.Build                    `json:"build,omitempty"`
+	Revision         int64                         `json:"revision,omitempty"`
 	RestoredRevision int64                         `json:"restored_revision,omitempty"`
-	Rollout          withRawJSON[api.Rollout]      `json:"rollout"`
+	Rollout          withRawJSON[api.Rollout]      `json:"rollout,omitzero"`
 	Items            []withRawJSON[api.Deployment] `json:"items"`
 	Warnings         []string                      `json:"warnings,omitempty"`
 }
 
-// runRollout sends a request that creates a revision, follows its rollout and
-// prints the result.
+// runRollout sends a request that creates a revision, follows its build and rollout,
+// and prints the result.
 func runRollout[Req any](
 	ctx context.Context, inv *invocation, app string, e api.Endpoint[Req, api.DeployAppResponse], req Req,
 ) error {
@@ -40,6 +43,11 @@ func runRollout[Req any](
 	r := res.Value
 	r.App = app
 	inv.warn(r.Warnings...)
+	if r.Build != nil {
+		if deployed, err := r.awaitBuild(ctx, inv, &limit); err != nil || !deployed {
+			return err
+		}
+	}
 	r.Warnings = inv.warnings
 	inv.infof("%s: deploying revision %d", app, r.Revision)
 	if limit.timeout > 0 {
@@ -64,6 +72,47 @@ func runRollout[Req any](
 		return err
 	}
 	return r.resultError(limit, statusCmd)
+}
+
+// awaitBuild follows the deploy's build and loads the rollout that it starts. If
+// there is no rollout to follow, it prints the result and returns false.
+func (r *deployResult) awaitBuild(ctx context.Context, inv *invocation, limit *waitLimit) (deployed bool, err error) {
+	opts := buildlog.Options{Waiting: func(message string) { inv.infof("%s", message) }}
+	if !inv.json && !inv.Bool("quiet") {
+		opts.Line = func(_ api.BuildLogLine, text string) error { inv.infof("%s", text); return nil }
+	}
+	follower := buildlog.New(inv.client, *r.Build, opts)
+	inv.infof("%s: started build %s", r.App, r.Build.ID)
+	switch {
+	case limit.timeout == 0:
+		inv.infof("%s", buildHint(r.Build.ID))
+	case inv.IsSet("timeout"):
+		err = inv.followBuild(ctx, follower, *limit)
+	default: // Builds have their own time limits, so the default applies to the rollout.
+		err = inv.followBuild(ctx, follower, waitLimit{})
+		limit.deadline = time.Now().Add(limit.timeout)
+	}
+	*r.Build = follower.Build()
+	inv.warn(r.Build.Warnings...)
+	r.Warnings = inv.warnings
+	if err != nil || limit.timeout == 0 || r.Build.State != api.BuildSucceeded {
+		for _, line := range follower.FailureLines() {
+			inv.infof("%s", line)
+		}
+		return false, cmp.Or(inv.print(r, func() error { return nil }), err, inv.buildError(ctx, *r.Build))
+	}
+	r.Revision = r.Build.Revision
+	deployed, err = inv.poll(ctx, *limit, func(ctx context.Context) (_ bool, err error) {
+		if r.Rollout, err = call(ctx, inv, api.GetRollout, api.RolloutRequest{Rollout: r.Build.RolloutID}); err != nil {
+			return false, err
+		}
+		return true, r.loadDeployments(ctx, inv)
+	})
+	statusCmd := rolloutStatusCmd(r.App)
+	if err == nil && !deployed {
+		err = limit.timeoutError(fmt.Sprintf("revision %d of %s", r.Revision, r.App), statusCmd)
+	}
+	return deployed, cmdline.WithHint(err, backgroundHint(statusCmd))
 }
 
 func (r *deployResult) running() bool { return r.Rollout.Value.State == api.RolloutRunning }

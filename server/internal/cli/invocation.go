@@ -169,10 +169,15 @@ func call[Req, Res any](
 ) (withRawJSON[Res], error) {
 	endpoint := api.Endpoint[Req, withRawJSON[Res]](e)
 	res, err := client.Call(ctx, inv.client, endpoint, req)
+	return res, requestError(ctx, err)
+}
+
+// requestError converts the error of a request as [call] describes.
+func requestError(ctx context.Context, err error) error {
 	if _, isAPIError := errors.AsType[*api.Error](err); err == nil || isAPIError || ctx.Err() != nil {
-		return res, err
+		return err
 	}
-	return res, cmdline.Unreachable(err)
+	return cmdline.Unreachable(err)
 }
 
 // writeOptions returns the options for a mutating request: a new idempotency

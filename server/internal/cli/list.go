@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
@@ -16,7 +17,7 @@ type list[Req, T any] struct {
 	flags        []urfave.Flag
 	endpoint     api.Endpoint[Req, api.Page[T]]
 	request      func(inv *invocation, pageReq api.PageRequest) Req
-	header       string // column names separated by " | "
+	header       string // column names separated by " | "; those that no row has are omitted
 	row          func(inv *invocation, item T) []string
 	emptyMessage string // shown when there are no items
 }
@@ -145,10 +146,13 @@ func (l list[Req, T]) printTable(inv *invocation, page api.Page[withRawJSON[T]])
 		return nil
 	}
 	var rows [][]string
+	columns := 0
 	for _, item := range page.Items {
-		rows = append(rows, l.row(inv, item.Value))
+		row := l.row(inv, item.Value)
+		rows, columns = append(rows, row), max(columns, len(row))
 	}
-	if err := inv.printTable(l.header, rows); err != nil {
+	header := strings.Split(l.header, " | ")
+	if err := inv.printTable(strings.Join(header[:min(columns, len(header))], " | "), rows); err != nil {
 		return err
 	}
 	if page.Next != "" {

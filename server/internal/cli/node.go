@@ -84,6 +84,7 @@ obtained the join token, is the one that joined.`,
 			availabilityCommand("cordon", "Stop placing new apps on a node; its apps still get updates", api.Cordoned),
 			availabilityCommand("uncordon", "Let a cordoned or drained node receive apps again", api.Schedulable),
 			drainNodeCommand(),
+			builderCommand(),
 			removeNodeCommand(),
 			{
 				Name:  "allow-signed",
@@ -122,7 +123,8 @@ func showNode(ctx context.Context, inv *invocation) error {
 	return inv.print(res, func() error {
 		n := res.Value
 		ingress, err := inv.nodeIngressFields(ctx, n)
-		return errors.Join(err, inv.printFields(append(nodeFields(inv, n), ingress...)...),
+		builder, builderErr := inv.nodeBuilderFields(ctx, n)
+		return errors.Join(err, builderErr, inv.printFields(slices.Concat(nodeFields(inv, n), builder, ingress)...),
 			printConditions(inv, n.Conditions), printInstances(inv, n.Metrics))
 	})
 }

@@ -47,7 +47,11 @@ func formatPlan(app string, plan api.Plan) string {
 	var services, ports, routes []string
 	w := newTabWriter(&table)
 	for _, s := range plan.Services {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", s.Action, s.Name, shortenDigest(s.Image), serviceNotes(s))
+		image := shortenDigest(s.Image)
+		if s.Build {
+			image = "build from source"
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", s.Action, s.Name, image, serviceNotes(s))
 		for _, key := range s.AddedRoutes {
 			routes = append(routes, "+ "+key+" ("+s.Name+")")
 		}
@@ -97,6 +101,9 @@ func serviceNotes(s api.ServicePlan) string {
 	if s.Job {
 		notes = append(notes, "job")
 	}
+	if s.Mirror {
+		notes = append(notes, "mirrored")
+	}
 	for _, name := range s.Databases {
 		notes = append(notes, "links to database "+name)
 	}
@@ -108,7 +115,9 @@ func serviceNotes(s api.ServicePlan) string {
 	} else if s.Downtime && s.Action != api.ServiceRemove {
 		notes = append(notes, "brief downtime")
 	}
-	if s.ResolvedOnNode && s.Action == api.ServiceUnchanged {
+	if s.Build && s.Action == api.ServiceUnchanged {
+		notes = append(notes, "unless the build produces another image")
+	} else if (s.ResolvedOnNode || s.Mirror) && s.Action == api.ServiceUnchanged {
 		notes = append(notes, "unless the tag now refers to another image")
 	}
 	if len(notes) == 0 {

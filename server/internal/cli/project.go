@@ -130,7 +130,7 @@ func parseAppDefinition(ctx context.Context, name, path string, data []byte) (*c
 	if err != nil {
 		return nil, err
 	}
-	project.Name = name
+	project.Name, project.Mirror = name, cmp.Or(req.Mirror, project.Mirror)
 	project.Rollout = project.Rollout.Merge(req.Rollout)
 	if !req.Placement.IsEmpty() {
 		project.Placement = req.Placement
@@ -139,7 +139,7 @@ func parseAppDefinition(ctx context.Context, name, path string, data []byte) (*c
 }
 
 // loadAndUploadApp returns the app that the command line describes, after uploading its
-// mounted files. If the command line names an app stored on the server instead of
+// local files. If the command line names an app stored on the server instead of
 // local files, def has no spec.
 func (inv *invocation) loadAndUploadApp(ctx context.Context) (name string, def api.AppDefinition, err error) {
 	if !inv.usesLocalFiles() {
@@ -159,11 +159,14 @@ func (inv *invocation) loadAndUploadApp(ctx context.Context) (name string, def a
 	if err := inv.applyPlacementAndRolloutFlags(ctx, project.Name, &def); err != nil {
 		return "", def, err
 	}
-	return project.Name, def, inv.uploadMounts(ctx, project)
+	if err := inv.uploadMounts(ctx, project); err != nil {
+		return "", def, err
+	}
+	return project.Name, def, inv.uploadContexts(ctx, project)
 }
 
 func projectDefinition(p *compose.Project) api.AppDefinition {
-	return api.AppDefinition{Spec: &p.Spec, Placement: p.Placement, Rollout: p.Rollout}
+	return api.AppDefinition{Spec: &p.Spec, Placement: p.Placement, Rollout: p.Rollout, Mirror: p.Mirror}
 }
 
 func validateCommand() *urfave.Command {

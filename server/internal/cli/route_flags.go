@@ -32,6 +32,9 @@ func (inv *invocation) applyPortAndRouteFlags(s *api.Service) error {
 		}
 	}
 	routed := api.Port{Target: inv.firstTCPPort(s.Ports), HostIP: loopback}
+	if routed.Target == 0 && s.Build != nil {
+		routed.Target = api.DefaultBuildPort
+	}
 	if routed.Target == 0 && len(s.Routes) > 0 && s.Archive == nil {
 		return cmdline.Usagef("--route requires --port, the TCP port that the container listens on")
 	}

@@ -14,7 +14,12 @@ import (
 
 // specFlags returns the flags shared by "app put" and "app push".
 func specFlags(commandUsage string) []urfave.Flag {
-	return append([]urfave.Flag{
+	return append(serviceFlags(commandUsage), placementFlags()...)
+}
+
+// serviceFlags returns the flags that [invocation.applySpecFlags] reads.
+func serviceFlags(commandUsage string) []urfave.Flag {
+	return []urfave.Flag{
 		&urfave.StringFlag{
 			Name:  "command",
 			Usage: commandUsage,
@@ -64,7 +69,7 @@ func specFlags(commandUsage string) []urfave.Flag {
 			Usage:       "`DURATION` an instance must run without restarting to be considered ready",
 			DefaultText: "3s without a port or health check",
 		},
-	}, placementFlags()...)
+	}
 }
 
 // applySpecFlags overwrites the fields of s whose flags are set.

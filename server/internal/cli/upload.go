@@ -37,6 +37,39 @@ func (inv *invocation) uploadMounts(ctx context.Context, project *compose.Projec
 	return nil
 }
 
+// uploadContexts uploads the project's local build contexts and records them in
+// its spec.
+func (inv *invocation) uploadContexts(ctx context.Context, project *compose.Project) error {
+	uploaded := map[string]string{} // file IDs by digest, because services often share a context
+	for _, service := range slices.Sorted(maps.Keys(project.Contexts)) {
+		name, build := "the build context of "+service, project.Spec.Services[service].Build
+		inv.bar.SetText("archiving " + name)
+		archive, err := pack.Context(ctx, project.Contexts[service], pack.ContextOptions{
+			Settings: build.BuildSettings, ExternalDockerfile: project.Dockerfiles[service],
+		})
+		inv.bar.Clear()
+		if err != nil {
+			return packError(fmt.Errorf("service %s: %w", service, err))
+		}
+		inv.warn(archive.Warnings...)
+		digest := string(archive.SHA256)
+		var file api.PutFileResponse
+		if uploaded[digest] == "" {
+			file, err = inv.upload(ctx, name, archive)
+			uploaded[digest] = file.ID
+		}
+		archive.Remove()
+		if err != nil {
+			return err
+		}
+		if file.Created {
+			inv.infof("uploaded %s (%s, %s)", name, pluralize(archive.FileCount, "file"), formatSize(archive.Size))
+		}
+		build.Context = &api.Archive{FileID: uploaded[digest]}
+	}
+	return nil
+}
+
 // checkMounts returns an error if the project's local files cannot be archived.
 func checkMounts(ctx context.Context, project *compose.Project) error {
 	for _, key := range slices.Sorted(maps.Keys(project.Uploads)) {

@@ -79,9 +79,9 @@ func summarize(messages []string) []string {
 	return messages
 }
 
-// appName derives an app name from a project name. It returns "" if the project
+// AppName derives an app name from a project name. It returns "" if the project
 // name has no ASCII letters or digits.
-func appName(project string) string {
+func AppName(project string) string {
 	name := strings.Trim(strings.ReplaceAll(loader.NormalizeProjectName(project), "_", "-"), "-")
 	if name == "" || api.ValidName(name) {
 		return name

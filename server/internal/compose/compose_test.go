@@ -87,9 +87,9 @@ func chdirToNewProject(t *testing.T, files map[string]string) string {
 }
 
 func TestAppName(t *testing.T) {
-	wantSame(t, appName("_My_App.v2_"), "my-appv2")
+	wantSame(t, AppName("_My_App.v2_"), "my-appv2")
 	long := strings.Repeat("a", 50)
-	if a, b := appName(long+"1"), appName(long+"2"); a == b || !api.ValidName(a) {
-		t.Errorf("appName() = %q and %q, want distinct valid names", a, b)
+	if a, b := AppName(long+"1"), AppName(long+"2"); a == b || !api.ValidName(a) {
+		t.Errorf("AppName() = %q and %q, want distinct valid names", a, b)
 	}
 }

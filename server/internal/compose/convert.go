@@ -65,7 +65,7 @@ func (c *converter) convert(model map[string]any, profiles []string) *Project {
 	c.spec.Configs = c.inlineFiles("configs", api.MountConfig, model)
 	c.spec.SecretFiles = c.inlineFiles("secrets", api.MountSecret, model)
 	p := &Project{
-		Name:        appName(c.env[consts.ComposeProjectName]),
+		Name:        AppName(c.env[consts.ComposeProjectName]),
 		Placement:   c.placement(ext.Placement),
 		Rollout:     c.rollout(ext.Rollout),
 		Uploads:     c.resolveBindSources(),

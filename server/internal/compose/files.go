@@ -85,7 +85,8 @@ func readFiles(opts Options) (details types.ConfigDetails, err error) {
 		return details, err
 	}
 	if len(found.ConfigPaths) == 0 {
-		return details, fmt.Errorf("no compose.yaml in %s or its parents; specify a file with -f",
+		return details, fmt.Errorf("no compose.yaml in %s or its parents; specify a file with -f, "+
+			"or build without one: beckon deploy --build .",
 			details.WorkingDir)
 	}
 	details.Environment = found.Environment

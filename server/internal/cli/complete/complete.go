@@ -16,8 +16,8 @@ import (
 )
 
 // Names is a [cmdline.Completer] for nodes, apps, services, secret sets,
-// certificates, databases, backups, schedules, operations and contexts. It sends
-// only GET requests, and returns nothing on error.
+// certificates, databases, backups, schedules, operations, builds and contexts. It
+// sends only GET requests, and returns nothing on error.
 func Names(c *urfave.Context, value cmdline.Completion) []string {
 	switch kind := value.Placeholder; {
 	case kind == "CONTEXT":
@@ -32,6 +32,12 @@ func Names(c *urfave.Context, value cmdline.Completion) []string {
 		return list(c, api.ListApps, func(page api.PageRequest) api.ListAppsRequest {
 			return api.ListAppsRequest{PageRequest: page}
 		})
+	case kind == "BUILD":
+		return builds(c, value)
+	case value.Flag == "strategy":
+		return []string{string(api.StrategyDockerfile), string(api.StrategyStatic), string(api.StrategyBuildpacks)}
+	case value.Flag == "spa":
+		return []string{string(api.SPAAuto), string(api.SPAYes), string(api.SPANo)}
 	case kind == "DATABASE":
 		return list(c, api.ListDatabases, func(page api.PageRequest) api.ListDatabasesRequest {
 			return api.ListDatabasesRequest{PageRequest: page}
@@ -77,6 +83,17 @@ func backups(c *urfave.Context, value cmdline.Completion) (names []string) {
 	return append(names, list(c, api.ListBackups, func(page api.PageRequest) api.ListBackupsRequest {
 		return api.ListBackupsRequest{PageRequest: page, SubjectFilter: filter}
 	})...)
+}
+
+// builds returns the names of apps, which stand for their latest builds, or the IDs
+// of builds once the prefix can only be an ID.
+func builds(c *urfave.Context, value cmdline.Completion) []string {
+	if !strings.Contains(value.Prefix, "_") {
+		return Names(c, cmdline.Completion{Placeholder: "APP"})
+	}
+	return list(c, api.ListBuilds, func(page api.PageRequest) api.ListBuildsRequest {
+		return api.ListBuildsRequest{PageRequest: page}
+	})
 }
 
 type named struct {

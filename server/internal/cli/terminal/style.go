@@ -52,7 +52,7 @@ func stateColor(text string) (color Color) {
 			return Red
 		case "degraded", "unknown", "warning", "paused", "pending", "awaiting", "waiting", "starting",
 			"restarting", "deploying", "updating", "removing", "draining", "cordoned", "rolled", "not",
-			"creating", "stopping", "restoring", "importing", "read", "overdue":
+			"creating", "stopping", "restoring", "importing", "read", "overdue", "queued":
 			color = Yellow
 		case "running", "online", "active", "healthy", "succeeded", "completed", "ok", "resolved":
 			if color == "" {
