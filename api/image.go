@@ -72,7 +72,8 @@ type ListImagesRequest struct {
 }
 
 // DeleteImage removes a tag, or all tags of a digest. Garbage collection deletes
-// the content once no tag, revision or build needs it.
+// the content once no tag, revision or build needs it. The response has the tags
+// that remain.
 var DeleteImage = Endpoint[DeleteImageRequest, Image]{
 	Method: http.MethodDelete, Path: "/api/v1/images", Scope: ScopeDeploy, AllowAppLimitedTokens: true,
 	Errors: []Code{NotFound},
@@ -92,13 +93,20 @@ var PruneImages = Endpoint[PruneImagesRequest, PruneImagesResponse]{
 }
 
 // PruneImagesRequest holds the parameters of [PruneImages].
-type PruneImagesRequest struct{ WriteOptions }
+type PruneImagesRequest struct {
+	WriteOptions
+	// Also delete unreferenced content that was pushed or used in the last 2 hours.
+	// Pushes, builds and deploys that are in progress may then fail.
+	All bool `json:"all,omitempty"`
+}
 
 // PruneImagesResponse describes what garbage collection deleted.
 type PruneImagesResponse struct {
 	Manifests  int   `json:"manifests"`
 	Blobs      int   `json:"blobs"`
 	FreedBytes int64 `json:"freed_bytes"`
+	// Size of the unreferenced content that was retained because it is recent.
+	RecentBytes int64 `json:"recent_bytes"`
 }
 
 // GetRegistry describes the built-in registry. Agents call it periodically to

@@ -21,6 +21,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/httpapi"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
+	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/trace"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
@@ -115,6 +116,7 @@ func open(ctx context.Context, cfg Config, certificate *pki.ExternalCertificate)
 		BackupStorage:       storage,
 		ServerBackup:        backupSource(cfg, st),
 		TransferDir:         filepath.Join(cfg.DataDir, "transfers"),
+		RegistryDir:         filepath.Join(cfg.DataDir, registry.DirName),
 		MaxTransferSize:     cfg.MaxTransferSize,
 		Clock:               cfg.Clock,
 		Log:                 cfg.Log,

@@ -94,7 +94,7 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func isAPIPath(path string) bool {
-	for _, prefix := range []string{"/api/", "/agent/", "/problems", "/openapi", "/metrics", "/healthz", "/readyz"} {
+	for _, prefix := range []string{"/api/", "/agent/", "/v2/", "/problems", "/openapi", "/metrics", "/healthz", "/readyz"} {
 		if strings.HasPrefix(path, prefix) {
 			return true
 		}

@@ -91,6 +91,7 @@ func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
 	}
 	s.collectServer(snapshot)
 	s.collectTraffic(snapshot)
+	s.collectRegistry(snapshot)
 	return s.registry.ServeScrape(w, r, snapshot)
 }
 

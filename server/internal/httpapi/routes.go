@@ -15,6 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/rest"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -68,6 +69,8 @@ func (s *Server) AgentHandler() http.Handler {
 		rest.Bind(r, api.GetUpload, s.svc.Transfers.GetUpload)
 		rest.BindRaw(r, api.PutUploadChunk, putTransfer(s.svc.Transfers.PutChunk))
 		rest.BindRaw(r, api.GetDownload, s.getDownload)
+		rest.Bind(r, api.GetRegistry, s.svc.Registry.Describe)
+		rest.BindRaw(r, api.GetBlob, s.getBlob)
 	}, s.requireNode(0), s.agentHeaders(false), s.requireSession, requireApproved)
 	return r
 }
@@ -93,7 +96,7 @@ func (s *Server) appLogs(w http.ResponseWriter, r *http.Request) error {
 // agentNotFound reports an unknown path, and helps operators who used the wrong port.
 func agentNotFound(w http.ResponseWriter, r *http.Request) {
 	var hint string
-	if strings.HasPrefix(r.URL.Path, "/api/") {
+	if strings.HasPrefix(r.URL.Path, "/api/") || strings.HasPrefix(r.URL.Path, "/v2/") {
 		hint = ": this address serves only agents; use the operator API's address (the server's --operator-listen)"
 	}
 	rest.WriteError(w, r, api.Errorf(api.NotFound, "no endpoint at %s%s", r.URL.Path, hint))
@@ -109,6 +112,7 @@ func (s *Server) OperatorHandler() http.Handler {
 	bindOpenAPI(r, operatorDocument)
 	rest.Bind(r, api.Healthz, s.healthz)
 	rest.Bind(r, api.Readyz, s.readyz)
+	r.Handle("/v2/*", registry.NewHandler(s.svc.Registry, s.svc.Operators, s.svc.Audit))
 	r.Guarded(s.requireOperator, func(r *rest.Router) {
 		rest.Bind(r, api.GetStatus, s.status)
 		rest.BindRaw(r, api.GetMetrics, s.metrics)
@@ -138,6 +142,7 @@ func (s *Server) OperatorHandler() http.Handler {
 		s.bindAlertRoutes(r)
 		s.bindIngressRoutes(r)
 		s.bindTransferRoutes(r)
+		s.bindRegistryRoutes(r)
 		rest.BindRaw(r, api.PutFile, s.putFile)
 		rest.BindList(r, api.ListFiles, s.svc.Files.List)
 		rest.Bind(r, api.DeleteFile, s.svc.Files.Delete)

@@ -24,6 +24,10 @@ var (
 		"Events recorded by this server process, by kind.", "kind")
 	TransferBytes = gauge("beckon_transfer_bytes",
 		"Size of dumps and off-node backup copies, by location: staging or storage.", "location")
+	RegistryBytes = gauge("beckon_registry_size_bytes",
+		"Size of the layers, configurations and manifests in the built-in registry.")
+	RegistryBlobs = gauge("beckon_registry_blobs",
+		"Layers, configurations and manifests in the built-in registry.")
 	DroppedSamples = counter("beckon_history_dropped_samples_total",
 		"Samples left out of the metrics history because a node's buffer was full.")
 	ImageLookups = counter("beckon_image_lookups_total",

@@ -97,6 +97,7 @@ func New(t *testing.T, url string) *Fleet {
 		ServerBackup: backup.Source{
 			Store: st, Blobs: blobs, Dir: dir, SecretKeyPath: keyFile, Clock: clock.Now,
 		},
+		RegistryDir:         filepath.Join(dir, "registry"),
 		TransferDir:         filepath.Join(dir, "transfers"),
 		Clock:               clock.Now,
 		Log:                 slog.New(slog.DiscardHandler),

@@ -37,6 +37,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/operation"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/presence"
+	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/signin"
@@ -63,7 +64,8 @@ type Config struct {
 	TransferDir     string        // holds uploads and exports; created on first use
 	MaxTransferSize int64         // in bytes; 0 means transfer.DefaultMaxSize
 
-	MaxFileSize         int64 // in bytes; 0 means api.MaxFile
+	RegistryDir         string // holds the built-in registry; created on first use
+	MaxFileSize         int64  // in bytes; 0 means api.MaxFile
 	AuditCheckpointFile string
 
 	AgentURL          string             // server URL shown in join commands
@@ -101,6 +103,7 @@ type Services struct {
 	Secrets    *secret.Service
 	Files      *file.Service
 	Images     *image.Service
+	Registry   *registry.Service
 	Ingress    *ingress.Service
 	Notifier   *notify.Service
 	Alerts     *alert.Service
@@ -204,6 +207,10 @@ func newBaseServices(cfg Config) *Services {
 	s.Access = access.New(st, hub, authority, cfg.Clock)
 	s.Secrets = secret.New(st, hub, authority, cfg.Vault, app.Consumers{}, cfg.Clock)
 	s.Files = file.New(st, cfg.Blobs, cfg.Vault, cfg.MaxFileSize, app.Consumers{}, cfg.Log)
+	s.Registry = registry.New(registry.Config{
+		Store: st, Dir: cfg.RegistryDir, Clock: cfg.Clock, Log: cfg.Log,
+		Consumers: []registry.Consumer{},
+	})
 	images := image.Config{Store: st, Vault: cfg.Vault, Log: cfg.Log, AgentURL: cfg.AgentURL}
 	if cfg.ResolveImages {
 		images.Transport = http.DefaultTransport // honors HTTPS_PROXY and NO_PROXY

@@ -1,0 +1,172 @@
+package registry
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// Resolve returns the manifest that a reference such as
+// beckon.internal/shop/web:1.4 names, and protects the image from garbage
+// collection for [gracePeriod]. Do not call it in a transaction.
+//
+// It returns [api.InsufficientScope] unless apps is nil or includes the
+// repository's app, and [api.NotFound] if any part of the image is missing.
+func (s *Service) Resolve(ctx context.Context, reference string, apps []string) (Manifest, error) {
+	name, err := parseName(reference)
+	if err != nil {
+		return Manifest{}, err
+	}
+	if err := checkAccess(name.repository, apps); err != nil {
+		return Manifest{}, err
+	}
+	s.gcMu.RLock()
+	defer s.gcMu.RUnlock()
+	m, err := s.findManifest(ctx, name)
+	if err != nil {
+		return Manifest{}, err
+	}
+	if err := s.checkComplete(name, m.Digest.String()); err != nil {
+		return Manifest{}, err
+	}
+	if err := s.touch(s.dir.manifestLinks(name.repository).link(m.Digest.String())); err != nil {
+		return Manifest{}, err
+	}
+	return s.describe(name.repository, m)
+}
+
+// findManifest returns the manifest with the given name, or [api.NotFound].
+func (s *Service) findManifest(ctx context.Context, name imageName) (*manifest, error) {
+	digest := name.digest
+	if digest == "" {
+		r, err := s.repository(ctx, name.repository)
+		if err != nil {
+			return nil, err
+		}
+		if digest, err = r.tagDigest(name.tag); err != nil {
+			return nil, err
+		}
+	}
+	if digest == "" {
+		return nil, notFound(name)
+	}
+	m, err := s.loadManifest(name.repository, digest)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, notFound(name)
+	}
+	return m, storageError(err)
+}
+
+func notFound(name imageName) error {
+	return api.Errorf(api.NotFound, "image %s is not in the built-in registry; %s", name, remedy(name.repository))
+}
+
+// remedy describes how to replace a missing image of a repository.
+func remedy(repo string) string {
+	if checkWritable(repo) != nil {
+		return "deploy the app again to build or mirror it (server backups do not include images)"
+	}
+	return "push it with `beckon image push` or `docker push`"
+}
+
+// checkComplete returns [api.NotFound] unless all content of an image is stored.
+func (s *Service) checkComplete(name imageName, root string) error {
+	all, err := s.reachable(name.repository, root)
+	if err != nil {
+		return err
+	}
+	for digest, size := range all {
+		info, err := os.Stat(s.dir.blob(digest))
+		if ignoreNotExist(err) != nil {
+			return storageError(err)
+		}
+		if err != nil || info.Size() != size {
+			return api.Errorf(api.NotFound, "image %s is incomplete: %s is missing or corrupt on the server; %s",
+				name, digest, remedy(name.repository))
+		}
+	}
+	return nil
+}
+
+// Consumer finds the images that nodes may read.
+type Consumer interface {
+	// NodeImages returns the images that are assigned to a node. References to
+	// other registries and references without a digest are ignored.
+	NodeImages(tx *store.Tx, nodeID string) ([]string, error)
+}
+
+// OpenForNode opens a manifest, configuration or layer and returns its size in
+// bytes. The caller must close content. It returns [api.NotFound] if the digest
+// is not part of an image that a [Consumer] assigns to the node, or is missing.
+func (s *Service) OpenForNode(
+	ctx context.Context, nodeID, digest string,
+) (content io.ReadSeekCloser, size int64, err error) {
+	if err := validateDigest(digest); err != nil {
+		return nil, 0, err
+	}
+	images, err := s.nodeImages(ctx, nodeID)
+	if err != nil {
+		return nil, 0, err
+	}
+	err = api.Errorf(api.NotFound, "%s is not part of an image that is assigned to this node", digest)
+	for name := range images {
+		all, walkErr := s.reachable(name.repository, name.digest)
+		if walkErr != nil {
+			return nil, 0, walkErr
+		}
+		size, ok := all[digest]
+		if !ok {
+			continue
+		}
+		if content, err = s.openBlob(digest, size); !errors.Is(err, fs.ErrNotExist) {
+			return content, size, storageError(err)
+		}
+		err = api.Errorf(api.NotFound, "image %s is missing or incomplete on the server; %s", name, remedy(name.repository))
+	}
+	return nil, 0, err
+}
+
+func (s *Service) nodeImages(ctx context.Context, nodeID string) (names map[imageName]bool, err error) {
+	err = s.cfg.Store.View(ctx, func(tx *store.Tx) error {
+		names = map[imageName]bool{}
+		for _, consumer := range s.cfg.Consumers {
+			images, err := consumer.NodeImages(tx, nodeID)
+			if err != nil {
+				return err
+			}
+			for _, image := range images {
+				if !api.IsInternalImage(image) || !strings.Contains(image, "@") {
+					continue
+				}
+				if name, err := parseName(image); err == nil {
+					names[name] = true
+				}
+			}
+		}
+		return nil
+	})
+	return names, err
+}
+
+// Describe handles [api.GetRegistry].
+func (s *Service) Describe(context.Context, api.RegistryRequest) (api.Registry, error) {
+	// A missing directory is an empty registry, but a broken symbolic link is
+	// probably a disk that is not mounted.
+	_, err := os.Lstat(s.cfg.Dir)
+	if err == nil {
+		_, err = os.ReadDir(s.cfg.Dir)
+	} else {
+		err = ignoreNotExist(err)
+	}
+	if err != nil {
+		return api.Registry{}, api.Errorf(api.Unavailable,
+			"the server cannot read the registry's storage; see the server log").WithCause(err)
+	}
+	return api.Registry{Host: api.RegistryHost, ChunkBytes: ChunkBytes}, nil
+}
