@@ -74,7 +74,7 @@ var packageImporters = map[string][]string{
 	"internal/fault":       {"..."},
 	"internal/version":     {"..."},
 	"schema":               {"server/..."},
-	"server/internal/rest": {"server", "server/internal/httpapi"},
+	"server/internal/rest": {"server", "server/internal/httpapi", "server/internal/registry"},
 }
 
 // moduleImporters lists who may import each third-party module. Confining a
@@ -88,20 +88,22 @@ var moduleImporters = map[string][]string{
 	"github.com/coreos/go-oidc/v3":            {"server/internal/signin"},
 	"golang.org/x/oauth2":                     {"server/internal/signin"},
 	"github.com/distribution/distribution/v3": {"server/internal/registry"},
-	"github.com/distribution/reference":       {"server/internal/image", "server/internal/registry", "agent/internal/docker"},
+	"github.com/distribution/reference": {
+		"server/internal/image", "server/internal/registry", "agent/internal/docker",
+	},
 	"github.com/dustin/go-humanize": {
 		"server/internal/console/...", "agent/internal/postgres", "agent/internal/registry", "agent/internal/docker",
 	},
 	"github.com/docker/go-units":             {"server/internal/console/form"},
 	"github.com/go-chi/chi/v5":               {"server/internal/rest", "server/internal/httpapi"},
-	"github.com/google/go-containerregistry": {"server/internal/image", "e2e/app", "e2e/security"},
+	"github.com/google/go-containerregistry": {"server/internal/image", "server/internal/registry", "e2e/app", "e2e/security"},
 	"github.com/google/uuid":                 {"server/internal/store"},
 	"github.com/jackc/pgx/v5":                {"server/internal/store", "agent/internal/sqldump", "agent/internal/postgres"},
 	"github.com/minio/minio-go/v7":           {"server/internal/blob"},
 	"github.com/moby/moby":                   {"agent/internal/docker"},
 	"github.com/moby/patternmatcher":         {"server/internal/pack"},
 	"github.com/nicholas-fedor/shoutrrr":     {"server/internal/notify"},
-	"github.com/opencontainers":              {"agent/internal/registry", "agent/internal/docker"},
+	"github.com/opencontainers":              {"server/internal/registry", "agent/internal/registry", "agent/internal/docker"},
 	"github.com/pires/go-proxyproto":         {"server"},
 	"github.com/prometheus/client_golang":    {"server/internal/metric"},
 	"github.com/r3labs/sse/v2":               {"server/internal/nudge", "agent/internal/link"},
