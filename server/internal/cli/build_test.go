@@ -48,7 +48,6 @@ func TestDeployFollowsBuildAcrossDroppedConnection(t *testing.T) {
 	running := deployment(idDep1, "web-1", api.DeploymentRunning, "")
 	stub(f, api.GetRollout, rolloutOf(running))
 	stub(f, api.ListDeployments, deploymentPage(running))
-	stub(f, api.ListRoutes, api.Page[api.AppRoute]{})
 
 	code, _, errOut := f.run("deploy web --no-cache")
 	if code != 0 {
