@@ -115,6 +115,7 @@ func open(ctx context.Context, cfg Config, certificate *pki.ExternalCertificate)
 		Blobs:               blobs,
 		BackupStorage:       storage,
 		ServerBackup:        backupSource(cfg, st),
+		CheckoutDir:         filepath.Join(cfg.DataDir, "checkouts"),
 		TransferDir:         filepath.Join(cfg.DataDir, "transfers"),
 		RegistryDir:         filepath.Join(cfg.DataDir, registry.DirName),
 		MaxTransferSize:     cfg.MaxTransferSize,

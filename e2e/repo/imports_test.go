@@ -18,8 +18,8 @@ var layers = map[string][][]string{
 		{"store", "stream", "trace", "metric", "pki", "nudge", "blob", "compose", "pack", "plan", "scheduler"},
 		{"event", "audit", "idempotency", "volume", "fleetpause"},
 		{"auth", "vault", "rest"},
-		{"presence", "file", "transfer", "image", "registry", "signin", "notify"},
-		{"node", "backuprecord", "dbrecord"},
+		{"presence", "file", "transfer", "image", "registry", "signin", "notify", "git"},
+		{"node", "backuprecord", "dbrecord", "source"},
 		{"command", "nodeconfig", "access", "secret", "backupschedule"},
 		{"revision", "rollout", "operation"},
 		{"deployment"},
@@ -96,6 +96,7 @@ var moduleImporters = map[string][]string{
 	},
 	"github.com/docker/go-units": {"server/internal/console/form"},
 	"github.com/go-chi/chi/v5":   {"server/internal/rest", "server/internal/httpapi"},
+	"github.com/go-git":          {"server/internal/git"},
 	"github.com/google/go-containerregistry": {
 		"server/internal/image", "server/internal/registry", "e2e/app", "e2e/security",
 		"agent/internal/buildpacks", "server/internal/cli/imagepush",
@@ -122,7 +123,9 @@ var moduleImporters = map[string][]string{
 	"go.opentelemetry.io/otel": {"server/internal/trace"},
 	"go.yaml.in/yaml":          {"schema/generate", "server/internal/compose"},
 	"golang.org/x/sync":        {"agent/internal/app", "agent/internal/docker"},
-	"golang.org/x/crypto":      {"api/seal", "server/internal/access", "e2e/security"},
+	"golang.org/x/crypto": {
+		"api/seal", "server/internal/access", "server/internal/git", "e2e/security", "e2e/harness/gitserver",
+	},
 	"golang.org/x/sys": {
 		"agent/internal/hostinfo", "agent/internal/process", "agent/internal/localapi",
 		"agent/internal/disk", "agent/internal/mount", "agent/internal/volumetar", "e2e/harness/browser/launcher",

@@ -22,6 +22,7 @@ type converter struct {
 	// dir is the absolute project directory, or "" for a self-contained document.
 	dir          string
 	allowMissing bool
+	repository   *repository // nil unless the project is in an untrusted checkout
 
 	spec        api.AppSpec
 	disabled    map[string]bool // services whose profiles are not enabled

@@ -35,7 +35,7 @@ func LoadDocument(
 	ctx context.Context, name, document string, variables map[string]string,
 ) (*Project, error) {
 	return captureComposeDiagnostics(ctx, func(r *report) (*Project, error) {
-		if err := errors.Join(checkAppName(name), checkYAML(document)); err != nil {
+		if err := errors.Join(checkAppName(name), new(yamlSize).addDocument(document)); err != nil {
 			return nil, err
 		}
 		// compose-go gets the variables only through the interpolator, which
@@ -68,11 +68,7 @@ func (in *interpolator) substitute(value string, builtin template.Mapping) (stri
 	if in.bytes > maxExpandedBytes {
 		return "", nil // The load has already failed.
 	}
-	// compose-go rescans the rest of the line for each reference.
-	for line := range strings.Lines(value) {
-		in.bytes += len(line) * strings.Count(strings.ReplaceAll(line, "$$", ""), "${")
-	}
-	if in.bytes > maxExpandedBytes {
+	if in.countScans(value); in.bytes > maxExpandedBytes {
 		return "", errTooLarge
 	}
 	result, err := substitute(value, func(name string) (string, bool) {
@@ -91,8 +87,16 @@ func (in *interpolator) substitute(value string, builtin template.Mapping) (stri
 	return result, err
 }
 
-// checkYAML checks that text is a single YAML document that is cheap to decode.
-func checkYAML(text string) error {
+// countScans adds the cost of finding the references in text. compose-go rescans
+// the rest of the line for each one.
+func (in *interpolator) countScans(text string) {
+	for line := range strings.Lines(text) {
+		in.bytes += len(line) * strings.Count(strings.ReplaceAll(line, "$$", ""), "${")
+	}
+}
+
+// addDocument checks that text is a single YAML document that is cheap to decode.
+func (s *yamlSize) addDocument(text string) error {
 	decoder := yaml.NewDecoder(strings.NewReader(text))
 	var root yaml.Node
 	if err := decoder.Decode(&root); errors.Is(err, io.EOF) {
@@ -103,7 +107,7 @@ func checkYAML(text string) error {
 	if err := decoder.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
 		return errors.New("expected a single YAML document; merge the parts separated by ---")
 	}
-	return new(yamlSize).add(&root, 0, 0)
+	return s.add(&root, 0, 0)
 }
 
 // yamlSize is the size of a YAML tree with its aliases expanded.

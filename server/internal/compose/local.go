@@ -98,7 +98,9 @@ func (c *converter) locate(s localSource, writable bool) (local string, isFile b
 	}
 	// Symbolic links are not resolved, because ignore patterns refer to the path
 	// within the project.
-	local = filepath.Join(c.dir, s.name)
+	if local = c.localPath("./" + s.name); local == "" {
+		return "", false
+	}
 	info, err := os.Stat(local)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && writable && !s.mustExist:
@@ -126,6 +128,13 @@ func (c *converter) readServiceFiles(at string, s types.ServiceConfig) types.Ser
 	for _, name := range labelFiles {
 		if c.requireFile(at+".label_file", name) {
 			s.LabelFiles = append(s.LabelFiles, c.localPath(name))
+		}
+	}
+	if c.repository != nil {
+		s.PreStart = nil // unsupported, and compose-go would read its env files
+		if err := c.repository.boundServiceFiles(&s); err != nil {
+			c.refuse(at, "%v", err)
+			return s
 		}
 	}
 	project := &types.Project{Services: types.Services{s.Name: s}, Environment: c.env}
@@ -157,7 +166,16 @@ func (c *converter) readFile(at, name string) (content string, executable bool) 
 	return string(data), info.Mode()&0o100 != 0
 }
 
+// localPath returns the absolute path of a file of the project. If it is outside
+// the project's repository, localPath reports a problem and returns "".
 func (c *converter) localPath(name string) string {
+	if c.repository != nil {
+		path, err := c.repository.resolve(c.dir, name)
+		if err != nil {
+			c.problems = append(c.problems, err.Error())
+		}
+		return path
+	}
 	if name = paths.ExpandUser(name); filepath.IsAbs(name) {
 		return name
 	}
@@ -173,6 +191,9 @@ func (c *converter) requireFile(at, name string) bool {
 }
 
 func (c *converter) fileError(at, name string, err error) {
+	if c.localPath(name) == "" {
+		return // already reported
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		c.reportMissing(at, "%s does not exist; create it or correct the path", name)
 	} else {

@@ -64,6 +64,22 @@ func (s *Service) receiveEncrypted(
 	return u, err
 }
 
+// FindEncrypted returns the encrypted file whose plaintext has the given SHA-256
+// hash, or the zero File if there is none.
+func (s *Service) FindEncrypted(ctx context.Context, sha256 []byte) (f api.File, err error) {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
+		fingerprint, err := s.vault.Fingerprint(tx, "file", sha256)
+		if err == nil {
+			f, err = scan(tx.QueryRow(selectFiles+`WHERE `+hasFingerprint, fingerprint))
+		}
+		return err
+	})
+	if errors.Is(err, sql.ErrNoRows) {
+		return api.File{}, nil
+	}
+	return f, err
+}
+
 // findCorrupt returns the ID of the file with the given fingerprint if it exists
 // and is corrupt, and "" otherwise.
 func (s *Service) findCorrupt(ctx context.Context, fingerprint string) (string, error) {

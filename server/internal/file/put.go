@@ -39,7 +39,22 @@ func (s *Service) MaxSize() int64 { return cmp.Or(s.maxSize, api.MaxFile) }
 // Put handles [api.PutFile]. Uploading existing content returns the existing
 // file. If that file is corrupt, an unencrypted one is repaired and an encrypted
 // one is replaced by a new file. A rejected upload leaves nothing in storage.
-func (s *Service) Put(ctx context.Context, body io.Reader, o PutOptions) (res api.PutFileResponse, err error) {
+func (s *Service) Put(ctx context.Context, body io.Reader, o PutOptions) (api.PutFileResponse, error) {
+	return s.put(ctx, body, o, recordUploader)
+}
+
+// Store is like [Service.Put] for an archive that the server created. The file is
+// encrypted, and no operator is recorded as its uploader.
+func (s *Service) Store(ctx context.Context, body io.Reader) (api.File, error) {
+	res, err := s.put(store.WithoutHooks(ctx), body, PutOptions{Encrypt: true},
+		func(*store.Tx, string) error { return nil })
+	return res.File, err
+}
+
+// put stores body and calls record with the file's ID in the same transaction.
+func (s *Service) put(
+	ctx context.Context, body io.Reader, o PutOptions, record func(tx *store.Tx, id string) error,
+) (res api.PutFileResponse, err error) {
 	ctx = context.WithoutCancel(ctx) // an early disconnect appears as an incomplete body
 	w, err := s.blobs.Create(ctx, blob.Files)
 	if err != nil {
@@ -65,7 +80,7 @@ func (s *Service) Put(ctx context.Context, body io.Reader, o PutOptions) (res ap
 		if res, err = s.findOrInsert(tx, u); err != nil {
 			return err
 		}
-		return recordUploader(tx, res.ID)
+		return record(tx, res.ID)
 	})
 	if err == nil && res.SHA256 != u.SHA256 { // a second encryption of a known plaintext
 		s.removeContent(ctx, u.SHA256)

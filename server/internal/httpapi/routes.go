@@ -141,6 +141,7 @@ func (s *Server) OperatorHandler() http.Handler {
 		s.bindBackupRoutes(r)
 		s.bindAlertRoutes(r)
 		s.bindIngressRoutes(r)
+		s.bindGitRoutes(r)
 		s.bindTransferRoutes(r)
 		s.bindRegistryRoutes(r)
 		rest.BindRaw(r, api.PutFile, s.putFile)

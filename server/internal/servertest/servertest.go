@@ -98,6 +98,7 @@ func New(t *testing.T, url string) *Fleet {
 			Store: st, Blobs: blobs, Dir: dir, SecretKeyPath: keyFile, Clock: clock.Now,
 		},
 		RegistryDir:         filepath.Join(dir, "registry"),
+		CheckoutDir:         filepath.Join(dir, "checkouts"),
 		TransferDir:         filepath.Join(dir, "transfers"),
 		Clock:               clock.Now,
 		Log:                 slog.New(slog.DiscardHandler),

@@ -24,6 +24,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/enroll"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/file"
+	"github.com/beckon-fleet/beckon/server/internal/git"
 	"github.com/beckon-fleet/beckon/server/internal/heartbeat"
 	"github.com/beckon-fleet/beckon/server/internal/history"
 	"github.com/beckon-fleet/beckon/server/internal/idempotency"
@@ -41,6 +42,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/signin"
+	"github.com/beckon-fleet/beckon/server/internal/source"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/trace"
 	"github.com/beckon-fleet/beckon/server/internal/transfer"
@@ -65,6 +67,7 @@ type Config struct {
 	MaxTransferSize int64         // in bytes; 0 means transfer.DefaultMaxSize
 
 	RegistryDir         string // holds the built-in registry; created on first use
+	CheckoutDir         string // holds git checkouts; emptied at startup
 	MaxFileSize         int64  // in bytes; 0 means api.MaxFile
 	AuditCheckpointFile string
 
@@ -102,6 +105,8 @@ type Services struct {
 	Access     *access.Service
 	Secrets    *secret.Service
 	Files      *file.Service
+	Git        *git.Service
+	Sources    *source.Service
 	Images     *image.Service
 	Registry   *registry.Service
 	Ingress    *ingress.Service
@@ -211,6 +216,8 @@ func newBaseServices(cfg Config) *Services {
 		Store: st, Dir: cfg.RegistryDir, Clock: cfg.Clock, Log: cfg.Log,
 		Consumers: []registry.Consumer{},
 	})
+	s.Git = git.New(git.Config{Store: st, Vault: cfg.Vault, Dir: cfg.CheckoutDir})
+	s.Sources = source.New(s.Git, s.Files)
 	images := image.Config{Store: st, Vault: cfg.Vault, Log: cfg.Log, AgentURL: cfg.AgentURL}
 	if cfg.ResolveImages {
 		images.Transport = http.DefaultTransport // honors HTTPS_PROXY and NO_PROXY
@@ -231,5 +238,5 @@ func newBaseServices(cfg Config) *Services {
 // Start loads stored state and cleans up work that a previous process left
 // unfinished. Call it once, before serving requests.
 func (s *Services) Start(ctx context.Context) error {
-	return errors.Join(s.Logs.Start(ctx), s.Vault.Start(ctx), s.Audit.Start(ctx), s.SignIn.Start(ctx))
+	return errors.Join(s.Logs.Start(ctx), s.Vault.Start(ctx), s.Audit.Start(ctx), s.SignIn.Start(ctx), s.Git.Start())
 }
