@@ -93,6 +93,7 @@ func EventKinds() []string {
 		"backup_schedule_set", "backup_schedule_deleted",
 		"transfer_uploaded", "transfer_downloaded",
 		"file_replaced", "registry_login_stored", "registry_login_removed",
+		"git_credential_stored", "git_credential_removed", "webhook_stored", "webhook_removed",
 		"ingress_configured", "route_failed",
 		"certificate_stored", "certificate_removed", "certificate_issued", "certificate_failed",
 		"alert_firing", "alert_resolved", "alert_rule_changed",
