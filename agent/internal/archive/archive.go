@@ -41,6 +41,17 @@ type Owner struct{ UID, GID int }
 // If an entry is rejected, the error names it. After any error the contents of
 // dir should be discarded.
 func Unpack(ctx context.Context, src io.Reader, dir string, limits Limits, owner *Owner) error {
+	return extractor{owner: owner}.unpack(ctx, src, dir, limits)
+}
+
+// UnpackBuildContext is like [Unpack] for a Docker build context, which may be
+// empty and may contain symlinks to any path. Nothing is written through them.
+// The caller must not follow them either, so it should read dir with [os.Root].
+func UnpackBuildContext(ctx context.Context, src io.Reader, dir string, limits Limits) error {
+	return extractor{buildContext: true}.unpack(ctx, src, dir, limits)
+}
+
+func (x extractor) unpack(ctx context.Context, src io.Reader, dir string, limits Limits) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return fmt.Errorf("open directory: %w", err)
@@ -50,11 +61,8 @@ func Unpack(ctx context.Context, src io.Reader, dir string, limits Limits, owner
 	if err != nil {
 		return err
 	}
-	x := extractor{
-		root:  root,
-		owner: owner,
-		src:   &limitedReader{ctx: ctx, src: uncompressed, remaining: limits.Bytes, limit: limits.Bytes},
-	}
+	x.root = root
+	x.src = &limitedReader{ctx: ctx, src: uncompressed, remaining: limits.Bytes, limit: limits.Bytes}
 	return x.extractAll(limits.Entries)
 }
 
@@ -103,6 +111,8 @@ type extractor struct {
 	root  *os.Root
 	owner *Owner
 	src   *limitedReader
+
+	buildContext bool // see UnpackBuildContext
 }
 
 func (x extractor) extractAll(maxEntries int) error {
@@ -129,7 +139,7 @@ func (x extractor) extractAll(maxEntries int) error {
 // finish rejects an empty archive and drains the stream so that the gzip
 // checksum is verified.
 func (x extractor) finish(entries int) error {
-	if entries == 0 {
+	if entries == 0 && !x.buildContext {
 		return errors.New("archive is empty")
 	}
 	if _, err := io.Copy(io.Discard, x.src); err != nil {

@@ -119,12 +119,13 @@ func (x extractor) writeFile(name string, h *tar.Header, content io.Reader) erro
 	return errors.Join(err, file.Close())
 }
 
-// symlink creates a symlink whose target is inside the root.
+// symlink creates a symlink whose target is inside the root, except in a build
+// context.
 func (x extractor) symlink(name, target string) error {
 	switch {
 	case target == "" || strings.ContainsRune(target, 0):
 		return errors.New("link target is empty or invalid")
-	case api.SymlinkEscapes(name, target):
+	case !x.buildContext && api.SymlinkEscapes(name, target):
 		return fmt.Errorf("link target %.200q escapes the destination directory", target)
 	}
 	return x.root.Symlink(target, name)

@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	maxLanes = 8  // maximum number of commands running at once
+	maxLanes = 8  // maximum number of commands running at once, other than builds
 	maxIDLen = 64 // maximum length of a command ID in bytes
 )
 

@@ -134,8 +134,14 @@ func (d *Dispatcher) runLane(ctx context.Context, name string) {
 			}
 			continue
 		}
+		slots := d.slots
+		if first.kind.Name() == api.BuildImage.Name() {
+			// Builds take a long time and must not delay deploys. Their number is
+			// limited by their lanes.
+			slots = make(chan struct{}, 1)
+		}
 		select {
-		case d.slots <- struct{}{}:
+		case slots <- struct{}{}:
 		case <-ctx.Done():
 			continue
 		}
@@ -144,7 +150,7 @@ func (d *Dispatcher) runLane(ctx context.Context, name string) {
 			d.runWithRetry(ctx, &j)
 			close(j.done)
 		}
-		<-d.slots
+		<-slots
 		// A lane never runs two handlers at once. A stuck handler may never return, so
 		// wait for it without holding a concurrency slot.
 		j.waitIfStuck(ctx)

@@ -43,6 +43,7 @@ type features struct {
 
 // API versions that introduced settings.
 const (
+	apiEngine23 = "1.42"
 	apiEngine25 = "1.44"
 	apiEngine26 = "1.45"
 

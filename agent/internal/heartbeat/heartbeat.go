@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/beckon-fleet/beckon/agent/internal/build"
 	"github.com/beckon-fleet/beckon/agent/internal/command"
 	"github.com/beckon-fleet/beckon/agent/internal/enroll"
 	"github.com/beckon-fleet/beckon/agent/internal/hostinfo"
@@ -40,6 +41,7 @@ type Config struct {
 	Trigger  *status.HeartbeatTrigger
 	Metrics  *metrics.Sampler
 	Ingress  *ingress.Manager
+	Builder  *build.Builder
 	Renewer  *enroll.Renewer
 	Results  *command.ResultSender
 	Reporter *report.Reporter
@@ -161,6 +163,9 @@ func (s *Sender) buildRequest() (api.HeartbeatRequest, error) {
 		req.Health = &api.Health{Runtimes: health, State: s.stateHealth(), Ingress: s.cfg.Ingress.Health()}
 		if h := req.Health.Ingress; h != nil && h.Ready {
 			req.Health.Features = []string{api.FeatureIngress, api.FeatureTrafficMetrics}
+		}
+		if health[string(api.RuntimeDocker)].Available && s.cfg.Builder.HasBuildKit() {
+			req.Health.Features = append(req.Health.Features, api.FeatureStaticSites)
 		}
 		if req.Health.IsolationError = s.cfg.Status.Isolation().Error; req.Health.IsolationError == "" {
 			req.Health.Features = append(req.Health.Features,

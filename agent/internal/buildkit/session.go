@@ -1,0 +1,82 @@
+package buildkit
+
+import (
+	"context"
+	"net"
+	"strings"
+
+	"github.com/moby/buildkit/session"
+	"github.com/moby/buildkit/session/auth"
+	"github.com/moby/buildkit/session/filesync"
+	"github.com/moby/buildkit/session/secrets/secretsprovider"
+	"github.com/tonistiigi/fsutil"
+	"github.com/tonistiigi/fsutil/types"
+	"google.golang.org/grpc"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// startSession starts the gRPC server from which BuildKit requests the files,
+// secrets and registry credentials of a build. The caller must close it.
+func startSession(ctx context.Context, engine Engine, req Request) (*session.Session, error) {
+	// The shared key lets BuildKit update its previous copy of the context
+	// instead of caching another one.
+	s, err := session.NewSession(ctx, req.scopeID())
+	if err != nil {
+		return nil, err
+	}
+	dirs := filesync.StaticDirSource{}
+	for name, dir := range map[string]string{"context": req.ContextDir, "dockerfile": req.DockerfileDir} {
+		if dirs[name], err = ownedByRoot(dir); err != nil {
+			return nil, err
+		}
+	}
+	s.Allow(filesync.NewFSSyncProvider(dirs))
+	s.Allow(secretsprovider.FromMap(req.Secrets))
+	s.Allow(&logins{registries: req.Registries})
+
+	dialed := make(chan error, 2)
+	go func() {
+		dialed <- s.Run(ctx, func(ctx context.Context, _ string, header map[string][]string) (net.Conn, error) {
+			conn, err := engine.DialHTTP2(ctx, "/session", header)
+			dialed <- err
+			return conn, err
+		})
+	}()
+	return s, <-dialed
+}
+
+// ownedByRoot returns the files in dir without the attributes that depend on the
+// builder, such as the agent's user ID and SELinux labels.
+func ownedByRoot(dir string) (fsutil.FS, error) {
+	files, err := fsutil.NewFS(dir)
+	if err != nil {
+		return nil, err
+	}
+	return fsutil.NewFilterFS(files, &fsutil.FilterOpt{Map: func(_ string, stat *types.Stat) fsutil.MapResult {
+		stat.Uid, stat.Gid, stat.Xattrs = 0, 0, nil
+		return fsutil.MapResultKeep
+	}})
+}
+
+// logins serves registry credentials. It leaves the token methods unimplemented,
+// so the engine requests tokens itself, through its own proxy settings.
+type logins struct {
+	auth.UnimplementedAuthServer
+	registries []api.RegistryCredential
+}
+
+func (l *logins) Register(server *grpc.Server) { auth.RegisterAuthServer(server, l) }
+
+func (l *logins) Credentials(_ context.Context, req *auth.CredentialsRequest) (*auth.CredentialsResponse, error) {
+	host := req.Host
+	if host == "registry-1.docker.io" {
+		host = "docker.io"
+	}
+	for _, c := range l.registries {
+		if strings.EqualFold(c.Host, host) {
+			return &auth.CredentialsResponse{Username: c.Username, Secret: c.Password}, nil
+		}
+	}
+	return &auth.CredentialsResponse{}, nil
+}
