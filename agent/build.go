@@ -1,12 +1,17 @@
 package agent
 
 import (
-	"context"
-	"errors"
-
-	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/agent/internal/build"
+	"github.com/beckon-fleet/beckon/agent/internal/docker"
+	"github.com/beckon-fleet/beckon/agent/internal/file"
+	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
 )
 
-func refuseBuild(context.Context, api.BuildPayload) (api.BuildResult, error) {
-	return api.BuildResult{}, errors.New("this agent cannot build images yet")
+// newBuilder constructs the service that builds images.
+func newBuilder(cfg Config, dir *state.Dir, namespace string, l *link.Link, engine *docker.Driver) *build.Builder {
+	return build.New(build.Config{
+		Dir: dir.Path("builds"), Namespace: namespace, Engine: engine, Registry: engine,
+		Server: build.LinkServer{Link: l}, Files: file.New(l), Log: cfg.Log,
+	})
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/access"
 	"github.com/beckon-fleet/beckon/agent/internal/app"
+	"github.com/beckon-fleet/beckon/agent/internal/build"
 	"github.com/beckon-fleet/beckon/agent/internal/command"
 	"github.com/beckon-fleet/beckon/agent/internal/desired"
 	"github.com/beckon-fleet/beckon/agent/internal/dispatch"
@@ -121,7 +122,7 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 	}
 	diagnostics := doctor.NewHandler(cfg.doctorConfig(), network, node, l)
 	data.registerHandlers(dispatcher)
-	if err := registerHandlers(dispatcher, w.apps, diagnostics, routes); err != nil {
+	if err := registerHandlers(dispatcher, w, diagnostics, routes); err != nil {
 		return nil, errors.Join(err, w.appStore.Close())
 	}
 
@@ -143,13 +144,14 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 	})
 }
 
-// workloads holds the services that run apps.
+// workloads holds the services that build and run apps.
 type workloads struct {
 	engine    *docker.Driver
 	processes *process.Driver
 	mounts    *mount.Store
 	appStore  *desired.Store
 	apps      *app.Manager
+	builder   *build.Builder
 }
 
 // wireWorkloads constructs the runtimes and the reconciler. The caller must close
@@ -186,7 +188,10 @@ func wireWorkloads(
 		ReconcileInterval: cfg.Intervals.Reconcile, InventoryInterval: cfg.Intervals.Observe,
 		Clock: cfg.Clock, Log: cfg.Log,
 	}, stored)
-	return workloads{engine: engine, processes: processes, mounts: mounts, appStore: store, apps: apps}, nil
+	return workloads{
+		engine: engine, processes: processes, mounts: mounts, appStore: store, apps: apps,
+		builder: newBuilder(cfg, dir, ns.Name, l, engine),
+	}, nil
 }
 
 // wireLoops constructs the background loops and returns an Agent that runs them.
@@ -233,7 +238,8 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 	heartbeats := heartbeat.NewSender(heartbeat.Config{
 		Node: s.node, Journal: s.journal, Status: s.tracker, Trigger: s.trigger, Metrics: sampler,
 		Ingress: s.ingress, Renewer: renewer, Results: results, Reporter: reporter, Router: router,
-		Link: s.link, Runner: s.runner, Jitter: s.jitter.Fork("heartbeat"), Clock: cfg.Clock, Log: log,
+		Builder: s.builder,
+		Link:    s.link, Runner: s.runner, Jitter: s.jitter.Fork("heartbeat"), Clock: cfg.Clock, Log: log,
 	})
 
 	a := &Agent{
@@ -241,7 +247,7 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 		cfg: cfg, appStore: s.appStore, isolation: s.isolation,
 		tasks: []task{
 			heartbeats, watcher, fetcher, sampler, s.apps, s.ingress, s.data.databases, s.data.volumes,
-			processWatchdog{s.processes, log},
+			s.builder, processWatchdog{s.processes, log},
 			enroll.NewApprovalReminder(s.node, log),
 		},
 		approvedTasks: []task{
@@ -260,8 +266,10 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 
 // registerHandlers registers a handler for every command kind.
 func registerHandlers(
-	d *dispatch.Dispatcher, apps *app.Manager, diagnostics *doctor.Handler, routes *docsync.RoutesSyncer,
+	d *dispatch.Dispatcher, w workloads, diagnostics *doctor.Handler, routes *docsync.RoutesSyncer,
 ) error {
+	apps := w.apps
+	dispatch.HandleWithSecrets(d, api.BuildImage, w.builder.Build)
 	dispatch.HandleWithSecrets(d, api.Deploy, apps.Deploy)
 	dispatch.Handle(d, api.Restart, apps.Restart, apps.ProbeRestart)
 	dispatch.Handle(d, api.Start, apps.Start)
@@ -270,7 +278,6 @@ func registerHandlers(
 	dispatch.Handle(d, api.RemoveVolume, apps.RemoveVolume)
 	dispatch.Handle(d, api.Diagnostics, diagnostics.Diagnose)
 	dispatch.Handle(d, api.SyncRoutes, routes.SyncRoutes)
-	dispatch.Handle(d, api.BuildImage, refuseBuild)
 	if missing := d.UnhandledKinds(); len(missing) > 0 {
 		return fmt.Errorf("no handler registered for command kinds %v", missing)
 	}

@@ -118,6 +118,7 @@ func (b *Builder) Build(
 	if err != nil {
 		return api.BuildResult{}, err
 	}
+	defer b.ended.Notify()
 	b.active.RLock()
 	defer b.active.RUnlock()
 	if err := os.MkdirAll(b.tasksDir(), 0o700); err != nil {

@@ -18,24 +18,27 @@ const (
 	// imageRetention is how long a service's images remain after its last build.
 	imageRetention = 7 * 24 * time.Hour
 
-	pruneInterval = time.Hour
-	pruneTimeout  = 10 * time.Minute
+	pruneInterval   = time.Hour
+	pruneRetryDelay = time.Minute
+	pruneTimeout    = 10 * time.Minute
 )
 
 // Run removes old images, excess cache and the leftovers of interrupted builds. It
 // does so at startup, after each build and hourly, until ctx is done. On a node
 // that has never built an image, it does nothing.
 func (b *Builder) Run(ctx context.Context) error {
-	for ctx.Err() == nil {
-		if _, err := os.Stat(b.cfg.Dir); err == nil {
-			if err := b.prune(ctx, time.Now()); err != nil && ctx.Err() == nil {
-				b.cfg.Log.Warn("failed to remove data of earlier builds", "err", err)
-			}
+	for failing := false; ctx.Err() == nil; {
+		var err error
+		if _, statErr := os.Stat(b.cfg.Dir); statErr == nil {
+			err = b.prune(ctx, time.Now())
 		}
-		select {
-		case <-b.ended:
-		case <-time.After(pruneInterval):
-		case <-ctx.Done():
+		if err != nil && !failing && ctx.Err() == nil {
+			b.cfg.Log.Warn("failed to remove data of earlier builds; retrying", "err", err)
+		}
+		if failing = err != nil; failing {
+			b.ended.Wait(ctx, pruneRetryDelay)
+		} else {
+			b.ended.Wait(ctx, pruneInterval)
 		}
 	}
 	return nil

@@ -172,5 +172,4 @@ func (t *task) cleanup(ctx context.Context, succeeded bool) {
 	if err != nil {
 		t.cfg.Log.Warn("failed to clean up after a build", "task", t.payload.TaskID, "err", err)
 	}
-	t.ended.Notify()
 }

@@ -34,7 +34,7 @@ func (f features) checkSpace(size int64) error {
 		case statErr != nil || free >= need:
 			return nil
 		default:
-			err = errorf(DiskFull, "not enough disk space in %s to pull the image: free at least %s on this node",
+			err = errorf(DiskFull, "not enough disk space in %s for the image: free at least %s on this node",
 				dir, humanize.Bytes(uint64(need-free+disk.MinFreeBytes)))
 		}
 	}

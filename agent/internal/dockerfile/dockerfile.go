@@ -245,7 +245,9 @@ func platformArgs(prefix, platform string) []string {
 	}
 }
 
-func is(node *parser.Node, instruction string) bool { return strings.EqualFold(node.Value, instruction) }
+func is(node *parser.Node, instruction string) bool {
+	return strings.EqualFold(node.Value, instruction)
+}
 
 func arguments(node *parser.Node) (args []string) {
 	for n := node.Next; n != nil; n = n.Next {
