@@ -36,11 +36,14 @@ var layers = map[string][][]string{
 		{"cmd"},
 	},
 	"agent": {
-		{"workload", "disk", "redact", "hostinfo", "link", "localapi", "boltfile", "state", "retry", "upstream"},
+		{
+			"workload", "disk", "redact", "hostinfo", "link", "localapi", "boltfile", "state", "retry", "upstream",
+			"buildkit", "cgroup", "dockerfile",
+		},
 		{"archive", "journal", "desired", "file", "transfer", "loop", "netconf", "sqldump", "backup", "registry"},
 		{"docker", "process", "mount", "dispatch", "probe", "volumetar", "staticsite"},
 		{"plan", "caddy", "volumebackup", "buildpacks"},
-		{"app", "access", "secret", "logs", "status", "ingress", "postgres"},
+		{"app", "access", "secret", "logs", "status", "ingress", "postgres", "build"},
 		{"enroll", "metrics", "report", "isolation"},
 		{"docsync"},
 		{"command"},
@@ -82,6 +85,7 @@ var packageImporters = map[string][]string{
 var moduleImporters = map[string][]string{
 	"filippo.io/age": {
 		"internal/agechunk", "server/internal/backup", "server/internal/file", "agent/internal/file",
+		"agent/internal/build", // its tests encrypt contexts
 	},
 	"github.com/chromedp":                     {"e2e/harness/browser"},
 	"github.com/containerd/errdefs":           {"agent/internal/docker"},
@@ -90,9 +94,11 @@ var moduleImporters = map[string][]string{
 	"github.com/distribution/distribution/v3": {"server/internal/registry"},
 	"github.com/distribution/reference": {
 		"server/internal/image", "server/internal/registry", "agent/internal/docker",
+		"agent/internal/dockerfile",
 	},
 	"github.com/dustin/go-humanize": {
 		"server/internal/console/...", "agent/internal/postgres", "agent/internal/registry", "agent/internal/docker",
+		"agent/internal/build", "agent/internal/buildkit",
 	},
 	"github.com/docker/go-units": {"server/internal/console/form"},
 	"github.com/go-chi/chi/v5":   {"server/internal/rest", "server/internal/httpapi"},
@@ -100,10 +106,15 @@ var moduleImporters = map[string][]string{
 	"github.com/google/go-containerregistry": {
 		"server/internal/image", "server/internal/registry", "e2e/app", "e2e/security",
 		"agent/internal/buildpacks", "server/internal/cli/imagepush",
+		"agent/internal/build", // a registry for its tests
 	},
 	"github.com/google/uuid":              {"server/internal/store"},
 	"github.com/jackc/pgx/v5":             {"server/internal/store", "agent/internal/sqldump", "agent/internal/postgres"},
 	"github.com/minio/minio-go/v7":        {"server/internal/blob"},
+	"github.com/moby/buildkit":            {"agent/internal/buildkit", "agent/internal/dockerfile"},
+	"github.com/tonistiigi/fsutil":        {"agent/internal/buildkit"},
+	"google.golang.org/grpc":              {"agent/internal/buildkit"},
+	"google.golang.org/protobuf":          {"agent/internal/buildkit"},
 	"github.com/moby/moby":                {"agent/internal/docker"},
 	"github.com/moby/patternmatcher":      {"server/internal/pack"},
 	"github.com/nicholas-fedor/shoutrrr":  {"server/internal/notify"},
@@ -129,6 +140,7 @@ var moduleImporters = map[string][]string{
 	"golang.org/x/sys": {
 		"agent/internal/hostinfo", "agent/internal/process", "agent/internal/localapi",
 		"agent/internal/disk", "agent/internal/mount", "agent/internal/volumetar", "e2e/harness/browser/launcher",
+		"agent/internal/cgroup",
 	},
 	"gopkg.in/cenkalti/backoff.v1": {"agent/internal/link"}, // to disable reconnects in r3labs/sse
 	"modernc.org/sqlite":           {"server/internal/store", "e2e/bench"},
