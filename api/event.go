@@ -81,6 +81,7 @@ func EventKinds() []string {
 		"rollout_started", "rollout_paused", "rollout_resumed", "rollout_completed",
 		"rollout_failed", "rollout_rolled_back", "rollout_canceled", "rollout_superseded",
 		"placement_add", "placement_update", "placement_move", "placement_remove", "fleet_resumed",
+		"build_created", "build_succeeded", "build_failed", "build_canceled", "builder_configured",
 		"operation_started", "operation_succeeded", "operation_failed", "operation_unknown",
 		"database_running", "database_stopped", "database_storage_full", "database_writable",
 		"database_adopted", "database_unmanaged", "database_password_stale",

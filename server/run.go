@@ -63,6 +63,7 @@ func (s *Server) Run(ctx context.Context, listeners Listeners) error {
 	wg.Go(func() { failed <- s.lock.Maintain(ctx, s.cfg.Log) })
 	wg.Go(func() { s.svc.Hub.Streams.Run(ctx) })
 	wg.Go(func() { s.svc.Controller.Run(ctx, s.cfg.Intervals.Sweep) })
+	wg.Go(func() { s.svc.BuildQueue.Run(ctx, s.cfg.Intervals.Sweep) })
 	wg.Go(func() { s.svc.Databases.Run(ctx, s.cfg.Intervals.Sweep) })
 	wg.Go(func() { s.svc.Backups.Run(ctx, s.cfg.Intervals.Sweep) })
 	wg.Go(func() { s.svc.Notifier.Run(ctx) })
@@ -173,6 +174,7 @@ func (s *Server) startJobs(ctx context.Context, wg *sync.WaitGroup) {
 		{"collect registry garbage", time.Hour, s.svc.Registry.Sweep},
 		{"prune secret reads and deliveries", time.Hour, s.svc.Secrets.Sweep},
 		{"prune database logs", time.Hour, s.svc.Databases.PruneLogs},
+		{"prune builds", time.Hour, s.svc.Builds.Prune},
 		{"prune SSH grants", time.Hour, s.svc.Access.Sweep},
 		{"purge removed nodes", time.Hour, s.svc.Enroll.Purge},
 		{"warn about a paused fleet", time.Hour, s.warnIfPaused},

@@ -56,6 +56,7 @@ func New(st *store.Store, tracker *presence.Tracker, notifier *notify.Service) *
 			appUnhealthy{},
 			backupFailed{},
 			backupOverdue{},
+			buildFailed{},
 			certificateFailing{},
 			databaseDown{},
 			databaseReadOnly{},

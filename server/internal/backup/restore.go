@@ -17,6 +17,7 @@ import (
 	"github.com/beckon-fleet/beckon/internal/fault"
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/build"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/event"
@@ -172,6 +173,9 @@ func (t Target) prepare(ctx context.Context, stagingDir string, m Manifest) (tim
 			return err
 		}
 		if err := transfer.DiscardAfterRestore(tx); err != nil {
+			return err
+		}
+		if err := build.CancelAfterRestore(tx); err != nil {
 			return err
 		}
 		if err := fleetpause.Set(tx); err != nil {

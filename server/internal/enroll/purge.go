@@ -7,6 +7,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/access"
 	"github.com/beckon-fleet/beckon/server/internal/app"
+	"github.com/beckon-fleet/beckon/server/internal/build"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/history"
@@ -66,7 +67,7 @@ func (s *Service) Purge(ctx context.Context) error {
 func purgeStep(tx *store.Tx, id string) (more bool, err error) {
 	for _, purge := range []func(*store.Tx, string) (bool, error){
 		command.PurgeNode, app.PurgeNode, logs.PurgeNode, secret.PurgeNode, access.PurgeNode,
-		rollout.PurgeNode, history.PurgeNode, transfer.PurgeNode,
+		rollout.PurgeNode, history.PurgeNode, transfer.PurgeNode, build.PurgeNode,
 	} {
 		if deleted, err := purge(tx, id); err != nil || deleted {
 			return deleted, err

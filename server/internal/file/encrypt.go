@@ -33,6 +33,14 @@ func (s *Service) Key(tx *store.Tx, id string) (string, error) {
 	return string(key), err
 }
 
+// ContentID returns an opaque value that is equal for files with the same plaintext,
+// even if one was deleted before the other was uploaded. It returns [api.NotFound] if
+// there is no such file.
+func ContentID(tx *store.Tx, id string) (content string, err error) {
+	err = tx.QueryRow(`SELECT COALESCE(NULLIF(fingerprint, ''), sha256) FROM files WHERE id = $1`, id).Scan(&content)
+	return content, lookupError(err, id)
+}
+
 // receiveEncrypted is like receive, but encrypts body with a new key.
 func (s *Service) receiveEncrypted(
 	ctx context.Context, w io.Writer, body io.Reader, wantSHA256 string,

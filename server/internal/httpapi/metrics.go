@@ -81,6 +81,9 @@ func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
 		for state, at := range since {
 			snapshot.AddTime(metric.OldestCommand, &at, string(state))
 		}
+		if err := s.collectBuilds(tx, snapshot); err != nil {
+			return err
+		}
 		if err := collectBackups(tx, snapshot); err != nil {
 			return err
 		}

@@ -54,7 +54,7 @@ func (s *Service) PutLogin(ctx context.Context, req api.PutRegistryLoginRequest)
 			return l, api.Errorf(api.Invalid,
 				"registry %s rejected the username or password; nothing was changed", l.Host)
 		case err != nil:
-			message += ", not verified: " + describeError(err)
+			message += ", not verified: " + DescribeError(err)
 		default:
 			l.Verified = true
 		}
@@ -135,6 +135,32 @@ func (s *Service) Credentials(tx *store.Tx, spec api.AppSpec) (all []api.Registr
 		}
 	}
 	return all, nil
+}
+
+// AllCredentials returns the credentials for all registries, sorted by host.
+func (s *Service) AllCredentials(tx *store.Tx) ([]api.RegistryCredential, error) {
+	rows, err := tx.Query(`SELECT host FROM registry_logins ORDER BY host`)
+	if err != nil {
+		return nil, fmt.Errorf("list registry logins: %w", err)
+	}
+	hosts, err := store.Collect(rows, store.ScanText)
+	all := make([]api.RegistryCredential, len(hosts))
+	for i := 0; i < len(hosts) && err == nil; i++ {
+		all[i], err = s.credential(tx, hosts[i])
+	}
+	return all, err
+}
+
+// loadCredential is like credential but uses its own transaction.
+func (s *Service) loadCredential(ctx context.Context, host string) (c api.RegistryCredential, err error) {
+	err = s.store.View(ctx, func(tx *store.Tx) (err error) {
+		c, err = s.credential(tx, host)
+		return err
+	})
+	if err != nil {
+		s.log.Error("failed to read registry login", "host", host, "err", err)
+	}
+	return c, err
 }
 
 // credential returns the credential for a registry. If there is no login, only

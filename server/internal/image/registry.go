@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/distribution/reference"
 	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/google/go-containerregistry/pkg/name"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
@@ -62,6 +63,30 @@ func connect(
 	base = httpsOnly{next: base, allowLoopback: isLoopback(c.Host)}
 	t, err := transport.NewWithContext(ctx, registry, authenticator, base, scopes)
 	return registry, t, err
+}
+
+// Connect logs in to the registry of an image with the stored credential, if any. It
+// returns the image's repository and a transport that may pull from it, which sends
+// its requests through wrap. It returns [api.InvalidState] if the server must not
+// contact the registry. Pass other errors to [DescribeError] before showing them.
+func (s *Service) Connect(
+	ctx context.Context, image reference.Named, wrap func(http.RoundTripper) http.RoundTripper,
+) (name.Repository, http.RoundTripper, error) {
+	host, path := reference.Domain(image), reference.Path(image)
+	if s.transport == nil {
+		return name.Repository{}, nil, api.Errorf(api.InvalidState,
+			"the server runs with --no-resolve-images and does not contact registries")
+	}
+	if !s.mayContact(host) {
+		return name.Repository{}, nil, api.Errorf(api.InvalidState,
+			"%s is local to each node, so the server does not contact it", host)
+	}
+	credential, err := s.loadCredential(ctx, host)
+	if err != nil {
+		return name.Repository{}, nil, err
+	}
+	registry, t, err := connect(ctx, wrap(s.transport), credential, "repository:"+path+":pull")
+	return registry.Repo(path), t, err
 }
 
 // fetchDigest returns the digest of a tag in the registry at c.Host.
@@ -125,10 +150,10 @@ func isDenied(err error) bool {
 	return statusOf(err) == http.StatusUnauthorized || statusOf(err) == http.StatusForbidden
 }
 
-// describeError explains a failed request without quoting err, which may contain the
+// DescribeError explains a failed request without quoting err, which may contain the
 // response. An image name can point at any host that the server can reach, and
 // must not become a way to read from it.
-func describeError(err error) string {
+func DescribeError(err error) string {
 	switch status := statusOf(err); {
 	case isDenied(err):
 		return "access denied (check the name, or run `beckon registry login`)"

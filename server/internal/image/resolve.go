@@ -9,7 +9,6 @@ import (
 	"github.com/distribution/reference"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
 // Resolve returns the current digest ("sha256:...") of each service's image tag.
@@ -35,7 +34,7 @@ func (s *Service) Resolve(ctx context.Context, spec api.AppSpec) (digests map[st
 			s.failed.Add(1)
 			warnings = append(warnings, fmt.Sprintf(
 				"the server could not resolve image %s: %s; each node will resolve it itself",
-				reference.FamiliarString(l.tag), describeError(l.err)))
+				reference.FamiliarString(l.tag), DescribeError(l.err)))
 			continue
 		}
 		s.resolved.Add(1)
@@ -79,13 +78,8 @@ func (s *Service) planLookups(spec api.AppSpec) (lookups []*lookup) {
 }
 
 func (s *Service) resolveTag(ctx context.Context, tag reference.NamedTagged) (string, error) {
-	var credential api.RegistryCredential
-	err := s.store.View(ctx, func(tx *store.Tx) (err error) {
-		credential, err = s.credential(tx, reference.Domain(tag))
-		return err
-	})
+	credential, err := s.loadCredential(ctx, reference.Domain(tag))
 	if err != nil {
-		s.log.Error("failed to read registry login", "host", reference.Domain(tag), "err", err)
 		return "", err
 	}
 	return fetchDigest(ctx, s.transport, credential, reference.Path(tag), tag.Tag())

@@ -125,6 +125,16 @@ var (
 		"Whether a scheduled backup or its off-node copy is late (1) or not (0).", "schedule", "database")
 )
 
+// Build metrics.
+var (
+	Builds = counter("beckon_builds_total",
+		"Builds that have ended, by outcome: succeeded, failed or canceled.", "outcome")
+	BuildSeconds = counter("beckon_build_duration_seconds_total",
+		"Total duration of the builds that have ended, including queueing.", "outcome")
+	BuildTasks = gauge("beckon_build_tasks",
+		"Images that are being built or mirrored, by state: queued or running.", "state")
+)
+
 // Traffic metrics, summed across nodes.
 var (
 	IngressRequests = counter("beckon_ingress_requests_total",

@@ -53,6 +53,9 @@ func describe(err error, host string) (message string, transient bool) {
 	if e, ok := errors.AsType[permanentError](err); ok {
 		return e.Error(), false
 	}
+	if e, ok := errors.AsType[*api.Error](err); ok {
+		return e.Detail, false
+	}
 	if errors.Is(err, errStalled) || errors.Is(err, errInterrupted) {
 		return err.Error(), true
 	}
