@@ -19,9 +19,9 @@ var layers = map[string][][]string{
 		{"event", "audit", "idempotency", "volume", "fleetpause"},
 		{"auth", "vault", "rest"},
 		{"presence", "file", "transfer", "image", "registry", "signin", "notify", "git"},
-		{"node", "backuprecord", "dbrecord", "source"},
+		{"node", "backuprecord", "dbrecord", "source", "mirror"},
 		{"command", "nodeconfig", "access", "secret", "backupschedule"},
-		{"revision", "rollout", "operation"},
+		{"revision", "rollout", "operation", "build"},
 		{"deployment"},
 		{"ingress"},
 		{"controller", "alert"},
@@ -93,7 +93,7 @@ var moduleImporters = map[string][]string{
 	"golang.org/x/oauth2":                     {"server/internal/signin"},
 	"github.com/distribution/distribution/v3": {"server/internal/registry"},
 	"github.com/distribution/reference": {
-		"server/internal/image", "server/internal/registry", "agent/internal/docker",
+		"server/internal/image", "server/internal/mirror", "server/internal/registry", "agent/internal/docker",
 		"agent/internal/dockerfile",
 	},
 	"github.com/dustin/go-humanize": {
@@ -104,7 +104,7 @@ var moduleImporters = map[string][]string{
 	"github.com/go-chi/chi/v5":   {"server/internal/rest", "server/internal/httpapi"},
 	"github.com/go-git":          {"server/internal/git"},
 	"github.com/google/go-containerregistry": {
-		"server/internal/image", "server/internal/registry", "e2e/app", "e2e/security",
+		"server/internal/image", "server/internal/mirror", "server/internal/registry", "e2e/app", "e2e/security",
 		"agent/internal/buildpacks", "server/internal/cli/imagepush",
 		"agent/internal/build", // a registry for its tests
 	},

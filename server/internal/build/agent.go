@@ -109,7 +109,7 @@ func (s *Service) ResolveBaseImage(
 			return api.Errorf(api.Invalid, "a build can use at most %d base images", maxBaseImages)
 		}
 		_, res.Digest, _ = strings.Cut(t.baseImages[req.Image], "@")
-		return retainImages(tx, t.buildID, t.baseImages[req.Image])
+		return t.retainImages(tx, t.baseImages[req.Image])
 	})
 	return res, err
 }
@@ -178,6 +178,6 @@ func (s *Service) PutManifest(
 	}
 	return api.ManifestDigest{Digest: manifest.Digest}, s.updateRunning(ctx, t.id, func(tx *store.Tx, t *task) error {
 		t.digest = manifest.Digest
-		return retainImages(tx, t.buildID, t.image())
+		return t.retainImages(tx, t.image())
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -274,7 +275,7 @@ func (s *Service) succeedTask(tx *store.Tx, t task) error {
 	if err := t.end(tx, api.BuildSucceeded, ""); err != nil {
 		return err
 	}
-	if err := retainImages(tx, t.buildID, t.image()); err != nil {
+	if err := t.retainImages(tx, t.image()); err != nil {
 		return err
 	}
 	s.notify(tx, Topic)
@@ -295,9 +296,9 @@ func (s *Service) failTask(tx *store.Tx, t task, message, detail string) error {
 	return s.end(tx, r, api.BuildFailed, t.title()+": "+message)
 }
 
-// retainImages protects images from garbage collection until a build ends.
-func retainImages(tx *store.Tx, buildID string, images ...string) error {
-	return registry.Retain(tx, registry.Owner{ID: buildID, Label: "build " + buildID}, images...)
+// retainImages protects images from garbage collection until the task's build ends.
+func (t task) retainImages(tx *store.Tx, images ...string) error {
+	return registry.Retain(tx, registry.Owner{ID: t.buildID, App: t.app, Label: "build " + t.buildID}, images...)
 }
 
 // Images returns the image of each service that has tasks, as
@@ -323,20 +324,19 @@ func (s *Service) Images(ctx context.Context, id string) (map[string]string, err
 			digests[t.service] = append(digests[t.service], t.digest)
 		}
 	}
-	var indexes []string
 	for service, manifests := range digests {
 		if len(manifests) > 1 {
 			index, err := s.cfg.Registry.PutIndex(ctx, api.BuildRepository(tasks[0].app), manifests)
 			if err != nil {
 				return nil, err
 			}
-			images[service], indexes = index.Image(), append(indexes, index.Image())
+			images[service] = index.Image()
 		}
 	}
 	return images, s.cfg.Store.Update(ctx, func(tx *store.Tx) error {
-		if _, err := s.lock(tx, id); err != nil {
+		if _, err := s.lock(tx, id); err != nil || len(tasks) == 0 {
 			return err
 		}
-		return retainImages(tx, id, indexes...)
+		return tasks[0].retainImages(tx, slices.Collect(maps.Values(images))...)
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 
@@ -41,6 +42,32 @@ type Consumers interface {
 	// NodeNeedsFile reports whether the node runs, or has been asked to run,
 	// an app from the file.
 	NodeNeedsFile(tx *store.Tx, nodeID, fileID string) (bool, error)
+}
+
+// AllConsumers combines several [Consumers].
+type AllConsumers []Consumers
+
+// FileConsumers implements [Consumers].
+func (all AllConsumers) FileConsumers(tx *store.Tx, fileID string) (apps []string, err error) {
+	for _, c := range all {
+		names, err := c.FileConsumers(tx, fileID)
+		if err != nil {
+			return nil, err
+		}
+		apps = append(apps, names...)
+	}
+	slices.Sort(apps)
+	return slices.Compact(apps), nil
+}
+
+// NodeNeedsFile implements [Consumers].
+func (all AllConsumers) NodeNeedsFile(tx *store.Tx, nodeID, fileID string) (bool, error) {
+	for _, c := range all {
+		if needed, err := c.NodeNeedsFile(tx, nodeID, fileID); err != nil || needed {
+			return needed, err
+		}
+	}
+	return false, nil
 }
 
 // New returns a Service that accepts uploads of up to maxSize bytes. A maxSize
@@ -122,7 +149,8 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteFileRequest) (f api.
 		}
 		if len(apps) > 0 {
 			return api.Errorf(api.FileInUse,
-				"file is needed by %s: it belongs to the current spec, a running deployment or the last %d revisions",
+				"file is needed by %s: it belongs to the current spec, an unfinished build, a running deployment "+
+					"or the last %d revisions",
 				strings.Join(apps, ", "), api.RetainedRevisions)
 		}
 		return DeleteRecord(tx, f.ID)

@@ -17,6 +17,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/backup"
 	"github.com/beckon-fleet/beckon/server/internal/blob"
+	"github.com/beckon-fleet/beckon/server/internal/build"
 	"github.com/beckon-fleet/beckon/server/internal/catalog"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
@@ -31,6 +32,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/image"
 	"github.com/beckon-fleet/beckon/server/internal/ingress"
 	"github.com/beckon-fleet/beckon/server/internal/logs"
+	"github.com/beckon-fleet/beckon/server/internal/mirror"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nodeconfig"
 	"github.com/beckon-fleet/beckon/server/internal/notify"
@@ -110,9 +112,11 @@ type Services struct {
 	Images     *image.Service
 	Registry   *registry.Service
 	Ingress    *ingress.Service
+	Builds     *build.Service
 	Notifier   *notify.Service
 	Alerts     *alert.Service
 	Commands   *command.Service
+	BuildQueue *build.Queue
 	Operations *operation.Service
 	Controller *controller.Controller
 	Apps       *app.Service
@@ -152,7 +156,7 @@ func New(cfg Config) (*Services, error) {
 			appHooks,
 			command.DiagnosticsObserver{},
 			command.NopObserver{api.SyncRoutes},
-			command.NopObserver{api.BuildImage},
+			s.Builds,
 			s.Operations.Observe(database.NewObserver(databases)),
 			s.Operations.Observe(catalog.NewObserver(backups)),
 		},
@@ -160,6 +164,7 @@ func New(cfg Config) (*Services, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.BuildQueue = build.NewQueue(s.Builds, s.Commands, mirror.New(s.Images, s.Registry))
 	s.Controller = controller.New(controller.Config{
 		Store: st, Hub: hub, Nodes: s.Nodes, Commands: s.Commands, Ingress: s.Ingress,
 		Audit: s.Audit, Log: cfg.Log,
@@ -211,10 +216,11 @@ func newBaseServices(cfg Config) *Services {
 	s.NodeConfig = nodeconfig.New(st, hub, authority, s.Nodes)
 	s.Access = access.New(st, hub, authority, cfg.Clock)
 	s.Secrets = secret.New(st, hub, authority, cfg.Vault, app.Consumers{}, cfg.Clock)
-	s.Files = file.New(st, cfg.Blobs, cfg.Vault, cfg.MaxFileSize, app.Consumers{}, cfg.Log)
+	s.Files = file.New(st, cfg.Blobs, cfg.Vault, cfg.MaxFileSize,
+		file.AllConsumers{app.Consumers{}, build.Consumers{}}, cfg.Log)
 	s.Registry = registry.New(registry.Config{
 		Store: st, Dir: cfg.RegistryDir, Clock: cfg.Clock, Log: cfg.Log,
-		Consumers: []registry.Consumer{},
+		Consumers: []registry.Consumer{build.Consumers{}},
 	})
 	s.Git = git.New(git.Config{Store: st, Vault: cfg.Vault, Dir: cfg.CheckoutDir})
 	s.Sources = source.New(s.Git, s.Files)
@@ -223,6 +229,10 @@ func newBaseServices(cfg Config) *Services {
 		images.Transport = http.DefaultTransport // honors HTTPS_PROXY and NO_PROXY
 	}
 	s.Images = image.New(images)
+	s.Builds = build.New(build.Config{
+		Store: st, Hub: hub, Vault: cfg.Vault, Nodes: s.Nodes, Files: s.Files, Images: s.Images,
+		Registry: s.Registry, Log: cfg.Log,
+	})
 	s.Notifier = notify.New(notify.Config{
 		Store: st, Vault: cfg.Vault, Hub: hub, Log: cfg.Log,
 		PublicURL: cfg.PublicURL, Transport: cfg.NotifyTransport,
