@@ -225,6 +225,15 @@ func PublicEnv(env map[string]string) map[string]string {
 	return public
 }
 
+// BuildEnv returns the variables of a built service that can enter its image: the
+// public ones, unless the build is known not to be that of a static site.
+func (s Service) BuildEnv() map[string]string {
+	if s.Build == nil || cmp.Or(s.Build.ExplicitStrategy(), StrategyStatic) != StrategyStatic {
+		return nil
+	}
+	return PublicEnv(s.Env)
+}
+
 // NeedsBuild reports whether deploying the spec starts with a [Build].
 func (s AppSpec) NeedsBuild() bool {
 	for _, service := range s.Services {
@@ -233,6 +242,18 @@ func (s AppSpec) NeedsBuild() bool {
 		}
 	}
 	return s.Mirror
+}
+
+// Mirrors reports whether a deploy copies a service's image into the built-in
+// registry. Images that are already there, or that nodes never pull, are not copied.
+func (s AppSpec) Mirrors(name string) bool {
+	service := s.Services[name]
+	return s.Mirror && service.Image != "" && !IsInternalImage(service.Image) && service.PullPolicy != PullNever
+}
+
+// ProducesImage reports whether a deploy builds or mirrors a service's image.
+func (s AppSpec) ProducesImage(name string) bool {
+	return s.Services[name].Build != nil || s.Mirrors(name)
 }
 
 // ForNodes returns a copy of the spec as nodes receive it. images holds the built

@@ -132,14 +132,17 @@ func (c Config) specSecrets(tx *store.Tx, spec api.AppSpec) (secrets api.Command
 func (c Config) revisionSecrets(
 	tx *store.Tx, r revision.Revision, deploymentID string,
 ) (secrets api.CommandSecrets, err error) {
-	content, spec, err := c.Revisions.Content(tx, r.ID)
+	content, nodeSpec, err := c.Revisions.Content(tx, r.ID)
 	if err != nil {
 		return secrets, err
 	}
-	if secrets, err = c.specSecrets(tx, spec); err != nil {
+	if secrets, err = c.specSecrets(tx, nodeSpec); err != nil {
 		return secrets, err
 	}
-	recovery := revision.Recovery{Revision: r, Spec: spec, SecretFingerprints: map[string]string{}}
+	recovery := revision.Recovery{Revision: r, SecretFingerprints: map[string]string{}}
+	if recovery.Spec, err = c.Revisions.Spec(tx, r.ID); err != nil {
+		return secrets, err
+	}
 	for name, version := range r.Secrets {
 		if recovery.SecretFingerprints[name], err = c.Secrets.Fingerprint(tx, name, version); err != nil {
 			return secrets, err

@@ -203,6 +203,10 @@ func secretValuesLost(appName, set string) error {
 // that the newest revision wins in whatever order orphans are adopted.
 func (s *Service) recoverApp(tx *store.Tx, a appRecord, recovery revision.Recovery) error {
 	a.Placement, a.Rollout, a.specChanged = recovery.Placement, recovery.Rollout, false
+	a.sourceByAdmin = false
+	if _, err := s.cancelBuilds(tx, a.Name, "a newer revision was adopted"); err != nil {
+		return err
+	}
 	if err := s.save(tx, &a, recovery.Spec); err != nil {
 		return err
 	}

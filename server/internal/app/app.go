@@ -15,6 +15,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/build"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
@@ -25,8 +26,10 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/plan"
+	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/secret"
+	"github.com/beckon-fleet/beckon/server/internal/source"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
@@ -42,6 +45,10 @@ type Config struct {
 	Images    *image.Service
 	Ingress   *ingress.Service
 	Vault     *vault.Vault
+	Registry  *registry.Service
+	Builds    *build.Service
+	Sources   *source.Service
+	PublicURL string // where operators reach the server; may be empty
 }
 
 // wakeController notifies the controller and waiting requests once tx commits.
@@ -76,13 +83,15 @@ type appRecord struct {
 	stopped     bool   // an operator stopped it on all nodes
 	specChanged bool   // the spec has changed since the latest revision
 	drift       string // how the nodes running the app differ from those that should
+
+	sourceByAdmin bool // an admin chose the repository in Spec.Source
 }
 
 // queryAppRecords returns the rows of the apps table that clause selects.
 func queryAppRecords(tx *store.Tx, clause string, args ...any) ([]appRecord, error) {
 	rows, err := tx.Query(`
 		SELECT id, name, spec, placement, revision, host_access, removing, undeployed,
-			created_at, updated_at, rollout_policy, placement_drift, stopped
+			created_at, updated_at, rollout_policy, placement_drift, stopped, source_by_admin
 		FROM apps `+clause, args...)
 	if err != nil {
 		return nil, fmt.Errorf("list apps: %w", err)
@@ -91,7 +100,7 @@ func queryAppRecords(tx *store.Tx, clause string, args ...any) ([]appRecord, err
 		var created, updated int64
 		err = row.Scan(&a.ID, &a.Name, store.JSON(&a.Spec), store.JSON(&a.Placement), &a.Revision,
 			&a.HostAccess, &a.removing, &a.specChanged, &created, &updated, store.JSON(&a.Rollout),
-			&a.drift, &a.stopped)
+			&a.drift, &a.stopped, &a.sourceByAdmin)
 		a.CreatedAt, a.UpdatedAt = time.UnixMilli(created).UTC(), time.UnixMilli(updated).UTC()
 		return a, err
 	})
@@ -207,17 +216,22 @@ func (s *Service) save(tx *store.Tx, a *appRecord, spec api.AppSpec) error {
 	tx.InvalidateCache()
 	_, err := tx.Exec(`
 		INSERT INTO apps (id, name, spec, placement, revision, host_access, undeployed,
-			created_at, updated_at, rollout_policy)
-		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $8, $9)
+			created_at, updated_at, rollout_policy, source_by_admin)
+		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $8, $9, $10)
 		ON CONFLICT (name) DO UPDATE SET spec = $3, placement = $4, revision = $5, host_access = $6,
-			undeployed = $7, updated_at = $8, rollout_policy = $9, removing = FALSE`,
+			undeployed = $7, updated_at = $8, rollout_policy = $9, source_by_admin = $10, removing = FALSE`,
 		a.ID, a.Name, store.JSON(spec.Redact()), store.JSON(a.Placement), a.Revision,
-		len(spec.HostAccess()) > 0, a.specChanged, tx.Now.UnixMilli(), store.JSON(a.Rollout))
+		len(spec.HostAccess()) > 0, a.specChanged, tx.Now.UnixMilli(), store.JSON(a.Rollout), a.sourceByAdmin)
 	if err != nil {
 		return fmt.Errorf("store app: %w", err)
 	}
 	_, err = s.cfg.Revisions.PutSpec(tx, a.ID, a.Name, spec)
 	return err
+}
+
+// StoredSpec returns the complete spec of the app with the given ID, which must exist.
+func (s *Service) StoredSpec(tx *store.Tx, appID string) (api.AppSpec, error) {
+	return s.cfg.Revisions.Spec(tx, appID)
 }
 
 func (a appRecord) recordEvent(tx *store.Tx, kind, message string) error {
@@ -235,7 +249,11 @@ func (s *Service) Put(ctx context.Context, req api.PutAppRequest) (res api.PutAp
 		if err != nil {
 			return err
 		}
-		res.Created, res.Warnings = d.app.ID == "", d.warnings
+		canceled, err := s.cancelBuilds(tx, d.app.Name, "the app's spec was replaced")
+		if err != nil {
+			return err
+		}
+		res.Created, res.Warnings = d.app.ID == "", append(d.warnings, canceled...)
 		if d.app.specChanged, err = s.differsFromLatest(tx, d.app, d.Spec); err != nil {
 			return err
 		}

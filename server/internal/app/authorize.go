@@ -150,7 +150,20 @@ func authorizeRawDeploy(tx *store.Tx, payload json.RawMessage) error {
 	if err == nil && len(p.Spec.Databases()) > 0 {
 		return api.Errorf(api.Invalid, "a raw deploy command cannot link to databases; use `beckon deploy`")
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	for _, image := range payloadImages(p) {
+		repository, digest, _ := strings.Cut(strings.TrimPrefix(image, api.RegistryHost+"/"), "@")
+		if err := auth.RequireApp(tx.CallerContext(), api.RepositoryApp(repository), repository); err != nil {
+			return err
+		}
+		if !api.ValidDigest(digest) {
+			return api.Errorf(api.Invalid, "a raw deploy command must specify the digest of %s/%s; "+
+				"see `beckon image list`, or use `beckon deploy`", api.RegistryHost, repository)
+		}
+	}
+	return nil
 }
 
 // auditSpec adds the privileges that a spec uses to the request's audit entry.

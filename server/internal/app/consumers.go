@@ -11,8 +11,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Consumers finds the apps that use a secret set or a file. It implements
-// [secret.Consumers] and [file.Consumers].
+// Consumers finds the apps that use a secret set, a file or an image. It implements
+// [secret.Consumers], [file.Consumers] and [registry.Consumer].
 type Consumers struct{}
 
 // SecretConsumers returns the apps that use a secret set in their spec or in a
@@ -55,17 +55,48 @@ func (Consumers) NodeNeedsFile(tx *store.Tx, nodeID, fileID string) (bool, error
 	if used, err := deployment.UsesFile(tx, nodeID, fileID); err != nil || used {
 		return used, err
 	}
+	payloads, err := unfinishedDeploys(tx, nodeID)
+	return slices.ContainsFunc(payloads, func(p api.DeployPayload) bool {
+		return slices.ContainsFunc(p.Spec.Archives(), func(a *api.Archive) bool { return a.FileID == fileID })
+	}), err
+}
+
+// NodeImages returns the images in the built-in registry that are used by a node's
+// active deployments and unfinished raw deploy commands.
+func (Consumers) NodeImages(tx *store.Tx, nodeID string) (images []string, err error) {
+	rows, err := tx.Query(`
+		SELECT r.images FROM deployments d JOIN revisions r ON r.id = d.revision_id
+		WHERE d.node_id = $1 AND `+deployment.IsActive, nodeID)
+	if err != nil {
+		return nil, fmt.Errorf("list images of deployments: %w", err)
+	}
+	deployed, err := store.Collect(rows, func(row store.Scanner) (byService map[string]string, err error) {
+		err = row.Scan(store.JSON(&byService))
+		return byService, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, byService := range deployed {
+		images = slices.AppendSeq(images, maps.Values(byService))
+	}
+	payloads, err := unfinishedDeploys(tx, nodeID)
+	for _, p := range payloads {
+		images = append(images, payloadImages(p)...)
+	}
+	return images, err
+}
+
+func unfinishedDeploys(tx *store.Tx, nodeID string) ([]api.DeployPayload, error) {
 	rows, err := tx.Query(`
 		SELECT payload FROM commands
 		WHERE node_id = $1 AND state IN ('queued', 'delivered', 'acked') AND kind = $2`,
 		nodeID, api.Deploy.Name())
 	if err != nil {
-		return false, fmt.Errorf("list unfinished deploy commands: %w", err)
+		return nil, fmt.Errorf("list unfinished deploy commands: %w", err)
 	}
-	uses, err := store.Collect(rows, func(row store.Scanner) (bool, error) {
-		var p api.DeployPayload
-		err := row.Scan(store.JSON(&p))
-		return slices.ContainsFunc(p.Spec.Archives(), func(a *api.Archive) bool { return a.FileID == fileID }), err
+	return store.Collect(rows, func(row store.Scanner) (p api.DeployPayload, err error) {
+		err = row.Scan(store.JSON(&p))
+		return p, err
 	})
-	return slices.Contains(uses, true), err
 }

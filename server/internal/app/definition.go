@@ -8,59 +8,92 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/compose"
 	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/plan"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// definition is a parsed [api.AppDefinition].
+// definition is a parsed [api.AppDefinition]. It is stored in a [BuildRequest].
 type definition struct {
-	spec      *api.AppSpec // nil selects the app's stored spec
-	placement api.Placement
-	rollout   api.RolloutPolicy
-	warnings  []string
+	// If Spec is nil, the spec has yet to be loaded from Git or, if that is nil too,
+	// it is the app's stored spec.
+	Spec             *api.AppSpec       `json:"spec,omitempty"`
+	Git              *api.ComposeSource `json:"git,omitempty"`
+	Placement        api.Placement      `json:"placement"`
+	Rollout          api.RolloutPolicy  `json:"rollout"`
+	Mirror           *bool              `json:"mirror,omitempty"`
+	ExpectedRevision *int64             `json:"expected_revision,omitempty"`
+	FileConflicts    api.ConflictPolicy `json:"file_conflicts,omitempty"`
+	// Reload is true if Git is the stored app's source rather than the request's.
+	Reload bool `json:"reload,omitempty"`
 
-	expectedRevision *int64
+	warnings []string
 }
 
 func parseDefinition(ctx context.Context, name string, in api.AppDefinition) (definition, error) {
-	def := definition{spec: in.Spec, placement: in.Placement, rollout: in.Rollout, expectedRevision: in.ExpectedRevision}
+	def := definition{
+		Spec: in.Spec, Git: in.Git, Placement: in.Placement, Rollout: in.Rollout, Mirror: in.Mirror,
+		ExpectedRevision: in.ExpectedRevision,
+	}
 	switch {
+	case in.Git != nil:
 	case in.Compose != "":
 		project, err := compose.LoadDocument(ctx, name, in.Compose, in.Variables)
 		if err != nil {
 			return def, err
 		}
-		def.spec, def.warnings = &project.Spec, project.Warnings
-		def.rollout = project.Rollout.Merge(in.Rollout)
-		if def.placement.IsEmpty() {
-			def.placement = project.Placement
-		}
+		def.Spec, def.warnings = &project.Spec, project.Warnings
+		def.setDefaults(project.Placement, project.Rollout)
 	case in.Spec == nil && in.HasSpec():
 		spec, err := in.ToSpec(name)
 		if err != nil {
 			return def, err
 		}
-		def.spec = &spec
+		def.Spec = &spec
 	}
-	if def.spec == nil {
-		return def, nil
+	err := def.normalize(name)
+	return def, err
+}
+
+// setDefaults applies the placement and rollout policy of a Compose project, unless the
+// request overrides them.
+func (def *definition) setDefaults(placement api.Placement, rollout api.RolloutPolicy) {
+	def.Rollout = rollout.Merge(def.Rollout)
+	if def.Placement.IsEmpty() {
+		def.Placement = placement
 	}
-	if err := def.spec.Validate(); err != nil {
-		return def, err
+}
+
+// normalize validates the spec, if there is one, and converts it to its canonical form.
+func (def *definition) normalize(name string) error {
+	if def.Spec == nil {
+		return nil
+	}
+	if err := def.Spec.Validate(); err != nil {
+		return err
 	}
 	// A small document can expand to a spec so large that storing it would block
 	// other database writers.
-	if encoded, err := json.Marshal(def.spec); err != nil {
-		return def, fmt.Errorf("encode spec: %w", err)
+	if encoded, err := json.Marshal(def.Spec); err != nil {
+		return fmt.Errorf("encode spec: %w", err)
 	} else if len(encoded) > maxCommandSecretsBytes {
-		return def, ackTooLarge(name, len(encoded))
+		return ackTooLarge(name, len(encoded))
 	}
-	def.spec = new(compose.Normalize(*def.spec))
-	return def, nil
+	def.Spec = new(compose.Normalize(*def.Spec))
+	return nil
+}
+
+// redactedSpec returns the spec that the definition selects for a, which may be
+// redacted. Mirroring stays enabled until a request disables it.
+func (def definition) redactedSpec(a appRecord) api.AppSpec {
+	spec := *cmp.Or(def.Spec, &a.Spec)
+	spec.Mirror = *cmp.Or(def.Mirror, new(spec.Mirror || a.Spec.Mirror))
+	return spec
 }
 
 // draft is the content of a revision that has been authorized but not stored.
@@ -71,6 +104,10 @@ type draft struct {
 	restoredRevision int64     // number of the revision that a rollback restores
 	envBaseRevision  int64     // number of the revision that an environment change builds on
 	fileConflicts    api.ConflictPolicy
+	platforms        map[string][]string // of Images
+	buildID          string              // the build that produced Images
+	commits          []api.GitCommit
+	completesBuild   bool // creating the revision makes that build succeed
 	updatesApp       bool // the request supplied a spec or placement
 	redeploy         bool // the request reuses the spec of the latest revision
 	showValues       bool // the plan includes confidential values
@@ -95,27 +132,29 @@ func findForChange(tx *store.Tx, ref string, create bool) (appRecord, error) {
 
 // draftDefinition combines a definition with the stored app, if there is one.
 func (s *Service) draftDefinition(tx *store.Tx, ref string, def definition) (d draft, err error) {
-	if d.app, err = findForChange(tx, ref, def.spec != nil); err != nil {
+	if d.app, err = findForChange(tx, ref, def.Spec != nil); err != nil {
 		return d, err
 	}
-	if err := checkExpectedRevision(d.app, def.expectedRevision); err != nil {
+	if err := checkExpectedRevision(d.app, def.ExpectedRevision); err != nil {
 		return d, err
 	}
-	d.warnings, d.updatesApp = slices.Clone(def.warnings), def.spec != nil || !def.placement.IsEmpty()
-	d.app.Rollout = d.app.Rollout.Merge(def.rollout)
-	if def.spec != nil {
-		d.Spec, err = s.completeSpec(tx, d.app, def.spec.Clone())
+	d.warnings, d.updatesApp = slices.Clone(def.warnings), def.Spec != nil || !def.Placement.IsEmpty()
+	d.app.Rollout = d.app.Rollout.Merge(def.Rollout)
+	if def.Spec != nil {
+		err = s.completeSpec(tx, &d, def)
 	} else if d.Spec, err = s.cfg.Revisions.Spec(tx, d.app.ID); err == nil {
 		err = reacquireFiles(tx, d.app.Name, d.Spec)
 	}
 	if err != nil {
 		return d, err
 	}
-	d.redeploy = def.spec == nil && !d.app.specChanged
-	if err := d.placeWithDatabases(tx, def.placement); err != nil {
+	d.Spec.Mirror = def.redactedSpec(d.app).Mirror
+	d.updatesApp = d.updatesApp || d.Spec.Mirror != d.app.Spec.Mirror
+	d.redeploy = def.Spec == nil && !d.app.specChanged
+	if err := d.placeWithDatabases(tx, def.Placement); err != nil {
 		return d, err
 	}
-	if d.app.Placement, err = choosePlacement(tx, def.placement, d.app.Placement); err != nil {
+	if d.app.Placement, err = choosePlacement(tx, def.Placement, d.app.Placement); err != nil {
 		return d, err
 	}
 	return d, s.cfg.Secrets.CheckSets(tx, d.app.Name, d.Spec.SecretSets())
@@ -134,39 +173,88 @@ func checkExpectedRevision(a appRecord, expected *int64) error {
 		a.Name, *expected, a.Revision)
 }
 
-// completeSpec authorizes a spec from a request and fills in what the server
-// supplies: the stored content of files marked keep_existing, and the hashes of
-// uploads.
-func (s *Service) completeSpec(tx *store.Tx, a appRecord, spec api.AppSpec) (_ api.AppSpec, err error) {
-	if err := authorizeSpec(tx, spec); err != nil {
-		return spec, err
+// completeSpec authorizes the spec of a definition and stores it in d, with what the
+// server supplies: the stored content of files marked keep_existing, and the hashes
+// of uploads.
+func (s *Service) completeSpec(tx *store.Tx, d *draft, def definition) (err error) {
+	d.Spec = def.Spec.Clone()
+	if err := authorizeSpec(tx, d.Spec); err != nil {
+		return err
 	}
 	var stored api.AppSpec
-	if a.ID != "" {
-		if stored, err = s.cfg.Revisions.Spec(tx, a.ID); err != nil {
-			return spec, err
+	if d.app.ID != "" {
+		if stored, err = s.StoredSpec(tx, d.app.ID); err != nil {
+			return err
 		}
 	}
-	err = cmp.Or(keepExisting("configs", spec.Configs, stored.Configs),
-		keepExisting("secret_files", spec.SecretFiles, stored.SecretFiles))
+	err = cmp.Or(d.setSource(tx, def, stored.Source),
+		keepExisting("configs", d.Spec.Configs, stored.Configs),
+		keepExisting("secret_files", d.Spec.SecretFiles, stored.SecretFiles))
 	if err != nil {
-		return spec, err
+		return err
 	}
+	// The server itself stores the files of a project that it loads from a repository.
+	if def.Git == nil {
+		if err := acquireUploads(tx, d.app.Name, d.Spec); err != nil {
+			return err
+		}
+	}
+	return d.Spec.Validate()
+}
+
+// setSource records the repository that the draft's spec was loaded from. A client
+// cannot name one in a spec, except to retain that of an exported app.
+func (d *draft) setSource(tx *store.Tx, def definition, stored *api.ComposeSource) error {
+	switch paths := d.Spec.HostAccess(); {
+	case def.Git == nil:
+		if d.Spec.Source != nil && !sameSource(d.Spec.Source, stored) {
+			d.Spec.Source = nil
+			d.warnings = append(d.warnings,
+				"source is ignored; to deploy from a repository, use `beckon deploy --git`")
+		}
+		return nil
+	case !def.Reload:
+		d.app.sourceByAdmin = auth.HasScope(tx.CallerContext(), api.ScopeAdmin)
+	case len(paths) > 0 && !d.app.sourceByAdmin && !d.app.HostAccess:
+		// Otherwise, any operator could point the app at a repository and wait for an
+		// admin or a webhook to redeploy it.
+		return api.Errorf(api.InsufficientScope,
+			"these settings need host access, but no admin chose the repository: %s; "+
+				"review it, then run `beckon deploy %s --git %s` with an admin token",
+			strings.Join(paths, ", "), d.app.Name, def.Git.GitSource)
+	}
+	d.Spec.Source = def.Git
+	return nil
+}
+
+func sameSource(a, b *api.ComposeSource) bool {
+	return a != nil && b != nil && a.GitSource == b.GitSource && slices.Equal(a.Files, b.Files) &&
+		slices.Equal(a.Profiles, b.Profiles) && maps.Equal(a.Variables, b.Variables)
+}
+
+// acquireUploads calls acquireUpload for each upload of a spec, and checks that
+// mounted files and build contexts are encrypted.
+func acquireUploads(tx *store.Tx, appName string, spec api.AppSpec) error {
 	encrypted := map[string]bool{}
 	for _, archive := range spec.Archives() {
-		f, err := acquireUpload(tx, a.Name, archive)
+		f, err := acquireUpload(tx, appName, archive)
 		if err != nil {
-			return spec, err
+			return err
 		}
 		encrypted[f.ID] = f.Encrypted
 	}
+	const remedy = "must be stored encrypted; upload the archive with encrypt=true"
 	for key, source := range spec.Files {
 		if source.Archive != nil && !encrypted[source.Archive.FileID] {
-			return spec, api.Errorf(api.Invalid,
-				"files.%s: mounted files must be stored encrypted; upload the archive with encrypt=true", key)
+			return api.Errorf(api.Invalid, "files.%s: mounted files %s", key, remedy)
 		}
 	}
-	return spec, spec.Validate()
+	for name, service := range spec.Services {
+		if b := service.Build; b != nil && b.Context != nil && !encrypted[b.Context.FileID] {
+			return api.Errorf(api.Invalid, "services.%s.build.context: a build context %s", name, remedy)
+		}
+	}
+	return nil
 }
 
 // keepExisting replaces each entry of files that is marked keep_existing with its

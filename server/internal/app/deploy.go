@@ -1,10 +1,8 @@
 package app
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -24,42 +22,59 @@ import (
 type drafter func(*store.Tx) (draft, error)
 
 // Deploy implements [api.DeployApp].
-func (s *Service) Deploy(ctx context.Context, req api.DeployAppRequest) (api.DeployAppResponse, error) {
-	prepare, err := s.deployDrafter(ctx, req)
+func (s *Service) Deploy(ctx context.Context, req api.DeployAppRequest) (res api.DeployAppResponse, err error) {
+	a, def, err := s.readDefinition(ctx, req.App, req.AppDefinition)
 	if err != nil {
-		return api.DeployAppResponse{}, err
+		return res, err
 	}
-	return s.deploy(ctx, req.WriteOptions, prepare)
+	def.FileConflicts = req.FileConflicts
+	if def.Git != nil || def.redactedSpec(a).NeedsBuild() {
+		return s.deployWithBuild(ctx, req.WriteOptions, BuildRequest{
+			App: a.Name, Operator: auth.OperatorFrom(ctx), Definition: def, NoCache: req.NoCache,
+		})
+	}
+	images, err := s.resolveImages(ctx, def.redactedSpec(a), nil)
+	if err != nil {
+		return res, err
+	}
+	return s.deploy(ctx, req.WriteOptions, s.definitionDrafter(req.App, def, images))
 }
 
-// deployDrafter does the slow parts of a deploy outside any transaction: it
-// parses the definition and resolves image tags.
-func (s *Service) deployDrafter(ctx context.Context, req api.DeployAppRequest) (drafter, error) {
-	var a appRecord
-	err := s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
-		a, err = findForChange(tx, req.App, req.HasSpec())
+// readDefinition returns the app that a deploy or plan refers to, which need not
+// exist, and the parsed definition.
+func (s *Service) readDefinition(
+	ctx context.Context, ref string, in api.AppDefinition,
+) (a appRecord, def definition, err error) {
+	var stored api.AppSpec
+	err = s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
+		a, err = findForChange(tx, ref, in.HasSpec())
+		if err == nil && !in.HasSpec() && a.Spec.Source != nil {
+			stored, err = s.StoredSpec(tx, a.ID)
+		}
 		return err
 	})
-	if err != nil {
-		return nil, err
+	if err == nil {
+		def, err = parseDefinition(ctx, a.Name, in)
 	}
-	def, err := parseDefinition(ctx, a.Name, req.AppDefinition)
-	if err != nil {
-		return nil, err
+	if stored.Source != nil {
+		def.Git, def.Reload = stored.Source, true
+		if a.specChanged {
+			def.warnings = append(def.warnings,
+				"the spec is loaded from its repository, so changes that were saved but not deployed are discarded")
+		}
 	}
-	resolved := *cmp.Or(def.spec, &a.Spec)
-	digests, warnings := s.cfg.Images.Resolve(ctx, resolved)
-	def.warnings = append(def.warnings, warnings...)
+	return a, def, err
+}
+
+// definitionDrafter returns the drafter for a definition whose images have been
+// resolved, which is too slow to do in a transaction.
+func (s *Service) definitionDrafter(ref string, def definition, images resolvedImages) drafter {
 	return func(tx *store.Tx) (draft, error) {
-		d, err := s.draftDefinition(tx, req.App, def)
-		d.Digests, d.fileConflicts = maps.Clone(digests), req.FileConflicts
-		// The stored spec may have changed while its tags were being resolved.
-		maps.DeleteFunc(d.Digests, func(name, _ string) bool {
-			before, now := resolved.Services[name], d.Spec.Services[name]
-			return before.Image != now.Image || before.PullPolicy != now.PullPolicy
-		})
+		d, err := s.draftDefinition(tx, ref, def)
+		d.fileConflicts = def.FileConflicts
+		images.applyTo(&d)
 		return d, err
-	}, nil
+	}
 }
 
 // deploy atomically creates a revision and begins its rollout, then waits up to
@@ -73,26 +88,29 @@ func (s *Service) deploy(
 	}
 	res = api.DeployAppResponse{
 		Revision: rel.revision.Number, RestoredRevision: rel.revision.Restored,
-		Rollout: api.Rollout{ID: rolloutID}, Warnings: rel.plan.Warnings, WaitApplied: opts.Wait > 0,
-	}
-	if rel.plan.RemovedCount > 0 {
-		res.Warnings = append(res.Warnings, rel.plan.RemovalWarning())
+		Rollout: api.Rollout{ID: rolloutID}, Warnings: rel.warnings, WaitApplied: opts.Wait > 0,
 	}
 	fault.CrashPoint("stored")
-	deadline := time.Now().Add(opts.Wait.Duration())
+	err = s.awaitRollout(ctx, &res, time.Now().Add(opts.Wait.Duration()))
+	return res, err
+}
+
+// awaitRollout waits until res.Rollout finishes or pauses, or the deadline passes, and
+// fills in its state.
+func (s *Service) awaitRollout(ctx context.Context, res *api.DeployAppResponse, deadline time.Time) (err error) {
 	if _, err := s.controller.Await(ctx, res.Rollout.ID, time.Until(deadline)); err != nil {
-		return res, err
+		return err
 	}
-	if err := s.describeRollout(ctx, &res); err != nil {
-		return res, err
+	if err := s.describeRollout(ctx, res); err != nil {
+		return err
 	}
 	// A deploy to one node also waits for its result if the rollout was superseded.
 	if wait := time.Until(deadline); wait > 0 && !res.Done() && len(res.Items) == 1 {
 		if _, err = s.commands.Await(ctx, []string{res.Items[0].CommandID}, wait); err == nil {
-			err = s.describeRollout(ctx, &res)
+			err = s.describeRollout(ctx, res)
 		}
 	}
-	return res, err
+	return err
 }
 
 // maxDeployItems limits the deployments in the response to a deploy.
@@ -139,6 +157,7 @@ func (s *Service) createRevision(tx *store.Tx, d *draft) (r revision.Revision, e
 	r = revision.Revision{
 		ID: id, AppID: a.ID, App: a.Name, Number: a.Revision, Digests: d.Digests, Secrets: d.Secrets,
 		ImageRevisionID: d.imageRevisionID, Restored: d.restoredRevision, FileConflicts: d.fileConflicts,
+		Images: d.Images, Platforms: d.platforms, BuildID: d.buildID, Commits: d.commits,
 		CreatedBy: auth.OperatorFrom(tx.CallerContext()).DisplayName(), CreatedAt: tx.Now,
 	}
 	if err := s.cfg.Revisions.Create(tx, &r, d.Spec); err != nil {

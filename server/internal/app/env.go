@@ -36,8 +36,29 @@ func (s *Service) UpdateEnv(ctx context.Context, req api.UpdateAppEnvRequest) (a
 			return d, err
 		}
 		d.warnings, d.updatesApp, d.envBaseRevision = append(d.warnings, warnings...), true, base.Number
-		return d, editEnv(a.Name, d.Spec, req)
+		before := maps.Clone(d.Spec.Services)
+		if err := editEnv(a.Name, d.Spec, req); err != nil {
+			return d, err
+		}
+		d.warnings = append(d.warnings, envWarnings(a.Name, before, d.Spec)...)
+		return d, nil
 	})
+}
+
+// envWarnings explains why a change of variables may not have the intended effect.
+func envWarnings(appName string, before map[string]api.Service, after api.AppSpec) (warnings []string) {
+	for _, name := range after.ServiceNames() {
+		if !maps.Equal(before[name].BuildEnv(), after.Services[name].BuildEnv()) {
+			warnings = append(warnings, fmt.Sprintf(
+				"service %s was not rebuilt; if it is a static site, its public variables are part of the image, "+
+					"so run `beckon deploy %s` to apply them", name, appName))
+		}
+	}
+	if after.Source != nil {
+		warnings = append(warnings, fmt.Sprintf(
+			"the next deploy from %s replaces this change; make it in the repository to keep it", after.Source.URL))
+	}
+	return warnings
 }
 
 // baseRevisionForEnvChange returns the newest revision that has succeeded or is in

@@ -39,7 +39,7 @@ func findRevision(a appRecord, history revision.History, number int64) (revision
 
 func (s *Service) snapshot(tx *store.Tx, r revision.Revision) (plan.Snapshot, error) {
 	spec, err := s.cfg.Revisions.Spec(tx, r.ID)
-	return plan.Snapshot{Spec: spec, Digests: r.Digests, Secrets: r.Secrets}, err
+	return plan.Snapshot{Spec: spec, Digests: r.Digests, Images: r.Images, Secrets: r.Secrets}, err
 }
 
 // ListRevisions implements [api.ListRevisions].
@@ -77,12 +77,13 @@ func (s *Service) ListRevisions(
 func describeRevision(tx *store.Tx, r revision.Revision) (api.Revision, error) {
 	item := api.Revision{
 		Number: r.Number, Secrets: r.Secrets, RestoredRevision: r.Restored, Succeeded: r.Succeeded,
-		CreatedBy: r.CreatedBy, CreatedAt: r.CreatedAt,
+		CreatedBy: r.CreatedBy, CreatedAt: r.CreatedAt, BuildID: r.BuildID, Commits: r.Commits,
 		Images: map[string]string{}, Deployments: map[string]int{},
 	}
-	for name, service := range r.Redacted.Services {
-		if service.Image != "" {
-			item.Images[name] = plan.Snapshot{Spec: r.Redacted, Digests: r.Digests}.Image(name)
+	snapshot := plan.Snapshot{Spec: r.Redacted, Digests: r.Digests, Images: r.Images}
+	for name := range r.Redacted.Services {
+		if image := snapshot.Image(name); image != "" {
+			item.Images[name] = image
 		}
 	}
 	counts, err := deployment.CountForRevision(tx, r.ID)

@@ -13,6 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/plan"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
+	"github.com/beckon-fleet/beckon/server/internal/source"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -23,17 +24,39 @@ func (s *Service) Plan(ctx context.Context, req api.PlanAppRequest) (res api.Pla
 	if req.RollbackTo != nil {
 		prepare = s.rollbackDrafter(api.RollbackAppRequest{App: req.App, Revision: *req.RollbackTo})
 	} else {
-		prepare, err = s.deployDrafter(ctx, api.DeployAppRequest{App: req.App, AppDefinition: req.AppDefinition})
+		prepare, err = s.planDrafter(ctx, req)
 	}
 	if err != nil {
 		return res, err
 	}
-	rel, err := s.previewRelease(ctx, prepare)
-	if err == nil {
-		rel.draft.showValues = req.ShowValues
-		err = s.cfg.Store.View(ctx, func(tx *store.Tx) error { return s.planRelease(tx, &rel) })
+	rel, err := s.dryRun(ctx, prepare, req.ShowValues)
+	if err == nil && req.RollbackTo == nil {
+		err = s.checkBuilders(ctx, rel.buildTargets())
 	}
 	return rel.plan, err
+}
+
+// planDrafter returns the drafter for the plan of a deploy. It fetches a Compose
+// project from its repository, but builds nothing.
+func (s *Service) planDrafter(ctx context.Context, req api.PlanAppRequest) (drafter, error) {
+	a, def, err := s.readDefinition(ctx, req.App, req.AppDefinition)
+	if err != nil {
+		return nil, err
+	}
+	if def.Git != nil {
+		project, err := s.cfg.Sources.Fetch(ctx, source.Request{
+			App: a.Name, Compose: def.Git, DryRun: true, Log: func(string) {},
+		})
+		if err != nil {
+			return nil, err
+		}
+		def.warnings = append(def.warnings, project.Warnings...)
+		if err := def.setProject(a.Name, project); err != nil {
+			return nil, err
+		}
+	}
+	images, err := s.resolveImages(ctx, def.redactedSpec(a), nil)
+	return s.definitionDrafter(req.App, def, images), err
 }
 
 // buildPlan compares a draft with what the selected nodes run now.

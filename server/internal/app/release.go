@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"reflect"
+	"slices"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
@@ -23,6 +25,7 @@ type release struct {
 	revision  revision.Revision
 	selection controller.Selection
 	plan      api.Plan
+	warnings  []string // set when it is committed
 }
 
 // createRelease stores a revision. The release has no selection or plan yet.
@@ -63,6 +66,16 @@ func (s *Service) planRelease(tx *store.Tx, rel *release) (err error) {
 	return err
 }
 
+// dryRun returns the release that prepare describes, with its selection and plan.
+func (s *Service) dryRun(ctx context.Context, prepare drafter, showValues bool) (release, error) {
+	rel, err := s.previewRelease(ctx, prepare)
+	if err == nil {
+		rel.draft.showValues = showValues
+		err = s.cfg.Store.View(ctx, func(tx *store.Tx) error { return s.planRelease(tx, &rel) })
+	}
+	return rel, err
+}
+
 // matches reports whether the selection and plan of other are also valid for rel.
 func (rel release) matches(other release) bool {
 	inputs := func(d draft) []any {
@@ -98,11 +111,37 @@ func (s *Service) commitRelease(
 		} else if err := s.planRelease(tx, &rel); err != nil {
 			return err
 		}
-		rolloutID, err = s.controller.Begin(tx, rel.revision, rel.selection, rel.plan.Rollout)
-		if err != nil {
-			return err
-		}
-		return pruneRevisions(tx, rel.revision.AppID, rel.revision.App)
+		rolloutID, err = s.beginRelease(tx, &rel)
+		return err
 	})
 	return rel, rolloutID, err
+}
+
+// beginRelease begins the rollout of a planned release and ends the app's builds.
+func (s *Service) beginRelease(tx *store.Tx, rel *release) (rolloutID string, err error) {
+	r := rel.revision
+	if err := rel.draft.checkImages(); err != nil {
+		return "", err
+	}
+	if rolloutID, err = s.controller.Begin(tx, r, rel.selection, rel.plan.Rollout); err != nil {
+		return "", err
+	}
+	rel.warnings = slices.Clone(rel.plan.Warnings)
+	if rel.plan.RemovedCount > 0 {
+		rel.warnings = append(rel.warnings, rel.plan.RemovalWarning())
+	}
+	if rel.draft.completesBuild {
+		if err := s.cfg.Builds.AddWarnings(tx, r.BuildID, rel.warnings...); err != nil {
+			return "", err
+		}
+		if err := s.cfg.Builds.Succeed(tx, r.BuildID, r.Number, rolloutID); err != nil {
+			return "", err
+		}
+	}
+	canceled, err := s.cancelBuilds(tx, r.App, fmt.Sprintf("superseded by revision %d", r.Number))
+	if err != nil {
+		return "", err
+	}
+	rel.warnings = append(rel.warnings, canceled...)
+	return rolloutID, pruneRevisions(tx, r.AppID, r.App)
 }

@@ -3,6 +3,7 @@ package app
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -64,7 +65,7 @@ func rollbackTarget(a appRecord, history revision.History, number int64) (revisi
 // draftRevision returns a draft with the exact spec, images, files and secret
 // versions of an existing revision.
 func (s *Service) draftRevision(tx *store.Tx, a appRecord, r revision.Revision) (d draft, err error) {
-	d = draft{app: a, imageRevisionID: r.ID}
+	d = draft{app: a, imageRevisionID: r.ID, platforms: r.Platforms, buildID: r.BuildID, commits: r.Commits}
 	if d.Snapshot, err = s.snapshot(tx, r); err != nil {
 		return d, err
 	}
@@ -83,5 +84,16 @@ func (s *Service) draftRevision(tx *store.Tx, a appRecord, r revision.Revision) 
 			return d, secretValuesLost(a.Name, name)
 		}
 	}
-	return d, reacquireFiles(tx, a.Name, d.Spec)
+	if d.app.sourceByAdmin { // it may have been someone else who chose the revision's source
+		stored, err := s.StoredSpec(tx, a.ID)
+		if err != nil {
+			return d, err
+		}
+		d.app.sourceByAdmin = sameSource(stored.Source, d.Spec.Source)
+	}
+	err = reacquireFiles(tx, a.Name, d.Spec)
+	if errors.Is(err, api.FileMissing) { // nothing is built, so a build context may be missing
+		err = reacquireFiles(tx, a.Name, r.ForNodes(d.Spec))
+	}
+	return d, err
 }

@@ -149,6 +149,21 @@ func (o *Operators) AuthenticateToken(ctx context.Context, token string) (Operat
 	return operator, nil
 }
 
+// CheckActive returns [api.OperatorTokenInvalid] if the token or session has expired
+// or was revoked since it authenticated a request.
+func (o Operator) CheckActive(tx *store.Tx) error {
+	active := o.ExpiresAt == nil || o.ExpiresAt.After(tx.Now)
+	err := tx.QueryRow(`
+		SELECT $2 AND NOT EXISTS (SELECT 1 FROM operator_tokens WHERE id = $3 AND revoked_at <> 0)
+			AND ($4 = '' OR EXISTS (SELECT 1`+activeSessions+`AND id = $4))`,
+		tx.Now.UnixMilli(), active, o.ID, o.SessionID).Scan(&active)
+	if err == nil && !active {
+		return api.Errorf(api.OperatorTokenInvalid,
+			"the token or session of %s has expired or was revoked", o.DisplayName())
+	}
+	return err
+}
+
 type operatorKey struct{}
 
 // WithOperator returns a copy of ctx that carries operator and its app limit.

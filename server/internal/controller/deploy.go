@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -40,6 +41,17 @@ type Selection struct {
 
 	target target
 	hosts  []host // corresponds to Nodes
+}
+
+// Platforms returns the distinct platforms of the containers that Nodes run, sorted.
+func (s Selection) Platforms() (platforms []string) {
+	for _, h := range s.hosts {
+		if p := scheduler.NormalizePlatform(h.Arch); p != "" && !slices.Contains(platforms, p) {
+			platforms = append(platforms, p)
+		}
+	}
+	slices.Sort(platforms)
+	return platforms
 }
 
 // Select chooses the nodes for a revision on behalf of the calling operator. It
@@ -295,7 +307,7 @@ func DeployExpired(tx *store.Tx, d deployment.Row, at time.Time) error {
 func deployPayload(r revision.Revision, deploymentID string) api.DeployPayload {
 	p := api.DeployPayload{
 		DeploymentID: deploymentID, AppID: r.AppID, App: r.App, Revision: r.Number,
-		Spec: r.Redacted, RevisionSHA256: r.SHA256, HostAccess: r.HostAccess,
+		Spec: r.ForNodes(r.Redacted), RevisionSHA256: r.SHA256, HostAccess: r.HostAccess,
 		Images: map[string]api.NodeImage{}, ExactImages: r.ImageRevisionID != "",
 		FileConflicts: r.FileConflicts, KeepStopped: r.IsEnvUpdate(), RequireVolumes: r.ImageRevisionID != "",
 	}
@@ -327,6 +339,10 @@ func (c *Controller) deploy(tx *store.Tx, t target, h host) (id string, err erro
 			return "", err
 		}
 		maps.Copy(p.Images, pinned)
+	}
+	// Only the server resolves images in its registry, whatever the node has reported.
+	for service := range r.Images {
+		p.Images[service] = api.NodeImage{ID: p.Images[service].ID, Digest: r.Digests[service]}
 	}
 	d := api.Deployment{ID: p.DeploymentID, NodeID: h.ID, Images: p.Images}
 	if d.CommandID, err = command.EnqueueFor(tx, c.cfg.Commands, t.Operator, h.row(), api.Deploy, p); err != nil {

@@ -39,7 +39,9 @@ type target struct {
 }
 
 func newTarget(r revision.Revision, p params) (target, error) {
-	payload, err := json.Marshal(deployPayload(r, "dep"))
+	sample := deployPayload(r, "dep")
+	sample.Spec = r.Redacted // in a dry run, the images that need the registry do not exist yet
+	payload, err := json.Marshal(sample)
 	if err != nil {
 		return target{}, fmt.Errorf("encode payload: %w", err)
 	}
@@ -62,6 +64,7 @@ func (t target) schedulerApp() scheduler.App {
 	app := scheduler.App{
 		Placement: t.Placement, Spec: t.revision.Redacted, Requirements: t.requirements,
 		NeedsEncryptionKey: len(t.revision.Secrets) > 0, DatabaseNode: t.DatabaseNode,
+		ImagePlatforms: t.revision.Platforms,
 	}
 	if t.DatabaseNode != "" {
 		app.Features, app.NeedsEncryptionKey = []string{api.FeatureManagedDatabases}, true

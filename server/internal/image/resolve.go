@@ -18,7 +18,8 @@ import (
 // Each node resolves the image itself for a service that is absent from the
 // result. These are the services whose image already has a digest, whose pull
 // policy is "missing" or "never", whose registry the server does not contact, or
-// whose lookup failed. There is one warning per failed lookup.
+// whose lookup failed. There is one warning per failed lookup. Images that are in
+// the built-in registry, or that a build puts there, are not looked up.
 func (s *Service) Resolve(ctx context.Context, spec api.AppSpec) (digests map[string]string, warnings []string) {
 	ctx, cancel := context.WithTimeout(ctx, registryTimeout)
 	defer cancel()
@@ -60,7 +61,8 @@ type lookup struct {
 func (s *Service) planLookups(spec api.AppSpec) (lookups []*lookup) {
 	for _, name := range spec.ServiceNames() {
 		service := spec.Services[name]
-		if service.PullPolicy == api.PullMissing || service.PullPolicy == api.PullNever {
+		if service.PullPolicy == api.PullMissing || service.PullPolicy == api.PullNever ||
+			api.IsInternalImage(service.Image) || spec.ProducesImage(name) {
 			continue
 		}
 		ref, err := reference.ParseDockerRef(service.Image) // drops the tag if there is a digest

@@ -17,11 +17,16 @@ import (
 type Snapshot struct {
 	Spec    api.AppSpec
 	Digests map[string]string // image digests by service
+	Images  map[string]string // images in the built-in registry, by service
 	Secrets map[string]int64  // versions by secret set
 }
 
 // Image returns a service's image reference, with its digest if that is known.
+// A mirrored image is reported under its original name.
 func (s Snapshot) Image(service string) string {
+	if s.Spec.Services[service].Build != nil {
+		return s.Images[service]
+	}
 	ref, digest := s.Spec.Services[service].Image, s.Digests[service]
 	if digest == "" || strings.Contains(ref, "@") {
 		return ref
@@ -33,6 +38,11 @@ func (s Snapshot) Image(service string) string {
 // showValues is set, it omits every value that [api.AppSpec.Redact] removes. It
 // always omits the content of configs and secrets.
 func Diff(from, to Snapshot, showValues bool) []api.Change {
+	// An image that has yet to be built or mirrored cannot be compared.
+	from.Digests = maps.Clone(from.Digests)
+	maps.DeleteFunc(from.Digests, func(name, _ string) bool {
+		return to.Spec.ProducesImage(name) && to.Digests[name] == ""
+	})
 	before, after := from.fields(showValues), to.fields(showValues)
 	paths := slices.AppendSeq(slices.Collect(maps.Keys(before)), maps.Keys(after))
 	slices.Sort(paths)

@@ -52,10 +52,11 @@ func Build(current []Current, next Snapshot, showValues bool) (api.Plan, error) 
 		p.Warnings = append(p.Warnings, detachedStorageWarnings(c.Spec, next.Spec)...)
 	}
 	for _, name := range order {
-		ref := next.Image(name)
+		ref, pending := next.Image(name), next.Spec.ProducesImage(name) && next.Digests[name] == ""
 		p.Services = append(p.Services, api.ServicePlan{
 			Name: name, Action: actions[name], Downtime: downtime[name], Job: next.Spec.IsJob(name),
-			Image: ref, ResolvedOnNode: ref != "" && !strings.Contains(ref, "@"),
+			Image: ref, ResolvedOnNode: ref != "" && !pending && !strings.Contains(ref, "@"),
+			Build: pending && !next.Spec.Mirrors(name), Mirror: pending && next.Spec.Mirrors(name),
 			PublicPorts: publicPorts(next.Spec.Services[name]), Databases: next.Spec.Services[name].Databases,
 		})
 	}
@@ -143,7 +144,7 @@ func (c Current) hasInstance(service string, states ...api.InstanceState) bool {
 // from the image digest.
 func (s Snapshot) encodedInstanceConfig(name string) []byte {
 	service := s.Spec.Services[name]
-	parts := []any{service.InstanceConfig()}
+	parts := []any{service.InstanceConfig(), s.Spec.Mirrors(name)}
 	for _, set := range service.Secrets {
 		parts = append(parts, set, s.Secrets[set])
 	}

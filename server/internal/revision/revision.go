@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
@@ -27,6 +28,13 @@ type Revision struct {
 	CreatedBy string            `json:"created_by"`
 	CreatedAt time.Time         `json:"created_at"`
 
+	// Images holds the built, mirrored or pushed image of each service that has one,
+	// as beckon.internal/REPOSITORY@DIGEST.
+	Images    map[string]string   `json:"images,omitempty"`
+	Platforms map[string][]string `json:"platforms,omitempty"` // of Images, by service
+	BuildID   string              `json:"build_id,omitempty"`  // the build that produced Images
+	Commits   []api.GitCommit     `json:"commits,omitempty"`   // that the build fetched
+
 	FileConflicts   api.ConflictPolicy `json:"-"`
 	ImageRevisionID string             `json:"-"` // ID of the revision whose images each node reuses
 	Restored        int64              `json:"-"` // number of the revision that a rollback restored
@@ -34,8 +42,8 @@ type Revision struct {
 	Partial         bool               `json:"-"` // whether its rollout to several nodes has not completed
 
 	// These fields are derived from the spec by [Store.Create].
-	Redacted   api.AppSpec `json:"-"`
-	SHA256     string      `json:"-"`
+	Redacted   api.AppSpec `json:"-"` // as authored; see [Revision.ForNodes]
+	SHA256     string      `json:"-"` // of the content that nodes receive
 	HostAccess bool        `json:"-"`
 }
 
@@ -57,25 +65,33 @@ func NewStore(v *vault.Vault) *Store { return &Store{vault: v} }
 // [secret.Service.PinVersions], using r.ID as the owner.
 func (s *Store) Create(tx *store.Tx, r *Revision, spec api.AppSpec) (err error) {
 	r.Redacted, r.HostAccess = spec.Redact(), len(spec.HostAccess()) > 0
-	if r.SHA256, err = s.PutSpec(tx, r.ID, r.App, spec); err != nil {
+	if r.SHA256, err = s.PutSpec(tx, r.ID, r.App, r.ForNodes(spec)); err != nil {
 		return err
+	}
+	if hasServerSettings(spec) {
+		if _, err := s.PutSpec(tx, authoredOwner(r.ID), r.App, spec); err != nil {
+			return err
+		}
 	}
 	_, err = tx.Exec(`
 		INSERT INTO revisions (id, app_id, number, spec, sha256, host_access, digests, secrets,
-			file_conflicts, images_from, restored_revision, succeeded, created_by, created_at)
-		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14)`,
+			file_conflicts, images_from, restored_revision, succeeded, created_by, created_at,
+			images, platforms, build_id, commits)
+		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18)`,
 		r.ID, r.AppID, r.Number, store.JSON(r.Redacted), r.SHA256, r.HostAccess,
 		store.JSON(r.Digests), store.JSON(r.Secrets), r.FileConflicts, r.ImageRevisionID, r.Restored,
-		r.Succeeded, r.CreatedBy, r.CreatedAt.UnixMilli())
+		r.Succeeded, r.CreatedBy, r.CreatedAt.UnixMilli(),
+		store.JSON(r.Images), store.JSON(r.Platforms), r.BuildID, store.JSON(r.Commits))
 	if err != nil {
 		return fmt.Errorf("store revision: %w", err)
 	}
-	return nil
+	return r.retainImages(tx)
 }
 
 const selectRevisions = `
 	SELECT r.id, r.app_id, a.name, r.number, r.spec, r.sha256, r.host_access, r.digests, r.secrets,
 		r.file_conflicts, r.images_from, r.restored_revision, r.succeeded, r.created_by, r.created_at,
+		r.images, r.platforms, r.build_id, r.commits,
 		EXISTS (SELECT 1 FROM rollouts o WHERE o.version_id = r.id AND o.undoes = 0
 			AND (o.state = 'rolled_back' OR o.size > 1 AND o.state <> 'completed'))
 	FROM revisions r JOIN apps a ON a.id = r.app_id `
@@ -84,7 +100,8 @@ func scan(row store.Scanner) (r Revision, err error) {
 	var created int64
 	err = row.Scan(&r.ID, &r.AppID, &r.App, &r.Number, store.JSON(&r.Redacted), &r.SHA256,
 		&r.HostAccess, store.JSON(&r.Digests), store.JSON(&r.Secrets), &r.FileConflicts,
-		&r.ImageRevisionID, &r.Restored, &r.Succeeded, &r.CreatedBy, &created, &r.Partial)
+		&r.ImageRevisionID, &r.Restored, &r.Succeeded, &r.CreatedBy, &created,
+		store.JSON(&r.Images), store.JSON(&r.Platforms), &r.BuildID, store.JSON(&r.Commits), &r.Partial)
 	r.CreatedAt = time.UnixMilli(created).UTC()
 	return r, err
 }
@@ -177,7 +194,12 @@ func deleteEach(tx *store.Tx, revisions History) error {
 		if _, err := tx.Exec(`DELETE FROM revisions WHERE id = $1`, r.ID); err != nil {
 			return fmt.Errorf("delete revision: %w", err)
 		}
-		if err := DeleteSpec(tx, r.ID); err != nil {
+		for _, owner := range []string{r.ID, authoredOwner(r.ID)} {
+			if err := DeleteSpec(tx, owner); err != nil {
+				return err
+			}
+		}
+		if err := registry.Release(tx, r.ID); err != nil {
 			return err
 		}
 		if err := secret.Unpin(tx, r.ID); err != nil {

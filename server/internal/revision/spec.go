@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -40,7 +41,7 @@ func (s *Store) putContent(tx *store.Tx, id string, spec api.AppSpec) (string, e
 }
 
 // Content returns the exact bytes whose digest [Store.PutSpec] returned, along
-// with the spec that they encode.
+// with the spec that they encode. For a revision, that is what nodes receive.
 func (s *Store) Content(tx *store.Tx, owner string) ([]byte, api.AppSpec, error) {
 	var decoded api.RevisionContent
 	content, err := s.vault.Get(tx, vaultID(owner))
@@ -53,11 +54,19 @@ func (s *Store) Content(tx *store.Tx, owner string) ([]byte, api.AppSpec, error)
 	return content, decoded.Spec, nil
 }
 
-// Spec returns the complete spec of an app or revision.
+// Spec returns the complete spec of an app or revision, as it was authored.
 func (s *Store) Spec(tx *store.Tx, owner string) (api.AppSpec, error) {
-	_, spec, err := s.Content(tx, owner)
+	_, spec, err := s.Content(tx, authoredOwner(owner))
+	if errors.Is(err, vault.ErrNotFound) {
+		_, spec, err = s.Content(tx, owner)
+	}
 	return spec, err
 }
+
+// authoredOwner returns the owner of a revision's authored spec, which is stored only
+// if it differs from what nodes receive. Nodes may download just the uploads that the
+// revision itself owns, so they cannot read build contexts.
+func authoredOwner(revisionID string) string { return revisionID + "/authored" }
 
 // DeleteSpec deletes a stored spec, if there is one, and releases its uploads.
 func DeleteSpec(tx *store.Tx, owner string) error {

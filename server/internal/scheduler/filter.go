@@ -32,7 +32,7 @@ func newFilter(app App) *filter {
 // ineligibleReason returns why n cannot be sent a deploy, or "" if it can. The
 // text does not name the node, so that nodes can be grouped by it.
 func (f *filter) ineligibleReason(n *Node) string {
-	return cmp.Or(f.checkRequirements(n), f.checkPlatform(n), f.checkHealth(n),
+	return cmp.Or(f.checkRequirements(n), f.checkPlatform(n), f.checkImages(n), f.checkHealth(n),
 		f.checkAvailability(n), f.checkCapacity(n))
 }
 
@@ -78,6 +78,51 @@ func (f *filter) checkPlatform(n *Node) string {
 		}
 	}
 	return ""
+}
+
+// checkImages checks that each image whose platforms are known has a variant for the
+// service's platform or, if it names none, for the node's architecture.
+func (f *filter) checkImages(n *Node) string {
+	for _, name := range f.services {
+		service, available := f.Spec.Services[name], f.ImagePlatforms[name]
+		// The engine runs Linux containers, whichever OS the agent runs on.
+		target := Node{OS: "linux", Arch: n.Arch}
+		if os, arch, ok := strings.Cut(NormalizePlatform(service.Platform), "/"); ok {
+			target.OS = os
+			target.Arch, _, _ = strings.Cut(arch, "/")
+		}
+		if len(available) == 0 || target.Arch == "" || slices.ContainsFunc(available, target.supports) {
+			continue
+		}
+		remedy := "push an image for it, or set the service's platform to use emulation"
+		if service.Build != nil {
+			remedy = "add it to build.platforms and deploy again"
+		} else if f.Spec.Mirrors(name) {
+			remedy = "deploy again to mirror it, if the original image has it"
+		}
+		return fmt.Sprintf("needs %s/%s, but the image of service %s is only for %s; %s",
+			target.OS, target.Arch, name, strings.Join(available, ", "), remedy)
+	}
+	return ""
+}
+
+// archAliases maps other names of architectures to the ones in image manifests.
+var archAliases = map[string]string{
+	"x86_64": "amd64", "x86-64": "amd64", "amd64/v1": "amd64", "i386": "386",
+	"aarch64": "arm64", "arm64/v8": "arm64", "arm": "arm/v7", "armhf": "arm/v7", "armel": "arm/v6",
+}
+
+// NormalizePlatform converts ARCH or OS/ARCH[/VARIANT] to the canonical
+// OS/ARCH[/VARIANT]. It returns "" if the platform names no architecture.
+func NormalizePlatform(platform string) string {
+	os, arch, ok := strings.Cut(strings.ToLower(platform), "/")
+	if !ok {
+		os, arch = "linux", os
+	}
+	if arch == "" || arch == "linux" {
+		return ""
+	}
+	return os + "/" + cmp.Or(archAliases[arch], arch)
 }
 
 // supports reports whether n runs a platform of the form OS, ARCH or

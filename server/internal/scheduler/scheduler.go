@@ -23,6 +23,9 @@ type App struct {
 	Features           []string // must appear in the node's current health report
 	NeedsEncryptionKey bool
 	DatabaseNode       string // ID of the only node that can run the app, because it has its databases
+
+	// ImagePlatforms lists the platforms of each service's image, if they are known.
+	ImagePlatforms map[string][]string
 }
 
 // Node is an active node. Fields that the node has not reported have their zero

@@ -1,0 +1,351 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/internal/fault"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/build"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
+	"github.com/beckon-fleet/beckon/server/internal/scheduler"
+	"github.com/beckon-fleet/beckon/server/internal/source"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// webhookOperator is the name under which a webhook deploys.
+const webhookOperator = "webhook"
+
+// A BuildRequest is a deploy that waits for a build. It is stored with the build,
+// encrypted, and carried out with the permissions of the operator who sent it.
+type BuildRequest struct {
+	App        string        `json:"app"` // name
+	Operator   auth.Operator `json:"operator"`
+	Definition definition    `json:"definition"`
+	NoCache    bool          `json:"no_cache,omitempty"`
+}
+
+// Project returns the Compose project that the request deploys, or nil if its spec
+// does not come from a repository.
+func (r BuildRequest) Project() *api.ComposeSource { return r.Definition.Git }
+
+// SetProject completes the request with what was fetched for [BuildRequest.Project].
+func (r *BuildRequest) SetProject(project source.Result) error {
+	return r.Definition.setProject(r.App, project)
+}
+
+func (def *definition) setProject(appName string, project source.Result) error {
+	def.Spec = &project.Spec
+	def.setDefaults(project.Placement, project.Rollout)
+	return def.normalize(appName)
+}
+
+// deployWithBuild checks what it can of a deploy, starts its build, and waits up to
+// opts.Wait for the build and then for the rollout.
+func (s *Service) deployWithBuild(
+	ctx context.Context, opts api.WriteOptions, req BuildRequest,
+) (res api.DeployAppResponse, err error) {
+	if req.Project() == nil {
+		targets, err := s.PlanBuild(ctx, req)
+		if err == nil {
+			err = s.checkBuilders(ctx, targets)
+		}
+		if err != nil {
+			return res, err
+		}
+	}
+	var id string
+	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
+		d, err := s.draftBuild(tx, req)
+		if err == nil {
+			id, err = s.createBuild(tx, req, d)
+		}
+		return err
+	})
+	if err != nil {
+		return res, err
+	}
+	fault.CrashPoint("stored")
+	deadline := time.Now().Add(opts.Wait.Duration())
+	b, err := s.cfg.Builds.Await(ctx, id, opts.Wait.Duration())
+	res = api.DeployAppResponse{
+		Build: &b, Revision: b.Revision, Rollout: api.Rollout{ID: b.RolloutID}, Items: []api.Deployment{},
+		Warnings: b.Warnings, WaitApplied: opts.Wait > 0,
+	}
+	if err == nil && b.State == api.BuildSucceeded {
+		err = s.awaitRollout(ctx, &res, deadline)
+	}
+	return res, err
+}
+
+// draftBuild authorizes a request. The draft has no spec if that has yet to be fetched.
+func (s *Service) draftBuild(tx *store.Tx, req BuildRequest) (d draft, err error) {
+	def := req.Definition
+	if def.Git == nil {
+		return s.draftDefinition(tx, req.App, def)
+	}
+	if d.app, err = findForChange(tx, req.App, !def.Reload); err != nil {
+		return d, err
+	}
+	if !def.Placement.IsEmpty() {
+		_, err = choosePlacement(tx, def.Placement, api.Placement{})
+	}
+	return d, cmp.Or(checkExpectedRevision(d.app, def.ExpectedRevision), err)
+}
+
+// createBuild replaces the app's unfinished build with one for req.
+func (s *Service) createBuild(tx *store.Tx, req BuildRequest, d draft) (id string, err error) {
+	encoded, err := json.Marshal(req)
+	if err != nil {
+		return "", fmt.Errorf("encode build request: %w", err)
+	}
+	canceled, err := s.cancelBuilds(tx, req.App, "superseded by a later deploy")
+	if err != nil {
+		return "", err
+	}
+	params := build.Params{
+		App: req.App, CreatedBy: req.Operator.DisplayName(), AllowedApps: req.Operator.Apps,
+		Request: encoded, Warnings: slices.Concat(req.Definition.warnings, canceled),
+	}
+	for _, archive := range d.Spec.Archives() {
+		params.Files = append(params.Files, archive.FileID)
+	}
+	if id, err = s.cfg.Builds.Create(tx, params); err != nil {
+		return "", err
+	}
+	subject := fmt.Sprintf("build %s of %s", id, req.App)
+	if project := req.Project(); project != nil {
+		subject += " from " + project.GitSource.String()
+	}
+	auditSpec(tx, subject, d.Spec, nil)
+	return id, nil
+}
+
+// LoadBuildRequest returns the request of an unfinished build.
+func (s *Service) LoadBuildRequest(tx *store.Tx, buildID string) (req BuildRequest, err error) {
+	encoded, err := s.cfg.Builds.Request(tx, buildID)
+	if err == nil {
+		err = json.Unmarshal(encoded, &req)
+	}
+	return req, err
+}
+
+// BuildTargets describes the images that a deploy needs.
+type BuildTargets struct {
+	Spec api.AppSpec // complete and authorized
+	// Platforms lists the platforms of each service that is built or mirrored.
+	Platforms map[string][]string
+	// OwnNode is the ID of the node that the placement names, if any. That node may
+	// build the app without being enabled as a builder.
+	OwnNode string
+}
+
+// PlanBuild checks in a dry run that a request could be deployed once its images
+// exist, and returns which ones it needs. Its project must have been set, if it has one.
+func (s *Service) PlanBuild(ctx context.Context, req BuildRequest) (BuildTargets, error) {
+	ctx = auth.WithOperator(ctx, req.Operator)
+	spec, err := s.requestSpec(ctx, req)
+	if err != nil {
+		return BuildTargets{}, err
+	}
+	images, err := s.resolveInternalImages(ctx, spec, nil)
+	if err != nil {
+		return BuildTargets{}, err
+	}
+	rel, err := s.dryRun(ctx, s.buildDrafter(req, images), false)
+	return rel.buildTargets(), err
+}
+
+func (rel release) buildTargets() BuildTargets {
+	t := BuildTargets{Spec: rel.draft.Spec, Platforms: map[string][]string{}}
+	if rel.draft.app.Placement.Node != "" && len(rel.selection.Nodes) == 1 {
+		t.OwnNode = rel.selection.Nodes[0].ID
+	}
+	nodePlatforms := rel.selection.Platforms()
+	for name, service := range t.Spec.Services {
+		if !t.Spec.ProducesImage(name) {
+			continue
+		}
+		platforms := slices.Clone(nodePlatforms)
+		if p := scheduler.NormalizePlatform(service.Platform); p != "" {
+			platforms = []string{p}
+		}
+		if service.Build != nil {
+			for _, p := range service.Build.Platforms {
+				platforms = append(platforms, scheduler.NormalizePlatform(p))
+			}
+		}
+		slices.Sort(platforms)
+		t.Platforms[name] = slices.Compact(platforms)
+	}
+	return t
+}
+
+// Tasks returns the tasks that produce the images, without their contexts and with
+// only the settings as their input.
+func (t BuildTargets) Tasks() (tasks []build.Task, err error) {
+	for _, name := range t.Spec.ServiceNames() {
+		service, platforms := t.Spec.Services[name], t.Platforms[name]
+		switch {
+		case !t.Spec.ProducesImage(name):
+		case len(platforms) == 0:
+			return nil, api.Errorf(api.InvalidState, "the selected nodes have not reported their architecture; "+
+				"wait for them to connect, or set the platform of service %s", name)
+		case service.Build == nil:
+			tasks = append(tasks, build.Task{Service: name, MirrorOf: service.Image, Platforms: platforms})
+		default:
+			for _, platform := range platforms {
+				tasks = append(tasks, build.Task{
+					Service: name, Platform: platform, Timeout: service.Build.Timeout(), OwnNode: t.OwnNode,
+					Input: api.BuildInput{Settings: service.Build.BuildSettings},
+				})
+			}
+		}
+	}
+	return tasks, nil
+}
+
+// checkBuilders returns an error if there is an image that no node could build.
+func (s *Service) checkBuilders(ctx context.Context, targets BuildTargets) error {
+	tasks, err := targets.Tasks()
+	if err != nil || len(tasks) == 0 {
+		return err
+	}
+	return s.cfg.Store.View(ctx, func(tx *store.Tx) error {
+		for _, task := range tasks {
+			if err := s.cfg.Builds.Check(tx, task); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// CompleteBuild creates the revision of a build whose tasks have succeeded, begins its
+// rollout and marks the build as succeeded, all in one call to [store.Store.Mutate].
+// images holds the built or mirrored image of each service. It returns
+// [build.ErrEnded] if the build has been canceled.
+func (s *Service) CompleteBuild(
+	ctx context.Context, b build.Record, req BuildRequest, images map[string]string,
+) error {
+	ctx = auth.WithOperator(ctx, req.Operator)
+	spec, err := s.requestSpec(ctx, req)
+	if err != nil {
+		return err
+	}
+	resolved, err := s.resolveImages(ctx, spec, images)
+	if err != nil {
+		return err
+	}
+	prepare := s.buildDrafter(req, resolved)
+	_, _, err = s.commitRelease(ctx, func(tx *store.Tx) (draft, error) {
+		d, err := prepare(tx)
+		d.buildID, d.commits, d.completesBuild = b.ID, b.Commits, true
+		tx.AddAuditNote("build " + b.ID)
+		return d, err
+	})
+	return err
+}
+
+// requestSpec returns the spec that a request deploys, which may be redacted.
+func (s *Service) requestSpec(ctx context.Context, req BuildRequest) (spec api.AppSpec, err error) {
+	err = s.cfg.Store.View(ctx, func(tx *store.Tx) error {
+		a, err := findForChange(tx, req.App, req.Definition.Spec != nil)
+		spec = req.Definition.redactedSpec(a)
+		return err
+	})
+	return spec, err
+}
+
+// buildDrafter returns the drafter for a request. Long after the request was
+// authenticated, it checks that the operator may still deploy.
+func (s *Service) buildDrafter(req BuildRequest, images resolvedImages) drafter {
+	prepare := s.definitionDrafter(req.App, req.Definition, images)
+	return func(tx *store.Tx) (draft, error) {
+		if err := req.Operator.CheckActive(tx); err != nil {
+			return draft{}, err
+		}
+		return prepare(tx)
+	}
+}
+
+// cancelBuilds cancels an app's unfinished builds and returns a warning for each.
+func (s *Service) cancelBuilds(tx *store.Tx, appName, reason string) (warnings []string, err error) {
+	builds, err := unfinishedBuilds(tx, appName)
+	if err != nil || len(builds) == 0 {
+		return nil, err
+	}
+	for _, b := range builds {
+		warnings = append(warnings, fmt.Sprintf("canceled unfinished build %s, which %s started", b.ID, b.CreatedBy))
+	}
+	_, err = s.cfg.Builds.CancelUnfinished(tx, appName, reason)
+	return warnings, err
+}
+
+func unfinishedBuilds(tx *store.Tx, appName string) ([]build.Record, error) {
+	builds, err := build.Unfinished(tx)
+	return slices.DeleteFunc(builds, func(b build.Record) bool { return b.App != appName }), err
+}
+
+// Redeploy starts a build of the stored app on behalf of its webhook and returns the
+// build's ID. The deploy has the permissions of a token that is limited to the app,
+// with the admin scope if allowHostAccess is set and otherwise the deploy scope.
+//
+// It returns [api.NotFound], [api.InsufficientScope] or [api.InvalidState] without
+// changing anything. Other problems make the build fail later.
+func (s *Service) Redeploy(tx *store.Tx, appID string, allowHostAccess bool) (buildID string, err error) {
+	a, err := findApp(tx, appID)
+	if err != nil {
+		return "", err
+	}
+	spec, err := s.StoredSpec(tx, a.ID)
+	if err != nil {
+		return "", err
+	}
+	pausedAt, err := fleetpause.Since(tx)
+	switch {
+	case err != nil:
+		return "", err
+	case !pausedAt.IsZero():
+		return "", api.Errorf(api.InvalidState,
+			"the fleet is paused after a server restore; run `beckon fleet resume`, then deploy or push again")
+	case a.removing:
+		return "", api.Errorf(api.InvalidState, "app %s is being removed", a.Name)
+	case spec.Source == nil && !spec.NeedsBuild():
+		return "", api.Errorf(api.InvalidState, "app %s has nothing to fetch or build", a.Name)
+	case a.HostAccess && !allowHostAccess:
+		return "", api.Errorf(api.InsufficientScope,
+			"app %s has host access; run `beckon app webhook set %[1]s --allow-host-access` as an admin", a.Name)
+	}
+	req := BuildRequest{
+		App: a.Name, Operator: auth.Operator{Name: webhookOperator, Scope: api.ScopeDeploy, Apps: []string{a.Name}},
+		Definition: definition{Git: spec.Source, Reload: spec.Source != nil},
+	}
+	if allowHostAccess {
+		req.Operator.Scope = api.ScopeAdmin
+	}
+	return s.createBuild(tx, req, draft{})
+}
+
+// CancelRedeploys cancels an app's unfinished build if [Service.Redeploy] started it.
+// Call it when the webhook is deleted or loses a permission.
+func (s *Service) CancelRedeploys(tx *store.Tx, appID string) error {
+	name, err := Name(tx, appID)
+	if err != nil {
+		return err
+	}
+	builds, err := unfinishedBuilds(tx, name)
+	if err != nil || len(builds) == 0 {
+		return err
+	}
+	req, err := s.LoadBuildRequest(tx, builds[0].ID)
+	if err == nil && req.Operator.ID == "" {
+		_, err = s.cancelBuilds(tx, name, "the webhook was changed or removed")
+	}
+	return err
+}

@@ -1,0 +1,120 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/registry"
+)
+
+// resolvedImages is what the server has looked up about the images of a spec.
+type resolvedImages struct {
+	spec     api.AppSpec
+	digests  map[string]string            // of images in other registries, by service
+	internal map[string]registry.Manifest // images in the built-in registry, by service
+	warnings []string
+}
+
+// resolveImages looks up the images of a spec for the calling operator. produced holds
+// the built and mirrored images by service, once they exist. It must not be called in
+// a transaction.
+func (s *Service) resolveImages(
+	ctx context.Context, spec api.AppSpec, produced map[string]string,
+) (resolvedImages, error) {
+	images, err := s.resolveInternalImages(ctx, spec, produced)
+	if err != nil {
+		return images, err
+	}
+	digests, warnings := s.cfg.Images.Resolve(ctx, spec)
+	images.digests, images.warnings = digests, append(images.warnings, warnings...)
+	return images, nil
+}
+
+// resolveInternalImages is like resolveImages, but does not contact other registries.
+func (s *Service) resolveInternalImages(
+	ctx context.Context, spec api.AppSpec, produced map[string]string,
+) (resolvedImages, error) {
+	images := resolvedImages{spec: spec, internal: map[string]registry.Manifest{}}
+	byReference := map[string]registry.Manifest{} // a push must not split services that share a tag
+	for _, name := range spec.ServiceNames() {
+		reference := cmp.Or(produced[name], spec.Services[name].Image)
+		if !api.IsInternalImage(reference) {
+			if path, ok := s.cutPublicHost(reference); ok {
+				images.warnings = append(images.warnings, fmt.Sprintf(
+					"nodes need their own network access and a registry login to pull %s; "+
+						"to pull it through the agent instead, use %s/%s", reference, api.RegistryHost, path))
+			}
+			continue
+		}
+		if _, ok := byReference[reference]; !ok {
+			m, err := s.cfg.Registry.Resolve(ctx, reference, auth.AllowedApps(ctx))
+			if errors.Is(err, api.NotFound) && produced[name] == "" {
+				return images, api.Errorf(api.NotFound, "service %s: image %s is not in the built-in registry; "+
+					"upload it with `beckon image push`, or see `beckon image list`", name, reference).WithCause(err)
+			} else if err != nil {
+				return images, err
+			}
+			byReference[reference] = m
+		}
+		images.internal[name] = byReference[reference]
+	}
+	return images, nil
+}
+
+// cutPublicHost returns the rest of an image reference that starts with the server's
+// own host, which is how `docker push` names the built-in registry.
+func (s *Service) cutPublicHost(reference string) (path string, ok bool) {
+	public, err := url.Parse(s.cfg.PublicURL)
+	host, path, found := strings.Cut(reference, "/")
+	return path, err == nil && found && strings.EqualFold(host, public.Host)
+}
+
+// applyTo adds the images to a draft. It omits those of services that have changed in
+// the stored spec since they were looked up.
+func (r resolvedImages) applyTo(d *draft) {
+	d.warnings = slices.Concat(d.warnings, r.warnings)
+	d.Digests, d.Images, d.platforms = map[string]string{}, map[string]string{}, map[string][]string{}
+	for name, now := range d.Spec.Services {
+		before := r.spec.Services[name]
+		if before.Image != now.Image || before.PullPolicy != now.PullPolicy {
+			continue
+		}
+		if m, ok := r.internal[name]; ok {
+			d.Digests[name], d.Images[name], d.platforms[name] = m.Digest, m.Image(), m.Platforms
+		} else if digest, ok := r.digests[name]; ok {
+			d.Digests[name] = digest
+		}
+	}
+}
+
+// checkImages returns [api.Conflict] if the draft lacks an image that only the server
+// can supply, which means that the stored spec changed during the request.
+func (d draft) checkImages() error {
+	for name, service := range d.Spec.Services {
+		if d.Images[name] == "" && (d.Spec.ProducesImage(name) || api.IsInternalImage(service.Image)) {
+			return api.Errorf(api.Conflict, "app %s changed while its deploy was being prepared; try again", d.app.Name)
+		}
+	}
+	return nil
+}
+
+// payloadImages returns the images of a deploy command that are in the built-in
+// registry, as beckon.internal/REPOSITORY@DIGEST. The digest is empty if the command
+// does not specify it.
+func payloadImages(p api.DeployPayload) (images []string) {
+	for name, service := range p.Spec.Services {
+		if path, ok := strings.CutPrefix(service.Image, api.RegistryHost+"/"); ok {
+			tagged, digest, _ := strings.Cut(path, "@")
+			repository, _, _ := strings.Cut(tagged, ":")
+			images = append(images, api.InternalImage(repository, cmp.Or(digest, p.Images[name].Digest)))
+		}
+	}
+	return images
+}
