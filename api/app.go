@@ -289,8 +289,10 @@ type AppCommands struct {
 	Batch *Batch `json:"batch,omitempty"`
 	// Up to 50 of the commands, failures first. [ListCommands] lists all commands
 	// of the batch.
-	Items       []CommandStatus `json:"items"`
-	WaitApplied bool            `json:"-"`
+	Items []CommandStatus `json:"items"`
+	// Notices, such as a build that a removal canceled.
+	Warnings    []string `json:"warnings,omitempty"`
+	WaitApplied bool     `json:"-"`
 }
 
 // HTTPStatus returns 202 if any command is unfinished and 200 otherwise.

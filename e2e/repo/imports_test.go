@@ -26,7 +26,7 @@ var layers = map[string][][]string{
 		{"ingress"},
 		{"controller", "alert"},
 		{"app"},
-		{"history", "logs", "database"},
+		{"history", "logs", "database", "pipeline"},
 		{"heartbeat", "enroll", "backup", "catalog"},
 		{"wiring"},
 		{"httpapi", "console"},

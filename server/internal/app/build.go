@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -20,6 +21,10 @@ import (
 
 // webhookOperator is the name under which a webhook deploys.
 const webhookOperator = "webhook"
+
+// WebhookSecretID returns the vault ID of the secret of an app's webhook, which is
+// deleted with the app.
+func WebhookSecretID(appID string) string { return "webhook/" + appID }
 
 // A BuildRequest is a deploy that waits for a build. It is stored with the build,
 // encrypted, and carried out with the permissions of the operator who sent it.
@@ -41,7 +46,7 @@ func (r *BuildRequest) SetProject(project source.Result) error {
 
 func (def *definition) setProject(appName string, project source.Result) error {
 	def.Spec = &project.Spec
-	def.setDefaults(project.Placement, project.Rollout)
+	def.setDefaults(project.Placement, project.Rollout, project.Mirror)
 	return def.normalize(appName)
 }
 
@@ -73,6 +78,9 @@ func (s *Service) deployWithBuild(
 	fault.CrashPoint("stored")
 	deadline := time.Now().Add(opts.Wait.Duration())
 	b, err := s.cfg.Builds.Await(ctx, id, opts.Wait.Duration())
+	if errors.Is(err, api.NotFound) { // builds are deleted with their app
+		b, err = api.Build{ID: id, App: req.App, State: api.BuildCanceled, Message: "the app was removed"}, nil
+	}
 	res = api.DeployAppResponse{
 		Build: &b, Revision: b.Revision, Rollout: api.Rollout{ID: b.RolloutID}, Items: []api.Deployment{},
 		Warnings: b.Warnings, WaitApplied: opts.Wait > 0,

@@ -48,7 +48,7 @@ func parseDefinition(ctx context.Context, name string, in api.AppDefinition) (de
 			return def, err
 		}
 		def.Spec, def.warnings = &project.Spec, project.Warnings
-		def.setDefaults(project.Placement, project.Rollout)
+		def.setDefaults(project.Placement, project.Rollout, project.Mirror)
 	case in.Spec == nil && in.HasSpec():
 		spec, err := in.ToSpec(name)
 		if err != nil {
@@ -60,10 +60,9 @@ func parseDefinition(ctx context.Context, name string, in api.AppDefinition) (de
 	return def, err
 }
 
-// setDefaults applies the placement and rollout policy of a Compose project, unless the
-// request overrides them.
-func (def *definition) setDefaults(placement api.Placement, rollout api.RolloutPolicy) {
-	def.Rollout = rollout.Merge(def.Rollout)
+// setDefaults applies the settings of a Compose project that the request does not override.
+func (def *definition) setDefaults(placement api.Placement, rollout api.RolloutPolicy, mirror *bool) {
+	def.Rollout, def.Mirror = rollout.Merge(def.Rollout), cmp.Or(def.Mirror, mirror)
 	if def.Placement.IsEmpty() {
 		def.Placement = placement
 	}

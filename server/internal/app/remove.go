@@ -17,13 +17,16 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/vault"
 	"github.com/beckon-fleet/beckon/server/internal/volume"
 )
 
 // Delete implements [api.DeleteApp]. With req.Volumes, it also accepts the name
-// of a removed app that still has volumes.
+// of a removed app that still has volumes. It also cancels the first build of an
+// app that does not exist yet.
 func (s *Service) Delete(ctx context.Context, req api.DeleteAppRequest) (api.AppCommands, error) {
-	return s.commands.RunOperation(ctx, req.Wait, func(tx *store.Tx) (op command.Operation, err error) {
+	var warnings []string
+	res, err := s.commands.RunOperation(ctx, req.Wait, func(tx *store.Tx) (op command.Operation, err error) {
 		a, err := findAppOrPlaceholder(tx, req.App)
 		if err := cmp.Or(err, authorizeChange(tx, a)); err != nil {
 			return op, err
@@ -33,7 +36,9 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteAppRequest) (api.App
 			return op, err
 		}
 		if a.ID == "" && len(nodes) == 0 {
-			return op, appNotFound(req.App)
+			if builds, err := unfinishedBuilds(tx, a.Name); err != nil || len(builds) == 0 {
+				return op, cmp.Or(err, appNotFound(req.App))
+			}
 		}
 		for _, n := range nodes {
 			if err := authorizeVolumesAndOrphans(tx, a.Name, n.ID); err != nil {
@@ -44,9 +49,16 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteAppRequest) (api.App
 		p := api.RemovePayload{AppID: cmp.Or(a.ID, tx.NewID("app")), App: a.Name, Volumes: req.Volumes}
 		return command.Operation{
 			Kind: api.Remove, Payload: p, Nodes: nodes,
-			Commit: func(tx *store.Tx) error { return s.markForRemoval(tx, a, req.Volumes) },
+			Commit: func(tx *store.Tx) (err error) {
+				if warnings, err = s.cancelBuilds(tx, a.Name, "the app was removed"); err != nil {
+					return err
+				}
+				return s.markForRemoval(tx, a, req.Volumes)
+			},
 		}, nil
 	})
+	res.Warnings = warnings
+	return res, err
 }
 
 // markForRemoval records that an app is being removed. It returns [api.Conflict] if
@@ -70,6 +82,9 @@ func (s *Service) markForRemoval(tx *store.Tx, a appRecord, withVolumes bool) er
 		a.ID, withVolumes)
 	if err != nil {
 		return fmt.Errorf("mark app for removal: %w", err)
+	}
+	if err := s.cfg.Builds.DeleteApp(tx, a.Name); err != nil {
+		return err
 	}
 	s.cfg.wakeController(tx)
 	if err := controller.Suspend(tx, a.ID, api.RolloutCanceled, "the app was removed"); err != nil {
@@ -139,6 +154,10 @@ func finishRemoval(tx *store.Tx, appName string) error {
 		return err
 	}
 	if err := revision.DeleteAll(tx, a.ID); err != nil {
+		return err
+	}
+	// The webhook's row is deleted together with the app's.
+	if err := vault.Delete(tx, WebhookSecretID(a.ID)); err != nil {
 		return err
 	}
 	tx.InvalidateCache()
