@@ -15,8 +15,9 @@ import (
 // appCommands is [api.AppCommands] with the original JSON of each item
 // preserved.
 type appCommands struct {
-	Batch *withRawJSON[api.Batch]          `json:"batch,omitempty"`
-	Items []withRawJSON[api.CommandStatus] `json:"items"`
+	Batch    *withRawJSON[api.Batch]          `json:"batch,omitempty"`
+	Items    []withRawJSON[api.CommandStatus] `json:"items"`
+	Warnings []string                         `json:"warnings,omitempty"`
 }
 
 // operationTimeout is the default wait for services to stop or become ready.
@@ -112,6 +113,7 @@ func runAppCommands(
 	if err != nil {
 		return withInterruptHint(ctx, err, statusCmd)
 	}
+	inv.warn(res.Value.Warnings...)
 	return inv.awaitAppCommands(ctx, limit, name, statusCmd, res.Value)
 }
 

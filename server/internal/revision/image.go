@@ -30,6 +30,6 @@ func (r Revision) retainImages(tx *store.Tx) error {
 	if len(r.Images) == 0 {
 		return nil
 	}
-	owner := registry.Owner{ID: r.ID, Label: fmt.Sprintf("%s revision %d", r.App, r.Number)}
+	owner := registry.Owner{ID: r.ID, App: r.App, Label: fmt.Sprintf("%s revision %d", r.App, r.Number)}
 	return registry.Retain(tx, owner, slices.Sorted(maps.Values(r.Images))...)
 }

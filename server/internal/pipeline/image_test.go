@@ -1,0 +1,70 @@
+package pipeline_test
+
+import (
+	"encoding/json"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/wiring"
+)
+
+func TestDeployPushedImage(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		def := definition(api.Service{Image: "beckon.internal/base:1", PullPolicy: api.PullMissing})
+		f.deploy(def).wantError(t, api.NotFound, "beckon image push")
+		f.push("base", "1", "linux/arm64", "v0")
+		f.deploy(def).wantError(t, api.NoEligibleNode, "needs linux/amd64, but the image of service web is only for linux/arm64")
+		first := f.push("base", "1", "linux/amd64", "v1")
+		f.as(api.ScopeDeploy, "web").deploy(def).wantError(t, api.InsufficientScope, "base")
+		equal(t, "canPull() before the deploy", f.canPull(f.node, first), false)
+		equal(t, "build", f.deploy(def).must(t).Build, nil)
+		equal(t, "digest", f.runDeploy(f.node).digest(), first)
+		equal(t, "canPull()", f.canPull(f.node, first), true)
+
+		second := f.push("base", "1", "linux/amd64", "v2")
+		f.deploy(def).must(t)
+		equal(t, "digest after the tag moved", f.runDeploy(f.node).digest(), second)
+		try(f.Apps.Rollback(f.ctx, api.RollbackAppRequest{App: "web"})).must(t)
+		equal(t, "digest after a rollback", f.runDeploy(f.node).digest(), first)
+
+		f.Reconfigure(func(c *wiring.Config) { c.PublicURL = "https://beckon.example.com" })
+		res := f.deploy(definition(api.Service{Image: "beckon.example.com/base:1"})).must(t)
+		contains(t, "warnings", res.Warnings, "use beckon.internal/base:1")
+	})
+}
+
+func TestRawDeployOfPushedImage(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		pushed := f.push("base", "1", "linux/amd64", "v1")
+		send := func(f *fixture, image string) outcome[api.SendCommandResponse] {
+			payload := try(json.Marshal(api.DeployPayload{
+				DeploymentID: "dep_1", AppID: "app_1", App: "web", Revision: 1,
+				Spec: *definition(api.Service{Image: image}).Spec,
+			})).must(t)
+			return try(f.Commands.Send(f.ctx, api.SendCommandRequest{Node: "node-1", Kind: "deploy", Payload: payload}))
+		}
+		send(f, "beckon.internal/base:1").wantError(t, api.Invalid, "must specify the digest")
+		send(f.as(api.ScopeAdmin, "web"), api.InternalImage("base", pushed)).wantError(t, api.InsufficientScope, "base")
+		send(f, "beckon.internal/base:1@"+pushed).must(t)
+		equal(t, "canPull()", f.canPull(f.node, pushed), true)
+	})
+}
+
+func TestMirrorIsSticky(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.push("web", "1", "linux/amd64", "v1")
+		def := definition(api.Service{Image: "beckon.internal/web:1"})
+		def.Spec.Services["local"] = api.Service{Image: "local:1", PullPolicy: api.PullNever}
+		def.Mirror = new(true)
+		equal(t, "image that is not mirrored", f.release(def).spec.Services["local"].Image, "local:1")
+
+		def = definition(api.Service{Image: "nginx:1"})
+		p := try(f.Apps.Plan(f.ctx, api.PlanAppRequest{App: "web", AppDefinition: def})).must(t)
+		equal(t, "mirrored, resolved on the node", []bool{p.Services[0].Mirror, p.Services[0].ResolvedOnNode}, []bool{true, false})
+		id := f.start(def)
+		equal(t, "Reconcile()", f.Pipeline.Reconcile(t.Context()), nil)
+		contains(t, "tasks", try(f.Builds.Get(f.ctx, api.BuildRequest{ID: id})).must(t).Tasks, `"mirror_of":"nginx:1"`)
+		def.Mirror = new(false)
+		equal(t, "build", f.deploy(def).must(t).Build, nil)
+	})
+}
