@@ -64,6 +64,7 @@ func (s *Server) Run(ctx context.Context, listeners Listeners) error {
 	wg.Go(func() { s.svc.Hub.Streams.Run(ctx) })
 	wg.Go(func() { s.svc.Controller.Run(ctx, s.cfg.Intervals.Sweep) })
 	wg.Go(func() { s.svc.BuildQueue.Run(ctx, s.cfg.Intervals.Sweep) })
+	wg.Go(func() { s.svc.Pipeline.Run(ctx) })
 	wg.Go(func() { s.svc.Databases.Run(ctx, s.cfg.Intervals.Sweep) })
 	wg.Go(func() { s.svc.Backups.Run(ctx, s.cfg.Intervals.Sweep) })
 	wg.Go(func() { s.svc.Notifier.Run(ctx) })

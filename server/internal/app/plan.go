@@ -44,9 +44,7 @@ func (s *Service) planDrafter(ctx context.Context, req api.PlanAppRequest) (draf
 		return nil, err
 	}
 	if def.Git != nil {
-		project, err := s.cfg.Sources.Fetch(ctx, source.Request{
-			App: a.Name, Compose: def.Git, DryRun: true, Log: func(string) {},
-		})
+		project, err := s.cfg.Sources.Fetch(ctx, source.Request{App: a.Name, Compose: def.Git, DryRun: true})
 		if err != nil {
 			return nil, err
 		}

@@ -254,7 +254,7 @@ func (f *fixture) wantBuild(id string, state api.BuildState, message string) api
 
 // canPull reports whether a node may read a manifest.
 func (f *fixture) canPull(a *servertest.Agent, digest string) bool {
-	content, err := f.Registry.OpenForNode(f.ctx, a.ID, digest)
+	content, _, err := f.Registry.OpenForNode(f.ctx, a.ID, digest)
 	if err == nil {
 		equal(f.t, "Close()", content.Close(), nil)
 	}

@@ -120,7 +120,7 @@ func TestInvalidDeployStartsNoBuild(t *testing.T) {
 		build := &api.BuildSpec{Context: f.upload("v1", true)}
 		f.deploy(definition(api.Service{Build: &api.BuildSpec{Context: f.upload("plain", false)}})).
 			wantError(t, api.Invalid, "encrypt=true")
-		f.as(api.ScopeDeploy).deploy(definition(api.Service{Build: build, Container: api.Container{Privileged: true}})).
+		f.as(api.ScopeDeploy).deploy(definition(api.Service{Build: build, Container: api.ContainerOptions{Privileged: true}})).
 			wantError(t, api.InsufficientScope, "host access")
 		f.as(api.ScopeDeploy, "web").deploy(definition(api.Service{Build: build})).wantError(t, api.NotFound, "file")
 		f.deploy(definition(api.Service{Build: build, Secrets: []string{"db"}})).wantError(t, api.SecretMissing, "db")

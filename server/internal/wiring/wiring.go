@@ -38,6 +38,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/notify"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/operation"
+	"github.com/beckon-fleet/beckon/server/internal/pipeline"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/presence"
 	"github.com/beckon-fleet/beckon/server/internal/registry"
@@ -120,6 +121,7 @@ type Services struct {
 	Operations *operation.Service
 	Controller *controller.Controller
 	Apps       *app.Service
+	Pipeline   *pipeline.Pipeline
 	Databases  *database.Service
 	Backups    *catalog.Service
 	Logs       *logs.Service
@@ -137,6 +139,7 @@ func New(cfg Config) (*Services, error) {
 	apps := app.Config{
 		Store: st, Hub: hub, Nodes: s.Nodes, Revisions: revision.NewStore(cfg.Vault),
 		Secrets: s.Secrets, Files: s.Files, Images: s.Images, Ingress: s.Ingress, Vault: cfg.Vault,
+		Registry: s.Registry, Builds: s.Builds, Sources: s.Sources, PublicURL: cfg.PublicURL,
 	}
 	s.Operations = operation.New(st, hub, s.Nodes)
 	databases := database.Config{
@@ -171,6 +174,9 @@ func New(cfg Config) (*Services, error) {
 		RescheduleAfter: cfg.RescheduleAfter, ReportTimeout: s.Presence.OfflineAfter(),
 	})
 	s.Apps = app.New(apps, s.Commands, s.Controller)
+	s.Pipeline = pipeline.New(pipeline.Config{
+		Store: st, Hub: hub, Apps: s.Apps, Builds: s.Builds, Sources: s.Sources, Audit: s.Audit, Log: cfg.Log,
+	})
 	s.Databases = database.New(databases, s.Commands, s.Controller)
 	s.Backups = catalog.New(backups, s.Commands, s.Databases)
 	s.History = history.New(st, cfg.Clock, cfg.HeartbeatInterval, cfg.Log)
@@ -220,7 +226,7 @@ func newBaseServices(cfg Config) *Services {
 		file.AllConsumers{app.Consumers{}, build.Consumers{}}, cfg.Log)
 	s.Registry = registry.New(registry.Config{
 		Store: st, Dir: cfg.RegistryDir, Clock: cfg.Clock, Log: cfg.Log,
-		Consumers: []registry.Consumer{build.Consumers{}},
+		Consumers: []registry.Consumer{app.Consumers{}, build.Consumers{}},
 	})
 	s.Git = git.New(git.Config{Store: st, Vault: cfg.Vault, Dir: cfg.CheckoutDir})
 	s.Sources = source.New(s.Git, s.Files)

@@ -1,0 +1,106 @@
+package pipeline_test
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"sync"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/gitserver"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+)
+
+func fromGit(url string) api.AppDefinition {
+	def := definition(api.Service{})
+	def.Spec, def.Git = nil, &api.ComposeSource{GitSource: api.GitSource{URL: url}}
+	return def
+}
+
+const project = `
+services:
+  web:
+    build: ./web
+    volumes: [./config:/config:ro]
+`
+
+func TestComposeProjectInRepository(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	eachDB(t, func(t *testing.T, f *fixture) {
+		repo := gitserver.Start(t).Repo("team/web")
+		hash := repo.Commit("first", map[string]string{
+			"compose.yaml": project, "web/Dockerfile": "FROM scratch", "config/a": "1",
+		})
+		limited := f.as(api.ScopeDeploy, "web")
+		p := try(f.Apps.Plan(limited.ctx, api.PlanAppRequest{App: "web", AppDefinition: fromGit(repo.URL)})).must(t)
+		equal(t, "plan", p.Services, []api.ServicePlan{{Name: "web", Action: api.ServiceCreate, Build: true}})
+		first := limited.release(fromGit(repo.URL))
+		equal(t, "number of file keys", len(first.secrets.FileKeys), 1)
+		r := try(f.Apps.ListRevisions(f.ctx, api.ListRevisionsRequest{App: "web"})).must(t).Items[0]
+		equal(t, "commit", r.Commits[0].Hash, hash)
+
+		repo.Commit("unrelated", map[string]string{"README": "1"})
+		equal(t, "spec after an unrelated commit", limited.release(api.AppDefinition{}).spec, first.spec)
+
+		repo.Commit("escalate", map[string]string{"compose.yaml": project + "    privileged: true\n"})
+		fails := func(id, message string) {
+			t.Helper()
+			f.reconcile()
+			equal(t, "number of tasks", len(f.wantBuild(id, api.BuildFailed, message).Tasks), 0)
+		}
+		fails(f.redeploy(false).must(t), "admin scope")
+		fails(f.redeploy(true).must(t), "no admin chose the repository")
+		fails(f.start(api.AppDefinition{}), "no admin chose the repository")
+
+		repo.Commit("revert", map[string]string{"compose.yaml": project})
+		f.release(fromGit(repo.URL))
+		repo.Commit("escalate", map[string]string{"compose.yaml": project + "    privileged: true\n"})
+		id := f.redeploy(true).must(t)
+		f.runBuilds()
+		f.wantBuild(id, api.BuildSucceeded, "")
+		f.runDeploy(f.node)
+
+		exported := try(f.Apps.Export(f.ctx, api.ExportAppRequest{App: "web"})).must(t).Spec
+		equal(t, "warnings for an exported spec", len(f.deploy(api.AppDefinition{Spec: exported}).must(t).Warnings), 0)
+	})
+}
+
+func TestClientCannotSetSource(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		def := definition(api.Service{Image: "nginx"})
+		def.Spec.Source = fromGit("https://git.example.com/web").Git
+		contains(t, "warnings", f.deploy(def).must(t).Warnings, "source is ignored")
+		equal(t, "build of a redeploy", f.deploy(api.AppDefinition{}).must(t).Build, nil)
+	})
+}
+
+func TestFetchIsInterrupted(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		started, interrupted := make(chan struct{}), make(chan struct{})
+		host := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			started <- struct{}{}
+			<-r.Context().Done()
+			interrupted <- struct{}{}
+		}))
+		defer host.Close()
+		run := func() (stop func()) {
+			ctx, cancel := context.WithCancel(t.Context())
+			var wg sync.WaitGroup
+			wg.Go(func() { f.Pipeline.Run(ctx) })
+			return func() { cancel(); wg.Wait() }
+		}
+		id := f.start(fromGit(host.URL + "/web"))
+		stop := run()
+		<-started
+		stop()
+		<-interrupted
+		f.wantBuild(id, api.BuildRunning, "fetching")
+
+		defer run()()
+		<-started
+		try(f.Builds.Cancel(f.ctx, api.CancelBuildRequest{ID: id})).must(t)
+		<-interrupted
+		f.wantBuild(id, api.BuildCanceled, "")
+	})
+}
