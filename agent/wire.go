@@ -235,11 +235,15 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 		Node: s.node, Router: router, Status: s.tracker, Heartbeat: s.trigger,
 		Link: s.link, Runner: s.runner, Jitter: s.jitter.Fork("nudge"), Log: log,
 	})
+	registryMonitor := heartbeat.NewRegistryMonitor(heartbeat.RegistryMonitorConfig{
+		Engine: s.engine, Status: s.tracker, Trigger: s.trigger, Link: s.link,
+		Jitter: s.jitter.Fork("registry"), Log: log,
+	})
 	heartbeats := heartbeat.NewSender(heartbeat.Config{
 		Node: s.node, Journal: s.journal, Status: s.tracker, Trigger: s.trigger, Metrics: sampler,
-		Ingress: s.ingress, Renewer: renewer, Results: results, Reporter: reporter, Router: router,
-		Builder: s.builder,
-		Link:    s.link, Runner: s.runner, Jitter: s.jitter.Fork("heartbeat"), Clock: cfg.Clock, Log: log,
+		Ingress: s.ingress, Builder: s.builder, Registry: registryMonitor,
+		Renewer: renewer, Results: results, Reporter: reporter, Router: router,
+		Link: s.link, Runner: s.runner, Jitter: s.jitter.Fork("heartbeat"), Clock: cfg.Clock, Log: log,
 	})
 
 	a := &Agent{
@@ -251,7 +255,7 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 			enroll.NewApprovalReminder(s.node, log),
 		},
 		approvedTasks: []task{
-			results, reporter, leases, secretsSyncer, accessSyncer, s.routes, s.isolation,
+			results, reporter, leases, secretsSyncer, accessSyncer, s.routes, s.isolation, registryMonitor,
 			ingress.NewReporter(s.ingress, s.link, s.runner),
 			postgres.NewReporter(s.data.databases, s.link, s.runner),
 			secret.NewUploader(s.secrets, s.link, s.runner, resync),

@@ -58,4 +58,7 @@ const (
 	// enabled. Reasons: Serving, Starting, PortInUse, CaddyTooOld, CaddyUnavailable,
 	// ConfigRejected, TierTooLow.
 	ConditionIngress ConditionType = "IngressReady"
+	// The node can use the built-in registry. Present only if the node has Docker
+	// and has checked the registry. Reasons: Reachable, Unreachable.
+	ConditionRegistry ConditionType = "RegistryReachable"
 )

@@ -283,6 +283,8 @@ func (r *fakeRuntime) EnsureImage(ctx context.Context, req docker.ImageRequest) 
 	})
 }
 
+func (r *fakeRuntime) EvictImage(ctx context.Context, id string) error { return r.RemoveImage(ctx, id) }
+
 func (r *fakeRuntime) RemoveImage(ctx context.Context, id string) error {
 	return r.call(ctx, "remove image", func() error { delete(r.images, id); return nil })
 }

@@ -63,6 +63,8 @@ type ImageStore interface {
 	EnsureImage(context.Context, docker.ImageRequest) (docker.Image, error)
 	// RemoveImage releases an image, and deletes it only if the agent pulled it.
 	RemoveImage(ctx context.Context, id string) error
+	// EvictImage is like RemoveImage, but only for an image that can be pulled again.
+	EvictImage(ctx context.Context, id string) error
 }
 
 // EventRecorder queues an event for the server.
@@ -208,6 +210,27 @@ func (m *Manager) pruneImages(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// ensureImage finds or pulls an image. If the disk is too full for that, it deletes
+// the images of older revisions and tries again. A rollback to one of those
+// revisions then pulls its images again.
+func (m *Manager) ensureImage(ctx context.Context, req docker.ImageRequest) (docker.Image, error) {
+	image, err := m.cfg.Images.EnsureImage(ctx, req)
+	if !errors.Is(err, docker.DiskFull) {
+		return image, err
+	}
+	ids := slices.DeleteFunc(m.cfg.Store.EvictableImages(), m.imageInUse)
+	if len(ids) == 0 {
+		return image, err
+	}
+	m.cfg.Log.Warn("not enough disk space for a pull; deleting the images of older revisions", "image", req.Reference)
+	for _, id := range ids {
+		if err := m.cfg.Images.EvictImage(ctx, id); err != nil && ctx.Err() == nil {
+			m.cfg.Log.Warn("failed to prune image", "image", id, "err", err)
+		}
+	}
+	return m.cfg.Images.EnsureImage(ctx, req)
 }
 
 // imageInUse reports whether a current or pending revision uses an image. Failed

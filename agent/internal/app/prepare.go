@@ -72,7 +72,7 @@ func (w *worker) resolveImages(ctx context.Context, rev *desired.Revision, p api
 	group.SetLimit(maxParallelPulls)
 	for i, req := range requests {
 		group.Go(func() (err error) {
-			if images[i], err = w.m.cfg.Images.EnsureImage(ctx, req); err != nil {
+			if images[i], err = w.m.ensureImage(ctx, req); err != nil {
 				return fmt.Errorf("service %s: %w", services[i][0], err)
 			}
 			return nil

@@ -65,7 +65,7 @@ func (w *worker) create(ctx context.Context, slot desired.Slot, observed plan.Ob
 		spec.Archive = content
 	} else {
 		// The image may have been deleted since it was resolved.
-		image, err := w.m.cfg.Images.EnsureImage(ctx, w.imageRequest(rev, slot.Service, rev.Images[slot.Service], true))
+		image, err := w.m.ensureImage(ctx, w.imageRequest(rev, slot.Service, rev.Images[slot.Service], true))
 		if err != nil {
 			return err
 		}

@@ -38,12 +38,18 @@ func (s *Store) ReleaseImages(app string) error {
 
 // UnusedImages returns the IDs of the recorded images that none of the last 10
 // revisions of any app uses.
-func (s *Store) UnusedImages() []string {
+func (s *Store) UnusedImages() []string { return s.imagesOlderThan(retainedRevisions) }
+
+// EvictableImages returns the IDs of the recorded images that neither the latest
+// nor the previous revision of any app uses.
+func (s *Store) EvictableImages() []string { return s.imagesOlderThan(2) }
+
+func (s *Store) imagesOlderThan(revisions int) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	unused := slices.Clone(s.images.Pinned)
 	for _, uses := range s.images.Uses {
-		for _, use := range uses {
+		for _, use := range uses[max(len(uses)-revisions, 0):] {
 			unused = slices.DeleteFunc(unused, func(id string) bool { return slices.Contains(use.ImageIDs, id) })
 		}
 	}

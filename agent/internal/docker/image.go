@@ -67,7 +67,9 @@ func (d *Driver) EnsureImage(ctx context.Context, req ImageRequest) (Image, erro
 	img, err := d.cachedImage(ctx, f, req, source)
 	if err == nil && img == nil {
 		img, result.Pulled, err = d.pullImage(ctx, f, req, source)
-		if err != nil && !req.Exact && req.Policy != api.PullAlways && !errors.Is(err, workload.ErrUnavailable) {
+		// A lack of space is reported, so that the caller can free some and try again.
+		localFailure := errors.Is(err, workload.ErrUnavailable) || errors.Is(err, DiskFull)
+		if err != nil && !req.Exact && req.Policy != api.PullAlways && !localFailure {
 			if img, _ = d.findNamedImage(ctx, ref); img != nil {
 				result.Warnings = []string{
 					fmt.Sprintf("using the cached image %s, which may be outdated: %v", req.Reference, err),

@@ -28,16 +28,11 @@ import (
 // use the built-in registry.
 func (d *Driver) CheckRegistrySupport(ctx context.Context) error {
 	f, err := d.detectFeatures(ctx)
-	switch {
-	case err != nil:
-		return err
-	case f.desktop:
+	if err == nil && f.desktop {
 		return errorf(Unsupported, "Docker Desktop is not supported on a node: its engine runs in a virtual "+
 			"machine that cannot reach the agent's registry endpoint; install Docker Engine instead")
-	case d.registry == nil:
-		return errorf(Unsupported, "images in the built-in registry can be used only by apps")
 	}
-	return nil
+	return err
 }
 
 // ensureInternalImage implements [Driver.EnsureImage] for the built-in registry.
@@ -80,13 +75,12 @@ func (d *Driver) PullAs(ctx context.Context, image, platform, tag string, progre
 	if !api.IsInternalImage(image) || !api.ValidDigest(digest) {
 		return errorf(Refused, "invalid image %q (example: %s/shop@sha256:HEX)", image, api.RegistryHost)
 	}
-	f, err := d.detectFeatures(ctx)
-	if err = cmp.Or(err, d.CheckRegistrySupport(ctx)); err != nil {
+	t, err := d.newTransfer(ctx)
+	if err != nil {
 		return err
 	}
-	t, release := d.newTransfer(ctx, f)
-	defer release()
-	req := registry.PullRequest{Digest: digest, CheckSpace: f.checkSpace, Progress: progress}
+	defer t.close(ctx)
+	req := registry.PullRequest{Digest: digest, CheckSpace: t.features.checkSpace, Progress: progress}
 	var name string
 	err = d.registry.Pull(ctx, req, func(ctx context.Context, e registry.Endpoint) error {
 		name = t.name(e)
@@ -106,12 +100,11 @@ func (d *Driver) PullAs(ctx context.Context, image, platform, tag string, progre
 // If it is an index, only the manifest for platform (such as linux/amd64) is
 // uploaded. progress receives lines of text.
 func (d *Driver) Push(ctx context.Context, taskID, image, platform string, progress io.Writer) (string, error) {
-	f, err := d.detectFeatures(ctx)
-	if err = cmp.Or(err, d.CheckRegistrySupport(ctx)); err != nil {
+	t, err := d.newTransfer(ctx)
+	if err != nil {
 		return "", err
 	}
-	t, release := d.newTransfer(ctx, f)
-	defer release()
+	defer t.close(ctx)
 	req := registry.PushRequest{TaskID: taskID, Platform: platform, Progress: progress}
 	digest, err := d.registry.Push(ctx, req, func(ctx context.Context, e registry.Endpoint) error {
 		options := client.ImageTagOptions{Source: image, Target: t.name(e)}
@@ -152,24 +145,37 @@ func (d *Driver) transferError(verb, image string, err error) error {
 // A transfer is a pull or push through the agent's loopback endpoint. The engine
 // names the image after the endpoint, so each transfer has a temporary name.
 type transfer struct {
-	d      *Driver
-	podman bool
-	id     string
+	d        *Driver
+	features features
+	id       string
 }
 
-// newTransfer returns a transfer and a function that removes its name. That also
-// removes the names that a crash or a canceled pull has left behind.
-func (d *Driver) newTransfer(ctx context.Context, f features) (t transfer, release func()) {
-	t = transfer{d: d, podman: f.podman, id: strings.ToLower(rand.Text())}
+// newTransfer returns a transfer, which the caller must close.
+func (d *Driver) newTransfer(ctx context.Context) (transfer, error) {
+	if d.registry == nil {
+		return transfer{}, errorf(Unsupported, "images in the built-in registry can be used only by apps")
+	}
+	f, err := d.detectFeatures(ctx)
+	if err != nil {
+		return transfer{}, err
+	}
+	if err := d.CheckRegistrySupport(ctx); err != nil {
+		return transfer{}, err
+	}
+	t := transfer{d: d, features: f, id: strings.ToLower(rand.Text())}
 	d.transfers.Store(t.id, true)
-	return t, func() {
-		d.transfers.Delete(t.id)
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), connectTimeout)
-		defer cancel()
-		images, _ := d.listImages(ctx) // after a failure, the next transfer tries again
-		for _, name := range d.staleTransferNames(images) {
-			_, _ = requestFor(ctx, d, (*client.Client).ImageRemove, name, client.ImageRemoveOptions{})
-		}
+	return t, nil
+}
+
+// close removes the transfer's name, along with those that a crash or a canceled
+// pull has left behind. It proceeds even if ctx is done.
+func (t transfer) close(ctx context.Context) {
+	t.d.transfers.Delete(t.id)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), connectTimeout)
+	defer cancel()
+	images, _ := t.d.listImages(ctx) // after a failure, the next transfer tries again
+	for _, name := range t.d.staleTransferNames(images) {
+		_, _ = requestFor(ctx, t.d, (*client.Client).ImageRemove, name, client.ImageRemoveOptions{})
 	}
 }
 
@@ -216,7 +222,7 @@ func (t transfer) run(
 
 func (t transfer) pull(ctx context.Context, engine *client.Client, name, platform, auth string) error {
 	p := parsePlatform(platform)
-	if t.podman {
+	if t.features.podman {
 		query := url.Values{"reference": {name}}
 		if p != nil {
 			query["OS"], query["Arch"], query["Variant"] = []string{p.OS}, []string{p.Architecture}, []string{p.Variant}
@@ -231,7 +237,7 @@ func (t transfer) pull(ctx context.Context, engine *client.Client, name, platfor
 }
 
 func (t transfer) push(ctx context.Context, engine *client.Client, name, auth string) error {
-	if t.podman {
+	if t.features.podman {
 		return podmanTransfer(ctx, engine, "/v1.41/images/"+name+"/push", url.Values{}, auth)
 	}
 	stream, err := engine.ImagePush(ctx, name, client.ImagePushOptions{RegistryAuth: auth})

@@ -126,7 +126,7 @@ func (c *checker) newLink() *link.Link {
 // run checks Docker and then each step on the path to the server, stopping at the
 // first failure. It reports whether the server authenticated the node.
 func (c *checker) run(ctx context.Context, l *link.Link) bool {
-	c.checkDocker(ctx)
+	hasDocker := c.checkDocker(ctx)
 	c.checkIsolation()
 	c.pass("proxy", l.ProxyRoute())
 	if c.network.Link.Dial == nil && !c.checkFirstHop(ctx) {
@@ -134,6 +134,9 @@ func (c *checker) run(ctx context.Context, l *link.Link) bool {
 	}
 	if !c.checkServer(ctx, l) {
 		return false
+	}
+	if hasDocker {
+		c.checkRegistry(ctx, l)
 	}
 	c.checkTransports(ctx, l)
 	return true

@@ -58,18 +58,28 @@ func probeWrite(dir string) error {
 	return errors.Join(err, f.Close(), os.RemoveAll(f.Name()))
 }
 
-func (c *checker) checkDocker(ctx context.Context) {
+// checkDocker reports whether the node has an engine that can use the built-in
+// registry.
+func (c *checker) checkDocker(ctx context.Context) bool {
 	var version string
+	var supportErr error
 	engine, err := docker.New(docker.Config{Host: c.cfg.Docker, Dial: c.network.Link.Dial})
 	if err == nil {
-		version, err = engine.Version(ctx)
+		if version, err = engine.Version(ctx); err == nil {
+			supportErr = engine.CheckRegistrySupport(ctx)
+		}
 		err = errors.Join(err, engine.Close())
 	}
 	if err != nil {
 		c.warn("docker", "apps can run only as processes: "+err.Error(), "")
-		return
+		return false
 	}
 	c.pass("docker", "version "+version)
+	if errors.Is(supportErr, docker.Unsupported) {
+		c.fail("registry", supportErr, "")
+		return false
+	}
+	return true
 }
 
 // checkIsolation reports the result of the running agent's isolation self-check.

@@ -42,6 +42,7 @@ type Config struct {
 	Metrics  *metrics.Sampler
 	Ingress  *ingress.Manager
 	Builder  *build.Builder
+	Registry *RegistryMonitor
 	Renewer  *enroll.Renewer
 	Results  *command.ResultSender
 	Reporter *report.Reporter
@@ -77,6 +78,7 @@ func (s *Sender) Run(ctx context.Context) error {
 func (s *Sender) step(ctx context.Context) (time.Duration, error) {
 	usedHTTP1 := s.cfg.Link.HTTP1Forced()
 	interval, err := s.send(ctx)
+	s.cfg.Registry.recordHeartbeat(err)
 	if err != nil {
 		s.nextAt = time.Time{}
 		s.cfg.Trigger.RequestHello() // the server may have been restarted or replaced
@@ -161,6 +163,7 @@ func (s *Sender) buildRequest() (api.HeartbeatRequest, error) {
 	}
 	if health := s.cfg.Status.Runtimes().Health; len(health) > 0 {
 		req.Health = &api.Health{Runtimes: health, State: s.stateHealth(), Ingress: s.cfg.Ingress.Health()}
+		req.Health.Registry = s.cfg.Registry.current()
 		if h := req.Health.Ingress; h != nil && h.Ready {
 			req.Health.Features = []string{api.FeatureIngress, api.FeatureTrafficMetrics}
 		}

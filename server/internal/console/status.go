@@ -78,6 +78,7 @@ var conditionText = map[api.ConditionType]struct{ healthy, unhealthy, subject st
 	api.ConditionConfig:            {"Settings applied", "Settings not applied", "Settings"},
 	api.ConditionCompatible:        {"Agent compatible", "Agent incompatible", "Compatibility"},
 	api.ConditionDocker:            {"Docker available", "Docker unavailable", "Docker"},
+	api.ConditionRegistry:          {"Registry reachable", "Registry unreachable", "Registry"},
 	api.ConditionClock:             {"Clock synchronized", "Clock not synchronized", "Clock"},
 	api.ConditionStateWritable:     {"State directory writable", "State directory not writable", "State directory"},
 	api.ConditionIngress:           {"Ingress ready", "Ingress not ready", "Ingress"},

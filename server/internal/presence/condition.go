@@ -11,7 +11,8 @@ import (
 )
 
 // conditions lists all node conditions in display order. To add one, write its
-// eval function and add it here. See PROTOCOL.md, "Conditions".
+// eval function and add it here. The function returns the zero value if the
+// condition does not apply to the node. See PROTOCOL.md, "Conditions".
 var conditions = []struct {
 	kind api.ConditionType
 	eval func(conditionInput) api.Condition
@@ -20,6 +21,7 @@ var conditions = []struct {
 	{api.ConditionConfig, configApplied},
 	{api.ConditionCompatible, compatible},
 	{api.ConditionDocker, dockerAvailable},
+	{api.ConditionRegistry, registryReachable},
 	{api.ConditionClock, clockSynchronized},
 	{api.ConditionStateWritable, stateWritable},
 	{api.ConditionDuplicateIdentity, duplicateIdentity},
@@ -82,7 +84,7 @@ func (t *Tracker) evalConditions(n api.Node, now time.Time) []api.Condition {
 		if c.Since == nil && h != nil {
 			c.Since = new(h.transitions[i].update(c, now))
 		}
-		if c.Type != api.ConditionIngress || n.Ingress {
+		if c.Status != "" && (c.Type != api.ConditionIngress || n.Ingress) {
 			result = append(result, c)
 		}
 	}
@@ -179,6 +181,17 @@ func dockerAvailable(in conditionInput) api.Condition {
 		return condition(api.ConditionTrue, "Available", "")
 	}
 	return condition(api.ConditionFalse, cmp.Or(dockerReasons[docker.Reason], "Unusable"), docker.Message)
+}
+
+func registryReachable(in conditionInput) api.Condition {
+	switch {
+	case in.Health == nil || in.Health.Registry == nil || !in.Health.Registry.Configured:
+		return api.Condition{}
+	case in.Health.Registry.Reachable:
+		return condition(api.ConditionTrue, "Reachable", "")
+	}
+	return condition(api.ConditionFalse, "Unreachable",
+		"the node gets no new instances until it can use the built-in registry: "+in.Health.Registry.Error)
 }
 
 func clockSynchronized(in conditionInput) api.Condition {

@@ -98,6 +98,14 @@ func TestConditions(t *testing.T) {
 			1, api.ConditionClock, "False", "Behind", "3600 s behind",
 		},
 		"clock not reported": {api.HeartbeatRequest{}, 1, api.ConditionClock, "Unknown", "NotReported", "not reported"},
+		"registry reachable": {
+			api.HeartbeatRequest{Health: &api.Health{Registry: &api.RegistryHealth{Configured: true, Reachable: true}}},
+			1, api.ConditionRegistry, "True", "Reachable", "",
+		},
+		"registry unreachable": {
+			api.HeartbeatRequest{Health: &api.Health{Registry: &api.RegistryHealth{Configured: true, Error: "timeout"}}},
+			1, api.ConditionRegistry, "False", "Unreachable", "built-in registry: timeout",
+		},
 		"state not reported": {
 			api.HeartbeatRequest{Health: &api.Health{}},
 			1, api.ConditionStateWritable, "Unknown", "NotReported", "not reported",

@@ -1,0 +1,162 @@
+package heartbeat
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/docker"
+	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/status"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+const (
+	// The time between successful registry checks is random within this range.
+	minRegistryInterval = 45 * time.Second
+	maxRegistryInterval = 65 * time.Second
+	// registryRetryDelay is the minimum time between a failed check and the next.
+	registryRetryDelay = 5 * time.Second
+	// registryFailureLimit is the number of consecutive failed checks at which the
+	// registry is unreachable.
+	registryFailureLimit = 2
+)
+
+// RegistryMonitorConfig holds the dependencies of a [RegistryMonitor].
+type RegistryMonitorConfig struct {
+	Engine  *docker.Driver
+	Status  *status.Tracker
+	Trigger *status.HeartbeatTrigger
+	Link    *link.Link
+	Jitter  *retry.Jitter
+	Log     *slog.Logger
+}
+
+// RegistryMonitor checks whether the node can use the built-in registry.
+//
+// It checks only right after a successful heartbeat, and a failed heartbeat
+// discards earlier failures. So it sends nothing during an outage of the whole
+// server or link, and the node is not degraded when it reconnects. See
+// PROTOCOL.md, "Health".
+type RegistryMonitor struct {
+	cfg    RegistryMonitorConfig
+	wakeup loop.Signal
+
+	mu       sync.Mutex
+	health   *api.RegistryHealth // nil if unknown
+	failures int                 // consecutive failed checks
+	outages  int                 // failed heartbeats since the agent started
+	nextAt   time.Time           // earliest time of the next request
+}
+
+// NewRegistryMonitor returns a RegistryMonitor.
+func NewRegistryMonitor(cfg RegistryMonitorConfig) *RegistryMonitor {
+	return &RegistryMonitor{cfg: cfg, wakeup: loop.NewSignal()}
+}
+
+// Run checks the registry until ctx is done.
+func (m *RegistryMonitor) Run(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-m.wakeup:
+			m.check(ctx)
+		}
+	}
+}
+
+// current returns the health to report, or nil if it is unknown.
+func (m *RegistryMonitor) current() *api.RegistryHealth {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.health
+}
+
+// recordHeartbeat records the result of a heartbeat.
+func (m *RegistryMonitor) recordHeartbeat(err error) {
+	if err == nil {
+		m.wakeup.Notify()
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.outages++
+	if m.failures > 0 {
+		m.health, m.failures = nil, 0
+	}
+}
+
+func (m *RegistryMonitor) check(ctx context.Context) {
+	engine, known := m.cfg.Status.Runtimes().Health[string(api.RuntimeDocker)]
+	if !known {
+		return
+	}
+	if !engine.Available {
+		m.reset(api.RegistryHealth{})
+		return
+	}
+	if err := m.cfg.Engine.CheckRegistrySupport(ctx); errors.Is(err, docker.Unsupported) {
+		m.reset(api.RegistryHealth{Configured: true, Error: err.Error()})
+		return
+	}
+	m.mu.Lock()
+	due, outages := !time.Now().Before(m.nextAt), m.outages
+	m.mu.Unlock()
+	if !due {
+		return
+	}
+	_, err := link.Call(ctx, m.cfg.Link, api.GetRegistry, api.RegistryRequest{}, 0)
+	if ctx.Err() == nil {
+		m.record(err, outages)
+	}
+}
+
+// reset records a result that does not depend on the server.
+func (m *RegistryMonitor) reset(health api.RegistryHealth) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.failures, m.nextAt = 0, time.Time{}
+	m.setLocked(health)
+}
+
+// record records the result of a request. outages is the value of m.outages when
+// the request began.
+func (m *RegistryMonitor) record(err error, outages int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	switch {
+	case err == nil || errors.Is(err, api.NotFound): // an older server has no registry
+		m.failures = 0
+		m.nextAt = time.Now().Add(minRegistryInterval + m.cfg.Jitter.UpTo(maxRegistryInterval-minRegistryInterval))
+		m.setLocked(api.RegistryHealth{Configured: err == nil, Reachable: err == nil})
+	case outages == m.outages:
+		m.failures++
+		m.nextAt = time.Now().Add(registryRetryDelay)
+		m.setLocked(api.RegistryHealth{
+			Configured: true, Reachable: m.failures < registryFailureLimit,
+			Error: api.Truncate(status.FormatError(err), api.MaxMessage),
+		})
+	}
+}
+
+// setLocked stores health, and reports it at once if it changes whether the node is
+// degraded.
+func (m *RegistryMonitor) setLocked(health api.RegistryHealth) {
+	wasDegraded := m.health != nil && m.health.Configured && !m.health.Reachable
+	degraded := health.Configured && !health.Reachable
+	m.health = &health
+	switch {
+	case degraded == wasDegraded:
+		return
+	case degraded:
+		m.cfg.Log.Warn("the built-in registry is unreachable; this node gets no new instances", "err", health.Error)
+	default:
+		m.cfg.Log.Info("the built-in registry is no longer unreachable")
+	}
+	m.cfg.Trigger.Wakeup.Notify()
+}
