@@ -138,7 +138,7 @@ var moduleImporters = map[string][]string{
 		"api/seal", "server/internal/access", "server/internal/git", "e2e/security", "e2e/harness/gitserver",
 	},
 	"golang.org/x/sys": {
-		"agent/internal/hostinfo", "agent/internal/process", "agent/internal/localapi",
+		"agent/internal/hostinfo", "agent/internal/process", "agent/internal/localapi", "e2e/harness/netns",
 		"agent/internal/disk", "agent/internal/mount", "agent/internal/volumetar", "e2e/harness/browser/launcher",
 		"agent/internal/cgroup",
 	},

@@ -11,7 +11,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 
 	"github.com/beckon-fleet/beckon/agent/internal/registry"
@@ -179,9 +178,12 @@ func (t transfer) close(ctx context.Context) {
 	}
 }
 
+// staleTransferNames returns the tags of transfers that have ended. Removing a tag
+// also removes its digest reference. Removing that reference itself would make
+// Podman delete the image.
 func (d *Driver) staleTransferNames(images []image.Summary) (names []string) {
 	for _, img := range images {
-		for _, name := range slices.Concat(img.RepoTags, img.RepoDigests) {
+		for _, name := range img.RepoTags {
 			ref, err := reference.ParseDockerRef(name)
 			if err != nil || !d.namespace.isTransferName(name) {
 				continue

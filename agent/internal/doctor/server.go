@@ -78,12 +78,14 @@ func (c *checker) checkServer(ctx context.Context, l *link.Link) bool {
 // checkRegistry verifies that the node can reach the built-in registry.
 func (c *checker) checkRegistry(ctx context.Context, l *link.Link) {
 	_, err := link.Call(ctx, l, api.GetRegistry, api.RegistryRequest{}, 0)
-	if errors.Is(err, api.NotFound) {
+	switch {
+	case errors.Is(err, api.AwaitingApproval):
+	case errors.Is(err, api.NotFound):
 		c.pass("registry", "the server has no built-in registry")
-		return
+	default:
+		c.passOrFail("registry", err, "reachable",
+			"check the server's log and disk, and that proxies allow "+api.GetRegistry.Path)
 	}
-	c.passOrFail("registry", err, "reachable",
-		"check the server's log and disk, and that proxies allow "+api.GetRegistry.Path)
 }
 
 // checkTLS verifies that the peer's certificate is valid at the given time. If

@@ -30,6 +30,9 @@ const (
 	Docker   Kind = "docker" // the installed version
 	Docker26 Kind = "docker26"
 	Podman   Kind = "podman"
+	// Containerd is Docker26 with the containerd image store, which is the default
+	// since Docker 29.
+	Containerd Kind = "containerd"
 )
 
 // Engine is a container engine that can be stopped and started.
@@ -108,6 +111,9 @@ func (e *Engine) command() (args, env []string) {
 	config := fmt.Sprintf(`{"insecure-registries": ["%s/32"]}`, e.Network.GatewayIP)
 	args = []string{"dockerd", "--config-file", path, "--host", e.Host, "--data-root", data, "--dns", "127.0.0.1"}
 	switch e.kind {
+	case Containerd:
+		config = `{"features": {"containerd-snapshotter": true}, ` + config[1:]
+		fallthrough
 	case Docker26:
 		env = []string{"PATH=" + unpackedPath(e.t, "app", "docker26/usr/sbin") + ":" + os.Getenv("PATH")}
 	case Podman:

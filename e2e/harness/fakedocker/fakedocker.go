@@ -55,6 +55,7 @@ type Engine struct {
 	mode          atomic.Value                      // holds a Mode
 	StatsRequests atomic.Int64                      // number of container stats requests
 	ImagesMissing atomic.Bool                       // treat every image as missing
+	Desktop       atomic.Bool                       // claim to be Docker Desktop
 	AfterChange   func(c *Container, action string) // optional; runs after start, stop and remove
 	IDPrefix      string                            // optional; makes container IDs unique among engines
 
@@ -156,6 +157,8 @@ func (e *Engine) route(w http.ResponseWriter, r *http.Request, path string, segm
 	case path == "_ping":
 	case path == "version":
 		fmt.Fprint(w, `{"Version":"20.10.24","Os":"linux","Arch":"amd64"}`)
+	case path == "info" && e.Desktop.Load():
+		fmt.Fprint(w, `{"LoggingDriver":"local","PidsLimit":true,"OperatingSystem":"Docker Desktop"}`)
 	case path == "info":
 		fmt.Fprint(w, `{"LoggingDriver":"local","PidsLimit":true}`)
 	case path == "containers/json":
