@@ -1,0 +1,246 @@
+package staticsite
+
+import (
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/engine"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
+)
+
+func TestBuildAndServe(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	e := engine.New(t, engine.Docker)
+	e.ImportNodeJS(api.DefaultNodeJSImage)
+	e.ImportNginx(api.DefaultServerImage)
+	for name, test := range map[string]func(site){
+		"single-page application": testApplication,
+		"plain HTML":              testPlainHTML,
+		"failures":                testFailures,
+	} {
+		t.Run(name, func(t *testing.T) { test(site{t, e}) })
+	}
+}
+
+const buildScript = `
+const fs = require("fs"), env = process.env;
+fs.mkdirSync("dist/assets", {recursive: true});
+fs.writeFileSync("dist/index.html", "<script></script>app");
+fs.writeFileSync("dist/assets/index-Ab3dE9_x.js", "code;".repeat(1000));
+fs.writeFileSync("dist/assets/app-settings.js", "settings");
+fs.writeFileSync("dist/.env", "private");
+fs.writeFileSync("dist/env.txt",
+	[env.VITE_URL, env.MODE, env.EXTRA, fs.readFileSync("/run/secrets/token").length].join("|"));
+`
+
+func testApplication(s site) {
+	in := input(api.StaticSettings{BuildCmd: `EXTRA='"\' npm run build # \`})
+	in.PublicEnv = map[string]string{"VITE_URL": "public-value $HOME\n\"x\""}
+	in.Settings.Args = map[string]string{"MODE": "argument-value"}
+	in.Secrets = map[string][]byte{"token": []byte("secret-value")}
+	s.mustBuild(in, files{
+		"package.json":      `{"name": "site", "scripts": {"build": "node build.js"}}`,
+		"package-lock.json": `{"name": "site", "lockfileVersion": 3, "packages": {}}`,
+		"index.html":        "template",
+		"build.js":          buildScript,
+	})
+	s.serve("8080", "--read-only", "--cap-drop=ALL")
+	s.expect("/", 200, "app", "Cache-Control: no-cache", "Content-Type: text/html; charset=utf-8")
+	s.expect("/env.txt", 200, "public-value $HOME\n\"x\"|argument-value|\"\\|12")
+	s.expect("/orders/7", 200, "app", "Cache-Control: no-cache")
+	s.expect("/assets/", 200, "app")
+	s.expect("/assets/index-Ab3dE9_x.js", 200, "code;", "Cache-Control: public, max-age=31536000, immutable")
+	s.expect("/assets/app-settings.js", 200, "settings", "Cache-Control: no-cache")
+	s.expect("/assets/index-Zz3dE9_x.js", 404, "", "Cache-Control: ")
+	s.expect("/package.json", 404, "")
+	s.expect("/.env", 404, "")
+	if resp, _ := s.get("/users/jane.doe", "text/html,*/*"); resp.StatusCode != 200 {
+		s.t.Errorf("navigation to a route with a dot = %s, want 200", resp.Status)
+	}
+	if resp, _ := s.get("/assets/index-Ab3dE9_x.js", "*/*"); !resp.Uncompressed {
+		s.t.Error("a script was not compressed")
+	}
+
+	archive := filepath.Join(s.t.TempDir(), "image.tar")
+	s.engine.Docker("save", "--output", archive, "site")
+	metadata := s.engine.Docker("history", "--no-trunc", "site") + s.engine.Docker("inspect", "site")
+	if layers, err := os.ReadFile(archive); err != nil || strings.Contains(string(layers), "secret-value") ||
+		strings.Contains(metadata, "-value") {
+		s.t.Errorf("the image contains a secret or its metadata a variable (error: %v):\n%s", err, metadata)
+	}
+	s.engine.Docker("stop", "site")
+	if code := s.engine.Docker("inspect", "--type=container", "--format={{.State.ExitCode}}", "site"); code != "0" {
+		s.t.Errorf("exit code after docker stop = %s, want 0", code)
+	}
+}
+
+func testPlainHTML(s site) {
+	in := input(api.StaticSettings{})
+	in.Port = 80
+	s.mustBuild(in, files{
+		"index.html": "<script></script>home", "about.html": "about", "docs/index.html": "docs", "404.html": "custom",
+		"img/a b.svg": "<svg/>", ".well-known/security.txt": "contact",
+		".git/config": "x", ".env.local": "x", "docs/.htpasswd": "x", ".well-known/.hidden": "x", "prod.env": "x",
+		"compose.yaml": "x", "etc/passwd": "decoy",
+		"latest": "-> docs", "passwd": "-> /etc/passwd", "up": "-> ..", "env": "-> .env.local", "loop": "-> loop",
+		"cwd": "-> /proc/self/cwd/etc/passwd",
+	})
+	s.serve("80")
+	s.expect("/", 200, "home")
+	s.expect("/about", 200, "about")
+	s.expect("/docs?a=1", 301, "", "Location: /docs/?a=1")
+	s.expect("/latest/", 200, "docs")
+	s.expect("/img/a%20b.svg", 200, "<svg/>", "Content-Type: image/svg+xml")
+	s.expect("/.well-known/security.txt", 200, "contact")
+	for _, path := range []string{"/missing", "/img/", "/passwd", "/.git/config"} {
+		s.expect(path, 404, "custom")
+	}
+	got := strings.Split(s.engine.Docker("exec", "--workdir=/srv/beckon/www", "site", "find", ".", "!", "-type", "d"), "\n")
+	slices.Sort(got)
+	want := []string{
+		"./.well-known/security.txt", "./404.html", "./about.html", "./docs/index.html", "./etc/passwd",
+		"./img/a b.svg", "./index.html", "./latest",
+	}
+	if !slices.Equal(got, want) {
+		s.t.Errorf("served files = %q, want %q", got, want)
+	}
+}
+
+func testFailures(s site) {
+	src := files{"web/site/index.html": "", "dist/a/index.html": "", "dist/b/index.html": "", "root": "-> /etc"}
+	for _, test := range []struct {
+		settings api.StaticSettings
+		manifest string
+		want     string
+	}{
+		{api.StaticSettings{}, "{}", "Directories with an index.html: dist/a dist/b web/site"},
+		{api.StaticSettings{OutputDir: "$(id) *"}, "{}", "output_dir $(id) * is not a directory"},
+		{api.StaticSettings{OutputDir: "root"}, "{}", "root is a link to a directory outside"},
+		{api.StaticSettings{OutputDir: "web", SPA: api.SPAYes}, "{}", "spa is yes, but web has no index.html"},
+		{api.StaticSettings{InstallCmd: "true", BuildCmd: "echo line $((1+1)); false"}, "{}", "line 2"},
+		{
+			api.StaticSettings{InstallCmd: "true", BuildCmd: "true"}, `{"devDependencies": {"@angular/cli": "1"}}`,
+			"both dist/a and dist/b contain a site",
+		},
+	} {
+		src["package.json"] = test.manifest
+		if log, err := s.build(input(test.settings), src); err == nil || !strings.Contains(log, test.want) {
+			s.t.Errorf("build with %+v = %v, want a failure with %q:\n%s", test.settings, err, test.want, log)
+		}
+	}
+}
+
+// A site builds the image "site" and runs it as the container "site".
+type site struct {
+	t      *testing.T
+	engine *engine.Engine
+}
+
+func (s site) check(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// build returns the build log. A file whose content is "-> TARGET" becomes a link.
+func (s site) build(in api.BuildInput, src files) (string, error) {
+	dir, private := s.t.TempDir(), s.t.TempDir()
+	write := func(path, content string) string {
+		s.check(os.MkdirAll(filepath.Dir(path), 0o700))
+		if target, ok := strings.CutPrefix(content, "-> "); ok {
+			s.check(os.Symlink(target, path))
+		} else {
+			s.check(os.WriteFile(path, []byte(content), 0o600))
+		}
+		return path
+	}
+	for name, content := range src {
+		write(filepath.Join(dir, name), content)
+	}
+	recipe, err := Generate(os.DirFS(dir), in)
+	s.check(err)
+	for name, content := range recipe.Files {
+		write(filepath.Join(dir, name), string(content))
+	}
+	args := []string{"build", "--progress=plain", "--tag=site", "--file", write(private+"/Dockerfile", recipe.Dockerfile)}
+	for name, value := range recipe.Args {
+		args = append(args, "--build-arg", name+"="+value)
+	}
+	for id, content := range in.Secrets {
+		args = append(args, "--secret", "id="+id+",src="+write(filepath.Join(private, id), string(content)))
+	}
+	cmd := exec.Command("docker", append(args, dir)...)
+	cmd.Env = proc.Environ("DOCKER_HOST="+s.engine.Host, "DOCKER_BUILDKIT=1", "DOCKER_CONFIG="+private)
+	log, err := cmd.CombinedOutput()
+	return string(log), err
+}
+
+func (s site) mustBuild(in api.BuildInput, src files) {
+	s.t.Helper()
+	if log, err := s.build(in, src); err != nil {
+		s.t.Fatalf("build failed: %v\n%s", err, log)
+	}
+}
+
+func (s site) url() string { return "http://" + s.engine.Network.InternalIP + ":8000" }
+
+func (s site) serve(port string, flags ...string) {
+	s.t.Helper()
+	s.engine.Docker(slices.Concat([]string{"run", "-d", "--name=site", "-p", "8000:" + port}, flags, []string{"site"})...)
+	s.t.Cleanup(func() {
+		if s.t.Failed() {
+			log, _ := exec.Command("docker", "--host", s.engine.Host, "logs", "site").CombinedOutput()
+			s.t.Logf("nginx:\n%s", log)
+		}
+		s.engine.Docker("rm", "--force", "site")
+	})
+	wait.For(s.t, "nginx", func() error {
+		_, _, err := s.tryGet("/", "*/*")
+		return err
+	})
+}
+
+func (s site) tryGet(path, accept string) (*http.Response, string, error) {
+	req, err := http.NewRequestWithContext(s.t.Context(), http.MethodGet, s.url()+path, nil)
+	s.check(err)
+	req.Header.Set("Accept", accept)
+	req.Header.Set("Via", "1.1 proxy")
+	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+	if err != nil {
+		return nil, "", err
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	return resp, string(body), err
+}
+
+func (s site) get(path, accept string) (*http.Response, string) {
+	s.t.Helper()
+	resp, body, err := s.tryGet(path, accept)
+	s.check(err)
+	return resp, body
+}
+
+// expect checks the status, a part of the body, and headers given as "NAME: VALUE".
+func (s site) expect(path string, status int, content string, headers ...string) {
+	s.t.Helper()
+	resp, body := s.get(path, "*/*")
+	if resp.StatusCode != status || !strings.Contains(body, content) {
+		s.t.Errorf("GET %s = %d %.200q, want %d %q", path, resp.StatusCode, body, status, content)
+	}
+	for _, header := range headers {
+		if name, want, _ := strings.Cut(header, ": "); resp.Header.Get(name) != want {
+			s.t.Errorf("GET %s: %s = %q, want %q", path, name, resp.Header.Get(name), want)
+		}
+	}
+}
