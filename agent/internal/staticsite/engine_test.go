@@ -6,28 +6,31 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/beckon-fleet/beckon/agent/internal/buildkit"
+	"github.com/beckon-fleet/beckon/agent/internal/docker"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
-	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
 func TestBuildAndServe(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	e := engine.New(t, engine.Docker)
-	e.ImportNodeJS(api.DefaultNodeJSImage)
-	e.ImportNginx(api.DefaultServerImage)
-	for name, test := range map[string]func(site){
-		"single-page application": testApplication,
-		"plain HTML":              testPlainHTML,
-		"failures":                testFailures,
-	} {
-		t.Run(name, func(t *testing.T) { test(site{t, e}) })
+	for _, kind := range []engine.Kind{engine.Docker, engine.Docker26} {
+		t.Run(string(kind), func(t *testing.T) {
+			e := engine.New(t, kind)
+			e.ImportNodeJS(api.DefaultNodeJSImage)
+			e.ImportNginx(api.DefaultServerImage)
+			t.Run("single-page application", func(t *testing.T) { testApplication(site{t, e}) })
+			t.Run("plain HTML", func(t *testing.T) { testPlainHTML(site{t, e}) })
+			t.Run("failures", func(t *testing.T) { testFailures(site{t, e}) })
+		})
 	}
 }
 
@@ -97,6 +100,9 @@ func testPlainHTML(s site) {
 	s.serve("80")
 	s.expect("/", 200, "home")
 	s.expect("/about", 200, "about")
+	if resp, _ := s.get("/", "*/*"); resp.Header.Get("Last-Modified") == sourceTime.UTC().Format(http.TimeFormat) {
+		s.t.Error("files have the time of the source, so browsers would miss changes of the same size")
+	}
 	s.expect("/docs?a=1", 301, "", "Location: /docs/?a=1")
 	s.expect("/latest/", 200, "docs")
 	s.expect("/img/a%20b.svg", 200, "<svg/>", "Content-Type: image/svg+xml")
@@ -104,7 +110,8 @@ func testPlainHTML(s site) {
 	for _, path := range []string{"/missing", "/img/", "/passwd", "/.git/config"} {
 		s.expect(path, 404, "custom")
 	}
-	got := strings.Split(s.engine.Docker("exec", "--workdir=/srv/beckon/www", "site", "find", ".", "!", "-type", "d"), "\n")
+	served := s.engine.Docker("exec", "--workdir=/srv/beckon/www", "site", "find", ".", "!", "-type", "d")
+	got := strings.Split(served, "\n")
 	slices.Sort(got)
 	want := []string{
 		"./.well-known/security.txt", "./404.html", "./about.html", "./docs/index.html", "./etc/passwd",
@@ -139,6 +146,9 @@ func testFailures(s site) {
 	}
 }
 
+// sourceTime is the modification time of all source files, as in a build context.
+var sourceTime = time.Unix(1, 0)
+
 // A site builds the image "site" and runs it as the container "site".
 type site struct {
 	t      *testing.T
@@ -155,14 +165,14 @@ func (s site) check(err error) {
 // build returns the build log. A file whose content is "-> TARGET" becomes a link.
 func (s site) build(in api.BuildInput, src files) (string, error) {
 	dir, private := s.t.TempDir(), s.t.TempDir()
-	write := func(path, content string) string {
+	write := func(path, content string) {
 		s.check(os.MkdirAll(filepath.Dir(path), 0o700))
 		if target, ok := strings.CutPrefix(content, "-> "); ok {
 			s.check(os.Symlink(target, path))
 		} else {
 			s.check(os.WriteFile(path, []byte(content), 0o600))
+			s.check(os.Chtimes(path, sourceTime, sourceTime))
 		}
-		return path
 	}
 	for name, content := range src {
 		write(filepath.Join(dir, name), content)
@@ -172,17 +182,16 @@ func (s site) build(in api.BuildInput, src files) (string, error) {
 	for name, content := range recipe.Files {
 		write(filepath.Join(dir, name), string(content))
 	}
-	args := []string{"build", "--progress=plain", "--tag=site", "--file", write(private+"/Dockerfile", recipe.Dockerfile)}
-	for name, value := range recipe.Args {
-		args = append(args, "--build-arg", name+"="+value)
-	}
-	for id, content := range in.Secrets {
-		args = append(args, "--secret", "id="+id+",src="+write(filepath.Join(private, id), string(content)))
-	}
-	cmd := exec.Command("docker", append(args, dir)...)
-	cmd.Env = proc.Environ("DOCKER_HOST="+s.engine.Host, "DOCKER_BUILDKIT=1", "DOCKER_CONFIG="+private)
-	log, err := cmd.CombinedOutput()
-	return string(log), err
+	write(filepath.Join(private, "Dockerfile"), recipe.Dockerfile)
+	driver, err := docker.New(docker.Config{Host: s.engine.Host})
+	s.check(err)
+	defer driver.Close()
+	var log strings.Builder
+	_, err = buildkit.Build(s.t.Context(), driver, buildkit.Request{
+		Scope: "test", ContextDir: dir, DockerfileDir: private, Tag: "site", Platform: "linux/" + runtime.GOARCH,
+		Settings: api.BuildSettings{Args: recipe.Args}, Secrets: in.Secrets, Log: &log,
+	})
+	return log.String(), err
 }
 
 func (s site) mustBuild(in api.BuildInput, src files) {

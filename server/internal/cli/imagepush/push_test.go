@@ -15,12 +15,15 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
+	"github.com/beckon-fleet/beckon/e2e/harness/engine"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/google/go-containerregistry/pkg/name"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/random"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
+	"github.com/google/go-containerregistry/pkg/v1/validate"
 )
 
 func check(t *testing.T, err error) {
@@ -226,4 +229,25 @@ func TestOpenSelectsImageInCompressedArchive(t *testing.T) {
 	}
 	_, err = Open(t.Context(), "c", path, t.TempDir())
 	wantError(t, err, "does not contain c; it contains")
+}
+
+func TestOpenFromEngine(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	for _, kind := range []engine.Kind{engine.Docker, engine.Docker26} {
+		t.Run(string(kind), func(t *testing.T) {
+			e := engine.New(t, kind)
+			t.Setenv("DOCKER_HOST", e.Host)
+			e.Import(engine.Image{Name: "shop:latest"})
+			e.Import(engine.Image{Name: "shop:other", Instructions: []string{"USER 1"}})
+			image, err := Open(t.Context(), "shop", "", t.TempDir())
+			check(t, err)
+			check(t, validate.Image(image))
+			id, _ := image.ConfigName()
+			if want := e.Docker("inspect", "--format={{.Id}}", "shop"); id.String() != want {
+				t.Errorf("Open() = image %s, want %s", id, want)
+			}
+			_, err = Open(t.Context(), "missing", "", t.TempDir())
+			wantError(t, err, "cannot read image missing:latest")
+		})
+	}
 }
