@@ -34,6 +34,8 @@ func TestAppLimitedTokenOnEveryRoute(t *testing.T) {
 		s.send(s.client(true, agent), "POST", s.agentURL+api.PostReport.Path,
 			`{"volumes": [{"app": "shop", "key": "data"}, {"app": "payroll", "key": "data"}]}`,
 			http.Header{api.HeaderProtocol: {"1"}, api.HeaderAgentSession: {"e1.1.r1"}}).decode(t, 200, &struct{}{})
+		s.pushImage("shop/web")
+		s.pushImage("payroll/web")
 		var volumes api.Page[api.Volume]
 		s.asAdmin("GET", "/api/v1/volumes?app=payroll", "").decode(t, 200, &volumes)
 		var batch api.Batch
@@ -61,6 +63,8 @@ func TestAppLimitedTokenOnEveryRoute(t *testing.T) {
 			case e.Public, route == "PUT "+api.PutFile.Path: // an upload belongs to no app
 			case e.Path == api.CreateSignInLink.Path: // the console session is limited to the same apps
 				asCI(e.Method, e.Path, "").decode(t, 201, new(api.SignInLink))
+			case route == "DELETE "+api.DeleteImage.Path:
+				asCI(e.Method, e.Path+"?reference=payroll/web", "").wantError(t, route, api.InsufficientScope)
 			case !e.AllowAppLimitedTokens:
 				asCI(e.Method, pathParam.ReplaceAllString(e.Path, "shop"), "").wantError(t, route, api.InsufficientScope)
 			case !pathParam.MatchString(e.Path):

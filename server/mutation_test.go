@@ -28,6 +28,7 @@ func TestEveryMutatingRouteIsAudited(t *testing.T) {
 		m.checkAdminRoutes()
 		m.checkPlanRoute()
 		m.checkTransferRoutes()
+		m.checkRegistryRoutes()
 		m.checkDatabaseRoutes()
 		m.checkBackupRoutes()
 		for _, e := range api.OperatorEndpoints {

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -55,6 +56,7 @@ var routineEndpoints = []api.AnyEndpoint{
 	api.CreateTransfer, api.DeleteTransfer, api.PutTransferContent, api.GetTransferContent,
 	api.BackupDatabase, api.RestoreDatabase, api.ImportDatabase, api.ExportDatabase,
 	api.BackupVolume, api.RestoreVolume, api.VerifyBackup, api.DeleteBackup, api.RunBackupSchedule,
+	api.DeleteImage, api.PruneImages, // a restore does not change the registry
 	api.TestAlertChannel,
 	api.CreateSignInLink, api.RevokeSession, // a restore ends all sessions
 }
@@ -66,7 +68,8 @@ func isRoutine(operation string) bool {
 	case "automatic pause", "automatic rollback", "beckon server", "beckon restore":
 		return true
 	}
-	return signin.IsSessionOperation(operation) ||
+	_, path, _ := strings.Cut(operation, " ")
+	return signin.IsSessionOperation(operation) || strings.HasPrefix(path, "/v2/") ||
 		slices.ContainsFunc(routineEndpoints, func(e api.AnyEndpoint) bool {
 			d := e.Describe()
 			return d.Method+" "+d.Path == operation

@@ -37,6 +37,7 @@ type Manifest struct {
 	DamagedUploads []string            `json:"damaged,omitempty"`        // IDs of uploads omitted as corrupt or missing
 	DeletedUploads []string            `json:"removed,omitempty"`        // IDs of uploads deleted during the backup
 	OmittedCopies  int                 `json:"omitted_copies,omitempty"` // off-node copies; only keys are included
+	OmittedImages  bool                `json:"omitted_images,omitempty"` // the built-in registry was not empty
 	Audit          api.AuditCheckpoint `json:"audit"`                    // latest audit entry included
 }
 

@@ -25,6 +25,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/notify"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
+	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/transfer"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
@@ -46,6 +47,7 @@ type RestoreResult struct {
 	PreviousDir    string    `json:"previous_dir,omitempty"`    // holds the replaced files
 	PreviousSchema string    `json:"previous_schema,omitempty"` // holds the replaced PostgreSQL tables
 	Keys           KeyStatus `json:"keys,omitempty"`            // set if the CA was rotated after the backup
+	ImagesMissing  bool      `json:"images_missing,omitempty"`  // the registry had images and is now empty
 	LostChanges
 }
 
@@ -84,6 +86,7 @@ func (t Target) Restore(
 	if store.CheckNotLegacy(ctx, "sqlite:"+filepath.Join(stagingDir, DatabaseFile)) != nil {
 		return res, api.Errorf(api.Invalid, "the backup was %v", store.ErrLegacySchema).WithCause(store.ErrLegacySchema)
 	}
+	res.ImagesMissing = res.Manifest.OmittedImages && !registry.HasContent(t.Dir)
 	res.LostChanges = t.findLostChanges(ctx, res.Manifest, existing, tables)
 	if res.Keys, err = t.retainNewerKeys(stagingDir, res.LostChanges); err != nil {
 		return res, err

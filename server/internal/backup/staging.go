@@ -10,6 +10,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/internal/durable"
 	"github.com/beckon-fleet/beckon/internal/fault"
+	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -34,7 +35,8 @@ const (
 // isPreserved reports whether a restore leaves the named directory entry alone.
 func isPreserved(name string) bool {
 	return name == store.DirLockFile || name == DatabaseFile+store.LockSuffix || name == "lost+found" ||
-		name == StorageDir || strings.HasPrefix(name, PreviousDirPrefix) || strings.HasPrefix(name, ".restore-")
+		name == StorageDir || name == registry.DirName ||
+		strings.HasPrefix(name, PreviousDirPrefix) || strings.HasPrefix(name, ".restore-")
 }
 
 // existingFiles lists the entries of dir that a restore would replace.

@@ -21,6 +21,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
+	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/transfer"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
@@ -117,6 +118,8 @@ func (s Source) collect(ctx context.Context) (m Manifest, entries []entry, openF
 		Version: s.Version,
 		At:      s.Clock().UTC().Truncate(time.Millisecond),
 		SHA256:  map[string]string{},
+
+		OmittedImages: registry.HasContent(s.Dir),
 	}
 	var uploads []api.File
 	var secretKeys []byte

@@ -157,6 +157,10 @@ func (inv *invocation) printBackupSummary(result backupResult) {
 		inv.infof("The backup contains the keys of %s, but not the data, which stays in backup storage.",
 			pluralize(result.OmittedCopies, "off-node backup"))
 	}
+	if result.OmittedImages {
+		inv.infof("The backup does not contain the images in the built-in registry. " +
+			"To keep them, also copy registry/ from the data directory.")
+	}
 	if !result.Encrypted {
 		inv.infof("The backup is not encrypted and grants full control of the cluster. " +
 			"Store it securely or use --passphrase-file.")
@@ -204,6 +208,10 @@ func (inv *invocation) printRestoreSummary(res backup.RestoreResult) error {
 	if m.OmittedCopies > 0 {
 		inv.infof("The backup does not contain the data of %s. Start the server with the same backup storage.",
 			pluralize(m.OmittedCopies, "off-node backup"))
+	}
+	if res.ImagesMissing {
+		inv.infof("The backup does not contain the images in the built-in registry. " +
+			"Copy registry/ from the old data directory, or push and build the images again.")
 	}
 	switch res.Keys {
 	case backup.KeysRetained:

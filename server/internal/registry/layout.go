@@ -66,6 +66,12 @@ func (l layout) repositories() ([]string, error) {
 	return slices.Compact(names), err
 }
 
+// HasContent reports whether the registry in a data directory has a repository.
+func HasContent(dataDir string) bool {
+	entries, _ := os.ReadDir(layout(filepath.Join(dataDir, DirName)).path("repositories")) // empty on failure
+	return len(entries) > 0
+}
+
 // blobSizes returns the size in bytes of every stored blob, by digest.
 func (l layout) blobSizes() (map[string]int64, error) {
 	prefixes, err := os.ReadDir(l.path("blobs", "sha256"))

@@ -132,8 +132,8 @@ func storageError(err error) error {
 	}
 	switch {
 	case store.IsDiskFull(cause):
-		return api.Errorf(api.StorageFull,
-			"the server's disk is full; free some space, for example with `beckon image prune`, and retry").WithCause(err)
+		return api.Errorf(api.StorageFull, "the server's disk is almost full (uploads leave %d MiB free); "+
+			"free some space, for example with `beckon image prune`, and retry", minFreeBytes>>20).WithCause(err)
 	case store.IsIOError(cause):
 		return api.Errorf(api.Unavailable,
 			"the disk of the server's registry is read-only or failing; see the server log").WithCause(err)

@@ -87,6 +87,10 @@ func (s *Service) checkComplete(name imageName, root string) error {
 			return storageError(err)
 		}
 		if err != nil || info.Size() != size {
+			// Otherwise the push that should repair the image would skip the blob.
+			if err := s.removeIfCorrupt(digest); err != nil {
+				return err
+			}
 			return api.Errorf(api.NotFound, "image %s is incomplete: %s is missing or corrupt on the server; %s",
 				name, digest, remedy(name.repository))
 		}

@@ -182,6 +182,7 @@ func (s *Service) openLockedUpload(ctx context.Context, repo, id string, create 
 // append adds content to the upload. If reading fails, the upload retains what
 // was read. If the disk is full or the blob is too large, it is discarded.
 func (u *upload) append(content io.Reader) error {
+	content = &spaceGuard{content: content, dir: u.s.cfg.Dir}
 	_, err := u.writer.ReadFrom(io.LimitReader(content, maxBlobBytes+1-u.writer.Size()))
 	if err == nil && u.writer.Size() > maxBlobBytes {
 		u.discard()

@@ -1,0 +1,28 @@
+package registry
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// Digests become file names, and URLs would bypass the registry.
+func FuzzParseManifest(f *testing.F) {
+	descriptor := `{"size": 1, "digest": "sha256:` + strings.Repeat("0", 64) + `"}`
+	f.Add([]byte(`{"schemaVersion": 2, "config": ` + descriptor + `, "layers": [` + descriptor + `]}`))
+	f.Add([]byte(`{"schemaVersion": 2, "manifests": [` + descriptor + `]}`))
+	f.Add([]byte(`{"schemaVersion": 2, "manifests": [{"digest": "sha256:../x", "urls": ["x"]}]}`))
+	f.Fuzz(func(t *testing.T, content []byte) {
+		m, _, err := parseManifest(content)
+		if err != nil {
+			return
+		}
+		for _, ref := range slices.Concat(m.children, m.blobs) {
+			if !api.ValidDigest(ref.Digest.String()) || len(ref.URLs) > 0 {
+				t.Errorf("parseManifest() accepted %+v", ref)
+			}
+		}
+	})
+}
