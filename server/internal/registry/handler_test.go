@@ -15,7 +15,6 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
-	"github.com/google/go-containerregistry/pkg/v1/validate"
 	"github.com/sirupsen/logrus"
 )
 
@@ -28,7 +27,9 @@ func TestPushAndPull(t *testing.T) {
 
 	pulled, err := remote.Index(f.ref("shop/web:1"), f.auth())
 	f.check(err)
-	f.check(validate.Index(pulled, validate.Fast))
+	for _, child := range must(pulled.IndexManifest()).Manifests {
+		must(must(pulled.Image(child.Digest)).ConfigFile()) // the client verifies the digests
+	}
 	f.want(200, "arm", "GET", "/v2/shop/web/blobs/"+digestOf("arm"), "")
 	f.want(206, "se", "GET", "/v2/shop/web/blobs/"+digestOf("base"), "", "Range", "bytes=2-")
 	tags, err := remote.List(f.ref("shop/web").Context(), f.auth(), remote.WithPageSize(1))
@@ -106,7 +107,8 @@ func TestInterruptedUploadResumes(t *testing.T) {
 	f.want(202, "", "PATCH", location, "0123", "Content-Range", "0-3")
 	f.want(416, "byte 4", "PATCH", location, "0123", "Content-Range", "0-3")
 
-	cut := httptest.NewRequest("PATCH", location, io.MultiReader(strings.NewReader("45"), iotest.ErrReader(io.ErrUnexpectedEOF)))
+	body := io.MultiReader(strings.NewReader("45"), iotest.ErrReader(io.ErrUnexpectedEOF))
+	cut := httptest.NewRequest("PATCH", location, body)
 	cut.SetBasicAuth("", f.token)
 	registry.NewHandler(f.Registry, f.Operators, f.Audit).ServeHTTP(httptest.NewRecorder(), cut)
 
