@@ -12,6 +12,7 @@ import (
 	"testing/iotest"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
@@ -44,11 +45,11 @@ func TestPushAndPull(t *testing.T) {
 	f.want(404, "MANIFEST_UNKNOWN", "GET", "/v2/shop/web/manifests/1", "")
 	f.wantImage("shop/web:2", true)
 	for kind, want := range map[string]int{"image_pushed": 4, "image_removed": 1} { // two pushes are by digest
-		if got := f.Count(t, "events WHERE kind = $1 AND app = 'shop'", kind); got != want {
+		if got := f.Count(t, "FROM events WHERE kind = $1 AND app = 'shop'", kind); got != want {
 			t.Errorf("got %d %s events, want %d", got, kind, want)
 		}
 	}
-	if got := f.Count(t, "audit WHERE operation LIKE '%/v2/%'"); got != 5 {
+	if got := f.Count(t, "FROM audit WHERE operation LIKE '%/v2/%'"); got != 5 {
 		t.Errorf("got %d audit entries, want one per event", got)
 	}
 }
@@ -180,6 +181,7 @@ func TestTagIsRestoredIfTheAuditEntryFails(t *testing.T) {
 }
 
 func TestPushRepairsDamage(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	f := newFixture(t)
 	image := newImage("amd64", "layer")
