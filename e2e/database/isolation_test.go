@@ -80,7 +80,8 @@ func waitForIsolationError(t *testing.T, b *testbed.Testbed, want string) {
 	t.Helper()
 	wait.For(t, "the isolation error "+want, func() error {
 		h := cluster.Must(b.Server, api.GetNode, api.NodeRequest{Node: b.Node.ID}).Health
-		if h == nil || len(h.Features) > 0 || !strings.Contains(h.IsolationError, want) {
+		needsIsolation := func(feature string) bool { return feature != api.FeatureStaticSites }
+		if h == nil || slices.ContainsFunc(h.Features, needsIsolation) || !strings.Contains(h.IsolationError, want) {
 			return fmt.Errorf("health is %+v", h)
 		}
 		return nil

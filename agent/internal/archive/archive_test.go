@@ -274,3 +274,29 @@ func FuzzUnpack(f *testing.F) {
 		checkContained(t, dir)
 	})
 }
+
+func TestUnpackBuildContext(t *testing.T) {
+	outside := t.TempDir()
+	for name, test := range map[string]struct {
+		entries []entry
+		wantErr string
+	}{
+		"empty":                   {},
+		"escaping symlinks":       {entries: []entry{symlink("abs", outside), symlink("up", "../..")}},
+		"write below a symlink":   {[]entry{symlink("abs", outside), file("abs/x", "x")}, "not a directory"},
+		"write through a symlink": {[]entry{symlink("abs", outside+"/x"), file("abs", "x")}, "duplicate"},
+		"hard link to a symlink":  {[]entry{symlink("abs", "/etc/passwd"), hardlink("x", "abs")}, "not a previously"},
+	} {
+		dir := t.TempDir()
+		err := archive.UnpackBuildContext(t.Context(), bytes.NewReader(pack(t, test.entries...)), dir, limits())
+		if (err == nil) != (test.wantErr == "") || err != nil && !strings.Contains(err.Error(), test.wantErr) {
+			t.Errorf("%s: error = %v, want %q", name, err, test.wantErr)
+		}
+		if target, _ := os.Readlink(filepath.Join(dir, "abs")); test.entries != nil && target != test.entries[0].Linkname {
+			t.Errorf("%s: link target = %q", name, target)
+		}
+	}
+	if entries, _ := os.ReadDir(outside); len(entries) > 0 {
+		t.Errorf("files were written outside the directory: %v", entries)
+	}
+}

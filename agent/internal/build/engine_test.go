@@ -224,7 +224,7 @@ func (f *fixture) tags(app string) []string {
 }
 
 func TestDockerEngine(t *testing.T) {
-	for _, kind := range []engine.Kind{engine.Docker, engine.Docker26} {
+	for _, kind := range []engine.Kind{engine.Docker, engine.Docker26, engine.Containerd} {
 		t.Run(string(kind), func(t *testing.T) {
 			f := newFixture(t, kind)
 			for _, test := range []struct {
@@ -241,6 +241,7 @@ func TestDockerEngine(t *testing.T) {
 				{"Stop", testStop},
 				{"Memory", testMemory},
 				{"StaticSite", testStaticSite},
+				{"Buildpacks", testBuildpacks},
 				{"Prune", testPrune},
 				{"EngineCrash", testEngineCrash},
 			} {
@@ -317,6 +318,7 @@ func testFailure(f *fixture) {
 		f.t.Errorf("the log does not end with the output:\n%s", o.log)
 	}
 	f.wantFailure(job{app: "broken", dockerfile: "FROM base:1\nCOPPY a b"}, "unknown instruction")
+	f.wantFailure(job{app: "broken", dockerfile: "FROM base:1\nRUN --network=host true"}, "network")
 	f.wantFailure(job{app: "broken", dockerfile: "FROM registry.invalid/a:1"}, "registry.invalid/a:1")
 	if tags := f.tags("broken"); len(tags) > 0 {
 		f.t.Errorf("failed builds left %v", tags)
@@ -470,6 +472,18 @@ func testStaticSite(f *fixture) {
 	if entries, _ := os.ReadDir(hostDir); len(entries) > 0 {
 		f.t.Errorf("files were written through a symlink: %v", entries)
 	}
+}
+
+func testBuildpacks(f *fixture) {
+	f.engine.ImportBuildpacksBuilder("example.test/builder:1", "example.test/run:1")
+	f.internal = map[string]string{"beckon.internal/builder:1": "example.test/builder:1"}
+	o := f.build(job{
+		app: "packs", files: map[string]string{"Procfile": "web: sleep 1"},
+		input: api.BuildInput{Settings: api.BuildSettings{BuilderImage: "beckon.internal/builder:1"}},
+	})
+	f.want("strategy", string(o.Strategy), "buildpacks")
+	f.want("source", f.sh(o, "cat /workspace/Procfile"), "web: sleep 1")
+	f.want("retained images (builder, run and result)", fmt.Sprint(len(f.tags("packs"))), "3")
 }
 
 func testPrune(f *fixture) {

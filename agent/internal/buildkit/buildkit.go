@@ -1,9 +1,8 @@
 // Package buildkit builds Dockerfiles with the BuildKit instance inside Docker
 // Engine 20.10 and later, and limits the size of the cache that they create.
 //
-// Like docker buildx, it uses BuildKit's gRPC API through the engine's /grpc
-// and /session endpoints. POST /build would discard the cgroup parent, which is
-// the only way to limit a build's memory.
+// Like docker buildx, it uses BuildKit's gRPC API. The engine's POST /build
+// would discard the cgroup parent, which is needed to limit a build's memory.
 package buildkit
 
 import (
@@ -33,10 +32,10 @@ const (
 	statusTimeout = 5 * time.Second
 )
 
-// Engine provides access to a Docker engine's BuildKit endpoints.
+// Engine is a Docker engine.
 type Engine interface {
-	// DialHTTP2 sends a request for path and upgrades its connection to HTTP/2.
-	DialHTTP2(ctx context.Context, path string, header map[string][]string) (net.Conn, error)
+	// DialGRPC returns a connection to the engine's gRPC server.
+	DialGRPC(ctx context.Context) (net.Conn, error)
 }
 
 // Request describes a build.
@@ -74,23 +73,25 @@ func Build(ctx context.Context, engine Engine, req Request) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	s, err := startSession(ctx, engine, req)
-	if err != nil {
-		return Result{}, fmt.Errorf("start a BuildKit session: %w", err)
-	}
-	defer s.Close()
 	conn, err := connect(engine)
 	if err != nil {
 		return Result{}, err
 	}
 	defer conn.Close()
+	client := control.NewControlClient(conn)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	sessionID, err := startSession(ctx, client, req)
+	if err != nil {
+		return Result{}, fmt.Errorf("start a BuildKit session: %s", status.Convert(err).Message())
+	}
 
 	// Engines before 26 know only the deprecated fields, and newer ones ignore
 	// those if Exporters is set.
 	exporter := &control.Exporter{Type: "moby", Attrs: map[string]string{"name": req.Tag}}
 	p := newProgress(req.Log)
-	err = solve(ctx, control.NewControlClient(conn), p, &control.SolveRequest{
-		Ref: rand.Text(), Session: s.ID(), Frontend: "dockerfile.v0", FrontendAttrs: attrs,
+	err = solve(ctx, client, p, &control.SolveRequest{
+		Ref: rand.Text(), Session: sessionID, Frontend: "dockerfile.v0", FrontendAttrs: attrs,
 		Exporters: []*control.Exporter{exporter}, Cache: &control.CacheOptions{},
 		ExporterDeprecated: exporter.Type, ExporterAttrsDeprecated: exporter.Attrs,
 	})
@@ -114,7 +115,7 @@ func connect(engine Engine) (*grpc.ClientConn, error) {
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes)),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-			return engine.DialHTTP2(ctx, "/grpc", nil)
+			return engine.DialGRPC(ctx)
 		}))
 }
 

@@ -5,9 +5,11 @@ import (
 	"net"
 	"strings"
 
+	control "github.com/moby/buildkit/api/services/control"
 	"github.com/moby/buildkit/session"
 	"github.com/moby/buildkit/session/auth"
 	"github.com/moby/buildkit/session/filesync"
+	"github.com/moby/buildkit/session/grpchijack"
 	"github.com/moby/buildkit/session/secrets/secretsprovider"
 	"github.com/tonistiigi/fsutil"
 	"github.com/tonistiigi/fsutil/types"
@@ -17,18 +19,18 @@ import (
 )
 
 // startSession starts the gRPC server from which BuildKit requests the files,
-// secrets and registry credentials of a build. The caller must close it.
-func startSession(ctx context.Context, engine Engine, req Request) (*session.Session, error) {
+// secrets and registry credentials of a build. It runs until ctx is done.
+func startSession(ctx context.Context, client control.ControlClient, req Request) (id string, err error) {
 	// The shared key lets BuildKit update its previous copy of the context
 	// instead of caching another one.
 	s, err := session.NewSession(ctx, req.scopeID())
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	dirs := filesync.StaticDirSource{}
 	for name, dir := range map[string]string{"context": req.ContextDir, "dockerfile": req.DockerfileDir} {
 		if dirs[name], err = ownedByRoot(dir); err != nil {
-			return nil, err
+			return "", err
 		}
 	}
 	s.Allow(filesync.NewFSSyncProvider(dirs))
@@ -37,13 +39,14 @@ func startSession(ctx context.Context, engine Engine, req Request) (*session.Ses
 
 	dialed := make(chan error, 2)
 	go func() {
-		dialed <- s.Run(ctx, func(ctx context.Context, _ string, header map[string][]string) (net.Conn, error) {
-			conn, err := engine.DialHTTP2(ctx, "/session", header)
+		dialed <- s.Run(ctx, func(ctx context.Context, proto string, header map[string][]string) (net.Conn, error) {
+			conn, err := grpchijack.Dialer(client)(ctx, proto, header)
 			dialed <- err
 			return conn, err
 		})
 	}()
-	return s, <-dialed
+	context.AfterFunc(ctx, func() { _ = s.Close() })
+	return s.ID(), <-dialed
 }
 
 // ownedByRoot returns the files in dir without the attributes that depend on the

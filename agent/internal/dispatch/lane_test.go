@@ -13,6 +13,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/beckon-fleet/beckon/agent/internal/dispatch"
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
 	"github.com/beckon-fleet/beckon/api"
 )
@@ -94,6 +95,32 @@ func TestConcurrencyLimit(t *testing.T) {
 		if list, err := f.journal.List(journal.Finished); len(list) != 20 || err != nil {
 			t.Errorf("finished commands = %d, %v; want 20", len(list), err)
 		}
+	})
+}
+
+func TestBuildsDoNotDelayOtherCommands(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		release := make(chan struct{})
+		var building atomic.Int32
+		dispatch.Handle(f.Dispatcher, api.BuildImage, func(context.Context, api.BuildPayload) (api.BuildResult, error) {
+			building.Add(1)
+			<-release
+			return api.BuildResult{}, nil
+		})
+		const payload = `{"task_id": "task_1", "app": "a", "service": "web", "platform": "linux/amd64", "slot": %d,
+			"context": {"file_id": "file_1", "size_bytes": 1, "sha256": "%064[1]d"},
+			"input_sha256": "%064[1]d", "timeout_s": 60}`
+		for slot := range api.MaxConcurrentBuilds {
+			f.receive(f.item(f.command(fmt.Sprintf("cmd_%d", slot), "build", fmt.Sprintf(payload, slot))))
+		}
+		f.receive(f.stopItem("cmd_stop", "a", "web"))
+		synctest.Wait()
+		finished, err := f.journal.List(journal.Finished)
+		if building.Load() != api.MaxConcurrentBuilds || len(finished) != 1 || err != nil {
+			t.Errorf("%d builds are running and %d commands finished (error: %v)", building.Load(), len(finished), err)
+		}
+		close(release)
+		f.Wait()
 	})
 }
 

@@ -54,9 +54,9 @@ func (d *Driver) CheckSpace(ctx context.Context, size int64) error {
 	return cmp.Or(err, f.checkSpace(size))
 }
 
-// DialHTTP2 requests one of the engine's BuildKit endpoints, /grpc or /session,
-// and returns the connection after upgrading it to HTTP/2.
-func (d *Driver) DialHTTP2(ctx context.Context, path string, header map[string][]string) (conn net.Conn, err error) {
+// DialGRPC returns a connection to the engine's gRPC server, which serves
+// BuildKit's API.
+func (d *Driver) DialGRPC(ctx context.Context) (conn net.Conn, err error) {
 	type result struct {
 		conn net.Conn
 		err  error
@@ -64,7 +64,11 @@ func (d *Driver) DialHTTP2(ctx context.Context, path string, header map[string][
 	err = d.call(ctx, requestTimeout, func(ctx context.Context, engine *client.Client) error {
 		dialed := make(chan result)
 		go func() { // DialHijack ignores ctx while it waits for the response
-			conn, err := engine.DialHijack(ctx, path, "h2c", header)
+			conn, err := engine.DialHijack(ctx, "/grpc", "h2c", nil)
+			if err != nil && strings.HasSuffix(err.Error(), "received 404") {
+				// API 1.53 deprecated /grpc in favor of gRPC on the socket itself.
+				conn, err = engine.Dialer()(ctx)
+			}
 			select {
 			case dialed <- result{conn, err}:
 			case <-ctx.Done():
