@@ -521,8 +521,14 @@ func testPrune(f *fixture) {
 	check(f.t, own.prune(ctx, time.Now().Add(imageRetention)))
 	f.want("tags after the retention period", fmt.Sprint(f.tags("pruned")), "[]")
 	check(f.t, own.trimCache(ctx, 0))
+	j.dockerfile += "; dd if=/dev/zero of=/c/large bs=1M count=32"
+	f.want("deleted cache mount", f.sh(f.build(j), "cat /n"), "x")
+	check(f.t, own.trimCache(ctx, 64<<20))
 	j.dockerfile += "; true"
-	f.want("trimmed cache mount", f.sh(f.build(j), "cat /n"), "x")
+	f.want("cache mount within the limit", f.sh(f.build(j), "cat /n"), "x\nx")
+	check(f.t, own.trimCache(ctx, 16<<20))
+	j.dockerfile += "; true"
+	f.want("cache mount over the limit", f.sh(f.build(j), "cat /n"), "x")
 
 	f.builder = New(cfg)
 	defer func() { f.builder = own }()

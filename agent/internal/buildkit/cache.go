@@ -31,7 +31,7 @@ func NewCache(engine Engine, path string) *Cache { return &Cache{engine: engine,
 
 // Trim claims the entries created since the given time, which is the start of a
 // build that has just ended. It then deletes claimed entries, least valuable
-// first, until they occupy at most limit bytes. Layers of local images
+// first, until they occupy about limit bytes. Layers of local images
 // are not counted.
 func (c *Cache) Trim(ctx context.Context, since time.Time, limit int64) error {
 	c.mu.Lock()
@@ -68,8 +68,10 @@ func (c *Cache) Trim(ctx context.Context, since time.Time, limit int64) error {
 	if err := durable.Write(c.path, []byte(strings.Join(ids, "\n")), 0o600); err != nil || ownBytes <= limit {
 		return err
 	}
-	// ReservedSpace applies to the whole cache, whatever the filter.
-	req := &control.PruneRequest{All: true, ReservedSpace: otherBytes + limit}
+	req := &control.PruneRequest{All: true}
+	if limit > 0 {
+		req.ReservedSpace = otherBytes + limit // applies to the whole cache, whatever the filter
+	}
 	for _, id := range ids {
 		req.Filter = append(req.Filter, "id=="+id)
 	}
