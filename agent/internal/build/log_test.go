@@ -61,7 +61,8 @@ func TestLogMasksSecrets(t *testing.T) {
 			_, _ = io.WriteString(log, chunk)
 		}
 		log.close(time.Minute)
-		if want := []string{"***", "***", "***", "***", padding + "***", "unfinished ***"}; !slices.Equal(server.lines, want) {
+		want := []string{"***", "***", "***", "***", padding + "***", "unfinished ***"}
+		if !slices.Equal(server.lines, want) {
 			t.Errorf("lines = %q, want %q", server.lines, want)
 		}
 	})
