@@ -98,14 +98,20 @@ const registryUser, registryPassword = "robot", "registry-password"
 
 // testRegistry is a private registry with one repository.
 type testRegistry struct {
-	t       *testing.T
-	host    string
-	layer   v1.Layer
-	handler http.Handler
+	t        *testing.T
+	host     string
+	layer    v1.Layer
+	topLayer v1.Layer // optional
+	handler  http.Handler
 
-	hang         atomic.Bool // whether blob downloads block
+	fault        atomic.Pointer[registryFault] // if set, it handles authenticated requests
+	pings        atomic.Int32                  // the engine sends one for each pull
+	hang         atomic.Bool                   // whether blob downloads block
 	hungRequests atomic.Int32
 }
+
+// A registryFault handles a request in place of next.
+type registryFault func(w http.ResponseWriter, req *http.Request, next http.Handler)
 
 // startRegistry starts a registry and writes a Compose file that runs its image.
 func startRegistry(t *testing.T, b *testbed.Testbed) *testRegistry {
@@ -140,6 +146,9 @@ services:
 }
 
 func (r *testRegistry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+	if req.URL.Path == "/v2/" {
+		r.pings.Add(1)
+	}
 	if user, password, _ := req.BasicAuth(); user != registryUser || password != registryPassword {
 		w.Header().Set("WWW-Authenticate", `Basic realm="test"`)
 		w.WriteHeader(http.StatusUnauthorized)
@@ -148,6 +157,10 @@ func (r *testRegistry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	if r.hang.Load() && req.Method == http.MethodGet && strings.Contains(req.URL.Path, "/blobs/") {
 		r.hungRequests.Add(1)
 		<-req.Context().Done()
+		return
+	}
+	if fault := r.fault.Load(); fault != nil {
+		(*fault)(w, req, r.handler)
 		return
 	}
 	r.handler.ServeHTTP(w, req)
@@ -175,6 +188,10 @@ func (r *testRegistry) push(version, arch string) string {
 	check(err)
 	image, err = mutate.AppendLayers(image, r.layer)
 	check(err)
+	if r.topLayer != nil {
+		image, err = mutate.AppendLayers(image, r.topLayer)
+		check(err)
+	}
 	tag, err := name.NewTag(r.host+"/site:latest", name.Insecure)
 	check(err)
 	check(remote.Write(tag, image, remote.WithTransport(&http.Transport{DisableKeepAlives: true}),
