@@ -5253,7 +5253,8 @@ paths:
         - images
       summary: Removes a tag, or all tags of a digest
       description: DeleteImage removes a tag, or all tags of a digest. Garbage collection
-        deletes the content once no tag, revision or build needs it.
+        deletes the content once no tag, revision or build needs it. The response
+        has the tags that remain.
       security:
         - operatorToken:
             - deploy
@@ -10607,6 +10608,7 @@ components:
         * `node_offline`: a node stopped sending heartbeats
         * `app_unhealthy`: a deployed app is not running properly
         * `rollout_failed`: failures stopped an app's latest rollout
+        * `build_failed`: an app's latest build failed
         * `disk_nearly_full`: a node's disk usage reached the threshold
         * `ingress_down`: a node's reverse proxy is not ready
         * `certificate_failing`: a route's certificate is missing or expiring
@@ -10619,6 +10621,7 @@ components:
         - node_offline
         - app_unhealthy
         - rollout_failed
+        - build_failed
         - disk_nearly_full
         - ingress_down
         - certificate_failing
@@ -10758,6 +10761,11 @@ components:
             $ref: '#/components/schemas/CommandStatus'
           description: Up to 50 of the commands, failures first. ListCommands lists
             all commands of the batch.
+        warnings:
+          type: array
+          items:
+            type: string
+          description: Notices, such as a build that a removal canceled.
     AppDiff:
       description: AppDiff is the difference between two revisions.
       type: object
@@ -12276,6 +12284,7 @@ components:
         * `StateWritable`: The agent can write to its state directory. Reasons: Writable, WriteFailed.
         * `DuplicateIdentity`: A second agent is using the node's identity. Reasons: MultipleAgents, SingleAgent.
         * `IngressReady`: The node's reverse proxy is serving its routes. Present only if ingress is enabled. Reasons: Serving, Starting, PortInUse, CaddyTooOld, CaddyUnavailable, ConfigRejected, TierTooLow.
+        * `RegistryReachable`: The node can use the built-in registry. Present only if the node has Docker and has checked the registry. Reasons: Reachable, Unreachable.
       type: string
       enum:
         - Connected
@@ -12286,6 +12295,7 @@ components:
         - StateWritable
         - DuplicateIdentity
         - IngressReady
+        - RegistryReachable
     Config:
       description: Config is the effective configuration of a node's agent. The agent
         uses its own defaults for omitted fields.
@@ -13829,6 +13839,9 @@ components:
             - app_rolled_back
             - file_stored
             - file_removed
+            - image_pushed
+            - image_removed
+            - images_pruned
             - deployment_waiting
             - deployment_starting
             - deployment_running
@@ -13852,6 +13865,11 @@ components:
             - placement_move
             - placement_remove
             - fleet_resumed
+            - build_created
+            - build_succeeded
+            - build_failed
+            - build_canceled
+            - builder_configured
             - operation_started
             - operation_succeeded
             - operation_failed
@@ -13891,6 +13909,10 @@ components:
             - file_replaced
             - registry_login_stored
             - registry_login_removed
+            - git_credential_stored
+            - git_credential_removed
+            - webhook_stored
+            - webhook_removed
             - ingress_configured
             - route_failed
             - certificate_stored
@@ -15988,6 +16010,12 @@ components:
     PruneImagesRequest:
       description: PruneImagesRequest holds the parameters of PruneImages.
       type: object
+      properties:
+        all:
+          type: boolean
+          description: Also delete unreferenced content that was pushed or used in
+            the last 2 hours. Pushes, builds and deploys that are in progress may
+            then fail.
       additionalProperties: false
     PruneImagesResponse:
       description: PruneImagesResponse describes what garbage collection deleted.
@@ -15996,6 +16024,7 @@ components:
         - manifests
         - blobs
         - freed_bytes
+        - recent_bytes
       properties:
         manifests:
           type: integer
@@ -16004,6 +16033,11 @@ components:
         freed_bytes:
           type: integer
           format: int64
+        recent_bytes:
+          type: integer
+          format: int64
+          description: Size of the unreferenced content that was retained because
+            it is recent.
     PullPolicy:
       description: |-
         PullPolicy determines when an image is fetched from its registry.
