@@ -133,7 +133,9 @@ func (b *Builder) inspectBuilder(ctx context.Context, req Request) (builderImage
 
 // runCreator runs all phases of the lifecycle in one container and copies the
 // exported image to appLayout.
-func (b *Builder) runCreator(ctx context.Context, req Request, builder builderImage, runLayout, appLayout string) error {
+func (b *Builder) runCreator(
+	ctx context.Context, req Request, builder builderImage, runLayout, appLayout string,
+) error {
 	job := creatorJob(req, builder)
 	err := pipe(
 		func(w io.Writer) error { return writeInput(w, req, builder, os.DirFS(runLayout)) },

@@ -60,7 +60,7 @@ func newBuilder(t *testing.T, host string) *Builder {
 
 func TestStandInBuilder(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	for _, kind := range []engine.Kind{engine.Docker, engine.Docker26} {
+	for _, kind := range []engine.Kind{engine.Docker, engine.Docker26, engine.Containerd} {
 		t.Run(string(kind), func(t *testing.T) {
 			e := engine.New(t, kind)
 			e.ImportBuildpacksBuilder(standIn, "example.test/run:1")

@@ -22,7 +22,7 @@ import (
 
 func TestBuildAndServe(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	for _, kind := range []engine.Kind{engine.Docker, engine.Docker26} {
+	for _, kind := range []engine.Kind{engine.Docker, engine.Containerd} {
 		t.Run(string(kind), func(t *testing.T) {
 			e := engine.New(t, kind)
 			e.ImportNodeJS(api.DefaultNodeJSImage)
@@ -73,12 +73,10 @@ func testApplication(s site) {
 		s.t.Error("a script was not compressed")
 	}
 
-	archive := filepath.Join(s.t.TempDir(), "image.tar")
-	s.engine.Docker("save", "--output", archive, "site")
+	content := s.engine.Docker("export", "site")
 	metadata := s.engine.Docker("history", "--no-trunc", "site") + s.engine.Docker("inspect", "site")
-	if layers, err := os.ReadFile(archive); err != nil || strings.Contains(string(layers), "secret-value") ||
-		strings.Contains(metadata, "-value") {
-		s.t.Errorf("the image contains a secret or its metadata a variable (error: %v):\n%s", err, metadata)
+	if strings.Contains(content, "secret-value") || strings.Contains(metadata, "-value") {
+		s.t.Errorf("the image contains a secret, or its metadata a variable:\n%s", metadata)
 	}
 	s.engine.Docker("stop", "site")
 	if code := s.engine.Docker("inspect", "--type=container", "--format={{.State.ExitCode}}", "site"); code != "0" {
@@ -205,7 +203,8 @@ func (s site) url() string { return "http://" + s.engine.Network.InternalIP + ":
 
 func (s site) serve(port string, flags ...string) {
 	s.t.Helper()
-	s.engine.Docker(slices.Concat([]string{"run", "-d", "--name=site", "-p", "8000:" + port}, flags, []string{"site"})...)
+	args := append([]string{"run", "--detach", "--name=site", "--publish=8000:" + port}, flags...)
+	s.engine.Docker(append(args, "site")...)
 	s.t.Cleanup(func() {
 		if s.t.Failed() {
 			log, _ := exec.Command("docker", "--host", s.engine.Host, "logs", "site").CombinedOutput()

@@ -16,7 +16,8 @@ fail() {
 	found=$(find . -maxdepth 5 -name node_modules -prune -o -name index.html -print |
 		sed -e 's|/index.html$||' -e 's|^\./||' | sort | head -n 10 | tr '\n' ' ')
 	echo "Directories with an index.html: ${found:-none}" >&2
-	echo "Top-level files: $(find . -mindepth 1 -maxdepth 1 ! -name '.*' | cut -c3- | sort | head -n 30 | tr '\n' ' ')" >&2
+	found=$(find . -mindepth 1 -maxdepth 1 ! -name '.*' | cut -c3- | sort | head -n 30 | tr '\n' ' ')
+	echo "Top-level files: ${found:-none}" >&2
 	exit 1
 }
 

@@ -105,7 +105,8 @@ func TestDependenciesAreInstalledBeforeSourceIsCopied(t *testing.T) {
 		recipe, err := Generate(src.fs(), input(api.StaticSettings{BuildCmd: "x"}))
 		install, source := strings.Index(recipe.Dockerfile, "npm ci"), strings.Index(recipe.Dockerfile, "COPY . .")
 		if err != nil || install < 0 || install < source != want {
-			t.Errorf("Generate() with %s = %v, want npm ci before COPY to be %t:\n%s", manifest, err, want, recipe.Dockerfile)
+			t.Errorf("Generate() with %s = %v, want npm ci before COPY to be %t:\n%s",
+				manifest, err, want, recipe.Dockerfile)
 		}
 	}
 }
@@ -158,7 +159,8 @@ func FuzzGenerate(f *testing.F) {
 		f.Add("a", "A", "a", text)
 	}
 	instructions := func(text, variable, secret, image string) (names []string) {
-		in := input(api.StaticSettings{InstallCmd: "a" + text, BuildCmd: "a" + text, OutputDir: text, ServerImage: image})
+		in := input(api.StaticSettings{InstallCmd: "a" + text, BuildCmd: "a" + text, OutputDir: text})
+		in.Settings.ServerImage = image
 		in.Settings.Args, in.Secrets = map[string]string{variable: text}, map[string][]byte{secret: nil}
 		recipe, _ := Generate(fstest.MapFS{}, in)
 		for line := range strings.Lines(strings.ReplaceAll(recipe.Dockerfile, "\\\n", "")) {

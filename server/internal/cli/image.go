@@ -97,8 +97,8 @@ func imagePush(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	inv.infof("pushed %s for %s; uploaded %d of %s (%s)", shortenDigest(result.Digest), result.Platform,
-		result.UploadedLayers, pluralize(result.Layers, "layer"), formatSize(result.UploadedBytes))
+	inv.infof("pushed %s for %s; uploaded %d of %s", shortenDigest(result.Digest), result.Platform,
+		result.UploadedLayers, pluralize(result.Layers, "layer"))
 	return inv.print(result, func() error { return inv.printf("%s", result.Image) })
 }
 
@@ -125,7 +125,9 @@ func (p pushProgress) Retrying(err error) { p.inv.infof("retrying: %v", err) }
 
 func imageRemove(ctx context.Context, inv *invocation) error {
 	reference := inv.Args().First()
-	res, err := call(ctx, inv, api.DeleteImage, api.DeleteImageRequest{WriteOptions: writeOptions(0), Reference: reference})
+	res, err := call(ctx, inv, api.DeleteImage, api.DeleteImageRequest{
+		WriteOptions: writeOptions(0), Reference: reference,
+	})
 	if err != nil {
 		return err
 	}
@@ -141,7 +143,9 @@ func imageRemove(ctx context.Context, inv *invocation) error {
 }
 
 func imagePrune(ctx context.Context, inv *invocation) error {
-	res, err := call(ctx, inv, api.PruneImages, api.PruneImagesRequest{WriteOptions: writeOptions(0), All: inv.Bool("all")})
+	res, err := call(ctx, inv, api.PruneImages, api.PruneImagesRequest{
+		WriteOptions: writeOptions(0), All: inv.Bool("all"),
+	})
 	if err != nil {
 		return err
 	}
@@ -150,6 +154,9 @@ func imagePrune(ctx context.Context, inv *invocation) error {
 		inv.infof("retained %s of recently used content; to delete it too, use --all", formatSize(pruned.RecentBytes))
 	}
 	return inv.print(res, func() error {
+		if pruned.FreedBytes == 0 && pruned.Manifests == 0 {
+			return inv.printf("nothing to delete")
+		}
 		return inv.printf("deleted %s and %s; freed %s",
 			pluralize(pruned.Manifests, "manifest"), pluralize(pruned.Blobs, "blob"), formatSize(pruned.FreedBytes))
 	})

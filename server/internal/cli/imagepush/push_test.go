@@ -105,7 +105,8 @@ func (f fixture) push(repository string, image v1.Image) (Result, error) {
 	}
 	result, err := p.Push(f.t.Context(), image)
 	if err == nil {
-		if m, err := f.fleet.Registry.Resolve(f.t.Context(), result.Image, nil); err != nil || m.Digest != result.Digest {
+		m, err := f.fleet.Registry.Resolve(f.t.Context(), result.Image, nil)
+		if err != nil || m.Digest != result.Digest {
 			f.t.Errorf("Resolve(%s) = %s, %v, want %s", result.Image, m.Digest, err, result.Digest)
 		}
 	}
@@ -118,7 +119,8 @@ func TestPush(t *testing.T) {
 		fleet := servertest.New(t, url)
 		token, err := fleet.Operators.CreateAdminToken(t.Context())
 		check(t, err)
-		f := fixture{&proxy{registry: registry.NewHandler(fleet.Registry, fleet.Operators, fleet.Audit)}, t, fleet, token}
+		handler := registry.NewHandler(fleet.Registry, fleet.Operators, fleet.Audit)
+		f := fixture{&proxy{registry: handler}, t, fleet, token}
 		testOnlyMissingLayersAreSent(f)
 		testResume(f)
 		testPermanentFailures(f)
@@ -233,7 +235,7 @@ func TestOpenSelectsImageInCompressedArchive(t *testing.T) {
 
 func TestOpenFromEngine(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	for _, kind := range []engine.Kind{engine.Docker, engine.Docker26} {
+	for _, kind := range []engine.Kind{engine.Docker, engine.Docker26, engine.Containerd} {
 		t.Run(string(kind), func(t *testing.T) {
 			e := engine.New(t, kind)
 			t.Setenv("DOCKER_HOST", e.Host)
