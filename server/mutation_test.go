@@ -27,6 +27,7 @@ func TestEveryMutatingRouteIsAudited(t *testing.T) {
 		m.checkAppRoutes(nodeID)
 		m.checkAdminRoutes()
 		m.checkPlanRoute()
+		m.checkGitRoutes()
 		m.checkTransferRoutes()
 		m.checkRegistryRoutes()
 		m.checkDatabaseRoutes()

@@ -26,7 +26,7 @@ var layers = map[string][][]string{
 		{"ingress"},
 		{"controller", "alert"},
 		{"app"},
-		{"history", "logs", "database", "pipeline"},
+		{"history", "logs", "database", "webhook", "pipeline"},
 		{"heartbeat", "enroll", "backup", "catalog"},
 		{"wiring"},
 		{"httpapi", "console"},

@@ -12,18 +12,18 @@ CREATE TABLE git_credentials (
 
 -- The secret is in the vault under webhook/APP_ID.
 CREATE TABLE webhooks (
-  id                TEXT PRIMARY KEY,
-  app_id            TEXT NOT NULL UNIQUE REFERENCES apps (id) ON DELETE CASCADE,
-  allow_host_access BOOLEAN NOT NULL,
-  created_by        TEXT NOT NULL,
-  updated_at        BIGINT NOT NULL,
-  last_delivery     TEXT NOT NULL DEFAULT '' -- JSON
+  id              TEXT PRIMARY KEY,
+  app_id          TEXT NOT NULL UNIQUE REFERENCES apps (id) ON DELETE CASCADE,
+  approved_source TEXT NOT NULL,               -- keyed hash of the source that may have host access
+  created_by      TEXT NOT NULL,
+  updated_at      BIGINT NOT NULL,
+  last_delivery   TEXT NOT NULL DEFAULT 'null' -- JSON
 );
 
 -- The latest pushes that started a build, to recognize replays.
 CREATE TABLE webhook_deliveries (
   webhook_id  TEXT NOT NULL REFERENCES webhooks (id) ON DELETE CASCADE,
-  sha256      TEXT NOT NULL, -- of the request body
+  sha256      TEXT NOT NULL, -- of the authenticated parts of the request
   received_at BIGINT NOT NULL,
   PRIMARY KEY (webhook_id, sha256)
 );

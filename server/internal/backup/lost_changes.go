@@ -47,7 +47,7 @@ func isCARotation(e api.AuditEntry) bool {
 // because some requests need a higher scope than their endpoint declares.
 var routineEndpoints = []api.AnyEndpoint{
 	api.PutApp, api.DeleteApp, api.DeployApp, api.RollbackApp, api.UpdateAppEnv,
-	api.StartApp, api.StopApp, api.RestartApp, api.CancelBuild,
+	api.StartApp, api.StopApp, api.RestartApp, api.DeliverWebhook, api.CancelBuild,
 	api.PauseRollout, api.ResumeRollout, api.CancelRollout, api.ResumeFleet,
 	api.PutFile, api.DeleteFile, api.DeleteVolume, api.AdoptOrphan, api.RemoveOrphan,
 	api.SendCommand, api.CancelCommand, api.AbandonCommand,

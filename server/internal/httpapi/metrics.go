@@ -109,6 +109,9 @@ func (s *Server) collectServer(snapshot *metric.Snapshot) {
 	resolved, failed := s.svc.Images.Lookups()
 	snapshot.Add(metric.ImageLookups, float64(resolved), "resolved")
 	snapshot.Add(metric.ImageLookups, float64(failed), "failed")
+	for result, n := range s.svc.Webhooks.Counts() {
+		snapshot.Add(metric.WebhookRequests, float64(n), result)
+	}
 	stats := s.store.Stats()
 	snapshot.Add(metric.Updates, float64(stats.Updates))
 	snapshot.Add(metric.UpdateSeconds, stats.Duration.Seconds())

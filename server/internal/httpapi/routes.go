@@ -113,6 +113,7 @@ func (s *Server) OperatorHandler() http.Handler {
 	bindOpenAPI(r, operatorDocument)
 	rest.Bind(r, api.Healthz, s.healthz)
 	rest.Bind(r, api.Readyz, s.readyz)
+	r.Group(func(r *rest.Router) { rest.BindRaw(r, api.DeliverWebhook, s.deliverWebhook) }, s.auditWebhook)
 	r.Handle("/v2/*", registry.NewHandler(s.svc.Registry, s.svc.Operators, s.svc.Audit))
 	r.Guarded(s.requireOperator, func(r *rest.Router) {
 		rest.Bind(r, api.GetStatus, s.status)

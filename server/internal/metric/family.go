@@ -30,6 +30,8 @@ var (
 		"Layers, configurations and manifests in the built-in registry.")
 	DroppedSamples = counter("beckon_history_dropped_samples_total",
 		"Samples left out of the metrics history because a node's buffer was full.")
+	WebhookRequests = counter("beckon_webhook_requests_total",
+		"Requests from git hosts, by result: started, ignored, refused or rejected.", "result")
 	ImageLookups = counter("beckon_image_lookups_total",
 		"Attempts by the server to resolve an image tag to a digest, by result.", "result")
 )

@@ -50,6 +50,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/trace"
 	"github.com/beckon-fleet/beckon/server/internal/transfer"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
+	"github.com/beckon-fleet/beckon/server/internal/webhook"
 )
 
 // Config holds the resources and settings that the services are built from.
@@ -122,6 +123,7 @@ type Services struct {
 	Controller *controller.Controller
 	Apps       *app.Service
 	Pipeline   *pipeline.Pipeline
+	Webhooks   *webhook.Service
 	Databases  *database.Service
 	Backups    *catalog.Service
 	Logs       *logs.Service
@@ -177,6 +179,7 @@ func New(cfg Config) (*Services, error) {
 	s.Pipeline = pipeline.New(pipeline.Config{
 		Store: st, Hub: hub, Apps: s.Apps, Builds: s.Builds, Sources: s.Sources, Audit: s.Audit, Log: cfg.Log,
 	})
+	s.Webhooks = webhook.New(st, cfg.Vault, s.Apps, cfg.PublicURL)
 	s.Databases = database.New(databases, s.Commands, s.Controller)
 	s.Backups = catalog.New(backups, s.Commands, s.Databases)
 	s.History = history.New(st, cfg.Clock, cfg.HeartbeatInterval, cfg.Log)
