@@ -180,6 +180,41 @@ func TestOldImagesDoNotFillASmallDisk(t *testing.T) {
 	r.push("v9", runtime.GOARCH)
 	b.BeckonFails("not enough disk space", "deploy")
 	b.WaitForResponse(8080, "v8")
-	b.Beckon("app", "rollback", "site", "--to", "8")
+	b.Beckon("app", "rollback", "site", "--revision", "8")
 	b.WaitForResponse(8080, "v7")
+}
+
+func TestInternalImagesWorkWithoutTheServer(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	b := newProject(t, `
+name: site
+services:
+  web:
+    image: beckon.internal/site:1
+    command: [sh, -c, "echo $$VERSION >/tmp/index.html; $SERVE"]
+    ports: ["8080:80"]
+`)
+	b.Env = []string{"DOCKER_HOST=" + b.Engine.Host}
+	for _, version := range []string{"v1", "v2"} {
+		b.Engine.Import(engine.Image{Name: "site:1", Instructions: []string{"ENV VERSION=" + version}})
+		b.Beckon("image", "push", "site:1")
+		b.Engine.Docker("rmi", "site:1")
+		b.Beckon("deploy")
+		b.WaitForResponse(8080, version)
+	}
+	b.Beckon("app", "rollback", "site")
+	b.WaitForResponse(8080, "v1")
+	expectOmits(t, b.Engine.Docker("images", "--digests"), "127.0.0.1")
+
+	localName := b.Engine.Docker("ps", "--format", "{{.Image}}")
+	expectContains(t, localName, "/internal/site:1-")
+	b.BeckonFails("reserved for the agent's cache", "deploy", "thief", "--image", localName)
+
+	b.Server.Stop()
+	b.Node.Process.Kill()
+	b.Engine.Docker("rm", "--force", b.Container("site", "web"))
+	b.Engine.Kill()
+	b.Engine.Start()
+	b.Node.StartNoWait()
+	b.WaitForResponse(8080, "v1")
 }
