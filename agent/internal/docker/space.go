@@ -34,8 +34,8 @@ func (f features) checkSpace(size int64) error {
 		case statErr != nil || free >= need:
 			return nil
 		default:
-			err = errorf(DiskFull, "not enough disk space in %s for the image: free at least %s on this node",
-				dir, humanize.Bytes(uint64(need-free+disk.MinFreeBytes)))
+			err = errorf(DiskFull, "not enough disk space in %s for the image: it needs at least %s free",
+				dir, humanize.Bytes(uint64(need+disk.MinFreeBytes)))
 		}
 	}
 	return err
