@@ -9,10 +9,12 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
@@ -48,6 +50,28 @@ func (m *mutationChecker) checkRegistryRoutes() {
 		return m.asAdmin("DELETE", api.DeleteImage.Path+"?reference=two", "")
 	})
 	m.checkRoute("POST", "/images/prune", "", `{}`)
+}
+
+func TestGetBlobInSignedMode(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, Config{AllowSigned: true})
+	s.svc.ReplayCache = auth.NewReplayCache(s.startedAt().Truncate(time.Second)) // see TestSignedRequests
+	_, assigned := s.join("assigned")
+	_, other := s.join("other")
+	digest := s.pushImage("shop").Header.Get("Docker-Content-Digest")
+	s.asAdmin("POST", "/api/v1/apps/shop/deployments", `{"node": "assigned",
+		"spec": {"services": {"web": {"image": "beckon.internal/shop"}}}}`).decode(t, 201, new(api.DeployAppResponse))
+
+	client, path := s.client(false, nil), "/agent/v1/registry/blobs/"+digest
+	got, signed := s.sendCaptured(client, s.sign(assigned, "GET", path, "", "Range", "bytes=2-14"))
+	if got.StatusCode != http.StatusPartialContent || string(got.body) != "schemaVersion" || signed ||
+		got.Header.Get("ETag") != `"`+digest+`"` {
+		t.Errorf("GET = %s %q, %v, signed %t; want an unsigned range", got.Status, got.body, got.Header, signed)
+	}
+	got, signed = s.sendCaptured(client, s.sign(other, "GET", path, ""))
+	if got.wantError(t, "another node", api.NotFound); !signed {
+		t.Error("the error is not signed")
+	}
 }
 
 func TestRestoreAndRegistry(t *testing.T) {
@@ -111,7 +135,8 @@ func TestDockerPushAndPull(t *testing.T) {
 		t.Errorf("the push to a second repository did not mount the layer:\n%s", out)
 	}
 	docker.Docker("tag", image, host+"/shop.build:1")
-	if _, err := docker.TryDocker("push", host+"/shop.build:1"); err == nil || !strings.Contains(err.Error(), "read-only") {
+	_, err = docker.TryDocker("push", host+"/shop.build:1")
+	if err == nil || !strings.Contains(err.Error(), "read-only") {
 		t.Errorf("push to shop.build = %v, want a read-only error", err)
 	}
 	docker.Docker("rmi", "--force", id)

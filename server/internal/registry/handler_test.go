@@ -186,12 +186,12 @@ func TestPushRepairsDamage(t *testing.T) {
 	f := newFixture(t)
 	image := newImage("amd64", "layer")
 	f.push("shop:1", image)
-	const repo = "/docker/registry/v2/repositories/shop/"
+	tag := f.Config.RegistryDir + "/docker/registry/v2/repositories/shop/_manifests/tags/1/current/link"
 	for what, damage := range map[string]func() error{
 		"missing layer":    func() error { return os.Remove(f.blobPath(digestOf("layer"))) },
 		"truncated layer":  func() error { return os.Truncate(f.blobPath(digestOf("layer")), 1) },
 		"corrupt manifest": func() error { return os.WriteFile(f.blobPath(idOf(image)), []byte("x"), 0o600) },
-		"corrupt tag":      func() error { return os.Truncate(f.Config.RegistryDir+repo+"_manifests/tags/1/current/link", 9) },
+		"corrupt tag":      func() error { return os.Truncate(tag, 9) },
 	} {
 		t.Log(what)
 		f.check(damage())
