@@ -111,7 +111,7 @@ func (c candidate) unsuitable(t taskSpec) string {
 	case c.Health.Runtimes[string(api.RuntimeDocker)].Reason == "absent":
 		return "does not have Docker"
 	case t.Static && c.dockerProblem() == "" && !slices.Contains(c.Health.Features, api.FeatureStaticSites):
-		return "does not offer the feature " + api.FeatureStaticSites + " (upgrade its agent)"
+		return "does not offer the feature " + api.FeatureStaticSites + " (upgrade its agent, or use Docker Engine)"
 	}
 	return ""
 }
