@@ -12,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
+	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
 
@@ -25,6 +26,7 @@ func TestEveryMutatingRouteIsAudited(t *testing.T) {
 		nodeID, _ := m.join("web")
 		m.checkCommandRoutes()
 		m.checkAppRoutes(nodeID)
+		m.checkBuildRoutes()
 		m.checkAdminRoutes()
 		m.checkPlanRoute()
 		m.checkGitRoutes()
@@ -240,6 +242,19 @@ func (m *mutationChecker) checkPlanRoute() {
 		m.t.Errorf("audit entries for a plan = %+v, want none", entries)
 	}
 	m.covered["POST "+api.PlanApp.Path] = true
+}
+
+func (m *mutationChecker) checkBuildRoutes() {
+	m.checkRoute("PUT", "/nodes/{node}/builder", "web", `{"enabled": false, "max_concurrent": 2}`)
+	err := m.store.Update(m.t.Context(), func(tx *store.Tx) error {
+		_, err := tx.Exec(`INSERT INTO builds (id, app, state, stage, created_by, created_at)
+			VALUES ('bld_1', 'shop', 'running', 'tasks', '', 1)`)
+		return err
+	})
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	m.checkRoute("POST", "/builds/{id}/cancel", "bld_1", `{}`)
 }
 
 func (m *mutationChecker) checkAdminRoutes() {

@@ -166,7 +166,7 @@ func TestAbnormalEndFreesTheBuilder(t *testing.T) {
 			want  string
 			fault func(job)
 		}{
-			{"interrupted on node builder", func(j job) {
+			{"because its agent restarted", func(j job) {
 				j.report(api.Result{Status: api.OutcomeUnknown, Reason: "interrupted"})
 			}},
 			{"an image that it did not push", func(j job) {
@@ -223,7 +223,7 @@ func TestTaskWaitsForAnOfflineBuilder(t *testing.T) {
 		f.after(9*time.Minute, f.builder)
 		f.accept(f.builder).finish("a")
 
-		f.Clock.Advance(2 * time.Minute)
+		f.after(2 * time.Minute)
 		id = f.start("shop", f.task("changed"))
 		f.after(9 * time.Minute)
 		f.want(id, api.BuildQueued, "node builder is offline")
@@ -392,11 +392,11 @@ func TestRetentionAndAlert(t *testing.T) {
 			must(f.Apps.Deploy(servertest.Admin(t), api.DeployAppRequest{App: "shop", AppDefinition: def}))
 		}
 		firing := func() int {
-			f.Clock.Advance(time.Minute)
-			must(0, f.Alerts.Evaluate(t.Context()))
-			f.Clock.Advance(10 * time.Minute)
-			must(0, f.Alerts.Evaluate(t.Context()))
-			return f.Count(t, `FROM alerts WHERE kind = 'build_failed' AND state = 'firing'`)
+			for range 2 { // alerts are debounced
+				f.after(2 * time.Minute)
+				must(0, f.Alerts.Evaluate(t.Context()))
+			}
+			return f.Count(t, `FROM alerts WHERE kind = 'build_failed' AND resolved_at = 0`)
 		}
 		deploy()
 		f.update(func(tx *store.Tx) error {

@@ -53,9 +53,11 @@ func (s *Service) CommandChanged(tx *store.Tx, c command.Command, to api.State, 
 // describeFailure explains why a command did not succeed.
 func describeFailure(c command.Command, to api.State, result *api.Result) (message, detail string) {
 	switch {
+	case to == api.Lost && c.Reason == "interrupted":
+		return fmt.Sprintf("the build was interrupted on node %s because its agent restarted; if the node ran out "+
+			"of memory, lower the limit with `beckon node builder enable %[1]s --memory SIZE`", c.Node), ""
 	case to == api.Lost || to == api.Abandoned:
-		return fmt.Sprintf("the build was interrupted on node %s (%s); if the node ran out of memory, lower the "+
-			"limit with `beckon node builder enable --memory`, and deploy again",
+		return fmt.Sprintf("the build was interrupted on node %s (%s); deploy again",
 			c.Node, cmp.Or(c.Reason, string(to))), ""
 	case result != nil:
 		return "the build failed on node " + c.Node, cmp.Or(result.Error, result.Reason)

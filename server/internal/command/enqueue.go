@@ -99,7 +99,8 @@ func encodePayload(k api.AnyKind, p api.Payload) (json.RawMessage, error) {
 func validateRaw(kind string, payload json.RawMessage) (api.AnyKind, error) {
 	if k, err := api.LookupKind(kind); err == nil && k.ServerOnly() {
 		return nil, api.Errorf(api.Invalid,
-			"%s commands cannot be sent directly; use `beckon db`, `beckon volume` or `beckon backup`", kind)
+			"%s commands cannot be sent directly; use `beckon db`, `beckon volume`, `beckon backup` or `beckon deploy`",
+			kind)
 	}
 	return validate(kind, payload)
 }
