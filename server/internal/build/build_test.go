@@ -306,7 +306,8 @@ func TestBaseImages(t *testing.T) {
 func TestOwnNodeIsTrustedLess(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		for _, host := range []string{"docker.io", "named.test", "private.test"} {
-			must(f.Images.PutLogin(servertest.Admin(t), api.PutRegistryLoginRequest{Host: host, Username: "u", Password: "p"}))
+			must(f.Images.PutLogin(servertest.Admin(t),
+				api.PutRegistryLoginRequest{Host: host, Username: "u", Password: "p"}))
 		}
 		hosts := func(j job) (hosts []string) {
 			for _, login := range j.secrets.Registries {
@@ -376,7 +377,8 @@ func TestLog(t *testing.T) {
 		must(f.Builds.Cancel(servertest.Admin(t), api.CancelBuildRequest{ID: id}))
 		res, lines = read(api.BuildLogRequest{})
 		if !strings.Contains(lines[0], "lines were dropped") || len(lines)*api.MaxLine > api.MaxBody || res.Complete {
-			t.Errorf("the first page has %d lines, starts with %.50q, complete = %t", len(lines), lines[0], res.Complete)
+			t.Errorf("the first page has %d lines, starts with %.50q, complete = %t",
+				len(lines), lines[0], res.Complete)
 		}
 		if res, lines = read(api.BuildLogRequest{Tail: 1}); !slices.Equal(lines, []string{"the end"}) || !res.Complete {
 			t.Errorf("GetLog() with tail = %+v, want the last line of a complete log", res)

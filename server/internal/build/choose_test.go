@@ -60,7 +60,8 @@ func TestChoose(t *testing.T) {
 		{"degraded", false, []candidate{builder("a", func(c *candidate) {
 			c.Health.Registry = &api.RegistryHealth{Configured: true}
 		})}, unavailable, "cannot reach the built-in registry"},
-		{"static names the nodes", true, []candidate{builder("a"), builder("b")}, impossible, "; node b does not offer"},
+		{"static names the nodes", true,
+			[]candidate{builder("a"), builder("b")}, impossible, "; node b does not offer"},
 		{"static before a report", true,
 			[]candidate{builder("a", func(c *candidate) { c.Health = nil })}, unavailable, "has not reported"},
 		{"static", true, []candidate{builder("a"), builder("b", func(c *candidate) {

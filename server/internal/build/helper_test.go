@@ -55,7 +55,8 @@ func (f *fixture) heartbeat(a *servertest.Agent) {
 }
 
 func (f *fixture) configure(a *servertest.Agent, settings api.BuilderSettings) {
-	must(f.BuildQueue.PutBuilder(servertest.Admin(f.t), api.PutNodeBuilderRequest{Node: a.ID, BuilderSettings: settings}))
+	must(f.BuildQueue.PutBuilder(servertest.Admin(f.t),
+		api.PutNodeBuilderRequest{Node: a.ID, BuilderSettings: settings}))
 }
 
 func (f *fixture) update(fn func(*store.Tx) error) {

@@ -191,8 +191,8 @@ func TestCopyFailures(t *testing.T) {
 			s.fault = tt.fault
 			start := time.Now()
 			_, err := s.copy(t, reference, "shop.mirror")
-			if err == nil || !strings.Contains(err.Error(), tt.want) || strings.Contains(err.Error(), "internal text") ||
-				time.Since(start) != tt.takes {
+			if err == nil || !strings.Contains(err.Error(), tt.want) ||
+				strings.Contains(err.Error(), "internal text") || time.Since(start) != tt.takes {
 				t.Errorf("Copy() = %v after %s, want %q after %s", err, time.Since(start), tt.want, tt.takes)
 			}
 		}
