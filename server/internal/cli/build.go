@@ -216,7 +216,7 @@ func buildHint(id string) string {
 // buildError returns an error if the build failed or was canceled.
 func (inv *invocation) buildError(ctx context.Context, b api.Build) error {
 	if b.State == api.BuildCanceled {
-		return cmdline.Failedf("build %s was canceled%s", b.ID, reasonSuffix(b.Message))
+		return cmdline.Failedf("build %s was not deployed: %s", b.ID, cmp.Or(b.Message, "canceled"))
 	} else if b.State != api.BuildFailed {
 		return nil
 	}

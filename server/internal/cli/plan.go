@@ -47,11 +47,14 @@ func formatPlan(app string, plan api.Plan) string {
 	var services, ports, routes []string
 	w := newTabWriter(&table)
 	for _, s := range plan.Services {
-		image := shortenDigest(s.Image)
+		action, image := string(s.Action), shortenDigest(s.Image)
 		if s.Build {
-			image = "build from source"
+			image = "built from source"
+			if s.Action == api.ServiceUnchanged { // not known until the image exists
+				action = "build"
+			}
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", s.Action, s.Name, image, serviceNotes(s))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", action, s.Name, image, serviceNotes(s))
 		for _, key := range s.AddedRoutes {
 			routes = append(routes, "+ "+key+" ("+s.Name+")")
 		}
@@ -116,7 +119,7 @@ func serviceNotes(s api.ServicePlan) string {
 		notes = append(notes, "brief downtime")
 	}
 	if s.Build && s.Action == api.ServiceUnchanged {
-		notes = append(notes, "unless the build produces another image")
+		notes = append(notes, "replaced if the image changes")
 	} else if (s.ResolvedOnNode || s.Mirror) && s.Action == api.ServiceUnchanged {
 		notes = append(notes, "unless the tag now refers to another image")
 	}
