@@ -253,8 +253,12 @@ func (s *Service) CompleteBuild(
 	prepare := s.buildDrafter(req, resolved)
 	_, _, err = s.commitRelease(ctx, func(tx *store.Tx) (draft, error) {
 		d, err := prepare(tx)
-		d.buildID, d.commits, d.completesBuild = b.ID, b.Commits, true
+		if err != nil {
+			return d, err
+		}
 		tx.AddAuditNote("build " + b.ID)
+		d.buildID, d.commits, d.completesBuild = b.ID, b.Commits, true
+		d.builtOn, err = build.OwnNode(tx, b.ID)
 		return d, err
 	})
 	return err

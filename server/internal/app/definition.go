@@ -106,10 +106,11 @@ type draft struct {
 	platforms        map[string][]string // of Images
 	buildID          string              // the build that produced Images
 	commits          []api.GitCommit
-	completesBuild   bool // creating the revision makes that build succeed
-	updatesApp       bool // the request supplied a spec or placement
-	redeploy         bool // the request reuses the spec of the latest revision
-	showValues       bool // the plan includes confidential values
+	builtOn          string // see [revision.Revision.BuiltOn]
+	completesBuild   bool   // creating the revision makes that build succeed
+	updatesApp       bool   // the request supplied a spec or placement
+	redeploy         bool   // the request reuses the spec of the latest revision
+	showValues       bool   // the plan includes confidential values
 	warnings         []string
 }
 

@@ -157,7 +157,7 @@ func (s *Service) createRevision(tx *store.Tx, d *draft) (r revision.Revision, e
 	r = revision.Revision{
 		ID: id, AppID: a.ID, App: a.Name, Number: a.Revision, Digests: d.Digests, Secrets: d.Secrets,
 		ImageRevisionID: d.imageRevisionID, Restored: d.restoredRevision, FileConflicts: d.fileConflicts,
-		Images: d.Images, Platforms: d.platforms, BuildID: d.buildID, Commits: d.commits,
+		Images: d.Images, Platforms: d.platforms, BuildID: d.buildID, Commits: d.commits, BuiltOn: d.builtOn,
 		CreatedBy: auth.OperatorFrom(tx.CallerContext()).DisplayName(), CreatedAt: tx.Now,
 	}
 	if err := s.cfg.Revisions.Create(tx, &r, d.Spec); err != nil {

@@ -65,7 +65,10 @@ func rollbackTarget(a appRecord, history revision.History, number int64) (revisi
 // draftRevision returns a draft with the exact spec, images, files and secret
 // versions of an existing revision.
 func (s *Service) draftRevision(tx *store.Tx, a appRecord, r revision.Revision) (d draft, err error) {
-	d = draft{app: a, imageRevisionID: r.ID, platforms: r.Platforms, buildID: r.BuildID, commits: r.Commits}
+	d = draft{
+		app: a, imageRevisionID: r.ID,
+		platforms: r.Platforms, buildID: r.BuildID, commits: r.Commits, builtOn: r.BuiltOn,
+	}
 	if d.Snapshot, err = s.snapshot(tx, r); err != nil {
 		return d, err
 	}

@@ -65,7 +65,7 @@ var routineEndpoints = []api.AnyEndpoint{
 // false for an unknown one, so that new kinds of revocation are listed by default.
 func isRoutine(operation string) bool {
 	switch operation {
-	case "automatic pause", "automatic rollback", "beckon server", "beckon restore":
+	case "automatic pause", "automatic rollback", "deploy after build", "beckon server", "beckon restore":
 		return true
 	}
 	_, path, _ := strings.Cut(operation, " ")

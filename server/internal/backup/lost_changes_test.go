@@ -20,6 +20,7 @@ func TestLostChangesAreListedUnlessRoutine(t *testing.T) {
 		"POST /api/v1/apps/{app}/deployments":  false,
 		"POST /api/v1/fleet/resume":            false,
 		"POST /sign-in":                        false,
+		"deploy after build":                   false,
 		"automatic rollback":                   false,
 	} {
 		var l LostChanges

@@ -340,3 +340,14 @@ func (s *Service) Images(ctx context.Context, id string) (map[string]string, err
 		return tasks[0].retainImages(tx, slices.Collect(maps.Values(images))...)
 	})
 }
+
+// OwnNode returns the ID of the node that built any of a build's images without being
+// enabled as a builder, or "" if there is none. Other nodes must not run those images.
+func OwnNode(tx *store.Tx, buildID string) (nodeID string, err error) {
+	err = tx.QueryRow(`SELECT COALESCE(MAX(node_id), '') FROM build_tasks WHERE build_id = $1 AND NOT on_builder`,
+		buildID).Scan(&nodeID)
+	if err != nil {
+		return "", fmt.Errorf("find the node of a build: %w", err)
+	}
+	return nodeID, nil
+}

@@ -64,7 +64,7 @@ func (t target) schedulerApp() scheduler.App {
 	app := scheduler.App{
 		Placement: t.Placement, Spec: t.revision.Redacted, Requirements: t.requirements,
 		NeedsEncryptionKey: len(t.revision.Secrets) > 0, DatabaseNode: t.DatabaseNode,
-		ImagePlatforms: t.revision.Platforms,
+		ImagePlatforms: t.revision.Platforms, BuiltOn: t.revision.BuiltOn,
 	}
 	if t.DatabaseNode != "" {
 		app.Features, app.NeedsEncryptionKey = []string{api.FeatureManagedDatabases}, true

@@ -76,6 +76,7 @@ func TestClientCannotSetSource(t *testing.T) {
 }
 
 func TestFetchIsInterrupted(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
 		started, interrupted := make(chan struct{}), make(chan struct{})
 		host := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

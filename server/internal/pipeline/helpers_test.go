@@ -11,6 +11,7 @@ import (
 	"net/http/httptest"
 	"reflect"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -142,6 +143,14 @@ func (f *fixture) reconcile() {
 	f.t.Helper()
 	equal(f.t, "Reconcile()", f.Pipeline.Reconcile(f.t.Context()), nil)
 	try(f.BuildQueue.Reconcile(f.t.Context())).must(f.t)
+}
+
+// runInBackground runs the pipeline and the build queue until the test ends.
+func (f *fixture) runInBackground() {
+	var wg sync.WaitGroup
+	f.t.Cleanup(wg.Wait)
+	wg.Go(func() { f.Pipeline.Run(f.t.Context()) })
+	wg.Go(func() { f.BuildQueue.Run(f.t.Context(), time.Hour) })
 }
 
 // runBuilds takes unfinished builds to their end and returns what the builder received.

@@ -2,9 +2,14 @@ package pipeline_test
 
 import (
 	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
 
@@ -13,7 +18,8 @@ func TestDeployPushedImage(t *testing.T) {
 		def := definition(api.Service{Image: "beckon.internal/base:1", PullPolicy: api.PullMissing})
 		f.deploy(def).wantError(t, api.NotFound, "beckon image push")
 		f.push("base", "1", "linux/arm64", "v0")
-		f.deploy(def).wantError(t, api.NoEligibleNode, "needs linux/amd64, but the image of service web is only for linux/arm64")
+		f.deploy(def).wantError(t, api.NoEligibleNode,
+			"needs linux/amd64, but the image of service web is only for linux/arm64")
 		first := f.push("base", "1", "linux/amd64", "v1")
 		f.as(api.ScopeDeploy, "web").deploy(def).wantError(t, api.InsufficientScope, "base")
 		equal(t, "canPull() before the deploy", f.canPull(f.node, first), false)
@@ -60,11 +66,39 @@ func TestMirrorIsSticky(t *testing.T) {
 
 		def = definition(api.Service{Image: "nginx:1"})
 		p := try(f.Apps.Plan(f.ctx, api.PlanAppRequest{App: "web", AppDefinition: def})).must(t)
-		equal(t, "mirrored, resolved on the node", []bool{p.Services[0].Mirror, p.Services[0].ResolvedOnNode}, []bool{true, false})
+		equal(t, "mirrored, resolved on the node",
+			[]bool{p.Services[0].Mirror, p.Services[0].ResolvedOnNode}, []bool{true, false})
 		id := f.start(def)
 		equal(t, "Reconcile()", f.Pipeline.Reconcile(t.Context()), nil)
 		contains(t, "tasks", try(f.Builds.Get(f.ctx, api.BuildRequest{ID: id})).must(t).Tasks, `"mirror_of":"nginx:1"`)
 		def.Mirror = new(false)
 		equal(t, "build", f.deploy(def).must(t).Build, nil)
+	})
+}
+
+func TestMirror(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	eachDB(t, func(t *testing.T, f *fixture) {
+		config, manifest := image("linux/amd64", "upstream")
+		upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			content := config
+			if strings.Contains(r.URL.Path, "/manifests/") {
+				content = manifest
+				w.Header().Set("Content-Type", manifestType)
+			}
+			http.ServeContent(w, r, "", time.Time{}, strings.NewReader(string(content)))
+		}))
+		defer upstream.Close()
+		f.Reconfigure(func(c *wiring.Config) { c.ResolveImages, c.AgentURL = true, "https://localhost:8443" })
+		reference := upstream.Listener.Addr().String() + "/nginx:1"
+		def := definition(api.Service{Image: reference, PullPolicy: api.PullMissing})
+		def.Mirror = new(true)
+		id := f.start(def)
+		f.runInBackground()
+		try(f.Builds.Await(f.ctx, id, time.Minute)).must(t)
+		f.wantBuild(id, api.BuildSucceeded, "")
+		equal(t, "image", f.runDeploy(f.node).image(), api.InternalImage("web.mirror", digest(manifest)))
+		r := try(f.Apps.ListRevisions(f.ctx, api.ListRevisionsRequest{App: "web"})).must(t).Items[0]
+		equal(t, "image in the history", r.Images["web"], reference+"@"+digest(manifest))
 	})
 }

@@ -1,7 +1,6 @@
 package pipeline_test
 
 import (
-	"context"
 	"errors"
 	"strings"
 	"sync"
@@ -9,6 +8,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/build"
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
@@ -40,14 +40,16 @@ func TestNodesGetOnlyTheBuiltImage(t *testing.T) {
 		equal(t, "Secrets", in.Secrets, map[string][]byte{"npm": []byte("token")})
 		equal(t, "Port", in.Port, 3000)
 		b := f.wantBuild(res.Build.ID, api.BuildSucceeded, "")
-		equal(t, "audit entries", f.Count(t, `audit WHERE actor_id = 'opt_admin' AND summary LIKE $1`, "%"+b.ID+"%"), 1)
+		audited := f.Count(t, `FROM audit WHERE actor_id = 'opt_admin' AND summary LIKE $1`, "%"+b.ID+"%")
+		equal(t, "audit entries", audited, 1)
 
 		d := f.runDeploy(f.node)
 		equal(t, "image", d.image(), b.Tasks[0].Image)
-		equal(t, "image in the payload", d.payload.Spec.Services["web"].Image, api.InternalImage("web.build", d.digest()))
+		equal(t, "image in the payload", d.payload.Spec.Services["web"].Image,
+			api.InternalImage("web.build", d.digest()))
 		for _, text := range []string{"BUILD_ARG", "npmrc", sources.FileID} {
 			if strings.Contains(string(d.secrets.Revision), text) || f.Count(t,
-				`commands WHERE kind = 'deploy' AND payload LIKE $1`, "%"+text+"%") > 0 {
+				`FROM commands WHERE kind = 'deploy' AND payload LIKE $1`, "%"+text+"%") > 0 {
 				t.Errorf("the node received %s", text)
 			}
 		}
@@ -57,7 +59,8 @@ func TestNodesGetOnlyTheBuiltImage(t *testing.T) {
 		equal(t, "canPull(node)", f.canPull(f.node, d.digest()), true)
 		equal(t, "canPull(builder)", f.canPull(f.builder, d.digest()), false)
 
-		contains(t, "export", try(f.Apps.Export(f.ctx, api.ExportAppRequest{App: "web", Revision: 1})).must(t), "BUILD_ARG")
+		exported := try(f.Apps.Export(f.ctx, api.ExportAppRequest{App: "web", Revision: 1})).must(t)
+		contains(t, "export", exported, "BUILD_ARG")
 		r := try(f.Apps.ListRevisions(f.ctx, api.ListRevisionsRequest{App: "web"})).must(t).Items[0]
 		equal(t, "history", []string{r.BuildID, r.Images["web"]}, []string{b.ID, d.image()})
 	})
@@ -80,25 +83,26 @@ func TestOnlyDeploysBuild(t *testing.T) {
 		contains(t, "warnings", res.must(t).Warnings, "was not rebuilt")
 		equal(t, "image after an environment change", f.runDeploy(f.node).image(), first.image())
 		equal(t, "image of a late joiner", f.runDeploy(f.join("node-2", "amd64", siteA.Labels)).image(), first.image())
-		equal(t, "builds", f.Count(t, `builds`), 2)
+		equal(t, "builds", f.Count(t, `FROM builds`), 2)
 
 		arm := f.join("node-3", "arm64", siteA.Labels)
 		equal(t, "Reconcile()", f.Controller.Reconcile(f.ctx), nil)
 		equal(t, "commands for another platform", len(f.commands(arm)), 0)
 		contains(t, "status", try(f.Apps.Get(f.ctx, api.AppRequest{App: "web"})).must(t).Status, "build.platforms")
 
-		equal(t, "retained images", f.Count(t, `registry_references WHERE label LIKE 'web revision%'`), 4)
+		equal(t, "retained images", f.Count(t, `FROM registry_references WHERE label LIKE 'web revision%'`), 4)
 		for _, c := range try(f.Apps.Delete(f.ctx, api.DeleteAppRequest{App: "web"})).must(t).Items {
 			agent := *f.node
 			agent.ID = c.NodeID
 			agent.Run(t, c.ID, api.Result{Status: api.OutcomeSucceeded})
 		}
-		equal(t, "leftovers", f.Count(t, `registry_references`)+f.Count(t, `spec_files`)+
-			f.Count(t, `vault WHERE id LIKE 'spec/%'`), 0)
+		equal(t, "leftovers", f.Count(t, `FROM registry_references`)+f.Count(t, `FROM spec_files`)+
+			f.Count(t, `FROM vault WHERE id LIKE 'spec/%'`), 0)
 	})
 }
 
 func TestBuildsEachPlatformOnce(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
 		arm := f.join("node-2", "arm64", siteA.Labels)
 		def := f.fromSource("v1")
@@ -120,7 +124,8 @@ func TestInvalidDeployStartsNoBuild(t *testing.T) {
 		build := &api.BuildSpec{Context: f.upload("v1", true)}
 		f.deploy(definition(api.Service{Build: &api.BuildSpec{Context: f.upload("plain", false)}})).
 			wantError(t, api.Invalid, "encrypt=true")
-		f.as(api.ScopeDeploy).deploy(definition(api.Service{Build: build, Container: api.ContainerOptions{Privileged: true}})).
+		f.as(api.ScopeDeploy).
+			deploy(definition(api.Service{Build: build, Container: api.ContainerOptions{Privileged: true}})).
 			wantError(t, api.InsufficientScope, "host access")
 		f.as(api.ScopeDeploy, "web").deploy(definition(api.Service{Build: build})).wantError(t, api.NotFound, "file")
 		f.deploy(definition(api.Service{Build: build, Secrets: []string{"db"}})).wantError(t, api.SecretMissing, "db")
@@ -129,16 +134,28 @@ func TestInvalidDeployStartsNoBuild(t *testing.T) {
 		f.deploy(def).wantError(t, api.Conflict, "no longer exists")
 		f.setBuilder(api.BuilderSettings{})
 		f.deploy(definition(api.Service{Build: build})).wantError(t, api.InvalidState, "builder enable")
-		equal(t, "builds", f.Count(t, `builds`), 0)
+		equal(t, "builds", f.Count(t, `FROM builds`), 0)
+	})
+}
 
-		def.ExpectedRevision, def.Placement = nil, api.Placement{Node: "builder"}
-		id := f.start(def)
+func TestImageFromOwnNodeStaysThere(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.setBuilder(api.BuilderSettings{})
+		def := f.fromSource("v1")
+		def.Placement = api.Placement{Node: "builder"}
+		f.start(def)
 		f.runBuilds()
-		f.wantBuild(id, api.BuildSucceeded, "")
+		f.runDeploy(f.builder)
+		f.deploy(definition(api.Service{Image: "nginx"})).must(t)
+		f.runDeploy(f.node)
+		try(f.Apps.Rollback(f.ctx, api.RollbackAppRequest{App: "web"})).
+			wantError(t, api.NoEligibleNode, "not enabled as a builder")
 	})
 }
 
 func TestLaterChangeCancelsBuild(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
 		id := f.start(f.fromSource("v1"))
 		contains(t, "warnings", try(f.Apps.Delete(f.ctx, api.DeleteAppRequest{App: "web"})).must(t).Warnings, id)
@@ -177,11 +194,12 @@ func TestCanceledBuildCreatesNoRevision(t *testing.T) {
 		if err := complete(); !errors.Is(err, build.ErrEnded) {
 			t.Errorf("CompleteBuild() = %v, want ErrEnded", err)
 		}
-		equal(t, "apps and commands", f.Count(t, `apps`)+len(f.commands(f.node)), 0)
+		equal(t, "apps and commands", f.Count(t, `FROM apps`)+len(f.commands(f.node)), 0)
 	})
 }
 
 func TestOperatorIsCheckedAgainAfterBuild(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
 		token := try(f.Operators.CreateAdminToken(f.ctx)).must(t)
 		revoked := try(f.Operators.AuthenticateToken(f.ctx, token)).must(t)
@@ -208,7 +226,7 @@ func TestOperatorIsCheckedAgainAfterBuild(t *testing.T) {
 			f.reconcile()
 			f.wantBuild(id, api.BuildFailed, "has expired or was revoked")
 		}
-		equal(t, "apps", f.Count(t, `apps`), 0)
+		equal(t, "apps", f.Count(t, `FROM apps`), 0)
 	})
 }
 
@@ -222,6 +240,7 @@ func (f *fixture) redeploy(allowHostAccess bool) (res outcome[string]) {
 }
 
 func TestRedeploy(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.release(f.fromSource("v1"))
 		id := f.redeploy(false).must(t)
@@ -250,6 +269,7 @@ func TestRedeploy(t *testing.T) {
 }
 
 func TestAdoptBuiltApp(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
 		d := f.release(f.fromSource("v1"))
 		for _, table := range []string{
@@ -263,7 +283,7 @@ func TestAdoptBuiltApp(t *testing.T) {
 			AppID:            p.AppID, App: p.App, Revision: p.Revision, RecoveryData: d.secrets.RecoveryData,
 		}}})).must(t)
 		try(f.Apps.Adopt(f.ctx, api.AdoptOrphanRequest{ID: p.DeploymentID})).must(t)
-		equal(t, "retained images", f.Count(t, `registry_references WHERE digest = $1`, d.digest()), 1)
+		equal(t, "retained images", f.Count(t, `FROM registry_references WHERE digest = $1`, d.digest()), 1)
 		contains(t, "export", try(f.Apps.Export(f.ctx, api.ExportAppRequest{App: "web"})).must(t), `"build"`)
 		try(f.Apps.UpdateEnv(f.ctx, api.UpdateAppEnvRequest{App: "web", Set: map[string]string{"A": "1"}})).must(t)
 		equal(t, "image", f.runDeploy(f.node).image(), d.image())
@@ -271,19 +291,18 @@ func TestAdoptBuiltApp(t *testing.T) {
 }
 
 func TestDeployWaitsForBuildAndRollout(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.release(f.fromSource("v1")) // the next build reuses this image
-		ctx, stop := context.WithCancel(t.Context())
+		f.runInBackground()
 		var wg sync.WaitGroup
-		defer wg.Wait()
-		defer stop()
-		wg.Go(func() { f.Pipeline.Run(ctx) })
-		wg.Go(func() { f.BuildQueue.Run(ctx, time.Hour) })
+		t.Cleanup(wg.Wait)
 		sub := f.Hub.Subscribe(f.node.ID)
 		defer sub.Unsubscribe()
 		done := make(chan outcome[api.DeployAppResponse], 1)
 		wg.Go(func() {
-			done <- try(f.Apps.Deploy(f.ctx, api.DeployAppRequest{App: "web", WriteOptions: api.WriteOptions{Wait: 30}}))
+			req := api.DeployAppRequest{App: "web", WriteOptions: api.WriteOptions{Wait: 30}}
+			done <- try(f.Apps.Deploy(f.ctx, req))
 		})
 		select {
 		case res := <-done:

@@ -34,6 +34,9 @@ type Revision struct {
 	Platforms map[string][]string `json:"platforms,omitempty"` // of Images, by service
 	BuildID   string              `json:"build_id,omitempty"`  // the build that produced Images
 	Commits   []api.GitCommit     `json:"commits,omitempty"`   // that the build fetched
+	// BuiltOn is the ID of the only node that may run Images, because it built some of
+	// them without being enabled as a builder. It is empty if any node may.
+	BuiltOn string `json:"built_on,omitempty"`
 
 	FileConflicts   api.ConflictPolicy `json:"-"`
 	ImageRevisionID string             `json:"-"` // ID of the revision whose images each node reuses
@@ -76,12 +79,12 @@ func (s *Store) Create(tx *store.Tx, r *Revision, spec api.AppSpec) (err error) 
 	_, err = tx.Exec(`
 		INSERT INTO revisions (id, app_id, number, spec, sha256, host_access, digests, secrets,
 			file_conflicts, images_from, restored_revision, succeeded, created_by, created_at,
-			images, platforms, build_id, commits)
-		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18)`,
+			images, platforms, build_id, commits, built_on)
+		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19)`,
 		r.ID, r.AppID, r.Number, store.JSON(r.Redacted), r.SHA256, r.HostAccess,
 		store.JSON(r.Digests), store.JSON(r.Secrets), r.FileConflicts, r.ImageRevisionID, r.Restored,
 		r.Succeeded, r.CreatedBy, r.CreatedAt.UnixMilli(),
-		store.JSON(r.Images), store.JSON(r.Platforms), r.BuildID, store.JSON(r.Commits))
+		store.JSON(r.Images), store.JSON(r.Platforms), r.BuildID, store.JSON(r.Commits), r.BuiltOn)
 	if err != nil {
 		return fmt.Errorf("store revision: %w", err)
 	}
@@ -91,7 +94,7 @@ func (s *Store) Create(tx *store.Tx, r *Revision, spec api.AppSpec) (err error) 
 const selectRevisions = `
 	SELECT r.id, r.app_id, a.name, r.number, r.spec, r.sha256, r.host_access, r.digests, r.secrets,
 		r.file_conflicts, r.images_from, r.restored_revision, r.succeeded, r.created_by, r.created_at,
-		r.images, r.platforms, r.build_id, r.commits,
+		r.images, r.platforms, r.build_id, r.commits, r.built_on,
 		EXISTS (SELECT 1 FROM rollouts o WHERE o.version_id = r.id AND o.undoes = 0
 			AND (o.state = 'rolled_back' OR o.size > 1 AND o.state <> 'completed'))
 	FROM revisions r JOIN apps a ON a.id = r.app_id `
@@ -101,7 +104,8 @@ func scan(row store.Scanner) (r Revision, err error) {
 	err = row.Scan(&r.ID, &r.AppID, &r.App, &r.Number, store.JSON(&r.Redacted), &r.SHA256,
 		&r.HostAccess, store.JSON(&r.Digests), store.JSON(&r.Secrets), &r.FileConflicts,
 		&r.ImageRevisionID, &r.Restored, &r.Succeeded, &r.CreatedBy, &created,
-		store.JSON(&r.Images), store.JSON(&r.Platforms), &r.BuildID, store.JSON(&r.Commits), &r.Partial)
+		store.JSON(&r.Images), store.JSON(&r.Platforms), &r.BuildID, store.JSON(&r.Commits),
+		&r.BuiltOn, &r.Partial)
 	r.CreatedAt = time.UnixMilli(created).UTC()
 	return r, err
 }

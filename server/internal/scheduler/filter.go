@@ -80,9 +80,12 @@ func (f *filter) checkPlatform(n *Node) string {
 	return ""
 }
 
-// checkImages checks that each image whose platforms are known has a variant for the
-// service's platform or, if it names none, for the node's architecture.
+// checkImages checks that n can trust the images, and that each one whose platforms are
+// known has a variant for the service's platform or else for the node's architecture.
 func (f *filter) checkImages(n *Node) string {
+	if f.BuiltOn != "" && f.BuiltOn != n.ID {
+		return "the revision was built on another node that was not enabled as a builder; deploy again to rebuild it"
+	}
 	for _, name := range f.services {
 		service, available := f.Spec.Services[name], f.ImagePlatforms[name]
 		// The engine runs Linux containers, whichever OS the agent runs on.

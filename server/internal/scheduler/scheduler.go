@@ -26,6 +26,8 @@ type App struct {
 
 	// ImagePlatforms lists the platforms of each service's image, if they are known.
 	ImagePlatforms map[string][]string
+	// BuiltOn is the ID of the only node that trusts the images, if there is one.
+	BuiltOn string
 }
 
 // Node is an active node. Fields that the node has not reported have their zero
