@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -239,14 +240,16 @@ func TestOpenFromEngine(t *testing.T) {
 		t.Run(string(kind), func(t *testing.T) {
 			e := engine.New(t, kind)
 			t.Setenv("DOCKER_HOST", e.Host)
-			e.Import(engine.Image{Name: "shop:latest"})
+			e.Import(engine.Image{Name: "shop:latest", Instructions: []string{"USER 2"}})
 			e.Import(engine.Image{Name: "shop:other", Instructions: []string{"USER 1"}})
 			image, err := Open(t.Context(), "shop", "", t.TempDir())
 			check(t, err)
 			check(t, validate.Image(image))
-			id, _ := image.ConfigName()
-			if want := e.Docker("inspect", "--format={{.Id}}", "shop"); id.String() != want {
-				t.Errorf("Open() = image %s, want %s", id, want)
+			file, err := image.ConfigFile()
+			check(t, err)
+			got := fmt.Sprint(file.RootFS.DiffIDs, " ", file.Config.User)
+			if want := e.Docker("inspect", "--format={{.RootFS.Layers}} {{.Config.User}}", "shop"); got != want {
+				t.Errorf("layers and user = %s, want %s", got, want)
 			}
 			_, err = Open(t.Context(), "missing", "", t.TempDir())
 			wantError(t, err, "cannot read image missing:latest")
