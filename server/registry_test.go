@@ -62,7 +62,7 @@ func TestGetBlobInSignedMode(t *testing.T) {
 	s.asAdmin("POST", "/api/v1/apps/shop/deployments", `{"node": "assigned",
 		"spec": {"services": {"web": {"image": "beckon.internal/shop"}}}}`).decode(t, 201, new(api.DeployAppResponse))
 
-	client, path := s.client(false, nil), "/agent/v1/registry/blobs/"+digest
+	client, path := s.client(false, nil), pathParam.ReplaceAllString(api.GetBlob.Path, digest)
 	got, signed := s.sendCaptured(client, s.sign(assigned, "GET", path, "", "Range", "bytes=2-14"))
 	if got.StatusCode != http.StatusPartialContent || string(got.body) != "schemaVersion" || signed ||
 		got.Header.Get("ETag") != `"`+digest+`"` {
