@@ -65,6 +65,29 @@ func TestBuildForTwoPlatforms(t *testing.T) {
 	})
 }
 
+func TestBuilderSettings(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		admin, old := servertest.Admin(t), f.Join(t, "old")
+		old.Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{}})
+		_, err := f.BuildQueue.PutBuilder(admin,
+			api.PutNodeBuilderRequest{Node: "old", BuilderSettings: api.BuilderSettings{Enabled: true}})
+		servertest.WantCode(t, "enabling a node with an old agent", err, api.CapabilityMissing)
+		if b := must(f.Builds.GetBuilder(admin, api.NodeRequest{Node: "old"})); b.Enabled || b.MaxConcurrent != 1 {
+			t.Errorf("GetBuilder() = %+v, want the defaults", b)
+		}
+
+		f.configure(f.builder, api.BuilderSettings{Enabled: true, MemBytes: 1 << 30})
+		f.start("shop", f.task("source"))
+		if got := f.accept(f.builder).MemBytes; got != 1<<30 {
+			t.Errorf("memory limit = %d, want the configured 1 GiB", got)
+		}
+		builders := must(f.Builds.ListBuilders(admin, api.ListBuildersRequest{})).Items
+		if len(builders) != 1 || builders[0].Node != "builder" || builders[0].Running != 1 {
+			t.Errorf("ListBuilders() = %+v, want the one builder with its task", builders)
+		}
+	})
+}
+
 func TestOnlyTheRunningNodeHasAccess(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		task := f.task("source")

@@ -49,6 +49,11 @@ func TestPurgeDeletesRemovedNodes(t *testing.T) {
 			VALUES ('dep_1', $1, 'app_1', 'web', 1, 'null', 'running', '', '', 0)`, purged.ID)
 		f.Exec(t, `INSERT INTO metric_chunks VALUES ($1, 10, 0, 30, $2)`, purged.ID, []byte{1})
 		f.Exec(t, `INSERT INTO volumes VALUES ('vol_1', $1, 'web', 'data', '', 0, FALSE, FALSE, 0)`, purged.ID)
+		f.Exec(t, `INSERT INTO builders VALUES ($1, TRUE, '{}')`, purged.ID)
+		f.Exec(t, `INSERT INTO builds (id, app, state, stage, created_by, created_at, ended_at)
+			VALUES ('bld_1', 'kept', 'failed', 'tasks', '', 1, 1)`)
+		f.Exec(t, `INSERT INTO build_tasks (id, build_id, spec, service, input_key, state, node_id, created_at)
+			VALUES ('tsk_1', 'bld_1', '{}', 'web', '', 'failed', $1, 1)`, purged.ID)
 		f.Exec(t, `INSERT INTO unreported_nodes VALUES ($1, 0, 0)`, purged.ID)
 		for _, a := range []*servertest.Agent{former, purged} {
 			if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
@@ -78,7 +83,7 @@ func TestPurgeDeletesRemovedNodes(t *testing.T) {
 		}
 		purge(api.DefaultJoinTokenTTL) // a token's retention period starts when it expires
 		for _, table := range []string{
-			"batch_nodes", "commands", "deployments", "events", "grant_uses",
+			"batch_nodes", "build_tasks", "builders", "commands", "deployments", "events", "grant_uses",
 			"join_tokens", "log_leases", "metric_chunks", "node_ingress", "node_keys", "orphans", "rollout_nodes",
 			"secret_deliveries", "secret_reads", "unreported_nodes", "volumes",
 		} {
@@ -106,7 +111,7 @@ func TestPurgeCoversAllNodeTables(t *testing.T) {
 		return err
 	})
 	want := []string{
-		"batch_nodes", "commands", "deployments", "grant_uses",
+		"batch_nodes", "build_tasks", "builders", "commands", "deployments", "grant_uses",
 		"join_tokens", "log_leases", "metric_chunks", "node_ingress", "node_keys", "orphans", "rollout_nodes",
 		"secret_deliveries", "secret_reads", "transfer_grants", "unreported_nodes", "volumes",
 	}
