@@ -29,11 +29,11 @@ func TestEveryMutatingRouteIsAudited(t *testing.T) {
 		m.checkBuildRoutes()
 		m.checkAdminRoutes()
 		m.checkPlanRoute()
-		m.checkGitRoutes()
 		m.checkTransferRoutes()
 		m.checkRegistryRoutes()
 		m.checkDatabaseRoutes()
 		m.checkBackupRoutes()
+		m.checkGitRoutes()
 		for _, e := range api.OperatorEndpoints {
 			if d := e.Describe(); d.Method != http.MethodGet && !m.covered[d.Method+" "+d.Path] {
 				t.Errorf("%s %s is not covered by this test", d.Method, d.Path)

@@ -90,7 +90,9 @@ func TestRepositoryCannotReadOtherFiles(t *testing.T) {
 		"remote include":    {"compose.yaml": "include: ['https://example.com/a.git']"},
 		"include env_file":  {"compose.yaml": "include: [{path: a.yaml, env_file: ../private.env}]", "a.yaml": web("")},
 		"include directory": {"compose.yaml": "include: [{path: a.yaml, project_directory: ..}]", "a.yaml": web("")},
-		"include .env":      {"compose.yaml": "include: [sub/a.yaml]", "sub/a.yaml": web(""), "sub/.env": "-> ../../.env"},
+		"include .env": {
+			"compose.yaml": "include: [sub/a.yaml]", "sub/a.yaml": web(""), "sub/.env": "-> ../../.env",
+		},
 		"nested include": {
 			"compose.yaml": "include: [sub/a.yaml]", "sub/a.yaml": "include: [$F]", "sub/.env": "F=../../private.yaml",
 		},
@@ -117,8 +119,12 @@ func TestRepositoryErrors(t *testing.T) {
 		"include cycle":   {fileTree{"compose.yaml": "include: [compose.yaml]"}, "form a cycle"},
 		"large file":      {fileTree{"compose.yaml": web + strings.Repeat("#", 1<<20)}, "larger than 1 MiB"},
 		".env bomb":       {fileTree{"compose.yaml": web, ".env": bomb}, "too large"},
-		"env_file bomb":   {fileTree{"compose.yaml": "services: {web: {image: a, env_file: b}}", "b": bomb}, "too large"},
-		"label_file bomb": {fileTree{"compose.yaml": "services: {web: {image: a, label_file: b}}", "b": bomb}, "too large"},
+		"env_file bomb": {
+			fileTree{"compose.yaml": "services: {web: {image: a, env_file: b}}", "b": bomb}, "too large",
+		},
+		"label_file bomb": {
+			fileTree{"compose.yaml": "services: {web: {image: a, label_file: b}}", "b": bomb}, "too large",
+		},
 		"env_file of a nested include": {fileTree{
 			"compose.yaml": "include: [sub/a.yaml]", "sub/a.yaml": "include: [{path: b.yaml, env_file: private.env}]",
 			"sub/b.yaml": "services: {web: {image: $KEY}}", "sub/private.env": "KEY=a",

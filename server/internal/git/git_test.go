@@ -126,7 +126,9 @@ func TestFetchDefaultBranch(t *testing.T) {
 	if want := (api.GitCommit{URL: r.URL, Ref: "refs/heads/main", Hash: hash, Subject: "Add files"}); c.Commit != want {
 		t.Errorf("Commit = %+v, want %+v", c.Commit, want)
 	}
-	for dir, want := range map[string]string{"link": "not a path inside", "..": "not a path inside", "one": "no directory"} {
+	for dir, want := range map[string]string{
+		"link": "not a path inside", "..": "not a path inside", "one": "no directory",
+	} {
 		if _, err := c.Subdir(dir); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("Subdir(%q) = %v, want %q", dir, err, want)
 		}
@@ -195,10 +197,13 @@ func TestCredentialStorage(t *testing.T) {
 		f := &fixture{Fleet: fleet, t: t}
 		secrets := f.Count(t, "FROM vault")
 		f.login(api.PutGitCredentialRequest{URL: "https://host/team.git", Password: "old"})
-		f.login(api.PutGitCredentialRequest{URL: "https://HOST/team", Username: "ci", Password: password, Apps: []string{"a"}})
+		f.login(api.PutGitCredentialRequest{
+			URL: "https://HOST/team", Username: "ci", Password: password, Apps: []string{"a"},
+		})
 		page, err := f.Git.ListCredentials(t.Context(), api.ListGitCredentialsRequest{})
 		f.check(err)
-		if c := page.Items; len(c) != 1 || c[0].URL != "https://host/team" || c[0].Username != "ci" || len(c[0].Apps) != 1 {
+		c := page.Items
+		if len(c) != 1 || c[0].URL != "https://host/team" || c[0].Username != "ci" || len(c[0].Apps) != 1 {
 			t.Errorf("ListCredentials() = %+v, want the second credential", c)
 		}
 		f.wantError("http://169.254.169.254/a", "", "metadata addresses are not allowed")
@@ -218,7 +223,8 @@ func TestHostErrors(t *testing.T) {
 	f := newFixture(t)
 	url := f.serve(func(w http.ResponseWriter, r *http.Request) {
 		name, _, _ := strings.Cut(r.URL.Path[1:], "/")
-		if target := (files{"metadata": "http://169.254.169.254/info/refs", "file": "file:///a/info/refs"})[name]; target != "" {
+		redirects := files{"metadata": "http://169.254.169.254/info/refs", "file": "file:///a/info/refs"}
+		if target := redirects[name]; target != "" {
 			http.Redirect(w, r, target, http.StatusFound)
 			return
 		}
@@ -253,7 +259,8 @@ func TestSubmodulesAndLFS(t *testing.T) {
 	f.login(api.PutGitCredentialRequest{URL: lib.URL, Password: password})
 	c := f.fetch(shop.URL, "")
 	f.wantFiles(c, files{
-		".gitmodules": shop.Git("show", "HEAD:.gitmodules") + "\n", "vendor/lib/v": "pinned", "vendor/lib/logo.png": pointer,
+		".gitmodules":  shop.Git("show", "HEAD:.gitmodules") + "\n",
+		"vendor/lib/v": "pinned", "vendor/lib/logo.png": pointer,
 	})
 	if len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0], `"vendor/lib/logo.png"`) {
 		t.Errorf("Warnings = %q, want one about LFS", c.Warnings)

@@ -54,7 +54,9 @@ func FuzzParseLocation(f *testing.F) {
 }
 
 func TestDialerRefusesMetadataAddresses(t *testing.T) {
-	for _, address := range []string{"169.254.169.254:80", "[::ffff:169.254.0.1]:22", "[fd00:ec2::254]:80", "[fe80::1%lo]:80"} {
+	for _, address := range []string{
+		"169.254.169.254:80", "[::ffff:169.254.0.1]:22", "[fd00:ec2::254]:80", "[fe80::1%lo]:80",
+	} {
 		if err := newDialer().Control("tcp", address, nil); err == nil {
 			t.Errorf("the dialer accepts %s", address)
 		}

@@ -148,7 +148,8 @@ func TestContextErrors(t *testing.T) {
 		`.dockerignore: "["`:     {dir: writeTree(t, ".dockerignore=[")},
 		"exceeds 4 GiB; exclude": {dir: huge},
 	} {
-		_, err := pack.Context(t.Context(), tc.dir, pack.ContextOptions{Settings: api.BuildSettings{Dockerfile: tc.dockerfile}})
+		opts := pack.ContextOptions{Settings: api.BuildSettings{Dockerfile: tc.dockerfile}}
+		_, err := pack.Context(t.Context(), tc.dir, opts)
 		if !errors.Is(err, pack.ErrInvalid) || !strings.Contains(err.Error(), want) {
 			t.Errorf("Context() = %v, want ErrInvalid with %q", err, want)
 		}

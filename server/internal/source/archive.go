@@ -79,7 +79,8 @@ func (j *job) storeContext(
 			return api.Archive{}, err
 		}
 	}
-	packed, err := pack.Context(ctx, dir, pack.ContextOptions{Settings: settings, ExternalDockerfile: externalDockerfile})
+	opts := pack.ContextOptions{Settings: settings, ExternalDockerfile: externalDockerfile}
+	packed, err := pack.Context(ctx, dir, opts)
 	if err != nil {
 		return api.Archive{}, packError(c, "service "+service, err)
 	}
@@ -96,7 +97,8 @@ func (j *job) store(ctx context.Context, packed *pack.Archive) (_ api.Archive, e
 	defer packed.Remove()
 	if j.storedBytes += packed.Size; j.storedBytes > maxStoredBytes {
 		return api.Archive{}, api.Errorf(api.Invalid,
-			"the mounts and build contexts exceed %d GiB in total; exclude files with .dockerignore", maxStoredBytes>>30)
+			"the mounts and build contexts exceed %d GiB in total; exclude files with .dockerignore",
+			maxStoredBytes>>30)
 	}
 	var f api.File
 	if j.req.DryRun {

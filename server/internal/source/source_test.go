@@ -36,10 +36,12 @@ services:
 		return res
 	}
 	if plan := fetch(true); plan.Spec.Validate() != nil || f.Count(t, "FROM files") != 0 {
-		t.Errorf("a dry run stored %d files, and its spec has the error %v", f.Count(t, "FROM files"), plan.Spec.Validate())
+		t.Errorf("a dry run stored %d files, and its spec has the error %v",
+			f.Count(t, "FROM files"), plan.Spec.Validate())
 	}
 	first := fetch(false)
-	if err := first.Spec.Validate(); err != nil || first.Spec.Source.URL != r.URL || f.Count(t, "FROM files WHERE encrypted") != 3 {
+	if err := first.Spec.Validate(); err != nil || first.Spec.Source.URL != r.URL ||
+		f.Count(t, "FROM files WHERE encrypted") != 3 {
 		t.Errorf("Spec = %+v, %v, want a valid spec with its source and 3 encrypted files", first.Spec, err)
 	}
 	if len(first.Commits) != 1 || first.Commits[0].Hash != hash {

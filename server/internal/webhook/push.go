@@ -74,7 +74,8 @@ func (p push) mismatch(sources []api.GitSource) string {
 		used = append(used, ref)
 	}
 	if len(used) == 0 {
-		return fmt.Sprintf("the app does not use the repository %.255q; if it was renamed, deploy from its new URL", name)
+		return fmt.Sprintf("the app does not use the repository %.255q; if it was renamed, deploy from its new URL",
+			name)
 	}
 	return fmt.Sprintf("the push is to %.255q, but the app uses %.255q", p.Ref, used[0])
 }

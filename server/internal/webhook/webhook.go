@@ -168,7 +168,8 @@ func (s *Service) save(tx *store.Tx, req api.PutWebhookRequest) error {
 	_, err = tx.Exec(`
 		INSERT INTO webhooks (id, app_id, approved_source, created_by, updated_at) VALUES ($1, $2, $3, $4, $5)
 		ON CONFLICT (app_id) DO UPDATE SET approved_source = $3, created_by = $4, updated_at = $5`,
-		tx.NewID("hook"), appID, approvedSource, auth.OperatorFrom(tx.CallerContext()).DisplayName(), tx.Now.UnixMilli())
+		tx.NewID("hook"), appID, approvedSource,
+		auth.OperatorFrom(tx.CallerContext()).DisplayName(), tx.Now.UnixMilli())
 	if err != nil {
 		return fmt.Errorf("store webhook: %w", err)
 	}

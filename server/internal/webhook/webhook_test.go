@@ -103,7 +103,8 @@ func TestHostsAndEvents(t *testing.T) {
 		f.want("started", form, github("push", form)...)
 		for _, host := range []string{"Gitea", "Forgejo"} {
 			body := push("team/shop", "refs/heads/main", host)
-			f.want("started", body, "X-"+host+"-Event", "push", "X-"+host+"-Signature", hex.EncodeToString(mac(secret, body)))
+			f.want("started", body, "X-"+host+"-Event", "push",
+				"X-"+host+"-Signature", hex.EncodeToString(mac(secret, body)))
 		}
 		const gitlab = `{"ref": "refs/heads/x", "project": {"path_with_namespace": "team/shop", "default_branch": "x"}}`
 		f.want("started", gitlab, "X-Gitlab-Event", "Push Hook", "X-Gitlab-Token", secret)
@@ -162,7 +163,9 @@ func TestPermissions(t *testing.T) {
 	f := newFixture(t, servertest.New(t, servertest.SQLite(t)))
 	f.putApp("blog", api.SingleService{Image: "blog:1"})
 	deployer := servertest.Operator(t, api.ScopeDeploy, "blog", "gone")
-	for app, want := range map[string]api.Code{"shop": api.InsufficientScope, "blog": api.InvalidState, "gone": api.NotFound} {
+	for app, want := range map[string]api.Code{
+		"shop": api.InsufficientScope, "blog": api.InvalidState, "gone": api.NotFound,
+	} {
 		_, err := f.Webhooks.Put(deployer, api.PutWebhookRequest{App: app, Secret: secret})
 		servertest.WantCode(t, "Put "+app, err, want)
 	}
