@@ -208,7 +208,8 @@ services:
 
 	localName := b.Engine.Docker("ps", "--format", "{{.Image}}")
 	expectContains(t, localName, "/internal/site:1-")
-	b.BeckonFails("reserved for the agent's cache", "deploy", "thief", "--image", localName)
+	b.Write("other.yaml", "name: other\nservices: {web: {image: '"+localName+"'}}\n")
+	b.BeckonFails("reserved for the agent's cache", "deploy", "-f", "other.yaml")
 
 	b.Server.Stop()
 	b.Node.Process.Kill()

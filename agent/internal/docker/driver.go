@@ -60,6 +60,7 @@ type Driver struct {
 	host         string // as configured, for error messages
 	hostURL      *url.URL
 	stallTimeout time.Duration
+	retryDelay   time.Duration // before the first retry of a pull
 	registry     *registry.Proxy
 	transfers    sync.Map // IDs of the running transfers; see Driver.newTransfer
 
@@ -92,7 +93,8 @@ func New(cfg Config) (*Driver, error) {
 	d := &Driver{
 		namespace:   namespace{name: cmp.Or(cfg.Namespace, "beckon"), nodeID: cfg.NodeID},
 		dialContext: cfg.Dial, host: host, hostURL: hostURL, stallTimeout: defaultStallTimeout,
-		setupLock: semaphore.NewWeighted(1), healthChecks: newHealthChecker(), registry: cfg.Registry,
+		setupLock: semaphore.NewWeighted(1), healthChecks: newHealthChecker(),
+		registry: cfg.Registry, retryDelay: defaultPullRetryDelay,
 	}
 	engine, err := d.newClient()
 	if err != nil {

@@ -268,12 +268,16 @@ func TestRegistryError(t *testing.T) {
 			`Get "https://r.example/v2/": dial tcp 10.0.0.2:443: connect: connection refused`,
 			`Get "https://r.example/v2/": net/http: TLS handshake timeout`,
 			`Get "https://r.example/v2/": context deadline exceeded (Client.Timeout exceeded while awaiting headers)`,
-			`Get "https://r.example/v2/": x509: certificate signed by unknown authority`,
-			`Get "https://r.example/v2/": http: server gave HTTP response to HTTPS client`,
 			"unexpected EOF",
 		},
+		RegistryUntrusted: {
+			`Get "https://r.example/v2/": x509: certificate signed by unknown authority`,
+			`Get "https://r.example/v2/": http: server gave HTTP response to HTTPS client`,
+		},
+		ImageCorrupt:  {"filesystem layer verification failed for digest sha256:00"},
+		DiskFull:      {"no space left on device"},
 		WrongPlatform: {"no matching manifest for linux/s390x", "no match for platform in manifest: not found"},
-		Refused:       {"no space left on device"},
+		Refused:       {"invalid tar header"},
 	} {
 		for _, text := range messages {
 			if err := registryError("x", text); err.Reason != want || !strings.Contains(err.Detail, text) {

@@ -192,8 +192,9 @@ func (d *Driver) loadFeatures(ctx context.Context) (f features, err error) {
 			podman: slices.ContainsFunc(v.Components, func(c system.ComponentVersion) bool {
 				return strings.HasPrefix(c.Name, "Podman")
 			}),
-			desktop:   desktop,
-			routable:  !desktop && !slices.Contains(info.SecurityOptions, "name=rootless") && d.engineHost() == loopback,
+			desktop: desktop,
+			routable: !desktop && !slices.Contains(info.SecurityOptions, "name=rootless") &&
+				d.engineHost() == loopback,
 			pidsLimit: info.PidsLimit, customPools: len(info.DefaultAddressPools) > 0, logDriver: info.LoggingDriver,
 		}
 		if !desktop && d.hostURL.Scheme == "unix" {

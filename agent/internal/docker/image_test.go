@@ -28,6 +28,7 @@ import (
 func TestPullErrors(t *testing.T) {
 	t.Parallel()
 	d := dockertest.Engine(t)
+	d.RetryPullsAtOnce()
 	registry := func(t *testing.T, status int, body string) string {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/v2/" {

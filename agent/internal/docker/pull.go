@@ -14,9 +14,12 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// pullRetryDelays are the delays before each retry of a pull. The engine does not
-// pass on a registry's Retry-After header.
-var pullRetryDelays = []time.Duration{time.Second, 4 * time.Second}
+// A pull is retried after the default delay, and again after four times as long. The
+// engine does not pass on a registry's Retry-After header.
+const (
+	maxPullAttempts       = 3
+	defaultPullRetryDelay = time.Second
+)
 
 // pull downloads an image from its registry. It retries if the registry is busy or
 // the connection is interrupted.
@@ -26,12 +29,12 @@ func (d *Driver) pull(ctx context.Context, ref reference.Named, req ImageRequest
 		return err
 	}
 	image := reference.FamiliarString(ref)
-	for attempt := 0; ; attempt++ {
+	for attempt, delay := 1, d.retryDelay; ; attempt, delay = attempt+1, 4*delay {
 		err := d.pullOnce(ctx, image, options)
-		if !isTransientPullError(err) || attempt == len(pullRetryDelays) {
+		if !isTransientPullError(err) || attempt == maxPullAttempts {
 			return err
 		}
-		if retry.Sleep(ctx, pullRetryDelays[attempt]); ctx.Err() != nil {
+		if retry.Sleep(ctx, delay); ctx.Err() != nil {
 			return errors.Join(err, ctx.Err())
 		}
 	}
@@ -127,7 +130,9 @@ func registryError(image, text string) *Error {
 		{
 			ImageCorrupt,
 			"image %s does not match its digest: it is corrupt in the registry, or a proxy modified it",
-			[]string{"verification failed", "unexpected commit digest", "digest did not match", "does not match digest"},
+			[]string{
+				"verification failed", "unexpected commit digest", "digest did not match", "does not match digest",
+			},
 		},
 		{
 			RegistryUntrusted,

@@ -89,7 +89,9 @@ func (f engineFixture) addImage() (root, layer ocispec.Descriptor) {
 func testPull(f engineFixture) {
 	t := f.t
 	root, _ := f.addImage()
-	req := docker.ImageRequest{Reference: "beckon.internal/shop/web:1.4", Pin: api.NodeImage{Digest: root.Digest.String()}}
+	req := docker.ImageRequest{
+		Reference: "beckon.internal/shop/web:1.4", Pin: api.NodeImage{Digest: root.Digest.String()},
+	}
 	img, err := f.ensure(req)
 	if err != nil || !img.Pulled || img.Digest != req.Pin.Digest {
 		t.Fatalf("EnsureImage() = %+v, %v; want a pull of %s", img, err, req.Pin.Digest)
@@ -122,7 +124,8 @@ func testPull(f engineFixture) {
 		}
 	}
 
-	if err := errors.Join(f.driver.Remove(t.Context(), instance.ID), f.driver.EvictImage(t.Context(), img.ID)); err != nil {
+	err = errors.Join(f.driver.Remove(t.Context(), instance.ID), f.driver.EvictImage(t.Context(), img.ID))
+	if err != nil {
 		t.Fatal(err)
 	}
 	if images := f.images(); strings.Contains(images, id) {

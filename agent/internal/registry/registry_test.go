@@ -108,9 +108,11 @@ func TestCredentialIsLimitedToOnePull(t *testing.T) {
 			{e.Password, "POST", "blobs/uploads/", 403},
 			{e.Password, "PUT", "manifests/latest", 403},
 		} {
-			r := send(registry.Endpoint{Host: e.Host, Username: e.Username, Password: tt.password}, tt.method, tt.path, nil)
+			caller := registry.Endpoint{Host: e.Host, Username: e.Username, Password: tt.password}
+			r := send(caller, tt.method, tt.path, nil)
 			if r.status != tt.want {
-				t.Errorf("%s %s with password %q = %d, %v; want %d", tt.method, tt.path, tt.password, r.status, r.err, tt.want)
+				t.Errorf("%s %s with password %q = %d, %v; want %d",
+					tt.method, tt.path, tt.password, r.status, r.err, tt.want)
 			}
 		}
 	})
@@ -220,7 +222,8 @@ func TestPushNamesTheBodyLimitOfAProxy(t *testing.T) {
 	s := newFakeServer()
 	s.failPut = func() error { return &client.IntermediaryError{Status: http.StatusRequestEntityTooLarge} }
 	req := registry.PushRequest{Progress: io.Discard}
-	_, err := registry.NewProxy(t.TempDir(), s).Push(t.Context(), req, func(_ context.Context, e registry.Endpoint) error {
+	proxy := registry.NewProxy(t.TempDir(), s)
+	_, err := proxy.Push(t.Context(), req, func(_ context.Context, e registry.Endpoint) error {
 		return send(e, "PUT", "manifests/"+registry.Tag, imageManifest(pushBlob(e, []byte("{}")))).err
 	})
 	if !errors.Is(err, api.TooLarge) || !strings.Contains(err.Error(), "at least 1 MB") {

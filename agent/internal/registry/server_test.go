@@ -114,7 +114,8 @@ func (s *fakeServer) GetBuildBlob(_ context.Context, req api.BuildBlobRequest) (
 
 func (s *fakeServer) status(digest string) api.Transfer {
 	if content, ok := s.blobs[digest]; ok {
-		return api.Transfer{SizeBytes: int64(len(content)), Complete: true, SHA256: strings.TrimPrefix(digest, "sha256:")}
+		sum := strings.TrimPrefix(digest, "sha256:")
+		return api.Transfer{SizeBytes: int64(len(content)), Complete: true, SHA256: sum}
 	}
 	return api.Transfer{SizeBytes: int64(len(s.partial[digest]))}
 }
