@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -39,9 +38,10 @@ type Testbed struct {
 }
 
 // New starts a testbed from the binaries in binDir. It requires root.
-func New(t testing.TB, binDir string, kind engine.Kind) *Testbed {
+func New(t testing.TB, binDir string, kind engine.Kind, serverFlags ...string) *Testbed {
 	t.Helper()
 	b := newUnstarted(t, binDir, kind)
+	b.Server.Flags = append(b.Server.Flags, serverFlags...)
 	b.Server.Start("")
 	b.join("node-1")
 	return b
@@ -91,14 +91,9 @@ func (b *Testbed) withNewEngine() *Testbed {
 // not be running yet, to send agents to it.
 func (b *Testbed) intercept(options ...func(*http.Server)) *mitmproxy.Proxy {
 	b.t.Helper()
-	listener, err := net.Listen("tcp", b.Engine.Network.GatewayIP+":0")
-	if err != nil {
-		b.t.Fatal(err)
-	}
+	listener := b.listen(b.Engine.Network.GatewayIP)
 	b.Server.Flags = []string{"--allow-signed", "--agent-url", "https://" + listener.Addr().String()}
-	return mitmproxy.New(b.t, listener, func(ctx context.Context, network, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, network, b.Server.AgentAddr)
-	}, options...)
+	return mitmproxy.New(b.t, listener, dialer(b.Server.AgentAddr), options...)
 }
 
 func newEngine(t testing.TB, kind engine.Kind) *engine.Engine {
@@ -110,9 +105,9 @@ func newEngine(t testing.TB, kind engine.Kind) *engine.Engine {
 	return e
 }
 
-func (b *Testbed) join(name string) {
+func (b *Testbed) join(name string, flags ...string) {
 	b.t.Helper()
-	b.Node = b.Server.Join(name)
+	b.Node = b.Server.Join(name, flags...)
 	b.Node.Namespace, b.Node.Env = b.Engine.Network, []string{"DOCKER_HOST=" + b.Engine.Host}
 	b.Node.Start("")
 }
