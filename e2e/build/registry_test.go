@@ -1,0 +1,127 @@
+package build
+
+import (
+	"fmt"
+	"io"
+	"log"
+	"strings"
+	"testing"
+
+	"github.com/google/go-containerregistry/pkg/registry"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
+)
+
+// buildLocally builds an image with the docker CLI, as on a workstation.
+func buildLocally(b *testbed.Testbed, image, text string) {
+	writeShop(b, text)
+	b.Engine.Docker("build", "--tag", image, b.Dir+"/web")
+}
+
+func deployImage(b *testbed.Testbed, image string, flags ...string) {
+	b.Beckon(append([]string{
+		"deploy", "shop", "--image", image, "--node", b.Node.Name, "--port", "8080", "--publish", "0.0.0.0:8080",
+	}, flags...)...)
+}
+
+func TestPushedImagesRunBehindProxy(t *testing.T) {
+	workstation := newNode(t)
+	site, host := workstation.AddProxiedNode("site"), serveRegistry(t, workstation)
+	buildLocally(workstation, host+"/shop/web:1", "v1")
+	if _, err := workstation.Engine.TryDocker("push", host+"/shop/web:1"); err == nil {
+		t.Error("docker push succeeded without a login")
+	}
+	workstation.Engine.Docker("login", "--username", "admin", "--password", site.Server.Token, host)
+	workstation.Engine.Docker("push", host+"/shop/web:1")
+	deployImage(site.Testbed, "beckon.internal/shop/web:1")
+	site.WaitForResponse(8080, "v1")
+
+	// The tag moves, and is then removed. Both revisions still need their images.
+	buildLocally(workstation, "shop/web:1", "v2")
+	workstation.Env = []string{"DOCKER_HOST=" + workstation.Engine.Host}
+	wantContains(t, "the output", workstation.Beckon("image", "push", "shop/web:1"), "beckon.internal/shop/web:1")
+	deployImage(site.Testbed, "beckon.internal/shop/web:1")
+	site.WaitForResponse(8080, "v2")
+	site.Beckon("image", "remove", "shop/web:1")
+	site.Beckon("image", "prune", "--all")
+
+	other := workstation.AddProxiedNode("other")
+	site.Beckon("app", "rollback", "shop")
+	site.WaitForResponse(8080, "v1")
+	site.BeckonFails("beckon image push", "deploy", "shop", "--node", "other")
+	digest := cluster.Must(site.Server, api.ListRevisions, api.ListRevisionsRequest{App: "shop"}).Items[0].Images["shop"]
+	deployImage(other.Testbed, digest, "--yes")
+	other.WaitForResponse(8080, "v1")
+}
+
+func TestMirroredAppNeedsNoOtherRegistry(t *testing.T) {
+	workstation := newNode(t)
+	site := workstation.AddProxiedNode("site")
+	image := workstation.ServeToNode(registry.New(registry.Logger(log.New(io.Discard, "", 0)))) + "/vendor/web:1"
+	buildLocally(workstation, image, "v1")
+	workstation.Engine.Docker("push", image)
+
+	site.BeckonFails("cannot reach the registry", "deploy", "shop", "--image", image, "--node", "site")
+	deployImage(site.Testbed, image, "--mirror")
+	site.WaitForResponse(8080, "v1")
+
+	// Mirroring stays on, and follows the tag.
+	buildLocally(workstation, image, "v2")
+	workstation.Engine.Docker("push", image)
+	deployImage(site.Testbed, image)
+	site.WaitForResponse(8080, "v2")
+}
+
+// The third build reverts the second, so it has the digest of the first.
+func TestOldImagesAreDeletedAndRetainedOnesAreNot(t *testing.T) {
+	builder, site := newBuilderAndSite(t)
+	site.Engine.Docker("tag", testbed.BusyBox, "example.test/unrelated:1")
+	versions := []string{"kept", "dropped", "kept"}
+	for i := len(versions); i < api.RetainedRevisions+2; i++ {
+		versions = append(versions, fmt.Sprint("filler-", i))
+	}
+	for _, version := range versions {
+		writeShop(builder, "page-"+version)
+		builder.Beckon("deploy", "--node", "site")
+	}
+	builder.Beckon("image", "prune", "--all")
+	content := registryContent(t, builder)
+	wantContains(t, "the registry", content, "page-kept")
+	wantOmits(t, "the registry", content, "page-dropped")
+	for _, b := range []*testbed.Testbed{builder, site.Testbed} {
+		wait.For(t, "old images to be removed from "+b.Node.Name, func() error {
+			if ids := strings.Fields(b.Engine.Docker("images", "--quiet")); len(ids) > 6 {
+				return fmt.Errorf("images are:\n%s", b.Engine.Docker("images"))
+			}
+			return nil
+		})
+	}
+	site.Engine.Docker("inspect", "example.test/unrelated:1")
+
+	builder.Node.Process.Kill()
+	site.Beckon("app", "rollback", "shop", "--revision", "3")
+	site.WaitForResponse(8080, "page-kept")
+}
+
+func TestRestoredServerKeepsImagesOfNewerRevisions(t *testing.T) {
+	_, site := newBuilderAndSite(t)
+	writeShop(site.Testbed, "page-1")
+	site.Beckon("deploy", "--node", "site")
+	site.Beckon("backup", "backup", "--data", site.Server.DataDir)
+	writeShop(site.Testbed, "page-2")
+	site.Beckon("deploy")
+
+	site.Server.Stop()
+	site.Beckon("restore", "backup", "--data", site.Server.DataDir, "--replace")
+	site.Server.Start("")
+	site.BeckonFails("beckon fleet resume", "image", "prune", "--all")
+	wantContains(t, "the registry", registryContent(t, site.Testbed), "page-1", "page-2")
+	site.WaitForResponse(8080, "page-2")
+
+	writeShop(site.Testbed, "page-3")
+	site.Beckon("deploy")
+	site.WaitForResponse(8080, "page-3")
+}
