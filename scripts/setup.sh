@@ -293,6 +293,7 @@ main() {
 		need_test_basics
 		need_compose
 		need_packages wrk=wrk
+		have docker-registry || install_without_starting docker-registry
 		need_ingress_tools
 		;;
 	screenshots)
