@@ -156,7 +156,7 @@ warn_no_docker() {
 
 # need_test_basics installs what make test needs. The race detector needs gcc.
 need_test_basics() {
-	need_packages gcc=gcc /usr/include/stdlib.h=libc6-dev curl=curl jq=jq openssl=openssl
+	need_packages gcc=gcc /usr/include/stdlib.h=libc6-dev curl=curl jq=jq openssl=openssl git=git
 	"$root/scripts/postgres.sh" installed || need_packages /usr/lib/postgresql=postgresql
 	need_docker
 	need_packages ip=iproute2 nsenter=util-linux tini=tini
@@ -241,7 +241,12 @@ need_suite() {
 		need_unpacked docker26 trixie docker.io
 		need_packages podman=podman /usr/lib/podman/netavark=netavark /usr/lib/podman/aardvark-dns=aardvark-dns
 		;;
-	build) with_libraries=1 need_unpacked nodejs bookworm nodejs npm ;;
+	build)
+		with_libraries=1 need_unpacked nodejs bookworm nodejs npm
+		need_unpacked docker26 trixie docker.io
+		need_packages pgrep=procps
+		need_ingress_tools
+		;;
 	console) need_packages chromium=chromium ;;
 	database)
 		need_postgres 15 bookworm

@@ -6,7 +6,10 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/engine"
+	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -47,12 +50,14 @@ func TestCancelStopsBuildAndStartsNext(t *testing.T) {
 }
 
 func TestBuildLimits(t *testing.T) {
-	b := newNode(t)
+	testenv.SkipUnlessFull(t)
+	t.Parallel()
+	b := testbed.New(t, suite.BinDir(t), engine.Docker26) // older engines cannot limit memory
 	b.Beckon("node", "builder", "enable", "node-1", "--memory", "64m")
 	b.Write("app/Dockerfile", dockerfile("RUN dd if=/dev/zero of=/dev/null bs=512M count=1"))
-	b.BeckonFails("memory", "deploy", "app", "--build", "app")
+	b.BeckonFails("ran out of memory", "deploy", "app", "--build", "app")
 	b.Write("app/Dockerfile", dockerfile("RUN sleep 86402"))
-	b.BeckonFails("time", "deploy", "app", "--build", "app", "--build-timeout", "5s")
+	b.BeckonFails("timed out after 5s", "deploy", "app", "--build", "app", "--build-timeout", "5s")
 	waitForStepToExit(t, 86402)
 }
 

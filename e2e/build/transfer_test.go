@@ -93,7 +93,7 @@ func TestTamperedLayerIsRejected(t *testing.T) {
 	}))
 	writeShop(site.Testbed, "v2")
 	site.Write("web/data", noise(2<<20))
-	site.BeckonFails("does not match", "deploy")
+	site.BeckonFails("modified in transit", "deploy")
 	if got := site.Container("shop", "web"); got != running {
 		t.Errorf("container = %s, want %s", got, running)
 	}
