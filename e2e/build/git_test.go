@@ -92,7 +92,7 @@ func TestPrivateRepositoryLeavesNoTrace(t *testing.T) {
 	wantOmits(t, "the registry", registryContent(t, b), append(secrets, ".git/", "committed-by-mistake")...)
 
 	repo.RequirePassword("ci", "changed")
-	wantOmits(t, "the output", b.BeckonFails("beckon git login", "deploy", "site"), secrets...)
+	wantOmits(t, "the output", b.BeckonFails("authentication failed", "deploy", "site"), secrets...)
 	for _, source := range []string{repo.URL + "#$(reboot)", repo.URL + "#--upload-pack=reboot", "file:///etc"} {
 		b.BeckonFails("must be", "deploy", "site", "--build", source)
 	}
