@@ -88,8 +88,9 @@ func BenchmarkRegistryPull(b *testing.B) {
 		importNoise(b, bed.Engine, app, size)
 		bed.Beckon("image", "push", app)
 		bed.Engine.Docker("rmi", app)
+		bed.Beckon("app", "put", app, "--image", "beckon.internal/"+app)
 		start := time.Now()
-		bed.Beckon("deploy", app, "--image", "beckon.internal/"+app)
+		bed.Beckon("deploy", app)
 		created, err := time.Parse(time.RFC3339Nano,
 			strings.TrimSpace(bed.Engine.Docker("inspect", "--format", "{{.Created}}", bed.Container(app, app))))
 		if err != nil {

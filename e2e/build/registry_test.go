@@ -22,9 +22,8 @@ func buildLocally(b *testbed.Testbed, image, text string) {
 }
 
 func deployImage(b *testbed.Testbed, image string, flags ...string) {
-	b.Beckon(append([]string{
-		"deploy", "shop", "--image", image, "--node", b.Node.Name, "--port", "8080", "--publish", "0.0.0.0:8080",
-	}, flags...)...)
+	b.Beckon("app", "put", "shop", "--image", image, "--node", b.Node.Name, "--publish", "8080:8080")
+	b.Beckon(append([]string{"deploy", "shop"}, flags...)...)
 }
 
 func TestPushedImagesRunBehindProxy(t *testing.T) {
@@ -53,7 +52,7 @@ func TestPushedImagesRunBehindProxy(t *testing.T) {
 	site.WaitForResponse(8080, "v1")
 	site.BeckonFails("beckon image push", "deploy", "shop", "--node", "other")
 	digest := cluster.Must(site.Server, api.ListRevisions, api.ListRevisionsRequest{App: "shop"}).Items[0].Images["shop"]
-	deployImage(other.Testbed, digest, "--yes")
+	deployImage(other.Testbed, digest)
 	other.WaitForResponse(8080, "v1")
 }
 
@@ -64,7 +63,8 @@ func TestMirroredAppNeedsNoOtherRegistry(t *testing.T) {
 	buildLocally(workstation, image, "v1")
 	workstation.Engine.Docker("push", image)
 
-	site.BeckonFails("cannot reach the registry", "deploy", "shop", "--image", image, "--node", "site")
+	site.Beckon("app", "put", "shop", "--image", image, "--node", "site")
+	site.BeckonFails("cannot reach the registry", "deploy", "shop")
 	deployImage(site.Testbed, image, "--mirror")
 	site.WaitForResponse(8080, "v1")
 
@@ -83,23 +83,26 @@ func TestOldImagesAreDeletedAndRetainedOnesAreNot(t *testing.T) {
 	for i := len(versions); i < api.RetainedRevisions+2; i++ {
 		versions = append(versions, fmt.Sprint("filler-", i))
 	}
+	images := map[string]string{}
 	for _, version := range versions {
 		writeShop(builder, "page-"+version)
+		builder.Write("compose.yaml", composeFile("shop", 8080, "healthcheck: {test: 'true', interval: 100ms}"))
 		builder.Beckon("deploy", "--node", "site")
+		images[version] = site.Engine.Docker("inspect", "--format", "{{.Image}}", site.Container("shop", "web"))
 	}
 	builder.Beckon("image", "prune", "--all")
 	content := registryContent(t, builder)
 	wantContains(t, "the registry", content, "page-kept")
 	wantOmits(t, "the registry", content, "page-dropped")
 	for _, b := range []*testbed.Testbed{builder, site.Testbed} {
-		wait.For(t, "old images to be removed from "+b.Node.Name, func() error {
-			if ids := strings.Fields(b.Engine.Docker("images", "--quiet")); len(ids) > 6 {
-				return fmt.Errorf("images are:\n%s", b.Engine.Docker("images"))
+		wait.For(t, "the old image to be removed from "+b.Node.Name, func() error {
+			if list := b.Engine.Docker("images", "--all", "--no-trunc"); strings.Contains(list, images["dropped"]) {
+				return fmt.Errorf("images are:\n%s", list)
 			}
 			return nil
 		})
 	}
-	site.Engine.Docker("inspect", "example.test/unrelated:1")
+	site.Engine.Docker("inspect", "example.test/unrelated:1", images["kept"])
 
 	builder.Node.Process.Kill()
 	site.Beckon("app", "rollback", "shop", "--revision", "3")

@@ -75,10 +75,9 @@ func TestNodeCannotUseImagesOfOtherApps(t *testing.T) {
 	local := one.Engine.Docker("inspect", "--format", "{{.Config.Image}} {{.Image}}", one.Container("shop", "web"))
 	for _, image := range append(strings.Fields(local), task.Image) {
 		one.Write("blog/Dockerfile", fmt.Sprintf("FROM %s\nRUN cat /www/index.html\n", image))
-		for _, source := range [][]string{{"--build", "blog"}, {"--image", image}} {
-			if out, err := one.TryBeckon(append([]string{"deploy", "blog", "--node", "node-1"}, source...)...); err == nil {
-				t.Errorf("deploy %v with %s succeeded:\n%s", source, image, out)
-			}
+		one.Write("blog.yaml", "services: {blog: {image: '"+image+"'}}")
+		for _, source := range [][]string{{"--build", "blog"}, {"-f", "blog.yaml"}} {
+			t.Log(one.BeckonFails("", append([]string{"deploy", "blog", "--node", "node-1"}, source...)...))
 		}
 	}
 }
