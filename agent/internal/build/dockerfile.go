@@ -107,12 +107,18 @@ func (t *task) runBuildKit(ctx context.Context, source *os.Root, r recipe) error
 	if err != nil {
 		return err
 	}
-	if r, err = t.pullBaseImages(ctx, r, engine.Platform); err != nil {
+	file, err := dockerfile.Parse(r.dockerfile, dockerfile.Options{
+		Args: r.settings.Args, BuildPlatform: engine.Platform, TargetPlatform: p.Platform,
+	})
+	if err != nil {
+		return fmt.Errorf("invalid Dockerfile: %w", err)
+	}
+	if r, err = t.pullBaseImages(ctx, r, file); err != nil {
 		return err
 	}
 	req := buildkit.Request{
 		Scope: t.cfg.Namespace + "/" + p.App, ContextDir: source.Name(), DockerfileDir: filepath.Join(t.dir, "dockerfile"),
-		Tag: t.output, Platform: p.Platform, Settings: r.settings,
+		Tag: t.output, Platform: p.Platform, Frontend: file.Frontend, Settings: r.settings,
 		Secrets: t.input.Secrets, Registries: t.secrets.Registries, Log: t.log,
 	}
 	if err := r.write(req.DockerfileDir); err != nil {
@@ -126,6 +132,11 @@ func (t *task) runBuildKit(ctx context.Context, source *os.Root, r recipe) error
 	defer t.noteCacheUse(time.Now())
 
 	result, err := buildkit.Build(ctx, t.cfg.Engine, req)
+	if errors.Is(err, buildkit.ErrFrontendUnavailable) {
+		t.log.printf("Cannot download %s; using the engine's built-in Dockerfile frontend", req.Frontend)
+		req.Frontend = ""
+		result, err = buildkit.Build(ctx, t.cfg.Engine, req)
+	}
 	switch {
 	case limit == nil:
 	case err != nil && limit.exceeded():
@@ -150,13 +161,7 @@ func (r recipe) write(dir string) error {
 // pullBaseImages checks the images that a recipe reads, pulls those in the
 // built-in registry, and returns a recipe that refers to the local copies.
 // BuildKit pulls the others.
-func (t *task) pullBaseImages(ctx context.Context, r recipe, buildPlatform string) (recipe, error) {
-	file, err := dockerfile.Parse(r.dockerfile, dockerfile.Options{
-		Args: r.settings.Args, BuildPlatform: buildPlatform, TargetPlatform: t.payload.Platform,
-	})
-	if err != nil {
-		return r, fmt.Errorf("invalid Dockerfile: %w", err)
-	}
+func (t *task) pullBaseImages(ctx context.Context, r recipe, file *dockerfile.File) (_ recipe, err error) {
 	images := file.Images()
 	isInternal := func(image dockerfile.Image) bool { return api.IsInternalImage(image.Reference) }
 	// BuildKit's pull option would also apply to the local copies, and fail.

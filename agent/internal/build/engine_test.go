@@ -233,6 +233,7 @@ func TestDockerEngine(t *testing.T) {
 			}{
 				{"Settings", testSettings},
 				{"Context", testContext},
+				{"Frontend", testFrontend},
 				{"Cache", testCache},
 				{"Failure", testFailure},
 				{"Secrets", testSecrets},
@@ -290,6 +291,18 @@ func testContext(f *fixture) {
 	f.wantFailure(job{dockerfile: "-> " + hostFile}, "escapes")
 	j.input.Settings.Dockerfile = "missing"
 	f.wantFailure(j, "has no file missing")
+}
+
+func testFrontend(f *fixture) {
+	const body = "\nFROM base:1\nRUN echo built >/out"
+	// This release does not exist, so the download fails with or without a network.
+	o := f.build(job{dockerfile: "# syntax=docker/dockerfile:1.999" + body})
+	f.want("output", f.sh(o, "cat /out"), "built")
+	if !strings.Contains(o.log, "using the engine's built-in Dockerfile frontend") {
+		f.t.Errorf("the log does not mention the fallback:\n%s", o.log)
+	}
+	// Unlike the agent, Docker 20.10 looks for a directive after an unknown one.
+	f.build(job{dockerfile: "# unknown=1\n# syntax=registry.invalid/frontend" + body})
 }
 
 func testCache(f *fixture) {

@@ -32,6 +32,10 @@ const (
 	statusTimeout = 5 * time.Second
 )
 
+// ErrFrontendUnavailable means that the engine could not download
+// [Request.Frontend], so no instruction has run.
+var ErrFrontendUnavailable = errors.New("the Dockerfile frontend could not be downloaded")
+
 // Engine is a Docker engine.
 type Engine interface {
 	// DialGRPC returns a connection to the engine's gRPC server.
@@ -51,6 +55,10 @@ type Request struct {
 	Tag           string // local name of the resulting image
 	Platform      string // such as linux/amd64
 	CgroupParent  string // cgroup for RUN instructions; ignored before Engine 23
+	// Frontend is the fully qualified name of the image that interprets the
+	// Dockerfile, or empty for the engine's built-in frontend. The Dockerfile's
+	// syntax directive has no effect.
+	Frontend string
 	// Settings supplies Args, Labels, Target, NoCache, Pull, Network and
 	// ExtraHosts.
 	Settings   api.BuildSettings
@@ -89,9 +97,13 @@ func Build(ctx context.Context, engine Engine, req Request) (Result, error) {
 	// Engines before 26 know only the deprecated fields, and newer ones ignore
 	// those if Exporters is set.
 	exporter := &control.Exporter{Type: "moby", Attrs: map[string]string{"name": req.Tag}}
+	frontend := "dockerfile.v0"
+	if req.Frontend != "" {
+		frontend, attrs["source"] = "gateway.v0", req.Frontend
+	}
 	p := newProgress(req.Log)
 	err = solve(ctx, client, p, &control.SolveRequest{
-		Ref: rand.Text(), Session: sessionID, Frontend: "dockerfile.v0", FrontendAttrs: attrs,
+		Ref: rand.Text(), Session: sessionID, Frontend: frontend, FrontendAttrs: attrs,
 		Exporters: []*control.Exporter{exporter}, Cache: &control.CacheOptions{},
 		ExporterDeprecated: exporter.Type, ExporterAttrsDeprecated: exporter.Attrs,
 	})
@@ -101,6 +113,8 @@ func Build(ctx context.Context, engine Engine, req Request) (Result, error) {
 		return Result{RanCommands: p.ranCommands}, nil
 	case ctx.Err() != nil:
 		return Result{}, ctx.Err()
+	case req.Frontend != "" && p.failedToDownload(req.Frontend):
+		return Result{}, ErrFrontendUnavailable
 	case stepErr != nil:
 		return Result{}, stepErr
 	case status.Code(err) == codes.Unavailable:
@@ -153,6 +167,8 @@ func (r Request) frontendAttrs() (map[string]string, error) {
 	attrs := map[string]string{
 		"platform": r.Platform, "target": s.Target, "cgroup-parent": r.CgroupParent,
 		"image-resolve-mode": "local",
+		// If this is present, even empty, a frontend ignores the syntax directive.
+		"cmdline": r.Frontend,
 		// The host name is part of the cache key of RUN. Secrets and cache mounts
 		// are not, so one scope could otherwise reuse a layer derived from another's.
 		"hostname":                          r.scopeID(),

@@ -149,6 +149,12 @@ func (p *progress) end(s *step, v *control.Vertex) {
 	}
 }
 
+// failedToDownload reports whether the failed step was fetching the frontend with
+// the given name. Only the steps that a frontend creates start with a bracket.
+func (p *progress) failedToDownload(frontend string) bool {
+	return p.failed != nil && !strings.HasPrefix(p.failed.name, "[") && strings.Contains(p.failed.name, frontend)
+}
+
 // finish prints unfinished lines. If a step failed, it repeats the end of that
 // step's output and returns an error that names it.
 func (p *progress) finish() error {

@@ -33,6 +33,10 @@ type Image struct {
 
 // File is a parsed Dockerfile.
 type File struct {
+	// Frontend is the image that must interpret the file, in place of the one in
+	// its syntax directive. It is empty if there is no directive.
+	Frontend string
+
 	lines []string
 	uses  []use
 }
@@ -50,7 +54,8 @@ type use struct {
 // It rejects a syntax directive other than Docker's own, because a custom
 // frontend decides for itself which images and caches a build reads.
 func Parse(content []byte, opts Options) (*File, error) {
-	if err := checkFrontend(content); err != nil {
+	frontend, err := selectFrontend(content)
+	if err != nil {
 		return nil, err
 	}
 	ast, err := parser.Parse(bytes.NewReader(content))
@@ -78,21 +83,36 @@ func Parse(content []byte, opts Options) (*File, error) {
 				u.node.StartLine, u.Reference)
 		}
 	}
-	return &File{lines: strings.Split(string(content), "\n"), uses: s.uses}, nil
+	return &File{Frontend: frontend, lines: strings.Split(string(content), "\n"), uses: s.uses}, nil
 }
 
-func checkFrontend(content []byte) error {
+// supportedFrontendTag matches docker/dockerfile 1.4 and later. Earlier releases
+// ignore the options that limit a build's memory and separate its cache.
+var supportedFrontendTag = regexp.MustCompile(`^1\.([4-9]|[1-9]\d+)(\.\d+)?(-labs)?$`)
+
+// selectFrontend returns the release of docker/dockerfile that the syntax
+// directive names if it is supported, or else the latest one, which is backward
+// compatible. It ignores a digest, because that could be of any release.
+func selectFrontend(content []byte) (image string, err error) {
 	frontend, _, _, found := parser.DetectSyntax(content)
 	if !found {
-		return nil
+		return "", nil
 	}
 	official := []string{"docker/dockerfile", "docker/dockerfile-upstream"}
 	ref, err := reference.ParseNormalizedNamed(frontend)
 	if err != nil || !slices.Contains(official, reference.FamiliarName(ref)) {
-		return fmt.Errorf("the frontend %.300q is not allowed: remove the syntax directive or use docker/dockerfile",
-			frontend)
+		return "", fmt.Errorf("the frontend %.300q is not allowed: "+
+			"remove the syntax directive or use docker/dockerfile", frontend)
 	}
-	return nil
+	tag := "1"
+	if tagged, ok := ref.(reference.Tagged); ok {
+		if supportedFrontendTag.MatchString(tagged.Tag()) {
+			tag = tagged.Tag()
+		} else if strings.HasSuffix(tagged.Tag(), "labs") {
+			tag = "1-labs"
+		}
+	}
+	return "docker.io/docker/dockerfile:" + tag, nil
 }
 
 // Images returns the distinct images that the Dockerfile reads, in order.

@@ -56,6 +56,30 @@ func TestRewrite(t *testing.T) {
 	}
 }
 
+func TestFrontend(t *testing.T) {
+	digest := "@sha256:" + strings.Repeat("a", 64)
+	for directive, wantTag := range map[string]string{
+		"docker/dockerfile":                      "1",
+		"docker/dockerfile:1":                    "1",
+		"docker.io/docker/dockerfile:1.4":        "1.4",
+		"docker/dockerfile:1.12.1-labs":          "1.12.1-labs",
+		"docker/dockerfile:1.3":                  "1",
+		"docker/dockerfile:1.3-labs":             "1-labs",
+		"docker/dockerfile:1.0-experimental":     "1",
+		"docker/dockerfile:1.7" + digest:         "1.7",
+		"docker/dockerfile" + digest:             "1",
+		"docker/dockerfile-upstream:master-labs": "1-labs",
+	} {
+		file, err := dockerfile.Parse([]byte("# syntax="+directive+"\nFROM a"), options())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if want := "docker.io/docker/dockerfile:" + wantTag; file.Frontend != want {
+			t.Errorf("frontend for %s = %q, want %q", directive, file.Frontend, want)
+		}
+	}
+}
+
 func TestParseErrors(t *testing.T) {
 	for in, want := range map[string]string{
 		"RUN true":                                    "no FROM instruction",
