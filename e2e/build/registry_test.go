@@ -1,17 +1,25 @@
 package build
 
 import (
+	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"log"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-containerregistry/pkg/registry"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
+	"github.com/beckon-fleet/beckon/e2e/harness/testcert"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -56,10 +64,38 @@ func TestPushedImagesRunBehindProxy(t *testing.T) {
 	other.WaitForResponse(8080, "v1")
 }
 
+// startExternalRegistry starts an HTTPS registry that b's engine can reach, restarts
+// the server to trust it, and returns its address.
+func startExternalRegistry(t *testing.T, b *testbed.Testbed) string {
+	t.Helper()
+	ip := b.Engine.Network.GatewayIP
+	cert, key := testcert.New(t, "registry", time.Now().Add(time.Hour), ip)
+	pair, pairErr := tls.X509KeyPair([]byte(cert), []byte(key))
+	listener, listenErr := net.Listen("tcp", ip+":0")
+	if err := errors.Join(pairErr, listenErr); err != nil {
+		t.Fatal(err)
+	}
+	discard := log.New(io.Discard, "", 0)
+	server := &httptest.Server{
+		Listener: listener, TLS: &tls.Config{Certificates: []tls.Certificate{pair}},
+		Config: &http.Server{Handler: registry.New(registry.Logger(discard)), ErrorLog: discard},
+	}
+	server.StartTLS()
+	t.Cleanup(server.Close)
+
+	b.Write("registry.pem", cert)
+	b.Server.Stop()
+	b.Server.Env = []string{
+		"SSL_CERT_FILE=" + filepath.Join(b.Dir, "registry.pem"), "BECKON_NO_RESOLVE_IMAGES=0", "NO_PROXY=*",
+	}
+	b.Server.Start("")
+	return listener.Addr().String()
+}
+
 func TestMirroredAppNeedsNoOtherRegistry(t *testing.T) {
 	workstation := newNode(t)
+	image := startExternalRegistry(t, workstation) + "/vendor/web:1"
 	site := workstation.AddProxiedNode("site")
-	image := workstation.ServeToNode(registry.New(registry.Logger(log.New(io.Discard, "", 0)))) + "/vendor/web:1"
 	buildLocally(workstation, image, "v1")
 	workstation.Engine.Docker("push", image)
 

@@ -72,13 +72,18 @@ func TestNodeCannotUseImagesOfOtherApps(t *testing.T) {
 	token := cluster.Must(one.Server, api.CreateOperatorToken,
 		api.CreateOperatorTokenRequest{Name: "blog", Scope: api.ScopeDeploy, Apps: []string{"blog"}})
 	one.Env = []string{"BECKON_TOKEN=" + token.Token}
-	local := one.Engine.Docker("inspect", "--format", "{{.Config.Image}} {{.Image}}", one.Container("shop", "web"))
-	for _, image := range append(strings.Fields(local), task.Image) {
-		one.Write("blog/Dockerfile", fmt.Sprintf("FROM %s\nRUN cat /www/index.html\n", image))
-		one.Write("blog.yaml", "services: {blog: {image: '"+image+"'}}")
-		for _, source := range [][]string{{"--build", "blog"}, {"-f", "blog.yaml"}} {
-			t.Log(one.BeckonFails("", append([]string{"deploy", "blog", "--node", "node-1"}, source...)...))
-		}
+	inspect := func(format string) string {
+		return one.Engine.Docker("inspect", "--format", format, one.Container("shop", "web"))
+	}
+	for _, tc := range []struct{ image, wantBuild, wantRun string }{
+		{inspect("{{.Config.Image}}"), "not allowed", "reserved"},
+		{inspect("{{.Image}}"), "not allowed", "cannot reach the registry"}, // an ID counts as a name to pull
+		{task.Image, "may not read", "limited to these apps"},
+	} {
+		one.Write("blog/Dockerfile", fmt.Sprintf("FROM %s\nRUN cat /www/index.html\n", tc.image))
+		one.BeckonFails(tc.wantBuild, "deploy", "blog", "--node", "node-1", "--build", "blog")
+		one.Write("blog.yaml", "services: {blog: {image: '"+tc.image+"'}}")
+		one.BeckonFails(tc.wantRun, "deploy", "blog", "--node", "node-1", "-f", "blog.yaml")
 	}
 }
 

@@ -133,7 +133,7 @@ func TestEndpointsAndKindsAreComplete(t *testing.T) {
 	handlers := boundVariables(t, "agent", "dispatch.Handle", "dispatch.HandleWithSecrets")
 	listed := listedPaths()
 	tests, transcripts := testSources(t), repofile.Read(t, "e2e/cli/testdata/*.txtar")
-	databaseSuite := repofile.Read(t, "e2e/database/*_test.go")
+	engineSuites := repofile.Read(t, "e2e/database/*_test.go") + repofile.Read(t, "e2e/build/*_test.go")
 	for _, d := range apiDecls(t) {
 		require := func(found bool, missing string) {
 			if !found {
@@ -145,8 +145,8 @@ func TestEndpointsAndKindsAreComplete(t *testing.T) {
 			_, err := api.LookupKind(d.kind)
 			require(err == nil, "entry in api.Kinds")
 			require(handlers[d.name], "handler in package agent")
-			if args, ok := databaseSuiteArgsForKind[d.kind]; ok {
-				require(strings.Contains(databaseSuite, args), "CLI test in e2e/database")
+			if args, ok := engineSuiteArgsForKind[d.kind]; ok {
+				require(strings.Contains(engineSuites, args), "CLI test in e2e/database or e2e/build")
 				continue
 			}
 			command := cmp.Or(cliCommandForKind[d.kind], "--kind "+d.kind)
@@ -177,9 +177,10 @@ var cliCommandForKind = map[string]string{
 	"diagnostics":   "exec beckon node doctor ",
 }
 
-// databaseSuiteArgsForKind maps the command kinds that need a private container
+// engineSuiteArgsForKind maps the command kinds that need a private container
 // engine, which transcripts lack, to the CLI arguments that lead to them.
-var databaseSuiteArgsForKind = map[string]string{
+var engineSuiteArgsForKind = map[string]string{
+	"build":          `"--build"`,
 	"db.provision":   `"db", "create"`,
 	"db.stop":        `"db", "stop"`,
 	"db.remove":      `"db", "remove"`,

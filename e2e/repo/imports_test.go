@@ -105,7 +105,7 @@ var moduleImporters = map[string][]string{
 	"github.com/go-git":          {"server/internal/git"},
 	"github.com/google/go-containerregistry": {
 		"server/internal/image", "server/internal/mirror", "server/internal/registry", "e2e/app", "e2e/security",
-		"agent/internal/buildpacks", "server/internal/cli/imagepush",
+		"agent/internal/buildpacks", "server/internal/cli/imagepush", "e2e/build",
 		"agent/internal/build", // a registry for its tests
 	},
 	"github.com/google/uuid":              {"server/internal/store"},

@@ -118,13 +118,13 @@ func (c *Cluster) RunUntilExit() (code int, stderr string) {
 func (c *Cluster) run() *proc.Process {
 	c.t.Helper()
 	c.starts++
+	env := append([]string{"BECKON_NO_RESOLVE_IMAGES=1"}, c.Env...) // c.Env takes precedence
 	p, err := proc.Start(proc.Spec{
 		Name: fmt.Sprintf("server-%d", c.starts), LogDir: c.logDir, Path: filepath.Join(c.BinDir, "beckon"),
 		Args: append([]string{
 			"server", "--data", c.DataDir, "--agent-listen", c.AgentAddr, "--operator-listen", c.OperatorAddr,
-			"--no-resolve-images", // Flags can override this with --no-resolve-images=false
 		}, c.Flags...),
-		Env: append(proc.Environ(c.Env...), "BECKON_FAULT="+c.faultFile),
+		Env: append(proc.Environ(env...), "BECKON_FAULT="+c.faultFile),
 	})
 	if err != nil {
 		c.t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"errors"
+	"net"
 	"testing"
 	"time"
 )
@@ -21,7 +22,14 @@ func New(t testing.TB, issuer string, expiresAt time.Time, hosts ...string) (cer
 		t.Fatal(err)
 	}
 	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: issuer}, DNSNames: hosts, NotBefore: time.Unix(0, 0), NotAfter: expiresAt,
+		Subject: pkix.Name{CommonName: issuer}, NotBefore: time.Unix(0, 0), NotAfter: expiresAt,
+	}
+	for _, host := range hosts {
+		if ip := net.ParseIP(host); ip != nil {
+			template.IPAddresses = append(template.IPAddresses, ip)
+		} else {
+			template.DNSNames = append(template.DNSNames, host)
+		}
 	}
 	certDER, certErr := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
 	keyDER, keyErr := x509.MarshalPKCS8PrivateKey(private)
