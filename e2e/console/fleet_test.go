@@ -17,17 +17,19 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/fakebuilder"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedb"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// fleet is a real server and real agents in this process. Only Docker, Caddy,
-// PostgreSQL and the machines' hardware are simulated.
+// fleet is a real server and real agents in this process. Only Docker, BuildKit,
+// Caddy, PostgreSQL and the machines' hardware are simulated.
 type fleet struct {
 	*simcluster.Cluster
 	dir      string
+	builder  fakebuilder.Builder
 	machines map[string]*machine
 }
 
@@ -119,7 +121,7 @@ func (f *fleet) agentConfig(m *machine) agent.Config {
 		JitterSeed: simcluster.JitterSeed(m.name),
 		Intervals:  agent.Intervals{Observe: 5 * time.Minute, Reconcile: 5 * time.Minute},
 		WrapTransport: func(next http.RoundTripper) http.RoundTripper {
-			return fakeHardwareTransport{m, fakeProxyTransport{m, m.databases.Wrap(f.T, m.docker, next)}}
+			return fakeHardwareTransport{m, fakeProxyTransport{m, m.databases.Wrap(f.T, m.docker, f.builder.Wrap(next))}}
 		},
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			switch {

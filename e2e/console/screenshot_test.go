@@ -45,6 +45,20 @@ func (s *showcase) scenes() []scene {
 		{"app-revisions", "/apps/shop/revisions", nil},
 		{"app-placement", "/apps/shop/placement", nil},
 		{"rollout", "/rollouts/" + s.rolloutID, nil},
+		{"builds", "/builds", nil},
+		{"build-running", "/builds/" + s.builds.running, waitForBuildLog},
+		{"build-failed", "/builds/" + s.builds.failed, waitForBuildLog},
+		{"build-succeeded", "/builds/" + s.builds.succeeded, waitForBuildLog},
+		{"build-app", "/apps/docs", nil},
+		{"build-revisions", "/apps/docs/revisions", nil},
+		{"build-webhook", "/apps/docs", func(b *browser.Browser) {
+			b.Click("Set webhook")
+			clickAndWaitFor("Save", "#dialog .copyable")(b)
+		}},
+		{"builder-settings", "/nodes/ops-1/settings", nil},
+		{"builder-dialog", "/builds", clickAndWaitFor("Edit builder", "#dialog")},
+		{"images", "/images", nil},
+		{"git-credentials", "/git-credentials", nil},
 		{"routes", "/routes", nil},
 		{"certificates", "/certificates", nil},
 		{"volumes", "/volumes", nil},
@@ -92,6 +106,11 @@ func (s *showcase) scenes() []scene {
 		{"connect-done", "/connect/web-1", nil},
 		{"join-tokens", "/tokens/join", nil},
 		{"editor", "/deploy", nil},
+		{"editor-git", "/deploy/git", nil},
+		{"editor-service", "/deploy/service", func(b *browser.Browser) {
+			browser.Eval[any](b, `$("[name=strategy]").value = "static"`)
+			b.Until(`$$("[name=output_dir]").length && !$$("[name=dockerfile]").length`)
+		}},
 		{"editor-plan", "/apps/shop/edit", reviewComposeEdit(
 			strings.Replace(shopCompose("2.5.0"), "www.", "store.", 1), "[data-preview]")},
 		{"editor-errors", "/apps/shop/edit", reviewComposeEdit(
@@ -107,6 +126,8 @@ func clickAndWaitFor(label, result string) func(*browser.Browser) {
 		b.WaitForText(result, "")
 	}
 }
+
+func waitForBuildLog(b *browser.Browser) { b.WaitForText("#log-lines", "npm run build") }
 
 func reviewComposeEdit(compose, result string) func(*browser.Browser) {
 	return func(b *browser.Browser) {
@@ -131,6 +152,7 @@ func TestEveryPageHasAScene(t *testing.T) {
 		missing[match[1]] = true
 	}
 	ids := showcase{rolloutID: "id", commandID: "id", batchID: "id", backupID: "id", operationID: "id"}
+	ids.builds = showcaseBuilds{"id", "id", "id"}
 	for _, s := range ids.scenes() {
 		_, pattern := mux.Handler(httptest.NewRequest(http.MethodGet, s.path, nil))
 		if pattern == "" {
@@ -172,7 +194,8 @@ func TestScenes(t *testing.T) {
 		b.Open("/")
 		signIn(b, sc.Token)
 		show(b, scene{"overview-empty", "/", nil}, scene{"nodes-empty", "/nodes", nil},
-			scene{"routes-empty", "/routes", nil}, scene{"databases-empty", "/databases", nil})
+			scene{"routes-empty", "/routes", nil}, scene{"databases-empty", "/databases", nil},
+			scene{"builds-empty", "/builds", nil})
 	})
 	t.Run("populated", func(t *testing.T) {
 		s := newShowcase(t)

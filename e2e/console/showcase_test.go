@@ -64,6 +64,7 @@ type showcase struct {
 	*fleet
 	rolloutID, commandID, batchID string
 	backupID, operationID         string
+	builds                        showcaseBuilds
 	backup                        []byte // predates some of the deployments
 }
 
@@ -91,6 +92,7 @@ func newShowcase(t *testing.T) *showcase {
 		Name: "on-call", URL: "generic+" + webhook.URL,
 	})
 	simcluster.Must(s.Cluster, api.TestAlertChannel, api.AlertChannelRequest{Name: "on-call"})
+	s.addBuilds()
 	return s
 }
 

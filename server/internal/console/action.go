@@ -22,7 +22,7 @@ func allActions() map[string]anyAction {
 	for _, group := range []map[string]anyAction{
 		nodeActions, connectActions, appActions, editorActions, rolloutActions, commandActions,
 		recoveryActions, secretActions, accessActions, tokenActions, alertActions, settingsActions, ingressActions,
-		databaseActions, backupActions,
+		databaseActions, backupActions, buildActions, gitActions, imageActions,
 	} {
 		maps.Copy(all, group)
 	}
@@ -55,6 +55,8 @@ type action[Req, Res any] struct {
 	redirect func(Res) string
 	// resultTemplate names a component that displays the response in the form.
 	resultTemplate string
+	// result returns the data of that component. Default: the response.
+	result func(*request, Req, Res) any
 }
 
 // anyAction is an [action] with any request and response types.
@@ -160,6 +162,8 @@ func (a action[Req, Res]) submit(r *request) error {
 		return r.renderFragment(e.Status, "compose-errors", compose.Locate(r.FormValue("compose"), e.Detail))
 	case err != nil:
 		return err
+	case a.result != nil:
+		return r.renderFragment(http.StatusOK, a.resultTemplate, a.result(r, requests[0], res))
 	case a.resultTemplate != "":
 		return r.renderFragment(http.StatusOK, a.resultTemplate, res)
 	case a.redirect != nil:

@@ -11,6 +11,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/fakebuilder"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/testcert"
 	"github.com/beckon-fleet/beckon/server/internal/console"
@@ -30,11 +31,14 @@ volumes: {data: {}}
 func TestEveryAction(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		agents := startNodes(sc, "web-1", "web-2")
 		a := &actionTester{t: t, sc: sc, untested: console.ActionNames()}
+		agents := startBuilders(sc, &a.builder, "web-1", "web-2")
 		a.admin, a.reader = signIn(sc, sc.Token), signInWithScope(sc, "reader", api.ScopeRead)
 		a.testNodes()
 		a.testApps()
+		a.testBuilds()
+		a.testImages()
+		a.testGitCredentials()
 		a.testIngress()
 		a.testDatabases()
 		a.testVolumeBackups()
@@ -54,6 +58,7 @@ type actionTester struct {
 	sc            *simcluster.Cluster
 	admin, reader user
 	untested      []string
+	builder       fakebuilder.Builder
 }
 
 // do opens the first button for an action on page, or else uses the page's own

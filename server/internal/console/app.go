@@ -28,6 +28,7 @@ type appPage struct {
 	Routes      api.Page[api.RouteSummary] // only the first few
 	Traffic     []chart.Chart
 	Databases   []api.Database // the linked ones that the user may see
+	Builds      appBuilds
 }
 
 func loadApp(r *request) appPage {
@@ -38,6 +39,7 @@ func loadApp(r *request) appPage {
 		CanRollBack: canRollBack(h.App),
 		Deployments: loadDeployments(r, api.ListDeploymentsRequest{App: h.App.Name}),
 	}
+	p.Builds = loadAppBuilds(r, h.App, p.Rollout)
 	p.Routes = get(r, api.ListRoutes, api.ListRoutesRequest{PageRequest: api.PageRequest{Limit: 5}, App: h.App.Name})
 	if len(p.Routes.Items) > 0 {
 		p.Traffic = trafficCharts(r, h.App.Name)
@@ -95,7 +97,7 @@ var appActions = map[string]anyAction{
 	"app/restart": lifecycleAction(api.RestartApp, "Restart", "The services will be briefly unavailable.", false),
 	"app/stop":    lifecycleAction(api.StopApp, "Stop", "The services stay down until you start or deploy them.", true),
 	"app/rollback": action[api.RollbackAppRequest, api.DeployAppResponse]{
-		endpoint: api.RollbackApp, redirect: deployedAppURL,
+		endpoint: api.RollbackApp, redirect: deployURL,
 		label: "Roll back", message: "Rollback of $app started",
 		fields: []form.Field{{Name: "revision", Type: "hidden"}},
 		prepare: func(r *request, d *dialog) {
@@ -152,7 +154,13 @@ func lifecycleAction(
 	}
 }
 
-func deployedAppURL(res api.DeployAppResponse) string { return "/apps/" + res.Rollout.App }
+// deployURL returns the page that shows the progress of a deploy.
+func deployURL(res api.DeployAppResponse) string {
+	if res.Build != nil {
+		return "/builds/" + res.Build.ID
+	}
+	return "/apps/" + res.Rollout.App
+}
 
 // commandsURL returns the page that shows the outcome of queued commands.
 func commandsURL(res api.AppCommands) string {

@@ -56,6 +56,8 @@ func New(cfg Config) *Console {
 	c.authenticated("GET /live", streamChanges)
 	c.authenticated("GET /apps/{app}/logs/stream", streamLogs)
 	c.authenticated("GET /apps/{app}/logs/download", downloadLogs)
+	c.authenticated("GET /builds/{id}/stream", streamBuildLog)
+	c.authenticated("GET /builds/{id}/download", downloadBuildLog)
 	c.authenticated("GET /audit/download", downloadAudit)
 	c.authenticated("GET /actions/{action...}", serveAction)
 	c.authenticated("POST /actions/{action...}", serveAction)
@@ -154,5 +156,18 @@ func (c *Console) authenticated(pattern string, handle func(*request) error) {
 
 // origin returns the URL at which the user reaches the server.
 func (r *request) origin() string {
-	return strings.TrimSuffix(cmp.Or(r.console.cfg.PublicURL, r.Header.Get("Origin"), "http://"+r.Host), "/")
+	scheme := "http://"
+	if r.TLS != nil {
+		scheme = "https://"
+	}
+	return strings.TrimSuffix(cmp.Or(r.console.cfg.PublicURL, r.Header.Get("Origin"), scheme+r.Host), "/")
+}
+
+// absoluteURL completes a URL from the API, which is only a path if the server has no
+// public URL.
+func (r *request) absoluteURL(target string) string {
+	if strings.HasPrefix(target, "/") {
+		return r.origin() + target
+	}
+	return target
 }

@@ -96,6 +96,7 @@ func TestEveryRouteIsDeniedAfterSignOut(t *testing.T) {
 
 		streams := []string{
 			"/live", "/apps/x/logs/stream", "/apps/x/logs/download", "/audit/download", "/transfers/x/content",
+			"/builds/x/stream", "/builds/x/download",
 		}
 		for _, pattern := range slices.Concat(console.PagePatterns(), streams) {
 			path := regexp.MustCompile(`\{\w+\}`).ReplaceAllString(strings.TrimSuffix(pattern, "{$}"), "x")

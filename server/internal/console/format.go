@@ -55,6 +55,11 @@ func templateFuncs(clock func() time.Time, appLimited bool) template.FuncMap {
 		"chunkBytes":          func() int { return api.TransferChunkBytes },
 		"hasPrefix":           strings.HasPrefix,
 
+		"alertBuildURL": alertBuildURL,
+		"eventAppURL":   eventAppURL,
+		"buildDuration": buildDuration,
+		"elapsed":       elapsed,
+
 		"expiryStatus":      func(t time.Time) status { return expiryStatus(t, clock()) },
 		"certificateStatus": func(r api.RouteSummary) status { return certificateStatus(r, clock()) },
 	}

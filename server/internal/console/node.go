@@ -53,6 +53,16 @@ func loadNode(r *request) nodePage {
 	return p
 }
 
+type nodeSettingsPage struct {
+	nodeHeader
+	Builder api.Builder
+}
+
+func loadNodeSettings(r *request) nodeSettingsPage {
+	h := loadNodeHeader(r)
+	return nodeSettingsPage{h, get(r, api.GetNodeBuilder, api.NodeRequest{Node: h.Node.ID})}
+}
+
 type nodeCommandsPage struct {
 	nodeHeader
 	Commands api.Page[api.CommandStatus]

@@ -126,6 +126,8 @@ func needsAttention(
 		"Check power, the network and the agent service.")
 	for _, a := range alerts {
 		switch {
+		case a.Kind == api.AlertBuildFailed:
+			add(severityError, a.Summary, "Open the build to see the cause.", alertBuildURL(a))
 		case a.App != "":
 			add(severityError, a.Summary, "Open the app to see the cause.", "/apps/"+a.App)
 		case a.Kind != api.AlertNodeOffline && a.Kind != api.AlertDatabaseReadOnly: // listed from current state

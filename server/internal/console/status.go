@@ -48,8 +48,8 @@ func statusOf(state any) status {
 	return s
 }
 
-// progressStatus is statusOf for rollouts, batches and operations, where "running"
-// means unfinished rather than healthy.
+// progressStatus is statusOf for rollouts, batches, builds and operations, where
+// "running" means unfinished rather than healthy.
 func progressStatus(state any) status {
 	if fmt.Sprint(state) == "running" {
 		return status{severityPending, "In progress"}

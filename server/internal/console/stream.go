@@ -106,8 +106,7 @@ func (r *request) proxyStream(e api.AnyEndpoint, params any, mediaType, filename
 	}
 	defer body.Close()
 	if filename != "" {
-		r.w.Header().Set("Content-Disposition",
-			mime.FormatMediaType("attachment", map[string]string{"filename": filename}))
+		r.setFilename(filename)
 	}
 	w := stream.Start(r.w, mediaType)
 	if err = w.Flush(); err == nil {
@@ -117,6 +116,11 @@ func (r *request) proxyStream(e api.AnyEndpoint, params any, mediaType, filename
 		panic(http.ErrAbortHandler) // a truncated download must not look complete
 	}
 	return nil
+}
+
+// setFilename makes the browser save the response as a file.
+func (r *request) setFilename(name string) {
+	r.w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": name}))
 }
 
 type flushingWriter struct{ stream *stream.Writer }

@@ -26,7 +26,8 @@ func TestTemplatesMatchTheirData(t *testing.T) {
 	for name, data := range map[string]any{
 		"dialog": dialog{}, "review": api.Plan{}, "compose-errors": []compose.Problem{}, "side-effects": []string{},
 		"join-command": api.CreatedJoinToken{}, "created-token": api.CreatedOperatorToken{},
-		"channel-test": api.AlertChannelTest{},
+		"channel-test": api.AlertChannelTest{}, "saved-webhook": savedWebhook{},
+		"saved-git-credential": api.GitCredential{}, "pruned-images": api.PruneImagesResponse{},
 	} {
 		if err := templatecheck.CheckHTML(sets[sharedTemplates]().Lookup(name), data); err != nil {
 			t.Errorf("component %s: %v", name, err)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/fakebuilder"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedb"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
@@ -23,7 +24,12 @@ import (
 const origin = "http://server"
 
 // startNodes starts agents that have the label site=a.
-func startNodes(sc *simcluster.Cluster, names ...string) (agents []*simcluster.Agent) {
+func startNodes(sc *simcluster.Cluster, names ...string) []*simcluster.Agent {
+	return startBuilders(sc, new(fakebuilder.Builder), names...)
+}
+
+// startBuilders is like startNodes, and passes the agents' build commands to builder.
+func startBuilders(sc *simcluster.Cluster, builder *fakebuilder.Builder, names ...string) (agents []*simcluster.Agent) {
 	for _, name := range names {
 		cfg, _ := sc.JoinWithToken(api.CreateJoinTokenRequest{
 			Name: name, Labels: api.Labels{"site": "a"}, AutoApprove: true, AllowMachineReuse: true,
@@ -37,7 +43,7 @@ func startNodes(sc *simcluster.Cluster, names ...string) (agents []*simcluster.A
 		}
 		wrap, databases := cfg.WrapTransport, fakedb.New(cfg.StateDir)
 		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
-			return databases.Wrap(sc.T, engine, wrap(next))
+			return databases.Wrap(sc.T, engine, builder.Wrap(wrap(next)))
 		}
 		agents = append(agents, sc.StartAgent(cfg))
 	}

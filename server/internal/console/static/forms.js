@@ -90,7 +90,9 @@ async function submit(form, submitter) {
   if ($("[data-preview]", content) && `${encode()}` !== `${body}`) return; // edited in the meantime
   const result = $("[data-replace-form]", content);
   if (!result) return showFeedback(form, content.childNodes);
-  if (!form.isConnected) return toast("The token was created after you closed the dialog. Revoke it and create another.");
+  if (!form.isConnected) {
+    return toast(result.dataset.replaceForm || "The token was created after you closed the dialog. Revoke it and create another.");
+  }
   form.replaceWith(result);
   $("button", result).focus();
   refresh();

@@ -1,5 +1,5 @@
-// The log viewer. Pausing closes the stream, and resuming continues after the
-// last line received from each instance.
+// The log viewer for apps and builds. Pausing closes the stream, and resuming
+// continues after the last line received from each instance, or from the build.
 
 import { $, element, errorText, request, sleep, timeFormats } from "./dom.js";
 
@@ -10,6 +10,8 @@ const silenceTimeoutMs = 45_000; // the server sends a keepalive every 15 second
 const view = $("#log-lines");
 const filter = $("#log-filter");
 const positions = new Map(); // time of the last line by instance ID, most recently active last
+let lastNumber = 0; // of a build's lines
+let complete = false; // the build has ended and all of its lines have arrived
 let controller;
 let paused = false;
 
@@ -32,6 +34,7 @@ function setStatus(text) {
 
 async function follow() {
   controller?.abort();
+  if (complete) return;
   if (paused || document.hidden) return setStatus("Paused");
   controller = new AbortController();
   const { signal } = controller;
@@ -54,7 +57,7 @@ async function follow() {
 
 function streamURL() {
   const query = new URLSearchParams(location.search);
-  query.set("after", [...positions].slice(-maxPositions).map((entry) => entry.join("@")).join());
+  query.set("after", lastNumber || [...positions].slice(-maxPositions).map((entry) => entry.join("@")).join());
   return `${location.pathname}/stream?${query}`;
 }
 
@@ -68,8 +71,17 @@ async function read(response) {
     if (done) return;
     const lines = (partial + value).split("\n");
     partial = lines.pop();
-    append(lines.filter(Boolean).map((line) => JSON.parse(line)));
+    const records = lines.filter(Boolean).map((line) => JSON.parse(line));
+    append(records.filter((record) => !record.complete));
+    if (records.at(-1)?.complete) return finish();
   }
+}
+
+function finish() {
+  complete = true;
+  controller.abort();
+  $("#log-pause").hidden = true;
+  setStatus(view.childElementCount < lastNumber ? "End of log. Download it to see earlier lines." : "End of log");
 }
 
 function append(records) {
@@ -79,9 +91,16 @@ function append(records) {
       view.append(element("div", "warning", record.note));
       continue;
     }
-    positions.delete(record.instance_id);
-    positions.set(record.instance_id, record.at);
-    const source = `${timeFormats.seconds.format(new Date(record.at))} ${record.node} ${record.service}.${record.replica}`;
+    let origin;
+    if (record.number) {
+      lastNumber = record.number;
+      origin = [record.service, record.platform].filter(Boolean).join(" ");
+    } else {
+      positions.delete(record.instance_id);
+      positions.set(record.instance_id, record.at);
+      origin = `${record.node} ${record.service}.${record.replica}`;
+    }
+    const source = `${timeFormats.seconds.format(new Date(record.at))} ${origin}`;
     const row = element("div", "", element("span", "source", source), element("span", "", record.line));
     applyFilter(row);
     insertByTime(row, record);
