@@ -104,6 +104,17 @@ func (r *repository) resolve(dir, name string) (string, error) {
 	return path, nil
 }
 
+// resolveComposeFile is like resolve for a file that is included or extended.
+// compose-go derives the file's directory from name without cleaning it, so for a
+// name such as a.yaml/ it would follow other references than the ones checked here.
+func (r *repository) resolveComposeFile(dir, name string) (string, error) {
+	path, err := r.resolve(dir, name)
+	if _, base := filepath.Split(name); err == nil && base != filepath.Base(path) {
+		return "", fmt.Errorf("%.200q does not end with a file name", name)
+	}
+	return path, err
+}
+
 // readLimited reads all of a Compose file or env file.
 func readLimited(file io.Reader, name string) (string, error) {
 	content, err := io.ReadAll(io.LimitReader(file, maxRepositoryFileBytes+1))
@@ -183,11 +194,8 @@ func (r *repository) checkFile(ctx context.Context, scope includeScope, path str
 	}
 	list, _ := model["include"].([]any)
 	for _, item := range list {
-		if name, ok := item.(string); ok {
-			item = map[string]any{"path": name}
-		}
-		var include types.IncludeConfig
-		if err := errors.Join(r.countReference(), loader.Transform(item, &include)); err != nil {
+		include, err := decodeInclude(item)
+		if err := errors.Join(r.countReference(), err); err != nil {
 			return fmt.Errorf("%s: include: %w", path, err)
 		}
 		if err := r.checkInclude(ctx, scope, include); err != nil {
@@ -195,6 +203,21 @@ func (r *repository) checkFile(ctx context.Context, scope includeScope, path str
 		}
 	}
 	return nil
+}
+
+// decodeInclude decodes an item of include. It rejects unknown keys, because
+// compose-go ignores case and would choose at random between Path and PATH.
+func decodeInclude(item any) (include types.IncludeConfig, err error) {
+	if name, ok := item.(string); ok {
+		item = map[string]any{"path": name}
+	}
+	for key := range asMap(item) {
+		if key != "path" && key != "project_directory" && key != "env_file" && !strings.HasPrefix(key, "x-") {
+			return include, fmt.Errorf("unknown key %.50q; use path, project_directory or env_file", key)
+		}
+	}
+	err = loader.Transform(item, &include)
+	return include, err
 }
 
 func (r *repository) countReference() error {
@@ -253,7 +276,7 @@ func (r *repository) checkExtends(ctx context.Context, scope includeScope, dir s
 }
 
 func (r *repository) checkExtendedFile(ctx context.Context, scope includeScope, dir, name string) error {
-	path, err := r.resolve(dir, name)
+	path, err := r.resolveComposeFile(dir, name)
 	if err != nil || scope.extended[path] {
 		return err
 	}
@@ -276,7 +299,7 @@ func (r *repository) checkInclude(ctx context.Context, parent includeScope, incl
 	}
 	paths := make([]string, len(include.Path))
 	for i, name := range include.Path {
-		if paths[i], err = r.resolve(parent.dir, name); err != nil {
+		if paths[i], err = r.resolveComposeFile(parent.dir, name); err != nil {
 			return fmt.Errorf("include: %w", err)
 		}
 	}

@@ -125,6 +125,19 @@ func TestRepositoryErrors(t *testing.T) {
 		"label_file bomb": {
 			fileTree{"compose.yaml": "services: {web: {image: a, label_file: b}}", "b": bomb}, "too large",
 		},
+		// In these, compose-go would not read the harmless file that the check finds.
+		"extends with a trailing slash": {fileTree{
+			"compose.yaml": "services: {web: {extends: {file: sub/a.yaml/, service: web}}}",
+			"sub/a.yaml":   "services: {web: {extends: {file: ../b.yaml, service: web}}}",
+			"b.yaml":       web, "sub/b.yaml": "-> ../../private.yaml",
+		}, "does not end with a file name"},
+		"include with a trailing slash": {fileTree{
+			"compose.yaml": "include: [{path: sub/a.yaml/, env_file: /dev/null}]",
+			"sub/a.yaml":   "include: [../b.yaml]", "sub/b.yaml": web, "b.yaml": "-> ../private.yaml",
+		}, "does not end with a file name"},
+		"include with ambiguous keys": {fileTree{
+			"compose.yaml": "include: [{Path: a.yaml, PATH: ../private.yaml}]", "a.yaml": web,
+		}, "unknown key"},
 		"env_file of a nested include": {fileTree{
 			"compose.yaml": "include: [sub/a.yaml]", "sub/a.yaml": "include: [{path: b.yaml, env_file: private.env}]",
 			"sub/b.yaml": "services: {web: {image: $KEY}}", "sub/private.env": "KEY=a",
