@@ -275,12 +275,14 @@ func (s *Service) Succeed(tx *store.Tx, id string, revision int64, rolloutID str
 	return s.end(tx, r, api.BuildSucceeded, "")
 }
 
-// Fail ends a build with an error message, which any operator may read.
-func (s *Service) Fail(tx *store.Tx, id, message string) error {
+// Fail ends a build with an error message, which any operator may read. detail may be
+// empty, and is shown only to operators who may read the log.
+func (s *Service) Fail(tx *store.Tx, id, message, detail string) error {
 	r, err := s.lock(tx, id)
 	if err != nil {
 		return err
 	}
+	r.detail = detail
 	return s.end(tx, r, api.BuildFailed, message)
 }
 

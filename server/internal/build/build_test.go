@@ -426,7 +426,7 @@ func TestRetentionAndAlert(t *testing.T) {
 		deploy()
 		f.update(func(tx *store.Tx) error {
 			for _, app := range append(slices.Repeat([]string{"shop"}, 52), "typo") {
-				must(0, f.Builds.Fail(tx, must(f.Builds.Create(tx, build.Params{App: app})), "failed"))
+				must(0, f.Builds.Fail(tx, must(f.Builds.Create(tx, build.Params{App: app})), "failed", ""))
 			}
 			return nil
 		})

@@ -105,3 +105,17 @@ func TestFetchIsInterrupted(t *testing.T) {
 		f.wantBuild(id, api.BuildCanceled, "")
 	})
 }
+
+func TestComposeErrorIsConfidential(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	eachDB(t, func(t *testing.T, f *fixture) {
+		repo := gitserver.Start(t).Repo("team/web")
+		repo.Commit("first", map[string]string{"compose.yaml": project, ".env": `PASSWORD="hunter2`})
+		id := f.start(fromGit(repo.URL))
+		f.reconcile()
+		f.wantBuild(id, api.BuildFailed, "hunter2")
+		equal(t, "message for a read token",
+			f.as(api.ScopeRead).wantBuild(id, api.BuildFailed, "").Message, "cannot load the Compose project")
+		equal(t, "events that quote the file", f.Count(t, `FROM events WHERE message LIKE '%hunter2%'`), 0)
+	})
+}

@@ -165,14 +165,18 @@ func (p *Pipeline) advance(ctx context.Context, b build.Record) error {
 }
 
 func (p *Pipeline) fail(ctx context.Context, b build.Record, cause error) error {
-	message := "internal error; see the server's log"
+	message, detail := "internal error; see the server's log", ""
 	if e, ok := errors.AsType[*api.Error](cause); ok {
 		message = e.Detail
+	}
+	if errors.Is(cause, source.ErrInvalidProject) {
+		cause = source.ErrInvalidProject
+		message, detail = cause.Error(), message
 	}
 	if b.Stage == build.StageDeploy {
 		message = "the images are ready, but cannot be deployed: " + message
 	}
-	err := p.cfg.Store.Update(ctx, func(tx *store.Tx) error { return p.cfg.Builds.Fail(tx, b.ID, message) })
+	err := p.cfg.Store.Update(ctx, func(tx *store.Tx) error { return p.cfg.Builds.Fail(tx, b.ID, message, detail) })
 	if errors.Is(err, build.ErrEnded) {
 		return nil
 	}

@@ -14,6 +14,10 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/git"
 )
 
+// ErrInvalidProject is the cause of an error in a Compose project. Such an error is
+// confidential, because it can quote the project's files and variables.
+var ErrInvalidProject = errors.New("cannot load the Compose project")
+
 // Service fetches the sources of apps. It is safe for concurrent use.
 type Service struct {
 	git   *git.Service
@@ -121,6 +125,9 @@ func (j *job) loadProject(ctx context.Context, src api.ComposeSource) error {
 		return err
 	}
 	project, err := compose.LoadRepository(ctx, j.req.App, c.Dir, src)
+	if e, ok := errors.AsType[*api.Error](err); ok {
+		return e.WithCause(ErrInvalidProject)
+	}
 	if err != nil {
 		return err
 	}
