@@ -2,6 +2,7 @@ package pipeline_test
 
 import (
 	"context"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/gitserver"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/server/internal/pipeline"
 )
 
 func fromGit(url string) api.AppDefinition {
@@ -117,5 +119,17 @@ func TestComposeErrorIsConfidential(t *testing.T) {
 		equal(t, "message for a read token",
 			f.as(api.ScopeRead).wantBuild(id, api.BuildFailed, "").Message, "cannot load the Compose project")
 		equal(t, "events that quote the file", f.Count(t, `FROM events WHERE message LIKE '%hunter2%'`), 0)
+	})
+}
+
+func TestPanicFailsBuild(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	eachDB(t, func(t *testing.T, f *fixture) {
+		id := f.start(fromGit("https://git.example.com/web"))
+		withoutSources := pipeline.New(pipeline.Config{
+			Store: f.Store, Apps: f.Apps, Builds: f.Builds, Log: slog.New(slog.DiscardHandler),
+		})
+		equal(t, "Reconcile()", withoutSources.Reconcile(t.Context()), nil)
+		f.wantBuild(id, api.BuildFailed, "internal error")
 	})
 }

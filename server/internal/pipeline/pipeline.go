@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
@@ -143,18 +144,7 @@ func (p *Pipeline) logFailure(ctx context.Context, err error) {
 // advance runs a build's current stage, and fails the build if the stage fails. It
 // returns an error only if it could not record the outcome.
 func (p *Pipeline) advance(ctx context.Context, b build.Record) error {
-	var req app.BuildRequest
-	err := p.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
-		req, err = p.cfg.Apps.LoadBuildRequest(tx, b.ID)
-		return err
-	})
-	switch {
-	case err != nil:
-	case b.Stage == build.StageFetch:
-		err = p.fetch(ctx, b.ID, req)
-	default:
-		err = p.deploy(ctx, b, req)
-	}
+	err := p.runStage(ctx, b)
 	if err == nil || errors.Is(err, build.ErrEnded) {
 		return nil
 	}
@@ -162,6 +152,28 @@ func (p *Pipeline) advance(ctx context.Context, b build.Record) error {
 		return ctx.Err()
 	}
 	return p.fail(ctx, b, err)
+}
+
+// runStage converts a panic to an error. The stages parse untrusted repositories, and
+// a build that crashed the server would do so again after each restart.
+func (p *Pipeline) runStage(ctx context.Context, b build.Record) (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("panic: %v\n%s", cause, debug.Stack())
+		}
+	}()
+	var req app.BuildRequest
+	err = p.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
+		req, err = p.cfg.Apps.LoadBuildRequest(tx, b.ID)
+		return err
+	})
+	switch {
+	case err != nil:
+		return err
+	case b.Stage == build.StageFetch:
+		return p.fetch(ctx, b.ID, req)
+	}
+	return p.deploy(ctx, b, req)
 }
 
 func (p *Pipeline) fail(ctx context.Context, b build.Record, cause error) error {
