@@ -33,6 +33,8 @@ type BuildRequest struct {
 	Operator   auth.Operator `json:"operator"`
 	Definition definition    `json:"definition"`
 	NoCache    bool          `json:"no_cache,omitempty"`
+	// ChangesApp is true if the request has settings that the stored app may lack.
+	ChangesApp bool `json:"changes_app,omitempty"`
 }
 
 // Project returns the Compose project that the request deploys, or nil if its spec
@@ -309,7 +311,7 @@ func unfinishedBuilds(tx *store.Tx, appName string) ([]build.Record, error) {
 // with the admin scope if allowHostAccess is set and otherwise the deploy scope.
 //
 // It returns [api.NotFound], [api.InsufficientScope] or [api.InvalidState] without
-// changing anything. Other problems make the build fail later.
+// starting a build. Other problems make the build fail later.
 func (s *Service) Redeploy(tx *store.Tx, appID string, allowHostAccess bool) (buildID string, err error) {
 	a, err := findApp(tx, appID)
 	if err != nil {
@@ -334,6 +336,9 @@ func (s *Service) Redeploy(tx *store.Tx, appID string, allowHostAccess bool) (bu
 		return "", api.Errorf(api.InsufficientScope,
 			"app %s has host access; run `beckon app webhook set %[1]s --allow-host-access` as an admin", a.Name)
 	}
+	if err := s.yieldToPendingChange(tx, a.Name); err != nil {
+		return "", err
+	}
 	req := BuildRequest{
 		App: a.Name, Operator: auth.Operator{Name: webhookOperator, Scope: api.ScopeDeploy, Apps: []string{a.Name}},
 		Definition: definition{Git: spec.Source, Reload: spec.Source != nil},
@@ -342,6 +347,27 @@ func (s *Service) Redeploy(tx *store.Tx, appID string, allowHostAccess bool) (bu
 		req.Operator.Scope = api.ScopeAdmin
 	}
 	return s.createBuild(tx, req, draft{})
+}
+
+// yieldToPendingChange returns [api.InvalidState] if an unfinished build is about to
+// change the app, and adds a warning to that build. The change is stored only when the
+// build succeeds, so a redeploy would discard it and deploy the older spec.
+func (s *Service) yieldToPendingChange(tx *store.Tx, appName string) error {
+	builds, err := unfinishedBuilds(tx, appName)
+	if err != nil || len(builds) == 0 {
+		return err
+	}
+	b := builds[0]
+	if req, err := s.LoadBuildRequest(tx, b.ID); err != nil || !req.ChangesApp {
+		return err
+	}
+	err = s.cfg.Builds.AddWarnings(tx, b.ID, fmt.Sprintf(
+		"a push arrived during this build and may not be included; run `beckon deploy %s` to deploy it", appName))
+	if err != nil {
+		return err
+	}
+	return api.Errorf(api.InvalidState, "build %s, which %s started, is changing the app; "+
+		"when it has ended, run `beckon deploy %s` or push again", b.ID, b.CreatedBy, appName)
 }
 
 // CancelRedeploys cancels an app's unfinished build if [Service.Redeploy] started it.

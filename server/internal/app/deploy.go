@@ -31,6 +31,7 @@ func (s *Service) Deploy(ctx context.Context, req api.DeployAppRequest) (res api
 	if def.Git != nil || def.redactedSpec(a).NeedsBuild() {
 		return s.deployWithBuild(ctx, req.WriteOptions, BuildRequest{
 			App: a.Name, Operator: auth.OperatorFrom(ctx), Definition: def, NoCache: req.NoCache,
+			ChangesApp: req.HasSpec() || !req.Placement.IsEmpty() || req.Mirror != nil,
 		})
 	}
 	images, err := s.resolveImages(ctx, def.redactedSpec(a), nil)

@@ -232,10 +232,10 @@ func TestOperatorIsCheckedAgainAfterBuild(t *testing.T) {
 
 func (f *fixture) redeploy(allowHostAccess bool) (res outcome[string]) {
 	a := try(f.Apps.Get(f.ctx, api.AppRequest{App: "web"})).must(f.t)
-	res.err = f.Store.Update(f.t.Context(), func(tx *store.Tx) (err error) {
-		res.value, err = f.Apps.Redeploy(tx, a.ID, allowHostAccess)
-		return err
-	})
+	equal(f.t, "Update()", f.Store.Update(f.t.Context(), func(tx *store.Tx) error {
+		res = try(f.Apps.Redeploy(tx, a.ID, allowHostAccess))
+		return nil // like a webhook, which records the refusal
+	}), nil)
 	return res
 }
 
@@ -265,6 +265,21 @@ func TestRedeploy(t *testing.T) {
 		f.wantBuild(id, api.BuildSucceeded, "")
 		equal(t, "pause", f.Store.Update(f.ctx, fleetpause.Set), nil)
 		f.redeploy(true).wantError(t, api.InvalidState, "fleet resume")
+	})
+}
+
+func TestRedeployDoesNotDiscardPendingChange(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.release(f.fromSource("v1"))
+		unchanged := f.start(api.AppDefinition{})
+		f.redeploy(false).must(t)
+		f.wantBuild(unchanged, api.BuildCanceled, "superseded")
+
+		id := f.start(f.fromSource("v2"))
+		f.redeploy(false).wantError(t, api.InvalidState, id)
+		f.runBuilds()
+		contains(t, "warnings", f.wantBuild(id, api.BuildSucceeded, "").Warnings, "a push arrived")
 	})
 }
 
