@@ -35,6 +35,13 @@ func authorizeChange(tx *store.Tx, a appRecord) error {
 	return requireAdmin(tx, "app %s has host access", a.Name)
 }
 
+// AuthorizeChange returns [api.InsufficientScope] if the app with the given ID or name
+// has host access and the caller is not an admin, or [api.NotFound].
+func AuthorizeChange(tx *store.Tx, ref string) error {
+	_, err := findForChange(tx, ref, false)
+	return err
+}
+
 // authorizeSpec checks that the caller may deploy spec.
 func authorizeSpec(tx *store.Tx, spec api.AppSpec) error {
 	paths := spec.HostAccess()

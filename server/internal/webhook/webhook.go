@@ -116,6 +116,9 @@ func (s *Service) Put(ctx context.Context, req api.PutWebhookRequest) (res api.W
 		return res, api.Errorf(api.InsufficientScope, "allow_host_access requires a token with the admin scope")
 	}
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+		if err := app.AuthorizeChange(tx, req.App); err != nil {
+			return err
+		}
 		previous, err := s.findByApp(tx, req.App)
 		if err != nil && !errors.Is(err, api.NotFound) {
 			return err
@@ -179,6 +182,9 @@ func (s *Service) save(tx *store.Tx, req api.PutWebhookRequest) error {
 // Delete handles [api.DeleteWebhook]. It cancels a build that the webhook started.
 func (s *Service) Delete(ctx context.Context, req api.DeleteWebhookRequest) (res api.Webhook, err error) {
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+		if err := app.AuthorizeChange(tx, req.App); err != nil {
+			return err
+		}
 		r, err := s.findByApp(tx, req.App)
 		if err != nil {
 			return err

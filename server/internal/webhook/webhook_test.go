@@ -190,3 +190,37 @@ func TestPermissions(t *testing.T) {
 		t.Errorf("Get() = %+v, %v, want no host access", w, err)
 	}
 }
+
+func TestWebhookOfHostAccessAppNeedsAdmin(t *testing.T) {
+	f := newFixture(t, servertest.New(t, servertest.SQLite(t)))
+	_, err := f.Apps.Put(servertest.Admin(t), api.PutAppRequest{App: "shop", Spec: &api.AppSpec{
+		Services: map[string]api.Service{"web": {
+			Build:     &api.BuildSpec{Git: &api.GitSource{URL: "git@host:team/shop.git"}},
+			Container: api.ContainerOptions{Privileged: true},
+		}},
+	}})
+	f.check(err)
+	f.put(true)
+	deployer := servertest.Operator(t, api.ScopeDeploy, "shop")
+	_, err = f.Webhooks.Put(deployer, api.PutWebhookRequest{App: "shop", Secret: secret})
+	servertest.WantCode(t, "Put()", err, api.InsufficientScope)
+	_, err = f.Webhooks.Delete(deployer, api.DeleteWebhookRequest{App: "shop"})
+	servertest.WantCode(t, "Delete()", err, api.InsufficientScope)
+}
+
+func TestWebhookIsDeletedWithItsApp(t *testing.T) {
+	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) {
+		f := newFixture(t, fleet)
+		body := push("team/shop", "refs/heads/main", "1")
+		f.want("started", body, github("push", body)...)
+		_, err := f.Apps.Delete(servertest.Admin(t), api.DeleteAppRequest{App: "shop"})
+		f.check(err)
+		for _, rows := range []string{
+			"webhooks", "webhook_deliveries", "builds", "vault WHERE id LIKE 'webhook/%' OR id LIKE 'build/%'",
+		} {
+			if n := f.Count(t, "FROM "+rows); n > 0 {
+				t.Errorf("%d rows remain in %s", n, rows)
+			}
+		}
+	})
+}
