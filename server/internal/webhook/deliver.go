@@ -1,6 +1,7 @@
 package webhook
 
 import (
+	"bytes"
 	"context"
 	"database/sql"
 	"encoding/json"
@@ -16,6 +17,13 @@ import (
 
 // MaxBodyBytes is the size limit of a request, and the most that GitHub sends.
 const MaxBodyBytes = 25 << 20
+
+// A body is in memory before its signature can be checked, so only maxLargeBodies
+// requests at a time may exceed smallBodyBytes.
+const (
+	smallBodyBytes = 256 << 10
+	maxLargeBodies = 2
+)
 
 // retainedDeliveries is how many pushes to a webhook are recognized if replayed.
 const retainedDeliveries = 1000
@@ -91,7 +99,16 @@ func (s *Service) authenticate(
 	if err != nil {
 		return "", nil, err
 	}
-	payload, err = io.ReadAll(body)
+	payload, err = io.ReadAll(io.LimitReader(body, smallBodyBytes))
+	if err == nil && len(payload) == smallBodyBytes {
+		select {
+		case s.largeBodies <- struct{}{}:
+			defer func() { <-s.largeBodies }()
+		default:
+			return "", nil, api.Errorf(api.Unavailable, "too many large webhook requests; deliver this one again")
+		}
+		payload, err = io.ReadAll(io.MultiReader(bytes.NewReader(payload), body))
+	}
 	if errors.As(err, new(*http.MaxBytesError)) {
 		return "", nil, api.Errorf(api.TooLarge, "the request is larger than %d MiB", MaxBodyBytes>>20)
 	}

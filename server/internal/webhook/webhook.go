@@ -29,6 +29,8 @@ type Service struct {
 	apps      *app.Service
 	publicURL string
 
+	largeBodies chan struct{} // semaphore
+
 	mu     sync.Mutex
 	counts map[string]int64 // requests by result
 }
@@ -36,7 +38,7 @@ type Service struct {
 // New returns a Service. publicURL is the server's origin and may be empty.
 func New(st *store.Store, v *vault.Vault, apps *app.Service, publicURL string) *Service {
 	return &Service{
-		store: st, vault: v, apps: apps, publicURL: publicURL,
+		store: st, vault: v, apps: apps, publicURL: publicURL, largeBodies: make(chan struct{}, maxLargeBodies),
 		counts: map[string]int64{resultStarted: 0, resultIgnored: 0, resultRefused: 0, resultRejected: 0},
 	}
 }

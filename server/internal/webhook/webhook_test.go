@@ -6,9 +6,11 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -223,4 +225,29 @@ func TestWebhookIsDeletedWithItsApp(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestLargeRequestsAreLimited(t *testing.T) {
+	f := newFixture(t, servertest.New(t, servertest.SQLite(t)))
+	large := strings.Repeat(" ", 300<<10)
+	var wg sync.WaitGroup
+	var unfinished []io.Closer
+	for range 2 {
+		r, w := io.Pipe()
+		unfinished = append(unfinished, w)
+		wg.Go(func() {
+			_, err := f.Webhooks.Deliver(t.Context(), f.id, nil, r)
+			r.CloseWithError(err)
+		})
+		_, err := io.WriteString(w, large)
+		f.check(err)
+	}
+	_, err := f.deliver(large, github("ping", large)...)
+	servertest.WantCode(t, "Deliver()", err, api.Unavailable)
+	f.want("ignored: received a ping", "{}", github("ping", "{}")...)
+	for _, w := range unfinished {
+		f.check(w.Close())
+	}
+	wg.Wait()
+	f.want("ignored: received a ping", large, github("ping", large)...)
 }
