@@ -22,11 +22,17 @@ var ErrInvalidProject = errors.New("cannot load the Compose project")
 type Service struct {
 	git   *git.Service
 	files *file.Service
+
+	dryRuns chan struct{} // semaphore
 }
+
+// maxDryRuns limits concurrent dry runs, and with them the disk space of checkouts.
+// Package pipeline limits all other fetches.
+const maxDryRuns = 2
 
 // New returns a Service that stores archives in files.
 func New(repositories *git.Service, files *file.Service) *Service {
-	return &Service{git: repositories, files: files}
+	return &Service{git: repositories, files: files, dryRuns: make(chan struct{}, maxDryRuns)}
 }
 
 // Request describes what to fetch.
@@ -65,6 +71,14 @@ type Result struct {
 func (s *Service) Fetch(ctx context.Context, req Request) (_ Result, err error) {
 	if req.Log == nil {
 		req.Log = func(string) {}
+	}
+	if req.DryRun {
+		select {
+		case s.dryRuns <- struct{}{}:
+			defer func() { <-s.dryRuns }()
+		case <-ctx.Done():
+			return Result{}, ctx.Err()
+		}
 	}
 	j := &job{
 		Service: s, req: req, checkouts: map[api.GitSource]*git.Checkout{},

@@ -1,6 +1,7 @@
 package source_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -89,4 +90,26 @@ func TestFetchRefusesUnsafeContent(t *testing.T) {
 			t.Errorf("Fetch(%q) = %v, want invalid with %q", tc.files, err, tc.want)
 		}
 	}
+}
+
+func TestDryRunsAreLimited(t *testing.T) {
+	t.Parallel()
+	f := servertest.New(t, servertest.SQLite(t))
+	ctx, cancel := context.WithCancel(t.Context())
+	fetch := func(ctx context.Context, log func(string)) {
+		_, err := f.Sources.Fetch(ctx, source.Request{
+			Compose: &api.ComposeSource{GitSource: api.GitSource{URL: "https://git.example.com/shop"}},
+			DryRun:  true, Log: log,
+		})
+		if !errors.Is(err, context.Canceled) {
+			t.Errorf("Fetch() = %v, want it to be canceled", err)
+		}
+	}
+	// Each dry run starts the next while it is in progress.
+	fetch(ctx, func(string) {
+		fetch(ctx, func(string) {
+			cancel()
+			fetch(ctx, func(string) { t.Error("a third dry run started") })
+		})
+	})
 }
