@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -287,6 +288,13 @@ func TestReuse(t *testing.T) {
 		f.start("shop") // releases the image
 		must(f.Registry.Prune(servertest.Admin(t), api.PruneImagesRequest{All: true}))
 		rebuild("shop", task, "after garbage collection")
+
+		// A registry that cannot be read does not leave the task queued.
+		must(0, os.RemoveAll(f.Config.RegistryDir))
+		must(0, os.WriteFile(f.Config.RegistryDir, nil, 0o600))
+		id := f.start("shop", task)
+		f.accept(f.builder)
+		f.want(id, api.BuildRunning, "")
 	})
 }
 

@@ -306,12 +306,9 @@ func (q *Queue) reuse(ctx context.Context, t task) (bool, error) {
 	unchanged := map[string]string{earlier.image(): earlier.image()}
 	maps.Copy(unchanged, earlier.baseImages)
 	for reference, want := range unchanged {
-		image, err := q.builds.resolveForBuild(ctx, t.buildID, reference)
-		if errors.Is(err, api.NotFound) {
-			return false, nil
-		}
-		if err != nil || image != want {
-			return false, err
+		// After any error, the task runs and reports it. Retrying here has no time limit.
+		if image, err := q.builds.resolveForBuild(ctx, t.buildID, reference); err != nil || image != want {
+			return false, ctx.Err()
 		}
 	}
 	return true, q.modify(ctx, t, func(tx *store.Tx, t task) error {
