@@ -77,8 +77,8 @@ func (s *Service) collect(ctx context.Context, ignoreGrace bool) (api.PruneImage
 	s.gcMu.Lock()
 	defer s.gcMu.Unlock()
 	defer s.changes.Add(1)
-	s.manifests.Clear()
-	defer s.manifests.Clear()
+	s.manifests.clear()
+	defer s.manifests.clear()
 	c := &collector{
 		Service: s, ignoreGrace: ignoreGrace, cutoff: s.cfg.Clock().Add(-gracePeriod),
 		referenced: contents{}, recent: contents{}, unlinked: map[string]bool{},

@@ -111,8 +111,8 @@ func (s *Service) loadManifest(repo, digest string) (*manifest, error) {
 	if _, err := os.Stat(s.dir.manifestLinks(repo).link(digest)); err != nil {
 		return nil, err
 	}
-	if m, ok := s.manifests.Load(digest); ok {
-		return m.(*manifest), nil
+	if m := s.manifests.get(digest); m != nil {
+		return m, nil
 	}
 	content, err := s.readManifest(digest)
 	if err != nil {
@@ -122,7 +122,7 @@ func (s *Service) loadManifest(repo, digest string) (*manifest, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %s: %v", fs.ErrNotExist, digest, err) // not stored by this package
 	}
-	s.manifests.Store(digest, m)
+	s.manifests.add(digest, m)
 	return m, nil
 }
 

@@ -2,6 +2,7 @@ package registry
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -25,4 +26,15 @@ func FuzzParseManifest(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestManifestCacheIsBounded(t *testing.T) {
+	var cache manifestCache
+	for i := range 100 {
+		digest, m := strconv.Itoa(i), &manifest{Size: maxManifestBytes}
+		cache.add(digest, m)
+		if cache.get(digest) != m || len(cache.byDigest) > maxCacheBytes/maxManifestBytes {
+			t.Fatalf("after %d manifests, get() = %v and the cache holds %d", i+1, cache.get(digest), len(cache.byDigest))
+		}
+	}
 }

@@ -58,8 +58,8 @@ type Service struct {
 	tagMu   sync.Mutex
 	uploads uploadLocks
 
-	manifests sync.Map     // digest to *manifest; cleared by garbage collection
-	changes   atomic.Int64 // incremented when blobs are added or deleted
+	manifests manifestCache // cleared by garbage collection
+	changes   atomic.Int64  // incremented when blobs are added or deleted
 	usage     atomic.Pointer[Usage]
 }
 
