@@ -105,6 +105,7 @@ type draft struct {
 	fileConflicts    api.ConflictPolicy
 	platforms        map[string][]string // of Images
 	buildID          string              // the build that produced Images
+	missingImages    []string            // services whose image the registry has lost
 	commits          []api.GitCommit
 	builtOn          string // see [revision.Revision.BuiltOn]
 	completesBuild   bool   // creating the revision makes that build succeed

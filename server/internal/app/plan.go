@@ -22,7 +22,7 @@ import (
 func (s *Service) Plan(ctx context.Context, req api.PlanAppRequest) (res api.Plan, err error) {
 	var prepare drafter
 	if req.RollbackTo != nil {
-		prepare = s.rollbackDrafter(api.RollbackAppRequest{App: req.App, Revision: *req.RollbackTo})
+		prepare, err = s.rollbackDrafter(ctx, api.RollbackAppRequest{App: req.App, Revision: *req.RollbackTo})
 	} else {
 		prepare, err = s.planDrafter(ctx, req)
 	}

@@ -62,6 +62,9 @@ func (s *Service) planRelease(tx *store.Tx, rel *release) (err error) {
 			return err
 		}
 	}
+	if err := rel.checkMissingImages(tx); err != nil {
+		return err
+	}
 	rel.plan, err = s.buildPlan(tx, rel.draft, rel.selection)
 	return err
 }

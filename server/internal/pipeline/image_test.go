@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -100,5 +101,44 @@ func TestMirror(t *testing.T) {
 		equal(t, "image", f.runDeploy(f.node).image(), api.InternalImage("web.mirror", digest(manifest)))
 		r := try(f.Apps.ListRevisions(f.ctx, api.ListRevisionsRequest{App: "web"})).must(t).Items[0]
 		equal(t, "image in the history", r.Images["web"], reference+"@"+digest(manifest))
+	})
+}
+
+func TestRollbackToMissingImage(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	eachDB(t, func(t *testing.T, f *fixture) {
+		first := f.release(f.fromSource("v1"))
+		f.release(f.fromSource("v2"))
+		equal(t, "RemoveAll()", os.RemoveAll(f.Config.RegistryDir), nil)
+		rollback := api.RollbackAppRequest{App: "web", Revision: 1}
+		contains(t, "warnings", try(f.Apps.Rollback(f.ctx, rollback)).must(t).Warnings, "only nodes that still have it")
+		equal(t, "image", f.runDeploy(f.node).image(), first.image())
+
+		f.join("node-2", "amd64", nil)
+		elsewhere := definition(api.Service{Image: "nginx"})
+		elsewhere.Placement = api.Placement{Node: "node-2"}
+		f.deploy(elsewhere).must(t)
+		try(f.Apps.Rollback(f.ctx, rollback)).wantError(t, api.NotFound, "restore the registry directory")
+	})
+}
+
+func TestAutomaticRollbackOfBuiltApp(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	eachDB(t, func(t *testing.T, f *fixture) {
+		other := f.join("node-2", "amd64", siteA.Labels)
+		first := f.release(f.fromSource("v1"))
+		f.runDeploy(other)
+
+		def := f.fromSource("v2")
+		def.Rollout.OnFailure = api.OnFailureRollback
+		if f.release(def).image() == first.image() {
+			t.Fatal("the second build has the image of the first")
+		}
+		try(f.Registry.Prune(f.ctx, api.PruneImagesRequest{All: true})).must(t)
+		other.Run(t, f.commands(other)[0], api.Result{Status: api.OutcomeFailed, Error: "the container exited"})
+		equal(t, "Reconcile()", f.Controller.Reconcile(f.ctx), nil)
+		equal(t, "canPull()", f.canPull(f.node, first.digest()), true)
+		equal(t, "image", f.runDeploy(f.node).image(), first.image())
+		equal(t, "number of builds", f.Count(t, `FROM builds`), 2)
 	})
 }
