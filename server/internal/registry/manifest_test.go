@@ -34,7 +34,7 @@ func TestManifestCacheIsBounded(t *testing.T) {
 		digest, m := strconv.Itoa(i), &manifest{Size: maxManifestBytes}
 		cache.add(digest, m)
 		if cache.get(digest) != m || len(cache.byDigest) > maxCacheBytes/maxManifestBytes {
-			t.Fatalf("after %d manifests, get() = %v and the cache holds %d", i+1, cache.get(digest), len(cache.byDigest))
+			t.Fatalf("manifest %d: get() = %v with %d cached", i, cache.get(digest), len(cache.byDigest))
 		}
 	}
 }
