@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	// cleanupTimeout limits each of the cleanup after a build and the delivery of
+	// cleanupTimeout limits the cleanup after a build and, separately, sending
 	// its remaining log.
 	cleanupTimeout = time.Minute
 	// shutdownTimeout replaces cleanupTimeout when the agent is stopping.
@@ -150,7 +150,7 @@ func (b *Builder) Build(
 	case err == nil:
 		return result, nil
 	case errors.Is(cause, errTimeout):
-		err = fmt.Errorf("%w after %s: increase the build timeout", cause, timeout)
+		err = fmt.Errorf("%w after %s: raise the limit with --build-timeout or x-beckon.build.timeout", cause, timeout)
 	case cause != nil:
 		err = cause
 	}

@@ -129,7 +129,7 @@ func (t *task) runBuildKit(ctx context.Context, source *os.Root, r recipe) error
 		req.CgroupParent = "/" + limit.name
 		defer t.releaseMemory(ctx, limit)
 	}
-	defer t.noteCacheUse(time.Now())
+	defer t.recordCacheUse(time.Now())
 
 	result, err := buildkit.Build(ctx, t.cfg.Engine, req)
 	if errors.Is(err, buildkit.ErrFrontendUnavailable) {
@@ -140,8 +140,8 @@ func (t *task) runBuildKit(ctx context.Context, source *os.Root, r recipe) error
 	switch {
 	case limit == nil:
 	case err != nil && limit.exceeded():
-		return fmt.Errorf("the build ran out of memory (limit: %s): increase the builder's limit with "+
-			"'beckon node builder enable --memory': %w", humanize.IBytes(uint64(p.MemBytes)), err)
+		return fmt.Errorf("the build ran out of memory (limit: %s): raise the limit with "+
+			"'beckon node builder enable NODE --memory SIZE': %w", humanize.IBytes(uint64(p.MemBytes)), err)
 	case result.RanCommands && !limit.applied():
 		t.warnUnlimited(errors.New("the engine ran the build outside the agent's cgroup"))
 	}

@@ -74,7 +74,7 @@ func (t *task) resolve(ctx context.Context, reference string) (digest string, er
 		case err == nil:
 			return res.Digest, nil
 		case errors.Is(err, api.NotFound):
-			return "", fmt.Errorf("base image %s does not exist, or whoever started the build may not read it: "+
+			return "", fmt.Errorf("base image %s does not exist, or the operator who deployed may not read it: "+
 				"check 'beckon image list', or upload it with 'beckon image push'", reference)
 		case retry.IsRejected(err) || ctx.Err() != nil:
 			return "", fmt.Errorf("resolve base image %s: %w", reference, err)

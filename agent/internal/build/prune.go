@@ -91,14 +91,14 @@ func (b *Builder) trimCache(ctx context.Context, limit int64) error {
 	b.mu.Unlock()
 	err := b.cache.Trim(ctx, cmp.Or(since, time.Now()), limit)
 	if err != nil && !since.IsZero() {
-		b.noteCacheUse(since)
+		b.recordCacheUse(since)
 	}
 	return err
 }
 
-// noteCacheUse records that the cache entries created since start belong to the
+// recordCacheUse records that the cache entries created since start belong to the
 // agent. The next call to trimCache claims them.
-func (b *Builder) noteCacheUse(start time.Time) {
+func (b *Builder) recordCacheUse(start time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.unclaimedSince.IsZero() || start.Before(b.unclaimedSince) {

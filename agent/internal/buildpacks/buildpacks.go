@@ -88,7 +88,7 @@ func (b *Builder) Build(ctx context.Context, req Request) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(req.Log, "Using builder %s with run image %s (Platform API %s)\n",
+	fmt.Fprintf(req.Log, "Using builder image %s with run image %s (Platform API %s)\n",
 		builder.reference, builder.runImage, builder.platformAPI)
 	if err := b.pruneCaches(ctx); err != nil {
 		fmt.Fprintf(req.Log, "Warning: cannot delete expired caches: %v\n", err)
@@ -107,7 +107,7 @@ func (b *Builder) Build(ctx context.Context, req Request) error {
 		return err
 	}
 	if err := b.loadImage(ctx, req, appLayout); err != nil {
-		return fmt.Errorf("load the image that the builder exported: %w", err)
+		return fmt.Errorf("load the image that the lifecycle exported: %w", err)
 	}
 	return nil
 }
@@ -174,7 +174,8 @@ func creatorJob(req Request, builder builderImage) docker.Job {
 func describeFailure(e *docker.JobError, builder string) error {
 	switch {
 	case e.OOMKilled:
-		return errors.New("the build ran out of memory: raise the limit with 'beckon node builder enable --memory'")
+		return errors.New("the build ran out of memory: raise the limit with " +
+			"'beckon node builder enable NODE --memory SIZE'")
 	case e.ExitCode == 20, e.ExitCode == 21:
 		return fmt.Errorf("no buildpack in %s recognized the source: add a Dockerfile, "+
 			"or set the strategy or builder_image", builder)

@@ -29,7 +29,7 @@ const (
 const jobTimeout = api.MaxBuildTimeout
 
 // Job describes a container that runs untrusted code once. It has no capabilities
-// and no access to the host's files.
+// and no access to the host's files. It is unrelated to an app's job services.
 type Job struct {
 	ID         string // unique among running jobs
 	Image      string // local image

@@ -220,7 +220,7 @@ func (d *draft) setSource(tx *store.Tx, def definition, stored *api.ComposeSourc
 		// Otherwise, any operator could point the app at a repository and wait for an
 		// admin or a webhook to redeploy it.
 		return api.Errorf(api.InsufficientScope,
-			"these settings need host access, but no admin chose the repository: %s; "+
+			"these settings need host access, but the repository was not set by an admin: %s; "+
 				"review it, then run `beckon deploy %s --git %s` with an admin token",
 			strings.Join(paths, ", "), d.app.Name, def.Git.GitSource)
 	}

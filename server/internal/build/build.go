@@ -323,7 +323,7 @@ func endBuild(tx *store.Tx, r Record, state api.BuildState, message string) erro
 		return err
 	}
 	for _, t := range tasks {
-		if err := t.end(tx, api.BuildCanceled, "the build ended first"); err != nil {
+		if err := t.end(tx, api.BuildCanceled, "the build ended before this task finished"); err != nil {
 			return err
 		}
 	}
@@ -362,7 +362,7 @@ func CancelAfterRestore(tx *store.Tx) error {
 	return nil
 }
 
-// Total sums up the builds that ended in one state.
+// Total summarizes the builds that ended in one state.
 type Total struct {
 	Count    int
 	Duration time.Duration // from creation to end

@@ -23,7 +23,7 @@ type candidate struct {
 	slots    []int // in use
 }
 
-// A verdict tells whether a node can run a task. Lower values are better.
+// A verdict reports whether a node can run a task. Lower values are better.
 type verdict int
 
 const (
@@ -46,8 +46,8 @@ type choice struct {
 // starve the apps on a node that was not meant for them.
 func choose(t taskSpec, lastNode string, candidates []candidate) choice {
 	if len(candidates) == 0 {
-		return choice{verdict: impossible, reason: "no node is enabled as a builder, and the app does not run on " +
-			"exactly one node; run `beckon node builder enable NODE`"}
+		return choice{verdict: impossible, reason: "no node is enabled as a builder, and the app is not placed on " +
+			"a node by name; run `beckon node builder enable NODE`, or deploy with --node"}
 	}
 	var choices []choice
 	for _, c := range candidates {
@@ -133,7 +133,7 @@ func (c candidate) unhealthy(t taskSpec) string {
 	return c.dockerProblem()
 }
 
-// dockerProblem requires a health report.
+// dockerProblem returns why the node cannot use Docker, or "". c.Health must be set.
 func (c candidate) dockerProblem() string {
 	if r, ok := c.Health.Runtimes[string(api.RuntimeDocker)]; ok && !r.Available {
 		return fmt.Sprintf("cannot use Docker (%s)", api.Truncate(cmp.Or(r.Message, r.Reason), 200))

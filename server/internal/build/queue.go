@@ -22,8 +22,8 @@ const (
 	maxUnavailable = 10 * time.Minute
 	// maxQueued is how long a task waits for a free slot.
 	maxQueued = api.MaxBuildTimeout
-	// maxSilence is how long the node of a running task may send no heartbeats.
-	maxSilence = 5 * time.Minute
+	// maxOffline is how long the node of a running task may send no heartbeats.
+	maxOffline = 5 * time.Minute
 	// timeoutGrace is how long a task may exceed its timeout before the server ends it.
 	// Normally the agent reports the timeout first.
 	timeoutGrace = 2 * time.Minute
@@ -172,7 +172,7 @@ func (q *Queue) setWaiting(ctx context.Context, t task, message string) error {
 	})
 }
 
-// releaseCommand detaches the command from a task that ended first. A command that was
+// releaseCommand detaches the command from a task that ended before it. A command that was
 // not acknowledged is withdrawn. Otherwise, the agent learns of the end when it next
 // posts its log.
 func (q *Queue) releaseCommand(ctx context.Context, t task) error {
@@ -192,11 +192,11 @@ func (q *Queue) releaseCommand(ctx context.Context, t task) error {
 
 // supervise checks a task that has a node.
 func (q *Queue) supervise(ctx context.Context, t task, now time.Time) error {
-	var offline, silent bool
+	var offline, lost bool
 	err := q.cfg.Store.View(ctx, func(tx *store.Tx) error {
 		nodes, err := q.cfg.Nodes.SchedulerNodes(tx, t.nodeID)
 		if len(nodes) > 0 { // otherwise, the node's removal has ended the command
-			offline, silent = !nodes[0].Online, nodes[0].OfflineFor >= maxSilence
+			offline, lost = !nodes[0].Online, nodes[0].OfflineFor >= maxOffline
 		}
 		return err
 	})
@@ -208,9 +208,9 @@ func (q *Queue) supervise(ctx context.Context, t task, now time.Time) error {
 		return q.modify(ctx, t, func(tx *store.Tx, t task) error { return q.commands.Withdraw(tx, t.commandID) })
 	case t.state == api.BuildQueued:
 		return nil // the command expires if the node ignores it
-	case silent:
+	case lost:
 		return q.fail(ctx, t, fmt.Sprintf("the build was interrupted: node %s has been offline for %s; "+
-			"check the node and deploy again", t.node, maxSilence))
+			"check the node and deploy again", t.node, maxOffline))
 	case now.Sub(time.UnixMilli(t.startedAt)) >= timeout+timeoutGrace && now.Sub(q.firstSeen[t.id]) >= timeoutGrace:
 		return q.fail(ctx, t, fmt.Sprintf("the build timed out after %s on node %s; "+
 			"raise the limit with --build-timeout or x-beckon.build.timeout", timeout, t.node))
@@ -247,7 +247,7 @@ func (q *Queue) assign(ctx context.Context, t task, now time.Time) error {
 	case c.verdict == unavailable && now.Sub(q.unavailableSince[t.id]) >= maxUnavailable:
 		return q.fail(ctx, t, fmt.Sprintf("no builder became available within %s: %s", maxUnavailable, c.reason))
 	case now.Sub(q.firstSeen[t.id]) >= maxQueued:
-		return q.fail(ctx, t, fmt.Sprintf("no builder became free within %s: %s", maxQueued, c.reason))
+		return q.fail(ctx, t, fmt.Sprintf("all builders were busy for %s: %s", maxQueued, c.reason))
 	}
 	return q.setWaiting(ctx, t, "waiting for a builder: "+c.reason)
 }

@@ -79,7 +79,7 @@ func retainFile(tx *store.Tx, buildID, fileID string) error {
 	return nil
 }
 
-// Consumers tells packages file and registry which content builds need.
+// Consumers reports to packages file and registry which content builds need.
 type Consumers struct{}
 
 // FileConsumers returns the names of the apps whose unfinished build needs a file.

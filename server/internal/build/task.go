@@ -26,8 +26,8 @@ type Task struct {
 	Context  api.Archive
 	Input    api.BuildInput // its salt is generated
 	Timeout  time.Duration  // 0 means [api.DefaultBuildTimeout]
-	// ID of the only node that runs the app, which may build the image even if it is
-	// not enabled as a builder. It may be empty.
+	// ID of the node that the app's placement names, which may build the image even
+	// if it is not enabled as a builder. It may be empty.
 	OwnNode string
 
 	MirrorOf  string   // image reference

@@ -47,10 +47,12 @@ If anything must be fetched, built or mirrored, the deploy starts with a build a
 prints its log. A failed build changes nothing. The build continues if you interrupt
 the command, and counts toward the timeout only if you set --timeout.
 
-The options from --strategy to --min-ready require --build. Those that you omit keep
-their values from the previous deploy, and "" resets a build option. With --route, the
-default --port is 8080. With --git, --file is a path in the repository, and --env-file
-is a local file whose variables are saved with the app.`,
+The options listed below from --strategy through --min-ready require --build. Omitted
+options keep their values from the previous deploy, and "" resets a build option. With
+--route, the default --port is 8080.
+
+With --git, --file is a path in the repository, and --env-file is a local file whose
+variables are saved with the app.`,
 		ArgsUsage: "[APP]",
 		Flags: slices.Concat(projectFlags(), sourceFlags(), placementFlags(), rolloutFlags(),
 			[]urfave.Flag{dryRunFlag(), fileConflictsFlag()}, waitFlags(deployTimeout), singleServiceFlags()),

@@ -25,10 +25,10 @@ func sourceFlags() []urfave.Flag {
 		&urfave.StringFlag{Name: "git", Usage: "Deploy the Compose file in the git repository `URL[#REF[:DIR]]`"},
 		&urfave.BoolFlag{
 			Name:  "mirror",
-			Usage: "Copy the app's images into the built-in registry on each deploy; --mirror=false stops this",
+			Usage: "Copy the app's images into the built-in registry on each deploy; --mirror=false disables it",
 		},
-		&urfave.BoolFlag{Name: "no-cache", Usage: "Build every image again without cached layers"},
-		&urfave.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "Hide the build log, except for failing lines"},
+		&urfave.BoolFlag{Name: "no-cache", Usage: "Rebuild every image without using the cache"},
+		&urfave.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "Show only the log lines of a failure"},
 	}
 }
 
@@ -48,7 +48,7 @@ func singleServiceFlags() []urfave.Flag {
 		text("install-cmd", "Shell `COMMAND` that installs a static site's dependencies", "detected"),
 		text("build-cmd", "Shell `COMMAND` that builds a static site", "detected"),
 		text("output-dir", "`DIR` that contains the built static site", "detected"),
-		text("spa", "`MODE` for serving index.html on unknown paths: auto, yes or no", "auto"),
+		text("spa", "Single-page application `MODE` (serve index.html for unknown paths): auto, yes or no", "auto"),
 		text("nodejs-image", "`IMAGE` that builds a static site", api.DefaultNodeJSImage),
 		text("server-image", "nginx `IMAGE` that serves a static site", api.DefaultServerImage),
 		text("builder-image", "Cloud Native Buildpacks builder `IMAGE`", api.DefaultBuilderImage),

@@ -35,7 +35,7 @@ never receive one. Use a token or deploy key that can only read.`,
 				Name:  "login",
 				Usage: "Store the credential for a repository, or for all repositories below a URL",
 				Description: `For an HTTPS URL, prompt for a password or access token. For an SSH URL, generate a
-key and print its public half, which you add to the repository as a deploy key.
+key pair and print the public key, which you add to the repository as a deploy key.
 
   beckon git login https://github.com/example
   beckon git login git@github.com:example/shop.git`,
@@ -187,7 +187,7 @@ func showWebhook(ctx context.Context, inv *invocation, app string) error {
 			fields = append(fields, field{"host access", "allowed"})
 		}
 		if d := w.LastDelivery; d == nil {
-			fields = append(fields, field{"last delivery", "none with a valid signature"})
+			fields = append(fields, field{"last delivery", "none (requests with an invalid signature are not recorded)"})
 		} else {
 			fields = append(fields,
 				field{"last delivery", inv.timestamp(&d.ReceivedAt)}, field{"result", d.Message}, field{"build", d.BuildID})

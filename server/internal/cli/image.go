@@ -20,8 +20,8 @@ through their connection to the server.`,
 		Subcommands: []*urfave.Command{
 			{
 				Name:  "push",
-				Usage: "Send a local image to the built-in registry",
-				Description: `Read LOCAL_IMAGE from Docker or Podman, upload the layers that the server lacks, and
+				Usage: "Push a local image to the built-in registry",
+				Description: `Read LOCAL_IMAGE from Docker or Podman, upload any missing layers, and
 print the reference to deploy. REPO[:TAG] defaults to LOCAL_IMAGE without its registry
 host. A token that is limited to an app can push to APP and APP/NAME.`,
 				ArgsUsage: "LOCAL_IMAGE [REPO[:TAG]]",

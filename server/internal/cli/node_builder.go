@@ -37,7 +37,7 @@ func builderCommand() *urfave.Command {
 		Name:  "builder",
 		Usage: "Choose the nodes that build images for other nodes",
 		Description: `A builder sees the source code and build secrets of apps, and other nodes run the
-images that it produces. An app that runs on only one node needs no builder.`,
+images that it produces. An app that is placed with --node needs no builder.`,
 		Subcommands: []*urfave.Command{
 			{
 				Name:        "enable",
@@ -57,7 +57,7 @@ images that it produces. An app that runs on only one node needs no builder.`,
 				},
 				Action: set(true),
 			},
-			{Name: "disable", Usage: "Stop sending a node the builds of other nodes", ArgsUsage: "NODE", Action: set(false)},
+			{Name: "disable", Usage: "Stop a node from building for other nodes", ArgsUsage: "NODE", Action: set(false)},
 			builders.command(),
 		},
 	}

@@ -44,7 +44,7 @@ func describeRefusal(err error, l location, c credential) string {
 	case errors.Is(err, errNoSSHKey):
 		return "SSH requires a key; " + c.remedy(l)
 	case errors.Is(err, errUnknownHostKey), negotiation != nil && negotiation.What == "host key":
-		return fmt.Sprintf("the host key is not one that was recorded; if the host has changed its key, "+
+		return fmt.Sprintf("the host key does not match the recorded keys; if the host has changed its key, "+
 			"run `beckon git login %s` again", c.URL)
 	case status == http.StatusUnauthorized, status == http.StatusForbidden,
 		strings.Contains(err.Error(), "ssh: unable to authenticate"):

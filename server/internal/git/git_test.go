@@ -344,7 +344,7 @@ func TestSSH(t *testing.T) {
 	name := "[127.0.0.1]:" + host.URL[strings.LastIndex(host.URL, ":")+1:]
 	other := "other.example " + host.HostKey + "\n"
 	f.login(api.PutGitCredentialRequest{URL: host.URL, KnownHosts: other + name + " " + first.PublicKey})
-	f.wantError(url, "", "the host key is not one that was recorded")
+	f.wantError(url, "", "the host key does not match the recorded keys")
 	f.login(api.PutGitCredentialRequest{URL: host.URL, KnownHosts: name + " " + host.HostKey})
 	f.wantFiles(f.fetch(url, "main"), files{"v": "new"})
 

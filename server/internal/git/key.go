@@ -17,8 +17,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// keyPair returns the private key to store for a location, in PEM format, and its
-// public half. Without a supplied key, it keeps the stored one, which the host
+// keyPair returns the private key to store for a location, in PEM format, and the
+// public key. Without a supplied key, it keeps the stored one, which the host
 // already knows, or else generates one.
 func (s *Service) keyPair(tx *store.Tx, l location, supplied string) (private, public string, err error) {
 	key := []byte(supplied)

@@ -31,7 +31,8 @@ var (
 	DroppedSamples = counter("beckon_history_dropped_samples_total",
 		"Samples left out of the metrics history because a node's buffer was full.")
 	WebhookRequests = counter("beckon_webhook_requests_total",
-		"Requests from git hosts, by result: started, ignored, refused or rejected.", "result")
+		"Requests from git hosts, by result: started, ignored, refused (deploy not allowed) or rejected (HTTP error).",
+		"result")
 	ImageLookups = counter("beckon_image_lookups_total",
 		"Attempts by the server to resolve an image tag to a digest, by result.", "result")
 )

@@ -27,8 +27,8 @@ const errUnsupported = permanentError(
 
 // Transient errors.
 var (
-	errStalled     = fmt.Errorf("the registry sent nothing for %s", stallTimeout)
-	errInterrupted = errors.New("the connection broke during a download")
+	errStalled     = fmt.Errorf("the registry sent no data for %s", stallTimeout)
+	errInterrupted = errors.New("the connection was lost during a download")
 )
 
 func digestMismatch(digest string) error {

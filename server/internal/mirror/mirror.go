@@ -25,7 +25,7 @@ const (
 	maxAttempts = 4
 	// maxRetryAfter is the longest Retry-After of a registry that is worth waiting for.
 	maxRetryAfter = time.Minute
-	// stallTimeout is how long a registry may send nothing.
+	// stallTimeout is how long a registry may send no data.
 	stallTimeout = time.Minute
 	// maxIndexDepth limits the nesting of indexes.
 	maxIndexDepth = 2

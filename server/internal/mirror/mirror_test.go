@@ -183,8 +183,8 @@ func TestCopyFailures(t *testing.T) {
 			{status(429, "3600"), "retry after 1h", 0},
 			{status(503, ""), "HTTP status 503", backoff},
 			{refuse, "unreachable", backoff},
-			{cut, "connection broke", backoff},
-			{hang, "sent nothing for 1m", 4*time.Minute + backoff},
+			{cut, "connection was lost", backoff},
+			{hang, "sent no data for 1m", 4*time.Minute + backoff},
 			{body("/blobs/", corrupt), "does not match its digest", 0},
 			{body("/manifests/sha256:", corrupt), "does not match its digest", 0},
 		} {

@@ -191,7 +191,7 @@ func (c *contextWalker) visit(name, path string, entry fs.DirEntry) error {
 // acceptEnvFile reports whether to include an .env file, and records a warning.
 func (c *contextWalker) acceptEnvFile(name string) bool {
 	const maxWarnings = 10
-	warning := name + " is left out of the build; pass the variables that it needs as build arguments"
+	warning := name + " is excluded from the build context; pass its variables as build arguments"
 	if c.usesDockerfile {
 		warning = name + " is in the build context and can end up in the image; add it to " + dockerIgnoreFile
 	}

@@ -89,11 +89,11 @@ func TestContextSelectsFiles(t *testing.T) {
 		},
 		"without a Dockerfile": {
 			files: []string{"index.html", ".git/config", "web/.env.local", ".env.example", "web/node_modules/a"},
-			want:  ".env.example index.html", warning: "web/.env.local is left out",
+			want:  ".env.example index.html", warning: "web/.env.local is excluded",
 		},
 		"static strategy despite a Dockerfile": {
 			files: []string{"Dockerfile", ".env"}, settings: api.BuildSettings{Strategy: api.StrategyStatic},
-			want: "Dockerfile", warning: ".env is left out",
+			want: "Dockerfile", warning: ".env is excluded",
 		},
 		"empty with an inline Dockerfile": {settings: api.BuildSettings{DockerfileInline: "FROM scratch"}},
 	} {

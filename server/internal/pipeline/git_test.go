@@ -52,8 +52,8 @@ func TestComposeProjectInRepository(t *testing.T) {
 			equal(t, "number of tasks", len(f.wantBuild(id, api.BuildFailed, message).Tasks), 0)
 		}
 		fails(f.redeploy(false).must(t), "admin scope")
-		fails(f.redeploy(true).must(t), "no admin chose the repository")
-		fails(f.start(api.AppDefinition{}), "no admin chose the repository")
+		fails(f.redeploy(true).must(t), "the repository was not set by an admin")
+		fails(f.start(api.AppDefinition{}), "the repository was not set by an admin")
 
 		repo.Commit("revert", map[string]string{"compose.yaml": project})
 		f.release(fromGit(repo.URL))

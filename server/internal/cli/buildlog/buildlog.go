@@ -13,7 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/api/client"
 )
 
-// recentLines is the number of lines to remember for each task. It exceeds the
+// recentLines is the number of lines to retain for each task. It exceeds the
 // length of [api.BuildTask.FailureLog].
 const recentLines = 100
 
