@@ -22,7 +22,7 @@ var gitActions = map[string]anyAction{
 		form.Field{Name: "username", Label: "Username", Placeholder: "git"},
 		form.Field{Name: "password", Label: "Access token or password", Type: "password", Required: true}),
 	"git/ssh-key": gitLoginAction("Add SSH key", "Add an SSH key",
-		"The server generates a key and shows its public half, which you add to the repository as a deploy key.",
+		"The server generates a key pair and shows the public key, which you add to the repository as a deploy key.",
 		"git@github.com:example/shop.git",
 		form.Field{
 			Name: "ssh_key", Label: "Existing private key", Type: "textarea", Help: "Optional. Without a passphrase.",
