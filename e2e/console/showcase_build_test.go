@@ -21,7 +21,7 @@ const (
 #4 6.120 added 412 packages, and audited 413 packages in 6s
 #4 DONE 6.4s
 #5 [build 4/4] RUN npm run build`
-	buildLogError = `#5 2.871 src/pages/Search.tsx(41,18): error TS2339: Property 'highlights' does not exist on type 'Result'.
+	buildLogError = `#5 2.871 src/Search.tsx(41,18): error TS2339: Property 'match' does not exist on type 'Result'.
 #5 ERROR: process "/bin/sh -c npm run build" did not complete successfully: exit code: 2`
 )
 
