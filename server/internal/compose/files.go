@@ -86,7 +86,7 @@ func readFiles(opts Options) (details types.ConfigDetails, err error) {
 	}
 	if len(found.ConfigPaths) == 0 {
 		return details, fmt.Errorf("no compose.yaml in %s or its parents; specify a file with -f, "+
-			"or build without one: beckon deploy --build .",
+			"or run `beckon deploy --build .` to build without one",
 			details.WorkingDir)
 	}
 	details.Environment = found.Environment
