@@ -251,7 +251,8 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 		cfg: cfg, appStore: s.appStore, isolation: s.isolation,
 		tasks: []task{
 			heartbeats, watcher, fetcher, sampler, s.apps, s.ingress, s.data.databases, s.data.volumes,
-			s.builder, processWatchdog{s.processes, log},
+			s.builder,
+			processWatchdog{s.processes, log},
 			enroll.NewApprovalReminder(s.node, log),
 		},
 		approvedTasks: []task{

@@ -133,7 +133,8 @@ func testFailures(s site) {
 		{api.StaticSettings{OutputDir: "web", SPA: api.SPAYes}, "{}", "spa is yes, but web has no index.html"},
 		{api.StaticSettings{InstallCmd: "true", BuildCmd: "echo line $((1+1)); false"}, "{}", "line 2"},
 		{
-			api.StaticSettings{InstallCmd: "true", BuildCmd: "true"}, `{"devDependencies": {"@angular/cli": "1"}}`,
+			api.StaticSettings{InstallCmd: "true", BuildCmd: "true"},
+			`{"devDependencies": {"@angular/cli": "1"}}`,
 			"both dist/a and dist/b contain a site",
 		},
 	} {

@@ -42,10 +42,16 @@ func TestChoose(t *testing.T) {
 		{"has the cache", false, []candidate{builder("a"), builder("last", slots(0))}, ready, "last"},
 		{"has the cache but is busy", false, []candidate{builder("last", slots(0, 1)), builder("z")}, ready, "z"},
 		{"builder before own node", false, []candidate{builder("own", disabled), builder("z", slots(0))}, ready, "z"},
-		{"busy builder before own node", false,
-			[]candidate{builder("a", slots(0, 1)), builder("own", disabled)}, busy, "node a is at its limit"},
-		{"own node if builders are offline", false,
-			[]candidate{builder("a", offline), builder("own", disabled, cordoned)}, ready, "own"},
+		{
+			"busy builder before own node", false,
+			[]candidate{builder("a", slots(0, 1)), builder("own", disabled)},
+			busy, "node a is at its limit",
+		},
+		{
+			"own node if builders are offline", false,
+			[]candidate{builder("a", offline), builder("own", disabled, cordoned)},
+			ready, "own",
+		},
 		{"offline", false, []candidate{builder("a", offline), builder("b", arm)}, unavailable, "node a is offline"},
 		{"cordoned", false, []candidate{builder("a", cordoned)}, impossible, "node a is cordoned"},
 		{"other platform", false, []candidate{builder("a", arm)}, impossible, "--platform linux/amd64"},
@@ -53,17 +59,26 @@ func TestChoose(t *testing.T) {
 			c.settings.Platforms = []string{"linux/amd64"}
 		})}, ready, "a"},
 		{"low tier", false, []candidate{builder("a", func(c *candidate) { c.Tier = new(1) })}, impossible, "tier 1"},
-		{"old agent", false,
-			[]candidate{builder("a", func(c *candidate) { c.Hello = &api.Hello{} })}, impossible, "upgrade"},
+		{
+			"old agent", false,
+			[]candidate{builder("a", func(c *candidate) { c.Hello = &api.Hello{} })},
+			impossible, "upgrade",
+		},
 		{"no Docker", false, []candidate{builder("a", docker("absent"))}, impossible, "does not have Docker"},
 		{"Docker is down", true, []candidate{builder("a", docker("unresponsive"))}, unavailable, "cannot use Docker"},
 		{"degraded", false, []candidate{builder("a", func(c *candidate) {
 			c.Health.Registry = &api.RegistryHealth{Configured: true}
 		})}, unavailable, "cannot reach the built-in registry"},
-		{"static names the nodes", true,
-			[]candidate{builder("a"), builder("b")}, impossible, "; node b does not offer"},
-		{"static before a report", true,
-			[]candidate{builder("a", func(c *candidate) { c.Health = nil })}, unavailable, "has not reported"},
+		{
+			"static names the nodes", true,
+			[]candidate{builder("a"), builder("b")},
+			impossible, "; node b does not offer",
+		},
+		{
+			"static before a report", true,
+			[]candidate{builder("a", func(c *candidate) { c.Health = nil })},
+			unavailable, "has not reported",
+		},
 		{"static", true, []candidate{builder("a"), builder("b", func(c *candidate) {
 			c.Health.Features = []string{api.FeatureStaticSites}
 		})}, ready, "b"},

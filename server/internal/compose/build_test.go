@@ -69,7 +69,8 @@ pulled: {image: other, pull_policy: missing}`)
 }
 
 func TestBuildProblems(t *testing.T) {
-	chdirToNewProject(t, map[string]string{"file": "", "sub/a": "", "out": "",
+	chdirToNewProject(t, map[string]string{
+		"file": "", "sub/a": "", "out": "",
 		"compose.yaml": `
 services:
   a: {build: gone}
@@ -80,7 +81,8 @@ services:
   f: {build: sub, x-beckon: {build: {context: {file_id: f}}}}
   g: {image: same, build: .}
   h: {image: same, build: sub}
-  i: {image: same}`})
+  i: {image: same}`,
+	})
 	_, err := LoadFiles(t.Context(), Options{})
 	wantError(t, err, "services.a.build.context: gone does not exist", "services.b.build.context: file is not a dir",
 		"services.c.build.dockerfile: Gone does not exist", "services.c.build.network:", "secrets.gone: used by",

@@ -57,32 +57,46 @@ type methods map[string]func(*Handler, request) error
 // routes are matched in order. A pattern's groups are the repository and the
 // reference.
 var routes = []route{
-	{"/v2/", regexp.MustCompile(`^/v2/()()$`), errcode.ErrorCodeUnsupported, errcode.ErrorCodeUnsupported,
-		methods{"GET": (*Handler).ping, "HEAD": (*Handler).ping}},
-	{"/v2/_catalog", regexp.MustCompile(`^/v2/_catalog()()$`),
+	{
+		"/v2/", regexp.MustCompile(`^/v2/()()$`), errcode.ErrorCodeUnsupported, errcode.ErrorCodeUnsupported,
+		methods{"GET": (*Handler).ping, "HEAD": (*Handler).ping},
+	},
+	{
+		"/v2/_catalog", regexp.MustCompile(`^/v2/_catalog()()$`),
 		errcode.ErrorCodeUnsupported, errcode.ErrorCodePaginationNumberInvalid,
-		methods{"GET": (*Handler).listRepositories}},
-	{"/v2/{name}/tags/list", regexp.MustCompile(`^/v2/(.+)/tags/list()$`),
+		methods{"GET": (*Handler).listRepositories},
+	},
+	{
+		"/v2/{name}/tags/list", regexp.MustCompile(`^/v2/(.+)/tags/list()$`),
 		errcode.ErrorCodeNameUnknown, errcode.ErrorCodePaginationNumberInvalid,
-		methods{"GET": (*Handler).listTags}},
-	{"/v2/{name}/manifests/{reference}", regexp.MustCompile(`^/v2/(.+)/manifests/([^/@]+)$`),
+		methods{"GET": (*Handler).listTags},
+	},
+	{
+		"/v2/{name}/manifests/{reference}", regexp.MustCompile(`^/v2/(.+)/manifests/([^/@]+)$`),
 		errcode.ErrorCodeManifestUnknown, errcode.ErrorCodeManifestInvalid,
 		methods{
 			"GET": (*Handler).getManifest, "HEAD": (*Handler).getManifest,
 			"PUT": (*Handler).putManifest, "DELETE": (*Handler).deleteManifest,
-		}},
-	{"/v2/{name}/blobs/uploads/", regexp.MustCompile(`^/v2/(.+)/blobs/uploads/?()$`),
+		},
+	},
+	{
+		"/v2/{name}/blobs/uploads/", regexp.MustCompile(`^/v2/(.+)/blobs/uploads/?()$`),
 		errcode.ErrorCodeBlobUploadUnknown, errcode.ErrorCodeDigestInvalid,
-		methods{"POST": (*Handler).startUpload}},
-	{"/v2/{name}/blobs/uploads/{id}", regexp.MustCompile(`^/v2/(.+)/blobs/uploads/([^/]+)$`),
+		methods{"POST": (*Handler).startUpload},
+	},
+	{
+		"/v2/{name}/blobs/uploads/{id}", regexp.MustCompile(`^/v2/(.+)/blobs/uploads/([^/]+)$`),
 		errcode.ErrorCodeBlobUploadUnknown, errcode.ErrorCodeDigestInvalid,
 		methods{
 			"GET": (*Handler).getUpload, "PATCH": (*Handler).patchUpload,
 			"PUT": (*Handler).finishUpload, "DELETE": (*Handler).cancelUpload,
-		}},
-	{"/v2/{name}/blobs/{digest}", regexp.MustCompile(`^/v2/(.+)/blobs/([^/]+)$`),
+		},
+	},
+	{
+		"/v2/{name}/blobs/{digest}", regexp.MustCompile(`^/v2/(.+)/blobs/([^/]+)$`),
 		errcode.ErrorCodeBlobUnknown, errcode.ErrorCodeDigestInvalid,
-		methods{"GET": (*Handler).getBlob, "HEAD": (*Handler).getBlob}},
+		methods{"GET": (*Handler).getBlob, "HEAD": (*Handler).getBlob},
+	},
 }
 
 func matchRoute(path string) (rt route, repository, reference string) {

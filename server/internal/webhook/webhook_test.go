@@ -125,7 +125,9 @@ func TestHostsAndEvents(t *testing.T) {
 		last := f.want("ignored: received a ping", "{}", github("ping", "{}")...)
 
 		for _, header := range [][]string{
-			nil, github("push", body+" "), {"X-Gitlab-Token", secret[1:]}, {"X-Gitea-Signature", secret},
+			nil, github("push", body+" "),
+			{"X-Gitlab-Token", secret[1:]},
+			{"X-Gitea-Signature", secret},
 			{"Webhook-Signature", "v1," + base64.StdEncoding.EncodeToString(mac("", ".."+body))},
 		} {
 			_, err := f.deliver(body, header...)
