@@ -63,9 +63,9 @@ variables are saved with the app.`,
 func fileConflictsFlag() urfave.Flag {
 	return &urfave.StringFlag{
 		Name: "file-conflicts",
-		Usage: "`SIDE` that wins if a file in a writable mount changed both locally and on the node: " +
+		Usage: "If a file in a writable mount changed both locally and on the node, keep this `COPY`: " +
 			"local or node",
-		DefaultText: "fail",
+		DefaultText: "fail the deploy",
 		Action: func(_ *urfave.Context, side string) error {
 			if p := api.ConflictPolicy(side); p != api.PreferLocal && p != api.PreferNode {
 				return cmdline.Usagef("--file-conflicts: invalid value %q (expected local or node)", side)

@@ -34,18 +34,18 @@ host. A token that is limited to an app can push to APP and APP/NAME.`,
 			{
 				Name:  "remove",
 				Usage: "Remove a tag, or all tags of a digest",
-				Description: `REF is REPO[:TAG] or REPO@DIGEST. The image's content is deleted later, once no tag,
+				Description: `REF is REPO[:TAG] or REPO@DIGEST. The image's data is deleted later, once no tag,
 revision or build needs it.`,
 				ArgsUsage: "REF",
 				Action:    apiAction(imageRemove),
 			},
 			{
 				Name:        "prune",
-				Usage:       "Delete content that no tag, revision or build needs",
+				Usage:       "Delete image data that no tag, revision or build needs",
 				Description: "The server also does this periodically.",
 				Flags: []urfave.Flag{&urfave.BoolFlag{
 					Name:  "all",
-					Usage: "Also delete content used in the last 2 hours; pushes and builds in progress may fail",
+					Usage: "Also delete image data used in the last 2 hours; pushes and builds in progress may fail",
 				}},
 				Action: apiAction(imagePrune),
 			},
@@ -151,7 +151,7 @@ func imagePrune(ctx context.Context, inv *invocation) error {
 	}
 	pruned := res.Value
 	if pruned.RecentBytes > 0 {
-		inv.infof("retained %s of recently used content; to delete it too, use --all", formatSize(pruned.RecentBytes))
+		inv.infof("retained %s of recently used image data; to delete it too, use --all", formatSize(pruned.RecentBytes))
 	}
 	return inv.print(res, func() error {
 		if pruned.FreedBytes == 0 && pruned.Manifests == 0 {

@@ -50,12 +50,13 @@ func serviceFlags(commandUsage string) []urfave.Flag {
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
 			Name: "publish",
 			Usage: "Publish a port on the node; `MAPPING` is [IP:]NODE_PORT:PORT[/udp], " +
-				"or IP:NODE_PORT to publish the first unmapped --port; \"\" restores the default",
+				"or IP:NODE_PORT for the first --port that has no mapping yet; \"\" restores the default",
 		}),
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
 			Name: "route",
 			Usage: "Serve the app at `[http://]HOST[/PATH]` on ingress nodes, with HTTPS by default; requests go " +
-				"to the first TCP --port, which is then published only with --publish; \"\" removes all",
+				"to the first TCP --port, which is not published on the node unless you pass --publish; " +
+				"\"\" removes all routes",
 		}),
 		&urfave.Float64Flag{Name: "cpu", Usage: "CPU limit in `CORES`, such as 0.5"},
 		&urfave.StringFlag{Name: "memory", Usage: "Memory limit `SIZE`, such as 256m or 2g"},
@@ -67,7 +68,7 @@ func serviceFlags(commandUsage string) []urfave.Flag {
 		&urfave.StringFlag{
 			Name:        "min-ready",
 			Usage:       "`DURATION` an instance must run without restarting to be considered ready",
-			DefaultText: "3s without a port or health check",
+			DefaultText: "3s if the app has no port or health check, otherwise 0",
 		},
 	}
 }
