@@ -24,7 +24,8 @@ import (
 const (
 	maxDockerfileBytes = 1 << 20
 	// ignoreNothing overrides the .dockerignore of a context that is already
-	// filtered. BuildKit would not use an empty file.
+	// filtered. It holds a comment because BuildKit treats an empty file as
+	// missing.
 	ignoreNothing = "#\n"
 )
 

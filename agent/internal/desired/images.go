@@ -12,8 +12,8 @@ const retainedRevisions = 10
 
 // imageHistory determines which images may be pruned. It survives a rejoin.
 type imageHistory struct {
-	Pinned []string              `json:"pinned"` // IDs of the images that have not been pruned
-	Uses   map[string][]imageUse `json:"uses"`   // by app, oldest first
+	Tracked []string              `json:"pinned"` // IDs of the images that have not been pruned
+	Uses    map[string][]imageUse `json:"uses"`   // by app, oldest first
 }
 
 type imageUse struct {
@@ -24,7 +24,7 @@ type imageUse struct {
 // RecordImages records the images that a deployment uses.
 func (s *Store) RecordImages(app, deploymentID string, used []string) error {
 	return s.updateImages(func(h *imageHistory) {
-		h.Pinned = slices.Compact(slices.Sorted(slices.Values(append(h.Pinned, used...))))
+		h.Tracked = slices.Compact(slices.Sorted(slices.Values(append(h.Tracked, used...))))
 		uses := slices.DeleteFunc(h.Uses[app], func(u imageUse) bool { return u.DeploymentID == deploymentID })
 		uses = append(uses, imageUse{deploymentID, used})
 		h.Uses[app] = uses[max(len(uses)-retainedRevisions, 0):]
@@ -47,7 +47,7 @@ func (s *Store) EvictableImages() []string { return s.imagesOlderThan(2) }
 func (s *Store) imagesOlderThan(revisions int) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	unused := slices.Clone(s.images.Pinned)
+	unused := slices.Clone(s.images.Tracked)
 	for _, uses := range s.images.Uses {
 		for _, use := range uses[max(len(uses)-revisions, 0):] {
 			unused = slices.DeleteFunc(unused, func(id string) bool { return slices.Contains(use.ImageIDs, id) })
@@ -59,7 +59,7 @@ func (s *Store) imagesOlderThan(revisions int) []string {
 // MarkPruned stops tracking an image.
 func (s *Store) MarkPruned(id string) error {
 	return s.updateImages(func(h *imageHistory) {
-		h.Pinned = slices.DeleteFunc(h.Pinned, func(other string) bool { return other == id })
+		h.Tracked = slices.DeleteFunc(h.Tracked, func(other string) bool { return other == id })
 	})
 }
 
