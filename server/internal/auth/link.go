@@ -23,7 +23,7 @@ func (o *Operators) CreateLink(ctx context.Context) (link api.SignInLink, err er
 		return link, api.Errorf(api.InsufficientScope,
 			"a console session cannot create sign-in links; run `beckon console` with an operator token")
 	}
-	code, hash := NewToken(LinkPrefix)
+	code, hash := NewToken(SignInLinkPrefix)
 	err = o.store.Mutate(ctx, func(tx *store.Tx) error {
 		link = api.SignInLink{Code: code, ExpiresAt: op.limitExpiry(tx.Now.Add(api.SignInLinkTTL))}
 		_, err := tx.Exec(`

@@ -22,10 +22,10 @@ import (
 
 // Token prefixes make leaked tokens easy to search for and identify.
 const (
-	OperatorPrefix = "bkn_op_"
-	JoinPrefix     = "bkn_join_"
-	SessionPrefix  = "bkn_ses_"
-	LinkPrefix     = "bkn_link_"
+	OperatorPrefix   = "bkn_op_"
+	JoinPrefix       = "bkn_join_"
+	SessionPrefix    = "bkn_ses_"
+	SignInLinkPrefix = "bkn_link_"
 )
 
 // NewToken generates a token with at least 256 bits of randomness. Only its

@@ -44,7 +44,8 @@ func (f *Filter) Clause(suffix string) (string, []any) {
 	return "WHERE " + cmp.Or(strings.Join(f.conditions, " AND "), "TRUE") + " " + suffix, f.args
 }
 
-// PageClause is like Clause, but sorts and selects the rows that [Page] needs.
+// PageClause is like Clause, but adds ORDER BY and LIMIT. It selects one
+// extra row so that [Page] can tell whether there is a next page.
 func (f *Filter) PageClause(orderBy string, limit int) (string, []any) {
 	return f.Clause("ORDER BY " + orderBy + " LIMIT " + f.bind(limit+1))
 }

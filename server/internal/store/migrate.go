@@ -21,8 +21,8 @@ const createMigrationsTable = `CREATE TABLE IF NOT EXISTS migrations (
 
 // migrate applies the pending migrations in order, in a single transaction, so
 // an interrupted upgrade has no effect. Several processes may call it
-// concurrently. If shared is set, pending migrations are an error.
-func (s *Store) migrate(ctx context.Context, files fs.FS, shared bool) error {
+// concurrently. If noUpgrade is set, pending migrations are an error.
+func (s *Store) migrate(ctx context.Context, files fs.FS, noUpgrade bool) error {
 	known, err := loadMigrations(files)
 	if err != nil {
 		return fmt.Errorf("read migrations: %w", err)
@@ -38,7 +38,7 @@ func (s *Store) migrate(ctx context.Context, files fs.FS, shared bool) error {
 	switch {
 	case len(pending) == 0:
 		return nil
-	case shared:
+	case noUpgrade:
 		return errors.New("the schema belongs to an older version: " +
 			"use that version's binary, or start this version's server first to upgrade it")
 	case len(applied) > 0:

@@ -98,18 +98,18 @@ type disposableSQLite struct{ sqlite }
 
 func (disposableSQLite) backupBeforeUpgrade(context.Context, *sql.DB) error { return nil }
 
-func open(ctx context.Context, url string, clock func() time.Time, files fs.FS, shared bool) (*Store, error) {
+func open(ctx context.Context, url string, clock func() time.Time, files fs.FS, noUpgrade bool) (*Store, error) {
 	s, err := connect(url, clock)
 	if err != nil {
 		return nil, err
 	}
-	return s.migrateAndVerify(ctx, files, shared)
+	return s.migrateAndVerify(ctx, files, noUpgrade)
 }
 
 // migrateAndVerify migrates the database and verifies its schema. It closes s on
 // failure.
-func (s *Store) migrateAndVerify(ctx context.Context, files fs.FS, shared bool) (*Store, error) {
-	err := s.migrate(ctx, files, shared)
+func (s *Store) migrateAndVerify(ctx context.Context, files fs.FS, noUpgrade bool) (*Store, error) {
+	err := s.migrate(ctx, files, noUpgrade)
 	if err == nil {
 		err = s.verifySchema(ctx, files)
 	}
