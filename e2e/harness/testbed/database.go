@@ -30,7 +30,8 @@ type DatabaseConfig struct {
 }
 
 // Database is a testbed whose node offers managed databases. The agent shares all
-// of the engine's namespaces, so Engine.Kill is a power failure for the whole node.
+// of the engine's Linux namespaces, so Engine.Kill simulates a power failure of the
+// whole node.
 type Database struct {
 	*Testbed
 	Version int              // major version of the node's postgres image
@@ -136,7 +137,7 @@ func (b *Database) SQL(sql string) string {
 	return out
 }
 
-// Shell runs a shell command in the node's namespaces and returns its output.
+// Shell runs a shell command in the node's Linux namespaces and returns its output.
 func (b *Database) Shell(command string) string {
 	b.t.Helper()
 	p, err := proc.Start(b.Engine.Enter(proc.Spec{

@@ -16,8 +16,9 @@ import (
 const EchoImage = "example.test/echo:1"
 
 // Ingress is a testbed for a node that runs Caddy. The agent shares all of the
-// engine's namespaces, as on a real machine, so Engine.Kill is a power failure for
-// the whole node. It reaches the server through a TLS-intercepting proxy.
+// engine's Linux namespaces, as on a real machine, so Engine.Kill simulates a power
+// failure of the whole node. The agent reaches the server through a
+// TLS-intercepting proxy.
 type Ingress struct {
 	*Testbed
 	Proxy   *mitmproxy.Proxy
