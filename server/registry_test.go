@@ -15,6 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
@@ -95,7 +96,7 @@ func TestRestoreAndRegistry(t *testing.T) {
 			}
 			s := startServer(t, target)
 			for _, repo := range []string{"before", "after"} {
-				_, err := s.svc.Registry.Resolve(t.Context(), repo, nil)
+				_, err := s.svc.Registry.Resolve(t.Context(), repo, registry.Access{})
 				if missing {
 					servertest.WantCode(t, repo, err, api.NotFound)
 				} else if err != nil {

@@ -78,7 +78,7 @@ func TestNodeCannotUseImagesOfOtherApps(t *testing.T) {
 	for _, tc := range []struct{ image, wantBuild, wantRun string }{
 		{inspect("{{.Config.Image}}"), "not allowed", "reserved"},
 		{inspect("{{.Image}}"), "not allowed", "cannot reach the registry"}, // an ID counts as a name to pull
-		{task.Image, "may not read", "limited to these apps"},
+		{task.Image, "limited to these apps", "limited to these apps"},
 	} {
 		one.Write("blog/Dockerfile", fmt.Sprintf("FROM %s\nRUN cat /www/index.html\n", tc.image))
 		one.BeckonFails(tc.wantBuild, "deploy", "blog", "--node", "node-1", "--build", "blog")

@@ -11,7 +11,7 @@ CREATE TABLE builds (
   detail       TEXT NOT NULL DEFAULT '', -- a builder's error, as confidential as the log
   commits      TEXT NOT NULL DEFAULT '', -- JSON array
   warnings     TEXT NOT NULL DEFAULT '', -- JSON array
-  allowed_apps TEXT NOT NULL DEFAULT '', -- JSON array, the app limit of the creator's token
+  image_access TEXT NOT NULL DEFAULT '', -- JSON object, the repositories that the build may read
   revision     BIGINT NOT NULL DEFAULT 0,
   rollout_id   TEXT NOT NULL DEFAULT '',
   log_lines    BIGINT NOT NULL DEFAULT 0, -- including lines that were dropped

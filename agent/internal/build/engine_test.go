@@ -374,7 +374,7 @@ RUN --mount=from=beckon.internal/tools,target=/t \
 	}
 
 	delete(f.internal, "beckon.internal/tools") // the builder still has it
-	f.wantFailure(j, "base image beckon.internal/tools does not exist")
+	f.wantFailure(j, "base image beckon.internal/tools: no such image")
 	for _, image := range []string{f.tags("tools")[0], tools.Digest, tools.Digest[7:19]} {
 		f.wantFailure(job{dockerfile: "FROM " + image}, "are not allowed")
 		f.wantFailure(job{dockerfile: "FROM base:1\nCOPY --from=" + image + " /tool /"}, "")

@@ -70,12 +70,11 @@ func (t *task) resolve(ctx context.Context, reference string) (digest string, er
 	req := api.ResolveBaseImageRequest{Task: t.payload.TaskID, Image: reference}
 	for attempt := 1; ; attempt++ {
 		res, err := t.cfg.Server.ResolveBaseImage(ctx, req)
-		switch {
+		switch e, _ := errors.AsType[*api.Error](err); {
 		case err == nil:
 			return res.Digest, nil
-		case errors.Is(err, api.NotFound):
-			return "", fmt.Errorf("base image %s does not exist, or the operator who deployed may not read it: "+
-				"check 'beckon image list', or upload it with 'beckon image push'", reference)
+		case e != nil && e.Code == api.NotFound: // the detail has the remedy
+			return "", fmt.Errorf("base image %s: %s", reference, e.Detail)
 		case retry.IsRejected(err) || ctx.Err() != nil:
 			return "", fmt.Errorf("resolve base image %s: %w", reference, err)
 		case attempt == 1:

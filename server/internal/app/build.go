@@ -14,6 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/build"
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
+	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/scheduler"
 	"github.com/beckon-fleet/beckon/server/internal/source"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -35,6 +36,16 @@ type BuildRequest struct {
 	NoCache    bool          `json:"no_cache,omitempty"`
 	// ChangesApp is true if the request has settings that the stored app may lack.
 	ChangesApp bool `json:"changes_app,omitempty"`
+	// WebhookAccess is set if a webhook sent the request.
+	WebhookAccess *registry.Access `json:"webhook_access,omitempty"`
+}
+
+// access returns the request's access to the built-in registry.
+func (r BuildRequest) access() registry.Access {
+	if r.WebhookAccess != nil {
+		return *r.WebhookAccess
+	}
+	return registry.Access{Apps: r.Operator.Apps}
 }
 
 // Project returns the Compose project that the request deploys, or nil if its spec
@@ -119,7 +130,7 @@ func (s *Service) createBuild(tx *store.Tx, req BuildRequest, d draft) (id strin
 		return "", err
 	}
 	params := build.Params{
-		App: req.App, CreatedBy: req.Operator.DisplayName(), AllowedApps: req.Operator.Apps,
+		App: req.App, CreatedBy: req.Operator.DisplayName(), Access: req.access(),
 		Request: encoded, Warnings: slices.Concat(req.Definition.warnings, canceled),
 	}
 	for _, archive := range d.Spec.Archives() {
@@ -163,7 +174,7 @@ func (s *Service) PlanBuild(ctx context.Context, req BuildRequest) (BuildTargets
 	if err != nil {
 		return BuildTargets{}, err
 	}
-	images, err := s.resolveInternalImages(ctx, spec, nil)
+	images, err := s.resolveInternalImages(ctx, spec, nil, req.access())
 	if err != nil {
 		return BuildTargets{}, err
 	}
@@ -248,7 +259,7 @@ func (s *Service) CompleteBuild(
 	if err != nil {
 		return err
 	}
-	resolved, err := s.resolveImages(ctx, spec, images)
+	resolved, err := s.resolveImages(ctx, spec, images, req.access())
 	if err != nil {
 		return err
 	}
@@ -308,7 +319,8 @@ func unfinishedBuilds(tx *store.Tx, appName string) ([]build.Record, error) {
 
 // Redeploy starts a build of the stored app on behalf of its webhook and returns the
 // build's ID. The deploy has the permissions of a token that is limited to the app,
-// with the admin scope if allowHostAccess is set and otherwise the deploy scope.
+// with the admin scope if allowHostAccess is set and otherwise the deploy scope. It may
+// also read the repositories in the built-in registry that the app already uses.
 //
 // It returns [api.NotFound], [api.InsufficientScope] or [api.InvalidState] without
 // starting a build. Other problems make the build fail later.
@@ -339,9 +351,13 @@ func (s *Service) Redeploy(tx *store.Tx, appID string, allowHostAccess bool) (bu
 	if err := s.yieldToPendingChange(tx, a.Name); err != nil {
 		return "", err
 	}
+	access, err := webhookAccess(tx, a)
+	if err != nil {
+		return "", err
+	}
 	req := BuildRequest{
 		App: a.Name, Operator: auth.Operator{Name: webhookOperator, Scope: api.ScopeDeploy, Apps: []string{a.Name}},
-		Definition: definition{Git: spec.Source, Reload: spec.Source != nil},
+		Definition: definition{Git: spec.Source, Reload: spec.Source != nil}, WebhookAccess: &access,
 	}
 	if allowHostAccess {
 		req.Operator.Scope = api.ScopeAdmin

@@ -34,7 +34,7 @@ func (s *Service) Deploy(ctx context.Context, req api.DeployAppRequest) (res api
 			ChangesApp: req.HasSpec() || !req.Placement.IsEmpty() || req.Mirror != nil,
 		})
 	}
-	images, err := s.resolveImages(ctx, def.redactedSpec(a), nil)
+	images, err := s.resolveImages(ctx, def.redactedSpec(a), nil, callerAccess(ctx))
 	if err != nil {
 		return res, err
 	}

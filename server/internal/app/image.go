@@ -5,13 +5,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
 	"slices"
 	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/build"
 	"github.com/beckon-fleet/beckon/server/internal/registry"
+	"github.com/beckon-fleet/beckon/server/internal/revision"
+	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
 // resolvedImages is what the server has looked up about the images of a spec.
@@ -22,13 +26,32 @@ type resolvedImages struct {
 	warnings []string
 }
 
-// resolveImages looks up the images of a spec for the calling operator. produced holds
+// callerAccess returns the calling operator's access to the built-in registry.
+func callerAccess(ctx context.Context) registry.Access {
+	return registry.Access{Apps: auth.AllowedApps(ctx)}
+}
+
+// webhookAccess returns the access of a deploy that an app's webhook starts. Besides the
+// app's own repositories, it covers only those that the latest revision and its build
+// already use, so that a push gains no new access.
+func webhookAccess(tx *store.Tx, a appRecord) (registry.Access, error) {
+	access := registry.Access{Apps: []string{a.Name}, Webhook: true}
+	history, err := revision.List(tx, a.ID)
+	if err != nil || len(history) == 0 {
+		return access, err
+	}
+	references, err := build.BaseImages(tx, history[0].BuildID)
+	access.Allow(slices.AppendSeq(references, maps.Values(history[0].Images))...)
+	return access, err
+}
+
+// resolveImages looks up the images of a spec with the given access. produced holds
 // the built and mirrored images by service, once they exist. It must not be called in
 // a transaction.
 func (s *Service) resolveImages(
-	ctx context.Context, spec api.AppSpec, produced map[string]string,
+	ctx context.Context, spec api.AppSpec, produced map[string]string, access registry.Access,
 ) (resolvedImages, error) {
-	images, err := s.resolveInternalImages(ctx, spec, produced)
+	images, err := s.resolveInternalImages(ctx, spec, produced, access)
 	if err != nil {
 		return images, err
 	}
@@ -39,7 +62,7 @@ func (s *Service) resolveImages(
 
 // resolveInternalImages is like resolveImages, but does not contact other registries.
 func (s *Service) resolveInternalImages(
-	ctx context.Context, spec api.AppSpec, produced map[string]string,
+	ctx context.Context, spec api.AppSpec, produced map[string]string, access registry.Access,
 ) (resolvedImages, error) {
 	images := resolvedImages{spec: spec, internal: map[string]registry.Manifest{}}
 	byReference := map[string]registry.Manifest{} // a push must not split services that share a tag
@@ -54,7 +77,7 @@ func (s *Service) resolveInternalImages(
 			continue
 		}
 		if _, ok := byReference[reference]; !ok {
-			m, err := s.cfg.Registry.Resolve(ctx, reference, auth.AllowedApps(ctx))
+			m, err := s.cfg.Registry.Resolve(ctx, reference, access)
 			if errors.Is(err, api.NotFound) && produced[name] == "" {
 				return images, api.Errorf(api.NotFound, "service %s: image %s is not in the built-in registry; "+
 					"upload it with `beckon image push`, or see `beckon image list`", name, reference).WithCause(err)

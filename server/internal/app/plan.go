@@ -53,7 +53,7 @@ func (s *Service) planDrafter(ctx context.Context, req api.PlanAppRequest) (draf
 			return nil, err
 		}
 	}
-	images, err := s.resolveImages(ctx, def.redactedSpec(a), nil)
+	images, err := s.resolveImages(ctx, def.redactedSpec(a), nil, callerAccess(ctx))
 	return s.definitionDrafter(req.App, def, images), err
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -69,7 +70,7 @@ func (s *Service) findMissingImages(ctx context.Context, req api.RollbackAppRequ
 	}
 	for _, image := range target.Images {
 		// A registry that fails in another way must not block a rollback.
-		if _, err := s.cfg.Registry.Resolve(ctx, image, nil); errors.Is(err, api.NotFound) {
+		if _, err := s.cfg.Registry.Resolve(ctx, image, registry.Access{}); errors.Is(err, api.NotFound) {
 			missing = append(missing, image)
 		}
 	}

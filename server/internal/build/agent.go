@@ -125,10 +125,9 @@ func (s *Service) resolveForBuild(ctx context.Context, buildID, reference string
 	if err != nil {
 		return "", err
 	}
-	manifest, err := s.cfg.Registry.Resolve(ctx, reference, r.AllowedApps)
-	if errors.Is(err, api.InsufficientScope) {
-		return "", api.Errorf(api.NotFound, "image %s not found in the repositories of these apps: %s",
-			reference, strings.Join(r.AllowedApps, ", "))
+	manifest, err := s.cfg.Registry.Resolve(ctx, reference, r.access)
+	if e, ok := errors.AsType[*api.Error](err); ok && errors.Is(e, api.InsufficientScope) {
+		return "", api.Errorf(api.NotFound, "%s", e.Detail)
 	}
 	return manifest.Image(), err
 }

@@ -81,14 +81,14 @@ const (
 
 // Record is a stored build, without its tasks.
 type Record struct {
-	ID, App     string
-	Stage       Stage
-	State       api.BuildState
-	CreatedBy   string
-	AllowedApps []string // see [Params]
-	Commits     []api.GitCommit
-	Warnings    []string
+	ID, App   string
+	Stage     Stage
+	State     api.BuildState
+	CreatedBy string
+	Commits   []api.GitCommit
+	Warnings  []string
 
+	access             registry.Access
 	message, detail    string
 	revision           int64
 	rolloutID          string
@@ -96,11 +96,11 @@ type Record struct {
 	createdAt, endedAt int64
 }
 
-const recordColumns = `id, app, stage, state, created_by, allowed_apps, commits, warnings, message, detail,
+const recordColumns = `id, app, stage, state, created_by, image_access, commits, warnings, message, detail,
 	revision, rollout_id, log_lines, created_at, ended_at`
 
 func scanRecord(row store.Scanner) (r Record, err error) {
-	err = row.Scan(&r.ID, &r.App, &r.Stage, &r.State, &r.CreatedBy, store.JSON(&r.AllowedApps),
+	err = row.Scan(&r.ID, &r.App, &r.Stage, &r.State, &r.CreatedBy, store.JSON(&r.access),
 		store.JSON(&r.Commits), store.JSON(&r.Warnings), &r.message, &r.detail,
 		&r.revision, &r.rolloutID, &r.logLines, &r.createdAt, &r.endedAt)
 	return r, err
@@ -185,9 +185,8 @@ func vaultID(id string) string { return "build/" + id }
 type Params struct {
 	App       string // app name
 	CreatedBy string // see [api.Build.CreatedBy]
-	// The apps whose images in the built-in registry may serve as base images. Nil
-	// allows all.
-	AllowedApps []string
+	// The repositories in the built-in registry whose images may serve as base images.
+	Access registry.Access
 	// Opaque data, stored encrypted until the build ends. See [Service.Request].
 	Request []byte
 	// IDs of the uploads to retain until the build ends.
@@ -203,10 +202,10 @@ func (s *Service) Create(tx *store.Tx, p Params) (id string, err error) {
 		return "", err
 	}
 	_, err = tx.Exec(`
-		INSERT INTO builds (id, app, state, stage, warnings, allowed_apps, created_by, created_at)
+		INSERT INTO builds (id, app, state, stage, warnings, image_access, created_by, created_at)
 		VALUES ($1, $2, $3, $4, $5, $6, $7, $8)`,
 		id, p.App, api.BuildQueued, StageFetch, store.JSON(mergeWarnings(nil, p.Warnings)),
-		store.JSON(p.AllowedApps), p.CreatedBy, tx.Now.UnixMilli())
+		store.JSON(p.Access), p.CreatedBy, tx.Now.UnixMilli())
 	if err != nil {
 		return "", fmt.Errorf("create build: %w", err)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/build"
+	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/wiring"
@@ -47,7 +48,7 @@ func TestBuildForTwoPlatforms(t *testing.T) {
 		f.accept(f.builder).finish("b")
 
 		image := must(f.Builds.Images(t.Context(), id))["web"]
-		if got := must(f.Registry.Resolve(t.Context(), image, nil)).Platforms; len(got) != 2 {
+		if got := must(f.Registry.Resolve(t.Context(), image, registry.Access{})).Platforms; len(got) != 2 {
 			t.Errorf("image %s has platforms %v, want two", image, got)
 		}
 		f.update(func(tx *store.Tx) error {

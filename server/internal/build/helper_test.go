@@ -13,6 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server/internal/build"
 	"github.com/beckon-fleet/beckon/server/internal/file"
+	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -94,7 +95,9 @@ func (f *fixture) task(source string) build.Task {
 func (f *fixture) start(app string, tasks ...build.Task) (id string) {
 	f.t.Helper()
 	f.update(func(tx *store.Tx) (err error) {
-		id, err = f.Builds.Create(tx, build.Params{App: app, AllowedApps: []string{app}, Request: []byte("request")})
+		id, err = f.Builds.Create(tx, build.Params{
+			App: app, Access: registry.Access{Apps: []string{app}}, Request: []byte("request"),
+		})
 		if err != nil {
 			return err
 		}

@@ -21,11 +21,12 @@ const (
 )
 
 // Prune is a periodic job that deletes finished builds beyond the retention limits.
+// It retains the build of each revision, which [BaseImages] needs.
 func (s *Service) Prune(ctx context.Context) error {
 	var expired []Record
 	err := s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
 		expired, err = selectRecords(tx, `
-			WHERE ended_at > 0 AND (
+			WHERE ended_at > 0 AND id NOT IN (SELECT build_id FROM revisions) AND (
 				ended_at < $1 AND app NOT IN (SELECT name FROM apps)
 				OR id IN (
 					SELECT id FROM (

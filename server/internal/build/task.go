@@ -351,3 +351,19 @@ func OwnNode(tx *store.Tx, buildID string) (nodeID string, err error) {
 	}
 	return nodeID, nil
 }
+
+// BaseImages returns the references to the built-in registry that a build's tasks
+// used, and the repositories that the build inherited from an earlier one. It returns
+// nothing if the build does not exist.
+func BaseImages(tx *store.Tx, buildID string) (references []string, err error) {
+	found, err := selectRecords(tx, `WHERE id = $1`, buildID)
+	if err != nil || len(found) == 0 {
+		return nil, err
+	}
+	tasks, err := tasksOf(tx, buildID)
+	references = found[0].access.Repositories
+	for _, t := range tasks {
+		references = slices.AppendSeq(references, maps.Values(t.baseImages))
+	}
+	return references, err
+}

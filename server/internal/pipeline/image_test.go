@@ -1,6 +1,7 @@
 package pipeline_test
 
 import (
+	"bytes"
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
@@ -140,5 +141,69 @@ func TestAutomaticRollbackOfBuiltApp(t *testing.T) {
 		equal(t, "canPull()", f.canPull(f.node, first.digest()), true)
 		equal(t, "image", f.runDeploy(f.node).image(), first.image())
 		equal(t, "number of builds", f.Count(t, `FROM builds`), 2)
+	})
+}
+
+// useBaseImage has the builder resolve a base image for its only task.
+func (f *fixture) useBaseImage(image string) outcome[api.ManifestDigest] {
+	f.t.Helper()
+	f.reconcile()
+	id := f.commands(f.builder)[0]
+	f.builder.AckSecrets(f.t, id)
+	var p api.BuildPayload
+	equal(f.t, "Unmarshal()", api.Unmarshal(f.CommandStatus(f.t, id).Payload, &p), nil)
+	req := api.ResolveBaseImageRequest{Task: p.TaskID, Image: image}
+	return try(f.Builds.ResolveBaseImage(f.builder.Context(f.ctx), req))
+}
+
+func TestWebhookCanUseOnlyImagesThatAppUses(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	eachDB(t, func(t *testing.T, f *fixture) {
+		for _, repository := range []string{"node", "redis", "payroll"} {
+			f.push(repository, "1", "linux/amd64", repository)
+		}
+		config, manifest := image("linux/amd64", "private")
+		equal(t, "PutBlob()", f.Registry.PutBlob(f.ctx, "blog.build", digest(config), bytes.NewReader(config)), nil)
+		private := try(f.Registry.PutManifest(f.ctx, "blog.build", manifestType, manifest)).must(t).Image()
+		finish := func(id string) {
+			t.Helper()
+			f.runBuilds()
+			f.wantBuild(id, api.BuildSucceeded, "")
+			f.Clock.Advance(time.Second)
+		}
+		def := f.fromSource("v1")
+		def.Spec.Services["web"].Build.NoCache = true
+		def.Spec.Services["cache"] = api.Service{Image: "beckon.internal/redis:1"}
+		id := f.start(def)
+		f.useBaseImage("beckon.internal/node:1").must(t)
+		f.useBaseImage(private).must(t)
+		finish(id)
+
+		// Newer builds that do not succeed must not displace the revision's build.
+		for range 51 {
+			f.Clock.Advance(time.Second)
+			f.redeploy(false).must(t)
+		}
+		equal(t, "Prune()", f.Builds.Prune(f.ctx), nil)
+		f.Clock.Advance(time.Second)
+		id = f.redeploy(false).must(t)
+		f.useBaseImage("beckon.internal/payroll:1").wantError(t, api.NotFound, "deploy once")
+		f.useBaseImage("beckon.internal/node/private:1").wantError(t, api.NotFound, "deploy once")
+		f.useBaseImage(private).wantError(t, api.NotFound, "another app's")
+		finish(id)
+
+		id = f.redeploy(false).must(t)
+		f.useBaseImage("beckon.internal/node:1").must(t) // although the last build did not use it
+		finish(id)
+
+		finish(f.start(def))
+		f.redeploy(false).must(t)
+		f.useBaseImage("beckon.internal/node:1").wantError(t, api.NotFound, "deploy once")
+
+		def.Spec.Services["cache"] = api.Service{Image: "beckon.internal/payroll:1"}
+		try(f.Apps.Put(f.ctx, api.PutAppRequest{App: "web", AppDefinition: def})).must(t)
+		id = f.redeploy(false).must(t)
+		f.reconcile()
+		f.wantBuild(id, api.BuildFailed, "deploy once")
 	})
 }

@@ -269,7 +269,7 @@ func (r request) imageReference() string {
 
 // getManifest reports an incomplete image as missing, so that a push repairs it.
 func (h *Handler) getManifest(r request) error {
-	m, err := h.s.Resolve(r.Context(), r.imageReference(), nil)
+	m, err := h.s.Resolve(r.Context(), r.imageReference(), Access{})
 	if err != nil {
 		return err
 	}

@@ -37,7 +37,7 @@ func TestPushAndPull(t *testing.T) {
 	if err != nil || !slices.Equal(tags, []string{"1", "2"}) {
 		t.Errorf("List() = %v, %v; want [1 2]", tags, err)
 	}
-	m, err := f.Registry.Resolve(t.Context(), "beckon.internal/shop/web:1", []string{"shop"})
+	m, err := f.Registry.Resolve(t.Context(), "beckon.internal/shop/web:1", registry.Access{Apps: []string{"shop"}})
 	if err != nil || m.Digest != idOf(index) || !slices.Equal(m.Platforms, []string{"linux/amd64", "linux/arm64"}) {
 		t.Errorf("Resolve() = %+v, %v; want the index with both platforms", m, err)
 	}
@@ -91,7 +91,7 @@ func TestAuthorization(t *testing.T) {
 	shop.want(404, "", "GET", "/v2/shop/manifests/"+idOf(secret), "")
 	shop.want(400, "MANIFEST_BLOB_UNKNOWN", "PUT", "/v2/shop/manifests/2", string(must(secret.RawManifest())))
 	shop.want(400, "MANIFEST_BLOB_UNKNOWN", "PUT", "/v2/shop/manifests/2", string(must(newIndex(secret).RawManifest())))
-	_, err := f.Registry.Resolve(t.Context(), "payroll:1", []string{"shop"})
+	_, err := f.Registry.Resolve(t.Context(), "payroll:1", registry.Access{Apps: []string{"shop"}})
 	servertest.WantCode(t, "another app's image", err, api.InsufficientScope)
 
 	shop.want(201, "", "POST", fmt.Sprintf(mount, "shop", digestOf("public")), "")

@@ -162,7 +162,7 @@ func (f *fixture) prune() api.PruneImagesResponse {
 // wantImage checks whether an image is complete.
 func (f *fixture) wantImage(reference string, want bool) {
 	f.t.Helper()
-	_, err := f.Registry.Resolve(f.t.Context(), reference, nil)
+	_, err := f.Registry.Resolve(f.t.Context(), reference, registry.Access{})
 	if want {
 		f.check(err)
 	} else {

@@ -289,7 +289,7 @@ func (s *Service) PutIndex(ctx context.Context, repo string, digests []string) (
 	// Podman and older Docker engines expect the formats to match.
 	index := v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: manifestlist.MediaTypeManifestList}
 	for _, digest := range slices.Compact(slices.Sorted(slices.Values(digests))) {
-		m, err := s.Resolve(ctx, api.InternalImage(repo, digest), nil)
+		m, err := s.Resolve(ctx, api.InternalImage(repo, digest), Access{})
 		if err != nil {
 			return Manifest{}, err
 		}

@@ -74,10 +74,16 @@ func checkAccess(repo string, apps []string) error {
 		"these apps: %s; use a repository named APP or APP/NAME", repo, strings.Join(apps, ", "))
 }
 
+// isManaged reports whether a repository holds an app's built or mirrored images.
+func isManaged(repo string) bool {
+	app := api.RepositoryApp(repo)
+	return repo == api.BuildRepository(app) || repo == api.MirrorRepository(app)
+}
+
 // checkWritable returns [api.InsufficientScope] for a repository that only the
 // server writes to.
 func checkWritable(repo string) error {
-	if app := api.RepositoryApp(repo); repo == api.BuildRepository(app) || repo == api.MirrorRepository(app) {
+	if isManaged(repo) {
 		return api.Errorf(api.InsufficientScope, "repository %q is read-only: the server manages its images and "+
 			"deletes them when no revision needs them", repo)
 	}

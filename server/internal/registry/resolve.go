@@ -16,14 +16,14 @@ import (
 // beckon.internal/shop/web:1.4 names, and protects the image from garbage
 // collection for [gracePeriod]. Do not call it in a transaction.
 //
-// It returns [api.InsufficientScope] unless apps is nil or includes the
-// repository's app, and [api.NotFound] if any part of the image is missing.
-func (s *Service) Resolve(ctx context.Context, reference string, apps []string) (Manifest, error) {
+// It returns [api.InsufficientScope] unless access allows the repository, and
+// [api.NotFound] if any part of the image is missing.
+func (s *Service) Resolve(ctx context.Context, reference string, access Access) (Manifest, error) {
 	name, err := parseName(reference)
 	if err != nil {
 		return Manifest{}, err
 	}
-	if err := checkAccess(name.repository, apps); err != nil {
+	if err := access.check(name.repository); err != nil {
 		return Manifest{}, err
 	}
 	s.gcMu.RLock()

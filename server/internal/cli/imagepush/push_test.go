@@ -106,7 +106,7 @@ func (f fixture) push(repository string, image v1.Image) (Result, error) {
 	}
 	result, err := p.Push(f.t.Context(), image)
 	if err == nil {
-		m, err := f.fleet.Registry.Resolve(f.t.Context(), result.Image, nil)
+		m, err := f.fleet.Registry.Resolve(f.t.Context(), result.Image, registry.Access{})
 		if err != nil || m.Digest != result.Digest {
 			f.t.Errorf("Resolve(%s) = %s, %v, want %s", result.Image, m.Digest, err, result.Digest)
 		}
