@@ -46,6 +46,7 @@ func (inv *invocation) uploadContexts(ctx context.Context, project *compose.Proj
 		inv.bar.SetText("archiving " + name)
 		archive, err := pack.Context(ctx, project.Contexts[service], pack.ContextOptions{
 			Settings: build.BuildSettings, ExternalDockerfile: project.Dockerfiles[service],
+			PrivateFiles: project.PrivateFiles,
 		})
 		inv.bar.Clear()
 		if err != nil {

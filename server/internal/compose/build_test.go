@@ -100,3 +100,23 @@ services:
 		wantError(t, err, want)
 	}
 }
+
+func TestPrivateFiles(t *testing.T) {
+	dir := chdirToNewProject(t, map[string]string{
+		"compose.yaml": `
+include: [jobs/compose.yaml]
+services:
+  web: {build: ., env_file: web.vars}
+  debug: {image: a, profiles: [debug], env_file: [debug.vars]}
+secrets: {unused: {file: ./password}}`,
+		"jobs/compose.yaml": "services: {job: {image: a, env_file: [{path: job.vars}]}}",
+		"jobs/job.vars":     "", "web.vars": "", "prod.vars": "",
+	})
+	p, err := LoadFiles(t.Context(), Options{EnvFiles: []string{"prod.vars"}})
+	must(t, err)
+	var want []string
+	for _, name := range []string{"debug.vars", "jobs/job.vars", "password", "web.vars", "prod.vars"} {
+		want = append(want, filepath.Join(dir, name))
+	}
+	wantSame(t, p.PrivateFiles, want)
+}

@@ -35,6 +35,9 @@ type Project struct {
 	// Dockerfiles maps service names to the absolute paths of Dockerfiles outside
 	// their contexts. Their content is already in Spec.
 	Dockerfiles map[string]string
+	// PrivateFiles lists the absolute paths of the project's secret files and env
+	// files, which a build must not publish. They may not exist.
+	PrivateFiles []string
 	// Mirror is the value for [api.AppDefinition.Mirror]: nil unless the file sets
 	// x-beckon.mirror.
 	Mirror *bool

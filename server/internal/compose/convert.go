@@ -39,6 +39,7 @@ func (c *converter) allowsLocalFiles() bool { return c.dir != "" }
 // only if no problem was reported.
 func (c *converter) convert(model map[string]any, profiles []string) *Project {
 	services := asMap(model["services"])
+	private := c.privateFiles(model) // including those of disabled services
 	c.selectProfiles(services, profiles)
 	if len(services) == 0 || len(services) > api.MaxServices {
 		c.refuse("services", "an app needs 1 to %d services; found %d, and %d in disabled profiles",
@@ -66,13 +67,14 @@ func (c *converter) convert(model map[string]any, profiles []string) *Project {
 	c.spec.Configs = c.inlineFiles("configs", api.MountConfig, model)
 	c.spec.SecretFiles = c.inlineFiles("secrets", api.MountSecret, model)
 	p := &Project{
-		Name:        AppName(c.env[consts.ComposeProjectName]),
-		Placement:   c.placement(ext.Placement),
-		Rollout:     c.rollout(ext.Rollout),
-		Uploads:     c.resolveBindSources(),
-		Contexts:    c.contexts,
-		Dockerfiles: c.dockerfiles,
-		Mirror:      ext.Mirror,
+		Name:         AppName(c.env[consts.ComposeProjectName]),
+		Placement:    c.placement(ext.Placement),
+		Rollout:      c.rollout(ext.Rollout),
+		Uploads:      c.resolveBindSources(),
+		Contexts:     c.contexts,
+		Dockerfiles:  c.dockerfiles,
+		PrivateFiles: private,
+		Mirror:       ext.Mirror,
 	}
 	if p.Name == "" {
 		c.refuse("name", "the project has no usable name; set this key or specify an app name")

@@ -61,16 +61,27 @@ func LoadFiles(ctx context.Context, opts Options) (*Project, error) {
 			return nil, err
 		}
 		c := converter{report: r, env: env, dir: details.WorkingDir, allowMissing: opts.AllowMissing}
-		return c.convert(model, opts.Profiles), nil
+		p := c.convert(model, opts.Profiles)
+		for _, name := range opts.envFiles() {
+			if file, err := filepath.Abs(name); err == nil && p != nil {
+				p.PrivateFiles = append(p.PrivateFiles, file)
+			}
+		}
+		return p, nil
 	})
+}
+
+// envFiles returns the files that supply variables in place of .env.
+func (opts Options) envFiles() []string {
+	if len(opts.EnvFiles) > 0 {
+		return opts.EnvFiles
+	}
+	return splitList(types.NewMapping(opts.Environ)["COMPOSE_ENV_FILES"])
 }
 
 // readFiles finds and reads the Compose files and their variables.
 func readFiles(opts Options) (details types.ConfigDetails, err error) {
-	envFiles := opts.EnvFiles
-	if len(envFiles) == 0 {
-		envFiles = splitList(types.NewMapping(opts.Environ)["COMPOSE_ENV_FILES"])
-	}
+	envFiles := opts.envFiles()
 	// Variables are read twice: .env can set COMPOSE_FILE, which in turn selects
 	// a project directory with its own .env.
 	found, err := cli.NewProjectOptions(opts.Files,

@@ -149,6 +149,28 @@ func (c *converter) readServiceFiles(at string, s types.ServiceConfig) types.Ser
 	return project.Services[s.Name]
 }
 
+// privateFiles returns the paths of the secret files and env files in model, sorted.
+func (c *converter) privateFiles(model map[string]any) (files []string) {
+	add := func(value any) {
+		if name, _ := value.(string); name != "" && c.allowsLocalFiles() {
+			if name = paths.ExpandUser(name); !filepath.IsAbs(name) {
+				name = filepath.Join(c.dir, name)
+			}
+			files = append(files, name)
+		}
+	}
+	for _, secret := range asMap(model["secrets"]) {
+		add(asMap(secret)["file"])
+	}
+	for _, service := range asMap(model["services"]) {
+		envFiles, _ := asMap(service)["env_file"].([]any)
+		for _, file := range envFiles {
+			add(asMap(file)["path"])
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(files)))
+}
+
 // readFile reads a config or secret, stopping once it is known to be too large.
 func (c *converter) readFile(at, name string) (content string, executable bool) {
 	file, err := os.Open(c.localPath(name))

@@ -29,6 +29,9 @@ type ContextOptions struct {
 	// ExternalDockerfile is the local path of a Dockerfile outside the directory,
 	// whose content is in Settings. It serves to find that file's own ignore file.
 	ExternalDockerfile string
+	// PrivateFiles are the local paths of files that hold secrets. They are treated
+	// like .env files.
+	PrivateFiles []string
 }
 
 // Context archives dir as a build context. The caller must call
@@ -36,7 +39,8 @@ type ContextOptions struct {
 //
 // As in Docker, DOCKERFILE.dockerignore or else .dockerignore excludes files, but
 // not the Dockerfile or the ignore file itself. Anything named .git is always
-// excluded. Without a Dockerfile, so are node_modules and .env files.
+// excluded. Without a Dockerfile, so are node_modules, .env files and
+// [ContextOptions.PrivateFiles].
 //
 // The same files always produce the same bytes. Permission bits are preserved.
 // Symbolic links are stored as they are, wherever they point.
@@ -51,7 +55,7 @@ func Context(ctx context.Context, dir string, opts ContextOptions) (*Archive, er
 	}
 	archive, err := create(dir, func(w *walker) error {
 		w.keepModes = true
-		c := &contextWalker{walker: w, contextRules: rules}
+		c := &contextWalker{walker: w, contextRules: rules, private: resolveLinks(opts.PrivateFiles)}
 		if err := walk(ctx, root, c.visit); err != nil || w.fileCount > 0 || rules.usesDockerfile {
 			return err
 		}
@@ -149,10 +153,22 @@ func isEnvFile(base string) bool {
 	return base == ".env" || strings.HasPrefix(base, ".env.") && !slices.Contains(templates, path.Ext(base))
 }
 
+// resolveLinks returns the set of existing files that paths refer to.
+func resolveLinks(paths []string) map[string]bool {
+	files := map[string]bool{}
+	for _, name := range paths {
+		if target, err := filepath.EvalSymlinks(name); err == nil {
+			files[target] = true
+		}
+	}
+	return files
+}
+
 // contextWalker adds the entries of a build context to an archive.
 type contextWalker struct {
 	*walker
 	contextRules
+	private        map[string]bool // paths without symbolic links
 	bytes, entries int64
 }
 
@@ -163,7 +179,7 @@ func (c *contextWalker) visit(name, path string, entry fs.DirEntry) error {
 	case err != nil || excluded:
 		return err
 	}
-	if !entry.IsDir() && isEnvFile(entry.Name()) && !c.acceptEnvFile(name) {
+	if !entry.IsDir() && (isEnvFile(entry.Name()) || c.private[path]) && !c.acceptPrivateFile(name) {
 		return nil
 	}
 	info, err := entry.Info()
@@ -188,10 +204,11 @@ func (c *contextWalker) visit(name, path string, entry fs.DirEntry) error {
 	return nil // Sockets, pipes and devices have no content to build from.
 }
 
-// acceptEnvFile reports whether to include an .env file, and records a warning.
-func (c *contextWalker) acceptEnvFile(name string) bool {
+// acceptPrivateFile reports whether to include a file that may hold secrets, and records
+// a warning.
+func (c *contextWalker) acceptPrivateFile(name string) bool {
 	const maxWarnings = 10
-	warning := name + " is excluded from the build context; pass its variables as build arguments"
+	warning := name + " is excluded from the build context; if the build needs it, use build arguments or secrets"
 	if c.usesDockerfile {
 		warning = name + " is in the build context and can end up in the image; add it to " + dockerIgnoreFile
 	}

@@ -155,3 +155,19 @@ func TestContextErrors(t *testing.T) {
 		}
 	}
 }
+
+func TestContextExcludesPrivateFilesWithoutDockerfile(t *testing.T) {
+	dir := writeTree(t, "index.html", "password", "keys/real", "key->keys/real")
+	opts := pack.ContextOptions{PrivateFiles: []string{filepath.Join(dir, "password"), filepath.Join(dir, "key")}}
+	for _, want := range []string{"index.html key", "Dockerfile index.html key keys/real password"} {
+		archive, headers := packContext(t, dir, opts)
+		var names []string
+		for _, h := range headers {
+			names = append(names, h.Name)
+		}
+		if got := strings.Join(names, " "); got != want || len(archive.Warnings) != 2 {
+			t.Errorf("files = %q with warnings %q, want %q with two warnings", got, archive.Warnings, want)
+		}
+		check(t, os.WriteFile(filepath.Join(dir, "Dockerfile"), nil, 0o644))
+	}
+}

@@ -56,8 +56,10 @@ func (j *job) attachMounts(ctx context.Context, c *git.Checkout, project *compos
 func (j *job) attachContexts(ctx context.Context, c *git.Checkout, project *compose.Project) error {
 	for _, name := range slices.Sorted(maps.Keys(project.Contexts)) {
 		build := project.Spec.Services[name].Build
-		archive, err := j.storeContext(
-			ctx, c, name, project.Contexts[name], build.BuildSettings, project.Dockerfiles[name])
+		archive, err := j.storeContext(ctx, c, name, project.Contexts[name], pack.ContextOptions{
+			Settings: build.BuildSettings, ExternalDockerfile: project.Dockerfiles[name],
+			PrivateFiles: project.PrivateFiles,
+		})
 		if err != nil {
 			return err
 		}
@@ -68,18 +70,17 @@ func (j *job) attachContexts(ctx context.Context, c *git.Checkout, project *comp
 
 // storeContext archives a service's build context, which is dir in the checkout.
 func (j *job) storeContext(
-	ctx context.Context, c *git.Checkout, service, dir string, settings api.BuildSettings, externalDockerfile string,
+	ctx context.Context, c *git.Checkout, service, dir string, opts pack.ContextOptions,
 ) (api.Archive, error) {
 	rel, err := filepath.Rel(c.Dir, dir)
 	if err != nil {
 		return api.Archive{}, err
 	}
 	for _, name := range []string{"Dockerfile", "dockerfile"} {
-		if _, err := c.Path(filepath.Join(rel, cmp.Or(settings.Dockerfile, name))); err != nil {
+		if _, err := c.Path(filepath.Join(rel, cmp.Or(opts.Settings.Dockerfile, name))); err != nil {
 			return api.Archive{}, err
 		}
 	}
-	opts := pack.ContextOptions{Settings: settings, ExternalDockerfile: externalDockerfile}
 	packed, err := pack.Context(ctx, dir, opts)
 	if err != nil {
 		return api.Archive{}, packError(c, "service "+service, err)

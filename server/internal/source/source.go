@@ -12,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/compose"
 	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/git"
+	"github.com/beckon-fleet/beckon/server/internal/pack"
 )
 
 // ErrInvalidProject is the cause of an error in a Compose project. Such an error is
@@ -175,7 +176,8 @@ func (j *job) fetchContexts(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			if j.result.Contexts[name], err = j.storeContext(ctx, c, name, dir, build.BuildSettings, ""); err != nil {
+			opts := pack.ContextOptions{Settings: build.BuildSettings}
+			if j.result.Contexts[name], err = j.storeContext(ctx, c, name, dir, opts); err != nil {
 				return err
 			}
 		}

@@ -65,6 +65,22 @@ services:
 	}
 }
 
+func TestFetchExcludesSecretsFromStaticSite(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	f, r := servertest.New(t, servertest.SQLite(t)), gitserver.Start(t).Repo("site")
+	r.Commit("first", map[string]string{
+		"compose.yaml": "services: {web: {build: ., env_file: vars, secrets: [pw]}}\nsecrets: {pw: {file: pw}}",
+		"index.html":   "", "vars": "A=1", "pw": "1",
+	})
+	res, err := f.Sources.Fetch(t.Context(), source.Request{
+		App: "site", Compose: &api.ComposeSource{GitSource: api.GitSource{URL: r.URL}},
+	})
+	if got := fmt.Sprint(res.Warnings); err != nil ||
+		!strings.Contains(got, "pw is excluded") || !strings.Contains(got, "vars is excluded") {
+		t.Errorf("Fetch() = warnings %s, %v, want pw and vars excluded", got, err)
+	}
+}
+
 func TestFetchRefusesUnsafeContent(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	f, host := servertest.New(t, servertest.SQLite(t)), gitserver.Start(t)
