@@ -155,8 +155,9 @@ type PutGitCredentialRequest struct {
 	// Trusted host keys in known_hosts format. Default for an SSH URL: the keys
 	// that the host presents now.
 	KnownHosts string `json:"known_hosts,omitempty" limit:"..16384"`
-	// Names of the apps that may use the credential. Default: all apps.
-	Apps []string `json:"apps,omitempty"`
+	// Names of the apps that may use the credential. An empty list allows all apps.
+	// Default: the list of the credential that is replaced, or else all apps.
+	Apps []string `json:"apps,omitzero"`
 }
 
 // Validate returns an [Invalid] error for the first invalid field.

@@ -48,7 +48,10 @@ key pair and print the public key, which you add to the repository as a deploy k
 						Name: "known-hosts", Usage: "Trust the SSH host keys in `FILE`",
 						DefaultText: "the keys that the host presents now",
 					},
-					&urfave.StringSliceFlag{Name: "app", Usage: "Let only `APP` use the credential"},
+					cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
+						Name: "app", Usage: "Let only `APP` use the credential; \"\" allows all apps",
+						DefaultText: "the current limit, or all apps",
+					}),
 				},
 				Action: apiAction(gitLogin),
 			},
@@ -61,7 +64,10 @@ key pair and print the public key, which you add to the repository as a deploy k
 func gitLogin(ctx context.Context, inv *invocation) (err error) {
 	req := api.PutGitCredentialRequest{
 		WriteOptions: writeOptions(0), URL: inv.Args().First(),
-		Username: inv.String("username"), Apps: inv.StringSlice("app"),
+		Username: inv.String("username"),
+	}
+	if inv.IsSet("app") {
+		req.Apps = append([]string{}, inv.nonemptyItems("app")...)
 	}
 	for flag, value := range map[string]*string{"ssh-key": &req.SSHKey, "known-hosts": &req.KnownHosts} {
 		if inv.IsSet(flag) {

@@ -82,9 +82,11 @@ func (s *Service) PutCredential(
 		}
 		res, err = scanPublic(tx.QueryRow(`
 			INSERT INTO git_credentials (`+credentialColumns+`) VALUES ($1, $2, $3, $4, $5, $6)
-			ON CONFLICT (url) DO UPDATE SET username = $2, public_key = $3, host_keys = $4, apps = $5, updated_at = $6
+			ON CONFLICT (url) DO UPDATE SET username = $2, public_key = $3, host_keys = $4, updated_at = $6,
+				apps = CASE WHEN $7 THEN git_credentials.apps ELSE excluded.apps END
 			RETURNING `+credentialColumns,
-			l.key(), cmp.Or(req.Username, l.user, "git"), publicKey, hostKeys, string(apps), tx.Now.UnixMilli()))
+			l.key(), cmp.Or(req.Username, l.user, "git"), publicKey, hostKeys, string(apps), tx.Now.UnixMilli(),
+			req.Apps == nil))
 		if err != nil {
 			return fmt.Errorf("store git credential: %w", err)
 		}

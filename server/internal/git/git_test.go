@@ -206,6 +206,14 @@ func TestCredentialStorage(t *testing.T) {
 		if len(c) != 1 || c[0].URL != "https://host/team" || c[0].Username != "ci" || len(c[0].Apps) != 1 {
 			t.Errorf("ListCredentials() = %+v, want the second credential", c)
 		}
+		req := api.PutGitCredentialRequest{URL: "https://host/team", Password: password}
+		if apps := f.login(req).Apps; len(apps) != 1 {
+			t.Errorf("Apps after a login without a list = %q, want the earlier limit", apps)
+		}
+		req.Apps = []string{}
+		if apps := f.login(req).Apps; len(apps) != 0 {
+			t.Errorf("Apps after a login with an empty list = %q, want no limit", apps)
+		}
 		f.wantError("http://169.254.169.254/a", "", "metadata addresses are not allowed")
 		for _, want := range []error{nil, api.NotFound} {
 			_, err := f.Git.DeleteCredential(t.Context(), api.DeleteGitCredentialRequest{URL: "https://host/team/"})
