@@ -342,6 +342,9 @@ func (s *Service) Redeploy(tx *store.Tx, appID string, allowHostAccess bool) (bu
 			"the fleet is paused after a server restore; run `beckon fleet resume`, then deploy or push again")
 	case a.removing:
 		return "", api.Errorf(api.InvalidState, "app %s is being removed", a.Name)
+	case a.stopped:
+		return "", api.Errorf(api.InvalidState,
+			"app %s is stopped; run `beckon deploy %[1]s` to deploy the push and start it", a.Name)
 	case spec.Source == nil && !spec.NeedsBuild():
 		return "", api.Errorf(api.InvalidState, "app %s has nothing to fetch or build", a.Name)
 	case a.HostAccess && !allowHostAccess:

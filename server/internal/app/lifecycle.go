@@ -2,6 +2,7 @@ package app
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -31,7 +32,8 @@ func (s *Service) Restart(ctx context.Context, req api.ChangeAppRequest) (api.Ap
 func (s *Service) changeServices(
 	ctx context.Context, kind api.Kind[api.ServicesPayload, api.DeploymentReport], req api.ChangeAppRequest,
 ) (api.AppCommands, error) {
-	return s.commands.RunOperation(ctx, req.Wait, func(tx *store.Tx) (op command.Operation, err error) {
+	var warnings []string
+	res, err := s.commands.RunOperation(ctx, req.Wait, func(tx *store.Tx) (op command.Operation, err error) {
 		a, err := findApp(tx, req.App)
 		if err != nil {
 			return op, err
@@ -85,6 +87,22 @@ func (s *Service) changeServices(
 		if req.Node == "" && (!stop || len(req.Services) == 0) {
 			op.Commit = func(tx *store.Tx) error { return s.controller.SetStopped(tx, a.ID, stop) }
 		}
-		return op, nil
+		if stop {
+			warnings, err = stopWarnings(tx, a.Name)
+		}
+		return op, err
 	})
+	res.Warnings = warnings
+	return res, err
+}
+
+// stopWarnings returns a warning if an unfinished build would start the app again.
+func stopWarnings(tx *store.Tx, appName string) (warnings []string, err error) {
+	builds, err := unfinishedBuilds(tx, appName)
+	for _, b := range builds {
+		warnings = append(warnings, fmt.Sprintf(
+			"build %s will start the app again if it succeeds; to prevent that, run `beckon build cancel %s`",
+			b.ID, appName))
+	}
+	return warnings, err
 }

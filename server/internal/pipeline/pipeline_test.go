@@ -268,6 +268,16 @@ func TestRedeploy(t *testing.T) {
 	})
 }
 
+func TestStopWithBuilds(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.release(f.fromSource("v1"))
+		id := f.start(f.fromSource("v2"))
+		contains(t, "warnings", try(f.Apps.Stop(f.ctx, api.ChangeAppRequest{App: "web"})).must(t).Warnings, id)
+		f.redeploy(false).wantError(t, api.InvalidState, "is stopped")
+	})
+}
+
 func TestRedeployDoesNotDiscardPendingChange(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
