@@ -50,6 +50,7 @@ func Build(current []Current, next Snapshot, showValues bool) (api.Plan, error) 
 			downtime[name] = downtime[name] || stops && c.hasInstance(name, api.InstanceRunning)
 		}
 		p.Warnings = append(p.Warnings, detachedStorageWarnings(c.Spec, next.Spec)...)
+		p.Warnings = append(p.Warnings, buildSecretWarnings(c.Spec, next.Spec)...)
 	}
 	for _, name := range order {
 		ref, pending := next.Image(name), next.Spec.ProducesImage(name) && next.Digests[name] == ""
@@ -208,4 +209,21 @@ func describeStorage(spec api.AppSpec) (all []string) {
 		}
 	}
 	return all
+}
+
+// buildSecretWarnings returns a warning for each build secret whose value changes. As in
+// Docker, that does not invalidate the build cache.
+func buildSecretWarnings(from, to api.AppSpec) (warnings []string) {
+	for name, service := range to.Services {
+		if service.Build == nil || service.Build.NoCache {
+			continue
+		}
+		for _, key := range service.Build.Secrets {
+			if old, ok := from.SecretFiles[key]; ok && !bytes.Equal(old.Content, to.SecretFiles[key].Content) {
+				warnings = append(warnings, fmt.Sprintf("service %s: build secret %s has changed, "+
+					"but cached build steps use the new value only with --no-cache", name, key))
+			}
+		}
+	}
+	return warnings
 }

@@ -137,3 +137,19 @@ func TestDiff(t *testing.T) {
 		}
 	}
 }
+
+func TestChangedBuildSecretWarning(t *testing.T) {
+	snapshot := func(value string) Snapshot {
+		build := &api.BuildSpec{BuildSettings: api.BuildSettings{Secrets: map[string]string{"id": "token"}}}
+		return Snapshot{Spec: api.AppSpec{
+			Services:    map[string]api.Service{"web": {Build: build}},
+			SecretFiles: map[string]api.InlineFile{"token": {Content: []byte(value)}},
+		}}
+	}
+	for value, want := range map[string]bool{"old": false, "new": true} {
+		p, err := Build([]Current{{Snapshot: snapshot("old")}}, snapshot(value), false)
+		if err != nil || strings.Contains(strings.Join(p.Warnings, ""), "--no-cache") != want {
+			t.Errorf("Build() with the %s value = %q, %v; want a warning: %t", value, p.Warnings, err, want)
+		}
+	}
+}
