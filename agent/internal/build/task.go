@@ -72,6 +72,9 @@ func (t *task) run(ctx context.Context) (api.BuildResult, error) {
 			ID: p.TaskID, App: p.App, Service: p.Service, Platform: p.Platform, Tag: t.output, WorkDir: t.dir,
 			Source: source, Input: t.input, MemBytes: p.MemBytes, Log: t.log, Images: t,
 		})
+		if err != nil && t.input.Settings.ExplicitStrategy() == "" {
+			err = fmt.Errorf("%w%s", err, fallbackHint(source.FS()))
+		}
 	}
 	if err != nil {
 		return api.BuildResult{}, err
@@ -148,6 +151,19 @@ func chooseStrategy(source fs.FS, settings api.BuildSettings) (_ api.BuildStrate
 		return api.StrategyStatic, reason
 	}
 	return api.StrategyBuildpacks, "found neither a Dockerfile nor a static site"
+}
+
+// fallbackHint returns a suffix for the error of a build that fell back to buildpacks,
+// if the source suggests that the user meant something else.
+func fallbackHint(source fs.FS) string {
+	const prefix = "; buildpacks were used because there is no Dockerfile: "
+	if _, err := fs.Stat(source, "Containerfile"); err == nil {
+		return prefix + "to build the Containerfile, set --dockerfile or build.dockerfile"
+	}
+	if files, _ := fs.Glob(source, "*compose.y*ml"); len(files) > 0 {
+		return prefix + "to deploy " + files[0] + ", use -f or --git instead of --build"
+	}
+	return ""
 }
 
 // warnf adds a warning to the log and to the result.

@@ -31,6 +31,16 @@ func TestChooseStrategy(t *testing.T) {
 	}
 }
 
+func TestFallbackHint(t *testing.T) {
+	for file, want := range map[string]string{
+		"Containerfile": "--dockerfile", "compose.yaml": "--git", "docker-compose.yml": "--git", "go.mod": "",
+	} {
+		if got := fallbackHint(fstest.MapFS{file: {}}); !strings.Contains(got, want) || want == "" && got != "" {
+			t.Errorf("fallbackHint(%s) = %q, want %q", file, got, want)
+		}
+	}
+}
+
 func TestCheckReference(t *testing.T) {
 	id := strings.Repeat("ab", 32)
 	for reference, allowed := range map[string]bool{

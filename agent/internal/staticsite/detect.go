@@ -157,8 +157,11 @@ func (p project) isServer() bool {
 // application with a server of its own is not a static site.
 func Detect(src fs.FS) (reason string, ok bool) {
 	p, err := loadProject(src)
-	if err != nil || p.isServer() {
+	if p.isServer() {
 		return "", false
+	}
+	if err != nil { // the build reports the error
+		return "found index.html", p.has("index.html")
 	}
 	if p.Scripts["build"] == "" {
 		page := p.find("index.html", "public/index.html")
