@@ -115,7 +115,7 @@ func TestComposeErrorIsConfidential(t *testing.T) {
 		repo.Commit("first", map[string]string{"compose.yaml": project, ".env": `PASSWORD="hunter2`})
 		id := f.start(fromGit(repo.URL))
 		f.reconcile()
-		f.wantBuild(id, api.BuildFailed, "hunter2")
+		equal(t, "number of commits", len(f.wantBuild(id, api.BuildFailed, "hunter2").Commits), 1)
 		equal(t, "message for a read token",
 			f.as(api.ScopeRead).wantBuild(id, api.BuildFailed, "").Message, "cannot load the Compose project")
 		equal(t, "events that quote the file", f.Count(t, `FROM events WHERE message LIKE '%hunter2%'`), 0)

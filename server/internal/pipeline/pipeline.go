@@ -7,6 +7,7 @@
 package pipeline
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -253,15 +254,14 @@ func (p *Pipeline) fetchSources(ctx context.Context, id string, req source.Reque
 		}
 	}
 	req.Log = func(line string) { p.cfg.Builds.Log(ctx, id, line) }
-	if res, err = p.cfg.Sources.Fetch(ctx, req); err != nil {
-		return res, err
-	}
-	return res, p.cfg.Store.Update(ctx, func(tx *store.Tx) error {
+	res, fetchErr := p.cfg.Sources.Fetch(ctx, req)
+	err = p.cfg.Store.Update(ctx, func(tx *store.Tx) error {
 		if err := p.cfg.Builds.SetCommits(tx, id, res.Commits); err != nil {
 			return err
 		}
 		return p.cfg.Builds.AddWarnings(tx, id, res.Warnings...)
 	})
+	return res, cmp.Or(fetchErr, err)
 }
 
 func usesGit(req source.Request) bool {
