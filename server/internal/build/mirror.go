@@ -56,7 +56,8 @@ func (q *Queue) copyImage(ctx context.Context, t task) {
 	for ctx.Err() == nil {
 		err := q.modify(ctx, t, func(tx *store.Tx, t task) error {
 			if copyErr != nil {
-				return q.builds.failTask(tx, t, fmt.Sprintf("cannot mirror %s: %v", t.MirrorOf, copyErr), "")
+				message := fmt.Sprintf("the server cannot mirror %s: %v", t.MirrorOf, copyErr)
+				return q.builds.failTask(tx, t, message, "")
 			}
 			t.digest = digest
 			return q.builds.succeedTask(tx, t)

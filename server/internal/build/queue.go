@@ -276,7 +276,7 @@ func (q *Queue) dispatch(ctx context.Context, t task, c candidate) error {
 			return err
 		}
 		t.nodeID, t.onBuilder, t.slot = c.ID, settings.Enabled, c.freeSlot()
-		t.message = fmt.Sprintf("waiting for node %s to start", c.Name)
+		t.message = fmt.Sprintf("waiting for node %s to accept the build", c.Name)
 		if err := t.save(tx); err != nil {
 			return err
 		}

@@ -48,7 +48,8 @@ prints its log. A failed build changes nothing. The build continues if you inter
 the command, and counts toward the timeout only if you set --timeout.
 
 The options listed below from --strategy through --min-ready require --build. Omitted
-options keep their values from the previous deploy, and "" resets a build option. With
+options keep their values from the previous deploy, and "" resets a build option. A
+repeatable option, such as --env or --build-arg, replaces the whole previous list. With
 --route, the default --port is 8080.
 
 With --git, --file is a path in the repository, and --env-file is a local file whose

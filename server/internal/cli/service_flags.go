@@ -30,8 +30,9 @@ func serviceFlags(commandUsage string) []urfave.Flag {
 				" pass the executable and then each `ARG` with its own --arg",
 		}),
 		&urfave.StringSliceFlag{
-			Name:  "env",
-			Usage: "Set the environment variable `KEY=VALUE`; use --secret for sensitive values",
+			Name: "env",
+			Usage: "Set the environment variable `KEY=VALUE`, replacing all earlier variables; " +
+				"use --secret for sensitive values",
 		},
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
 			Name: "secret",
