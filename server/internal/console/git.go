@@ -79,7 +79,10 @@ func gitLoginAction(label, title, help, exampleURL string, first, second form.Fi
 				Help: "The credential also applies to the repositories below this URL.",
 			},
 			first, second,
-			{Name: "apps", Label: "Apps that may use it", Placeholder: "Any app"},
+			{
+				Name: "apps", Label: "Apps that may use it", Placeholder: "Any app",
+				Help: "If this is empty, an existing credential for the URL keeps its limit.",
+			},
 		},
 		build: func(v *form.Values) api.PutGitCredentialRequest {
 			return api.PutGitCredentialRequest{
