@@ -16326,8 +16326,9 @@ components:
           type: array
           items:
             type: string
-          description: 'Names of the apps that may use the credential. Default: all
-            apps.'
+          description: 'Names of the apps that may use the credential. An empty list
+            allows all apps. Default: the list of the credential that is replaced,
+            or else all apps.'
       additionalProperties: false
     PutNodeBuilderRequest:
       description: PutNodeBuilderRequest holds a node's new builder settings.
