@@ -26,7 +26,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/image"
 	"github.com/beckon-fleet/beckon/server/internal/mirror"
-	"github.com/beckon-fleet/beckon/server/internal/registry"
+	builtin "github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
@@ -109,7 +109,7 @@ func TestCopy(t *testing.T) {
 	s, index := newSource(t)
 	platforms := func(digest string) []string {
 		image := api.InternalImage("shop.mirror", digest)
-		return must(s.Registry.Resolve(t.Context(), image, registry.Access{})).Platforms
+		return must(s.Registry.Resolve(t.Context(), image, builtin.Access{})).Platforms
 	}
 	arm := must(s.copy(t, reference, "shop.mirror", "linux/arm64"))
 	if got := platforms(arm); !slices.Equal(got, []string{"linux/arm64"}) || len(s.pulls) != 4 {
