@@ -158,6 +158,14 @@ type ResolveBaseImageRequest struct {
 	Image string `json:"image" limit:"1..255"`
 }
 
+// Validate returns an [Invalid] error for the first invalid field.
+func (r ResolveBaseImageRequest) Validate() error {
+	if r.Image == "" || len(r.Image) > 255 {
+		return Errorf(Invalid, "image must be a reference of 1 to 255 bytes")
+	}
+	return nil
+}
+
 // ManifestDigest identifies a manifest or index.
 type ManifestDigest struct {
 	// Digest, as sha256:HEX.

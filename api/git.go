@@ -143,18 +143,18 @@ var PutGitCredential = Endpoint[PutGitCredentialRequest, GitCredential]{
 type PutGitCredentialRequest struct {
 	WriteOptions
 	// Repository URL or a prefix of whole path elements, such as
-	// https://github.com/example.
-	URL string `json:"url" limit:"1..1024"`
+	// https://github.com/example. At most 1024 bytes.
+	URL string `json:"url"`
 	// Default: git.
 	Username string `json:"username,omitempty" limit:"..255"`
-	// Password or access token.
-	Password string `json:"password,omitempty" limit:"..16384"`
-	// Unencrypted private key in PEM format. Default for an SSH URL: the server
-	// generates a key, whose public half can be added as a deploy key.
-	SSHKey string `json:"ssh_key,omitempty" limit:"..16384"`
-	// Trusted host keys in known_hosts format. Default for an SSH URL: the keys
-	// that the host presents now.
-	KnownHosts string `json:"known_hosts,omitempty" limit:"..16384"`
+	// Password or access token of at most 16 KiB.
+	Password string `json:"password,omitempty"`
+	// Unencrypted private key of at most 16 KiB in PEM format. Default for an SSH URL:
+	// the server generates a key, whose public half can be added as a deploy key.
+	SSHKey string `json:"ssh_key,omitempty"`
+	// Trusted host keys in known_hosts format, at most 16 KiB. Default for an SSH
+	// URL: the keys that the host presents now.
+	KnownHosts string `json:"known_hosts,omitempty"`
 	// Names of the apps that may use the credential. An empty list allows all apps.
 	// Default: the list of the credential that is replaced, or else all apps.
 	Apps []string `json:"apps,omitzero"`

@@ -13,6 +13,7 @@ func agentEmbeddedTypes() []reflect.Type {
 		reflect.TypeFor[api.TrustDocument](),
 		reflect.TypeFor[api.Command](),
 		reflect.TypeFor[api.RevisionContent](),
+		reflect.TypeFor[api.BuildInput](),
 		reflect.TypeFor[api.Config](),
 		reflect.TypeFor[api.SecretsDocument](),
 		reflect.TypeFor[api.SecretSets](),

@@ -77,6 +77,11 @@ func validRequests() []any {
 		&serviceRequest{api.Service{
 			Image: "i", Restart: api.RestartOnFailure, Ports: []api.Port{{Target: 1}}, Routes: []api.Route{{Host: "a"}},
 		}},
+		&api.PostBuildLogRequest{Lines: []string{"l"}},
+		&api.ResolveBaseImageRequest{Image: "beckon.internal/base"},
+		&api.PutNodeBuilderRequest{BuilderSettings: api.BuilderSettings{Platforms: []string{"linux/arm64"}}},
+		&api.PutGitCredentialRequest{URL: "https://git.test", Password: "p"},
+		&api.PutWebhookRequest{Secret: "0123456789abcdef"},
 		&api.PutNodeIngressRequest{},
 		&api.IngressReport{},
 		&api.RollbackAppRequest{},

@@ -3178,6 +3178,36 @@ components:
           $ref: '#/components/schemas/Download'
           description: The off-node copy, if there is one. A restore uses it if the
             local file is missing or corrupt. A verification always uses it.
+    BuildInput:
+      description: BuildInput is the confidential input of a build command.
+      type: object
+      required:
+        - salt
+        - settings
+        - port
+      properties:
+        salt:
+          type: string
+          description: Random text that prevents guessing values from the digest.
+        settings:
+          $ref: '#/components/schemas/BuildSettings'
+        public_env:
+          type: object
+          additionalProperties:
+            type: string
+          description: The service's variables that have a public prefix, such as
+            VITE_. Only the build of a static site uses them.
+        secrets:
+          type: object
+          additionalProperties:
+            type: string
+            contentEncoding: base64
+          description: Content of each of the settings' secrets, by ID.
+        port:
+          type: integer
+          minimum: 1
+          maximum: 65535
+          description: Port on which a static site or buildpacks app must listen.
     BuildPayload:
       description: BuildPayload is the payload of a build command.
       type: object
@@ -3239,6 +3269,82 @@ components:
           items:
             type: string
           description: Notices, such as a memory limit that the node cannot enforce.
+    BuildSettings:
+      description: BuildSettings tells a builder how to turn a source directory into
+        an image.
+      type: object
+      properties:
+        strategy:
+          $ref: '#/components/schemas/BuildStrategy'
+          description: 'Default: the strategy that the other settings imply, or else
+            the one that the builder detects from the files.'
+        args:
+          type: object
+          additionalProperties:
+            type: string
+          description: Build arguments or, for static sites and buildpacks, environment
+            variables of the build. They can appear in logs and in the image.
+        secrets:
+          type: object
+          additionalProperties:
+            type: string
+          description: Secrets for RUN --mount=type=secret. Each ID maps to a key
+            of secret_files.
+        labels:
+          type: object
+          additionalProperties:
+            type: string
+          description: Labels to add to the image.
+        no_cache:
+          type: boolean
+          description: Do not use cached layers or the image of an earlier build.
+        pull:
+          type: boolean
+          description: Pull base images even if the builder has them.
+        network:
+          type: string
+          description: 'Network of the build''s containers: default or none.'
+        extra_hosts:
+          type: array
+          items:
+            type: string
+          description: Entries of the form HOST:IP.
+        dockerfile:
+          type: string
+          description: 'Path of the Dockerfile in the source directory. Default: Dockerfile.'
+        dockerfile_inline:
+          type: string
+          description: Content of the Dockerfile, instead of a path.
+        target:
+          type: string
+          description: 'Dockerfile stage to build. Default: the last one.'
+        install_cmd:
+          type: string
+          maxLength: 1000
+          description: Shell command that installs dependencies, such as `npm ci`.
+        build_cmd:
+          type: string
+          maxLength: 1000
+          description: Shell command that builds the site, such as `npm run build`.
+        output_dir:
+          type: string
+          maxLength: 255
+          description: Directory to serve, relative to the source directory.
+        spa:
+          $ref: '#/components/schemas/SPAMode'
+          description: 'Whether to serve index.html for unknown paths. Default: auto.'
+        nodejs_image:
+          type: string
+          maxLength: 255
+          description: 'Image in which the commands run. Default: node:lts.'
+        server_image:
+          type: string
+          maxLength: 255
+          description: 'nginx image that serves the site. Default: nginx:stable-alpine.'
+        builder_image:
+          type: string
+          maxLength: 255
+          description: 'Cloud Native Buildpacks builder image. Default: heroku/builder:24.'
     BuildSpec:
       description: BuildSpec describes how to build a service's image. Exactly one
         of context and git must be set. Nodes that only run the app never receive

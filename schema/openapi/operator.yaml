@@ -16299,29 +16299,24 @@ components:
       properties:
         url:
           type: string
-          minLength: 1
-          maxLength: 1024
           description: Repository URL or a prefix of whole path elements, such as
-            https://github.com/example.
+            https://github.com/example. At most 1024 bytes.
         username:
           type: string
           maxLength: 255
           description: 'Default: git.'
         password:
           type: string
-          maxLength: 16384
-          description: Password or access token.
+          description: Password or access token of at most 16 KiB.
         ssh_key:
           type: string
-          maxLength: 16384
-          description: 'Unencrypted private key in PEM format. Default for an SSH
-            URL: the server generates a key, whose public half can be added as a deploy
-            key.'
+          description: 'Unencrypted private key of at most 16 KiB in PEM format. Default
+            for an SSH URL: the server generates a key, whose public half can be added
+            as a deploy key.'
         known_hosts:
           type: string
-          maxLength: 16384
-          description: 'Trusted host keys in known_hosts format. Default for an SSH
-            URL: the keys that the host presents now.'
+          description: 'Trusted host keys in known_hosts format, at most 16 KiB. Default
+            for an SSH URL: the keys that the host presents now.'
         apps:
           type: array
           items:

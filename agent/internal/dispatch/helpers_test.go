@@ -127,6 +127,7 @@ func (f *fixture) registerHandlers() {
 		func(context.Context, api.SyncRoutesPayload) (res api.SyncRoutesResult, err error) { return res, nil })
 	dispatch.Handle(d, api.Diagnostics,
 		func(context.Context, api.DiagnosticsPayload) (res api.Diagnosis, err error) { return res, nil })
+	handleAsNoOp(d, api.BuildImage)
 	handleAsNoOp(d, api.DBProvision)
 	handleAsNoOp(d, api.DBStop)
 	handleAsNoOp(d, api.DBRemove)

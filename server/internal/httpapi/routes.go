@@ -51,6 +51,9 @@ func (s *Server) AgentHandler() http.Handler {
 		rest.Bind(r, api.PostDiagnosis, s.svc.Nodes.PostDiagnosis)
 	}, s.requireNode(0), s.agentHeaders(false))
 	r.Group(func(r *rest.Router) {
+		rest.Bind(r, api.GetRegistry, s.svc.Registry.Describe) // also a diagnostic check
+	}, s.requireNode(0), s.agentHeaders(false), requireApproved)
+	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.GetSecrets, s.svc.Secrets.Fetch)
 		rest.Bind(r, api.PostSecretReads, s.svc.Secrets.RecordReads)
 		rest.Bind(r, api.FetchCommands, s.svc.Commands.Fetch)
@@ -70,7 +73,6 @@ func (s *Server) AgentHandler() http.Handler {
 		rest.Bind(r, api.GetUpload, s.svc.Transfers.GetUpload)
 		rest.BindRaw(r, api.PutUploadChunk, putTransfer(s.svc.Transfers.PutChunk))
 		rest.BindRaw(r, api.GetDownload, s.getDownload)
-		rest.Bind(r, api.GetRegistry, s.svc.Registry.Describe)
 		rest.BindRaw(r, api.GetBlob, s.getBlob)
 	}, s.requireNode(0), s.agentHeaders(false), s.requireSession, requireApproved)
 	return r
