@@ -42,6 +42,9 @@ func TestAppLimitedTokenOnEveryRoute(t *testing.T) {
 		s.asAdmin("PATCH", "/api/v1/nodes/node-1", `{"set_labels": {"role": "web"}}`).decode(t, 200, &struct{}{})
 		s.asAdmin("POST", "/api/v1/batches", `{"labels": {"role": "web"}, "kind": "stop",
 			"payload": {"app": "payroll", "app_id": "`+other.Items[0].AppID+`"}}`).decode(t, 201, &batch)
+		s.startBuild("shop", "node-1")
+		buildID := s.startBuild("payroll", "node-1")
+		s.mustSucceed("PUT", "/api/v1/apps/payroll/webhook", webhookBody)
 
 		d := other.Items[0]
 		// Names or IDs of the other app's resources, keyed by the first path segment
@@ -49,12 +52,13 @@ func TestAppLimitedTokenOnEveryRoute(t *testing.T) {
 		refs := map[string][]string{
 			"apps": {d.App, d.AppID}, "deployments": {d.ID}, "commands": {d.CommandID},
 			"volumes": {volumes.Items[0].ID}, "rollouts": {other.Rollout.ID, d.App, d.AppID},
-			"batches": {batch.ID},
+			"batches": {batch.ID}, "builds": {buildID},
 		}
 		bodies := map[string]string{
 			"PUT " + api.PutApp.Path:          spec,
 			"POST " + api.UpdateAppEnv.Path:   `{"set": {"A": "1"}}`,
 			"POST " + api.AbandonCommand.Path: `{"reason": "test"}`,
+			"PUT " + api.PutWebhook.Path:      webhookBody,
 		}
 		for _, endpoint := range api.OperatorEndpoints {
 			e := endpoint.Describe()

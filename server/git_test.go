@@ -2,10 +2,48 @@ package server
 
 import (
 	"net/http"
+	"net/http/httptest"
 	"strings"
+	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 )
+
+const (
+	gitCredentialURL  = "https://git.example/team"
+	gitCredentialBody = `{"url": "` + gitCredentialURL + `", "password": "hunter2-git-password"}`
+	webhookBody       = `{"secret": "hunter2-webhook-secret"}`
+)
+
+// startBuild gives an app a git source, deploys it and returns the build's ID.
+// The git server never responds, so the build stays active without writing to
+// the database.
+func (s *testServer) startBuild(app, node string) string {
+	s.t.Helper()
+	fetching := make(chan struct{}, 1)
+	git := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		fetching <- struct{}{}
+		select {
+		case <-r.Context().Done():
+		case <-s.t.Context().Done():
+		}
+	}))
+	s.t.Cleanup(git.Close)
+	// Only a node with an encryption key can build.
+	execSQL(s.t, s.store, `UPDATE node_keys SET encryption_key = identity_key
+		WHERE node_id IN (SELECT id FROM nodes WHERE name = $1)`, node)
+	s.mustSucceed("PUT", "/api/v1/apps/"+app, `{"node": "`+node+`", "spec": {"services": {"web": {
+		"build": {"git": {"url": "`+git.URL+`/repo"}},
+		"platform": "linux/amd64", "env": {"A": "hunter2"}}}}}`)
+	var deployed api.DeployAppResponse
+	s.asAdmin("POST", "/api/v1/apps/"+app+"/deployments", `{}`).decode(s.t, 201, &deployed)
+	select {
+	case <-fetching:
+	case <-time.After(time.Minute):
+		s.t.Fatalf("the build of %s did not contact the git server", app)
+	}
+	return deployed.Build.ID
+}
 
 // checkGitRoutes checks the endpoints for git credentials and webhooks.
 func (m *mutationChecker) checkGitRoutes() {

@@ -133,6 +133,14 @@ func (s *testServer) asAdmin(method, target, body string) response {
 	return s.send(http.DefaultClient, method, s.operatorURL+target, body, header)
 }
 
+// mustSucceed is like asAdmin, but fails the test unless the status is 2xx.
+func (s *testServer) mustSucceed(method, target, body string) {
+	s.t.Helper()
+	if got := s.asAdmin(method, target, body); got.StatusCode >= 300 {
+		s.t.Fatalf("%s %s = %d %s, want success", method, target, got.StatusCode, got.body)
+	}
+}
+
 // send sends a request and applies checkResponse to the result.
 func (s *testServer) send(client *http.Client, method, url, body string, header http.Header) response {
 	s.t.Helper()

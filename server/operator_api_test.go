@@ -104,6 +104,32 @@ var sampleBodies = map[string][]string{
 	"PUT /api/v1/files":                      {"an archive", ""},
 	"POST /api/v1/apps/{app}/deployments":    {`{}`, `{"x": "hunter2-secret"}`},
 	"POST /api/v1/nodes/{node}/allow-signed": {`{"allow": true}`},
+	"PUT /api/v1/nodes/{node}/builder":       {`{"enabled": true}`, `{"max_concurrent": 2}`},
+	"PUT /api/v1/git-credentials":            {gitCredentialBody},
+	"PUT /api/v1/apps/{app}/webhook":         {webhookBody},
+}
+
+// addBuildFixtures creates a build, a webhook, a git credential and an image. It
+// returns the request target for each route that takes one of them or node.
+func (s *testServer) addBuildFixtures(node string) map[string]string {
+	s.t.Helper()
+	build, webhook := "/api/v1/builds/"+s.startBuild("site", node), "/api/v1/apps/site/webhook"
+	builder := "/api/v1/nodes/" + node + "/builder"
+	s.mustSucceed("PUT", webhook, webhookBody)
+	s.mustSucceed("PUT", builder, `{"enabled": true, "max_concurrent": 3}`)
+	s.mustSucceed("PUT", api.PutGitCredential.Path, gitCredentialBody)
+	s.pushImage("site")
+	return map[string]string{
+		"GET " + api.GetBuild.Path:               build,
+		"GET " + api.GetBuildLog.Path:            build + "/log",
+		"POST " + api.CancelBuild.Path:           build + "/cancel",
+		"PUT " + api.PutNodeBuilder.Path:         builder,
+		"GET " + api.GetWebhook.Path:             webhook,
+		"PUT " + api.PutWebhook.Path:             webhook,
+		"DELETE " + api.DeleteWebhook.Path:       webhook,
+		"DELETE " + api.DeleteImage.Path:         api.DeleteImage.Path + "?reference=site",
+		"DELETE " + api.DeleteGitCredential.Path: api.DeleteGitCredential.Path + "?url=" + gitCredentialURL,
+	}
 }
 
 // For a random sequence of operator requests, the audit log records each change
@@ -113,6 +139,8 @@ func TestEachRequestIsAuditedOnce(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{Intervals: Intervals{Sweep: time.Hour, Flush: time.Hour}})
 	s.join("joined")
+	s.join("builder")
+	targets := s.addBuildFixtures("builder")
 	rng := rand.New(rand.NewPCG(6, 1)) // fixed for reproducibility; any seed should pass
 	names := []string{"web", "db", "joined", "shop", "ci", "ops", "nobody"}
 	lastSeq := int64(len(s.auditAfter(0)))
@@ -144,13 +172,15 @@ func TestEachRequestIsAuditedOnce(t *testing.T) {
 			t.Errorf("%s: status %d, changed %v, but new audit entries are %+v", what, got.StatusCode, changed, newEntries)
 		}
 	}
-	for i := range 300 {
-		endpoint := api.OperatorEndpoints[rng.IntN(len(api.OperatorEndpoints))].Describe()
+	// Request every endpoint twice.
+	for i, n := range rng.Perm(2 * len(api.OperatorEndpoints)) {
+		endpoint := api.OperatorEndpoints[n/2].Describe()
 		if endpoint.Public {
 			continue
 		}
 		name := endpoint.Method + " " + endpoint.Path
 		target := pathParam.ReplaceAllStringFunc(endpoint.Path, func(string) string { return names[rng.IntN(len(names))] })
+		target = cmp.Or(targets[name], target)
 		body := "{}"
 		if all := sampleBodies[name]; len(all) > 0 {
 			body = all[rng.IntN(len(all))]
@@ -213,6 +243,7 @@ func TestReadTokenCannotWriteOrSeeSecrets(t *testing.T) {
 	s.asAdmin("POST", "/api/v1/commands/"+deployed.Items[0].CommandID+"/cancel", `{}`)
 	ids["deployments"] = deployed.Items[0].ID
 	s.asAdmin("POST", "/api/v1/secrets/db", `{"values": {"PASSWORD": "hunter2-secret"}}`)
+	targets := s.addBuildFixtures("web")
 	secrets := []string{"hunter2", join.Token, other.Token, reader.Token, s.token, "PRIVATE KEY"}
 
 	before, successes := s.databaseHash(), 0
@@ -224,6 +255,9 @@ func TestReadTokenCannotWriteOrSeeSecrets(t *testing.T) {
 		resource := strings.Split(endpoint.Path+"///", "/")[3]
 		id, exists := ids[resource]
 		target := pathParam.ReplaceAllString(endpoint.Path, cmp.Or(id, "none"))
+		if fixture, ok := targets[endpoint.Method+" "+endpoint.Path]; ok {
+			target, exists = fixture, true
+		}
 		var body string
 		if samples := sampleBodies[endpoint.Method+" "+endpoint.Path]; len(samples) > 0 {
 			body = samples[0]
