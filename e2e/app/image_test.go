@@ -30,6 +30,7 @@ import (
 )
 
 func TestRevisionsPinImages(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	b := newProject(t, "")
 	r := startRegistry(t, b)
 	first := r.push("v1", runtime.GOARCH)

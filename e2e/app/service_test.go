@@ -77,6 +77,7 @@ services:
 }
 
 func TestUnhealthyServiceDegradesTheApp(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	b := newProject(t, `
 name: site
 services:

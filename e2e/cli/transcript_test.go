@@ -36,7 +36,7 @@ import (
 //	start-node NAME [FLAG...]      join a node and start its agent as the process NAME
 //	docker-image VAR               require Docker and set VAR to the test image
 //	start-proxy                    start mitmproxy, recording to mitm.flows (make test-full only)
-//	require-full TOOL...           run only in make test-full, and require the tools
+//	require-full [TOOL...]         run only in make test-full, and require the tools
 //
 // $AGENTS, $OPERATORS and $PROXY are free listen addresses for the agent API,
 // the operator API and mitmproxy.
@@ -268,7 +268,7 @@ func cmdDockerImage(ts *testscript.TestScript, neg bool, args []string) {
 }
 
 func cmdRequireFull(ts *testscript.TestScript, neg bool, args []string) {
-	checkArgs(ts, neg, args, 0, "require-full TOOL...")
+	checkArgs(ts, neg, args, 0, "require-full [TOOL...]")
 	testenv.SkipUnlessFull(stateOf(ts).t)
 	testenv.Tools(stateOf(ts).t, args...)
 }

@@ -18,7 +18,7 @@ import (
 // approval code at every start and fetches no commands. Approval activates it
 // immediately and revokes the node it replaces.
 func TestNodeCanBeApprovedDaysAfterJoining(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := simcluster.New(t)

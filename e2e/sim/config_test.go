@@ -302,7 +302,7 @@ func (s *movableServer) dial(ctx context.Context, network, address string) (net.
 // stays with a working address, skips wrong ones and can always fall back to
 // the address it joined with.
 func TestAgentFailsOverToNewServerAddress(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := &movableServer{Cluster: simcluster.New(t), addr: "server:443"}

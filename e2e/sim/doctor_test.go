@@ -25,7 +25,7 @@ func finding(d api.Diagnosis, check string) string {
 }
 
 func TestRemoteDiagnosticsDetectNetworkFaults(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{})
