@@ -126,6 +126,24 @@ func (fx *canaryFixture) joinStreamReader() (state string) {
 	return cfg.StateDir
 }
 
+// storeSourceApp stores, without deploying it, an app with a build argument, a git
+// credential and a webhook.
+func (fx *canaryFixture) storeSourceApp() {
+	fx.t.Helper()
+	const url = "https://git.invalid/shop.git"
+	cluster.Must(fx.cluster, api.PutGitCredential,
+		api.PutGitCredentialRequest{URL: url, Password: fx.newCanary("git password")})
+	build := &api.BuildSpec{
+		Git:           &api.GitSource{URL: url},
+		BuildSettings: api.BuildSettings{Args: map[string]string{"A": fx.newCanary("build argument")}},
+	}
+	cluster.Must(fx.cluster, api.PutApp, api.PutAppRequest{App: "source-app", AppDefinition: api.AppDefinition{
+		Placement: api.Placement{Node: "web-1"}, SingleService: api.SingleService{Build: build},
+	}})
+	cluster.Must(fx.cluster, api.PutWebhook,
+		api.PutWebhookRequest{App: "source-app", Secret: fx.newCanary("webhook secret")})
+}
+
 // triggerErrors puts secrets in invalid requests and collects the error output.
 func (fx *canaryFixture) triggerErrors() {
 	fx.t.Helper()
@@ -207,7 +225,8 @@ func (fx *canaryFixture) scanAll(readerState string, pidNames map[int]string) *s
 	s.scanDir("reader", readerState)
 	s.scanBytes("logs", []byte(fx.cluster.Logs()))
 	s.scanProcesses(pidNames)
-	s.scanAPI(fx.cluster, strings.NewReplacer("{node}", "web-1", "{app}", "docker-app", "{secret}", "shop"))
+	s.scanAPI(fx.cluster, strings.NewReplacer(
+		"{node}", "web-1", "{app}/webhook", "source-app/webhook", "{app}", "docker-app", "{secret}", "shop"))
 	fx.mu.Lock()
 	defer fx.mu.Unlock()
 	if len(fx.stream) == 0 {
@@ -293,6 +312,7 @@ func TestSecretsDoNotLeak(t *testing.T) {
 		}
 		return nil
 	})
+	fx.storeSourceApp()
 	fx.triggerErrors()
 	cluster.Must(fx.cluster, api.SendCommand, api.SendCommandRequest{
 		Node: "web-1", Kind: api.Diagnostics.Name(), Payload: []byte(`{"stream_duration_s": 1}`),
