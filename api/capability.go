@@ -40,6 +40,8 @@ const (
 	CapabilityRegistry = "registry"
 	// CapabilityBuilds means that the agent runs the [BuildImage] command.
 	CapabilityBuilds = "builds"
+	// CapabilityUpgrade means that the agent applies an [UpgradeDocument].
+	CapabilityUpgrade = "upgrade"
 )
 
 // Capabilities returns the names of all capabilities in this version of the
@@ -49,6 +51,7 @@ func Capabilities() []string {
 		CapabilityConfigDigest, CapabilityDiagnostics, CapabilityReleaseInfo, CapabilitySelfStats,
 		CapabilityLinkCapabilities, CapabilityAppServices, CapabilityAppVolumes, CapabilityNodeValues,
 		CapabilityIngress, CapabilityDatabases, CapabilityBackups, CapabilityRegistry, CapabilityBuilds,
+		CapabilityUpgrade,
 	}
 }
 

@@ -83,6 +83,9 @@ type Hello struct {
 type Installation struct {
 	// One of systemd, container or manual.
 	Kind string `json:"kind"`
+	// Why the agent refuses remote upgrades, and how to upgrade it instead.
+	// Omitted if it accepts them.
+	UpgradesDisabled string `json:"upgrades_disabled,omitempty"`
 }
 
 // ProcessStats is the resource usage of the agent process.
@@ -165,6 +168,8 @@ type Cursors struct {
 	// Changes with the node's routes document. Omitted until ingress is configured on
 	// the node or the server is restored from a backup.
 	Routes *int64 `json:"routes,omitempty"`
+	// Changes with the node's upgrade document. Omitted until an upgrade is requested.
+	Upgrade *int64 `json:"upgrade,omitempty"`
 }
 
 // GetCursors long-polls for cursor changes. It responds as soon as the ETag
@@ -253,6 +258,9 @@ func (h *Hello) UnmarshalJSON(data []byte) error {
 	}
 	for _, text := range []*string{&h.BootID, &h.Hostname, &h.OS, &h.Arch, &h.Kernel} {
 		*text = Truncate(*text, 255)
+	}
+	if h.Installation != nil {
+		h.Installation.UpgradesDisabled = Truncate(h.Installation.UpgradesDisabled, 255)
 	}
 	h.Capabilities = sanitizeCapabilities(h.Capabilities)
 	return nil

@@ -72,6 +72,8 @@ type Node struct {
 	OS           string `json:"os,omitempty"`
 	Arch         string `json:"arch,omitempty"`
 	AgentVersion string `json:"agent_version,omitempty"`
+	// Most recent request to upgrade the agent.
+	Upgrade *NodeUpgrade `json:"upgrade,omitempty"`
 	// Highest privilege level that the node grants the server, chosen when it
 	// joined: 0 (read-only), 1 (restart and stop apps), 2 (deploy and remove
 	// apps) or 3 (manage the node). Omitted if unrestricted.

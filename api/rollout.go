@@ -32,13 +32,25 @@ const (
 	OnFailureRollback FailureAction = "rollback" // return updated nodes to the last completed revision
 )
 
-// Rollout is the progress of one revision across its nodes. Its size does not
-// depend on the number of nodes; [ListRolloutNodes] lists them.
+// RolloutKind is what a rollout updates.
+type RolloutKind string
+
+// Rollout kinds.
+const (
+	RolloutOfApp   RolloutKind = "app"   // deploys a revision of an app
+	RolloutOfAgent RolloutKind = "agent" // upgrades the agent
+)
+
+// Rollout is the progress of an app revision or an agent upgrade across its nodes.
+// Its size does not depend on the number of nodes; [ListRolloutNodes] lists them.
 type Rollout struct {
-	ID string `json:"id"`
-	// App name.
-	App      string `json:"app"`
-	Revision int64  `json:"revision"`
+	ID   string      `json:"id"`
+	Kind RolloutKind `json:"kind"`
+	// App name and revision. Omitted for an agent upgrade.
+	App      string `json:"app,omitempty"`
+	Revision int64  `json:"revision,omitempty"`
+	// Target version of an agent upgrade.
+	AgentVersion string `json:"agent_version,omitempty"`
 	// Policy with its defaults filled in.
 	Policy RolloutPolicy `json:"policy"`
 	State  RolloutState  `json:"state"`
@@ -125,10 +137,14 @@ type ListRolloutsRequest struct {
 	// Filter by app ID or name.
 	App   string       `query:"app" json:"-"`
 	State RolloutState `query:"state" json:"-"`
+	Kind  RolloutKind  `query:"kind" json:"-"`
 }
 
-// Validate returns an [Invalid] error for an unknown state.
+// Validate returns an [Invalid] error for an unknown kind or state.
 func (r ListRolloutsRequest) Validate() error {
+	if err := oneOf("kind", r.Kind, RolloutOfApp, RolloutOfAgent); err != nil {
+		return err
+	}
 	return oneOf("state", r.State, RolloutRunning, RolloutPaused, RolloutCompleted, RolloutFailed,
 		RolloutRolledBack, RolloutCanceled, RolloutSuperseded)
 }

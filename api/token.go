@@ -83,14 +83,17 @@ type CreatedJoinToken struct {
 	CASHA256 string `json:"ca_sha256"`
 	// URL of the agent listener.
 	URL string `json:"url"`
-	// Shell command that joins a machine with this token.
+	// Shell command that joins a machine on which the agent is installed.
 	Command string `json:"command"`
+	// Shell command that downloads the agent, installs it as a systemd service and
+	// joins. Omitted if the server has no agent release.
+	InstallCommand string `json:"install_command,omitempty"`
 }
 
 // WithoutSecret returns a copy that is safe to store for idempotent replay. A
 // retry generates a new secret for the same token ID.
 func (t CreatedJoinToken) WithoutSecret() any {
-	t.Token, t.Command = "", ""
+	t.Token, t.Command, t.InstallCommand = "", "", ""
 	return t
 }
 
