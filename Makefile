@@ -3,7 +3,7 @@
 export GOTOOLCHAIN := go1.27.3
 
 version := $(shell git describe --tags --always --dirty 2>/dev/null)
-ldflags := -X github.com/beckon-fleet/beckon/internal/version.version=$(version)
+ldflags := -X github.com/beckon-fleet/beckon/internal/version.stamp=beckon-version:$(version):
 
 .DEFAULT_GOAL := help
 .PHONY: help demo demo-full build check fmt test test-full soak fuzz bench screenshots generate clean

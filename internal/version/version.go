@@ -2,12 +2,25 @@
 package version
 
 import (
+	"bytes"
+	"io"
 	"regexp"
 	"strings"
 )
 
-// version is set by the linker: -X github.com/beckon-fleet/beckon/internal/version.version=v1.2.3
-var version string
+// The linker sets one of these variables.
+var (
+	// stamp is the version in a form that [Find] can locate in the binary, even if
+	// it is stripped or built for another platform. See [LinkerFlag].
+	stamp string
+	// version is the plain version. It is used if there is no stamp.
+	version string
+)
+
+const (
+	stampPrefix = "beckon-version:"
+	maxStamp    = 128 // bytes
+)
 
 // devVersion is used if the linker sets no version.
 const devVersion = "0.0.0-dev"
@@ -19,7 +32,53 @@ var (
 
 // String returns the semantic version without a leading "v". A value that is
 // not a semantic version, such as a commit hash, becomes "0.0.0-dev+<value>".
-func String() string { return normalize(version) }
+func String() string {
+	// This does not use stampPrefix, so that the stamp is its only occurrence in
+	// the agent's binary.
+	if parts := strings.Split(stamp, ":"); len(parts) == 3 {
+		return normalize(parts[1])
+	}
+	return normalize(version)
+}
+
+// LinkerFlag returns the value for "go build -ldflags" that stamps a binary with
+// version v. The Makefile uses the same flag.
+func LinkerFlag(v string) string {
+	return "-X github.com/beckon-fleet/beckon/internal/version.stamp=" + stampPrefix + v + ":"
+}
+
+// Find reads a binary and returns the version that [String] reports when the binary
+// runs, or "" if it has no stamp. The only errors are those of r.
+func Find(r io.Reader) (string, error) {
+	buf := make([]byte, 64<<10)
+	kept := 0 // bytes carried over, in case a stamp spans two reads
+	for {
+		n, err := io.ReadFull(r, buf[kept:])
+		if v, ok := findStamp(buf[:kept+n]); ok {
+			return normalize(v), nil
+		}
+		if err == io.EOF || err == io.ErrUnexpectedEOF {
+			return "", nil
+		} else if err != nil {
+			return "", err
+		}
+		kept = copy(buf, buf[len(buf)-maxStamp:])
+	}
+}
+
+func findStamp(data []byte) (string, bool) {
+	for {
+		_, rest, ok := bytes.Cut(data, []byte(stampPrefix))
+		if !ok {
+			return "", false
+		}
+		v, _, ok := bytes.Cut(rest[:min(len(rest), maxStamp-len(stampPrefix))], []byte(":"))
+		if ok && !bytes.ContainsFunc(v, func(r rune) bool { return r <= ' ' || r > '~' }) {
+			return string(v), true
+		}
+		data = rest
+	}
+}
 
 func normalize(raw string) string {
 	text := strings.TrimPrefix(strings.TrimSpace(raw), "v")
