@@ -202,6 +202,26 @@ need_unpacked() {
 	rm -rf "$work"
 }
 
+# need_systemd_image builds the root file system of a minimal Debian machine:
+# the essential packages, systemd and curl.
+need_systemd_image() {
+	local image=${XDG_CACHE_HOME:-$HOME/.cache}/beckon/images/systemd-bookworm.tar archive
+	[[ ! -e $image ]] || return 0
+	need_packages mmdebstrap=mmdebstrap /usr/share/keyrings/debian-archive-keyring.gpg=debian-archive-keyring
+	[[ -n ${DEBIAN_MIRROR:-$(debian_archive)} ]] || as_root apt-get -qq update
+	archive=${DEBIAN_MIRROR:-$(debian_archive)}
+	[[ -n $archive ]] || die "apt has no Debian archive: set DEBIAN_MIRROR to the URL of one"
+	log "building $image (this takes a few minutes, once)"
+	mkdir -p "${image%/*}"
+	as_root mmdebstrap --quiet --variant=essential --include=systemd,curl --format=tar \
+		--dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
+		bookworm - "$archive" >"$image.$$" || {
+		rm -f "$image.$$"
+		die "mmdebstrap could not build $image"
+	}
+	mv "$image.$$" "$image"
+}
+
 # need_app_images installs the software from which the app tests build images.
 need_app_images() {
 	need_packages busybox=busybox redis-cli=redis-tools
@@ -256,6 +276,10 @@ need_suite() {
 	ingress)
 		need_packages /sbin/setcap=libcap2-bin
 		need_ingress_tools
+		;;
+	install)
+		need_systemd_image
+		need_packages mitmdump=mitmproxy
 		;;
 	proxy) need_proxies ;;
 	security)
