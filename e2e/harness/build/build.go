@@ -31,7 +31,7 @@ func (b *Binaries) Dir(t testing.TB) string {
 	}
 	b.once.Do(func() {
 		if b.path, b.err = os.MkdirTemp("", "beckon-bin-"); b.err == nil {
-			b.err = compile(b.path)
+			b.err = Compile(b.path, "./server/cmd/...", "./agent/cmd/...")
 		}
 	})
 	if b.err != nil {
@@ -48,7 +48,9 @@ func (b *Binaries) Remove() error {
 	return nil
 }
 
-func compile(output string) error {
+// Compile runs go build in the repository root with the settings of [Binaries].
+// extra holds additional flags, followed by packages.
+func Compile(output string, extra ...string) error {
 	root, err := Root()
 	if err != nil {
 		return err
@@ -58,7 +60,7 @@ func compile(output string) error {
 	if Race {
 		args, env = append(args, "-race"), os.Environ()
 	}
-	cmd := exec.Command("go", append(args, "./server/cmd/...", "./agent/cmd/...")...)
+	cmd := exec.Command("go", append(args, extra...)...)
 	cmd.Dir, cmd.Env = root, env
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("go build: %w\n%s", err, out)

@@ -2,6 +2,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -184,6 +185,7 @@ type Node struct {
 	Process   *proc.Process
 	Namespace Namespace // namespace to run the agent in; nil means the host's
 	Env       []string  // additional environment of the agent
+	Binary    string    // path of the agent's executable (default: the one in BinDir)
 
 	cluster   *Cluster
 	faultFile string
@@ -270,7 +272,8 @@ func (n *Node) run(logName string, args ...string) *proc.Process {
 	t := n.cluster.t
 	t.Helper()
 	spec := proc.Spec{
-		Name: n.Name + "-" + logName, LogDir: n.cluster.logDir, Path: filepath.Join(n.cluster.BinDir, "beckon-agent"),
+		Name: n.Name + "-" + logName, LogDir: n.cluster.logDir,
+		Path: cmp.Or(n.Binary, filepath.Join(n.cluster.BinDir, "beckon-agent")),
 		Args: append(args, "--state", n.State), Env: append(proc.Environ(n.Env...), "BECKON_FAULT="+n.faultFile),
 	}
 	if n.Namespace != nil {
