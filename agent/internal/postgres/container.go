@@ -69,8 +69,9 @@ func serverFlags(memBytes int64) (flags []string) {
 	return flags
 }
 
-// containerSpec returns the container spec of a database. Any change to this
-// function's output restarts every database when the agent is upgraded.
+// containerSpec returns the container spec of a database. A change to this function
+// reaches an existing database only when an operator restarts it, so the agent must
+// keep working with the containers of earlier versions.
 func containerSpec(r record, network api.NetworkSpec) workload.InstanceSpec {
 	const tmpfsOptions = "rw,noexec,nosuid,nodev,mode=1777,size=16m"
 	service := api.Service{
@@ -108,8 +109,8 @@ func containerSpec(r record, network api.NetworkSpec) workload.InstanceSpec {
 	}
 }
 
-// ensureContainer returns the database's container. It creates a missing one, and
-// stops and removes those with another configuration.
+// ensureContainer returns the database's container and removes any others. It
+// creates one if there is none, or if r.Replacing is set and none matches r.
 func (m *Manager) ensureContainer(ctx context.Context, r record) (workload.Instance, error) {
 	engine, spec := m.cfg.Engine, containerSpec(r, m.cfg.Firewall.Network(r.ID))
 	all, err := engine.List(ctx, r.ID)
@@ -117,6 +118,9 @@ func (m *Manager) ensureContainer(ctx context.Context, r record) (workload.Insta
 		return workload.Instance{}, err
 	}
 	i := slices.IndexFunc(all, func(c workload.Instance) bool { return c.ConfigHash == spec.ConfigHash })
+	if i < 0 && len(all) > 0 && !r.Replacing {
+		i = 0 // the newest
+	}
 	if i < 0 {
 		created, err := m.createContainer(ctx, r, spec)
 		if err != nil {

@@ -55,6 +55,8 @@ func TestContainers(t *testing.T) {
 		{"hardening", (*fixture).testHardening},
 		{"passwords", (*fixture).testPasswords},
 		{"lifecycle", (*fixture).testLifecycle},
+		{"agent upgrade", (*fixture).testAgentUpgrade},
+		{"interrupted replacement", (*fixture).testInterruptedReplacement},
 		{"version change", (*fixture).testVersionChange},
 		{"lost data", (*fixture).testLostData},
 		{"restore", (*fixture).testRestore},
@@ -308,6 +310,64 @@ func (f *fixture) testLifecycle() {
 	f.payload.RequireData = true
 	f.provision()
 	f.wantSQL("TABLE t", "42")
+}
+
+// useOtherSettings replaces the container with one as another version of the agent
+// might have created it, and restarts the agent.
+func (f *fixture) useOtherSettings() {
+	ctx, r := f.t.Context(), *f.recordOf(f.databases[f.payload.DatabaseID])
+	spec := containerSpec(r, f.cfg.Firewall.Network(r.ID))
+	spec.ConfigHash, spec.Config.Command = "0123456789abcdef", append(spec.Config.Command, "-c", "work_mem=7MB")
+	f.must(f.stop(ctx, r.ID))
+	f.engine.Docker("rm", f.container())
+	created, err := f.cfg.Engine.Create(ctx, spec)
+	f.must(err)
+	f.must(f.cfg.Engine.Start(ctx, created.ID))
+	f.must(f.cluster().waitReady(ctx, r.Spec.Version))
+	f.restartAgent()
+}
+
+func (f *fixture) testAgentUpgrade() {
+	f.sql("CREATE TABLE t AS SELECT 42 AS n")
+	f.useOtherSettings()
+	started := f.sql("SELECT pg_postmaster_start_time()")
+	if status := f.superviseOnce(); status.State != api.DatabaseRunning || status.Message != "" {
+		f.t.Errorf("status = %+v, want a running database", status)
+	}
+	f.backup()
+	f.password, f.payload.StorageBytes = "second password", 2*f.payload.StorageBytes
+	f.provision()
+	f.wantSQL("SELECT pg_postmaster_start_time()", started)
+
+	// Commands that restart the database apply this version's settings.
+	const query = "SELECT n, current_setting('work_mem') FROM t"
+	_, err := f.Stop(f.command(), api.DBPayload{DatabaseID: f.payload.DatabaseID})
+	f.must(err)
+	f.provision()
+	f.wantSQL(query, "42|4MB")
+
+	f.useOtherSettings()
+	f.payload.MemBytes = 256 << 20
+	f.provision()
+	f.wantSQL(query, "42|4MB")
+}
+
+func (f *fixture) testInterruptedReplacement() {
+	// This is the state after a crash just before db.provision stores its record.
+	db := f.databases[f.payload.DatabaseID]
+	previous := *f.recordOf(db)
+	previous.Replacing = true
+	f.payload.MemBytes = 256 << 20
+	f.provision()
+	f.must(f.save(db, previous))
+	f.restartAgent()
+	f.backup()
+	f.wantSQL("SHOW shared_buffers", "128MB")
+
+	// Once that is reverted, the container is left alone again.
+	f.useOtherSettings()
+	f.superviseOnce()
+	f.wantSQL("SHOW work_mem", "7MB")
 }
 
 func (f *fixture) testVersionChange() {

@@ -71,8 +71,16 @@ func (m *Manager) provision(
 	}
 	next.Image = image.NodeImage
 
+	next.Replacing = previous == nil || previous.Replacing || !wasRunning || needsRestart(*previous, next)
+	if next.Replacing && previous != nil {
+		previous.Replacing = true
+		if err := m.save(db, *previous); err != nil {
+			return err
+		}
+	}
 	if err = m.apply(ctx, next, previous == nil && !requireData); err == nil {
 		fault.CrashPoint("database provisioned")
+		next.Replacing = false
 		err = m.save(db, next)
 	}
 	switch {
@@ -87,6 +95,12 @@ func (m *Manager) provision(
 		return errors.Join(err, m.stop(ctx, db.id))
 	}
 	return err
+}
+
+// needsRestart reports whether the change from one record to another affects the
+// container.
+func needsRestart(from, to record) bool {
+	return containerSpec(from, api.NetworkSpec{}).ConfigHash != containerSpec(to, api.NetworkSpec{}).ConfigHash
 }
 
 // apply starts a database as r describes it. Missing data is an error unless

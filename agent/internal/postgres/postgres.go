@@ -184,11 +184,18 @@ func (m *Manager) runTask(ctx context.Context, db *database, r record, fn func(c
 	return err
 }
 
-func (m *Manager) cleanUp(ctx context.Context, db *database, c cluster, r record) (err error) {
-	if !db.clean {
-		err = c.cleanUp(ctx, r.Verifier)
-		db.clean = err == nil
+// cleanUp removes what an interrupted or failed command left behind. c must have
+// been started from r.
+func (m *Manager) cleanUp(ctx context.Context, db *database, c cluster, r record) error {
+	if db.clean {
+		return nil
 	}
+	err := c.cleanUp(ctx, r.Verifier)
+	if err == nil && r.Replacing {
+		r.Replacing = false
+		err = m.save(db, r)
+	}
+	db.clean = err == nil
 	return err
 }
 

@@ -102,16 +102,15 @@ func TestNewLoadsOnlyValidRecords(t *testing.T) {
 }
 
 func TestOnlyContainerSettingsReplaceTheContainer(t *testing.T) {
-	hash := func(change func(*record)) string {
+	restarts := func(change func(*record)) bool {
 		r := testRecord("db_1")
 		change(&r)
-		return containerSpec(r, api.NetworkSpec{}).ConfigHash
+		return needsRestart(testRecord("db_1"), r)
 	}
-	base := hash(func(*record) {})
-	if hash(func(r *record) { r.Verifier, r.ProvisionedBy, r.Spec.StorageBytes = "other", "cmd_2", 1<<40 }) != base {
+	if restarts(func(r *record) { r.Verifier, r.ProvisionedBy, r.Spec.StorageBytes = "other", "cmd_2", 1<<40 }) {
 		t.Error("a new password or storage limit replaces the container")
 	}
-	if hash(func(r *record) { r.Spec.MemBytes *= 2 }) == base || hash(func(r *record) { r.Image.ID = "new" }) == base {
+	if !restarts(func(r *record) { r.Spec.MemBytes *= 2 }) || !restarts(func(r *record) { r.Image.ID = "new" }) {
 		t.Error("a new memory limit or image does not replace the container")
 	}
 }
