@@ -93,3 +93,25 @@ func TestFindBinaryChecksVersion(t *testing.T) {
 		}
 	}
 }
+
+// A new digest reloads Caddy on every node that upgrades, which can drop requests.
+// Change it only for a fix that is worth that, and mention it in the changelog.
+func TestDigestIsStable(t *testing.T) {
+	var routes []api.AppRoute
+	for _, r := range []api.Route{
+		{Host: "shop.example.com", Port: 80},
+		{Host: "shop.example.com", Path: "/api", StripPath: true, Port: 81},
+		{Host: "www.example.com", Redirect: "https://shop.example.com"},
+		{Host: "*.example.com", Port: 80, TLS: api.TLSInternal},
+		{Host: "plain.example.org", Port: 80, TLS: api.TLSNone},
+		{Host: "corp.example.org", Port: 80, Certificate: "corp"},
+	} {
+		routes = append(routes, api.AppRoute{App: "shop", Service: "web", Route: r.Normalize()})
+	}
+	settings := api.IngressSettings{TrustedProxies: []string{"10.0.0.0/8"}, ACMEEmail: "a@example.com", ACMERoots: "pem"}
+	c, err := Render("/run/test", settings, routes, map[string]api.KeyPair{"corp": {Certificate: "a", PrivateKey: "b"}})
+	must(t, err)
+	if want := "config-ce0f0c8356955ed2f1e4ed7cedb3033d2b7543cb884ec207f17eee0509c4a110"; c.Digest != want {
+		t.Errorf("Digest = %s, want %s", c.Digest, want)
+	}
+}

@@ -1,6 +1,7 @@
 package desired
 
 import (
+	"os"
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -40,5 +41,23 @@ func TestConfigHashCoversResolvedInputs(t *testing.T) {
 	}
 	if hash("key", func(r *Revision) { r.Number, r.Spec.Files["unused"] = 2, api.FileSource{} }) != base {
 		t.Error("an unrelated change altered the hash")
+	}
+}
+
+// TestConfigHashIsStable pins the hashes that earlier agents computed. If they
+// change, the first deploy after an upgrade replaces unchanged services and runs
+// their jobs again. Omit new fields from the JSON encoding when they are empty, and
+// do not rename or reorder existing ones.
+func TestConfigHashIsStable(t *testing.T) {
+	data, err := os.ReadFile("testdata/revision.json")
+	check(t, err)
+	var stored Revision
+	check(t, api.UnmarshalStrict(data, &stored))
+	computed := stored.clone()
+	check(t, computed.SetConfigHashes("key"))
+	for i, slot := range computed.Slots {
+		if want := stored.Slots[i].ConfigHash; slot.ConfigHash != want {
+			t.Errorf("hash of %s = %s, want %s", slot.Name(), slot.ConfigHash, want)
+		}
 	}
 }

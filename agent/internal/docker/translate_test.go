@@ -93,3 +93,14 @@ func TestInvalidImageVolumePathsAreRejected(t *testing.T) {
 		}
 	}
 }
+
+// If this hash changes, an upgraded agent recreates the networks of running apps.
+func TestNetworkHashIsStable(t *testing.T) {
+	a := attachment{Network: api.NetworkSpec{
+		Name: "back", DriverOpts: map[string]string{"a": "b"}, Internal: true, Attachable: true, EnableIPv6: true,
+		Subnets: []api.Subnet{{CIDR: "10.9.0.0/24", Gateway: "10.9.0.1"}}, Labels: map[string]string{"c": "d"},
+	}}
+	if got, want := a.configHash(), "9e74bf9d569a"; got != want {
+		t.Errorf("configHash() = %s, want %s", got, want)
+	}
+}

@@ -1,6 +1,7 @@
 package isolation
 
 import (
+	"encoding/json"
 	"errors"
 	"log/slog"
 	"net"
@@ -121,5 +122,21 @@ func TestDial(t *testing.T) {
 	listener.Close()
 	if Dial(t.Context(), 50*time.Millisecond, listener.Addr().String()) {
 		t.Error("Dial() = true for a closed port")
+	}
+}
+
+// Database networks and firewall rules outlive the agent. With other names or
+// settings, a new version would neither protect the former nor replace the latter.
+func TestNamesAndNetworkSettingsAreStable(t *testing.T) {
+	m := &Manager{firewall: newFirewall("beckon", discard)}
+	network, err := json.Marshal(m.Network("db_1"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := strings.Join([]string{table, m.firewall.chain, m.firewall.bridgePrefix, string(network)}, " ")
+	const want = `mangle BECKON-ce5731 bkce5731 ` +
+		`{"driver_opts":{"com.docker.network.bridge.name":"bkce5731562e35b"},"internal":true}`
+	if got != want {
+		t.Errorf("table, chain, bridge prefix and network = %s, want %s", got, want)
 	}
 }
