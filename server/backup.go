@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"os"
 	"path/filepath"
 	"strings"
 
@@ -73,8 +74,8 @@ func (c Config) openBackupStorage() (blob.Bucket, error) {
 // backup into an empty directory.
 type RestoreOptions struct {
 	Passphrase string
-	Replace    bool   // move existing data aside instead of failing
-	AuditFile  string // path of a recent audit export, used to list changes made since the backup
+	Replace    bool     // move existing data aside instead of failing
+	AuditFile  *os.File // a recent audit export, used to list changes made since the backup
 }
 
 // Restore restores the data directory and database from the backup in r. It is

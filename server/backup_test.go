@@ -379,8 +379,13 @@ func TestRestoreListsLostChanges(t *testing.T) {
 		if err := os.WriteFile(path, []byte(tt.text), 0o600); err != nil {
 			t.Fatal(err)
 		}
+		file, err := os.Open(path)
+		if err != nil {
+			t.Fatal(err)
+		}
 		res, err := Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")},
-			bytes.NewReader(data), RestoreOptions{AuditFile: path})
+			bytes.NewReader(data), RestoreOptions{AuditFile: file})
+		file.Close()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -100,10 +100,11 @@ func TestRestoreKeepsNewerKeys(t *testing.T) {
 		sc.StopServer()
 
 		// The newer keys are retained even if an audit export omits the rotation.
-		export := filepath.Join(t.TempDir(), "audit.ndjson")
-		if err := os.WriteFile(export, nil, 0o600); err != nil {
+		export, err := os.Create(filepath.Join(t.TempDir(), "audit.ndjson"))
+		if err != nil {
 			t.Fatal(err)
 		}
+		defer export.Close()
 		copied := server.Config{DataDir: durabletest.Copy(t, sc.DataDir), Clock: sc.Now, Log: sc.Log}
 		withExport := server.RestoreOptions{Replace: true, AuditFile: export}
 		res, err := server.Restore(t.Context(), copied, bytes.NewReader(backup), withExport)

@@ -99,7 +99,7 @@ func (t Target) findLostChanges(ctx context.Context, m Manifest, existing, table
 	case slices.Contains(existing, DatabaseFile):
 		err = l.readDatabase(ctx, "sqlite:"+filepath.Join(t.Dir, DatabaseFile), m)
 	}
-	if t.AuditFile != "" {
+	if t.AuditFile != nil {
 		l.AccessChanges, l.OtherChanges = []api.AuditEntry{}, 0
 		err = l.readExport(t.AuditFile, m)
 	}
@@ -144,12 +144,7 @@ func (l *LostChanges) readDatabase(ctx context.Context, url string, m Manifest) 
 
 // readExport verifies an audit log export and collects its changes. If the
 // chain was tampered with, it still collects them but also returns an error.
-func (l *LostChanges) readExport(path string, m Manifest) error {
-	file, err := os.Open(path)
-	if err != nil {
-		return fmt.Errorf("read audit log export: %w", err)
-	}
-	defer file.Close()
+func (l *LostChanges) readExport(file *os.File, m Manifest) error {
 	report, err := seal.VerifyAudit(file, seal.Pin(m.CA), m.checkpoints()...)
 	if err != nil {
 		return err
@@ -169,7 +164,7 @@ func (l *LostChanges) readExport(path string, m Manifest) error {
 		l.add(e, m.At)
 	}
 	if len(report.Problems) > 0 {
-		return fmt.Errorf("%s was modified: %s", path, report.Problems[0])
+		return fmt.Errorf("%s was modified: %s", file.Name(), report.Problems[0])
 	}
 	return nil
 }

@@ -34,9 +34,9 @@ import (
 // Target is the destination of a restore. The caller must hold its [store.Lock]
 // and must have called [Recover].
 type Target struct {
-	Dir       string // data directory
-	Postgres  string // PostgreSQL URL, or "" for SQLite in Dir
-	AuditFile string // optional audit log export, read to find changes made since the backup
+	Dir       string   // data directory
+	Postgres  string   // PostgreSQL URL, or "" for SQLite in Dir
+	AuditFile *os.File // optional audit log export, read to find changes made since the backup
 	Clock     func() time.Time
 }
 

@@ -35,10 +35,10 @@ an unencrypted backup can impersonate the server.
 The subcommands use the API to manage backups of databases, volumes and the server.
 To take one, use "beckon db backup", "beckon volume backup" or a schedule.`,
 		Subcommands: append(backupSubcommands(), backupScheduleCommand()),
-		Flags: append(dataFlags(), passphraseFlag(),
+		Flags: append(dataFlags(false), passphraseFlag(),
 			&urfave.BoolFlag{Name: "replace", Usage: "Overwrite the backup file if it already exists"},
 		),
-		Action: localAction(writeBackup),
+		Action: maintenanceAction(localAction(writeBackup)),
 	}
 }
 
@@ -53,7 +53,7 @@ be restored to PostgreSQL and vice versa. Use "-" as FILE to read from stdin.
 
 To restore a scheduled backup from backup storage, use "latest" as FILE, or its name or
 ID together with --backup-storage. This requires --passphrase-file.`,
-		Flags: append(slices.Concat(dataFlags(), storageFlags()), passphraseFlag(),
+		Flags: append(slices.Concat(dataFlags(false), storageFlags()), passphraseFlag(),
 			&urfave.BoolFlag{
 				Name:  "replace",
 				Usage: "Replace existing data, which is moved aside rather than deleted",
@@ -65,7 +65,7 @@ ID together with --backup-storage. This requires --passphrase-file.`,
 					"data)",
 			},
 		),
-		Action: localAction(restoreBackup),
+		Action: maintenanceAction(localAction(restoreBackup)),
 	}
 }
 
@@ -75,8 +75,8 @@ func checkCommand() *urfave.Command {
 		Usage: "Check the integrity of the server's data",
 		Description: `Run this on the server host. The server can keep running. The exit code is 1 if any
 check fails.`,
-		Flags:  slices.Concat(dataFlags(), storageFlags()),
-		Action: localAction(checkServer),
+		Flags:  slices.Concat(dataFlags(false), storageFlags()),
+		Action: maintenanceAction(localAction(checkServer)),
 	}
 }
 
@@ -121,8 +121,13 @@ func writeBackup(ctx context.Context, inv *invocation) error {
 		return cmdline.Usagef("--passphrase-file: passphrase is too short (%d characters, minimum %d)",
 			n, minPassphraseLen)
 	}
+	write := func(w io.Writer) (backup.Manifest, error) {
+		return asDataOwner(inv.Context, func() (backup.Manifest, error) {
+			return server.Backup(ctx, maintenanceConfig(inv.Context), w, passphrase)
+		})
+	}
 	if path == "-" {
-		m, err := server.Backup(ctx, maintenanceConfig(inv.Context), inv.out, passphrase)
+		m, err := write(inv.out)
 		if err == nil && cmdline.PipeClosed(inv.out) {
 			err = cmdline.Failedf("stdout was closed before the backup was complete")
 		}
@@ -133,7 +138,7 @@ func writeBackup(ctx context.Context, inv *invocation) error {
 	}
 	var m backup.Manifest
 	err = inv.writeOutputFile(path, func(w io.Writer) (err error) {
-		m, err = server.Backup(ctx, maintenanceConfig(inv.Context), w, passphrase)
+		m, err = write(w)
 		return err
 	})
 	if err != nil {
@@ -182,8 +187,15 @@ func restoreBackup(ctx context.Context, inv *invocation) error {
 		return err
 	}
 	defer r.Close()
-	res, err := server.Restore(ctx, maintenanceConfig(inv.Context), r, server.RestoreOptions{
-		Passphrase: passphrase, Replace: inv.Bool("replace"), AuditFile: inv.String("audit"),
+	options := server.RestoreOptions{Passphrase: passphrase, Replace: inv.Bool("replace")}
+	if path := inv.String("audit"); path != "" {
+		if options.AuditFile, err = os.Open(path); err != nil {
+			return cmdline.Usagef("--audit: %v", err)
+		}
+		defer options.AuditFile.Close()
+	}
+	res, err := asDataOwner(inv.Context, func() (backup.RestoreResult, error) {
+		return server.Restore(ctx, maintenanceConfig(inv.Context), r, options)
 	})
 	if err != nil {
 		return err
@@ -265,7 +277,9 @@ func (inv *invocation) printAccessChanges(changes []api.AuditEntry) error {
 var pathParamPattern = regexp.MustCompile(`\{\w+\}`)
 
 func checkServer(ctx context.Context, inv *invocation) error {
-	results, err := server.Check(ctx, maintenanceConfig(inv.Context))
+	results, err := asDataOwner(inv.Context, func() ([]server.CheckResult, error) {
+		return server.Check(ctx, maintenanceConfig(inv.Context))
+	})
 	if err != nil {
 		return err
 	}

@@ -34,7 +34,7 @@ If --agent-listen and --operator-listen are the same, connections to the host na
 
 The environment variable of a repeatable flag takes a comma-separated list.`,
 		Flags: withEnvVars(slices.Concat(
-			dataFlags(), serverFlags(), storageFlags(), transferFlags(), consoleFlags(),
+			dataFlags(true), serverFlags(), storageFlags(), transferFlags(), consoleFlags(),
 		)),
 		Action:      runServer,
 		Subcommands: []*urfave.Command{serverTokenCommand()},
@@ -115,9 +115,15 @@ func serverFlags() []urfave.Flag {
 	}
 }
 
-func dataFlags() []urfave.Flag {
+// dataFlags returns the flags that locate the server's data. If --data is not
+// required, the command must use [maintenanceAction].
+func dataFlags(required bool) []urfave.Flag {
+	data := &urfave.StringFlag{Name: "data", Required: required, Usage: "Use `DIR` as the server's data directory"}
+	if !required {
+		data.DefaultText = "the server configured in " + serviceEnvFile
+	}
 	return withEnvVars([]urfave.Flag{
-		&urfave.StringFlag{Name: "data", Required: true, Usage: "Use `DIR` as the server's data directory"},
+		data,
 		&urfave.StringFlag{
 			Name:    "database",
 			EnvVars: []string{"BECKON_DATABASE"},
@@ -137,16 +143,18 @@ func serverTokenCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:        "token",
 		Usage:       "Create an admin token directly in the database",
-		Description: "Run this on the server host to recover access. The server can keep running.",
-		Flags:       dataFlags(),
-		Action: func(c *urfave.Context) error {
-			token, err := server.MintToken(c.Context, maintenanceConfig(c))
+		Description: "Run this on the server host to get or recover access. The server can keep running.",
+		Flags:       dataFlags(false),
+		Action: maintenanceAction(func(c *urfave.Context) error {
+			token, err := asDataOwner(c, func() (string, error) {
+				return server.MintToken(c.Context, maintenanceConfig(c))
+			})
 			if err != nil {
 				return err
 			}
 			_, err = fmt.Fprintln(c.App.Writer, token)
 			return err
-		},
+		}),
 	}
 }
 
@@ -260,6 +268,9 @@ func runServer(c *urfave.Context) error {
 		"operators", listeners.Operators.Addr().String(),
 		"operators_tls", listeners.OperatorsTLS, "ca_sha256", string(s.Pin()))
 	log.Info("run `beckon console` for a sign-in link", "console_url", consoleURL(publicURL, listeners))
+	if err := notifyReady(); err != nil {
+		log.Warn("failed to notify systemd of the start", "err", err)
+	}
 	err = s.Run(c.Context, listeners)
 	log.Info("stopped")
 	return err
