@@ -6,7 +6,7 @@ version := $(shell git describe --tags --always --dirty 2>/dev/null)
 ldflags := -X github.com/beckon-fleet/beckon/internal/version.stamp=beckon-version:$(version):
 
 .DEFAULT_GOAL := help
-.PHONY: help demo demo-full build check fmt test test-full soak fuzz bench screenshots generate clean
+.PHONY: help demo demo-full build release check fmt test test-full soak fuzz bench screenshots generate clean
 
 help: ## List the targets
 	@awk -F ': ## ' '/^[a-z-]+: ## / { printf "  make %-12s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -19,6 +19,10 @@ demo-full: ## Like demo, and then redeploy behind ingress under load (builds Cad
 
 build: ## Build the binaries into bin/
 	CGO_ENABLED=0 go build -trimpath -ldflags '$(ldflags)' -o bin/ ./server/cmd/... ./agent/cmd/...
+
+release: ## Build binaries, packages, images and checksums into dist/ (VERSION, PLATFORMS)
+	@rm -rf dist
+	@CGO_ENABLED=0 go -C scripts/release run -trimpath . -version '$(VERSION)' -platforms '$(PLATFORMS)'
 
 check: ## Run the linters and the vulnerability scan
 	@scripts/check.sh
@@ -49,4 +53,4 @@ generate: ## Regenerate the OpenAPI documents and the CLI reference
 	@go generate ./...
 
 clean: ## Remove the build output
-	rm -rf bin screenshots
+	rm -rf bin dist screenshots

@@ -65,7 +65,8 @@ fi
 check tools build_tools
 check golangci-lint "$tools/golangci-lint" run
 check modules tidy
-check shellcheck shellcheck -x scripts/*.sh .ci/run
+check "release tool" go -C scripts/release test -vet=all .
+check shellcheck shellcheck -x scripts/*.sh scripts/release/*/p* .ci/run
 for api in agent operator; do
 	check "OpenAPI $api" "$tools/oasdiff" validate "schema/openapi/$api.yaml"
 done
