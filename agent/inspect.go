@@ -2,7 +2,10 @@ package agent
 
 import (
 	"context"
+	"errors"
+	"time"
 
+	"github.com/beckon-fleet/beckon/agent/internal/docker"
 	"github.com/beckon-fleet/beckon/agent/internal/doctor"
 	"github.com/beckon-fleet/beckon/agent/internal/status"
 	"github.com/beckon-fleet/beckon/api"
@@ -19,6 +22,18 @@ func ReadStatus(cfg Config) (Status, error) {
 		return Status{}, err
 	}
 	return status.Read(cfg.StateDir, cfg.Log)
+}
+
+// CheckDocker returns an error if the container engine does not respond.
+func CheckDocker(ctx context.Context, cfg Config) error {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	engine, err := docker.New(docker.Config{Host: cfg.Docker, Dial: cfg.Dial})
+	if err != nil {
+		return err
+	}
+	_, err = engine.Version(ctx)
+	return errors.Join(err, engine.Close())
 }
 
 // DoctorOptions overrides the server URL, CA pin and stream duration for [Diagnose].

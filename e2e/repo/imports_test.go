@@ -38,7 +38,7 @@ var layers = map[string][][]string{
 	"agent": {
 		{
 			"workload", "disk", "redact", "hostinfo", "link", "localapi", "boltfile", "state", "retry", "upstream",
-			"buildkit", "cgroup", "dockerfile",
+			"buildkit", "cgroup", "dockerfile", "service",
 		},
 		{"archive", "journal", "desired", "file", "transfer", "loop", "netconf", "sqldump", "backup", "registry"},
 		{"docker", "process", "mount", "dispatch", "probe", "volumetar", "staticsite"},

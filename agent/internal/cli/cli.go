@@ -23,6 +23,8 @@ func NewApp() *urfave.App {
 identity in its state directory, which must persist across restarts.`,
 		Flags: []urfave.Flag{cmdline.OutputFlag()},
 		Commands: []*urfave.Command{
+			installCommand(),
+			uninstallCommand(),
 			joinCommand(),
 			runCommand(),
 			statusCommand(),
@@ -57,6 +59,13 @@ func noDatabasesFlag() urfave.Flag {
 	return &urfave.BoolFlag{
 		Name: "no-databases", EnvVars: []string{"BECKON_NO_DATABASES"},
 		Usage: "Do not offer managed databases, which need firewall rules and a network isolation self-check",
+	}
+}
+
+func noRemoteUpgradesFlag() urfave.Flag {
+	return &urfave.BoolFlag{
+		Name: "no-remote-upgrades", EnvVars: []string{"BECKON_NO_REMOTE_UPGRADES"},
+		Usage: "Do not let the server upgrade this agent",
 	}
 }
 

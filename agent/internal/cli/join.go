@@ -3,8 +3,7 @@ package cli
 import (
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/beckon-fleet/beckon/agent"
@@ -18,69 +17,67 @@ func joinCommand() *urfave.Command {
 		Name:  "join",
 		Usage: "Join this machine to a cluster and run the agent",
 		Description: `"beckon token create" prints the complete join command. If this machine has
-already joined, the token is ignored and this command is equivalent to "run".
+already joined, the token is ignored and this command is equivalent to "run". To
+run the agent as a systemd service, use "install" instead.
 
 If a node's certificate expired more than seven days ago or it missed a CA
 rotation, create a token with "beckon token create --replaces NODE" and run this
 command once with --rejoin.
 
 ` + cmdline.TierHelp,
-		Flags: append([]urfave.Flag{
-			&urfave.StringFlag{
-				Name:     "url",
-				Required: true,
-				Usage:    "Server `URL`, as https://HOST:PORT",
-			},
-			&urfave.StringFlag{
-				Name:     "token",
-				Required: true,
-				EnvVars:  []string{"BECKON_JOIN_TOKEN"},
-				Usage:    "Join `TOKEN`",
-			},
-			&urfave.StringFlag{
-				Name:     "ca-sha256",
-				Required: true,
-				Usage:    "SHA-256 `FINGERPRINT` of the cluster CA",
-			},
-			&urfave.StringSliceFlag{
-				Name:  "label",
-				Usage: "Request the node label `KEY=VALUE`; only an admin can then approve the node",
-			},
-			&urfave.IntFlag{
-				Name:  "tier",
-				Usage: "Reject commands above `TIER` (0 to 3); if omitted, all commands are allowed",
-			},
+		Flags: slices.Concat(joinFlags(true), []urfave.Flag{
 			&urfave.BoolFlag{Name: "no-run", Usage: "Exit after joining instead of running the agent"},
-			&urfave.BoolFlag{
-				Name:  "rejoin",
-				Usage: "Discard the current identity and join as a new node",
-			},
 			stateFlag(), dockerFlag(), transportFlag(), noDatabasesFlag(),
-		}, proxyFlags()...),
+		}, proxyFlags()),
 		Action: join,
 	}
 }
 
-func join(c *urfave.Context) error {
-	labels, err := parseLabels(c.StringSlice("label"))
-	if err != nil {
-		return err
+// joinFlags returns the flags that [joinSettings] reads.
+func joinFlags(required bool) []urfave.Flag {
+	return []urfave.Flag{
+		&urfave.StringFlag{Name: "url", Required: required, Usage: "Server `URL`, as https://HOST:PORT"},
+		&urfave.StringFlag{
+			Name: "token", Required: required, EnvVars: []string{"BECKON_JOIN_TOKEN"}, Usage: "Join `TOKEN`",
+		},
+		&urfave.StringFlag{Name: "ca-sha256", Required: required, Usage: "SHA-256 `FINGERPRINT` of the cluster CA"},
+		&urfave.StringSliceFlag{
+			Name:  "label",
+			Usage: "Request the node label `KEY=VALUE`; only an admin can then approve the node",
+		},
+		&urfave.IntFlag{
+			Name:  "tier",
+			Usage: "Reject commands above `TIER` (0 to 3); if omitted, all commands are allowed",
+		},
+		&urfave.BoolFlag{Name: "rejoin", Usage: "Discard the current identity and join as a new node"},
 	}
+}
+
+func joinSettings(c *urfave.Context) (agent.Config, agent.JoinOptions, error) {
 	cfg := agentConfig(c)
 	if c.IsSet("tier") {
 		tier := c.Int("tier")
 		if tier < 0 || tier > int(api.TierManage) {
-			return cmdline.Usagef("--tier must be between 0 and %d", api.TierManage)
+			return cfg, agent.JoinOptions{}, cmdline.Usagef("--tier must be between 0 and %d", api.TierManage)
 		}
 		cfg.Tier = &tier
 	}
-	joined, err := agent.Join(c.Context, cfg, agent.JoinOptions{
+	labels, err := parseLabels(c.StringSlice("label"))
+	return cfg, agent.JoinOptions{
 		URL:    c.String("url"),
 		Token:  c.String("token"),
 		Pin:    c.String("ca-sha256"),
 		Labels: labels,
 		Rejoin: c.Bool("rejoin"),
-	})
+	}, err
+}
+
+func join(c *urfave.Context) error {
+	cfg, opts, err := joinSettings(c)
+	if err != nil {
+		return err
+	}
+	joined, err := agent.Join(c.Context, cfg, opts)
 	if err != nil {
 		return err
 	}
@@ -89,18 +86,23 @@ func join(c *urfave.Context) error {
 		prefix = "already joined as"
 	}
 	fmt.Fprintf(c.App.ErrWriter, "%s node %s (%s) at %s\n", prefix, joined.Name, joined.NodeID, joined.Server)
-	if joined.ApprovalCode != "" {
-		fmt.Fprintf(c.App.ErrWriter,
-			"\nThis node is awaiting approval. To approve it, run this as an operator:\n  %s\n\n",
-			agent.ApproveCommand(joined.Name, joined.ApprovalCode))
-	}
+	printApproval(c.App.ErrWriter, joined.Name, joined.ApprovalCode)
 	if c.Bool("no-run") {
 		return nil
 	}
 	if cmdline.IsTerminal(c.App.ErrWriter) {
-		printUnit(c.App.ErrWriter, c.String("state"), cfg.Databases)
+		fmt.Fprint(c.App.ErrWriter, "The agent is running in the foreground. To run it as a service, "+
+			"stop it and run `beckon-agent install`.\n\n")
 	}
 	return run(c)
+}
+
+// printApproval prints how to approve a node, unless code is empty.
+func printApproval(w io.Writer, node, code string) {
+	if code != "" {
+		fmt.Fprintf(w, "\nThis node is awaiting approval. To approve it, run this as an operator:\n  %s\n\n",
+			agent.ApproveCommand(node, code))
+	}
 }
 
 func parseLabels(pairs []string) (api.Labels, error) {
@@ -113,41 +115,4 @@ func parseLabels(pairs []string) (api.Labels, error) {
 		labels[key] = value
 	}
 	return labels, labels.Validate()
-}
-
-// printUnit prints a systemd unit for the agent, which would otherwise exit
-// with the terminal. The unit needs no proxy flags because join saves them.
-func printUnit(w io.Writer, state string, databases bool) {
-	binary, err := os.Executable()
-	if err != nil {
-		binary = "/usr/local/bin/beckon-agent"
-	}
-	if absolute, err := filepath.Abs(state); err == nil {
-		state = absolute
-	}
-	flags := "--state " + state
-	if !databases {
-		flags += " --no-databases"
-	}
-	fmt.Fprintf(w, `
-The agent is running in the foreground. To run it as a service, save this as
-/etc/systemd/system/beckon-agent.service and run
-  systemctl daemon-reload && systemctl enable --now beckon-agent
-
-[Unit]
-Description=Beckon agent
-Wants=network-online.target
-After=network-online.target docker.service
-
-[Service]
-ExecStart=%s run %s
-Restart=always
-RestartSec=5
-RestartPreventExitStatus=77
-KillMode=process
-
-[Install]
-WantedBy=multi-user.target
-
-`, binary, flags)
 }

@@ -1,0 +1,199 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent"
+	"github.com/beckon-fleet/beckon/agent/internal/service"
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/internal/cmdline"
+	urfave "github.com/urfave/cli/v2"
+)
+
+func installCommand() *urfave.Command {
+	return &urfave.Command{
+		Name:  "install",
+		Usage: "Join a cluster and run the agent as a systemd service",
+		Description: `Join the cluster, copy this binary to /usr/local/bin (unless a package provides it),
+and enable and start beckon-agent.service. The command returns once the service has
+reached the server, and prints the approval code. It requires root.
+
+It is safe to run again. A machine that has already joined ignores the token unless
+you add --rejoin, and needs no --url, --token or --ca-sha256.
+
+The service keeps the proxy settings of this command, from flags or the environment.
+--state, --docker, --no-databases and --no-remote-upgrades are saved in
+/etc/beckon/agent.env. To turn a setting off again, pass, for example,
+--no-databases=false.
+
+` + cmdline.TierHelp,
+		Flags: slices.Concat(joinFlags(false), []urfave.Flag{
+			stateFlag(), dockerFlag(), transportFlag(), noDatabasesFlag(), noRemoteUpgradesFlag(),
+			&urfave.DurationFlag{
+				Name: "timeout", Value: 2 * time.Minute,
+				Usage: "Wait up to `DURATION` for the join, and again for the service to reach the server",
+			},
+		}, proxyFlags()),
+		Action: install,
+	}
+}
+
+func install(c *urfave.Context) error {
+	opts := agent.InstallOptions{Timeout: c.Duration("timeout"), Progress: c.App.ErrWriter}
+	if opts.Timeout <= 0 {
+		return cmdline.Usagef("--timeout must be positive")
+	}
+	joining := slices.ContainsFunc([]string{"url", "token", "ca-sha256", "label", "tier", "rejoin"}, c.IsSet)
+	for _, name := range []string{"url", "token", "ca-sha256"} {
+		if joining && c.String(name) == "" {
+			return cmdline.Usagef("install: --%s is required to join a cluster", name)
+		}
+	}
+	err := useServiceEnvironment(c)
+	if errors.Is(err, service.ErrNoSystemd) {
+		return cmdline.WithHint(err,
+			"use `beckon-agent join --no-run`, and have your service manager run `beckon-agent run`")
+	} else if err != nil {
+		return err
+	}
+	cfg, joinOpts, err := joinSettings(c)
+	if err != nil {
+		return err
+	}
+	if joining {
+		opts.Join = &joinOpts
+	}
+	if opts.Environment, err = serviceVariables(c); err != nil {
+		return err
+	}
+	cfg.Level.Set(slog.LevelWarn)
+	status, err := agent.Install(c.Context, cfg, opts)
+	if err != nil {
+		return err
+	}
+	if err := agent.CheckDocker(c.Context, cfg); err != nil {
+		fmt.Fprintf(c.App.ErrWriter, "warning: this node can run only process apps until Docker is available: %v\n", err)
+	}
+	if status.LastFailure != "" {
+		fmt.Fprintf(c.App.ErrWriter, "warning: the agent reports an error: %s\n", cmdline.Printable(status.LastFailure))
+	}
+	if cmdline.JSON(c) {
+		return cmdline.WriteJSON(c.App.Writer, status)
+	}
+	fmt.Fprintf(c.App.Writer, "%s is running as node %s of %s\n", service.Name, status.Name, status.Server)
+	printApproval(c.App.Writer, status.Name, status.ApprovalCode)
+	return nil
+}
+
+// useServiceEnvironment checks that the service can be managed, and makes its
+// environment file supply the defaults of the command's flags.
+func useServiceEnvironment(c *urfave.Context) error {
+	if err := service.CheckHost(); err != nil {
+		return err
+	}
+	variables, err := service.Files{}.Environment()
+	if err != nil {
+		return err
+	}
+	for _, flag := range c.Command.Flags {
+		name := flag.Names()[0]
+		for _, variable := range flag.(urfave.DocGenerationFlag).GetEnvVars() {
+			if value := variables[variable]; value != "" && !c.IsSet(name) {
+				if err := c.Set(name, value); err != nil {
+					return fmt.Errorf("invalid %s in the service's environment file: %w", variable, err)
+				}
+			}
+		}
+	}
+	for name, value := range variables { // those without a flag, such as HTTPS_PROXY
+		if _, set := os.LookupEnv(name); !set {
+			err = errors.Join(err, os.Setenv(name, value))
+		}
+	}
+	return err
+}
+
+// serviceVariables returns the environment that gives the service the settings
+// of this command. The network settings are stored with the identity instead.
+func serviceVariables(c *urfave.Context) (map[string]string, error) {
+	variables := map[string]string{}
+	if c.IsSet("state") {
+		dir, err := filepath.Abs(c.String("state"))
+		if err != nil {
+			return nil, err
+		}
+		variables["BECKON_AGENT_STATE"] = dir
+	}
+	if host := cmp.Or(c.String("docker"), os.Getenv("DOCKER_HOST")); host != "" {
+		variables["DOCKER_HOST"] = host
+	}
+	for flag, name := range map[string]string{
+		"no-databases": "BECKON_NO_DATABASES", "no-remote-upgrades": "BECKON_NO_REMOTE_UPGRADES",
+	} {
+		if c.IsSet(flag) {
+			variables[name] = strconv.FormatBool(c.Bool(flag))
+		}
+	}
+	for name, value := range variables {
+		if strings.ContainsAny(value, "\r\n") {
+			return nil, cmdline.Usagef("the value for %s must not contain a line break", name)
+		}
+	}
+	return variables, nil
+}
+
+func uninstallCommand() *urfave.Command {
+	return &urfave.Command{
+		Name:  "uninstall",
+		Usage: "Leave the cluster and remove the agent, but keep app data",
+		Description: `Leave the cluster, then remove the service, its settings, the node's credentials and
+the agent's binaries, except for files that belong to a package. App data, volumes and
+backups stay on the machine. It requires root.
+
+Nothing is removed if the server is unreachable or apps are deployed on this node,
+unless you use --force. Apps then keep running, unmanaged, and their read-only mounted
+files, configs and secrets are deleted.`,
+		Flags: append(proxyFlags(), stateFlag(), &urfave.BoolFlag{
+			Name: "force", Usage: "Uninstall even if the server is unreachable or apps are deployed on this node",
+		}),
+		Action: uninstall,
+	}
+}
+
+func uninstall(c *urfave.Context) error {
+	if err := useServiceEnvironment(c); err != nil {
+		return err
+	}
+	kept, err := agent.Uninstall(c.Context, agentConfig(c), c.Bool("force"), c.App.ErrWriter)
+	switch {
+	case errors.Is(err, api.WorkloadsRunning):
+		return cmdline.WithHint(err, "remove this node's apps first, or use --force to leave them running, unmanaged")
+	case errors.Is(err, agent.ErrStillJoined) && c.Context.Err() == nil:
+		return cmdline.WithHint(cmdline.Failedf("%v", err), "nothing was removed; use --force to uninstall anyway")
+	case err != nil:
+		return err
+	}
+	var report strings.Builder
+	report.WriteString("The agent is uninstalled.\n")
+	if c.Bool("force") {
+		report.WriteString("Any apps that were deployed on this node are still running.\n")
+	}
+	if (service.Files{}).Packaged() {
+		report.WriteString("To remove its package as well, run `apt purge beckon-agent`.\n")
+	}
+	if len(kept) > 0 {
+		fmt.Fprintf(&report, "App data and backups remain in:\n  %s\n  Docker volumes, if any (`docker volume ls`)\n",
+			strings.Join(kept, "\n  "))
+	}
+	_, err = fmt.Fprint(c.App.Writer, report.String())
+	return err
+}

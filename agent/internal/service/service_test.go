@@ -1,0 +1,108 @@
+package service
+
+import (
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// newFiles returns a file system that contains a downloaded agent and files.
+func newFiles(t *testing.T, files map[string]string) Files {
+	t.Helper()
+	f := Files{Root: t.TempDir()}
+	apply(t, f, []Change{{"/tmp/download", []byte("agent"), 0o755}})
+	for path, content := range files {
+		apply(t, f, []Change{{path, []byte(content), 0o644}})
+	}
+	return f
+}
+
+func apply(t *testing.T, f Files, changes []Change) (descriptions []string) {
+	t.Helper()
+	for _, change := range changes {
+		if err := f.Apply(change); err != nil {
+			t.Fatal(err)
+		}
+		descriptions = append(descriptions, change.String())
+	}
+	return descriptions
+}
+
+func install(t *testing.T, f Files, variables map[string]string) []string {
+	t.Helper()
+	changes, err := f.PlanInstall(filepath.Join(f.Root, "tmp/download"), variables)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return apply(t, f, changes)
+}
+
+func TestInstallAndUninstall(t *testing.T) {
+	const packageUnit = "/usr/lib/systemd/system/" + Name
+	for name, tt := range map[string]struct {
+		files              map[string]string
+		install, uninstall []string
+	}{
+		"bare machine": {
+			install:   []string{"wrote " + envFile, "wrote " + localBinary, "wrote " + localUnit},
+			uninstall: []string{"removed " + localUnit, "removed " + envFile, "removed " + localBinary},
+		},
+		"handwritten unit": {
+			files: map[string]string{localUnit: "[Service]\nUser=agent\n"},
+			install: []string{
+				"wrote " + envFile, "wrote " + localUnit + ".bak", "wrote " + localBinary, "wrote " + localUnit,
+			},
+			uninstall: []string{"removed " + localUnit, "removed " + envFile, "removed " + localBinary},
+		},
+		"package": {
+			files:   map[string]string{packageBinary: "agent", packageUnit: unit},
+			install: []string{"wrote " + envFile},
+		},
+		"package after the install command": {
+			files:   map[string]string{packageBinary: "agent", packageUnit: unit, localBinary: "old", localUnit: unit},
+			install: []string{"wrote " + envFile, "removed " + localUnit, "removed " + localBinary},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFiles(t, tt.files)
+			if got := install(t, f, nil); !slices.Equal(got, tt.install) {
+				t.Errorf("install = %q, want %q", got, tt.install)
+			}
+			if got := install(t, f, nil); len(got) > 0 {
+				t.Errorf("second install = %q, want no changes", got)
+			}
+			if got := apply(t, f, f.PlanUninstall()); !slices.Equal(got, tt.uninstall) {
+				t.Errorf("uninstall = %q, want %q", got, tt.uninstall)
+			}
+		})
+	}
+}
+
+func TestInstallPreservesOtherSettings(t *testing.T) {
+	f := newFiles(t, map[string]string{envFile: "# A=comment\nA='one two'\nB=old\n B = older\nC=last"})
+	const awkward = `/srv/a "b" \$c`
+	install(t, f, map[string]string{"A": "one two", "B": awkward})
+	data, _ := os.ReadFile(f.Root + envFile)
+	if !strings.HasPrefix(string(data), "# A=comment\nA='one two'\nC=last\nB=") {
+		t.Errorf("environment file = %q, want only B changed", data)
+	}
+	want := map[string]string{"A": "one two", "B": awkward, "C": "last"}
+	if got, err := f.Environment(); err != nil || !maps.Equal(got, want) {
+		t.Errorf("Environment() = %q, %v, want %q", got, err, want)
+	}
+}
+
+func TestRetainCopiesFilesOutsideEtc(t *testing.T) {
+	f := newFiles(t, map[string]string{"/tmp/ca.pem": "CA"})
+	for source, want := range map[string]string{
+		"": "", "system": "system", "/etc/corp.pem": "/etc/corp.pem", "/tmp/ca.pem": ProxyCAFile,
+	} {
+		got, changes, err := f.Retain(source, ProxyCAFile)
+		if err != nil || got != want || (len(changes) == 1) != (want == ProxyCAFile) {
+			t.Errorf("Retain(%q) = %q, %v, %v, want %q", source, got, changes, err, want)
+		}
+	}
+}
