@@ -75,6 +75,7 @@ func EventKinds() []string {
 		"node_renamed", "node_relabeled", "node_availability_changed", "node_deleted",
 		"duplicate_identity", "duplicate_identity_resolved",
 		"app_stored", "app_removed", "app_rolled_back", "file_stored", "file_removed",
+		"release_binary_added", "release_binary_lost", "release_removed",
 		"image_pushed", "image_removed", "images_pruned",
 		"deployment_waiting", "deployment_starting", "deployment_running", "deployment_stopped",
 		"deployment_failed", "deployment_replaced", "deployment_removed", "deployment_unknown",

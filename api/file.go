@@ -52,8 +52,12 @@ type PutFileRequest struct {
 
 // SHA256 returns the sha-256 digest from the header in hex, or "" if there is
 // none.
-func (r PutFileRequest) SHA256() (string, error) {
-	for part := range strings.SplitSeq(r.Digest, ",") {
+func (r PutFileRequest) SHA256() (string, error) { return ParseDigest(r.Digest) }
+
+// ParseDigest returns the sha-256 digest in a Content-Digest header in hex, or ""
+// if there is none. It returns an [Invalid] error if the digest is malformed.
+func ParseDigest(header string) (string, error) {
+	for part := range strings.SplitSeq(header, ",") {
 		value, ok := strings.CutPrefix(strings.TrimSpace(part), "sha-256=")
 		if !ok {
 			continue

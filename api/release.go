@@ -91,8 +91,8 @@ var ListAgentReleases = Endpoint[ListAgentReleasesRequest, Page[AgentRelease]]{
 type ListAgentReleasesRequest struct{ PageRequest }
 
 // DeleteAgentRelease deletes a release and its binaries. Nodes that run it are not
-// affected. It fails with invalid_state if the release is the default or a node
-// has yet to upgrade to it.
+// affected. It fails with invalid_state if the release is bundled with the running
+// server or a node has yet to upgrade to it.
 var DeleteAgentRelease = Endpoint[DeleteAgentReleaseRequest, AgentRelease]{
 	Method: http.MethodDelete, Path: "/api/v1/releases/{version}", Scope: ScopeAdmin,
 	Errors: []Code{NotFound, InvalidState},

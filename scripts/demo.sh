@@ -146,7 +146,7 @@ start_server() {
 
 start_agent() {
 	local line words
-	line=$(bin/beckon token create --name "$node" --auto-approve 2>>"$dir/cli.log") ||
+	line=$(bin/beckon token create --name "$node" --auto-approve -o json 2>>"$dir/cli.log" | jq -er .command) ||
 		die "cannot create a join token"
 	log "joining this machine as node $node"
 	read -ra words <<<"$line"

@@ -14,6 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/backup"
 	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
+	"github.com/beckon-fleet/beckon/server/internal/release"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/transfer"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
@@ -31,7 +32,8 @@ const (
 )
 
 // CheckResult reports the state of one component: keys, database, secrets,
-// files, backups (only if there are off-node copies) or audit.
+// files, releases (only if there are any), backups (only if there are off-node
+// copies) or audit.
 type CheckResult struct {
 	Component string      `json:"component"`
 	Status    CheckStatus `json:"status"`
@@ -66,6 +68,7 @@ func Check(ctx context.Context, cfg Config) (results []CheckResult, err error) {
 	}
 	results = append(results, CheckResult{"database", CheckOK, "integrity check passed; schema is current"})
 	results = append(results, checkSecrets(ctx, cfg, st), checkFiles(ctx, cfg, st))
+	results = append(results, checkReleases(ctx, cfg, st)...)
 	results = append(results, checkBackupStorage(ctx, cfg, st)...)
 	if keysErr == nil {
 		results = append(results, checkAudit(ctx, cfg, st, authority))
@@ -130,6 +133,31 @@ func checkFiles(ctx context.Context, cfg Config, st *store.Store) CheckResult {
 		}
 	}
 	return CheckResult{"files", CheckOK, fmt.Sprintf("uploads verified: %d", intact)}
+}
+
+// checkReleases verifies the checksums of the agent binaries, if there are any.
+func checkReleases(ctx context.Context, cfg Config, st *store.Store) []CheckResult {
+	var all, corrupt []release.Stored
+	err := st.View(ctx, func(tx *store.Tx) (err error) {
+		all, err = release.All(tx)
+		return err
+	})
+	if err == nil {
+		corrupt, err = release.Corrupt(ctx, blob.Dir(cfg.DataDir), all)
+	}
+	result := CheckResult{"releases", CheckWarning, ""}
+	switch {
+	case err != nil:
+		result.Detail = err.Error()
+	case len(all) == 0:
+		return nil
+	case len(corrupt) > 0:
+		result.Detail = fmt.Sprintf("agent binaries missing or corrupt: %d of %d; "+
+			"upload them again with `beckon release add`: %q", len(corrupt), len(all), corrupt)
+	default:
+		result.Status, result.Detail = CheckOK, fmt.Sprintf("agent binaries verified: %d", len(all))
+	}
+	return []CheckResult{result}
 }
 
 // checkBackupStorage checks that the off-node copies, if any, exist and have the

@@ -35,6 +35,9 @@ type Config struct {
 	// MaxTransferSize limits each dump and backup copy that is sent to the server,
 	// in bytes. The default is 256 GiB.
 	MaxTransferSize int64
+	// AgentBinaryDirs are searched at startup for agent binaries, which become the
+	// bundled release. By default there is none.
+	AgentBinaryDirs []string
 
 	// AgentURL is the URL at which nodes reach the agent API. The default is
 	// https://localhost:8443.

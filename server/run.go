@@ -172,6 +172,7 @@ func (s *Server) startJobs(ctx context.Context, wg *sync.WaitGroup) {
 		{"prune traffic history", time.Hour, s.svc.Traffic.Prune},
 		{"prune idempotency keys", time.Hour, s.svc.Idempotency.Sweep},
 		{"prune unused files", time.Hour, s.svc.Files.Sweep},
+		{"prune agent releases", time.Hour, s.svc.Releases.Sweep},
 		{"collect registry garbage", time.Hour, s.svc.Registry.Sweep},
 		{"prune secret reads and deliveries", time.Hour, s.svc.Secrets.Sweep},
 		{"prune database logs", time.Hour, s.svc.Databases.PruneLogs},

@@ -124,6 +124,8 @@ func open(ctx context.Context, cfg Config, certificate *pki.ExternalCertificate)
 		Tracer:              s.tracer,
 		Stopping:            s.stopping,
 		AuditCheckpointFile: filepath.Join(cfg.DataDir, audit.CheckpointFile),
+		Version:             cfg.Version,
+		AgentBinaryDirs:     cfg.AgentBinaryDirs,
 		AgentURL:            cfg.AgentURL,
 		PublicURL:           cfg.PublicURL,
 		OIDC:                cfg.OIDC,

@@ -48,7 +48,7 @@ func startServer(b *testing.B, env ...string) *server {
 	agentAddr, operatorAddr := proc.FreeAddr(b), proc.FreeAddr(b)
 	s := &server{dataDir: filepath.Join(b.TempDir(), "data"), agentURL: "https://" + agentAddr}
 	s.args = []string{
-		"server", "--data", s.dataDir, "--no-resolve-images",
+		"server", "--data", s.dataDir, "--no-resolve-images", "--agent-binaries", "none",
 		"--agent-listen", agentAddr, "--operator-listen", operatorAddr,
 	}
 	s.process = startProcess(b, true, "beckon", env, s.args...)

@@ -18,7 +18,7 @@ var layers = map[string][][]string{
 		{"store", "stream", "trace", "metric", "pki", "nudge", "blob", "compose", "pack", "plan", "scheduler"},
 		{"event", "audit", "idempotency", "volume", "fleetpause"},
 		{"auth", "vault", "rest"},
-		{"presence", "file", "transfer", "image", "registry", "signin", "notify", "git"},
+		{"presence", "file", "transfer", "image", "registry", "signin", "notify", "git", "release"},
 		{"node", "backuprecord", "dbrecord", "source", "mirror"},
 		{"command", "nodeconfig", "access", "secret", "backupschedule"},
 		{"revision", "rollout", "operation", "build"},

@@ -119,7 +119,7 @@ func (c *Cluster) RunUntilExit() (code int, stderr string) {
 func (c *Cluster) run() *proc.Process {
 	c.t.Helper()
 	c.starts++
-	env := append([]string{"BECKON_NO_RESOLVE_IMAGES=1"}, c.Env...) // c.Env takes precedence
+	env := append([]string{"BECKON_NO_RESOLVE_IMAGES=1", "BECKON_AGENT_BINARIES=none"}, c.Env...) // c.Env takes precedence
 	p, err := proc.Start(proc.Spec{
 		Name: fmt.Sprintf("server-%d", c.starts), LogDir: c.logDir, Path: filepath.Join(c.BinDir, "beckon"),
 		Args: append([]string{

@@ -57,6 +57,7 @@ var routineEndpoints = []api.AnyEndpoint{
 	api.BackupDatabase, api.RestoreDatabase, api.ImportDatabase, api.ExportDatabase,
 	api.BackupVolume, api.RestoreVolume, api.VerifyBackup, api.DeleteBackup, api.RunBackupSchedule,
 	api.DeleteImage, api.PruneImages, // a restore does not change the registry
+	api.AddAgentBinary, api.DeleteAgentRelease,
 	api.TestAlertChannel,
 	api.CreateSignInLink, api.RevokeSession, // a restore ends all sessions
 }

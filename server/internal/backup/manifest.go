@@ -38,6 +38,7 @@ type Manifest struct {
 	DeletedUploads []string            `json:"removed,omitempty"`        // IDs of uploads deleted during the backup
 	OmittedCopies  int                 `json:"omitted_copies,omitempty"` // off-node copies; only keys are included
 	OmittedImages  bool                `json:"omitted_images,omitempty"` // the built-in registry was not empty
+	OmittedAgents  int                 `json:"omitted_agents,omitempty"` // number of agent binaries
 	Audit          api.AuditCheckpoint `json:"audit"`                    // latest audit entry included
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/beckon-fleet/beckon/internal/fault"
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/build"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
@@ -26,6 +27,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/notify"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/registry"
+	"github.com/beckon-fleet/beckon/server/internal/release"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/transfer"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
@@ -48,6 +50,9 @@ type RestoreResult struct {
 	PreviousSchema string    `json:"previous_schema,omitempty"` // holds the replaced PostgreSQL tables
 	Keys           KeyStatus `json:"keys,omitempty"`            // set if the CA was rotated after the backup
 	ImagesMissing  bool      `json:"images_missing,omitempty"`  // the registry had images and is now empty
+	// MissingAgents lists the agent binaries that the data directory lacks, such as
+	// "1.2.3 linux/amd64". The server drops them from their releases when it starts.
+	MissingAgents []string `json:"missing_agents,omitempty"`
 	LostChanges
 }
 
@@ -95,6 +100,9 @@ func (t Target) Restore(
 		res.AccessChanges = slices.DeleteFunc(res.AccessChanges, isCARotation)
 	}
 	if res.Timeline, err = t.prepare(ctx, stagingDir, res.Manifest); err != nil {
+		return res, err
+	}
+	if res.MissingAgents, err = t.missingAgents(ctx, stagingDir); err != nil {
 		return res, err
 	}
 	previousDir := PreviousDirPrefix + t.Clock().UTC().Format("20060102-150405-") + res.Timeline[len(res.Timeline)-4:]
@@ -193,6 +201,28 @@ func (t Target) prepare(ctx context.Context, stagingDir string, m Manifest) (tim
 		return command.BumpCursorsAfterRestore(tx)
 	})
 	return timeline, errors.Join(err, st.Close())
+}
+
+// missingAgents lists the agent binaries that the prepared database refers to and
+// the target does not have.
+func (t Target) missingAgents(ctx context.Context, stagingDir string) (names []string, err error) {
+	st, err := store.OpenCopy(ctx, filepath.Join(stagingDir, DatabaseFile), t.Clock)
+	if err != nil {
+		return nil, err
+	}
+	var all []release.Stored
+	err = st.View(ctx, func(tx *store.Tx) error {
+		all, err = release.All(tx)
+		return err
+	})
+	if err = errors.Join(err, st.Close()); err != nil {
+		return nil, err
+	}
+	missing, err := release.Missing(ctx, blob.Dir(t.Dir), all)
+	for _, b := range missing {
+		names = append(names, b.String())
+	}
+	return names, err
 }
 
 // commit makes the staged restore take effect. The commit point is a rename for

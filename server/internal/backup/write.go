@@ -22,6 +22,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/registry"
+	"github.com/beckon-fleet/beckon/server/internal/release"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/transfer"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
@@ -133,6 +134,11 @@ func (s Source) collect(ctx context.Context) (m Manifest, entries []entry, openF
 		if m.OmittedCopies, err = transfer.CountStored(tx); err != nil {
 			return err
 		}
+		agents, err := release.All(tx)
+		if err != nil {
+			return err
+		}
+		m.OmittedAgents = len(agents)
 		m.Audit, _, err = audit.LastEntry(tx)
 		return err
 	})

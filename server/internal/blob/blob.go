@@ -21,8 +21,11 @@ type Namespace string
 // containers.
 const Files Namespace = "files"
 
+// Releases holds agent binaries. Backups of the server leave them out.
+const Releases Namespace = "releases"
+
 // namespaces lists every Namespace.
-var namespaces = []Namespace{Files}
+var namespaces = []Namespace{Files, Releases}
 
 // ErrCorrupt reports that a blob is missing or does not match its [Descriptor].
 // It is never returned for a failure that may be temporary.

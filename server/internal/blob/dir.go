@@ -20,6 +20,9 @@ const tempPattern = "*.tmp" // matches blobs that are being written
 
 var digestPattern = regexp.MustCompile(`^[0-9a-f]{64}$`)
 
+// ValidDigest reports whether s is a SHA-256 digest in lowercase hex.
+func ValidDigest(s string) bool { return digestPattern.MatchString(s) }
+
 // Dir is a [Store] in the named directory. Each blob is the file
 // NAMESPACE/DIGEST. An open blob remains readable after it is deleted.
 type Dir string

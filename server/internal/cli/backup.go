@@ -166,6 +166,10 @@ func (inv *invocation) printBackupSummary(result backupResult) {
 		inv.infof("The backup does not contain the images in the built-in registry. " +
 			"To keep them, also copy registry/ from the data directory.")
 	}
+	if result.OmittedAgents > 0 {
+		inv.infof("The backup does not contain agent binaries. " +
+			"To keep those that you uploaded, also copy releases/ from the data directory.")
+	}
 	if !result.Encrypted {
 		inv.infof("The backup is not encrypted and grants full control of the cluster. " +
 			"Store it securely or use --passphrase-file.")
@@ -224,6 +228,10 @@ func (inv *invocation) printRestoreSummary(res backup.RestoreResult) error {
 	if res.ImagesMissing {
 		inv.infof("The backup does not contain the images in the built-in registry. " +
 			"Copy registry/ from the old data directory, or push and build the images again.")
+	}
+	if len(res.MissingAgents) > 0 {
+		inv.infof("The backup does not contain these agent binaries: %s. The server adds its bundled "+
+			"release at startup. Add the others again with: beckon release add", strings.Join(res.MissingAgents, ", "))
 	}
 	switch res.Keys {
 	case backup.KeysRetained:

@@ -57,6 +57,11 @@ func serverFlags() []urfave.Flag {
 			Name:  "agent-url",
 			Usage: "`URL` that agents use to reach the server (default: https://HOSTNAME:PORT)",
 		},
+		&urfave.StringFlag{
+			Name:        "agent-binaries",
+			Usage:       "Import the bundled agent release from `DIR` at startup, or \"none\"",
+			DefaultText: "beside the server's binary, and ../lib/beckon/agents",
+		},
 		&urfave.StringSliceFlag{
 			Name:  "tls-san",
 			Usage: "Add a DNS `NAME` or IP address to the server certificate",
@@ -222,6 +227,10 @@ func runServer(c *urfave.Context) error {
 		return cmdline.Usagef("--max-transfer-size: invalid size %q (example: 500GiB)",
 			c.String("max-transfer-size"))
 	}
+	binaryDirs, err := agentBinaryDirs(c.String("agent-binaries"))
+	if err != nil {
+		return err
+	}
 	log := slog.New(slog.NewTextHandler(c.App.ErrWriter, nil))
 	listeners, err := listen(c)
 	if err != nil {
@@ -235,6 +244,7 @@ func runServer(c *urfave.Context) error {
 		DataDir:         c.String("data"),
 		Database:        c.String("database"),
 		AgentURL:        strings.TrimSuffix(agentURL, "/"),
+		AgentBinaryDirs: binaryDirs,
 		TLSNames:        listFlag(c, "tls-san"),
 		TLSCertFile:     c.String("tls-cert"),
 		TLSKeyFile:      c.String("tls-key"),

@@ -34,9 +34,13 @@ func tokenCommand() *urfave.Command {
 		Subcommands: []*urfave.Command{
 			{
 				Name:  "create",
-				Usage: "Create a join token and print the join command",
-				Description: `Only the join command is written to stdout. The token can be used once and cannot
-be retrieved later.`,
+				Usage: "Create a join token and print the install command",
+				Description: `The install command downloads the agent from the server, verifies it, installs it as
+a systemd service and joins. It needs only curl. The join command is for a machine
+that already has the agent.
+
+Only the install command is written to stdout, or the join command if the server
+has no agent release. The token can be used once and cannot be retrieved later.`,
 				Flags: []urfave.Flag{
 					&urfave.StringFlag{
 						Name:  "name",
@@ -107,8 +111,16 @@ func createToken(ctx context.Context, inv *invocation) error {
 		t := res.Value
 		inv.infof("Run this command on the machine. The token is single-use and expires %s.",
 			inv.relativeTime(&t.ExpiresAt))
-		if err := inv.printf("%s", t.Command); err != nil {
+		if err := inv.printf("%s", cmp.Or(t.InstallCommand, t.Command)); err != nil {
 			return err
+		}
+		if t.InstallCommand == "" {
+			inv.infof("It needs beckon-agent. For a command that also installs it, first run: beckon release add FILE")
+		} else {
+			inv.infof("")
+			inv.infof("Behind a proxy, put HTTPS_PROXY=URL in front. To join with an agent that is already there:")
+			inv.infof("  %s", t.Command)
+			inv.infof("")
 		}
 		joinsAs := nameWithID(t.Node, t.NodeID)
 		if replaced := inv.String("replaces"); replaced != "" && inv.String("name") == "" {

@@ -16,6 +16,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/presence"
+	"github.com/beckon-fleet/beckon/server/internal/release"
 	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -31,6 +32,7 @@ type Config struct {
 	Secrets    *secret.Service
 	Access     *access.Service
 	Controller *controller.Controller
+	Releases   *release.Service
 	Clock      func() time.Time
 	Log        *slog.Logger
 	AgentURL   string // server URL shown in join commands
@@ -47,6 +49,7 @@ type Service struct {
 	secrets    *secret.Service
 	access     *access.Service
 	controller *controller.Controller
+	releases   *release.Service
 	clock      func() time.Time
 	log        *slog.Logger
 	agentURL   string
@@ -59,7 +62,7 @@ func New(cfg Config) *Service {
 	return &Service{
 		store: cfg.Store, hub: cfg.Hub, authority: cfg.Authority, presence: cfg.Presence,
 		nodes: cfg.Nodes, commands: cfg.Commands, clock: cfg.Clock, log: cfg.Log, agentURL: cfg.AgentURL,
-		secrets: cfg.Secrets, access: cfg.Access, controller: cfg.Controller,
+		secrets: cfg.Secrets, access: cfg.Access, controller: cfg.Controller, releases: cfg.Releases,
 	}
 }
 

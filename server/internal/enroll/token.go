@@ -6,6 +6,8 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"regexp"
+	"strings"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -48,7 +50,9 @@ func (s *Service) CreateToken(
 		if err != nil {
 			return fmt.Errorf("store join token: %w", err)
 		}
-		res = s.tokenResponse(t, token, pin)
+		if res, err = s.tokenResponse(tx, t, token, pin); err != nil {
+			return err
+		}
 		return event.Record(tx, api.Event{Kind: "join_token_created", NodeID: nodeID, Subject: t.ID})
 	})
 	if s.store.IsUniqueViolation(err) && req.Name != "" {
@@ -78,17 +82,33 @@ func (s *Service) ReissueToken(ctx context.Context, first api.CreatedJoinToken) 
 			return api.Errorf(api.TokenUsed,
 				"the token created with this idempotency key is used, revoked or expired and cannot be reissued")
 		}
-		res = s.tokenResponse(first.JoinToken, token, pin)
+		if res, err = s.tokenResponse(tx, first.JoinToken, token, pin); err != nil {
+			return err
+		}
 		return event.Record(tx, api.Event{Kind: "join_token_replaced", NodeID: first.NodeID, Subject: first.ID})
 	})
 	return res, err
 }
 
-func (s *Service) tokenResponse(t api.JoinToken, token string, pin seal.Pin) api.CreatedJoinToken {
+func (s *Service) tokenResponse(
+	tx *store.Tx, t api.JoinToken, token string, pin seal.Pin,
+) (api.CreatedJoinToken, error) {
+	flags := fmt.Sprintf("--url %s --token %s --ca-sha256 %s", shellWord(s.agentURL), token, pin)
+	install, err := s.releases.InstallCommand(tx, flags, t.ExpiresAt)
 	return api.CreatedJoinToken{
 		JoinToken: t, Token: token, CASHA256: string(pin), URL: s.agentURL,
-		Command: fmt.Sprintf("beckon-agent join --url %s --token %s --ca-sha256 %s", s.agentURL, token, pin),
+		Command: "beckon-agent join " + flags, InstallCommand: install,
+	}, err
+}
+
+var plainWord = regexp.MustCompile(`^[\w:/.-]+$`)
+
+// shellWord quotes s if a shell could interpret it, like the brackets of an IPv6 URL.
+func shellWord(s string) string {
+	if plainWord.MatchString(s) {
+		return s
 	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
 // resolveReplaced returns the ID of the node to replace, or "" if ref is empty. The

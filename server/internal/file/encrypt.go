@@ -128,3 +128,15 @@ func markReplaced(tx *store.Tx, id string) error {
 		Message: "the file is corrupt and was uploaded again under a new ID; revisions that use it cannot download it",
 	})
 }
+
+// errWriter records write errors for callers that do not wrap them.
+type errWriter struct {
+	w   io.Writer
+	err error
+}
+
+func (w *errWriter) Write(p []byte) (int, error) {
+	n, err := w.w.Write(p)
+	w.err = err
+	return n, err
+}

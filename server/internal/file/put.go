@@ -3,13 +3,11 @@ package file
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"database/sql"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/blob"
@@ -58,7 +56,7 @@ func (s *Service) put(
 	ctx = context.WithoutCancel(ctx) // an early disconnect appears as an incomplete body
 	w, err := s.blobs.Create(ctx, blob.Files)
 	if err != nil {
-		return res, storageError(err)
+		return res, store.UploadError(err)
 	}
 	defer w.Close()
 	var u upload
@@ -68,12 +66,12 @@ func (s *Service) put(
 		_, err = s.receive(w, body, o.SHA256)
 	}
 	if err != nil {
-		return res, storageError(err)
+		return res, store.UploadError(err)
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if u.Descriptor, err = w.Commit(); err != nil {
-		return res, storageError(err)
+		return res, store.UploadError(err)
 	}
 	// If this fails, Sweep later removes the unreferenced blob.
 	err = s.store.Mutate(ctx, func(tx *store.Tx) (err error) {
@@ -90,25 +88,14 @@ func (s *Service) put(
 
 // receive copies body to w, validates it and returns its SHA-256 hash.
 func (s *Service) receive(w io.Writer, body io.Reader, wantSHA256 string) ([]byte, error) {
-	sum := sha256.New()
-	out := &errWriter{w: w}
-	size, err := io.Copy(io.MultiWriter(out, sum), io.LimitReader(body, s.MaxSize()+1))
-	_, tooLarge := errors.AsType[*http.MaxBytesError](err)
-	switch digest := hex.EncodeToString(sum.Sum(nil)); {
-	case out.err != nil:
-		return nil, fmt.Errorf("write file: %w", out.err)
-	case tooLarge || size > s.MaxSize():
-		return nil, api.Errorf(api.TooLarge, "the file is larger than %d bytes", s.MaxSize())
-	case err != nil:
-		return nil, api.Errorf(api.Invalid, "request body is incomplete; retry the upload").WithCause(err)
-	case size == 0:
-		return nil, api.Errorf(api.Invalid, "request body is empty; send a tar or tar.gz archive")
-	case wantSHA256 != "" && wantSHA256 != digest:
-		return nil, api.Errorf(api.Invalid,
-			"digest mismatch: the body's sha256 is %s but %s is %s; retry the upload",
-			digest, api.HeaderDigest, wantSHA256)
+	d, err := blob.Receive(w, body, s.MaxSize(), wantSHA256)
+	if err != nil {
+		return nil, err
 	}
-	return sum.Sum(nil), nil
+	if d.Size == 0 {
+		return nil, api.Errorf(api.Invalid, "request body is empty; send a tar or tar.gz archive")
+	}
+	return hex.DecodeString(d.SHA256)
 }
 
 // findOrInsert adds an upload to the database unless its content is already there.
@@ -148,30 +135,4 @@ func (s *Service) findOrInsert(tx *store.Tx, u upload) (res api.PutFileResponse,
 	return res, event.Record(tx, api.Event{
 		Kind: "file_stored", Subject: res.ID, Message: fmt.Sprintf("%d bytes", u.Size),
 	})
-}
-
-// errWriter records write errors so that they can be distinguished from read
-// errors after io.Copy.
-type errWriter struct {
-	w   io.Writer
-	err error
-}
-
-func (w *errWriter) Write(p []byte) (int, error) {
-	n, err := w.w.Write(p)
-	w.err = err
-	return n, err
-}
-
-// storageError converts a disk failure to an API error.
-func storageError(err error) error {
-	switch {
-	case store.IsDiskFull(err):
-		return api.Errorf(api.StorageFull,
-			"the server's disk is full; free some space and retry the upload").WithCause(err)
-	case store.IsIOError(err):
-		return api.Errorf(api.Unavailable,
-			"the server's disk is read-only or failing; fix it and retry the upload").WithCause(err)
-	}
-	return err
 }

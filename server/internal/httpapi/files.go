@@ -9,24 +9,18 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/rest"
 )
 
-// putFile implements [api.PutFile]. It rejects an oversized Content-Length
-// without reading the body.
+// putFile implements [api.PutFile].
 func (s *Server) putFile(w http.ResponseWriter, r *http.Request) error {
 	var req api.PutFileRequest
 	if err := rest.DecodeParams(r, &req); err != nil {
 		return err
 	}
 	want, err := req.SHA256()
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case r.Header.Get("Content-Encoding") != "":
-		return api.Errorf(api.Invalid, "uploads do not support Content-Encoding; send the tar.gz file as is")
-	case r.Header.Get("Content-Range") != "":
-		return api.Errorf(api.Invalid, "uploads do not support Content-Range; send the whole file")
-	case r.ContentLength > s.svc.Files.MaxSize():
-		return api.Errorf(api.TooLarge, "file size %d exceeds the limit of %d bytes",
-			r.ContentLength, s.svc.Files.MaxSize())
+	}
+	if err := checkUploadHeaders(r, s.svc.Files.MaxSize()); err != nil {
+		return err
 	}
 	res, err := s.svc.Files.Put(r.Context(), rest.UploadBody(w, r, s.svc.Files.MaxSize()),
 		file.PutOptions{SHA256: want, Encrypt: req.Encrypt})
@@ -34,6 +28,20 @@ func (s *Server) putFile(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	rest.WriteResponse(w, r, http.StatusCreated, res)
+	return nil
+}
+
+// checkUploadHeaders rejects an upload that is encoded, partial or larger than
+// maxSize bytes, without reading the body.
+func checkUploadHeaders(r *http.Request, maxSize int64) error {
+	switch {
+	case r.Header.Get("Content-Encoding") != "":
+		return api.Errorf(api.Invalid, "uploads do not support Content-Encoding; send the file as is")
+	case r.Header.Get("Content-Range") != "":
+		return api.Errorf(api.Invalid, "uploads do not support Content-Range; send the whole file")
+	case r.ContentLength > maxSize:
+		return api.Errorf(api.TooLarge, "file size %d exceeds the limit of %d bytes", r.ContentLength, maxSize)
+	}
 	return nil
 }
 

@@ -42,6 +42,7 @@ type Server struct {
 	registry  *metric.Registry
 	started   time.Time
 	ready     readiness
+	downloads downloadLimiter
 }
 
 // New returns a Server for svc, which must have been built on st and authority.

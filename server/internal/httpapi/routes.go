@@ -29,6 +29,7 @@ func (s *Server) AgentHandler() http.Handler {
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.GetTrust, s.svc.Enroll.Trust)
 	}, s.optionalNodeAuth, s.agentHeaders(true))
+	r.Group(func(r *rest.Router) { rest.BindRaw(r, api.GetPublicFile, s.getPublicFile) }, s.optionalNodeAuth)
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.Join, s.svc.Enroll.Join)
 	}, s.auditMembership(api.Join.Describe()), s.agentHeaders(false), s.decryptJoin)
@@ -149,6 +150,7 @@ func (s *Server) OperatorHandler() http.Handler {
 		s.bindGitRoutes(r)
 		s.bindTransferRoutes(r)
 		s.bindRegistryRoutes(r)
+		s.bindReleaseRoutes(r)
 		rest.BindRaw(r, api.PutFile, s.putFile)
 		rest.BindList(r, api.ListFiles, s.svc.Files.List)
 		rest.Bind(r, api.DeleteFile, s.svc.Files.Delete)

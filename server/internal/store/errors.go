@@ -93,3 +93,17 @@ func isConnectionError(err error) bool {
 	}
 	return pgconn.SafeToRetry(err) || errors.Is(err, driver.ErrBadConn) || errors.Is(err, io.ErrUnexpectedEOF)
 }
+
+// UploadError converts a disk failure during an upload to an API error. It returns
+// other errors unchanged.
+func UploadError(err error) error {
+	switch {
+	case IsDiskFull(err):
+		return api.Errorf(api.StorageFull,
+			"the server's disk is full; free some space and retry the upload").WithCause(err)
+	case IsIOError(err):
+		return api.Errorf(api.Unavailable,
+			"the server's disk is read-only or failing; fix it and retry the upload").WithCause(err)
+	}
+	return err
+}

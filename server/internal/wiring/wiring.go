@@ -42,6 +42,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/presence"
 	"github.com/beckon-fleet/beckon/server/internal/registry"
+	"github.com/beckon-fleet/beckon/server/internal/release"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/signin"
@@ -74,6 +75,9 @@ type Config struct {
 	CheckoutDir         string // holds git checkouts; emptied at startup
 	MaxFileSize         int64  // in bytes; 0 means api.MaxFile
 	AuditCheckpointFile string
+
+	Version         string   // of the server
+	AgentBinaryDirs []string // searched for bundled agent binaries; may be empty
 
 	AgentURL          string             // server URL shown in join commands
 	PublicURL         string             // origin of the console, without a trailing slash; may be empty
@@ -109,6 +113,7 @@ type Services struct {
 	Access     *access.Service
 	Secrets    *secret.Service
 	Files      *file.Service
+	Releases   *release.Service
 	Git        *git.Service
 	Sources    *source.Service
 	Images     *image.Service
@@ -194,7 +199,7 @@ func New(cfg Config) (*Services, error) {
 	s.Enroll = enroll.New(enroll.Config{
 		Store: st, Hub: hub, Authority: authority, Presence: s.Presence, Nodes: s.Nodes,
 		Commands: s.Commands, Clock: cfg.Clock, Log: cfg.Log, AgentURL: cfg.AgentURL,
-		Secrets: s.Secrets, Access: s.Access, Controller: s.Controller,
+		Secrets: s.Secrets, Access: s.Access, Controller: s.Controller, Releases: s.Releases,
 	})
 	return s, nil
 }
@@ -231,6 +236,9 @@ func newBaseServices(cfg Config) *Services {
 		Store: st, Dir: cfg.RegistryDir, Clock: cfg.Clock, Log: cfg.Log,
 		Consumers: []registry.Consumer{app.Consumers{}, build.Consumers{}},
 	})
+	s.Releases = release.New(release.Config{
+		Store: st, Blobs: cfg.Blobs, Log: cfg.Log, Version: cfg.Version, BundleDirs: cfg.AgentBinaryDirs,
+	})
 	s.Git = git.New(git.Config{Store: st, Vault: cfg.Vault, Dir: cfg.CheckoutDir})
 	s.Sources = source.New(s.Git, s.Files)
 	images := image.Config{Store: st, Vault: cfg.Vault, Log: cfg.Log, AgentURL: cfg.AgentURL}
@@ -257,5 +265,6 @@ func newBaseServices(cfg Config) *Services {
 // Start loads stored state and cleans up work that a previous process left
 // unfinished. Call it once, before serving requests.
 func (s *Services) Start(ctx context.Context) error {
+	s.Releases.Start(ctx)
 	return errors.Join(s.Logs.Start(ctx), s.Vault.Start(ctx), s.Audit.Start(ctx), s.SignIn.Start(ctx), s.Git.Start())
 }
