@@ -54,6 +54,16 @@ type Config struct {
 	// that transport. It defaults to the value used to join and then to "auto".
 	Transport string
 
+	// NoRemoteUpgrades makes the agent refuse to change its version. So does running
+	// it with [New] instead of [Launch].
+	NoRemoteUpgrades bool
+	// UpgradeTrialPeriod is how long a new version must stay connected to be
+	// confirmed (default 30s).
+	UpgradeTrialPeriod time.Duration
+	// UpgradeTimeout is how long a new version has to be confirmed before it is rolled
+	// back (default 5m). It must exceed UpgradeTrialPeriod.
+	UpgradeTimeout time.Duration
+
 	Intervals Intervals
 	// JitterSeed makes the agent's random delays reproducible. Zero selects a random
 	// seed. Agents with the same seed retry in lockstep, so each needs its own.
@@ -71,6 +81,9 @@ type Config struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// WrapTransport intercepts every request to the server, for tests and tracing.
 	WrapTransport func(http.RoundTripper) http.RoundTripper
+
+	launcherVersion string // empty if there is no launcher
+	child bool // the launcher is another process
 }
 
 // Intervals sets the periods of the agent's loops. Zero fields use the defaults.
@@ -89,6 +102,12 @@ func (c Config) withDefaults() (Config, error) {
 	if !slices.Contains([]string{"", nudge.Auto, nudge.Stream, nudge.LongPoll, nudge.Interval}, c.Transport) {
 		return c, api.Errorf(api.Invalid,
 			"--transport must be auto, stream, long_poll or interval, not %q", c.Transport)
+	}
+	c.UpgradeTrialPeriod = cmp.Or(c.UpgradeTrialPeriod, 30*time.Second)
+	c.UpgradeTimeout = cmp.Or(c.UpgradeTimeout, 5*time.Minute)
+	if c.UpgradeTrialPeriod < 0 || c.UpgradeTimeout <= c.UpgradeTrialPeriod {
+		return c, api.Errorf(api.Invalid, "--upgrade-trial-period (%v) must be positive and less than --upgrade-timeout (%v)",
+			c.UpgradeTrialPeriod, c.UpgradeTimeout)
 	}
 	c.Version = cmp.Or(c.Version, "0.0.0-dev")
 	c.Intervals.Resync = cmp.Or(c.Intervals.Resync, api.ResyncInterval)

@@ -222,13 +222,15 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 	})
 	secretsSyncer := docsync.NewSecretsSyncer(s.docs, s.dir)
 	accessSyncer := docsync.NewAccessSyncer(s.docs, s.ssh)
+	upgrades, upgradeSyncer := newUpgrades(cfg, s)
 	leases := logs.NewLeasePoller(s.appLogs, s.link, s.runner, resync)
 	renewer := enroll.NewRenewer(s.node, s.link, s.runner, s.jitter.Fork("renew"), log)
 
 	// Loops that receive cursors from the server and wake the loops above.
 	router := nudge.Router{
 		Node: s.node, Heartbeat: s.trigger, Commands: fetcher,
-		Secrets: secretsSyncer, Access: accessSyncer, Routes: s.routes, Logs: leases, Trust: renewer,
+		Secrets: secretsSyncer, Access: accessSyncer, Routes: s.routes, Upgrade: upgradeSyncer,
+		Logs: leases, Trust: renewer,
 	}
 	watcher := nudge.NewWatcher(nudge.Config{
 		Transport: cmp.Or(network.Settings.Transport, nudge.Auto), PollWait: cfg.Intervals.Poll,
@@ -241,7 +243,7 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 	})
 	heartbeats := heartbeat.NewSender(heartbeat.Config{
 		Node: s.node, Journal: s.journal, Status: s.tracker, Trigger: s.trigger, Metrics: sampler,
-		Ingress: s.ingress, Builder: s.builder, Registry: registryMonitor,
+		Ingress: s.ingress, Builder: s.builder, Registry: registryMonitor, Upgrades: upgrades,
 		Renewer: renewer, Results: results, Reporter: reporter, Router: router,
 		Link: s.link, Runner: s.runner, Jitter: s.jitter.Fork("heartbeat"), Clock: cfg.Clock, Log: log,
 	})
@@ -251,12 +253,13 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 		cfg: cfg, appStore: s.appStore, isolation: s.isolation,
 		tasks: []task{
 			heartbeats, watcher, fetcher, sampler, s.apps, s.ingress, s.data.databases, s.data.volumes,
-			s.builder,
+			s.builder, upgrades,
 			processWatchdog{s.processes, log},
 			enroll.NewApprovalReminder(s.node, log),
 		},
 		approvedTasks: []task{
 			results, reporter, leases, secretsSyncer, accessSyncer, s.routes, s.isolation, registryMonitor,
+			upgradeSyncer,
 			ingress.NewReporter(s.ingress, s.link, s.runner),
 			postgres.NewReporter(s.data.databases, s.link, s.runner),
 			secret.NewUploader(s.secrets, s.link, s.runner, resync),

@@ -36,7 +36,7 @@ the latest report; view it with "beckon node doctor NODE --last".`,
 			},
 			&urfave.BoolFlag{Name: "json", Usage: "Shorthand for --output json"},
 		}, proxyFlags()...),
-		Action: func(c *urfave.Context) error {
+		Action: delegated(func(c *urfave.Context) error {
 			if d := c.Duration("stream-duration"); d < 0 || d > time.Minute {
 				return cmdline.Usagef("--stream-duration must be at most 1m")
 			}
@@ -50,6 +50,6 @@ the latest report; view it with "beckon node doctor NODE --last".`,
 				return errors.Join(json.NewEncoder(c.App.Writer).Encode(report), cmdline.FindingsError(report))
 			}
 			return cmdline.PrintFindings(c.App.Writer, report)
-		},
+		}),
 	}
 }

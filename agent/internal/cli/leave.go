@@ -18,13 +18,13 @@ read-only mounted files, configs and secrets are deleted.`,
 			stateFlag(),
 			&urfave.BoolFlag{Name: "force", Usage: "Leave even if apps are deployed on this node"},
 		),
-		Action: func(c *urfave.Context) error {
+		Action: delegated(func(c *urfave.Context) error {
 			name, err := agent.Leave(c.Context, agentConfig(c), c.Bool("force"))
 			if err != nil {
 				return err
 			}
 			_, err = fmt.Fprintf(c.App.Writer, "node %s has left; a new token is needed to join again\n", name)
 			return err
-		},
+		}),
 	}
 }

@@ -1,6 +1,9 @@
 package cli
 
 import (
+	"errors"
+	"slices"
+
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
 	urfave "github.com/urfave/cli/v2"
@@ -19,8 +22,7 @@ agent and execute CMD with them as environment variables. The values are not wri
 anywhere else. Everything after CMD is passed to it unchanged:
 
   beckon-agent run --secret db psql -c 'SELECT 1'`,
-		Flags: append(proxyFlags(),
-			stateFlag(), dockerFlag(), transportFlag(), noDatabasesFlag(),
+		Flags: append(agentFlags(),
 			&urfave.StringSliceFlag{
 				Name:  "secret",
 				Usage: "Pass the secret set `NAME` to CMD; later sets take precedence",
@@ -34,6 +36,13 @@ anywhere else. Everything after CMD is passed to it unchanged:
 	}
 }
 
+// agentFlags returns the flags that configure a running agent. A launcher passes them
+// to newer versions, so none may be removed.
+func agentFlags() []urfave.Flag {
+	return slices.Concat(proxyFlags(),
+		[]urfave.Flag{stateFlag(), dockerFlag(), transportFlag(), noDatabasesFlag()}, upgradeFlags())
+}
+
 func run(c *urfave.Context) error {
 	cfg, sets, command := agentConfig(c), c.StringSlice("secret"), c.Args().Slice()
 	switch {
@@ -44,12 +53,9 @@ func run(c *urfave.Context) error {
 	case len(command) > 0:
 		return cmdline.Usagef("run: --secret is required to run %s; omit the command to run the agent", command[0])
 	}
-	a, err := agent.New(cfg)
-	if err != nil {
-		return err
+	err := agent.Launch(c.Context, cfg, runArgs(c))
+	if exit, ok := errors.AsType[*agent.ExitError](err); ok {
+		return &cmdline.Error{Exit: exit.Code, Code: "failed", Detail: exit.Error()}
 	}
-	cfg.Log.Info("agent started", "node", a.NodeID(), "version", cfg.Version, "state", cfg.StateDir)
-	err = a.Run(c.Context)
-	cfg.Log.Info("agent stopped")
 	return err
 }

@@ -19,7 +19,7 @@ func statusCommand() *urfave.Command {
 		Name:  "status",
 		Usage: "Show the node's identity and the agent's status",
 		Flags: []urfave.Flag{stateFlag()},
-		Action: func(c *urfave.Context) error {
+		Action: delegated(func(c *urfave.Context) error {
 			status, err := agent.ReadStatus(agent.Config{StateDir: c.String("state")})
 			if err != nil {
 				return err
@@ -28,7 +28,7 @@ func statusCommand() *urfave.Command {
 				return json.NewEncoder(c.App.Writer).Encode(status)
 			}
 			return printStatus(c, status)
-		},
+		}),
 	}
 }
 
@@ -47,6 +47,19 @@ func printStatus(c *urfave.Context, s agent.Status) error {
 		row("certificate expires", s.CertificateExpiresAt.Format(time.RFC3339))
 	}
 	row("agent", s.Agent)
+	if s.Version != "" {
+		row("version", s.Version)
+	}
+	if u := s.Upgrade; u != nil {
+		if u.ActiveVersion != "" {
+			row("selected version", fmt.Sprintf("%s (installed: %s, fallback: %s)",
+				u.ActiveVersion, u.InstalledVersion, u.FallbackVersion))
+		}
+		row("last upgrade", u.String())
+	}
+	if s.UpgradesDisabled != "" {
+		row("remote upgrades", "disabled: "+s.UpgradesDisabled)
+	}
 	if s.DiskFull {
 		row("warning", "the state directory's disk is full, so this status may be out of date; free disk space")
 	}

@@ -85,6 +85,7 @@ type Dispatcher struct {
 
 	mu    sync.Mutex
 	lanes map[string]*lane
+	draining bool
 	slots chan struct{} // semaphore that limits the number of running commands
 	wg    sync.WaitGroup
 }
@@ -443,4 +444,12 @@ func (d *Dispatcher) Idle() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(d.lanes) == 0
+}
+
+// Drain stops the dispatcher from queuing commands. Those that it accepts from now on
+// stay in the journal, and the next agent process resumes them.
+func (d *Dispatcher) Drain() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.draining = true
 }

@@ -51,6 +51,9 @@ type outcome struct {
 func (d *Dispatcher) enqueue(ctx context.Context, name string, j job) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if d.draining {
+		return
+	}
 	l := d.lanes[name]
 	if l == nil {
 		l = &lane{queued: make(chan struct{}, 1)}

@@ -128,6 +128,7 @@ func (c *checker) newLink() *link.Link {
 func (c *checker) run(ctx context.Context, l *link.Link) bool {
 	hasDocker := c.checkDocker(ctx)
 	c.checkIsolation()
+	c.checkUpgrade()
 	c.pass("proxy", l.ProxyRoute())
 	if c.network.Link.Dial == nil && !c.checkFirstHop(ctx) {
 		return false

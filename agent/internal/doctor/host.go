@@ -10,6 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/agent/internal/status"
+	"github.com/beckon-fleet/beckon/api"
 )
 
 // checkStateDir loads the identity, which supplies the default server and pins, and
@@ -27,7 +28,7 @@ func (c *checker) checkStateDir() state.NetworkSettings {
 	}
 	if err != nil {
 		advice := "run this command as the agent's user"
-		if errors.Is(err, state.ErrOldFormat) {
+		if errors.Is(err, state.ErrOldFormat) || errors.Is(err, state.ErrUnsupportedFormat) {
 			advice = "" // the error includes the remedy
 		}
 		c.fail(check, err, advice)
@@ -93,5 +94,18 @@ func (c *checker) checkIsolation() {
 		c.warn(check, "unavailable: "+s.Isolation.Error, "")
 	default:
 		c.pass(check, "the isolation self-check passed")
+	}
+}
+
+// checkUpgrade reports the most recent upgrade request, if there has been one.
+func (c *checker) checkUpgrade() {
+	const check = "upgrade"
+	s, err := status.Read(c.cfg.StateDir, c.cfg.Log)
+	switch {
+	case err != nil || s.Upgrade == nil:
+	case s.Upgrade.State == api.UpgradeFailed || s.Upgrade.State == api.UpgradeRolledBack:
+		c.warn(check, s.Upgrade.String(), "fix the cause, then run `beckon node upgrade` again")
+	default:
+		c.pass(check, s.Upgrade.String())
 	}
 }

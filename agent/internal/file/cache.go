@@ -55,26 +55,41 @@ func (c *Cache) Fetch(ctx context.Context, app string, a api.Archive) error {
 	if err != nil {
 		return err
 	}
-	if cached, err := openVerified(path, a); err == nil {
-		return cached.Close()
-	}
-	_, statErr := os.Stat(path + partialSuffix)
-	err = c.fetch(ctx, path, a)
-	if statErr == nil && errors.Is(err, errChecksum) {
-		err = c.fetch(ctx, path, a) // a power failure may have damaged the earlier part
-	}
-	if err != nil {
+	if err := Download(ctx, c.source, a, path); err != nil {
 		return fmt.Errorf("download archive %s: %w", a.FileID, err)
 	}
 	return nil
 }
 
-func (c *Cache) fetch(ctx context.Context, path string, a api.Archive) error {
+// Download is like [Cache.Fetch], but stores the file at path.
+func Download(ctx context.Context, source Source, a api.Archive, path string) error {
+	if cached, err := openVerified(path, a); err == nil {
+		return cached.Close()
+	}
+	_, statErr := os.Stat(path + partialSuffix)
+	err := fetch(ctx, source, path, a)
+	if statErr == nil && errors.Is(err, errChecksum) {
+		err = fetch(ctx, source, path, a) // a power failure may have damaged the earlier part
+	}
+	return err
+}
+
+// PartialSize returns the number of bytes that an interrupted [Download] to path has
+// received.
+func PartialSize(path string) int64 {
+	info, err := os.Stat(path + partialSuffix)
+	if err != nil {
+		return 0
+	}
+	return info.Size()
+}
+
+func fetch(ctx context.Context, source Source, path string, a api.Archive) error {
 	dir, partial := filepath.Dir(path), path+partialSuffix
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	if err := downloadTo(ctx, c.source, a, partial); err != nil {
+	if err := downloadTo(ctx, source, a, partial); err != nil {
 		if ctx.Err() == nil { // the failure is permanent, so there is nothing to resume
 			err = errors.Join(err, os.RemoveAll(partial))
 		}

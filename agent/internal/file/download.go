@@ -41,7 +41,7 @@ func downloadTo(ctx context.Context, source Source, a api.Archive, path string) 
 		return err
 	}
 	if err := verify(file, a); err != nil {
-		return fmt.Errorf("%w: the archive was modified in transit or is corrupt on the server; "+
+		return fmt.Errorf("%w: the file was modified in transit or is corrupt on the server; "+
 			"upload it again", err)
 	}
 	return file.Sync()

@@ -20,14 +20,24 @@ import (
 // Client downloads files from the server. It does not verify their content;
 // callers must check it against the digest in the signed command.
 type Client struct {
-	link *link.Link
+	get  func(ctx context.Context, path string, header http.Header) (*http.Response, error)
+	path string // to which the file ID is appended
 
 	mu    sync.Mutex
 	etags map[string]string // last ETag seen, by file ID
 }
 
 // New returns a Client that downloads over l.
-func New(l *link.Link) *Client { return &Client{link: l, etags: map[string]string{}} }
+func New(l *link.Link) *Client {
+	return &Client{get: l.Get, path: strings.TrimSuffix(api.GetFile.Path, "{id}"), etags: map[string]string{}}
+}
+
+// NewPublic returns a Client for agent binaries, whose IDs are their digests.
+func NewPublic(l *link.Link) *Client {
+	return &Client{
+		get: l.GetBulk, path: strings.TrimSuffix(api.GetPublicFile.Path, "{sha256}"), etags: map[string]string{},
+	}
+}
 
 // Open returns the content of a file starting at the given byte offset.
 //
@@ -42,7 +52,7 @@ func (c *Client) Open(ctx context.Context, id string, offset int64) (io.ReadClos
 			header.Set("If-Range", prevETag)
 		}
 	}
-	resp, err := c.link.Get(ctx, strings.Replace(api.GetFile.Path, "{id}", url.PathEscape(id), 1), header)
+	resp, err := c.get(ctx, c.path+url.PathEscape(id), header)
 	if err != nil {
 		return nil, err
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/agent/internal/status"
+	"github.com/beckon-fleet/beckon/agent/internal/upgrade"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -43,6 +44,7 @@ type Config struct {
 	Ingress  *ingress.Manager
 	Builder  *build.Builder
 	Registry *RegistryMonitor
+	Upgrades *upgrade.Manager
 	Renewer  *enroll.Renewer
 	Results  *command.ResultSender
 	Reporter *report.Reporter
@@ -117,6 +119,7 @@ func (s *Sender) send(ctx context.Context) (time.Duration, error) {
 	callCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	res, err := link.Call(callCtx, s.cfg.Link, api.Heartbeat, req, 0)
+	s.cfg.Upgrades.RecordHeartbeat(err)
 	if retry.NeedsRenewal(err) { // RenewIfDue can miss a renewal if the clock is wrong
 		s.cfg.Trigger.RequestHello() // the rejected request may have carried a hello
 		return 0, s.cfg.Renewer.Renew(ctx)
@@ -160,6 +163,7 @@ func (s *Sender) buildRequest() (api.HeartbeatRequest, error) {
 		req.Hello.Tier = s.cfg.Node.Identity().Tier
 		req.Hello.Runtimes = s.cfg.Status.Runtimes().Versions
 		req.Hello.Capabilities = api.Capabilities()
+		req.Hello.Installation.UpgradesDisabled = s.cfg.Upgrades.Disabled()
 	}
 	if health := s.cfg.Status.Runtimes().Health; len(health) > 0 {
 		req.Health = &api.Health{Runtimes: health, State: s.stateHealth(), Ingress: s.cfg.Ingress.Health()}

@@ -43,7 +43,7 @@ func Hello() *api.Hello {
 		OS:           runtime.GOOS,
 		Arch:         runtime.GOARCH,
 		Kernel:       readTrimmed("/proc/sys/kernel/osrelease"),
-		Installation: &api.Installation{Kind: installation()},
+		Installation: &api.Installation{Kind: Installation()},
 	}
 }
 
@@ -56,13 +56,20 @@ func Hostname() string {
 	return name
 }
 
-// installation returns how the agent was started.
-func installation() string {
+// Container is the [Installation] of an agent in an application container.
+const Container = "container"
+
+// Installation returns how the agent was started: "systemd", [Container] or "manual".
+// A container that boots systemd counts as a machine.
+func Installation() string {
 	switch {
 	case os.Getenv("INVOCATION_ID") != "":
 		return "systemd"
-	case exists("/.dockerenv") || exists("/run/.containerenv"):
-		return "container"
+	case exists("/run/systemd/system"):
+		return "manual"
+	case exists("/.dockerenv"), exists("/run/.containerenv"),
+		os.Getenv("container") != "", os.Getenv("KUBERNETES_SERVICE_HOST") != "":
+		return Container
 	}
 	return "manual"
 }

@@ -21,6 +21,7 @@ type Router struct {
 	Secrets   *docsync.Syncer
 	Access    *docsync.Syncer
 	Routes    *docsync.RoutesSyncer
+	Upgrade *docsync.UpgradeSyncer
 	Logs      *logs.LeasePoller
 	Trust     *enroll.Renewer
 }
@@ -42,6 +43,9 @@ func (r Router) Route(c api.Cursors) {
 	}
 	if c.Routes != nil {
 		r.Routes.ObserveCursor(strconv.FormatInt(*c.Routes, 10))
+	}
+	if c.Upgrade != nil {
+		r.Upgrade.ObserveCursor(strconv.FormatInt(*c.Upgrade, 10))
 	}
 	r.Commands.ObserveCursors(c)
 

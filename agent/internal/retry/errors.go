@@ -1,6 +1,7 @@
 package retry
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
 
@@ -25,6 +26,17 @@ func NeedsRenewal(err error) bool {
 func IsTooLarge(err error) bool {
 	proxyErr, ok := errors.AsType[*client.IntermediaryError](err)
 	return ok && proxyErr.Status == http.StatusRequestEntityTooLarge || errors.Is(err, api.TooLarge)
+}
+
+// IsOverloaded reports whether the server or a proxy responded with HTTP 429 or 503.
+func IsOverloaded(err error) bool {
+	var status int
+	if proxyErr, ok := errors.AsType[*client.IntermediaryError](err); ok {
+		status = proxyErr.Status
+	} else if apiErr, ok := errors.AsType[*api.Error](err); ok {
+		status = cmp.Or(apiErr.Status, apiErr.Code.Status())
+	}
+	return status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable
 }
 
 // SendBatch calls send with items, halving the batch recursively on HTTP 413.

@@ -16,6 +16,7 @@ type CachedState struct {
 	Server    string     `json:"server,omitempty"` // last server that responded; empty means Identity.Server
 
 	AccessSeq int64 `json:"access_seq,omitempty"` // older SSH key lists are rejected
+	UpgradeSeq int64 `json:"upgrade_seq,omitempty"` // older upgrade documents are rejected
 
 	TransportFallback TransportFallback `json:"transport_fallback,omitzero"`
 }

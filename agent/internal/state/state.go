@@ -48,10 +48,14 @@ type Dir struct {
 
 // Open creates the directory with mode 0700 if necessary. It verifies that the
 // directory is writable, so that a join token is not spent on an identity that
-// cannot be saved.
+// cannot be saved. It returns [ErrUnsupportedFormat] if a newer version has
+// migrated the directory.
 func Open(path string, clock func() time.Time, log *slog.Logger) (*Dir, error) {
 	if err := durable.EnsurePrivateDir(path); err != nil {
 		return nil, fmt.Errorf("state directory: %w", err)
+	}
+	if err := checkFormat(path); err != nil {
+		return nil, err
 	}
 	return &Dir{path: path, clock: clock, log: log}, nil
 }
@@ -79,6 +83,9 @@ func (d *Dir) Path(name string) string { return filepath.Join(d.path, name) }
 // valid one remains. An identity in an older format is left in place and
 // reported as [ErrOldFormat].
 func (d *Dir) Identity() (*Identity, error) {
+	if err := checkFormat(d.path); err != nil {
+		return nil, err
+	}
 	names, err := d.identityFiles()
 	if err != nil {
 		return nil, err

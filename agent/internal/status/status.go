@@ -11,10 +11,12 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/agent/internal/versions"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/durable"
 )
@@ -41,10 +43,16 @@ type Status struct {
 	// DiskFull reports that the state directory's file system has no free space,
 	// so the other fields may be out of date.
 	DiskFull bool `json:"disk_full,omitempty"`
+	// Upgrade is omitted if the machine has never been asked to upgrade.
+	Upgrade *Upgrade `json:"upgrade,omitempty"`
 
 	// The remaining fields are set only while the agent is running.
 
 	PID int `json:"pid,omitempty"`
+	// Version is the version of the running agent.
+	Version string `json:"version,omitempty"`
+	// UpgradesDisabled is the reason why the agent refuses remote upgrades.
+	UpgradesDisabled string `json:"upgrades_disabled,omitempty"`
 	// Transport is "stream", "long_poll" or "interval".
 	Transport string `json:"transport,omitempty"`
 	// TransportReason explains why a better transport is not in use.
@@ -67,6 +75,40 @@ type Status struct {
 type Isolation struct {
 	Disabled bool   `json:"disabled,omitempty"` // managed databases are turned off
 	Error    string `json:"error,omitempty"`    // why the node does not offer them
+}
+
+// Upgrade is the most recent upgrade request and the versions on the machine.
+type Upgrade struct {
+	versions.Outcome
+	// The remaining fields are set if an upgrade has replaced the installed version.
+
+	InstalledVersion string `json:"installed_version,omitempty"`
+	ActiveVersion    string `json:"active_version,omitempty"`
+	// FallbackVersion returns if the active version no longer starts.
+	FallbackVersion string `json:"fallback_version,omitempty"`
+}
+
+// String describes the request, for example "1.2.0 failed: REASON".
+func (u Upgrade) String() string {
+	return strings.TrimSuffix(fmt.Sprintf("%s %s: %s", u.Version, u.State, u.Message), ": ")
+}
+
+func readUpgrade(stateDir string, log *slog.Logger) *Upgrade {
+	r, err := versions.In(stateDir).Read()
+	if err != nil {
+		log.Warn("cannot read the upgrade record", "err", err)
+	}
+	if r.Latest() == nil {
+		return nil
+	}
+	u := &Upgrade{Outcome: *r.Latest()}
+	if r.Active != nil {
+		u.InstalledVersion, u.ActiveVersion, u.FallbackVersion = r.InstalledVersion, r.Active.Version, r.InstalledVersion
+	}
+	if r.Fallback != nil {
+		u.FallbackVersion = r.Fallback.Version
+	}
+	return u
 }
 
 // Read returns the status of the node in stateDir, whether or not its agent is
@@ -102,7 +144,7 @@ func Read(stateDir string, log *slog.Logger) (s Status, err error) {
 	default:
 		s.Agent = "running"
 	}
-	s.DiskFull = diskFull(stateDir)
+	s.DiskFull, s.Upgrade = diskFull(stateDir), readUpgrade(stateDir, log)
 	s.NodeID, s.Name = id.NodeID, id.Name
 	s.CertificateExpiresAt, s.ApprovalCode = id.ValidUntil(), string(id.ApprovalCode)
 	cached, err := dir.LoadCachedState(id.NodeID)

@@ -30,6 +30,7 @@ type Tracker struct {
 
 	writeMu  sync.Mutex // held while writing the file
 	written  Status
+	version, upgradesDisabled string
 	writeErr error // result of the last write
 }
 
@@ -45,6 +46,14 @@ func NewTracker(dir *state.Dir, l *link.Link, log *slog.Logger) *Tracker {
 	return &Tracker{
 		dir: dir, link: l, log: log, isolation: Isolation{Error: "the isolation self-check has not finished yet"},
 	}
+}
+
+// SetAgent records the agent's version and the reason, if any, why it refuses remote
+// upgrades.
+func (t *Tracker) SetAgent(version, upgradesDisabled string) {
+	t.writeMu.Lock()
+	defer t.writeMu.Unlock()
+	t.version, t.upgradesDisabled = version, upgradesDisabled
 }
 
 // Transport returns how the agent is currently notified of new work.
@@ -114,6 +123,8 @@ func (t *Tracker) writeStatus(failure error) {
 	transport := t.Transport()
 	next := Status{
 		PID:             os.Getpid(),
+		Version: t.version,
+		UpgradesDisabled: t.upgradesDisabled,
 		LastHeartbeatAt: new(t.link.Now().UTC()),
 		Transport:       transport.Transport,
 		TransportReason: transport.Reason,

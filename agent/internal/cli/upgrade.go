@@ -1,0 +1,71 @@
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"slices"
+
+	"github.com/beckon-fleet/beckon/agent"
+	"github.com/beckon-fleet/beckon/internal/version"
+	urfave "github.com/urfave/cli/v2"
+)
+
+// selfTestCommand returns the hidden command that an agent runs on a binary before
+// it upgrades to it. Its name and output are frozen.
+func selfTestCommand() *urfave.Command {
+	return &urfave.Command{
+		Name:   "self-test",
+		Usage:  "Describe this binary to the agent that is upgrading to it (internal)",
+		Hidden: true,
+		Action: func(c *urfave.Context) error {
+			return json.NewEncoder(c.App.Writer).Encode(agent.DescribeBuild(version.String()))
+		},
+	}
+}
+
+func upgradeFlags() []urfave.Flag {
+	return []urfave.Flag{
+		&urfave.BoolFlag{
+			Name: "no-remote-upgrades", EnvVars: []string{"BECKON_NO_REMOTE_UPGRADES"},
+			Usage: "Refuse requests from the server to change the agent's version",
+		},
+		&urfave.DurationFlag{
+			Name: "upgrade-trial-period", EnvVars: []string{"BECKON_UPGRADE_TRIAL_PERIOD"}, DefaultText: "30s",
+			Usage: "`DURATION` for which a new agent version must stay connected to be confirmed",
+		},
+		&urfave.DurationFlag{
+			Name: "upgrade-timeout", EnvVars: []string{"BECKON_UPGRADE_TIMEOUT"}, DefaultText: "5m",
+			Usage: "Roll back a new agent version that is not confirmed within `DURATION`",
+		},
+	}
+}
+
+// runArgs returns the arguments that make another version run the agent with the
+// settings of c, which may be a join command. Values from the environment are left to
+// be inherited, because they may contain passwords.
+func runArgs(c *urfave.Context) []string {
+	args := []string{"run", "--state=" + c.String("state")}
+	for _, f := range agentFlags() {
+		name := f.Names()[0]
+		value := fmt.Sprint(c.Value(name))
+		inherited := slices.ContainsFunc(f.(urfave.DocGenerationFlag).GetEnvVars(),
+			func(key string) bool { return os.Getenv(key) == value })
+		if c.IsSet(name) && !inherited && name != "state" {
+			args = append(args, "--"+name+"="+value)
+		}
+	}
+	return args
+}
+
+// delegated returns an action that has the active agent version run the command, if
+// remote upgrades have made that a different binary.
+func delegated(action urfave.ActionFunc) urfave.ActionFunc {
+	return func(c *urfave.Context) error {
+		cfg := agent.Config{StateDir: c.String("state"), Version: version.String()}
+		if err := agent.Delegate(cfg, os.Args[1:]); err != nil {
+			fmt.Fprintf(c.App.ErrWriter, "warning: using the installed version instead of the active one: %v\n", err)
+		}
+		return action(c)
+	}
+}

@@ -1,0 +1,331 @@
+// Package launcher runs the agent version that remote upgrades have selected, and
+// brings back the previous one if it fails.
+//
+// The launcher is the installed binary, which remote upgrades never replace. It runs
+// its own agent in the same process and any other version as a child. It acts only on
+// the durable [versions.Record] and on what it sees of the child, so a rollback needs
+// nothing from the new version. See docs/adr/0042-agent-launcher.md.
+package launcher
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"reflect"
+	"runtime/debug"
+	"syscall"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/agent/internal/versions"
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/internal/fault"
+)
+
+// The interface between a launcher and its child is frozen.
+const (
+	// EnvVersion is the environment variable that holds the launcher's version. A
+	// process that has it never starts another version itself.
+	EnvVersion = "BECKON_LAUNCHER_VERSION"
+	// ExitNotJoined is the exit code of a child on a machine that has no identity.
+	ExitNotJoined = 78
+)
+
+// maxTrial limits how far an overloaded server can extend one run of a trial.
+const maxTrial = 6 * time.Hour
+
+// ExitError is the unsuccessful exit of a child. The launcher's process should exit
+// with the same code.
+type ExitError struct {
+	Version string
+	Code    int
+}
+
+// Error names the version and its exit code.
+func (e *ExitError) Error() string {
+	return fmt.Sprintf("agent version %s exited with code %d", e.Version, e.Code)
+}
+
+// Config configures [Run].
+type Config struct {
+	StateDir  string
+	Installed versions.BuildInfo
+	// RunInstalled runs the installed version's agent until ctx is done. It returns
+	// nil before that if the agent has selected another version.
+	RunInstalled func(ctx context.Context) error
+	// Args are the arguments of a child, starting with "run".
+	Args []string
+	// Output receives a child's standard output and standard error.
+	Output io.Writer
+	// Timeout is how long a version on trial has to confirm itself.
+	Timeout time.Duration
+	Log     *slog.Logger
+}
+
+type launcher struct {
+	cfg Config
+	dir versions.Dir
+
+	history history
+	// failed holds the errors of binaries that could not be started, by digest.
+	failed map[string]error
+	// unsaved is a decision that could not be written. It overrides the file.
+	unsaved *versions.Record
+}
+
+// Run runs the selected version until ctx is done, following upgrades and rollbacks.
+// It returns the error of the installed version's agent, or an [*ExitError] if a child
+// was revoked or failed to stop cleanly.
+//
+// While a child runs, Run reaps all children of the process.
+func Run(ctx context.Context, cfg Config) error {
+	info, err := os.Stat(cfg.StateDir)
+	if err != nil || !info.IsDir() || int(info.Sys().(*syscall.Stat_t).Uid) != os.Geteuid() {
+		return cfg.RunInstalled(ctx) // which explains the problem
+	}
+	l := &launcher{cfg: cfg, dir: versions.In(cfg.StateDir), failed: map[string]error{}}
+	// A second launcher would use up the starts of the first one's trial.
+	switch lock, err := l.dir.Lock(); {
+	case errors.Is(err, versions.ErrLocked):
+		return err
+	case err != nil:
+		cfg.Log.Warn("cannot lock the versions directory", "err", err)
+	default:
+		defer lock.Close()
+	}
+
+	for ctx.Err() == nil {
+		if r := l.decide(); r.Selected() == nil {
+			err = l.runInstalled(ctx)
+		} else {
+			err = l.runChild(ctx, r)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// decide returns the record that selects the next version to start, after saving it.
+func (l *launcher) decide() versions.Record {
+	current := l.unsaved
+	if current == nil {
+		current = new(l.dir.Load(l.cfg.Log))
+	}
+	next := plan(*current, l.observe(*current))
+	if reflect.DeepEqual(next, *current) {
+		return next
+	}
+	err := l.dir.Save(next)
+	if err != nil && next.Trial != nil { // a start that is not counted could repeat forever
+		l.failed[next.Trial.SHA256] = fmt.Errorf("record the start: %w", err)
+		return l.decide()
+	}
+	if next.Trial != nil {
+		fault.CrashPoint("launcher_trial_counted")
+		return next
+	}
+	if !sameRequest(current.Selected(), next.Selected()) {
+		l.logSwitch(*current, next)
+		fault.CrashPoint("launcher_rolled_back")
+		l.history = history{}
+		clear(l.failed)
+	}
+	// On a full disk, pruning makes room for the record and for the previous version.
+	if err := l.dir.Prune(next); err != nil {
+		l.cfg.Log.Warn("failed to delete unused agent versions", "err", err)
+	}
+	l.unsaved = nil
+	if err != nil {
+		l.cfg.Log.Error("failed to save the upgrade record; will retry", "err", err)
+		l.unsaved = &next
+		l.retrySave()
+	}
+	return next
+}
+
+func (l *launcher) observe(r versions.Record) observed {
+	o := observed{installed: l.cfg.Installed, unusable: map[string]error{}, history: l.history}
+	o.format, _ = state.Format(l.cfg.StateDir) // the agent reports an unreadable directory
+	o.format = max(o.format, 1)
+	for _, v := range []*versions.Version{r.Selected(), r.Active, r.Fallback} {
+		if v == nil {
+			continue
+		}
+		if _, checked := o.unusable[v.SHA256]; !checked {
+			o.unusable[v.SHA256] = cmp.Or(l.failed[v.SHA256], l.dir.Verify(v.SHA256))
+		}
+	}
+	return o
+}
+
+func (l *launcher) logSwitch(prev, next versions.Record) {
+	from, to := prev.Selected(), l.cfg.Installed.Version
+	if next.Active != nil {
+		to = next.Active.Version
+	}
+	if o, _ := next.Outcome(from.RequestID); o.State == api.UpgradeRolledBack {
+		l.cfg.Log.Error("rolling back the agent", "from", from.Version, "to", to, "reason", o.Message)
+		return
+	}
+	l.cfg.Log.Info("the installed binary has been replaced; using it", "from", from.Version, "to", to)
+}
+
+func (l *launcher) retrySave() {
+	if l.unsaved != nil && l.dir.Save(*l.unsaved) == nil {
+		l.unsaved = nil
+	}
+}
+
+// read returns the current record. ok is false if it is unreadable.
+func (l *launcher) read() (r versions.Record, ok bool) {
+	if l.retrySave(); l.unsaved != nil {
+		return *l.unsaved, true
+	}
+	r, err := l.dir.Read()
+	return r, err == nil
+}
+
+// runInstalled runs the installed version's agent in this process.
+func (l *launcher) runInstalled(ctx context.Context) error {
+	var err error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		err = l.cfg.RunInstalled(ctx)
+	}()
+	if l.watch(ctx, versions.Record{}, done); ctx.Err() != nil {
+		<-done
+	}
+	select {
+	case <-done:
+		debug.FreeOSMemory() // the process may now be only a launcher for months
+		return err
+	case <-time.After(l.stopTimeout()):
+		return errors.New("the agent did not stop for an upgrade; start it again to continue")
+	}
+}
+
+// runChild runs the version that r selects until it exits or has to be stopped. It
+// returns nil if the launcher should decide again.
+func (l *launcher) runChild(ctx context.Context, r versions.Record) error {
+	v := r.Selected()
+	l.cfg.Log.Info("starting another agent version", "version", v.Version, "trial", r.Trial != nil)
+	started := time.Now()
+	c, err := startChild(l.dir.Binary(v.SHA256), l.cfg.Args, l.cfg.Installed.Version, l.cfg.Output)
+	if err != nil {
+		l.failed[v.SHA256] = err
+		return nil
+	}
+	if r.Trial != nil {
+		fault.CrashPoint("launcher_trial_started")
+	}
+	timedOut := l.watch(ctx, r, c.done)
+	c.stop(l.stopTimeout())
+
+	if ctx.Err() != nil {
+		if code := c.exitCode(); code != 0 && code != 128+int(syscall.SIGTERM) {
+			return &ExitError{v.Version, code}
+		}
+		return nil
+	}
+	now, ok := l.read()
+	if ok && !sameRequest(v, now.Selected()) {
+		l.history = history{}
+		return nil
+	}
+	if now.Trial != nil {
+		// No exit code is trusted during a trial. If the node really was revoked, the
+		// previous version finds out too.
+		fault.CrashPoint("launcher_trial_exited")
+		l.history.timedOut = timedOut
+	} else if code := c.exitCode(); code == api.NodeRevoked.ExitCode() {
+		return &ExitError{v.Version, code}
+	} else if code == ExitNotJoined {
+		return state.ErrNotJoined
+	}
+	if time.Since(started) >= stableUptime || r.Trial != nil {
+		l.history.crashes = 0
+	}
+	l.history.crashes++
+	l.history.lastExit = c.describeExit()
+	l.cfg.Log.Warn("the agent exited", "version", v.Version, "status", c.describeStatus())
+	retry.Sleep(ctx, min(time.Second<<min(l.history.crashes-1, 5), l.cfg.Timeout/20))
+	return nil
+}
+
+// watch follows the record while the version that r selects is running. It returns
+// when ctx or done is done, when the record selects another version, or when a trial
+// reaches its deadline. In the last case, it returns how long the trial lasted.
+//
+// Deadlines use the monotonic clock, so setting the time does not affect them.
+func (l *launcher) watch(ctx context.Context, r versions.Record, done <-chan struct{}) (timedOut time.Duration) {
+	started, limit := time.Now(), l.cfg.Timeout
+	for {
+		interval := min(5*time.Second, l.cfg.Timeout/10)
+		select {
+		case <-ctx.Done():
+			return 0
+		case <-done:
+			return 0
+		case <-time.After(interval):
+		}
+		if now, ok := l.read(); ok {
+			if !sameRequest(r.Selected(), now.Selected()) {
+				// The agent is exiting. A signal would only interrupt its last commands.
+				select {
+				case <-ctx.Done():
+				case <-done:
+				case <-time.After(l.cfg.Timeout):
+				}
+				return 0
+			}
+			if r.Trial != nil && now.Trial != nil && now.Trial.Extensions != r.Trial.Extensions {
+				limit = max(limit, min(time.Since(started)+l.cfg.Timeout, maxTrial))
+			}
+			r = now
+		}
+		if r.Trial != nil && time.Since(started) >= limit {
+			return limit.Round(time.Second / 10)
+		}
+	}
+}
+
+// stopTimeout is how long an agent has to exit after it is told to stop.
+func (l *launcher) stopTimeout() time.Duration { return min(30*time.Second, l.cfg.Timeout/2) }
+
+func sameRequest(a, b *versions.Version) bool {
+	return a == b || a != nil && b != nil && a.RequestID == b.RequestID
+}
+
+// Delegate replaces the process with the active version, run with args, so that a
+// command understands the state that a newer agent has written. It returns nil if the
+// installed binary should run the command, and an error if the active version cannot
+// be executed safely.
+func Delegate(stateDir string, installed versions.BuildInfo, args []string) error {
+	dir := versions.In(stateDir)
+	r, err := dir.Read()
+	if err != nil || r.Active == nil {
+		return nil // the command reports an unreadable state directory
+	}
+	format, err := state.Format(stateDir)
+	if err != nil {
+		return err
+	}
+	r.Trial = nil // a version on trial is not trusted yet
+	if plan(r, observed{installed: installed, format: format}).Active == nil {
+		return nil
+	}
+	if err := dir.Verify(r.Active.SHA256); err != nil {
+		return err
+	}
+	path := dir.Binary(r.Active.SHA256)
+	err = syscall.Exec(path, append([]string{path}, args...), childEnv(installed.Version))
+	return fmt.Errorf("execute %s: %w", path, err)
+}

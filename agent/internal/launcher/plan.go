@@ -1,0 +1,139 @@
+package launcher
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/mod/semver"
+
+	"github.com/beckon-fleet/beckon/agent/internal/versions"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+const (
+	// maxTrialStarts allows for a reboot or a restart of the service during a trial.
+	maxTrialStarts = 3
+	// A confirmed version is in a crash loop if it exits maxCrashes times in a row,
+	// each time within stableUptime of its start.
+	maxCrashes   = 5
+	stableUptime = time.Minute
+)
+
+// observed is what the launcher knows besides the record.
+type observed struct {
+	installed versions.BuildInfo
+	format    int              // of the state directory
+	unusable  map[string]error // why a binary cannot be started, by digest
+	history
+}
+
+// history describes the recent runs of the selected version.
+type history struct {
+	crashes  int           // consecutive early exits
+	lastExit string        // how the last run ended
+	timedOut time.Duration // if not zero, the trial was stopped after this long
+}
+
+// plan returns the record to save before starting the version that it selects.
+func plan(r versions.Record, o observed) versions.Record {
+	r = r.Clone()
+	if r.Selected() == nil {
+		return r
+	}
+	if r.InstalledVersion != o.installed.Version {
+		r.InstalledVersion = o.installed.Version
+		if o.installedReadsState() && semver.Compare("v"+o.installed.Version, "v"+r.Selected().Version) >= 0 {
+			return selectInstalled(r)
+		}
+	}
+
+	if t := r.Trial; t != nil {
+		if o.lastExit != "" {
+			t.LastExit = o.lastExit
+		}
+		reason := trialFailure(*t, o)
+		if reason == "" || !o.canReplace(t.Version, r.Active, r.Fallback) {
+			t.Starts++
+			return r
+		}
+		r.Finish(t.Version, api.UpgradeRolledBack, reason)
+		r.Trial, o.history = nil, history{}
+	}
+
+	for r.Active != nil {
+		reason := activeFailure(*r.Active, o)
+		if reason == "" || !o.canReplace(*r.Active, r.Fallback) {
+			break
+		}
+		r.Finish(*r.Active, api.UpgradeRolledBack, reason)
+		r.Active, r.Fallback, o.history = r.Fallback, nil, history{}
+	}
+	return r
+}
+
+// selectInstalled makes a binary that the owner has installed the active version.
+func selectInstalled(r versions.Record) versions.Record {
+	if t := r.Trial; t != nil && t.Version.Version != r.InstalledVersion {
+		r.Finish(t.Version, api.UpgradeRolledBack,
+			fmt.Sprintf("version %s was installed on the machine during the trial", r.InstalledVersion))
+	}
+	r.Active, r.Fallback, r.Trial = nil, nil, nil
+	return r
+}
+
+// trialFailure returns the reason to roll back t, or "".
+func trialFailure(t versions.Trial, o observed) (reason string) {
+	switch err := o.check(t.Version); {
+	case err != nil:
+		reason = fmt.Sprintf("version %s cannot be started: %v", t.Version.Version, err)
+	case o.timedOut > 0:
+		reason = fmt.Sprintf("version %s did not establish a working connection to the server within %v",
+			t.Version.Version, o.timedOut)
+	case t.Starts >= maxTrialStarts:
+		reason = fmt.Sprintf("version %s was started %d times and never completed its trial", t.Version.Version, t.Starts)
+		if t.LastExit == "" {
+			reason += "; the service or the machine was stopped each time"
+		}
+	default:
+		return ""
+	}
+	if t.LastError != "" {
+		reason += "; last error: " + t.LastError
+	}
+	if t.LastExit != "" {
+		reason += "; " + t.LastExit
+	}
+	return reason
+}
+
+// activeFailure returns the reason to abandon a confirmed version, or "".
+func activeFailure(v versions.Version, o observed) string {
+	if err := o.check(v); err != nil {
+		return fmt.Sprintf("version %s cannot be started: %v", v.Version, err)
+	}
+	if o.crashes >= maxCrashes {
+		return fmt.Sprintf("version %s exited %d times in a row soon after starting; %s", v.Version, o.crashes, o.lastExit)
+	}
+	return ""
+}
+
+// check returns an error if there is no point in starting v.
+func (o observed) check(v versions.Version) error {
+	if err := o.unusable[v.SHA256]; err != nil {
+		return err
+	}
+	if !slices.Contains(v.StateFormats, o.format) {
+		return fmt.Errorf("it cannot read state format %d", o.format)
+	}
+	return nil
+}
+
+// canReplace reports whether giving up on failing could help. If it has migrated the
+// state beyond what the older versions read, it is the machine's only chance.
+func (o observed) canReplace(failing versions.Version, older ...*versions.Version) bool {
+	return o.check(failing) != nil || o.installedReadsState() ||
+		slices.ContainsFunc(older, func(v *versions.Version) bool { return v != nil && o.check(*v) == nil })
+}
+
+func (o observed) installedReadsState() bool { return slices.Contains(o.installed.StateFormats, o.format) }

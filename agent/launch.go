@@ -1,0 +1,110 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"os"
+	"runtime"
+
+	"github.com/beckon-fleet/beckon/agent/internal/docsync"
+	"github.com/beckon-fleet/beckon/agent/internal/hostinfo"
+	"github.com/beckon-fleet/beckon/agent/internal/launcher"
+	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/agent/internal/upgrade"
+	"github.com/beckon-fleet/beckon/agent/internal/versions"
+)
+
+// ErrUnsupportedFormat is returned for a state directory that a newer version of the
+// agent has migrated.
+var ErrUnsupportedFormat = state.ErrUnsupportedFormat
+
+// ExitError is returned by [Launch] when the process should exit with a given code.
+type ExitError = launcher.ExitError
+
+// BuildInfo is the output of the self-test command.
+type BuildInfo = versions.BuildInfo
+
+// DescribeBuild describes the running binary, whose version is given.
+func DescribeBuild(version string) BuildInfo { return versions.Self(version) }
+
+// Launch runs the agent with support for remote upgrades until ctx is done. If an
+// upgrade has selected another version, Launch runs that binary with args and
+// supervises it. It returns the same errors as [New] and [Agent.Run], or an
+// [*ExitError].
+//
+// It must be the only thing that the process does, because it reaps child processes.
+func Launch(ctx context.Context, cfg Config, args []string) error {
+	cfg, err := cfg.withDefaults()
+	if err != nil {
+		return err
+	}
+	if cfg.launcherVersion, cfg.child = os.LookupEnv(launcher.EnvVersion); cfg.child {
+		err := runUntilSwitch(ctx, cfg)
+		if errors.Is(err, ErrNotJoined) {
+			return &ExitError{Version: cfg.Version, Code: launcher.ExitNotJoined}
+		}
+		return err
+	}
+	cfg.launcherVersion = cfg.Version
+	return launcher.Run(ctx, launcher.Config{
+		StateDir: cfg.StateDir, Installed: versions.Self(cfg.Version),
+		RunInstalled: func(ctx context.Context) error { return runUntilSwitch(ctx, cfg) },
+		Args:         args, Output: os.Stderr, Timeout: cfg.UpgradeTimeout, Log: cfg.Log,
+	})
+}
+
+// runUntilSwitch runs an agent until ctx is done or it selects another version.
+func runUntilSwitch(ctx context.Context, cfg Config) error {
+	a, err := New(cfg)
+	if err != nil {
+		return err
+	}
+	cfg.Log.Info("agent started", "node", a.NodeID(), "version", cfg.Version, "state", cfg.StateDir)
+	err = a.Run(ctx)
+	cfg.Log.Info("agent stopped")
+	if errors.Is(err, upgrade.ErrSwitched) {
+		return nil
+	}
+	return err
+}
+
+// Delegate replaces the process with the version that remote upgrades have made
+// active, run with args. It returns if this binary should run the command itself,
+// with an error if that is because the active version cannot be executed safely.
+func Delegate(cfg Config, args []string) error {
+	if _, delegated := os.LookupEnv(launcher.EnvVersion); delegated {
+		return nil
+	}
+	return launcher.Delegate(cfg.StateDir, versions.Self(cfg.Version), args)
+}
+
+// upgradesDisabled returns the reason why the agent refuses remote upgrades, or "".
+func (c Config) upgradesDisabled() string {
+	switch {
+	case c.NoRemoteUpgrades:
+		return "the machine's owner set --no-remote-upgrades; install the new version on the machine"
+	case c.launcherVersion == "":
+		return "the agent is embedded in another program; upgrade that program"
+	case hostinfo.Installation() == hostinfo.Container:
+		return "the agent runs in a container; recreate the container from a newer image, with the same state volume"
+	case runtime.GOOS != "linux":
+		return "remote upgrades need Linux; install the new version on the machine"
+	}
+	return ""
+}
+
+// newUpgrades returns the loop that upgrades the agent and the one that fetches its
+// requests.
+func newUpgrades(cfg Config, s services) (*upgrade.Manager, *docsync.UpgradeSyncer) {
+	wakeup := loop.NewSignal()
+	syncer := docsync.NewUpgradeSyncer(s.docs, wakeup)
+	disabled := cfg.upgradesDisabled()
+	s.tracker.SetAgent(cfg.Version, disabled)
+	return upgrade.New(upgrade.Config{
+		StateDir: cfg.StateDir, Version: cfg.Version, LauncherVersion: cfg.launcherVersion, Child: cfg.child,
+		Disabled: disabled, TrialPeriod: cfg.UpgradeTrialPeriod, Timeout: cfg.UpgradeTimeout,
+		Documents: syncer, Wakeup: wakeup, Heartbeat: s.trigger.Wakeup, Server: upgrade.NewServer(s.link),
+		Commands: s.dispatcher, Node: s.node, Jitter: s.jitter.Fork("upgrades"), Log: cfg.Log,
+	}), syncer
+}
