@@ -83,7 +83,7 @@ type Config struct {
 	WrapTransport func(http.RoundTripper) http.RoundTripper
 
 	launcherVersion string // empty if there is no launcher
-	child bool // the launcher is another process
+	child           bool   // the launcher is another process
 }
 
 // Intervals sets the periods of the agent's loops. Zero fields use the defaults.

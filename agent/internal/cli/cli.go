@@ -107,19 +107,19 @@ func proxyFlags() []urfave.Flag {
 func agentConfig(c *urfave.Context) agent.Config {
 	level := new(slog.LevelVar)
 	return agent.Config{
-		StateDir:         c.String("state"),
-		Docker:           c.String("docker"),
-		Databases:        !c.Bool("no-databases"),
-		Transport:        c.String("transport"),
-		NoRemoteUpgrades: c.Bool("no-remote-upgrades"),
+		StateDir:           c.String("state"),
+		Docker:             c.String("docker"),
+		Databases:          !c.Bool("no-databases"),
+		Transport:          c.String("transport"),
+		NoRemoteUpgrades:   c.Bool("no-remote-upgrades"),
 		UpgradeTrialPeriod: c.Duration("upgrade-trial-period"),
-		UpgradeTimeout: c.Duration("upgrade-timeout"),
-		Version:          version.String(),
-		Proxy:            c.String("proxy"),
-		NoProxy:          c.String("no-proxy"),
-		ProxyCredentials: c.String("proxy-credentials"),
-		ProxyCA:          c.String("proxy-ca"),
-		Log:              slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})),
-		Level:            level,
+		UpgradeTimeout:     c.Duration("upgrade-timeout"),
+		Version:            version.String(),
+		Proxy:              c.String("proxy"),
+		NoProxy:            c.String("no-proxy"),
+		ProxyCredentials:   c.String("proxy-credentials"),
+		ProxyCA:            c.String("proxy-ca"),
+		Log:                slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})),
+		Level:              level,
 	}
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -27,8 +28,7 @@ command once with --rejoin.
 ` + cmdline.TierHelp,
 		Flags: slices.Concat(joinFlags(true), []urfave.Flag{
 			&urfave.BoolFlag{Name: "no-run", Usage: "Exit after joining instead of running the agent"},
-			stateFlag(), dockerFlag(), transportFlag(), noDatabasesFlag(),
-		}, proxyFlags()),
+		}, agentFlags()),
 		Action: join,
 	}
 }
@@ -78,6 +78,9 @@ func join(c *urfave.Context) error {
 		return err
 	}
 	joined, err := agent.Join(c.Context, cfg, opts)
+	if errors.Is(err, agent.ErrUnsupportedFormat) && !opts.Rejoin && !c.Bool("no-run") {
+		return run(c) // the machine has joined, and an upgrade has migrated its state
+	}
 	if err != nil {
 		return err
 	}

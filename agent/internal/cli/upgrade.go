@@ -26,10 +26,7 @@ func selfTestCommand() *urfave.Command {
 
 func upgradeFlags() []urfave.Flag {
 	return []urfave.Flag{
-		&urfave.BoolFlag{
-			Name: "no-remote-upgrades", EnvVars: []string{"BECKON_NO_REMOTE_UPGRADES"},
-			Usage: "Refuse requests from the server to change the agent's version",
-		},
+		noRemoteUpgradesFlag(),
 		&urfave.DurationFlag{
 			Name: "upgrade-trial-period", EnvVars: []string{"BECKON_UPGRADE_TRIAL_PERIOD"}, DefaultText: "30s",
 			Usage: "`DURATION` for which a new agent version must stay connected to be confirmed",

@@ -83,11 +83,11 @@ type Dispatcher struct {
 	cfg   Config
 	kinds map[string]handler
 
-	mu    sync.Mutex
-	lanes map[string]*lane
+	mu       sync.Mutex
+	lanes    map[string]*lane
 	draining bool
-	slots chan struct{} // semaphore that limits the number of running commands
-	wg    sync.WaitGroup
+	slots    chan struct{} // semaphore that limits the number of running commands
+	wg       sync.WaitGroup
 }
 
 // handler is a registered command kind.

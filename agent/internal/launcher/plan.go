@@ -136,4 +136,6 @@ func (o observed) canReplace(failing versions.Version, older ...*versions.Versio
 		slices.ContainsFunc(older, func(v *versions.Version) bool { return v != nil && o.check(*v) == nil })
 }
 
-func (o observed) installedReadsState() bool { return slices.Contains(o.installed.StateFormats, o.format) }
+func (o observed) installedReadsState() bool {
+	return slices.Contains(o.installed.StateFormats, o.format)
+}

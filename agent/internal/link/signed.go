@@ -136,10 +136,11 @@ func isSignatureExempt(path string, resp *http.Response) bool {
 	files, _, _ := strings.Cut(api.GetFile.Path, "{")
 	transfers, _, _ := strings.Cut(api.GetDownload.Path, "{")
 	blobs, _, _ := strings.Cut(api.GetBlob.Path, "{")
+	binaries, _, _ := strings.Cut(api.GetPublicFile.Path, "{")
 	streamPath := strings.HasSuffix(path, api.Stream.Path) || strings.HasSuffix(path, api.ProbeStream.Path)
 	isEvents := mediaType == api.Stream.ContentType && streamPath
-	isFile := mediaType == api.GetFile.ContentType &&
-		(strings.Contains(path, files) || strings.Contains(path, transfers) || strings.Contains(path, blobs))
+	isFile := mediaType == api.GetFile.ContentType && (strings.Contains(path, files) ||
+		strings.Contains(path, transfers) || strings.Contains(path, blobs) || strings.Contains(path, binaries))
 	return err == nil && resp.StatusCode < 300 && (isEvents || isFile)
 }
 

@@ -21,7 +21,7 @@ type Router struct {
 	Secrets   *docsync.Syncer
 	Access    *docsync.Syncer
 	Routes    *docsync.RoutesSyncer
-	Upgrade *docsync.UpgradeSyncer
+	Upgrade   *docsync.UpgradeSyncer
 	Logs      *logs.LeasePoller
 	Trust     *enroll.Renewer
 }

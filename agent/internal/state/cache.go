@@ -15,7 +15,7 @@ type CachedState struct {
 	Config    api.Config `json:"config"`
 	Server    string     `json:"server,omitempty"` // last server that responded; empty means Identity.Server
 
-	AccessSeq int64 `json:"access_seq,omitempty"` // older SSH key lists are rejected
+	AccessSeq  int64 `json:"access_seq,omitempty"`  // older SSH key lists are rejected
 	UpgradeSeq int64 `json:"upgrade_seq,omitempty"` // older upgrade documents are rejected
 
 	TransportFallback TransportFallback `json:"transport_fallback,omitzero"`

@@ -28,10 +28,10 @@ type Tracker struct {
 	runtimes  Runtimes
 	isolation Isolation
 
-	writeMu  sync.Mutex // held while writing the file
-	written  Status
+	writeMu                   sync.Mutex // held while writing the file
+	written                   Status
 	version, upgradesDisabled string
-	writeErr error // result of the last write
+	writeErr                  error // result of the last write
 }
 
 // Runtimes describes the node's runtimes by name. The maps are nil before the
@@ -122,18 +122,18 @@ func (t *Tracker) writeStatus(failure error) {
 	defer t.writeMu.Unlock()
 	transport := t.Transport()
 	next := Status{
-		PID:             os.Getpid(),
-		Version: t.version,
+		PID:              os.Getpid(),
+		Version:          t.version,
 		UpgradesDisabled: t.upgradesDisabled,
-		LastHeartbeatAt: new(t.link.Now().UTC()),
-		Transport:       transport.Transport,
-		TransportReason: transport.Reason,
-		TransportSince:  transport.Since,
-		ClockSkewS:      t.link.SkewSeconds(),
-		ProxyRoute:      t.link.ProxyRoute(),
-		Proxy:           t.link.InterceptingProxy(),
-		Runtimes:        t.Runtimes().Health,
-		Isolation:       new(t.Isolation()),
+		LastHeartbeatAt:  new(t.link.Now().UTC()),
+		Transport:        transport.Transport,
+		TransportReason:  transport.Reason,
+		TransportSince:   transport.Since,
+		ClockSkewS:       t.link.SkewSeconds(),
+		ProxyRoute:       t.link.ProxyRoute(),
+		Proxy:            t.link.InterceptingProxy(),
+		Runtimes:         t.Runtimes().Health,
+		Isolation:        new(t.Isolation()),
 	}
 	if failure != nil {
 		next.LastHeartbeatAt, next.LastFailure = t.written.LastHeartbeatAt, FormatError(failure)
