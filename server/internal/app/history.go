@@ -188,6 +188,7 @@ func (s *Service) Prune(ctx context.Context, retention store.Retention) error {
 		}))
 	}
 	err = errors.Join(err, s.cfg.Store.Update(ctx, revision.PruneRawSpecs))
-	err = errors.Join(err, rollout.Prune(ctx, s.cfg.Store, retention, `SELECT id FROM revisions`))
+	err = errors.Join(err, rollout.Prune(ctx, s.cfg.Store, retention, api.RolloutOfApp,
+		`o.version_id IN (SELECT id FROM revisions)`))
 	return errors.Join(err, deployment.Prune(ctx, s.cfg.Store, retention))
 }

@@ -31,7 +31,7 @@ const DefaultRescheduleAfter = 5 * time.Minute
 
 // Topic is the [nudge.Hub] topic that is notified whenever a rollout or an app's
 // deployments may have changed.
-const Topic = "controller"
+const Topic = rollout.Topic
 
 // Config holds the dependencies and settings of a [Controller].
 type Config struct {
@@ -184,13 +184,17 @@ func (c *Controller) step(ctx context.Context, id string) (changed bool, err err
 	var action audit.Action
 	err = c.cfg.Store.Mutate(c.cfg.Audit.WithOptionalAction(ctx, &action), func(tx *store.Tx) (err error) {
 		action = audit.Action{}
-		if changed, err = rollout.Step(tx, id, driver{c}); err != nil || !changed {
+		r, err := rollout.Get(tx, id)
+		if err != nil {
 			return err
 		}
-		r, err := rollout.Get(tx, id)
+		if changed, err = rollout.Step(tx, id, c.driverFor(r)); err != nil || !changed {
+			return err
+		}
+		r, err = rollout.Get(tx, id)
 		switch r.State {
 		case api.RolloutPaused:
-			action = audit.Action{Operation: "automatic pause", Target: r.Subject}
+			action = audit.Action{Operation: "automatic pause", Target: cmp.Or(r.Subject, r.ID)}
 		case api.RolloutRolledBack:
 			action = audit.Action{Operation: "automatic rollback", Target: r.Subject}
 		}

@@ -243,7 +243,7 @@ func (c *Controller) execute(tx *store.Tx, p *planner, changes []change) error {
 			updating++
 			var id string
 			if id, err = c.deploy(tx, p.stable, *ch.host); err == nil {
-				err = p.stable.RecordCatchUp(tx, ch.ID, id)
+				err = p.stable.RecordCatchUp(tx, ch.ID, id, api.RolloutNodeUpdating)
 			}
 		}
 		if errors.Is(err, api.CapabilityMissing) {

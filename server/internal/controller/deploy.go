@@ -165,6 +165,7 @@ func (c *Controller) begin(tx *store.Tx, t target, hosts []host) (id string, err
 	if err != nil {
 		return "", err
 	}
+	t.Kind = api.RolloutOfApp
 	if err := rollout.Create(tx, &t.Rollout); err != nil {
 		return "", err
 	}
@@ -206,7 +207,7 @@ func (c *Controller) takeFirstStep(tx *store.Tx, r rollout.Rollout) error {
 	return err
 }
 
-// driver implements [rollout.Driver] for apps.
+// driver implements [rolloutDriver] for apps.
 type driver struct{ *Controller }
 
 // Start implements [rollout.Driver].

@@ -14,6 +14,22 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
+// A rolloutDriver carries out one kind of rollout, including operators' requests
+// to change it.
+type rolloutDriver interface {
+	rollout.Driver
+	// Resume continues a paused rollout, if the caller may do so.
+	Resume(tx *store.Tx, r *rollout.Rollout, skipFailed bool) error
+	// Cancel withdraws the tasks of a canceled rollout that have not begun.
+	Cancel(tx *store.Tx, r rollout.Rollout) error
+	// DescribeProgress completes the description of a node that is being updated.
+	DescribeProgress(tx *store.Tx, n *api.RolloutNode) error
+}
+
+func (c *Controller) driverFor(r rollout.Rollout) rolloutDriver {
+	return driver{c}
+}
+
 // authorizeApp returns the app with the given ID or name, if the caller may use it.
 func authorizeApp(tx *store.Tx, ref string) (appRow, error) {
 	a, err := findApp(tx, ref)
@@ -34,7 +50,11 @@ func findRollout(tx *store.Tx, ref string) (rollout.Rollout, error) {
 			r, err = rollout.Latest(tx, a.id)
 		}
 	}
-	err = cmp.Or(err, auth.RequireApp(tx.CallerContext(), cmp.Or(r.Subject, ref), ref))
+	app := r.Subject // empty for an agent rollout, so no token that is limited to apps may use it
+	if r.ID == "" {
+		app = ref
+	}
+	err = cmp.Or(err, auth.RequireApp(tx.CallerContext(), app, ref))
 	if err == nil && r.ID == "" {
 		err = api.Errorf(api.NotFound, "no rollout found for %q; see `beckon rollout list`", ref)
 	}
@@ -58,6 +78,7 @@ func (c *Controller) ListRollouts(
 		var filter store.Filter
 		filter.In("subject", auth.AllowedApps(ctx))
 		filter.Add("state = ?", string(req.State))
+		filter.Add("kind = ?", string(req.Kind))
 		if req.App != "" {
 			a, err := authorizeApp(tx, req.App)
 			if err != nil {
@@ -123,7 +144,7 @@ func (c *Controller) ListRolloutNodes(
 		items, err := r.Nodes(tx, req.State, req.PageRequest)
 		for i, n := range items {
 			if err == nil && n.State == api.RolloutNodeUpdating {
-				items[i].Message, err = c.describeProgress(tx, n)
+				err = c.driverFor(r).DescribeProgress(tx, &items[i])
 			}
 		}
 		if err == nil {
@@ -134,13 +155,15 @@ func (c *Controller) ListRolloutNodes(
 	return page, err
 }
 
-func (c *Controller) describeProgress(tx *store.Tx, n api.RolloutNode) (string, error) {
+// DescribeProgress implements [rolloutDriver].
+func (c driver) DescribeProgress(tx *store.Tx, n *api.RolloutNode) error {
 	d, err := deployment.Get(tx, n.DeploymentID)
-	if err != nil || !d.NodeOffline {
-		return d.Message, err
+	if n.Message = d.Message; err != nil || !d.NodeOffline {
+		return err
 	}
 	presence, err := c.cfg.Nodes.DescribePresence(tx, n.NodeID)
-	return "waiting for " + presence, err
+	n.Message = "waiting for " + presence
+	return err
 }
 
 // transition calls fn to move an unfinished rollout to a state. It does nothing if the
@@ -154,9 +177,12 @@ func (c *Controller) transition(
 		switch {
 		case err != nil || r.State == to && !r.PausedByRestore():
 		case !r.Open():
+			hint := "deploy or roll back"
+			if r.Kind == api.RolloutOfAgent {
+				hint = "run `beckon node upgrade`"
+			}
 			err = api.Errorf(api.RolloutFinished,
-				"the rollout of revision %d of %s has already finished (%s); deploy or roll back to start another",
-				r.Version, r.Subject, r.State)
+				"the rollout of %s has already finished (%s); %s to start another", r.Title(), r.State, hint)
 		default:
 			tx.AfterCommit(c.Wake)
 			err = fn(tx, &r)
@@ -179,41 +205,51 @@ func (c *Controller) PauseRollout(ctx context.Context, req api.ChangeRolloutRequ
 // ResumeRollout implements [api.ResumeRollout].
 func (c *Controller) ResumeRollout(ctx context.Context, req api.ResumeRolloutRequest) (api.Rollout, error) {
 	return c.transition(ctx, req.Rollout, api.RolloutRunning, func(tx *store.Tx, r *rollout.Rollout) error {
-		d, err := loadDesired(tx, r.SubjectID)
-		if err != nil {
-			return err
-		}
-		deployedWithHostAccess, err := deployment.AnyHostAccess(tx, d.id)
-		switch hostAccess := d.next.revision.HostAccess || deployedWithHostAccess; {
-		case err != nil:
-			return err
-		case hostAccess && !auth.HasScope(ctx, api.ScopeAdmin):
-			return api.Errorf(api.InsufficientScope,
-				"app %s has host access; use a token with the admin scope", d.name)
-		case d.fleetPaused && r.Restored:
-			return api.Errorf(api.Invalid, "the rollout was restored from a backup and may be out of date; "+
-				"review `beckon fleet diff` and run `beckon fleet resume`, or deploy the app again")
-		}
-		if err := r.Resume(tx, req.SkipFailed); err != nil {
-			return err
-		}
-		return c.takeFirstStep(tx, *r)
+		return c.driverFor(*r).Resume(tx, r, req.SkipFailed)
 	})
 }
 
-// CancelRollout implements [api.CancelRollout]. If there are many unacked
-// commands, convergence cancels the rest.
+// Resume implements [rolloutDriver].
+func (c driver) Resume(tx *store.Tx, r *rollout.Rollout, skipFailed bool) error {
+	d, err := loadDesired(tx, r.SubjectID)
+	if err != nil {
+		return err
+	}
+	deployedWithHostAccess, err := deployment.AnyHostAccess(tx, d.id)
+	switch hostAccess := d.next.revision.HostAccess || deployedWithHostAccess; {
+	case err != nil:
+		return err
+	case hostAccess && !auth.HasScope(tx.CallerContext(), api.ScopeAdmin):
+		return api.Errorf(api.InsufficientScope,
+			"app %s has host access; use a token with the admin scope", d.name)
+	case d.fleetPaused && r.Restored:
+		return api.Errorf(api.Invalid, "the rollout was restored from a backup and may be out of date; "+
+			"review `beckon fleet diff` and run `beckon fleet resume`, or deploy the app again")
+	}
+	if err := r.Resume(tx, skipFailed); err != nil {
+		return err
+	}
+	return c.takeFirstStep(tx, *r)
+}
+
+// CancelRollout implements [api.CancelRollout].
 func (c *Controller) CancelRollout(ctx context.Context, req api.ChangeRolloutRequest) (api.Rollout, error) {
 	return c.transition(ctx, req.Rollout, api.RolloutCanceled, func(tx *store.Tx, r *rollout.Rollout) error {
 		if err := r.SetState(tx, api.RolloutCanceled, "canceled by an operator"); err != nil {
 			return err
 		}
-		updating, err := r.Nodes(tx, api.RolloutNodeUpdating, api.PageRequest{Limit: rollout.NodesPerStep})
-		for i := 0; i < len(updating) && err == nil; i++ {
-			err = c.cancelUnackedDeploy(tx, updating[i].DeploymentID, api.RolloutNodeSkipped)
-		}
-		return err
+		return c.driverFor(*r).Cancel(tx, *r)
 	})
+}
+
+// Cancel implements [rolloutDriver]. If there are many unacked commands,
+// convergence cancels the rest.
+func (c driver) Cancel(tx *store.Tx, r rollout.Rollout) error {
+	updating, err := r.Nodes(tx, api.RolloutNodeUpdating, api.PageRequest{Limit: rollout.NodesPerStep})
+	for i := 0; i < len(updating) && err == nil; i++ {
+		err = c.cancelUnackedDeploy(tx, updating[i].DeploymentID, api.RolloutNodeSkipped)
+	}
+	return err
 }
 
 // AnnotateStatus updates an app's status to reflect its latest rollout and any

@@ -7,10 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -23,16 +21,20 @@ const (
 // Describe returns the API representation of a rollout.
 func (r Rollout) Describe(tx *store.Tx) (api.Rollout, error) {
 	p, err := store.Cached(tx, "summary of "+r.ID, func() (summary, error) { return r.summarize(tx) })
-	var pausedSince time.Time
-	if err == nil && r.Restored && r.Open() {
-		pausedSince, err = fleetpause.Since(tx)
+	var held bool
+	if err == nil && r.Open() {
+		held, err = r.Held(tx)
 	}
-	return api.Rollout{
-		ID: r.ID, App: r.Subject, Revision: r.Version, Policy: r.Policy, State: r.State,
+	res := api.Rollout{
+		ID: r.ID, Kind: r.Kind, App: r.Subject, Revision: r.Version, Policy: r.Policy, State: r.State,
 		Message: r.Message, Batches: r.Batches, RollbackID: r.RollbackID,
-		CreatedAt: r.CreatedAt, EndedAt: r.EndedAt, NeedsFleetResume: !pausedSince.IsZero(),
+		CreatedAt: r.CreatedAt, EndedAt: r.EndedAt, NeedsFleetResume: held,
 		Nodes: p.nodes, Counts: maps.Clone(p.counts), Failures: slices.Clone(p.failures),
-	}, err
+	}
+	if r.Kind == api.RolloutOfAgent {
+		res.AgentVersion = r.VersionID
+	}
+	return res, err
 }
 
 // summary describes the nodes of a rollout.
@@ -59,7 +61,7 @@ func (r Rollout) summarize(tx *store.Tx) (summary, error) {
 		return res, err
 	}
 	failed, err := queryNodes(tx, `WHERE m.rollout_id = $1 AND m.state = 'failed' ORDER BY n.name`, r.ID)
-	res.failures = groupFailures(failed)
+	res.failures = GroupFailures(failed)
 	return res, err
 }
 
@@ -75,10 +77,10 @@ var nodeSpecificDetails = regexp.MustCompile(strings.Join([]string{
 	`\b\d+(\.\d+)? ?([kKMGT]i?B|bytes)\b`,       // size
 }, "|"))
 
-// groupFailures groups nodes by the first line of their message, ignoring node
+// GroupFailures groups nodes by the first line of their message, ignoring node
 // names and details such as IDs and timestamps. Each group shows the line of its
 // first node.
-func groupFailures(failed []api.RolloutNode) (groups []api.FailureGroup) {
+func GroupFailures(failed []api.RolloutNode) (groups []api.FailureGroup) {
 	index := map[string]int{}
 	for _, n := range failed {
 		line, _, _ := strings.Cut(n.Message, "\n")

@@ -69,12 +69,29 @@ func (r Rollout) CompareAndSwap(tx *store.Tx, old, next Member) error {
 
 // RecordCatchUp records a new task for a node that had not been updated when the
 // rollout completed.
-func (r Rollout) RecordCatchUp(tx *store.Tx, nodeID, taskID string) error {
+func (r Rollout) RecordCatchUp(tx *store.Tx, nodeID, taskID string, state api.RolloutNodeState) error {
 	tx.InvalidateCache()
 	_, err := tx.Exec(`
-		UPDATE rollout_nodes SET state = 'updating', task_id = $3, message = '', batch = 0
-		WHERE rollout_id = $1 AND node_id = $2 AND state <> 'succeeded'`, r.ID, nodeID, taskID)
+		UPDATE rollout_nodes SET state = $4, task_id = $3, message = '', batch = 0
+		WHERE rollout_id = $1 AND node_id = $2 AND state <> 'succeeded'`, r.ID, nodeID, taskID, state)
 	return err
+}
+
+// Skip leaves out those of the given nodes that have not succeeded, and stops
+// tracking their tasks.
+func (r Rollout) Skip(tx *store.Tx, reason string, nodeIDs ...string) error {
+	for ids := range slices.Chunk(nodeIDs, 100) {
+		args := []any{r.ID, api.Truncate(reason, maxMessageBytes), tx.Now.UnixMilli()}
+		selected := store.AndIn(&args, "node_id", ids)
+		tx.InvalidateCache()
+		_, err := tx.Exec(`
+			UPDATE rollout_nodes SET state = 'skipped', task_id = '', batch = 0, message = $2, updated_at = $3
+			WHERE rollout_id = $1 AND state <> 'succeeded'`+selected, args...)
+		if err != nil {
+			return fmt.Errorf("skip rollout nodes: %w", err)
+		}
+	}
+	return nil
 }
 
 // Withdraw records that a task was canceled before it began, and moves its node to

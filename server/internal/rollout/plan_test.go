@@ -74,13 +74,13 @@ func TestGroupFailures(t *testing.T) {
 		{Cause: "exited with code 1", Count: 1, Nodes: []string{"a"}},
 		{Cause: "exited with code 137", Count: 1, Nodes: []string{"b"}},
 	}
-	if got := groupFailures(failed); !reflect.DeepEqual(got, want) {
-		t.Errorf("groupFailures() = %+v, want %+v", got, want)
+	if got := GroupFailures(failed); !reflect.DeepEqual(got, want) {
+		t.Errorf("GroupFailures() = %+v, want %+v", got, want)
 	}
 	for i := range 20 {
 		failed = append(failed, api.RolloutNode{Message: fmt.Sprint("error ", i)})
 	}
-	if got := len(groupFailures(failed)); got != maxCauses {
+	if got := len(GroupFailures(failed)); got != maxCauses {
 		t.Errorf("got %d groups, want %d", got, maxCauses)
 	}
 }

@@ -6,6 +6,7 @@
 package rollout
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -13,17 +14,23 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
+
+// Topic is the hub topic that is notified whenever a rollout or one of its tasks
+// may have changed.
+const Topic = "rollouts"
 
 // Rollout is a stored rollout. Lookups return the zero value if there is none.
 type Rollout struct {
 	ID         string
-	SubjectID  string // what is being updated, such as an app
-	Subject    string // its name
-	Seq        int64  // order among the subject's rollouts, starting at 1
-	VersionID  string // what it is being updated to, such as a revision
-	Version    int64
+	Kind       api.RolloutKind
+	SubjectID  string            // app ID; an agent rollout is its own subject
+	Subject    string            // app name
+	Seq        int64             // order among the subject's rollouts, starting at 1
+	VersionID  string            // revision ID or agent version
+	Version    int64             // revision number
 	Policy     api.RolloutPolicy // with its defaults filled in
 	Params     json.RawMessage   // opaque settings that only the Driver reads
 	Size       int               // node count that a max_parallel percentage applies to
@@ -44,6 +51,14 @@ type Rollout struct {
 // Open reports whether the rollout is running or paused.
 func (r Rollout) Open() bool { return !r.State.Terminal() }
 
+// Title describes what is rolled out, such as "revision 3 of shop" or "agent 1.2.3".
+func (r Rollout) Title() string {
+	if r.Kind == api.RolloutOfAgent {
+		return "agent " + r.VersionID
+	}
+	return fmt.Sprintf("revision %d of %s", r.Version, r.Subject)
+}
+
 // MaxParallel returns the number of nodes that may be updated at once.
 func (r Rollout) MaxParallel() int { return max(1, r.Policy.BatchSize(r.Size)) }
 
@@ -51,7 +66,7 @@ func query(tx *store.Tx, clause string, args ...any) ([]Rollout, error) {
 	rows, err := tx.Query(`
 		SELECT id, subject_id, subject, seq, version_id, version, policy, params, size, undoes, state,
 			message, batches, slots, last_verified_batch, canary_passed, restored, rollback_id,
-			created_at, ended_at
+			created_at, ended_at, kind
 		FROM rollouts `+clause, args...)
 	if err != nil {
 		return nil, fmt.Errorf("list rollouts: %w", err)
@@ -61,7 +76,7 @@ func query(tx *store.Tx, clause string, args ...any) ([]Rollout, error) {
 		err = row.Scan(&r.ID, &r.SubjectID, &r.Subject, &r.Seq, &r.VersionID, &r.Version,
 			store.JSON(&r.Policy), store.JSON(&r.Params), &r.Size, &r.RollbackOf, &r.State, &r.Message,
 			&r.Batches, &r.BatchRemaining, &r.LastVerifiedBatch, &r.CanaryPassed, &r.Restored,
-			&r.RollbackID, &created, &ended)
+			&r.RollbackID, &created, &ended, &r.Kind)
 		r.CreatedAt, r.EndedAt = time.UnixMilli(created).UTC(), store.Time(ended)
 		return r, err
 	})
@@ -101,22 +116,28 @@ func ListOpen(tx *store.Tx) ([]Rollout, error) {
 	return query(tx, `WHERE ended_at = 0 ORDER BY subject_id`)
 }
 
+// Select returns the rollouts of a kind that match an SQL condition on the table
+// rollouts, oldest first.
+func Select(tx *store.Tx, kind api.RolloutKind, condition string) ([]Rollout, error) {
+	return query(tx, `WHERE kind = $1 AND (`+condition+`) ORDER BY id`, kind)
+}
+
 // Create stores r as a running rollout without nodes and assigns its ID. It
-// supersedes the subject's open rollout.
+// supersedes the subject's open rollout. Without a SubjectID, it supersedes nothing.
 func Create(tx *store.Tx, r *Rollout) error {
+	r.ID, r.State, r.CreatedAt = tx.NewID("rol"), api.RolloutRunning, tx.Now
+	r.SubjectID, r.Policy = cmp.Or(r.SubjectID, r.ID), r.Policy.WithDefaults()
 	reason := fmt.Sprintf("superseded by revision %d", r.Version)
 	if err := EndOpen(tx, r.SubjectID, api.RolloutSuperseded, reason); err != nil {
 		return err
 	}
-	r.ID, r.State, r.CreatedAt = tx.NewID("rol"), api.RolloutRunning, tx.Now
-	r.Policy = r.Policy.WithDefaults()
 	_, err := tx.Exec(`
 		INSERT INTO rollouts (id, subject_id, subject, version_id, version, policy, params, size,
-			undoes, state, created_at, seq)
-		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11,
+			undoes, state, created_at, kind, seq)
+		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12,
 			(SELECT COALESCE(MAX(seq), 0) + 1 FROM rollouts WHERE subject_id = $2))`,
 		r.ID, r.SubjectID, r.Subject, r.VersionID, r.Version, store.JSON(r.Policy),
-		store.JSON(r.Params), r.Size, r.RollbackOf, r.State, tx.Now.UnixMilli())
+		store.JSON(r.Params), r.Size, r.RollbackOf, r.State, tx.Now.UnixMilli(), r.Kind)
 	if err != nil {
 		return fmt.Errorf("store rollout: %w", err)
 	}
@@ -154,13 +175,14 @@ func (r *Rollout) SetState(tx *store.Tx, state api.RolloutState, message string)
 }
 
 func (r Rollout) recordEvent(tx *store.Tx, kind string) error {
-	message := fmt.Sprintf("revision %d", r.Version)
-	if r.Message != "" {
-		message += ": " + r.Message
+	e := api.Event{Kind: kind, Subject: r.ID, Message: r.Title()}
+	if r.Kind == api.RolloutOfApp {
+		e.AppID, e.App, e.Message = r.SubjectID, r.Subject, fmt.Sprintf("revision %d", r.Version)
 	}
-	return event.Record(tx, api.Event{
-		Kind: kind, AppID: r.SubjectID, App: r.Subject, Subject: r.ID, Message: message,
-	})
+	if r.Message != "" {
+		e.Message += ": " + r.Message
+	}
+	return event.Record(tx, e)
 }
 
 // EndOpen moves a subject's open rollout, if there is one, to a final state.
@@ -219,6 +241,16 @@ func (r Rollout) PausedByRestore() bool {
 	return r.State == api.RolloutPaused && r.Message == restorePauseMessage
 }
 
+// Held reports whether the rollout comes from a backup and must not change nodes
+// until an operator resumes the fleet.
+func (r Rollout) Held(tx *store.Tx) (bool, error) {
+	if !r.Restored {
+		return false, nil
+	}
+	since, err := fleetpause.Since(tx)
+	return !since.IsZero(), err
+}
+
 // Messages of rollouts that are paused because of an operator's request.
 const (
 	PausedByOperator = "paused by an operator"
@@ -243,10 +275,12 @@ func ResumeAfterRestore(tx *store.Tx) error {
 	return err
 }
 
-// Prune deletes the finished rollouts that exceed the retention limits, except for
-// those whose version ID is returned by the SQL query retainedQuery.
-func Prune(ctx context.Context, st *store.Store, retention store.Retention, retainedQuery string) error {
-	expired := `o.ended_at > 0 AND o.version_id NOT IN (` + retainedQuery + `)`
+// Prune deletes the finished rollouts of a kind that exceed the retention limits,
+// except for those that match retained, an SQL condition on the rollout o.
+func Prune(
+	ctx context.Context, st *store.Store, retention store.Retention, kind api.RolloutKind, retained string,
+) error {
+	expired := `o.kind = '` + string(kind) + `' AND o.ended_at > 0 AND NOT (` + retained + `)`
 	members := ` FROM rollouts o JOIN rollout_nodes m ON m.rollout_id = o.id WHERE ` + expired
 	times := `SELECT o.ended_at` + members + ` ORDER BY o.ended_at DESC`
 	// Delete the per-node rows first, in batches, so that deleting a large rollout
