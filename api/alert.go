@@ -13,7 +13,7 @@ type AlertKind string
 const (
 	AlertNodeOffline    AlertKind = "node_offline"     // a node stopped sending heartbeats
 	AlertAppUnhealthy   AlertKind = "app_unhealthy"    // a deployed app is not running properly
-	AlertRolloutFailed  AlertKind = "rollout_failed"   // failures stopped an app's latest rollout
+	AlertRolloutFailed  AlertKind = "rollout_failed"   // failures stopped a rollout
 	AlertBuildFailed    AlertKind = "build_failed"     // an app's latest build failed
 	AlertDiskNearlyFull AlertKind = "disk_nearly_full" // a node's disk usage reached the threshold
 

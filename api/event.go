@@ -82,6 +82,8 @@ func EventKinds() []string {
 		"deployment_degraded", "volume_removed",
 		"rollout_started", "rollout_paused", "rollout_resumed", "rollout_completed",
 		"rollout_failed", "rollout_rolled_back", "rollout_canceled", "rollout_superseded",
+		"upgrade_requested", "upgrade_withdrawn", "upgrade_succeeded", "upgrade_failed",
+		"upgrade_rolled_back",
 		"placement_add", "placement_update", "placement_move", "placement_remove", "fleet_resumed",
 		"build_created", "build_succeeded", "build_failed", "build_canceled", "builder_configured",
 		"operation_started", "operation_succeeded", "operation_failed", "operation_unknown",

@@ -33,7 +33,7 @@ var ListDifferences = Endpoint[ListDifferencesRequest, Page[Difference]]{
 type ListDifferencesRequest struct{ PageRequest }
 
 // Difference is an app that is not in its desired state on a node. If app is empty,
-// it concerns a database or else the node's ingress settings.
+// it concerns a database, the agent's version or else the node's ingress settings.
 type Difference struct {
 	NodeID string `json:"node_id"`
 	// Node name.
@@ -43,6 +43,17 @@ type Difference struct {
 	DesiredRevision int64 `json:"desired_revision,omitempty"`
 	// Revision that the node has, if any.
 	ActualRevision int64 `json:"actual_revision,omitempty"`
+	// Version that an upgrade will move the agent to, and the version that it runs.
+	DesiredAgentVersion string `json:"desired_agent_version,omitempty"`
+	ActualAgentVersion  string `json:"actual_agent_version,omitempty"`
+}
+
+// Name returns what differs, such as an app's name or "(agent)".
+func (d Difference) Name() string {
+	if d.DesiredAgentVersion != "" {
+		return "(agent)"
+	}
+	return d.NodeApp.Name()
 }
 
 // ResumeFleet allows automatic changes again after a restore. It is idempotent.

@@ -193,16 +193,18 @@ var PauseRollout = Endpoint[ChangeRolloutRequest, Rollout]{
 }
 
 // ResumeRollout continues a paused rollout, retrying its failed nodes first. It
-// requires the admin scope if the app has host access, such as a privileged
-// container. A rollout from a backup cannot be resumed before [ResumeFleet].
+// requires the admin scope for an agent upgrade, and if the app has host access,
+// such as a privileged container. A rollout from a backup cannot be resumed before
+// [ResumeFleet].
 var ResumeRollout = Endpoint[ResumeRolloutRequest, Rollout]{
 	Method: http.MethodPost, Path: "/api/v1/rollouts/{rollout}/resume", Scope: ScopeDeploy,
 	Errors:                []Code{NotFound, RolloutFinished},
 	AllowAppLimitedTokens: true,
 }
 
-// CancelRollout ends a rollout and cancels its unacked commands. Nodes that were
-// already updated keep the revision until the next deploy or rollback.
+// CancelRollout ends a rollout and cancels its unacked commands, or the upgrade
+// requests that no agent has fetched. Nodes that were already updated keep the
+// revision until the next deploy or rollback.
 var CancelRollout = Endpoint[ChangeRolloutRequest, Rollout]{
 	Method: http.MethodPost, Path: "/api/v1/rollouts/{rollout}/cancel", Scope: ScopeOperate,
 	Errors:                []Code{NotFound, RolloutFinished},

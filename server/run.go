@@ -158,6 +158,7 @@ func (s *Server) startJobs(ctx context.Context, wg *sync.WaitGroup) {
 		{"delete unused pending nodes", s.cfg.Intervals.Sweep, s.svc.Enroll.Sweep},
 		{"expire commands", s.cfg.Intervals.Sweep, s.svc.Commands.Expire},
 		{"advance batches", s.cfg.Intervals.Sweep, s.svc.Commands.Advance},
+		{"sweep agent upgrades", s.cfg.Intervals.Sweep, s.svc.Upgrades.Sweep},
 		// A log lease is a time-limited request to send logs.
 		{"sweep log leases", s.cfg.Intervals.Sweep, s.svc.Logs.Sweep},
 		{"evaluate alerts", alert.Interval, s.svc.Alerts.Evaluate},
@@ -218,6 +219,7 @@ func (s *Server) pruneHistory(ctx context.Context) error {
 		s.svc.Commands.Prune(ctx, retention),
 		s.svc.Apps.Prune(ctx, retention),
 		s.svc.Operations.Prune(ctx, retention),
+		s.svc.Upgrades.Prune(ctx, retention),
 		s.svc.Alerts.Prune(ctx, retention),
 		s.svc.Events.Prune(ctx, retention),
 	)

@@ -90,8 +90,8 @@ func (appUnhealthy) describe(a api.Alert, detail string) (summary, remedy string
 }
 
 // rolloutFailed detects apps whose latest rollout was stopped or rolled back
-// because of failures. Each rollout is a separate target, so every failure is
-// reported.
+// because of failures, and agent upgrades that were stopped. Each rollout is a
+// separate target, so every failure is reported.
 type rolloutFailed struct{}
 
 func (rolloutFailed) defaults() api.AlertRule {
@@ -137,7 +137,10 @@ func rolloutFailure(r rollout.Rollout) (id, detail string) {
 }
 
 func (rolloutFailed) scan(tx *store.Tx, _ api.AlertRule) (map[target]finding, error) {
-	found := map[target]finding{}
+	found, err := failedUpgrades(tx)
+	if err != nil {
+		return nil, err
+	}
 	latest, err := latestRollouts(tx, `(o.state IN ('failed', 'paused') OR o.undoes > 0)`)
 	if err != nil || len(latest) == 0 {
 		return found, err
@@ -156,6 +159,9 @@ func (rolloutFailed) scan(tx *store.Tx, _ api.AlertRule) (map[target]finding, er
 }
 
 func (rolloutFailed) check(tx *store.Tx, _ api.AlertRule, t target) (finding, error) {
+	if t.App == "" {
+		return checkUpgrade(tx, t.ID)
+	}
 	latest, err := latestRollouts(tx, `a.name = $1`, t.App)
 	if len(latest) == 0 {
 		return finding{status: obsolete, detail: "the app was stopped, removed or replaced"}, err
@@ -173,6 +179,11 @@ func (rolloutFailed) check(tx *store.Tx, _ api.AlertRule, t target) (finding, er
 }
 
 func (rolloutFailed) describe(a api.Alert, detail string) (summary, remedy string) {
+	if a.App == "" {
+		return "Rollout of " + detail,
+			"Find the cause with `beckon rollout list --kind agent` and `beckon rollout status ID`, " +
+				"then resume or cancel the rollout, or upgrade to another version."
+	}
 	return fmt.Sprintf("Rollout of %s %s", a.App, detail),
 		fmt.Sprintf("Find the cause with `beckon rollout list --app %s` and `beckon rollout status ID`, "+
 			"then deploy a fix or roll back.", a.App)

@@ -48,7 +48,7 @@ func isCARotation(e api.AuditEntry) bool {
 var routineEndpoints = []api.AnyEndpoint{
 	api.PutApp, api.DeleteApp, api.DeployApp, api.RollbackApp, api.UpdateAppEnv,
 	api.StartApp, api.StopApp, api.RestartApp, api.DeliverWebhook, api.CancelBuild,
-	api.PauseRollout, api.ResumeRollout, api.CancelRollout, api.ResumeFleet,
+	api.PauseRollout, api.ResumeRollout, api.CancelRollout, api.ResumeFleet, api.UpgradeAgents,
 	api.PutFile, api.DeleteFile, api.DeleteVolume, api.AdoptOrphan, api.RemoveOrphan,
 	api.SendCommand, api.CancelCommand, api.AbandonCommand,
 	api.CreateBatch, api.ResumeBatch, api.CancelBatch,

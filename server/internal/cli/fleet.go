@@ -37,8 +37,9 @@ func fleetDiffCommand() *urfave.Command {
 		header: "APP | NODE | ACTUAL | DESIRED | ACTION | REASON",
 		row: func(_ *invocation, d api.Difference) []string {
 			return []string{
-				d.Name(), cmp.Or(d.Node, d.NodeID), formatNonzero(d.ActualRevision),
-				formatNonzero(d.DesiredRevision),
+				d.Name(), cmp.Or(d.Node, d.NodeID),
+				cmp.Or(d.ActualAgentVersion, formatNonzero(d.ActualRevision)),
+				cmp.Or(d.DesiredAgentVersion, formatNonzero(d.DesiredRevision)),
 				string(d.Action), d.Reason,
 			}
 		},

@@ -42,7 +42,7 @@ func listNodesCommand() *urfave.Command {
 			cpu, memory, disk := utilization(n)
 			return []string{
 				cmp.Or(n.Name, n.ID), statusWithAvailability(n), formatPresence(n), inv.relativeTime(n.LastSeenAt),
-				cpu, memory, disk, n.AgentVersion, platform(n), formatPairs(n.Labels, ", "),
+				cpu, memory, disk, formatAgentVersion(n), platform(n), formatPairs(n.Labels, ", "),
 			}
 		},
 		emptyMessage: "no nodes; add one with: beckon token create --name NODE",
@@ -84,6 +84,7 @@ obtained the join token, is the one that joined.`,
 			availabilityCommand("cordon", "Stop placing new apps on a node; its apps still get updates", api.Cordoned),
 			availabilityCommand("uncordon", "Let a cordoned or drained node receive apps again", api.Schedulable),
 			drainNodeCommand(),
+			upgradeNodesCommand(),
 			builderCommand(),
 			removeNodeCommand(),
 			{
@@ -247,6 +248,7 @@ func nodeFields(inv *invocation, n api.Node) []field {
 	case n.AllowSigned:
 		fields = append(fields, field{"signed requests", "allowed"})
 	}
+	fields = append(fields, upgradeFields(inv, n)...)
 	if n.DuplicateAgent != nil {
 		fields = append(fields,
 			field{

@@ -17,18 +17,20 @@ func rolloutCommand() *urfave.Command {
 		flags: []urfave.Flag{
 			&urfave.StringFlag{Name: "app", Usage: "Filter by `APP`"},
 			&urfave.StringFlag{Name: "state", Usage: "Filter by `STATE`, such as running or paused"},
+			&urfave.StringFlag{Name: "kind", Usage: "Filter by `KIND`: app or agent"},
 		},
 		endpoint: api.ListRollouts,
 		request: func(inv *invocation, pageReq api.PageRequest) api.ListRolloutsRequest {
 			return api.ListRolloutsRequest{
 				PageRequest: pageReq, App: inv.String("app"), State: api.RolloutState(inv.String("state")),
+				Kind: api.RolloutKind(inv.String("kind")),
 			}
 		},
 		header: "ROLLOUT | APP | REVISION | STATE | CREATED | NODES",
 		row: func(inv *invocation, r api.Rollout) []string {
 			return []string{
-				r.ID, r.App, formatNonzero(r.Revision), string(r.State), inv.relativeTime(&r.CreatedAt),
-				rolloutSummary(r),
+				r.ID, cmp.Or(r.App, "(agent)"), cmp.Or(r.AgentVersion, formatNonzero(r.Revision)),
+				string(r.State), inv.relativeTime(&r.CreatedAt), rolloutSummary(r),
 			}
 		},
 		emptyMessage: "no rollouts; start one with: beckon deploy",
@@ -37,7 +39,8 @@ func rolloutCommand() *urfave.Command {
 		Name:  "rollout",
 		Usage: "Inspect and control rollouts",
 		Description: `Every deploy starts a rollout, which updates the app's nodes in batches and stops if
-they fail. An app name refers to that app's latest rollout.`,
+they fail. An app name refers to that app's latest rollout. Agent upgrades
+("beckon node upgrade") are rollouts too; refer to them by ID.`,
 		Subcommands: []*urfave.Command{
 			rollouts.command(),
 			rolloutStatusCommand(),
@@ -103,16 +106,8 @@ func showRollout(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	if watch && res.Value.State == api.RolloutRunning {
-		_, err := inv.poll(ctx, limit, func(ctx context.Context) (bool, error) {
-			inv.reportRollout(ctx, res.Value)
-			latest, err := inv.pollRollout(ctx, res.Value.ID)
-			if err == nil {
-				res = latest
-			}
-			return res.Value.State != api.RolloutRunning, err
-		})
-		if err != nil {
+	if watch {
+		if res, err = inv.followRollout(ctx, limit, res); err != nil {
 			return cmdline.WithHint(err, backgroundHint(rolloutStatusCmd(name)))
 		}
 	}
@@ -180,4 +175,23 @@ func changeRollout[Req any](ctx context.Context, inv *invocation, e api.Endpoint
 // progress update is due.
 func (inv *invocation) pollRollout(ctx context.Context, id string) (withRawJSON[api.Rollout], error) {
 	return call(ctx, inv, api.GetRollout, api.RolloutRequest{Rollout: id, Wait: longPollWait(time.Now())})
+}
+
+// followRollout reports a rollout's progress while it runs, until the limit, and
+// returns its latest state.
+func (inv *invocation) followRollout(
+	ctx context.Context, limit waitLimit, res withRawJSON[api.Rollout],
+) (withRawJSON[api.Rollout], error) {
+	if res.Value.State != api.RolloutRunning {
+		return res, nil
+	}
+	_, err := inv.poll(ctx, limit, func(ctx context.Context) (bool, error) {
+		inv.reportRollout(ctx, res.Value)
+		latest, err := inv.pollRollout(ctx, res.Value.ID)
+		if err == nil {
+			res = latest
+		}
+		return res.Value.State != api.RolloutRunning, err
+	})
+	return res, err
 }

@@ -14,6 +14,17 @@ import (
 
 func rolloutStatusCmd(appOrID string) string { return "beckon rollout status " + appOrID }
 
+// rolloutRef returns how a user refers to a rollout on the command line.
+func rolloutRef(r api.Rollout) string { return cmp.Or(r.App, r.ID) }
+
+// rolloutTitle returns text such as "shop revision 3" or "agent 1.2.3".
+func rolloutTitle(r api.Rollout) string {
+	if r.Kind == api.RolloutOfAgent {
+		return "agent " + r.AgentVersion
+	}
+	return fmt.Sprintf("%s revision %d", r.App, r.Revision)
+}
+
 // rolloutSummary returns text such as "3/20 updated, 2 updating, 1 offline".
 func rolloutSummary(r api.Rollout) string {
 	text := fmt.Sprintf("%d/%d updated", r.Counts[api.RolloutNodeSucceeded], r.Nodes)
@@ -30,7 +41,7 @@ func rolloutSummary(r api.Rollout) string {
 // describeRollout returns a one-line description of a rollout's state.
 func describeRollout(r api.Rollout) string {
 	state := strings.ReplaceAll(string(r.State), "_", " ")
-	return fmt.Sprintf("rollout of %s revision %d %s: %s", r.App, r.Revision, state, rolloutSummary(r))
+	return fmt.Sprintf("rollout of %s %s: %s", rolloutTitle(r), state, rolloutSummary(r))
 }
 
 // formatPolicy describes a policy in the terms of the flags that set it.
@@ -46,6 +57,7 @@ func rolloutFields(inv *invocation, r api.Rollout) []field {
 		{"rollout", r.ID},
 		{"app", r.App},
 		{"revision", formatNonzero(r.Revision)},
+		{"agent version", r.AgentVersion},
 		{"state", string(r.State)},
 		{"nodes", rolloutSummary(r)},
 		{"batches", fmt.Sprint(r.Batches)},
@@ -62,7 +74,7 @@ func (inv *invocation) reportRollout(ctx context.Context, r api.Rollout) {
 	if inv.json || r.State != api.RolloutRunning {
 		return
 	}
-	subject, line := "rollout of "+r.App, rolloutSummary(r)
+	subject, line := "rollout of "+cmp.Or(r.App, "the agent"), rolloutSummary(r)
 	if r.Batches > 0 {
 		subject = fmt.Sprintf("batch %d", r.Batches)
 	}
@@ -75,6 +87,10 @@ func (inv *invocation) reportRollout(ctx context.Context, r api.Rollout) {
 		finished := r.Counts[api.RolloutNodeSucceeded] + r.Counts[api.RolloutNodeFailed] +
 			r.Counts[api.RolloutNodeSkipped]
 		inv.bar.Set(int64(finished), int64(r.Nodes), subject+": "+line)
+	}
+
+	if r.Kind == api.RolloutOfAgent && inv.bar == nil {
+		inv.reportUpgradingNodes(ctx, r)
 	}
 
 	const offlineSubject = "offline nodes"
@@ -119,8 +135,11 @@ func (inv *invocation) printRolloutProblems(ctx context.Context, r api.Rollout) 
 		leftOut = append(leftOut, line)
 	}
 	if r.Counts[api.RolloutNodeSkipped] > 0 {
-		leftOut = append(leftOut, inv.rolloutNodeNames(ctx, r, api.RolloutNodeSkipped)+
-			": skipped; see: beckon app placement "+r.App)
+		details := "beckon app placement " + r.App
+		if r.Kind == api.RolloutOfAgent {
+			details = rolloutStatusCmd(r.ID) + " --nodes"
+		}
+		leftOut = append(leftOut, inv.rolloutNodeNames(ctx, r, api.RolloutNodeSkipped)+": skipped; see: "+details)
 	}
 	if len(failures)+len(leftOut) == 0 {
 		return nil
@@ -134,7 +153,10 @@ func rolloutError(r api.Rollout, limit waitLimit) error {
 	switch {
 	case r.State == api.RolloutRunning:
 		operation := fmt.Sprintf("revision %d of %s: %s", r.Revision, r.App, rolloutSummary(r))
-		return limit.timeoutError(operation, rolloutStatusCmd(r.App))
+		if r.Kind == api.RolloutOfAgent {
+			operation = rolloutTitle(r) + ": " + rolloutSummary(r)
+		}
+		return limit.timeoutError(operation, rolloutStatusCmd(rolloutRef(r)))
 	case r.State == api.RolloutCompleted && r.Counts[api.RolloutNodeFailed] == 0:
 		return nil
 	}
@@ -147,15 +169,18 @@ func rolloutError(r api.Rollout, limit waitLimit) error {
 
 // rolloutHint suggests what to do next.
 func rolloutHint(r api.Rollout) string {
+	if hint := upgradeHint(r); hint != "" {
+		return hint
+	}
 	switch r.State {
 	case api.RolloutRunning:
-		return "follow it with: " + rolloutStatusCmd(r.App) + " --watch"
+		return "follow it with: " + rolloutStatusCmd(rolloutRef(r)) + " --watch"
 	case api.RolloutPaused:
 		if r.NeedsFleetResume {
 			return `the fleet is paused after a restore; review "beckon fleet diff", then run: beckon fleet resume`
 		}
 		if r.Counts[api.RolloutNodeFailed] == 0 {
-			return "continue with: beckon rollout resume " + r.App
+			return "continue with: beckon rollout resume " + rolloutRef(r)
 		}
 		hint := fmt.Sprintf(`deploy a fix, or retry with "beckon rollout resume %s"`, r.App)
 		if r.Revision > 1 {
@@ -169,5 +194,5 @@ func rolloutHint(r api.Rollout) string {
 	case api.RolloutCanceled:
 		return "updated nodes keep this revision until the next deploy or rollback; see: beckon app show " + r.App
 	}
-	return "for each node's result, run: " + rolloutStatusCmd(r.App) + " --nodes"
+	return "for each node's result, run: " + rolloutStatusCmd(rolloutRef(r)) + " --nodes"
 }

@@ -70,8 +70,8 @@ func (inv *invocation) pausedFields(ctx context.Context, s api.Status) (fields [
 		return api.ListRolloutsRequest{PageRequest: pageReq, State: api.RolloutPaused}
 	})
 	for _, r := range rollouts {
-		fields = append(fields, field{"paused rollout", fmt.Sprintf("%s revision %d (%s), see: %s",
-			r.App, r.Revision, rolloutSummary(r), rolloutStatusCmd(r.App))})
+		fields = append(fields, field{"paused rollout", fmt.Sprintf("%s (%s), see: %s",
+			rolloutTitle(r), rolloutSummary(r), rolloutStatusCmd(rolloutRef(r)))})
 	}
 	return fields, err
 }

@@ -3,6 +3,8 @@
 // maintains the stable revision, which is that of the last completed rollout: it
 // adds, updates and removes the app as nodes join, reconnect or change.
 //
+// The controller also advances agent upgrades, which package upgrade carries out.
+//
 // The controller is level-triggered. It plans from a snapshot of the database and
 // applies the plan in small transactions that recheck the plan's assumptions. A
 // wakeup only reduces latency, so nothing is lost in a crash.
@@ -24,6 +26,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/rollout"
 	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/upgrade"
 )
 
 // DefaultRescheduleAfter is the default of [Config.RescheduleAfter].
@@ -40,6 +43,7 @@ type Config struct {
 	Nodes    *node.Service
 	Commands *command.Service
 	Ingress  *ingress.Service
+	Upgrades *upgrade.Service
 	Audit    *audit.Service
 	Log      *slog.Logger
 

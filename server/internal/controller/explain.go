@@ -149,8 +149,12 @@ func (c *Controller) ListDifferences(
 		if err != nil {
 			return err
 		}
+		agents, err := c.cfg.Upgrades.Differences(tx)
+		if err != nil {
+			return err
+		}
 		proxies, err := ingress.Differences(tx)
-		items = slices.DeleteFunc(slices.Concat(items, databases, proxies), func(d api.Difference) bool {
+		items = slices.DeleteFunc(slices.Concat(items, databases, agents, proxies), func(d api.Difference) bool {
 			return d.Action == api.PlacementKeep && (d.DesiredRevision == 0 || d.DesiredRevision == d.ActualRevision)
 		})
 		if err == nil {

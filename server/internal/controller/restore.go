@@ -11,6 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/ingress"
 	"github.com/beckon-fleet/beckon/server/internal/rollout"
 	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/upgrade"
 )
 
 // PauseAfterRestore marks the desired state in a restored database as unreviewed,
@@ -27,6 +28,9 @@ func PauseAfterRestore(tx *store.Tx) error {
 		return fmt.Errorf("pause convergence: %w", err)
 	}
 	if err := ingress.ResetAfterRestore(tx); err != nil {
+		return err
+	}
+	if err := upgrade.ResetAfterRestore(tx); err != nil {
 		return err
 	}
 	return rollout.PauseAfterRestore(tx)
@@ -106,6 +110,9 @@ func (c *Controller) ResumeFleet(ctx context.Context, _ api.ResumeFleetRequest) 
 			return err
 		}
 		if err := c.cfg.Ingress.FleetResumed(tx); err != nil {
+			return err
+		}
+		if err := c.cfg.Upgrades.FleetResumed(tx); err != nil {
 			return err
 		}
 		return rollout.ResumeAfterRestore(tx)

@@ -27,6 +27,9 @@ type rolloutDriver interface {
 }
 
 func (c *Controller) driverFor(r rollout.Rollout) rolloutDriver {
+	if r.Kind == api.RolloutOfAgent {
+		return c.cfg.Upgrades.Driver()
+	}
 	return driver{c}
 }
 

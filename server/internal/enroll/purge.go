@@ -17,6 +17,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/transfer"
+	"github.com/beckon-fleet/beckon/server/internal/upgrade"
 )
 
 // Purge deletes nodes that were removed at least [api.TombstoneTTL] ago, all their
@@ -67,7 +68,7 @@ func (s *Service) Purge(ctx context.Context) error {
 func purgeStep(tx *store.Tx, id string) (more bool, err error) {
 	for _, purge := range []func(*store.Tx, string) (bool, error){
 		command.PurgeNode, app.PurgeNode, logs.PurgeNode, secret.PurgeNode, access.PurgeNode,
-		rollout.PurgeNode, history.PurgeNode, transfer.PurgeNode, build.PurgeNode,
+		rollout.PurgeNode, history.PurgeNode, transfer.PurgeNode, build.PurgeNode, upgrade.PurgeNode,
 	} {
 		if deleted, err := purge(tx, id); err != nil || deleted {
 			return deleted, err

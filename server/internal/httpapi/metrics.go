@@ -182,6 +182,7 @@ func (s *Server) collectNodes(tx *store.Tx, snapshot *metric.Snapshot) error {
 			snapshot.Add(metric.Nodes, float64(counts[key{status, presence}]), string(status), string(presence))
 		}
 	}
+	collectAgents(snapshot, nodes)
 	for _, a := range []api.Availability{api.Schedulable, api.Cordoned, api.Draining} {
 		snapshot.Add(metric.NodesByAvailability, float64(byAvailability[a]), string(a))
 	}

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 
@@ -49,15 +50,24 @@ func collectRollouts(tx *store.Tx, snapshot *metric.Snapshot) error {
 	if err != nil {
 		return err
 	}
+	// Agent upgrades share one label value, which is not a valid app name.
+	paused, counts := map[string]bool{}, map[[2]string]int{}
 	for _, r := range open {
 		status, err := r.Describe(tx)
 		if err != nil {
 			return err
 		}
-		snapshot.Add(metric.RolloutPaused, boolToFloat(r.State == api.RolloutPaused), r.Subject)
+		app := cmp.Or(r.Subject, "(agent)")
+		paused[app] = paused[app] || r.State == api.RolloutPaused
 		for state, count := range status.Counts {
-			snapshot.Add(metric.RolloutNodes, float64(count), r.Subject, string(state))
+			counts[[2]string{app, string(state)}] += count
 		}
+	}
+	for app, isPaused := range paused {
+		snapshot.Add(metric.RolloutPaused, boolToFloat(isPaused), app)
+	}
+	for labels, count := range counts {
+		snapshot.Add(metric.RolloutNodes, float64(count), labels[:]...)
 	}
 	return nil
 }

@@ -42,6 +42,12 @@ func (s *Server) AgentHandler() http.Handler {
 		rest.BindRaw(r, api.Stream, s.serveStream)
 		rest.Bind(r, api.GetConfig, s.svc.NodeConfig.Config)
 	}, s.requireNode(0), s.agentHeaders(false), s.requireSession)
+	// Any agent must be able to upgrade and to report the outcome: one that is
+	// outdated, and one that cannot get the session back after a rollback.
+	r.Group(func(r *rest.Router) {
+		rest.Bind(r, api.GetUpgrade, s.svc.Upgrades.Fetch)
+		rest.Bind(r, api.PostUpgradeReport, s.svc.Upgrades.Report)
+	}, s.requireNode(0), s.agentHeaders(true), requireApproved)
 	// Leave and the diagnostics endpoints are called from the command line
 	// while the agent is running, so they do not acquire the node's session.
 	r.Group(func(r *rest.Router) {
@@ -284,6 +290,7 @@ func (s *Server) bindAlertRoutes(r *rest.Router) {
 
 // bindControllerRoutes binds the operator endpoints for rollouts and placement.
 func (s *Server) bindControllerRoutes(r *rest.Router) {
+	rest.Bind(r, api.UpgradeAgents, s.svc.Upgrades.Upgrade)
 	rest.BindList(r, api.ListRollouts, s.svc.Controller.ListRollouts)
 	rest.Bind(r, api.GetRollout, s.svc.Controller.GetRollout)
 	rest.BindList(r, api.ListRolloutNodes, s.svc.Controller.ListRolloutNodes)

@@ -18,6 +18,7 @@ const (
 	Secrets Document = "secrets_cursor"
 	Access  Document = "access_cursor"
 	Routes  Document = "routes_cursor"
+	Upgrade Document = "upgrade_cursor"
 )
 
 // BumpCursor advances the node's cursor for d and notifies the node once tx
@@ -55,9 +56,11 @@ func StoredCursors(tx *store.Tx, id string) (c api.Cursors, err error) {
 	var secrets, access int64
 	err = tx.QueryRow(`
 		SELECT CASE WHEN status <> 'awaiting_approval' THEN commands_cursor END,
-			secrets_cursor, access_cursor, NULLIF(routes_cursor, 0), `+settingsColumns+`
+			secrets_cursor, access_cursor, NULLIF(routes_cursor, 0), NULLIF(upgrade_cursor, 0),
+			`+settingsColumns+`
 		FROM nodes WHERE id = $1`, id).
-		Scan(&c.Commands, &secrets, &access, &c.Routes, store.JSON(&settings.node), store.JSON(&settings.global))
+		Scan(&c.Commands, &secrets, &access, &c.Routes, &c.Upgrade,
+			store.JSON(&settings.node), store.JSON(&settings.global))
 	if err != nil {
 		return c, fmt.Errorf("read cursors: %w", err)
 	}

@@ -16,8 +16,10 @@ const selectNodes = `
 	SELECT id, name, status, labels, availability, hostname, os, arch, agent_version, tier,
 		cpu_cores, mem_bytes, disk_bytes, online, seen_at, created_at, joined_at, revoked_at,
 		certificate_expires_at, approval_attempts, duplicate_identity, duplicate_seen_at, allow_signed,
-		ingress, ` + settingsColumns + `
-	FROM nodes `
+		ingress, ` + settingsColumns + `,
+		COALESCE(u.version, ''), COALESCE(u.state, ''), COALESCE(u.message, ''),
+		COALESCE(u.rollout_id, ''), COALESCE(u.updated_at, 0)
+	FROM nodes LEFT JOIN node_upgrades u ON u.node_id = id `
 
 const listQuery = selectNodes + `
 	WHERE NOT deleted AND name || ' ' || id > $1 AND (NOT $2 OR status IN ('active', 'awaiting_approval'))
@@ -84,14 +86,20 @@ func (s *Service) scan(now time.Time) func(store.Scanner) (api.Node, error) {
 			duplicate                               Duplicate
 			attempts                                int
 			settings                                layeredSettings
+			upgrade                                 api.NodeUpgrade
+			upgraded                                int64
 		)
 		err = row.Scan(&n.ID, &n.Name, &n.Status, store.JSON(&n.Labels), &n.Availability, &n.Hostname,
 			&n.OS, &n.Arch, &n.AgentVersion, &n.Tier, &n.CPUCores, &n.MemBytes, &n.DiskBytes, &online,
 			&seen, &created, &joined, &revoked, &expires, &attempts,
 			store.JSON(&duplicate), &duplicate.LastSeenMillis, &n.AllowSigned, &n.Ingress,
-			store.JSON(&settings.node), store.JSON(&settings.global))
+			store.JSON(&settings.node), store.JSON(&settings.global),
+			&upgrade.DesiredVersion, &upgrade.State, &upgrade.Message, &upgrade.RolloutID, &upgraded)
 		if err != nil {
 			return n, err
+		}
+		if upgrade.State != "" {
+			upgrade.UpdatedAt, n.Upgrade = time.UnixMilli(upgraded).UTC(), &upgrade
 		}
 		n.LastSeenAt, n.CreatedAt, n.JoinedAt = store.Time(seen), *store.Time(created), store.Time(joined)
 		n.RevokedAt, n.CertificateExpiresAt = store.Time(revoked), store.Time(expires)

@@ -122,7 +122,13 @@ func (r Rollout) Nodes(tx *store.Tx, state api.RolloutNodeState, req api.PageReq
 	filter.Add("m.state = ?", string(state))
 	filter.Add("m.node_id > ?", req.After)
 	clause, args := filter.PageClause("m.node_id", req.PageLimit())
-	return queryNodes(tx, clause, args...)
+	nodes, err := queryNodes(tx, clause, args...)
+	if r.Kind != api.RolloutOfApp { // its tasks are not deployments
+		for i := range nodes {
+			nodes[i].DeploymentID = ""
+		}
+	}
+	return nodes, err
 }
 
 // Sample returns up to limit nodes of a rollout whose update has started, failures

@@ -50,6 +50,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/trace"
 	"github.com/beckon-fleet/beckon/server/internal/transfer"
+	"github.com/beckon-fleet/beckon/server/internal/upgrade"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 	"github.com/beckon-fleet/beckon/server/internal/webhook"
 )
@@ -125,6 +126,7 @@ type Services struct {
 	Commands   *command.Service
 	BuildQueue *build.Queue
 	Operations *operation.Service
+	Upgrades   *upgrade.Service
 	Controller *controller.Controller
 	Apps       *app.Service
 	Pipeline   *pipeline.Pipeline
@@ -175,9 +177,13 @@ func New(cfg Config) (*Services, error) {
 		return nil, err
 	}
 	s.BuildQueue = build.NewQueue(s.Builds, s.Commands, mirror.New(s.Images, s.Registry))
+	s.Upgrades = upgrade.New(upgrade.Config{
+		Store: st, Hub: hub, Authority: authority, Nodes: s.Nodes, Presence: s.Presence,
+		Clock: cfg.Clock, Protocol: cfg.Protocol,
+	})
 	s.Controller = controller.New(controller.Config{
 		Store: st, Hub: hub, Nodes: s.Nodes, Commands: s.Commands, Ingress: s.Ingress,
-		Audit: s.Audit, Log: cfg.Log,
+		Upgrades: s.Upgrades, Audit: s.Audit, Log: cfg.Log,
 		RescheduleAfter: cfg.RescheduleAfter, ReportTimeout: s.Presence.OfflineAfter(),
 	})
 	s.Apps = app.New(apps, s.Commands, s.Controller)
@@ -238,6 +244,7 @@ func newBaseServices(cfg Config) *Services {
 	})
 	s.Releases = release.New(release.Config{
 		Store: st, Blobs: cfg.Blobs, Log: cfg.Log, Version: cfg.Version, BundleDirs: cfg.AgentBinaryDirs,
+		Consumers: []release.Consumer{upgrade.Consumers{}},
 	})
 	s.Git = git.New(git.Config{Store: st, Vault: cfg.Vault, Dir: cfg.CheckoutDir})
 	s.Sources = source.New(s.Git, s.Files)

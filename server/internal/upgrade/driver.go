@@ -1,0 +1,98 @@
+package upgrade
+
+import (
+	"errors"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/rollout"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// Driver carries out agent rollouts. It implements [rollout.Driver].
+type Driver struct{ s *Service }
+
+// Driver returns the driver of agent rollouts.
+func (s *Service) Driver() Driver { return Driver{s} }
+
+// Start issues a request to each node that can take one now. It does so even if the
+// node seems to run the version already, because only the agent can confirm that.
+func (d Driver) Start(tx *store.Tx, r rollout.Rollout, nodeIDs []string) (members []rollout.Member, err error) {
+	t, err := loadTarget(tx, r)
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range nodeIDs {
+		h, err := d.s.loadHost(tx, id)
+		if err != nil {
+			return nil, err
+		}
+		m := rollout.Member{NodeID: id, State: api.RolloutNodeUpdating, Message: t.ineligible(h)}
+		switch {
+		case m.Message != "":
+			m.State = api.RolloutNodeSkipped
+		case h.Presence == api.Offline:
+			m.State = api.RolloutNodeOffline
+		case h.Presence == api.PresenceUnknown, h.busy():
+			// If nodes counted as offline just after a server restart, the rollout
+			// would complete and then upgrade all of them at once.
+			continue
+		default:
+			if m.TaskID, err = d.s.issue(tx, r, id); err != nil {
+				return nil, err
+			}
+		}
+		members = append(members, m)
+	}
+	return members, nil
+}
+
+// CanRollBack returns false: each node rolls itself back.
+func (Driver) CanRollBack(*store.Tx, rollout.Rollout) (bool, error) { return false, nil }
+
+// RollBack returns [errors.ErrUnsupported].
+func (Driver) RollBack(*store.Tx, rollout.Rollout) (string, error) { return "", errors.ErrUnsupported }
+
+// Resume continues a paused rollout, with new requests for its failed nodes unless
+// skipFailed is set. The caller must be an admin.
+func (d Driver) Resume(tx *store.Tx, r *rollout.Rollout, skipFailed bool) error {
+	if !auth.HasScope(tx.CallerContext(), api.ScopeAdmin) {
+		return api.Errorf(api.InsufficientScope, "resuming an agent upgrade requires a token with the admin scope")
+	}
+	if held, err := r.Held(tx); err != nil {
+		return err
+	} else if held {
+		return api.Errorf(api.Invalid, "the rollout was restored from a backup and may be out of date; "+
+			"review `beckon fleet diff` and run `beckon fleet resume`, or start the upgrade again")
+	}
+	if err := r.Resume(tx, skipFailed); err != nil {
+		return err
+	}
+	_, err := rollout.Step(tx, r.ID, d)
+	return err
+}
+
+// Cancel withdraws the requests that no agent has fetched.
+func (d Driver) Cancel(tx *store.Tx, r rollout.Rollout) error {
+	requests, err := queryRequests(tx, `u.rollout_id = $1 AND NOT u.delivered AND `+isUnfinished, r.ID)
+	for i := 0; i < len(requests) && err == nil; i++ {
+		err = d.s.skip(tx, r, requests[i], "the upgrade was canceled")
+	}
+	return err
+}
+
+// DescribeProgress sets the message of a node that is being upgraded.
+func (d Driver) DescribeProgress(tx *store.Tx, n *api.RolloutNode) error {
+	h, err := d.s.loadHost(tx, n.NodeID)
+	n.Message = string(h.request.state)
+	switch {
+	case !h.request.delivered:
+		n.Message = "waiting for the agent to fetch the request"
+	case h.request.message != "":
+		n.Message += ": " + h.request.message
+	}
+	if h.Presence == api.Offline {
+		n.Message += "; the node is offline"
+	}
+	return err
+}

@@ -1,0 +1,93 @@
+package upgrade
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/rollout"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// ResetAfterRestore discards the progress that a restored database records, so that
+// an operator can withdraw any unfinished request. It also makes every agent fetch
+// its document again, and so drop a request that the server no longer knows.
+func ResetAfterRestore(tx *store.Tx) error {
+	_, err := tx.Exec(`
+		UPDATE node_upgrades AS u SET state = 'pending', message = '', delivered = FALSE WHERE ` + isUnfinished)
+	if err != nil {
+		return fmt.Errorf("reset upgrade requests: %w", err)
+	}
+	_, err = node.Upgrade.BumpCursors(tx, `TRUE`)
+	return err
+}
+
+// FleetResumed releases the requests that were held after a restore, and restarts
+// their timeouts.
+func (s *Service) FleetResumed(tx *store.Tx) error {
+	held := isUnfinished + ` AND u.rollout_id IN (SELECT id FROM rollouts WHERE restored)`
+	if _, err := tx.Exec(`UPDATE node_upgrades AS u SET updated_at = $1 WHERE `+held, tx.Now.UnixMilli()); err != nil {
+		return fmt.Errorf("release upgrade requests: %w", err)
+	}
+	ids, err := node.Upgrade.BumpCursors(tx, `id IN (SELECT node_id FROM node_upgrades u WHERE `+held+`)`)
+	tx.AfterCommit(func() {
+		for _, id := range ids {
+			s.cfg.Hub.Nudge(id)
+		}
+	})
+	return err
+}
+
+// Differences lists the active nodes that an upgrade has yet to move to its version.
+func (s *Service) Differences(tx *store.Tx) (items []api.Difference, err error) {
+	rollouts, err := rollout.Select(tx, api.RolloutOfAgent,
+		hasWork+` OR id IN (SELECT rollout_id FROM node_upgrades u WHERE `+isUnfinished+`)`)
+	if err != nil || len(rollouts) == 0 {
+		return nil, err
+	}
+	hosts, err := s.selectHosts(tx, api.NodeSelector{AllNodes: true})
+	if err != nil {
+		return nil, err
+	}
+	listed := map[string]bool{}
+	for _, r := range slices.Backward(rollouts) { // a node belongs to the newest
+		t, err := loadTarget(tx, r)
+		if err != nil {
+			return nil, err
+		}
+		members, err := r.Members(tx)
+		if err != nil {
+			return nil, err
+		}
+		for _, h := range hosts {
+			m, ok := members[h.ID]
+			planned := ok && (r.Open() && remaining(m) ||
+				r.State == api.RolloutCompleted && m.State == api.RolloutNodeOffline)
+			requested := h.request.unfinished() && h.request.rolloutID == r.ID
+			if listed[h.ID] || !planned && !requested {
+				continue
+			}
+			if listed[h.ID] = true; h.AgentVersion != r.VersionID {
+				items = append(items, t.difference(r, h))
+			}
+		}
+	}
+	return items, nil
+}
+
+func (t target) difference(r rollout.Rollout, h host) api.Difference {
+	d := api.Difference{
+		NodeID: h.ID, Node: h.Name, ActualAgentVersion: h.AgentVersion, DesiredAgentVersion: r.VersionID,
+		NodeApp: api.NodeApp{Action: api.PlacementUpdate, Reason: "upgrade by rollout " + r.ID},
+	}
+	if t.isDowngradeFrom(h.AgentVersion) {
+		d.Reason = "downgrade by rollout " + r.ID
+	}
+	if reason := t.ineligible(h); reason != "" {
+		d.Action, d.Reason = api.PlacementBlocked, reason
+	} else if r.State == api.RolloutPaused && !r.PausedByRestore() {
+		d.Reason += ", if it is resumed"
+	}
+	return d
+}

@@ -1,0 +1,229 @@
+// Package upgrade moves nodes to another version of the agent.
+//
+// An upgrade is a rollout whose task on each node is a request: a desired version
+// that the agent fetches in a signed document and reports on. A node has at most one
+// request. Until the agent fetches it, it can be withdrawn. See PROTOCOL.md, "Agent
+// upgrades".
+package upgrade
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/nudge"
+	"github.com/beckon-fleet/beckon/server/internal/pki"
+	"github.com/beckon-fleet/beckon/server/internal/presence"
+	"github.com/beckon-fleet/beckon/server/internal/release"
+	"github.com/beckon-fleet/beckon/server/internal/rollout"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// Config holds the dependencies of a [Service]. All fields are required.
+type Config struct {
+	Store     *store.Store
+	Hub       *nudge.Hub
+	Authority *pki.Authority
+	Nodes     *node.Service
+	Presence  *presence.Tracker
+	Clock     func() time.Time
+	Protocol  api.ProtocolRange // versions that the server supports
+}
+
+// Service implements the upgrade endpoints and drives agent rollouts. It is safe for
+// concurrent use.
+type Service struct {
+	cfg Config
+
+	mu    sync.Mutex
+	polls map[string]poll // by node ID
+}
+
+// New returns a Service.
+func New(cfg Config) *Service { return &Service{cfg: cfg, polls: map[string]poll{}} }
+
+// wake notifies the controller and waiting operators once tx commits.
+func (s *Service) wake(tx *store.Tx) { tx.AfterCommit(func() { s.cfg.Hub.Nudge(rollout.Topic) }) }
+
+// Upgrade implements [api.UpgradeAgents].
+func (s *Service) Upgrade(
+	ctx context.Context, req api.UpgradeAgentsRequest,
+) (res api.UpgradeAgentsResponse, err error) {
+	if req.DryRun {
+		err = s.cfg.Store.View(ctx, func(tx *store.Tx) error {
+			p, err := s.plan(tx, req)
+			res = p.summary()
+			return err
+		})
+		return res, err
+	}
+	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
+		p, err := s.plan(tx, req)
+		if err != nil {
+			return err
+		}
+		res = p.summary()
+		s.wake(tx)
+		if err := s.takeOver(tx, p); err != nil || res.Upgrading == 0 {
+			return err
+		}
+		started, err := s.begin(tx, p, req.Rollout)
+		res.Rollout = &started
+		return err
+	})
+	return res, err
+}
+
+// plan decides what an upgrade does with each selected node.
+func (s *Service) plan(tx *store.Tx, req api.UpgradeAgentsRequest) (p plan, err error) {
+	version, err := api.ParseVersion(req.Version)
+	if err != nil {
+		return p, err
+	}
+	lookUp := release.Acquire // so that the release is not deleted before the rollout exists
+	if req.DryRun {
+		lookUp = release.Binaries
+	}
+	binaries, err := lookUp(tx, version)
+	if err != nil {
+		return p, err
+	}
+	hosts, err := s.selectHosts(tx, req.NodeSelector)
+	if err != nil {
+		return p, err
+	}
+	if len(hosts) == 0 {
+		return p, api.Errorf(api.NoNodeMatches, "no active node matches; see `beckon node list`")
+	}
+	p = newPlan(target{version: version, binaries: binaries}, hosts)
+	if len(p.skipped) == len(hosts) {
+		return p, api.Errorf(api.NoEligibleNode, "no selected node can be upgraded: %s", p.describeSkipped())
+	}
+	return p, nil
+}
+
+// takeOver removes the selected nodes from earlier upgrades, so that each node
+// belongs to the newest one. A request that has begun runs to its outcome.
+func (s *Service) takeOver(tx *store.Tx, p plan) error {
+	earlier, err := rollout.Select(tx, api.RolloutOfAgent, hasWork)
+	if err != nil {
+		return err
+	}
+	reason := "replaced by the upgrade to " + p.version
+	for _, h := range p.selected {
+		if h.request.unfinished() && !h.request.delivered {
+			if _, err := s.withdraw(tx, h.request, reason); err != nil {
+				return err
+			}
+		}
+	}
+	for _, r := range earlier {
+		members, err := r.Members(tx)
+		if err != nil {
+			return err
+		}
+		var taken []string
+		for _, h := range p.selected {
+			// A finished rollout keeps its failures as a record.
+			if m, ok := members[h.ID]; ok && remaining(m) && (r.Open() || m.State != api.RolloutNodeFailed) {
+				taken = append(taken, h.ID)
+				delete(members, h.ID)
+			}
+		}
+		if err := r.Skip(tx, reason, taken...); err != nil {
+			return err
+		}
+		if r.Open() && len(taken) > 0 && !slices.ContainsFunc(slices.Collect(maps.Values(members)), remaining) {
+			if err := r.SetState(tx, api.RolloutSuperseded, reason); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// remaining reports whether a rollout may still upgrade a node.
+func remaining(m rollout.Member) bool {
+	return m.State != api.RolloutNodeSucceeded && m.State != api.RolloutNodeSkipped
+}
+
+// begin creates the rollout for a plan and starts its first batch.
+func (s *Service) begin(tx *store.Tx, p plan, policy api.RolloutPolicy) (res api.Rollout, err error) {
+	r := rollout.Rollout{
+		Kind: api.RolloutOfAgent, VersionID: p.version, Policy: policy,
+		Size: len(p.first) + len(p.last) + len(p.offline),
+	}
+	if r.Params, err = json.Marshal(p.params); err != nil {
+		return res, fmt.Errorf("encode upgrade settings: %w", err)
+	}
+	if err := rollout.Create(tx, &r); err != nil {
+		return res, err
+	}
+	if err := r.Add(tx, api.RolloutNodePending, 0, p.first...); err != nil {
+		return res, err
+	}
+	if err := r.Add(tx, api.RolloutNodePending, 1, p.last...); err != nil {
+		return res, err
+	}
+	if err := r.Add(tx, api.RolloutNodeOffline, 1, p.offline...); err != nil {
+		return res, err
+	}
+	byReason := map[string][]string{}
+	for _, n := range p.skipped {
+		byReason[n.Message] = append(byReason[n.Message], n.NodeID)
+	}
+	for reason, ids := range byReason {
+		if err := r.Add(tx, api.RolloutNodeSkipped, 0, ids...); err != nil {
+			return res, err
+		}
+		if err := r.Skip(tx, reason, ids...); err != nil {
+			return res, err
+		}
+	}
+	if _, err := rollout.Step(tx, r.ID, Driver{s}); err != nil {
+		return res, err
+	}
+	if r, err = rollout.Get(tx, r.ID); err != nil {
+		return res, err
+	}
+	return r.Describe(tx)
+}
+
+// hasWork matches the rollouts that may still change nodes: the open ones, and
+// completed ones with nodes that were offline.
+const hasWork = `(ended_at = 0 OR state = 'completed' AND EXISTS (
+	SELECT 1 FROM rollout_nodes m WHERE m.rollout_id = rollouts.id AND m.state = 'offline'))`
+
+// Consumers implements [release.Consumer].
+type Consumers struct{}
+
+// NeedsRelease reports whether a node has yet to upgrade to a version.
+func (Consumers) NeedsRelease(tx *store.Tx, version string) (inUse bool, err error) {
+	err = tx.QueryRow(`
+		SELECT EXISTS (SELECT 1 FROM rollouts WHERE kind = 'agent' AND version_id = $1 AND `+hasWork+`)
+			OR EXISTS (SELECT 1 FROM node_upgrades u WHERE u.version = $1 AND `+isUnfinished+`)`,
+		version).Scan(&inUse)
+	if err != nil {
+		return false, fmt.Errorf("check for upgrades to %s: %w", version, err)
+	}
+	return inUse, nil
+}
+
+// Prune deletes the finished upgrades that exceed the retention limits, except for
+// those that a node's latest request belongs to or that wait for a node.
+func (s *Service) Prune(ctx context.Context, retention store.Retention) error {
+	return rollout.Prune(ctx, s.cfg.Store, retention, api.RolloutOfAgent, `
+		EXISTS (SELECT 1 FROM node_upgrades u WHERE u.rollout_id = o.id)
+		OR o.id IN (SELECT id FROM rollouts WHERE kind = 'agent' AND `+hasWork+`)`)
+}
+
+// PurgeNode deletes a node's request and reports whether it had one.
+func PurgeNode(tx *store.Tx, nodeID string) (bool, error) {
+	return tx.ExecAffected(`DELETE FROM node_upgrades WHERE node_id = $1`, nodeID)
+}
