@@ -267,6 +267,7 @@ need_suite() {
 		need_packages pgrep=procps
 		need_ingress_tools
 		;;
+	compat) need_ingress_tools ;;
 	console) need_packages chromium=chromium ;;
 	database)
 		need_postgres 15 bookworm

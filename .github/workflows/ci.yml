@@ -26,7 +26,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # make check compares the API with the latest release tag
+          fetch-depth: 0 # the compatibility checks need the full history and the release tags
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:

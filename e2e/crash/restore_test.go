@@ -1,16 +1,13 @@
 package crash
 
 import (
-	"crypto/rand"
 	"errors"
 	"io"
 	"log/slog"
-	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
@@ -64,7 +61,7 @@ func TestBackupAndRestoreAreAtomic(t *testing.T) {
 	t.Run("sqlite", func(t *testing.T) { r.testRestore(t, "", old.DataDir, backup, latest) })
 	t.Run("postgres", func(t *testing.T) {
 		testenv.SkipUnlessFull(t)
-		r.testRestore(t, newPostgresDatabase(t), old.DataDir, backup, latest)
+		r.testRestore(t, suite.NewPostgresDatabase(t), old.DataDir, backup, latest)
 	})
 }
 
@@ -140,29 +137,4 @@ func (r crashRunner) countTokens(cfg server.Config) int64 {
 		r.t.Fatal(err)
 	}
 	return m.Rows["operator_tokens"]
-}
-
-// newPostgresDatabase creates a temporary database on $BECKON_TEST_POSTGRES and
-// returns its URL.
-func newPostgresDatabase(t *testing.T) string {
-	t.Helper()
-	address := os.Getenv("BECKON_TEST_POSTGRES")
-	if address == "" {
-		testenv.SkipOrFailInCI(t, "BECKON_TEST_POSTGRES is not set: scripts/test.sh sets it")
-	}
-	testenv.Tools(t, "psql")
-	u, err := url.Parse(address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	execSQL := func(statement string) {
-		if out, err := exec.Command("psql", address, "-c", statement).CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v\n%s", statement, err, out)
-		}
-	}
-	name := "beckon_" + strings.ToLower(rand.Text())
-	execSQL("CREATE DATABASE " + name)
-	t.Cleanup(func() { execSQL("DROP DATABASE " + name + " WITH (FORCE)") })
-	u.Path = "/" + name
-	return u.String()
 }

@@ -1,0 +1,3 @@
+// Package compat tests this version together with an earlier one, the baseline:
+// mixed versions, upgrades and downgrades.
+package compat
