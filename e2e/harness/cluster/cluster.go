@@ -219,10 +219,20 @@ func (c *Cluster) Join(name string, flags ...string) *Node {
 // one. It does not start the agent.
 func (n *Node) Rejoin() {
 	n.cluster.t.Helper()
+	n.rejoin(api.CreateJoinTokenRequest{Replaces: n.ID})
+}
+
+// RejoinUnknown is like [Node.Rejoin] for a server that has no record of the node.
+func (n *Node) RejoinUnknown() {
+	n.cluster.t.Helper()
+	n.rejoin(api.CreateJoinTokenRequest{Name: n.Name})
+}
+
+func (n *Node) rejoin(req api.CreateJoinTokenRequest) {
+	n.cluster.t.Helper()
 	n.Process.Kill()
-	token := Must(n.cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{
-		Replaces: n.ID, Labels: Labels, AllowMachineReuse: true, AutoApprove: true,
-	})
+	req.Labels, req.AllowMachineReuse, req.AutoApprove = Labels, true, true
+	token := Must(n.cluster, api.CreateJoinToken, req)
 	n.ID = token.NodeID
 	n.join(token, "--rejoin")
 }
