@@ -116,7 +116,7 @@ func TestRemoteAgentUpgrade(t *testing.T) {
 
 	if !slices.Contains(f.node().Hello.Capabilities, api.CapabilityUpgrade) {
 		out := f.BeckonFails(f.Node.Name, "node", "upgrade", "--to", current.version)
-		if want := "by hand"; !strings.Contains(out, want) {
+		if want := "does not support remote upgrades"; !strings.Contains(out, want) {
 			t.Errorf("node upgrade printed %q, want a reason that contains %q", out, want)
 		}
 		return

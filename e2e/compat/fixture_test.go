@@ -6,7 +6,9 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -69,7 +71,12 @@ func (f *fixture) installServer(r release) {
 // restartAgent replaces the agent's binary and restarts it.
 func (f *fixture) restartAgent(r release) {
 	f.t.Helper()
-	if code, err := f.Node.Process.Stop(); err != nil || code != 0 {
+	// The agent is a child of nsenter, which does not forward signals.
+	const script = "kill $(cat /proc/$0/task/$0/children)"
+	if out, err := exec.Command("sh", "-c", script, strconv.Itoa(f.Node.Process.PID())).CombinedOutput(); err != nil {
+		f.t.Fatalf("stop the agent: %v\n%s", err, out)
+	}
+	if code, err := f.Node.Process.Wait(wait.Timeout); err != nil || code != 0 {
 		f.t.Fatalf("agent exit code = %d (error: %v), want 0", code, err)
 	}
 	link(f.t, r.dir, f.Server.BinDir, "beckon-agent")
@@ -146,8 +153,9 @@ func (f *fixture) deployWorkloads(agent release) {
 	f.t.Helper()
 	path := f.t.TempDir()
 	link(f.t, filepath.Dir(testbed.IngressTool(f.t, "caddy")), path, "caddy")
+	// INVOCATION_ID, which systemd sets, permits upgrades if the test runs in a container.
 	f.Node.Env = append(f.Node.Env, "PATH="+path+":"+os.Getenv("PATH"),
-		"BECKON_UPGRADE_TRIAL_PERIOD=2s")
+		"INVOCATION_ID=test", "BECKON_UPGRADE_TRIAL_PERIOD=2s")
 	f.restartAgent(agent)
 	f.Beckon("node", "set", f.Node.Name, "--ingress")
 
