@@ -66,7 +66,7 @@ check tools build_tools
 check golangci-lint "$tools/golangci-lint" run
 check modules tidy
 check "release tool" go -C scripts/release test -vet=all .
-check shellcheck shellcheck -x scripts/*.sh scripts/release/*/p* .ci/run
+check shellcheck shellcheck -x scripts/*.sh server/internal/release/install.sh scripts/release/*/p* .ci/run
 for api in agent operator; do
 	check "OpenAPI $api" "$tools/oasdiff" validate "schema/openapi/$api.yaml"
 done

@@ -1,6 +1,8 @@
 package server
 
 import (
+	"bytes"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -18,11 +20,17 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 	"github.com/beckon-fleet/beckon/server/internal/file"
+	"github.com/beckon-fleet/beckon/server/internal/release/releasetest"
 )
 
 const (
 	archive     = "an archive"
 	archiveFile = "files/9e691d5adacf0e102f203100842ffaba4e2a7dfe3dbd536827d3c0db8c7e88f1"
+)
+
+var (
+	agentBinary = releasetest.Binary("1.0.0", "amd64")
+	agentFile   = fmt.Sprintf("releases/%x", sha256.Sum256(agentBinary))
 )
 
 // corruptionErrors maps each file in the data directory to the startup error
@@ -37,6 +45,7 @@ var corruptionErrors = map[string]string{
 	"lock":                  "",
 	"audit-checkpoint.json": "",
 	archiveFile:             "",
+	agentFile:               "",
 }
 
 // extraErrors lists errors expected only for one kind of corruption. Each key
@@ -44,7 +53,7 @@ var corruptionErrors = map[string]string{
 var extraErrors = map[string]string{"lock directory": "remove it"}
 
 // populatedDataDir returns the data directory of a stopped server that has a
-// token, an upload and a secret.
+// token, an upload, a release and a secret.
 func populatedDataDir(t *testing.T) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "data")
@@ -58,7 +67,8 @@ func populatedDataDir(t *testing.T) string {
 	_, setErr := s.svc.Secrets.Set(t.Context(), api.SetSecretRequest{
 		Secret: "db", Values: map[string]string{"PASSWORD": "a secret"},
 	})
-	if err := errors.Join(err, putErr, setErr); err != nil {
+	_, addErr := s.svc.Releases.Add(t.Context(), bytes.NewReader(agentBinary), api.AddAgentBinaryRequest{})
+	if err := errors.Join(err, putErr, setErr, addErr); err != nil {
 		t.Fatal(err)
 	}
 	return dir

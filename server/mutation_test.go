@@ -11,6 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/release/releasetest"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
@@ -76,7 +77,7 @@ func (m *mutationChecker) checkRoute(method, route, param, body string) (result 
 	route = "/api/v1" + route
 	wantKeys := countRows(m.t, m.store, "idempotency_keys")
 	header := http.Header{"Authorization": {"Bearer " + m.token}}
-	if route != api.PutFile.Path { // uploads are deduplicated by content instead
+	if route != api.PutFile.Path && route != api.AddAgentBinary.Path { // uploads are deduplicated by content instead
 		wantKeys++
 		header.Set(api.HeaderIdempotencyKey, fmt.Sprint("key-", wantKeys))
 	}
@@ -193,6 +194,8 @@ func (m *mutationChecker) checkCommandRoutes() {
 }
 
 func (m *mutationChecker) checkAppRoutes(nodeID string) {
+	m.checkRoute("POST", "/releases", "", string(releasetest.Binary("9.0.0", "amd64")))
+	m.checkRoute("DELETE", "/releases/{version}", "9.0.0", "")
 	upload := m.checkRoute("PUT", "/files", "", "an archive")
 	m.checkRoute("DELETE", "/files/{id}", upload.ID, "")
 

@@ -86,6 +86,7 @@ func setup(e *testscript.Env, binDir string) error {
 	e.Setenv("BECKON_URL", "http://"+e.Getenv("OPERATORS"))
 	e.Setenv("BECKON_TOKEN", "")
 	e.Setenv("BECKON_NO_DATABASES", "1")
+	e.Setenv("BECKON_AGENT_BINARIES", "none")
 	if host, ok := os.LookupEnv("DOCKER_HOST"); ok {
 		e.Setenv("DOCKER_HOST", host)
 	}
@@ -161,7 +162,7 @@ func launch(ts *testscript.TestScript, name, binary string, args ...string) *pro
 	var env []string
 	for _, key := range []string{
 		"PATH", "GORACE", "HOME", "TMPDIR", "DOCKER_HOST", "BECKON_URL", "BECKON_TOKEN", "BECKON_AGENT_STATE",
-		"HTTPS_PROXY", "BECKON_NO_DATABASES",
+		"HTTPS_PROXY", "BECKON_NO_DATABASES", "BECKON_AGENT_BINARIES",
 	} {
 		if value := ts.Getenv(key); value != "" {
 			env = append(env, key+"="+value)

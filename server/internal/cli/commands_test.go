@@ -25,7 +25,7 @@ func TestTokens(t *testing.T) {
 	auto := joinToken()
 	auto.AutoApprove = true
 	stub(f, api.CreateJoinToken, api.CreatedJoinToken{JoinToken: joinToken(), Token: "bkn_join_A", Command: command},
-		api.CreatedJoinToken{JoinToken: auto, Token: "bkn_join_A", Command: command})
+		api.CreatedJoinToken{JoinToken: auto, Token: "bkn_join_A", Command: command, InstallCommand: "sh -c install"})
 	used := joinToken()
 	used.State, used.UsedAt = api.TokenStateUsed, ago(10*time.Second)
 	stub(f, api.ListJoinTokens, api.Page[api.JoinToken]{Items: []api.JoinToken{joinToken(), used}})
@@ -38,6 +38,7 @@ func TestTokens(t *testing.T) {
 	code, out, errOut := f.run(line)
 	checkOutput(t, line, code, out, errOut, 0, command+"\n", lines(
 		"Run this command on the machine. The token is single-use and expires in 1h.",
+		"It needs beckon-agent. For a command that also installs it, first run: beckon release add FILE",
 		"The machine will join as web-1 ("+idWeb1+") and print an approval code. Approve it with:",
 		"  beckon node approve web-1 --code CODE"))
 	want := `POST /api/v1/join-tokens {"name":"web-1","labels":{"role":"web","zone":"a,b"},` +
@@ -46,8 +47,12 @@ func TestTokens(t *testing.T) {
 		t.Errorf("sent %s with %d keys, want %s", f.requests[0], len(f.idempotencyKeys), want)
 	}
 	code, out, errOut = f.run("token create --auto-approve")
-	checkOutput(t, "token create --auto-approve", code, out, errOut, 0, command+"\n", lines(
+	checkOutput(t, "token create --auto-approve", code, out, errOut, 0, "sh -c install\n", lines(
 		"Run this command on the machine. The token is single-use and expires in 1h.",
+		"",
+		"Behind a proxy, put HTTPS_PROXY=URL in front. To join with an agent that is already there:",
+		"  "+command,
+		"",
 		"The machine will join as web-1 ("+idWeb1+"). Check its status with: beckon node list"))
 	if want := `POST /api/v1/join-tokens {"auto_approve":true}`; f.requests[1] != want {
 		t.Errorf("sent %s, want %s", f.requests[1], want)

@@ -7,7 +7,10 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/metric"
+	"github.com/beckon-fleet/beckon/server/internal/release"
 	"github.com/beckon-fleet/beckon/server/internal/rest"
+	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
 // Limits on concurrent downloads of agent binaries without credentials. Nodes are
@@ -60,6 +63,17 @@ func (s *Server) getPublicFile(w http.ResponseWriter, r *http.Request) error {
 		defer s.downloads.release(address)
 	}
 	return rest.ServeContent(w, r, api.FileETag(req.SHA256), f.Size, f)
+}
+
+// collectReleases adds the metrics of agent releases.
+func collectReleases(tx *store.Tx, snapshot *metric.Snapshot) error {
+	binaries, err := release.All(tx)
+	var size int64
+	for _, b := range binaries {
+		size += b.SizeBytes
+	}
+	snapshot.Add(metric.ReleaseBytes, float64(size))
+	return err
 }
 
 // isNode reports whether optionalNodeAuth identified a node that is not revoked.

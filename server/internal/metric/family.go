@@ -28,6 +28,8 @@ var (
 		"Size of the layers, configurations and manifests in the built-in registry.")
 	RegistryBlobs = gauge("beckon_registry_blobs",
 		"Layers, configurations and manifests in the built-in registry.")
+	ReleaseBytes = gauge("beckon_release_size_bytes",
+		"Size of the agent binaries in all releases.")
 	DroppedSamples = counter("beckon_history_dropped_samples_total",
 		"Samples left out of the metrics history because a node's buffer was full.")
 	WebhookRequests = counter("beckon_webhook_requests_total",

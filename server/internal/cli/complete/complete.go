@@ -16,8 +16,8 @@ import (
 )
 
 // Names is a [cmdline.Completer] for nodes, apps, services, secret sets,
-// certificates, databases, backups, schedules, operations, builds and contexts. It
-// sends only GET requests, and returns nothing on error.
+// certificates, databases, backups, schedules, operations, builds, releases and
+// contexts. It sends only GET requests, and returns nothing on error.
 func Names(c *urfave.Context, value cmdline.Completion) []string {
 	switch kind := value.Placeholder; {
 	case kind == "CONTEXT":
@@ -31,6 +31,10 @@ func Names(c *urfave.Context, value cmdline.Completion) []string {
 	case kind == "APP", value.Flag == "app", value.Flag == "allow-app":
 		return list(c, api.ListApps, func(page api.PageRequest) api.ListAppsRequest {
 			return api.ListAppsRequest{PageRequest: page}
+		})
+	case kind == "VERSION" && value.Flag != "version":
+		return list(c, api.ListAgentReleases, func(page api.PageRequest) api.ListAgentReleasesRequest {
+			return api.ListAgentReleasesRequest{PageRequest: page}
 		})
 	case kind == "BUILD":
 		return builds(c, value)
