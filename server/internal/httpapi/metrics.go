@@ -63,6 +63,9 @@ func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
 		if err := s.collectAlerts(tx, snapshot); err != nil {
 			return err
 		}
+		if err := collectReleases(tx, snapshot); err != nil {
+			return err
+		}
 		if err := collectTransfers(tx, snapshot); err != nil {
 			return err
 		}

@@ -103,6 +103,8 @@ func builds(c *urfave.Context, value cmdline.Completion) []string {
 type named struct {
 	ID   string `json:"id"`
 	Name string `json:"name"`
+	// Version names a release. Other resources have versions that are numbers.
+	Version any `json:"version"`
 }
 
 // list returns the names of all items, or their IDs if they have no names. It
@@ -120,7 +122,8 @@ func list[Req, T any](c *urfave.Context, e api.Endpoint[Req, api.Page[T]], reque
 			return nil
 		}
 		for _, item := range page.Items {
-			names = append(names, cmp.Or(item.Name, item.ID))
+			version, _ := item.Version.(string)
+			names = append(names, cmp.Or(item.Name, item.ID, version))
 		}
 		if next.After = page.Next; next.After == "" {
 			return names
