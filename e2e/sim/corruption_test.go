@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"errors"
 	"maps"
 	"os"
 	"path/filepath"
@@ -69,6 +70,45 @@ func TestAgentHandlesCorruptStateFiles(t *testing.T) {
 		}
 		if got := sc.Events(""); !slices.Contains(got, "agent_journal_corrupt") {
 			t.Errorf("events = %v, want agent_journal_corrupt", got)
+		}
+	})
+}
+
+// The upgrade record exists only after an upgrade request, and is not recreated.
+// Package launcher tests corrupt binaries.
+func TestAgentHandlesCorruptUpgradeRecord(t *testing.T) {
+	testenv.SkipIfShort(t)
+	t.Parallel()
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		cfg, _ := sc.Join("web-1", agent.Config{})
+		for corruption, corrupt := range durabletest.Corruptions {
+			path := filepath.Join(cfg.StateDir, "versions", "record.json")
+			record := `{"outcomes": [{"request_id": "1", "version": "1.1.0", "state": "failed"}]}`
+			if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(record), 0o600)); err != nil {
+				t.Fatal(err)
+			}
+			corrupt(t, path)
+			expectAgentComesOnline(sc, corruption, cfg)
+			if data, err := os.ReadFile(path); string(data) != record && !errors.Is(err, os.ErrNotExist) {
+				t.Errorf("%s: ReadFile() = %q, %v, want the record intact or quarantined", corruption, data, err)
+			}
+		}
+	})
+}
+
+func TestAgentRefusesNewerStateFormat(t *testing.T) {
+	t.Parallel()
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		cfg, _ := sc.Join("web-1", agent.Config{})
+		if err := os.WriteFile(filepath.Join(cfg.StateDir, "format-2"), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		before := durabletest.Files(t, cfg.StateDir)
+		if _, err := agent.New(cfg); !errors.Is(err, agent.ErrUnsupportedFormat) {
+			t.Errorf("New() = %v, want ErrUnsupportedFormat", err)
+		}
+		if !maps.Equal(durabletest.Files(t, cfg.StateDir), before) {
+			t.Error("the agent changed state that it cannot read")
 		}
 	})
 }
