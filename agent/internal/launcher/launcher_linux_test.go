@@ -101,26 +101,26 @@ func (m *machine) start() (stop func() error) {
 func TestRollback(t *testing.T) {
 	tests := []struct {
 		name, script, reason string
-		trial, slow          bool
+		trial, hangs         bool
 	}{
 		{name: "trial exits", script: "echo no config >&2; exit 3", trial: true, reason: "exit status 3, last output: no config"},
 		{name: "trial claims revocation", script: "exit 77", trial: true, reason: "exit status 77, no output"},
 		{name: "trial exits cleanly", script: "exit 0", trial: true, reason: "started 3 times"},
 		{name: "trial panics", script: "echo 'panic: boom'; seq 100; kill -ABRT $$", trial: true, reason: "aborted, last output: panic: boom"},
 		{
-			name: "trial hangs and ignores SIGTERM", script: "trap '' TERM; exec sleep 60", trial: true, slow: true,
+			name: "trial hangs and ignores SIGTERM", script: "trap '' TERM; exec sleep 60", trial: true, hangs: true,
 			reason: "did not establish a working connection to the server within 400ms",
 		},
 		{name: "confirmed version crashes", script: "exit 2", reason: "exited 5 times in a row"},
 	}
-	for _, tt := range tests {
+	for i, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			m := newMachine(t, t.TempDir())
-			if tt.slow {
+			if i > 0 {
 				testenv.SkipUnlessFull(t)
-			} else {
+			}
+			if !tt.hangs {
 				m.cfg.Timeout = 2 * time.Second
-				testenv.SkipIfShort(t)
 			}
 			v := m.add(tt.script)
 			m.selectVersion(v, tt.trial)

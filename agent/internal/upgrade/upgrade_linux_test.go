@@ -290,7 +290,7 @@ func TestWithdrawnRequestIsAbandoned(t *testing.T) {
 
 // The agent is outdated, its download takes many attempts, and a command is running.
 func TestSwitch(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.SkipUnlessFull(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, t.TempDir())
 		n.cfg.Timeout = 2 * time.Second
