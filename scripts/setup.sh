@@ -280,6 +280,7 @@ need_suite() {
 		;;
 	install)
 		need_systemd_image
+		need_unpacked docker26 trixie docker.io
 		need_packages mitmdump=mitmproxy
 		;;
 	proxy) need_proxies ;;

@@ -3,6 +3,7 @@ name: CI
 on:
   push:
     branches: [main]
+    tags: ["v[0-9]*"]
   pull_request:
   schedule:
     - cron: "17 3 * * *"
@@ -48,3 +49,27 @@ jobs:
           "DEBIAN_MIRROR=$DEBIAN_MIRROR" BECKON_CI=1 make ${{ matrix.target }}
       - name: Make the caches readable for upload
         run: sudo chown -R "$USER" ~/.cache/go-build ~/go/pkg/mod
+
+  release:
+    name: make release
+    if: github.event_name == 'push' && github.ref_type == 'tag'
+    needs: make
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+          cache: false # a release must not depend on the output of other jobs
+      - run: make release VERSION="$GITHUB_REF_NAME"
+      - name: Create a draft release
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: >-
+          gh release create "$GITHUB_REF_NAME" dist/* --draft --verify-tag --generate-notes
+          --prerelease=${{ contains(github.ref_name, '-') }}
