@@ -111,7 +111,7 @@ func staticBinaries(t *testing.T) string {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	cmd := exec.Command("go", "build", "-ldflags=-s -w "+version.LinkerFlag("1.0.0"), "-o", dir,
+	cmd := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w "+version.LinkerFlag("1.0.0"), "-o", dir,
 		"./server/cmd/beckon", "./agent/cmd/beckon-agent")
 	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {

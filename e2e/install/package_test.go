@@ -1,16 +1,12 @@
 package install
 
 import (
-	"os"
-	"path/filepath"
 	"runtime"
 	"strings"
 	"testing"
 
-	"github.com/beckon-fleet/beckon/e2e/harness/agentbin"
 	"github.com/beckon-fleet/beckon/e2e/harness/build"
 	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
-	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/systemd"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
@@ -20,7 +16,7 @@ import (
 func TestPackages(t *testing.T) {
 	host := systemd.NewHost(t)
 	t.Parallel()
-	bin := binariesWithVersion(t, "1.0.0")
+	bin := staticBinaries(t)
 	m := host.Boot(t, "server")
 	for dir, version := range map[string]string{"/old": "0.0.0-dev+abc", "/new": "1.0.0"} {
 		debs := build.Packages(t, bin, version)
@@ -44,17 +40,6 @@ func TestPackages(t *testing.T) {
 			return
 		}
 	}
-}
-
-// binariesWithVersion returns a directory with beckon and an agent that has a
-// version stamp, as in a release.
-func binariesWithVersion(t *testing.T, version string) string {
-	t.Helper()
-	dir := filepath.Dir(agentbin.Real(t, version))
-	if err := os.Symlink(filepath.Join(suite.BinDir(t), "beckon"), filepath.Join(dir, "beckon")); err != nil {
-		t.Fatal(err)
-	}
-	return dir
 }
 
 type packageTest struct {
