@@ -27,6 +27,15 @@ func TestImages(t *testing.T) {
 	for _, name := range []string{"beckon", "beckon-agent"} {
 		e.Docker("load", "--input", filepath.Join(dist, name+"_1.0.0+abc_"+runtime.GOARCH+".docker.tar"))
 	}
+	t.Cleanup(func() {
+		if !t.Failed() {
+			return
+		}
+		for _, name := range []string{"beckon", "agent"} {
+			logs, _ := exec.Command("docker", "--host", e.Host, "logs", name).CombinedOutput()
+			t.Logf("logs of %s:\n%s", name, logs)
+		}
+	})
 	beckon := func(args ...string) string {
 		return e.Docker(append([]string{"exec", "beckon", "beckon"}, args...)...)
 	}
@@ -77,7 +86,8 @@ func TestImages(t *testing.T) {
 	waitFor("online", "node", "list")
 	waitFor("upgrades_disabled", "node", "show", "web-1", "--output", "json")
 	e.Import(engine.Image{Name: "sleeper:1", Instructions: []string{`CMD ["/bin/sleep", "3600"]`}})
-	beckon("deploy", "sleeper", "--image", "sleeper:1", "--node", "web-1")
+	beckon("app", "put", "sleeper", "--image", "sleeper:1", "--node", "web-1")
+	beckon("deploy", "sleeper")
 	if e.Docker("ps", "--quiet", "--filter", "ancestor=sleeper:1") == "" {
 		t.Error("the app has no running container")
 	}

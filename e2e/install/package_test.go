@@ -17,7 +17,7 @@ func TestPackages(t *testing.T) {
 	host := systemd.NewHost(t)
 	t.Parallel()
 	bin := staticBinaries(t)
-	m := host.Boot(t, "server")
+	m := host.Boot(t, "server", "--cap-add", "SYS_PTRACE") // for nsenter
 	for dir, version := range map[string]string{"/old": "0.0.0-dev+abc", "/new": "1.0.0"} {
 		debs := build.Packages(t, bin, version)
 		m.Run("mkdir " + dir)
@@ -163,7 +163,7 @@ done`)
 func (p packageTest) maintenance() {
 	const flags = " --passphrase-file /root/passphrase"
 	p.run("umask 077; beckon backup /root/backup" + flags)
-	p.run("beckon operator create lost --scope read; beckon audit export /root/audit")
+	p.run("beckon operator create lost --scope read; umask 077; beckon audit export >/root/audit")
 	p.run("systemctl stop beckon")
 	for _, command := range []string{
 		"beckon check",
