@@ -366,15 +366,15 @@ func printInitialToken(c *urfave.Context, s *server.Server, listeners server.Lis
 	if err != nil || token == "" {
 		return err
 	}
-	scheme, pin := "http", ""
+	var pin string
 	if listeners.OperatorsTLS {
-		scheme, pin = "https", fmt.Sprintf("  export BECKON_CA_SHA256=%s\n", s.Pin())
+		pin = fmt.Sprintf("  export BECKON_CA_SHA256=%s\n", s.Pin())
 	}
 	_, err = fmt.Fprintf(c.App.Writer, `operator token: %s
 
 This token will not be shown again. To use it:
 
-  export BECKON_URL=%s://%s
+  export BECKON_URL=%s
   export BECKON_TOKEN=%s
 %s  beckon token create --name web-1
 
@@ -383,6 +383,6 @@ The web console is at %s. To sign in, enter the token or run:
   beckon console
 
 `,
-		token, scheme, listeners.Operators.Addr(), token, pin, consoleURL(publicURL, listeners))
+		token, consoleURL("", listeners), token, pin, consoleURL(publicURL, listeners))
 	return err
 }
