@@ -64,7 +64,7 @@ func (l *lifecycle) connectMachine() {
 	l.Click("Connect a machine")
 	l.Fill("[name=name]", "web-1")
 	l.Fill("[name=labels]", hostileLabel)
-	l.Click("Create join command")
+	l.Click("Create command")
 	l.WaitForText("#join-progress", "Waiting for the machine")
 	code := l.runJoinCommand(l.WaitForText("pre", "beckon-agent join"))
 	l.WaitForText("#join-progress", hostileHostname)

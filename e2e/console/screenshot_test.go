@@ -101,7 +101,7 @@ func (s *showcase) scenes() []scene {
 		{"dialog-restore", "/databases/catalog/backups", clickAndWaitFor("Restore", "#dialog")},
 		{"dialog-schedule", "/databases/catalog/backups", clickAndWaitFor("Add schedule", "#dialog")},
 		{"connect", "/connect", nil},
-		{"connect-command", "/connect", clickAndWaitFor("Create join command", "#join-progress > *")},
+		{"connect-command", "/connect", clickAndWaitFor("Create command", "#join-progress > *")},
 		{"connect-approve", "/connect/store-oslo", nil},
 		{"connect-done", "/connect/web-1", nil},
 		{"join-tokens", "/tokens/join", nil},

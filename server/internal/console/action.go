@@ -22,7 +22,7 @@ func allActions() map[string]anyAction {
 	for _, group := range []map[string]anyAction{
 		nodeActions, connectActions, appActions, editorActions, rolloutActions, commandActions,
 		recoveryActions, secretActions, accessActions, tokenActions, alertActions, settingsActions, ingressActions,
-		databaseActions, backupActions, buildActions, gitActions, imageActions,
+		databaseActions, backupActions, buildActions, gitActions, imageActions, upgradeActions,
 	} {
 		maps.Copy(all, group)
 	}
@@ -59,7 +59,7 @@ type action[Req, Res any] struct {
 	result func(*request, Req, Res) any
 }
 
-// anyAction is an [action] with any request and response types.
+// anyAction is an [action] or [uploadAction] with any request and response types.
 type anyAction interface {
 	describe() (button, api.AnyEndpoint)
 	dialog(r *request, target string) dialog
@@ -167,9 +167,9 @@ func (a action[Req, Res]) submit(r *request) error {
 	case a.resultTemplate != "":
 		return r.renderFragment(http.StatusOK, a.resultTemplate, res)
 	case a.redirect != nil:
-		return a.writeSuccess(r, a.redirect(res))
+		return r.writeSuccess(expand(a.message, r.Form), a.redirect(res))
 	}
-	return a.writeSuccess(r, "")
+	return r.writeSuccess(expand(a.message, r.Form), "")
 }
 
 // buildRequests returns one API request for each target.
@@ -209,34 +209,40 @@ func (a action[Req, Res]) submitBulk(r *request, requests []Req) error {
 		return api.Errorf(code, "%d succeeded and %d failed:\n%s",
 			len(requests)-len(failures), len(failures), strings.Join(failures, "\n"))
 	}
-	return a.writeSuccess(r, "")
+	return r.writeSuccess(expand(a.message, r.Form), "")
 }
 
-// writeSuccess instructs the console's JavaScript to show the action's message and to open
+// writeSuccess instructs the console's JavaScript to show message and to open
 // location, or to refresh the page if location is empty.
-func (a action[Req, Res]) writeSuccess(r *request, location string) error {
+func (r *request) writeSuccess(message, location string) error {
 	r.w.Header().Set("Content-Type", "application/json")
-	return json.NewEncoder(r.w).Encode(map[string]string{"message": expand(a.message, r.Form), "location": location})
+	return json.NewEncoder(r.w).Encode(map[string]string{"message": message, "location": location})
 }
 
 func (a action[Req, Res]) showCurl(r *request, requests []Req) error {
 	var commands []string
 	for _, req := range requests {
 		target, _ := a.endpoint.Encode(req)
-		lines := []string{
-			"curl -X " + a.endpoint.Method + " " + shellQuote(r.origin()+target),
-			`-H "Authorization: Bearer $BECKON_TOKEN"`,
-		}
+		var args []string
 		if a.endpoint.HasBody() {
 			body, err := json.Marshal(req)
 			if err != nil {
 				return fmt.Errorf("encode request: %w", err)
 			}
-			lines = append(lines, "-H 'Content-Type: application/json'", "-d "+shellQuote(string(body)))
+			args = append(args, "-H 'Content-Type: application/json'", "-d "+shellQuote(string(body)))
 		}
-		commands = append(commands, strings.Join(lines, " \\\n  "))
+		commands = append(commands, r.curlCommand(a.endpoint.Method, target, args...))
 	}
 	return r.renderFragment(http.StatusOK, "copyable", strings.Join(commands, "\n"))
+}
+
+// curlCommand returns a request to the operator API as a shell command, with each
+// of args on a line of its own.
+func (r *request) curlCommand(method, target string, args ...string) string {
+	lines := []string{
+		"curl -X " + method + " " + shellQuote(r.origin()+target), `-H "Authorization: Bearer $BECKON_TOKEN"`,
+	}
+	return strings.Join(append(lines, args...), " \\\n  ")
 }
 
 func shellQuote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }

@@ -44,7 +44,7 @@ func loadJoinTokens(r *request) api.Page[api.JoinToken] {
 var connectActions = map[string]anyAction{
 	"join-token/create": action[api.CreateJoinTokenRequest, api.CreatedJoinToken]{
 		endpoint: api.CreateJoinToken, resultTemplate: "join-command",
-		label: "Create join command", title: "Connect a machine",
+		label: "Create command", title: "Connect a machine",
 		fields: []form.Field{
 			{Name: "name", Label: "Name", Help: nameHelp + " Default: the machine's hostname."},
 			{
@@ -54,7 +54,7 @@ var connectActions = map[string]anyAction{
 			allowSignedField,
 			{
 				Name: "reuse", Type: "checkbox", Label: "Allow a second agent on a connected machine",
-				Help: "Add --state with a new directory to the command.",
+				Help: "Add --state with a new directory to the join command.",
 			},
 		},
 		build: func(v *form.Values) api.CreateJoinTokenRequest {
@@ -67,7 +67,7 @@ var connectActions = map[string]anyAction{
 	"join-token/revoke": action[api.RevokeJoinTokenRequest, api.JoinToken]{
 		endpoint: api.RevokeJoinToken, destructive: true,
 		label: "Revoke", title: "Revoke the join token for $name?", message: "Join token revoked",
-		help: "Its join command stops working.",
+		help: "Its install and join commands stop working.",
 		build: func(v *form.Values) api.RevokeJoinTokenRequest {
 			return api.RevokeJoinTokenRequest{ID: v.String("id")}
 		},

@@ -47,6 +47,11 @@ func templateFuncs(clock func() time.Time, appLimited bool) template.FuncMap {
 		"rolloutProgress": rolloutProgress,
 		"batchProgress":   batchProgress,
 
+		"rolloutSubject":     rolloutSubject,
+		"upgradeStatus":      upgradeStatus,
+		"upgradeUnavailable": upgradeUnavailable,
+		"upgradedNodes":      func(r api.Rollout) int { return r.Counts[api.RolloutNodeSucceeded] },
+
 		"databaseStatus":      databaseStatus,
 		"databaseStorage":     databaseStorage,
 		"databaseUnavailable": databaseUnavailable,

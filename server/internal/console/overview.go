@@ -135,7 +135,11 @@ func needsAttention(
 		}
 	}
 	for _, rollout := range paused {
-		add(severityWarning, "The rollout of "+rollout.App+" is paused", rollout.Message, "/apps/"+rollout.App)
+		target := "/apps/" + rollout.App
+		if rollout.Kind == api.RolloutOfAgent {
+			target = "/rollouts/" + rollout.ID
+		}
+		add(severityWarning, "The rollout of "+rolloutSubject(rollout)+" is paused", rollout.Message, target)
 	}
 	for _, app := range apps {
 		switch state := app.Status.State; {

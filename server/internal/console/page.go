@@ -28,6 +28,7 @@ func allPages() []page {
 		newPage("/nodes/{node}/commands", "node-commands", "/nodes", loadNodeCommands),
 		newPage("/nodes/{node}/diagnostics", "node-diagnostics", "/nodes", loadNodeDiagnostics),
 		newPage("/nodes/{node}/settings", "node-settings", "/nodes", loadNodeSettings),
+		newPage("/upgrades", "upgrades", "/nodes", loadUpgrades),
 		newPage("/connect", "connect", "/nodes", loadConnect),
 		newPage("/connect/{node}", "connect-progress", "/nodes", loadConnectProgress),
 		newPage("/apps", "apps", "/apps", loadApps),
@@ -113,12 +114,15 @@ type page struct {
 
 // newPage returns a page that renders templates/pages/NAME.html with the result of
 // load, or an error page if load sets r.err. section is the URL of the sidebar
-// link to highlight.
+// link to highlight, unless the result has a section method that returns it.
 func newPage[T any](pattern, name, section string, load func(*request) T) page {
 	return page{pattern, name, view[T]{}, func(r *request) error {
 		data := load(r)
 		if r.err != nil {
 			return r.err
+		}
+		if s, ok := any(data).(interface{ section() string }); ok {
+			return renderPage(r, http.StatusOK, name, s.section(), data)
 		}
 		return renderPage(r, http.StatusOK, name, section, data)
 	}}

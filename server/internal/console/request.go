@@ -50,8 +50,11 @@ func (r *request) parseForm() error {
 	if r.identity.Scope.Includes(api.ScopeOperate) {
 		limit = maxFormBytes
 	}
-	r.Body = http.MaxBytesReader(r.w, r.Body, limit)
-	if err := r.ParseForm(); err != nil {
+	body := r.Body
+	r.Body = http.MaxBytesReader(r.w, body, limit)
+	err := r.ParseForm()
+	r.Body = body // a body that is not a form goes to the API, which has its own limits
+	if err != nil {
 		return api.Errorf(api.Invalid, "cannot read the form: %v", err)
 	}
 	if len(r.PostForm) > 0 {

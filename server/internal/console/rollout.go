@@ -13,11 +13,29 @@ type rolloutPage struct {
 
 func loadRollout(r *request) rolloutPage {
 	rollout := get(r, api.GetRollout, api.RolloutRequest{Rollout: r.PathValue("id")})
-	app := getOptional(r, api.GetApp, api.AppRequest{App: rollout.App})
+	var app *api.App
+	if rollout.Kind != api.RolloutOfAgent {
+		app = getOptional(r, api.GetApp, api.AppRequest{App: rollout.App})
+	}
 	nodes := get(r, api.ListRolloutNodes, api.ListRolloutNodesRequest{
 		PageRequest: r.pageRequest(), Rollout: rollout.ID, State: api.RolloutNodeState(r.FormValue("state")),
 	})
 	return rolloutPage{rollout, nodes, app != nil && app.Revision == rollout.Revision && canRollBack(*app)}
+}
+
+func (p rolloutPage) section() string {
+	if p.Rollout.Kind == api.RolloutOfAgent {
+		return "/nodes"
+	}
+	return "/apps"
+}
+
+// rolloutSubject completes the phrase "rollout of".
+func rolloutSubject(r api.Rollout) string {
+	if r.Kind == api.RolloutOfAgent {
+		return "agent " + r.AgentVersion
+	}
+	return r.App
 }
 
 // canRollBack reports whether there is anything to undo in an app's latest
@@ -31,12 +49,12 @@ func targetRollout(v *form.Values) api.ChangeRolloutRequest {
 var rolloutActions = map[string]anyAction{
 	"rollout/pause": action[api.ChangeRolloutRequest, api.Rollout]{
 		endpoint: api.PauseRollout, build: targetRollout,
-		label: "Pause", title: "Pause the rollout of $app?", message: "Rollout paused",
+		label: "Pause", title: "Pause the rollout of $subject?", message: "Rollout paused",
 		help: "Nodes that are updating finish, but no more are started.",
 	},
 	"rollout/resume": action[api.ResumeRolloutRequest, api.Rollout]{
 		endpoint: api.ResumeRollout,
-		label:    "Resume", title: "Resume the rollout of $app?", message: "Rollout resumed",
+		label:    "Resume", title: "Resume the rollout of $subject?", message: "Rollout resumed",
 		fields: []form.Field{{
 			Name: "skip", Type: "checkbox", Label: "Skip the nodes that failed", Help: "Otherwise they are retried.",
 		}},
@@ -46,7 +64,7 @@ var rolloutActions = map[string]anyAction{
 	},
 	"rollout/cancel": action[api.ChangeRolloutRequest, api.Rollout]{
 		endpoint: api.CancelRollout, build: targetRollout, destructive: true,
-		label: "Cancel rollout", title: "Cancel the rollout of $app?", message: "Rollout canceled",
-		help: "Nodes that were already updated keep the new revision.",
+		label: "Cancel rollout", title: "Cancel the rollout of $subject?", message: "Rollout canceled",
+		help: "Nodes that were already updated are not rolled back.",
 	},
 }

@@ -13,10 +13,11 @@ import (
 )
 
 // Field describes a form control and its label. A field of type "file" is
-// uploaded first, and its value is the transfer ID.
+// uploaded first, and its value is the transfer ID. A field of type "body" is a
+// file that is sent as the request body, with the other fields in the query.
 type Field struct {
 	Name, Label string
-	Type        string   // "textarea" or an HTML input type; default: text
+	Type        string   // "textarea", "body" or an HTML input type; default: text
 	Options     []Option // if set, the control is a drop-down list
 	Value       string   // initial value; "true" checks a checkbox
 	Placeholder string

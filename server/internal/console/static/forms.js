@@ -81,7 +81,13 @@ async function uploadFile(form) {
 async function submit(form, submitter) {
   const encode = () => new URLSearchParams(new FormData(form, form.contains(submitter) ? submitter : null));
   const body = encode();
-  const response = await request(submitter?.getAttribute("formaction") ?? form.action, { method: "POST", body });
+  const url = new URL(submitter?.getAttribute("formaction") ?? form.action, location.href);
+  const file = body.has("curl") ? null : $("[data-body]", form)?.files[0];
+  if (file) {
+    for (const [name, value] of body) url.searchParams.append(name, value);
+    showFeedback(form, [element("p", "callout pending", `Uploading ${file.name}…`)]);
+  }
+  const response = await request(url, { method: "POST", body: file?.slice(0, file.size, "application/octet-stream") ?? body });
   if (response.ok && response.headers.get("Content-Type") === "application/json") {
     return finish(form, await response.json());
   }
