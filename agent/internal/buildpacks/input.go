@@ -15,7 +15,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// modTime is the time that the lifecycle gives to the files of an image.
+// modTime is the modification time that the buildpacks lifecycle (the binary that
+// runs the buildpacks) gives to the files of an image.
 var modTime = time.Date(1980, time.January, 1, 0, 0, 1, 0, time.UTC)
 
 // checkInput rejects variables and secrets whose names cannot be file names.
@@ -61,7 +62,7 @@ func writeInput(w io.Writer, req Request, builder builderImage, runLayout fs.FS)
 	return a.w.Close()
 }
 
-// An archive writes files that belong to the CNB user.
+// An archive writes files that belong to the builder image's unprivileged user.
 type archive struct {
 	w        *tar.Writer
 	uid, gid int

@@ -13,8 +13,8 @@ import (
 )
 
 // Traffic sums the HTTP traffic that nodes report: by app and minute for the
-// history, and by host for Prometheus. It keeps nothing per node, so storage and
-// queries do not grow with the fleet. It is safe for concurrent use.
+// history, and by host (a route's domain name) for Prometheus. It stores nothing per
+// node, so storage and queries do not grow with the fleet. It is safe for concurrent use.
 type Traffic struct {
 	store *store.Store
 	clock func() time.Time
@@ -31,6 +31,7 @@ type appMinute struct {
 }
 
 // TrafficCounts is a sum of [api.HostTraffic] samples, or of fractions of them.
+// Slow counts requests that took more than a second.
 type TrafficCounts struct {
 	Requests, Slow, DurationMS                              float64
 	Status2xx, Status3xx, Status4xx, Status5xx, OtherStatus float64
