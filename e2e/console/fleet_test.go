@@ -20,12 +20,16 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/fakebuilder"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedb"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
+	"github.com/beckon-fleet/beckon/e2e/harness/fakeupgrade"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
+// agentVersion is the version that each machine starts with.
+const agentVersion = "1.3.2"
+
 // fleet is a real server and real agents in this process. Only Docker, BuildKit,
-// Caddy, PostgreSQL and the machines' hardware are simulated.
+// Caddy, PostgreSQL, upgrades and the machines' hardware are simulated.
 type fleet struct {
 	*simcluster.Cluster
 	dir      string
@@ -38,9 +42,11 @@ type machine struct {
 	cores             int
 	cpu, memory, disk float64 // typical usage, from 0 to 1
 	internalCA        string  // CA certificate of the simulated Caddy; empty if ingress is disabled
+	noUpgrades        bool    // the agent refuses remote upgrades
 
 	docker    *fakedocker.Engine
 	databases *fakedb.Node
+	upgrades  *fakeupgrade.Node
 	agent     *simcluster.Agent // nil while the machine is off
 }
 
@@ -105,6 +111,7 @@ func (f *fleet) add(m machine) {
 func (f *fleet) join(m machine, approve bool) {
 	m.startDocker(f.T)
 	m.databases = fakedb.New(filepath.Join(f.dir, m.name))
+	m.upgrades = new(fakeupgrade.Node)
 	f.machines[m.name] = &m
 	token := simcluster.Must(f.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{
 		Name: m.name, Labels: api.Labels{"site": m.site, "role": m.role}, AutoApprove: approve, AllowMachineReuse: true,
@@ -118,9 +125,12 @@ func (f *fleet) join(m machine, approve bool) {
 func (f *fleet) agentConfig(m *machine) agent.Config {
 	return agent.Config{
 		StateDir: filepath.Join(f.dir, m.name), Log: f.Log, Proxy: "none", DisableLocalAPI: true,
-		JitterSeed: simcluster.JitterSeed(m.name),
-		Intervals:  agent.Intervals{Observe: 5 * time.Minute, Reconcile: 5 * time.Minute},
+		JitterSeed: simcluster.JitterSeed(m.name), Version: agentVersion, NoRemoteUpgrades: m.noUpgrades,
+		Intervals: agent.Intervals{Observe: 5 * time.Minute, Reconcile: 5 * time.Minute},
 		WrapTransport: func(next http.RoundTripper) http.RoundTripper {
+			if !m.noUpgrades {
+				next = m.upgrades.Wrap(next)
+			}
 			return fakeHardwareTransport{m, fakeProxyTransport{m, m.databases.Wrap(f.T, m.docker, f.builder.Wrap(next))}}
 		},
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {

@@ -33,6 +33,16 @@ func (s *showcase) scenes() []scene {
 		{"node-commands", "/nodes/store-osaka/commands", nil},
 		{"node-diagnostics", "/nodes/web-1/diagnostics", nil},
 		{"node-settings", "/nodes/web-1/settings", nil},
+		{"upgrades", "/upgrades", nil},
+		{"upgrade-upload", "/upgrades", clickAndWaitFor("Upload binary", "#dialog")},
+		{"upgrade-plan", "/upgrades", func(b *browser.Browser) {
+			b.Click("Upgrade nodes")
+			b.ClickOn("#dialog .primary")
+			b.WaitForText("[data-preview]", "Skip db-1")
+		}},
+		{"upgrade-rollout", "/rollouts/" + s.upgradeID, nil},
+		{"upgrade-node", "/nodes/store-berlin", nil},
+		{"upgrade-unavailable", "/nodes/db-1", nil},
 		{"apps", "/apps", nil},
 		{"app", "/apps/shop", func(b *browser.Browser) {
 			b.Until(`$("#traffic .line") && $("#traffic .markers") && $$("#routes td", "NXDOMAIN").length`)
@@ -152,7 +162,7 @@ func TestEveryPageHasAScene(t *testing.T) {
 		missing[match[1]] = true
 	}
 	ids := showcase{rolloutID: "id", commandID: "id", batchID: "id", backupID: "id", operationID: "id"}
-	ids.builds = showcaseBuilds{"id", "id", "id"}
+	ids.upgradeID, ids.builds = "id", showcaseBuilds{"id", "id", "id"}
 	for _, s := range ids.scenes() {
 		_, pattern := mux.Handler(httptest.NewRequest(http.MethodGet, s.path, nil))
 		if pattern == "" {
@@ -195,7 +205,7 @@ func TestScenes(t *testing.T) {
 		signIn(b, sc.Token)
 		show(b, scene{"overview-empty", "/", nil}, scene{"nodes-empty", "/nodes", nil},
 			scene{"routes-empty", "/routes", nil}, scene{"databases-empty", "/databases", nil},
-			scene{"builds-empty", "/builds", nil})
+			scene{"builds-empty", "/builds", nil}, scene{"upgrades-empty", "/upgrades", nil})
 	})
 	t.Run("populated", func(t *testing.T) {
 		s := newShowcase(t)

@@ -19,7 +19,7 @@ var showcaseMachines = []machine{
 	{name: "web-1", site: "frankfurt", role: "web", cores: 8, cpu: 0.42, memory: 0.58, disk: 0.31},
 	{name: "web-2", site: "frankfurt", role: "web", cores: 8, cpu: 0.33, memory: 0.51, disk: 0.28},
 	{name: "web-3", site: "virginia", role: "web", cores: 4, cpu: 0.55, memory: 0.66, disk: 0.44},
-	{name: "db-1", site: "frankfurt", role: "database", cores: 16, cpu: 0.24, memory: 0.74, disk: 0.93},
+	{name: "db-1", site: "frankfurt", role: "database", cores: 16, cpu: 0.24, memory: 0.74, disk: 0.93, noUpgrades: true},
 	{name: "ops-1", site: "virginia", role: "ops", cores: 4, cpu: 0.17, memory: 0.39, disk: 0.57},
 	{name: "store-austin", site: "austin", role: "store", cores: 2, cpu: 0.12, memory: 0.35, disk: 0.18},
 	{name: "store-berlin", site: "berlin", role: "store", cores: 2, cpu: 0.21, memory: 0.42, disk: 0.22},
@@ -63,6 +63,7 @@ volumes: {data: {}}`, service, image)
 type showcase struct {
 	*fleet
 	rolloutID, commandID, batchID string
+	upgradeID                     string
 	backupID, operationID         string
 	builds                        showcaseBuilds
 	backup                        []byte // predates some of the deployments
@@ -149,7 +150,8 @@ func (s *showcase) simulatePastActivity() {
 	s.backup = s.Backup()
 	s.deploy("grafana", "ops", statefulCompose("grafana", "grafana/grafana:12.2"))
 	s.addDatabases()
-	time.Sleep(35 * time.Minute)
+	s.upgradeAgents()
+	time.Sleep(25 * time.Minute)
 
 	s.powerOff("web-1") // leaves a gap in its charts and a resolved alert
 	time.Sleep(7 * time.Minute)

@@ -35,6 +35,8 @@ func TestEveryAction(t *testing.T) {
 		agents := startBuilders(sc, &a.builder, "web-1", "web-2")
 		a.admin, a.reader = signIn(sc, sc.Token), signInWithScope(sc, "reader", api.ScopeRead)
 		a.testNodes()
+		a.testReleases()
+		a.testUpgrades()
 		a.testApps()
 		a.testBuilds()
 		a.testImages()

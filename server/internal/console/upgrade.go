@@ -42,12 +42,15 @@ func upgradeStatus(u api.NodeUpgrade) status {
 // upgradeUnavailable explains why a node cannot be upgraded to any release. It
 // returns "" if it knows of no reason; the server decides when it plans an upgrade.
 func upgradeUnavailable(n api.Node) string {
-	tooLow := func(tier *int) bool { return tier != nil && *tier < int(api.TierManage) }
+	tier := n.Tier
+	if n.Config != nil {
+		tier = n.Config.Settings.EffectiveTier(tier)
+	}
 	switch {
 	case n.Hello != nil && n.Hello.Installation != nil && n.Hello.Installation.UpgradesDisabled != "":
 		return n.Hello.Installation.UpgradesDisabled
-	case tooLow(n.Tier), n.Config != nil && tooLow(n.Config.Settings.Tier):
-		return "upgrades require tier 3 (full control)"
+	case tier != nil && *tier < int(api.TierManage):
+		return fmt.Sprintf("the node allows tier %d, but upgrades require tier %d", *tier, api.TierManage)
 	case n.Hello != nil && !slices.Contains(n.Hello.Capabilities, api.CapabilityUpgrade):
 		return "the agent does not support it; install a newer one on the machine"
 	}
