@@ -1,6 +1,7 @@
 package console
 
 import (
+	"net/http"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -10,10 +11,13 @@ import (
 )
 
 func (s *showcase) addRelease(version string) {
+	c := client.New(
+		"http://server", &http.Transport{DialContext: s.DialOperatorAPI, DisableKeepAlives: true},
+		http.Header{"Authorization": {"Bearer " + s.Token}})
 	for _, arch := range []string{"amd64", "arm64"} {
 		binary := append(releasetest.Binary(version, arch), make([]byte, 2<<20)...)
 		_, err := client.Put[api.AddAgentBinaryResponse](
-			s.T.Context(), s.Client, api.AddAgentBinary, api.AddAgentBinaryRequest{}, binary)
+			s.T.Context(), c, api.AddAgentBinary, api.AddAgentBinaryRequest{}, binary)
 		if err != nil {
 			s.T.Fatalf("add release %s: %v", version, err)
 		}

@@ -128,6 +128,8 @@ func needsAttention(
 		switch {
 		case a.Kind == api.AlertBuildFailed:
 			add(severityError, a.Summary, "Open the build to see the cause.", alertBuildURL(a))
+		case a.Kind == api.AlertRolloutFailed && a.App == "":
+			add(severityError, a.Summary, "Open the rollout to see the cause.", "/upgrades")
 		case a.App != "":
 			add(severityError, a.Summary, "Open the app to see the cause.", "/apps/"+a.App)
 		case a.Kind != api.AlertNodeOffline && a.Kind != api.AlertDatabaseReadOnly: // listed from current state
@@ -137,7 +139,7 @@ func needsAttention(
 	for _, rollout := range paused {
 		target := "/apps/" + rollout.App
 		if rollout.Kind == api.RolloutOfAgent {
-			target = "/rollouts/" + rollout.ID
+			target = "/upgrades"
 		}
 		add(severityWarning, "The rollout of "+rolloutSubject(rollout)+" is paused", rollout.Message, target)
 	}

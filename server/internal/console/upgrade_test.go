@@ -92,7 +92,7 @@ func (a *actionTester) testUpgrades() {
 	waitForAgents()
 	a.admin.get("/nodes/edge-1").expect(ok, "Upgrade to 1.1.0 rolled back").expect(ok, "exit status 3")
 	a.admin.get(rollout).expect(ok, "Upgrade to 1.1.0 Paused").expect(ok, "exit status 3")
-	a.expectText("/", "The rollout of agent 1.1.0 is paused")
+	a.expectText("/", "of agent 1.1.0")
 	for _, page := range []string{"/", "/events", rollout} {
 		links := a.admin.get(page).attributes("href", "/")
 		if !slices.Contains(links, rollout) || slices.Contains(links, "/apps/") {
@@ -110,6 +110,7 @@ func (a *actionTester) testUpgrades() {
 	a.do(rollout, "rollout/pause")
 	upgrade.Succeed()
 	waitForAgents()
+	a.expectText("/", "The rollout of agent 1.1.0 is paused")
 	a.do(rollout, "rollout/cancel")
 	a.expectText("/upgrades", "Agent 1.1.0 1 of 2 nodes Canceled")
 	a.admin.post(start, url.Values{"version": {"1.1.0"}, "nodes": {"edge-1"}}).

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/server/internal/release/releasetest"
+	"github.com/beckon-fleet/beckon/e2e/harness/releasetest"
 )
 
 // AddRelease uploads a binary of the given version for each architecture, by default
