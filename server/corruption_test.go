@@ -17,10 +17,10 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/releasetest"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 	"github.com/beckon-fleet/beckon/server/internal/file"
-	"github.com/beckon-fleet/beckon/server/internal/release/releasetest"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
+	"github.com/beckon-fleet/beckon/e2e/harness/releasetest"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
-	"github.com/beckon-fleet/beckon/server/internal/release/releasetest"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/releasetest"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
-	"github.com/beckon-fleet/beckon/server/internal/release/releasetest"
 )
 
 // addBinary uploads an agent binary and returns the path from which to download it.

@@ -71,6 +71,7 @@ type dialog struct {
 	Title, Help string
 	Submit      button
 	Fields      []form.Field
+	ShortFields []form.Field // follow Fields, in two columns
 	Plan        *api.Plan
 }
 

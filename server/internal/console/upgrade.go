@@ -64,10 +64,10 @@ const upgradeHelp = "Apps keep running. If the new agent cannot connect, the nod
 var (
 	releaseField  = form.Field{Name: "version", Label: "Release"}
 	rolloutFields = []form.Field{
-		{Name: "canary", Label: "Nodes in the first batch (canary)", Type: "number", Placeholder: "1"},
-		{Name: "parallel", Label: "Nodes per batch (number or percentage)", Placeholder: "10%"},
-		{Name: "failures", Label: "Pause after this many failures", Type: "number", Placeholder: "1"},
-		{Name: "healthy", Label: "Seconds to wait between batches", Type: "number", Placeholder: "10"},
+		{Name: "canary", Label: "Canary nodes", Type: "number", Placeholder: "1"},
+		{Name: "parallel", Label: "Nodes per batch (N or N%)", Placeholder: "10%"},
+		{Name: "failures", Label: "Failures before pausing", Type: "number", Placeholder: "1"},
+		{Name: "healthy", Label: "Seconds between batches", Type: "number", Placeholder: "10"},
 	}
 )
 
@@ -97,17 +97,17 @@ var upgradeActions = map[string]anyAction{
 		},
 	},
 	"upgrade/start": upgradeAction{
-		endpoint: api.UpgradeAgents, prepare: listReleases, preview: previewUpgrade, redirect: upgradeURL,
+		endpoint: api.UpgradeAgents, prepare: prepareUpgrade, preview: previewUpgrade, redirect: upgradeURL,
 		label: "Upgrade nodes", submitLabel: "Upgrade", title: "Upgrade agents",
 		help: upgradeHelp, message: "Upgrade to $version requested",
-		fields: slices.Concat([]form.Field{
+		fields: []form.Field{
 			releaseField,
 			{Name: "nodes", Label: "Nodes by name", Placeholder: "web-1, web-2"},
 			{
 				Name: "labels", Label: "Nodes by label", Placeholder: "site=berlin",
 				Help: "Leave both empty to upgrade all nodes.",
 			},
-		}, rolloutFields),
+		},
 		build: func(v *form.Values) api.UpgradeAgentsRequest {
 			selector := parseSelector(v)
 			selector.AllNodes = selector.IsEmpty()
@@ -116,24 +116,22 @@ var upgradeActions = map[string]anyAction{
 	},
 	// One rollout covers all of the selected nodes, so this is not a bulk action.
 	"node/upgrade": upgradeAction{
-		endpoint: api.UpgradeAgents, preview: previewUpgrade, redirect: upgradeURL,
+		endpoint: api.UpgradeAgents, prepare: prepareUpgrade, preview: previewUpgrade, redirect: upgradeURL,
 		label: "Upgrade", title: "Upgrade the agent on $node",
 		help: upgradeHelp, message: "Upgrade to $version requested",
 		fields: []form.Field{releaseField},
-		prepare: func(r *request, d *dialog) {
-			listReleases(r, d)
-			if len(r.Form["node"]) > 1 {
-				d.Fields = append(d.Fields, rolloutFields...)
-			}
-		},
 		build: func(v *form.Values) api.UpgradeAgentsRequest {
 			return parseUpgrade(v, api.NodeSelector{Nodes: v.Form["node"]})
 		},
 	},
 }
 
-// listReleases fills the dialog's list of releases, most recently added first.
-func listReleases(r *request, d *dialog) {
+// prepareUpgrade adds the releases to a dialog, and the rollout options unless it is
+// for a single node.
+func prepareUpgrade(r *request, d *dialog) {
+	if len(r.Form["node"]) != 1 {
+		d.ShortFields = rolloutFields
+	}
 	req := api.ListAgentReleasesRequest{PageRequest: api.PageRequest{Limit: api.MaxPage}}
 	releases := get(r, api.ListAgentReleases, req).Items
 	if r.err == nil && len(releases) == 0 {

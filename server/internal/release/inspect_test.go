@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/server/internal/release/releasetest"
+	"github.com/beckon-fleet/beckon/e2e/harness/releasetest"
 )
 
 func TestInspectRejects(t *testing.T) {
