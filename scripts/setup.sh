@@ -281,7 +281,6 @@ need_suite() {
 	install)
 		need_systemd_image
 		need_unpacked docker26 trixie docker.io
-		need_packages mitmdump=mitmproxy
 		;;
 	proxy) need_proxies ;;
 	security)
