@@ -46,13 +46,11 @@ func Install(ctx context.Context, cfg Config, opts InstallOptions) (Status, erro
 		return Status{}, err
 	}
 	in := installer{cfg: cfg, opts: opts}
-	if err := in.configure(ctx); err != nil {
-		if in.stopped { // do not leave a working node without its agent
-			err = errors.Join(err, service.Start(context.WithoutCancel(ctx)))
-		}
-		return Status{}, err
+	// Neither an error nor an interrupt may leave a working node without its agent.
+	if err = in.configure(ctx); err == nil || in.stopped {
+		err = errors.Join(err, service.Start(context.WithoutCancel(ctx)))
 	}
-	if err := service.Start(ctx); err != nil {
+	if err != nil {
 		return Status{}, err
 	}
 	return in.waitForHeartbeat(ctx)
