@@ -1,11 +1,13 @@
 package install
 
 import (
+	"encoding/json"
 	"fmt"
 	"regexp"
 	"strings"
 	"testing"
 
+	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/agentbin"
 	"github.com/beckon-fleet/beckon/e2e/harness/build"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
@@ -48,8 +50,14 @@ func TestJourney(t *testing.T) {
 	packaged := host.Boot(t, "packaged", host.DockerFlags()...)
 	waitForNode := func(m *systemd.Machine, version string) {
 		t.Helper()
-		waitForOutput(t, server, "beckon node show "+m.Name+" --output json | tr -d ' \n'",
-			`"presence":"online".*"agent_version":"`+version+`"|"agent_version":"`+version+`".*"presence":"online"`)
+		wait.For(t, "node "+m.Name, func() error {
+			var node api.Node
+			err := json.Unmarshal([]byte(server.Run("beckon node show --output json "+m.Name)), &node)
+			if err == nil && (node.Presence != api.Online || node.AgentVersion != version) {
+				err = fmt.Errorf("node is %s with version %s, want online with %s", node.Presence, node.AgentVersion, version)
+			}
+			return err
+		})
 	}
 
 	t.Log("install the server")
@@ -81,8 +89,8 @@ func TestJourney(t *testing.T) {
 	waitForNode(bare, "1.0.0")
 	waitForNode(packaged, "1.0.0")
 	server.Run("mkdir /root/counter && echo '" + counterApp + "' >/root/counter/counter.sh")
-	server.Run("beckon app push counter /root/counter --command 'sh counter.sh' && beckon deploy counter --node bare")
-	server.Run("beckon app put sleeper --image sleeper && beckon deploy sleeper --node packaged")
+	server.Run("beckon app push counter /root/counter --command 'sh counter.sh' --node bare && beckon deploy counter")
+	server.Run("beckon app put sleeper --image sleeper --node packaged && beckon deploy sleeper")
 	waitForOutput(t, bare, counterStarts, "^1$")
 
 	t.Log("reboot every machine")
