@@ -50,7 +50,7 @@ func TestTokens(t *testing.T) {
 	checkOutput(t, "token create --auto-approve", code, out, errOut, 0, "sh -c install\n", lines(
 		"Run this command on the machine. The token is single-use and expires in 1h.",
 		"",
-		"Behind a proxy, put HTTPS_PROXY=URL in front. To join with an agent that is already there:",
+		"Behind a proxy, append --proxy URL or set HTTPS_PROXY. If the machine already has the agent:",
 		"  "+command,
 		"",
 		"The machine will join as web-1 ("+idWeb1+"). Check its status with: beckon node list"))

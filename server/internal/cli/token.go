@@ -118,7 +118,7 @@ func createToken(ctx context.Context, inv *invocation) error {
 			inv.infof("It needs beckon-agent. For a command that also installs it, first run: beckon release add FILE")
 		} else {
 			inv.infof("")
-			inv.infof("Behind a proxy, put HTTPS_PROXY=URL in front. To join with an agent that is already there:")
+			inv.infof("Behind a proxy, append --proxy URL or set HTTPS_PROXY. If the machine already has the agent:")
 			inv.infof("  %s", t.Command)
 			inv.infof("")
 		}

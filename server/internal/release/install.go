@@ -19,7 +19,11 @@ var scriptTemplate string
 // bootstrap is the start of an install command. The join flags follow it, beginning
 // with --url, so that $2 is the server's URL. curl cannot verify the server before
 // the node has joined; the script's digest takes the place of that check.
-const bootstrap = `sh -c 'd=%s; f=$(mktemp) && curl -fsSkg --retry 3 -o "$f" "$2/agent/v1/releases/$d" && ` +
+//
+// The loop makes curl use the proxy of an appended "--proxy URL", unless the
+// environment names one, which can include credentials.
+const bootstrap = `sh -c 'for a; do [ "$p" = --proxy ] && export HTTPS_PROXY="${HTTPS_PROXY:-${a#none}}"; p=$a; done; ` +
+	`d=%s; f=$(mktemp) && curl -fsSkg --retry 3 -o "$f" "$2/agent/v1/releases/$d" && ` +
 	`echo "$d  $f" | sha256sum -c - && sh "$f" "$@"; s=$?; rm -f "$f"; exit $s' sh `
 
 // InstallCommand returns a shell command that installs the default release and passes

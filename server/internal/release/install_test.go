@@ -241,14 +241,15 @@ func TestInstallScriptUsesProxy(t *testing.T) {
 	defer proxy.Close()
 	for _, tt := range []struct {
 		env, flags          string
-		tunnels, authorized int32 // the script's own download sees only the environment
+		tunnels, authorized int32 // for the script and the agent together
 	}{
 		{"HTTPS_PROXY=" + proxy.URL, "", 2, 0},
 		{"https_proxy=" + proxy.URL, "", 2, 0},
 		{"HTTPS_PROXY=" + proxy.URL + " NO_PROXY=127.0.0.1", "", 0, 0},
 		{"HTTPS_PROXY=" + proxy.URL, "--proxy none", 1, 0},
+		{"A=", "--proxy none", 0, 0},
 		{"A=", "--proxy=" + proxy.URL + " --no-proxy 127.0.0.1", 0, 0},
-		{"A=", "--proxy " + proxy.URL + " --proxy-credentials " + file, 1, 1},
+		{"A=", "--proxy " + proxy.URL + " --proxy-credentials " + file, 2, 1},
 	} {
 		m := newMachine(t)
 		m.setup = "export " + tt.env
