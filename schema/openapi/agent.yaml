@@ -1103,6 +1103,196 @@ paths:
           $ref: '#/components/responses/Problem503.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
+  /agent/v1/upgrade:
+    get:
+      operationId: GetUpgrade
+      tags:
+        - upgrade
+      summary: Returns an envelope that contains the calling node's UpgradeDocument
+      description: GetUpgrade returns an envelope that contains the calling node's
+        UpgradeDocument. It accepts every protocol version and never changes, so that
+        an outdated agent can upgrade. See PROTOCOL.md, "Agent upgrades".
+      parameters:
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+        - name: after
+          in: query
+          description: Seq of the last document of this type that the agent accepted.
+            The response has a higher seq even if the server's clock has moved backward.
+          schema:
+            type: integer
+            format: int64
+            minimum: 0
+            maximum: 9007199254740990
+      responses:
+        "200":
+          description: 'OK: a JSON document signed by the server'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Envelope'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
+        "403":
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /agent/v1/upgrade/report:
+    post:
+      operationId: PostUpgradeReport
+      tags:
+        - upgrade
+      summary: Reports the progress or outcome of an upgrade request
+      description: PostUpgradeReport reports the progress or outcome of an upgrade
+        request. Like GetUpgrade, it accepts every protocol version and never changes.
+        A report about a request that is no longer the node's is accepted and ignored.
+      parameters:
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/UpgradeReport'
+      responses:
+        "200":
+          description: 'OK: the empty response to an UpgradeReport'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/UpgradeReportResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
+        "403":
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /agent/v1/releases/{sha256}:
+    get:
+      operationId: GetPublicFile
+      tags:
+        - releases
+      summary: Downloads an agent binary or an install script by its SHA-256
+      description: GetPublicFile downloads an agent binary or an install script by
+        its SHA-256. It needs no credentials or protocol headers, and it never changes.
+        The caller must verify the content. See PROTOCOL.md, "Agent upgrades".
+      security: []
+      parameters:
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+        - name: sha256
+          in: path
+          description: SHA-256 of the file, in lowercase hex.
+          required: true
+          schema:
+            type: string
+        - name: Range
+          in: header
+          description: Single byte range, such as bytes=100-.
+          schema:
+            type: string
+        - name: If-Range
+          in: header
+          description: ETag of the partial download. On a mismatch, the whole file
+            is returned.
+          schema:
+            type: string
+      responses:
+        "200":
+          description: OK
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            ETag:
+              $ref: '#/components/headers/ETag'
+            Accept-Ranges:
+              $ref: '#/components/headers/Accept-Ranges'
+            Content-Length:
+              $ref: '#/components/headers/Content-Length'
+          content:
+            application/octet-stream:
+              schema:
+                type: string
+        "206":
+          description: Partial Content
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            ETag:
+              $ref: '#/components/headers/ETag'
+            Accept-Ranges:
+              $ref: '#/components/headers/Accept-Ranges'
+            Content-Length:
+              $ref: '#/components/headers/Content-Length'
+            Content-Range:
+              $ref: '#/components/headers/Content-Range'
+          content:
+            application/octet-stream:
+              schema:
+                type: string
+        "304":
+          description: 'Not Modified: the ETag still matches'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            ETag:
+              $ref: '#/components/headers/ETag'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "416":
+          $ref: '#/components/responses/Problem416.range_unsatisfiable'
+        "426":
+          $ref: '#/components/responses/Problem426.upgrade_required'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
   /agent/v1/databases/report:
     post:
       operationId: PostDatabaseReport
@@ -3942,6 +4132,11 @@ components:
           format: int64
           description: Changes with the node's routes document. Omitted until ingress
             is configured on the node or the server is restored from a backup.
+        upgrade:
+          type: integer
+          format: int64
+          description: Changes with the node's upgrade document. Omitted until an
+            upgrade is requested.
     CursorsResponse:
       description: CursorsResponse is the node's current cursors. Clients must reuse
         the ETag header rather than compute it, because a newer server may include
@@ -3978,6 +4173,11 @@ components:
           format: int64
           description: Changes with the node's routes document. Omitted until ingress
             is configured on the node or the server is restored from a backup.
+        upgrade:
+          type: integer
+          format: int64
+          description: Changes with the node's upgrade document. Omitted until an
+            upgrade is requested.
     DBBackupPayload:
       description: DBBackupPayload is the payload of a db.backup command.
       type: object
@@ -5059,6 +5259,10 @@ components:
         kind:
           type: string
           description: One of systemd, container or manual.
+        upgrades_disabled:
+          type: string
+          description: Why the agent refuses remote upgrades, and how to upgrade it
+            instead. Omitted if it accepts them.
     Instance:
       description: 'Instance is one replica of a service: a container or a process.'
       type: object
@@ -6808,6 +7012,48 @@ components:
       enum:
         - stop-first
         - start-first
+    UpgradeReport:
+      description: UpgradeReport is an agent's report about a DesiredVersion.
+      type: object
+      required:
+        - id
+        - state
+        - running_version
+      properties:
+        id:
+          type: string
+          description: ID of the request.
+        state:
+          $ref: '#/components/schemas/UpgradeState'
+        running_version:
+          type: string
+          description: Version of the agent that sends the report.
+        message:
+          type: string
+          description: Progress, or the reason for a failure. Truncated to 4 KiB.
+    UpgradeReportResponse:
+      description: UpgradeReportResponse is the empty response to an UpgradeReport.
+      type: object
+    UpgradeState:
+      description: |-
+        UpgradeState is the state of an upgrade request on one node.
+
+        * `pending`: the agent has not reported yet
+        * `downloading`: downloading and checking the binary
+        * `waiting`: waiting for running commands to finish
+        * `trial`: the new version runs but is not yet confirmed
+        * `succeeded`: the new version is confirmed
+        * `failed`: the agent did not switch
+        * `rolled_back`: the agent switched, and the previous version returned
+      type: string
+      enum:
+        - pending
+        - downloading
+        - waiting
+        - trial
+        - succeeded
+        - failed
+        - rolled_back
     UploadBackupPayload:
       description: UploadBackupPayload is the payload of a backup.upload or db.export
         command.

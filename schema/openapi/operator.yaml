@@ -2406,6 +2406,10 @@ paths:
           in: query
           schema:
             $ref: '#/components/schemas/RolloutState'
+        - name: kind
+          in: query
+          schema:
+            $ref: '#/components/schemas/RolloutKind'
       responses:
         "200":
           description: 'OK: one page of a list'
@@ -2458,7 +2462,8 @@ paths:
             type: string
       responses:
         "200":
-          description: 'OK: the progress of one revision across its nodes'
+          description: 'OK: the progress of an app revision or an agent upgrade across
+            its nodes'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -2562,7 +2567,8 @@ paths:
               $ref: '#/components/schemas/ChangeRolloutRequest'
       responses:
         "200":
-          description: 'OK: the progress of one revision across its nodes'
+          description: 'OK: the progress of an app revision or an agent upgrade across
+            its nodes'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -2605,8 +2611,9 @@ paths:
         - rollouts
       summary: Continues a paused rollout, retrying its failed nodes first
       description: ResumeRollout continues a paused rollout, retrying its failed nodes
-        first. It requires the admin scope if the app has host access, such as a privileged
-        container. A rollout from a backup cannot be resumed before ResumeFleet.
+        first. It requires the admin scope for an agent upgrade, and if the app has
+        host access, such as a privileged container. A rollout from a backup cannot
+        be resumed before ResumeFleet.
       security:
         - operatorToken:
             - deploy
@@ -2622,7 +2629,8 @@ paths:
               $ref: '#/components/schemas/ResumeRolloutRequest'
       responses:
         "200":
-          description: 'OK: the progress of one revision across its nodes'
+          description: 'OK: the progress of an app revision or an agent upgrade across
+            its nodes'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -2663,10 +2671,11 @@ paths:
       operationId: CancelRollout
       tags:
         - rollouts
-      summary: Ends a rollout and cancels its unacked commands
-      description: CancelRollout ends a rollout and cancels its unacked commands.
-        Nodes that were already updated keep the revision until the next deploy or
-        rollback.
+      summary: Ends a rollout and cancels its unacked commands, or the upgrade requests
+        that no agent has fetched
+      description: CancelRollout ends a rollout and cancels its unacked commands,
+        or the upgrade requests that no agent has fetched. Nodes that were already
+        updated keep the revision until the next deploy or rollback.
       security:
         - operatorToken:
             - operate
@@ -2687,7 +2696,8 @@ paths:
               $ref: '#/components/schemas/ChangeRolloutRequest'
       responses:
         "200":
-          description: 'OK: the progress of one revision across its nodes'
+          description: 'OK: the progress of an app revision or an agent upgrade across
+            its nodes'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -6622,6 +6632,250 @@ paths:
           $ref: '#/components/responses/Problem503.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/releases:
+    post:
+      operationId: AddAgentBinary
+      tags:
+        - releases
+      summary: Uploads an agent binary of at most 256 MiB and adds it to the release
+        of its version
+      description: AddAgentBinary uploads an agent binary of at most 256 MiB and adds
+        it to the release of its version. The server reads the version and platform
+        from the file. It returns 201 for a new binary and 200 for one that it already
+        has. A different binary for the same version and platform fails with conflict.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - name: Content-Digest
+          in: header
+          description: 'Expected digest of the body, as sha-256=:BASE64: (RFC 9530).'
+          schema:
+            type: string
+        - name: version
+          in: query
+          description: Version of a binary that has none embedded. Otherwise it must
+            match.
+          schema:
+            type: string
+      requestBody:
+        required: true
+        content:
+          application/octet-stream:
+            schema: {}
+      responses:
+        "200":
+          description: 'OK: an uploaded binary and its release'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/AddAgentBinaryResponse'
+        "201":
+          description: 'Created: an uploaded binary and its release'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/AddAgentBinaryResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    get:
+      operationId: ListAgentReleases
+      tags:
+        - releases
+      summary: Lists agent releases, most recently added first
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/AgentReleasePage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/releases/{version}:
+    delete:
+      operationId: DeleteAgentRelease
+      tags:
+        - releases
+      summary: Deletes a release and its binaries
+      description: DeleteAgentRelease deletes a release and its binaries. Nodes that
+        run it are not affected. It fails with invalid_state if the release is bundled
+        with the running server or a node has yet to upgrade to it.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: version
+          in: path
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: a version of the agent that the server can install on
+            nodes'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/AgentRelease'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.invalid_state'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/upgrades:
+    post:
+      operationId: UpgradeAgents
+      tags:
+        - upgrades
+      summary: Starts a rollout that moves the selected nodes to an agent release,
+        which may be older than theirs
+      description: UpgradeAgents starts a rollout that moves the selected nodes to
+        an agent release, which may be older than theirs. The rollout endpoints show
+        and control it. A node that is offline when the rollout completes upgrades
+        when it returns. With dry_run, it returns 200 and changes nothing.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/UpgradeAgentsRequest'
+      responses:
+        "200":
+          description: 'OK: the plan of an upgrade and the rollout that carries it
+            out'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/UpgradeAgentsResponse'
+        "202":
+          description: 'Accepted: the plan of an upgrade and the rollout that carries
+            it out. The operation is still in progress'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/UpgradeAgentsResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.no_node_matches'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.no_eligible_node.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/transfers:
     post:
       operationId: CreateTransfer
@@ -9626,6 +9880,27 @@ components:
                       - command_not_acked
                       - conflict
                       - idempotency_key_in_use
+    Problem409.conflict:
+      description: |-
+        Conflict
+
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - conflict
     Problem409.conflict.file_in_use.idempotency_key_in_use:
       description: |-
         Conflict
@@ -10475,10 +10750,92 @@ components:
         - give_up
         - retry_slowly
         - stop
+    AddAgentBinaryResponse:
+      description: AddAgentBinaryResponse is an uploaded binary and its release.
+      type: object
+      required:
+        - binary
+        - release
+      properties:
+        binary:
+          $ref: '#/components/schemas/AgentBinary'
+        release:
+          $ref: '#/components/schemas/AgentRelease'
+        created:
+          type: boolean
+          description: Omitted if the server already had the binary.
     AdoptOrphanRequest:
       description: AdoptOrphanRequest identifies the orphan to adopt.
       type: object
       additionalProperties: false
+    AgentBinary:
+      description: AgentBinary is the agent's executable for one platform.
+      type: object
+      required:
+        - os
+        - arch
+        - sha256
+        - size_bytes
+      properties:
+        os:
+          type: string
+          description: Operating system, as in GOOS.
+        arch:
+          type: string
+          description: CPU architecture, as in GOARCH.
+        sha256:
+          type: string
+          description: SHA-256 of the file, in lowercase hex. GetPublicFile downloads
+            it.
+        size_bytes:
+          type: integer
+          format: int64
+    AgentRelease:
+      description: AgentRelease is a version of the agent that the server can install
+        on nodes.
+      type: object
+      required:
+        - version
+        - binaries
+        - nodes
+        - created_at
+      properties:
+        version:
+          type: string
+          description: Semantic version without a leading "v".
+        binaries:
+          type: array
+          items:
+            $ref: '#/components/schemas/AgentBinary'
+          description: One binary per platform, ordered by platform.
+        bundled:
+          type: boolean
+          description: Whether the release was installed with the server rather than
+            uploaded.
+        default:
+          type: boolean
+          description: Whether install commands use this release.
+        nodes:
+          type: integer
+          description: Number of active nodes that run this version.
+        created_at:
+          type: string
+          format: date-time
+    AgentReleasePage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/AgentRelease'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     Alert:
       description: Alert is a problem that needs attention. Nodes that develop the
         same problem at about the same time share one alert.
@@ -10607,7 +10964,7 @@ components:
 
         * `node_offline`: a node stopped sending heartbeats
         * `app_unhealthy`: a deployed app is not running properly
-        * `rollout_failed`: failures stopped an app's latest rollout
+        * `rollout_failed`: failures stopped a rollout
         * `build_failed`: an app's latest build failed
         * `disk_nearly_full`: a node's disk usage reached the threshold
         * `ingress_down`: a node's reverse proxy is not ready
@@ -12769,7 +13126,11 @@ components:
           description: URL of the agent listener.
         command:
           type: string
-          description: Shell command that joins a machine with this token.
+          description: Shell command that joins a machine on which the agent is installed.
+        install_command:
+          type: string
+          description: Shell command that downloads the agent, installs it as a systemd
+            service and joins. Omitted if the server has no agent release.
     CreatedOperatorToken:
       description: CreatedOperatorToken is a new operator token, including its secret.
       type: object
@@ -13597,7 +13958,8 @@ components:
           description: 'Seconds to hold the test stream open. Default: 20.'
     Difference:
       description: Difference is an app that is not in its desired state on a node.
-        If app is empty, it concerns a database or else the node's ingress settings.
+        If app is empty, it concerns a database, the agent's version or else the node's
+        ingress settings.
       type: object
       required:
         - node_id
@@ -13628,6 +13990,12 @@ components:
           type: integer
           format: int64
           description: Revision that the node has, if any.
+        desired_agent_version:
+          type: string
+          description: Version that an upgrade will move the agent to, and the version
+            that it runs.
+        actual_agent_version:
+          type: string
     DifferencePage:
       description: Page is one page of a list. It may hold fewer items than the limit
         even when more follow.
@@ -13839,6 +14207,9 @@ components:
             - app_rolled_back
             - file_stored
             - file_removed
+            - release_binary_added
+            - release_binary_lost
+            - release_removed
             - image_pushed
             - image_removed
             - images_pruned
@@ -13860,6 +14231,11 @@ components:
             - rollout_rolled_back
             - rollout_canceled
             - rollout_superseded
+            - upgrade_requested
+            - upgrade_withdrawn
+            - upgrade_succeeded
+            - upgrade_failed
+            - upgrade_rolled_back
             - placement_add
             - placement_update
             - placement_move
@@ -14650,6 +15026,10 @@ components:
         kind:
           type: string
           description: One of systemd, container or manual.
+        upgrades_disabled:
+          type: string
+          description: Why the agent refuses remote upgrades, and how to upgrade it
+            instead. Omitted if it accepts them.
     Instance:
       description: 'Instance is one replica of a service: a container or a process.'
       type: object
@@ -15117,6 +15497,9 @@ components:
           type: string
         agent_version:
           type: string
+        upgrade:
+          $ref: '#/components/schemas/NodeUpgrade'
+          description: Most recent request to upgrade the agent.
         tier:
           type: integer
           description: 'Highest privilege level that the node grants the server, chosen
@@ -15424,6 +15807,27 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/NodeApp'
+    NodeUpgrade:
+      description: NodeUpgrade is a node's most recent upgrade request.
+      type: object
+      required:
+        - desired_version
+        - state
+        - rollout_id
+        - updated_at
+      properties:
+        desired_version:
+          type: string
+        state:
+          $ref: '#/components/schemas/UpgradeState'
+        message:
+          type: string
+          description: Progress, or the reason for a failure.
+        rollout_id:
+          type: string
+        updated_at:
+          type: string
+          format: date-time
     Operation:
       description: An Operation tracks a request that acts on a database, a volume
         or a backup. It consists of one or more commands.
@@ -16823,13 +17227,13 @@ components:
             and on the node. Default: a conflict fails the rollback.'
       additionalProperties: false
     Rollout:
-      description: Rollout is the progress of one revision across its nodes. Its size
-        does not depend on the number of nodes; ListRolloutNodes lists them.
+      description: Rollout is the progress of an app revision or an agent upgrade
+        across its nodes. Its size does not depend on the number of nodes; ListRolloutNodes
+        lists them.
       type: object
       required:
         - id
-        - app
-        - revision
+        - kind
         - policy
         - state
         - batches
@@ -16839,12 +17243,17 @@ components:
       properties:
         id:
           type: string
+        kind:
+          $ref: '#/components/schemas/RolloutKind'
         app:
           type: string
-          description: App name.
+          description: App name and revision. Omitted for an agent upgrade.
         revision:
           type: integer
           format: int64
+        agent_version:
+          type: string
+          description: Target version of an agent upgrade.
         policy:
           $ref: '#/components/schemas/RolloutPolicy'
           description: Policy with its defaults filled in.
@@ -16884,6 +17293,16 @@ components:
         ended_at:
           type: string
           format: date-time
+    RolloutKind:
+      description: |-
+        RolloutKind is what a rollout updates.
+
+        * `app`: deploys a revision of an app
+        * `agent`: upgrades the agent
+      type: string
+      enum:
+        - app
+        - agent
     RolloutNode:
       description: RolloutNode is the progress of a rollout on one node.
       type: object
@@ -18381,6 +18800,87 @@ components:
       enum:
         - stop-first
         - start-first
+    UpgradeAgentsRequest:
+      description: UpgradeAgentsRequest selects a release and the nodes to upgrade.
+      type: object
+      required:
+        - version
+      properties:
+        nodes:
+          type: array
+          items:
+            type: string
+          maxItems: 200
+          description: Node IDs or names; responses use names. Names are resolved
+            when the selector is stored, so a later node with the same name does not
+            match.
+        labels:
+          $ref: '#/components/schemas/Labels'
+          description: Selects every active node that has all of these labels.
+        all_nodes:
+          type: boolean
+          description: Selects all current and future nodes. Cannot be combined with
+            nodes or labels.
+        version:
+          type: string
+          description: Version of a release. A leading "v" is ignored.
+        rollout:
+          $ref: '#/components/schemas/RolloutPolicy'
+          description: The only supported on_failure is pause; each node rolls itself
+            back.
+        dry_run:
+          type: boolean
+          description: Return the plan without upgrading.
+      additionalProperties: false
+    UpgradeAgentsResponse:
+      description: UpgradeAgentsResponse is the plan of an upgrade and the rollout
+        that carries it out.
+      type: object
+      required:
+        - version
+        - upgrading
+        - offline
+        - up_to_date
+      properties:
+        version:
+          type: string
+        upgrading:
+          type: integer
+          description: Number of nodes to upgrade, including those that are offline.
+        offline:
+          type: integer
+          description: Number of the nodes to upgrade that are offline.
+        up_to_date:
+          type: integer
+          description: Number of selected nodes that already run the version.
+        skipped:
+          type: array
+          items:
+            $ref: '#/components/schemas/FailureGroup'
+          description: Selected nodes that cannot be upgraded, grouped by reason.
+        rollout:
+          $ref: '#/components/schemas/Rollout'
+          description: Omitted for a dry run, and if no node needs an upgrade.
+    UpgradeState:
+      description: |-
+        UpgradeState is the state of an upgrade request on one node.
+
+        * `pending`: the agent has not reported yet
+        * `downloading`: downloading and checking the binary
+        * `waiting`: waiting for running commands to finish
+        * `trial`: the new version runs but is not yet confirmed
+        * `succeeded`: the new version is confirmed
+        * `failed`: the agent did not switch
+        * `rolled_back`: the agent switched, and the previous version returned
+      type: string
+      enum:
+        - pending
+        - downloading
+        - waiting
+        - trial
+        - succeeded
+        - failed
+        - rolled_back
     UploadBackupPayload:
       description: UploadBackupPayload is the payload of a backup.upload or db.export
         command.
