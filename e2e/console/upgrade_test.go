@@ -46,7 +46,7 @@ func TestUploadAndUpgrade(t *testing.T) {
 	b.WaitForText("#dialog .error", "version")
 	b.Fill("[name=version]", "1.4.0")
 	b.ClickOn("#dialog .primary")
-	b.WaitForText("#releases", fmt.Sprintf("%.6x", sha256.Sum256(binary)))
+	b.WaitForText("#releases", fmt.Sprintf("%.4x", sha256.Sum256(binary)))
 
 	b.Click("Upgrade nodes")
 	b.Fill("[name=healthy]", "0")
