@@ -23,6 +23,8 @@ func TestEveryCrashPointIsTested(t *testing.T) {
 	coveredElsewhere = append(coveredElsewhere, repofile.CrashPoints(t, "agent/internal/volumebackup")...)
 	// See the kill matrix in e2e/database.
 	coveredElsewhere = append(coveredElsewhere, repofile.CrashPoints(t, "agent/internal/postgres")...)
+	// See TestUpgradeSurvivesKills in e2e/install.
+	coveredElsewhere = append(coveredElsewhere, repofile.UpgradeCrashPoints(t)...)
 	for _, name := range coveredElsewhere {
 		tested = append(tested, crashPoint{"agent", name})
 	}

@@ -68,6 +68,14 @@ func New(t testing.TB, cfg Config) *Cluster {
 	return c
 }
 
+// ForSubtest returns a view of a running cluster whose nodes, logs and failures
+// belong to t. The view must not start or stop the server.
+func (c *Cluster) ForSubtest(t testing.TB) *Cluster {
+	view := *c
+	view.t, view.logDir = t, t.TempDir()
+	return &view
+}
+
 var tokenLine = regexp.MustCompile(`(?m)^operator token: (\S+)$`)
 
 // Start starts the server and waits until it is ready. It passes crashPoint,

@@ -85,3 +85,10 @@ func ReconcilerCrashPoints(t testing.TB) []string {
 	t.Helper()
 	return append(CrashPoints(t, "agent/internal/app"), CrashPoints(t, "agent/internal/mount")...)
 }
+
+// UpgradeCrashPoints returns those of the agent's [CrashPoints] that are reached
+// during an upgrade or its rollback.
+func UpgradeCrashPoints(t testing.TB) []string {
+	t.Helper()
+	return append(CrashPoints(t, "agent/internal/upgrade"), CrashPoints(t, "agent/internal/launcher")...)
+}
