@@ -59,6 +59,7 @@ type transfer struct {
 // run requests the rest of the archive until it is complete.
 func (t *transfer) run(ctx context.Context) error {
 	size := t.archive.SizeBytes
+	var lastErr error // of the last attempt that failed before ctx was done
 	for delay, empty := minRetryDelay, 0; t.offset < size; delay = min(2*delay, maxRetryDelay) {
 		before := t.offset
 		err := t.attempt(ctx)
@@ -78,9 +79,14 @@ func (t *transfer) run(ctx context.Context) error {
 		if empty == maxEmptyResponses {
 			return fmt.Errorf("archive is truncated (got %d bytes, want %d); upload it again", t.offset, size)
 		}
+		if ctx.Err() == nil {
+			lastErr = err
+		}
 		retry.Sleep(ctx, delay)
-		if ctx.Err() != nil {
-			return fmt.Errorf("received %d of %d bytes: %w", t.offset, size, errors.Join(ctx.Err(), err))
+		if ctx.Err() != nil && lastErr != nil {
+			return fmt.Errorf("received %d of %d bytes: %w; last error: %w", t.offset, size, ctx.Err(), lastErr)
+		} else if ctx.Err() != nil {
+			return fmt.Errorf("received %d of %d bytes: %w", t.offset, size, ctx.Err())
 		}
 	}
 	return nil

@@ -101,7 +101,8 @@ func trialFailure(t versions.Trial, o observed) (reason string) {
 	if t.LastError != "" {
 		reason += "; last error: " + t.LastError
 	}
-	if t.LastExit != "" {
+	// After a timeout, the exit is the launcher's doing. It only adds the last output.
+	if t.LastExit != "" && (o.timedOut == 0 || t.LastError == "") {
 		reason += "; " + t.LastExit
 	}
 	return reason
