@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -90,17 +91,17 @@ var badUpgrades = []badUpgrade{
 			}
 			forwardPrefix(w, r, next, size)
 		},
-		state: api.UpgradeFailed, reason: "download.*(EOF|interrupted|truncated)",
+		state: api.UpgradeFailed, reason: `received 100000 of \d+ bytes.*last error`,
 	},
 	{
 		name: "HTML page with status 200", fake: &agentbin.Behavior{}, env: []string{downloadTimeout},
 		download: faultnet.Respond(http.StatusOK, "text/html", "<h1>Blocked by policy</h1>"),
-		state:    api.UpgradeFailed, reason: "text/html",
+		state:    api.UpgradeFailed, reason: "download.*text/html.*Blocked by policy",
 	},
-	{name: "disk full", smallDisk: true, state: api.UpgradeFailed, reason: "no space left|disk space"},
+	{name: "disk full", smallDisk: true, state: api.UpgradeFailed, reason: "not enough disk space"},
 	{
 		name: "release missing", fake: &agentbin.Behavior{}, setup: deleteStoredRelease,
-		state: api.UpgradeFailed, reason: "not.found|does not have",
+		state: api.UpgradeFailed, reason: "missing or corrupt",
 	},
 }
 
@@ -129,8 +130,9 @@ func (c badUpgrade) test(f *fleet, version string) {
 
 	other := f.join("other-" + n.Name).start() // its name sorts later, so n is the canary
 	rollout := n.requestUpgrade(version, other.Name)
-	t.Log("reason:", n.wantOutcome(rollout, c.state, installedVersion))
-	n.wantShown(c.reason)
+	if got := n.wantOutcome(rollout, c.state, installedVersion); !regexp.MustCompile(c.reason).MatchString(got) {
+		t.Errorf("reason = %q, want a match for %q", got, c.reason)
+	}
 	f.waitForRollout(rollout, api.RolloutPaused)
 
 	// Not even a restart leads to another attempt.

@@ -32,6 +32,8 @@ func TestUpgradeAndRollback(t *testing.T) {
 	n.upgrade(goodVersion)
 
 	f.addBadRelease()
+	n.stop()
+	n.start(shortTimeout) // which also shortens the delay between starts
 	n.wantOutcome(n.requestUpgrade(badVersion), api.UpgradeRolledBack, goodVersion)
 	n.wantShown(`6\.6\.6.*exit status 1`)
 }
@@ -202,7 +204,7 @@ func TestCorruptConfirmedBinaryFallsBack(t *testing.T) {
 	corrupt(laterVersion)
 	n.waitFor("the rollback", func(node api.Node) bool { return node.Upgrade.State == api.UpgradeRolledBack })
 	n.wantConnected(goodVersion)
-	n.wantShown(`1\.2\.0.*(corrupt|SHA-256)`)
+	n.wantShown(`1\.2\.0.*corrupt`)
 
 	corrupt(goodVersion)
 	n.wantConnected(installedVersion)
@@ -307,14 +309,14 @@ func TestIneligibleNodeIsNotUpgraded(t *testing.T) {
 	// disableDuringRequest shows that the agent does not rely on the server's check.
 	disableDuringRequest := func(f *fleet) {
 		n := f.join("").start()
-		n.stop()
-		rollout := n.requestUpgrade(goodVersion)
+		rollout, _ := n.upgradeUntil(goodVersion, "upgrade_downloaded")
+		n.Process.Kill()
 		n.start("BECKON_NO_REMOTE_UPGRADES=1").wantOutcome(rollout, api.UpgradeFailed, installedVersion)
-		n.wantShown("remote upgrades")
+		n.wantShown("remote upgrades are disabled")
 	}
 	f.runConcurrently(map[string]func(*fleet){
 		"disabled by the owner": func(f *fleet) {
-			wantRefused(f.join("").start("BECKON_NO_REMOTE_UPGRADES=1"), goodVersion, "remote upgrades")
+			wantRefused(f.join("").start("BECKON_NO_REMOTE_UPGRADES=1"), goodVersion, "--no-remote-upgrades")
 		},
 		"disabled after the request": disableDuringRequest,
 		"tier 2": func(f *fleet) {
