@@ -281,6 +281,7 @@ need_suite() {
 	install)
 		need_systemd_image
 		need_unpacked docker26 trixie docker.io
+		need_ingress_tools
 		;;
 	proxy) need_proxies ;;
 	security)
