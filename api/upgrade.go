@@ -88,7 +88,7 @@ type NodeUpgrade struct {
 // it returns 200 and changes nothing.
 var UpgradeAgents = Endpoint[UpgradeAgentsRequest, UpgradeAgentsResponse]{
 	Method: http.MethodPost, Path: "/api/v1/upgrades", Scope: ScopeAdmin,
-	Status: http.StatusAccepted, AltStatuses: []int{http.StatusOK},
+	Status: http.StatusCreated, AltStatuses: []int{http.StatusOK},
 	Errors: []Code{NotFound, NoNodeMatches, NoEligibleNode},
 }
 
@@ -137,10 +137,10 @@ type UpgradeAgentsResponse struct {
 	Rollout *Rollout `json:"rollout,omitempty"`
 }
 
-// HTTPStatus returns 202 if a rollout was started and 200 otherwise.
+// HTTPStatus returns 201 if a rollout was started and 200 otherwise.
 func (r UpgradeAgentsResponse) HTTPStatus() int {
 	if r.Rollout == nil {
 		return http.StatusOK
 	}
-	return http.StatusAccepted
+	return http.StatusCreated
 }

@@ -35,6 +35,7 @@ func TestEveryMutatingRouteIsAudited(t *testing.T) {
 		m.checkDatabaseRoutes()
 		m.checkBackupRoutes()
 		m.checkGitRoutes()
+		m.checkUpgradeRoute()
 		for _, e := range api.OperatorEndpoints {
 			if d := e.Describe(); d.Method != http.MethodGet && !m.covered[d.Method+" "+d.Path] {
 				t.Errorf("%s %s is not covered by this test", d.Method, d.Path)

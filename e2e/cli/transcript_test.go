@@ -15,6 +15,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/beckon-fleet/beckon/e2e/harness/agentbin"
 	"github.com/beckon-fleet/beckon/e2e/harness/dockerenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
@@ -35,6 +36,7 @@ import (
 //	start-server                   start a server with --data srv and set BECKON_TOKEN
 //	start-node NAME [FLAG...]      join a node and start its agent as the process NAME
 //	docker-image VAR               require Docker and set VAR to the test image
+//	agent-binary VAR VERSION [bad] set VAR to an agent of that version, or one that exits at once
 //	start-proxy                    start mitmproxy, recording to mitm.flows (make test-full only)
 //	require-full [TOOL...]         run only in make test-full, and require the tools
 //
@@ -58,6 +60,7 @@ func TestTranscripts(t *testing.T) {
 			"start-server": cmdStartServer,
 			"start-node":   cmdStartNode,
 			"docker-image": cmdDockerImage,
+			"agent-binary": cmdAgentBinary,
 			"start-proxy":  cmdStartProxy,
 			"require-full": cmdRequireFull,
 		},
@@ -163,6 +166,7 @@ func launch(ts *testscript.TestScript, name, binary string, args ...string) *pro
 	for _, key := range []string{
 		"PATH", "GORACE", "HOME", "TMPDIR", "DOCKER_HOST", "BECKON_URL", "BECKON_TOKEN", "BECKON_AGENT_STATE",
 		"HTTPS_PROXY", "BECKON_NO_DATABASES", "BECKON_AGENT_BINARIES",
+		"INVOCATION_ID", "BECKON_UPGRADE_TRIAL_PERIOD", "BECKON_NO_REMOTE_UPGRADES",
 	} {
 		if value := ts.Getenv(key); value != "" {
 			env = append(env, key+"="+value)
@@ -266,6 +270,15 @@ func cmdStartNode(ts *testscript.TestScript, neg bool, args []string) {
 func cmdDockerImage(ts *testscript.TestScript, neg bool, args []string) {
 	checkArgs(ts, neg, args, 1, "docker-image VAR")
 	ts.Setenv(args[0], suite.Image(stateOf(ts).t))
+}
+
+func cmdAgentBinary(ts *testscript.TestScript, neg bool, args []string) {
+	checkArgs(ts, neg, args, 2, "agent-binary VAR VERSION [bad]")
+	if len(args) > 2 {
+		ts.Setenv(args[0], agentbin.Fake(stateOf(ts).t, args[1], agentbin.Behavior{}))
+	} else {
+		ts.Setenv(args[0], agentbin.Real(stateOf(ts).t, args[1]))
+	}
 }
 
 func cmdRequireFull(ts *testscript.TestScript, neg bool, args []string) {

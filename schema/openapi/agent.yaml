@@ -3213,6 +3213,28 @@ components:
         - give_up
         - retry_slowly
         - stop
+    AgentBinary:
+      description: AgentBinary is the agent's executable for one platform.
+      type: object
+      required:
+        - os
+        - arch
+        - sha256
+        - size_bytes
+      properties:
+        os:
+          type: string
+          description: Operating system, as in GOOS.
+        arch:
+          type: string
+          description: CPU architecture, as in GOARCH.
+        sha256:
+          type: string
+          description: SHA-256 of the file, in lowercase hex. GetPublicFile downloads
+            it.
+        size_bytes:
+          type: integer
+          format: int64
     AppRoute:
       description: AppRoute is a route, with all defaults filled in, and the service
         that owns it.
@@ -4589,6 +4611,25 @@ components:
         - replaced
         - removed
         - unknown
+    DesiredVersion:
+      description: DesiredVersion is a request that a node run a version of the agent.
+      type: object
+      required:
+        - id
+        - version
+        - binaries
+      properties:
+        id:
+          type: string
+          description: Identifies the request. An agent does not repeat a request
+            that has succeeded or failed; to retry, the server issues a new ID.
+        version:
+          type: string
+        binaries:
+          type: array
+          items:
+            $ref: '#/components/schemas/AgentBinary'
+          description: One binary per platform.
     Device:
       description: Device exposes a host device to a container.
       type: object
@@ -7012,6 +7053,20 @@ components:
       enum:
         - stop-first
         - start-first
+    UpgradeDocument:
+      description: UpgradeDocument names the agent version that a node should run.
+      type: object
+      required:
+        - cursor
+      properties:
+        cursor:
+          type: integer
+          format: int64
+          description: Version of the document, comparable to `cursors.upgrade` in
+            a heartbeat response.
+        desired:
+          $ref: '#/components/schemas/DesiredVersion'
+          description: Omitted if the node should keep its current version.
     UpgradeReport:
       description: UpgradeReport is an agent's report about a DesiredVersion.
       type: object

@@ -6838,9 +6838,9 @@ paths:
             application/json:
               schema:
                 $ref: '#/components/schemas/UpgradeAgentsResponse'
-        "202":
-          description: 'Accepted: the plan of an upgrade and the rollout that carries
-            it out. The operation is still in progress'
+        "201":
+          description: 'Created: the plan of an upgrade and the rollout that carries
+            it out'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'

@@ -112,8 +112,8 @@ func TestPurgeCoversAllNodeTables(t *testing.T) {
 	})
 	want := []string{
 		"batch_nodes", "build_tasks", "builders", "commands", "deployments", "grant_uses",
-		"join_tokens", "log_leases", "metric_chunks", "node_ingress", "node_keys", "orphans", "rollout_nodes",
-		"secret_deliveries", "secret_reads", "transfer_grants", "unreported_nodes", "volumes",
+		"join_tokens", "log_leases", "metric_chunks", "node_ingress", "node_keys", "node_upgrades", "orphans",
+		"rollout_nodes", "secret_deliveries", "secret_reads", "transfer_grants", "unreported_nodes", "volumes",
 	}
 	outliveNode := []string{"backup_schedules", "backups", "databases", "events", "operations"}
 	tables = slices.DeleteFunc(tables, func(name string) bool { return slices.Contains(outliveNode, name) })

@@ -74,6 +74,7 @@ func TestFailurePausesAndResumeRetries(t *testing.T) {
 		if f.Count(f.t, `FROM audit WHERE target = $1`, id) != 1 {
 			f.t.Error("the automatic pause has no audit entry")
 		}
+		f.elapse(10 * time.Minute) // a new server raises no alerts
 		alerts := func() []api.Alert {
 			for range 3 {
 				f.check(f.Alerts.Evaluate(f.ctx))
