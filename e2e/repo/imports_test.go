@@ -15,6 +15,7 @@ import (
 // A subpackage belongs to its parent. Add each new package here.
 var layers = map[string][][]string{
 	"server": {
+		{"bus"},
 		{"store", "stream", "trace", "metric", "pki", "nudge", "blob", "compose", "pack", "plan", "scheduler"},
 		{"event", "audit", "idempotency", "volume", "fleetpause"},
 		{"auth", "vault", "rest"},
@@ -109,7 +110,7 @@ var moduleImporters = map[string][]string{
 		"agent/internal/build", // a registry for its tests
 	},
 	"github.com/google/uuid":              {"server/internal/store"},
-	"github.com/jackc/pgx/v5":             {"server/internal/store", "agent/internal/sqldump", "agent/internal/postgres"},
+	"github.com/jackc/pgx/v5":             {"server/internal/store", "server/internal/bus", "agent/internal/sqldump", "agent/internal/postgres"},
 	"github.com/minio/minio-go/v7":        {"server/internal/blob"},
 	"github.com/moby/buildkit":            {"agent/internal/buildkit", "agent/internal/dockerfile"},
 	"github.com/tonistiigi/fsutil":        {"agent/internal/buildkit"},

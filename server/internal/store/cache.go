@@ -3,16 +3,22 @@ package store
 import (
 	"sync"
 	"time"
+
+	"github.com/beckon-fleet/beckon/server/internal/bus"
 )
 
 const (
 	maxCacheEntries = 1000
-	// maxCacheAge limits how long a write by another process can go unnoticed.
+	// maxCacheAge limits how long a write by another SQLite client can go unnoticed.
 	maxCacheAge = time.Minute
+	// cacheTopic is the bus topic of invalidations.
+	cacheTopic = "cache"
 )
 
 // cache holds query results until the next invalidating write.
 type cache struct {
+	bus *bus.Bus
+
 	mu      sync.Mutex
 	version int64 // changes whenever an invalidating write begins or ends
 	writers int   // invalidating writes that may or may not have committed yet
@@ -29,10 +35,11 @@ type cacheEntry struct {
 // Callers must not modify the result.
 //
 // Every write that affects the result must call [Tx.InvalidateCache]. A write
-// transaction never uses the cache.
+// transaction never uses the cache, nor does a server that may have missed another
+// server's invalidation.
 func Cached[T any](tx *Tx, key string, query func() (T, error)) (T, error) {
 	c := tx.cache
-	if c == nil {
+	if c == nil || c.bus.Sync(tx.ctx) != nil {
 		return query()
 	}
 	c.mu.Lock()
@@ -55,7 +62,19 @@ func Cached[T any](tx *Tx, key string, query func() (T, error)) (T, error) {
 }
 
 // InvalidateCache discards all results of [Cached] when the transaction commits.
-func (t *Tx) InvalidateCache() { t.invalidatesCache = true }
+func (t *Tx) InvalidateCache() {
+	if !t.invalidatesCache {
+		t.invalidatesCache = true
+		t.Publish(cacheTopic, "")
+	}
+}
+
+// subscribe applies the invalidations of other servers.
+func (c *cache) subscribe(b *bus.Bus) {
+	c.bus = b
+	invalidate := func() { c.addWriters(0) }
+	b.Subscribe(cacheTopic, bus.Handler{Receive: func(string) { invalidate() }, Resync: invalidate})
+}
 
 // wrapRead wraps the function of a read-only transaction so that it can use the
 // cache. It must be called before the transaction takes its snapshot.

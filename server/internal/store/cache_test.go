@@ -12,6 +12,7 @@ func TestCached(t *testing.T) {
 	storetest.EachURL(t, func(t *testing.T, url string) {
 		now, queries := time.Now(), 0
 		st := storetest.Open(t, url, func() time.Time { return now })
+		storetest.RunBus(t, st)
 		check := func(err error) {
 			if err != nil {
 				t.Error(err)

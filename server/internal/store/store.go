@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/schema"
+	"github.com/beckon-fleet/beckon/server/internal/bus"
 )
 
 const maxReaders = 8 // size of the read connection pool
@@ -29,6 +30,7 @@ type Store struct {
 	read, write *sql.DB
 	committer   *groupCommitter // nil if the database supports concurrent writers
 	stats       statsRecorder
+	bus         *bus.Bus
 	cache       cache
 
 	mu       sync.Mutex
@@ -130,10 +132,17 @@ func connect(url string, clock func() time.Time) (*Store, error) {
 	}
 	s := &Store{dialect: d, clock: clock, read: read, write: write}
 	if d.singleWriter() {
-		s.committer = newGroupCommitter(s)
+		s.committer, s.bus = newGroupCommitter(s), bus.NewLocal()
+	} else {
+		s.bus = bus.New(url)
 	}
+	s.cache.subscribe(s.bus)
 	return s, nil
 }
+
+// Bus returns the bus to the other servers that use the database. Until it runs,
+// [Cached] does not cache on PostgreSQL.
+func (s *Store) Bus() *bus.Bus { return s.bus }
 
 func dialectOf(url string) (dialect, error) {
 	if path, ok := strings.CutPrefix(url, "sqlite:"); ok && path != "" {
@@ -215,6 +224,7 @@ func (s *Store) commit(ctx context.Context, fn func(*Tx) error) error {
 	defer s.inFlight.Done()
 	start := time.Now()
 	fn, done := s.cache.wrapWrite(fn)
+	fn = s.withPublish(fn)
 	tx, err := s.update(ctx, fn)
 	done()
 	if err != nil {
@@ -225,6 +235,20 @@ func (s *Store) commit(ctx context.Context, fn func(*Tx) error) error {
 		fn()
 	}
 	return nil
+}
+
+// withPublish wraps fn so that its messages are sent when it commits.
+func (s *Store) withPublish(fn func(*Tx) error) func(*Tx) error {
+	if !s.bus.Shared() {
+		return fn
+	}
+	return func(tx *Tx) error {
+		if err := fn(tx); err != nil || len(tx.messages) == 0 {
+			return err
+		}
+		_, err := tx.Exec(bus.NotifySQL, s.bus.Encode(tx.messages))
+		return err
+	}
 }
 
 func (s *Store) update(ctx context.Context, fn func(*Tx) error) (*Tx, error) {

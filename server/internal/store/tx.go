@@ -8,6 +8,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	"github.com/beckon-fleet/beckon/server/internal/bus"
 	"github.com/google/uuid"
 )
 
@@ -22,6 +23,7 @@ type Tx struct {
 	rows        []*sql.Rows
 	afterCommit []func()
 	auditNotes  []string
+	messages    []bus.Message
 
 	counters []string
 
@@ -38,6 +40,13 @@ func (s *Store) newTx(callerCtx, ctx context.Context, tx *sql.Tx) *Tx {
 // CallerContext returns the context passed to View, Update or Mutate. Use it
 // for request values such as the caller's identity, not for cancellation.
 func (t *Tx) CallerContext() context.Context { return t.callerCtx }
+
+// Publish sends a message to the other servers if and when the transaction commits.
+// PostgreSQL commits such transactions one at a time, so prefer [bus.Bus.Publish]
+// for hints.
+func (t *Tx) Publish(topic, payload string) {
+	t.messages = append(t.messages, bus.Message{Topic: topic, Payload: payload})
+}
 
 // Exec runs a statement that returns no rows.
 func (t *Tx) Exec(query string, args ...any) (sql.Result, error) {

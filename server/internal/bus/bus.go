@@ -1,0 +1,216 @@
+// Package bus carries messages between the servers that share a PostgreSQL
+// database, using LISTEN and NOTIFY.
+//
+// Every other server receives a message, in the order in which messages were
+// committed; the sender does not. A server misses messages while it is
+// disconnected, so subscribers must be able to resynchronize from the database.
+package bus
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	// maxQueueBytes limits the messages that wait to be sent.
+	maxQueueBytes = 16 << 20
+	// syncTimeout is how long a round trip may take before the connections are
+	// considered lost.
+	syncTimeout = 3 * time.Second
+)
+
+// ErrDisconnected means that this server may be missing messages.
+var ErrDisconnected = errors.New("not connected to the database's notification channel")
+
+// A Message is a payload for the subscribers of a topic.
+type Message struct {
+	Topic   string
+	Payload string // any bytes
+}
+
+// A Handler receives the messages of a topic. Calls are sequential, and they delay
+// all other messages, so they must not do I/O or call [Bus.Sync].
+type Handler struct {
+	// Receive is called with each message from another server.
+	Receive func(payload string)
+	// Resync, if not nil, is called when messages may have been lost. That includes
+	// each time the bus connects.
+	Resync func()
+}
+
+// Bus is one server's connection to the others. It is safe for concurrent use.
+type Bus struct {
+	url    string // empty if there cannot be other servers
+	id     string
+	wakeup chan struct{} // tells the sender that there is work
+
+	mu         sync.Mutex
+	handlers   map[string][]Handler
+	connected  bool
+	queue      []Message
+	queueBytes int
+	dropped    bool   // the other servers must resynchronize
+	next       *batch // the batch that will carry queue, if anyone waits for it
+}
+
+// batch is one round trip through the database.
+type batch struct {
+	done chan struct{}
+	err  error // set before done is closed
+}
+
+// New returns a bus on the PostgreSQL database at url. The caller must run
+// [Bus.Run].
+func New(url string) *Bus {
+	return &Bus{url: url, id: newID(), wakeup: make(chan struct{}, 1), handlers: map[string][]Handler{}}
+}
+
+func newID() string { return strings.ToLower(rand.Text()[:16]) }
+
+// NewLocal returns the bus of a server that is alone. It discards messages and is
+// always in sync.
+func NewLocal() *Bus { return New("") }
+
+// Shared reports whether there can be other servers.
+func (b *Bus) Shared() bool { return b.url != "" }
+
+// ServerID returns a random ID that identifies this server process.
+func (b *Bus) ServerID() string { return b.id }
+
+// Subscribe adds a handler for a topic.
+func (b *Bus) Subscribe(topic string, h Handler) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.handlers[topic] = append(b.handlers[topic], h)
+}
+
+// Publish queues a message and returns at once. If it cannot be sent, the other
+// servers resynchronize instead. It is lost without notice if this server crashes;
+// use a transaction's Publish method for messages that must accompany a write.
+func (b *Bus) Publish(topic, payload string) {
+	if !b.Shared() {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.queueBytes += len(topic) + len(payload); b.queueBytes > maxQueueBytes {
+		b.queue, b.queueBytes, b.dropped = nil, 0, true
+	} else {
+		b.queue = append(b.queue, Message{topic, payload})
+	}
+	b.wake()
+}
+
+// Sync waits until this server has sent the messages published so far, and has
+// handled every message that was committed before the call. State that handlers
+// keep current can therefore be trusted after Sync returns nil, and not otherwise.
+//
+// Concurrent calls share a round trip. Sync returns [ErrDisconnected] at once while
+// the bus is disconnected.
+func (b *Bus) Sync(ctx context.Context) error {
+	if !b.Shared() {
+		return nil
+	}
+	b.mu.Lock()
+	if !b.connected {
+		b.mu.Unlock()
+		return ErrDisconnected
+	}
+	if b.next == nil {
+		b.next = &batch{done: make(chan struct{})}
+		b.wake()
+	}
+	next := b.next
+	b.mu.Unlock()
+	select {
+	case <-next.done:
+		return next.err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// Connected reports whether the bus is receiving messages.
+func (b *Bus) Connected() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.connected || !b.Shared()
+}
+
+func (b *Bus) wake() {
+	select {
+	case b.wakeup <- struct{}{}:
+	default:
+	}
+}
+
+// take removes the queued messages and the batch that waits for them, if any.
+func (b *Bus) take() (messages []Message, waiting *batch) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	messages, waiting = b.queue, b.next
+	if b.dropped {
+		messages = append(messages, Message{Topic: resyncTopic})
+	}
+	b.queue, b.queueBytes, b.dropped, b.next = nil, 0, false, nil
+	return messages, waiting
+}
+
+// finish completes a batch from take.
+func (b *Bus) finish(messages []Message, waiting *batch, err error) {
+	if err != nil {
+		b.mu.Lock()
+		b.dropped = b.dropped || len(messages) > 0
+		b.mu.Unlock()
+		err = ErrDisconnected
+	}
+	if waiting != nil {
+		waiting.err = err
+		close(waiting.done)
+	}
+}
+
+// setConnected records the state of the connections. Disconnecting fails the
+// pending calls to Sync.
+func (b *Bus) setConnected(connected bool) {
+	b.mu.Lock()
+	b.connected = connected
+	waiting := b.next
+	b.next = nil
+	b.mu.Unlock()
+	b.finish(nil, waiting, ErrDisconnected)
+}
+
+// resyncTopic is the topic of a message that reports dropped messages.
+const resyncTopic = ""
+
+func (b *Bus) deliver(m Message) {
+	if m.Topic == resyncTopic {
+		b.resync()
+		return
+	}
+	b.mu.Lock()
+	handlers := b.handlers[m.Topic]
+	b.mu.Unlock()
+	for _, h := range handlers {
+		h.Receive(m.Payload)
+	}
+}
+
+func (b *Bus) resync() {
+	var all []Handler
+	b.mu.Lock()
+	for _, handlers := range b.handlers {
+		all = append(all, handlers...)
+	}
+	b.mu.Unlock()
+	for _, h := range all {
+		if h.Resync != nil {
+			h.Resync()
+		}
+	}
+}
