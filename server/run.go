@@ -61,7 +61,8 @@ func (s *Server) Run(ctx context.Context, listeners Listeners) error {
 		})
 	}
 	wg.Go(func() { failed <- s.lock.Maintain(ctx, s.cfg.Log) })
-	wg.Go(func() { s.svc.Hub.Streams.Run(ctx) })
+	wg.Go(func() { s.store.Bus().Run(ctx, s.cfg.Log) })
+	wg.Go(func() { s.svc.Hub.Run(ctx) })
 	wg.Go(func() { s.svc.Controller.Run(ctx, s.cfg.Intervals.Sweep) })
 	wg.Go(func() { s.svc.BuildQueue.Run(ctx, s.cfg.Intervals.Sweep) })
 	wg.Go(func() { s.svc.Pipeline.Run(ctx) })

@@ -11,13 +11,14 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/server/internal/bus"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 )
 
 // Streams over real TCP leak no goroutines, however they are closed.
 func TestStreamsDoNotLeakGoroutines(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
-	f := &fixture{Hub: nudge.NewHub(0)}
+	f := &fixture{Hub: nudge.NewHub(bus.NewLocal(), 0)}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -10,11 +10,17 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/beckon-fleet/beckon/server/internal/bus"
 )
 
-// Hub delivers nudges within one server process. It is safe for concurrent use.
+// Hub delivers nudges on this server and relays them to the others.
+// It is safe for concurrent use.
 type Hub struct {
 	Streams *Streams
+
+	bus   *bus.Bus
+	relay *relay
 
 	mu     sync.Mutex
 	topics map[string]map[*Subscription]struct{}
@@ -22,8 +28,33 @@ type Hub struct {
 }
 
 // NewHub returns a hub whose event streams last at most streamMaxAge, or
-// indefinitely if it is 0. The caller must run [Streams.Run].
-func NewHub(streamMaxAge time.Duration) *Hub { return &Hub{Streams: newStreams(streamMaxAge)} }
+// indefinitely if it is 0. The caller must run [Hub.Run].
+func NewHub(b *bus.Bus, streamMaxAge time.Duration) *Hub {
+	return &Hub{Streams: newStreams(streamMaxAge), bus: b, relay: newRelay(b)}
+}
+
+// Run delivers the nudges of other servers and maintains the event streams until
+// ctx is done.
+func (h *Hub) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	wg.Go(func() { h.relay.run(ctx, h) })
+	h.Streams.Run(ctx)
+	wg.Wait()
+}
+
+// activeTopics returns the topics that have a subscriber or a stream.
+func (h *Hub) activeTopics() map[string]bool {
+	topics := map[string]bool{}
+	for _, c := range h.Streams.all() {
+		topics[c.node] = true
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for topic := range h.topics {
+		topics[topic] = true
+	}
+	return topics
+}
 
 // A Subscription receives the nudges for one or more topics.
 type Subscription struct {
@@ -78,6 +109,11 @@ func (h *Hub) removeLocked(sub *Subscription) {
 // the latest resource versions (cursors) on the node's event stream. It never
 // blocks on a receiver.
 func (h *Hub) Nudge(topic string) {
+	h.bus.Publish(busTopic, topic)
+	h.nudgeLocal(topic)
+}
+
+func (h *Hub) nudgeLocal(topic string) {
 	h.mu.Lock()
 	for sub := range h.topics[topic] {
 		select {

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/beckon-fleet/beckon/server/internal/bus"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 )
 
@@ -18,7 +19,7 @@ func tryReceive(sub *nudge.Subscription) (notified, open bool) {
 }
 
 func TestNudge(t *testing.T) {
-	h := nudge.NewHub(0)
+	h := nudge.NewHub(bus.NewLocal(), 0)
 	a, both, b := h.Subscribe("a"), h.Subscribe("a", "b"), h.Subscribe("b")
 	for range 3 {
 		h.Nudge("a")
@@ -46,7 +47,7 @@ func TestNudge(t *testing.T) {
 }
 
 func TestNudgeBeforeSubscribeIsDropped(t *testing.T) {
-	h := nudge.NewHub(0)
+	h := nudge.NewHub(bus.NewLocal(), 0)
 	h.Nudge("a")
 	if notified, _ := tryReceive(h.Subscribe("a")); notified {
 		t.Error("subscriber received a nudge sent before Subscribe")
@@ -54,7 +55,7 @@ func TestNudgeBeforeSubscribeIsDropped(t *testing.T) {
 }
 
 func TestCloseClosesAllSubscriptions(t *testing.T) {
-	h := nudge.NewHub(0)
+	h := nudge.NewHub(bus.NewLocal(), 0)
 	a, both := h.Subscribe("a"), h.Subscribe("a", "b")
 	h.Close()
 	h.Nudge("a") // must not send on a closed channel
@@ -70,7 +71,7 @@ func TestCloseClosesAllSubscriptions(t *testing.T) {
 }
 
 func TestHubConcurrentUse(t *testing.T) {
-	h := nudge.NewHub(0)
+	h := nudge.NewHub(bus.NewLocal(), 0)
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {

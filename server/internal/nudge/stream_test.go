@@ -17,6 +17,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
+	"github.com/beckon-fleet/beckon/server/internal/bus"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 )
 
@@ -49,7 +50,7 @@ func eachProtocolWithMaxAge(t *testing.T, maxAge time.Duration, fn func(*testing
 				protocols.SetUnencryptedHTTP2(name == "http2")
 				n := memnet.New()
 				transport := &http.Transport{DialContext: n.Dial, Protocols: &protocols}
-				f := &fixture{Hub: nudge.NewHub(maxAge), client: &http.Client{Transport: transport}}
+				f := &fixture{Hub: nudge.NewHub(bus.NewLocal(), maxAge), client: &http.Client{Transport: transport}}
 				s := &http.Server{Protocols: &protocols, Handler: http.HandlerFunc(f.serve)}
 				go s.Serve(n)
 				defer time.Sleep(time.Minute) // fake time; lets the remaining goroutines exit

@@ -212,7 +212,7 @@ func New(cfg Config) (*Services, error) {
 
 // newBaseServices constructs the services that do not depend on the command queue.
 func newBaseServices(cfg Config) *Services {
-	st, authority, hub := cfg.Store, cfg.Authority, nudge.NewHub(cfg.StreamMaxAge)
+	st, authority, hub := cfg.Store, cfg.Authority, nudge.NewHub(cfg.Store.Bus(), cfg.StreamMaxAge)
 	s := &Services{Hub: hub, Vault: cfg.Vault}
 	s.Verifier = auth.NewVerifier(authority, cfg.Clock)
 	s.ReplayCache = auth.NewReplayCache(cfg.Clock().UTC())
