@@ -37,8 +37,9 @@ func NewRequestDecoder(t reflect.Type, strict bool) RequestDecoder {
 	return RequestDecoder{strict: strict, fields: newFieldTree(t, map[reflect.Type]*fieldTree{})}
 }
 
-// Decode decodes body into req, treating an empty body as an empty object. It
-// returns [Invalid], naming the offending field if there is one.
+// Decode decodes body into the zero value that req points to, treating an empty
+// body as an empty object. It returns [Invalid], naming the offending field if
+// there is one.
 func (d RequestDecoder) Decode(body []byte, req any) error {
 	if len(bytes.TrimSpace(body)) == 0 {
 		return nil
@@ -52,6 +53,12 @@ func (d RequestDecoder) Decode(body []byte, req any) error {
 func (d RequestDecoder) unmarshal(body []byte, req any) error {
 	if !d.strict {
 		body = replaceNUL(body)
+		// Most bodies have only known, well-formed fields, and then one pass suffices:
+		// a name in the wrong case would be unknown.
+		if json.Unmarshal(body, req, json.RejectUnknownMembers(true)) == nil {
+			return nil
+		}
+		reflect.ValueOf(req).Elem().SetZero()
 	}
 	if err := d.checkValue(jsontext.NewDecoder(bytes.NewBuffer(body)), d.fields); err != nil {
 		return jsonError(err)

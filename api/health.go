@@ -1,5 +1,7 @@
 package api
 
+import "encoding/json/jsontext"
+
 // Health describes a node's current ability to run workloads. A report expires
 // after six heartbeat intervals or 60 seconds, whichever is longer. See
 // PROTOCOL.md, "Health".
@@ -49,10 +51,10 @@ type RuntimeHealth struct {
 	Message string `json:"message,omitempty"`
 }
 
-// UnmarshalJSON drops invalid fields and truncates long strings.
-func (h *Health) UnmarshalJSON(data []byte) error {
+// UnmarshalJSONFrom drops invalid fields and truncates long strings.
+func (h *Health) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 	type plain Health
-	dropped, err := unmarshalLenient(data, (*plain)(h))
+	dropped, err := decodeLenient(in, (*plain)(h))
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"encoding/json/jsontext"
 	"net/http"
 	"slices"
 	"time"
@@ -223,11 +224,11 @@ func (r HeartbeatRequest) Validate() error {
 	return nil
 }
 
-// UnmarshalJSON drops invalid fields and lists them in Dropped. Duplicate names
+// UnmarshalJSONFrom drops invalid fields and lists them in Dropped. Duplicate names
 // and undecodable capacity fields are errors.
-func (r *HeartbeatRequest) UnmarshalJSON(data []byte) error {
+func (r *HeartbeatRequest) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 	type plain HeartbeatRequest
-	dropped, err := unmarshalLenient(data, (*plain)(r), "cpu_cores", "mem_bytes", "disk_bytes")
+	dropped, err := decodeLenient(in, (*plain)(r), "cpu_cores", "mem_bytes", "disk_bytes")
 	if r.Hello != nil {
 		dropped = append(dropped, prefixFields("hello", r.Hello.dropped)...)
 	}
@@ -242,10 +243,10 @@ func (r *HeartbeatRequest) UnmarshalJSON(data []byte) error {
 	return err
 }
 
-// UnmarshalJSON drops invalid fields and truncates long strings.
-func (h *Hello) UnmarshalJSON(data []byte) error {
+// UnmarshalJSONFrom drops invalid fields and truncates long strings.
+func (h *Hello) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 	type plain Hello
-	dropped, err := unmarshalLenient(data, (*plain)(h))
+	dropped, err := decodeLenient(in, (*plain)(h))
 	h.dropped = dropped
 	if err != nil {
 		return err

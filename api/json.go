@@ -16,6 +16,26 @@ func Unmarshal(data []byte, v any) error {
 	return json.Unmarshal(data, v, jsontext.AllowInvalidUTF8(true))
 }
 
+// decodeLenient decodes the next value as [unmarshalLenient] does, unless in
+// decodes exactly.
+func decodeLenient(in *jsontext.Decoder, v any, required ...string) (dropped []string, err error) {
+	if decodesExactly(in) {
+		return nil, json.UnmarshalDecode(in, v)
+	}
+	data, err := in.ReadValue()
+	if err != nil {
+		return nil, err
+	}
+	return unmarshalLenient(data, v, required...)
+}
+
+// decodesExactly reports whether in rejects unknown fields. Lenient types then
+// reject undecodable fields too, so they need not buffer and parse their input again.
+func decodesExactly(in *jsontext.Decoder) bool {
+	exact, _ := json.GetOption(in.Options(), json.RejectUnknownMembers)
+	return exact
+}
+
 // unmarshalLenient is like [Unmarshal] but skips fields that cannot be decoded
 // and returns their names in sorted order. It fails if data is not a JSON
 // object, contains duplicate names at any depth, or has an undecodable value in

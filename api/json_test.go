@@ -24,15 +24,15 @@ func TestUnmarshalRejectsDuplicateNames(t *testing.T) {
 }
 
 func TestLenientDecodersRejectDuplicateNames(t *testing.T) {
-	for text, v := range map[string]json.Unmarshaler{
+	for text, v := range map[string]any{
 		`{"tier": 0, "tier": 3}`:                                   new(api.Config),
 		`{"cpu_cores": 1, "cpu_cores": 2}`:                         new(api.HeartbeatRequest),
 		`{"seq": "invalid", "hello": {"tier": 0, "tier": 3}}`:      new(api.HeartbeatRequest),
 		`{"metrics": {"instances": [{"name": "a", "name": "b"}]}}`: new(api.HeartbeatRequest),
 		`{"runtimes": {"docker": {}, "docker": {}}}`:               new(api.Health),
 	} {
-		if err := v.UnmarshalJSON([]byte(text)); err == nil || !strings.Contains(err.Error(), "duplicate") {
-			t.Errorf("UnmarshalJSON(%s) = %v, want a duplicate name error", text, err)
+		if err := json.Unmarshal([]byte(text), v); err == nil || !strings.Contains(err.Error(), "duplicate") {
+			t.Errorf("Unmarshal(%s) = %v, want a duplicate name error", text, err)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"encoding/json/jsontext"
 	"fmt"
 	"time"
 )
@@ -77,10 +78,10 @@ type Sample struct {
 	Omitted int `json:"omitted,omitempty"`
 }
 
-// UnmarshalJSON drops fields that are malformed or out of range.
-func (m *Metrics) UnmarshalJSON(data []byte) error {
+// UnmarshalJSONFrom drops fields that are malformed or out of range.
+func (m *Metrics) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 	type plain Metrics
-	dropped, err := unmarshalLenient(data, (*plain)(m))
+	dropped, err := decodeLenient(in, (*plain)(m))
 	if err != nil {
 		return err
 	}
@@ -95,7 +96,9 @@ func (m *Metrics) UnmarshalJSON(data []byte) error {
 	}
 	valid := m.Instances[:0]
 	for i, instance := range m.Instances {
-		dropped = append(dropped, prefixFields(fmt.Sprintf("instances[%d]", i), instance.dropped)...)
+		if len(instance.dropped) > 0 {
+			dropped = append(dropped, prefixFields(fmt.Sprintf("instances[%d]", i), instance.dropped)...)
+		}
 		if isIdentifier(instance.DeploymentID, 64) {
 			valid = append(valid, instance)
 		}
@@ -108,10 +111,10 @@ func (m *Metrics) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// UnmarshalJSON drops fields that are malformed or out of range.
-func (m *NodeMetrics) UnmarshalJSON(data []byte) error {
+// UnmarshalJSONFrom drops fields that are malformed or out of range.
+func (m *NodeMetrics) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 	type plain NodeMetrics
-	dropped, err := unmarshalLenient(data, (*plain)(m))
+	dropped, err := decodeLenient(in, (*plain)(m))
 	dropOutOfRange(&dropped, "cpu_pct", &m.CPUPct, 0, 100)
 	dropOutOfRange(&dropped, "mem_used", &m.MemUsed, 0, 1<<53)
 	dropOutOfRange(&dropped, "disk_used", &m.DiskUsed, 0, 1<<53)
@@ -119,12 +122,15 @@ func (m *NodeMetrics) UnmarshalJSON(data []byte) error {
 	return err
 }
 
-// UnmarshalJSON drops fields that are malformed or out of range. It never
+// UnmarshalJSONFrom drops fields that are malformed or out of range. It never
 // fails, so that one bad instance does not discard the others. [Metrics]
 // removes entries that are left without a valid deployment ID.
-func (m *InstanceMetrics) UnmarshalJSON(data []byte) error {
+func (m *InstanceMetrics) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 	type plain InstanceMetrics
-	dropped, err := unmarshalLenient(data, (*plain)(m))
+	dropped, err := decodeLenient(in, (*plain)(m))
+	if err != nil && decodesExactly(in) {
+		return err
+	}
 	dropOutOfRange(&dropped, "cpu_cores", &m.CPUCores, 0, 1<<20)
 	dropOutOfRange(&dropped, "mem_bytes", &m.MemBytes, 0, 1<<53)
 	dropOutOfRange(&dropped, "mem_limit", &m.MemLimit, 1, 1<<53)

@@ -1,6 +1,8 @@
 package api
 
 import (
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"fmt"
 	"net/http"
 )
@@ -37,14 +39,18 @@ func (t HostTraffic) OtherStatus() int64 {
 	return t.Requests - t.Status2xx - t.Status3xx - t.Status4xx - t.Status5xx
 }
 
-// UnmarshalJSON decodes a malformed entry as the zero value, which [Metrics]
+// UnmarshalJSONFrom decodes a malformed entry as the zero value, which [Metrics]
 // removes. It never fails, so that one bad host does not discard the others.
-func (t *HostTraffic) UnmarshalJSON(data []byte) error {
+func (t *HostTraffic) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 	type plain HostTraffic
-	if Unmarshal(data, (*plain)(t)) != nil {
+	if decodesExactly(in) {
+		return json.UnmarshalDecode(in, (*plain)(t))
+	}
+	data, err := in.ReadValue()
+	if err == nil && Unmarshal(data, (*plain)(t)) != nil {
 		*t = HostTraffic{}
 	}
-	return nil
+	return err
 }
 
 func (t HostTraffic) valid() bool {
