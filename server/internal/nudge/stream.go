@@ -74,10 +74,10 @@ func (s *Streams) Serve(w http.ResponseWriter, r *http.Request, node string, cur
 		s.events.RemoveStream(c.streamID) // safe now that it has no subscriber
 	}()
 
-	r = r.Clone(ctx)
+	r = r.WithContext(ctx)
 	r.URL = &url.URL{Path: r.URL.Path, RawQuery: "stream=" + c.streamID} // clients must not choose the stream
-	r.Header.Del("Last-Event-ID")
-	out := &deadlineWriter{w, http.NewResponseController(w), c.onFlush}
+	r.Header = nil                                                       // or send Last-Event-ID
+	out := &deadlineWriter{ResponseWriter: w, controller: http.NewResponseController(w), onFlush: c.onFlush}
 	s.events.ServeHTTP(out, r)
 	if last, ok := context.Cause(ctx).(finalEvent); ok {
 		fmt.Fprintf(out, "event: %s\ndata: {}\n\n", last)

@@ -38,8 +38,10 @@ func (b *binding[Req, Res]) decodeRequest(w http.ResponseWriter, r *http.Request
 			return req, nil, err
 		}
 	}
-	if err := decodeParams(r, query, &req); err != nil {
-		return req, nil, err
+	if b.hasParams {
+		if err := decodeParams(r, query, &req); err != nil {
+			return req, nil, err
+		}
 	}
 	if v, ok := any(&req).(interface{ Validate() error }); ok {
 		err = v.Validate()
@@ -89,14 +91,23 @@ func decodeParams(r *http.Request, query url.Values, req any) error {
 	})
 }
 
+// hasParams reports whether Req has any path, query or header fields.
+func hasParams[Req any]() (found bool) {
+	err := api.Decode(new(Req), func(_, _ string) (string, error) {
+		found = true
+		return "", nil
+	})
+	return found || err != nil
+}
+
 // isStorable reports whether every supported database can store s. PostgreSQL
 // rejects NUL and invalid UTF-8.
 func isStorable(s string) bool { return utf8.ValidString(s) && strings.IndexByte(s, 0) < 0 }
 
 // readBody reads and decompresses the request body. [api.MaxBody] limits its
-// size both before and after decompression.
+// size both before and after decompression. Middleware must have called
+// [ExtendReadDeadline].
 func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
-	ExtendReadDeadline(w)
 	var body io.Reader = http.MaxBytesReader(w, r.Body, api.MaxBody)
 	switch encoding := r.Header.Get("Content-Encoding"); strings.ToLower(encoding) {
 	case "", "identity":
@@ -118,7 +129,10 @@ func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 		return nil, api.Errorf(api.Invalid, "failed to read the request body").WithCause(err)
 	}
 	// Clear the deadline, or it would cancel a handler that waits for a result.
-	setReadDeadline(w, time.Time{})
+	// In HTTP/2, it affects only the body.
+	if r.ProtoMajor == 1 {
+		setReadDeadline(w, time.Time{})
+	}
 	return data, nil
 }
 

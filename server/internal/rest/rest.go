@@ -97,7 +97,7 @@ func Bind[Req, Res any](
 ) {
 	e.CheckParams()
 	b := binding[Req, Res]{
-		router: r, endpoint: e, handler: handler,
+		router: r, endpoint: e, handler: handler, hasParams: hasParams[Req](),
 		decoder: api.NewRequestDecoder(reflect.TypeFor[Req](), r.strict), queryParams: e.QueryParams(),
 	}
 	for _, o := range options {
@@ -133,6 +133,7 @@ type binding[Req, Res any] struct {
 	handler             func(context.Context, Req) (Res, error)
 	decoder             api.RequestDecoder
 	queryParams         []string
+	hasParams           bool
 	paginated           bool
 	isResumeKey         func(string) bool // see WithResumeKey; may be nil
 	contentTypeHandlers []contentTypeHandler[Req]
