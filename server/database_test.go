@@ -27,6 +27,7 @@ import (
 func execSQL(t *testing.T, st *store.Store, query string, args ...any) {
 	t.Helper()
 	err := st.Update(t.Context(), func(tx *store.Tx) error {
+		tx.InvalidateKeyedCaches()
 		_, err := tx.Exec(query, args...)
 		return err
 	})

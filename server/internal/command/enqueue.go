@@ -186,22 +186,25 @@ func payloadApp(payload json.RawMessage) (id, name string) {
 // increases after a restore from a backup. The row lock serializes concurrent
 // callers.
 func nextSeq(tx *store.Tx, nodeID string) (seq int64, err error) {
+	var cursor int64
 	err = tx.QueryRow(`
 		UPDATE nodes SET commands_cursor = commands_cursor + 1,
 			command_seq = CASE WHEN command_seq >= $2 THEN command_seq + 1 ELSE $2 END
-		WHERE id = $1 RETURNING command_seq`, nodeID, millis(tx.Now)).Scan(&seq)
+		WHERE id = $1 RETURNING command_seq, commands_cursor`, nodeID, millis(tx.Now)).Scan(&seq, &cursor)
 	if errors.Is(err, sql.ErrNoRows) {
 		return 0, api.Errorf(api.NotFound, "node %q not found", nodeID)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("allocate command sequence number: %w", err)
 	}
+	node.SetCommandsCursor(tx, nodeID, cursor)
 	return seq, nil
 }
 
 // bumpCursor increments the node's commands cursor, a change counter that causes
 // its agent to fetch commands again, and notifies the agent once tx commits.
 func (s *Service) bumpCursor(tx *store.Tx, nodeID string) error {
+	node.Invalidate(tx, nodeID)
 	tx.AfterCommit(func() { s.hub.Nudge(nodeID) })
 	_, err := tx.Exec(`UPDATE nodes SET commands_cursor = commands_cursor + 1 WHERE id = $1`, nodeID)
 	if err != nil {
@@ -214,6 +217,7 @@ func (s *Service) bumpCursor(tx *store.Tx, nodeID string) error {
 // never been used. Otherwise a restored cursor could reach a value that an
 // agent has already seen, and the agent would miss the change.
 func BumpCursorsAfterRestore(tx *store.Tx) error {
+	tx.InvalidateKeyedCaches()
 	_, err := tx.Exec(`UPDATE nodes SET commands_cursor = $1 WHERE commands_cursor < $1`, millis(tx.Now))
 	if err != nil {
 		return fmt.Errorf("advance commands cursors: %w", err)

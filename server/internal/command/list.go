@@ -183,26 +183,27 @@ func Counts(tx *store.Tx) (counts map[api.State]int, since map[api.State]time.Ti
 // agentResultRetention is how long agents retain results.
 const agentResultRetention = 7 * 24 * time.Hour
 
+// ackedCommands holds the result of [Service.MissingResults] by node ID.
+const ackedCommands store.KeyedCache[[]string] = "acked_commands"
+
 // MissingResults returns the IDs of the commands whose results the agent should
-// send: up to 50 acked commands, oldest first.
-//
-// The hello argument reports whether the heartbeat included an [api.Hello], as
-// the first one from an agent process does.
-// If hello is true, it adds up to 50 commands that predate a recent server
-// restore and have no result, since the restore may have discarded it.
-func MissingResults(tx *store.Tx, nodeID string, hello bool) ([]string, error) {
-	ids, err := queryCommandIDs(tx, isUnfinished+` AND c.state = 'acked'`, nodeID)
-	if err != nil || !hello {
-		return ids, err
-	}
+// send: up to 50 acked commands, oldest first. Callers must not modify the slice.
+func (s *Service) MissingResults(ctx context.Context, nodeID string) ([]string, error) {
+	return ackedCommands.Get(ctx, s.store, nodeID, func(tx *store.Tx, nodeID string) ([]string, error) {
+		return queryCommandIDs(tx, isUnfinished+` AND c.state = 'acked'`, nodeID)
+	})
+}
+
+// ResultsMissingAfterRestore returns the IDs of up to 50 commands that predate a
+// recent server restore and have no result, since the restore may have discarded it.
+func ResultsMissingAfterRestore(tx *store.Tx, nodeID string) ([]string, error) {
 	// A command's seq is roughly its creation time in Unix milliseconds (see
 	// nextSeq), and the timelines table has one row per restore. This selects
 	// commands from about the last month that predate a recent restore.
-	more, err := queryCommandIDs(tx, `
+	return queryCommandIDs(tx, `
 		c.state IN ('queued', 'delivered', 'lost', 'abandoned') AND c.result = '' AND c.late_result = ''
 		AND c.seq > $2 AND c.seq <= (SELECT COALESCE(MAX(started_at), 0) FROM timelines WHERE started_at > $3)`,
 		nodeID, millis(tx.Now.Add(-agentResultRetention-api.MaxCommandTTL)), millis(tx.Now.Add(-agentResultRetention)))
-	return append(ids, more...), err
 }
 
 func queryCommandIDs(tx *store.Tx, condition string, args ...any) ([]string, error) {

@@ -40,6 +40,9 @@ func (s *Service) transition(tx *store.Tx, c Command, to api.State, data transit
 	if !updated {
 		return api.Errorf(api.Conflict, "command %s was modified concurrently", c.ID)
 	}
+	if c.State == api.Acked || to == api.Acked {
+		ackedCommands.Invalidate(tx, c.NodeID)
+	}
 	tx.AfterCommit(func() { s.hub.Nudge(c.ID) })
 	if to.Terminal() {
 		tx.AfterCommit(func() { s.tracer.Record(commandSpan(c, to, data, tx.Now)) })

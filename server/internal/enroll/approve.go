@@ -156,6 +156,7 @@ func (s *Service) activate(tx *store.Tx, id string) error {
 		}
 	}
 	tx.InvalidateCache()
+	node.Invalidate(tx, id)
 	updated, err := tx.ExecAffected(`
 		UPDATE nodes SET status = 'active', name = $2, approval_hash = '', approval_key = ''
 		WHERE id = $1 AND status = 'awaiting_approval'`, id, name)

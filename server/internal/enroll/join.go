@@ -15,6 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -162,6 +163,7 @@ func (j *joinAttempt) admit(tx *store.Tx) error {
 	}
 	encode := base64.StdEncoding.EncodeToString
 	tx.InvalidateCache()
+	node.Invalidate(tx, j.token.nodeID)
 	updated, err := tx.ExecAffected(`
 		UPDATE nodes SET name = $2, labels = $3, machine_id = $4, machine_lock = $5, hostname = $6,
 			os = $7, arch = $8, agent_version = $9, tier = $10, joined_at = $11, status = $12,

@@ -150,6 +150,7 @@ func (s *Service) checkCanLeave(tx *store.Tx, id string) error {
 func (s *Service) remove(tx *store.Tx, id string, status api.NodeStatus, reason string) error {
 	var name string
 	tx.InvalidateCache()
+	node.Invalidate(tx, id)
 	err := tx.QueryRow(`
 		UPDATE nodes SET status = $2, revoked_at = $3, online = FALSE, duplicate_identity = '', duplicate_seen_at = 0
 		WHERE id = $1 AND status NOT IN ('revoked', 'left') RETURNING name`,

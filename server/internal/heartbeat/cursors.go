@@ -9,8 +9,6 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
-	"github.com/beckon-fleet/beckon/server/internal/node"
-	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
 // Cursors implements [api.GetCursors]. It returns as soon as the cursors' ETag
@@ -56,22 +54,10 @@ func (s *Service) CursorsJSON(ctx context.Context, nodeID string) (data []byte) 
 	return data
 }
 
-// authorizedCursors loads the cursors for a long-lived request. It fails if the
-// node has been revoked since the request started.
-func (s *Service) authorizedCursors(ctx context.Context, nodeID string) (c api.Cursors, err error) {
-	err = s.store.View(ctx, func(tx *store.Tx) error {
-		if err := s.nodes.CheckJoined(tx, nodeID); err != nil {
-			return err
-		}
-		c, err = s.loadCursors(tx, nodeID)
-		return err
-	})
-	return c, err
-}
-
-// loadCursors combines the node's stored cursors with those held in memory.
-func (s *Service) loadCursors(tx *store.Tx, nodeID string) (api.Cursors, error) {
-	c, err := node.StoredCursors(tx, nodeID)
+// authorizedCursors combines the node's stored cursors with those held in memory.
+// It fails if the node has been revoked since the request started.
+func (s *Service) authorizedCursors(ctx context.Context, nodeID string) (api.Cursors, error) {
+	c, err := s.nodes.StoredCursors(ctx, nodeID)
 	if err != nil {
 		return c, err
 	}

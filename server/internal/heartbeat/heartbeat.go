@@ -10,6 +10,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -98,9 +99,7 @@ func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res 
 	for _, field := range req.Dropped {
 		res.Warnings = append(res.Warnings, field+" is invalid and was ignored")
 	}
-	err = s.store.View(ctx, func(tx *store.Tx) error {
-		return s.fillResponse(tx, caller.Node, req.Hello != nil, &res)
-	})
+	err = s.fillResponse(ctx, caller.Node, req.Hello != nil, &res)
 	if err == nil {
 		s.presence.SetDesiredConfig(caller.Node, res.Cursors.Config)
 	}
@@ -111,20 +110,27 @@ func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res 
 	return res, err
 }
 
-// fillResponse sets the fields of res that come from the database. The node's
-// name and deployments are sent only if the heartbeat included the hello field
-// (host details).
-func (s *Service) fillResponse(tx *store.Tx, nodeID string, hello bool, res *api.HeartbeatResponse) (err error) {
-	if res.Cursors, err = s.loadCursors(tx, nodeID); err != nil {
+// fillResponse sets the fields of res that come from the database. They are
+// cached, except for those that are sent only if the heartbeat included the hello
+// field (host details).
+func (s *Service) fillResponse(ctx context.Context, nodeID string, hello bool, res *api.HeartbeatResponse) (err error) {
+	if res.Cursors, err = s.authorizedCursors(ctx, nodeID); err != nil {
 		return err
 	}
-	if res.ResultsRequested, err = command.MissingResults(tx, nodeID, hello); err != nil || !hello {
+	if res.ResultsRequested, err = s.commands.MissingResults(ctx, nodeID); err != nil || !hello {
 		return err
 	}
-	if res.ActiveDeployments, err = app.ActiveDeployments(tx, nodeID); err != nil {
-		return err
-	}
-	return tx.QueryRow(`SELECT name FROM nodes WHERE id = $1`, nodeID).Scan(&res.Name)
+	return s.store.View(ctx, func(tx *store.Tx) error {
+		more, err := command.ResultsMissingAfterRestore(tx, nodeID)
+		if err != nil {
+			return err
+		}
+		res.ResultsRequested = slices.Concat(res.ResultsRequested, more)
+		if res.ActiveDeployments, err = app.ActiveDeployments(tx, nodeID); err != nil {
+			return err
+		}
+		return tx.QueryRow(`SELECT name FROM nodes WHERE id = $1`, nodeID).Scan(&res.Name)
+	})
 }
 
 // detectJournalRollback checks whether the agent has acked commands beyond

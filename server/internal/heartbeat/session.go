@@ -79,6 +79,7 @@ func (s *Service) loadLease(tx *store.Tx, nodeID string) (l sessionLease, err er
 }
 
 func (l sessionLease) save(tx *store.Tx) error {
+	node.Invalidate(tx, l.nodeID)
 	_, err := tx.Exec(`
 		UPDATE nodes SET agent_session = $2, agent_session_at = $3, duplicate_identity = $4, duplicate_seen_at = $5
 		WHERE id = $1`,

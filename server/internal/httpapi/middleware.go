@@ -72,6 +72,17 @@ func (s *Server) requireNode(grace time.Duration) func(http.Handler) http.Handle
 	}
 }
 
+// syncCaches lets a request's cache reads share one round trip to the other
+// servers. It must not be used for requests that wait, which would miss changes.
+func (s *Server) syncCaches(next http.Handler) http.Handler {
+	if !s.store.Bus().Shared() {
+		return next
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		next.ServeHTTP(w, r.WithContext(s.store.SyncCaches(r.Context())))
+	})
+}
+
 // requireApproved rejects nodes that an operator has not approved yet.
 func requireApproved(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -38,6 +38,8 @@ func (s *Server) AgentHandler() http.Handler {
 	}, s.requireNode(api.RenewGrace), s.agentHeaders(true))
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.Heartbeat, s.svc.Heartbeats.Heartbeat)
+	}, s.syncCaches, s.requireNode(0), s.agentHeaders(false), s.requireSession)
+	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.GetCursors, s.svc.Heartbeats.Cursors)
 		rest.BindRaw(r, api.Stream, s.serveStream)
 		rest.Bind(r, api.GetConfig, s.svc.NodeConfig.Config)

@@ -21,39 +21,40 @@ const restoreHint = "the server may have been restored from an older backup"
 // c with the node's approval status and current session filled in. Its errors
 // are those of [Service.CheckJoined] and [Service.CheckSignedMode].
 func (s *Service) Authorize(ctx context.Context, c auth.Caller) (auth.Caller, error) {
-	err := s.store.View(ctx, func(tx *store.Tx) error {
-		if err := s.loadCaller(tx, &c); err != nil {
-			return err
-		}
-		return s.CheckSignedMode(tx, c)
-	})
-	return c, err
+	state, err := s.joinedState(ctx, c.Node)
+	c.AwaitingApproval, c.ActiveSession = state.status == api.StatusAwaiting, state.session
+	if err != nil || !c.Signed || s.allowSigned || state.allowSigned {
+		return c, err
+	}
+	signed := auth.Caller{Node: c.Node, Signed: true}
+	return c, s.store.View(ctx, func(tx *store.Tx) error { return s.CheckSignedMode(tx, signed) })
 }
 
 // CheckJoined returns nil if the node is active or awaiting approval,
 // [api.NodeRevoked] if it was revoked or has left, and [api.NodeUnknown]
 // otherwise.
 func (s *Service) CheckJoined(tx *store.Tx, id string) error {
-	return s.loadCaller(tx, &auth.Caller{Node: id})
+	state, err := loadAgentState(tx, id)
+	if err != nil {
+		return err
+	}
+	return s.checkStatus(id, state.status, tx.Now)
 }
 
-func (s *Service) loadCaller(tx *store.Tx, c *auth.Caller) error {
-	var status api.NodeStatus
-	err := tx.QueryRow(`SELECT status, agent_session FROM nodes WHERE id = $1`, c.Node).Scan(&status, &c.ActiveSession)
-	c.AwaitingApproval = status == api.StatusAwaiting
+func (s *Service) checkStatus(id string, status api.NodeStatus, now time.Time) error {
 	switch {
-	case errors.Is(err, sql.ErrNoRows):
-		return api.Errorf(api.NodeUnknown, "unknown node %s; %s", c.Node, restoreHint)
-	case err != nil:
-		return fmt.Errorf("check node: %w", err)
 	case status == api.StatusLeft:
-		return s.revokedError(c.Node, "has left", tx.Now)
+		return s.revokedError(id, "has left", now)
 	case status == api.StatusRevoked:
-		return s.revokedError(c.Node, "was revoked", tx.Now)
+		return s.revokedError(id, "was revoked", now)
 	case !status.Joined():
-		return api.Errorf(api.NodeUnknown, "node %s has status %s; %s", c.Node, status, restoreHint)
+		return notJoinedError(id, status)
 	}
 	return nil
+}
+
+func notJoinedError(id string, status api.NodeStatus) error {
+	return api.Errorf(api.NodeUnknown, "node %s has status %s; %s", id, status, restoreHint)
 }
 
 // revokedError returns an [api.NodeRevoked] error with a signed proof of the
@@ -98,6 +99,7 @@ func (s *Service) AllowSigned(ctx context.Context, req api.AllowSignedRequest) (
 		if _, err := tx.Exec(`UPDATE nodes SET allow_signed = $2 WHERE id = $1`, row.ID, req.Allow); err != nil {
 			return fmt.Errorf("store signed mode permission: %w", err)
 		}
+		Invalidate(tx, row.ID)
 		if n, err = s.Load(tx, row.ID); err != nil {
 			return err
 		}

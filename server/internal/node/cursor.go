@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -27,6 +28,7 @@ func (d Document) BumpCursor(tx *store.Tx, hub *nudge.Hub, nodeID string) error 
 	if _, err := tx.Exec(d.bumpStatement()+`WHERE id = $2`, tx.Now.UnixMilli(), nodeID); err != nil {
 		return fmt.Errorf("advance %s: %w", d, err)
 	}
+	Invalidate(tx, nodeID)
 	tx.AfterCommit(func() { hub.Nudge(nodeID) })
 	return nil
 }
@@ -39,7 +41,11 @@ func (d Document) BumpCursors(tx *store.Tx, condition string, args ...any) ([]st
 	if err != nil {
 		return nil, fmt.Errorf("advance %s: %w", d, err)
 	}
-	return store.Collect(rows, store.ScanText)
+	ids, err := store.Collect(rows, store.ScanText)
+	for _, id := range ids {
+		Invalidate(tx, id)
+	}
+	return ids, err
 }
 
 // bumpStatement advances a cursor to at least $1, the current time, so that a
@@ -48,26 +54,24 @@ func (d Document) bumpStatement() string {
 	return fmt.Sprintf(`UPDATE nodes SET %[1]s = CASE WHEN %[1]s >= $1 THEN %[1]s + 1 ELSE $1 END `, d)
 }
 
-// StoredCursors returns the cursors of a node that are stored in the database.
-// A node that is awaiting approval has only the config cursor; the appearance of
-// the commands cursor is how its agent detects approval.
-func StoredCursors(tx *store.Tx, id string) (c api.Cursors, err error) {
-	var settings layeredSettings
-	var secrets, access int64
-	err = tx.QueryRow(`
-		SELECT CASE WHEN status <> 'awaiting_approval' THEN commands_cursor END,
-			secrets_cursor, access_cursor, NULLIF(routes_cursor, 0), NULLIF(upgrade_cursor, 0),
-			`+settingsColumns+`
-		FROM nodes WHERE id = $1`, id).
-		Scan(&c.Commands, &secrets, &access, &c.Routes, &c.Upgrade,
-			store.JSON(&settings.node), store.JSON(&settings.global))
+// StoredCursors returns the cursors of a node that are stored in the database,
+// or one of the errors of [Service.CheckJoined]. A node that is awaiting approval
+// has only the config cursor; the appearance of the commands cursor is how its
+// agent detects approval.
+func (s *Service) StoredCursors(ctx context.Context, id string) (api.Cursors, error) {
+	state, err := s.joinedState(ctx, id)
 	if err != nil {
-		return c, fmt.Errorf("read cursors: %w", err)
+		return api.Cursors{}, err
 	}
-	if c.Commands != nil {
-		c.Secrets, c.Access = &secrets, &access
+	c := api.Cursors{Config: state.configDigest}
+	if state.status != api.StatusAwaiting {
+		c.Commands, c.Secrets, c.Access = &state.commands, &state.secrets, &state.access
 	}
-	config, err := settings.config()
-	c.Config = config.Digest
-	return c, err
+	if state.routes != 0 {
+		c.Routes = &state.routes
+	}
+	if state.upgrade != 0 {
+		c.Upgrade = &state.upgrade
+	}
+	return c, nil
 }

@@ -33,6 +33,7 @@ func (s *Service) SaveKeys(tx *store.Tx, id string, cert *x509.Certificate, encr
 	if err != nil {
 		return fmt.Errorf("store node keys: %w", err)
 	}
+	signingKeys.Invalidate(tx, seal.KeyHash(identityKey))
 	if _, err := tx.Exec(`UPDATE nodes SET certificate_expires_at = $2 WHERE id = $1`, id, expiresAt); err != nil {
 		return fmt.Errorf("store certificate expiry: %w", err)
 	}
@@ -53,12 +54,19 @@ func (s *Service) issuerPin(cert *x509.Certificate) seal.Pin {
 // PruneKeys deletes the keys that are older than the one caller authenticated
 // with. The agent no longer uses them.
 func PruneKeys(tx *store.Tx, caller auth.Caller) error {
-	_, err := tx.Exec(`DELETE FROM node_keys WHERE node_id = $1 AND expires_at < $2`,
-		caller.Node, caller.ExpiresAt.UnixMilli())
+	return deleteKeys(tx, `node_id = $1 AND expires_at < $2`, caller.Node, caller.ExpiresAt.UnixMilli())
+}
+
+func deleteKeys(tx *store.Tx, condition string, args ...any) error {
+	rows, err := tx.Query(`DELETE FROM node_keys WHERE `+condition+` RETURNING hash`, args...)
 	if err != nil {
-		return fmt.Errorf("prune node keys: %w", err)
+		return fmt.Errorf("delete node keys: %w", err)
 	}
-	return nil
+	hashes, err := store.Collect(rows, store.ScanText)
+	for _, hash := range hashes {
+		signingKeys.Invalidate(tx, hash)
+	}
+	return err
 }
 
 // EncryptionKey returns the public key for encrypting data for a node. keyHash is
@@ -92,23 +100,37 @@ func EncryptionKey(tx *store.Tx, id, keyHash string) (*ecdh.PublicKey, error) {
 // LookupSigningKey returns the identity key with the given hash and the node it
 // belongs to, or [api.NodeUnknown]. It does not check that the key is unexpired or
 // that its CA is still trusted; the caller must check c.ExpiresAt and c.CA.
-func (s *Service) LookupSigningKey(ctx context.Context, hash string) (c auth.Caller, key ed25519.PublicKey, err error) {
+func (s *Service) LookupSigningKey(ctx context.Context, hash string) (auth.Caller, ed25519.PublicKey, error) {
+	k, err := signingKeys.Get(ctx, s.store, hash, loadSigningKey)
+	if err != nil {
+		return auth.Caller{}, nil, err
+	}
+	expiresAt := time.UnixMilli(k.expiresAt).UTC()
+	return auth.Caller{Node: k.nodeID, Signed: true, ExpiresAt: expiresAt, CA: k.ca, Key: hash}, k.key, nil
+}
+
+type signingKey struct {
+	nodeID    string
+	key       ed25519.PublicKey
+	expiresAt int64
+	ca        seal.Pin
+}
+
+// signingKeys is keyed by [seal.KeyHash].
+const signingKeys store.KeyedCache[signingKey] = "signing_key"
+
+func loadSigningKey(tx *store.Tx, hash string) (k signingKey, err error) {
 	var encoded string
-	var expiresAt int64
-	err = s.store.View(ctx, func(tx *store.Tx) error {
-		return tx.QueryRow(`
-			SELECT node_id, identity_key, expires_at, ca_sha256 FROM node_keys WHERE hash = $1`, hash).
-			Scan(&c.Node, &encoded, &expiresAt, &c.CA)
-	})
+	err = tx.QueryRow(`SELECT node_id, identity_key, expires_at, ca_sha256 FROM node_keys WHERE hash = $1`, hash).
+		Scan(&k.nodeID, &encoded, &k.expiresAt, &k.ca)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
-		return c, nil, api.Errorf(api.NodeUnknown, "request was signed with an unknown key; %s", restoreHint)
+		return k, api.Errorf(api.NodeUnknown, "request was signed with an unknown key; %s", restoreHint)
 	case err != nil:
-		return c, nil, fmt.Errorf("read node identity key: %w", err)
+		return k, fmt.Errorf("read node identity key: %w", err)
 	}
-	c.ExpiresAt, c.Signed, c.Key = time.UnixMilli(expiresAt).UTC(), true, hash
-	if key, err = base64.StdEncoding.DecodeString(encoded); err != nil {
-		return c, nil, fmt.Errorf("decode node identity key: %w", err)
+	if k.key, err = base64.StdEncoding.DecodeString(encoded); err != nil {
+		return k, fmt.Errorf("decode node identity key: %w", err)
 	}
-	return c, key, nil
+	return k, nil
 }

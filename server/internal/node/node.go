@@ -107,9 +107,10 @@ func (s *Service) Hello(id string) (*api.Hello, api.AgentSession) { return s.pre
 // Delete deletes a node and its keys. Other packages must have purged the rows
 // that refer to it.
 func Delete(tx *store.Tx, id string) error {
-	if _, err := tx.Exec(`DELETE FROM node_keys WHERE node_id = $1`, id); err != nil {
-		return fmt.Errorf("delete node keys: %w", err)
+	if err := deleteKeys(tx, `node_id = $1`, id); err != nil {
+		return err
 	}
+	Invalidate(tx, id)
 	tx.InvalidateCache()
 	if _, err := tx.Exec(`DELETE FROM nodes WHERE id = $1`, id); err != nil {
 		return fmt.Errorf("delete node: %w", err)

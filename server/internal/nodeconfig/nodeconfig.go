@@ -77,6 +77,7 @@ func (s *Service) PutSettings(ctx context.Context, req api.PutSettingsRequest) (
 		if err != nil {
 			return fmt.Errorf("store settings: %w", err)
 		}
+		tx.InvalidateKeyedCaches() // every node's config digest changes
 		return event.Record(tx, api.Event{Kind: "settings_stored", Message: "all nodes: " + string(data)})
 	})
 }
@@ -103,6 +104,7 @@ func (s *Service) PutNodeSettings(ctx context.Context, req api.PutNodeSettingsRe
 		if _, err := tx.Exec(`UPDATE nodes SET settings = $2 WHERE id = $1`, n.ID, string(data)); err != nil {
 			return fmt.Errorf("store settings: %w", err)
 		}
+		node.Invalidate(tx, n.ID)
 		tx.AfterCommit(func() { s.hub.Nudge(n.ID) })
 		if n, err = s.nodes.Load(tx, n.ID); err != nil {
 			return err

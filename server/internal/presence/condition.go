@@ -15,7 +15,7 @@ import (
 // condition does not apply to the node. See PROTOCOL.md, "Conditions".
 var conditions = []struct {
 	kind api.ConditionType
-	eval func(conditionInput) api.Condition
+	eval func(*conditionInput) api.Condition
 }{
 	{api.ConditionConnected, connected},
 	{api.ConditionConfig, configApplied},
@@ -67,7 +67,7 @@ func (t *Tracker) RefreshConditions(nodeID string) {
 // evalConditions computes the conditions of a joined node. Unless an eval
 // function sets Since, it is the time when the current value was first observed.
 func (t *Tracker) evalConditions(n api.Node, now time.Time) []api.Condition {
-	in := conditionInput{Node: n, streamOpen: t.streams.Open(n.ID), supported: t.protocol}
+	in := &conditionInput{Node: n, streamOpen: t.streams.Open(n.ID), supported: t.protocol}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	h := t.health[n.ID]
@@ -96,14 +96,14 @@ func condition(status api.ConditionStatus, reason, message string) api.Condition
 }
 
 // notReported is the value of a condition whose input is missing or stale.
-func notReported(in conditionInput) api.Condition {
+func notReported(in *conditionInput) api.Condition {
 	if in.Protocol == 0 {
 		return condition(api.ConditionUnknown, "NotSeenSinceStart", "no heartbeat since the server started")
 	}
 	return condition(api.ConditionUnknown, "NotReported", "the agent has not reported this recently")
 }
 
-func connected(in conditionInput) api.Condition {
+func connected(in *conditionInput) api.Condition {
 	transport := cmp.Or(in.TransportStatus, &api.TransportStatus{})
 	switch {
 	case in.streamOpen:
@@ -119,7 +119,7 @@ func connected(in conditionInput) api.Condition {
 		cmp.Or(transport.Reason, "commands are delayed until the next heartbeat"))
 }
 
-func configApplied(in conditionInput) api.Condition {
+func configApplied(in *conditionInput) api.Condition {
 	switch {
 	case in.Presence != api.Online:
 		c := condition(api.ConditionUnknown, "NotConnected", "the agent will fetch its config when it reconnects")
@@ -140,7 +140,7 @@ func configApplied(in conditionInput) api.Condition {
 	return notReported(in)
 }
 
-func compatible(in conditionInput) api.Condition {
+func compatible(in *conditionInput) api.Condition {
 	if in.incompatible != nil {
 		reason, outdated := "ProtocolTooOld", "agent"
 		if in.incompatible.Protocol > in.supported.Max {
@@ -169,7 +169,7 @@ var dockerReasons = map[string]string{
 	"too_old":      "TooOld",
 }
 
-func dockerAvailable(in conditionInput) api.Condition {
+func dockerAvailable(in *conditionInput) api.Condition {
 	if in.Health == nil {
 		return notReported(in)
 	}
@@ -183,7 +183,7 @@ func dockerAvailable(in conditionInput) api.Condition {
 	return condition(api.ConditionFalse, cmp.Or(dockerReasons[docker.Reason], "Unusable"), docker.Message)
 }
 
-func registryReachable(in conditionInput) api.Condition {
+func registryReachable(in *conditionInput) api.Condition {
 	switch {
 	case in.Health == nil || in.Health.Registry == nil || !in.Health.Registry.Configured:
 		return api.Condition{}
@@ -194,7 +194,7 @@ func registryReachable(in conditionInput) api.Condition {
 		"the node gets no new instances until it can use the built-in registry: "+in.Health.Registry.Error)
 }
 
-func clockSynchronized(in conditionInput) api.Condition {
+func clockSynchronized(in *conditionInput) api.Condition {
 	if in.ClockSkewS == nil {
 		return notReported(in)
 	}
@@ -210,7 +210,7 @@ func clockSynchronized(in conditionInput) api.Condition {
 	return condition(api.ConditionTrue, "Synchronized", "")
 }
 
-func stateWritable(in conditionInput) api.Condition {
+func stateWritable(in *conditionInput) api.Condition {
 	switch {
 	case in.Health == nil || in.Health.State == nil:
 		return notReported(in)
@@ -222,7 +222,7 @@ func stateWritable(in conditionInput) api.Condition {
 			"free disk space on the node or make the directory writable", in.Health.State.Message))
 }
 
-func ingressReady(in conditionInput) api.Condition {
+func ingressReady(in *conditionInput) api.Condition {
 	if in.Health == nil || in.Health.Ingress == nil {
 		return notReported(in)
 	}
@@ -238,7 +238,7 @@ func ingressReady(in conditionInput) api.Condition {
 const DuplicateIdentityHint = "a state directory or a machine was copied. " +
 	"On the copy, stop the agent, remove its state directory and join with a new token"
 
-func duplicateIdentity(in conditionInput) api.Condition {
+func duplicateIdentity(in *conditionInput) api.Condition {
 	if in.DuplicateAgent == nil {
 		return condition(api.ConditionFalse, "SingleAgent", "")
 	}

@@ -38,15 +38,24 @@ func (t *Tracker) Flush(ctx context.Context) error {
 	return nil
 }
 
-func flushSession(tx *store.Tx, nodeID string, s session) error {
-	_, err := tx.Exec(`
+func flushSession(tx *store.Tx, nodeID string, s *session) error {
+	const update = `
 		UPDATE nodes SET seen_at = $2, cpu_cores = $3, mem_bytes = $4, disk_bytes = $5,
 			agent_version = $6, ca_sha256 = COALESCE(NULLIF($7, ''), ca_sha256)
-		WHERE id = $1`,
+		WHERE id = $1`
+	args := []any{
 		nodeID, s.lastSeen.UnixMilli(), s.capacity.CPUCores, s.capacity.MemBytes, s.capacity.DiskBytes,
-		s.caller.Version, s.caller.CA)
+		s.caller.Version, string(s.caller.CA),
+	}
+	wasOnline, err := tx.ExecAffected(update+` AND online`, args...)
+	if err == nil && !wasOnline {
+		_, err = tx.Exec(update, args...)
+	}
 	if err != nil {
 		return fmt.Errorf("flush heartbeat: %w", err)
+	}
+	if wasOnline {
+		return nil
 	}
 	cameOnline, err := tx.ExecAffected(`
 		UPDATE nodes SET online = TRUE
@@ -59,20 +68,20 @@ func flushSession(tx *store.Tx, nodeID string, s session) error {
 }
 
 // takeDirty returns copies of the dirty sessions and marks them clean.
-func (t *Tracker) takeDirty() map[string]session {
+func (t *Tracker) takeDirty() map[string]*session {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	dirty := map[string]session{}
+	dirty := map[string]*session{}
 	for nodeID, s := range t.sessions {
 		if s.dirty {
-			dirty[nodeID] = *s
+			dirty[nodeID] = new(*s)
 			s.dirty = false
 		}
 	}
 	return dirty
 }
 
-func (t *Tracker) markDirty(sessions map[string]session) {
+func (t *Tracker) markDirty(sessions map[string]*session) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for nodeID := range sessions {

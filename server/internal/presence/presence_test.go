@@ -168,7 +168,8 @@ func TestFlushDoesNotMarkRevokedNodeOnline(t *testing.T) {
 		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
 			t.Fatal(err)
 		}
-		a.Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{}})
+		_, err := a.TryHeartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{}})
+		servertest.WantCode(t, "Heartbeat", err, api.NodeRevoked)
 		f.FlushAndSweep(t)
 		if n := f.Node(t, a.ID); n.Status != api.StatusRevoked || n.Presence != api.PresenceUnknown || n.Hello != nil {
 			t.Errorf("node = %+v, want revoked with unknown presence and no hello", n)

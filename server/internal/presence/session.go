@@ -15,14 +15,20 @@ type session struct {
 	caller      auth.Caller
 	lastSeen    time.Time
 	sequence    sequenceTracker
-	journalSeq  int64                // highest command seq in the agent's journal; math.MaxInt64 if unknown
-	capacity    api.HeartbeatRequest // only the CPU, memory and disk fields are set
-	hello       *api.Hello           // the heartbeat field with host details
-	helloWanted bool                 // the agent must resend its hello
+	journalSeq  int64 // highest command seq in the agent's journal; math.MaxInt64 if unknown
+	capacity    capacity
+	hello       *api.Hello // the heartbeat field with host details
+	helloWanted bool       // the agent must resend its hello
 	process     *api.ProcessStats
 	transport   *api.TransportStatus
 	proxy       *api.Proxy // nil unless the node signs requests instead of using mutual TLS
 	dirty       bool       // changed since the last Flush
+}
+
+// capacity holds the fields of the same name in [api.HeartbeatRequest].
+type capacity struct {
+	CPUCores            int
+	MemBytes, DiskBytes int64
 }
 
 // FollowUp lists the actions that a recorded heartbeat requires.
@@ -56,7 +62,7 @@ func (t *Tracker) Record(caller auth.Caller, req api.HeartbeatRequest) FollowUp 
 	newest, cloned := s.sequence.observe(req.Seq, s.lastSeen, t.OfflineAfter())
 	followUp := FollowUp{RequestNewSession: cloned, RecordMetrics: newest && !repeated && req.Metrics != nil}
 	if newest {
-		s.capacity = api.HeartbeatRequest{CPUCores: req.CPUCores, MemBytes: req.MemBytes, DiskBytes: req.DiskBytes}
+		s.capacity = capacity{req.CPUCores, req.MemBytes, req.DiskBytes}
 		s.process = req.Process
 		s.transport, s.proxy = sanitizeTransportStatus(req.TransportStatus), sanitizeProxy(caller, req.Proxy)
 		if req.Hello != nil {

@@ -186,6 +186,7 @@ func (f *Fleet) Exec(t testing.TB, statement string, args ...any) {
 	t.Helper()
 	err := f.Store.Update(t.Context(), func(tx *store.Tx) error {
 		tx.InvalidateCache()
+		tx.InvalidateKeyedCaches()
 		_, err := tx.Exec(statement, args...)
 		return err
 	})

@@ -32,6 +32,7 @@ type Store struct {
 	stats       statsRecorder
 	bus         *bus.Bus
 	cache       cache
+	keyed       keyedEntries
 
 	mu       sync.Mutex
 	closed   bool
@@ -137,6 +138,7 @@ func connect(url string, clock func() time.Time) (*Store, error) {
 		s.bus = bus.New(url)
 	}
 	s.cache.subscribe(s.bus)
+	s.keyed.init(s.bus)
 	return s, nil
 }
 
@@ -224,9 +226,11 @@ func (s *Store) commit(ctx context.Context, fn func(*Tx) error) error {
 	defer s.inFlight.Done()
 	start := time.Now()
 	fn, done := s.cache.wrapWrite(fn)
+	fn, keyedDone := s.keyed.wrapWrite(fn)
 	fn = s.withPublish(fn)
 	tx, err := s.update(ctx, fn)
 	done()
+	keyedDone(err)
 	if err != nil {
 		return toAPIError(err)
 	}

@@ -30,11 +30,15 @@ type Tx struct {
 	cache            *cache // nil in a write transaction
 	cacheVersion     int64  // from before the snapshot was taken
 	invalidatesCache bool
+	keyedChanges     []keyedChange
 }
+
+// Now returns the value that [Tx.Now] would have in a new transaction.
+func (s *Store) Now() time.Time { return s.clock().UTC().Truncate(time.Millisecond) }
 
 // newTx wraps tx. Statements run with ctx; callerCtx only provides values.
 func (s *Store) newTx(callerCtx, ctx context.Context, tx *sql.Tx) *Tx {
-	return &Tx{Now: s.clock().UTC().Truncate(time.Millisecond), callerCtx: callerCtx, ctx: ctx, tx: tx}
+	return &Tx{Now: s.Now(), callerCtx: callerCtx, ctx: ctx, tx: tx}
 }
 
 // CallerContext returns the context passed to View, Update or Mutate. Use it

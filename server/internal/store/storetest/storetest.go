@@ -46,6 +46,7 @@ func Open(t *testing.T, url string, clock func() time.Time) *store.Store {
 			t.Error(err)
 		}
 	})
+	s.VerifyCacheHits(true)
 	return s
 }
 

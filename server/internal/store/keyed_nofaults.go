@@ -1,0 +1,5 @@
+//go:build !faults
+
+package store
+
+func verifyCacheHitsByDefault() bool { return false }
