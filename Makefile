@@ -42,8 +42,8 @@ soak: ## Run tests with random seeds, load tests and fuzzing (SOAK_RUNS, SOAK_TI
 fuzz: ## Run each fuzz target for FUZZ_TIME (default: 1m)
 	@scripts/fuzz.sh
 
-bench: ## Benchmark the binaries against baselines
-	@scripts/bench.sh
+bench: ## Run the benchmarks and update docs/performance.md (BENCH=scale, postgres, agent or workloads)
+	@BENCH_DOCS=1 scripts/bench.sh $(BENCH)
 
 screenshots: ## Capture the console's pages (SCREENSHOTS=regexp selects some; SCREENSHOTS_DIR)
 	@scripts/screenshots.sh

@@ -4,6 +4,8 @@
 #
 #   scripts/postgres.sh run CMD...   run CMD with BECKON_TEST_POSTGRES set to the
 #                                    cluster's URL, and exit with its status
+#   scripts/postgres.sh run --durable CMD...
+#                                    the same, but flush commits to disk
 #   scripts/postgres.sh installed    exit 0 if PostgreSQL is installed
 set -euo pipefail
 # shellcheck source=scripts/env.sh
@@ -23,7 +25,8 @@ as_owner() {
 	if [[ $EUID -eq 0 ]]; then runuser -u postgres -- "$@"; else "$@"; fi
 }
 
-# create_cluster initializes $dir/data with durability disabled for speed.
+# create_cluster initializes $dir/data with durability disabled for speed, unless
+# --durable was given.
 create_cluster() {
 	(umask 077 && head -c 18 /dev/urandom | base64 | tr '+/' '-_' >"$dir/password")
 	: >"$dir/log"
@@ -34,6 +37,9 @@ create_cluster() {
 		listen_addresses = '127.0.0.1'
 		unix_socket_directories = ''
 		max_connections = 300
+	CONF
+	if $durable; then return; fi
+	cat >>"$dir/data/postgresql.conf" <<-'CONF'
 		fsync = off
 		synchronous_commit = off
 		full_page_writes = off
@@ -82,9 +88,14 @@ caller_dir=$PWD
 case ${1:-} in
 run)
 	shift
-	(($#)) || die "usage: scripts/postgres.sh run CMD..."
+	durable=false
+	if [[ ${1:-} == --durable ]]; then
+		durable=true
+		shift
+	fi
+	(($#)) || die "usage: scripts/postgres.sh run [--durable] CMD..."
 	run "$@"
 	;;
 installed) find_bin_dir >/dev/null ;;
-*) die "usage: scripts/postgres.sh run CMD... | installed" ;;
+*) die "usage: scripts/postgres.sh run [--durable] CMD... | installed" ;;
 esac

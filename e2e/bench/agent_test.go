@@ -3,39 +3,61 @@ package bench
 import (
 	"crypto/tls"
 	"encoding/pem"
+	"fmt"
 	"io"
 	"net"
 	"os"
 	"path/filepath"
 	"regexp"
+	"strconv"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/beckon-fleet/beckon/e2e/harness/engine"
+	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
 )
 
-// idleDuration covers three heartbeats and one scan of the node's instances.
-const idleDuration = 30 * time.Second
-
-// BenchmarkIdleAgent measures the memory and CPU time of an idle agent. The
-// baseline is a process that only keeps a TLS connection open.
+// BenchmarkIdleAgent measures an idle agent with a Docker engine, without
+// containers and with 50. The figures are sums over the agent and its launcher.
+// The baseline is a process that only keeps a TLS connection open.
 func BenchmarkIdleAgent(b *testing.B) {
-	s := startServer(b)
-	a := startAgent(b, s)
-	baseline := startBaselineAgent(b, s)
-	a.stableRSS(b)
-	agentCPU, baselineCPU := a.cpuTime(b), baseline.cpuTime(b)
-	time.Sleep(idleDuration)
-	perMinute := func(used time.Duration) float64 {
-		return float64(used) / float64(time.Millisecond) / idleDuration.Minutes()
+	baseline := startBaselineAgent(b, startServer(b, sqlite))
+	bed := testbed.New(b, binaries.Dir(b), engine.Docker)
+	measure := func(containers int) {
+		if got := len(strings.Fields(bed.Engine.Docker("ps", "--quiet"))); got != containers {
+			b.Fatalf("%d containers are running, want %d", got, containers)
+		}
+		time.Sleep(heartbeatInterval) // let the work caused by the setup finish
+		launcher := strconv.Itoa(bed.Node.Process.PID())
+		pids := append(childPIDs(launcher), launcher)
+		sum := func(read func(pid string) float64) (total float64) {
+			for _, pid := range pids {
+				total += read(pid)
+			}
+			return total
+		}
+		cpu := func(pid string) float64 { return millis(cpuTime(b, pid)) }
+		before := sum(cpu)
+		time.Sleep(config.window)
+		add := func(name, unit, metric string, r result) {
+			r.name, r.unit = fmt.Sprintf("Idle agent %s, %d containers", name, containers), unit
+			r.metric = fmt.Sprintf("%s/%d-containers", metric, containers)
+			results.add(b, r)
+		}
+		memory := func(field string) result {
+			read := func(pid string) float64 { return statusBytes(b, pid, field) / (1 << 20) }
+			return result{value: sum(read), baseline: read(baseline.pid), baselineName: idleClientBaseline}
+		}
+		add("CPU", "ms/min", "cpu-ms/min", result{value: (sum(cpu) - before) / config.window.Minutes()})
+		add("RSS", "MiB", "rss-MiB", memory("VmRSS"))
+		add("anonymous memory", "MiB", "anon-MiB", memory("RssAnon"))
 	}
-	results.add(b,
-		result{
-			name: "idle agent memory", unit: "MiB", metric: "rss-MiB", baselineName: idleClientBaseline,
-			value: a.rss(b) / (1 << 20), baseline: baseline.rss(b) / (1 << 20),
-		},
-		result{
-			name: "idle agent CPU per minute", unit: "ms", metric: "cpu-ms/min", baselineName: idleClientBaseline,
-			value: perMinute(a.cpuTime(b) - agentCPU), baseline: perMinute(baseline.cpuTime(b) - baselineCPU),
-		})
+	measure(0)
+	bed.Write("compose.yaml",
+		"{name: idle, services: {sleep: {image: '"+testbed.BusyBox+"', deploy: {replicas: 50}}}}")
+	bed.Beckon("deploy", "-f", "compose.yaml")
+	measure(50)
 }
 
 var connectLine = regexp.MustCompile(`(?m)^connected to (\S+)$`)

@@ -1,18 +1,18 @@
 package bench
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -31,62 +31,151 @@ import (
 // setupConcurrency is the number of nodes that join or connect concurrently.
 const setupConcurrency = 16
 
-// server is a Beckon server process with its own data directory and ports.
+// server is a running Beckon server or baseline server.
 type server struct {
 	process
-	args     []string
-	dataDir  string
+	postgres postgresDatabase
 	agentURL string // https://host:port
 	operator *client.Client
+	dataDir  string
+
+	binary      string
+	logDir      string
+	args, env   []string
+	profilerURL string // set if the server is profiled
 }
 
 var tokenLine = regexp.MustCompile(`(?m)^operator token: (\S+)$`)
 
-// startServer starts a server with an empty data directory.
-func startServer(b *testing.B, env ...string) *server {
+// startServer starts a Beckon server with an empty data directory and database.
+func startServer(b *testing.B, db backend) *server {
 	b.Helper()
-	agentAddr, operatorAddr := proc.FreeAddr(b), proc.FreeAddr(b)
-	s := &server{dataDir: filepath.Join(b.TempDir(), "data"), agentURL: "https://" + agentAddr}
-	s.args = []string{
-		"server", "--data", s.dataDir, "--no-resolve-images", "--agent-binaries", "none",
-		"--agent-listen", agentAddr, "--operator-listen", operatorAddr,
+	s := &server{binary: "beckon", dataDir: filepath.Join(b.TempDir(), "data")}
+	s.args = []string{"server", "--no-resolve-images", "--agent-binaries", "none"}
+	s.env = []string{"BECKON_HEARTBEAT_INTERVAL=" + heartbeatInterval.String()}
+	if db == postgres {
+		s.postgres = newPostgresDatabase(b)
+		s.env = append(s.env, "BECKON_DATABASE="+s.postgres.url)
 	}
-	s.process = startProcess(b, true, "beckon", env, s.args...)
-	header := http.Header{"Authorization": {"Bearer " + s.waitForOutput(b, tokenLine)}}
-	s.operator = client.New("http://"+operatorAddr, &http.Transport{MaxIdleConnsPerHost: 200}, header)
-	s.waitReady(b)
+	if config.profileDir != "" {
+		addr := proc.FreeAddr(b)
+		s.env, s.profilerURL = append(s.env, "BENCH_PROFILER_LISTEN="+addr), "http://"+addr
+	}
+	s.listenAndStart(b)
+	s.operator.Header.Set("Authorization", "Bearer "+s.waitForOutput(b, tokenLine))
 	return s
 }
 
-// waitReady waits until the server's readiness check passes.
-func (s *server) waitReady(b *testing.B) {
+// startNoopServer starts a baseline server that has the certificate of s and
+// does no work.
+func startNoopServer(b *testing.B, s *server) *server {
 	b.Helper()
+	baseline := &server{binary: "baselineserver", dataDir: s.dataDir}
+	baseline.listenAndStart(b)
+	return baseline
+}
+
+// startCommandBaseline starts a baseline server that stores commands, and returns
+// it with count nodes. A Beckon server creates its schema and enrolls the nodes.
+func startCommandBaseline(b *testing.B, db backend, count int) (*server, []node) {
+	b.Helper()
+	s := startServer(b, db)
+	nodes := s.join(b, count)
+	s.shutDown(b)
+	baseline := &server{binary: "baselineserver", dataDir: s.dataDir, postgres: s.postgres}
+	baseline.args = []string{"--database", cmp.Or(s.postgres.url, filepath.Join(s.dataDir, "beckon.db"))}
+	baseline.listenAndStart(b)
+	return baseline, nodes
+}
+
+// listenAndStart chooses the server's ports and starts it for the first time.
+func (s *server) listenAndStart(b *testing.B) {
+	b.Helper()
+	agentAddr, operatorAddr := proc.FreeAddr(b), proc.FreeAddr(b)
+	s.args = append(s.args, "--data", s.dataDir, "--agent-listen", agentAddr, "--operator-listen", operatorAddr)
+	s.agentURL, s.logDir = "https://"+agentAddr, b.TempDir()
+	s.operator = client.New("http://"+operatorAddr, &http.Transport{MaxIdleConnsPerHost: 200}, http.Header{})
+	b.Cleanup(func() {
+		if s.Process == nil {
+			return
+		}
+		s.Kill()
+		if log := s.Stderr(); b.Failed() {
+			b.Logf("end of the log of %s:\n%s", s.binary, log[max(0, len(log)-2000):])
+		}
+	})
+	s.start(b)
+}
+
+// start starts the stopped server and waits until it is ready.
+func (s *server) start(b *testing.B) {
+	b.Helper()
+	s.process = launch(b, s.logDir, true, s.binary, s.env, s.args)
 	wait.For(b, "the server", func() error {
+		if !s.Running() {
+			b.Fatalf("%s exited: %s", s.binary, s.Stderr())
+		}
 		_, err := client.Call(b.Context(), s.operator, api.Readyz, api.HealthRequest{})
 		return err
 	})
 }
 
-// baselineServer is a running baselineserver process.
-type baselineServer struct {
-	process
-	agentURL string // https://host:port
+// shutDown stops the server gracefully and retains its data.
+func (s *server) shutDown(b *testing.B) {
+	b.Helper()
+	_, err := s.Stop()
+	check(b, err)
 }
 
-var listenLine = regexp.MustCompile(`(?m)^listening on (\S+)$`)
+// usage is the CPU time of a server and of PostgreSQL over some elapsed time.
+type usage struct{ cpu, postgresCPU, elapsed time.Duration }
 
-// startBaselineServer starts a baseline server that uses the certificate of s.
-func startBaselineServer(b *testing.B, s *server, env ...string) *baselineServer {
+// measure starts a measurement, and returns a function that ends it. If the
+// server is profiled, that also saves the profiles of the measurement.
+func (s *server) measure(b *testing.B) (stop func() usage) {
 	b.Helper()
-	p := startProcess(b, true, "baselineserver", env, "-data", s.dataDir)
-	return &baselineServer{p, "https://" + p.waitForOutput(b, listenLine)}
+	if s.profilerURL != "" {
+		s.callProfiler(b, "start")
+	}
+	start, cpu, postgresCPU := time.Now(), s.cpuTime(b), s.postgres.cpuTime()
+	return func() usage {
+		b.Helper()
+		u := usage{s.cpuTime(b) - cpu, s.postgres.cpuTime() - postgresCPU, time.Since(start)}
+		if s.profilerURL != "" {
+			check(b, os.MkdirAll(config.profileDir, 0o755))
+			prefix := filepath.Join(config.profileDir, strings.ReplaceAll(benchmarkName(b), "/", "-"))
+			for _, kind := range []string{"cpu", "heap"} {
+				check(b, os.WriteFile(prefix+"."+kind+".prof", s.callProfiler(b, kind), 0o644))
+			}
+		}
+		return u
+	}
+}
+
+// callProfiler sends a request to the handlers in testdata/profiler.go.
+func (s *server) callProfiler(b *testing.B, path string) []byte {
+	b.Helper()
+	resp, err := s.operator.HTTP.Get(s.profilerURL + "/" + path)
+	check(b, err)
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err != nil || resp.StatusCode != http.StatusOK {
+		b.Fatalf("profiler: %s: %s (error: %v)", resp.Status, body, err)
+	}
+	return body
+}
+
+// writeOptions returns a new idempotency key, as the CLI sends with every write.
+func writeOptions(wait api.Wait) api.WriteOptions {
+	return api.WriteOptions{IdempotencyKey: rand.Text(), Wait: wait}
 }
 
 // node holds the credentials of a simulated node, which has no agent process.
 type node struct {
-	id   string
-	pins []seal.Pin
-	cert tls.Certificate
+	id       string
+	hostname string
+	pins     []seal.Pin
+	cert     tls.Certificate
 }
 
 // nodeLabels selects every benchmark node.
@@ -96,7 +185,7 @@ var nodeLabels = api.Labels{"role": "bench"}
 // because all benchmark nodes run on one machine.
 func (s *server) createJoinToken() (api.CreatedJoinToken, error) {
 	req := api.CreateJoinTokenRequest{AllowMachineReuse: true, AutoApprove: true, Labels: nodeLabels}
-	return client.Call(context.Background(), s.operator, api.CreateJoinToken, req)
+	return callPatiently(context.Background(), s.operator, api.CreateJoinToken, req)
 }
 
 // join enrolls count simulated nodes concurrently.
@@ -104,7 +193,7 @@ func (s *server) join(b *testing.B, count int) []node {
 	b.Helper()
 	nodes := make([]node, count)
 	err := forEachParallel(count, func(i int) (err error) {
-		nodes[i], err = s.joinOne("idle-" + strconv.Itoa(i))
+		nodes[i], err = s.joinOne("node-" + strconv.Itoa(i))
 		return err
 	})
 	if err != nil {
@@ -130,10 +219,10 @@ func (s *server) joinOne(hostname string) (n node, err error) {
 	if err != nil {
 		return n, err
 	}
-	n.pins = []seal.Pin{pin}
+	n.hostname, n.pins = hostname, []seal.Pin{pin}
 	conn := n.connect(s.agentURL, true)
 	defer conn.close()
-	res, err := client.Call(context.Background(), conn.client, api.Join, api.JoinRequest{
+	res, err := callPatiently(context.Background(), conn.client, api.Join, api.JoinRequest{
 		Token: token.Token, Hostname: hostname, EncryptionKey: seal.SealingKey(key).PublicKey().Bytes(),
 		CSR: string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: csr})),
 	})
@@ -175,75 +264,17 @@ func (n node) connect(agentURL string, http2 bool) *nodeConn {
 
 func (c *nodeConn) close() { c.transport.CloseIdleConnections() }
 
-// do sends a request and discards the response body, so it works with both
-// servers.
-func (c *nodeConn) do(ctx context.Context, method, path string, body []byte) error {
-	r, err := http.NewRequestWithContext(ctx, method, c.client.Base+path, bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	r.Header = c.client.Header
-	resp, err := c.client.HTTP.Do(r)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if _, err := io.Copy(io.Discard, resp.Body); err != nil {
-		return err
-	}
-	if resp.StatusCode >= 300 {
-		return fmt.Errorf("%s %s: %s", method, path, resp.Status)
-	}
-	return nil
-}
-
-// openStream opens the event stream and waits for its first byte. It then
-// drains the stream in the background until ctx is done.
+// openStream opens the event stream and discards its events until ctx is done.
 func (c *nodeConn) openStream(ctx context.Context) error {
-	r, err := http.NewRequestWithContext(ctx, api.Stream.Method, c.client.Base+api.Stream.Path, nil)
+	stream, err := client.Stream(ctx, c.client, api.Stream, struct{}{}, api.Stream.ContentType)
 	if err != nil {
-		return err
-	}
-	r.Header = c.client.Header
-	resp, err := c.client.HTTP.Do(r)
-	if err != nil {
-		return err
-	}
-	var first [1]byte
-	if _, err := io.ReadFull(resp.Body, first[:]); err != nil || resp.StatusCode != http.StatusOK {
-		resp.Body.Close()
-		return errors.Join(fmt.Errorf("open stream: %s", resp.Status), err)
+		return fmt.Errorf("open stream: %w", err)
 	}
 	go func() {
-		defer resp.Body.Close()
-		io.Copy(io.Discard, resp.Body) // returns when ctx is done
+		defer stream.Close()
+		io.Copy(io.Discard, stream)
 	}()
 	return nil
-}
-
-// heartbeatBody returns a typical heartbeat request body. If hello is true, it
-// includes the host details that an agent sends in its first heartbeat.
-func heartbeatBody(b *testing.B, hello bool) []byte {
-	b.Helper()
-	since := time.Now().UTC()
-	req := api.HeartbeatRequest{
-		CPUCores: 8, MemBytes: 32 << 30, DiskBytes: 512 << 30, Seq: 1,
-		Process:         &api.ProcessStats{RSSBytes: 14 << 20, Goroutines: 21},
-		TransportStatus: &api.TransportStatus{Transport: "stream", Since: &since},
-		Applied:         &api.Applied{Commands: since.UnixMilli()},
-	}
-	if hello {
-		req.Hello = &api.Hello{
-			BootID:   "6d0f0f38-9b0c-4a5c-8a1e-3f2d1a0b9c8d",
-			Hostname: "web-1", OS: "linux", Arch: "amd64", Kernel: "6.1.0-28-amd64",
-			Installation: &api.Installation{Kind: "systemd"}, Runtimes: map[string]string{"docker": "28.2.2"},
-		}
-	}
-	body, err := json.Marshal(req)
-	if err != nil {
-		b.Fatal(err)
-	}
-	return body
 }
 
 // forEachParallel calls fn for each i in [0, count), with at most

@@ -1,12 +1,13 @@
 package bench
 
 import (
+	"bufio"
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -25,41 +26,98 @@ const (
 // agent has fetched the command, verified it, saved it in its on-disk journal
 // and acknowledged it.
 //
-// The baseline is three network round trips: the POST plus the server's
-// notification to the agent, the fetch, and the ack. It excludes the server's
-// three database commits and the agent's one journal commit.
+// The baseline is a minimal server and agent with the same three round trips
+// (the POST and the notification, the fetch, and the ack), three database commits
+// and one journal commit.
 func BenchmarkCommandLatency(b *testing.B) {
-	s := startServer(b)
-	baselineSrv := startBaselineServer(b, s)
-	conn := s.join(b, 1)[0].connect(baselineSrv.agentURL, true)
-	defer conn.close()
-	measure := func(b *testing.B, label string) {
+	forEachBackend(b, func(b *testing.B, db backend) {
+		minimal := startMinimalAgent(b, db)
+		s := startServer(b, db)
 		a := startAgent(b, s)
-		sent, baseline := a.sendCommands(b, conn)
+		sent := map[string]time.Time{}
+		var baseline []time.Duration
+		stop := s.measure(b) // for the profile
+		for i := range warmUpCommands + measuredCommands {
+			sleepWithJitter()
+			elapsed := minimal.timeCommand(b)
+			sleepWithJitter()
+			sentAt := time.Now()
+			res, err := client.Call(b.Context(), s.operator, api.SendCommand, stopCommand(a.id, 30))
+			if err != nil || !res.State.Terminal() {
+				b.Fatalf("SendCommand() = %s, %v; want a terminal state", res.State, err)
+			}
+			if i >= warmUpCommands {
+				sent[res.ID], baseline = sentAt, append(baseline, elapsed)
+			}
+		}
+		stop()
 		beckon := a.ackLatencies(b, sent)
-		var rows []result
-		for _, p := range []int{50, 99} {
-			rows = append(rows, result{
-				name: fmt.Sprintf("send-to-ack latency p%d, %s", p, label),
-				unit: "ms", metric: fmt.Sprintf("p%d-ms", p),
+		add := func(p int, target float64) {
+			results.add(b, result{
+				name: fmt.Sprintf("POST until the agent holds the command, p%d", p),
+				unit: "ms", metric: fmt.Sprintf("p%d-ms", p), target: target,
 				value: percentile(beckon, p), baseline: percentile(baseline, p),
-				baselineName: "3 round trips over mTLS",
+				baselineName: "Its 3 round trips and 4 commits",
 			})
 		}
-		results.add(b, rows...)
-	}
-	b.Run("SingleNode", func(b *testing.B) { measure(b, "one node") })
-	b.Run("WithIdleNodes", func(b *testing.B) {
-		nodes := s.join(b, idleNodeCount(b))
-		defer startIdleNodes(b, nodes, s.agentURL)()
-		measure(b, fmt.Sprintf("%d idle nodes", len(nodes)))
+		add(50, 2)
+		add(99, 0)
 	})
+}
+
+// minimalAgent is the agent of the baseline. It runs in the benchmark's process.
+type minimalAgent struct {
+	commandWorker
+	events  *bufio.Scanner
+	journal *bbolt.DB
+}
+
+func startMinimalAgent(b *testing.B, db backend) *minimalAgent {
+	s, nodes := startCommandBaseline(b, db, 1)
+	a := &minimalAgent{commandWorker: commandWorker{s.operator, nodes[0].connect(s.agentURL, true), nodes[0].id}}
+	stream, err := client.Stream(b.Context(), a.conn.client, api.Stream, struct{}{}, api.Stream.ContentType)
+	check(b, err)
+	b.Cleanup(func() { stream.Close() })
+	a.events = bufio.NewScanner(stream)
+	a.waitForEvent(b)
+	a.journal, err = bbolt.Open(filepath.Join(b.TempDir(), "journal.db"), 0o600, nil)
+	check(b, err)
+	b.Cleanup(func() { a.journal.Close() })
+	return a
+}
+
+func (a *minimalAgent) waitForEvent(b *testing.B) {
+	for a.events.Scan() {
+		if strings.HasPrefix(a.events.Text(), "data:") {
+			return
+		}
+	}
+	b.Fatalf("stream closed: %v", a.events.Err())
+}
+
+// timeCommand sends a command and returns the time until it is acked.
+func (a *minimalAgent) timeCommand(b *testing.B) time.Duration {
+	start := time.Now()
+	sent, err := client.Call(b.Context(), a.operator, api.SendCommand, stopCommand(a.nodeID, 0))
+	check(b, err)
+	a.waitForEvent(b)
+	queue, err := client.Call(b.Context(), a.conn.client, api.FetchCommands, api.CommandsRequest{})
+	check(b, err)
+	check(b, a.journal.Update(func(tx *bbolt.Tx) error {
+		bucket, err := tx.CreateBucketIfNotExists([]byte("entries"))
+		if err != nil {
+			return err
+		}
+		return bucket.Put([]byte(sent.ID), queue.Commands[0])
+	}))
+	_, err = client.Call(b.Context(), a.conn.client, api.Ack, api.AckRequest{ID: sent.ID})
+	check(b, err)
+	return time.Since(start)
 }
 
 // agentProcess is a running beckon-agent that has no access to Docker.
 type agentProcess struct {
 	process
-	server   *server
 	id       string
 	stateDir string
 }
@@ -70,7 +128,7 @@ func startAgent(b *testing.B, s *server) agentProcess {
 	if err != nil {
 		b.Fatal(err)
 	}
-	a := agentProcess{server: s, id: token.NodeID, stateDir: filepath.Join(b.TempDir(), "agent")}
+	a := agentProcess{id: token.NodeID, stateDir: filepath.Join(b.TempDir(), "agent")}
 	a.process = startProcess(b, false, "beckon-agent", nil,
 		"join", "--url", s.agentURL, "--token", token.Token, "--ca-sha256", token.CASHA256,
 		"--state", a.stateDir, "--docker", "unix://"+filepath.Join(b.TempDir(), "no-engine.sock"))
@@ -84,52 +142,8 @@ func startAgent(b *testing.B, s *server) agentProcess {
 	return a
 }
 
-// sendCommands sends commands one at a time and returns their send times by
-// command ID. It takes one baseline sample before each command.
-func (a agentProcess) sendCommands(
-	b *testing.B, baselineConn *nodeConn,
-) (sent map[string]time.Time, baseline []time.Duration) {
-	b.Helper()
-	sent = map[string]time.Time{}
-	for i := range warmUpCommands + measuredCommands {
-		sleepWithJitter()
-		elapsed := timeRoundTrips(b, baselineConn)
-		sleepWithJitter()
-		sentAt := time.Now()
-		res, err := client.Call(b.Context(), a.server.operator, api.SendCommand, stopCommand(a.id))
-		if err != nil || !res.State.Terminal() {
-			b.Fatalf("SendCommand() = %s, %v; want a terminal state", res.State, err)
-		}
-		if i >= warmUpCommands {
-			sent[res.ID] = sentAt
-			baseline = append(baseline, elapsed)
-		}
-	}
-	return sent, baseline
-}
-
-func timeRoundTrips(b *testing.B, baselineConn *nodeConn) time.Duration {
-	b.Helper()
-	start := time.Now()
-	for _, method := range []string{http.MethodPost, http.MethodGet, http.MethodPost} {
-		if err := baselineConn.do(b.Context(), method, api.FetchCommands.Path, nil); err != nil {
-			b.Fatal(err)
-		}
-	}
-	return time.Since(start)
-}
-
 // sleepWithJitter lets the server and agent go idle between samples.
 func sleepWithJitter() { time.Sleep(10*time.Millisecond + rand.N(10*time.Millisecond)) }
-
-// stopCommand returns the cheapest command: stopping an app that does not
-// exist.
-func stopCommand(nodeID string) api.SendCommandRequest {
-	return api.SendCommandRequest{
-		WriteOptions: api.WriteOptions{Wait: 30}, Node: nodeID, Kind: api.Stop.Name(),
-		Payload: json.RawMessage(`{"app_id": "app_bench", "app": "bench"}`),
-	}
-}
 
 // ackLatencies stops the agent and returns the time from sending each command
 // to the ack time in the agent's journal. Both use this machine's clock.

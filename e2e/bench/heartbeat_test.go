@@ -1,114 +1,78 @@
 package bench
 
 import (
-	"context"
-	"net/http"
-	"sync"
-	"sync/atomic"
+	"bytes"
+	"encoding/json"
+	"fmt"
 	"testing"
-	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 )
 
-const (
-	heartbeatNodes = 32 // nodes that send heartbeats back to back
-	warmUpDuration = 700 * time.Millisecond
-	sampleDuration = 2 * time.Second
-	rounds         = 2 // alternate Beckon and the baseline to even out machine load
-)
-
-// BenchmarkHeartbeat measures the server's CPU time per heartbeat at
-// saturation. The baseline is a no-op handler.
+// BenchmarkHeartbeat measures the server's CPU time per heartbeat at saturation.
+// The nodes run an app and have open streams. The baseline is a no-op handler
+// that receives the same requests.
 func BenchmarkHeartbeat(b *testing.B) {
-	s := startServer(b)
-	baselineSrv := startBaselineServer(b, s)
-	nodes := s.join(b, heartbeatNodes)
-	for _, version := range []struct {
-		name  string
-		http2 bool
-	}{{"HTTP/1.1", false}, {"HTTP/2", true}} {
-		b.Run(version.name, func(b *testing.B) {
-			var beckon, baseline cpuSample
-			for range rounds {
-				baseline.add(saturate(b, baselineSrv.process, baselineSrv.agentURL, nodes, version.http2))
-				beckon.add(saturate(b, s.process, s.agentURL, nodes, version.http2))
-			}
-			results.add(b, result{
-				name: "CPU per heartbeat, " + version.name, unit: "µs", metric: "cpu-µs/heartbeat",
-				value: beckon.microsPerOp(), baseline: baseline.microsPerOp(), baselineName: noopHandlerBaseline,
+	forEachBackend(b, func(b *testing.B, db backend) {
+		s := startServer(b, db)
+		noop := startNoopServer(b, s)
+		f := startFleet(b, s, s.join(b, workers), 0)
+		f.ensureDeployed()
+		f.disconnect()
+		for _, a := range f.agents {
+			check(b, a.conn.openStream(b.Context()))
+		}
+		for _, version := range []struct {
+			benchmark, name string
+			http2           bool
+			target          float64
+		}{{"HTTP2", "HTTP/2", true, 2.5}, {"HTTP1", "HTTP/1.1", false, 2.5}} {
+			b.Run(version.benchmark, func(b *testing.B) {
+				var beckon, baseline loadSample
+				toNoop, toServer := dialHeartbeats(b, f, noop, version.http2), dialHeartbeats(b, f, s, version.http2)
+				for range rounds {
+					baseline.saturate(b, noop, toNoop)
+					beckon.saturate(b, s, toServer)
+				}
+				results.add(b, result{
+					name: "CPU per heartbeat, " + version.name, unit: "µs", metric: "cpu-µs/heartbeat",
+					value: beckon.microsPerOp(beckon.cpu), baseline: baseline.microsPerOp(baseline.cpu),
+					baselineName: "No-op handler over mTLS", target: version.target,
+				})
+				if db == postgres {
+					results.add(b, result{
+						name: "PostgreSQL CPU per heartbeat, " + version.name, unit: "µs",
+						metric: "postgres-cpu-µs/heartbeat", value: beckon.microsPerOp(beckon.postgresCPU),
+					})
+				}
 			})
-		})
-	}
+		}
+	})
 }
 
-// cpuSample is the CPU time used for a number of operations.
-type cpuSample struct {
-	cpu time.Duration
-	ops int64
-}
-
-func (c *cpuSample) add(other cpuSample) {
-	c.cpu += other.cpu
-	c.ops += other.ops
-}
-
-// microsPerOp returns the CPU time per operation in microseconds.
-func (c cpuSample) microsPerOp() float64 {
-	return float64(c.cpu) / float64(time.Microsecond) / float64(c.ops)
-}
-
-// saturate sends heartbeats back to back from every node. After a warm-up, it
-// samples the CPU time of the server process p for sampleDuration.
-func saturate(b *testing.B, p process, agentURL string, nodes []node, http2 bool) cpuSample {
-	b.Helper()
-	ctx, cancel := context.WithCancel(b.Context())
-	defer cancel()
-	hello, body := heartbeatBody(b, true), heartbeatBody(b, false)
-	var completed atomic.Int64
-	var wg sync.WaitGroup
-	failed := make(chan error, len(nodes))
-	for _, n := range nodes {
-		wg.Go(func() {
-			if err := sendHeartbeats(ctx, n, agentURL, http2, hello, body, &completed); err != nil && ctx.Err() == nil {
-				failed <- err
-				cancel()
-			}
-		})
-	}
-	time.Sleep(warmUpDuration)
-	cpu, ops := p.cpuTime(b), completed.Load()
-	time.Sleep(sampleDuration)
-	c := cpuSample{p.cpuTime(b) - cpu, completed.Load() - ops}
-	cancel()
-	wg.Wait()
-	select {
-	case err := <-failed:
-		b.Fatalf("send heartbeats: %v", err)
-	default:
-	}
-	return c
-}
-
-// sendHeartbeats sends the initial heartbeat with host details (hello) once and
-// then the regular heartbeat (body) repeatedly until ctx is done.
-func sendHeartbeats(
-	ctx context.Context, n node, agentURL string, http2 bool, hello, body []byte, completed *atomic.Int64,
-) error {
-	conn := n.connect(agentURL, http2)
-	defer conn.close()
-	if err := conn.do(ctx, http.MethodPost, api.Heartbeat.Path, hello); err != nil {
-		return err
-	}
-	c, err := n.dialRaw(agentURL, http2, api.Heartbeat.Path, body)
-	if err != nil {
-		return err
-	}
-	defer c.close()
-	for ; ctx.Err() == nil; completed.Add(1) {
-		if err := c.roundTrip(); err != nil {
-			return err
+// dialHeartbeats connects the agents of f to s, and returns a function that sends
+// an agent's next heartbeat. It cycles through bodies that were encoded in advance
+// and replaces only their sequence number.
+func dialHeartbeats(b *testing.B, f *fleet, s *server, http2 bool) func(agent int) error {
+	const variants = 10 * heartbeatsPerSample
+	conns, bodies := make([]rawClient, len(f.agents)), make([][variants][]byte, len(f.agents))
+	for i, a := range f.agents {
+		conn, err := a.dialRaw(s.agentURL, http2, api.Heartbeat.Path)
+		check(b, err)
+		b.Cleanup(func() { conn.close() })
+		conns[i] = conn
+		for seq := range variants {
+			req := a.heartbeatRequest(seq, false)
+			req.Seq = 0
+			body, err := json.Marshal(req)
+			check(b, err)
+			bodies[i][seq] = bytes.TrimSuffix(body, []byte("}"))
 		}
 	}
-	return nil
+	return func(i int) error {
+		a := f.agents[i]
+		a.seq++
+		body := fmt.Appendf(bodies[i][a.seq%variants], `,"seq":%d}`, a.seq)
+		return conns[i].roundTrip(body)
+	}
 }

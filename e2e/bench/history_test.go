@@ -15,12 +15,10 @@ import (
 // listing commands and fetching a node's queue. The baseline is the same server
 // before the history is added.
 func BenchmarkHistory(b *testing.B) {
-	s := startServer(b)
+	s := startServer(b, sqlite)
 	n := s.join(b, 1)[0]
-	req := stopCommand(n.id)
-	req.Wait = 0
 	for range 50 { // one full page
-		if _, err := client.Call(b.Context(), s.operator, api.SendCommand, req); err != nil {
+		if _, err := callPatiently(b.Context(), s.operator, api.SendCommand, stopCommand(n.id, 0)); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -31,25 +29,17 @@ func BenchmarkHistory(b *testing.B) {
 	const baselineName = "same server without history"
 	results.add(b,
 		result{
-			name: "startup with 100,000 finished commands", unit: "ms", metric: "ms/start",
+			name: "Startup with 100,000 finished commands", unit: "ms", metric: "ms/start",
 			value: after.start, baseline: before.start, baselineName: baselineName,
 		},
 		result{
-			name: "list 50 of 100,000 commands", unit: "ms", metric: "ms/list",
+			name: "List 50 of 100,000 commands", unit: "ms", metric: "ms/list",
 			value: after.list, baseline: before.list, baselineName: baselineName,
 		},
 		result{
-			name: "fetch with 100,000 finished commands", unit: "ms", metric: "ms/fetch",
+			name: "Fetch with 100,000 finished commands", unit: "ms", metric: "ms/fetch",
 			value: after.fetch, baseline: before.fetch, baselineName: baselineName,
 		})
-}
-
-// shutDown stops the server gracefully and keeps its data directory.
-func (s *server) shutDown(b *testing.B) {
-	b.Helper()
-	if _, err := s.Stop(); err != nil {
-		b.Fatal(err)
-	}
 }
 
 // latencies holds durations in milliseconds.
@@ -61,8 +51,7 @@ func (s *server) measureLatencies(b *testing.B, n node) (l latencies) {
 	b.Helper()
 	millisSince := func(start time.Time) float64 { return float64(time.Since(start).Microseconds()) / 1000 }
 	start := time.Now()
-	s.process = startProcess(b, true, "beckon", nil, s.args...)
-	s.waitReady(b)
+	s.start(b)
 	l.start = millisSince(start)
 	conn := n.connect(s.agentURL, true)
 	defer conn.close()

@@ -3,76 +3,90 @@
 // work. The ratio of the two depends less on hardware and load than either
 // value does.
 //
-//	scripts/bench.sh                                            run all and print a table
-//	scripts/bench.sh -test.bench CommandLatency -test.count 6   repeat one, for benchstat
-//	BENCH_NODES=100 scripts/bench.sh                            set the number of nodes
-//
-// The default is 1000 nodes, or 5000 for BenchmarkRollout and BenchmarkConsole.
+// Run the benchmarks with scripts/bench.sh. See docs/performance.md for the
+// settings and the methods.
 package bench
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
+	"runtime/debug"
+	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
-
-	"github.com/beckon-fleet/beckon/e2e/harness/build"
+	"time"
 )
 
 // State shared by all benchmarks in a run.
 var (
-	results        resultTable
-	binaries       build.Binaries
-	buildBaselines sync.Once // builds the baselines into the same directory as binaries
+	config   settings
+	results  resultTable
+	binaries binarySet
 )
 
 func TestMain(m *testing.M) {
 	flag.Parse()
+	var err error
+	if config, err = parseSettings(os.Getenv); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(2)
+	}
+	// The binaries under test run with the default settings of the Go runtime.
+	for _, name := range []string{"GOGC", "GOMEMLIMIT", "GOMAXPROCS", "GODEBUG"} {
+		os.Unsetenv(name)
+	}
+	// This affects only the load generator, which must keep up with the server.
+	debug.SetGCPercent(200)
 	code := m.Run()
-	results.print(os.Stdout)
-	if err := binaries.Remove(); err != nil {
-		fmt.Fprintln(os.Stderr, "cleaning up:", err)
+	if err := errors.Join(results.publish(), binaries.remove()); err != nil {
+		fmt.Fprintln(os.Stderr, err)
 		code = max(code, 1)
 	}
 	os.Exit(code)
 }
 
-// binaryPath returns the path of beckon, beckon-agent, baselineserver or
-// baselineagent. It builds them on first use.
-func binaryPath(b *testing.B, name string) string {
-	b.Helper()
-	dir := binaries.Dir(b)
-	if !strings.HasPrefix(name, "baseline") {
-		return filepath.Join(dir, name)
-	}
-	buildBaselines.Do(func() {
-		cmd := exec.Command("go", "build", "-o", dir, "./baselineserver", "./baselineagent")
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			b.Fatalf("build baselines: %v\n%s", err, out)
-		}
-	})
-	return filepath.Join(dir, name)
+// settings holds the BENCH_ environment variables.
+type settings struct {
+	fleetSizes []int         // BENCH_NODES, in ascending order
+	window     time.Duration // BENCH_WINDOW: how long to measure an idle process
+	server     string        // BENCH_SERVER: a binary to use instead of building the server
+	profileDir string        // BENCH_PROFILE
+	jsonFile   string        // BENCH_JSON
+	updateDocs bool          // BENCH_DOCS
 }
 
-// idleNodeCount returns the number of idle nodes to simulate.
-func idleNodeCount(b *testing.B) int { return nodeCount(b, 1000) }
-
-// nodeCount returns BENCH_NODES, or defaultCount if it is not set.
-func nodeCount(b *testing.B, defaultCount int) int {
-	b.Helper()
-	value := os.Getenv("BENCH_NODES")
-	if value == "" {
-		return defaultCount
+func parseSettings(getenv func(string) string) (settings, error) {
+	s := settings{
+		fleetSizes: []int{100, 1000, 10_000},
+		window:     time.Minute, // the server stores metrics history once a minute
+		server:     getenv("BENCH_SERVER"), profileDir: getenv("BENCH_PROFILE"),
+		jsonFile: getenv("BENCH_JSON"), updateDocs: getenv("BENCH_DOCS") == "1",
 	}
-	n, err := strconv.Atoi(value)
-	if err != nil || n < 1 {
-		b.Fatalf("BENCH_NODES = %q, want a positive integer", value)
+	nodes, window := getenv("BENCH_NODES"), getenv("BENCH_WINDOW")
+	if nodes != "" {
+		s.fleetSizes = nil
+		for field := range strings.SplitSeq(nodes, ",") {
+			n, err := strconv.Atoi(field)
+			if err != nil || n < 2 {
+				return s, fmt.Errorf("invalid BENCH_NODES %q (example: 100,1000)", nodes)
+			}
+			s.fleetSizes = append(s.fleetSizes, n)
+		}
+		s.fleetSizes = slices.Compact(slices.Sorted(slices.Values(s.fleetSizes)))
 	}
-	return n
+	if window != "" {
+		var err error
+		if s.window, err = time.ParseDuration(window); err != nil || s.window < 10*time.Second {
+			return s, fmt.Errorf("invalid BENCH_WINDOW %q (must be at least 10s)", window)
+		}
+	}
+	if s.server != "" && s.profileDir != "" {
+		return s, errors.New("BENCH_PROFILE builds its own server and cannot be combined with BENCH_SERVER")
+	}
+	// Published figures always come from the default settings.
+	s.updateDocs = s.updateDocs && nodes+window+s.server+s.profileDir == ""
+	return s, nil
 }

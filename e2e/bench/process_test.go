@@ -2,7 +2,6 @@ package bench
 
 import (
 	"fmt"
-	"math"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -22,31 +21,28 @@ type process struct {
 	pid string
 }
 
-var pidLine = regexp.MustCompile(`(?m)^pid (\d+)$`)
-
-// startProcess starts the named binary and kills it when the benchmark ends. If
-// pinToCPU is true and BENCH_CPU is set, the process runs only on that CPU.
+// startProcess starts the named binary and kills it when the benchmark ends.
 func startProcess(b *testing.B, pinToCPU bool, name string, env []string, args ...string) process {
+	b.Helper()
+	p := launch(b, b.TempDir(), pinToCPU, name, env, args)
+	b.Cleanup(p.Kill)
+	return p
+}
+
+// launch starts the named binary with the default settings of the Go runtime. If
+// pinToCPU is true and BENCH_CPU is set, the process runs only on that CPU.
+func launch(b *testing.B, logDir string, pinToCPU bool, name string, env, args []string) process {
 	b.Helper()
 	if _, err := os.Stat("/proc/self/task"); err != nil {
 		testenv.SkipOrFailInCI(b, "the benchmarks require Linux: they read CPU time and memory from /proc")
 	}
-	// The shell prints its PID, which the binary inherits through exec.
-	shellArgs := []string{"-c", `echo "pid $$"; exec "$@"`, "sh"}
+	args = append([]string{binaries.path(b, name)}, args...)
 	if cpu := os.Getenv("BENCH_CPU"); cpu != "" && pinToCPU {
-		shellArgs = append(shellArgs, "taskset", "-c", cpu)
+		args = append([]string{"taskset", "-c", cpu}, args...)
 	}
-	shellArgs = append(append(shellArgs, binaryPath(b, name)), args...)
-	p, err := proc.Start(proc.Spec{
-		Name: name, LogDir: b.TempDir(), Path: "/bin/sh", Args: shellArgs, Env: proc.Environ(env...),
-	})
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(p.Kill)
-	started := process{Process: p}
-	started.pid = started.waitForOutput(b, pidLine)
-	return started
+	p, err := proc.Start(proc.Spec{Name: name, LogDir: logDir, Path: args[0], Args: args[1:], Env: proc.Environ(env...)})
+	check(b, err)
+	return process{p, strconv.Itoa(p.PID())}
 }
 
 // waitForOutput waits until stdout matches pattern and returns the first
@@ -71,9 +67,6 @@ func (p process) waitForOutput(b *testing.B, pattern *regexp.Regexp) (submatch s
 // ones.
 func (p process) cpuTime(b *testing.B) time.Duration { return cpuTime(b, p.pid) }
 
-// ownCPUTime returns the CPU time of the benchmark process itself.
-func ownCPUTime(b *testing.B) time.Duration { return cpuTime(b, "self") }
-
 func cpuTime(b *testing.B, pid string) time.Duration {
 	b.Helper()
 	threads, err := filepath.Glob("/proc/" + pid + "/task/*/schedstat")
@@ -84,7 +77,7 @@ func cpuTime(b *testing.B, pid string) time.Duration {
 	for _, thread := range threads {
 		data, err := os.ReadFile(thread)
 		if err != nil {
-			b.Fatal(err)
+			continue // the thread has exited
 		}
 		ns, err := strconv.ParseInt(strings.Fields(string(data))[0], 10, 64)
 		if err != nil {
@@ -114,23 +107,6 @@ func statusBytes(b *testing.B, pid, field string) float64 {
 		b.Fatal(err)
 	}
 	return kib * 1024
-}
-
-// stableRSS waits up to 30 seconds for the resident set size to stay within
-// 0.5% for two seconds, and returns it. After a burst of work, Go releases
-// memory to the operating system gradually.
-func (p process) stableRSS(b *testing.B) float64 {
-	b.Helper()
-	const interval, wantStable = 250 * time.Millisecond, 8
-	last, stableSamples := p.rss(b), 0
-	for samples := 0; stableSamples < wantStable && samples < 15*wantStable; samples++ {
-		time.Sleep(interval)
-		current := p.rss(b)
-		if stableSamples++; math.Abs(current-last) > last/200 {
-			last, stableSamples = current, 0
-		}
-	}
-	return p.rss(b)
 }
 
 // machineCPUs returns the number of CPUs in the machine, ignoring CPU affinity.

@@ -9,20 +9,21 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 )
 
-// A rawClient repeats one pre-encoded request on one connection and checks only
-// the response status. The net/http client uses as much CPU as a no-op server,
-// so it could not saturate one.
+// A rawClient posts bodies to one path on one connection and checks only the
+// response status. The net/http client uses as much CPU as a no-op server, so it
+// could not saturate one.
 type rawClient interface {
-	roundTrip() error
+	roundTrip(body []byte) error
 	close() error
 }
 
-// dialRaw returns a rawClient that posts body to path.
-func (n node) dialRaw(agentURL string, http2 bool, path string, body []byte) (rawClient, error) {
+// dialRaw returns a rawClient that posts to path.
+func (n node) dialRaw(agentURL string, http2 bool, path string) (rawClient, error) {
 	nc := n.connect(agentURL, http2)
 	config := nc.transport.TLSClientConfig
 	config.NextProtos = []string{"http/1.1"}
@@ -36,17 +37,16 @@ func (n node) dialRaw(agentURL string, http2 bool, path string, body []byte) (ra
 	}
 	c := bufferedConn{conn, bufio.NewReader(conn)}
 	header := nc.client.Header
-	header.Set("Content-Length", strconv.Itoa(len(body)))
 	if !http2 {
 		buf := bytes.NewBufferString("POST " + path + " HTTP/1.1\r\nHost: " + address + "\r\n")
 		header.Write(buf)
-		return &http1Client{c, append(append(buf.Bytes(), "\r\n"...), body...)}, nil
+		return &http1Client{bufferedConn: c, header: buf.String()}, nil
 	}
 	literal, indexed := headerBlocks(address, path, header)
 	if _, err := conn.Write(preface()); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	return &http2Client{bufferedConn: c, headers: literal, indexed: indexed, body: body, streamID: 1}, nil
+	return &http2Client{bufferedConn: c, headers: literal, indexed: indexed, streamID: 1}, nil
 }
 
 type bufferedConn struct {
@@ -59,11 +59,13 @@ func (c bufferedConn) close() error { return c.conn.Close() }
 // http1Client is a rawClient for HTTP/1.1.
 type http1Client struct {
 	bufferedConn
-	request []byte
+	header string
+	buf    []byte
 }
 
-func (c *http1Client) roundTrip() error {
-	if _, err := c.conn.Write(c.request); err != nil {
+func (c *http1Client) roundTrip(body []byte) error {
+	c.buf = fmt.Appendf(c.buf[:0], "%sContent-Length: %d\r\n\r\n%s", c.header, len(body), body)
+	if _, err := c.conn.Write(c.buf); err != nil {
 		return err
 	}
 	status, err := c.reader.ReadSlice('\n')
@@ -112,14 +114,15 @@ type http2Client struct {
 	bufferedConn
 	headers  []byte // header block for the next request
 	indexed  []byte // header block for every request after the first
-	body     []byte
 	streamID uint32
 	buf      []byte
 }
 
-func (c *http2Client) roundTrip() error {
-	c.buf = appendFrame(c.buf[:0], frameHeaders, flagEndHeaders, c.streamID, c.headers)
-	c.buf = appendFrame(c.buf, frameData, flagEndStream, c.streamID, c.body)
+func (c *http2Client) roundTrip(body []byte) error {
+	// Content-Length is a literal with an indexed name (RFC 7541, section 6.2.2).
+	block := appendString(append(slices.Clip(c.headers), 0x0f, 0x0d), strconv.Itoa(len(body)))
+	c.buf = appendFrame(c.buf[:0], frameHeaders, flagEndHeaders, c.streamID, block)
+	c.buf = appendFrame(c.buf, frameData, flagEndStream, c.streamID, body)
 	if _, err := c.conn.Write(c.buf); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"encoding/json"
 	"fmt"
 	"io"
 	"os"
@@ -9,82 +10,184 @@ import (
 	"strings"
 	"testing"
 	"text/tabwriter"
+	"time"
 )
 
-// Descriptions of the baselines that several benchmarks share.
+const idleClientBaseline = "Client with one idle TLS connection"
+
+// Names of the results that the charts show.
 const (
-	noopHandlerBaseline = "no-op handler over mTLS"
-	idleClientBaseline  = "client with one idle TLS connection"
+	pacedCPU     = "CPU of a paced fleet with metrics history"
+	pacedMemory  = "Server memory"
+	nodeListPage = "Node list page"
+	statusPage   = "Status"
+	afterChange  = ", after a change"
 )
 
-// result is a measurement of Beckon together with its baseline.
+// result is a measurement of Beckon, usually with a baseline.
 type result struct {
 	name           string
 	unit           string // unit of value and baseline
 	metric         string // metric name for benchstat
+	nodes          int    // size of the fleet, if it varies
 	value          float64
 	baseline       float64
-	baselineName   string
+	baselineName   string // empty if there is no baseline
 	higherIsBetter bool
+	target         float64 // highest acceptable ratio, or 0
 }
 
-// ratio returns how many times worse the value is than the baseline.
-func (r result) ratio() float64 {
-	if r.higherIsBetter {
-		return r.baseline / r.value
-	}
-	return r.value / r.baseline
+// record is a result as it is printed and stored.
+type record struct {
+	Benchmark    string  `json:"benchmark"` // such as Fleet/SQLite/nodes=100/Paced
+	Name         string  `json:"name"`
+	Nodes        int     `json:"nodes,omitempty"`
+	Unit         string  `json:"unit,omitempty"`
+	Value        float64 `json:"value"`
+	Baseline     float64 `json:"baseline,omitempty"`
+	BaselineName string  `json:"baseline_name,omitempty"`
+	Ratio        float64 `json:"ratio,omitempty"` // how many times worse than the baseline
+	Target       float64 `json:"target,omitempty"`
+	Date         string  `json:"date"`
+	Machine      string  `json:"machine"`
 }
 
 // resultTable collects the results of a run.
-type resultTable struct{ rows []result }
+type resultTable struct{ records []record }
+
+func benchmarkName(b *testing.B) string { return strings.TrimPrefix(b.Name(), "Benchmark") }
 
 // add appends rows to the table and reports them as benchmark metrics.
 func (t *resultTable) add(b *testing.B, rows ...result) {
 	b.Helper()
 	b.ReportMetric(0, "ns/op") // suppress the default metric, which includes setup
 	for _, r := range rows {
-		b.ReportMetric(r.value, r.metric)
-		b.ReportMetric(r.baseline, "baseline:"+r.metric)
-		if r.baseline > 0 {
-			b.ReportMetric(r.ratio(), "ratio:"+r.metric)
+		rec := record{
+			Benchmark: benchmarkName(b), Name: r.name, Nodes: r.nodes, Unit: r.unit, Value: r.value,
+			Baseline: r.baseline, BaselineName: r.baselineName, Target: r.target,
+			Date: time.Now().Format(time.DateOnly), Machine: describeMachine(),
 		}
+		b.ReportMetric(r.value, r.metric)
+		if r.baseline > 0 && r.value > 0 {
+			if rec.Ratio = r.value / r.baseline; r.higherIsBetter {
+				rec.Ratio = r.baseline / r.value
+			}
+			b.ReportMetric(rec.Ratio, "ratio:"+r.metric)
+		}
+		t.records = append(t.records, rec)
 	}
-	t.rows = append(t.rows, rows...)
 }
 
-// print writes the table to out unless it is empty.
-func (t *resultTable) print(out io.Writer) {
-	if len(t.rows) == 0 {
-		return
+// publish prints the results, and writes the files that the settings ask for.
+func (t *resultTable) publish() error {
+	if len(t.records) == 0 {
+		return nil
 	}
-	fmt.Fprintf(out, "\nMachine: %s\nCPU pinning: %s\n\n", describeMachine(), describePinning())
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "BENCHMARK\tBECKON\tBASELINE\tRATIO\tCOMPARED WITH")
-	for _, r := range t.rows {
-		ratio := "-"
-		if r.baseline > 0 {
-			ratio = strconv.FormatFloat(r.ratio(), 'f', 2, 64)
+	printRecords(os.Stdout, t.records)
+	if config.jsonFile != "" {
+		if err := writeRecords(config.jsonFile, t.records); err != nil {
+			return err
 		}
-		fmt.Fprintf(w, "%s\t%s %s\t%s %s\t%s\t%s\n",
-			r.name, formatValue(r.value), r.unit, formatValue(r.baseline), r.unit, ratio, r.baselineName)
+		fmt.Println("Wrote", config.jsonFile)
+	}
+	if config.updateDocs {
+		if err := updateDocs("../../docs", t.records); err != nil {
+			return fmt.Errorf("update docs: %w", err)
+		}
+		fmt.Println("Updated docs/performance.md")
+	}
+	return nil
+}
+
+// writeRecords writes a JSON array with one record per line.
+func writeRecords(path string, records []record) error {
+	var lines []string
+	for _, r := range records {
+		line, err := json.Marshal(r)
+		if err != nil {
+			return fmt.Errorf("encode %s: %w", r.Name, err)
+		}
+		lines = append(lines, string(line))
+	}
+	return os.WriteFile(path, []byte("[\n"+strings.Join(lines, ",\n")+"\n]\n"), 0o644)
+}
+
+// printRecords prints the records by benchmark, and then those with a target.
+func printRecords(out io.Writer, records []record) {
+	fmt.Fprintf(out, "\nMachine: %s\n", describeMachine())
+	if load, err := os.ReadFile("/proc/loadavg"); err == nil {
+		fmt.Fprintln(out, "Load average:", strings.Fields(string(load))[0])
+	}
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	for _, onlyTargets := range []bool{false, true} {
+		benchmark := ""
+		for _, r := range records {
+			if onlyTargets && r.Target == 0 {
+				continue
+			}
+			if benchmark == "" {
+				title := map[bool]string{false: "ALL RESULTS", true: "TARGETS"}[onlyTargets]
+				fmt.Fprintf(w, "\n%s\tBECKON\tBASELINE\tRATIO\tTARGET\tCOMPARED WITH\n", title)
+			}
+			if r.Benchmark != benchmark {
+				benchmark = r.Benchmark
+				fmt.Fprintf(w, "%s\t\t\t\t\t\n", benchmark)
+			}
+			fmt.Fprintf(w, "  %s\t%s\n", r.Name, strings.Join(r.cells(), "\t"))
+		}
 	}
 	w.Flush()
-	fmt.Fprintln(out, "\nRATIO is how many times worse Beckon is than the baseline (- if the baseline is zero).")
+	fmt.Fprintln(out, "\nRATIO is how many times worse Beckon is than the baseline.")
+}
+
+// cells formats the value, baseline, ratio, target and name of the baseline.
+func (r record) cells() []string {
+	cells := []string{r.withUnit(r.Value), "", "", "", r.BaselineName}
+	if r.BaselineName != "" {
+		cells[1] = r.withUnit(r.Baseline)
+	}
+	if r.Ratio > 0 {
+		cells[2] = strconv.FormatFloat(r.Ratio, 'f', 2, 64)
+	}
+	if r.Target > 0 {
+		cells[3] = fmt.Sprint(r.Target, ", missed")
+		if r.Ratio > 0 && r.Ratio <= r.Target {
+			cells[3] = fmt.Sprint(r.Target, ", met")
+		}
+	}
+	return cells
+}
+
+func (r record) withUnit(x float64) string {
+	switch {
+	case r.Unit == "":
+		return formatCount(int(x + 0.5))
+	case strings.HasPrefix(r.Unit, "%"):
+		return formatValue(x) + r.Unit
+	}
+	return formatValue(x) + " " + r.Unit
+}
+
+// formatCount formats n with thousands separators.
+func formatCount(n int) string {
+	if n < 1000 {
+		return strconv.Itoa(n)
+	}
+	return fmt.Sprintf("%s,%03d", formatCount(n/1000), n%1000)
 }
 
 // formatValue formats x with up to two decimals, and fewer for larger values.
 func formatValue(x float64) string {
 	switch {
 	case x >= 100:
-		return strconv.FormatFloat(x, 'f', 0, 64)
+		return formatCount(int(x + 0.5))
 	case x >= 10:
 		return strconv.FormatFloat(x, 'f', 1, 64)
 	}
 	return strconv.FormatFloat(x, 'f', 2, 64)
 }
 
-// describeMachine returns the CPU model, platform, Go version and load average.
+// describeMachine returns the CPU model, platform, Go version and CPU pinning.
 func describeMachine() string {
 	text := fmt.Sprintf("%d CPUs", machineCPUs())
 	if info, err := os.ReadFile("/proc/cpuinfo"); err == nil {
@@ -96,16 +199,8 @@ func describeMachine() string {
 		}
 	}
 	text += ", " + runtime.GOOS + "/" + runtime.GOARCH + ", " + runtime.Version()
-	if load, err := os.ReadFile("/proc/loadavg"); err == nil {
-		text += ", load average " + strings.Fields(string(load))[0]
+	if os.Getenv("BENCH_CPU") == "" {
+		text += ", without CPU pinning"
 	}
 	return text
-}
-
-// describePinning describes which CPUs the processes ran on.
-func describePinning() string {
-	if cpu := os.Getenv("BENCH_CPU"); cpu != "" {
-		return "server on CPU " + cpu + ", load generator on the others"
-	}
-	return "none"
 }

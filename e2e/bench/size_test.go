@@ -2,34 +2,19 @@ package bench
 
 import (
 	"os"
-	"path/filepath"
 	"testing"
-
-	"github.com/beckon-fleet/beckon/e2e/harness/build"
 )
 
-// BenchmarkSize measures the size of the stripped agent binary. The baseline is
-// a minimal TLS client.
+// BenchmarkSize measures the size of the agent binary. The baseline is a minimal
+// TLS client.
 func BenchmarkSize(b *testing.B) {
-	agent := strippedSizeMB(b, "./agent/cmd/beckon-agent")
-	baseline := strippedSizeMB(b, "./e2e/bench/baselineagent")
+	megabytes := func(name string) float64 {
+		info, err := os.Stat(binaries.path(b, name))
+		check(b, err)
+		return float64(info.Size()) / 1e6
+	}
 	results.add(b, result{
-		name: "agent binary size", unit: "MB", metric: "MB", value: agent, baseline: baseline,
-		baselineName: idleClientBaseline,
+		name: "Agent binary size", unit: "MB", metric: "MB",
+		value: megabytes("beckon-agent"), baseline: megabytes("baselineagent"), baselineName: idleClientBaseline,
 	})
-}
-
-// strippedSizeMB builds pkg without debug information and returns the size of
-// the binary in MB.
-func strippedSizeMB(b *testing.B, pkg string) float64 {
-	b.Helper()
-	path := filepath.Join(b.TempDir(), "binary")
-	if err := build.Static(pkg, path); err != nil {
-		b.Fatal(err)
-	}
-	info, err := os.Stat(path)
-	if err != nil {
-		b.Fatal(err)
-	}
-	return float64(info.Size()) / 1e6
 }

@@ -110,7 +110,6 @@ var moduleImporters = map[string][]string{
 		"agent/internal/build", // a registry for its tests
 	},
 	"github.com/google/uuid":              {"server/internal/store"},
-	"github.com/jackc/pgx/v5":             {"server/internal/store", "server/internal/bus", "agent/internal/sqldump", "agent/internal/postgres"},
 	"github.com/minio/minio-go/v7":        {"server/internal/blob"},
 	"github.com/moby/buildkit":            {"agent/internal/buildkit", "agent/internal/dockerfile"},
 	"github.com/tonistiigi/fsutil":        {"agent/internal/buildkit"},
@@ -129,6 +128,10 @@ var moduleImporters = map[string][]string{
 	"golang.org/x/term":                   {"server/internal/cli", "server/internal/cli/terminal"},
 	"github.com/xrash/smetrics":           {"internal/cmdline"},
 	"github.com/urfave/cli/v2":            cliPackages,
+	"github.com/jackc/pgx/v5": {
+		"server/internal/store", "server/internal/bus", "agent/internal/sqldump", "agent/internal/postgres",
+		"e2e/bench/...",
+	},
 	"go.etcd.io/bbolt": {
 		"agent/internal/boltfile", "agent/internal/desired", "agent/internal/journal", "e2e/bench",
 	},
@@ -145,7 +148,7 @@ var moduleImporters = map[string][]string{
 		"agent/internal/cgroup",
 	},
 	"gopkg.in/cenkalti/backoff.v1": {"agent/internal/link"}, // to disable reconnects in r3labs/sse
-	"modernc.org/sqlite":           {"server/internal/store", "e2e/bench"},
+	"modernc.org/sqlite":           {"server/internal/store", "e2e/bench/..."},
 }
 
 // testOnlyModules may be imported by any test, but not by production code.

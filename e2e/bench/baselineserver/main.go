@@ -1,11 +1,15 @@
-// Baselineserver is the minimal HTTPS server that the benchmarks compare the
-// Beckon server with. It uses a real server's certificate and the same TLS and
-// HTTP settings. Its event stream sends one event followed by keepalives. For
-// all other requests it discards the body and responds with 204 No Content.
+// Baselineserver is the minimal server that the benchmarks compare the Beckon
+// server with. It uses a real server's certificate and the same TLS and HTTP
+// settings. Its event stream sends one event followed by keepalives. For other
+// requests it discards the body and responds with 204 No Content.
+//
+// With -database, it also does the unavoidable work of a durable command: it
+// commits the rows, makes two signatures and notifies the node's stream.
 package main
 
 import (
 	"crypto/tls"
+	"encoding/json"
 	"encoding/pem"
 	"flag"
 	"fmt"
@@ -22,26 +26,37 @@ import (
 
 func main() {
 	dataDir := flag.String("data", "", "Beckon server data `directory` to load the certificate from")
-	addr := flag.String("listen", "127.0.0.1:0", "`address` to listen on")
+	database := flag.String("database", "", "SQLite `file` or PostgreSQL URL of a stopped Beckon server")
+	agentAddr := flag.String("agent-listen", "", "`address` for mutual TLS")
+	operatorAddr := flag.String("operator-listen", "", "`address` for plain HTTP")
 	flag.Parse()
-	if err := serve(*dataDir, *addr); err != nil {
+	if err := serve(*dataDir, *database, *agentAddr, *operatorAddr); err != nil {
 		fmt.Fprintln(os.Stderr, "baselineserver:", err)
 		os.Exit(1)
 	}
 }
 
-func serve(dataDir, addr string) error {
+func serve(dataDir, database, agentAddr, operatorAddr string) error {
 	certificate, err := loadCertificate(dataDir)
 	if err != nil {
 		return fmt.Errorf("load certificate: %w", err)
 	}
-	listener, err := net.Listen("tcp", addr)
+	mux := http.NewServeMux()
+	mux.HandleFunc("/", handleNoop)
+	mux.HandleFunc(api.Readyz.Path, func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, struct{}{}) })
+	if database == "" {
+		mux.HandleFunc(api.Stream.Path, func(w http.ResponseWriter, r *http.Request) { serveStream(w, r, nil) })
+	} else {
+		q, err := openQueue(database)
+		if err != nil {
+			return fmt.Errorf("open database: %w", err)
+		}
+		q.register(mux)
+	}
+	listener, err := net.Listen("tcp", agentAddr)
 	if err != nil {
 		return fmt.Errorf("listen: %w", err)
 	}
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET "+api.Stream.Path, handleStream)
-	mux.HandleFunc("/", handleNoop)
 	server := &http.Server{
 		Handler: mux,
 		TLSConfig: &tls.Config{
@@ -55,8 +70,11 @@ func serve(dataDir, addr string) error {
 		HTTP2:             &http.HTTP2Config{SendPingTimeout: 30 * time.Second, PingTimeout: 15 * time.Second},
 		ErrorLog:          log.New(io.Discard, "", 0),
 	}
-	fmt.Println("listening on", listener.Addr())
-	return server.ServeTLS(listener, "", "")
+	operator := &http.Server{Addr: operatorAddr, Handler: mux, ReadHeaderTimeout: server.ReadHeaderTimeout}
+	failed := make(chan error, 2)
+	go func() { failed <- server.ServeTLS(listener, "", "") }()
+	go func() { failed <- operator.ListenAndServe() }()
+	return <-failed
 }
 
 // loadCertificate loads the server's TLS key and certificate chain.
@@ -85,12 +103,19 @@ func handleNoop(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-func handleStream(w http.ResponseWriter, r *http.Request) {
+func writeJSON(w http.ResponseWriter, v any) {
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(v) // fails only if the client has disconnected
+}
+
+// serveStream sends an event for each commands cursor that it receives.
+func serveStream(w http.ResponseWriter, r *http.Request, cursors <-chan int64) {
+	const event = "event: " + api.StreamCursors + "\ndata: {\"commands\": %d}\n\n"
 	w.Header().Set("Content-Type", api.Stream.ContentType)
 	controller := http.NewResponseController(w)
-	keepalive := time.NewTicker(api.Keepalive)
+	keepalive := time.NewTicker(api.StreamQuietPeriod)
 	defer keepalive.Stop()
-	message := "event: " + api.StreamCursors + "\ndata: {\"commands\": 0}\n\n"
+	message := fmt.Sprintf(event, 0)
 	for {
 		if _, err := io.WriteString(w, message); err != nil {
 			return // client disconnected
@@ -102,6 +127,8 @@ func handleStream(w http.ResponseWriter, r *http.Request) {
 		select {
 		case <-r.Context().Done():
 			return
+		case cursor := <-cursors:
+			message = fmt.Sprintf(event, cursor)
 		case <-keepalive.C:
 		}
 	}
