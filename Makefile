@@ -42,7 +42,7 @@ soak: ## Run tests with random seeds, load tests and fuzzing (SOAK_RUNS, SOAK_TI
 fuzz: ## Run each fuzz target for FUZZ_TIME (default: 1m)
 	@scripts/fuzz.sh
 
-bench: ## Run the benchmarks and update docs/performance.md (BENCH=scale, postgres, agent or workloads)
+bench: ## Run the benchmarks and update docs/performance.md (BENCH=GROUP runs a part)
 	@BENCH_DOCS=1 scripts/bench.sh $(BENCH)
 
 screenshots: ## Capture the console's pages (SCREENSHOTS=regexp selects some; SCREENSHOTS_DIR)

@@ -28,6 +28,7 @@ scale='^Benchmark(Heartbeat|Command|CommandLatency|Fleet)$'
 case $pattern in
 scale) pattern=$scale/SQLite ;;
 postgres) pattern=$scale/PostgreSQL ;;
+rollout) pattern=GatedRollout/SQLite ;;
 agent) pattern='^Benchmark(IdleAgent|Size)$' ;;
 workloads) pattern='^Benchmark(History|Deploy|Database|Ingress|Registry)' ;;
 esac

@@ -18,7 +18,7 @@ type chart struct {
 var charts = []chart{
 	{"cpu", "Server CPU at rest", []string{pacedCPU}, true},
 	{"memory", "Server memory", []string{pacedMemory}, true},
-	{"operations", "Server CPU per node", []string{"Rollout: CPU per node", "Reconnect: CPU per node"}, false},
+	{"operations", "Server CPU per node", []string{"Rollout: CPU per node", "Batch: CPU per node"}, false},
 	{"lists", "Response time", []string{nodeListPage, statusPage}, false},
 }
 

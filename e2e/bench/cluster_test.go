@@ -250,7 +250,7 @@ func (n node) connect(agentURL string, http2 bool) *nodeConn {
 	if n.cert.PrivateKey != nil {
 		config.Certificates = []tls.Certificate{n.cert}
 	}
-	t := &http.Transport{TLSClientConfig: config, Protocols: new(http.Protocols)}
+	t := &http.Transport{TLSClientConfig: config, TLSHandshakeTimeout: 10 * time.Second, Protocols: new(http.Protocols)}
 	t.Protocols.SetHTTP2(http2)
 	t.Protocols.SetHTTP1(!http2)
 	header := http.Header{}

@@ -69,10 +69,10 @@ func BenchmarkDatabaseBackup(b *testing.B) {
 		value: median("backup"), baseline: median("pg_dump"), baselineName: "pg_dump",
 	}, result{
 		name: "Dump step of that backup (median)", unit: "s", metric: "s/dump",
-		value: median("dump"), baseline: median("pg_dump"), baselineName: "pg_dump",
+		value: median("dump"), baseline: median("pg_dump"), baselineName: "pg_dump", target: 1.25,
 	}, result{
 		name: "Restore a 750 MB pgbench database (median)", unit: "s", metric: "s/restore",
-		value: median("restore"), baseline: median("pg_restore"), baselineName: "pg_restore",
+		value: median("restore"), baseline: median("pg_restore"), baselineName: "pg_restore", target: 1.25,
 	})
 }
 

@@ -3,6 +3,7 @@ package bench
 import (
 	"fmt"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -18,34 +19,57 @@ const maxConnections = 19_000
 // baseline server are compared with a smaller fleet, so their ideal ratio is 1.
 func BenchmarkFleet(b *testing.B) {
 	forEachBackend(b, func(b *testing.B, db backend) {
-		var previous, smallest fleetResults
-		for i, size := range config.fleetSizes {
-			b.Run(fmt.Sprint("nodes=", size), func(b *testing.B) {
-				s := startServer(b, db)
-				emptyRSS := s.rss(b)
-				nodes := s.join(b, size)
-				m := &fleetBenchmark{
-					previous: previous, smallest: smallest, current: fleetResults{size, map[string]float64{}},
-					isLargest: i == len(config.fleetSizes)-1,
-				}
-				// The baseline runs beside the server if the connections of both fit.
-				var baseline *pacedSample
-				if 2*size > maxConnections {
-					b.Run("PacedBaseline", func(b *testing.B) { baseline = measurePaced(startNoopFleet(b, s, nodes))[0] })
-				}
-				m.fleet = startFleet(b, s, nodes, emptyRSS)
-				m.run("Paced", func() { m.paced(nodes, baseline) })
-				m.run("Lists", m.lists)
-				m.run("Rollout", m.rollout)
-				m.run("Restart", m.restart)
-				m.run("Batch", m.batch)
-				m.run("Stop", m.stop)
-				if previous = m.current; smallest.values == nil {
-					smallest = m.current
-				}
-			})
-		}
+		forEachSize(b, config.fleetSizes, func(b *testing.B, m *fleetBenchmark) {
+			s := startServer(b, db)
+			emptyRSS := s.rss(b)
+			nodes := s.join(b, m.current.nodes)
+			// The baseline runs beside the server if the connections of both fit.
+			var baseline *pacedSample
+			if 2*len(nodes) > maxConnections {
+				b.Run("PacedBaseline", func(b *testing.B) { baseline = measurePaced(startNoopFleet(b, s, nodes))[0] })
+			}
+			m.fleet = startFleet(b, s, nodes, emptyRSS)
+			m.run("Paced", func() { m.paced(nodes, baseline) })
+			m.run("Lists", m.lists)
+			m.run("Rollout", m.rollout)
+			m.run("Restart", m.restart)
+			m.run("Batch", m.batch)
+			m.run("Stop", m.stop)
+		})
 	})
+}
+
+// BenchmarkGatedRollout measures a rollout with the default policy on the two
+// largest fleet sizes. It waits for each batch to stay healthy, so it takes minutes
+// and much of its CPU time goes to heartbeats.
+func BenchmarkGatedRollout(b *testing.B) {
+	b.Run(string(sqlite), func(b *testing.B) {
+		forEachSize(b, config.fleetSizes[max(0, len(config.fleetSizes)-2):], func(b *testing.B, m *fleetBenchmark) {
+			s := startServer(b, sqlite)
+			m.fleet = startFleet(b, s, s.join(b, m.current.nodes), 0)
+			m.ensureDeployed()
+			// The other writes would inflate the small fleet's CPU time per node.
+			m.writeInterval = 100 * time.Millisecond * time.Duration(slices.Max(config.fleetSizes)/len(m.agents))
+			m.operation("Gated rollout", 1.3, time.Now(), func() { m.deploy(api.RolloutPolicy{}.WithDefaults()) })
+		})
+	})
+}
+
+// forEachSize runs fn as a sub-benchmark for each size. fn must start the fleet.
+func forEachSize(b *testing.B, sizes []int, fn func(*testing.B, *fleetBenchmark)) {
+	var previous, smallest fleetResults
+	for i, size := range sizes {
+		b.Run(fmt.Sprint("nodes=", size), func(b *testing.B) {
+			current := fleetResults{size, map[string]float64{}}
+			fn(b, &fleetBenchmark{
+				previous: previous, smallest: smallest, current: current,
+				isLargest: i == len(sizes)-1, writeInterval: 100 * time.Millisecond,
+			})
+			if previous = current; smallest.values == nil {
+				smallest = current
+			}
+		})
+	}
 }
 
 // fleetResults holds the results of one fleet by their name.
@@ -58,6 +82,7 @@ type fleetBenchmark struct {
 	*fleet
 	current, previous, smallest fleetResults
 	isLargest                   bool
+	writeInterval               time.Duration // between the unrelated writes during an operation
 }
 
 // add records results. It compares those without a baseline with the smaller
@@ -158,7 +183,7 @@ func (u usage) percent(cpu time.Duration) float64 { return 100 * cpu.Seconds() /
 // rollout replaces the app's revision on every node.
 func (m *fleetBenchmark) rollout() {
 	m.ensureDeployed()
-	m.operation("Rollout", 1.3, time.Now(), m.deploy)
+	m.operation("Rollout", 1.3, time.Now(), func() { m.deploy(noHealthWait) })
 }
 
 // batch sends a command to all nodes at once.
@@ -201,7 +226,7 @@ func (m *fleetBenchmark) operation(name string, cpuTarget float64, since time.Ti
 	m.check(os.WriteFile("/proc/"+m.pid+"/clear_refs", []byte("5"), 0)) // resets the peak RSS
 	shed, failed := m.stats.shed.Load(), m.stats.failed.Load()
 	var u usage
-	longestWrite := m.maxWriteLatency(func() {
+	longestWrite := m.maxWriteLatency(m.writeInterval, func() {
 		stop := m.measure(m.b)
 		fn()
 		u = stop()

@@ -68,7 +68,7 @@ func BenchmarkIngressThroughput(b *testing.B) {
 	slices.Sort(managed)
 	slices.Sort(baseline)
 	results.add(b, result{
-		name: "Ingress throughput (median)", unit: "req/s", metric: "req/s", higherIsBetter: true,
+		name: "Ingress throughput (median)", unit: "req/s", metric: "req/s", higherIsBetter: true, target: 1.25,
 		value: managed[rounds/2], baseline: baseline[rounds/2], baselineName: "Caddy with a static configuration",
 	})
 }

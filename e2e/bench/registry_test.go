@@ -117,7 +117,7 @@ func BenchmarkRegistryPull(b *testing.B) {
 	median := func(seconds []float64) float64 { return slices.Sorted(slices.Values(seconds))[rounds/2] }
 	results.add(b, result{
 		name: "Pull a 200 MB image through the agent (median)", unit: "s", metric: "s/pull",
-		value: median(pulls), baseline: median(baselines), baselineName: "docker pull from docker-registry",
+		value: median(pulls), baseline: median(baselines), baselineName: "docker pull from docker-registry", target: 1.5,
 	}, result{
 		name: "Peak agent memory with 200 MB images", unit: "MiB", metric: "agent-MiB",
 		value: peakMiB(b, agentPID), baseline: agentSmall, baselineName: "the same with a 20 MB image",

@@ -1,8 +1,8 @@
 package bench
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -12,7 +12,7 @@ import (
 const (
 	workers        = 64 // each has its own node and sends requests back to back
 	warmUpDuration = 700 * time.Millisecond
-	sampleDuration = 2 * time.Second
+	sampleDuration = 3 * time.Second
 	rounds         = 3 // alternate Beckon and the baseline to even out machine load
 )
 
@@ -29,11 +29,21 @@ func (s *loadSample) microsPerOp(cpu time.Duration) float64 {
 
 func (s *loadSample) perSecond() float64 { return float64(s.ops) / s.elapsed.Seconds() }
 
-// saturate calls op in a loop from each worker. After a warm-up, it adds
-// sampleDuration of the server's work to s.
+// saturate warms up the server, and then adds sampleDuration of its work to s.
 func (s *loadSample) saturate(b *testing.B, srv *server, op func(worker int) error) {
 	b.Helper()
-	ctx, cancel := context.WithCancel(b.Context())
+	runWorkers(b, warmUpDuration, op)
+	stop := srv.measure(b)
+	s.ops += runWorkers(b, sampleDuration, op)
+	u := stop()
+	s.usage = usage{s.cpu + u.cpu, s.postgresCPU + u.postgresCPU, s.elapsed + u.elapsed}
+}
+
+// runWorkers calls op in a loop from each worker for d, lets the last calls finish
+// and returns the number of calls.
+func runWorkers(b *testing.B, d time.Duration, op func(worker int) error) int64 {
+	b.Helper()
+	ctx, cancel := context.WithTimeout(b.Context(), d)
 	defer cancel()
 	var completed atomic.Int64
 	var wg sync.WaitGroup
@@ -47,16 +57,7 @@ func (s *loadSample) saturate(b *testing.B, srv *server, op func(worker int) err
 			}
 		})
 	}
-	time.Sleep(warmUpDuration)
-	stop := srv.measure(b)
-	before := completed.Load()
-	time.Sleep(sampleDuration)
-	s.ops += completed.Load() - before
-	u := stop()
-	s.usage = usage{s.cpu + u.cpu, s.postgresCPU + u.postgresCPU, s.elapsed + u.elapsed}
-	cancel()
 	wg.Wait()
-	if err := errors.Join(errs...); err != nil || s.ops == 0 {
-		b.Fatalf("%s completed %d operations: %.500v", srv.binary, s.ops, err)
-	}
+	check(b, cmp.Or(errs...))
+	return completed.Load()
 }

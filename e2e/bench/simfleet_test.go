@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"sync"
 	"testing"
 	"time"
@@ -128,14 +130,17 @@ func (f *fleet) countOffline(since time.Time) int {
 	f.check(err)
 	defer stream.Close()
 	offline := map[string]bool{}
-	for decoder := json.NewDecoder(stream); decoder.More(); {
+	for decoder := json.NewDecoder(stream); ; {
 		var e api.Event
-		f.check(decoder.Decode(&e))
+		err := decoder.Decode(&e)
+		if errors.Is(err, io.EOF) {
+			return len(offline)
+		}
+		f.check(err)
 		if e.Kind == "node_offline" {
 			offline[e.NodeID] = true
 		}
 	}
-	return len(offline)
 }
 
 // callOperator sends a request that must succeed.
@@ -150,17 +155,19 @@ func callOperator[Req, Res any](f *fleet, e api.Endpoint[Req, Res], req Req) Res
 func (f *fleet) ensureDeployed() {
 	if !f.deployed {
 		f.waitOnline()
-		f.deploy()
+		f.deploy(noHealthWait)
 	}
 }
 
-// deploy plans a new revision of the app and follows its rollout to all nodes. The
-// rollout has the default batches, but does not wait between them.
-func (f *fleet) deploy() {
+// noHealthWait has the default batches, but does not wait between them.
+var noHealthWait = api.RolloutPolicy{MinHealthyS: new(0)}
+
+// deploy plans a new revision of the app and follows its rollout to all nodes.
+func (f *fleet) deploy(policy api.RolloutPolicy) {
 	def := api.AppDefinition{
 		SingleService: api.SingleService{Image: fmt.Sprint("web:", time.Now().UnixNano())},
 		Placement:     api.Placement{Labels: nodeLabels},
-		Rollout:       api.RolloutPolicy{MinHealthyS: new(0)},
+		Rollout:       policy,
 	}
 	callOperator(f, api.PlanApp, api.PlanAppRequest{App: "web", AppDefinition: def})
 	r := callOperator(f, api.DeployApp, api.DeployAppRequest{
@@ -189,15 +196,15 @@ func (f *fleet) waitForBatch(id string) {
 	}
 }
 
-// maxWriteLatency sends an unrelated write every 100 ms while fn runs, and returns
+// maxWriteLatency sends an unrelated write every interval while fn runs, and returns
 // the longest wait for one, including any retries that the server asked for.
-func (f *fleet) maxWriteLatency(fn func()) (longest time.Duration) {
+func (f *fleet) maxWriteLatency(interval time.Duration, fn func()) (longest time.Duration) {
 	ctx, cancel := context.WithCancel(f.ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
 	wg.Go(func() {
-		for ok := true; ok; ok = sleep(ctx, 100*time.Millisecond) == nil {
+		for ok := true; ok; ok = sleep(ctx, interval) == nil {
 			start := time.Now()
 			_, err := callPatiently(f.ctx, f.operator, api.CreateOperatorToken, api.CreateOperatorTokenRequest{
 				WriteOptions: writeOptions(0), Name: fmt.Sprint("unrelated-", start.UnixNano()), Scope: api.ScopeRead,
