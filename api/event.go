@@ -35,9 +35,8 @@ type Event struct {
 // streams start at the current time unless after or since is set, and send a
 // keepalive at least every 15 seconds.
 //
-// On PostgreSQL an event can become visible up to 2 seconds after later ones.
-// Streams compensate for this; polling clients should overlap their queries
-// using since.
+// Events become visible in the order of their IDs, so a client that polls with
+// after misses none.
 var ListEvents = Endpoint[ListEventsRequest, Page[Event]]{
 	Method: http.MethodGet, Path: "/api/v1/events", Scope: ScopeRead,
 	AltContentTypes:       []string{"application/x-ndjson", "text/event-stream"},

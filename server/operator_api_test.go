@@ -27,7 +27,7 @@ func (s *testServer) databaseHash() string {
 	err := s.store.View(s.t.Context(), func(tx *store.Tx) error {
 		rows, err := tx.Query(`
 			SELECT name FROM sqlite_master
-			WHERE type = 'table' AND name NOT IN ('audit', 'mutation_lock', 'idempotency_keys', 'log_leases')
+			WHERE type = 'table' AND name NOT IN ('audit', 'idempotency_keys', 'log_leases')
 			ORDER BY name`)
 		if err != nil {
 			return err

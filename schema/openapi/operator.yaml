@@ -8652,7 +8652,7 @@ paths:
 
         With "Accept: application/x-ndjson", it returns one event per line without pagination. With "Accept: text/event-stream", it streams events with their ID as the SSE id and their kind as the SSE event, and honors Last-Event-ID. Live streams start at the current time unless after or since is set, and send a keepalive at least every 15 seconds.
 
-        On PostgreSQL an event can become visible up to 2 seconds after later ones. Streams compensate for this; polling clients should overlap their queries using since.
+        Events become visible in the order of their IDs, so a client that polls with after misses none.
       security:
         - operatorToken:
             - read

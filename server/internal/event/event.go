@@ -13,18 +13,28 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Record stores e in tx, so that the event commits together with the change it
-// describes. It assigns the ID and time, adds the event to the transaction's
-// audit summary and counts it for metrics. e.App defaults to the name of the app
-// e.AppID, if that still exists.
+// eventLog makes events visible in the order of their IDs.
+var eventLog = &store.Log[api.Event]{
+	Table: "events", IDPrefix: "evt",
+	Columns: []string{"at", "kind", "node_id", "app_id", "subject", "message", "app"},
+	Values: func(e api.Event) []any {
+		return []any{e.At.UnixMilli(), e.Kind, e.NodeID, e.AppID, e.Subject, e.Message, e.App}
+	},
+}
+
+// Record stores e when tx commits, together with the change it describes. Queries
+// in tx do not see the event. Record assigns the ID and time, adds the event to the
+// transaction's audit summary and counts it for metrics. e.App defaults to the name
+// of the app e.AppID, if that still exists.
 func Record(tx *store.Tx, e api.Event) error {
-	_, err := tx.Exec(`
-		INSERT INTO events (id, at, kind, node_id, app_id, subject, message, app)
-		VALUES ($1, $2, $3, $4, $5, $6, $7, COALESCE(NULLIF($8, ''), (SELECT name FROM apps WHERE id = $5), ''))`,
-		tx.NewID("evt"), tx.Now.UnixMilli(), e.Kind, e.NodeID, e.AppID, e.Subject, e.Message, e.App)
-	if err != nil {
-		return fmt.Errorf("record event: %w", err)
+	if e.App == "" && e.AppID != "" {
+		err := tx.QueryRow(`SELECT COALESCE((SELECT name FROM apps WHERE id = $1), '')`, e.AppID).Scan(&e.App)
+		if err != nil {
+			return fmt.Errorf("record event: %w", err)
+		}
 	}
+	e.At = tx.Now
+	eventLog.Append(tx, e)
 	tx.AddAuditNote(describe(e))
 	if strings.HasPrefix(e.Kind, agentKindPrefix) {
 		e.Kind = strings.TrimSuffix(agentKindPrefix, "_")
@@ -51,7 +61,18 @@ func AgentQuota(tx *store.Tx, node string) (n int, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("count agent events: %w", err)
 	}
+	for _, e := range eventLog.Pending(tx) {
+		if e.NodeID == node && isFromAgent(e.Kind) {
+			n++
+		}
+	}
 	return max(0, maxAgentEventsPerHour-n), nil
+}
+
+// isFromAgent matches the same kinds as the query in [AgentQuota].
+func isFromAgent(kind string) bool {
+	return strings.HasPrefix(kind, agentKindPrefix) || strings.HasPrefix(kind, "orphan_") ||
+		kind == "result_for_unknown_command"
 }
 
 // RecordFromAgent is like [Record] for an event that an agent originated. It
@@ -71,9 +92,18 @@ const maxNodeEventsPerHour = 1000
 // an agent. It drops the event if the node had too many events in the last
 // hour, so that a flapping deployment cannot displace other history.
 func RecordStateChange(tx *store.Tx, e api.Event) error {
+	allowed := maxNodeEventsPerHour
+	for _, pending := range eventLog.Pending(tx) {
+		if pending.NodeID == e.NodeID {
+			allowed--
+		}
+	}
+	if allowed <= 0 {
+		return nil
+	}
 	var at int64
 	err := tx.QueryRow(`SELECT COALESCE((SELECT at FROM events WHERE node_id = $1 ORDER BY id DESC LIMIT 1 OFFSET $2), 0)`,
-		e.NodeID, maxNodeEventsPerHour-1).Scan(&at)
+		e.NodeID, allowed-1).Scan(&at)
 	if err != nil {
 		return fmt.Errorf("check node event rate: %w", err)
 	}

@@ -209,3 +209,26 @@ func TestSSEResumesFromLastEventID(t *testing.T) {
 		}
 	})
 }
+
+// The limits count the events that the same transaction has yet to insert.
+func TestLimitsApplyWithinOneTransaction(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		err := f.Store.Update(t.Context(), func(tx *store.Tx) (err error) {
+			for range 1010 {
+				err = errors.Join(err,
+					event.RecordFromAgent(tx, api.Event{Kind: "orphan_found", NodeID: "node_1"}),
+					event.RecordStateChange(tx, api.Event{Kind: "deployment_degraded", NodeID: "node_2"}))
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for node, want := range map[string]int{"node_1": 500, "node_2": 1000} {
+			if n := f.Count(t, `FROM events WHERE node_id = $1`, node); n != want {
+				t.Errorf("%s has %d events, want %d", node, n, want)
+			}
+		}
+	})
+}

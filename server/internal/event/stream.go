@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
 	"time"
 
@@ -82,12 +81,8 @@ func (s *Service) serveStream(w http.ResponseWriter, r *http.Request, req api.Li
 func (s *Service) writeEvents(
 	ctx context.Context, out *stream.Writer, req api.ListEventsRequest, page api.Page[api.Event], f streamFormat,
 ) (err error) {
-	sent := lookback{window: s.store.MaxCommitLag(), startID: req.After}
 	for {
 		for _, e := range page.Items {
-			if sent.isDuplicate(e) {
-				continue
-			}
 			if err := f.encode(out, e); err != nil {
 				return err
 			}
@@ -105,53 +100,10 @@ func (s *Service) writeEvents(
 			if !s.waitForPoll(ctx) {
 				return nil
 			}
-			sent.rewind(&req)
 		}
 		if page, err = s.List(ctx, req); err != nil {
 			return err
 		}
-	}
-}
-
-// lookback handles events that commit out of order: it rereads a recent window
-// on each poll and filters out duplicates. A zero window disables it. See
-// [store.Store.MaxCommitLag].
-type lookback struct {
-	window  time.Duration
-	startID string // the client already has all events up to this ID
-	newest  time.Time
-	sent    map[string]time.Time
-}
-
-// isDuplicate reports whether e was already sent, and marks it as sent.
-func (l *lookback) isDuplicate(e api.Event) bool {
-	if l.window == 0 {
-		return false
-	}
-	if _, seen := l.sent[e.ID]; seen || e.ID <= l.startID {
-		return true
-	}
-	if l.sent == nil {
-		l.sent = map[string]time.Time{}
-	}
-	l.sent[e.ID] = e.At
-	if e.At.After(l.newest) {
-		l.newest = e.At
-	}
-	return false
-}
-
-// rewind makes req start at the beginning of the window, but never earlier than
-// the client requested.
-func (l *lookback) rewind(req *api.ListEventsRequest) {
-	if l.window == 0 || len(l.sent) == 0 {
-		return
-	}
-	begin := l.newest.Add(-l.window)
-	maps.DeleteFunc(l.sent, func(_ string, at time.Time) bool { return at.Before(begin) })
-	req.After = ""
-	if begin.After(req.Since) {
-		req.Since = begin
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -38,7 +39,7 @@ func ImportPostgres(ctx context.Context, url string, src *Store, archiveSchema s
 			if err := archiveTables(tx, archiveSchema); err != nil {
 				return err
 			}
-			if _, err := tx.Exec(createMigrationsTable); err != nil {
+			if _, err := tx.Exec(dst.dialect.bootstrap()); err != nil {
 				return err
 			}
 			if err := applyAll(tx, known); err != nil {
@@ -172,7 +173,7 @@ func placeholders(rows, columns int) string {
 		default:
 			b.WriteString(", ")
 		}
-		fmt.Fprintf(&b, "$%d", i+1)
+		b.WriteString("$" + strconv.Itoa(i+1))
 	}
 	return b.String() + ")"
 }

@@ -4,17 +4,27 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"runtime"
 )
 
-const maxBatchSize = 64
+const (
+	maxBatchSize = 64
+	// maxIdleYields is how many times in a row the committer yields the processor
+	// without receiving another update before it starts a batch.
+	maxIdleYields = 2
+)
+
+var errGoexit = errors.New("transaction function called runtime.Goexit")
 
 // groupCommitter batches concurrent updates into one transaction, so that they
 // share one fsync. There is no timer: a batch consists of the updates that
-// arrived while the previous one was committing.
+// arrived while the previous one was committing, and those of goroutines that are
+// ready to run.
 type groupCommitter struct {
 	store *Store
 	queue chan *update
 	done  chan struct{}
+	batch []*update // updates whose callers are waiting; owned by run
 }
 
 type update struct {
@@ -23,10 +33,12 @@ type update struct {
 	tx   *Tx
 	err  error
 	done chan struct{}
+
+	running bool // fn was called and has not returned
 }
 
 func newGroupCommitter(s *Store) *groupCommitter {
-	g := &groupCommitter{s, make(chan *update), make(chan struct{})}
+	g := &groupCommitter{store: s, queue: make(chan *update), done: make(chan struct{})}
 	go g.run()
 	return g
 }
@@ -48,78 +60,126 @@ func (g *groupCommitter) update(ctx context.Context, fn func(*Tx) error) (*Tx, e
 	return u.tx, u.err
 }
 
+// run commits batches until the queue is closed. One update's failure does not fail
+// the others: each runs in its own savepoint, and if the whole transaction fails,
+// as it does on a full disk, each is retried separately.
 func (g *groupCommitter) run() {
-	defer close(g.done)
+	defer func() {
+		if len(g.batch) > 0 { // an update called runtime.Goexit, as t.Fatal does
+			go g.run()
+		}
+	}()
+	g.commitSeparately()
 	for u := range g.queue {
-		g.processBatch(g.collectBatch(u))
+		g.batch = g.collectBatch(u)
+		if err := g.commit(g.batch); err != nil {
+			g.commitSeparately()
+		}
+		for _, u := range g.batch {
+			close(u.done)
+		}
+		g.batch = nil
 	}
+	close(g.done)
 }
 
-// collectBatch returns u and the other updates that are already waiting.
+// collectBatch returns u and the other updates that arrive without waiting.
+//
+// On one CPU, a request that is about to write cannot join the batch unless this
+// goroutine yields. If nothing else is ready to run, yielding returns at once.
 func (g *groupCommitter) collectBatch(u *update) []*update {
 	batch := []*update{u}
-	for len(batch) < maxBatchSize {
+	for yields := 0; len(batch) < maxBatchSize; {
 		select {
 		case u := <-g.queue:
-			batch = append(batch, u)
+			batch, yields = append(batch, u), 0
 		default:
-			return batch
+			if yields++; yields > maxIdleYields {
+				return batch
+			}
+			runtime.Gosched()
 		}
 	}
 	return batch
 }
 
-// processBatch commits a batch and notifies its callers. One update's failure
-// does not fail the others: each runs in its own savepoint, and if the whole
-// transaction fails, as it does on a full disk, each is retried separately.
-func (g *groupCommitter) processBatch(batch []*update) {
-	if err := g.commit(batch); err != nil {
-		for _, u := range batch {
-			if err := g.commit([]*update{u}); err != nil {
-				u.err = err
-			}
+// commitSeparately empties g.batch, using one transaction for each update.
+func (g *groupCommitter) commitSeparately() {
+	for ; len(g.batch) > 0; g.batch = g.batch[1:] {
+		u := g.batch[0]
+		if u.running {
+			u.err = errGoexit
+		} else if err := g.commit(g.batch[:1]); err != nil {
+			u.err = err
 		}
-	}
-	for _, u := range batch {
 		close(u.done)
 	}
 }
 
-// commit runs a batch in one transaction. It does not use any caller's context,
-// because canceling it would roll back the other callers' writes.
+// commit runs a batch in one transaction and stores each update's result in its err
+// field. It does not use any caller's context, because canceling it would roll
+// back the other callers' writes.
+//
+// It avoids [sql.Tx], which starts a goroutine for the transaction and one for each
+// query.
 func (g *groupCommitter) commit(batch []*update) error {
-	tx, err := g.store.write.Begin()
+	ctx := context.Background()
+	conn, err := g.store.write.Conn(ctx)
 	if err != nil {
 		return err
 	}
-	defer tx.Rollback()
+	defer conn.Close()
+	committed := false
+	defer func() {
+		if !committed {
+			_, _ = conn.ExecContext(ctx, "ROLLBACK") // fails if SQLite has already rolled back
+		}
+	}()
+	if _, err := conn.ExecContext(ctx, "BEGIN IMMEDIATE"); err != nil {
+		return err
+	}
 	for _, u := range batch {
 		if u.err = u.ctx.Err(); u.err != nil {
 			continue
 		}
-		u.tx = g.store.newTx(u.ctx, context.Background(), tx)
-		if err := u.run(tx); err != nil {
-			return err
+		u.tx = g.store.newTx(u.ctx, ctx, conn)
+		if len(batch) > 1 {
+			if err := u.runInSavepoint(conn); err != nil {
+				return err
+			}
+		} else if u.run(); u.err != nil {
+			return nil
 		}
 	}
-	return tx.Commit()
+	_, err = conn.ExecContext(ctx, "COMMIT")
+	committed = err == nil
+	return err
 }
 
-// run executes the update inside a savepoint and stores its result in u.err. It
-// returns an error only if the enclosing transaction is no longer usable.
-func (u *update) run(tx *sql.Tx) error {
-	if _, err := tx.Exec("SAVEPOINT batch_member"); err != nil {
+// run executes the update and stores its result in u.err.
+func (u *update) run() {
+	defer func() {
+		if err := u.tx.closeRows(); u.err == nil {
+			u.err = err
+		}
+	}()
+	u.running = true
+	u.err = u.fn(u.tx)
+	u.running = false
+}
+
+// runInSavepoint is like run, but undoes the update if it fails. It returns an
+// error only if the enclosing transaction is no longer usable.
+func (u *update) runInSavepoint(conn *sql.Conn) error {
+	ctx := context.Background()
+	if _, err := conn.ExecContext(ctx, "SAVEPOINT batch_member"); err != nil {
 		return err
 	}
-	u.err = u.fn(u.tx)
-	if err := u.tx.closeRows(); u.err == nil {
-		u.err = err
-	}
-	if u.err != nil {
-		if _, err := tx.Exec("ROLLBACK TO batch_member"); err != nil {
+	if u.run(); u.err != nil {
+		if _, err := conn.ExecContext(ctx, "ROLLBACK TO batch_member"); err != nil {
 			return errors.Join(u.err, err)
 		}
 	}
-	_, err := tx.Exec("RELEASE batch_member")
+	_, err := conn.ExecContext(ctx, "RELEASE batch_member")
 	return err
 }

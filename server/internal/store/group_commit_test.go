@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -163,5 +164,43 @@ func TestReadOnlyDatabase(t *testing.T) {
 	}
 	if n := count(t, s); n != 2 {
 		t.Errorf("got %d rows, want 2", n)
+	}
+}
+
+// An update that is alone in its batch has no savepoint, but is still undone.
+func TestLoneUpdateIsRolledBack(t *testing.T) {
+	t.Parallel()
+	s := openTestStore(t, filepath.Join(t.TempDir(), "db"))
+	defer s.Close()
+	for name, fail := range map[string]func() error{
+		"error":  func() error { return errors.New("rejected") },
+		"panic":  func() error { panic("a bug") },
+		"goexit": func() error { runtime.Goexit(); return nil },
+	} {
+		err := s.Update(t.Context(), func(tx *Tx) error {
+			tx.QueryRow(`INSERT INTO t (a) VALUES (1) RETURNING a`) // never scanned
+			return fail()
+		})
+		exec(t, s, `INSERT INTO t (a) VALUES (2) ON CONFLICT DO NOTHING`)
+		if n := count(t, s); err == nil || n != 1 {
+			t.Errorf("%s: Update() = %v with %d rows, want an error and 1 row", name, err, n)
+		}
+	}
+}
+
+// On one CPU, updates from goroutines that are ready to run share a batch.
+func TestBatchIncludesRunnableCallers(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	g := &groupCommitter{queue: make(chan *update)}
+	const callers = 20
+	for range callers {
+		go func() { g.queue <- &update{} }()
+	}
+	n := len(g.collectBatch(&update{})) - 1
+	if n < callers/2 {
+		t.Errorf("the batch has %d of %d updates, want most of them", n, callers)
+	}
+	for range callers - n {
+		<-g.queue
 	}
 }

@@ -82,7 +82,7 @@ func loadMigrations(files fs.FS) (all []migration, err error) {
 // appliedMigrations returns the checksums of the applied migrations by name.
 func (s *Store) appliedMigrations(ctx context.Context) (checksums map[string]string, err error) {
 	err = s.withMigrationLock(ctx, func(tx *Tx) error {
-		if _, err := tx.Exec(createMigrationsTable); err != nil {
+		if _, err := tx.Exec(s.dialect.bootstrap()); err != nil {
 			return err
 		}
 		rows, err := tx.Query(`SELECT name, checksum FROM migrations`)

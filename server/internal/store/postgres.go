@@ -3,11 +3,13 @@ package store
 import (
 	"context"
 	"database/sql"
+	"encoding/binary"
 	"errors"
 	"log/slog"
 	"math/rand/v2"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgconn"
 	_ "github.com/jackc/pgx/v5/stdlib" // the driver
 )
@@ -54,12 +56,58 @@ func (postgres) lockMigrations(tx *Tx) error {
 	return err
 }
 
-// lockMutations takes a table lock because LOCK TABLE, unlike the SELECT needed
-// for a row or advisory lock, does not take the transaction's snapshot. The
-// transaction therefore sees everything that committed while it waited.
+// These are the keys of advisory locks. They include the schema, because several
+// installations may share a database.
+const (
+	schemaOID    = `(SELECT oid::int FROM pg_namespace WHERE nspname = current_schema())`
+	mutationLock = schemaOID + `, 1`
+	logLock      = schemaOID + `, 2`
+)
+
+// lockMutations takes an advisory lock before the transaction's snapshot, so that
+// the transaction sees everything that committed while it waited.
+//
+// Any SELECT takes the snapshot, including one that waits for a lock. So this waits
+// for a session lock, restarts the still empty transaction, and then exchanges the
+// session lock for one that ends with the transaction, all in one round trip.
 func (postgres) lockMutations(tx *Tx) error {
-	_, err := tx.Exec(`LOCK TABLE mutation_lock IN EXCLUSIVE MODE`)
+	_, err := tx.Exec(`
+		SELECT pg_advisory_lock(` + mutationLock + `);
+		COMMIT AND CHAIN;
+		SELECT pg_advisory_unlock(` + mutationLock + `) FROM pg_advisory_xact_lock(` + mutationLock + `)`)
+	if err != nil {
+		// The connection must not return to the pool with the session lock. If this
+		// fails too, the driver has closed the connection.
+		_, _ = tx.tx.ExecContext(context.WithoutCancel(tx.ctx), `ROLLBACK AND CHAIN; SELECT pg_advisory_unlock_all()`)
+	}
 	return err
+}
+
+// tickBits is the number of bits that follow the milliseconds in the timestamp of a
+// UUIDv7. See RFC 9562, section 6.2.
+const tickBits = 12
+
+// reserveLogIDs takes a lock that lasts until the commit is visible. The timestamps
+// of the IDs come from a sequence that follows the servers' clocks but never goes
+// backward. Unlike a row, a sequence is not subject to the transaction's snapshot.
+func (postgres) reserveLogIDs(tx *Tx, prefix string, n int) (func() string, error) {
+	var tick int64
+	err := tx.QueryRow(`
+		SELECT setval('log_clock', GREATEST(nextval('log_clock'), $1) + $2) - $2
+		FROM pg_advisory_xact_lock(`+logLock+`)`, time.Now().UnixMilli()<<tickBits, n).Scan(&tick)
+	return func() string {
+		tick++
+		const version = 7
+		id := uuid.New() // for the variant and the random bits
+		binary.BigEndian.PutUint64(id[:], uint64(tick>>tickBits<<16|version<<tickBits|tick%(1<<tickBits)))
+		return prefix + "_" + id.String()
+	}, err
+}
+
+// bootstrap also creates the sequence of reserveLogIDs. A migration cannot, because
+// SQLite has no sequences.
+func (postgres) bootstrap() string {
+	return createMigrationsTable + `; CREATE SEQUENCE IF NOT EXISTS log_clock`
 }
 
 func (postgres) goldenFile() string { return "sql.postgres.golden" }

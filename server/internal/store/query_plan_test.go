@@ -90,6 +90,9 @@ func TestAgentRequestsDoNotScanTheFleet(t *testing.T) {
 		plan := queryPlan(t, f.Store, statement)
 		stopsEarly := firstRows.MatchString(statement) && !strings.Contains(plan, "TEMP B-TREE")
 		for step := range strings.Lines(plan) {
+			if strings.Contains(step, "-ROW VALUES CLAUSE") {
+				continue // the parameters of an INSERT, not a table
+			}
 			if tableAccess.MatchString(step) && !boundedAccess.MatchString(step) &&
 				(!stopsEarly || strings.HasPrefix(step, "SCAN")) {
 				t.Errorf("unbounded step %q in the plan of: %s", step, statement)

@@ -59,6 +59,13 @@ func (sqlite) lockMigrations(*Tx) error { return nil }
 // lockMutations does nothing, for the same reason.
 func (sqlite) lockMutations(*Tx) error { return nil }
 
+// reserveLogIDs needs no lock either.
+func (sqlite) reserveLogIDs(tx *Tx, prefix string, _ int) (func() string, error) {
+	return func() string { return tx.NewID(prefix) }, nil
+}
+
+func (sqlite) bootstrap() string { return createMigrationsTable }
+
 func (sqlite) goldenFile() string { return "sql.golden" }
 
 // schema returns the normalized CREATE statements, with one line per column for

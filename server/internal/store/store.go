@@ -57,6 +57,11 @@ type dialect interface {
 	// lockMutations serializes the transactions that call it. It must be called
 	// before the transaction reads anything.
 	lockMutations(*Tx) error
+	// reserveLogIDs returns a function that generates up to n increasing IDs. They
+	// are less than the IDs of any transaction that commits later.
+	reserveLogIDs(tx *Tx, prefix string, n int) (next func() string, err error)
+	// bootstrap returns the statements that run before any migration.
+	bootstrap() string
 
 	// schema returns one line per column, constraint and index.
 	schema(*Tx) ([]string, error)
@@ -179,17 +184,6 @@ func (s *Store) Close() error {
 	return nil
 }
 
-// MaxCommitLag returns how long after its [Tx.Now] a transaction is assumed to
-// commit. With concurrent writers, rows can become visible out of order, so
-// code that polls for new rows must reread this window. It is zero for SQLite,
-// which commits in order.
-func (s *Store) MaxCommitLag() time.Duration {
-	if s.dialect.singleWriter() {
-		return 0
-	}
-	return 2 * time.Second
-}
-
 // startOperation registers an operation with s.inFlight, or returns ErrClosed.
 func (s *Store) startOperation() error {
 	s.mu.Lock()
@@ -227,7 +221,7 @@ func (s *Store) commit(ctx context.Context, fn func(*Tx) error) error {
 	start := time.Now()
 	fn, done := s.cache.wrapWrite(fn)
 	fn, keyedDone := s.keyed.wrapWrite(fn)
-	fn = s.withPublish(fn)
+	fn = s.withPublish(s.withLogs(fn))
 	tx, err := s.update(ctx, fn)
 	done()
 	keyedDone(err)
@@ -280,22 +274,55 @@ func (s *Store) View(ctx context.Context, fn func(*Tx) error) error {
 	return toAPIError(err)
 }
 
-// begin starts a transaction, skipping broken connections. A caller waiting on
+// QueryRow is a cheaper [Store.View] for one query that looks up a row by its key.
+// The query runs when the result is scanned, without an explicit transaction.
+func (s *Store) QueryRow(ctx context.Context, query string, args ...any) Scanner {
+	return scannerFunc(func(dest ...any) error {
+		if err := s.startOperation(); err != nil {
+			return toAPIError(err)
+		}
+		defer s.inFlight.Done()
+		queryCtx := ctx
+		if s.dialect.singleWriter() {
+			// Watching ctx takes two goroutines, which cost more than the query.
+			queryCtx = context.WithoutCancel(ctx)
+		}
+		return toAPIError(skipBrokenConns(func() error {
+			conn, err := s.read.Conn(ctx)
+			if err != nil {
+				return err
+			}
+			defer conn.Close()
+			return conn.QueryRowContext(queryCtx, query, args...).Scan(dest...)
+		}))
+	})
+}
+
+type scannerFunc func(dest ...any) error
+
+// Scan implements [Scanner].
+func (f scannerFunc) Scan(dest ...any) error { return f(dest...) }
+
+// skipBrokenConns calls fn until it gets a working connection. A caller waiting on
 // the pool can receive a connection that broke when its previous user was
 // canceled, and database/sql gives up after three of those. Each attempt
 // discards the broken connections it finds.
-func begin(ctx context.Context, db *sql.DB, opts *sql.TxOptions) (tx *sql.Tx, err error) {
+func skipBrokenConns(fn func() error) (err error) {
 	for range maxWriters {
-		if tx, err = db.BeginTx(ctx, opts); !errors.Is(err, driver.ErrBadConn) {
+		if err = fn(); !errors.Is(err, driver.ErrBadConn) {
 			break
 		}
 	}
-	return tx, err
+	return err
 }
 
 // run runs fn in its own transaction, which is rolled back if ctx is canceled.
 func (s *Store) run(ctx context.Context, db *sql.DB, opts *sql.TxOptions, fn func(*Tx) error) (*Tx, error) {
-	tx, err := begin(ctx, db, opts)
+	var tx *sql.Tx
+	err := skipBrokenConns(func() (err error) {
+		tx, err = db.BeginTx(ctx, opts)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -19,8 +19,10 @@ type Tx struct {
 	Now         time.Time // start time in UTC, truncated to the stored precision of milliseconds
 	callerCtx   context.Context
 	ctx         context.Context
-	tx          *sql.Tx
+	tx          querier
 	rows        []*sql.Rows
+	singleRows  []*sql.Row
+	logs        []pendingLog
 	afterCommit []func()
 	auditNotes  []string
 	messages    []bus.Message
@@ -33,11 +35,18 @@ type Tx struct {
 	keyedChanges     []keyedChange
 }
 
+// querier is a [sql.Tx], or a [sql.Conn] on which a transaction is open.
+type querier interface {
+	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
+	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
+	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
+}
+
 // Now returns the value that [Tx.Now] would have in a new transaction.
 func (s *Store) Now() time.Time { return s.clock().UTC().Truncate(time.Millisecond) }
 
 // newTx wraps tx. Statements run with ctx; callerCtx only provides values.
-func (s *Store) newTx(callerCtx, ctx context.Context, tx *sql.Tx) *Tx {
+func (s *Store) newTx(callerCtx, ctx context.Context, tx querier) *Tx {
 	return &Tx{Now: s.Now(), callerCtx: callerCtx, ctx: ctx, tx: tx}
 }
 
@@ -73,12 +82,17 @@ func (t *Tx) closeRows() (err error) {
 	for _, rows := range t.rows {
 		err = errors.Join(err, rows.Close())
 	}
+	for _, row := range t.singleRows {
+		_ = row.Scan() // the only way to close a Row; it always fails
+	}
 	return err
 }
 
 // QueryRow runs a statement that returns at most one row.
 func (t *Tx) QueryRow(query string, args ...any) *sql.Row {
-	return t.tx.QueryRowContext(t.ctx, query, args...)
+	row := t.tx.QueryRowContext(t.ctx, query, args...)
+	t.singleRows = append(t.singleRows, row)
+	return row
 }
 
 // ExecAffected runs a statement and reports whether it affected any rows.
@@ -113,21 +127,15 @@ func (t *Tx) AddAuditNote(text string) { t.auditNotes = append(t.auditNotes, tex
 // AuditNotes returns the lines added by [Tx.AddAuditNote].
 func (t *Tx) AuditNotes() []string { return t.auditNotes }
 
-// withRecovery converts a panic or runtime.Goexit (as in t.Fatal) in fn into an
-// error, so that it cannot abort the other updates in a group commit.
+// withRecovery converts a panic in fn into an error, so that it cannot abort the
+// other updates in a group commit.
 func withRecovery(fn func(*Tx) error) func(*Tx) error {
-	return func(tx *Tx) error {
-		done := make(chan error, 1)
-		go func() {
-			err := errors.New("transaction function called runtime.Goexit")
-			defer func() {
-				if p := recover(); p != nil {
-					err = fmt.Errorf("transaction function panicked: %v\n%s", p, debug.Stack())
-				}
-				done <- err
-			}()
-			err = fn(tx)
+	return func(tx *Tx) (err error) {
+		defer func() {
+			if p := recover(); p != nil {
+				err = fmt.Errorf("transaction function panicked: %v\n%s", p, debug.Stack())
+			}
 		}()
-		return <-done
+		return fn(tx)
 	}
 }
