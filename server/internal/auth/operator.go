@@ -127,17 +127,14 @@ func (o *Operators) Authenticate(r *http.Request) (Operator, error) {
 func (o *Operators) AuthenticateToken(ctx context.Context, token string) (Operator, error) {
 	var operator Operator
 	var expires int64
-	var now time.Time
 	var storedHash string
 	hash := TokenHash(token)
-	err := o.store.View(ctx, func(tx *store.Tx) error {
-		now = tx.Now
-		return tx.QueryRow(`
-			SELECT hash, id, name, scope, apps, expires_at FROM operator_tokens
-			WHERE hash = $1 AND revoked_at = 0 AND (expires_at = 0 OR expires_at > $2)`,
-			hash, now.UnixMilli()).
-			Scan(&storedHash, &operator.ID, &operator.Name, &operator.Scope, store.JSON(&operator.Apps), &expires)
-	})
+	now := o.store.Now()
+	err := o.store.QueryRow(ctx, `
+		SELECT hash, id, name, scope, apps, expires_at FROM operator_tokens
+		WHERE hash = $1 AND revoked_at = 0 AND (expires_at = 0 OR expires_at > $2)`,
+		hash, now.UnixMilli()).
+		Scan(&storedHash, &operator.ID, &operator.Name, &operator.Scope, store.JSON(&operator.Apps), &expires)
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {
 		return Operator{}, err
 	}

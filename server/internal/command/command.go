@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -29,6 +30,10 @@ type Service struct {
 	authorizer Authorizer
 	tracer     *trace.Tracer
 	observers  map[string]Observer // by command kind
+
+	// newlyQueued holds the IDs of nodes for which this server has queued a command
+	// since their last fetch. It is only a hint; see [Service.Fetch].
+	newlyQueued sync.Map
 }
 
 // An Observer keeps other data consistent with the state of commands.
@@ -240,7 +245,7 @@ func (s *Service) status(tx *store.Tx, c Command) (api.CommandStatus, error) {
 		}
 		return status, err
 	}
-	n, err := s.nodes.Load(tx, c.NodeID)
+	n, err := s.nodes.LoadPresence(tx, c.NodeID)
 	if err != nil {
 		return status, err
 	}

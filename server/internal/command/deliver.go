@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"crypto/ed25519"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -30,22 +31,28 @@ func (s *Service) Fetch(ctx context.Context, req api.CommandsRequest) (res api.C
 	if limit <= 0 || limit > maxFetch {
 		limit = maxFetch
 	}
-	var commands []Command
-	read := func(tx *store.Tx) error {
-		commands, res, err = s.pendingPage(tx, caller.Node, req.After, limit)
+	var page pendingPage
+	read := func(tx *store.Tx) (err error) {
+		page, err = s.readPending(tx, caller.Node, req.After, limit)
 		return err
 	}
 	unsupported := s.unsupportedBy(caller)
 	needsWrite := func(c Command) bool { return isQueued(c) || unsupported(c) }
-	// Avoid a write transaction in the common case that nothing new is queued.
-	if err := s.store.View(ctx, read); err != nil || !slices.ContainsFunc(commands, needsWrite) {
-		return res, err
+	// Avoid a write transaction if nothing new is queued, but do not read the queue
+	// twice if something probably is.
+	if _, probablyQueued := s.newlyQueued.LoadAndDelete(caller.Node); !probablyQueued {
+		if err := s.store.View(ctx, read); err != nil {
+			return res, err
+		}
+		if !slices.ContainsFunc(page.commands, needsWrite) {
+			return s.signPage(caller.Node, page)
+		}
 	}
 	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		if err := read(tx); err != nil {
 			return err
 		}
-		if slices.ContainsFunc(commands, unsupported) {
+		if slices.ContainsFunc(page.commands, unsupported) {
 			if err := s.cancelUnsupported(tx, caller.Node, unsupported); err != nil {
 				return err
 			}
@@ -53,55 +60,68 @@ func (s *Service) Fetch(ctx context.Context, req api.CommandsRequest) (res api.C
 				return err
 			}
 		}
-		for i, c := range commands {
+		for _, c := range page.commands {
 			if !isQueued(c) {
 				continue
 			}
 			if err := s.transition(tx, c, api.Delivered, transitionData{}); err != nil {
 				return err
 			}
-			c.State = api.Delivered
-			if res.Commands[i], err = s.encodeItem(c); err != nil {
-				return err
-			}
 		}
 		return nil
 	})
 	if err != nil {
-		return api.CommandsResponse{}, err
+		return res, err
 	}
 	fault.CrashPoint("delivered")
-	return res, nil
+	return s.signPage(caller.Node, page)
 }
 
 func isQueued(c Command) bool { return c.State == api.Queued }
 
-// pendingPage returns as many pending commands as fit in one response, and that
-// response.
-func (s *Service) pendingPage(
-	tx *store.Tx, nodeID string, after int64, limit int,
-) (commands []Command, res api.CommandsResponse, err error) {
-	res.Commands = []json.RawMessage{}
-	list, err := s.listPending(tx, nodeID, after, limit+1)
-	if err != nil {
-		return nil, res, err
+// pendingPage holds as many pending commands as fit in one response.
+type pendingPage struct {
+	commands []Command
+	items    []api.CommandItem // one per command, not signed yet
+	cursor   int64
+	more     bool
+}
+
+func (s *Service) readPending(tx *store.Tx, nodeID string, after int64, limit int) (page pendingPage, err error) {
+	if page.commands, err = s.listPending(tx, nodeID, after, limit+1); err != nil {
+		return page, err
 	}
-	if err := tx.QueryRow(`SELECT commands_cursor FROM nodes WHERE id = $1`, nodeID).Scan(&res.Cursor); err != nil {
-		return nil, res, fmt.Errorf("read cursor: %w", err)
+	if err := tx.QueryRow(`SELECT commands_cursor FROM nodes WHERE id = $1`, nodeID).Scan(&page.cursor); err != nil {
+		return page, fmt.Errorf("read cursor: %w", err)
 	}
-	size := 0
-	for i, c := range list {
-		item, err := s.encodeItem(c)
+	total := 0
+	for i, c := range page.commands {
+		item, size, err := s.unsignedItem(c)
 		if err != nil {
-			return nil, res, err
+			return page, err
 		}
-		if size += len(item) + 1; i == limit || size > maxResponseBytes {
-			res.More = true
-			return list[:i], res, nil
+		if total += size + 1; i == limit || total > maxResponseBytes {
+			page.commands, page.more = page.commands[:i], true
+			break
 		}
-		res.Commands = append(res.Commands, item)
+		page.items = append(page.items, item)
 	}
-	return list, res, nil
+	return page, nil
+}
+
+// signPage returns the response for a page whose commands are all delivered. Signing
+// is slow, so it happens outside the transaction.
+func (s *Service) signPage(nodeID string, page pendingPage) (api.CommandsResponse, error) {
+	res := api.CommandsResponse{Commands: []json.RawMessage{}, Cursor: page.cursor, More: page.more}
+	for _, item := range page.items {
+		item.Envelope = s.authority.Signer().Sign(seal.TagCommand, nodeID, item.Seq, []byte(item.Data))
+		encoded, err := json.Marshal(item)
+		if err != nil {
+			return api.CommandsResponse{}, fmt.Errorf("encode command: %w", err)
+		}
+		res.Commands = append(res.Commands, encoded)
+	}
+	return res, nil
 }
 
 // listPending returns the node's queued and delivered commands that have not
@@ -117,18 +137,22 @@ func (s *Service) listPending(tx *store.Tx, nodeID string, after int64, limit in
 	return store.Collect(rows, scan)
 }
 
-func (s *Service) encodeItem(c Command) (json.RawMessage, error) {
-	encoded, err := c.jsonToSign()
+// unsignedItem returns c as it will be delivered, but with a blank signature, and
+// the size of its JSON encoding.
+func (s *Service) unsignedItem(c Command) (item api.CommandItem, size int, err error) {
+	data, err := c.jsonToSign()
 	if err != nil {
-		return nil, fmt.Errorf("encode command: %w", err)
+		return item, 0, fmt.Errorf("encode command: %w", err)
 	}
-	item := api.CommandItem{
-		Envelope: s.authority.Signer().Sign(seal.TagCommand, c.NodeID, c.Seq, encoded), State: c.State,
+	item.State = api.Delivered
+	item.Envelope = api.Envelope{
+		Data: string(data), Seq: c.Seq, Signature: make([]byte, ed25519.SignatureSize), Key: s.authority.Signer().ID,
 	}
 	if c.Trace.Parent != "" {
 		item.Trace = &api.Trace{Parent: c.Trace.Parent, State: c.Trace.State}
 	}
-	return json.Marshal(item)
+	encoded, err := json.Marshal(item)
+	return item, len(encoded), err
 }
 
 // Ack records that the calling agent has journaled the command and permits it

@@ -12,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/fault"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -48,20 +49,29 @@ func (s *Service) Send(ctx context.Context, req api.SendCommandRequest) (res api
 		if err != nil {
 			return err
 		}
-		_, err = s.enqueue(tx, n, k, payload, options{
+		c, err := s.insert(tx, n, k, payload, options{
 			id: id, ttl: time.Duration(req.ExpiresInS) * time.Second, startBy: req.StartBy,
 		})
-		return err
+		if err != nil || req.Wait > 0 {
+			return err
+		}
+		if res.CommandStatus, err = s.status(tx, c); err != nil {
+			return err
+		}
+		return idempotency.StoreResponse(tx, res)
 	})
 	if err != nil {
-		return res, err
+		return api.SendCommandResponse{}, err
 	}
 	fault.CrashPoint("stored")
+	if req.Wait <= 0 {
+		return res, nil
+	}
 	statuses, err := s.Await(ctx, []string{id}, req.Wait.Duration())
 	if err != nil {
 		return res, err
 	}
-	return api.SendCommandResponse{CommandStatus: statuses[0], WaitApplied: req.Wait > 0}, nil
+	return api.SendCommandResponse{CommandStatus: statuses[0], WaitApplied: true}, nil
 }
 
 // Enqueue queues a command in tx, so that it commits together with the caller's
@@ -122,37 +132,45 @@ func validate(kind string, payload json.RawMessage) (api.AnyKind, error) {
 func (s *Service) enqueue(
 	tx *store.Tx, n node.Row, k api.AnyKind, payload json.RawMessage, o options,
 ) (id string, err error) {
+	c, err := s.insert(tx, n, k, payload, o)
+	return c.ID, err
+}
+
+// insert is like enqueue but returns the whole command.
+func (s *Service) insert(
+	tx *store.Tx, n node.Row, k api.AnyKind, payload json.RawMessage, o options,
+) (c Command, err error) {
 	requirements := k.Requirements(payload)
 	if err := s.CheckNode(n, requirements); err != nil {
-		return "", err
+		return c, err
 	}
 	appID, app := payloadApp(payload)
 	if err := s.enqueueEarlierOperations(tx, n.ID, app, o.operationSeq); err != nil {
-		return "", err
+		return c, err
 	}
 	seq, err := nextSeq(tx, n.ID)
 	if err != nil {
-		return "", err
+		return c, err
 	}
 	if o.ttl == 0 {
 		o.ttl = api.DefaultCommandTTL
 	}
-	if id = o.id; id == "" {
-		id = tx.NewID("cmd")
+	if o.id == "" {
+		o.id = tx.NewID("cmd")
 	}
-	c := Command{
-		ID: id, NodeID: n.ID, Seq: seq, Kind: k.Name(), Payload: string(payload), State: api.Queued,
+	c = Command{
+		ID: o.id, NodeID: n.ID, Node: n.Name, Seq: seq, Kind: k.Name(), Payload: string(payload), State: api.Queued,
 		CreatedAt: millis(tx.Now), ExpiresAt: millis(tx.Now.Add(o.ttl)), StartBy: store.Millis(o.startBy),
-		Requires: requirements.Capabilities,
+		Requires: requirements.Capabilities, AppID: appID, App: app, BatchID: o.batchID,
 	}
 	source := cmp.Or(o.origin, originFrom(tx.CallerContext()))
 	c.RequestedBy, c.ParentTrace, c.Trace = source.operator, source.trace, s.tracer.NewSpanContext(source.trace)
-	item, err := s.encodeItem(c)
+	_, size, err := s.unsignedItem(c)
 	if err != nil {
-		return "", err
+		return c, err
 	}
-	if len(item) > maxItemBytes {
-		return "", api.Errorf(api.TooLarge, "encoded command is %d bytes; the limit is %d", len(item), maxItemBytes)
+	if size > maxItemBytes {
+		return c, api.Errorf(api.TooLarge, "encoded command is %d bytes; the limit is %d", size, maxItemBytes)
 	}
 	_, err = tx.Exec(`
 		INSERT INTO commands (id, node_id, seq, kind, payload, app_id, batch_id, state,
@@ -161,11 +179,14 @@ func (s *Service) enqueue(
 		c.ID, c.NodeID, c.Seq, c.Kind, c.Payload, appID, o.batchID, c.State, c.CreatedAt, c.ExpiresAt, c.StartBy,
 		c.RequestedBy, c.Trace.Parent, c.ParentTrace.Parent, c.Trace.State, app, store.JSON(c.Requires))
 	if err != nil {
-		return "", fmt.Errorf("store command: %w", err)
+		return c, fmt.Errorf("store command: %w", err)
 	}
-	tx.AfterCommit(func() { s.hub.Nudge(n.ID) })
-	return id, event.Record(tx, api.Event{
-		Kind: "command_queued", NodeID: n.ID, AppID: appID, App: app, Subject: id, Message: k.Name(),
+	tx.AfterCommit(func() {
+		s.newlyQueued.Store(n.ID, true)
+		s.hub.Nudge(n.ID)
+	})
+	return c, event.Record(tx, api.Event{
+		Kind: "command_queued", NodeID: n.ID, AppID: appID, App: app, Subject: c.ID, Message: k.Name(),
 	})
 }
 

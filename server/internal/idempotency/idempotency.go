@@ -73,15 +73,54 @@ func (s *Service) Begin(ctx context.Context, r Request) (claimed context.Context
 // is nil if the request failed.
 func (s *Service) End(ctx context.Context, r Request, resp *Response) error {
 	defer s.release(r)
-	if resp == nil {
+	if early, ok := ctx.Value(earlyResponseKey{}).(*earlyResponse); resp == nil || ok && early.stored == *resp {
 		return nil
 	}
 	return s.store.Update(store.WithoutHooks(context.WithoutCancel(ctx)), func(tx *store.Tx) error {
-		_, err := tx.Exec(`
-			UPDATE idempotency_keys SET status = $3, response = $4 WHERE scope = $1 AND idempotency_key = $2`,
-			r.Scope, r.Key, resp.Status, resp.Body)
-		return err
+		return updateResponse(tx, r, *resp)
 	})
+}
+
+func updateResponse(tx *store.Tx, r Request, resp Response) error {
+	_, err := tx.Exec(`
+		UPDATE idempotency_keys SET status = $3, response = $4 WHERE scope = $1 AND idempotency_key = $2`,
+		r.Scope, r.Key, resp.Status, resp.Body)
+	if err != nil {
+		return fmt.Errorf("store response: %w", err)
+	}
+	return nil
+}
+
+type earlyResponseKey struct{}
+
+// earlyResponse is the state of [StoreResponse] for one request.
+type earlyResponse struct {
+	request Request
+	encode  func(res any) (*Response, error)
+	stored  Response // zero until it is committed
+}
+
+// WithEncoder returns a context in which [StoreResponse] stores the response to r,
+// using encode to convert the handler's result. Pass it to [Service.End] too.
+func WithEncoder(ctx context.Context, r Request, encode func(res any) (*Response, error)) context.Context {
+	return context.WithValue(ctx, earlyResponseKey{}, &earlyResponse{request: r, encode: encode})
+}
+
+// StoreResponse stores res, the result that a handler is about to return, in the
+// handler's [store.Store.Mutate] transaction. This is optional. It saves
+// [Service.End] a commit, and a crash cannot lose the response. It does nothing if
+// the request has no idempotency key.
+func StoreResponse(tx *store.Tx, res any) error {
+	early, ok := tx.CallerContext().Value(earlyResponseKey{}).(*earlyResponse)
+	if !ok {
+		return nil
+	}
+	resp, err := early.encode(res)
+	if err != nil {
+		return err
+	}
+	tx.AfterCommit(func() { early.stored = *resp })
+	return updateResponse(tx, early.request, *resp)
 }
 
 func (s *Service) acquire(r Request) bool {
@@ -104,11 +143,9 @@ func (s *Service) release(r Request) {
 func (s *Service) lookup(ctx context.Context, r Request) (stored *Response, err error) {
 	var hash string
 	var resp Response
-	err = s.store.View(ctx, func(tx *store.Tx) error {
-		return tx.QueryRow(`
-			SELECT request_hash, status, response FROM idempotency_keys WHERE scope = $1 AND idempotency_key = $2`,
-			r.Scope, r.Key).Scan(&hash, &resp.Status, &resp.Body)
-	})
+	err = s.store.QueryRow(ctx, `
+		SELECT request_hash, status, response FROM idempotency_keys WHERE scope = $1 AND idempotency_key = $2`,
+		r.Scope, r.Key).Scan(&hash, &resp.Status, &resp.Body)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
 		return nil, nil

@@ -233,3 +233,35 @@ func TestConcurrentRetriesApplyOnce(t *testing.T) {
 		}
 	})
 }
+
+// A response that is stored with the change survives a crash before End, and End
+// writes again only if the handler returned something else.
+func TestStoreResponse(t *testing.T) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		encode := func(res any) (*idempotency.Response, error) {
+			return &idempotency.Response{Status: 201, Body: res.(string)}, nil
+		}
+		for final, wantUpdates := range map[string]int{"early": 0, "different": 1} {
+			svc, r := idempotency.New(f.Store), request(final, "h")
+			ctx, _, err := svc.Begin(t.Context(), r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			ctx = idempotency.WithEncoder(ctx, r, encode)
+			err = f.Store.Mutate(ctx, func(tx *store.Tx) error { return idempotency.StoreResponse(tx, "early") })
+			if err != nil {
+				t.Fatal(err)
+			}
+			stored, err := runRequest(f, idempotency.New(f.Store), r, nil)
+			checkResult(t, "retry after a crash", stored, err, "", "early")
+
+			before := f.Store.Stats().Updates
+			err = svc.End(ctx, r, &idempotency.Response{Status: 201, Body: final})
+			if n := f.Store.Stats().Updates - before; err != nil || n != wantUpdates {
+				t.Errorf("End(%q) = %v with %d commits, want %d", final, err, n, wantUpdates)
+			}
+			stored, err = runRequest(f, svc, r, nil)
+			checkResult(t, "retry after End", stored, err, "", final)
+		}
+	})
+}

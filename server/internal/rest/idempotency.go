@@ -46,6 +46,9 @@ func (b *binding[Req, Res]) serveIdempotent(w http.ResponseWriter, r *http.Reque
 func (b *binding[Req, Res]) executeAndStore(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, request idempotency.Request, req Req,
 ) {
+	status := func(res any) int { return statusOf(cmp.Or(b.endpoint.Status, http.StatusOK), res) }
+	encode := func(res any) (*idempotency.Response, error) { return storableResponse(status(res), res) }
+	ctx = idempotency.WithEncoder(ctx, request, encode)
 	var stored *idempotency.Response
 	ended := false
 	end := func() {
@@ -60,16 +63,15 @@ func (b *binding[Req, Res]) executeAndStore(
 	}
 	defer end() // a panic must not leave the key in use
 	res, err := b.handler(ctx, req)
-	status := statusOf(cmp.Or(b.endpoint.Status, http.StatusOK), res)
 	if err == nil {
-		stored, err = storableResponse(status, res)
+		stored, err = encode(res)
 	}
 	end() // before responding, because the client may retry immediately
 	if err != nil {
 		WriteError(w, r, err)
 		return
 	}
-	WriteResponse(w, r, status, res)
+	WriteResponse(w, r, status(res), res)
 }
 
 // storableResponse encodes res with any secret removed.
