@@ -9,6 +9,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
+	_ "modernc.org/sqlite"
 )
 
 // BenchmarkHistory measures how a large command history affects server startup,

@@ -130,10 +130,10 @@ func (f *fleet) countOffline(since time.Time) int {
 	f.check(err)
 	defer stream.Close()
 	offline := map[string]bool{}
-	for decoder := json.NewDecoder(stream); ; {
+	for decoder, n := json.NewDecoder(stream), 0; ; n++ {
 		var e api.Event
 		err := decoder.Decode(&e)
-		if errors.Is(err, io.EOF) {
+		if errors.Is(err, io.EOF) && n > 0 { // every operation causes events
 			return len(offline)
 		}
 		f.check(err)
