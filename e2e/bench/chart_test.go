@@ -45,7 +45,8 @@ func renderCharts(records []record, files map[string]string) (markdown string) {
 			for i := range points {
 				points[i].Value = points[i].Baseline
 			}
-			lines[0].name, lines = "Beckon", append(lines, series{points[0].BaselineName, points})
+			lines[0].name = "Beckon"
+			lines = append(lines, series{points[0].BaselineName, points})
 		}
 		path := "images/performance-" + c.file + ".svg"
 		files[path] = renderSVG(fmt.Sprintf("%s (%s)", c.title, lines[0].points[0].Unit), lines)
