@@ -98,6 +98,9 @@ func (e EndpointInfo) Codes() []Code {
 	if !e.Public { // authentication queries the database
 		codes = append(codes, Unavailable, StorageFull)
 	}
+	if !e.Public || agent && e.ContentType == "application/json" { // subject to load shedding
+		codes = append(codes, Overloaded)
+	}
 	switch {
 	case e.Public:
 	case agent:

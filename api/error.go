@@ -29,6 +29,7 @@ const (
 	IdempotencyKeyReused Code = "idempotency_key_reused"
 	IdempotencyKeyInUse  Code = "idempotency_key_in_use"
 	Unavailable          Code = "unavailable"
+	Overloaded           Code = "overloaded"
 	StorageFull          Code = "storage_full"
 	Internal             Code = "internal"
 	UpgradeRequired      Code = "upgrade_required"
@@ -165,6 +166,10 @@ var codes = map[Code]codeInfo{
 	Unavailable: {
 		http.StatusServiceUnavailable, ActionRetry, 6,
 		"The server is temporarily unavailable. Retry after the delay in Retry-After.",
+	},
+	Overloaded: {
+		http.StatusServiceUnavailable, ActionRetry, 6,
+		"The server is overloaded. Nothing was changed. Retry after the delay in Retry-After.",
 	},
 	StorageFull: {
 		http.StatusInsufficientStorage, ActionRetrySlowly, 6,

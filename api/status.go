@@ -30,6 +30,8 @@ type Status struct {
 	// Number of online nodes by how they are notified of new work: stream,
 	// long_poll or interval.
 	ByTransport map[string]int `json:"by_transport"`
+	// Seconds between heartbeats. Unless it is fixed, it grows with the fleet.
+	HeartbeatIntervalS int `json:"heartbeat_interval_s"`
 	// Number of nodes awaiting approval.
 	Awaiting int `json:"awaiting_approval"`
 	// Number of current deployments by state.

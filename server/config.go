@@ -65,6 +65,9 @@ type Config struct {
 	// NoResolveImages stops the server from contacting image registries. Each
 	// node then resolves tags itself, and registry logins are not verified.
 	NoResolveImages bool
+	// NoPerNodeMetrics omits the Prometheus series of individual nodes and of the
+	// apps on them.
+	NoPerNodeMetrics bool
 	// RescheduleAfter is how long a node must be offline before its stateless apps
 	// move to another node. It applies to apps that run on a fixed number of nodes
 	// (deployed with --count). The default is 5 minutes.
@@ -99,14 +102,13 @@ type OIDCConfig = signin.OIDCConfig
 
 // Intervals configures periodic work. A zero field selects the default.
 type Intervals struct {
-	Heartbeat    time.Duration // between an agent's heartbeats
+	Heartbeat    time.Duration // between an agent's heartbeats; by default, it grows with the fleet
 	Flush        time.Duration // between writes of buffered heartbeats to the database
 	Sweep        time.Duration // between checks for offline nodes and expired commands
 	StreamMaxAge time.Duration // before an agent must reopen its event stream
 }
 
 var defaultIntervals = Intervals{
-	Heartbeat:    api.HeartbeatInterval,
 	Flush:        2 * time.Second,
 	Sweep:        5 * time.Second,
 	StreamMaxAge: 5 * time.Minute,
@@ -126,7 +128,6 @@ func (c Config) withDefaults() (Config, error) {
 	c.RetentionDays, c.RetentionRows = cmp.Or(c.RetentionDays, 90), cmp.Or(c.RetentionRows, 1_000_000)
 	c.RetentionDays = min(c.RetentionDays, maxRetentionDays)
 	c.Protocol = cmp.Or(c.Protocol, api.Supported)
-	c.Intervals.Heartbeat = cmp.Or(c.Intervals.Heartbeat, defaultIntervals.Heartbeat)
 	c.Intervals.Flush = cmp.Or(c.Intervals.Flush, defaultIntervals.Flush)
 	c.Intervals.Sweep = cmp.Or(c.Intervals.Sweep, defaultIntervals.Sweep)
 	c.Intervals.StreamMaxAge = cmp.Or(c.Intervals.StreamMaxAge, defaultIntervals.StreamMaxAge)

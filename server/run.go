@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/beckon-fleet/beckon/server/internal/admission"
 	"github.com/beckon-fleet/beckon/server/internal/alert"
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
@@ -155,6 +156,8 @@ func (s *Server) startJobs(ctx context.Context, wg *sync.WaitGroup) {
 	}{
 		{"flush heartbeats", s.cfg.Intervals.Flush, s.svc.Presence.Flush},
 		{"mark nodes offline", s.cfg.Intervals.Sweep, s.svc.Presence.Sweep},
+		{"update the heartbeat interval", s.cfg.Intervals.Sweep, s.svc.Presence.UpdateInterval},
+		{"log overload", s.cfg.Intervals.Sweep, admission.NewMonitor(s.svc.Limiters, s.cfg.Log).Check},
 		{"expire duplicate agents", s.cfg.Intervals.Sweep, s.svc.Heartbeats.Sweep},
 		{"delete unused pending nodes", s.cfg.Intervals.Sweep, s.svc.Enroll.Sweep},
 		{"expire commands", s.cfg.Intervals.Sweep, s.svc.Commands.Expire},

@@ -153,6 +153,7 @@ func open(ctx context.Context, cfg Config, certificate *pki.ExternalCertificate)
 		Log:                cfg.Log,
 		Stopping:           s.stopping,
 		Certificate:        certificate,
+		NoPerNodeMetrics:   cfg.NoPerNodeMetrics,
 		TokenCheckInterval: cfg.Intervals.Sweep,
 	})
 	return s, nil

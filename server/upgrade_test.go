@@ -52,6 +52,9 @@ func TestUpgradeEndpointsAcceptAnyAgent(t *testing.T) {
 		document.Desired.ID)
 	send("99", "e.1.old", "POST", api.PostUpgradeReport.Path, report).decode(t, 200, &api.UpgradeReportResponse{})
 
+	if err := s.svc.Presence.Flush(t.Context()); err != nil { // stores the agents' versions
+		t.Fatal(err)
+	}
 	scraped := s.scrape()
 	for name, want := range map[string]float64{
 		`beckon_agent_upgrades{state="waiting"}`:               1,

@@ -15,7 +15,7 @@ import (
 // A subpackage belongs to its parent. Add each new package here.
 var layers = map[string][][]string{
 	"server": {
-		{"bus"},
+		{"bus", "admission"},
 		{"store", "stream", "trace", "metric", "pki", "nudge", "blob", "compose", "pack", "plan", "scheduler"},
 		{"event", "audit", "idempotency", "volume", "fleetpause"},
 		{"auth", "vault", "rest"},

@@ -67,7 +67,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
   /agent/v1/join:
     post:
       operationId: Join
@@ -118,7 +118,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/renew:
@@ -167,7 +167,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/leave:
@@ -224,7 +224,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/heartbeat:
@@ -277,7 +277,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/cursors:
@@ -345,7 +345,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/stream:
@@ -388,7 +388,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/probe:
@@ -445,7 +445,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/diagnosis:
@@ -495,7 +495,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/config:
@@ -548,7 +548,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/commands:
@@ -602,7 +602,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/commands/{id}/ack:
@@ -667,7 +667,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/commands/{id}/result:
@@ -725,7 +725,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/report:
@@ -778,7 +778,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/secrets:
@@ -833,7 +833,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/secret-reads:
@@ -885,7 +885,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/access:
@@ -938,7 +938,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/access-log:
@@ -991,7 +991,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/routes:
@@ -1047,7 +1047,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/routes/status:
@@ -1100,7 +1100,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/upgrade:
@@ -1148,7 +1148,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/upgrade/report:
@@ -1197,7 +1197,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/releases/{sha256}:
@@ -1342,7 +1342,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/logs:
@@ -1387,7 +1387,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/logs/{id}:
@@ -1448,7 +1448,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/files/{id}:
@@ -1555,7 +1555,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     head:
@@ -1619,7 +1619,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/transfers/{id}:
@@ -1670,7 +1670,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/transfers/{id}/content:
@@ -1740,7 +1740,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     get:
@@ -1846,7 +1846,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/registry:
@@ -1889,7 +1889,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/registry/blobs/{digest}:
@@ -1998,7 +1998,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/builds/{task}/log:
@@ -2060,7 +2060,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/builds/{task}/base-images:
@@ -2123,7 +2123,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/builds/{task}/blobs/{digest}:
@@ -2182,7 +2182,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     put:
@@ -2248,7 +2248,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/builds/{task}/manifest:
@@ -2309,7 +2309,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
 components:
@@ -3029,10 +3029,11 @@ components:
                   code:
                     enum:
                       - internal
-    Problem503.unavailable:
+    Problem503.overloaded.unavailable:
       description: |-
         Service Unavailable
 
+        * `overloaded`: The server is overloaded. Nothing was changed. Retry after the delay in Retry-After.
         * `unavailable`: The server is temporarily unavailable. Retry after the delay in Retry-After.
       headers:
         X-Protocol-Min:
@@ -3051,6 +3052,7 @@ components:
               - properties:
                   code:
                     enum:
+                      - overloaded
                       - unavailable
     Problem507.storage_full:
       description: |-
@@ -3718,6 +3720,7 @@ components:
         - idempotency_key_reused
         - idempotency_key_in_use
         - unavailable
+        - overloaded
         - storage_full
         - internal
         - upgrade_required

@@ -107,7 +107,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /metrics:
@@ -148,7 +148,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/ca:
@@ -185,7 +185,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/ca/stage:
@@ -241,7 +241,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/ca/finish:
@@ -297,7 +297,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/join-tokens:
@@ -356,7 +356,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     get:
@@ -393,7 +393,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/join-tokens/{id}:
@@ -446,7 +446,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/nodes:
@@ -509,7 +509,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/nodes/{node}:
@@ -553,7 +553,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     patch:
@@ -618,7 +618,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     delete:
@@ -679,7 +679,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/nodes/{node}/diagnosis:
@@ -725,7 +725,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/nodes/{node}/approve:
@@ -792,7 +792,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/nodes/{node}/allow-signed:
@@ -858,7 +858,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/nodes/{node}/revoke:
@@ -922,7 +922,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/nodes/{node}/settings:
@@ -987,7 +987,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/nodes/{node}/metrics:
@@ -1036,7 +1036,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/metrics:
@@ -1098,7 +1098,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/traffic:
@@ -1150,7 +1150,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/settings:
@@ -1185,7 +1185,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     put:
@@ -1240,7 +1240,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}:
@@ -1324,7 +1324,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     get:
@@ -1368,7 +1368,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     delete:
@@ -1450,7 +1450,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps:
@@ -1489,7 +1489,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/restart:
@@ -1574,7 +1574,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/stop:
@@ -1660,7 +1660,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/deployments:
@@ -1764,7 +1764,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.no_eligible_node.unavailable'
+          $ref: '#/components/responses/Problem503.no_eligible_node.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/rollback:
@@ -1869,7 +1869,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.no_eligible_node.unavailable'
+          $ref: '#/components/responses/Problem503.no_eligible_node.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/logs:
@@ -1966,7 +1966,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/start:
@@ -2051,7 +2051,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/plan:
@@ -2112,7 +2112,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.no_eligible_node.unavailable'
+          $ref: '#/components/responses/Problem503.no_eligible_node.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/diff:
@@ -2171,7 +2171,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/export:
@@ -2231,7 +2231,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/env:
@@ -2334,7 +2334,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.no_eligible_node.unavailable'
+          $ref: '#/components/responses/Problem503.no_eligible_node.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/revisions:
@@ -2381,7 +2381,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/rollouts:
@@ -2435,7 +2435,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/rollouts/{rollout}:
@@ -2486,7 +2486,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/rollouts/{rollout}/nodes:
@@ -2537,7 +2537,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/rollouts/{rollout}/pause:
@@ -2601,7 +2601,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/rollouts/{rollout}/resume:
@@ -2663,7 +2663,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/rollouts/{rollout}/cancel:
@@ -2730,7 +2730,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/placement:
@@ -2777,7 +2777,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/nodes/{node}/apps:
@@ -2825,7 +2825,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/fleet:
@@ -2860,7 +2860,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/fleet/differences:
@@ -2899,7 +2899,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/fleet/resume:
@@ -2954,7 +2954,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/volumes:
@@ -3005,7 +3005,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/volumes/{id}:
@@ -3080,7 +3080,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/volumes/{id}/backups:
@@ -3164,7 +3164,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/volumes/restore:
@@ -3245,7 +3245,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/databases:
@@ -3323,7 +3323,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.no_eligible_node.unavailable'
+          $ref: '#/components/responses/Problem503.no_eligible_node.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     get:
@@ -3372,7 +3372,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/databases/{database}:
@@ -3416,7 +3416,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     patch:
@@ -3495,7 +3495,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     delete:
@@ -3571,7 +3571,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/databases/{database}/start:
@@ -3654,7 +3654,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/databases/{database}/stop:
@@ -3737,7 +3737,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/databases/{database}/rotate-password:
@@ -3815,7 +3815,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/databases/{database}/logs:
@@ -3866,7 +3866,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/databases/{database}/backups:
@@ -3951,7 +3951,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/databases/{database}/restore:
@@ -4031,7 +4031,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/databases/{database}/import:
@@ -4110,7 +4110,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/databases/{database}/export:
@@ -4188,7 +4188,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/backups:
@@ -4233,7 +4233,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/backups/{id}:
@@ -4276,7 +4276,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     delete:
@@ -4328,7 +4328,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/backups/{id}/verify:
@@ -4414,7 +4414,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/backup-schedules/{name}:
@@ -4475,7 +4475,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     delete:
@@ -4525,7 +4525,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/backup-schedules:
@@ -4570,7 +4570,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/backup-schedules/{name}/run:
@@ -4652,7 +4652,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/operations:
@@ -4697,7 +4697,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/operations/{id}:
@@ -4747,7 +4747,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/nodes/{node}/ingress:
@@ -4791,7 +4791,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     put:
@@ -4855,7 +4855,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/routes:
@@ -4907,7 +4907,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/certificates/{name}:
@@ -4969,7 +4969,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     delete:
@@ -5019,7 +5019,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/certificates:
@@ -5057,7 +5057,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/registry-logins/{host}:
@@ -5120,7 +5120,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     delete:
@@ -5171,7 +5171,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/registry-logins:
@@ -5209,7 +5209,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/images:
@@ -5254,7 +5254,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     delete:
@@ -5308,7 +5308,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/images/prune:
@@ -5363,7 +5363,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/builds:
@@ -5407,7 +5407,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/builds/{id}:
@@ -5458,7 +5458,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/builds/{id}/log:
@@ -5524,7 +5524,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/builds/{id}/cancel:
@@ -5589,7 +5589,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/builders:
@@ -5627,7 +5627,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/nodes/{node}/builder:
@@ -5671,7 +5671,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     put:
@@ -5734,7 +5734,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/git-credentials:
@@ -5792,7 +5792,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     get:
@@ -5829,7 +5829,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     delete:
@@ -5880,7 +5880,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/webhook:
@@ -5946,7 +5946,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     get:
@@ -5991,7 +5991,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     delete:
@@ -6044,7 +6044,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/webhooks/{id}:
@@ -6153,7 +6153,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/alert-rules:
@@ -6191,7 +6191,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/alert-rules/{kind}:
@@ -6252,7 +6252,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/alert-channels/{name}:
@@ -6313,7 +6313,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     delete:
@@ -6363,7 +6363,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/alert-channels:
@@ -6401,7 +6401,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/alert-channels/{name}/test:
@@ -6464,7 +6464,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/files:
@@ -6538,7 +6538,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     get:
@@ -6575,7 +6575,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/files/{id}:
@@ -6629,7 +6629,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/releases:
@@ -6703,7 +6703,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     get:
@@ -6740,7 +6740,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/releases/{version}:
@@ -6795,7 +6795,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/upgrades:
@@ -6873,7 +6873,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.no_eligible_node.unavailable'
+          $ref: '#/components/responses/Problem503.no_eligible_node.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/transfers:
@@ -6929,7 +6929,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/transfers/{id}:
@@ -6973,7 +6973,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     delete:
@@ -7024,7 +7024,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/transfers/{id}/content:
@@ -7093,7 +7093,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     get:
@@ -7195,7 +7195,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/secrets/{secret}:
@@ -7277,7 +7277,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     get:
@@ -7320,7 +7320,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     delete:
@@ -7379,7 +7379,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/secrets:
@@ -7417,7 +7417,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/secret-key:
@@ -7474,7 +7474,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/access:
@@ -7534,7 +7534,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     get:
@@ -7587,7 +7587,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/access/{grant}:
@@ -7642,7 +7642,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/access-log:
@@ -7692,7 +7692,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/deployments:
@@ -7750,7 +7750,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/deployments/{id}:
@@ -7794,7 +7794,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/orphans:
@@ -7842,7 +7842,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/orphans/{id}/adopt:
@@ -7908,7 +7908,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/orphans/{id}:
@@ -7983,7 +7983,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/commands:
@@ -8084,7 +8084,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     get:
@@ -8143,7 +8143,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/commands/{id}:
@@ -8193,7 +8193,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/commands/{id}/cancel:
@@ -8259,7 +8259,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/commands/{id}/abandon:
@@ -8327,7 +8327,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/batches:
@@ -8426,7 +8426,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     get:
@@ -8463,7 +8463,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/batches/{id}:
@@ -8513,7 +8513,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/batches/{id}/resume:
@@ -8576,7 +8576,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/batches/{id}/cancel:
@@ -8638,7 +8638,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/events:
@@ -8720,7 +8720,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/audit:
@@ -8786,7 +8786,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/operator-tokens:
@@ -8843,7 +8843,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
     get:
@@ -8880,7 +8880,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/operator-tokens/{token}:
@@ -8935,7 +8935,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/whoami:
@@ -8973,7 +8973,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/sign-in-links:
@@ -9023,7 +9023,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/sessions:
@@ -9061,7 +9061,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/sessions/{id}:
@@ -9114,7 +9114,7 @@ paths:
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: '#/components/responses/Problem503.unavailable'
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
 components:
@@ -10652,11 +10652,12 @@ components:
                   code:
                     enum:
                       - internal
-    Problem503.no_eligible_node.unavailable:
+    Problem503.no_eligible_node.overloaded.unavailable:
       description: |-
         Service Unavailable
 
         * `no_eligible_node`: No selected node can run the app. The detail names the missing requirement or the nodes to upgrade.
+        * `overloaded`: The server is overloaded. Nothing was changed. Retry after the delay in Retry-After.
         * `unavailable`: The server is temporarily unavailable. Retry after the delay in Retry-After.
       headers:
         X-Protocol-Min:
@@ -10676,6 +10677,32 @@ components:
                   code:
                     enum:
                       - no_eligible_node
+                      - overloaded
+                      - unavailable
+    Problem503.overloaded.unavailable:
+      description: |-
+        Service Unavailable
+
+        * `overloaded`: The server is overloaded. Nothing was changed. Retry after the delay in Retry-After.
+        * `unavailable`: The server is temporarily unavailable. Retry after the delay in Retry-After.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+        Retry-After:
+          $ref: '#/components/headers/Retry-After'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - overloaded
                       - unavailable
     Problem503.unavailable:
       description: |-
@@ -12400,6 +12427,7 @@ components:
         - idempotency_key_reused
         - idempotency_key_in_use
         - unavailable
+        - overloaded
         - storage_full
         - internal
         - upgrade_required
@@ -18466,6 +18494,7 @@ components:
         - ca_sha256
         - nodes
         - by_transport
+        - heartbeat_interval_s
         - awaiting_approval
         - deployments
         - orphans
@@ -18503,6 +18532,10 @@ components:
             type: integer
           description: 'Number of online nodes by how they are notified of new work:
             stream, long_poll or interval.'
+        heartbeat_interval_s:
+          type: integer
+          description: Seconds between heartbeats. Unless it is fixed, it grows with
+            the fleet.
         awaiting_approval:
           type: integer
           description: Number of nodes awaiting approval.

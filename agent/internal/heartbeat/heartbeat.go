@@ -6,6 +6,7 @@ package heartbeat
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
@@ -83,7 +84,9 @@ func (s *Sender) step(ctx context.Context) (time.Duration, error) {
 	s.cfg.Registry.recordHeartbeat(err)
 	if err != nil {
 		s.nextAt = time.Time{}
-		s.cfg.Trigger.RequestHello() // the server may have been restarted or replaced
+		if !errors.Is(err, api.Overloaded) { // a hello would add to the load
+			s.cfg.Trigger.RequestHello() // the server may have been restarted or replaced
+		}
 		s.failover.recordFailure(err, usedHTTP1)
 		return 0, err
 	}
@@ -120,6 +123,9 @@ func (s *Sender) send(ctx context.Context) (time.Duration, error) {
 	defer cancel()
 	res, err := link.Call(callCtx, s.cfg.Link, api.Heartbeat, req, 0)
 	s.cfg.Upgrades.RecordHeartbeat(err)
+	if errors.Is(err, api.Overloaded) && req.Hello != nil {
+		s.cfg.Trigger.RequestHello()
+	}
 	if retry.NeedsRenewal(err) { // RenewIfDue can miss a renewal if the clock is wrong
 		s.cfg.Trigger.RequestHello() // the rejected request may have carried a hello
 		return 0, s.cfg.Renewer.Renew(ctx)

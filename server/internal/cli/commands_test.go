@@ -185,15 +185,16 @@ func TestApproval(t *testing.T) {
 func TestStatus(t *testing.T) {
 	f := newFakeServer(t)
 	stub(f, api.GetStatus, api.Status{
-		Version:     "0.1.0",
-		ProtocolMin: 1,
-		ProtocolMax: 2,
-		StartedAt:   *ago(26 * time.Hour),
-		AgentURL:    "https://10.0.0.1:8443",
-		CASHA256:    "ab12",
-		Nodes:       map[api.Presence]int{api.Online: 3, api.Offline: 1, api.PresenceUnknown: 0},
-		ByTransport: map[string]int{"interval": 2},
-		Deployments: map[api.DeploymentState]int{api.DeploymentRunning: 4},
+		HeartbeatIntervalS: 20,
+		Version:            "0.1.0",
+		ProtocolMin:        1,
+		ProtocolMax:        2,
+		StartedAt:          *ago(26 * time.Hour),
+		AgentURL:           "https://10.0.0.1:8443",
+		CASHA256:           "ab12",
+		Nodes:              map[api.Presence]int{api.Online: 3, api.Offline: 1, api.PresenceUnknown: 0},
+		ByTransport:        map[string]int{"interval": 2},
+		Deployments:        map[api.DeploymentState]int{api.DeploymentRunning: 4},
 	})
 	healthy := api.App{Name: "mail", Status: api.AppStatus{State: api.AppRunning}}
 	stub(f, api.ListApps, api.Page[api.App]{Items: []api.App{healthy, webApp()}})
@@ -208,6 +209,7 @@ func TestStatus(t *testing.T) {
 		"CA fingerprint:       ab12",
 		"active nodes:         1 offline, 3 online",
 		"transports:           2 using periodic polling",
+		"heartbeat interval:   20s",
 		"apps:                 1 degraded, 1 running",
 		"deployments:          4 running",
 		"unfinished commands:  none",

@@ -81,6 +81,15 @@ func serverFlags() []urfave.Flag {
 				"TLS-intercepting proxies",
 		},
 		&urfave.DurationFlag{
+			Name:        "heartbeat-interval",
+			DefaultText: "10s, and up to 30s in a large fleet",
+			Usage:       "Have agents send a heartbeat every `DURATION`, from 1s to 1m",
+		},
+		&urfave.BoolFlag{
+			Name:  "no-per-node-metrics",
+			Usage: "Omit the Prometheus series of individual nodes and of the apps on them",
+		},
+		&urfave.DurationFlag{
 			Name:  "stream-max-age",
 			Value: 5 * time.Minute,
 			Usage: "Have agents reopen their event streams after `DURATION`; " +
@@ -204,6 +213,10 @@ func checkServerFlags(c *urfave.Context) error {
 	if c.Duration("reschedule-after") <= 0 {
 		return cmdline.Usagef("--reschedule-after must be positive")
 	}
+	interval := c.Duration("heartbeat-interval")
+	if c.IsSet("heartbeat-interval") && (interval < time.Second || interval > time.Minute || interval%time.Second != 0) {
+		return cmdline.Usagef("--heartbeat-interval must be a whole number of seconds from 1s to 1m")
+	}
 	if c.Duration("stream-max-age") < time.Minute {
 		return cmdline.Usagef("--stream-max-age must be at least 1m")
 	}
@@ -265,7 +278,10 @@ func runServer(c *urfave.Context) error {
 		RetentionDays:   c.Int("retention-days"),
 		RetentionRows:   c.Int("retention-rows"),
 		Log:             log,
-		Intervals:       server.Intervals{StreamMaxAge: c.Duration("stream-max-age")},
+		Intervals: server.Intervals{
+			Heartbeat: c.Duration("heartbeat-interval"), StreamMaxAge: c.Duration("stream-max-age"),
+		},
+		NoPerNodeMetrics: c.Bool("no-per-node-metrics"),
 	})
 	if err != nil {
 		return err

@@ -40,6 +40,7 @@ func showStatus(ctx context.Context, inv *invocation) error {
 			{"CA fingerprint", s.CASHA256},
 			{"active nodes", formatCounts(s.Nodes)},
 			{"transports", formatTransportCounts(s.ByTransport)},
+			{"heartbeat interval", fmt.Sprintf("%ds", s.HeartbeatIntervalS)},
 			{"apps", formatCounts(states)},
 			{"deployments", formatCounts(s.Deployments)},
 			{"unfinished commands", formatCounts(s.Commands)},

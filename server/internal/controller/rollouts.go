@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/admission"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/rollout"
@@ -124,6 +125,7 @@ func (c *Controller) Await(ctx context.Context, ref string, wait time.Duration) 
 		if id = r.ID; err != nil || r.State != api.RolloutRunning {
 			return id, err
 		}
+		admission.Release(ctx)
 		select {
 		case <-ctx.Done():
 			return id, nil

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/admission"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 )
 
@@ -25,6 +26,7 @@ func (s *Service) Cursors(ctx context.Context, req api.CursorsRequest) (res api.
 		if err != nil || res.ETag() != strings.TrimPrefix(req.IfNoneMatch, "W/") || req.WaitS == 0 {
 			return res, err
 		}
+		admission.Release(ctx)
 		select {
 		case <-timeout.C:
 			return res, nil

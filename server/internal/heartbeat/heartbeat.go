@@ -15,6 +15,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/fault"
+	"github.com/beckon-fleet/beckon/server/internal/admission"
 	"github.com/beckon-fleet/beckon/server/internal/app"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/command"
@@ -40,6 +41,7 @@ type Config struct {
 	AppLogs   *logs.Service
 	History   *history.Service
 	Traffic   *history.Traffic
+	Limiter   *admission.Limiter // admits attempts to acquire a session
 	Clock     func() time.Time
 	Log       *slog.Logger
 }
@@ -55,6 +57,7 @@ type Service struct {
 	appLogs   *logs.Service
 	history   *history.Service
 	traffic   *history.Traffic
+	limiter   *admission.Limiter
 	clock     func() time.Time
 	log       *slog.Logger
 }
@@ -64,7 +67,7 @@ func New(cfg Config) *Service {
 	return &Service{
 		store: cfg.Store, hub: cfg.Hub, authority: cfg.Authority, presence: cfg.Presence,
 		nodes: cfg.Nodes, commands: cfg.Commands, appLogs: cfg.AppLogs, history: cfg.History,
-		traffic: cfg.Traffic, clock: cfg.Clock, log: cfg.Log,
+		traffic: cfg.Traffic, limiter: cfg.Limiter, clock: cfg.Clock, log: cfg.Log,
 	}
 }
 

@@ -2,10 +2,12 @@ package heartbeat
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/admission"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/presence"
@@ -34,9 +36,17 @@ func (s *Service) AcquireSession(ctx context.Context) error {
 	if caller.Session == (api.AgentSession{}) || caller.Session.String() == caller.ActiveSession {
 		return nil
 	}
+	ctx, err := s.limiter.Acquire(ctx, caller.Node)
+	if errors.Is(err, api.Overloaded) { // a new session's heartbeats get no further
+		s.presence.RecordShed(caller)
+	}
+	if err != nil {
+		return err
+	}
+	defer admission.Release(ctx)
 	offlineAfter := s.presence.OfflineAfter()
 	var rejection error // returned after the commit, so that the attempt is stored
-	err := s.store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		rejection = nil
 		lease, err := s.loadLease(tx, caller.Node)
 		if err != nil || caller.Session == lease.holder {

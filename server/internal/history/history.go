@@ -28,7 +28,7 @@ const maxBufferedPoints = 2 * flushesPerCycle * int(FlushInterval/time.Second) /
 type Service struct {
 	store             *store.Store
 	clock             func() time.Time
-	heartbeatInterval time.Duration
+	heartbeatInterval func() time.Duration
 	log               *slog.Logger
 	dropped           atomic.Int64
 
@@ -45,7 +45,7 @@ type buffer struct {
 }
 
 // New returns a Service for agents that send a heartbeat every heartbeatInterval.
-func New(st *store.Store, clock func() time.Time, heartbeatInterval time.Duration, log *slog.Logger) *Service {
+func New(st *store.Store, clock func() time.Time, heartbeatInterval func() time.Duration, log *slog.Logger) *Service {
 	return &Service{
 		store: st, clock: clock, heartbeatInterval: heartbeatInterval, log: log,
 		buffers: map[string]*buffer{},

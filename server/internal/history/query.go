@@ -107,7 +107,7 @@ func (s *Service) window(tx *store.Tx, r api.MetricsRange, nodeIDs []string, buf
 		intervalS = max(intervalS, stored, buffers[i].intervalS)
 	}
 	// A sample is sent with the next heartbeat, whose interval has jitter.
-	maxGap := intervalS + 2*int64(s.heartbeatInterval.Seconds())
+	maxGap := intervalS + 2*int64(s.heartbeatInterval().Seconds())
 	return newWindow(from, to, int64(r.StepS), maxGap, tx.Now), nil
 }
 

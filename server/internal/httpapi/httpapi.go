@@ -29,6 +29,8 @@ type Config struct {
 	// TokenCheckInterval is how often a long-running request rechecks its
 	// operator token.
 	TokenCheckInterval time.Duration
+	// NoPerNodeMetrics omits the Prometheus series whose number grows with the fleet.
+	NoPerNodeMetrics bool
 	// Certificate is the operator listener's own certificate. It may be nil.
 	Certificate *pki.ExternalCertificate
 }
@@ -43,6 +45,8 @@ type Server struct {
 	started   time.Time
 	ready     readiness
 	downloads downloadLimiter
+
+	credentials knownCredentials
 }
 
 // New returns a Server for svc, which must have been built on st and authority.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/admission"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
@@ -50,8 +51,16 @@ func (r *statusRecorder) Unwrap() http.ResponseWriter { return r.ResponseWriter 
 // metrics implements [api.GetMetrics]. It reads all fleet metrics in one
 // transaction, so they are consistent with each other.
 func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
+	ctx, err := s.admitOperator(r)
+	if err != nil {
+		return err
+	}
+	defer admission.Release(ctx)
 	snapshot := &metric.Snapshot{}
-	err := s.store.View(r.Context(), func(tx *store.Tx) error {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
+		if err := s.collectNodeTotals(tx, snapshot); err != nil {
+			return err
+		}
 		if err := s.collectNodes(tx, snapshot); err != nil {
 			return err
 		}
@@ -98,6 +107,7 @@ func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
 	s.collectServer(snapshot)
 	s.collectTraffic(snapshot)
 	s.collectRegistry(snapshot)
+	admission.Release(ctx)
 	return s.registry.ServeScrape(w, r, snapshot)
 }
 
@@ -109,6 +119,11 @@ func (s *Server) collectServer(snapshot *metric.Snapshot) {
 	}
 	snapshot.Add(metric.DroppedSamples, float64(s.svc.History.Dropped()))
 	snapshot.Add(metric.Streams, float64(s.svc.Hub.Streams.Count()))
+	snapshot.Add(metric.HeartbeatInterval, s.svc.Presence.Interval().Seconds())
+	for class, stats := range s.svc.Limiters.Stats() {
+		snapshot.Add(metric.QueuedRequests, float64(stats.Queued), class)
+		snapshot.Add(metric.ShedRequests, float64(stats.Shed), class)
+	}
 	resolved, failed := s.svc.Images.Lookups()
 	snapshot.Add(metric.ImageLookups, float64(resolved), "resolved")
 	snapshot.Add(metric.ImageLookups, float64(failed), "failed")
@@ -147,8 +162,33 @@ func (s *Server) collectTraffic(snapshot *metric.Snapshot) {
 	}
 }
 
-// collectNodes adds node counts, and per-node metrics for active nodes.
+// collectNodeTotals adds the numbers of nodes.
+func (s *Server) collectNodeTotals(tx *store.Tx, snapshot *metric.Snapshot) error {
+	totals, err := s.svc.Nodes.Totals(tx)
+	if err != nil {
+		return err
+	}
+	for status, counts := range totals.ByStatus {
+		for _, presence := range []api.Presence{api.Online, api.Offline, api.PresenceUnknown} {
+			snapshot.Add(metric.Nodes, float64(counts[presence]), string(status), string(presence))
+		}
+	}
+	collectAgents(snapshot, totals)
+	for _, a := range []api.Availability{api.Schedulable, api.Cordoned, api.Draining} {
+		snapshot.Add(metric.NodesByAvailability, float64(totals.ByAvailability[a]), string(a))
+	}
+	for _, transport := range api.Transports {
+		snapshot.Add(metric.NodesByTransport, float64(totals.ByTransport[transport]), transport)
+	}
+	return nil
+}
+
+// collectNodes adds the metrics of each node and of its apps, unless they are
+// turned off.
 func (s *Server) collectNodes(tx *store.Tx, snapshot *metric.Snapshot) error {
+	if s.cfg.NoPerNodeMetrics {
+		return nil
+	}
 	nodes, err := s.svc.Nodes.ListNotRemoved(tx)
 	if err != nil {
 		return err
@@ -161,38 +201,17 @@ func (s *Server) collectNodes(tx *store.Tx, snapshot *metric.Snapshot) error {
 	for _, d := range active {
 		deploymentsByNode[d.NodeID] = append(deploymentsByNode[d.NodeID], d)
 	}
-	type key struct {
-		status   api.NodeStatus
-		presence api.Presence
-	}
-	counts, byTransport := map[key]int{}, map[string]int{}
-	byAvailability := map[api.Availability]int{}
 	for _, n := range nodes {
-		counts[key{n.Status, n.Presence}]++
 		if n.Status != api.StatusActive {
 			continue
 		}
 		if n.Presence == api.Online && n.TransportStatus != nil {
-			byTransport[n.TransportStatus.Transport]++
 			snapshot.AddTime(metric.NodeTransportSince, n.TransportStatus.Since, n.Name, n.TransportStatus.Transport)
 		}
-		byAvailability[n.Availability]++
 		collectNode(snapshot, n)
 		collectDeployments(snapshot, n, deploymentsByNode[n.ID])
 	}
-	for _, status := range []api.NodeStatus{api.StatusPending, api.StatusAwaiting, api.StatusActive} {
-		for _, presence := range []api.Presence{api.Online, api.Offline, api.PresenceUnknown} {
-			snapshot.Add(metric.Nodes, float64(counts[key{status, presence}]), string(status), string(presence))
-		}
-	}
-	collectAgents(snapshot, nodes)
-	for _, a := range []api.Availability{api.Schedulable, api.Cordoned, api.Draining} {
-		snapshot.Add(metric.NodesByAvailability, float64(byAvailability[a]), string(a))
-	}
-	for _, transport := range api.Transports {
-		snapshot.Add(metric.NodesByTransport, float64(byTransport[transport]), transport)
-	}
-	return nil
+	return collectVolumes(tx, snapshot)
 }
 
 // collectNode adds the metrics of an active node, omitting unknown and stale

@@ -14,7 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/volume"
 )
 
-// collectApps adds app states, rollouts, routes, volume sizes and the number of orphans
+// collectApps adds app states, rollouts, routes and the number of orphans
 // (deployments found on nodes that the server has no record of).
 func collectApps(tx *store.Tx, snapshot *metric.Snapshot) error {
 	states, err := app.States(tx)
@@ -23,13 +23,6 @@ func collectApps(tx *store.Tx, snapshot *metric.Snapshot) error {
 	}
 	for name, state := range states {
 		snapshot.Add(metric.AppState, 1, name, string(state))
-	}
-	usage, err := volume.ListUsage(tx)
-	if err != nil {
-		return err
-	}
-	for _, u := range usage {
-		snapshot.Add(metric.AppVolumes, u.Bytes, u.App, u.Node)
 	}
 	if err := collectRollouts(tx, snapshot); err != nil {
 		return err
@@ -42,6 +35,14 @@ func collectApps(tx *store.Tx, snapshot *metric.Snapshot) error {
 	}
 	orphans, err := app.CountOrphans(tx)
 	snapshot.Add(metric.Orphans, float64(orphans))
+	return err
+}
+
+func collectVolumes(tx *store.Tx, snapshot *metric.Snapshot) error {
+	usage, err := volume.ListUsage(tx)
+	for _, u := range usage {
+		snapshot.Add(metric.AppVolumes, u.Bytes, u.App, u.Node)
+	}
 	return err
 }
 

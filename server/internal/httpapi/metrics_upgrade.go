@@ -7,6 +7,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/metric"
+	"github.com/beckon-fleet/beckon/server/internal/node"
 )
 
 // maxAgentVersions limits the series of [metric.NodesByAgentVersion], whose label
@@ -14,20 +15,14 @@ import (
 const maxAgentVersions = 20
 
 // collectAgents counts the active nodes by agent version and by upgrade state.
-func collectAgents(snapshot *metric.Snapshot, nodes []api.Node) {
-	byVersion, byState := map[string]int{}, map[api.UpgradeState]int{}
+func collectAgents(snapshot *metric.Snapshot, totals node.Totals) {
+	byVersion := map[string]int{}
 	var other int
-	for _, n := range nodes {
-		if n.Status != api.StatusActive {
-			continue
-		}
-		if version, err := api.ParseVersion(n.AgentVersion); err == nil {
-			byVersion[version]++
+	for reported, n := range totals.ByAgentVersion {
+		if version, err := api.ParseVersion(reported); err == nil {
+			byVersion[version] += n
 		} else {
-			other++
-		}
-		if n.Upgrade != nil {
-			byState[n.Upgrade.State]++
+			other += n
 		}
 	}
 	versions := slices.SortedFunc(maps.Keys(byVersion), func(a, b string) int {
@@ -45,6 +40,6 @@ func collectAgents(snapshot *metric.Snapshot, nodes []api.Node) {
 		api.UpgradePending, api.UpgradeDownloading, api.UpgradeWaiting, api.UpgradeTrial,
 		api.UpgradeSucceeded, api.UpgradeFailed, api.UpgradeRolledBack,
 	} {
-		snapshot.Add(metric.AgentUpgrades, float64(byState[state]), string(state))
+		snapshot.Add(metric.AgentUpgrades, float64(totals.ByUpgradeState[state]), string(state))
 	}
 }

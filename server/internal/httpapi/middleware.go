@@ -184,7 +184,7 @@ func (s *Server) checkProtocol(c auth.Caller) error {
 func (s *Server) requireOperator(endpoint api.EndpointInfo) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			operator, err := s.svc.Operators.Authenticate(r)
+			operator, err := s.authenticateOperator(r)
 			ctx := auth.WithOperator(r.Context(), operator)
 			r = r.WithContext(s.withAudit(ctx, r, endpoint, audit.Action{ActorID: operator.ID, Actor: operator.Name}))
 			if err == nil {

@@ -26,6 +26,7 @@ func (s *Server) AgentHandler() http.Handler {
 	rest.BindProblemDocs(r)
 	bindOpenAPI(r, agentDocument)
 	r.NotFound(agentNotFound)
+	r = r.WithAdmission(s.admitAgent)
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.GetTrust, s.svc.Enroll.Trust)
 	}, s.optionalNodeAuth, s.agentHeaders(true))
@@ -126,7 +127,7 @@ func (s *Server) OperatorHandler() http.Handler {
 	rest.Bind(r, api.Readyz, s.readyz)
 	r.Group(func(r *rest.Router) { rest.BindRaw(r, api.DeliverWebhook, s.deliverWebhook) }, s.auditWebhook)
 	r.Handle("/v2/*", registry.NewHandler(s.svc.Registry, s.svc.Operators, s.svc.Audit))
-	r.Guarded(s.requireOperator, func(r *rest.Router) {
+	r.WithAdmission(s.admitOperator).Guarded(s.requireOperator, func(r *rest.Router) {
 		rest.Bind(r, api.GetStatus, s.status)
 		rest.BindRaw(r, api.GetMetrics, s.metrics)
 		rest.Bind(r, api.GetCA, s.svc.Enroll.CA)
@@ -333,6 +334,8 @@ func (s *Server) status(ctx context.Context, _ api.StatusRequest) (res api.Statu
 		ServerTime:  s.cfg.Clock().UTC(),
 		AgentURL:    s.cfg.AgentURL,
 		CASHA256:    string(s.authority.Pin()),
+
+		HeartbeatIntervalS: int(s.svc.Presence.Interval().Seconds()),
 	}
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		if res.Nodes, res.ByTransport, err = s.svc.Nodes.Count(tx); err != nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/admission"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 )
 
@@ -159,6 +160,7 @@ func (s *Service) requestHistory(sub *subscription, spec api.LogLease) {
 // waitForSpace blocks a history post until the reader drains its buffer or
 // maxPostWait elapses. It releases s.mu while waiting.
 func (s *Service) waitForSpace(ctx context.Context, sub *subscription, l *lease) {
+	admission.Release(ctx)
 	timer := time.NewTimer(maxPostWait)
 	defer timer.Stop()
 	for waiting := true; waiting && sub.history == l && sub.ready.full(); {

@@ -16,6 +16,12 @@ var (
 		"Number of active console sessions.")
 	Streams = gauge("beckon_streams",
 		"Number of open agent event streams.")
+	HeartbeatInterval = gauge("beckon_heartbeat_interval_seconds",
+		"Time between heartbeats that the server requests from agents.")
+	QueuedRequests = gauge("beckon_queued_requests",
+		"Requests waiting to run, by class: heartbeat, agent, operator or anonymous.", "class")
+	ShedRequests = counter("beckon_shed_requests_total",
+		"Requests rejected with 503 because the server was overloaded, by class.", "class")
 	Updates = counter("beckon_database_updates_total",
 		"Committed database write transactions.")
 	UpdateSeconds = counter("beckon_database_update_seconds_total",

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/beckon-fleet/beckon/server/internal/admission"
 	"github.com/beckon-fleet/beckon/server/internal/bus"
 )
 
@@ -163,6 +164,7 @@ func (h *Hub) WaitWhile(
 		if pending, err := check(); err != nil || !pending || !waiting {
 			return err
 		}
+		admission.Release(ctx)
 		select {
 		case <-timeout.C:
 			waiting = false

@@ -91,21 +91,31 @@ func (t *Tracker) markDirty(sessions map[string]*session) {
 	}
 }
 
-// timedOut matches online nodes that were last seen outside the range ($1, $2).
-const timedOut = `online AND (seen_at <= $1 OR seen_at >= $2)`
-
 // Sweep marks nodes offline whose last heartbeat is too old. It must run more
 // often than [Tracker.OfflineAfter], because a longer gap looks like a clock jump.
 func (t *Tracker) Sweep(ctx context.Context) error {
-	var due bool
-	err := t.store.View(ctx, func(tx *store.Tx) error {
-		from, to := t.onlineRange(tx.Now)
-		return tx.QueryRow(`SELECT COUNT(*) > 0 FROM nodes WHERE `+timedOut, from, to).Scan(&due)
+	var ids []string
+	err := t.store.View(ctx, func(tx *store.Tx) (err error) {
+		ids, err = t.timedOut(tx)
+		return err
 	})
-	if err != nil || !due {
+	if err != nil || len(ids) == 0 {
 		return err
 	}
 	return t.store.Update(ctx, t.markOffline)
+}
+
+// timedOut returns the IDs of the online nodes that have stopped sending heartbeats.
+func (t *Tracker) timedOut(tx *store.Tx) ([]string, error) {
+	from, to := t.onlineRange(tx.Now)
+	rows, err := tx.Query(`SELECT id FROM nodes WHERE online AND (seen_at <= $1 OR seen_at >= $2)`, from, to)
+	if err != nil {
+		return nil, fmt.Errorf("list silent nodes: %w", err)
+	}
+	ids, err := store.Collect(rows, store.ScanText)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.DeleteFunc(ids, func(id string) bool { return t.wasShedLocked(id, tx.Now) }), err
 }
 
 // onlineRange returns the range of last-seen times, in Unix milliseconds, for
@@ -120,19 +130,17 @@ func (t *Tracker) onlineRange(now time.Time) (from, to int64) {
 }
 
 func (t *Tracker) markOffline(tx *store.Tx) error {
-	from, to := t.onlineRange(tx.Now)
-	tx.InvalidateCache()
-	rows, err := tx.Query(`UPDATE nodes SET online = FALSE WHERE `+timedOut+` RETURNING id`, from, to)
-	if err != nil {
-		return fmt.Errorf("mark nodes offline: %w", err)
-	}
-	ids, err := store.Collect(rows, store.ScanText)
+	ids, err := t.timedOut(tx)
 	if err != nil {
 		return err
 	}
+	tx.InvalidateCache()
 	slices.Sort(ids)
 	message := "no heartbeat for " + t.OfflineAfter().String()
 	for _, id := range ids {
+		if _, err := tx.Exec(`UPDATE nodes SET online = FALSE WHERE id = $1`, id); err != nil {
+			return fmt.Errorf("mark node offline: %w", err)
+		}
 		if err := event.Record(tx, api.Event{Kind: "node_offline", NodeID: id, Message: message}); err != nil {
 			return err
 		}

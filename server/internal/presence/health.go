@@ -19,7 +19,8 @@ type healthState struct {
 	desiredDigest  string        // of the config the agent should have
 	reportedDigest string        // of the config the agent has applied
 	incompatible   *auth.Caller  // set if the last request used an unsupported protocol
-	transitions    []transition  // one for each entry of conditions, in the same order
+	shed           shedState
+	transitions    []transition // one for each entry of conditions, in the same order
 }
 
 // healthLocked returns the node's health state, creating it if needed. t.mu must
@@ -53,7 +54,7 @@ func (h *healthState) applyTo(n *api.Node, heartbeatInterval time.Duration, now 
 	}
 	if h.sample != nil {
 		sample := *h.sample
-		sample.Current = now.Sub(sample.TakenAt).Abs() < h.sampleTTL
+		sample.Current = now.Sub(sample.TakenAt).Abs() < max(h.sampleTTL, 2*heartbeatInterval)
 		n.Metrics = &sample
 	}
 }

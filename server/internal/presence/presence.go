@@ -7,6 +7,7 @@
 package presence
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -20,8 +21,9 @@ type Tracker struct {
 	store    *store.Store
 	streams  *nudge.Streams
 	clock    func() time.Time
-	interval time.Duration // between heartbeats
 	protocol api.ProtocolRange
+
+	intervals intervals
 
 	mu             sync.Mutex
 	listeningSince time.Time               // server start or last clock jump
@@ -31,24 +33,23 @@ type Tracker struct {
 }
 
 // New returns a Tracker that expects a heartbeat from each node every interval.
+// If that is 0, it depends on the size of the fleet; see [Tracker.UpdateInterval].
 // protocol is the range of versions that the server supports.
 func New(
 	st *store.Store, streams *nudge.Streams, clock func() time.Time,
 	interval time.Duration, protocol api.ProtocolRange,
 ) *Tracker {
 	now := clock()
-	return &Tracker{
-		store: st, streams: streams, clock: clock, interval: interval, protocol: protocol,
+	t := &Tracker{
+		store: st, streams: streams, clock: clock, protocol: protocol,
 		listeningSince: now, latestTime: now,
 		sessions: map[string]*session{}, health: map[string]*healthState{},
 	}
+	t.intervals.fixed = interval
+	t.intervals.current.Store(int64(cmp.Or(interval, api.HeartbeatInterval)))
+	t.intervals.longest.Store(t.intervals.current.Load())
+	return t
 }
-
-// Interval returns how often agents should send heartbeats.
-func (t *Tracker) Interval() time.Duration { return t.interval }
-
-// OfflineAfter returns the time without a heartbeat after which a node is offline.
-func (t *Tracker) OfflineAfter() time.Duration { return api.OfflineAfter(t.interval) }
 
 // Annotate adds presence, conditions and the latest heartbeat data to a node read
 // from the database. storedOnline is the value of the node's online column.
@@ -67,7 +68,7 @@ func (t *Tracker) AnnotatePresence(n *api.Node, storedOnline bool, now time.Time
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.applyLiveStateLocked(n, now)
-	n.Presence = t.presenceLocked(n.LastSeenAt, storedOnline, now)
+	n.Presence = t.presenceLocked(n.ID, n.LastSeenAt, storedOnline, now)
 }
 
 // Stored is the presence of a node according to the database.
@@ -87,9 +88,9 @@ func (t *Tracker) Inspect(now time.Time, fn func(Lookup)) {
 	defer t.mu.Unlock()
 	fn(func(n Stored) (api.Presence, *api.TransportStatus) {
 		if s := t.sessions[n.ID]; s != nil {
-			return t.presenceLocked(&s.lastSeen, n.Online, now), s.transport
+			return t.presenceLocked(n.ID, &s.lastSeen, n.Online, now), s.transport
 		}
-		return t.presenceLocked(n.LastSeen, n.Online, now), nil
+		return t.presenceLocked(n.ID, n.LastSeen, n.Online, now), nil
 	})
 }
 
@@ -99,18 +100,18 @@ func (t *Tracker) applyLiveStateLocked(n *api.Node, now time.Time) {
 	if s == nil {
 		return
 	}
-	t.healthLocked(n.ID).applyTo(n, t.interval, now)
+	t.healthLocked(n.ID).applyTo(n, t.LongestInterval(), now)
 	n.LastSeenAt, n.Protocol, n.AgentVersion = new(s.lastSeen.UTC()), s.caller.Protocol, s.caller.Version
 	n.CPUCores, n.MemBytes, n.DiskBytes = s.capacity.CPUCores, s.capacity.MemBytes, s.capacity.DiskBytes
 	n.Hello, n.Process, n.TransportStatus, n.Proxy = s.hello, s.process, s.transport, s.proxy
 }
 
 // presenceLocked classifies a joined node using only the server's clock.
-func (t *Tracker) presenceLocked(lastSeen *time.Time, storedOnline bool, now time.Time) api.Presence {
+func (t *Tracker) presenceLocked(nodeID string, lastSeen *time.Time, storedOnline bool, now time.Time) api.Presence {
 	switch {
 	case lastSeen == nil:
 		return api.PresenceUnknown
-	case now.Sub(*lastSeen).Abs() < t.OfflineAfter():
+	case now.Sub(*lastSeen).Abs() < t.OfflineAfter(), storedOnline && t.wasShedLocked(nodeID, now):
 		return api.Online
 	case storedOnline && t.inGracePeriodLocked(now):
 		return api.PresenceUnknown

@@ -99,15 +99,18 @@ func (t *Tracker) Hello(nodeID string) (*api.Hello, api.AgentSession) {
 	return nil, api.AgentSession{}
 }
 
-// LastSeen returns the time of the node's last heartbeat if it came from the
-// given session, and the zero time otherwise.
-func (t *Tracker) LastSeen(nodeID string, id api.AgentSession) time.Time {
+// LastSeen returns the time of the node's last heartbeat, even one that was shed,
+// if it came from the given session. Otherwise it returns the zero time.
+func (t *Tracker) LastSeen(nodeID string, id api.AgentSession) (at time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if s := t.sessions[nodeID]; s != nil && s.caller.Session == id {
-		return s.lastSeen
+		at = s.lastSeen
 	}
-	return time.Time{}
+	if h := t.health[nodeID]; h != nil && h.shed.holder == id && h.shed.holderAt.After(at) {
+		at = h.shed.holderAt
+	}
+	return at
 }
 
 // sanitizeTransportStatus returns a size-limited copy of status, or nil if its

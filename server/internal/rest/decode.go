@@ -16,37 +16,34 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// decodeRequest decodes and validates r. It also returns the decompressed body.
-func (b *binding[Req, Res]) decodeRequest(w http.ResponseWriter, r *http.Request) (req Req, body []byte, err error) {
+// decodeRequest decodes and validates r, whose body has been read.
+func (b *binding[Req, Res]) decodeRequest(r *http.Request, body []byte) (req Req, err error) {
 	if b.endpoint.HasBody() {
-		if body, err = readBody(w, r); err != nil {
-			return req, nil, err
-		}
 		if b.endpoint.RequiresBody() && len(bytes.TrimSpace(body)) == 0 {
-			return req, nil, api.Errorf(api.Invalid, "request body is required; send a JSON object")
+			return req, api.Errorf(api.Invalid, "request body is required; send a JSON object")
 		}
 		if err := b.decoder.Decode(body, &req); err != nil {
-			return req, nil, err
+			return req, err
 		}
 	}
 	query, err := parseQuery(r, b.router.strict, b.queryParams)
 	if err != nil {
-		return req, nil, err
+		return req, err
 	}
 	if b.paginated {
 		if err := b.resolvePageParams(query); err != nil {
-			return req, nil, err
+			return req, err
 		}
 	}
 	if b.hasParams {
 		if err := decodeParams(r, query, &req); err != nil {
-			return req, nil, err
+			return req, err
 		}
 	}
 	if v, ok := any(&req).(interface{ Validate() error }); ok {
 		err = v.Validate()
 	}
-	return req, body, err
+	return req, err
 }
 
 // parseQuery parses r's query string. It rejects a known parameter that is

@@ -12,6 +12,7 @@ import (
 	"net/http"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/admission"
 	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 )
 
@@ -67,6 +68,7 @@ func (b *binding[Req, Res]) executeAndStore(
 		stored, err = encode(res)
 	}
 	end() // before responding, because the client may retry immediately
+	admission.Release(ctx)
 	if err != nil {
 		WriteError(w, r, err)
 		return
@@ -94,6 +96,7 @@ func (b *binding[Req, Res]) replay(w http.ResponseWriter, r *http.Request, store
 	if err == nil && b.reissue != nil {
 		res, err = b.reissue(r.Context(), res)
 	}
+	admission.Release(r.Context())
 	if err != nil {
 		WriteError(w, r, err)
 		return

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/admission"
 	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/go-chi/chi/v5"
 )
@@ -29,7 +30,21 @@ type Router struct {
 	strict      bool
 	idempotency *idempotency.Service // nil if Idempotency-Key is ignored
 	callerID    func(*http.Request) string
-	guard       Guard // nil if the endpoints need no guard
+	guard       Guard    // nil if the endpoints need no guard
+	admit       Admitter // nil if requests are not limited
+}
+
+// Admitter waits until a request may run. It returns the request's context with a
+// slot of an [admission.Limiter], or an error if the request is shed.
+type Admitter func(*http.Request) (context.Context, error)
+
+// WithAdmission returns a router whose JSON endpoints run only once admit lets
+// them. A request holds its slot from the end of its body to the start of its
+// response, so a slow client does not occupy one. [BindRaw] endpoints are exempt.
+func (r *Router) WithAdmission(admit Admitter) *Router {
+	next := *r
+	next.admit = admit
+	return &next
 }
 
 // Guard returns the middleware that authorizes requests to an endpoint.
@@ -39,7 +54,7 @@ type Guard func(api.EndpointInfo) func(http.Handler) http.Handler
 // same Idempotency-Key only once. Keys are scoped to the client that callerID
 // identifies.
 func (r *Router) WithIdempotency(service *idempotency.Service, callerID func(*http.Request) string) *Router {
-	return &Router{r.Router, r.strict, service, callerID, r.guard}
+	return &Router{r.Router, r.strict, service, callerID, r.guard, r.admit}
 }
 
 // NewRouter returns a router that reports 404 and 405 as problem details (RFC
@@ -72,13 +87,13 @@ func allowedMethods(r chi.Routes, path string) string {
 func (r *Router) Group(register func(*Router), middleware ...func(http.Handler) http.Handler) {
 	r.Router.Group(func(inner chi.Router) {
 		inner.Use(middleware...)
-		register(&Router{inner, r.strict, r.idempotency, r.callerID, r.guard})
+		register(&Router{inner, r.strict, r.idempotency, r.callerID, r.guard, r.admit})
 	})
 }
 
 // Guarded calls register with a router that applies guard to its endpoints.
 func (r *Router) Guarded(guard Guard, register func(*Router)) {
-	register(&Router{r.Router, r.strict, r.idempotency, r.callerID, guard})
+	register(&Router{r.Router, r.strict, r.idempotency, r.callerID, guard, r.admit})
 }
 
 // handle registers handler for endpoint, behind the guard if there is one.
@@ -146,13 +161,21 @@ type contentTypeHandler[Req any] struct {
 }
 
 func (b *binding[Req, Res]) serve(w http.ResponseWriter, r *http.Request) {
-	req, body, err := b.decodeRequest(w, r)
+	ctx, body, err := b.readAndAdmit(w, r)
 	if err != nil {
+		WriteError(w, r, err)
+		return
+	}
+	defer admission.Release(ctx)
+	req, err := b.decodeRequest(r, body)
+	if err != nil {
+		admission.Release(ctx)
 		WriteError(w, r, err)
 		return
 	}
 	for _, h := range b.contentTypeHandlers {
 		if strings.Contains(r.Header.Get("Accept"), h.contentType) {
+			admission.Release(ctx) // the response is a stream
 			if err := h.handler(w, r, req); err != nil {
 				WriteError(w, r, err)
 			}
@@ -161,15 +184,31 @@ func (b *binding[Req, Res]) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	key := r.Header.Get(api.HeaderIdempotencyKey)
 	if key != "" && b.router.idempotency != nil && r.Method != http.MethodGet {
-		b.serveIdempotent(w, r, key, req, body)
+		b.serveIdempotent(w, r.WithContext(ctx), key, req, body)
 		return
 	}
-	res, err := b.handler(r.Context(), req)
+	res, err := b.handler(ctx, req)
+	admission.Release(ctx)
 	if err != nil {
 		WriteError(w, r, err)
 		return
 	}
 	WriteResponse(w, r, cmp.Or(b.endpoint.Status, http.StatusOK), res)
+}
+
+// readAndAdmit reads the decompressed body, if the endpoint has one, and then
+// waits for a slot.
+func (b *binding[Req, Res]) readAndAdmit(
+	w http.ResponseWriter, r *http.Request,
+) (ctx context.Context, body []byte, err error) {
+	if b.endpoint.HasBody() {
+		body, err = readBody(w, r)
+	}
+	if err != nil || b.router.admit == nil {
+		return r.Context(), body, err
+	}
+	ctx, err = b.router.admit(r)
+	return ctx, body, err
 }
 
 // BindRaw serves e with handler, which must either write the response or return

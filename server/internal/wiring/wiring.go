@@ -11,6 +11,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/access"
+	"github.com/beckon-fleet/beckon/server/internal/admission"
 	"github.com/beckon-fleet/beckon/server/internal/alert"
 	"github.com/beckon-fleet/beckon/server/internal/app"
 	"github.com/beckon-fleet/beckon/server/internal/audit"
@@ -83,19 +84,20 @@ type Config struct {
 	AgentURL          string             // server URL shown in join commands
 	PublicURL         string             // origin of the console, without a trailing slash; may be empty
 	OIDC              *signin.OIDCConfig // nil disables OpenID Connect
-	HeartbeatInterval time.Duration
-	RescheduleAfter   time.Duration     // 0 means controller.DefaultRescheduleAfter
-	StreamMaxAge      time.Duration     // maximum age of an agent's event stream; 0 means no limit
-	Protocol          api.ProtocolRange // supported protocol versions
-	AllowSigned       bool              // let any node sign requests instead of using mutual TLS
-	ResolveImages     bool              // contact image registries
-	PostgresImage     string            // see database.Config.Image
-	NotifyTransport   http.RoundTripper // sends notifications; nil means http.DefaultTransport
+	HeartbeatInterval time.Duration      // 0 means that it depends on the size of the fleet
+	RescheduleAfter   time.Duration      // 0 means controller.DefaultRescheduleAfter
+	StreamMaxAge      time.Duration      // maximum age of an agent's event stream; 0 means no limit
+	Protocol          api.ProtocolRange  // supported protocol versions
+	AllowSigned       bool               // let any node sign requests instead of using mutual TLS
+	ResolveImages     bool               // contact image registries
+	PostgresImage     string             // see database.Config.Image
+	NotifyTransport   http.RoundTripper  // sends notifications; nil means http.DefaultTransport
 }
 
 // Services holds the services of one server.
 type Services struct {
 	Hub         *nudge.Hub
+	Limiters    *admission.Limiters
 	Vault       *vault.Vault
 	Verifier    *auth.Verifier
 	ReplayCache *auth.ReplayCache
@@ -193,14 +195,14 @@ func New(cfg Config) (*Services, error) {
 	s.Webhooks = webhook.New(st, cfg.Vault, s.Apps, cfg.PublicURL)
 	s.Databases = database.New(databases, s.Commands, s.Controller)
 	s.Backups = catalog.New(backups, s.Commands, s.Databases)
-	s.History = history.New(st, cfg.Clock, cfg.HeartbeatInterval, cfg.Log)
+	s.History = history.New(st, cfg.Clock, s.Presence.LongestInterval, cfg.Log)
 	s.Traffic = history.NewTraffic(st, cfg.Clock)
 	s.Logs = logs.New(st, hub, s.Nodes, cfg.Clock, cfg.Log, cfg.Stopping)
 
 	s.Heartbeats = heartbeat.New(heartbeat.Config{
 		Store: st, Hub: hub, Authority: authority, Presence: s.Presence, Nodes: s.Nodes,
 		Commands: s.Commands, AppLogs: s.Logs, History: s.History, Traffic: s.Traffic,
-		Clock: cfg.Clock, Log: cfg.Log,
+		Limiter: &s.Limiters.Agent, Clock: cfg.Clock, Log: cfg.Log,
 	})
 	s.Enroll = enroll.New(enroll.Config{
 		Store: st, Hub: hub, Authority: authority, Presence: s.Presence, Nodes: s.Nodes,
@@ -213,7 +215,7 @@ func New(cfg Config) (*Services, error) {
 // newBaseServices constructs the services that do not depend on the command queue.
 func newBaseServices(cfg Config) *Services {
 	st, authority, hub := cfg.Store, cfg.Authority, nudge.NewHub(cfg.Store.Bus(), cfg.StreamMaxAge)
-	s := &Services{Hub: hub, Vault: cfg.Vault}
+	s := &Services{Hub: hub, Vault: cfg.Vault, Limiters: &admission.Limiters{}}
 	s.Verifier = auth.NewVerifier(authority, cfg.Clock)
 	s.ReplayCache = auth.NewReplayCache(cfg.Clock().UTC())
 	s.Operators = auth.NewOperators(st)
@@ -273,5 +275,6 @@ func newBaseServices(cfg Config) *Services {
 // unfinished. Call it once, before serving requests.
 func (s *Services) Start(ctx context.Context) error {
 	s.Releases.Start(ctx)
-	return errors.Join(s.Logs.Start(ctx), s.Vault.Start(ctx), s.Audit.Start(ctx), s.SignIn.Start(ctx), s.Git.Start())
+	return errors.Join(s.Logs.Start(ctx), s.Vault.Start(ctx), s.Audit.Start(ctx), s.SignIn.Start(ctx), s.Git.Start(),
+		s.Presence.UpdateInterval(ctx))
 }

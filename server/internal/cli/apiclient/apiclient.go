@@ -52,7 +52,7 @@ func (t Target) Client(app *urfave.App) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return client.New(base.String(), transport, http.Header{
+	return client.New(base.String(), overloadRetrier{transport}, http.Header{
 		"Authorization": {"Bearer " + token},
 		"User-Agent":    {app.Name + "/" + app.Version},
 	}), nil

@@ -1,0 +1,206 @@
+// Package admission limits how many requests the server works on at once. When
+// it is saturated, requests wait briefly in a queue that serves clients in turn,
+// and are then shed. See PROTOCOL.md, "Overload".
+package admission
+
+import (
+	"container/list"
+	"context"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+const (
+	// SharedSlots is how many requests may run before a client is limited to one
+	// at a time.
+	SharedSlots = 32
+	// Slots is how many requests may run at once. Those beyond [SharedSlots] are
+	// reserved for clients with no running request, so that one client's slow
+	// requests cannot keep the others out.
+	Slots = 128
+	// MaxQueued is how many requests of one client may wait for a slot.
+	MaxQueued = 256
+	// MaxWait is how long a request may wait for a slot.
+	MaxWait = 5 * time.Second
+
+	// The range of Retry-After. With MaxWait and the agent's own jitter, a shed
+	// heartbeat is repeated well within the offline threshold.
+	minRetryAfter = 2 * time.Second
+	maxRetryAfter = 8 * time.Second
+)
+
+// Limiter admits one class of requests. The zero value is ready to use, and it
+// is safe for concurrent use.
+type Limiter struct {
+	mu      sync.Mutex
+	inUse   int
+	running map[string]int    // slots in use, by client
+	queues  map[string]*queue // by client; never empty
+	turns   list.List         // of *queue, in the order in which they are served
+	stats   Stats
+}
+
+// queue holds the waiting requests of one client, oldest first. Closing a channel
+// gives its request a slot.
+type queue struct {
+	client  string
+	waiters []chan struct{}
+	turn    *list.Element
+}
+
+// Stats describes the load on a [Limiter].
+type Stats struct {
+	Queued   int    // requests that are waiting now
+	Shed     int64  // requests shed so far
+	LastShed string // client of the most recently shed request
+}
+
+// Stats returns the current statistics.
+func (l *Limiter) Stats() Stats {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.stats
+}
+
+// Acquire waits for a slot and returns a context that holds it. The caller must
+// pass that context to [Release]. client identifies who sent the request.
+//
+// It returns [api.Overloaded] if the request is shed, or the error of ctx.
+func (l *Limiter) Acquire(ctx context.Context, client string) (context.Context, error) {
+	l.mu.Lock()
+	// This does not jump the queue: a request waits only while it cannot run.
+	if l.canRunLocked(client) {
+		l.startLocked(client)
+		l.mu.Unlock()
+		return &slot{Context: ctx, limiter: l, client: client}, nil
+	}
+	admitted, err := l.enqueueLocked(client)
+	l.mu.Unlock()
+	if err == nil {
+		err = l.wait(ctx, client, admitted)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &slot{Context: ctx, limiter: l, client: client}, nil
+}
+
+func (l *Limiter) canRunLocked(client string) bool {
+	return l.inUse < SharedSlots || l.inUse < Slots && l.running[client] == 0
+}
+
+func (l *Limiter) startLocked(client string) {
+	if l.running == nil {
+		l.running, l.queues = map[string]int{}, map[string]*queue{}
+	}
+	l.inUse++
+	l.running[client]++
+}
+
+func (l *Limiter) enqueueLocked(client string) (admitted chan struct{}, err error) {
+	q := l.queues[client]
+	if q == nil {
+		q = &queue{client: client}
+		q.turn, l.queues[client] = l.turns.PushBack(q), q
+	}
+	if len(q.waiters) >= MaxQueued {
+		return nil, l.shedLocked(client)
+	}
+	admitted = make(chan struct{})
+	q.waiters = append(q.waiters, admitted)
+	l.stats.Queued++
+	return admitted, nil
+}
+
+func (l *Limiter) dequeueLocked(q *queue, i int) {
+	l.stats.Queued--
+	if q.waiters = slices.Delete(q.waiters, i, i+1); len(q.waiters) == 0 {
+		l.turns.Remove(q.turn)
+		delete(l.queues, q.client)
+	}
+}
+
+// wait returns nil once the request has a slot. Otherwise it leaves the queue.
+func (l *Limiter) wait(ctx context.Context, client string, admitted chan struct{}) error {
+	select {
+	case <-admitted:
+		return nil
+	case <-ctx.Done():
+	case <-time.After(MaxWait):
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	select {
+	case <-admitted: // just in time
+		return nil
+	default:
+	}
+	q := l.queues[client]
+	l.dequeueLocked(q, slices.Index(q.waiters, admitted))
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return l.shedLocked(client)
+}
+
+func (l *Limiter) shedLocked(client string) error {
+	l.stats.Shed++
+	l.stats.LastShed = client
+	err := api.Errorf(api.Overloaded, "the server is overloaded and did not process the request; try again")
+	err.RetryAfter = (minRetryAfter + rand.N(maxRetryAfter-minRetryAfter)).Round(time.Second)
+	return err
+}
+
+// release frees a slot and admits the requests that can now run.
+func (l *Limiter) release(client string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.inUse--
+	if l.running[client]--; l.running[client] == 0 {
+		delete(l.running, client)
+	}
+	// Only clients with a running request are skipped, so the loop is short.
+	for turn := l.turns.Front(); turn != nil && l.inUse < Slots; {
+		q := turn.Value.(*queue)
+		if !l.canRunLocked(q.client) {
+			turn = turn.Next()
+			continue
+		}
+		l.startLocked(q.client)
+		close(q.waiters[0])
+		l.turns.MoveToBack(turn)
+		l.dequeueLocked(q, 0)
+		turn = l.turns.Front()
+	}
+}
+
+// slot is a context that holds one slot of a limiter.
+type slot struct {
+	context.Context
+	limiter  *Limiter
+	client   string
+	released atomic.Bool
+}
+
+type slotKey struct{}
+
+func (s *slot) Value(key any) any {
+	if key == (slotKey{}) {
+		return s
+	}
+	return s.Context.Value(key)
+}
+
+// Release frees the slot that ctx holds, if it still holds one. A handler must
+// call it before it waits for a node or a long time; the rest of the request then
+// runs without a slot.
+func Release(ctx context.Context) {
+	if s, ok := ctx.Value(slotKey{}).(*slot); ok && !s.released.Swap(true) {
+		s.limiter.release(s.client)
+	}
+}

@@ -1,0 +1,178 @@
+package admission
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// hold acquires a slot, which must be available at once.
+func hold(t *testing.T, l *Limiter, client string) context.Context {
+	t.Helper()
+	start := time.Now()
+	ctx, err := l.Acquire(t.Context(), client)
+	if err != nil || time.Since(start) != 0 {
+		t.Fatalf("Acquire(%s) = %v after %v, want a slot at once", client, err, time.Since(start))
+	}
+	return ctx
+}
+
+// saturate acquires every slot, each for a different client.
+func saturate(t *testing.T, l *Limiter) (held []context.Context) {
+	for i := range Slots {
+		held = append(held, hold(t, l, fmt.Sprint("holder-", i)))
+	}
+	return held
+}
+
+func wantIdle(t *testing.T, l *Limiter) {
+	t.Helper()
+	if l.inUse != 0 || len(l.running)+len(l.queues)+l.turns.Len()+l.stats.Queued != 0 {
+		t.Errorf("limiter is not idle: %d slots in use, running %v, queues %v", l.inUse, l.running, l.queues)
+	}
+}
+
+func TestSaturatedLimiterSheds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l Limiter
+		held := saturate(t, &l)
+		delays := map[time.Duration]bool{}
+		for range 50 {
+			start := time.Now()
+			_, err := l.Acquire(t.Context(), "late")
+			if !errors.Is(err, api.Overloaded) || time.Since(start) != MaxWait {
+				t.Fatalf("Acquire() = %v after %v, want overloaded after %v", err, time.Since(start), MaxWait)
+			}
+			delay := api.AsError(err).RetryAfter
+			if delay < minRetryAfter || delay > maxRetryAfter {
+				t.Errorf("RetryAfter = %v, want %v to %v", delay, minRetryAfter, maxRetryAfter)
+			}
+			delays[delay] = true
+		}
+		if len(delays) < 2 {
+			t.Errorf("RetryAfter values = %v, want jitter", delays)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := l.Acquire(ctx, "impatient"); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Acquire() with a deadline = %v, want the context's error", err)
+		}
+		if got, want := l.Stats(), (Stats{Shed: 50, LastShed: "late"}); got != want {
+			t.Errorf("Stats() = %+v, want %+v", got, want)
+		}
+		for _, ctx := range held {
+			Release(context.WithoutCancel(ctx))
+			Release(ctx) // no effect
+		}
+		wantIdle(t, &l)
+	})
+}
+
+func TestFloodDoesNotDelayOtherClients(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l Limiter
+		const excess = 10
+		for range SharedSlots + MaxQueued + excess {
+			go func() {
+				if ctx, err := l.Acquire(t.Context(), "flood"); err == nil {
+					time.Sleep(100 * time.Millisecond)
+					Release(ctx)
+				}
+			}()
+		}
+		synctest.Wait()
+		if got, want := l.Stats(), (Stats{MaxQueued, excess, "flood"}); got != want {
+			t.Errorf("Stats() = %+v, want %+v", got, want)
+		}
+		Release(hold(t, &l, "other"))
+		time.Sleep(MaxWait)
+		if got := l.Stats().Shed; got != excess {
+			t.Errorf("shed %d requests, want only the %d that did not fit in the queue", got, excess)
+		}
+		wantIdle(t, &l)
+	})
+}
+
+func TestClientsTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l Limiter
+		held := saturate(t, &l)
+		served := make(chan string)
+		for _, client := range []string{"a", "a", "a", "b", "b", "c"} {
+			go func() {
+				ctx, err := l.Acquire(t.Context(), client)
+				if err != nil {
+					served <- err.Error()
+					return
+				}
+				served <- client
+				Release(ctx)
+			}()
+			synctest.Wait()
+		}
+		Release(held[0])
+		want := []string{"a", "b", "c", "a", "b", "a"}
+		var got []string
+		for range want {
+			got = append(got, <-served)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("order = %v, want %v", got, want)
+		}
+	})
+}
+
+func TestMonitorLogsStartAndEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var limiters Limiters
+		var out strings.Builder
+		m := NewMonitor(&limiters, slog.New(slog.NewTextHandler(&out, nil)))
+		check := func(want string) {
+			t.Helper()
+			out.Reset()
+			if err := m.Check(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if _, got, _ := strings.Cut(strings.TrimSpace(out.String()), "msg="); got != want {
+				t.Errorf("logged %q, want %q", got, want)
+			}
+		}
+		shed := func() {
+			if _, err := limiters.Agent.Acquire(t.Context(), "web"); err == nil {
+				t.Fatal("Acquire() succeeded, want an error")
+			}
+		}
+		saturate(t, &limiters.Agent)
+		for range 2 {
+			check("")
+			shed()
+			check(`"overloaded; shedding requests" class=agent last_client=web`)
+			shed()
+			check("")
+			time.Sleep(quietPeriod - time.Second)
+			check("")
+			time.Sleep(time.Second)
+			check(`"stopped shedding requests" class=agent shed=2`)
+		}
+	})
+}
+
+func BenchmarkAcquire(b *testing.B) {
+	var l Limiter
+	b.ReportAllocs()
+	for b.Loop() {
+		ctx, err := l.Acquire(b.Context(), "node")
+		if err != nil {
+			b.Fatal(err)
+		}
+		Release(ctx)
+	}
+}
