@@ -28,6 +28,7 @@ func execSQL(t *testing.T, st *store.Store, query string, args ...any) {
 	t.Helper()
 	err := st.Update(t.Context(), func(tx *store.Tx) error {
 		tx.InvalidateKeyedCaches()
+		tx.MarkAllChanged()
 		_, err := tx.Exec(query, args...)
 		return err
 	})

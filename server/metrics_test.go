@@ -153,6 +153,7 @@ func (s *testServer) populateFleet() {
 func (s *testServer) execSQL(statement string, args ...any) {
 	s.t.Helper()
 	err := s.store.Update(s.t.Context(), func(tx *store.Tx) error {
+		tx.MarkAllChanged()
 		_, err := tx.Exec(statement, args...)
 		return err
 	})

@@ -85,7 +85,7 @@ func (s *Service) adopt(tx *store.Tx, a appRecord, o api.Orphan) error {
 		return err
 	}
 	auditSpec(tx, fmt.Sprintf("revision %d of %s", r.Number, r.App), recovery.Spec, r.Secrets)
-	tx.InvalidateCache()
+	tx.MarkChanged(store.Apps, r.AppID)
 	_, err = tx.Exec(`UPDATE apps SET removing = FALSE, revision = $2 WHERE id = $1`,
 		r.AppID, max(a.Revision, r.Number))
 	if err != nil {

@@ -213,7 +213,7 @@ func ignoreNotFound(err error) error {
 // save creates or updates an app with the given spec and cancels its removal.
 func (s *Service) save(tx *store.Tx, a *appRecord, spec api.AppSpec) error {
 	a.ID = cmp.Or(a.ID, tx.NewID("app"))
-	tx.InvalidateCache()
+	tx.MarkChanged(store.Apps, a.ID)
 	_, err := tx.Exec(`
 		INSERT INTO apps (id, name, spec, placement, revision, host_access, undeployed,
 			created_at, updated_at, rollout_policy, source_by_admin)

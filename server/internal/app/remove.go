@@ -160,7 +160,7 @@ func finishRemoval(tx *store.Tx, appName string) error {
 	if err := vault.Delete(tx, WebhookSecretID(a.ID)); err != nil {
 		return err
 	}
-	tx.InvalidateCache()
+	tx.MarkChanged(store.Apps, a.ID)
 	if _, err := tx.Exec(`DELETE FROM apps WHERE id = $1`, a.ID); err != nil {
 		return fmt.Errorf("delete app: %w", err)
 	}

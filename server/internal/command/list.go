@@ -180,6 +180,19 @@ func Counts(tx *store.Tx) (counts map[api.State]int, since map[api.State]time.Ti
 	return counts, since, err
 }
 
+// CountUnfinished returns the counts of [Counts]. It reads only an index, which is
+// much faster while many commands are unfinished.
+func CountUnfinished(tx *store.Tx) (map[api.State]int, error) {
+	const count = `(SELECT COUNT(*) FROM commands WHERE state <> '' AND state = `
+	var queued, delivered, acked int
+	err := tx.QueryRow(`SELECT `+count+`'queued'), `+count+`'delivered'), `+count+`'acked')`).
+		Scan(&queued, &delivered, &acked)
+	if err != nil {
+		return nil, fmt.Errorf("count commands: %w", err)
+	}
+	return map[api.State]int{api.Queued: queued, api.Delivered: delivered, api.Acked: acked}, nil
+}
+
 // agentResultRetention is how long agents retain results.
 const agentResultRetention = 7 * 24 * time.Hour
 

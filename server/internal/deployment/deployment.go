@@ -8,7 +8,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"maps"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -217,14 +216,6 @@ func UsesFile(tx *store.Tx, nodeID, fileID string) (used bool, err error) {
 	return used, err
 }
 
-// CountActive counts the deployments that are in progress or present, by state.
-func CountActive(tx *store.Tx) (map[api.DeploymentState]int, error) {
-	counts, err := store.Cached(tx, "active deployments", func() (map[api.DeploymentState]int, error) {
-		return count(tx, IsActive)
-	})
-	return maps.Clone(counts), err
-}
-
 // CountUpdatingNodes counts the nodes on which a deploy of an app is in progress,
 // except for those that went offline after they began it.
 func CountUpdatingNodes(tx *store.Tx, appName string) (n int, err error) {
@@ -236,12 +227,8 @@ func CountUpdatingNodes(tx *store.Tx, appName string) (n int, err error) {
 
 // CountForRevision counts the deployments of a revision by state.
 func CountForRevision(tx *store.Tx, revisionID string) (map[api.DeploymentState]int, error) {
-	return count(tx, `d.revision_id = $1`, revisionID)
-}
-
-func count(tx *store.Tx, condition string, args ...any) (map[api.DeploymentState]int, error) {
 	rows, err := tx.Query(`
-		SELECT d.state, COUNT(*) FROM deployments d WHERE `+condition+` GROUP BY d.state`, args...)
+		SELECT state, COUNT(*) FROM deployments WHERE revision_id = $1 GROUP BY state`, revisionID)
 	if err != nil {
 		return nil, fmt.Errorf("count deployments: %w", err)
 	}
@@ -268,7 +255,7 @@ func Prune(ctx context.Context, st *store.Store, retention store.Retention) erro
 // PurgeNode deletes one batch of a node's deployments and reports whether there
 // were any.
 func PurgeNode(tx *store.Tx, nodeID string) (bool, error) {
-	tx.InvalidateCache()
+	tx.MarkChanged(store.Deployments, nodeID)
 	return tx.ExecAffected(`
 		DELETE FROM deployments
 		WHERE id IN (SELECT id FROM deployments WHERE node_id = $1 LIMIT 500)`, nodeID)

@@ -25,7 +25,7 @@ func Create(tx *store.Tx, r revision.Revision, d api.Deployment, nodeValues map[
 			desired += service.ReplicaCount()
 		}
 	}
-	tx.InvalidateCache()
+	tx.MarkChanged(store.Deployments, d.NodeID)
 	if _, err := tx.Exec(`DELETE FROM deployments WHERE id = $1`, d.ID); err != nil {
 		return fmt.Errorf("overwrite deployment: %w", err)
 	}
@@ -68,7 +68,7 @@ func Update(tx *store.Tx, d Row, c Change) error {
 		}
 	}
 	ready, _ := countInstances(next.Instances)
-	tx.InvalidateCache()
+	tx.MarkChanged(store.Deployments, d.NodeID)
 	_, err := tx.Exec(`
 		UPDATE deployments SET state = $2, message = $3, instances = $4, images = $5, warnings = $6,
 			seq = $7, ready = $8, desired = $9, ran = ran OR $10, started = started OR $11,

@@ -18,9 +18,64 @@ type Summary struct {
 	HostAccess bool // a revision with host access may be running
 }
 
+// Summaries summarizes the named apps, or all apps if names is nil. Apps that no
+// node has are omitted.
+func Summaries(tx *store.Tx, names []string) (map[string]Summary, error) {
+	load := func(tx *store.Tx) (*fleetStatus, error) { return loadStatus(tx, names) }
+	wanted, summaries := map[string]bool{}, map[string]Summary{}
+	for _, name := range names {
+		wanted[name] = true
+	}
+	return summaries, statusSummary.Read(tx, load, func(f *fleetStatus) {
+		for _, a := range f.apps {
+			if a.name != "" && (names == nil || wanted[a.name]) {
+				summaries[a.name] = a.summary()
+			}
+		}
+	})
+}
+
+// CountActive counts the deployments that are in progress or present, by state.
+func CountActive(tx *store.Tx) (counts map[api.DeploymentState]int, err error) {
+	err = statusSummary.Read(tx, statusSummary.Load, func(f *fleetStatus) { counts = maps.Clone(f.active) })
+	return counts, err
+}
+
+var statusSummary = &store.Summary[*fleetStatus]{
+	Tables: []store.Table{store.Nodes, store.Deployments, store.Apps},
+	Load:   func(tx *store.Tx) (*fleetStatus, error) { return loadStatus(tx, nil) },
+	Update: updateStatus,
+}
+
+// loadStatus loads the named apps, or all apps if there are no names.
+func loadStatus(tx *store.Tx, names []string) (*fleetStatus, error) {
+	rows, err := queryStatus(tx, "a.name", names)
+	f := &fleetStatus{apps: map[string]*appStatus{}, active: counts[api.DeploymentState]{}}
+	f.add(rows)
+	return f, err
+}
+
+func updateStatus(tx *store.Tx, f *fleetStatus, table store.Table, ids []string) error {
+	column, remove := "d.node_id", f.removeNode
+	if table == store.Apps {
+		column, remove = "d.app_id", f.removeApp
+	}
+	rows, err := queryStatus(tx, column, ids)
+	if err != nil {
+		return err
+	}
+	for _, id := range ids {
+		remove(id)
+	}
+	f.add(rows)
+	return nil
+}
+
 // statusRow is the part of a deployment that contributes to a [Summary].
 type statusRow struct {
-	appName, nodeName, message      string
+	id, appID, nodeID               string
+	appName                         string // empty if the app was deleted
+	nodeName, message               string
 	state                           api.DeploymentState
 	revision                        int64
 	ready, desired                  int
@@ -31,123 +86,40 @@ type statusRow struct {
 	failedOnFormerNode bool
 }
 
-// Summaries summarizes the named apps, or all apps if names is nil, with one
-// query. Apps that no node has are omitted. The result is cached and must not be
-// modified.
-func Summaries(tx *store.Tx, names []string) (map[string]Summary, error) {
-	return store.Cached(tx, "summaries of apps "+strings.Join(names, " "), func() (map[string]Summary, error) {
-		return querySummaries(tx, names)
-	})
-}
-
-func querySummaries(tx *store.Tx, names []string) (map[string]Summary, error) {
+// queryStatus returns the active deployments, and the failed ones of each app's
+// latest revision that were not retried, oldest first. If there are values, column
+// must have one of them.
+func queryStatus(tx *store.Tx, column string, values []string) ([]statusRow, error) {
 	var filter store.Filter
-	filter.In("a.name", names)
+	filter.In(column, values)
 	clause, args := filter.Clause(`
 		AND (` + IsActive + ` OR d.state = 'failed' AND d.revision = a.revision AND NOT EXISTS (
 			SELECT 1 FROM deployments retry
-			WHERE retry.revision_id = d.revision_id AND retry.node_id = d.node_id AND retry.id > d.id))
-		ORDER BY d.id`)
+			WHERE retry.revision_id = d.revision_id AND retry.node_id = d.node_id AND retry.id > d.id))`)
 	rows, err := tx.Query(`
-		SELECT a.name, n.name, d.message, d.state, d.revision, d.ready, d.desired, d.host_access,
-			n.status = 'active', `+IsOffline+`,
-			CASE WHEN d.state = 'failed' THEN n.labels ELSE '{}' END,
-			CASE WHEN d.state = 'failed' THEN a.placement ELSE '{}' END,
+		SELECT d.id, d.app_id, d.node_id, COALESCE(a.name, ''), n.name, d.message, d.state, d.revision,
+			d.ready, d.desired, d.host_access, n.status = 'active', `+IsOffline+`,
+			CASE WHEN d.state = 'failed' THEN n.labels ELSE '' END,
+			CASE WHEN d.state = 'failed' THEN a.placement ELSE '' END,
 			CASE WHEN d.state = 'failed' THEN n.availability = 'draining' OR EXISTS (
 				SELECT 1 FROM deployments gone
 				WHERE gone.app_id = d.app_id AND gone.node_id = d.node_id
 					AND gone.state = 'removed' AND gone.updated_at > d.updated_at) ELSE FALSE END`+
-		fromDeployments+`JOIN apps a ON a.id = d.app_id `+clause, args...)
+		fromDeployments+`LEFT JOIN apps a ON a.id = d.app_id `+clause, args...)
 	if err != nil {
 		return nil, fmt.Errorf("summarize deployments: %w", err)
 	}
-	byApp := map[string][]statusRow{}
-	_, err = store.Collect(rows, func(row store.Scanner) (r statusRow, err error) {
+	found, err := store.Collect(rows, func(row store.Scanner) (r statusRow, err error) {
 		var n node.Row
 		var placement api.Placement
-		err = row.Scan(&r.appName, &r.nodeName, &r.message, &r.state, &r.revision, &r.ready,
-			&r.desired, &r.hostAccess, &r.nodeActive, &r.offline,
+		err = row.Scan(&r.id, &r.appID, &r.nodeID, &r.appName, &r.nodeName, &r.message, &r.state,
+			&r.revision, &r.ready, &r.desired, &r.hostAccess, &r.nodeActive, &r.offline,
 			store.JSON(&n.Labels), store.JSON(&placement), &r.failedOnFormerNode)
 		r.failedOnFormerNode = r.failedOnFormerNode || !n.HasLabels(placement.Labels)
-		byApp[r.appName] = append(byApp[r.appName], r)
 		return r, err
 	})
-	summaries := map[string]Summary{}
-	for name, rows := range byApp {
-		summaries[name] = summarize(rows)
-	}
-	return summaries, err
-}
-
-func summarize(rows []statusRow) (s Summary) {
-	// Nodes that were removed matter only if the app has no others.
-	if slices.ContainsFunc(rows, func(r statusRow) bool { return r.nodeActive }) {
-		rows = slices.DeleteFunc(rows, func(r statusRow) bool { return !r.nodeActive })
-	}
-	current := map[string]statusRow{} // by node
-	deploying, worst := false, 0
-	for _, r := range rows {
-		deploying = deploying || !r.state.Settled()
-		s.HostAccess = s.HostAccess || r.hostAccess && r.nodeActive && r.state != api.DeploymentFailed
-		if previous := current[r.nodeName].state; Live(r.state) ||
-			!Live(previous) && previous != api.DeploymentUnknown {
-			current[r.nodeName] = r
-		}
-		if severity, message := r.problem(); severity > worst {
-			worst, s.Status.Message = severity, message
-		}
-	}
-	// A node that no longer has the app is not counted either, but its failed deploy
-	// can still provide the status message.
-	if slices.ContainsFunc(rows, func(r statusRow) bool { return Live(r.state) }) {
-		maps.DeleteFunc(current, func(_ string, r statusRow) bool { return r.failedOnFormerNode })
-	}
-	nodes := map[api.DeploymentState]int{}
-	for _, r := range current {
-		if r.offline && Live(r.state) {
-			r.state = api.DeploymentUnknown
-		}
-		if Live(r.state) {
-			s.Status.Ready += r.ready
-		}
-		s.Status.Desired += r.desired
-		nodes[r.state]++
-	}
-	s.Status.Nodes, s.Status.FallbackRevision = len(current), fallbackRevision(rows)
-	switch all := len(current); {
-	case deploying:
-		s.Status.State = api.AppDeploying
-	case nodes[api.DeploymentStopped] == all:
-		s.Status.State = api.AppStopped
-	case nodes[api.DeploymentRunning] == all && s.Status.Desired == 0:
-		s.Status.State = api.AppCompleted
-	case nodes[api.DeploymentRunning]+nodes[api.DeploymentStopped] == all:
-		s.Status.State = api.AppRunning
-	case nodes[api.DeploymentUnknown] == all:
-		s.Status.State = api.AppUnknown
-	case nodes[api.DeploymentFailed] == all:
-		s.Status.State = api.AppFailed
-	default:
-		s.Status.State = api.AppDegraded
-	}
-	return s
-}
-
-// fallbackRevision returns the newest active revision if a later one has failed,
-// and otherwise 0.
-func fallbackRevision(rows []statusRow) int64 {
-	var active, failed int64
-	for _, r := range rows {
-		if r.state == api.DeploymentFailed {
-			failed = max(failed, r.revision)
-		} else {
-			active = max(active, r.revision)
-		}
-	}
-	if failed > active {
-		return active
-	}
-	return 0
+	slices.SortFunc(found, func(a, b statusRow) int { return cmp.Compare(a.id, b.id) })
+	return found, err
 }
 
 // problem describes what is wrong with a deployment. The severity is 0 if

@@ -155,7 +155,7 @@ func (s *Service) activate(tx *store.Tx, id string) error {
 			return err
 		}
 	}
-	tx.InvalidateCache()
+	tx.MarkChanged(store.Nodes, id)
 	node.Invalidate(tx, id)
 	updated, err := tx.ExecAffected(`
 		UPDATE nodes SET status = 'active', name = $2, approval_hash = '', approval_key = ''

@@ -162,7 +162,7 @@ func (j *joinAttempt) admit(tx *store.Tx) error {
 		return fmt.Errorf("encode public key: %w", err)
 	}
 	encode := base64.StdEncoding.EncodeToString
-	tx.InvalidateCache()
+	tx.MarkChanged(store.Nodes, j.token.nodeID)
 	node.Invalidate(tx, j.token.nodeID)
 	updated, err := tx.ExecAffected(`
 		UPDATE nodes SET name = $2, labels = $3, machine_id = $4, machine_lock = $5, hostname = $6,

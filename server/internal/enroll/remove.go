@@ -50,7 +50,7 @@ func (s *Service) DeleteNode(ctx context.Context, req api.DeleteNodeRequest) (n 
 		if err := s.remove(tx, row.ID, api.StatusRevoked, "node_revoked"); err != nil {
 			return err
 		}
-		tx.InvalidateCache()
+		tx.MarkChanged(store.Nodes, row.ID)
 		deleted, err := tx.ExecAffected(`UPDATE nodes SET deleted = TRUE WHERE id = $1 AND NOT deleted`, row.ID)
 		if err != nil {
 			return fmt.Errorf("delete node: %w", err)
@@ -149,7 +149,7 @@ func (s *Service) checkCanLeave(tx *store.Tx, id string) error {
 // token, commands and deployments. It does nothing if the node is already removed.
 func (s *Service) remove(tx *store.Tx, id string, status api.NodeStatus, reason string) error {
 	var name string
-	tx.InvalidateCache()
+	tx.MarkChanged(store.Nodes, id)
 	node.Invalidate(tx, id)
 	err := tx.QueryRow(`
 		UPDATE nodes SET status = $2, revoked_at = $3, online = FALSE, duplicate_identity = '', duplicate_seen_at = 0

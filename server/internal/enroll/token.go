@@ -131,7 +131,7 @@ func createPendingNode(tx *store.Tx, req api.CreateJoinTokenRequest) (id, name s
 	if req.Labels == nil {
 		req.Labels = api.Labels{}
 	}
-	tx.InvalidateCache()
+	tx.MarkChanged(store.Nodes, id)
 	_, err = tx.Exec(`
 		INSERT INTO nodes (id, name, status, labels, allow_signed, created_at)
 		VALUES ($1, $2, 'pending', $3, $4, $5)`,
@@ -228,9 +228,13 @@ func (s *Service) Sweep(ctx context.Context) error {
 }
 
 func deleteUnjoinable(tx *store.Tx) error {
-	tx.InvalidateCache()
-	if _, err := tx.Exec(`DELETE FROM nodes WHERE `+unjoinable, tx.Now.UnixMilli()); err != nil {
+	rows, err := tx.Query(`DELETE FROM nodes WHERE `+unjoinable+` RETURNING id`, tx.Now.UnixMilli())
+	if err != nil {
 		return fmt.Errorf("delete pending nodes: %w", err)
 	}
-	return nil
+	ids, err := store.Collect(rows, store.ScanText)
+	for _, id := range ids {
+		tx.MarkChanged(store.Nodes, id)
+	}
+	return err
 }

@@ -56,7 +56,7 @@ func (s *Service) updateNode(tx *store.Tx, req api.UpdateNodeRequest) (res api.N
 	if err := after.Labels.Validate(); err != nil {
 		return res, err
 	}
-	tx.InvalidateCache()
+	tx.MarkChanged(store.Nodes, after.ID)
 	_, err = tx.Exec(`UPDATE nodes SET name = $2, labels = $3, availability = $4 WHERE id = $1`,
 		after.ID, after.Name, store.JSON(after.Labels), after.Availability)
 	if err != nil {

@@ -14,7 +14,6 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
-	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/rest"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -338,12 +337,11 @@ func (s *Server) status(ctx context.Context, _ api.StatusRequest) (res api.Statu
 		HeartbeatIntervalS: int(s.svc.Presence.Interval().Seconds()),
 	}
 	err = s.store.View(ctx, func(tx *store.Tx) error {
-		if res.Nodes, res.ByTransport, err = s.svc.Nodes.Count(tx); err != nil {
+		nodes, err := s.svc.Nodes.Count(tx)
+		if err != nil {
 			return err
 		}
-		if res.Awaiting, err = node.CountAwaiting(tx); err != nil {
-			return err
-		}
+		res.Nodes, res.ByTransport, res.Awaiting = nodes.ByPresence, nodes.ByTransport, nodes.Awaiting
 		if res.Deployments, err = deployment.CountActive(tx); err != nil {
 			return err
 		}
@@ -355,7 +353,7 @@ func (s *Server) status(ctx context.Context, _ api.StatusRequest) (res api.Statu
 		} else if !since.IsZero() {
 			res.FleetPausedAt = &since
 		}
-		res.Commands, _, err = command.Counts(tx)
+		res.Commands, err = command.CountUnfinished(tx)
 		return err
 	})
 	return res, err

@@ -23,27 +23,93 @@ type indexEntry struct {
 	labels     string // compact JSON
 }
 
-// loadIndex returns the nodes that are not deleted, in list order. The result is
-// cached. Heartbeats need not invalidate it, because the presence tracker's
-// in-memory heartbeat times take precedence over the cached ones.
-func loadIndex(tx *store.Tx) ([]indexEntry, error) {
-	return store.Cached(tx, "node index", func() ([]indexEntry, error) {
-		rows, err := tx.Query(`
-			SELECT id, name, hostname, status, labels, online, seen_at FROM nodes WHERE NOT deleted`)
-		if err != nil {
-			return nil, fmt.Errorf("read nodes: %w", err)
-		}
-		index, err := store.Collect(rows, func(row store.Scanner) (e indexEntry, err error) {
-			var name, hostname string
-			var seen int64
-			err = row.Scan(&e.ID, &name, &hostname, &e.status, &e.labels, &e.Online, &seen)
-			e.LastSeen, e.sortKey = store.Time(seen), name+" "+e.ID
-			e.searchText = strings.ToLower(name + "\x00" + hostname)
-			return e, err
-		})
-		slices.SortFunc(index, func(a, b indexEntry) int { return cmp.Compare(a.sortKey, b.sortKey) })
-		return index, err
+// index holds the nodes that are not deleted. Heartbeats need not update it,
+// because the presence tracker's heartbeat times take precedence over these.
+type index struct {
+	sorted   []*indexEntry // in list order
+	byID     map[string]*indexEntry
+	active   *presence.Counter
+	awaiting int
+}
+
+var indexSummary = &store.Summary[*index]{
+	Tables: []store.Table{store.Nodes}, Load: loadIndex, Update: updateIndex,
+}
+
+func loadIndex(tx *store.Tx) (*index, error) {
+	entries, err := queryEntries(tx, nil)
+	slices.SortFunc(entries, func(a, b *indexEntry) int { return cmp.Compare(a.sortKey, b.sortKey) })
+	x := &index{byID: map[string]*indexEntry{}, active: presence.NewCounter()}
+	for _, e := range entries {
+		x.add(e)
+	}
+	return x, err
+}
+
+func updateIndex(tx *store.Tx, x *index, _ store.Table, ids []string) error {
+	entries, err := queryEntries(tx, ids)
+	if err != nil {
+		return err
+	}
+	for _, id := range ids {
+		x.remove(id)
+	}
+	for _, e := range entries {
+		x.add(e)
+	}
+	return nil
+}
+
+// queryEntries reads the nodes with the given IDs, or all nodes if there are none.
+func queryEntries(tx *store.Tx, ids []string) ([]*indexEntry, error) {
+	var filter store.Filter
+	filter.In("id", ids)
+	clause, args := filter.Clause(`AND NOT deleted`)
+	rows, err := tx.Query(`SELECT id, name, hostname, status, labels, online, seen_at FROM nodes `+clause, args...)
+	if err != nil {
+		return nil, fmt.Errorf("read nodes: %w", err)
+	}
+	return store.Collect(rows, func(row store.Scanner) (*indexEntry, error) {
+		var e indexEntry
+		var name, hostname string
+		var seen int64
+		err := row.Scan(&e.ID, &name, &hostname, &e.status, &e.labels, &e.Online, &seen)
+		e.LastSeen, e.sortKey = store.Time(seen), name+" "+e.ID
+		e.searchText = strings.ToLower(name + "\x00" + hostname)
+		return &e, err
 	})
+}
+
+// position returns the position of the first entry that does not precede sortKey.
+func (x *index) position(sortKey string) int {
+	i, _ := slices.BinarySearchFunc(x.sorted, sortKey, func(e *indexEntry, key string) int {
+		return cmp.Compare(e.sortKey, key)
+	})
+	return i
+}
+
+func (x *index) add(e *indexEntry) {
+	x.sorted, x.byID[e.ID] = slices.Insert(x.sorted, x.position(e.sortKey), e), e
+	switch e.status {
+	case api.StatusActive:
+		x.active.Add(e.Stored)
+	case api.StatusAwaiting:
+		x.awaiting++
+	}
+}
+
+func (x *index) remove(id string) {
+	e := x.byID[id]
+	if e == nil {
+		return
+	}
+	i := x.position(e.sortKey)
+	x.sorted = slices.Delete(x.sorted, i, i+1)
+	delete(x.byID, id)
+	x.active.Remove(id)
+	if e.status == api.StatusAwaiting {
+		x.awaiting--
+	}
 }
 
 // search returns the IDs of the matching nodes on the requested page, and of one
@@ -53,26 +119,24 @@ func (s *Service) search(tx *store.Tx, req api.ListNodesRequest) (ids []string, 
 	if err != nil {
 		return nil, err
 	}
-	index, err := loadIndex(tx)
-	if err != nil {
-		return nil, err
-	}
-	text := strings.ToLower(req.Search)
-	s.presence.Inspect(tx.Now, func(lookup presence.Lookup) {
-		for i := 0; i < len(index) && len(ids) <= req.PageLimit(); i++ {
-			switch e := &index[i]; {
-			case req.Status != "" && e.status != req.Status,
-				!strings.Contains(e.searchText, text),
-				req.Joined && !e.status.Joined(),
-				e.sortKey <= req.After,
-				slices.ContainsFunc(labels, e.lacksLabel),
-				req.Presence != "" && e.presence(lookup) != req.Presence:
-			default:
-				ids = append(ids, e.ID)
+	text, limit := strings.ToLower(req.Search), req.PageLimit()
+	err = indexSummary.Read(tx, loadIndex, func(x *index) {
+		s.presence.Inspect(tx.Now, func(lookup presence.Lookup) {
+			for i := x.position(req.After); i < len(x.sorted) && len(ids) <= limit; i++ {
+				switch e := x.sorted[i]; {
+				case req.Status != "" && e.status != req.Status,
+					!strings.Contains(e.searchText, text),
+					req.Joined && !e.status.Joined(),
+					e.sortKey == req.After,
+					slices.ContainsFunc(labels, e.lacksLabel),
+					req.Presence != "" && e.presence(lookup) != req.Presence:
+				default:
+					ids = append(ids, e.ID)
+				}
 			}
-		}
+		})
 	})
-	return ids, nil
+	return ids, err
 }
 
 // encodeLabels returns each label of a filter as it appears in a JSON object.
@@ -99,35 +163,21 @@ func (e *indexEntry) presence(lookup presence.Lookup) api.Presence {
 	if !e.status.Joined() {
 		return api.PresenceUnknown
 	}
-	p, _ := lookup(e.Stored)
-	return p
+	return lookup(e.Stored)
 }
 
-// Count counts the active nodes by online status, and the online ones by how
-// they are notified of new work (see [api.Transports]).
-func (s *Service) Count(tx *store.Tx) (byPresence map[api.Presence]int, byTransport map[string]int, err error) {
-	index, err := loadIndex(tx)
-	byPresence = map[api.Presence]int{api.Online: 0, api.Offline: 0, api.PresenceUnknown: 0}
-	byTransport = map[string]int{}
-	s.presence.Inspect(tx.Now, func(lookup presence.Lookup) {
-		for i := range index {
-			if index[i].status != api.StatusActive {
-				continue
-			}
-			p, transport := lookup(index[i].Stored)
-			byPresence[p]++
-			if p == api.Online && transport != nil {
-				byTransport[transport.Transport]++
-			}
-		}
-	})
-	return byPresence, byTransport, err
+// Counts holds the number of nodes in each state.
+type Counts struct {
+	ByPresence  map[api.Presence]int // active nodes
+	ByTransport map[string]int       // online nodes; see [api.Transports]
+	Awaiting    int                  // nodes that are awaiting approval
 }
 
-// CountAwaiting counts the nodes that are awaiting approval.
-func CountAwaiting(tx *store.Tx) (int, error) {
-	return store.Cached(tx, "nodes awaiting approval", func() (n int, err error) {
-		err = tx.QueryRow(`SELECT COUNT(*) FROM nodes WHERE status = 'awaiting_approval'`).Scan(&n)
-		return n, err
+// Count counts the nodes.
+func (s *Service) Count(tx *store.Tx) (c Counts, err error) {
+	err = indexSummary.Read(tx, loadIndex, func(x *index) {
+		c.ByPresence, c.ByTransport = s.presence.Count(x.active)
+		c.Awaiting = x.awaiting
 	})
+	return c, err
 }

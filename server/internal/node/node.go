@@ -111,7 +111,7 @@ func Delete(tx *store.Tx, id string) error {
 		return err
 	}
 	Invalidate(tx, id)
-	tx.InvalidateCache()
+	tx.MarkChanged(store.Nodes, id)
 	if _, err := tx.Exec(`DELETE FROM nodes WHERE id = $1`, id); err != nil {
 		return fmt.Errorf("delete node: %w", err)
 	}

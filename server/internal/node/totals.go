@@ -21,7 +21,7 @@ type Totals struct {
 
 // Totals counts nodes without loading them.
 func (s *Service) Totals(tx *store.Tx) (Totals, error) {
-	active, byTransport, err := s.Count(tx)
+	counts, err := s.Count(tx)
 	if err != nil {
 		return Totals{}, err
 	}
@@ -31,9 +31,9 @@ func (s *Service) Totals(tx *store.Tx) (Totals, error) {
 	}
 	t := Totals{
 		ByStatus: map[api.NodeStatus]map[api.Presence]int{
-			api.StatusActive: active, api.StatusAwaiting: awaiting, api.StatusPending: {},
+			api.StatusActive: counts.ByPresence, api.StatusAwaiting: awaiting, api.StatusPending: {},
 		},
-		ByTransport: byTransport, ByAvailability: map[api.Availability]int{},
+		ByTransport: counts.ByTransport, ByAvailability: map[api.Availability]int{},
 		ByAgentVersion: map[string]int{}, ByUpgradeState: map[api.UpgradeState]int{},
 	}
 	rows, err := tx.Query(`
@@ -77,8 +77,7 @@ func (s *Service) countAwaitingByPresence(tx *store.Tx) (map[api.Presence]int, e
 	counts := map[api.Presence]int{}
 	s.presence.Inspect(tx.Now, func(lookup presence.Lookup) {
 		for _, n := range nodes {
-			p, _ := lookup(n)
-			counts[p]++
+			counts[lookup(n)]++
 		}
 	})
 	return counts, err

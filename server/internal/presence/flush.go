@@ -63,7 +63,7 @@ func flushSession(tx *store.Tx, nodeID string, s *session) error {
 	if err != nil || !cameOnline {
 		return err
 	}
-	tx.InvalidateCache()
+	tx.MarkChanged(store.Nodes, nodeID)
 	return event.Record(tx, api.Event{Kind: "node_online", NodeID: nodeID})
 }
 
@@ -134,10 +134,10 @@ func (t *Tracker) markOffline(tx *store.Tx) error {
 	if err != nil {
 		return err
 	}
-	tx.InvalidateCache()
 	slices.Sort(ids)
 	message := "no heartbeat for " + t.OfflineAfter().String()
 	for _, id := range ids {
+		tx.MarkChanged(store.Nodes, id)
 		if _, err := tx.Exec(`UPDATE nodes SET online = FALSE WHERE id = $1`, id); err != nil {
 			return fmt.Errorf("mark node offline: %w", err)
 		}

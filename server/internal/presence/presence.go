@@ -30,6 +30,7 @@ type Tracker struct {
 	latestTime     time.Time               // latest clock reading, for detecting jumps
 	sessions       map[string]*session     // by node ID
 	health         map[string]*healthState // by node ID
+	changes        changeLog
 }
 
 // New returns a Tracker that expects a heartbeat from each node every interval.
@@ -78,19 +79,19 @@ type Stored struct {
 	LastSeen *time.Time
 }
 
-// Lookup returns the presence of a joined node, and its transport if it is known.
-type Lookup func(Stored) (api.Presence, *api.TransportStatus)
+// Lookup returns the presence of a joined node.
+type Lookup func(Stored) api.Presence
 
 // Inspect lets fn look up many nodes at once. Heartbeats wait until fn returns,
 // so it must not do I/O or call other methods of t.
 func (t *Tracker) Inspect(now time.Time, fn func(Lookup)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	fn(func(n Stored) (api.Presence, *api.TransportStatus) {
+	fn(func(n Stored) api.Presence {
 		if s := t.sessions[n.ID]; s != nil {
-			return t.presenceLocked(n.ID, &s.lastSeen, n.Online, now), s.transport
+			return t.presenceLocked(n.ID, &s.lastSeen, n.Online, now)
 		}
-		return t.presenceLocked(n.ID, n.LastSeen, n.Online, now), nil
+		return t.presenceLocked(n.ID, n.LastSeen, n.Online, now)
 	})
 }
 
@@ -155,4 +156,5 @@ func (t *Tracker) Remove(nodeID string) {
 	defer t.mu.Unlock()
 	delete(t.sessions, nodeID)
 	delete(t.health, nodeID)
+	t.changes.add(nodeID)
 }

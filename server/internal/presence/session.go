@@ -57,6 +57,7 @@ func (t *Tracker) Record(caller auth.Caller, req api.HeartbeatRequest) FollowUp 
 		s = &session{journalSeq: math.MaxInt64}
 		t.sessions[caller.Node] = s
 	}
+	previous, transport := s.lastSeen, s.transportName()
 	s.lastSeen, s.caller, s.dirty = t.clock(), caller, true
 	repeated := req.Seq != 0 && req.Seq == s.sequence.newest
 	newest, cloned := s.sequence.observe(req.Seq, s.lastSeen, t.OfflineAfter())
@@ -73,6 +74,9 @@ func (t *Tracker) Record(caller auth.Caller, req api.HeartbeatRequest) FollowUp 
 			s.journalSeq = req.Applied.Commands
 		}
 		t.healthLocked(caller.Node).record(req, s.lastSeen)
+	}
+	if gap := s.lastSeen.Sub(previous); gap < 0 || gap >= t.OfflineAfter() || s.transportName() != transport {
+		t.changes.add(caller.Node)
 	}
 	followUp.RequestHello = s.hello == nil || s.helloWanted
 	return followUp

@@ -185,7 +185,7 @@ func (f *Fleet) Count(t testing.TB, from string, args ...any) (n int) {
 func (f *Fleet) Exec(t testing.TB, statement string, args ...any) {
 	t.Helper()
 	err := f.Store.Update(t.Context(), func(tx *store.Tx) error {
-		tx.InvalidateCache()
+		tx.MarkAllChanged()
 		tx.InvalidateKeyedCaches()
 		_, err := tx.Exec(statement, args...)
 		return err

@@ -1,6 +1,8 @@
 package store
 
 import (
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -11,11 +13,12 @@ const (
 	maxCacheEntries = 1000
 	// maxCacheAge limits how long a write by another SQLite client can go unnoticed.
 	maxCacheAge = time.Minute
-	// cacheTopic is the bus topic of invalidations.
+	// cacheTopic is the bus topic of invalidations. The payload is empty, or a
+	// [Table], a space and a key.
 	cacheTopic = "cache"
 )
 
-// cache holds query results until the next invalidating write.
+// cache holds query results until the next invalidating write, and summaries.
 type cache struct {
 	bus *bus.Bus
 
@@ -23,6 +26,9 @@ type cache struct {
 	version int64 // changes whenever an invalidating write begins or ends
 	writers int   // invalidating writes that may or may not have committed yet
 	entries map[string]cacheEntry
+
+	summaries  map[any]*summaryState // by *Summary
+	committing map[change]int        // changes of the writers
 }
 
 type cacheEntry struct {
@@ -31,8 +37,8 @@ type cacheEntry struct {
 }
 
 // Cached returns the result of query, or reuses the result stored under key. It is
-// for summaries of the whole fleet, which are read far more often than they change.
-// Callers must not modify the result.
+// for costly results that are read far more often than they change; see also
+// [Summary]. Callers must not modify the result.
 //
 // Every write that affects the result must call [Tx.InvalidateCache]. A write
 // transaction never uses the cache, nor does a server that may have missed another
@@ -71,9 +77,11 @@ func (t *Tx) InvalidateCache() {
 
 // subscribe applies the invalidations of other servers.
 func (c *cache) subscribe(b *bus.Bus) {
-	c.bus = b
-	invalidate := func() { c.addWriters(0) }
-	b.Subscribe(cacheTopic, bus.Handler{Receive: func(string) { invalidate() }, Resync: invalidate})
+	c.bus, c.summaries, c.committing = b, map[any]*summaryState{}, map[change]int{}
+	b.Subscribe(cacheTopic, bus.Handler{
+		Receive: func(payload string) { c.addWriters(0, parseChanges(payload)) },
+		Resync:  func() { c.addWriters(0, []change{allChanged}) },
+	})
 }
 
 // wrapRead wraps the function of a read-only transaction so that it can use the
@@ -91,25 +99,43 @@ func (c *cache) wrapRead(fn func(*Tx) error) func(*Tx) error {
 // wrapWrite wraps the function of a write transaction. If it invalidates the cache,
 // the cache stays empty from before the commit until done is called, so that no
 // reader sees the write together with an older result.
-func (c *cache) wrapWrite(fn func(*Tx) error) (wrapped func(*Tx) error, done func()) {
-	invalidated := false
+func (c *cache) wrapWrite(fn func(*Tx) error) (wrapped func(*Tx) error, done func(error)) {
+	var attempts [][]change
 	wrapped = func(tx *Tx) error {
 		err := fn(tx)
-		if err == nil && tx.invalidatesCache && !invalidated {
-			invalidated = true
-			c.addWriters(1)
+		if err == nil && tx.invalidatesCache {
+			changes := slices.Collect(maps.Keys(tx.changes))
+			attempts = append(attempts, changes)
+			c.addWriters(1, changes)
 		}
 		return err
 	}
-	return wrapped, func() {
-		if invalidated {
-			c.addWriters(-1)
+	return wrapped, func(err error) {
+		for _, changes := range attempts {
+			if err != nil && c.bus.Shared() {
+				// The commit may still take effect, and the bus will not report it.
+				time.AfterFunc(commitTimeout, func() { c.addWriters(0, changes) })
+			}
+			c.addWriters(-1, changes)
 		}
 	}
 }
 
-func (c *cache) addWriters(n int) {
+// addWriters records that a write begins to commit (n is 1), has ended (-1), or
+// has happened elsewhere (0).
+func (c *cache) addWriters(n int, changes []change) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.version, c.writers, c.entries = c.version+1, c.writers+n, nil
+	for _, ch := range changes {
+		if c.committing[ch] += n; c.committing[ch] == 0 {
+			delete(c.committing, ch)
+		}
+	}
+	if c.writers == 0 {
+		c.committing = map[change]int{} // so that it is cheap to iterate over after a large write
+	}
+	if n <= 0 {
+		c.markLocked(changes)
+	}
 }

@@ -223,7 +223,7 @@ func (s *Store) commit(ctx context.Context, fn func(*Tx) error) error {
 	fn, keyedDone := s.keyed.wrapWrite(fn)
 	fn = s.withPublish(s.withLogs(fn))
 	tx, err := s.update(ctx, fn)
-	done()
+	done(err)
 	keyedDone(err)
 	if err != nil {
 		return toAPIError(err)

@@ -32,6 +32,7 @@ type Tx struct {
 	cache            *cache // nil in a write transaction
 	cacheVersion     int64  // from before the snapshot was taken
 	invalidatesCache bool
+	changes          map[change]bool
 	keyedChanges     []keyedChange
 }
 
