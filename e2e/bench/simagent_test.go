@@ -22,7 +22,7 @@ const (
 	heartbeatInterval   = 10 * time.Second
 	heartbeatsPerSample = int64(api.MetricsInterval / heartbeatInterval)
 
-	// These match the real agent. See PROTOCOL.md, "Timeouts" and "Backoff".
+	// These match the real agent. See PROTOCOL.md, "Limits".
 	heartbeatTimeout = 12 * time.Second
 	requestTimeout   = 30 * time.Second
 	reconnectSpread  = 5 * time.Second
