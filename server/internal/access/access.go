@@ -129,7 +129,12 @@ func (s *Service) List(ctx context.Context, req api.ListGrantsRequest) (page api
 		if req.Node != "" {
 			grants = slices.DeleteFunc(grants, func(g api.Grant) bool { return !target.Matches(g.NodeSelector) })
 		}
-		detailed, err := withDetails(tx, grants[:min(len(grants), req.PageLimit()+1)])
+		grants = grants[:min(len(grants), req.PageLimit()+1)]
+		nodes, err := selectNodes(tx, grants)
+		if err != nil {
+			return err
+		}
+		detailed, err := withDetails(tx, grants, nodes)
 		if err != nil {
 			return err
 		}
@@ -142,12 +147,18 @@ func (s *Service) List(ctx context.Context, req api.ListGrantsRequest) (page api
 // maxAssignedNodes is the maximum length of Grant.AssignedNodes.
 const maxAssignedNodes = 20
 
-// withDetails returns copies of grants with node names and last use filled in.
-func withDetails(tx *store.Tx, grants []api.Grant) ([]api.Grant, error) {
-	active, err := node.ListActive(tx)
-	if err != nil {
-		return nil, err
+// selectNodes returns the active nodes that any of the grants select.
+func selectNodes(tx *store.Tx, grants []api.Grant) ([]node.Row, error) {
+	selectors := make([]api.NodeSelector, len(grants))
+	for i, g := range grants {
+		selectors[i] = g.NodeSelector
 	}
+	return node.Select(tx, selectors...)
+}
+
+// withDetails returns copies of grants with node names and last use filled in.
+// active is the result of selectNodes.
+func withDetails(tx *store.Tx, grants []api.Grant, active []node.Row) (_ []api.Grant, err error) {
 	detailed := make([]api.Grant, len(grants))
 	for i, g := range grants {
 		g.AssignedNodes = []string{}

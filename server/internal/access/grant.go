@@ -94,14 +94,11 @@ func checkSize(tx *store.Tx, added api.Grant) error {
 	if err != nil || encodedSize(grants, func(api.Grant) bool { return true }) <= api.MaxAccessBytes {
 		return err
 	}
-	nodes, err := node.ListActive(tx)
+	nodes, err := node.Select(tx, added.NodeSelector)
 	if err != nil {
 		return err
 	}
 	for _, n := range nodes {
-		if !n.Matches(added.NodeSelector) {
-			continue
-		}
 		if err := checkNodeSize(grants, n); err != nil {
 			return err
 		}
@@ -154,19 +151,14 @@ func encodedSize(grants []api.Grant, include func(api.Grant) bool) (bytes int) {
 // publishChange notifies the nodes that the grants select and records an event
 // for each grant. It returns the grants with their details filled in.
 func (s *Service) publishChange(tx *store.Tx, kind string, grants []api.Grant) ([]api.Grant, error) {
-	nodes, err := node.ListActive(tx)
+	nodes, err := selectNodes(tx, grants)
 	if err != nil {
 		return nil, err
 	}
-	for _, n := range nodes {
-		if !slices.ContainsFunc(grants, func(g api.Grant) bool { return n.Matches(g.NodeSelector) }) {
-			continue
-		}
-		if err := node.Access.BumpCursor(tx, s.hub, n.ID); err != nil {
-			return nil, err
-		}
+	if err := node.Access.BumpCursorsOf(tx, s.hub, nodes); err != nil {
+		return nil, err
 	}
-	detailed, err := withDetails(tx, grants)
+	detailed, err := withDetails(tx, grants, nodes)
 	if err != nil {
 		return nil, err
 	}

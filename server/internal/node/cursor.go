@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
@@ -30,6 +31,29 @@ func (d Document) BumpCursor(tx *store.Tx, hub *nudge.Hub, nodeID string) error 
 	}
 	Invalidate(tx, nodeID)
 	tx.AfterCommit(func() { hub.Nudge(nodeID) })
+	return nil
+}
+
+// BumpCursorsOf is like [Document.BumpCursor] for any number of nodes.
+func (d Document) BumpCursorsOf(tx *store.Tx, hub *nudge.Hub, nodes []Row) error {
+	ids := make([]string, len(nodes))
+	for i, n := range nodes {
+		ids[i] = n.ID
+		Invalidate(tx, n.ID)
+	}
+	slices.Sort(ids) // about the order in which they are stored
+	for chunk := range slices.Chunk(ids, maxIDsPerStatement) {
+		args := []any{tx.Now.UnixMilli()}
+		statement := d.bumpStatement() + `WHERE TRUE` + store.AndIn(&args, "id", chunk)
+		if _, err := tx.Exec(statement, args...); err != nil {
+			return fmt.Errorf("advance %s: %w", d, err)
+		}
+	}
+	tx.AfterCommit(func() {
+		for _, id := range ids {
+			hub.Nudge(id)
+		}
+	})
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"database/sql"
 	"errors"
 	"fmt"
@@ -17,6 +18,46 @@ func (r Row) Matches(sel api.NodeSelector) bool {
 	return sel.AllNodes || slices.Contains(sel.Nodes, r.ID) ||
 		len(sel.Labels) > 0 && r.HasLabels(sel.Labels)
 }
+
+// Select returns the active nodes that match any of the selectors, which must list
+// nodes by ID. They are sorted by name and have only their ID, name and labels,
+// which must not be modified. It is several times faster than [ListActive], for use
+// in write transactions.
+func Select(tx *store.Tx, selectors ...api.NodeSelector) (nodes []Row, err error) {
+	var filter store.Filter
+	var named []string
+	onlyNamed := true
+	for _, sel := range selectors {
+		named, onlyNamed = append(named, sel.Nodes...), onlyNamed && !sel.AllNodes && len(sel.Labels) == 0
+	}
+	if onlyNamed && len(named) == 0 {
+		return nil, nil
+	}
+	if onlyNamed && len(named) <= maxIDsPerStatement {
+		filter.In("id", named)
+	}
+	clause, args := filter.Clause(`AND status = 'active'`)
+	rows, err := tx.Query(`SELECT id, name, labels FROM nodes `+clause, args...)
+	if err != nil {
+		return nil, fmt.Errorf("select nodes: %w", err)
+	}
+	decoded := map[string]api.Labels{} // many nodes have the same labels
+	nodes, err = store.Collect(rows, func(row store.Scanner) (n Row, err error) {
+		var labels string
+		err = row.Scan(&n.ID, &n.Name, &labels)
+		if n.Labels = decoded[labels]; err == nil && n.Labels == nil {
+			err = store.JSON(&n.Labels).Scan(labels)
+			decoded[labels] = n.Labels
+		}
+		return n, err
+	})
+	nodes = slices.DeleteFunc(nodes, func(n Row) bool { return !slices.ContainsFunc(selectors, n.Matches) })
+	slices.SortFunc(nodes, func(a, b Row) int { return cmp.Compare(a.Name, b.Name) })
+	return nodes, err
+}
+
+// maxIDsPerStatement limits the node IDs that are parameters of one statement.
+const maxIDsPerStatement = 100
 
 // ResolveSelector returns a copy of sel that lists nodes by ID. Selectors are
 // stored in this form so that a node that reuses a name does not inherit secrets

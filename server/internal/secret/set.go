@@ -34,7 +34,7 @@ func (s *Service) Set(ctx context.Context, req api.SetSecretRequest) (res api.Se
 		if err != nil {
 			return err
 		}
-		nodes, err := node.ListActive(tx)
+		nodes, err := node.Select(tx, before.selector, after.selector)
 		if err != nil {
 			return err
 		}
@@ -44,7 +44,7 @@ func (s *Service) Set(ctx context.Context, req api.SetSecretRequest) (res api.Se
 		if err := s.checkGrowth(tx, nodes, before, after); err != nil {
 			return err
 		}
-		if err := s.notifyNodes(tx, nodes, before, after); err != nil {
+		if err := node.Secrets.BumpCursorsOf(tx, s.hub, nodes); err != nil {
 			return err
 		}
 		consumers, err := s.consumers.SecretConsumers(tx, after.name)
@@ -191,11 +191,11 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteSecretRequest) (dele
 		if deleted, err = item.toAPI(tx); err != nil {
 			return err
 		}
-		nodes, err := node.ListActive(tx)
+		nodes, err := node.Select(tx, item.selector)
 		if err != nil {
 			return err
 		}
-		if err := s.notifyNodes(tx, nodes, item, set{}); err != nil {
+		if err := node.Secrets.BumpCursorsOf(tx, s.hub, nodes); err != nil {
 			return err
 		}
 		if err := deleteSet(tx, item); err != nil {
@@ -220,20 +220,6 @@ func deleteSet(tx *store.Tx, item set) error {
 		INSERT INTO secret_tombstones (name, version) VALUES ($1, $2)
 		ON CONFLICT (name) DO UPDATE SET version = excluded.version`, item.name, item.version)
 	return err
-}
-
-// notifyNodes makes a node fetch its secrets again if the set's selector matches
-// it before or after a change.
-func (s *Service) notifyNodes(tx *store.Tx, nodes []node.Row, before, after set) error {
-	for _, n := range nodes {
-		if !n.Matches(before.selector) && !n.Matches(after.selector) {
-			continue
-		}
-		if err := node.Secrets.BumpCursor(tx, s.hub, n.ID); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // NodeRelabeled makes a node fetch its secret sets again. It returns

@@ -55,16 +55,17 @@ func (s *Service) wake(tx *store.Tx) { tx.AfterCommit(func() { s.cfg.Hub.Nudge(r
 func (s *Service) Upgrade(
 	ctx context.Context, req api.UpgradeAgentsRequest,
 ) (res api.UpgradeAgentsResponse, err error) {
-	if req.DryRun {
-		err = s.cfg.Store.View(ctx, func(tx *store.Tx) error {
-			p, err := s.plan(tx, req)
-			res = p.summary()
-			return err
-		})
-		return res, err
+	// Reading every node takes too long for a write transaction.
+	var snapshot plan
+	err = s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
+		snapshot, err = s.plan(tx, req)
+		return err
+	})
+	if err != nil || req.DryRun {
+		return snapshot.summary(), err
 	}
 	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
-		p, err := s.plan(tx, req)
+		p, err := s.refreshPlan(tx, snapshot)
 		if err != nil {
 			return err
 		}
@@ -86,11 +87,7 @@ func (s *Service) plan(tx *store.Tx, req api.UpgradeAgentsRequest) (p plan, err 
 	if err != nil {
 		return p, err
 	}
-	lookUp := release.Acquire // so that the release is not deleted before the rollout exists
-	if req.DryRun {
-		lookUp = release.Binaries
-	}
-	binaries, err := lookUp(tx, version)
+	binaries, err := release.Binaries(tx, version)
 	if err != nil {
 		return p, err
 	}
@@ -106,6 +103,38 @@ func (s *Service) plan(tx *store.Tx, req api.UpgradeAgentsRequest) (p plan, err 
 		return p, api.Errorf(api.NoEligibleNode, "no selected node can be upgraded: %s", p.describeSkipped())
 	}
 	return p, nil
+}
+
+// refreshPlan updates a plan from an earlier transaction for the nodes whose requests
+// have changed since. The rollout rechecks everything else when it starts a node.
+func (s *Service) refreshPlan(tx *store.Tx, p plan) (plan, error) {
+	// Acquire keeps the release from being deleted before the rollout exists.
+	binaries, err := release.Acquire(tx, p.version)
+	if err != nil {
+		return p, err
+	}
+	requests, err := queryRequests(tx, `TRUE`)
+	if err != nil {
+		return p, err
+	}
+	current := make(map[string]request, len(requests))
+	for _, req := range requests {
+		current[req.nodeID] = req
+	}
+	changed := false
+	selected := slices.Clone(p.selected)
+	for i := range selected {
+		if n := &selected[i]; n.request != current[n.ID] {
+			if *n, err = s.loadHost(tx, n.ID); err != nil {
+				return p, err
+			}
+			changed = true
+		}
+	}
+	if !changed {
+		return p, nil
+	}
+	return newPlan(target{version: p.version, binaries: binaries}, selected), nil
 }
 
 // takeOver removes the selected nodes from earlier upgrades, so that each node
