@@ -237,8 +237,13 @@ func (s *Server) newHTTPServer(h http.Handler, config *tls.Config) *http.Server 
 		IdleTimeout:       120 * time.Second,
 		MaxHeaderBytes:    32 << 10,
 		ConnContext:       func(ctx context.Context, _ net.Conn) context.Context { return auth.WithCertificateCache(ctx) },
-		HTTP2:             &http.HTTP2Config{SendPingTimeout: 30 * time.Second, PingTimeout: 15 * time.Second},
-		ErrorLog:          slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelDebug),
+		HTTP2: &http.HTTP2Config{
+			SendPingTimeout: 30 * time.Second, PingTimeout: 15 * time.Second,
+			// Do not index response headers. Request IDs and dates never repeat, and
+			// would fill a table of about 10 KiB on every node's connection.
+			MaxEncoderHeaderTableSize: 1,
+		},
+		ErrorLog: slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelDebug),
 	}
 	if !hasHTTP2CrashFix(runtime.Version()) {
 		srv.TLSNextProto = map[string]func(*http.Server, *tls.Conn, http.Handler){}

@@ -145,6 +145,9 @@ func (c *http2Client) roundTrip(body []byte) error {
 		case frameRSTStream, frameGoAway:
 			return errors.New("server sent RST_STREAM or GOAWAY")
 		case frameHeaders:
+			if payload[0] == 0x21 { // sets the size of the HPACK dynamic table to 1
+				payload = payload[1:]
+			}
 			if payload[0] != 0x88 && payload[0] != 0x89 { // 200 and 204 in the HPACK static table
 				return errors.New("response status is not 200 or 204")
 			}

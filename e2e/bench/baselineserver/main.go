@@ -67,8 +67,10 @@ func serve(dataDir, database, agentAddr, operatorAddr string) error {
 		ReadHeaderTimeout: 10 * time.Second,
 		IdleTimeout:       120 * time.Second,
 		MaxHeaderBytes:    32 << 10,
-		HTTP2:             &http.HTTP2Config{SendPingTimeout: 30 * time.Second, PingTimeout: 15 * time.Second},
-		ErrorLog:          log.New(io.Discard, "", 0),
+		HTTP2: &http.HTTP2Config{
+			SendPingTimeout: 30 * time.Second, PingTimeout: 15 * time.Second, MaxEncoderHeaderTableSize: 1,
+		},
+		ErrorLog: log.New(io.Discard, "", 0),
 	}
 	operator := &http.Server{Addr: operatorAddr, Handler: mux, ReadHeaderTimeout: server.ReadHeaderTimeout}
 	failed := make(chan error, 2)

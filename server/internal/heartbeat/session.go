@@ -36,6 +36,10 @@ func (s *Service) AcquireSession(ctx context.Context) error {
 	if caller.Session == (api.AgentSession{}) || caller.Session.String() == caller.ActiveSession {
 		return nil
 	}
+	return s.requestLease(ctx, caller)
+}
+
+func (s *Service) requestLease(ctx context.Context, caller auth.Caller) error {
 	ctx, err := s.limiter.Acquire(ctx, caller.Node)
 	if errors.Is(err, api.Overloaded) { // a new session's heartbeats get no further
 		s.presence.RecordShed(caller)

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"regexp"
+	"runtime"
 	"runtime/debug"
 	"strconv"
 	"strings"
@@ -24,18 +26,20 @@ import (
 // CommonHeaders sets the headers that every response carries, including errors
 // and 304s, and converts panics to 500 errors. See PROTOCOL.md, "Headers".
 func (s *Server) CommonHeaders(next http.Handler) http.Handler {
-	minProtocol, maxProtocol := strconv.Itoa(s.cfg.Protocol.Min), strconv.Itoa(s.cfg.Protocol.Max)
+	fixed := http.Header{}
+	fixed.Set("Cache-Control", "no-store, no-transform")
+	fixed.Set("Vary", "Accept-Encoding")
+	fixed.Set(api.HeaderProtocolMin, strconv.Itoa(s.cfg.Protocol.Min))
+	fixed.Set(api.HeaderProtocolMax, strconv.Itoa(s.cfg.Protocol.Max))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
-		h.Set("Cache-Control", "no-store, no-transform")
-		h.Set("Vary", "Accept-Encoding")
-		h.Set(api.HeaderProtocolMin, minProtocol)
-		h.Set(api.HeaderProtocolMax, maxProtocol)
+		maps.Copy(h, fixed) // the values are shared, but Header.Add does not modify a full slice
 		h.Set(api.HeaderRequestID, uuid.NewV4().String())
 		if r.ContentLength != 0 {
 			// Set the deadline even if no handler reads the body: net/http
 			// drains it before sending the response.
 			rest.ExtendReadDeadline(w)
+			growStack()
 		}
 		defer func() {
 			p := recover()
@@ -52,24 +56,46 @@ func (s *Server) CommonHeaders(next http.Handler) http.Handler {
 	})
 }
 
-// requireNode authenticates the calling node, accepting a certificate for up to
-// grace after it expires. It checks every request, because a connection can
-// outlast its certificate or the node's revocation.
-func (s *Server) requireNode(grace time.Duration) func(http.Handler) http.Handler {
+// growStack grows the goroutine's stack to the 16 KiB that decoding a JSON body
+// needs. HTTP/2 starts a goroutine for each request, and growing a stack costs time
+// for every frame on it: about a tenth of a heartbeat's CPU time if it is left to
+// happen twice, deep in the call chain.
+//
+//go:noinline
+func growStack() {
+	var frame [8 << 10]byte
+	runtime.KeepAlive(&frame)
+}
+
+// withContext returns middleware that replaces the request's context with the
+// result of prepare, or rejects the request with its error. The variables of
+// prepare are not on the stack while the request is served, which matters for
+// the event stream that each node holds open.
+func withContext(prepare func(*http.Request) (context.Context, error)) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			caller, err := s.authenticateNode(r, grace)
-			if err == nil {
-				caller, err = s.svc.Nodes.Authorize(r.Context(), caller)
-			}
+			ctx, err := prepare(r)
 			if err != nil {
 				rest.WriteError(w, r, err)
 				return
 			}
-			caller.Address, _, _ = net.SplitHostPort(r.RemoteAddr) // empty if not host:port
-			next.ServeHTTP(w, r.WithContext(auth.WithCaller(r.Context(), caller)))
+			next.ServeHTTP(w, r.WithContext(ctx))
 		})
 	}
+}
+
+// requireNode authenticates the calling node, accepting a certificate for up to
+// grace after it expires. It checks every request, because a connection can
+// outlast its certificate or the node's revocation.
+func (s *Server) requireNode(grace time.Duration) func(http.Handler) http.Handler {
+	return withContext(func(r *http.Request) (context.Context, error) {
+		caller, err := s.authenticateNode(r, grace)
+		if err == nil {
+			caller, err = s.svc.Nodes.Authorize(r.Context(), caller)
+		}
+		caller.Address, _, _ = net.SplitHostPort(r.RemoteAddr) // empty if not host:port
+		return auth.WithCaller(r.Context(), caller), err
+	})
 }
 
 // syncCaches lets a request's cache reads share one round trip to the other
@@ -115,19 +141,13 @@ func (s *Server) optionalNodeAuth(next http.Handler) http.Handler {
 // caller. Unless anyProtocol is set, it rejects an unsupported protocol version
 // before the request has any effect. See PROTOCOL.md, "Version negotiation".
 func (s *Server) agentHeaders(anyProtocol bool) func(http.Handler) http.Handler {
-	return func(next http.Handler) http.Handler {
-		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			caller, err := parseAgentHeaders(auth.CallerFrom(r.Context()), r.Header)
-			if err == nil && !anyProtocol {
-				err = s.checkProtocol(caller)
-			}
-			if err != nil {
-				rest.WriteError(w, r, err)
-				return
-			}
-			next.ServeHTTP(w, r.WithContext(auth.WithCaller(r.Context(), caller)))
-		})
-	}
+	return withContext(func(r *http.Request) (context.Context, error) {
+		caller, err := parseAgentHeaders(auth.CallerFrom(r.Context()), r.Header)
+		if err == nil && !anyProtocol {
+			err = s.checkProtocol(caller)
+		}
+		return auth.WithCaller(r.Context(), caller), err
+	})
 }
 
 func parseAgentHeaders(c auth.Caller, h http.Header) (_ auth.Caller, err error) {

@@ -43,14 +43,18 @@ func (s *Server) signedMode(next http.Handler) http.Handler {
 			next.ServeHTTP(w, r)
 			return
 		}
-		caller, authentic, err := s.verifySignature(r)
-		r = r.WithContext(context.WithValue(r.Context(), signatureKey{}, signatureResult{caller, err}))
-		if !authentic {
-			next.ServeHTTP(w, r)
-			return
-		}
-		s.serveSigned(w, r, next)
+		s.verifyAndServe(w, r, next)
 	})
+}
+
+func (s *Server) verifyAndServe(w http.ResponseWriter, r *http.Request, next http.Handler) {
+	caller, authentic, err := s.verifySignature(r)
+	r = r.WithContext(context.WithValue(r.Context(), signatureKey{}, signatureResult{caller, err}))
+	if !authentic {
+		next.ServeHTTP(w, r)
+		return
+	}
+	s.serveSigned(w, r, next)
 }
 
 // verifySignature identifies the node that signed r. A signature that is

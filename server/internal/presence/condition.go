@@ -45,50 +45,65 @@ type transition struct {
 	at     time.Time
 }
 
-// update records c and returns the time when its status or reason last changed.
-func (t *transition) update(c api.Condition, now time.Time) time.Time {
+// update records c if its status or reason has changed.
+func (t *transition) update(c api.Condition, now time.Time) {
 	if t.status != c.Status || t.reason != c.Reason || t.at.After(now) {
 		*t = transition{c.Status, c.Reason, now.UTC()}
 	}
-	return t.at
 }
 
 // RefreshConditions evaluates the conditions of a node that has just sent a
 // request, so that transition times do not depend on when the node is next read.
 func (t *Tracker) RefreshConditions(nodeID string) {
-	now := t.clock()
-	n := api.Node{ID: nodeID, Status: api.StatusActive, Presence: api.Online}
+	now, streamOpen := t.clock(), t.streams.Open(nodeID)
 	t.mu.Lock()
-	t.applyLiveStateLocked(&n, now)
-	t.mu.Unlock()
-	t.evalConditions(n, now)
+	defer t.mu.Unlock()
+	in := &t.refreshInput
+	*in = conditionInput{streamOpen: streamOpen}
+	in.ID, in.Status, in.Presence = nodeID, api.StatusActive, api.Online
+	t.applyLiveStateLocked(&in.Node, now)
+	t.evalConditionsLocked(in, now, func(api.Condition, *transition) {})
 }
 
 // evalConditions computes the conditions of a joined node. Unless an eval
 // function sets Since, it is the time when the current value was first observed.
 func (t *Tracker) evalConditions(n api.Node, now time.Time) []api.Condition {
-	in := &conditionInput{Node: n, streamOpen: t.streams.Open(n.ID), supported: t.protocol}
+	in := &conditionInput{Node: n, streamOpen: t.streams.Open(n.ID)}
+	result := make([]api.Condition, 0, len(conditions))
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	h := t.health[n.ID]
-	if h != nil {
-		in.desiredDigest, in.reportedDigest, in.incompatible = h.desiredDigest, h.reportedDigest, h.incompatible
-	}
-	if n.Config != nil {
-		in.desiredDigest = n.Config.Digest
-	}
-	result := make([]api.Condition, 0, len(conditions))
-	for i, def := range conditions {
-		c := def.eval(in)
-		c.Type = def.kind
-		if c.Since == nil && h != nil {
-			c.Since = new(h.transitions[i].update(c, now))
+	t.evalConditionsLocked(in, now, func(c api.Condition, last *transition) {
+		if last != nil {
+			c.Since = new(last.at)
 		}
 		if c.Status != "" && (c.Type != api.ConditionIngress || n.Ingress) {
 			result = append(result, c)
 		}
-	}
+	})
 	return result
+}
+
+// evalConditionsLocked completes in and calls visit with each condition and its
+// updated transition, which is nil if it is not tracked.
+func (t *Tracker) evalConditionsLocked(in *conditionInput, now time.Time, visit func(api.Condition, *transition)) {
+	in.supported = t.protocol
+	h := t.health[in.ID]
+	if h != nil {
+		in.desiredDigest, in.reportedDigest, in.incompatible = h.desiredDigest, h.reportedDigest, h.incompatible
+	}
+	if in.Config != nil {
+		in.desiredDigest = in.Config.Digest
+	}
+	for i, def := range conditions {
+		c := def.eval(in)
+		c.Type = def.kind
+		var last *transition
+		if c.Since == nil && h != nil {
+			last = &h.transitions[i]
+			last.update(c, now)
+		}
+		visit(c, last)
+	}
 }
 
 func condition(status api.ConditionStatus, reason, message string) api.Condition {

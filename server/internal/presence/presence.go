@@ -31,6 +31,7 @@ type Tracker struct {
 	sessions       map[string]*session     // by node ID
 	health         map[string]*healthState // by node ID
 	changes        changeLog
+	refreshInput   conditionInput // reused by RefreshConditions
 }
 
 // New returns a Tracker that expects a heartbeat from each node every interval.

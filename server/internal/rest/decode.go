@@ -101,6 +101,9 @@ func hasParams[Req any]() (found bool) {
 // rejects NUL and invalid UTF-8.
 func isStorable(s string) bool { return utf8.ValidString(s) && strings.IndexByte(s, 0) < 0 }
 
+// maxPreallocation limits the memory that a Content-Length header alone can claim.
+const maxPreallocation = 16 << 10
+
 // readBody reads and decompresses the request body. [api.MaxBody] limits its
 // size both before and after decompression. Middleware must have called
 // [ExtendReadDeadline].
@@ -117,7 +120,10 @@ func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	default:
 		return nil, api.Errorf(api.EncodingUnsupported, "unsupported Content-Encoding %q; use gzip or none", encoding)
 	}
-	data, err := io.ReadAll(io.LimitReader(body, api.MaxBody+1))
+	var buf bytes.Buffer
+	buf.Grow(int(min(max(r.ContentLength, 0), maxPreallocation)) + bytes.MinRead)
+	_, err := buf.ReadFrom(io.LimitReader(body, api.MaxBody+1))
+	data := buf.Bytes()
 	_, tooLarge := errors.AsType[*http.MaxBytesError](err)
 	switch {
 	case tooLarge || len(data) > api.MaxBody:
