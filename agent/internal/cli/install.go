@@ -175,8 +175,8 @@ func uninstall(c *urfave.Context) error {
 	}
 	kept, err := agent.Uninstall(c.Context, agentConfig(c), c.Bool("force"), c.App.ErrWriter)
 	switch {
-	case errors.Is(err, api.WorkloadsRunning):
-		return cmdline.WithHint(err, "remove this node's apps first, or use --force to leave them running, unmanaged")
+	case errors.Is(err, api.WorkloadsRunning): // the server's message mentions --force
+		return err
 	case errors.Is(err, agent.ErrStillJoined) && c.Context.Err() == nil:
 		return cmdline.WithHint(cmdline.Failedf("%v", err), "nothing was removed; use --force to uninstall anyway")
 	case err != nil:

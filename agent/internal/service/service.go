@@ -122,11 +122,8 @@ func (f Files) Retain(source, destination string) (string, []Change, error) {
 // It leaves the files of a package alone. The binary comes last, so that an
 // interrupted removal can be repeated.
 func (f Files) PlanUninstall() []Change {
-	changes := []Change{{Path: localUnit}, {Path: ProxyCAFile}, {Path: ProxyCredentialsFile}}
-	if !f.Packaged() {
-		changes = append(changes, Change{Path: envFile})
-	}
-	return f.pending(append(changes, Change{Path: localBinary})...)
+	return f.pending(Change{Path: localUnit}, Change{Path: ProxyCAFile}, Change{Path: ProxyCredentialsFile},
+		Change{Path: envFile}, Change{Path: localBinary})
 }
 
 // pending returns the changes that would have an effect.

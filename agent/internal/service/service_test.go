@@ -58,12 +58,14 @@ func TestInstallAndUninstall(t *testing.T) {
 			uninstall: []string{"removed " + localUnit, "removed " + envFile, "removed " + localBinary},
 		},
 		"package": {
-			files:   map[string]string{packageBinary: "agent", packageUnit: unit},
-			install: []string{"wrote " + envFile},
+			files:     map[string]string{packageBinary: "agent", packageUnit: unit},
+			install:   []string{"wrote " + envFile},
+			uninstall: []string{"removed " + envFile},
 		},
 		"package after the install command": {
-			files:   map[string]string{packageBinary: "agent", packageUnit: unit, localBinary: "old", localUnit: unit},
-			install: []string{"wrote " + envFile, "removed " + localUnit, "removed " + localBinary},
+			files:     map[string]string{packageBinary: "agent", packageUnit: unit, localBinary: "old", localUnit: unit},
+			install:   []string{"wrote " + envFile, "removed " + localUnit, "removed " + localBinary},
+			uninstall: []string{"removed " + envFile},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
