@@ -30,13 +30,15 @@ const (
 	configDir     = "/etc/beckon"
 	envFile       = configDir + "/agent.env"
 
-	// ProxyCAFile and ProxyCredentialsFile hold copies of the files that
-	// --proxy-ca and --proxy-credentials name. See [Files.Retain].
-	ProxyCAFile          = configDir + "/agent-proxy-ca.pem"
-	ProxyCredentialsFile = configDir + "/agent-proxy-credentials"
-
 	// unitMarker distinguishes an installed unit from one that a user wrote.
 	unitMarker = "# Installing the agent again replaces this file."
+)
+
+// Destinations for copies of the files that --proxy-ca and --proxy-credentials
+// name. See [Files.Retain].
+const (
+	ProxyCAFile          = configDir + "/agent-proxy-ca.pem"
+	ProxyCredentialsFile = configDir + "/agent-proxy-credentials"
 )
 
 // Files manages the files of the service.
