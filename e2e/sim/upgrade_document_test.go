@@ -1,0 +1,43 @@
+package sim
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent"
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
+	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+)
+
+// An outdated agent polls its upgrade document, and accepts only genuine, current ones.
+func TestAgentRejectsForgedUpgradeDocuments(t *testing.T) {
+	t.Parallel()
+	for name, handler := range map[string]faultnet.Handler{
+		"replayed": faultnet.ReplayFirst(),
+		"modified": faultnet.RewriteBody(func(envelope []byte) []byte {
+			return bytes.Replace(envelope, []byte(`"data":"{`),
+				[]byte(`"data":"{\"desired\":{\"id\":\"forged\",\"version\":\"6.6.6\"},`), 1)
+		}),
+	} {
+		t.Run(name, func(t *testing.T) {
+			simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+				cfg, _ := sc.Join("web-1", agent.Config{})
+				faults := faultnet.New()
+				defer faults.Close()
+				cfg.WrapTransport = faults.Wrap
+				faults.Inject(api.Heartbeat, faultnet.ForgeError(api.UpgradeRequired))
+				faults.Inject(api.GetUpgrade, handler)
+				sc.StartAgent(cfg)
+				time.Sleep(2 * time.Minute)
+				if sc.CountEvents("agent_upgrade_refused") == 0 {
+					t.Errorf("events = %v, want agent_upgrade_refused", sc.Events(""))
+				}
+				if s, err := agent.ReadStatus(cfg); err != nil || s.Upgrade != nil || s.UpgradesDisabled == "" {
+					t.Errorf("ReadStatus() = %+v, %v, want no request and, without a launcher, upgrades disabled", s, err)
+				}
+			})
+		})
+	}
+}
