@@ -47,19 +47,6 @@ func printStatus(c *urfave.Context, s agent.Status) error {
 		row("certificate expires", s.CertificateExpiresAt.Format(time.RFC3339))
 	}
 	row("agent", s.Agent)
-	if s.Version != "" {
-		row("version", s.Version)
-	}
-	if u := s.Upgrade; u != nil {
-		if u.ActiveVersion != "" {
-			row("selected version", fmt.Sprintf("%s (installed: %s, fallback: %s)",
-				u.ActiveVersion, u.InstalledVersion, u.FallbackVersion))
-		}
-		row("last upgrade", u.String())
-	}
-	if s.UpgradesDisabled != "" {
-		row("remote upgrades", "disabled: "+s.UpgradesDisabled)
-	}
 	if s.DiskFull {
 		row("warning", "the state directory's disk is full, so this status may be out of date; free disk space")
 	}
@@ -84,6 +71,19 @@ func printStatus(c *urfave.Context, s agent.Status) error {
 		row(name, status)
 	}
 	row("clock", formatClockSkew(s.ClockSkewS))
+	if s.Version != "" {
+		row("version", s.Version)
+	}
+	if u := s.Upgrade; u != nil {
+		if u.ActiveVersion != "" {
+			row("selected version", fmt.Sprintf("%s (installed: %s, fallback: %s)",
+				u.ActiveVersion, u.InstalledVersion, u.FallbackVersion))
+		}
+		row("last upgrade", u.String())
+	}
+	if s.UpgradesDisabled != "" {
+		row("remote upgrades", "disabled: "+s.UpgradesDisabled)
+	}
 	return w.Flush()
 }
 
