@@ -39,12 +39,11 @@ services:
       routes: [{host: %s, port: 8080, tls: none}]
 `, testbed.EchoImage, containerHost))
 	b.Beckon("deploy", "-f", "compose.yaml")
-	deployProcess := func(app, host string) {
-		b.Beckon("app", "push", app, "echo", "--command", "./echoapp", "--node", n.Name,
-			"--route", host, "--env", "VERSION=process")
+	deployProcess := func(app string, flags ...string) {
+		b.Beckon(append([]string{"app", "push", app, "echo", "--command", "./echoapp", "--node", n.Name}, flags...)...)
 		b.Beckon("deploy", app)
 	}
-	deployProcess("process", processHost)
+	deployProcess("process", "--route", processHost, "--env", "VERSION=process")
 	client := http.Client{Transport: b.Transport()}
 	wait.For(t, "the certificate", func() error {
 		res, err := client.Get("https://" + processHost)
@@ -74,8 +73,9 @@ services:
 	n.upgrade(goodVersion)
 	wantPIDs(before)
 
-	// An app that a launched agent starts must outlive that agent too.
-	deployProcess("later", "later.internal")
+	// An app that a launched agent starts must outlive that agent too. It has no
+	// route, because adding one reloads Caddy, which closes connections.
+	deployProcess("later", "--env", "PORT=9090")
 	after := pids()
 	if len(after) != 4 {
 		t.Fatalf("PIDs = %v, want those of three apps and Caddy", after)
