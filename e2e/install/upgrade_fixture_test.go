@@ -47,7 +47,7 @@ var upgradeEnv = []string{"INVOCATION_ID=test", "BECKON_UPGRADE_TRIAL_PERIOD=100
 type fleet struct {
 	*cluster.Cluster
 	t         *testing.T
-	installed string // the executable that nodes start
+	installed string // the executable that nodes start (default: the one in BinDir)
 }
 
 // newFleet starts the server of a parallel test at the full level.
@@ -55,12 +55,14 @@ func newFleet(t *testing.T) *fleet {
 	t.Helper()
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
-	return startFleet(t)
+	f := startFleet(t)
+	f.installed = agentbin.Real(t, installedVersion)
+	return f
 }
 
 func startFleet(t *testing.T) *fleet {
 	t.Helper()
-	f := &fleet{Cluster: suite.NewCluster(t), t: t, installed: agentbin.Real(t, installedVersion)}
+	f := &fleet{Cluster: suite.NewCluster(t), t: t}
 	f.Flags = []string{"--allow-signed"}
 	f.logOnFailure()
 	f.Start("")

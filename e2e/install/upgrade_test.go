@@ -28,13 +28,20 @@ func TestUpgradeAndRollback(t *testing.T) {
 	t.Parallel()
 	f := startFleet(t)
 	n := f.join("").start()
-	f.addReleases(goodVersion)
-	n.upgrade(goodVersion)
+
+	// Changing the default version in a copy is much faster than linking the agent.
+	const version = "1.1.0-dev"
+	agent, err := os.ReadFile(filepath.Join(f.BinDir, "beckon-agent"))
+	f.must(err)
+	release := filepath.Join(t.TempDir(), "beckon-agent")
+	f.must(os.WriteFile(release, bytes.ReplaceAll(agent, []byte("0.0.0-dev"), []byte(version)), 0o600))
+	f.beckon("release", "add", release, "--version", version)
+	n.upgrade(version)
 
 	f.addBadRelease()
 	n.stop()
 	n.start(shortTimeout) // which also shortens the delay between starts
-	n.wantOutcome(n.requestUpgrade(badVersion), api.UpgradeRolledBack, goodVersion)
+	n.wantOutcome(n.requestUpgrade(badVersion), api.UpgradeRolledBack, version)
 	n.wantShown(`6\.6\.6.*exit status 1`)
 }
 

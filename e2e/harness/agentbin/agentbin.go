@@ -11,10 +11,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
 
+	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/build"
 	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
@@ -54,17 +56,16 @@ func Outdated(t testing.TB, v string) string {
 type Behavior struct {
 	Hang           bool           // run blocks forever and ignores SIGTERM
 	HangInSelfTest bool           // so does self-test
-	SelfTest       map[string]any // replaces fields of the real agent's self-test output
+	SelfTest       map[string]any // replaces fields of the self-test's output
 	Log            string         // file to which each start appends its subcommand and a newline
 }
 
 // Fake is like [Real] for a small binary that behaves as b describes.
 func Fake(t testing.TB, v string, b Behavior) string {
 	t.Helper()
-	out, err := exec.Command(Real(t, v), "self-test").Output()
-	must(t, err)
-	var selfTest map[string]any
-	must(t, json.Unmarshal(out, &selfTest))
+	selfTest := map[string]any{
+		"version": v, "os": runtime.GOOS, "arch": runtime.GOARCH, "protocol": api.Protocol, "state_formats": []int{1},
+	}
 	maps.Copy(selfTest, b.SelfTest)
 	b.SelfTest = selfTest
 	trailer, err := json.Marshal(b)
