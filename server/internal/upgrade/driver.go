@@ -74,11 +74,7 @@ func (d Driver) Resume(tx *store.Tx, r *rollout.Rollout, skipFailed bool) error 
 
 // Cancel withdraws the requests that no agent has fetched.
 func (d Driver) Cancel(tx *store.Tx, r rollout.Rollout) error {
-	requests, err := queryRequests(tx, `u.rollout_id = $1 AND NOT u.delivered AND `+isUnfinished, r.ID)
-	for i := 0; i < len(requests) && err == nil; i++ {
-		err = d.s.skip(tx, r, requests[i], "the upgrade was canceled")
-	}
-	return err
+	return d.s.skipUndelivered(tx, r, "the upgrade was canceled")
 }
 
 // DescribeProgress sets the message of a node that is being upgraded.

@@ -96,6 +96,15 @@ func (s *Service) skip(tx *store.Tx, r rollout.Rollout, req request, reason stri
 	return r.Skip(tx, reason, req.nodeID)
 }
 
+// skipUndelivered skips the requests of r that no agent has fetched.
+func (s *Service) skipUndelivered(tx *store.Tx, r rollout.Rollout, reason string) error {
+	requests, err := queryRequests(tx, `u.rollout_id = $1 AND NOT u.delivered AND `+isUnfinished, r.ID)
+	for i := 0; i < len(requests) && err == nil; i++ {
+		err = s.skip(tx, r, requests[i], reason)
+	}
+	return err
+}
+
 // setState stores a request's progress or outcome, unless the request has changed
 // since it was read. It passes an outcome on to the rollout.
 func (s *Service) setState(tx *store.Tx, req request, state api.UpgradeState, message string) error {
@@ -117,7 +126,46 @@ func (s *Service) setState(tx *store.Tx, req request, state api.UpgradeState, me
 	case api.UpgradeRolledBack:
 		failure = "rolled back: " + cmp.Or(message, "the agent gave no reason")
 	}
-	return rollout.Record(tx, req.nodeID, req.id, failure)
+	if err := rollout.Record(tx, req.nodeID, req.id, failure); err != nil || state != api.UpgradeRolledBack {
+		return err
+	}
+	return s.stopCatchUpIfFailing(tx, req.rolloutID)
+}
+
+// stopCatchUpIfFailing skips the offline nodes of a completed rollout if more nodes
+// have rolled back since it completed than still run its version. A completed
+// rollout cannot pause, so nothing else would keep a bad release from those nodes.
+func (s *Service) stopCatchUpIfFailing(tx *store.Tx, rolloutID string) error {
+	r, err := rollout.Get(tx, rolloutID)
+	if err != nil || r.State != api.RolloutCompleted {
+		return err
+	}
+	var rolledBack, succeeded int
+	err = tx.QueryRow(`
+		SELECT COUNT(*) FILTER (WHERE state = 'rolled_back' AND updated_at >= $2),
+			COUNT(*) FILTER (WHERE state = 'succeeded')
+		FROM node_upgrades WHERE rollout_id = $1`, r.ID, r.EndedAt.UnixMilli()).Scan(&rolledBack, &succeeded)
+	if err != nil {
+		return fmt.Errorf("count upgrade outcomes: %w", err)
+	}
+	if rolledBack <= succeeded {
+		return nil
+	}
+	members, err := r.Members(tx)
+	if err != nil {
+		return err
+	}
+	var withoutRequest []string
+	for id, m := range members {
+		if m.State == api.RolloutNodeOffline && m.TaskID == "" {
+			withoutRequest = append(withoutRequest, id)
+		}
+	}
+	const reason = "most upgraded nodes have since rolled back"
+	if err := r.Skip(tx, reason, withoutRequest...); err != nil {
+		return err
+	}
+	return s.skipUndelivered(tx, r, reason)
 }
 
 // announce records an event about a request that entered or left the node's

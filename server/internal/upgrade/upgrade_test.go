@@ -204,6 +204,24 @@ func TestOfflineNodesCatchUp(t *testing.T) {
 	})
 }
 
+func TestRollbacksStopCatchUp(t *testing.T) {
+	eachDB(t, "a b c", func(f *fixture) {
+		f.disconnect("b c")
+		id := f.upgrade("2.0.0", "")
+		canary := f.succeed("a", "2.0.0")
+		f.reconnect("b")
+		f.report("b", f.begin("b", "2.0.0"), api.UpgradeRolledBack, "network failure")
+		f.want(id, "completed a=succeeded b=failed c=offline")
+
+		f.agents["a"].version = "1.0.0"
+		f.report("a", canary, api.UpgradeRolledBack, "crash loop")
+		f.reconnect("c")
+		f.wantNoRequest("c")
+		f.want(id, "completed a=succeeded b=failed c=skipped")
+		f.wantContains("nodes", f.nodes(id), "have since rolled back")
+	})
+}
+
 func TestSilentCanary(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
 		id := f.upgrade("2.0.0", "")
