@@ -236,7 +236,11 @@ func (m *Manager) prune(r versions.Record) {
 	}
 }
 
-// reportOutcomes reports the most recent outcome and that of the document's request.
+// recentOutcomes is the number of outcomes that the launcher can record while no agent
+// reports: those of the trial, the active version and its fallback.
+const recentOutcomes = 3
+
+// reportOutcomes reports the most recent outcomes and that of the document's request.
 // Reports are idempotent. They are repeated after a restart, a change of the document
 // and at every resync, because a restored server may have lost them.
 func (m *Manager) reportOutcomes(ctx context.Context, doc *api.UpgradeDocument) error {
@@ -258,7 +262,7 @@ func (m *Manager) reportOutcomes(ctx context.Context, doc *api.UpgradeDocument) 
 			o.Message = fmt.Sprintf("the node was upgraded to %s, but has since moved to %s", o.Version, m.cfg.Version)
 		}
 		report := m.newReport(o.RequestID, o.State, o.Message)
-		if m.reported[report] || !requested && i < len(outcomes)-1 {
+		if m.reported[report] || !requested && i < len(outcomes)-recentOutcomes {
 			continue
 		}
 		if err := m.cfg.Server.Report(ctx, report); err != nil && !retry.IsRejected(err) {

@@ -353,6 +353,26 @@ func TestTrial(t *testing.T) {
 	})
 }
 
+// The server knows only the newer request, but the older one is rolled back last.
+func TestConsecutiveRollbacksAreReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, t.TempDir())
+		var r versions.Record
+		r.Finish(versions.Version{RequestID: "newer", Version: "1.2.0"}, api.UpgradeRolledBack, "crash loop")
+		r.Finish(versions.Version{RequestID: "older", Version: "1.1.0"}, api.UpgradeRolledBack, "crash loop")
+		if err := n.dir.Save(r); err != nil {
+			t.Fatal(err)
+		}
+		n.fetched.Store(&api.UpgradeDocument{Cursor: 4})
+		if err := n.runFor(time.Minute); err != nil {
+			t.Fatalf("Run() = %v", err)
+		}
+		if got := n.outcomes(); !slices.ContainsFunc(got, func(r api.UpgradeReport) bool { return r.ID == "newer" }) {
+			t.Errorf("reported outcomes = %+v, want one for the newer request", got)
+		}
+	})
+}
+
 func TestSelfTestTimeout(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "agent")
 	if err := os.WriteFile(path, []byte("#!/bin/sh\nexec sleep 60\n"), 0o755); err != nil {
