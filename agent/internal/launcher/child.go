@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"regexp"
 	"runtime"
 	"strings"
 	"syscall"
@@ -149,11 +150,26 @@ func (t *tail) copy(w io.Writer, r io.Reader) {
 		line, err := lines.ReadSlice('\n')
 		_, _ = w.Write(line)
 		if text := bytes.TrimSpace(line); len(text) > 0 && !t.panicked {
-			t.lines = append(t.lines[max(0, len(t.lines)-tailLines+1):], api.Truncate(string(text), maxLineBytes))
+			t.lines = append(t.lines[max(0, len(t.lines)-tailLines+1):], redactLine(string(text)))
 			t.panicked = bytes.HasPrefix(text, []byte("panic: ")) || bytes.HasPrefix(text, []byte("fatal error: "))
 		}
 		if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
 			return
 		}
 	}
+}
+
+var (
+	logLine        = regexp.MustCompile(`^time=\S+ (level=\S+ msg=(?:"(?:[^"\\]|\\.)*"|\S+))`)
+	urlCredentials = regexp.MustCompile(`://\S*@`)
+)
+
+// redactLine returns the part of a line that may be reported to the server, where any
+// read token can see it. It drops the attributes of a log line, which can quote an
+// app's settings, and credentials in URLs, such as those of a proxy.
+func redactLine(line string) string {
+	if match := logLine.FindStringSubmatch(line); match != nil {
+		line = match[1]
+	}
+	return api.Truncate(urlCredentials.ReplaceAllString(line, "://***@"), maxLineBytes)
 }
