@@ -68,6 +68,7 @@ become_root() {
 	command -v sudo >/dev/null || fail "sudo is not installed; run the command as root"
 	keep=HTTPS_PROXY,https_proxy,NO_PROXY,no_proxy
 	keep=$keep,BECKON_PROXY,BECKON_NO_PROXY,BECKON_PROXY_CA,BECKON_PROXY_CREDENTIALS
+	keep=$keep,BECKON_TRANSPORT,BECKON_AGENT_STATE,BECKON_NO_DATABASES,BECKON_NO_REMOTE_UPGRADES
 	exec sudo --preserve-env="$keep" sh "$0" "$@"
 }
 

@@ -167,6 +167,12 @@ func TestInstallScript(t *testing.T) {
 			m.fake("sudo", `case $1 in --preserve-env=*HTTPS_PROXY*) shift; FAKE_UID=0 AGENT_EXIT=7 exec "$@";; esac`)
 			m.install("", 7, "agent ran")
 		},
+		"sudo keeps the owner's restrictions": func(m *machine) {
+			m.fake("id", "echo ${FAKE_UID:-1000}")
+			m.fake("sudo", `for name in $(echo "${1#*=}" | tr , ' '); do printenv "$name"; done | xargs; exit 7`)
+			m.setup = "export BECKON_NO_DATABASES=true BECKON_NO_REMOTE_UPGRADES=1"
+			m.install("", 7, "true 1")
+		},
 		"no systemd": func(m *machine) {
 			m.setup = "rmdir /run/systemd/system"
 			m.install("", 1, "does not run systemd")
