@@ -50,7 +50,7 @@ type Files struct {
 // A Change writes or removes one file.
 type Change struct {
 	Path    string
-	Content []byte // nil removes the file
+	Content []byte // nil removes the file; for [fs.ModeSymlink], the link's target
 	Mode    fs.FileMode
 }
 
@@ -58,6 +58,9 @@ type Change struct {
 func (c Change) String() string {
 	if c.Content == nil {
 		return "removed " + c.Path
+	}
+	if c.Mode == fs.ModeSymlink {
+		return "linked " + c.Path + " to " + string(c.Content)
 	}
 	return "wrote " + c.Path
 }
@@ -79,7 +82,8 @@ func (f Files) exists(path string) bool {
 // PlanInstall returns the changes that install the binary at the path executable
 // and the unit, and set variables in the environment file. There are none if
 // everything is in place. If a package is installed, its binary and unit are
-// used, and the copies that would override them are removed.
+// used, and the copies that would override them are removed. A link takes the
+// place of the binary, because sshd's AuthorizedKeysCommand may name its path.
 func (f Files) PlanInstall(executable string, variables map[string]string) ([]Change, error) {
 	env, err := f.read(envFile)
 	if err != nil {
@@ -94,7 +98,11 @@ func (f Files) PlanInstall(executable string, variables map[string]string) ([]Ch
 		changes = append(changes, Change{localUnit + ".bak", current, 0o600})
 	}
 	if f.Packaged() {
-		return f.pending(append(changes, Change{Path: localUnit}, Change{Path: localBinary})...), nil
+		changes = f.pending(append(changes, Change{Path: localUnit})...)
+		if info, err := os.Lstat(f.Root + localBinary); err == nil && info.Mode().IsRegular() {
+			changes = append(changes, Change{localBinary, []byte(packageBinary), fs.ModeSymlink})
+		}
+		return changes, nil
 	}
 	binary, err := os.ReadFile(executable)
 	if err != nil {
@@ -151,6 +159,14 @@ func (f Files) Apply(c Change) error {
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
+	}
+	if c.Mode == fs.ModeSymlink {
+		temp := path + ".new"
+		_ = os.Remove(temp) // left by an interrupted change, if it exists
+		if err := os.Symlink(string(c.Content), temp); err != nil {
+			return err
+		}
+		return os.Rename(temp, path)
 	}
 	return durable.Write(path, c.Content, c.Mode)
 }

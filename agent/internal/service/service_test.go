@@ -63,9 +63,11 @@ func TestInstallAndUninstall(t *testing.T) {
 			uninstall: []string{"removed " + envFile},
 		},
 		"package after the install command": {
-			files:     map[string]string{packageBinary: "agent", packageUnit: unit, localBinary: "old", localUnit: unit},
-			install:   []string{"wrote " + envFile, "removed " + localUnit, "removed " + localBinary},
-			uninstall: []string{"removed " + envFile},
+			files: map[string]string{packageBinary: "agent", packageUnit: unit, localBinary: "old", localUnit: unit},
+			install: []string{
+				"wrote " + envFile, "removed " + localUnit, "linked " + localBinary + " to " + packageBinary,
+			},
+			uninstall: []string{"removed " + envFile, "removed " + localBinary},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
