@@ -186,6 +186,18 @@ func TestInstallCommand(t *testing.T) {
 		wantOutput(t, m, command, "is running as node unlucky")
 	})
 
+	t.Run("the active version uninstalls", func(t *testing.T) {
+		m := host.Boot(t, "migrated")
+		m.Run(newCommand(t, m.Name))
+		// Select a version that has migrated the state beyond what the installed one reads.
+		m.Run(`systemctl stop beckon-agent && cd /var/lib/beckon-agent && touch format-2 && cd versions &&
+			printf '#!/bin/sh\necho "version 2 ran $1"\n' >script && digest=$(sha256sum <script | cut -c-64) &&
+			install -D script $digest/beckon-agent &&
+			printf '{"installed_version":"1.0.0","active":{"version":"2.0.0","sha256":"%s","state_formats":[2]}}' \
+				$digest >record.json`)
+		wantOutput(t, m, "beckon-agent uninstall", "version 2 ran uninstall")
+	})
+
 	t.Run("revoked node", func(t *testing.T) {
 		m := host.Boot(t, "revoked")
 		m.Run(newCommand(t, m.Name))

@@ -173,6 +173,11 @@ func uninstall(c *urfave.Context) error {
 	if err := useServiceEnvironment(c); err != nil {
 		return err
 	}
+	// The installed binary may be too old for the server or for the state directory.
+	return delegated(removeAgent)(c)
+}
+
+func removeAgent(c *urfave.Context) error {
 	kept, err := agent.Uninstall(c.Context, agentConfig(c), c.Bool("force"), c.App.ErrWriter)
 	switch {
 	case errors.Is(err, api.WorkloadsRunning): // the server's message mentions --force
