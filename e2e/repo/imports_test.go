@@ -74,6 +74,7 @@ var packageImporters = map[string][]string{
 	"internal/agechunk":    {"server/internal/transfer", "agent/internal/transfer"},
 	"internal/cmdline":     cliPackages,
 	"internal/durable":     {"..."},
+	"internal/envfile":     {"server/internal/cli", "agent/internal/service"},
 	"internal/fault":       {"..."},
 	"internal/version":     {"..."},
 	"schema":               {"server/..."},

@@ -3,6 +3,7 @@ package service
 
 import (
 	"bytes"
+	"cmp"
 	_ "embed"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/beckon-fleet/beckon/internal/durable"
+	"github.com/beckon-fleet/beckon/internal/envfile"
 )
 
 // Name is the name of the unit.
@@ -33,6 +35,10 @@ const (
 	// unitMarker distinguishes an installed unit from one that a user wrote.
 	unitMarker = "# Installing the agent again replaces this file."
 )
+
+const envHeader = `# Environment of beckon-agent.service. "beckon-agent run --help" lists the variables.
+# To apply a change, run "systemctl restart beckon-agent".
+`
 
 // Destinations for copies of the files that --proxy-ca and --proxy-credentials
 // name. See [Files.Retain].
@@ -89,7 +95,7 @@ func (f Files) PlanInstall(executable string, variables map[string]string) ([]Ch
 	if err != nil {
 		return nil, err
 	}
-	changes := []Change{{envFile, []byte(setVariables(string(env), variables)), 0o600}}
+	changes := []Change{{envFile, []byte(envfile.Set(cmp.Or(string(env), envHeader), variables)), 0o600}}
 	current, err := f.read(localUnit)
 	if err != nil {
 		return nil, err
@@ -175,7 +181,7 @@ func (f Files) Apply(c Change) error {
 // none if the file does not exist.
 func (f Files) Environment() (map[string]string, error) {
 	data, err := f.read(envFile)
-	return parseVariables(string(data)), err
+	return envfile.Parse(string(data)), err
 }
 
 // read returns the content of a file, or nil if it does not exist.

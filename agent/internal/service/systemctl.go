@@ -8,6 +8,8 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+
+	"github.com/beckon-fleet/beckon/internal/envfile"
 )
 
 // ErrNoSystemd is returned by [CheckHost] if systemd does not manage the machine.
@@ -66,7 +68,7 @@ type State struct {
 // ReadState returns the state of the service, which need not be installed.
 func ReadState(ctx context.Context) (State, error) {
 	out, err := systemctl(ctx, "show", "--property=SubState,InvocationID", Name)
-	properties := parseVariables(out)
+	properties := envfile.Parse(out)
 	return State{
 		Running:    properties["SubState"] == "running",
 		Restarting: strings.HasPrefix(properties["SubState"], "auto-restart"),

@@ -9,12 +9,11 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
-	"regexp"
 	"strconv"
-	"strings"
 	"syscall"
 
 	"github.com/beckon-fleet/beckon/internal/cmdline"
+	"github.com/beckon-fleet/beckon/internal/envfile"
 	urfave "github.com/urfave/cli/v2"
 )
 
@@ -48,7 +47,7 @@ func applyServiceSettings(c *urfave.Context, envFile string) error {
 		return cmdline.WithHint(cmdline.Usagef("read the server's settings: %v", err),
 			"run this command as root, or pass --data")
 	}
-	settings := parseEnvFile(string(text))
+	settings := envfile.Parse(string(text))
 	settings["BECKON_DATA"] = cmp.Or(settings["BECKON_DATA"], serviceDataDir)
 	if abs, _ := filepath.Abs(dir); dir != "" && abs != filepath.Clean(settings["BECKON_DATA"]) {
 		return nil
@@ -66,36 +65,6 @@ func applyServiceSettings(c *urfave.Context, envFile string) error {
 	}
 	return err
 }
-
-// parseEnvFile parses the single-line assignments of a systemd EnvironmentFile.
-// Unlike a dotenv file, it has no variable expansion or trailing comments, so a
-// password may contain "$" and "#".
-func parseEnvFile(text string) map[string]string {
-	settings := map[string]string{}
-	for line := range strings.Lines(text) {
-		key, value, ok := strings.Cut(line, "=")
-		key, value = strings.TrimSpace(key), strings.TrimSpace(value)
-		if !ok || key == "" || key[0] == '#' || key[0] == ';' {
-			continue
-		}
-		quoted := len(value) >= 2 && value[0] == value[len(value)-1]
-		switch {
-		case quoted && value[0] == '\'':
-			value = value[1 : len(value)-1]
-		case quoted && value[0] == '"':
-			value = quotedEscape.ReplaceAllString(value[1:len(value)-1], "$1")
-		default:
-			value = unquotedEscape.ReplaceAllString(value, "$1")
-		}
-		settings[key] = value
-	}
-	return settings
-}
-
-var (
-	quotedEscape   = regexp.MustCompile("\\\\([\"\\\\`$])")
-	unquotedEscape = regexp.MustCompile(`\\(.)`)
-)
 
 // asDataOwner runs fn as the owner of the data directory if the process is root.
 // Otherwise fn could create files there that the server cannot open, such as

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -9,26 +8,6 @@ import (
 
 	urfave "github.com/urfave/cli/v2"
 )
-
-func TestParseEnvFile(t *testing.T) {
-	got := parseEnvFile(`# A=comment
-; B=comment
-
-not an assignment
- PLAIN = a=b $HOME #c
-ESCAPED=a\\b\ c
-SINGLE='a\"b '
-DOUBLE="a\"b\n\$c"
-EMPTY=
-TWICE=1
-TWICE=2`)
-	want := map[string]string{
-		"PLAIN": "a=b $HOME #c", "ESCAPED": `a\b c`, "SINGLE": `a\"b `, "DOUBLE": `a"b\n$c`, "EMPTY": "", "TWICE": "2",
-	}
-	if !maps.Equal(got, want) {
-		t.Errorf("parseEnvFile() = %q, want %q", got, want)
-	}
-}
 
 func TestApplyServiceSettings(t *testing.T) {
 	const settings = "BECKON_DATABASE=postgres://db\nAWS_ACCESS_KEY_ID=key\n"
