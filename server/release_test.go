@@ -103,7 +103,7 @@ func TestRestoreAndReleases(t *testing.T) {
 			target := cfg
 			target.DataDir = tt.dir
 			res, err := Restore(t.Context(), target, bytes.NewReader(backup), RestoreOptions{Replace: true})
-			if err != nil || res.Manifest.OmittedAgents != 2 || !slices.Equal(res.MissingAgents, tt.missing) {
+			if err != nil || res.Manifest.OmittedAgentBinaries != 2 || !slices.Equal(res.MissingAgentBinaries, tt.missing) {
 				t.Fatalf("Restore() = %+v, %v; want 2 omitted binaries and %q missing", res, err, tt.missing)
 			}
 			wantReleasesCheck(t, target, tt.check)

@@ -32,7 +32,7 @@ func TestUploadAndUpgrade(t *testing.T) {
 	signIn(b, f.Token)
 	b.Click("Agent upgrades")
 
-	// The binary has no embedded version, so the first attempt fails.
+	// The binary has no version stamp, so the first attempt fails.
 	path := filepath.Join(t.TempDir(), "beckon-agent")
 	binary := append(releasetest.Binary("", runtime.GOARCH), make([]byte, 20<<20)...)
 	if err := os.WriteFile(path, binary, 0o600); err != nil {

@@ -76,7 +76,7 @@ func printStatus(c *urfave.Context, s agent.Status) error {
 	}
 	if u := s.Upgrade; u != nil {
 		if u.ActiveVersion != "" {
-			row("selected version", fmt.Sprintf("%s (installed: %s, fallback: %s)",
+			row("active version", fmt.Sprintf("%s (installed: %s, fallback: %s)",
 				u.ActiveVersion, u.InstalledVersion, u.FallbackVersion))
 		}
 		row("last upgrade", u.String())

@@ -55,7 +55,7 @@ func runArgs(c *urfave.Context) []string {
 	return args
 }
 
-// delegated returns an action that has the active agent version run the command, if
+// delegated returns an action that runs the command with the active agent version, if
 // remote upgrades have made that a different binary.
 func delegated(action urfave.ActionFunc) urfave.ActionFunc {
 	return func(c *urfave.Context) error {

@@ -48,8 +48,8 @@ func (s *upgradeStore) apply(e api.Envelope) (cursor string, err error) {
 	if err := api.Unmarshal([]byte(e.Data), next); err != nil {
 		return "", api.Errorf(api.Invalid, "invalid upgrade document: %v", err)
 	}
-	// Saving the sequence number only on a change spares the disk of an agent that
-	// polls. Replaying a document that equals the current one has no effect.
+	// Saving the sequence number only on a change avoids a disk write for each
+	// poll. Replaying a document that equals the current one has no effect.
 	if !reflect.DeepEqual(s.document.Load(), next) {
 		s.node.UpdateCached(func(c *state.CachedState) { c.UpgradeSeq = e.Seq })
 		s.document.Store(next)

@@ -1,5 +1,5 @@
 // Package launcher runs the agent version that remote upgrades have selected, and
-// brings back the previous one if it fails.
+// rolls back to the previous one if it fails.
 //
 // The launcher is the installed binary, which remote upgrades never replace. It runs
 // its own agent in the same process and any other version as a child. It acts only on
@@ -86,7 +86,7 @@ type launcher struct {
 func Run(ctx context.Context, cfg Config) error {
 	info, err := os.Stat(cfg.StateDir)
 	if err != nil || !info.IsDir() || int(info.Sys().(*syscall.Stat_t).Uid) != os.Geteuid() {
-		return cfg.RunInstalled(ctx) // which explains the problem
+		return cfg.RunInstalled(ctx) // the agent reports the error
 	}
 	l := &launcher{cfg: cfg, dir: versions.In(cfg.StateDir), failed: map[string]error{}}
 	// A second launcher would use up the starts of the first one's trial.
@@ -242,7 +242,7 @@ func (l *launcher) runChild(ctx context.Context, r versions.Record) error {
 	}
 	if now.Trial != nil {
 		// No exit code is trusted during a trial. If the node really was revoked, the
-		// previous version finds out too.
+		// previous version detects that too.
 		fault.CrashPoint("launcher_trial_exited")
 		l.history.timedOut = timedOut
 	} else if code := c.exitCode(); code == api.NodeRevoked.ExitCode() {

@@ -101,14 +101,14 @@ func trialFailure(t versions.Trial, o observed) (reason string) {
 	if t.LastError != "" {
 		reason += "; last error: " + t.LastError
 	}
-	// After a timeout, the exit is the launcher's doing. It only adds the last output.
+	// After a timeout, the launcher caused the exit, so only its output is useful.
 	if t.LastExit != "" && (o.timedOut == 0 || t.LastError == "") {
 		reason += "; " + t.LastExit
 	}
 	return reason
 }
 
-// activeFailure returns the reason to abandon a confirmed version, or "".
+// activeFailure returns the reason to roll back a confirmed version, or "".
 func activeFailure(v versions.Version, o observed) string {
 	if err := o.check(v); err != nil {
 		return fmt.Sprintf("version %s cannot be started: %v", v.Version, err)
@@ -119,7 +119,7 @@ func activeFailure(v versions.Version, o observed) string {
 	return ""
 }
 
-// check returns an error if there is no point in starting v.
+// check returns an error if v cannot run.
 func (o observed) check(v versions.Version) error {
 	if err := o.unusable[v.SHA256]; err != nil {
 		return err
@@ -130,8 +130,8 @@ func (o observed) check(v versions.Version) error {
 	return nil
 }
 
-// canReplace reports whether giving up on failing could help. If it has migrated the
-// state beyond what the older versions read, it is the machine's only chance.
+// canReplace reports whether to roll back the failing version. A version that can
+// start is retained if no older version can read the state that it has migrated.
 func (o observed) canReplace(failing versions.Version, older ...*versions.Version) bool {
 	return o.check(failing) != nil || o.installedReadsState() ||
 		slices.ContainsFunc(older, func(v *versions.Version) bool { return v != nil && o.check(*v) == nil })

@@ -84,7 +84,7 @@ type Upgrade struct {
 
 	InstalledVersion string `json:"installed_version,omitempty"`
 	ActiveVersion    string `json:"active_version,omitempty"`
-	// FallbackVersion returns if the active version no longer starts.
+	// FallbackVersion is used if the active version no longer starts.
 	FallbackVersion string `json:"fallback_version,omitempty"`
 }
 

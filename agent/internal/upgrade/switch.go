@@ -28,7 +28,7 @@ const (
 	pollInterval   = 200 * time.Millisecond
 )
 
-// errRetry marks a failure that another attempt may overcome.
+// errRetry marks a failure that is worth retrying.
 var errRetry = errors.New("the download did not finish")
 
 // upgrade makes one attempt at a request that has no outcome. It returns nil if the
@@ -76,7 +76,7 @@ func (m *Manager) whileRequested(ctx context.Context, id string) (_ context.Cont
 		defer close(done)
 		for polled := time.Now(); ctx.Err() == nil; retry.Sleep(ctx, pollInterval) {
 			if m.heartbeats().outdated && time.Since(polled) >= api.HeartbeatInterval {
-				_, polled = m.cfg.Documents.Refresh(ctx), time.Now() // on failure, the last document stands
+				_, polled = m.cfg.Documents.Refresh(ctx), time.Now() // on failure, the last document applies
 			}
 			if !m.isRequested(id) {
 				cancel()

@@ -17,17 +17,17 @@ type trial struct {
 	*Manager
 	version versions.Version
 
-	connected  bool // a heartbeat has been accepted
-	woken      bool // the final heartbeat has been requested
-	extendedAt time.Time
+	connected               bool // a heartbeat has been accepted
+	finalHeartbeatRequested bool
+	extendedAt              time.Time
 
 	fetchErr      error // of the last request for the upgrade document
 	fetchFailures int
 	nextFetchAt   time.Time
 }
 
-// runTrial returns once v, the running version, is confirmed or ctx is done. It never
-// gives up: the deadline is the launcher's.
+// runTrial returns once v, the running version, is confirmed or ctx is done. It has
+// no timeout, because the launcher enforces the deadline.
 func (m *Manager) runTrial(ctx context.Context, v versions.Version) {
 	m.cfg.Log.Info("this version is on trial", "version", v.Version, "period", m.cfg.TrialPeriod.String())
 	t := &trial{Manager: m, version: v}
@@ -58,11 +58,11 @@ func (t *trial) step(ctx context.Context) (confirmed bool, err error) {
 		err := t.confirm()
 		return err == nil, err
 	}
-	if t.connected && !t.woken && time.Since(c.firstAccepted) >= t.cfg.TrialPeriod {
-		t.woken = true
+	if t.connected && !t.finalHeartbeatRequested && time.Since(c.firstAccepted) >= t.cfg.TrialPeriod {
+		t.finalHeartbeatRequested = true
 		t.cfg.Heartbeat.Notify() // the next regular heartbeat may be after the deadline
 	}
-	return false, t.recordObstacle(cmp.Or(c.err, t.fetchErr))
+	return false, t.recordError(cmp.Or(c.err, t.fetchErr))
 }
 
 func (t *trial) fetchDocument(ctx context.Context) (fetched bool) {
@@ -77,9 +77,9 @@ func (t *trial) fetchDocument(ctx context.Context) (fetched bool) {
 	return fetched
 }
 
-// recordObstacle tells the launcher what is holding up the trial, and asks for more
-// time if it is an overloaded server rather than this version.
-func (t *trial) recordObstacle(cause error) error {
+// recordError stores the error that is delaying the trial for the launcher, and
+// extends the trial if the cause is an overloaded server.
+func (t *trial) recordError(cause error) error {
 	if cause == nil || errors.Is(cause, context.Canceled) {
 		return nil
 	}

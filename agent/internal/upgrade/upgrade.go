@@ -216,7 +216,7 @@ func (m *Manager) load() versions.Record {
 	return r
 }
 
-// fail gives a request its outcome. It is never attempted again.
+// fail records that a request failed, so that it is not attempted again.
 func (m *Manager) fail(v versions.Version, cause error) {
 	m.cfg.Log.Error("upgrade failed", "version", v.Version, "err", cause)
 	m.unsaved = &failure{v, cause.Error()}

@@ -192,7 +192,7 @@ func checkOnlyRootCanWrite(path string) error {
 		shared := mode&0o002 != 0 || mode&0o020 != 0 && stat.Gid != 0
 		sticky := mode.IsDir() && mode&fs.ModeSticky != 0 // others cannot replace root's entries
 		if stat.Uid != 0 || shared && !sticky && !isLink {
-			return fmt.Errorf("%s is writable by users other than root, so root must not run programs from it", path)
+			return fmt.Errorf("%s is writable by users other than root, so root must not run binaries from it", path)
 		}
 		if isLink {
 			if err := checkLinkTarget(path); err != nil {

@@ -43,7 +43,7 @@ type Version struct {
 	StateFormats []int `json:"state_formats,omitempty"`
 }
 
-// Trial is a version that has yet to prove that it can reach the server.
+// Trial is a version that is running but not yet confirmed.
 type Trial struct {
 	Version
 	// Starts is incremented by the launcher before each start.

@@ -71,7 +71,7 @@ func TestReadRejectsPathAsDigest(t *testing.T) {
 	}
 }
 
-func TestRootDistrustsPathsThatOthersCanWrite(t *testing.T) {
+func TestRootRejectsPathsThatOthersCanWrite(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("requires root")
 	}

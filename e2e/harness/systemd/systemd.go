@@ -134,26 +134,10 @@ func (m *Machine) Copy(source, destination string) {
 	m.docker("cp", "--follow-link", source, m.Name+":"+destination)
 }
 
-// IP returns the address at which other machines reach this one. It may change
-// with a reboot.
-func (m *Machine) IP() string {
-	m.t.Helper()
-	return m.docker("inspect", "--format", "{{.NetworkSettings.IPAddress}}", m.Name)
-}
-
 // Reboot shuts the machine down cleanly and waits until it has started again.
 func (m *Machine) Reboot() {
 	m.t.Helper()
 	m.docker("restart", "--time", "100", m.Name)
-	m.waitForBoot()
-}
-
-// PowerCycle kills every process of the machine and waits until it has started
-// again. Unlike a real power failure, it loses no unsynced writes.
-func (m *Machine) PowerCycle() {
-	m.t.Helper()
-	m.docker("kill", m.Name)
-	m.docker("start", m.Name)
 	m.waitForBoot()
 }
 

@@ -38,8 +38,10 @@ type Manifest struct {
 	DeletedUploads []string            `json:"removed,omitempty"`        // IDs of uploads deleted during the backup
 	OmittedCopies  int                 `json:"omitted_copies,omitempty"` // off-node copies; only keys are included
 	OmittedImages  bool                `json:"omitted_images,omitempty"` // the built-in registry was not empty
-	OmittedAgents  int                 `json:"omitted_agents,omitempty"` // number of agent binaries
 	Audit          api.AuditCheckpoint `json:"audit"`                    // latest audit entry included
+
+	// OmittedAgentBinaries is the number of agent binaries, which backups leave out.
+	OmittedAgentBinaries int `json:"omitted_agent_binaries,omitempty"`
 }
 
 // crashPoint names a place where tests can kill the process. See package fault.

@@ -50,9 +50,9 @@ type RestoreResult struct {
 	PreviousSchema string    `json:"previous_schema,omitempty"` // holds the replaced PostgreSQL tables
 	Keys           KeyStatus `json:"keys,omitempty"`            // set if the CA was rotated after the backup
 	ImagesMissing  bool      `json:"images_missing,omitempty"`  // the registry had images and is now empty
-	// MissingAgents lists the agent binaries that the data directory lacks, such as
+	// MissingAgentBinaries lists the agent binaries that the data directory lacks, such as
 	// "1.2.3 linux/amd64". The server drops them from their releases when it starts.
-	MissingAgents []string `json:"missing_agents,omitempty"`
+	MissingAgentBinaries []string `json:"missing_agent_binaries,omitempty"`
 	LostChanges
 }
 
@@ -102,7 +102,7 @@ func (t Target) Restore(
 	if res.Timeline, err = t.prepare(ctx, stagingDir, res.Manifest); err != nil {
 		return res, err
 	}
-	if res.MissingAgents, err = t.missingAgents(ctx, stagingDir); err != nil {
+	if res.MissingAgentBinaries, err = t.missingAgentBinaries(ctx, stagingDir); err != nil {
 		return res, err
 	}
 	previousDir := PreviousDirPrefix + t.Clock().UTC().Format("20060102-150405-") + res.Timeline[len(res.Timeline)-4:]
@@ -203,9 +203,9 @@ func (t Target) prepare(ctx context.Context, stagingDir string, m Manifest) (tim
 	return timeline, errors.Join(err, st.Close())
 }
 
-// missingAgents lists the agent binaries that the prepared database refers to and
+// missingAgentBinaries lists the agent binaries that the prepared database refers to and
 // the target does not have.
-func (t Target) missingAgents(ctx context.Context, stagingDir string) (names []string, err error) {
+func (t Target) missingAgentBinaries(ctx context.Context, stagingDir string) (names []string, err error) {
 	st, err := store.OpenCopy(ctx, filepath.Join(stagingDir, DatabaseFile), t.Clock)
 	if err != nil {
 		return nil, err

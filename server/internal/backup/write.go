@@ -138,7 +138,7 @@ func (s Source) collect(ctx context.Context) (m Manifest, entries []entry, openF
 		if err != nil {
 			return err
 		}
-		m.OmittedAgents = len(agents)
+		m.OmittedAgentBinaries = len(agents)
 		m.Audit, _, err = audit.LastEntry(tx)
 		return err
 	})

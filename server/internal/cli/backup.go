@@ -166,7 +166,7 @@ func (inv *invocation) printBackupSummary(result backupResult) {
 		inv.infof("The backup does not contain the images in the built-in registry. " +
 			"To keep them, also copy registry/ from the data directory.")
 	}
-	if result.OmittedAgents > 0 {
+	if result.OmittedAgentBinaries > 0 {
 		inv.infof("The backup does not contain agent binaries. " +
 			"To keep those that you uploaded, also copy releases/ from the data directory.")
 	}
@@ -229,9 +229,10 @@ func (inv *invocation) printRestoreSummary(res backup.RestoreResult) error {
 		inv.infof("The backup does not contain the images in the built-in registry. " +
 			"Copy registry/ from the old data directory, or push and build the images again.")
 	}
-	if len(res.MissingAgents) > 0 {
+	if len(res.MissingAgentBinaries) > 0 {
 		inv.infof("The backup does not contain these agent binaries: %s. The server adds its bundled "+
-			"release at startup. Add the others again with: beckon release add", strings.Join(res.MissingAgents, ", "))
+			"release at startup. Add the others again with: beckon release add",
+			strings.Join(res.MissingAgentBinaries, ", "))
 	}
 	switch res.Keys {
 	case backup.KeysRetained:

@@ -24,7 +24,7 @@ func upgradeNodesCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "upgrade",
 		Usage: "Upgrade the agent on nodes, in batches",
-		Description: `Upgrades the named nodes and those that match --label, or all nodes if you give neither.
+		Description: `Upgrades the named nodes and those that match --label, or all nodes by default.
 The version must be in "beckon release list", and may be older than the current one.
 
 A node on which the new version fails returns to the previous one, and the rollout
@@ -170,7 +170,7 @@ func upgradeFields(inv *invocation, n api.Node) (fields []field) {
 			field{"upgrade rollout", u.RolloutID})
 	}
 	if h := n.Hello; h != nil && h.Installation != nil && h.Installation.UpgradesDisabled != "" {
-		fields = append(fields, field{"remote upgrades", "unavailable: " + h.Installation.UpgradesDisabled})
+		fields = append(fields, field{"remote upgrades", "disabled: " + h.Installation.UpgradesDisabled})
 	}
 	return fields
 }

@@ -194,7 +194,7 @@ func agentBinaryDirs(flag string) ([]string, error) {
 		return []string{dir, filepath.Join(dir, "..", "lib", "beckon", "agents")}, nil
 	}
 	if _, err := os.ReadDir(flag); err != nil {
-		return nil, cmdline.Usagef("--agent-binaries: %v; give a directory or \"none\"", err)
+		return nil, cmdline.Usagef("--agent-binaries: %v; specify a directory or \"none\"", err)
 	}
 	return []string{flag}, nil
 }

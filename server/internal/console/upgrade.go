@@ -52,7 +52,7 @@ func upgradeUnavailable(n api.Node) string {
 	case tier != nil && *tier < int(api.TierManage):
 		return fmt.Sprintf("the node allows tier %d, but upgrades require tier %d", *tier, api.TierManage)
 	case n.Hello != nil && !slices.Contains(n.Hello.Capabilities, api.CapabilityUpgrade):
-		return "the agent does not support it; install a newer one on the machine"
+		return "the agent does not support remote upgrades; upgrade it on the machine"
 	}
 	return ""
 }
@@ -67,7 +67,7 @@ var (
 		{Name: "canary", Label: "Canary nodes", Type: "number", Placeholder: "1"},
 		{Name: "parallel", Label: "Nodes per batch (N or N%)", Placeholder: "10%"},
 		{Name: "failures", Label: "Failures before pausing", Type: "number", Placeholder: "1"},
-		{Name: "healthy", Label: "Seconds between batches", Type: "number", Placeholder: "10"},
+		{Name: "healthy", Label: "Minimum healthy time (s)", Type: "number", Placeholder: "10"},
 	}
 )
 
@@ -78,7 +78,7 @@ var upgradeActions = map[string]anyAction{
 		help: "A release has one binary per platform. The server reads the version and platform from the file.",
 		fields: []form.Field{
 			{Label: "beckon-agent binary", Type: "body", Required: true},
-			{Name: "version", Label: "Version", Help: "Needed only if the binary has no embedded version."},
+			{Name: "version", Label: "Version", Help: "Needed only if the binary has no version stamp."},
 		},
 		params: func(v *form.Values) any { return api.AddAgentBinaryRequest{Version: v.String("version")} },
 		message: func(res api.AddAgentBinaryResponse) string {

@@ -133,7 +133,7 @@ download() {
 parse_flags "$@"
 select_binary
 source=$url/agent/v1/releases/$digest
-[ -d /run/systemd/system ] || fail "this machine does not run systemd, so the agent cannot be installed as a service.
+[ -d /run/systemd/system ] || fail "this machine is not running systemd, so the agent cannot be installed as a service.
 Download the agent, check that its SHA-256 is the last part of the URL, and run the
 \"beckon-agent join\" command instead:
   curl -fk -o beckon-agent $source"

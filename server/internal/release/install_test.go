@@ -175,7 +175,7 @@ func TestInstallScript(t *testing.T) {
 		},
 		"no systemd": func(m *machine) {
 			m.setup = "rmdir /run/systemd/system"
-			m.install("", 1, "does not run systemd")
+			m.install("", 1, "is not running systemd")
 			if n := m.requests.Load(); n != 0 {
 				m.t.Errorf("the agent was requested %d times, want 0", n)
 			}

@@ -54,13 +54,13 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 
 // deliver returns the request that the caller should carry out, if any, and marks it
 // as delivered. A request may have waited for months or come from a backup, so it
-// is checked again, this time against the version that the agent itself announces.
+// is checked again, this time against the version that the agent itself reports.
 func (s *Service) deliver(tx *store.Tx, caller auth.Caller) (*api.DesiredVersion, error) {
-	h, err := s.loadHost(tx, caller.Node)
-	if err != nil || !h.request.unfinished() {
+	n, err := s.loadNode(tx, caller.Node)
+	if err != nil || !n.request.unfinished() {
 		return nil, err
 	}
-	r, err := rollout.Get(tx, h.request.rolloutID)
+	r, err := rollout.Get(tx, n.request.rolloutID)
 	if err != nil {
 		return nil, err
 	}
@@ -71,29 +71,29 @@ func (s *Service) deliver(tx *store.Tx, caller auth.Caller) (*api.DesiredVersion
 	if err != nil {
 		return nil, err
 	}
-	h.AgentVersion = cmp.Or(normalize(caller.Version), h.AgentVersion)
-	if _, session := s.cfg.Nodes.Hello(h.ID); session != caller.Session {
-		h.Hello = nil // it describes an earlier agent process
+	n.AgentVersion = cmp.Or(normalize(caller.Version), n.AgentVersion)
+	if _, session := s.cfg.Nodes.Hello(n.ID); session != caller.Session {
+		n.Hello = nil // it describes an earlier agent process
 	}
-	if reason := t.refusal(h); reason != "" {
-		return nil, s.skip(tx, r, h.request, reason)
+	if reason := t.withdrawReason(n); reason != "" {
+		return nil, s.skip(tx, r, n.request, reason)
 	}
-	if !h.request.delivered {
+	if !n.request.delivered {
 		marked, err := tx.ExecAffected(`UPDATE node_upgrades SET delivered = TRUE, updated_at = $5`+unchanged,
-			h.request.key(tx.Now.UnixMilli())...)
+			n.request.key(tx.Now.UnixMilli())...)
 		if err != nil || !marked {
 			return nil, err
 		}
 	}
-	return &api.DesiredVersion{ID: h.request.id, Version: t.version, Binaries: t.binaries}, nil
+	return &api.DesiredVersion{ID: n.request.id, Version: t.version, Binaries: t.binaries}, nil
 }
 
-// refusal returns why the request of h must be withdrawn, or "" if it stands.
-func (t target) refusal(h host) string {
-	if h.request.delivered {
-		return t.obsolete(h)
+// withdrawReason returns why the request of n must be withdrawn, or "".
+func (t target) withdrawReason(n nodeInfo) string {
+	if n.request.delivered {
+		return t.obsoleteReason(n)
 	}
-	return t.ineligible(h)
+	return t.skipReason(n)
 }
 
 // maxMessageBytes limits the message of a report.

@@ -23,17 +23,17 @@ func (d Driver) Start(tx *store.Tx, r rollout.Rollout, nodeIDs []string) (member
 		return nil, err
 	}
 	for _, id := range nodeIDs {
-		h, err := d.s.loadHost(tx, id)
+		n, err := d.s.loadNode(tx, id)
 		if err != nil {
 			return nil, err
 		}
-		m := rollout.Member{NodeID: id, State: api.RolloutNodeUpdating, Message: t.ineligible(h)}
+		m := rollout.Member{NodeID: id, State: api.RolloutNodeUpdating, Message: t.skipReason(n)}
 		switch {
 		case m.Message != "":
 			m.State = api.RolloutNodeSkipped
-		case h.Presence == api.Offline:
+		case n.Presence == api.Offline:
 			m.State = api.RolloutNodeOffline
-		case h.Presence == api.PresenceUnknown, h.busy():
+		case n.Presence == api.PresenceUnknown, n.busy():
 			// If nodes counted as offline just after a server restart, the rollout
 			// would complete and then upgrade all of them at once.
 			continue
@@ -78,17 +78,17 @@ func (d Driver) Cancel(tx *store.Tx, r rollout.Rollout) error {
 }
 
 // DescribeProgress sets the message of a node that is being upgraded.
-func (d Driver) DescribeProgress(tx *store.Tx, n *api.RolloutNode) error {
-	h, err := d.s.loadHost(tx, n.NodeID)
-	n.Message = string(h.request.state)
+func (d Driver) DescribeProgress(tx *store.Tx, item *api.RolloutNode) error {
+	n, err := d.s.loadNode(tx, item.NodeID)
+	item.Message = string(n.request.state)
 	switch {
-	case !h.request.delivered:
-		n.Message = "waiting for the agent to fetch the request"
-	case h.request.message != "":
-		n.Message += ": " + h.request.message
+	case !n.request.delivered:
+		item.Message = "waiting for the agent to fetch the request"
+	case n.request.message != "":
+		item.Message += ": " + n.request.message
 	}
-	if h.Presence == api.Offline {
-		n.Message += "; the node is offline"
+	if n.Presence == api.Offline {
+		item.Message += "; the node is offline"
 	}
 	return err
 }

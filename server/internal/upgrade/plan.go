@@ -26,7 +26,7 @@ type target struct {
 	params
 }
 
-// normalize returns an agent's version as releases spell it.
+// normalize returns an agent's version without a leading "v".
 func normalize(version string) string { return strings.TrimPrefix(version, "v") }
 
 // isDowngradeFrom reports whether version is newer than the target. A version that
@@ -35,54 +35,54 @@ func (t target) isDowngradeFrom(version string) bool {
 	return semver.Compare("v"+version, "v"+t.version) > 0
 }
 
-// obsolete returns why the target no longer applies to h, or "" if it does.
-func (t target) obsolete(h host) string {
+// obsoleteReason returns why the target no longer applies to n, or "" if it does.
+func (t target) obsoleteReason(n nodeInfo) string {
 	switch {
-	case h.Status != api.StatusActive:
-		return "the node has status " + string(h.Status)
+	case n.Status != api.StatusActive:
+		return "the node has status " + string(n.Status)
 	case len(t.binaries) == 0:
 		return fmt.Sprintf("the server no longer has release %s", t.version)
-	case t.isDowngradeFrom(h.AgentVersion) && !slices.Contains(t.DowngradeFrom, h.AgentVersion):
-		return fmt.Sprintf("the agent has since been upgraded to %s", h.AgentVersion)
+	case t.isDowngradeFrom(n.AgentVersion) && !slices.Contains(t.DowngradeFrom, n.AgentVersion):
+		return fmt.Sprintf("the agent has since been upgraded to %s", n.AgentVersion)
 	}
 	return ""
 }
 
-// ineligible returns why h cannot start an upgrade to the target, or "" if there is
+// skipReason returns why n cannot start an upgrade to the target, or "" if there is
 // no known reason. Whatever the server does not know, the agent checks.
-func (t target) ineligible(h host) string {
-	if reason := t.obsolete(h); reason != "" {
+func (t target) skipReason(n nodeInfo) string {
+	if reason := t.obsoleteReason(n); reason != "" {
 		return reason
 	}
-	platform := api.AgentBinary{OS: h.OS, Arch: h.Arch}.Platform()
+	platform := api.AgentBinary{OS: n.OS, Arch: n.Arch}.Platform()
 	hasBinary := slices.ContainsFunc(t.binaries, func(b api.AgentBinary) bool {
 		return b.Platform() == platform
 	})
-	switch hello := h.Hello; {
+	switch hello := n.Hello; {
 	case hello != nil && hello.Installation != nil && hello.Installation.UpgradesDisabled != "":
 		return hello.Installation.UpgradesDisabled
 	case hello != nil && !slices.Contains(hello.Capabilities, api.CapabilityUpgrade):
 		return "the agent does not support remote upgrades; upgrade it on the machine"
-	case h.Tier != nil && *h.Tier < int(api.TierManage):
-		return fmt.Sprintf("the node allows tier %d, but upgrades require tier %d", *h.Tier, api.TierManage)
-	case h.OS != "" && h.Arch != "" && !hasBinary:
+	case n.Tier != nil && *n.Tier < int(api.TierManage):
+		return fmt.Sprintf("the node allows tier %d, but upgrades require tier %d", *n.Tier, api.TierManage)
+	case n.OS != "" && n.Arch != "" && !hasBinary:
 		return fmt.Sprintf("release %s has no binary for %s", t.version, platform)
 	}
 	return ""
 }
 
-// upToDate reports whether h runs the target and will keep it. The version that a
-// node last announced is not proof during a trial or just after a failed one.
-func (t target) upToDate(h host) bool {
-	unconfirmed := h.request.version == t.version && h.request.delivered &&
-		h.request.state != api.UpgradeSucceeded
-	return h.Status == api.StatusActive && h.AgentVersion == t.version && !h.busy() && !unconfirmed
+// upToDate reports whether n runs the target and will keep it. The version that a
+// node last reported is not proof during a trial or just after a failed one.
+func (t target) upToDate(n nodeInfo) bool {
+	unconfirmed := n.request.version == t.version && n.request.delivered &&
+		n.request.state != api.UpgradeSucceeded
+	return n.Status == api.StatusActive && n.AgentVersion == t.version && !n.busy() && !unconfirmed
 }
 
-// A plan sorts the nodes that an operator selected. Lists of strings hold node IDs.
+// A plan groups the nodes that an operator selected. Lists of strings hold node IDs.
 type plan struct {
 	target
-	selected []host
+	selected []nodeInfo
 	first    []string // can start at once
 	last     []string // would be slow to start, so they should not be the canary
 	offline  []string
@@ -90,25 +90,25 @@ type plan struct {
 	current  int // already up to date
 }
 
-func newPlan(t target, hosts []host) plan {
-	p := plan{target: t, selected: hosts}
-	for _, h := range hosts {
-		for _, version := range []string{h.AgentVersion, h.nextVersion()} {
+func newPlan(t target, nodes []nodeInfo) plan {
+	p := plan{target: t, selected: nodes}
+	for _, n := range nodes {
+		for _, version := range []string{n.AgentVersion, n.nextVersion()} {
 			if p.isDowngradeFrom(version) && !slices.Contains(p.DowngradeFrom, version) {
 				p.DowngradeFrom = append(p.DowngradeFrom, version)
 			}
 		}
-		switch reason := p.ineligible(h); {
-		case p.upToDate(h):
+		switch reason := p.skipReason(n); {
+		case p.upToDate(n):
 			p.current++
 		case reason != "":
-			p.skipped = append(p.skipped, api.RolloutNode{NodeID: h.ID, Node: h.Name, Message: reason})
-		case h.Presence == api.Offline:
-			p.offline = append(p.offline, h.ID)
-		case h.Presence == api.PresenceUnknown || h.busy() || h.outdated:
-			p.last = append(p.last, h.ID)
+			p.skipped = append(p.skipped, api.RolloutNode{NodeID: n.ID, Node: n.Name, Message: reason})
+		case n.Presence == api.Offline:
+			p.offline = append(p.offline, n.ID)
+		case n.Presence == api.PresenceUnknown || n.busy() || n.outdated:
+			p.last = append(p.last, n.ID)
 		default:
-			p.first = append(p.first, h.ID)
+			p.first = append(p.first, n.ID)
 		}
 	}
 	return p

@@ -46,7 +46,7 @@ func (s *Service) Differences(tx *store.Tx) (items []api.Difference, err error) 
 	if err != nil || len(rollouts) == 0 {
 		return nil, err
 	}
-	hosts, err := s.selectHosts(tx, api.NodeSelector{AllNodes: true})
+	nodes, err := s.selectNodes(tx, api.NodeSelector{AllNodes: true})
 	if err != nil {
 		return nil, err
 	}
@@ -60,31 +60,31 @@ func (s *Service) Differences(tx *store.Tx) (items []api.Difference, err error) 
 		if err != nil {
 			return nil, err
 		}
-		for _, h := range hosts {
-			m, ok := members[h.ID]
+		for _, n := range nodes {
+			m, ok := members[n.ID]
 			planned := ok && (r.Open() && remaining(m) ||
 				r.State == api.RolloutCompleted && m.State == api.RolloutNodeOffline)
-			requested := h.request.unfinished() && h.request.rolloutID == r.ID
-			if listed[h.ID] || !planned && !requested {
+			requested := n.request.unfinished() && n.request.rolloutID == r.ID
+			if listed[n.ID] || !planned && !requested {
 				continue
 			}
-			if listed[h.ID] = true; h.AgentVersion != r.VersionID {
-				items = append(items, t.difference(r, h))
+			if listed[n.ID] = true; n.AgentVersion != r.VersionID {
+				items = append(items, t.difference(r, n))
 			}
 		}
 	}
 	return items, nil
 }
 
-func (t target) difference(r rollout.Rollout, h host) api.Difference {
+func (t target) difference(r rollout.Rollout, n nodeInfo) api.Difference {
 	d := api.Difference{
-		NodeID: h.ID, Node: h.Name, ActualAgentVersion: h.AgentVersion, DesiredAgentVersion: r.VersionID,
+		NodeID: n.ID, Node: n.Name, ActualAgentVersion: n.AgentVersion, DesiredAgentVersion: r.VersionID,
 		NodeApp: api.NodeApp{Action: api.PlacementUpdate, Reason: "upgrade by rollout " + r.ID},
 	}
-	if t.isDowngradeFrom(h.AgentVersion) {
+	if t.isDowngradeFrom(n.AgentVersion) {
 		d.Reason = "downgrade by rollout " + r.ID
 	}
-	if reason := t.ineligible(h); reason != "" {
+	if reason := t.skipReason(n); reason != "" {
 		d.Action, d.Reason = api.PlacementBlocked, reason
 	} else if r.State == api.RolloutPaused && !r.PausedByRestore() {
 		d.Reason += ", if it is resumed"

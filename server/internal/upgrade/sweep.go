@@ -110,8 +110,8 @@ func (s *Service) dueReviews(tx *store.Tx) (due []review, running bool, err erro
 // reviewRequest withdraws a request that cannot be carried out, and fails one that
 // has timed out.
 func (s *Service) reviewRequest(tx *store.Tx, nodeID string) (func() error, error) {
-	h, err := s.loadHost(tx, nodeID)
-	req := h.request
+	n, err := s.loadNode(tx, nodeID)
+	req := n.request
 	if err != nil || !req.unfinished() {
 		return nil, err
 	}
@@ -119,10 +119,10 @@ func (s *Service) reviewRequest(tx *store.Tx, nodeID string) (func() error, erro
 	if err != nil || r.ID == "" {
 		return nil, err
 	}
-	if reason := t.refusal(h); reason != "" {
+	if reason := t.withdrawReason(n); reason != "" {
 		return func() error { return s.skip(tx, r, req, reason) }, nil
 	}
-	if !req.delivered && r.Open() && h.Presence == api.Offline {
+	if !req.delivered && r.Open() && n.Presence == api.Offline {
 		return func() error {
 			if withdrawn, err := s.withdraw(tx, req, "the node went offline"); err != nil || !withdrawn {
 				return err
@@ -130,31 +130,31 @@ func (s *Service) reviewRequest(tx *store.Tx, nodeID string) (func() error, erro
 			return rollout.Withdraw(tx, nodeID, req.id, api.RolloutNodeOffline)
 		}, nil
 	}
-	if failure := s.timedOut(h, r, tx.Now); failure != "" {
+	if failure := s.timeoutReason(n, r, tx.Now); failure != "" {
 		return func() error { return s.setState(tx, req, api.UpgradeFailed, failure) }, nil
 	}
 	return nil, nil
 }
 
-// timedOut returns why the request of h has failed, or "" if it still has time. Only
-// the server's uptime counts. A node that fell silent after it began counts as a
+// timeoutReason returns why the request of n has failed, or "" if it still has time. Only
+// the server's uptime counts. A node that lost contact after it began counts as a
 // failure rather than as offline, because the new version may be the cause.
-func (s *Service) timedOut(h host, r rollout.Rollout, now time.Time) string {
-	stalled := s.cfg.Presence.IdleTime(h.request.updatedAt, now)
+func (s *Service) timeoutReason(n nodeInfo, r rollout.Rollout, now time.Time) string {
+	stalled := s.cfg.Presence.IdleTime(n.request.updatedAt, now)
 	silent := stalled
-	if h.LastSeenAt != nil {
-		silent = min(silent, s.cfg.Presence.IdleTime(*h.LastSeenAt, now))
+	if n.LastSeenAt != nil {
+		silent = min(silent, s.cfg.Presence.IdleTime(*n.LastSeenAt, now))
 	}
 	switch {
-	case !h.request.delivered:
+	case !n.request.delivered:
 		if r.Open() && stalled >= silenceTimeout {
 			return fmt.Sprintf("the agent did not fetch the request within %.0f minutes", silenceTimeout.Minutes())
 		}
 	case silent >= silenceTimeout:
 		return fmt.Sprintf("no contact with the node for %.0f minutes (last state: %s)",
-			silenceTimeout.Minutes(), h.request.state)
+			silenceTimeout.Minutes(), n.request.state)
 	case stalled >= progressTimeout:
-		return fmt.Sprintf("no progress for %.0f hours (last state: %s)", progressTimeout.Hours(), h.request.state)
+		return fmt.Sprintf("no progress for %.0f hours (last state: %s)", progressTimeout.Hours(), n.request.state)
 	}
 	return ""
 }
@@ -179,7 +179,7 @@ func (s *Service) offlineCandidates(tx *store.Tx, r rollout.Rollout) (ids []stri
 	return ids, err
 }
 
-// reviewOfflineNode puts a node that has returned back in line for a batch. Once the
+// reviewOfflineNode queues a node that has reconnected for a batch. Once the
 // rollout has completed, it instead issues the request, which waits for the node.
 func (s *Service) reviewOfflineNode(tx *store.Tx, rolloutID, nodeID string) (func() error, error) {
 	r, t, err := loadUnlessHeld(tx, rolloutID)
@@ -193,19 +193,19 @@ func (s *Service) reviewOfflineNode(tx *store.Tx, rolloutID, nodeID string) (fun
 	if err != nil || !waiting {
 		return nil, err
 	}
-	h, err := s.loadHost(tx, nodeID)
+	n, err := s.loadNode(tx, nodeID)
 	if err != nil {
 		return nil, err
 	}
-	switch reason := t.ineligible(h); {
+	switch reason := t.skipReason(n); {
 	case reason != "":
 		return func() error { return r.Skip(tx, reason, nodeID) }, nil
-	case r.Open() && h.Presence == api.Online:
+	case r.Open() && n.Presence == api.Online:
 		return func() error {
 			return r.CompareAndSwap(tx, rollout.Member{NodeID: nodeID, State: api.RolloutNodeOffline},
 				rollout.Member{State: api.RolloutNodePending})
 		}, nil
-	case r.State == api.RolloutCompleted && !h.busy():
+	case r.State == api.RolloutCompleted && !n.busy():
 		return func() error {
 			id, err := s.issue(tx, r, nodeID)
 			if err != nil {

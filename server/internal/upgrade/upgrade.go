@@ -73,7 +73,7 @@ func (s *Service) Upgrade(
 		if err := s.takeOver(tx, p); err != nil || res.Upgrading == 0 {
 			return err
 		}
-		started, err := s.begin(tx, p, req.Rollout)
+		started, err := s.startRollout(tx, p, req.Rollout)
 		res.Rollout = &started
 		return err
 	})
@@ -94,15 +94,15 @@ func (s *Service) plan(tx *store.Tx, req api.UpgradeAgentsRequest) (p plan, err 
 	if err != nil {
 		return p, err
 	}
-	hosts, err := s.selectHosts(tx, req.NodeSelector)
+	nodes, err := s.selectNodes(tx, req.NodeSelector)
 	if err != nil {
 		return p, err
 	}
-	if len(hosts) == 0 {
+	if len(nodes) == 0 {
 		return p, api.Errorf(api.NoNodeMatches, "no active node matches; see `beckon node list`")
 	}
-	p = newPlan(target{version: version, binaries: binaries}, hosts)
-	if len(p.skipped) == len(hosts) {
+	p = newPlan(target{version: version, binaries: binaries}, nodes)
+	if len(p.skipped) == len(nodes) {
 		return p, api.Errorf(api.NoEligibleNode, "no selected node can be upgraded: %s", p.describeSkipped())
 	}
 	return p, nil
@@ -116,9 +116,9 @@ func (s *Service) takeOver(tx *store.Tx, p plan) error {
 		return err
 	}
 	reason := "replaced by the upgrade to " + p.version
-	for _, h := range p.selected {
-		if h.request.unfinished() && !h.request.delivered {
-			if _, err := s.withdraw(tx, h.request, reason); err != nil {
+	for _, n := range p.selected {
+		if n.request.unfinished() && !n.request.delivered {
+			if _, err := s.withdraw(tx, n.request, reason); err != nil {
 				return err
 			}
 		}
@@ -129,11 +129,11 @@ func (s *Service) takeOver(tx *store.Tx, p plan) error {
 			return err
 		}
 		var taken []string
-		for _, h := range p.selected {
+		for _, n := range p.selected {
 			// A finished rollout keeps its failures as a record.
-			if m, ok := members[h.ID]; ok && remaining(m) && (r.Open() || m.State != api.RolloutNodeFailed) {
-				taken = append(taken, h.ID)
-				delete(members, h.ID)
+			if m, ok := members[n.ID]; ok && remaining(m) && (r.Open() || m.State != api.RolloutNodeFailed) {
+				taken = append(taken, n.ID)
+				delete(members, n.ID)
 			}
 		}
 		if err := r.Skip(tx, reason, taken...); err != nil {
@@ -153,8 +153,8 @@ func remaining(m rollout.Member) bool {
 	return m.State != api.RolloutNodeSucceeded && m.State != api.RolloutNodeSkipped
 }
 
-// begin creates the rollout for a plan and starts its first batch.
-func (s *Service) begin(tx *store.Tx, p plan, policy api.RolloutPolicy) (res api.Rollout, err error) {
+// startRollout creates the rollout for a plan and starts its first batch.
+func (s *Service) startRollout(tx *store.Tx, p plan, policy api.RolloutPolicy) (res api.Rollout, err error) {
 	r := rollout.Rollout{
 		Kind: api.RolloutOfAgent, VersionID: p.version, Policy: policy,
 		Size: len(p.first) + len(p.last) + len(p.offline),

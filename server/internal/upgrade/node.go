@@ -16,22 +16,22 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// A host is what the server knows about a node's agent. Its Tier is the effective
+// A nodeInfo is what the server knows about a node's agent. Its Tier is the effective
 // one. Its Presence is unknown only while nodes reconnect to a restarted server, and
 // its Hello is nil until they have.
-type host struct {
+type nodeInfo struct {
 	api.Node
 	request  request // the zero value if there is none
 	outdated bool    // it is online, but polls because its protocol is unsupported
 }
 
 // busy reports whether the agent is working on a request.
-func (h host) busy() bool { return h.request.unfinished() && h.request.delivered }
+func (n nodeInfo) busy() bool { return n.request.unfinished() && n.request.delivered }
 
 // nextVersion returns the version that the agent is moving to, if any.
-func (h host) nextVersion() string {
-	if h.busy() {
-		return h.request.version
+func (n nodeInfo) nextVersion() string {
+	if n.busy() {
+		return n.request.version
 	}
 	return ""
 }
@@ -66,41 +66,41 @@ func (s *Service) lastPoll(nodeID string, now time.Time) (poll, bool) {
 	return p, ok && now.Sub(p.at).Abs() < pollTTL
 }
 
-func (s *Service) newHost(n api.Node, req request, now time.Time) host {
-	h := host{Node: n, request: req}
-	if n.Config != nil {
-		h.Tier = n.Config.Settings.EffectiveTier(n.Tier)
+func (s *Service) newNodeInfo(stored api.Node, req request, now time.Time) nodeInfo {
+	n := nodeInfo{Node: stored, request: req}
+	if stored.Config != nil {
+		n.Tier = stored.Config.Settings.EffectiveTier(stored.Tier)
 	}
-	if n.Hello != nil {
-		h.OS, h.Arch = cmp.Or(n.Hello.OS, n.OS), cmp.Or(n.Hello.Arch, n.Arch)
+	if stored.Hello != nil {
+		n.OS, n.Arch = cmp.Or(stored.Hello.OS, stored.OS), cmp.Or(stored.Hello.Arch, stored.Arch)
 	}
-	switch p, ok := s.lastPoll(n.ID, now); {
-	case ok && (n.LastSeenAt == nil || !p.at.Before(*n.LastSeenAt)):
-		h.outdated, h.Presence, h.LastSeenAt, h.Hello = true, api.Online, &p.at, nil
-		h.AgentVersion = cmp.Or(p.version, n.AgentVersion)
-	case n.LastSeenAt == nil:
-		h.Presence = api.Offline
+	switch p, ok := s.lastPoll(stored.ID, now); {
+	case ok && (stored.LastSeenAt == nil || !p.at.Before(*stored.LastSeenAt)):
+		n.outdated, n.Presence, n.LastSeenAt, n.Hello = true, api.Online, &p.at, nil
+		n.AgentVersion = cmp.Or(p.version, stored.AgentVersion)
+	case stored.LastSeenAt == nil:
+		n.Presence = api.Offline
 	}
-	h.AgentVersion = normalize(h.AgentVersion)
-	return h
+	n.AgentVersion = normalize(n.AgentVersion)
+	return n
 }
 
-func (s *Service) loadHost(tx *store.Tx, nodeID string) (host, error) {
-	n, err := s.cfg.Nodes.Load(tx, nodeID)
+func (s *Service) loadNode(tx *store.Tx, nodeID string) (nodeInfo, error) {
+	stored, err := s.cfg.Nodes.Load(tx, nodeID)
 	if err != nil {
-		return host{}, err
+		return nodeInfo{}, err
 	}
 	req, err := findRequest(tx, nodeID)
-	return s.newHost(n, req, tx.Now), err
+	return s.newNodeInfo(stored, req, tx.Now), err
 }
 
-// selectHosts returns the nodes that sel names and the active nodes that it matches,
+// selectNodes returns the nodes that sel names and the active nodes that it matches,
 // sorted by name.
-func (s *Service) selectHosts(tx *store.Tx, sel api.NodeSelector) (hosts []host, err error) {
+func (s *Service) selectNodes(tx *store.Tx, sel api.NodeSelector) (nodes []nodeInfo, err error) {
 	if sel, err = node.ResolveSelector(tx, sel); err != nil {
 		return nil, err
 	}
-	nodes, err := s.cfg.Nodes.ListNotRemoved(tx)
+	all, err := s.cfg.Nodes.ListNotRemoved(tx)
 	if err != nil {
 		return nil, err
 	}
@@ -109,13 +109,13 @@ func (s *Service) selectHosts(tx *store.Tx, sel api.NodeSelector) (hosts []host,
 	for _, req := range requests {
 		byNode[req.nodeID] = req
 	}
-	for _, n := range nodes {
-		matches := n.Status == api.StatusActive && node.Row{ID: n.ID, Labels: n.Labels}.Matches(sel)
-		if matches || slices.Contains(sel.Nodes, n.ID) {
-			hosts = append(hosts, s.newHost(n, byNode[n.ID], tx.Now))
+	for _, stored := range all {
+		matches := stored.Status == api.StatusActive && node.Row{ID: stored.ID, Labels: stored.Labels}.Matches(sel)
+		if matches || slices.Contains(sel.Nodes, stored.ID) {
+			nodes = append(nodes, s.newNodeInfo(stored, byNode[stored.ID], tx.Now))
 		}
 	}
-	return hosts, err
+	return nodes, err
 }
 
 // loadTarget returns the target of a rollout. It has no binaries if the release no
