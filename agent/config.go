@@ -84,6 +84,7 @@ type Config struct {
 
 	launcherVersion string // empty if there is no launcher
 	child           bool   // the launcher is another process
+	alive           func() // notifies that process of a heartbeat attempt; may be nil
 }
 
 // Intervals sets the periods of the agent's loops. Zero fields use the defaults.

@@ -40,6 +40,7 @@ func Launch(ctx context.Context, cfg Config, args []string) error {
 		return err
 	}
 	if cfg.launcherVersion, cfg.child = os.LookupEnv(launcher.EnvVersion); cfg.child {
+		cfg.alive = launcher.AliveFunc()
 		err := runUntilSwitch(ctx, cfg)
 		if errors.Is(err, ErrNotJoined) {
 			return &ExitError{Version: cfg.Version, Code: launcher.ExitNotJoined}

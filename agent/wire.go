@@ -246,6 +246,7 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 		Ingress: s.ingress, Builder: s.builder, Registry: registryMonitor, Upgrades: upgrades,
 		Renewer: renewer, Results: results, Reporter: reporter, Router: router,
 		Link: s.link, Runner: s.runner, Jitter: s.jitter.Fork("heartbeat"), Clock: cfg.Clock, Log: log,
+		Alive: cfg.alive,
 	})
 
 	a := &Agent{

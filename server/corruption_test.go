@@ -20,6 +20,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/releasetest"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
+	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/file"
 )
 
@@ -251,5 +252,29 @@ func TestUnreadableFileErrorSuggestsChown(t *testing.T) {
 			!strings.Contains(message, "change its owner to the user the server runs as") {
 			t.Errorf("%s: output = %q, %v; want a permission error with the path and a remedy", name, out, err)
 		}
+	}
+}
+
+func TestLostKeysAreDetectedWithoutOperatorTokens(t *testing.T) {
+	t.Parallel()
+	cfg := Config{DataDir: filepath.Join(t.TempDir(), "data"), Log: slog.New(slog.DiscardHandler)}
+	s, err := New(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx := s.svc.Audit.WithAction(t.Context(), audit.Action{Operation: "test"})
+	_, err = s.svc.Secrets.Set(ctx, api.SetSecretRequest{Secret: "db", Values: map[string]string{"KEY": "value"}})
+	s.Close()
+	for _, name := range []string{"keys.json", "server.pem", "ca.crt"} {
+		err = errors.Join(err, os.Remove(filepath.Join(cfg.DataDir, name)))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if s, err = New(t.Context(), cfg); err == nil {
+		s.Close()
+	}
+	if err == nil || !strings.Contains(err.Error(), "keys.json") {
+		t.Errorf("New() = %v, want an error about keys.json", err)
 	}
 }

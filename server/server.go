@@ -173,7 +173,7 @@ func openStoreAndKeys(ctx context.Context, cfg Config) (st *store.Store, authori
 	if st, err = store.Open(ctx, cfg.Database, cfg.Clock); err != nil {
 		return nil, nil, err
 	}
-	used, err := auth.NewOperators(st).HasTokens(ctx)
+	used, err := isUsed(ctx, st)
 	if err == nil && used {
 		err = pki.CheckExists(cfg.DataDir)
 	}
@@ -184,6 +184,17 @@ func openStoreAndKeys(ctx context.Context, cfg Config) (st *store.Store, authori
 		return nil, nil, errors.Join(err, st.Close())
 	}
 	return st, authority, nil
+}
+
+// isUsed reports whether the database holds anything that depends on the keys. Tokens
+// alone do not show that, because operators can sign in with OpenID Connect.
+func isUsed(ctx context.Context, st *store.Store) (used bool, err error) {
+	err = st.View(ctx, func(tx *store.Tx) error {
+		return tx.QueryRow(`
+			SELECT EXISTS (SELECT 1 FROM operator_tokens) OR EXISTS (SELECT 1 FROM nodes)
+				OR EXISTS (SELECT 1 FROM audit)`).Scan(&used)
+	})
+	return used, err
 }
 
 // Close releases the server's resources. Call it only if Run is not called.

@@ -9,11 +9,14 @@ import (
 	"maps"
 	"net/http"
 	"os"
+	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -185,6 +188,71 @@ func TestUpgradeBackAndForth(t *testing.T) {
 	}
 	if got := n.storedBinaries(); len(got) > 2 {
 		t.Errorf("stored binaries = %v, want only the active and fallback versions", got)
+	}
+}
+
+func TestLeavingClusterReturnsToInstalledVersion(t *testing.T) {
+	f, other := newFleet(t), startFleet(t)
+	f.addReleases(goodVersion)
+	other.addReleases(goodVersion)
+	n := f.join("").start()
+	agent := func(args ...string) string {
+		t.Helper()
+		out, err := exec.Command(f.installed, append(args, "--state", n.State)...).CombinedOutput()
+		if err != nil {
+			t.Fatalf("beckon-agent %s: %v\n%s", args[0], err, out)
+		}
+		return string(out)
+	}
+	moveTo := func(to *fleet, flags ...string) {
+		t.Helper()
+		token := cluster.Must(to.Cluster, api.CreateJoinToken,
+			api.CreateJoinTokenRequest{Name: "moved", AutoApprove: true, AllowMachineReuse: true})
+		agent(append([]string{
+			"join", "--no-run", "--url", token.URL, "--token", token.Token, "--ca-sha256", token.CASHA256,
+		}, flags...)...)
+		n.f, n.ID, n.Name = to, token.NodeID, "moved"
+	}
+
+	n.upgrade(goodVersion)
+	n.Rejoin()
+	n.start().wantConnected(goodVersion)
+
+	n.stop()
+	moveTo(other, "--rejoin")
+	n.start().wantConnected(installedVersion)
+
+	n.upgrade(goodVersion)
+	n.stop()
+	agent("leave")
+	moveTo(f)
+	n.start().wantConnected(installedVersion)
+	if got := n.storedBinaries(); len(got) > 0 {
+		t.Errorf("stored binaries = %v, want none", got)
+	}
+}
+
+// The test takes the launcher's place, with no server to connect to.
+func TestDisconnectedAgentReportsLiveness(t *testing.T) {
+	f := newFleet(t)
+	n := f.join("")
+	alive := make(chan os.Signal, 1)
+	signal.Notify(alive, syscall.SIGUSR1)
+	defer signal.Stop(alive)
+	agent := exec.Command(f.installed, "run", "--state", n.State, "--proxy", "http://127.0.0.1:1", "--no-proxy", "x.invalid")
+	agent.Env = append(n.Env, "BECKON_LAUNCHER_VERSION=1.0.0", fmt.Sprint("BECKON_LAUNCHER_PID=", os.Getpid()))
+	f.must(agent.Start())
+	defer agent.Wait()
+	defer agent.Process.Kill()
+	for i := range 2 {
+		select {
+		case <-alive:
+		case <-time.After(wait.Timeout):
+			t.Fatalf("received %d liveness signals, want 2", i)
+		}
+	}
+	if n.get().Hello != nil {
+		t.Error("the agent reached the server")
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,6 +22,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/netconf"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/agent/internal/versions"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/api/seal"
@@ -85,6 +87,7 @@ func Join(ctx context.Context, cfg Config, opts JoinOptions) (JoinResult, error)
 	case id != nil:
 		j.priorNodeID = id.NodeID
 	}
+	j.sameCluster = id != nil && slices.Contains(id.Pins(), j.pin)
 	if id, err = j.join(ctx); err != nil {
 		return JoinResult{}, err
 	}
@@ -115,6 +118,7 @@ type joiner struct {
 	pin         seal.Pin
 	network     netconf.Network
 	priorNodeID string
+	sameCluster bool // the identity being replaced trusts the same CA
 }
 
 func (j *joiner) join(ctx context.Context) (*state.Identity, error) {
@@ -154,6 +158,11 @@ func (j *joiner) join(ctx context.Context) (*state.Identity, error) {
 	id.SetTrust(trust, doc)
 	if res.Status == api.StatusAwaiting {
 		id.ApprovalCode = key.Code
+	}
+	if !j.sameCluster {
+		if err := versions.In(j.cfg.StateDir).RequestReset(); err != nil {
+			return nil, err
+		}
 	}
 	// Any existing SSH access list belongs to a previous identity.
 	return id, errors.Join(j.dir.CompleteJoin(id), access.RemoveCachedGrants(localapi.PublicDirFor(j.cfg.StateDir)))

@@ -9,6 +9,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/localapi"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/agent/internal/versions"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -24,7 +25,7 @@ func Leave(ctx context.Context, cfg Config, force bool) (name string, err error)
 		return "", err
 	}
 	if id == nil {
-		return resetRevoked(dir)
+		return resetRevoked(dir, versions.In(cfg.StateDir))
 	}
 	node, err := state.LoadNode(dir, id)
 	if err != nil {
@@ -41,14 +42,15 @@ func Leave(ctx context.Context, cfg Config, force bool) (name string, err error)
 	if err != nil && !errors.Is(err, api.NodeRevoked) {
 		return "", err
 	}
-	return id.Name, errors.Join(dir.Reset(), access.RemoveCachedGrants(localapi.PublicDirFor(cfg.StateDir)))
+	return id.Name, errors.Join(dir.Reset(), versions.In(cfg.StateDir).RequestReset(),
+		access.RemoveCachedGrants(localapi.PublicDirFor(cfg.StateDir)))
 }
 
 // resetRevoked clears the state of a node that the server has already revoked.
-func resetRevoked(dir *state.Dir) (name string, err error) {
+func resetRevoked(dir *state.Dir, downloaded versions.Dir) (name string, err error) {
 	revoked, err := dir.Revocation()
 	if err != nil || revoked == nil {
 		return "", errors.Join(err, state.ErrNotJoined)
 	}
-	return revoked.Name, dir.Reset()
+	return revoked.Name, errors.Join(dir.Reset(), downloaded.RequestReset())
 }

@@ -54,6 +54,10 @@ type Config struct {
 	Jitter   *retry.Jitter
 	Clock    func() time.Time // local clock
 	Log      *slog.Logger
+
+	// Alive, if not nil, is called before each attempt, whatever its result. Attempts
+	// are then about [api.SlowRetryInterval] apart at most.
+	Alive func()
 }
 
 // Sender sends heartbeats. It is the only loop that changes the node's identity
@@ -78,6 +82,9 @@ func (s *Sender) Run(ctx context.Context) error {
 }
 
 func (s *Sender) step(ctx context.Context) (time.Duration, error) {
+	if s.cfg.Alive != nil {
+		s.cfg.Alive()
+	}
 	usedHTTP1 := s.cfg.Link.HTTP1Forced()
 	interval, err := s.send(ctx)
 	s.cfg.Registry.recordHeartbeat(err)
@@ -89,6 +96,9 @@ func (s *Sender) step(ctx context.Context) (time.Duration, error) {
 	}
 	if interval == 0 {
 		return 0, nil
+	}
+	if s.cfg.Alive != nil {
+		interval = min(interval, api.SlowRetryInterval)
 	}
 	return s.schedule(interval), nil
 }

@@ -10,7 +10,9 @@ import (
 	"os/signal"
 	"regexp"
 	"runtime"
+	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -29,6 +31,7 @@ type child struct {
 
 	status syscall.WaitStatus
 	tail   tail
+	hung   atomic.Bool // it was stopped because it no longer reported that it was alive
 }
 
 func childEnv(launcherVersion string) []string {
@@ -55,7 +58,8 @@ func startChild(path string, args []string, launcherVersion string, output io.Wr
 		dieWithParent(attributes)
 		var err error
 		c.process, err = os.StartProcess(path, append([]string{path}, args...), &os.ProcAttr{
-			Env: childEnv(launcherVersion), Files: []*os.File{os.Stdin, w, w}, Sys: attributes,
+			Env:   append([]string{envPID + "=" + strconv.Itoa(os.Getpid())}, childEnv(launcherVersion)...),
+			Files: []*os.File{os.Stdin, w, w}, Sys: attributes,
 		})
 		if started <- err; err != nil {
 			return
@@ -99,12 +103,24 @@ func (c *child) forwardQuit() {
 	}
 }
 
-// stop terminates the child, kills it after timeout, and waits for it to exit.
-func (c *child) stop(timeout time.Duration) {
+// stopIfHung stops the child once it has not reported that it is alive for timeout.
+// It returns when the child has exited.
+func (c *child) stopIfHung(timeout, stopTimeout time.Duration) {
+	alive := make(chan os.Signal, 1)
+	signal.Notify(alive, aliveSignal)
+	defer signal.Stop(alive)
+	if detectHang(alive, c.done, timeout) {
+		c.hung.Store(true)
+		c.stop(syscall.SIGQUIT, stopTimeout) // the stack dump shows where it hung
+	}
+}
+
+// stop sends sig to the child, kills it after timeout, and waits for it to exit.
+func (c *child) stop(sig syscall.Signal, timeout time.Duration) {
 	select {
 	case <-c.done:
 	default:
-		_ = c.process.Signal(syscall.SIGTERM) // fails only if it has exited
+		_ = c.process.Signal(sig) // fails only if it has exited
 	}
 	select {
 	case <-c.done:
@@ -123,6 +139,9 @@ func (c *child) exitCode() int {
 }
 
 func (c *child) describeStatus() string {
+	if c.hung.Load() {
+		return "killed because it stopped responding"
+	}
 	if c.status.Signaled() {
 		return "signal: " + c.status.Signal().String()
 	}
@@ -130,6 +149,9 @@ func (c *child) describeStatus() string {
 }
 
 func (c *child) describeExit() string {
+	if c.hung.Load() { // its last output is the end of a stack dump
+		return c.describeStatus()
+	}
 	if len(c.tail.lines) == 0 {
 		return c.describeStatus() + ", no output"
 	}

@@ -39,6 +39,9 @@ const (
 // maxTrial limits how far an overloaded server can extend one run of a trial.
 const maxTrial = 6 * time.Hour
 
+// maxReadAttempts limits the attempts to read the record before a start.
+const maxReadAttempts = 10
+
 // ExitError is the unsuccessful exit of a child. The launcher's process should exit
 // with the same code.
 type ExitError struct {
@@ -64,7 +67,9 @@ type Config struct {
 	Output io.Writer
 	// Timeout is how long a version on trial has to confirm itself.
 	Timeout time.Duration
-	Log     *slog.Logger
+	// HangTimeout is how long a child may be silent. The default is [HangTimeout].
+	HangTimeout time.Duration
+	Log         *slog.Logger
 }
 
 type launcher struct {
@@ -88,6 +93,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if err != nil || !info.IsDir() || int(info.Sys().(*syscall.Stat_t).Uid) != os.Geteuid() {
 		return cfg.RunInstalled(ctx) // the agent reports the error
 	}
+	cfg.HangTimeout = cmp.Or(cfg.HangTimeout, HangTimeout)
 	l := &launcher{cfg: cfg, dir: versions.In(cfg.StateDir), failed: map[string]error{}}
 	// A second launcher would use up the starts of the first one's trial.
 	switch lock, err := l.dir.Lock(); {
@@ -100,7 +106,7 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 
 	for ctx.Err() == nil {
-		if r := l.decide(); r.Selected() == nil {
+		if r := l.decide(ctx); r.Selected() == nil {
 			err = l.runInstalled(ctx)
 		} else {
 			err = l.runChild(ctx, r)
@@ -112,27 +118,46 @@ func Run(ctx context.Context, cfg Config) error {
 	return nil
 }
 
-// decide returns the record that selects the next version to start, after saving it.
-func (l *launcher) decide() versions.Record {
-	current := l.unsaved
-	if current == nil {
-		current = new(l.dir.Load(l.cfg.Log))
+// load returns the record, and retries I/O errors for a short time.
+func (l *launcher) load(ctx context.Context) (versions.Record, error) {
+	if l.unsaved != nil {
+		return *l.unsaved, nil
 	}
-	next := plan(*current, l.observe(*current))
-	if reflect.DeepEqual(next, *current) {
+	for attempt := 1; ; attempt++ {
+		r, err := l.dir.Load(l.cfg.Log)
+		if err == nil || attempt == maxReadAttempts || ctx.Err() != nil {
+			return r, err
+		}
+		retry.Sleep(ctx, min(time.Second, l.cfg.Timeout/100))
+	}
+}
+
+// decide returns the record that selects the next version to start, after saving it.
+func (l *launcher) decide(ctx context.Context) versions.Record {
+	current, err := l.load(ctx)
+	if err != nil {
+		l.cfg.Log.Error("cannot read the upgrade record; using the installed binary until it is readable", "err", err)
+		return versions.Record{}
+	}
+	o := l.observe(current)
+	if o.reset {
+		defer l.clearReset()
+	}
+	next := plan(current, o)
+	if reflect.DeepEqual(next, current) {
 		return next
 	}
-	err := l.dir.Save(next)
+	err = l.dir.Save(next)
 	if err != nil && next.Trial != nil { // a start that is not counted could repeat forever
 		l.failed[next.Trial.SHA256] = fmt.Errorf("record the start: %w", err)
-		return l.decide()
+		return l.decide(ctx)
 	}
 	if next.Trial != nil {
 		fault.CrashPoint("launcher_trial_counted")
 		return next
 	}
 	if !sameRequest(current.Selected(), next.Selected()) {
-		l.logSwitch(*current, next)
+		l.logSwitch(current, next, o.reset)
 		fault.CrashPoint("launcher_rolled_back")
 		l.history = history{}
 		clear(l.failed)
@@ -150,10 +175,20 @@ func (l *launcher) decide() versions.Record {
 	return next
 }
 
+// clearReset removes the request for a reset, unless its result has yet to be saved.
+func (l *launcher) clearReset() {
+	if l.unsaved != nil {
+		return
+	}
+	if err := l.dir.ClearReset(); err != nil {
+		l.cfg.Log.Warn("failed to remove the reset marker", "err", err)
+	}
+}
+
 func (l *launcher) observe(r versions.Record) observed {
 	o := observed{installed: l.cfg.Installed, unusable: map[string]error{}, history: l.history}
 	o.format, _ = state.Format(l.cfg.StateDir) // the agent reports an unreadable directory
-	o.format = max(o.format, 1)
+	o.format, o.reset = max(o.format, 1), l.dir.ResetRequested()
 	for _, v := range []*versions.Version{r.Selected(), r.Active, r.Fallback} {
 		if v == nil {
 			continue
@@ -165,13 +200,18 @@ func (l *launcher) observe(r versions.Record) observed {
 	return o
 }
 
-func (l *launcher) logSwitch(prev, next versions.Record) {
+func (l *launcher) logSwitch(prev, next versions.Record, reset bool) {
 	from, to := prev.Selected(), l.cfg.Installed.Version
 	if next.Active != nil {
 		to = next.Active.Version
 	}
 	if o, _ := next.Outcome(from.RequestID); o.State == api.UpgradeRolledBack {
 		l.cfg.Log.Error("rolling back the agent", "from", from.Version, "to", to, "reason", o.Message)
+		return
+	}
+	if reset {
+		l.cfg.Log.Info("the machine has left its previous cluster; using the installed binary",
+			"from", from.Version, "to", to)
 		return
 	}
 	l.cfg.Log.Info("the installed binary has been replaced; using it", "from", from.Version, "to", to)
@@ -194,15 +234,18 @@ func (l *launcher) read() (r versions.Record, ok bool) {
 
 // runInstalled runs the installed version's agent in this process.
 func (l *launcher) runInstalled(ctx context.Context) error {
+	agentCtx, stop := context.WithCancel(ctx)
+	defer stop()
 	var err error
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		err = l.cfg.RunInstalled(ctx)
+		err = l.cfg.RunInstalled(agentCtx)
 	}()
 	if l.watch(ctx, versions.Record{}, done); ctx.Err() != nil {
 		<-done
 	}
+	stop() // it does not exit by itself if it ran only because the record was unreadable
 	select {
 	case <-done:
 		debug.FreeOSMemory() // the process may now be only a launcher for months
@@ -226,8 +269,9 @@ func (l *launcher) runChild(ctx context.Context, r versions.Record) error {
 	if r.Trial != nil {
 		fault.CrashPoint("launcher_trial_started")
 	}
+	go c.stopIfHung(l.cfg.HangTimeout, l.stopTimeout())
 	timedOut := l.watch(ctx, r, c.done)
-	c.stop(l.stopTimeout())
+	c.stop(syscall.SIGTERM, l.stopTimeout())
 
 	if ctx.Err() != nil {
 		if code := c.exitCode(); code != 0 && code != 128+int(syscall.SIGTERM) {
@@ -236,7 +280,10 @@ func (l *launcher) runChild(ctx context.Context, r versions.Record) error {
 		return nil
 	}
 	now, ok := l.read()
-	if ok && !sameRequest(v, now.Selected()) {
+	if !ok {
+		now = r
+	}
+	if !sameRequest(v, now.Selected()) {
 		l.history = history{}
 		return nil
 	}
@@ -250,11 +297,14 @@ func (l *launcher) runChild(ctx context.Context, r versions.Record) error {
 	} else if code == ExitNotJoined {
 		return state.ErrNotJoined
 	}
-	if time.Since(started) >= stableUptime || r.Trial != nil {
+	if r.Trial != nil {
 		l.history.crashes = 0
 	}
-	l.history.crashes++
-	l.history.lastExit = c.describeExit()
+	uptime := time.Since(started)
+	if c.hung.Load() {
+		uptime -= l.cfg.HangTimeout
+	}
+	l.history.recordExit(uptime, c.describeExit())
 	l.cfg.Log.Warn("the agent exited", "version", v.Version, "status", c.describeStatus())
 	retry.Sleep(ctx, min(time.Second<<min(l.history.crashes-1, 5), l.cfg.Timeout/20))
 	return nil
@@ -319,7 +369,7 @@ func Delegate(stateDir string, installed versions.BuildInfo, args []string) erro
 		return err
 	}
 	r.Trial = nil // a version on trial is not trusted yet
-	if plan(r, observed{installed: installed, format: format}).Active == nil {
+	if plan(r, observed{installed: installed, format: format, reset: dir.ResetRequested()}).Active == nil {
 		return nil
 	}
 	if err := dir.Verify(r.Active.SHA256); err != nil {

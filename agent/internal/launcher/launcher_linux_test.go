@@ -111,7 +111,7 @@ func TestRollback(t *testing.T) {
 			name: "trial hangs and ignores SIGTERM", script: "trap '' TERM; exec sleep 60", trial: true, hangs: true,
 			reason: "did not establish a working connection to the server within 400ms",
 		},
-		{name: "confirmed version crashes", script: "exit 2", reason: "exited 5 times in a row"},
+		{name: "confirmed version crashes", script: "exit 2", reason: "exited or hung 5 times in a row"},
 	}
 	for i, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -205,5 +205,57 @@ func TestSecondLauncherDoesNotDisturbTrial(t *testing.T) {
 	m.must(stop())
 	if r, err := m.dir.Read(); err != nil || r.Trial == nil || r.Trial.Starts != 1 {
 		t.Errorf("Read() = %+v, %v, want a trial with one start", r, err)
+	}
+}
+
+func TestHungVersionFallsBack(t *testing.T) {
+	m := newMachine(t, t.TempDir())
+	m.cfg.Timeout, m.cfg.HangTimeout = 40*time.Millisecond, 30*time.Millisecond
+	v := m.add("trap '' QUIT TERM; exec sleep 60")
+	m.selectVersion(v, false)
+	m.expectRollback(v, "5 times in a row within an hour of starting; killed because it stopped responding")
+}
+
+func TestLiveVersionKeepsRunning(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	m := newMachine(t, t.TempDir())
+	m.cfg.HangTimeout = time.Second
+	m.selectVersion(m.add(`for i in $(seq 50); do kill -USR1 $BECKON_LAUNCHER_PID; sleep 0.05; done; exit 77`), false)
+	if exit, ok := errors.AsType[*ExitError](Run(t.Context(), m.cfg)); !ok || exit.Code != 77 {
+		t.Errorf("Run() = %v, want the child to reach its exit", exit)
+	}
+}
+
+func TestUnreadableRecordIsUsedOnceReadable(t *testing.T) {
+	m := newMachine(t, t.TempDir())
+	m.cfg.Timeout = 200 * time.Millisecond
+	m.selectVersion(m.add("exit 77"), false)
+	// Reading through a link to itself fails with ELOOP, even for root.
+	path := filepath.Join(m.cfg.StateDir, "versions", "record.json")
+	m.must(errors.Join(os.Rename(path, path+".saved"), os.Symlink(path, path)))
+	m.cfg.RunInstalled = func(ctx context.Context) error {
+		if err := errors.Join(os.Remove(path), os.Rename(path+".saved", path)); err != nil {
+			return fmt.Errorf("the record was moved: %w", err)
+		}
+		<-ctx.Done()
+		return nil
+	}
+	err := Run(t.Context(), m.cfg)
+	if exit, ok := errors.AsType[*ExitError](err); !ok || exit.Code != 77 {
+		t.Errorf("Run() = %v, want the exit of the selected version", err)
+	}
+}
+
+func TestResetAppliesOnce(t *testing.T) {
+	m := newMachine(t, t.TempDir())
+	v := m.add("exit 77")
+	m.selectVersion(v, false)
+	m.must(m.dir.RequestReset())
+	if err := Run(t.Context(), m.cfg); !errors.Is(err, errInstalled) || m.dir.Verify(v.SHA256) == nil {
+		t.Errorf("Run() = %v, want the installed version, and the other one deleted", err)
+	}
+	m.selectVersion(m.add("exit 77"), false)
+	if _, ok := errors.AsType[*ExitError](Run(t.Context(), m.cfg)); !ok {
+		t.Error("a version that was selected after the reset did not run")
 	}
 }

@@ -14,10 +14,10 @@ import (
 const (
 	// maxTrialStarts allows for a reboot or a restart of the service during a trial.
 	maxTrialStarts = 3
-	// A confirmed version is in a crash loop if it exits maxCrashes times in a row,
-	// each time within stableUptime of its start.
+	// A confirmed version is in a crash loop if it exits or hangs maxCrashes times
+	// in a row, each time within stableUptime of its start.
 	maxCrashes   = 5
-	stableUptime = time.Minute
+	stableUptime = time.Hour
 )
 
 // observed is what the launcher knows besides the record.
@@ -25,6 +25,7 @@ type observed struct {
 	installed versions.BuildInfo
 	format    int              // of the state directory
 	unusable  map[string]error // why a binary cannot be started, by digest
+	reset     bool             // the machine has left the cluster that selected the versions
 	history
 }
 
@@ -35,8 +36,20 @@ type history struct {
 	timedOut time.Duration // if not zero, the trial was stopped after this long
 }
 
+// recordExit counts a run that worked for the given time.
+func (h *history) recordExit(uptime time.Duration, description string) {
+	if uptime >= stableUptime {
+		h.crashes = 0
+	}
+	h.crashes++
+	h.lastExit = description
+}
+
 // plan returns the record to save before starting the version that it selects.
 func plan(r versions.Record, o observed) versions.Record {
+	if o.reset && o.installedReadsState() {
+		return versions.Record{}
+	}
 	r = r.Clone()
 	if r.Selected() == nil {
 		return r
@@ -114,7 +127,8 @@ func activeFailure(v versions.Version, o observed) string {
 		return fmt.Sprintf("version %s cannot be started: %v", v.Version, err)
 	}
 	if o.crashes >= maxCrashes {
-		return fmt.Sprintf("version %s exited %d times in a row soon after starting; %s", v.Version, o.crashes, o.lastExit)
+		return fmt.Sprintf("version %s exited or hung %d times in a row within an hour of starting; %s",
+			v.Version, o.crashes, o.lastExit)
 	}
 	return ""
 }

@@ -80,7 +80,7 @@ func TestPlan(t *testing.T) {
 		{
 			name: "crash loop", record: confirmed,
 			observed: observed{history: history{crashes: maxCrashes, lastExit: "exit status 2"}},
-			want:     "- 1.1.0 -", reason: "exited 5 times in a row soon after starting; exit status 2",
+			want:     "- 1.1.0 -", reason: "exited or hung 5 times in a row within an hour of starting; exit status 2",
 		},
 		{
 			name: "everything is corrupt", record: onTrial(c, 0),
@@ -95,6 +95,12 @@ func TestPlan(t *testing.T) {
 		{
 			name: "failed trial that migrated the state too early", record: onTrial(version("2.0.0", 2), 3),
 			observed: observed{format: 2}, want: "2.0.0#4 1.2.0 1.1.0",
+		},
+		{name: "machine leaves its cluster", record: onTrial(c, 1), observed: observed{reset: true}, want: "- - -"},
+		{
+			name:   "machine leaves with state that the installed version cannot read",
+			record: versions.Record{Active: version("2.0.0", 2)}, observed: observed{format: 2, reset: true},
+			want: "- 2.0.0 -",
 		},
 		{name: "owner installs a newer version", record: confirmed, installed: "1.10.0", want: "- - -"},
 		{name: "owner installs the active version", record: confirmed, installed: "1.2.0", want: "- - -"},
@@ -135,5 +141,17 @@ func TestPlan(t *testing.T) {
 				t.Errorf("plan() modified its argument")
 			}
 		})
+	}
+}
+
+func TestRegularCrashesAddUp(t *testing.T) {
+	for uptime, want := range map[time.Duration]int{61 * time.Second: 5, 59 * time.Minute: 5, 2 * time.Hour: 1} {
+		var h history
+		for range 5 {
+			h.recordExit(uptime, "exit status 2")
+		}
+		if h.crashes != want {
+			t.Errorf("crashes after five runs of %v = %d, want %d", uptime, h.crashes, want)
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package launcher
 
 import (
+	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -42,4 +43,19 @@ func TestTrialDeadline(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestDetectHang(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		alive, started := make(chan os.Signal, 1), time.Now()
+		go func() {
+			for range 10 {
+				time.Sleep(6 * time.Minute) // more than the longest backoff
+				alive <- aliveSignal
+			}
+		}()
+		if hung := detectHang(alive, nil, HangTimeout); !hung || time.Since(started) != time.Hour+HangTimeout {
+			t.Errorf("detectHang() = %v after %v, want true after %v", hung, time.Since(started), time.Hour+HangTimeout)
+		}
+	})
 }

@@ -40,7 +40,10 @@ func (m *Manager) upgrade(ctx context.Context, desired api.DesiredVersion) error
 		v.Version = version
 	}
 	if v.Version == m.cfg.Version {
-		r := m.load()
+		r, err := m.load()
+		if err != nil {
+			return err
+		}
 		r.Attempt = nil
 		r.Finish(v, api.UpgradeSucceeded, "")
 		return m.dir.Save(r)
@@ -60,7 +63,7 @@ func (m *Manager) upgrade(ctx context.Context, desired api.DesiredVersion) error
 		return ErrSwitched
 	case attemptCtx.Err() != nil:
 		return ctx.Err()
-	case errors.Is(err, errRetry):
+	case errors.Is(err, errRetry), errors.Is(err, errUnreadable):
 		return err
 	}
 	m.fail(v, err)
@@ -120,11 +123,16 @@ func (m *Manager) prepareAndSwitch(ctx context.Context, v versions.Version, bina
 		return err
 	}
 
-	r := m.load()
+	r, err := m.load()
+	if err != nil {
+		return err
+	}
 	r.InstalledVersion, r.Trial, r.Attempt = m.cfg.LauncherVersion, &versions.Trial{Version: v}, nil
 	// A save that fails to sync the directory has still taken effect.
-	if err := m.dir.Save(r); err != nil && m.load().Trial == nil {
-		return fmt.Errorf("select the new version: %w", err)
+	if err := m.dir.Save(r); err != nil {
+		if saved, loadErr := m.load(); saved.Trial == nil {
+			return errors.Join(fmt.Errorf("select the new version: %w", err), loadErr)
+		}
 	}
 	fault.CrashPoint("upgrade_switched")
 	m.cfg.Log.Info("switching to another agent version", "version", v.Version)
@@ -160,7 +168,11 @@ const platform = runtime.GOOS + "/" + runtime.GOARCH
 
 // download counts an attempt and then downloads what is missing of the binary.
 func (m *Manager) download(ctx context.Context, v versions.Version, binary api.AgentBinary) error {
-	path, r := m.dir.Binary(v.SHA256), m.load()
+	path := m.dir.Binary(v.SHA256)
+	r, err := m.load()
+	if err != nil {
+		return err
+	}
 	if r.Attempt == nil || r.Attempt.RequestID != v.RequestID {
 		r.Attempt = &versions.Attempt{Version: v}
 	}
@@ -182,7 +194,7 @@ func (m *Manager) download(ctx context.Context, v versions.Version, binary api.A
 
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.Timeout)
 	defer cancel()
-	err := file.Download(ctx, m.cfg.Server,
+	err = file.Download(ctx, m.cfg.Server,
 		api.Archive{FileID: binary.SHA256, SHA256: binary.SHA256, SizeBytes: binary.SizeBytes}, path)
 	switch {
 	case err == nil:

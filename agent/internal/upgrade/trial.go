@@ -83,7 +83,11 @@ func (t *trial) recordError(cause error) error {
 	if cause == nil || errors.Is(cause, context.Canceled) {
 		return nil
 	}
-	r, message := t.load(), api.Truncate(cause.Error(), 1000)
+	r, err := t.load()
+	if err != nil {
+		return err
+	}
+	message := api.Truncate(cause.Error(), 1000)
 	extend := retry.IsOverloaded(cause) && time.Since(t.extendedAt) >= t.cfg.Timeout/5
 	if r.Trial == nil || r.Trial.LastError == message && !extend {
 		return nil
@@ -100,7 +104,10 @@ func (t *trial) recordError(cause error) error {
 // state directory to a newer format.
 func (t *trial) confirm() error {
 	fault.CrashPoint("upgrade_confirming")
-	r := t.load()
+	r, err := t.load()
+	if err != nil {
+		return err
+	}
 	if r.Trial != nil {
 		r.Fallback = r.Active
 	}

@@ -147,10 +147,20 @@ func (m *Manager) heartbeats() connection {
 // Run completes this agent's trial, if it is on one, and then carries out requests
 // until ctx is done. It returns [ErrSwitched] after selecting another version.
 func (m *Manager) Run(ctx context.Context) error {
-	if t := m.dir.Load(m.cfg.Log).Trial; t != nil && m.cfg.Child && t.Version.Version == m.cfg.Version {
+	r, err := m.load()
+	for failures := 1; err != nil; failures++ {
+		m.cfg.Log.Warn("upgrades are unavailable; retrying", "err", err)
+		if retry.Sleep(ctx, m.cfg.Jitter.Backoff(err, failures)); ctx.Err() != nil {
+			return nil
+		}
+		r, err = m.load()
+	}
+	if t := r.Trial; t != nil && m.cfg.Child && t.Version.Version == m.cfg.Version {
 		m.runTrial(ctx, t.Version)
 	}
-	m.prune(m.load()) // a crash may have interrupted the last cleanup
+	if r, err := m.load(); err == nil {
+		m.prune(r) // a crash may have interrupted the last cleanup
+	}
 	for failures := 0; ctx.Err() == nil; {
 		delay, err := m.step(ctx)
 		switch {
@@ -180,8 +190,11 @@ func (m *Manager) step(ctx context.Context) (time.Duration, error) {
 			return 0, err
 		}
 	}
-	doc, r := m.cfg.Documents.Document(), m.load()
+	doc := m.cfg.Documents.Document()
+	r, err := m.load()
 	switch {
+	case err != nil:
+		return 0, err
 	case doc == nil && c.firstAccepted.IsZero():
 		return delay, nil // not connected yet
 	case r.Trial != nil: // the launcher has not been able to record its rollback yet
@@ -204,25 +217,34 @@ func (m *Manager) step(ctx context.Context) (time.Duration, error) {
 	return delay, m.reportOutcomes(ctx, doc)
 }
 
-// load returns the record, including a failure that could not be saved earlier.
-func (m *Manager) load() versions.Record {
-	r := m.dir.Load(m.cfg.Log)
+// errUnreadable marks an I/O error that does not fail a request.
+var errUnreadable = errors.New("cannot read the upgrade record")
+
+// load returns the record, including a failure that could not be saved earlier, or
+// [errUnreadable].
+func (m *Manager) load() (versions.Record, error) {
+	r, err := m.dir.Load(m.cfg.Log)
+	if err != nil {
+		return r, fmt.Errorf("%w: %w", errUnreadable, err)
+	}
 	if f := m.unsaved; f != nil {
 		r.Finish(f.version, api.UpgradeFailed, f.reason)
 		if m.dir.Save(r) == nil {
 			m.unsaved = nil
 		}
 	}
-	return r
+	return r, nil
 }
 
 // fail records that a request failed, so that it is not attempted again.
 func (m *Manager) fail(v versions.Version, cause error) {
 	m.cfg.Log.Error("upgrade failed", "version", v.Version, "err", cause)
 	m.unsaved = &failure{v, cause.Error()}
-	r := m.load()
+	r, err := m.load()
 	fault.CrashPoint("upgrade_failed")
-	m.prune(r)
+	if err == nil { // otherwise, the next load saves the failure
+		m.prune(r)
+	}
 }
 
 // prune deletes unused binaries. If the record has been lost, it does not name the
@@ -251,7 +273,11 @@ func (m *Manager) reportOutcomes(ctx context.Context, doc *api.UpgradeDocument) 
 		clear(m.reported)
 		m.reportedAt, m.reportedCursor = time.Now(), doc.Cursor
 	}
-	outcomes := m.load().Outcomes
+	r, err := m.load()
+	if err != nil {
+		return err
+	}
+	outcomes := r.Outcomes
 	for i, o := range outcomes {
 		requested := doc.Desired != nil && doc.Desired.ID == o.RequestID
 		if o.State == api.UpgradeSucceeded && o.Version != m.cfg.Version {

@@ -415,3 +415,34 @@ func TestCheckBuild(t *testing.T) {
 		}
 	}
 }
+
+func TestUnreadableRecordOnlyDelaysRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, t.TempDir())
+		if err := n.dir.Save(versions.Record{InstalledVersion: "0.9.0"}); err != nil {
+			t.Fatal(err)
+		}
+		_, stop := n.start()
+		defer stop()
+		synctest.Wait()
+		// Reading through a link to itself fails with ELOOP, even for root.
+		path := filepath.Join(n.cfg.StateDir, "versions", "record.json")
+		if err := errors.Join(os.Rename(path, path+".saved"), os.Symlink(path, path)); err != nil {
+			t.Fatal(err)
+		}
+		n.request(nil).Version = n.cfg.Version
+		n.cfg.Wakeup.Notify()
+		time.Sleep(10 * time.Minute)
+		if got := n.outcomes(); len(got) > 0 {
+			t.Errorf("outcomes while the record is unreadable = %+v, want none", got)
+		}
+		if err := os.Rename(path+".saved", path); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(5 * time.Minute)
+		n.expectOutcome(api.UpgradeSucceeded, "")
+		if r := n.record(); r.InstalledVersion != "0.9.0" {
+			t.Errorf("record = %+v, want its earlier content retained", r)
+		}
+	})
+}

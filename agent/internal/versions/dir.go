@@ -24,6 +24,8 @@ import (
 const (
 	recordFile = "record.json"
 	binaryFile = "beckon-agent"
+	// resetFile is the empty file that [Dir.RequestReset] creates.
+	resetFile = "reset"
 	// reserveFile occupies space that is released to write the record on a full disk.
 	reserveFile  = "reserve"
 	reserveBytes = 1 << 20
@@ -44,6 +46,9 @@ func In(stateDir string) Dir { return Dir{filepath.Join(stateDir, "versions")} }
 // Binary returns the path of the binary with the given digest.
 func (d Dir) Binary(digest string) string { return filepath.Join(d.path, digest, binaryFile) }
 
+// errCorrupt marks a record that reading again cannot fix.
+var errCorrupt = errors.New("invalid record")
+
 // Read returns the record, which is empty if there is none. It changes nothing.
 func (d Dir) Read() (Record, error) {
 	var r Record
@@ -52,6 +57,9 @@ func (d Dir) Read() (Record, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return r, nil
 	}
+	if err != nil && !errors.Is(err, syscall.EISDIR) {
+		return r, err
+	}
 	if err == nil {
 		err = json.Unmarshal(data, &r)
 	}
@@ -59,20 +67,46 @@ func (d Dir) Read() (Record, error) {
 		err = errors.New("invalid digest")
 	}
 	if err != nil {
-		return Record{}, fmt.Errorf("read %s: %w", path, err)
+		return Record{}, fmt.Errorf("read %s: %w: %w", path, errCorrupt, err)
 	}
 	return r, nil
 }
 
-// Load is like Read, but quarantines a corrupt record and returns an empty one.
-func (d Dir) Load(log *slog.Logger) Record {
+// Load is like Read, but quarantines a corrupt record and returns an empty one. It
+// returns I/O errors, which may be transient, and leaves the file in place.
+func (d Dir) Load(log *slog.Logger) (Record, error) {
 	r, err := d.Read()
-	if err != nil {
-		moved, moveErr := durable.Quarantine(filepath.Join(d.path, recordFile), time.Now())
-		log.Error("the upgrade record is corrupt; selecting the installed binary",
-			"moved_to", moved, "err", errors.Join(err, moveErr))
+	if !errors.Is(err, errCorrupt) {
+		return r, err
 	}
-	return r
+	moved, moveErr := durable.Quarantine(filepath.Join(d.path, recordFile), time.Now())
+	log.Error("the upgrade record is corrupt; selecting the installed binary",
+		"moved_to", moved, "err", errors.Join(err, moveErr))
+	return Record{}, nil
+}
+
+// RequestReset asks the launcher to return to the installed binary at the next start,
+// because the downloaded versions came from a cluster that the machine has left. It
+// does not touch the record, so it is safe while an agent runs.
+func (d Dir) RequestReset() error {
+	if _, err := os.Stat(filepath.Join(d.path, recordFile)); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err := os.WriteFile(filepath.Join(d.path, resetFile), nil, 0o600); err != nil {
+		return fmt.Errorf("deselect the downloaded agent versions: %w", err)
+	}
+	return durable.SyncDir(d.path)
+}
+
+// ResetRequested reports whether a request by [Dir.RequestReset] is pending.
+func (d Dir) ResetRequested() bool {
+	_, err := os.Lstat(filepath.Join(d.path, resetFile))
+	return err == nil
+}
+
+// ClearReset removes the request made by [Dir.RequestReset].
+func (d Dir) ClearReset() error {
+	return errors.Join(os.RemoveAll(filepath.Join(d.path, resetFile)), durable.SyncDir(d.path))
 }
 
 // Save atomically replaces the record. If that fails, it releases the space held by

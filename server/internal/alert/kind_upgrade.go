@@ -6,17 +6,29 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
+// hasLateFailure matches the rollouts that failed on a node after they ended, until
+// that node gets another request, is upgraded by hand or is removed.
+const hasLateFailure = `EXISTS (
+	SELECT 1 FROM node_upgrades u JOIN nodes n ON n.id = u.node_id
+	WHERE u.rollout_id = rollouts.id AND u.state IN ('failed', 'rolled_back') AND u.updated_at > rollouts.ended_at
+		AND n.status = 'active' AND n.agent_version NOT IN (u.version, 'v' || u.version))`
+
 // failedUpgrades returns the findings of [rolloutFailed] about agent upgrades: those
-// that failures have paused, and the latest one if it failed.
+// that failures have paused, the latest one if it failed, and those that failed on a
+// node after they completed.
 func failedUpgrades(tx *store.Tx) (map[target]finding, error) {
 	stopped, err := rollout.Select(tx, api.RolloutOfAgent, `
-		state = 'paused' OR state = 'failed' AND id = (SELECT MAX(id) FROM rollouts WHERE kind = 'agent')`)
+		state = 'paused' OR state = 'failed' AND id = (SELECT MAX(id) FROM rollouts WHERE kind = 'agent')
+		OR state = 'completed' AND `+hasLateFailure)
 	if err != nil {
 		return nil, err
 	}
 	found := map[target]finding{}
 	for _, r := range stopped {
 		f := finding{status: failing, detail: r.Title() + " failed: " + r.Message}
+		if r.State == api.RolloutCompleted {
+			f.detail = r.Title() + " completed, but has since failed on at least one node"
+		}
 		if r.State == api.RolloutPaused {
 			if !r.PausedByFailures() {
 				continue

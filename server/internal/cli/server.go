@@ -72,6 +72,10 @@ func serverFlags() []urfave.Flag {
 				"trusted to report client addresses",
 		},
 		&urfave.BoolFlag{
+			Name:  "no-initial-token",
+			Usage: "Do not create an admin token on the first start; use \"beckon server token\" instead",
+		},
+		&urfave.BoolFlag{
 			Name:  "no-resolve-images",
 			Usage: "Never contact image registries; each node resolves image tags itself",
 		},
@@ -362,6 +366,9 @@ func defaultAgentURL(listenAddr net.Addr) string {
 
 // printInitialToken prints the initial operator token on the first start.
 func printInitialToken(c *urfave.Context, s *server.Server, listeners server.Listeners, publicURL string) error {
+	if c.Bool("no-initial-token") {
+		return nil
+	}
 	token, err := s.FirstToken(context.WithoutCancel(c.Context))
 	if err != nil || token == "" {
 		return err

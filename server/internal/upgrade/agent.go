@@ -76,7 +76,12 @@ func (s *Service) deliver(tx *store.Tx, caller auth.Caller) (*api.DesiredVersion
 		n.Hello = nil // it describes an earlier agent process
 	}
 	if reason := t.withdrawReason(n); reason != "" {
-		return nil, s.skip(tx, r, n.request, reason)
+		return nil, s.refuse(tx, r, n.request, reason)
+	}
+	if !n.request.delivered && r.State == api.RolloutCompleted {
+		if free, err := freeSlots(tx, r); err != nil || free == 0 {
+			return nil, err
+		}
 	}
 	if !n.request.delivered {
 		marked, err := tx.ExecAffected(`UPDATE node_upgrades SET delivered = TRUE, updated_at = $5`+unchanged,

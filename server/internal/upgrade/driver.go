@@ -35,7 +35,7 @@ func (d Driver) Start(tx *store.Tx, r rollout.Rollout, nodeIDs []string) (member
 			m.State = api.RolloutNodeOffline
 		case n.Presence == api.PresenceUnknown, n.busy():
 			// If nodes counted as offline just after a server restart, the rollout
-			// would complete and then upgrade all of them at once.
+			// would complete, and failures could no longer pause it.
 			continue
 		default:
 			if m.TaskID, err = d.s.issue(tx, r, id); err != nil {

@@ -126,10 +126,15 @@ func (s *Service) setState(tx *store.Tx, req request, state api.UpgradeState, me
 	case api.UpgradeRolledBack:
 		failure = "rolled back: " + cmp.Or(message, "the agent gave no reason")
 	}
-	if err := rollout.Record(tx, req.nodeID, req.id, failure); err != nil || state != api.UpgradeRolledBack {
+	if err := rollout.Record(tx, req.nodeID, req.id, failure); err != nil {
 		return err
 	}
-	return s.stopCatchUpIfFailing(tx, req.rolloutID)
+	if state == api.UpgradeRolledBack {
+		if err := s.stopCatchUpIfFailing(tx, req.rolloutID); err != nil {
+			return err
+		}
+	}
+	return s.offerSlots(tx, req.rolloutID)
 }
 
 // stopCatchUpIfFailing skips the offline nodes of a completed rollout if more nodes

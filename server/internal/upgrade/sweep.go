@@ -120,7 +120,7 @@ func (s *Service) reviewRequest(tx *store.Tx, nodeID string) (func() error, erro
 		return nil, err
 	}
 	if reason := t.withdrawReason(n); reason != "" {
-		return func() error { return s.skip(tx, r, req, reason) }, nil
+		return func() error { return s.refuse(tx, r, req, reason) }, nil
 	}
 	if !req.delivered && r.Open() && n.Presence == api.Offline {
 		return func() error {

@@ -204,6 +204,42 @@ func TestOfflineNodesCatchUp(t *testing.T) {
 	})
 }
 
+func TestCatchUpIsLimitedAndRaisesAlerts(t *testing.T) {
+	eachDB(t, "a b c", func(f *fixture) {
+		f.disconnect("b c")
+		id := f.upgrade("2.0.0", "")
+		f.succeed("a", "2.0.0")
+		f.want(id, "completed a=succeeded b=offline c=offline")
+		f.elapse(10 * time.Minute) // a new server raises no alerts
+		f.reconnect("b")
+		f.reconnect("c")
+		request := f.begin("b", "2.0.0")
+		f.begin("b", "2.0.0") // it keeps its slot
+		f.wantNoRequest("c")
+
+		waiting := *f.heartbeat("c").Upgrade
+		f.report("b", request, api.UpgradeFailed, "no space left on device")
+		if *f.heartbeat("c").Upgrade == waiting {
+			f.t.Error("the cursor of the waiting node did not change when a slot became free")
+		}
+		f.succeed("c", "2.0.0")
+
+		wantAlert := func(want string) {
+			for range 3 {
+				f.check(f.Alerts.Evaluate(f.ctx))
+				f.elapse(time.Minute)
+			}
+			page, err := f.Alerts.List(f.ctx, api.ListAlertsRequest{})
+			f.check(err)
+			f.wantContains("alerts", page.Items, want)
+		}
+		wantAlert("firing Summary:Rollout of agent 2.0.0 completed, but has since failed")
+		f.upgrade("2.0.0", "b")
+		f.succeed("b", "2.0.0")
+		wantAlert("State:resolved")
+	})
+}
+
 func TestRollbacksStopCatchUp(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
 		f.disconnect("b c")
