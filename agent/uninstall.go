@@ -58,6 +58,7 @@ func Uninstall(ctx context.Context, cfg Config, force bool, progress io.Writer) 
 	if err := applyChanges(files, files.PlanUninstall(), progress); err != nil {
 		return nil, err
 	}
+	files.RemoveConfigDir()
 	for _, dir := range []string{cfg.StateDir, process.DefaultDir(cfg.StateDir), ingressDir(cfg)} {
 		if entries, _ := os.ReadDir(dir); len(entries) > 0 {
 			kept = append(kept, dir)

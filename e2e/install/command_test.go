@@ -161,7 +161,8 @@ func TestInstallCommand(t *testing.T) {
 		wantFailure(t, m, "beckon-agent uninstall", "could not leave", "--force")
 		wantExactly(t, m, "systemctl is-active beckon-agent", "active")
 		wantFailure(t, m, "beckon-agent install --no-databases --timeout 2s", "has not reached")
-		wantOutput(t, m, "beckon-agent uninstall --force", "beckon node remove moved")
+		wantOutput(t, m, "beckon-agent uninstall --force", "beckon node remove moved", "To stop process apps")
+		m.Run("test ! -e /etc/beckon")
 		wantExactly(t, m, installedFiles+"; find /var/lib/beckon-agent -name 'identity*'", "")
 		wantExactly(t, m, agentPID, "0")
 	})
@@ -196,6 +197,20 @@ func TestInstallCommand(t *testing.T) {
 			printf '{"installed_version":"1.0.0","active":{"version":"2.0.0","sha256":"%s","state_formats":[2]}}' \
 				$digest >record.json`)
 		wantOutput(t, m, "beckon-agent uninstall", "version 2 ran uninstall")
+	})
+
+	t.Run("a newer binary is kept", func(t *testing.T) {
+		m := host.Boot(t, "newer")
+		command := newCommand(t, m.Name)
+		m.Run(command)
+		m.Copy(agentbin.Real(t, "1.1.0"), "/opt/agent")
+		m.Run("/opt/agent install")
+		pid := m.Run(agentPID)
+		wantOutput(t, m, command, "1.1.0, which is newer than 1.0.0", "is running as node newer")
+		wantExactly(t, m, agentPID, pid)
+		wantOutput(t, m, "beckon-agent --version", "1.1.0")
+		m.Run(command + " --allow-downgrade")
+		wantOutput(t, m, "beckon-agent --version", "1.0.0")
 	})
 
 	t.Run("revoked node", func(t *testing.T) {

@@ -2,6 +2,8 @@
 package cli
 
 import (
+	"errors"
+	"io/fs"
 	"log/slog"
 	"os"
 
@@ -46,6 +48,14 @@ func stateFlag() urfave.Flag {
 		EnvVars: []string{"BECKON_AGENT_STATE"},
 		Usage:   "Use `DIR` as the agent's state directory",
 	}
+}
+
+// withSudoHint adds a hint to an error from reading the state directory.
+func withSudoHint(err error) error {
+	if errors.Is(err, fs.ErrPermission) {
+		return cmdline.WithHint(err, "run this command with sudo")
+	}
+	return err
 }
 
 func dockerFlag() urfave.Flag {

@@ -44,7 +44,7 @@ the latest report; view it with "beckon node doctor NODE --last".`,
 				URL: c.String("url"), Pin: c.String("ca-sha256"), StreamDuration: c.Duration("stream-duration"),
 			})
 			if err != nil {
-				return err
+				return withSudoHint(err)
 			}
 			if cmdline.JSON(c) || c.Bool("json") {
 				return errors.Join(json.NewEncoder(c.App.Writer).Encode(report), cmdline.FindingsError(report))

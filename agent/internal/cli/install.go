@@ -7,15 +7,19 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent"
+	"github.com/beckon-fleet/beckon/agent/internal/process"
 	"github.com/beckon-fleet/beckon/agent/internal/service"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
+	"github.com/beckon-fleet/beckon/internal/version"
 	urfave "github.com/urfave/cli/v2"
 )
 
@@ -28,7 +32,8 @@ and enable and start beckon-agent.service. The command returns once the service 
 reached the server, and prints the approval code. It requires root.
 
 It is safe to run again. A machine that has already joined ignores the token unless
-you add --rejoin, and needs no --url, --token or --ca-sha256.
+you add --rejoin, and needs no --url, --token or --ca-sha256. If a newer binary is
+already installed, it is kept and runs this command, unless you add --allow-downgrade.
 
 The service keeps the proxy settings of this command, from flags or the environment.
 --state, --docker, --no-databases and --no-remote-upgrades are saved in
@@ -38,6 +43,7 @@ The service keeps the proxy settings of this command, from flags or the environm
 ` + cmdline.TierHelp,
 		Flags: slices.Concat(joinFlags(false), []urfave.Flag{
 			stateFlag(), dockerFlag(), transportFlag(), noDatabasesFlag(), noRemoteUpgradesFlag(),
+			&urfave.BoolFlag{Name: "allow-downgrade", Usage: "Replace the installed binary even if it is newer"},
 			&urfave.DurationFlag{
 				Name: "timeout", Value: 2 * time.Minute,
 				Usage: "Wait up to `DURATION` for the join, and again for the service to reach the server",
@@ -57,6 +63,9 @@ func install(c *urfave.Context) error {
 		if joining && c.String(name) == "" {
 			return cmdline.Usagef("install: --%s is required to join a cluster", name)
 		}
+	}
+	if err := execNewerBinary(c); err != nil {
+		return err
 	}
 	err := useServiceEnvironment(c)
 	if errors.Is(err, service.ErrNoSystemd) {
@@ -92,6 +101,21 @@ func install(c *urfave.Context) error {
 	fmt.Fprintf(c.App.Writer, "%s is running as node %s of %s\n", service.Name, status.Name, status.Server)
 	printApproval(c.App.Writer, status.Name, status.ApprovalCode)
 	return nil
+}
+
+// execNewerBinary hands the command over to the installed binary if that is newer,
+// so that an old install command downgrades neither the binary nor the unit.
+func execNewerBinary(c *urfave.Context) error {
+	if c.Bool("allow-downgrade") {
+		return nil
+	}
+	path, installed := service.Files{}.NewerBinary(c.Context, version.String())
+	if path == "" {
+		return nil
+	}
+	fmt.Fprintf(c.App.ErrWriter, "keeping %s %s, which is newer than %s; to replace it, add --allow-downgrade\n",
+		path, installed, version.String())
+	return fmt.Errorf("execute %s: %w", path, syscall.Exec(path, append([]string{path}, os.Args[1:]...), os.Environ()))
 }
 
 // useServiceEnvironment checks that the service can be managed, and makes its
@@ -190,7 +214,11 @@ func removeAgent(c *urfave.Context) error {
 	var report strings.Builder
 	report.WriteString("The agent is uninstalled.\n")
 	if c.Bool("force") {
-		report.WriteString("Any apps that were deployed on this node are still running.\n")
+		report.WriteString("Any apps that were deployed on this node are still running.\n" +
+			"To stop containers, use `docker ps` and `docker stop`.\n")
+		if state, err := filepath.Abs(c.String("state")); err == nil {
+			fmt.Fprintf(&report, "To stop process apps, run:\n  %s\n", stopProcessesCommand(process.DefaultDir(state)))
+		}
 	}
 	if (service.Files{}).Packaged() {
 		report.WriteString("To remove its package as well, run `apt purge beckon-agent`.\n")
@@ -201,4 +229,10 @@ func removeAgent(c *urfave.Context) error {
 	}
 	_, err = fmt.Fprint(c.App.Writer, report.String())
 	return err
+}
+
+// stopProcessesCommand returns a shell command that signals the supervisors of the
+// process apps in dir. The brackets keep the pattern from matching sudo itself.
+func stopProcessesCommand(dir string) string {
+	return "sudo pkill -f '[s]upervise " + strings.ReplaceAll(regexp.QuoteMeta(dir), "'", `'\''`) + "/'"
 }

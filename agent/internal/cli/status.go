@@ -22,7 +22,7 @@ func statusCommand() *urfave.Command {
 		Action: delegated(func(c *urfave.Context) error {
 			status, err := agent.ReadStatus(agent.Config{StateDir: c.String("state")})
 			if err != nil {
-				return err
+				return withSudoHint(err)
 			}
 			if cmdline.JSON(c) {
 				return json.NewEncoder(c.App.Writer).Encode(status)
@@ -54,7 +54,7 @@ func printStatus(c *urfave.Context, s agent.Status) error {
 		row("approve with", agent.ApproveCommand(s.Name, s.ApprovalCode))
 	}
 	if s.LastHeartbeatAt != nil {
-		row("last heartbeat", s.LastHeartbeatAt.Format(time.RFC3339))
+		row("last heartbeat", s.LastHeartbeatAt.Format(time.RFC3339)+" or later (recorded once a minute)")
 	}
 	row("proxy", s.ProxyRoute)
 	row("transport", formatTransport(s))

@@ -55,7 +55,8 @@ type checker struct {
 }
 
 // Diagnose runs all checks and, if the node can authenticate, uploads the findings.
-// A failed check is a finding; an error means that the options are invalid.
+// A failed check is a finding; an error means that the options are invalid, or that
+// they name no server and the state directory cannot be read.
 func Diagnose(ctx context.Context, cfg Config, opts Options) (_ api.Diagnosis, err error) {
 	c := &checker{
 		cfg:      cfg,
@@ -69,8 +70,11 @@ func Diagnose(ctx context.Context, cfg Config, opts Options) (_ api.Diagnosis, e
 		}
 		c.pins = []seal.Pin{pin}
 	}
-	saved := c.checkStateDir()
+	saved, err := c.checkStateDir()
 	if c.server == "" {
+		if err != nil {
+			return api.Diagnosis{}, err
+		}
 		return api.Diagnosis{}, api.Errorf(api.Invalid, "this machine has not joined; specify the server with --url")
 	}
 	if u, err := url.Parse(c.server); err != nil || u.Scheme != "https" || u.Hostname() == "" {

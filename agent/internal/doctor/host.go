@@ -15,28 +15,29 @@ import (
 
 // checkStateDir loads the identity, which supplies the default server and pins, and
 // checks that the directory is writable. It returns the saved network settings.
-func (c *checker) checkStateDir() state.NetworkSettings {
+// It also returns the error, if any, from reading the identity.
+func (c *checker) checkStateDir() (state.NetworkSettings, error) {
 	const check = "state directory"
 	_, err := os.Stat(c.cfg.StateDir)
 	if errors.Is(err, fs.ErrNotExist) {
 		c.warn(check, c.cfg.StateDir+" does not exist", "join the cluster, or specify the directory with --state")
-		return state.NetworkSettings{}
+		return state.NetworkSettings{}, nil
 	}
 	dir := state.OpenReadOnly(c.cfg.StateDir, c.cfg.Clock, c.cfg.Log)
 	if err == nil {
 		c.id, err = dir.Identity()
 	}
 	if err != nil {
-		advice := "run this command as the agent's user"
+		advice := "run this command with sudo, or as the agent's user"
 		if errors.Is(err, state.ErrOldFormat) || errors.Is(err, state.ErrUnsupportedFormat) {
 			advice = "" // the error includes the remedy
 		}
 		c.fail(check, err, advice)
-		return state.NetworkSettings{}
+		return state.NetworkSettings{}, err
 	}
 	if c.id == nil {
 		c.warn(check, c.cfg.StateDir+" contains no identity", "join the cluster")
-		return state.NetworkSettings{}
+		return state.NetworkSettings{}, nil
 	}
 	if len(c.pins) == 0 {
 		c.pins = c.id.Pins()
@@ -45,7 +46,7 @@ func (c *checker) checkStateDir() state.NetworkSettings {
 	c.server = cmp.Or(c.server, cached.Server, c.id.Server)
 	c.passOrFail(check, errors.Join(err, probeWrite(c.cfg.StateDir)), "node "+c.id.Name+" ("+c.id.NodeID+")",
 		"free some disk space, or run this command as the agent's user")
-	return c.id.Network
+	return c.id.Network, nil
 }
 
 // probeWrite writes and removes a file in dir. The file needs content, because an

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/beckon-fleet/beckon/internal/durable"
 	"github.com/beckon-fleet/beckon/internal/envfile"
@@ -141,6 +142,10 @@ func (f Files) PlanUninstall() []Change {
 	return f.pending(Change{Path: localUnit}, Change{Path: ProxyCAFile}, Change{Path: ProxyCredentialsFile},
 		Change{Path: envFile}, Change{Path: localBinary})
 }
+
+// RemoveConfigDir removes /etc/beckon if it is empty. A server on the same machine
+// shares the directory.
+func (f Files) RemoveConfigDir() { _ = syscall.Rmdir(f.Root + configDir) }
 
 // pending returns the changes that would have an effect.
 func (f Files) pending(changes ...Change) []Change {

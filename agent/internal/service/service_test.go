@@ -110,3 +110,41 @@ func TestRetainCopiesFilesOutsideEtc(t *testing.T) {
 		}
 	}
 }
+
+func TestNewerBinary(t *testing.T) {
+	for _, tt := range []struct {
+		installed, version string
+		newer              bool
+	}{
+		{"1.10.0", "1.9.0", true},
+		{"1.0.0", "1.0.0-rc.1", true},
+		{"1.0.0", "1.0.0", false},
+		{"1.0.0", "1.1.0", false},
+		{"0.0.0-dev+b", "0.0.0-dev+a", false},
+		{"0.0.0-dev+a", "0.0.0-dev+b", false},
+	} {
+		f := newFiles(t, nil)
+		script := "#!/bin/sh\n" + `[ "$1" = self-test ] && echo '{"version": "` + tt.installed + `"}'`
+		apply(t, f, []Change{{localBinary, []byte(script), 0o755}})
+		path, version := f.NewerBinary(t.Context(), tt.version)
+		if (path == f.Root+localBinary) != tt.newer || (version == tt.installed) != tt.newer {
+			t.Errorf("NewerBinary(%s) with %s installed = %q, %q", tt.version, tt.installed, path, version)
+		}
+	}
+	for _, files := range []map[string]string{nil, {localBinary: "corrupt"}} {
+		if path, _ := newFiles(t, files).NewerBinary(t.Context(), "1.0.0"); path != "" {
+			t.Errorf("NewerBinary() with files %q = %q, want none", files, path)
+		}
+	}
+}
+
+func TestRemoveConfigDirOnlyIfEmpty(t *testing.T) {
+	for file, want := range map[string]bool{envFile: false, configDir + "/server.env": true} {
+		f := newFiles(t, map[string]string{file: "A=1"})
+		apply(t, f, f.PlanUninstall())
+		f.RemoveConfigDir()
+		if got := f.exists(configDir); got != want {
+			t.Errorf("with %s: directory exists = %v, want %v", file, got, want)
+		}
+	}
+}

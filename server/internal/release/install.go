@@ -20,10 +20,14 @@ var scriptTemplate string
 // with --url, so that $2 is the server's URL. curl cannot verify the server before
 // the node has joined; the script's digest takes the place of that check.
 //
-// The loop makes curl use the proxy of an appended "--proxy URL", unless the
-// environment names one, which can include credentials.
-const bootstrap = `sh -c 'for a; do [ "$p" = --proxy ] && export HTTPS_PROXY="${HTTPS_PROXY:-${a#none}}"; p=$a; done; ` +
-	`d=%s; f=$(mktemp) && curl -fsSkg --retry 3 -o "$f" "$2/agent/v1/releases/$d" && ` +
+// The loop applies appended --proxy and --no-proxy flags to curl's environment. A proxy
+// that the environment already names takes precedence over --proxy URL, because it can
+// include credentials.
+const bootstrap = `sh -c 'd=%s; f=$(mktemp) && (set -a; for a; do ` +
+	`case $p in --*proxy) a=$p=$a;; esac; p=$a; case $a in ` +
+	`--proxy=none) HTTPS_PROXY= https_proxy=;; --proxy=*) HTTPS_PROXY=${HTTPS_PROXY:-${a#*=}};; ` +
+	`--no-proxy=*) no_proxy=${a#*=};; esac; done; ` +
+	`curl -fsSkg --retry 3 -o "$f" "$2/agent/v1/releases/$d") && ` +
 	`echo "$d  $f" | sha256sum -c - && sh "$f" "$@"; s=$?; rm -f "$f"; exit $s' sh `
 
 // InstallCommand returns a shell command that installs the default release and passes

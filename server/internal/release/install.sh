@@ -62,14 +62,36 @@ select_binary() {
 Add one with \"beckon release add FILE\", then create a new token."
 }
 
-# become_root runs the script again with sudo unless it already runs as root.
+# quote prints its arguments as shell words, each preceded by a space.
+quote() {
+	for word; do
+		printf " '"
+		printf %s "$word" | sed "s/'/'\\\\''/g"
+		printf "'"
+	done
+}
+
+# become_root runs the script again with sudo and exits, unless it already runs as
+# root. sudo logs its arguments and the variables that it preserves, so the token and
+# any proxy password go into a private wrapper script, which deletes itself.
 become_root() {
 	[ "$(id -u)" != 0 ] || return 0
 	command -v sudo >/dev/null || fail "sudo is not installed; run the command as root"
-	keep=HTTPS_PROXY,https_proxy,NO_PROXY,no_proxy
-	keep=$keep,BECKON_PROXY,BECKON_NO_PROXY,BECKON_PROXY_CA,BECKON_PROXY_CREDENTIALS
-	keep=$keep,BECKON_TRANSPORT,BECKON_AGENT_STATE,BECKON_NO_DATABASES,BECKON_NO_REMOTE_UPGRADES
-	exec sudo --preserve-env="$keep" sh "$0" "$@"
+	wrapper=$(mktemp)
+	trap 'rm -f "$wrapper"' EXIT
+	{
+		echo "rm -f \"\$0\""
+		for name in HTTPS_PROXY https_proxy NO_PROXY no_proxy \
+			BECKON_PROXY BECKON_NO_PROXY BECKON_PROXY_CA BECKON_PROXY_CREDENTIALS \
+			BECKON_TRANSPORT BECKON_AGENT_STATE BECKON_NO_DATABASES BECKON_NO_REMOTE_UPGRADES; do
+			value=
+			eval "value=\${$name:-}"
+			[ -z "$value" ] || printf 'export%s\n' "$(quote "$name=$value")"
+		done
+		printf 'exec sh%s\n' "$(quote "$0" "$@")"
+	} >"$wrapper"
+	sudo sh "$wrapper"
+	exit
 }
 
 # create_directory sets dir to a private directory in which files can be executed.
@@ -130,6 +152,7 @@ download() {
 	done
 }
 
+trap 'exit 1' HUP INT TERM
 parse_flags "$@"
 select_binary
 source=$url/agent/v1/releases/$digest
@@ -142,7 +165,6 @@ become_root "$@"
 
 dir=
 trap '[ -z "$dir" ] || rm -rf "$dir"' EXIT
-trap 'exit 1' HUP INT TERM
 create_directory
 agent=$dir/beckon-agent
 

@@ -27,9 +27,9 @@ import (
 
 const joinToken = "bkn_join_secret"
 
-// fakeAgent reports how the install script ran it. The padding leaves room to
+// fakeAgent prints its arguments and environment. The padding leaves room to
 // interrupt its download.
-var fakeAgent = "#!/bin/sh\necho \"agent ran: $*\"\nexit ${AGENT_EXIT:-0}\n" + strings.Repeat("#\n", 50_000)
+var fakeAgent = "#!/bin/sh\necho \"agent ran: $*\"\nenv\nexit ${AGENT_EXIT:-0}\n" + strings.Repeat("#\n", 50_000)
 
 // machine runs install commands as root in a mount namespace in which systemd
 // appears to be running, against a server that can inject faults.
@@ -92,9 +92,16 @@ func (m *machine) fake(name, body string) {
 	}
 }
 
-// install runs the install command with extra flags. It checks the exit code and
-// output, and that no temporary files remain.
-func (m *machine) install(flags string, wantCode int, want string) {
+// fakeSudo makes the user unprivileged, and adds a sudo that logs its arguments and
+// resets the environment. An agent that runs through it exits with 7.
+func (m *machine) fakeSudo() {
+	m.fake("id", "echo ${FAKE_UID:-1000}")
+	m.fake("sudo", `echo "sudo log: $*"; exec env -i PATH="$PATH" TMPDIR="$TMPDIR" FAKE_UID=0 AGENT_EXIT=7 "$@"`)
+}
+
+// install runs the install command with extra flags and returns its output. It checks
+// the exit code and output, and that no temporary files remain.
+func (m *machine) install(flags string, wantCode int, want string) string {
 	m.t.Helper()
 	line := fmt.Sprintf(bootstrap, digestOf(m.script)) + "--url " + m.url + " --token " + joinToken + " " + flags
 	cmd := exec.CommandContext(m.t.Context(), "unshare", "-rm", "sh", "-ec",
@@ -110,12 +117,28 @@ func (m *machine) install(flags string, wantCode int, want string) {
 	if left, err := os.ReadDir(m.tmp); len(left) > 0 || err != nil {
 		m.t.Errorf("temporary files = %v, %v; want none", left, err)
 	}
+	return string(out)
 }
 
 func TestInstallCommand(t *testing.T) {
 	m := newMachine(t)
 	m.fake("sudo", "exit 99")
 	m.install("--proxy-ca 'a b'", 0, "agent ran: install --url "+m.url+" --token "+joinToken+" --proxy-ca a b\n")
+}
+
+func TestInstallCommandHidesSecretsFromSudo(t *testing.T) {
+	m := newMachine(t)
+	m.fakeSudo()
+	m.setup = `export HTTPS_PROXY="http://me:it's-\$ecret@proxy" NO_PROXY=127.0.0.1`
+	out := m.install("", 7, "agent ran")
+	if !strings.Contains(out, "HTTPS_PROXY=http://me:it's-$ecret@proxy\n") {
+		t.Errorf("the agent's environment lacks the proxy:\n%s", out)
+	}
+	_, log, _ := strings.Cut(out, "sudo log: ")
+	log, _, _ = strings.Cut(log, "\n")
+	if strings.Contains(log, "ecret@proxy") || strings.Contains(log, joinToken) {
+		t.Errorf("sudo received the proxy password or the token: %s", log)
+	}
 }
 
 func TestInstallCommandRejectsModifiedScript(t *testing.T) {
@@ -162,16 +185,24 @@ func TestInstallScript(t *testing.T) {
 			m.setup = `mount -t tmpfs -o size=32k none "$TMPDIR"`
 			m.install("", 1, "free some disk space")
 		},
-		"sudo": func(m *machine) {
-			m.fake("id", "echo ${FAKE_UID:-1000}")
-			m.fake("sudo", `case $1 in --preserve-env=*HTTPS_PROXY*) shift; FAKE_UID=0 AGENT_EXIT=7 exec "$@";; esac`)
-			m.install("", 7, "agent ran")
+		"sudo keeps the arguments": func(m *machine) {
+			m.fakeSudo()
+			m.install(`--label "a=it's  \$x" '' b`, 7,
+				"agent ran: install --url "+m.url+" --token "+joinToken+" --label a=it's  $x  b\n")
 		},
 		"sudo keeps the owner's restrictions": func(m *machine) {
-			m.fake("id", "echo ${FAKE_UID:-1000}")
-			m.fake("sudo", `for name in $(echo "${1#*=}" | tr , ' '); do printenv "$name"; done | xargs; exit 7`)
+			m.fakeSudo()
 			m.setup = "export BECKON_NO_DATABASES=true BECKON_NO_REMOTE_UPGRADES=1"
-			m.install("", 7, "true 1")
+			out := m.install("", 7, "agent ran")
+			if !strings.Contains(out, "BECKON_NO_DATABASES=true\n") ||
+				!strings.Contains(out, "BECKON_NO_REMOTE_UPGRADES=1\n") {
+				m.t.Errorf("the agent's environment lacks the restrictions:\n%s", out)
+			}
+		},
+		"sudo fails": func(m *machine) {
+			m.fake("id", "echo 1000")
+			m.fake("sudo", "echo wrong password; exit 1")
+			m.install("", 1, "wrong password")
 		},
 		"no systemd": func(m *machine) {
 			m.setup = "rmdir /run/systemd/system"
@@ -252,7 +283,12 @@ func TestInstallScriptUsesProxy(t *testing.T) {
 		{"HTTPS_PROXY=" + proxy.URL, "", 2, 0},
 		{"https_proxy=" + proxy.URL, "", 2, 0},
 		{"HTTPS_PROXY=" + proxy.URL + " NO_PROXY=127.0.0.1", "", 0, 0},
-		{"HTTPS_PROXY=" + proxy.URL, "--proxy none", 1, 0},
+		{"HTTPS_PROXY=" + proxy.URL, "--proxy none", 0, 0},
+		{"https_proxy=" + proxy.URL, "--proxy=none --no-proxy example.com", 0, 0},
+		{"HTTPS_PROXY=" + proxy.URL, "--no-proxy 127.0.0.1", 0, 0},
+		{"HTTPS_PROXY=" + proxy.URL + " no_proxy=example.com", "--no-proxy='*'", 0, 0},
+		{"HTTPS_PROXY=" + proxy.URL, "--no-proxy example.com", 2, 0},
+		{"A=", "--proxy=" + proxy.URL + " --tier 1", 2, 0},
 		{"A=", "--proxy none", 0, 0},
 		{"A=", "--proxy=" + proxy.URL + " --no-proxy 127.0.0.1", 0, 0},
 		{"A=", "--proxy " + proxy.URL + " --proxy-credentials " + file, 2, 1},

@@ -109,7 +109,8 @@ func (s *Service) plan(tx *store.Tx, req api.UpgradeAgentsRequest) (p plan, err 
 }
 
 // takeOver removes the selected nodes from earlier upgrades, so that each node
-// belongs to the newest one. A request that has begun runs to its outcome.
+// belongs to the newest one. A request that has begun runs to its outcome. A node that
+// is up to date gets no new request to replace a failed one, so that is deleted.
 func (s *Service) takeOver(tx *store.Tx, p plan) error {
 	earlier, err := rollout.Select(tx, api.RolloutOfAgent, hasWork)
 	if err != nil {
@@ -117,7 +118,8 @@ func (s *Service) takeOver(tx *store.Tx, p plan) error {
 	}
 	reason := "replaced by the upgrade to " + p.version
 	for _, n := range p.selected {
-		if n.request.unfinished() && !n.request.delivered {
+		failed := n.request.state == api.UpgradeFailed || n.request.state == api.UpgradeRolledBack
+		if n.request.unfinished() && !n.request.delivered || failed && p.upToDate(n) {
 			if _, err := s.withdraw(tx, n.request, reason); err != nil {
 				return err
 			}

@@ -99,6 +99,25 @@ func TestFailurePausesAndResumeRetries(t *testing.T) {
 	})
 }
 
+func TestUpgradeToRunningVersionClearsFailure(t *testing.T) {
+	eachDB(t, "a b", func(f *fixture) {
+		for name, state := range map[string]api.UpgradeState{"a": api.UpgradeRolledBack, "b": api.UpgradeFailed} {
+			id := f.upgrade("2.0.0", name)
+			f.report(name, f.begin(name, "2.0.0"), state, "exit status 1")
+			req := request("1.0.0", name)
+			req.DryRun = true
+			f.must(f.Upgrades.Upgrade(f.ctx, req))
+			f.wantUpgrade(name, state, "exit status 1")
+
+			res, err := f.Upgrades.Upgrade(f.ctx, request("1.0.0", name))
+			if u := f.Node(f.t, name).Upgrade; err != nil || res.UpToDate != 1 || u != nil {
+				f.t.Errorf("Upgrade() = %+v, %v and left %+v; want an up-to-date node without an upgrade", res, err, u)
+			}
+			f.want(id, "failed "+name+"=failed")
+		}
+	})
+}
+
 func TestReports(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
 		id := f.upgrade("2.0.0", "a b")
