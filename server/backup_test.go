@@ -136,6 +136,15 @@ func wantHealthy(t *testing.T, what string, cfg Config) {
 	}
 }
 
+// copyReleases copies the agent binaries, which backups omit.
+func copyReleases(t *testing.T, from, to Config) {
+	t.Helper()
+	err := os.CopyFS(filepath.Join(to.DataDir, "releases"), os.DirFS(filepath.Join(from.DataDir, "releases")))
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 // Backup and restore migrate a server from SQLite to PostgreSQL and back.
 func TestBackupMovesBetweenDatabases(t *testing.T) {
 	t.Parallel()
@@ -161,6 +170,7 @@ func TestBackupMovesBetweenDatabases(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		copyReleases(t, cfg, next)
 		wantHealthy(t, "restored into "+database, next)
 		s, err := New(t.Context(), next)
 		if err != nil {
@@ -240,6 +250,7 @@ func TestRestoreRejectsInvalidBackups(t *testing.T) {
 	if err != nil {
 		t.Errorf("Restore() with the correct passphrase = %v", err)
 	}
+	copyReleases(t, source, intact)
 	wantHealthy(t, "correct passphrase", intact) // shows that the backup included the external secret key
 }
 
