@@ -46,6 +46,9 @@ func TestCurlExamples(t *testing.T) {
 		t.Run(document, func(t *testing.T) {
 			t.Parallel()
 			c := suite.NewCluster(t)
+			if strings.Contains(text, "(install_command)") { // the field requires an agent release
+				c.Env = append(c.Env, "BECKON_AGENT_BINARIES="+c.BinDir)
+			}
 			c.Start("")
 			n := c.Join("web-1")
 			t.Cleanup(func() {
