@@ -64,12 +64,13 @@ func TestListCursors(t *testing.T) {
 		s.asAdmin("PUT", "/api/v1/backup-schedules/"+name, `{"volume_id": "vol_`+name+`", "cron": "@yearly"}`)
 		(&servertest.Fleet{Store: s.store, Services: s.svc}).JoinDatabaseNode(t, "postgres-"+name).CreateDatabase(t, name)
 
+		(&servertest.Fleet{Store: s.store, Services: s.svc}).AddRelease(t, "1.0.0-"+name, "amd64")
 		s.pushImage(name)
 		s.startBuild("site-"+name, name)
 		s.mustSucceed("PUT", "/api/v1/nodes/"+name+"/builder", `{"enabled": true}`)
 		s.mustSucceed("PUT", api.PutGitCredential.Path, `{"url": "https://git.example/`+name+`", "password": "x"}`)
 	}
-	get := func(target string) (page api.Page[struct{ ID, Name, Seq, Node, URL, Repository any }]) {
+	get := func(target string) (page api.Page[struct{ ID, Name, Seq, Node, URL, Repository, Version any }]) {
 		s.asAdmin("GET", target, "").decode(t, 200, &page)
 		return page
 	}
