@@ -75,6 +75,7 @@ var packageImporters = map[string][]string{
 	"internal/agechunk":    {"server/internal/transfer", "agent/internal/transfer"},
 	"internal/cmdline":     cliPackages,
 	"internal/durable":     {"..."},
+	"internal/envfile":     {"server/internal/cli", "agent/internal/service"},
 	"internal/fault":       {"..."},
 	"internal/version":     {"..."},
 	"schema":               {"server/..."},
@@ -137,7 +138,7 @@ var moduleImporters = map[string][]string{
 	},
 	"go.opentelemetry.io/otel": {"server/internal/trace"},
 	"go.yaml.in/yaml":          {"schema/generate", "server/internal/compose"},
-	"golang.org/x/mod":         {"agent/internal/launcher", "server/internal/upgrade"},
+	"golang.org/x/mod":         {"agent/internal/launcher", "agent/internal/service", "server/internal/upgrade"},
 	"golang.org/x/sync":        {"agent/internal/app", "agent/internal/docker"},
 	"golang.org/x/crypto": {
 		"api/seal", "server/internal/access", "server/internal/git", "e2e/security", "e2e/harness/gitserver",

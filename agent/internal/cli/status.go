@@ -22,7 +22,7 @@ func statusCommand() *urfave.Command {
 		Action: delegated(func(c *urfave.Context) error {
 			status, err := agent.ReadStatus(agent.Config{StateDir: c.String("state")})
 			if err != nil {
-				return err
+				return withSudoHint(err)
 			}
 			if cmdline.JSON(c) {
 				return json.NewEncoder(c.App.Writer).Encode(status)
@@ -47,19 +47,6 @@ func printStatus(c *urfave.Context, s agent.Status) error {
 		row("certificate expires", s.CertificateExpiresAt.Format(time.RFC3339))
 	}
 	row("agent", s.Agent)
-	if s.Version != "" {
-		row("version", s.Version)
-	}
-	if u := s.Upgrade; u != nil {
-		if u.ActiveVersion != "" {
-			row("selected version", fmt.Sprintf("%s (installed: %s, fallback: %s)",
-				u.ActiveVersion, u.InstalledVersion, u.FallbackVersion))
-		}
-		row("last upgrade", u.String())
-	}
-	if s.UpgradesDisabled != "" {
-		row("remote upgrades", "disabled: "+s.UpgradesDisabled)
-	}
 	if s.DiskFull {
 		row("warning", "the state directory's disk is full, so this status may be out of date; free disk space")
 	}
@@ -67,7 +54,7 @@ func printStatus(c *urfave.Context, s agent.Status) error {
 		row("approve with", agent.ApproveCommand(s.Name, s.ApprovalCode))
 	}
 	if s.LastHeartbeatAt != nil {
-		row("last heartbeat", s.LastHeartbeatAt.Format(time.RFC3339))
+		row("last heartbeat", s.LastHeartbeatAt.Format(time.RFC3339)+" or later (recorded once a minute)")
 	}
 	row("proxy", s.ProxyRoute)
 	row("transport", formatTransport(s))
@@ -84,6 +71,19 @@ func printStatus(c *urfave.Context, s agent.Status) error {
 		row(name, status)
 	}
 	row("clock", formatClockSkew(s.ClockSkewS))
+	if s.Version != "" {
+		row("version", s.Version)
+	}
+	if u := s.Upgrade; u != nil {
+		if u.ActiveVersion != "" {
+			row("active version", fmt.Sprintf("%s (installed: %s, fallback: %s)",
+				u.ActiveVersion, u.InstalledVersion, u.FallbackVersion))
+		}
+		row("last upgrade", u.String())
+	}
+	if s.UpgradesDisabled != "" {
+		row("remote upgrades", "disabled: "+s.UpgradesDisabled)
+	}
 	return w.Flush()
 }
 

@@ -3,6 +3,7 @@ package service
 
 import (
 	"bytes"
+	"cmp"
 	_ "embed"
 	"errors"
 	"fmt"
@@ -11,8 +12,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/beckon-fleet/beckon/internal/durable"
+	"github.com/beckon-fleet/beckon/internal/envfile"
 )
 
 // Name is the name of the unit.
@@ -30,13 +33,19 @@ const (
 	configDir     = "/etc/beckon"
 	envFile       = configDir + "/agent.env"
 
-	// ProxyCAFile and ProxyCredentialsFile hold copies of the files that
-	// --proxy-ca and --proxy-credentials name. See [Files.Retain].
-	ProxyCAFile          = configDir + "/agent-proxy-ca.pem"
-	ProxyCredentialsFile = configDir + "/agent-proxy-credentials"
-
 	// unitMarker distinguishes an installed unit from one that a user wrote.
 	unitMarker = "# Installing the agent again replaces this file."
+)
+
+const envHeader = `# Environment of beckon-agent.service. "beckon-agent run --help" lists the variables.
+# To apply a change, run "systemctl restart beckon-agent".
+`
+
+// Destinations for copies of the files that --proxy-ca and --proxy-credentials
+// name. See [Files.Retain].
+const (
+	ProxyCAFile          = configDir + "/agent-proxy-ca.pem"
+	ProxyCredentialsFile = configDir + "/agent-proxy-credentials"
 )
 
 // Files manages the files of the service.
@@ -48,7 +57,7 @@ type Files struct {
 // A Change writes or removes one file.
 type Change struct {
 	Path    string
-	Content []byte // nil removes the file
+	Content []byte // nil removes the file; for [fs.ModeSymlink], the link's target
 	Mode    fs.FileMode
 }
 
@@ -56,6 +65,9 @@ type Change struct {
 func (c Change) String() string {
 	if c.Content == nil {
 		return "removed " + c.Path
+	}
+	if c.Mode == fs.ModeSymlink {
+		return "linked " + c.Path + " to " + string(c.Content)
 	}
 	return "wrote " + c.Path
 }
@@ -77,13 +89,14 @@ func (f Files) exists(path string) bool {
 // PlanInstall returns the changes that install the binary at the path executable
 // and the unit, and set variables in the environment file. There are none if
 // everything is in place. If a package is installed, its binary and unit are
-// used, and the copies that would override them are removed.
+// used, and the copies that would override them are removed. A link takes the
+// place of the binary, because sshd's AuthorizedKeysCommand may name its path.
 func (f Files) PlanInstall(executable string, variables map[string]string) ([]Change, error) {
 	env, err := f.read(envFile)
 	if err != nil {
 		return nil, err
 	}
-	changes := []Change{{envFile, []byte(setVariables(string(env), variables)), 0o600}}
+	changes := []Change{{envFile, []byte(envfile.Set(cmp.Or(string(env), envHeader), variables)), 0o600}}
 	current, err := f.read(localUnit)
 	if err != nil {
 		return nil, err
@@ -92,7 +105,11 @@ func (f Files) PlanInstall(executable string, variables map[string]string) ([]Ch
 		changes = append(changes, Change{localUnit + ".bak", current, 0o600})
 	}
 	if f.Packaged() {
-		return f.pending(append(changes, Change{Path: localUnit}, Change{Path: localBinary})...), nil
+		changes = f.pending(append(changes, Change{Path: localUnit})...)
+		if info, err := os.Lstat(f.Root + localBinary); err == nil && info.Mode().IsRegular() {
+			changes = append(changes, Change{localBinary, []byte(packageBinary), fs.ModeSymlink})
+		}
+		return changes, nil
 	}
 	binary, err := os.ReadFile(executable)
 	if err != nil {
@@ -122,12 +139,13 @@ func (f Files) Retain(source, destination string) (string, []Change, error) {
 // It leaves the files of a package alone. The binary comes last, so that an
 // interrupted removal can be repeated.
 func (f Files) PlanUninstall() []Change {
-	changes := []Change{{Path: localUnit}, {Path: ProxyCAFile}, {Path: ProxyCredentialsFile}}
-	if !f.Packaged() {
-		changes = append(changes, Change{Path: envFile})
-	}
-	return f.pending(append(changes, Change{Path: localBinary})...)
+	return f.pending(Change{Path: localUnit}, Change{Path: ProxyCAFile}, Change{Path: ProxyCredentialsFile},
+		Change{Path: envFile}, Change{Path: localBinary})
 }
+
+// RemoveConfigDir removes /etc/beckon if it is empty. A server on the same machine
+// shares the directory.
+func (f Files) RemoveConfigDir() { _ = syscall.Rmdir(f.Root + configDir) }
 
 // pending returns the changes that would have an effect.
 func (f Files) pending(changes ...Change) []Change {
@@ -153,6 +171,14 @@ func (f Files) Apply(c Change) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
+	if c.Mode == fs.ModeSymlink {
+		temp := path + ".new"
+		_ = os.Remove(temp) // left by an interrupted change, if it exists
+		if err := os.Symlink(string(c.Content), temp); err != nil {
+			return err
+		}
+		return os.Rename(temp, path)
+	}
 	return durable.Write(path, c.Content, c.Mode)
 }
 
@@ -160,7 +186,7 @@ func (f Files) Apply(c Change) error {
 // none if the file does not exist.
 func (f Files) Environment() (map[string]string, error) {
 	data, err := f.read(envFile)
-	return parseVariables(string(data)), err
+	return envfile.Parse(string(data)), err
 }
 
 // read returns the content of a file, or nil if it does not exist.

@@ -353,6 +353,26 @@ func TestTrial(t *testing.T) {
 	})
 }
 
+// The server knows only the newer request, but the older one is rolled back last.
+func TestConsecutiveRollbacksAreReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, t.TempDir())
+		var r versions.Record
+		r.Finish(versions.Version{RequestID: "newer", Version: "1.2.0"}, api.UpgradeRolledBack, "crash loop")
+		r.Finish(versions.Version{RequestID: "older", Version: "1.1.0"}, api.UpgradeRolledBack, "crash loop")
+		if err := n.dir.Save(r); err != nil {
+			t.Fatal(err)
+		}
+		n.fetched.Store(&api.UpgradeDocument{Cursor: 4})
+		if err := n.runFor(time.Minute); err != nil {
+			t.Fatalf("Run() = %v", err)
+		}
+		if got := n.outcomes(); !slices.ContainsFunc(got, func(r api.UpgradeReport) bool { return r.ID == "newer" }) {
+			t.Errorf("reported outcomes = %+v, want one for the newer request", got)
+		}
+	})
+}
+
 func TestSelfTestTimeout(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "agent")
 	if err := os.WriteFile(path, []byte("#!/bin/sh\nexec sleep 60\n"), 0o755); err != nil {
@@ -394,4 +414,35 @@ func TestCheckBuild(t *testing.T) {
 			t.Errorf("checkBuild(%+v) = %s, want %s", tt.info, got, tt.want)
 		}
 	}
+}
+
+func TestUnreadableRecordOnlyDelaysRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, t.TempDir())
+		if err := n.dir.Save(versions.Record{InstalledVersion: "0.9.0"}); err != nil {
+			t.Fatal(err)
+		}
+		_, stop := n.start()
+		defer stop()
+		synctest.Wait()
+		// Reading through a link to itself fails with ELOOP, even for root.
+		path := filepath.Join(n.cfg.StateDir, "versions", "record.json")
+		if err := errors.Join(os.Rename(path, path+".saved"), os.Symlink(path, path)); err != nil {
+			t.Fatal(err)
+		}
+		n.request(nil).Version = n.cfg.Version
+		n.cfg.Wakeup.Notify()
+		time.Sleep(10 * time.Minute)
+		if got := n.outcomes(); len(got) > 0 {
+			t.Errorf("outcomes while the record is unreadable = %+v, want none", got)
+		}
+		if err := os.Rename(path+".saved", path); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(5 * time.Minute)
+		n.expectOutcome(api.UpgradeSucceeded, "")
+		if r := n.record(); r.InstalledVersion != "0.9.0" {
+			t.Errorf("record = %+v, want its earlier content retained", r)
+		}
+	})
 }

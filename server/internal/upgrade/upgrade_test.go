@@ -99,6 +99,25 @@ func TestFailurePausesAndResumeRetries(t *testing.T) {
 	})
 }
 
+func TestUpgradeToRunningVersionClearsFailure(t *testing.T) {
+	eachDB(t, "a b", func(f *fixture) {
+		for name, state := range map[string]api.UpgradeState{"a": api.UpgradeRolledBack, "b": api.UpgradeFailed} {
+			id := f.upgrade("2.0.0", name)
+			f.report(name, f.begin(name, "2.0.0"), state, "exit status 1")
+			req := request("1.0.0", name)
+			req.DryRun = true
+			f.must(f.Upgrades.Upgrade(f.ctx, req))
+			f.wantUpgrade(name, state, "exit status 1")
+
+			res, err := f.Upgrades.Upgrade(f.ctx, request("1.0.0", name))
+			if u := f.Node(f.t, name).Upgrade; err != nil || res.UpToDate != 1 || u != nil {
+				f.t.Errorf("Upgrade() = %+v, %v and left %+v; want an up-to-date node without an upgrade", res, err, u)
+			}
+			f.want(id, "failed "+name+"=failed")
+		}
+	})
+}
+
 func TestReports(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
 		id := f.upgrade("2.0.0", "a b")
@@ -201,6 +220,60 @@ func TestOfflineNodesCatchUp(t *testing.T) {
 		f.tick()
 		f.want(id, "completed a=succeeded b=succeeded c=skipped d=skipped e=skipped")
 		f.must(f.Releases.Delete(f.ctx, api.DeleteAgentReleaseRequest{Version: "2.0.0"}))
+	})
+}
+
+func TestCatchUpIsLimitedAndRaisesAlerts(t *testing.T) {
+	eachDB(t, "a b c", func(f *fixture) {
+		f.disconnect("b c")
+		id := f.upgrade("2.0.0", "")
+		f.succeed("a", "2.0.0")
+		f.want(id, "completed a=succeeded b=offline c=offline")
+		f.elapse(10 * time.Minute) // a new server raises no alerts
+		f.reconnect("b")
+		f.reconnect("c")
+		request := f.begin("b", "2.0.0")
+		f.begin("b", "2.0.0") // it keeps its slot
+		f.wantNoRequest("c")
+
+		waiting := *f.heartbeat("c").Upgrade
+		f.report("b", request, api.UpgradeFailed, "no space left on device")
+		if *f.heartbeat("c").Upgrade == waiting {
+			f.t.Error("the cursor of the waiting node did not change when a slot became free")
+		}
+		f.succeed("c", "2.0.0")
+
+		wantAlert := func(want string) {
+			for range 3 {
+				f.check(f.Alerts.Evaluate(f.ctx))
+				f.elapse(time.Minute)
+			}
+			page, err := f.Alerts.List(f.ctx, api.ListAlertsRequest{})
+			f.check(err)
+			f.wantContains("alerts", page.Items, want)
+		}
+		wantAlert("firing Summary:Rollout of agent 2.0.0 completed, but has since failed")
+		f.upgrade("2.0.0", "b")
+		f.succeed("b", "2.0.0")
+		wantAlert("State:resolved")
+	})
+}
+
+func TestRollbacksStopCatchUp(t *testing.T) {
+	eachDB(t, "a b c", func(f *fixture) {
+		f.disconnect("b c")
+		id := f.upgrade("2.0.0", "")
+		canary := f.succeed("a", "2.0.0")
+		f.reconnect("b")
+		f.report("b", f.begin("b", "2.0.0"), api.UpgradeRolledBack, "network failure")
+		f.want(id, "completed a=succeeded b=failed c=offline")
+
+		f.agents["a"].version = "1.0.0"
+		f.report("a", canary, api.UpgradeRolledBack, "crash loop")
+		f.reconnect("c")
+		f.wantNoRequest("c")
+		f.want(id, "completed a=succeeded b=failed c=skipped")
+		f.wantContains("nodes", f.nodes(id), "have since rolled back")
 	})
 }
 
