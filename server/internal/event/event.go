@@ -14,13 +14,11 @@ import (
 )
 
 // eventLog makes events visible in the order of their IDs.
-var eventLog = &store.Log[api.Event]{
-	Table: "events", IDPrefix: "evt",
-	Columns: []string{"at", "kind", "node_id", "app_id", "subject", "message", "app"},
-	Values: func(e api.Event) []any {
+var eventLog = store.NewLog("events", "evt",
+	[]string{"at", "kind", "node_id", "app_id", "subject", "message", "app"},
+	func(e api.Event) []any {
 		return []any{e.At.UnixMilli(), e.Kind, e.NodeID, e.AppID, e.Subject, e.Message, e.App}
-	},
-}
+	})
 
 // Record stores e when tx commits, together with the change it describes. Queries
 // in tx do not see the event. Record assigns the ID and time, adds the event to the

@@ -17,10 +17,15 @@ const logRowsPerInsert = 16
 // PostgreSQL commits such transactions one at a time. The table must have no
 // foreign keys, so that an insert never waits for another transaction.
 type Log[T any] struct {
-	Table    string
-	IDPrefix string        // as for [Tx.NewID]
-	Columns  []string      // other than id
-	Values   func(T) []any // returns one value per column
+	table, idPrefix string
+	columns         []string
+	values          func(T) []any
+}
+
+// NewLog returns the log in table, whose IDs are like those of [Tx.NewID] with
+// idPrefix. values returns a row's value for each of columns, which omits "id".
+func NewLog[T any](table, idPrefix string, columns []string, values func(T) []any) *Log[T] {
+	return &Log[T]{table: table, idPrefix: idPrefix, columns: columns, values: values}
 }
 
 // Append adds row to the log if the write transaction tx commits. Queries in tx do
@@ -63,19 +68,19 @@ type pendingRows[T any] struct {
 
 func (p *pendingRows[T]) insert(tx *Tx, d dialect) error {
 	l := p.log
-	nextID, err := d.reserveLogIDs(tx, l.IDPrefix, len(p.rows))
+	nextID, err := d.reserveLogIDs(tx, l.idPrefix, len(p.rows))
 	if err != nil {
-		return fmt.Errorf("reserve IDs for %s: %w", l.Table, err)
+		return fmt.Errorf("reserve IDs for %s: %w", l.table, err)
 	}
-	insert := `INSERT INTO ` + l.Table + ` (id, ` + strings.Join(l.Columns, ", ") + `) VALUES `
-	columns := 1 + len(l.Columns)
+	insert := `INSERT INTO ` + l.table + ` (id, ` + strings.Join(l.columns, ", ") + `) VALUES `
+	columns := 1 + len(l.columns)
 	for rows := range slices.Chunk(p.rows, logRowsPerInsert) {
 		args := make([]any, 0, len(rows)*columns)
 		for _, row := range rows {
-			args = append(append(args, nextID()), l.Values(row)...)
+			args = append(append(args, nextID()), l.values(row)...)
 		}
 		if _, err := tx.Exec(insert+placeholders(len(rows), columns), args...); err != nil {
-			return fmt.Errorf("insert into %s: %w", l.Table, err)
+			return fmt.Errorf("insert into %s: %w", l.table, err)
 		}
 	}
 	return nil

@@ -15,10 +15,8 @@ import (
 	"github.com/google/uuid"
 )
 
-var testLog = &store.Log[string]{
-	Table: "events", IDPrefix: "evt", Columns: []string{"at", "kind"},
-	Values: func(kind string) []any { return []any{1, kind} },
-}
+var testLog = store.NewLog("events", "evt", []string{"at", "kind"},
+	func(kind string) []any { return []any{1, kind} })
 
 func queryTexts(t *testing.T, s *store.Store, query string, args ...any) (texts []string) {
 	t.Helper()
