@@ -24,6 +24,10 @@ type page struct {
 	summary    bool // summarizes the fleet, so a change may make the next request slower
 }
 
+func (p page) metric() string {
+	return strings.NewReplacer(": ", "-", " ", "-").Replace(strings.ToLower(p.name))
+}
+
 var pages = []page{
 	{nodeListPage, api.ListNodes.Path, "node-", listTarget, true},
 	{statusPage, api.GetStatus.Path, `"online"`, listTarget, true},
@@ -55,7 +59,7 @@ func (m *fleetBenchmark) lists() {
 		return percentile(durations, 50)
 	}
 	for _, p := range pages {
-		metric := strings.NewReplacer(": ", "-", " ", "-").Replace(strings.ToLower(p.name))
+		metric := p.metric()
 		m.add(m.smallest, result{
 			name: p.name, unit: "ms", metric: metric + "-ms", target: p.target, value: median(p, 41, func() {}),
 		})
@@ -69,10 +73,34 @@ func (m *fleetBenchmark) lists() {
 			})
 		}
 	}
+	m.listsDuringRollout(browser)
 	elapsed, size := m.get(browser, page{path: api.GetMetrics.Path, want: "beckon_"})
 	m.add(m.smallest,
 		result{name: "Prometheus scrape", unit: "ms", metric: "scrape-ms", value: millis(elapsed)},
 		result{name: "Prometheus scrape size", unit: "KB", metric: "scrape-KB", value: float64(size) / 1000})
+}
+
+// listsDuringRollout measures the pages that summarize the fleet while a rollout
+// keeps the server busy, so the times include waiting for the CPU.
+func (m *fleetBenchmark) listsDuringRollout(browser *http.Client) {
+	durations := map[page][]time.Duration{}
+	m.deployAndPoll(noHealthWait, 0, func() {
+		for _, p := range pages {
+			if p.summary {
+				time.Sleep(10 * time.Millisecond)
+				elapsed, _ := m.get(browser, p)
+				durations[p] = append(durations[p], elapsed)
+			}
+		}
+	})
+	for _, p := range pages {
+		if len(durations[p]) > 0 {
+			m.add(m.smallest, result{
+				name: p.name + ", during a rollout", unit: "ms", metric: p.metric() + "-rollout-ms",
+				target: p.target, value: percentile(durations[p], 50),
+			})
+		}
+	}
 }
 
 // signIn returns a client that is signed in to the console.

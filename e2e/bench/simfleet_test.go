@@ -163,7 +163,11 @@ func (f *fleet) ensureDeployed() {
 var noHealthWait = api.RolloutPolicy{MinHealthyS: new(0)}
 
 // deploy plans a new revision of the app and follows its rollout to all nodes.
-func (f *fleet) deploy(policy api.RolloutPolicy) {
+func (f *fleet) deploy(policy api.RolloutPolicy) { f.deployAndPoll(policy, 5, func() {}) }
+
+// deployAndPoll is like deploy. While the rollout runs, it alternates between
+// calling fn and waiting up to the given time for the rollout to end.
+func (f *fleet) deployAndPoll(policy api.RolloutPolicy, wait api.Wait, fn func()) {
 	def := api.AppDefinition{
 		SingleService: api.SingleService{Image: fmt.Sprint("web:", time.Now().UnixNano())},
 		Placement:     api.Placement{Labels: nodeLabels},
@@ -171,10 +175,11 @@ func (f *fleet) deploy(policy api.RolloutPolicy) {
 	}
 	callOperator(f, api.PlanApp, api.PlanAppRequest{App: "web", AppDefinition: def})
 	r := callOperator(f, api.DeployApp, api.DeployAppRequest{
-		WriteOptions: writeOptions(30), App: "web", AppDefinition: def,
+		WriteOptions: writeOptions(wait), App: "web", AppDefinition: def,
 	}).Rollout
 	for r.State == api.RolloutRunning {
-		r = callOperator(f, api.GetRollout, api.RolloutRequest{Rollout: r.ID, Wait: 5})
+		fn()
+		r = callOperator(f, api.GetRollout, api.RolloutRequest{Rollout: r.ID, Wait: wait})
 	}
 	if r.State != api.RolloutCompleted || r.Counts[api.RolloutNodeSucceeded] != len(f.agents) {
 		f.b.Fatalf("rollout = %+v, want it completed on %d nodes", r, len(f.agents))
