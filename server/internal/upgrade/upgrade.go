@@ -125,7 +125,7 @@ func (s *Service) refreshPlan(tx *store.Tx, p plan) (plan, error) {
 	selected := slices.Clone(p.selected)
 	for i := range selected {
 		if n := &selected[i]; n.request != current[n.ID] {
-			if *n, err = s.loadHost(tx, n.ID); err != nil {
+			if *n, err = s.loadNode(tx, n.ID); err != nil {
 				return p, err
 			}
 			changed = true
