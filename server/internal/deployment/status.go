@@ -41,11 +41,9 @@ func CountActive(tx *store.Tx) (counts map[api.DeploymentState]int, err error) {
 	return counts, err
 }
 
-var statusSummary = &store.Summary[*fleetStatus]{
-	Tables: []store.Table{store.Nodes, store.Deployments, store.Apps},
-	Load:   func(tx *store.Tx) (*fleetStatus, error) { return loadStatus(tx, nil) },
-	Update: updateStatus,
-}
+var statusSummary = store.NewSummary(
+	func(tx *store.Tx) (*fleetStatus, error) { return loadStatus(tx, nil) },
+	updateStatus, store.Nodes, store.Deployments, store.Apps)
 
 // loadStatus loads the named apps, or all apps if there are no names.
 func loadStatus(tx *store.Tx, names []string) (*fleetStatus, error) {

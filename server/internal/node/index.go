@@ -32,9 +32,7 @@ type index struct {
 	awaiting int
 }
 
-var indexSummary = &store.Summary[*index]{
-	Tables: []store.Table{store.Nodes}, Load: loadIndex, Update: updateIndex,
-}
+var indexSummary = store.NewSummary(loadIndex, updateIndex, store.Nodes)
 
 func loadIndex(tx *store.Tx) (*index, error) {
 	entries, err := queryEntries(tx, nil)

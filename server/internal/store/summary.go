@@ -13,7 +13,7 @@ const (
 	// maxSummaryChanges limits the changes that are tracked for a summary that
 	// nobody reads. Beyond it, the summary is loaded again.
 	maxSummaryChanges = 20_000
-	// maxKeysPerUpdate limits the keys that one call of [Summary.Update] gets.
+	// maxKeysPerUpdate limits the keys that one update of a summary gets.
 	maxKeysPerUpdate = 200
 )
 
@@ -34,12 +34,18 @@ const (
 //
 // The Summary itself is only a definition; the state belongs to a [Store].
 type Summary[S any] struct {
-	Tables []Table
-	// Load builds the summary from all rows.
-	Load func(tx *Tx) (S, error)
-	// Update replaces what s holds for the given keys of a table with their current
-	// rows, if they have any. If it fails, it is called for the same keys again.
-	Update func(tx *Tx, s S, table Table, keys []string) error
+	tables []Table
+	load   func(tx *Tx) (S, error)
+	update func(tx *Tx, s S, table Table, keys []string) error
+}
+
+// NewSummary defines a summary of tables. load builds it from all rows. update
+// replaces what s holds for the given keys of a table with their current rows, if
+// they have any. If update fails, it is called for the same keys again.
+func NewSummary[S any](
+	load func(tx *Tx) (S, error), update func(tx *Tx, s S, table Table, keys []string) error, tables ...Table,
+) *Summary[S] {
+	return &Summary[S]{tables: tables, load: load, update: update}
 }
 
 // Read calls use with a summary that is at least as new as the snapshot of tx.
@@ -57,12 +63,12 @@ func (def *Summary[S]) Read(tx *Tx, load func(*Tx) (S, error), use func(S)) erro
 		}
 		return err
 	}
-	state := c.summary(def, def.Tables, tx.Now)
+	state := c.summary(def, def.tables, tx.Now)
 	state.mu.Lock()
 	defer state.mu.Unlock()
 	changed := c.changedKeys(state)
 	if changed[allTables] != nil {
-		s, err := def.Load(tx)
+		s, err := def.load(tx)
 		if err != nil {
 			return err
 		}
@@ -71,7 +77,7 @@ func (def *Summary[S]) Read(tx *Tx, load func(*Tx) (S, error), use func(S)) erro
 	s := state.value.(S)
 	for table, keys := range changed {
 		for chunk := range slices.Chunk(keys, maxKeysPerUpdate) {
-			if err := def.Update(tx, s, table, chunk); err != nil {
+			if err := def.update(tx, s, table, chunk); err != nil {
 				return err
 			}
 		}

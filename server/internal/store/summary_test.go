@@ -44,7 +44,7 @@ func TestSummary(t *testing.T) {
 			values := map[string]string{}
 			return values, update(tx, values, store.Nodes, []string{"a", "b"})
 		}
-		summary := &store.Summary[map[string]string]{Tables: []store.Table{store.Nodes}, Load: load, Update: update}
+		summary := store.NewSummary(load, update, store.Nodes)
 		expect := func(desc, a string, wantReads int) func(*store.Tx) error {
 			return func(tx *store.Tx) error {
 				reads = 0
