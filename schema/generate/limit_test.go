@@ -85,6 +85,9 @@ func validRequests() []any {
 		&api.PutNodeIngressRequest{},
 		&api.IngressReport{},
 		&api.RollbackAppRequest{},
+		&api.UpgradeAgentsRequest{
+			Version: "1.0.0", NodeSelector: api.NodeSelector{Nodes: []string{"n"}, Labels: api.Labels{"a": "b"}},
+		},
 		&api.NodeMetricsRequest{},
 		&api.AppMetricsRequest{},
 		&api.AppTrafficRequest{},

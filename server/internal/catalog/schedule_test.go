@@ -263,6 +263,7 @@ func TestLostDatabaseRaisesAlertAndFailsSchedule(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.schedule("yearly", api.BackupPolicy{Cron: "@yearly"})
 		f.must(f.Enroll.Revoke(f.ctx, api.RevokeNodeRequest{Node: f.a.ID}))
+		f.a.offline = true // a revoked agent exits
 		f.wantAlerts("A database is down on a (orders)")
 		page, err := f.Backups.ListSchedules(f.ctx, api.ListBackupsRequest{})
 		f.check(err)
