@@ -42,7 +42,7 @@ The environment variable of a repeatable flag takes a comma-separated list.`,
 }
 
 func serverFlags() []urfave.Flag {
-	return []urfave.Flag{
+	return append([]urfave.Flag{
 		&urfave.StringFlag{
 			Name:  "agent-listen",
 			Value: ":8443",
@@ -84,6 +84,12 @@ func serverFlags() []urfave.Flag {
 			Usage: "Allow all nodes to use request signatures instead of mutual TLS, for " +
 				"TLS-intercepting proxies",
 		},
+	}, advancedServerFlags()...)
+}
+
+// advancedServerFlags returns the flags whose defaults suit most installations.
+func advancedServerFlags() []urfave.Flag {
+	return []urfave.Flag{
 		&urfave.DurationFlag{
 			Name:        "heartbeat-interval",
 			DefaultText: "10s, and up to 30s in a large fleet",
