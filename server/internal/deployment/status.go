@@ -37,13 +37,13 @@ func Summaries(tx *store.Tx, names []string) (map[string]Summary, error) {
 
 // CountActive counts the deployments that are in progress or present, by state.
 func CountActive(tx *store.Tx) (counts map[api.DeploymentState]int, err error) {
-	err = statusSummary.Read(tx, statusSummary.Load, func(f *fleetStatus) { counts = maps.Clone(f.active) })
+	err = statusSummary.Read(tx, loadAllStatus, func(f *fleetStatus) { counts = maps.Clone(f.active) })
 	return counts, err
 }
 
-var statusSummary = store.NewSummary(
-	func(tx *store.Tx) (*fleetStatus, error) { return loadStatus(tx, nil) },
-	updateStatus, store.Nodes, store.Deployments, store.Apps)
+var statusSummary = store.NewSummary(loadAllStatus, updateStatus, store.Nodes, store.Deployments, store.Apps)
+
+func loadAllStatus(tx *store.Tx) (*fleetStatus, error) { return loadStatus(tx, nil) }
 
 // loadStatus loads the named apps, or all apps if there are no names.
 func loadStatus(tx *store.Tx, names []string) (*fleetStatus, error) {
