@@ -21,6 +21,10 @@ type Config struct {
 	DataDir string
 	// Database is a "postgres://" URL. The default is a SQLite file in DataDir.
 	Database string
+	// Storage holds uploads, agent releases and the built-in registry. It is a
+	// directory or s3://BUCKET/PREFIX. The default is DataDir. Servers that have the
+	// same Storage and secret key can share a PostgreSQL database.
+	Storage string
 	// SecretKeyFile is the path of the key that encrypts secrets in the
 	// database. The default is a file in DataDir.
 	SecretKeyFile string

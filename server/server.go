@@ -66,7 +66,11 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	if err := durable.EnsurePrivateDir(cfg.DataDir); err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
-	lock, err := store.AcquireLock(ctx, cfg.DataDir, cfg.Database)
+	acquireLock := store.AcquireLock
+	if cfg.Storage != "" {
+		acquireLock = store.AcquireSharedLock
+	}
+	lock, err := acquireLock(ctx, cfg.DataDir, cfg.Database)
 	if err != nil {
 		return nil, err
 	}

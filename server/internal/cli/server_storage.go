@@ -18,6 +18,11 @@ import (
 func storageFlags() []urfave.Flag {
 	return withEnvVars([]urfave.Flag{
 		&urfave.StringFlag{
+			Name:        "storage",
+			Usage:       "`LOCATION` of uploads and images, which servers can share: a directory or s3://BUCKET/PREFIX",
+			DefaultText: "the data directory",
+		},
+		&urfave.StringFlag{
 			Name:        "backup-storage",
 			Usage:       "`LOCATION` of off-node and scheduled server backups: a directory or s3://BUCKET/PREFIX",
 			DefaultText: "backups in the data directory",

@@ -49,6 +49,8 @@ type Fleet struct {
 	Authority *pki.Authority
 	Config    wiring.Config // used to build Services
 	*wiring.Services
+
+	dir string
 }
 
 // EachDB marks t as parallel and runs fn with a new fleet on SQLite and on
@@ -73,7 +75,35 @@ func EachDBSynctest(t *testing.T, fn func(*testing.T, *Fleet)) {
 func New(t *testing.T, url string) *Fleet {
 	t.Helper()
 	clock := &Clock{now: time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC)}
-	dir := t.TempDir()
+	return open(t, url, t.TempDir(), clock)
+}
+
+// Pair returns two servers that share a PostgreSQL database, keys, storage and a
+// clock, and that are connected by their buses. It marks t as parallel. Background
+// jobs do not run.
+func Pair(t *testing.T) (a, b *Fleet) {
+	t.Helper()
+	t.Parallel()
+	url := storetest.MigratedPostgres(t)
+	a = New(t, url)
+	b = open(t, url, a.dir, a.Clock)
+	a.connect(t)
+	b.connect(t)
+	return a, b
+}
+
+// connect runs the loops that receive from other servers until the test ends.
+func (f *Fleet) connect(t *testing.T) {
+	t.Helper()
+	storetest.RunBus(t, f.Store)
+	var wg sync.WaitGroup
+	t.Cleanup(wg.Wait)
+	wg.Go(func() { f.Hub.Run(t.Context()) })
+}
+
+// open returns a fleet whose keys and storage are in dir.
+func open(t *testing.T, url, dir string, clock *Clock) *Fleet {
+	t.Helper()
 	keyFile := filepath.Join(dir, backup.SecretKeyFile)
 	authority, err := pki.Open(dir, clock.Now, nil)
 	if err != nil {
@@ -84,11 +114,11 @@ func New(t *testing.T, url string) *Fleet {
 	if err != nil {
 		t.Fatal(err)
 	}
-	blobs := blob.Dir(t.TempDir())
+	blobs := blob.Dir(filepath.Join(dir, "blobs"))
 	if err := blobs.Init(); err != nil {
 		t.Fatal(err)
 	}
-	f := &Fleet{Clock: clock, Store: st, Authority: authority, Config: wiring.Config{
+	f := &Fleet{Clock: clock, Store: st, Authority: authority, dir: dir, Config: wiring.Config{
 		Store:         st,
 		Authority:     authority,
 		Vault:         v,
@@ -98,7 +128,7 @@ func New(t *testing.T, url string) *Fleet {
 			Store: st, Blobs: blobs, Dir: dir, SecretKeyPath: keyFile, Clock: clock.Now,
 		},
 		RegistryDir:         filepath.Join(dir, "registry"),
-		CheckoutDir:         filepath.Join(dir, "checkouts"),
+		CheckoutDir:         filepath.Join(t.TempDir(), "checkouts"),
 		TransferDir:         filepath.Join(dir, "transfers"),
 		Clock:               clock.Now,
 		Log:                 slog.New(slog.DiscardHandler),

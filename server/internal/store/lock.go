@@ -24,9 +24,9 @@ const (
 // database.
 var ErrLocked = errors.New("in use by another server")
 
-// Lock is the exclusive right to serve from, or restore into, a data directory
-// and its database. It is advisory: commands such as backup open the database
-// without it. It is released automatically when the process exits.
+// Lock is the right to serve from, or restore into, a data directory and its
+// database. It is advisory: commands such as backup open the database without it.
+// It is released automatically when the process exits.
 type Lock struct {
 	dir      *os.File
 	sqlite   *os.File      // nil for PostgreSQL
@@ -36,6 +36,17 @@ type Lock struct {
 // AcquireLock locks the existing directory dir and the database at url. It
 // returns [ErrLocked] if either is in use.
 func AcquireLock(ctx context.Context, dir, url string) (*Lock, error) {
+	return acquireLock(ctx, dir, url, false)
+}
+
+// AcquireSharedLock is like [AcquireLock], but several servers, each with its own
+// directory, can hold it on a PostgreSQL database. It conflicts only with the
+// exclusive lock. A SQLite database is always locked exclusively.
+func AcquireSharedLock(ctx context.Context, dir, url string) (*Lock, error) {
+	return acquireLock(ctx, dir, url, true)
+}
+
+func acquireLock(ctx context.Context, dir, url string, shared bool) (*Lock, error) {
 	d, err := dialectOf(url)
 	if err != nil {
 		return nil, err
@@ -49,7 +60,7 @@ func AcquireLock(ctx context.Context, dir, url string) (*Lock, error) {
 		// itself would drop the POSIX locks that SQLite holds on it.
 		l.sqlite, err = lockFile(file.realPath() + LockSuffix)
 	} else {
-		l.postgres, err = acquireAdvisoryLock(ctx, url)
+		l.postgres, err = acquireAdvisoryLock(ctx, url, shared)
 	}
 	if err != nil {
 		l.Release()

@@ -37,15 +37,16 @@ const lockSessionSettings = `
 type advisoryLock struct {
 	config *pgx.ConnConfig
 	name   string    // unique application_name of this lock's sessions
+	shared bool      // conflicts only with exclusive holders
 	conn   *pgx.Conn // nil while the lock is not held
 }
 
-func acquireAdvisoryLock(ctx context.Context, url string) (*advisoryLock, error) {
+func acquireAdvisoryLock(ctx context.Context, url string, shared bool) (*advisoryLock, error) {
 	config, err := pgx.ParseConfig(url)
 	if err != nil {
 		return nil, err
 	}
-	l := &advisoryLock{config: config, name: "beckon-lock-" + rand.Text()}
+	l := &advisoryLock{config: config, name: "beckon-lock-" + rand.Text(), shared: shared}
 	config.RuntimeParams["application_name"] = l.name
 	if err := l.acquire(ctx); err != nil {
 		return nil, err
@@ -75,12 +76,16 @@ func (l *advisoryLock) acquire(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	function := "pg_advisory_lock"
+	if l.shared {
+		function += "_shared"
+	}
 	result, err := l.conn.Exec(ctx, `
-		SELECT pg_advisory_lock($1, oid::int) FROM pg_namespace WHERE nspname = current_schema()`,
+		SELECT `+function+`($1, oid::int) FROM pg_namespace WHERE nspname = current_schema()`,
 		serverLockClass)
 	switch {
 	case sqlState(err) == "55P03": // lock_not_available
-		return fmt.Errorf("%w: stop it first; only one server can use a database at a time", ErrLocked)
+		return fmt.Errorf("%w: stop it first; servers can share a database only if all of them use --storage", ErrLocked)
 	case err == nil && result.RowsAffected() == 0:
 		return errors.New("no schema in search_path exists")
 	}

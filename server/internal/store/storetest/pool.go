@@ -14,12 +14,12 @@ import (
 
 const pooledPrefix = "beckon_test_"
 
-// pooledPostgres is like [Postgres], but the schema is already migrated.
+// MigratedPostgres is like [Postgres], but the schema is already migrated.
 //
 // Creating and dropping the tables costs more than most tests do, so all test
 // processes share a pool of schemas named beckon_test_N. A test reserves one
 // with an advisory lock and empties it. The schemas remain on the server.
-func pooledPostgres(t *testing.T) string {
+func MigratedPostgres(t *testing.T) string {
 	t.Helper()
 	serverURL := postgresServer(t)
 	db, err := sql.Open("pgx", serverURL)

@@ -12,8 +12,8 @@ func TestPooledSchemasAreIsolated(t *testing.T) {
 	// Each insert fails if it sees the previous test's change.
 	for _, query := range []string{insert, insert, `ALTER TABLE vault ADD CHECK (id = '')`, insert} {
 		t.Run("reuse", func(t *testing.T) {
-			url := pooledPostgres(t)
-			if pooledPostgres(t) == url {
+			url := MigratedPostgres(t)
+			if MigratedPostgres(t) == url {
 				t.Error("a schema was reserved twice")
 			}
 			err := Open(t, url, time.Now).Update(t.Context(), func(tx *store.Tx) error {

@@ -51,7 +51,7 @@ func Open(t *testing.T, url string, clock func() time.Time) *store.Store {
 }
 
 // open opens the database at url. It skips schema verification for a reused
-// PostgreSQL schema (see pooledPostgres), which was verified when it was created.
+// PostgreSQL schema (see MigratedPostgres), which was verified when it was created.
 func open(ctx context.Context, url string, clock func() time.Time) (*store.Store, error) {
 	if strings.Contains(url, "search_path="+pooledPrefix) {
 		return store.OpenUnchecked(url, clock)
@@ -107,7 +107,7 @@ func EachMigratedURL(t *testing.T, fn func(t *testing.T, url string)) {
 		copyTemplate(t, path)
 		fn(t, "sqlite:"+path)
 	})
-	t.Run("postgres", func(t *testing.T) { fn(t, pooledPostgres(t)) })
+	t.Run("postgres", func(t *testing.T) { fn(t, MigratedPostgres(t)) })
 }
 
 // Postgres returns the URL of a new, empty schema on the server named by
