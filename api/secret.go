@@ -296,8 +296,8 @@ type DeleteSecretRequest struct {
 }
 
 // RekeySecrets re-encrypts all secret values, app specs, file keys and registry
-// passwords with a new key. The key is stored outside the database. An
-// interrupted rekey resumes when the server next starts.
+// passwords with a new key. A server that cannot share its database also replaces
+// its secret key file. An interrupted rekey resumes when a server next starts.
 var RekeySecrets = Endpoint[RekeySecretsRequest, SecretKey]{
 	Method: http.MethodPost, Path: "/api/v1/secret-key", Scope: ScopeAdmin,
 }

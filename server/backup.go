@@ -81,7 +81,7 @@ type RestoreOptions struct {
 // Restore restores the data directory and database from the backup in r. It is
 // atomic: a crash leaves either the old state or the new one.
 //
-// It fails if a server is running. It returns [api.Conflict] if data exists and
+// It fails if any server is running. It returns [api.Conflict] if data exists and
 // o.Replace is not set, and [api.Invalid] if the backup is corrupt or the
 // passphrase is wrong.
 func Restore(ctx context.Context, cfg Config, r io.Reader, o RestoreOptions) (res backup.RestoreResult, err error) {
@@ -89,7 +89,7 @@ func Restore(ctx context.Context, cfg Config, r io.Reader, o RestoreOptions) (re
 	if err != nil {
 		return res, err
 	}
-	target := backup.Target{Dir: cfg.DataDir, AuditFile: o.AuditFile, Clock: cfg.Clock}
+	target := backup.Target{Dir: cfg.DataDir, AuditFile: o.AuditFile, Clock: cfg.Clock, SecretKeyPath: cfg.SecretKeyFile}
 	if path, isSQLite := strings.CutPrefix(cfg.Database, "sqlite:"); !isSQLite {
 		target.Postgres = cfg.Database
 	} else if path != filepath.Join(cfg.DataDir, backup.DatabaseFile) {

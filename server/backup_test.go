@@ -421,27 +421,27 @@ func TestCheckReportsCorruptComponent(t *testing.T) {
 	intact := populatedDataDir(t)
 	wantHealthy(t, "undamaged", Config{DataDir: intact})
 	for name, tt := range map[string]struct {
-		component string
-		want      CheckStatus
+		components []string
+		want       CheckStatus
 	}{
-		"keys.json":  {"keys", CheckFailure},
-		"beckon.db":  {"database", CheckFailure},
-		"secret.key": {"secrets", CheckFailure},
-		archiveFile:  {"files", CheckWarning},
+		"beckon.db":  {[]string{"database"}, CheckFailure},
+		"secret.key": {[]string{"keys", "secrets"}, CheckFailure},
+		archiveFile:  {[]string{"files"}, CheckWarning},
 	} {
 		for _, corruption := range []string{"truncated", "zeroed"} {
 			dir := durabletest.Copy(t, intact)
 			durabletest.Corruptions[corruption](t, filepath.Join(dir, name))
 			results, err := Check(t.Context(), Config{DataDir: dir})
-			found := false
+			var found []string
 			for _, result := range results {
-				found = found || result.Component == tt.component && result.Status == tt.want && result.Detail != ""
-				if result.Component != tt.component && result.Status != CheckOK {
+				if result.Status == tt.want && result.Detail != "" {
+					found = append(found, result.Component)
+				} else if result.Status != CheckOK {
 					t.Errorf("%s %s: unaffected component reported %+v", name, corruption, result)
 				}
 			}
-			if !found || err != nil {
-				t.Errorf("%s %s: Check() = %+v, %v; want %s for %s", name, corruption, results, err, tt.want, tt.component)
+			if !slices.Equal(found, tt.components) || err != nil {
+				t.Errorf("%s %s: Check() = %+v, %v; want %s for %s", name, corruption, results, err, tt.want, tt.components)
 			}
 		}
 	}

@@ -19,7 +19,7 @@ func (s *Server) operatorTLSConfig() *tls.Config {
 	config.GetCertificate = func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 		cert := s.certificate.For(hello.ServerName)
 		if cert == nil || slices.Contains(hello.SupportedProtos, api.PinnedALPN) {
-			return s.authority.ServerCertificate()
+			return s.clusterCertificate(hello)
 		}
 		return cert, nil
 	}

@@ -31,7 +31,7 @@ const (
 	CheckFailure CheckStatus = "failure"
 )
 
-// CheckResult reports the state of one component: keys, database, secrets,
+// CheckResult reports the state of one component: database, keys, secrets,
 // files, releases (only if there are any), backups (only if there are off-node
 // copies) or audit.
 type CheckResult struct {
@@ -51,13 +51,6 @@ func Check(ctx context.Context, cfg Config) (results []CheckResult, err error) {
 	if cfg, err = cfg.withDefaults(); err != nil {
 		return nil, err
 	}
-	authority, keysErr := pki.Load(cfg.DataDir, cfg.Clock)
-	if keysErr != nil {
-		results = append(results, failed("keys", keysErr))
-	} else {
-		expiry := authority.CAs()[0].NotAfter.Format("2006-01-02")
-		results = append(results, CheckResult{"keys", CheckOK, "keys match their certificates; CA expires " + expiry})
-	}
 	st, cfg, err := openShared(ctx, cfg)
 	if err != nil {
 		return append(results, failed("database", err)), nil
@@ -67,6 +60,13 @@ func Check(ctx context.Context, cfg Config) (results []CheckResult, err error) {
 		return append(results, failed("database", fmt.Errorf("%w: restore a backup", err))), nil
 	}
 	results = append(results, CheckResult{"database", CheckOK, "integrity check passed; schema is current"})
+	authority, keysErr := pki.Load(ctx, st, vault.Existing(cfg.SecretKeyFile), cfg.Clock)
+	if keysErr != nil {
+		results = append(results, failed("keys", keysErr))
+	} else {
+		expiry := authority.CAs()[0].NotAfter.Format("2006-01-02")
+		results = append(results, CheckResult{"keys", CheckOK, "keys match their certificates; CA expires " + expiry})
+	}
 	results = append(results, checkSecrets(ctx, cfg, st), checkFiles(ctx, cfg, st))
 	results = append(results, checkReleases(ctx, cfg, st)...)
 	results = append(results, checkBackupStorage(ctx, cfg, st)...)

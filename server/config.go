@@ -25,8 +25,9 @@ type Config struct {
 	// directory or s3://BUCKET/PREFIX. The default is DataDir. Servers that have the
 	// same Storage and secret key can share a PostgreSQL database.
 	Storage string
-	// SecretKeyFile is the path of the key that encrypts secrets in the
-	// database. The default is a file in DataDir.
+	// SecretKeyFile is the path of the key that encrypts the CA and the secrets in the
+	// database. The default is a file in DataDir. It is generated on first start,
+	// except with PostgreSQL and Storage.
 	SecretKeyFile string
 	// BackupStorage holds off-node backup copies and scheduled backups of the
 	// server. It is a directory or s3://BUCKET/PREFIX. The default is a directory

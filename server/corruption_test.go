@@ -15,6 +15,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/releasetest"
@@ -22,6 +23,8 @@ import (
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/file"
+	"github.com/beckon-fleet/beckon/server/internal/servertest"
+	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
 
 const (
@@ -38,7 +41,6 @@ var (
 // expected when it is corrupt. An empty string means that the server starts,
 // and the file is regenerated or repaired by uploading it again.
 var corruptionErrors = map[string]string{
-	"keys.json":             "restore it from a backup",
 	"secret.key":            "restore it from a backup",
 	"beckon.db":             "a backup",
 	"server.pem":            "",
@@ -109,7 +111,7 @@ func TestStartWithCorruptFiles(t *testing.T) {
 				t.Errorf("%s: server identity changed", what)
 			}
 			info, err := os.Stat(path)
-			isKey := name == "keys.json" || name == "server.pem" || name == "secret.key"
+			isKey := name == "server.pem" || name == "secret.key"
 			if err != nil || isKey && info.Mode() != 0o600 {
 				t.Errorf("%s: Stat() = %v, %v; want the file to exist, with mode 0600 for keys", what, info, err)
 			}
@@ -175,12 +177,11 @@ func TestMissingDatabaseOrKeysAreNotRecreated(t *testing.T) {
 	}
 
 	dir = durabletest.Copy(t, intact)
-	for _, name := range []string{"keys.json", "ca.crt", "server.pem"} {
-		if err := os.Remove(filepath.Join(dir, name)); err != nil {
-			t.Fatal(err)
-		}
+	empty := Config{DataDir: dir, Database: servertest.SQLite(t)}
+	storetest.Open(t, empty.Database, time.Now)
+	if _, err := New(t.Context(), empty); err == nil || !strings.Contains(err.Error(), "the database is empty") {
+		t.Errorf("New() with another, empty database = %v, want an error", err)
 	}
-	wantStartError(t, "no keys", dir, filepath.Join(dir, "keys.json"), "file is missing: restore it from a backup")
 
 	dir = durabletest.Copy(t, intact)
 	key := filepath.Join(dir, "secret.key")
@@ -232,7 +233,7 @@ func TestUnreadableFileErrorSuggestsChown(t *testing.T) {
 	if err := os.Chmod(filepath.Dir(filepath.Dir(intact)), 0o711); err != nil { // the test's temporary root
 		t.Fatal(err)
 	}
-	for _, name := range []string{"keys.json", "beckon.db", "secret.key"} {
+	for _, name := range []string{"beckon.db", "secret.key"} {
 		dir := durabletest.Copy(t, intact)
 		for _, path := range append([]string{".", "files"}, slices.Collect(maps.Keys(durabletest.Files(t, dir)))...) {
 			if err := os.Chown(filepath.Join(dir, path), nobody, nobody); err != nil {
@@ -264,8 +265,9 @@ func TestLostKeysAreDetectedWithoutOperatorTokens(t *testing.T) {
 	}
 	ctx := s.svc.Audit.WithAction(t.Context(), audit.Action{Operation: "test"})
 	_, err = s.svc.Secrets.Set(ctx, api.SetSecretRequest{Secret: "db", Values: map[string]string{"KEY": "value"}})
+	execSQL(t, s.store, `DELETE FROM cluster_keys`)
 	s.Close()
-	for _, name := range []string{"keys.json", "server.pem", "ca.crt"} {
+	for _, name := range []string{"server.pem", "ca.crt"} {
 		err = errors.Join(err, os.Remove(filepath.Join(cfg.DataDir, name)))
 	}
 	if err != nil {
@@ -274,7 +276,7 @@ func TestLostKeysAreDetectedWithoutOperatorTokens(t *testing.T) {
 	if s, err = New(t.Context(), cfg); err == nil {
 		s.Close()
 	}
-	if err == nil || !strings.Contains(err.Error(), "keys.json") {
-		t.Errorf("New() = %v, want an error about keys.json", err)
+	if err == nil || !strings.Contains(err.Error(), "has no CA") {
+		t.Errorf("New() = %v, want an error about the CA", err)
 	}
 }

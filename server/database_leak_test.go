@@ -81,7 +81,7 @@ func TestEncryptedBackupRevealsNothing(t *testing.T) {
 		t.Error("server restored from an unencrypted backup has a different identity")
 	}
 	for what, secret := range map[string]string{
-		"a node ID": id, "a key": "PRIVATE KEY", "the key file name": "keys.json", "the database file name": "beckon.db",
+		"a node ID": id, "a key": "PRIVATE KEY", "the key file name": "secret.key", "the database file name": "beckon.db",
 	} {
 		if bytes.Contains(encrypted, []byte(secret)) {
 			t.Errorf("encrypted backup contains %s", what)

@@ -156,11 +156,9 @@ func (s *Server) newHTTPServer(h http.Handler, config *tls.Config) *http.Server 
 
 func (s *Server) tlsConfig(clientAuth tls.ClientAuthType) *tls.Config {
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13,
-		ClientAuth: clientAuth,
-		Time:       s.cfg.Clock,
-		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-			return s.authority.ServerCertificate()
-		},
+		MinVersion:     tls.VersionTLS13,
+		ClientAuth:     clientAuth,
+		Time:           s.cfg.Clock,
+		GetCertificate: s.clusterCertificate,
 	}
 }

@@ -7,10 +7,12 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
+	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
@@ -98,11 +100,11 @@ func open(ctx context.Context, cfg Config, certificate *pki.ExternalCertificate)
 	if err != nil {
 		return nil, err
 	}
-	st, authority, err := openStoreAndKeys(ctx, cfg)
+	st, err := openStore(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
-	v, err := vault.Open(ctx, st, cfg.SecretKeyFile)
+	v, authority, err := openKeys(ctx, cfg, st)
 	if err != nil {
 		return nil, errors.Join(err, st.Close())
 	}
@@ -163,43 +165,15 @@ func open(ctx context.Context, cfg Config, certificate *pki.ExternalCertificate)
 	return s, nil
 }
 
-// openStoreAndKeys opens the database and the CA keys, creating both on first
-// start.
-//
-// The database is created first. Keys without a database, or a used database
-// without keys, therefore indicate data loss. That is an error: the missing
-// part is never recreated automatically.
-func openStoreAndKeys(ctx context.Context, cfg Config) (st *store.Store, authority *pki.Authority, err error) {
-	if pki.Exists(cfg.DataDir) {
+// openStore opens the database. It creates it only for a new data directory, because
+// a missing database otherwise indicates data loss.
+func openStore(ctx context.Context, cfg Config) (*store.Store, error) {
+	if pki.Initialized(cfg.DataDir) {
 		if err := store.CheckExists(cfg.Database); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 	}
-	if st, err = store.Open(ctx, cfg.Database, cfg.Clock); err != nil {
-		return nil, nil, err
-	}
-	used, err := isUsed(ctx, st)
-	if err == nil && used {
-		err = pki.CheckExists(cfg.DataDir)
-	}
-	if err == nil {
-		authority, err = pki.Open(cfg.DataDir, cfg.Clock, cfg.TLSNames)
-	}
-	if err != nil {
-		return nil, nil, errors.Join(err, st.Close())
-	}
-	return st, authority, nil
-}
-
-// isUsed reports whether the database holds anything that depends on the keys. Tokens
-// alone do not show that, because operators can sign in with OpenID Connect.
-func isUsed(ctx context.Context, st *store.Store) (used bool, err error) {
-	err = st.View(ctx, func(tx *store.Tx) error {
-		return tx.QueryRow(`
-			SELECT EXISTS (SELECT 1 FROM operator_tokens) OR EXISTS (SELECT 1 FROM nodes)
-				OR EXISTS (SELECT 1 FROM audit)`).Scan(&used)
-	})
-	return used, err
+	return store.Open(ctx, cfg.Database, cfg.Clock)
 }
 
 // Close releases the server's resources. Call it only if Run is not called.
@@ -216,18 +190,18 @@ func (s *Server) Close() {
 // to verify the server.
 func (s *Server) Pin() seal.Pin { return s.authority.Pin() }
 
+// Signer returns the key that signs messages to agents. The conformance suite uses it
+// to construct test messages.
+func (s *Server) Signer() seal.Signer { return s.authority.Signer() }
+
 // FirstToken creates and returns an admin token if no operator token exists
 // yet. Otherwise it returns "".
 func (s *Server) FirstToken(ctx context.Context) (string, error) {
-	exists, err := s.svc.Operators.HasTokens(ctx)
-	if err != nil || exists {
-		return "", err
-	}
-	return s.svc.Operators.CreateAdminToken(s.svc.Audit.WithAction(ctx, audit.Action{Operation: "beckon server"}))
+	return s.svc.Operators.CreateFirstToken(s.svc.Audit.WithAction(ctx, audit.Action{Operation: "beckon server"}))
 }
 
 // MintToken creates an admin token directly in the database, so that anyone
-// with access to the data directory can recover from a lost token. The server
+// with access to it and the secret key can recover from a lost token. The server
 // may be running.
 func MintToken(ctx context.Context, cfg Config) (string, error) {
 	st, cfg, err := openShared(ctx, cfg)
@@ -235,7 +209,7 @@ func MintToken(ctx context.Context, cfg Config) (string, error) {
 		return "", err
 	}
 	defer st.Close()
-	authority, err := pki.Load(cfg.DataDir, cfg.Clock)
+	authority, err := pki.Load(ctx, st, vault.Existing(cfg.SecretKeyFile), cfg.Clock)
 	if err != nil {
 		return "", err
 	}
@@ -255,9 +229,9 @@ func openShared(ctx context.Context, cfg Config) (*store.Store, Config, error) {
 		return nil, cfg, errors.Join(err,
 			api.Errorf(api.Conflict, "a restore of %s was interrupted; start the server to complete it", cfg.DataDir))
 	}
-	if !pki.Exists(cfg.DataDir) {
-		return nil, cfg, api.Errorf(api.NotFound,
-			"no server data in %s; create it with `beckon server --data %s`", cfg.DataDir, cfg.DataDir)
+	if exists, err := hasData(ctx, cfg); err != nil || !exists {
+		return nil, cfg, cmp.Or[error](err, api.Errorf(api.NotFound,
+			"no server data in %s; create it with `beckon server --data %s`", cfg.DataDir, cfg.DataDir))
 	}
 	if err := store.CheckExists(cfg.Database); err != nil {
 		return nil, cfg, err
@@ -267,4 +241,14 @@ func openShared(ctx context.Context, cfg Config) (*store.Store, Config, error) {
 	}
 	st, err := store.OpenShared(ctx, cfg.Database, cfg.Clock)
 	return st, cfg, err
+}
+
+// hasData reports whether a server has been started with cfg. The data directory of a
+// server on PostgreSQL may be empty.
+func hasData(ctx context.Context, cfg Config) (bool, error) {
+	if strings.HasPrefix(cfg.Database, "sqlite:") {
+		return pki.Initialized(cfg.DataDir) || store.CheckExists(cfg.Database) == nil, nil
+	}
+	tables, err := store.PostgresTables(ctx, cfg.Database)
+	return len(tables) > 0, err
 }

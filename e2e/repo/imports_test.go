@@ -16,9 +16,9 @@ import (
 var layers = map[string][][]string{
 	"server": {
 		{"bus", "admission"},
-		{"store", "stream", "trace", "metric", "pki", "nudge", "blob", "compose", "pack", "plan", "scheduler"},
-		{"event", "audit", "idempotency", "volume", "fleetpause"},
-		{"auth", "vault", "rest"},
+		{"store", "stream", "trace", "metric", "nudge", "blob", "compose", "pack", "plan", "scheduler"},
+		{"event", "pki", "idempotency", "volume", "fleetpause"},
+		{"auth", "audit", "vault", "rest"},
 		{"presence", "file", "transfer", "image", "registry", "signin", "notify", "git", "release"},
 		{"node", "backuprecord", "dbrecord", "source", "mirror"},
 		{"command", "nodeconfig", "access", "secret", "backupschedule"},

@@ -70,18 +70,16 @@ func (fx *canaryFixture) newCanary(name string) string {
 // addKeyCanaries registers the node's and the server's private keys.
 func (fx *canaryFixture) addKeyCanaries() {
 	fx.t.Helper()
-	for name, path := range map[string]string{
-		"node key": filepath.Join(fx.node.State, "identity-000001.json"),
-		"CA key":   filepath.Join(fx.cluster.DataDir, "keys.json"),
-	} {
-		data, err := os.ReadFile(path)
-		_, after, found := strings.Cut(string(data), `-----BEGIN PRIVATE KEY-----\n`)
-		key, _, terminated := strings.Cut(after, `\n`)
-		if err != nil || !found || !terminated {
-			fx.t.Fatalf("no private key found in %s (error: %v)", path, err)
-		}
-		fx.canaries[name] = key
+	path := filepath.Join(fx.node.State, "identity-000001.json")
+	identity, err := os.ReadFile(path)
+	_, after, found := strings.Cut(string(identity), `-----BEGIN PRIVATE KEY-----\n`)
+	key, _, terminated := strings.Cut(after, `\n`)
+	if err != nil || !found || !terminated {
+		fx.t.Fatalf("no private key found in %s (error: %v)", path, err)
 	}
+	fx.canaries["node key"] = key
+	// This starts every P-256 private key in PEM, whatever its content.
+	fx.canaries["P-256 key"] = "MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQg"
 	data, err := os.ReadFile(filepath.Join(fx.cluster.DataDir, "secret.key"))
 	if err != nil {
 		fx.t.Fatal(err)
@@ -330,7 +328,7 @@ func TestSecretsDoNotLeak(t *testing.T) {
 		"app secret":            {"apps: spec.json", "environ of docker-app", "environ of process-app"},
 		"approval code":         {"reader: identity-000001.json"},
 		"node key":              {"agent: identity-000001.json"},
-		"CA key":                {"server: keys.json", "backup"},
+		"P-256 key":             {"server: server.pem"}, // but not the CA key
 		"secret encryption key": {"server: secret.key", "backup"},
 	}
 	fx.scanAll(readerState, pidNames).expectOnly("secrets in use", want)

@@ -113,7 +113,7 @@ func TestRestoreKeepsNewerKeys(t *testing.T) {
 		}
 
 		corruptDir := durabletest.Copy(t, sc.DataDir)
-		durabletest.Corruptions["truncated"](t, filepath.Join(corruptDir, "keys.json"))
+		durabletest.Corruptions["truncated"](t, filepath.Join(corruptDir, "secret.key"))
 		for dir, want := range map[string]string{sc.DataDir: "retained", corruptDir: "lost"} {
 			target := server.Config{DataDir: dir, Clock: sc.Now, Log: sc.Log}
 			opts := server.RestoreOptions{Replace: true}

@@ -1,7 +1,7 @@
 // Package audit maintains a tamper-evident log of changes and rejected
 // requests. Each entry includes the hash of the previous one and is signed with
-// a key that is stored outside the database. A checkpoint file records the
-// latest entry, so that truncation can be detected too. See
+// a key that cannot be decrypted with the database alone. Each server records the
+// latest entry in a checkpoint file, so that truncation can be detected too. See
 // docs/operator-api.md.
 package audit
 
@@ -32,10 +32,12 @@ type Service struct {
 	checkpointPath string
 	log            *slog.Logger
 
-	dirty atomic.Bool // entries were appended since the last checkpoint
+	dirty atomic.Bool // this server has appended entries since the last checkpoint
+	poll  atomic.Bool // other servers may have, too
 
 	mu         sync.Mutex
 	checkpoint api.AuditCheckpoint // contents of the checkpoint file
+	checked    api.AuditCheckpoint // last entry at the previous update of the file
 	limiter    rejectionLimiter
 }
 
@@ -106,8 +108,13 @@ func (s *Service) append(tx *store.Tx, action Action, outcome, summary string, c
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {
 		return fmt.Errorf("read last audit entry: %w", err)
 	}
+	// An entry that is signed with a retired key would look forged.
+	keys, err := s.authority.KeysIn(tx)
+	if err != nil {
+		return fmt.Errorf("read signing key: %w", err)
+	}
 	e.Seq++
-	e = s.authority.Signer().SignAudit(e)
+	e = keys.Signer().SignAudit(e)
 	_, err = tx.Exec(`
 		INSERT INTO audit (seq, at, actor_id, actor, address, operation, target, outcome, summary,
 			request_count, previous_hash, hash, signature, key_id)

@@ -3,6 +3,7 @@ package audit_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"path/filepath"
@@ -196,18 +197,21 @@ func TestVerifyAfterCARotation(t *testing.T) {
 	s := startService(t, f, dir)
 	mutate(t, f, s, 3)
 	old := f.Authority.Pin()
-	for _, step := range []func() (bool, error){f.Authority.Stage, f.Authority.Finish} {
-		if done, err := step(); !done || err != nil {
-			t.Fatalf("rotation step = %v, %v; want true, nil", done, err)
+	for _, step := range []func(*store.Tx) (bool, error){f.Authority.Stage, f.Authority.Finish} {
+		err := f.Store.Mutate(s.WithAction(t.Context(), audit.Action{Operation: "rotate"}), func(tx *store.Tx) error {
+			_, err := step(tx)
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
 		}
-		s = startService(t, f, dir) // simulate a crash before the rotation was audited
 		if problems := verify(t, f, s).Problems; len(problems) > 0 {
 			t.Errorf("problems = %q, want none", problems)
 		}
 		mutate(t, f, s, 3)
 	}
-	if report := verify(t, f, s); len(report.Problems) > 0 || report.Entries != 10 {
-		t.Errorf("report after rotation = %+v, want 10 valid entries", report)
+	if report := verify(t, f, s); len(report.Problems) > 0 || report.Entries != 11 {
+		t.Errorf("report after rotation = %+v, want 11 valid entries", report)
 	}
 	var export bytes.Buffer
 	if err := s.Export(t.Context(), &export); err != nil {
@@ -305,5 +309,30 @@ func TestSustainedFloodIsRateLimited(t *testing.T) {
 	}
 	if want := int64(60*30 + day*31 + 20); total != want {
 		t.Errorf("entries account for %d rejections, want %d", total, want)
+	}
+}
+
+// A server that has not noticed a rotation must not sign with the retired key.
+func TestStaleServerSignsWithCurrentKey(t *testing.T) {
+	a, b := servertest.Pair(t)
+	onA, onB := startService(t, a, t.TempDir()), startService(t, b, t.TempDir())
+	_, stageErr := a.Enroll.StageCA(t.Context(), api.StageCARequest{})
+	_, finishErr := a.Enroll.FinishCA(t.Context(), api.FinishCARequest{})
+	if err := errors.Join(stageErr, finishErr); err != nil {
+		t.Fatal(err)
+	}
+	mutate(t, a, onA, 1)
+	mutate(t, b, onB, 1)
+	if report := verify(t, a, onA); len(report.Problems) > 0 || report.Entries != 2 {
+		t.Errorf("report = %+v, want 2 valid entries", report)
+	}
+	// A's checkpoint covers B's entry too.
+	mutate(t, b, onB, 1)
+	if err := onA.Checkpoint(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	a.Exec(t, `DELETE FROM audit WHERE seq = 3`)
+	if problems := verify(t, a, onA).Problems; len(problems) != 1 || !strings.Contains(problems[0], "entry 3 is missing") {
+		t.Errorf("problems = %q, want entry 3 reported missing", problems)
 	}
 }

@@ -14,23 +14,22 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Start loads and updates the checkpoint. If the last entry was signed with an
-// old key, because the server was killed during a CA rotation, Start appends an
-// entry so that the current key covers the whole chain.
+// storedCheckpoint is the JSON format of the checkpoint file.
+type storedCheckpoint struct {
+	api.AuditCheckpoint
+	RestoredAt int64 `json:"restored_at_ms,omitempty"` // see [pki.Authority.RestoredAt]
+}
+
+// Start loads and updates the checkpoint.
 func (s *Service) Start(ctx context.Context) error {
-	last, keyID, err := s.lastEntry(ctx)
+	last, err := s.lastEntry(ctx)
 	if err != nil {
 		return err
 	}
 	if err := s.LoadCheckpoint(); err != nil && last.Seq > 0 {
-		s.log.Warn("creating a new audit checkpoint; earlier truncation cannot be detected", "err", err)
+		s.log.Warn("creating a new audit checkpoint; this server cannot detect earlier truncation", "err", err)
 	}
-	if currentKeyID := s.authority.Signer().ID; last.Seq > 0 && keyID != currentKeyID {
-		message := "signing key changed from " + keyID + " to " + currentKeyID
-		if err := s.write(ctx, Action{Operation: "beckon server"}, api.AuditOK, message, 1); err != nil {
-			return err
-		}
-	}
+	s.poll.Store(s.store.Bus().Shared())
 	s.dirty.Store(true)
 	if err := s.Checkpoint(ctx); err != nil { // a full disk must not prevent startup
 		s.log.Warn("failed to update the audit checkpoint", "err", err)
@@ -38,68 +37,76 @@ func (s *Service) Start(ctx context.Context) error {
 	return nil
 }
 
-// LoadCheckpoint reads the checkpoint file. Call it before any concurrent use
-// of s.
+// LoadCheckpoint reads the checkpoint file. It ignores a checkpoint from before the
+// latest restore, which may have run on another server. Call it before any
+// concurrent use of s.
 func (s *Service) LoadCheckpoint() error {
 	data, err := os.ReadFile(s.checkpointPath)
 	if err != nil {
 		return fmt.Errorf("read audit checkpoint: %w", err)
 	}
-	var cp api.AuditCheckpoint
+	var cp storedCheckpoint
 	if err := json.Unmarshal(data, &cp); err != nil {
 		return fmt.Errorf("parse audit checkpoint %s: %w", s.checkpointPath, err)
 	}
-	s.checkpoint = cp
+	if cp.RestoredAt >= s.authority.RestoredAt() {
+		s.checkpoint = cp.AuditCheckpoint
+	}
 	return nil
 }
 
-func (s *Service) lastEntry(ctx context.Context) (cp api.AuditCheckpoint, keyID string, err error) {
+func (s *Service) lastEntry(ctx context.Context) (cp api.AuditCheckpoint, err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
-		cp, keyID, err = LastEntry(tx)
+		cp, err = LastEntry(tx)
 		return err
 	})
-	return cp, keyID, err
+	return cp, err
 }
 
-// LastEntry returns a checkpoint for the latest entry and the ID of the key
-// that signed it. Both are zero if the log is empty.
-func LastEntry(tx *store.Tx) (cp api.AuditCheckpoint, keyID string, err error) {
+// LastEntry returns a checkpoint for the latest entry. It is zero if the log is
+// empty.
+func LastEntry(tx *store.Tx) (cp api.AuditCheckpoint, err error) {
 	var at int64
-	err = tx.QueryRow(`SELECT seq, hash, at, key_id FROM audit ORDER BY seq DESC LIMIT 1`).
-		Scan(&cp.Seq, &cp.Hash, &at, &keyID)
+	err = tx.QueryRow(`SELECT seq, hash, at FROM audit ORDER BY seq DESC LIMIT 1`).Scan(&cp.Seq, &cp.Hash, &at)
 	if errors.Is(err, sql.ErrNoRows) {
-		return cp, "", nil
+		return cp, nil
 	}
 	if err != nil {
-		return cp, "", fmt.Errorf("read last audit entry: %w", err)
+		return cp, fmt.Errorf("read last audit entry: %w", err)
 	}
 	cp.At = time.UnixMilli(at).UTC()
-	return cp, keyID, nil
+	return cp, nil
 }
 
 // Checkpoint records the latest entry in the checkpoint file. If the previously
 // recorded entry is no longer in the database, it logs an error and leaves the
 // file unchanged, so that verification continues to report the tampering.
 func (s *Service) Checkpoint(ctx context.Context) error {
-	if !s.dirty.Swap(false) {
+	dirty := s.dirty.Swap(false)
+	if !dirty && !s.poll.Load() {
 		return nil
 	}
-	err := s.writeCheckpoint(ctx)
-	if err != nil {
-		s.dirty.Store(true)
-	}
-	return err
-}
-
-func (s *Service) writeCheckpoint(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	last, _, err := s.lastEntry(ctx)
-	if err != nil || last.Seq == 0 && s.checkpoint.Seq == 0 {
+	last, err := s.lastEntry(ctx)
+	if err == nil && (dirty || last != s.checked) {
+		err = s.writeCheckpoint(ctx, last)
+	}
+	if err != nil {
+		s.dirty.Store(true)
 		return err
 	}
+	s.checked = last
+	return nil
+}
+
+// writeCheckpoint implements [Service.Checkpoint]. s.mu must be held.
+func (s *Service) writeCheckpoint(ctx context.Context, last api.AuditCheckpoint) error {
+	if last.Seq == 0 && s.checkpoint.Seq == 0 {
+		return nil
+	}
 	var storedHash string
-	err = s.store.View(ctx, func(tx *store.Tx) error {
+	err := s.store.View(ctx, func(tx *store.Tx) error {
 		return tx.QueryRow(`SELECT hash FROM audit WHERE seq = $1`, s.checkpoint.Seq).Scan(&storedHash)
 	})
 	switch {
@@ -110,7 +117,7 @@ func (s *Service) writeCheckpoint(ctx context.Context) error {
 			"checkpoint_seq", s.checkpoint.Seq, "last_seq", last.Seq)
 		return nil
 	}
-	data, err := json.Marshal(last)
+	data, err := json.Marshal(storedCheckpoint{last, s.authority.RestoredAt()})
 	if err != nil {
 		return fmt.Errorf("encode audit checkpoint: %w", err)
 	}

@@ -164,10 +164,7 @@ func TestCallerContext(t *testing.T) {
 func TestAuthenticate(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		o := auth.NewOperators(f.Store)
-		if exists, err := o.HasTokens(t.Context()); exists || err != nil {
-			t.Errorf("HasTokens() = %v, %v; want false", exists, err)
-		}
-		token, err := o.CreateAdminToken(t.Context())
+		token, err := o.CreateFirstToken(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -175,8 +172,8 @@ func TestAuthenticate(t *testing.T) {
 		if err != nil || second == token || !strings.HasPrefix(token, auth.OperatorPrefix) {
 			t.Fatalf("CreateAdminToken() = %q and %q, %v; want two distinct operator tokens", token, second, err)
 		}
-		if exists, err := o.HasTokens(t.Context()); !exists || err != nil {
-			t.Errorf("HasTokens() = %v, %v; want true", exists, err)
+		if again, err := o.CreateFirstToken(t.Context()); again != "" || err != nil {
+			t.Errorf("second CreateFirstToken() = %q, %v; want no token", again, err)
 		}
 		f.Exec(t, `DELETE FROM operator_tokens WHERE hash = $1`, auth.TokenHash(second))
 		join := f.Token(t, api.CreateJoinTokenRequest{}).Token

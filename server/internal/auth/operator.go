@@ -66,12 +66,32 @@ func (o *Operators) CreateAdminToken(ctx context.Context) (token string, err err
 	return token, err
 }
 
-// HasTokens reports whether any operator token has ever been created.
-func (o *Operators) HasTokens(ctx context.Context) (exists bool, err error) {
-	err = o.store.View(ctx, func(tx *store.Tx) error {
-		return tx.QueryRow(`SELECT COUNT(*) > 0 FROM operator_tokens`).Scan(&exists)
+// errTokensExist rolls back CreateFirstToken.
+var errTokensExist = errors.New("operator tokens exist")
+
+// CreateFirstToken is like [Operators.CreateAdminToken], but returns "" if any
+// operator token has ever been created. If ctx is audited, only one of several
+// concurrent calls creates a token, even on different servers.
+func (o *Operators) CreateFirstToken(ctx context.Context) (string, error) {
+	token, hash := NewToken(OperatorPrefix)
+	err := o.store.Mutate(ctx, func(tx *store.Tx) error {
+		var exists bool
+		if err := tx.QueryRow(`SELECT EXISTS (SELECT 1 FROM operator_tokens)`).Scan(&exists); err != nil {
+			return err
+		}
+		if exists {
+			return errTokensExist
+		}
+		_, err := insert(tx, api.OperatorToken{Scope: api.ScopeAdmin}, hash)
+		return err
 	})
-	return exists, err
+	switch {
+	case errors.Is(err, errTokensExist):
+		return "", nil
+	case err != nil:
+		return "", err
+	}
+	return token, nil
 }
 
 // Operator identifies the token or user that authenticated a request.

@@ -15,8 +15,8 @@ import (
 // The entries of a backup, in archive order. The names match those in a data
 // directory.
 const (
-	DatabaseFile  = "beckon.db" // always SQLite, even if the server uses PostgreSQL
-	keysFile      = pki.KeysFile
+	DatabaseFile  = "beckon.db"        // always SQLite, even if the server uses PostgreSQL
+	keysFile      = pki.KeysFile       // only in format 1; the keys are now in the database
 	SecretKeyFile = "secret.key"       // included even if stored outside the data directory
 	uploadsDir    = string(blob.Files) // each upload is named by its SHA-256 hash
 	manifestFile  = "manifest.json"    // last, so its absence indicates truncation
@@ -24,7 +24,7 @@ const (
 
 // formatVersion is the format that this package writes, and the newest it
 // reads.
-const formatVersion = 1
+const formatVersion = 2
 
 // Manifest describes the contents of a backup.
 type Manifest struct {

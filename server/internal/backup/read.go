@@ -83,7 +83,7 @@ func unpack(r io.Reader, passphrase, dir string) (m Manifest, err error) {
 			"backup format %d is newer than supported format %d: restore it with version %s",
 			m.Format, formatVersion, m.Version)
 	}
-	if !maps.Equal(hashes, m.SHA256) || hashes[DatabaseFile] == "" || hashes[keysFile] == "" {
+	if !maps.Equal(hashes, m.SHA256) || hashes[DatabaseFile] == "" || hashes[keysFile]+hashes[SecretKeyFile] == "" {
 		return m, unpackError(errors.New("contents do not match the manifest"))
 	}
 	return m, errors.Join(durable.SyncDir(filepath.Join(dir, uploadsDir)), durable.SyncDir(dir))

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/internal/durable"
 	"github.com/beckon-fleet/beckon/internal/fault"
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
@@ -30,7 +29,6 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/release"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/transfer"
-	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
 // Target is the destination of a restore. The caller must hold its [store.Lock]
@@ -40,6 +38,10 @@ type Target struct {
 	Postgres  string   // PostgreSQL URL, or "" for SQLite in Dir
 	AuditFile *os.File // optional audit log export, read to find changes made since the backup
 	Clock     func() time.Time
+
+	// SecretKeyPath is the target's secret key file. If it exists outside Dir, the
+	// restored database is encrypted with it instead of the backup's secret key.
+	SecretKeyPath string
 }
 
 // RestoreResult describes a completed restore.
@@ -49,7 +51,10 @@ type RestoreResult struct {
 	PreviousDir    string    `json:"previous_dir,omitempty"`    // holds the replaced files
 	PreviousSchema string    `json:"previous_schema,omitempty"` // holds the replaced PostgreSQL tables
 	Keys           KeyStatus `json:"keys,omitempty"`            // set if the CA was rotated after the backup
-	ImagesMissing  bool      `json:"images_missing,omitempty"`  // the registry had images and is now empty
+	// SecretKeyRetained is set if the target's secret key file remains valid. Otherwise
+	// the backup's secret key is in the data directory.
+	SecretKeyRetained bool `json:"secret_key_retained,omitempty"`
+	ImagesMissing     bool `json:"images_missing,omitempty"` // the registry had images and is now empty
 	// MissingAgentBinaries lists the agent binaries that the data directory lacks, such as
 	// "1.2.3 linux/amd64". The server drops them from their releases when it starts.
 	MissingAgentBinaries []string `json:"missing_agent_binaries,omitempty"`
@@ -93,13 +98,13 @@ func (t Target) Restore(
 	}
 	res.ImagesMissing = res.Manifest.OmittedImages && !registry.HasContent(t.Dir)
 	res.LostChanges = t.findLostChanges(ctx, res.Manifest, existing, tables)
-	if res.Keys, err = t.retainNewerKeys(stagingDir, res.LostChanges); err != nil {
-		return res, err
-	}
+	var newerKeys *pki.Keys
+	newerKeys, res.Keys = t.newerKeys(ctx, tables, res.LostChanges)
+	res.SecretKeyRetained = t.retainsSecretKey()
 	if res.Keys == KeysRetained { // the rotation is still in effect
 		res.AccessChanges = slices.DeleteFunc(res.AccessChanges, isCARotation)
 	}
-	if res.Timeline, err = t.prepare(ctx, stagingDir, res.Manifest); err != nil {
+	if res.Timeline, err = t.prepare(ctx, stagingDir, res.Manifest, newerKeys); err != nil {
 		return res, err
 	}
 	if res.MissingAgentBinaries, err = t.missingAgentBinaries(ctx, stagingDir); err != nil {
@@ -128,30 +133,14 @@ func (t Target) existingData(ctx context.Context) (existing, tables []string, er
 	return existing, tables, err
 }
 
-// retainNewerKeys replaces the backup's keys with the existing ones if the CA
-// has been rotated since, because nodes no longer trust the old keys.
-func (t Target) retainNewerKeys(stagingDir string, l LostChanges) (KeyStatus, error) {
-	if !l.caRotated {
-		return "", nil
-	}
-	data, _, err := pki.Read(t.Dir, t.Clock)
-	if err != nil || !l.sameCluster {
-		return KeysLost, nil
-	}
-	return KeysRetained, durable.Write(filepath.Join(stagingDir, keysFile), data, 0o600)
-}
-
 // prepare verifies the unpacked backup, migrates its database, records the
 // restore in it and pauses automatic changes. It returns the restore's unique
 // ID, called its timeline.
-func (t Target) prepare(ctx context.Context, stagingDir string, m Manifest) (timeline string, err error) {
-	if err := pki.BumpGeneration(stagingDir, t.Clock); err != nil {
-		return "", unpackError(err)
-	}
-	authority, err := pki.Load(stagingDir, t.Clock)
-	if err != nil {
-		return "", unpackError(err)
-	}
+//
+// If newerKeys is not nil, it replaces the backup's CA and signing keys.
+func (t Target) prepare(
+	ctx context.Context, stagingDir string, m Manifest, newerKeys *pki.Keys,
+) (timeline string, err error) {
 	path := filepath.Join(stagingDir, DatabaseFile)
 	contents, err := store.Inspect(ctx, path)
 	if err != nil {
@@ -164,11 +153,12 @@ func (t Target) prepare(ctx context.Context, stagingDir string, m Manifest) (tim
 	if err != nil {
 		return "", err
 	}
+	authority, err := t.restoreKeys(ctx, st, stagingDir, newerKeys)
+	if err != nil {
+		return "", errors.Join(err, st.Close())
+	}
 	log := audit.New(st, authority, filepath.Join(stagingDir, audit.CheckpointFile), slog.Default())
 	err = st.Mutate(log.WithAction(ctx, audit.Action{Operation: "beckon restore"}), func(tx *store.Tx) error {
-		if _, _, err := vault.Verify(tx, filepath.Join(stagingDir, SecretKeyFile)); err != nil {
-			return unpackError(err)
-		}
 		for _, id := range m.DeletedUploads {
 			if err := file.DeleteRecord(tx, id); err != nil {
 				return err

@@ -36,7 +36,7 @@ type Source struct {
 	Store         *store.Store
 	Blobs         blob.Store
 	Dir           string // data directory
-	SecretKeyPath string // path of the keys that encrypt secrets in the database
+	SecretKeyPath string // path of the secret key file
 	Version       string
 	Clock         func() time.Time
 }
@@ -139,7 +139,12 @@ func (s Source) collect(ctx context.Context) (m Manifest, entries []entry, openF
 			return err
 		}
 		m.OmittedAgentBinaries = len(agents)
-		m.Audit, _, err = audit.LastEntry(tx)
+		keys, err := pki.Read(tx, vault.Existing(s.SecretKeyPath))
+		if err != nil {
+			return err
+		}
+		m.CA = string(seal.PinOf(keys.State().CAs[0]))
+		m.Audit, err = audit.LastEntry(tx)
 		return err
 	})
 	if err != nil {
@@ -150,15 +155,7 @@ func (s Source) collect(ctx context.Context) (m Manifest, entries []entry, openF
 	if err != nil {
 		return m, nil, openFiles, fmt.Errorf("read the snapshot: %w", err)
 	}
-	data, state, err := pki.Read(s.Dir, s.Clock)
-	if err != nil {
-		return m, nil, openFiles, err
-	}
-	m.CA = string(seal.PinOf(state.CAs[0]))
-	entries = []entry{{DatabaseFile, info.Size(), database}, entryFromBytes(keysFile, data)}
-	if len(secretKeys) > 0 {
-		entries = append(entries, entryFromBytes(SecretKeyFile, secretKeys))
-	}
+	entries = []entry{{DatabaseFile, info.Size(), database}, entryFromBytes(SecretKeyFile, secretKeys)}
 	for _, f := range uploads {
 		content, err := blob.OpenVerified(ctx, s.Blobs, blob.Files, file.Descriptor(f))
 		switch {

@@ -35,7 +35,7 @@ an unencrypted backup can impersonate the server.
 The subcommands use the API to manage backups of databases, volumes and the server.
 To take one, use "beckon db backup", "beckon volume backup" or a schedule.`,
 		Subcommands: append(backupSubcommands(), backupScheduleCommand()),
-		Flags: append(dataFlags(false), passphraseFlag(),
+		Flags: append(slices.Concat(dataFlags(false), storageFlags()), passphraseFlag(),
 			&urfave.BoolFlag{Name: "replace", Usage: "Overwrite the backup file if it already exists"},
 		),
 		Action: maintenanceAction(localAction(writeBackup)),
@@ -47,7 +47,7 @@ func restoreCommand() *urfave.Command {
 		Name:      "restore",
 		ArgsUsage: "FILE",
 		Usage:     "Restore the server from a backup",
-		Description: `Run this on the server host with the server stopped. The restore is atomic: if it
+		Description: `Run this on a server host with all servers stopped. The restore is atomic: if it
 is interrupted, either the old or the restored data is intact. A SQLite backup can
 be restored to PostgreSQL and vice versa. Use "-" as FILE to read from stdin.
 
@@ -214,9 +214,8 @@ func (inv *invocation) printRestoreSummary(res backup.RestoreResult) error {
 	if res.PreviousDir != "" {
 		inv.infof("The previous data was moved to %s.", res.PreviousDir)
 	}
-	if path := inv.String("secret-key-file"); path != "" {
-		inv.infof("The secret encryption key was restored to secret.key in the data directory. "+
-			"Move it to %s.", path)
+	if path := inv.String("secret-key-file"); path != "" && !res.SecretKeyRetained {
+		inv.infof("The secret key was restored to secret.key in the data directory. Move it to %s.", path)
 	}
 	if res.PreviousSchema != "" {
 		inv.infof("The previous database tables were moved to schema %s.", res.PreviousSchema)

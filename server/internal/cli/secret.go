@@ -62,7 +62,10 @@ database. Apps receive them as environment variables.`,
 				Usage:  "Re-encrypt all secrets with a new key",
 				Action: apiAction(rekeySecrets),
 				Description: `Use this if the encryption key may have been exposed. The old key can still decrypt
-older copies of the database, so also change any secrets that they contain.`,
+older copies of the database, so also change any secrets that they contain.
+
+This also replaces the secret key file, except on servers that use PostgreSQL with
+--storage. There, add a new first line to the file on every server beforehand.`,
 			},
 		},
 	}
@@ -309,6 +312,6 @@ func rekeySecrets(ctx context.Context, inv *invocation) error {
 		return err
 	}
 	inv.infof("Back up the server's secret key file now. " +
-		"Older copies can no longer decrypt the database.")
+		"If it has changed, older copies can no longer decrypt the database.")
 	return inv.print(res, func() error { return inv.printf("re-encrypted all secrets with key %s", res.Value.ID) })
 }

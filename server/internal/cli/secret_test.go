@@ -144,5 +144,5 @@ func TestSecrets(t *testing.T) {
 	}
 	code, out, errOut = f.run("secret rekey")
 	checkOutput(t, "secret rekey", code, out, errOut, 0, "re-encrypted all secrets with key k2\n",
-		"Back up the server's secret key file now. Older copies can no longer decrypt the database.\n")
+		"Back up the server's secret key file now. If it has changed, older copies can no longer decrypt the database.\n")
 }

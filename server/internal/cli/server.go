@@ -157,7 +157,7 @@ func dataFlags(required bool) []urfave.Flag {
 		},
 		&urfave.StringFlag{
 			Name:        "secret-key-file",
-			Usage:       "`FILE` containing the key that encrypts secrets",
+			Usage:       "`FILE` containing the key that encrypts the CA and secrets",
 			DefaultText: "secret.key in the data directory",
 		},
 	})

@@ -22,7 +22,6 @@ import (
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server"
-	"github.com/beckon-fleet/beckon/server/internal/pki"
 )
 
 // Command describes how to start the agent under test.
@@ -167,11 +166,7 @@ func (a *agentFixture) serve(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	keys, err := pki.Load(data, a.clock)
-	if err != nil {
-		return err
-	}
-	a.pin, a.signer = string(s.Pin()), keys.Signer()
+	a.pin, a.signer = string(s.Pin()), s.Signer()
 	a.operator = client.New("http://"+operators.Addr().String(),
 		new(http.Transport), http.Header{"Authorization": {"Bearer " + token}})
 	a.token, err = client.Call(ctx, a.operator, api.CreateJoinToken,

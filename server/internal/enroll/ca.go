@@ -1,8 +1,10 @@
 package enroll
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -37,7 +39,11 @@ func (s *Service) CA(ctx context.Context, _ api.CARequest) (ca api.CA, err error
 }
 
 func (s *Service) caStatus(tx *store.Tx) (api.CA, error) {
-	state := s.authority.State()
+	keys, err := s.authority.KeysIn(tx)
+	if err != nil {
+		return api.CA{}, err
+	}
+	state := keys.State()
 	pin := seal.PinOf(state.CAs[0])
 	ca := api.CA{
 		SHA256: string(pin), Generation: state.Generation, ChangedAt: state.Since,
@@ -63,47 +69,57 @@ func (s *Service) caStatus(tx *store.Tx) (api.CA, error) {
 // StageCA implements [api.StageCA], which adds a new CA alongside the old one.
 // See PROTOCOL.md, "CA rotation".
 func (s *Service) StageCA(ctx context.Context, _ api.StageCARequest) (api.CA, error) {
-	return s.rotate(ctx, s.authority.Stage, "ca_staged", "")
+	return s.rotate(ctx, "ca_staged", s.authority.Stage, func(api.CA) (string, error) { return "", nil })
 }
 
 // FinishCA implements [api.FinishCA]. Unless req.Force is set, it returns
 // [api.CARotationIncomplete] while any node still depends on the old CA.
 func (s *Service) FinishCA(ctx context.Context, req api.FinishCARequest) (api.CA, error) {
-	before, err := s.CA(ctx, api.CARequest{})
-	if err != nil {
-		return before, err
-	}
-	var warning string
-	if before.PendingCount > 0 {
+	return s.rotate(ctx, "ca_finished", s.authority.Finish, func(before api.CA) (warning string, err error) {
+		if before.PendingCount == 0 {
+			return "", nil
+		}
 		warning = pendingNames(before) + " must join again"
 		if !req.Force {
-			return before, api.Errorf(api.CARotationIncomplete, "%s if the rotation finishes now; "+
+			return "", api.Errorf(api.CARotationIncomplete, "%s if the rotation finishes now; "+
 				"wait for them to trust the new CA, revoke them, or use --force", warning)
 		}
-	}
-	ca, err := s.rotate(ctx, s.authority.Finish, "ca_finished", warning)
-	ca.PendingNodes, ca.PendingCount = before.PendingNodes, before.PendingCount
-	return ca, err
+		return warning, nil
+	})
 }
 
-// rotate runs one step of a CA rotation and records an event if the keys changed.
-// The key file is written first, so a crash can lose the event but never a key.
-func (s *Service) rotate(ctx context.Context, step func() (bool, error), kind, message string) (ca api.CA, err error) {
-	changed, err := step()
-	switch {
-	case store.IsDiskFull(err):
-		return ca, api.Errorf(api.StorageFull, "the server's disk is full; the keys were not changed").WithCause(err)
-	case err != nil:
-		return ca, err
-	case !changed:
-		return s.CA(ctx, api.CARequest{})
-	}
+// errUnchanged rolls back a rotation step that has nothing to do.
+var errUnchanged = errors.New("the keys are unchanged")
+
+// rotate runs one step of a CA rotation, if check accepts the status before it, and
+// records an event with check's message if the keys changed. The result lists the
+// nodes that are pending, or that were until this step.
+func (s *Service) rotate(
+	ctx context.Context, kind string, step func(*store.Tx) (bool, error), check func(api.CA) (string, error),
+) (ca api.CA, err error) {
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+		before, err := s.caStatus(tx)
+		if ca = before; err != nil {
+			return err
+		}
+		message, err := check(before)
+		if err != nil {
+			return err
+		}
+		if changed, err := step(tx); err != nil || !changed {
+			return cmp.Or(err, errUnchanged)
+		}
 		if ca, err = s.caStatus(tx); err != nil {
 			return err
 		}
+		if before.PendingCount > 0 {
+			ca.PendingNodes, ca.PendingCount = before.PendingNodes, before.PendingCount
+		}
 		return event.Record(tx, api.Event{Kind: kind, Subject: ca.SHA256, Message: message})
 	})
+	if errors.Is(err, errUnchanged) {
+		err = nil
+	}
 	return ca, err
 }
 

@@ -98,15 +98,20 @@ func (s *Server) requireNode(grace time.Duration) func(http.Handler) http.Handle
 	})
 }
 
-// syncCaches lets a request's cache reads share one round trip to the other
-// servers. It must not be used for requests that wait, which would miss changes.
+// syncCaches makes an agent's request see a CA rotation on another server. A
+// heartbeat also shares that round trip to the other servers with its cache reads.
+// Other requests cannot, because they may wait and would then miss changes.
 func (s *Server) syncCaches(next http.Handler) http.Handler {
 	if !s.store.Bus().Shared() {
 		return next
 	}
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		next.ServeHTTP(w, r.WithContext(s.store.SyncCaches(r.Context())))
-	})
+	return withContext(func(r *http.Request) (context.Context, error) {
+		ctx := r.Context()
+		if r.URL.Path == api.Heartbeat.Path {
+			ctx = s.store.SyncCaches(ctx)
+		}
+		return ctx, s.authority.Refresh(ctx)
+	})(next)
 }
 
 // requireApproved rejects nodes that an operator has not approved yet.
@@ -209,6 +214,9 @@ func (s *Server) requireOperator(endpoint api.EndpointInfo) func(http.Handler) h
 			r = r.WithContext(s.withAudit(ctx, r, endpoint, audit.Action{ActorID: operator.ID, Actor: operator.Name}))
 			if err == nil {
 				err = operator.Authorize(endpoint)
+			}
+			if err == nil {
+				err = s.authority.Refresh(r.Context())
 			}
 			if err != nil {
 				rest.WriteError(w, r, err)

@@ -21,7 +21,7 @@ import (
 
 // AgentHandler returns the handler for the agent API.
 func (s *Server) AgentHandler() http.Handler {
-	r := rest.NewRouter(false, s.instrument, s.CommonHeaders, s.signedMode)
+	r := rest.NewRouter(false, s.instrument, s.CommonHeaders, s.syncCaches, s.signedMode)
 	rest.BindProblemDocs(r)
 	bindOpenAPI(r, agentDocument)
 	r.NotFound(agentNotFound)
@@ -38,7 +38,7 @@ func (s *Server) AgentHandler() http.Handler {
 	}, s.requireNode(api.RenewGrace), s.agentHeaders(true))
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.Heartbeat, s.svc.Heartbeats.Heartbeat)
-	}, s.syncCaches, s.requireNode(0), s.agentHeaders(false), s.requireSession)
+	}, s.requireNode(0), s.agentHeaders(false), s.requireSession)
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.GetCursors, s.svc.Heartbeats.Cursors)
 		rest.BindRaw(r, api.Stream, s.serveStream)

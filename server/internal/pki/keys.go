@@ -1,24 +1,36 @@
 package pki
 
 import (
+	"database/sql"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"time"
 
-	"github.com/beckon-fleet/beckon/internal/durable"
+	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// KeysFile is the file in the data directory that holds the CA and signing
-// keys. Storing them together makes each rotation step a single atomic write.
-const KeysFile = "keys.json"
+// Vault stores encrypted values in the database. See package vault.
+type Vault interface {
+	Get(tx *store.Tx, id string) ([]byte, error)
+	Put(tx *store.Tx, id string, plaintext []byte) error
+}
 
-// storedKeys is the JSON format of KeysFile.
+// vaultID identifies the value that holds the CA and signing keys.
+const vaultID = "pki/keys"
+
+// ErrNoKeys reports that the database has no CA and signing keys.
+var ErrNoKeys = errors.New("the database has no CA")
+
+// generationCache caches the generation of the keys in the database. Its only key
+// is the empty string.
+const generationCache = store.KeyedCache[int64]("cluster-keys")
+
+// storedKeys is the JSON format of [Keys].
 type storedKeys struct {
 	Generation int64          `json:"generation"`
 	Since      time.Time      `json:"since"`
+	RestoredAt int64          `json:"restored_at_ms,omitempty"`
 	Keys       []storedKeySet `json:"keys"` // the current keys, then the staged keys during a rotation
 }
 
@@ -28,71 +40,72 @@ type storedKeySet struct {
 	Signing string `json:"signing"`
 }
 
-func (a *Authority) loadKeys() error {
-	if !a.exists(KeysFile) {
-		if err := a.createKeys(); err != nil {
-			return err
-		}
+func readGeneration(tx *store.Tx) (generation int64, err error) {
+	err = tx.QueryRow(`SELECT generation FROM cluster_keys WHERE id = 1`).Scan(&generation)
+	if errors.Is(err, sql.ErrNoRows) {
+		return 0, ErrNoKeys
 	}
-	t, err := a.readKeys()
-	if err != nil {
-		return a.keyFileError(KeysFile, err)
-	}
-	a.trust.Store(t)
-	return nil
+	return generation, err
 }
 
-// createKeys generates the keys for a new cluster. It fails if other files show
-// that the cluster already had keys.
-func (a *Authority) createKeys() (err error) {
-	if a.exists(caCertFile) || a.exists(serverCertFile) {
-		return a.keyFileError(KeysFile, fs.ErrNotExist)
+// Read reads and validates the keys in the database. It returns [ErrNoKeys] if
+// there are none.
+func Read(tx *store.Tx, v Vault) (*Keys, error) {
+	if _, err := readGeneration(tx); err != nil {
+		return nil, err
 	}
-	t := &trustState{generation: 1, since: a.clock().UTC()}
-	if t.current, err = newKeys(t.since); err != nil {
-		return fmt.Errorf("generate keys: %w", err)
-	}
-	return a.writeKeys(t)
-}
-
-func (a *Authority) writeKeys(t *trustState) error {
-	k := storedKeys{Generation: t.generation, Since: t.since}
-	for _, set := range t.keySets() {
-		ca, err := set.ca.encodePEM()
-		if err != nil {
-			return err
-		}
-		signing, err := set.signing.encodePEM()
-		if err != nil {
-			return err
-		}
-		k.Keys = append(k.Keys, storedKeySet{string(ca), string(signing)})
-	}
-	data, err := json.MarshalIndent(k, "", "  ")
-	if err != nil {
-		return fmt.Errorf("encode keys: %w", err)
-	}
-	return durable.Write(a.path(KeysFile), append(data, '\n'), 0o600)
-}
-
-// readKeys reads and validates KeysFile.
-func (a *Authority) readKeys() (*trustState, error) {
-	data, err := durable.ReadPrivate(a.path(KeysFile))
+	data, err := v.Get(tx, vaultID)
 	if err != nil {
 		return nil, err
 	}
-	return parseKeys(data, a.clock())
+	k, err := parseKeys(data, tx.Now)
+	if err != nil {
+		return nil, fmt.Errorf("read the cluster's keys: %w", err)
+	}
+	return k, nil
 }
 
-func parseKeys(data []byte, now time.Time) (t *trustState, err error) {
+// save stores t. Of two transactions that do so concurrently, one is retried.
+func (t *Keys) save(tx *store.Tx, v Vault) error {
+	data, err := t.encode()
+	if err != nil {
+		return err
+	}
+	_, err = tx.Exec(`
+		INSERT INTO cluster_keys (id, generation) VALUES (1, $1)
+		ON CONFLICT (id) DO UPDATE SET generation = excluded.generation`, t.generation)
+	if err != nil {
+		return fmt.Errorf("store the cluster's keys: %w", err)
+	}
+	generationCache.Invalidate(tx, "")
+	return v.Put(tx, vaultID, data)
+}
+
+func (t *Keys) encode() ([]byte, error) {
+	k := storedKeys{Generation: t.generation, Since: t.since, RestoredAt: t.restoredAt}
+	for _, set := range t.keySets() {
+		ca, err := set.ca.encodePEM()
+		if err != nil {
+			return nil, err
+		}
+		signing, err := set.signing.encodePEM()
+		if err != nil {
+			return nil, err
+		}
+		k.Keys = append(k.Keys, storedKeySet{string(ca), string(signing)})
+	}
+	return json.Marshal(k)
+}
+
+func parseKeys(data []byte, now time.Time) (t *Keys, err error) {
 	var k storedKeys
 	if err := json.Unmarshal(data, &k); err != nil {
-		return nil, fmt.Errorf("file is corrupt: %w", err)
+		return nil, fmt.Errorf("data is corrupt: %w", err)
 	}
 	if k.Generation < 1 || len(k.Keys) < 1 || len(k.Keys) > 2 {
-		return nil, errors.New("file is corrupt: invalid generation or number of key sets")
+		return nil, errors.New("data is corrupt: invalid generation or number of key sets")
 	}
-	t = &trustState{generation: k.Generation, since: k.Since}
+	t = &Keys{generation: k.Generation, since: k.Since, restoredAt: k.RestoredAt}
 	for i, stored := range k.Keys {
 		var set keySet
 		if set.ca, err = parseBundle([]byte(stored.CA)); err == nil {
@@ -102,7 +115,7 @@ func parseKeys(data []byte, now time.Time) (t *trustState, err error) {
 			err = checkKeys(set)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("file is corrupt: %w", err)
+			return nil, fmt.Errorf("data is corrupt: %w", err)
 		}
 		if i == 0 {
 			t.current = set
@@ -111,47 +124,4 @@ func parseKeys(data []byte, now time.Time) (t *trustState, err error) {
 		}
 	}
 	return t, t.buildDocumentAndChain(now)
-}
-
-// Read validates the KeysFile in dir and returns its contents and state. It
-// does not modify dir.
-func Read(dir string, clock func() time.Time) (data []byte, s State, err error) {
-	a := &Authority{dir: dir, clock: clock}
-	if data, err = a.read(); err != nil {
-		return nil, s, err
-	}
-	return data, a.State(), nil
-}
-
-// Load returns an Authority for the existing keys in dir without modifying dir,
-// so maintenance commands can use the signing key while the server is running.
-func Load(dir string, clock func() time.Time) (*Authority, error) {
-	a := &Authority{dir: dir, clock: clock}
-	_, err := a.read()
-	return a, err
-}
-
-func (a *Authority) read() (data []byte, err error) {
-	if data, err = os.ReadFile(a.path(KeysFile)); err != nil {
-		return nil, a.keyFileError(KeysFile, err)
-	}
-	t, err := parseKeys(data, a.clock())
-	if err != nil {
-		return nil, a.keyFileError(KeysFile, err)
-	}
-	a.trust.Store(t)
-	return data, nil
-}
-
-// keyFileError describes an unusable key file and how to recover.
-func (a *Authority) keyFileError(file string, cause error) error {
-	if errors.Is(cause, fs.ErrPermission) {
-		return fmt.Errorf("%s cannot be used by user %d: %w: change its owner to the user the server runs as",
-			a.path(file), os.Geteuid(), cause)
-	}
-	if errors.Is(cause, fs.ErrNotExist) {
-		cause = errors.New("file is missing")
-	}
-	return fmt.Errorf("%s cannot be used: %w: restore it from a backup; "+
-		"it is never regenerated, because nodes would not trust new keys", a.path(file), cause)
 }

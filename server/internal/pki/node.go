@@ -22,7 +22,7 @@ func (a *Authority) NodeCertificate(
 	if err != nil {
 		return "", nil, err
 	}
-	t, now := a.trust.Load(), a.clock()
+	t, now := a.keys.Load(), a.clock()
 	issuer := t.current
 	if t.next != nil && pin == seal.PinOf(t.next.ca.cert) {
 		issuer = *t.next

@@ -65,7 +65,7 @@ func newCSR(t *testing.T, key crypto.Signer) string {
 }
 
 func TestNodeCertificateUsesOnlyCSRKey(t *testing.T) {
-	a := open(t, t.TempDir())
+	a := open(t, newCluster(t))
 	key := newKey(t)
 	text, c, err := a.NodeCertificate("node_1", newCSR(t, key), a.Pin())
 	if err != nil {
@@ -111,7 +111,7 @@ func TestNodeCertificateUsesOnlyCSRKey(t *testing.T) {
 }
 
 func TestNodeCertificateRejectsBadCSR(t *testing.T) {
-	a := open(t, t.TempDir())
+	a := open(t, newCluster(t))
 	rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
 		t.Fatal(err)
@@ -146,7 +146,7 @@ func TestNodeCertificateRejectsBadCSR(t *testing.T) {
 }
 
 func TestCertificatesHaveOneUsage(t *testing.T) {
-	a := open(t, t.TempDir())
+	a := open(t, newCluster(t))
 	_, node, err := a.NodeCertificate("node_1", newCSR(t, nil), a.Pin())
 	if err != nil {
 		t.Fatal(err)
@@ -194,8 +194,8 @@ func signAndVerify(t *testing.T, a *pki.Authority, s seal.Signer, doc api.TrustD
 }
 
 func TestTrustDocumentMustChainToPin(t *testing.T) {
-	dir := t.TempDir()
-	a, attacker := open(t, dir), open(t, t.TempDir())
+	cfg := newCluster(t)
+	a, attacker := open(t, cfg), open(t, newCluster(t))
 	doc := a.TrustDocument("nonce-1")
 	if doc.Generation != 1 || doc.Nonce != "nonce-1" || !doc.ServerTime.Equal(startTime()) {
 		t.Errorf("TrustDocument() = %+v, want generation 1, the nonce and the current time", doc)
@@ -251,8 +251,8 @@ func TestTrustDocumentMustChainToPin(t *testing.T) {
 
 // Only the cluster that a join request was sealed to can decrypt it.
 func TestOpenJoin(t *testing.T) {
-	dir := t.TempDir()
-	a, other := open(t, dir), open(t, t.TempDir())
+	cfg := newCluster(t)
+	a, other := open(t, cfg), open(t, newCluster(t))
 	key, err := seal.ParseRecipient(a.TrustDocument("").SealingKeys[0])
 	if err != nil {
 		t.Fatal(err)
@@ -262,7 +262,7 @@ func TestOpenJoin(t *testing.T) {
 		t.Fatal(err)
 	}
 	id := seal.KeyID(key)
-	if body, err := open(t, dir).OpenJoin(id, sealed); string(body) != "body" || err != nil {
+	if body, err := open(t, cfg).OpenJoin(id, sealed); string(body) != "body" || err != nil {
 		t.Errorf("OpenJoin() after a restart = %q, %v; want the body", body, err)
 	}
 	_, err = other.OpenJoin(id, sealed)

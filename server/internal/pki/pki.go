@@ -1,16 +1,16 @@
 // Package pki manages the cluster CA, the key that signs commands and other
-// messages to agents, and the server and node certificates. Each private key is
-// stored in the same file as its certificate, so the two are always updated
-// together. See PROTOCOL.md, "Identity".
+// messages to agents, and the server and node certificates. The CA and signing keys
+// are in the vault, so all servers share them. Each server has its own TLS
+// certificate in its data directory. See PROTOCOL.md, "Identity".
 package pki
 
 import (
-	"bytes"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"io/fs"
-	"os"
+	"fmt"
+	"log/slog"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -18,79 +18,156 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
-	"github.com/beckon-fleet/beckon/internal/durable"
-)
-
-// Files in the data directory, in addition to KeysFile.
-const (
-	serverCertFile = "server.pem"
-	caCertFile     = "ca.crt" // the CA certificate alone, for curl --cacert
+	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
 // Authority issues the cluster's certificates. It is safe for concurrent use.
+//
+// Methods without a transaction use the keys in memory. Call [Authority.Refresh]
+// first if another server may have rotated them.
 type Authority struct {
-	dir   string
+	store *store.Store
+	vault Vault
+	dir   string // empty after Load
 	clock func() time.Time
 	names []string // sorted subject alternative names for the server certificate
-	trust atomic.Pointer[trustState]
+	keys  atomic.Pointer[Keys]
 
-	mu     sync.Mutex // guards server and serializes updates to trust
+	mu     sync.Mutex // guards server and serializes updates to keys
 	server bundle
 }
 
-// Open loads the keys in dir, generating them on first start. It fails rather
-// than regenerate a corrupt or lost KeysFile, but reissues a corrupt server
-// certificate. names lists additional host names and IP addresses for the
-// server certificate.
-func Open(dir string, clock func() time.Time, names []string) (*Authority, error) {
-	allNames, err := serverNames(names)
+// Config configures [Open].
+type Config struct {
+	Store *store.Store
+	Vault Vault
+	Dir   string // data directory
+	Clock func() time.Time
+	// Names lists additional host names and IP addresses for the server certificate.
+	Names []string
+	// Generate permits new keys if there are none. Set it only for a new cluster,
+	// because existing nodes would not trust them.
+	Generate bool
+}
+
+// Open loads the keys from the database. If it has none, Open imports the KeysFile,
+// generates keys or returns [ErrNoKeys], in that order of preference. It then writes
+// the CA certificate and a server certificate to the data directory, as needed.
+func Open(ctx context.Context, cfg Config) (*Authority, error) {
+	names, err := serverNames(cfg.Names)
 	if err != nil {
 		return nil, err
 	}
-	a := &Authority{dir: dir, clock: clock, names: allNames}
-	if err := a.loadKeys(); err != nil {
+	var k *Keys
+	err = cfg.Store.Update(ctx, func(tx *store.Tx) error {
+		if k, err = Read(tx, cfg.Vault); !errors.Is(err, ErrNoKeys) {
+			return err
+		}
+		if k, err = firstKeys(cfg, tx.Now); err != nil {
+			return err
+		}
+		return k.save(tx, cfg.Vault)
+	})
+	if err != nil {
 		return nil, err
 	}
-	if err := a.writeCACert(); err != nil {
+	if err := errors.Join(k.WriteCACert(cfg.Dir), retireKeysFile(cfg.Dir)); err != nil {
 		return nil, err
 	}
+	a := &Authority{store: cfg.Store, vault: cfg.Vault, dir: cfg.Dir, clock: cfg.Clock, names: names}
+	a.keys.Store(k)
 	return a, a.loadServerCert()
+}
+
+func firstKeys(cfg Config, now time.Time) (*Keys, error) {
+	if exists(filepath.Join(cfg.Dir, KeysFile)) {
+		return ReadFile(cfg.Dir, now)
+	}
+	if !cfg.Generate {
+		return nil, ErrNoKeys
+	}
+	current, err := newKeySet(now)
+	if err != nil {
+		return nil, fmt.Errorf("generate keys: %w", err)
+	}
+	k := &Keys{generation: 1, since: now, current: current}
+	return k, k.buildDocumentAndChain(now)
+}
+
+// Load returns an Authority for the existing keys without changing anything, so that
+// maintenance commands can sign while servers are running. It has no server
+// certificate.
+func Load(ctx context.Context, st *store.Store, v Vault, clock func() time.Time) (*Authority, error) {
+	a := &Authority{store: st, vault: v, clock: clock}
+	if err := a.reload(ctx); err != nil {
+		return nil, err
+	}
+	return a, nil
+}
+
+// Refresh loads the keys if another server has changed them. After it returns nil,
+// a reflects every rotation step that completed before the call. It normally does
+// not query the database.
+func (a *Authority) Refresh(ctx context.Context) error {
+	if !a.store.Bus().Shared() {
+		return nil
+	}
+	generation, err := generationCache.Get(ctx, a.store, "",
+		func(tx *store.Tx, _ string) (int64, error) { return readGeneration(tx) })
+	if err != nil || generation <= a.keys.Load().generation {
+		return err
+	}
+	return a.reload(ctx)
+}
+
+func (a *Authority) reload(ctx context.Context) error {
+	var k *Keys
+	err := a.store.View(ctx, func(tx *store.Tx) (err error) {
+		k, err = Read(tx, a.vault)
+		return err
+	})
+	if err == nil {
+		a.use(k)
+	}
+	return err
+}
+
+// use switches to the committed keys k, unless newer ones are already in use.
+func (a *Authority) use(k *Keys) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if old := a.keys.Load(); old != nil && old.generation >= k.generation {
+		return
+	}
+	a.keys.Store(k)
+	if a.dir == "" {
+		return
+	}
+	if err := errors.Join(k.WriteCACert(a.dir), a.renewServerCert()); err != nil { // retried later
+		slog.Warn("failed to update the certificate files", "err", err)
+	}
+}
+
+// KeysIn returns the keys that tx sees, which may differ from those in memory.
+func (a *Authority) KeysIn(tx *store.Tx) (*Keys, error) {
+	generation, err := readGeneration(tx)
+	if err != nil {
+		return nil, err
+	}
+	if k := a.keys.Load(); k.generation == generation {
+		return k, nil
+	}
+	return Read(tx, a.vault)
 }
 
 func (a *Authority) path(file string) string { return filepath.Join(a.dir, file) }
 
-// exists reports whether file exists in the data directory.
-func (a *Authority) exists(file string) bool {
-	_, err := os.Lstat(a.path(file))
-	return !errors.Is(err, fs.ErrNotExist)
-}
-
-// writeCACert writes the newest CA certificate to caCertFile if it has changed.
-func (a *Authority) writeCACert() error {
-	want := []byte(seal.EncodeCertificate(a.CAs()[0]))
-	got, err := os.ReadFile(a.path(caCertFile))
-	if err == nil && bytes.Equal(got, want) {
-		return nil
-	}
-	return durable.Write(a.path(caCertFile), want, 0o644)
-}
-
-// State describes the cluster's trusted CAs.
-type State struct {
-	Generation int64               // increases with each change; agents then refetch the trusted keys
-	Since      time.Time           // when this generation began
-	CAs        []*x509.Certificate // newest first; there are two during a rotation
-}
-
 // State returns the current state.
-func (a *Authority) State() State {
-	t := a.trust.Load()
-	s := State{t.generation, t.since, []*x509.Certificate{t.current.ca.cert}}
-	if t.next != nil {
-		s.CAs = []*x509.Certificate{t.next.ca.cert, t.current.ca.cert}
-	}
-	return s
-}
+func (a *Authority) State() State { return a.keys.Load().State() }
+
+// RestoredAt returns the time of the latest restore in Unix milliseconds, or 0. It is
+// encrypted with the keys, so write access to the database is not enough to raise it.
+func (a *Authority) RestoredAt() int64 { return a.keys.Load().restoredAt }
 
 // CAs returns the trusted CA certificates, newest first.
 func (a *Authority) CAs() []*x509.Certificate { return a.State().CAs }
@@ -101,12 +178,12 @@ func (a *Authority) Pin() seal.Pin { return seal.PinOf(a.CAs()[0]) }
 
 // Signer returns the current signing key. Do not cache it, because a rotation
 // replaces it.
-func (a *Authority) Signer() seal.Signer { return a.trust.Load().current.signer() }
+func (a *Authority) Signer() seal.Signer { return a.keys.Load().Signer() }
 
 // TrustDocument returns the unsigned document that lists the CAs and keys
 // agents should trust. See PROTOCOL.md, "Trust document".
 func (a *Authority) TrustDocument(nonce string) api.TrustDocument {
-	document := a.trust.Load().document
+	document := a.keys.Load().document
 	document.Nonce, document.ServerTime = nonce, a.clock().UTC()
 	return document
 }
@@ -122,7 +199,7 @@ func (a *Authority) ServerCertificate() (*tls.Certificate, error) {
 		return nil, err
 	}
 	return &tls.Certificate{
-		Certificate: append([][]byte{a.server.cert.Raw}, a.trust.Load().chain...),
+		Certificate: append([][]byte{a.server.cert.Raw}, a.keys.Load().chain...),
 		PrivateKey:  a.server.key,
 		Leaf:        a.server.cert,
 	}, nil

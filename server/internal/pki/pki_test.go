@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"encoding/pem"
+	"errors"
 	"io/fs"
 	"maps"
 	"os"
@@ -18,18 +19,63 @@ import (
 
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
+	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
 // startTime is the initial time of the test clocks.
 func startTime() time.Time { return time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC) }
 
-func open(t *testing.T, dir string, names ...string) *pki.Authority {
+// database returns the configuration of a new cluster, without a data directory.
+func database(t *testing.T, url string) pki.Config {
 	t.Helper()
-	a, err := pki.Open(dir, startTime, names)
+	st := storetest.Open(t, url, startTime)
+	v, err := vault.Open(t.Context(), st, filepath.Join(t.TempDir(), "secret.key"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return pki.Config{Store: st, Vault: v, Clock: startTime, Generate: true}
+}
+
+// newCluster is like database, on SQLite and with a data directory.
+func newCluster(t *testing.T) pki.Config {
+	t.Helper()
+	return inDir(database(t, "sqlite:"+filepath.Join(t.TempDir(), "db")), t.TempDir())
+}
+
+func inDir(cfg pki.Config, dir string) pki.Config {
+	cfg.Dir = dir
+	return cfg
+}
+
+func withClock(cfg pki.Config, clock func() time.Time) pki.Config {
+	cfg.Clock = clock
+	return cfg
+}
+
+func open(t *testing.T, cfg pki.Config, names ...string) *pki.Authority {
+	t.Helper()
+	cfg.Names = names
+	a, err := pki.Open(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return a
+}
+
+// storedKeys returns the cluster's keys in the format of keys.json.
+func storedKeys(t *testing.T, cfg pki.Config) string {
+	t.Helper()
+	var data []byte
+	err := cfg.Store.View(t.Context(), func(tx *store.Tx) (err error) {
+		data, err = cfg.Vault.Get(tx, "pki/keys")
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(data)
 }
 
 // readDir returns the contents of each file in dir, or "directory" for a
@@ -67,9 +113,9 @@ func write(t *testing.T, path, text string) {
 }
 
 func TestOpenCreatesFilesOnce(t *testing.T) {
-	dir := t.TempDir()
-	a := open(t, dir)
-	for name, mode := range map[string]fs.FileMode{"keys.json": 0o600, "server.pem": 0o600, "ca.crt": 0o644} {
+	cfg := newCluster(t)
+	dir, a := cfg.Dir, open(t, cfg)
+	for name, mode := range map[string]fs.FileMode{"server.pem": 0o600, "ca.crt": 0o644} {
 		info, err := os.Stat(filepath.Join(dir, name))
 		if err != nil || info.Mode() != mode {
 			t.Errorf("Stat(%s) = %v, %v; want mode %v", name, info, err, mode)
@@ -88,40 +134,48 @@ func TestOpenCreatesFilesOnce(t *testing.T) {
 		t.Errorf("LoadX509KeyPair(server.pem): %v", err)
 	}
 	created := readDir(t, dir)
-	if len(created) != 3 {
-		t.Errorf("files = %v, want 3", slices.Sorted(maps.Keys(created)))
+	if len(created) != 2 {
+		t.Errorf("files = %v, want 2", slices.Sorted(maps.Keys(created)))
 	}
-	if err := os.Chmod(filepath.Join(dir, "keys.json"), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	reopened := open(t, dir)
+	reopened := open(t, cfg)
 	if !maps.Equal(created, readDir(t, dir)) || reopened.Pin() != a.Pin() || reopened.Signer().ID != a.Signer().ID {
 		t.Error("reopening changed the files or keys")
 	}
-	if info, err := os.Stat(filepath.Join(dir, "keys.json")); err != nil || info.Mode() != 0o600 {
-		t.Errorf("keys.json mode = %v, %v; want it reset to 0600", info.Mode(), err)
+	other := open(t, inDir(cfg, t.TempDir()), "other.example")
+	if other.Pin() != a.Pin() || other.Signer().ID != a.Signer().ID {
+		t.Error("a server with an empty data directory has different keys")
+	}
+	if serverCert(t, other).Leaf.VerifyHostname("other.example") != nil ||
+		serverCert(t, a).Leaf.VerifyHostname("other.example") == nil {
+		t.Error("the servers do not have their own certificates")
 	}
 }
 
-// The first start can be interrupted between any two file writes.
-func TestOpenAfterInterruptedFirstStart(t *testing.T) {
-	for name, existing := range map[string][]string{
-		"before ca.crt":     {"keys.json"},
-		"before server.pem": {"keys.json", "ca.crt"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			source, dir := t.TempDir(), t.TempDir()
-			a := open(t, source)
-			for _, file := range existing {
-				write(t, filepath.Join(dir, file), read(t, filepath.Join(source, file)))
-			}
-			if b := open(t, dir); b.Pin() != a.Pin() || b.Signer().ID != a.Signer().ID {
-				t.Error("existing keys were regenerated")
-			}
-			if got := readDir(t, dir); len(got) != 3 {
-				t.Errorf("files = %v, want 3", slices.Sorted(maps.Keys(got)))
-			}
-		})
+func TestOpenImportsKeysFile(t *testing.T) {
+	source, cfg := newCluster(t), newCluster(t)
+	a, path := open(t, source), filepath.Join(cfg.Dir, "keys.json")
+	mustRotate(t, source, a.Stage)
+	keys := storedKeys(t, source)
+
+	write(t, path, keys[:len(keys)/2])
+	_, err := pki.Open(t.Context(), cfg)
+	if err == nil || !strings.Contains(err.Error(), path) || len(readDir(t, cfg.Dir)) != 1 {
+		t.Errorf("Open() with a corrupt file = %v, want an error about it and no new files", err)
+	}
+	for _, when := range []string{"first start", "after a crash before the file was renamed"} {
+		write(t, path, keys)
+		b := open(t, cfg)
+		if b.Pin() != a.Pin() || b.Signer().ID != a.Signer().ID || b.State().Generation != 2 {
+			t.Errorf("%s: State() = %+v, want the keys from the file", when, b.State())
+		}
+		if files := readDir(t, cfg.Dir); files["keys.json"] != "" || files["keys.json.before-upgrade"] != keys {
+			t.Errorf("%s: files = %v, want keys.json renamed", when, slices.Sorted(maps.Keys(files)))
+		}
+	}
+	mustRotate(t, cfg, open(t, cfg).Finish)
+	write(t, path, keys)
+	if state := open(t, cfg).State(); state.Generation != 3 {
+		t.Errorf("State() = %+v, want an old file not to undo the rotation", state)
 	}
 }
 
@@ -130,13 +184,32 @@ type keysFile struct {
 	Keys       []map[string]string `json:"keys"`
 }
 
-// readKeysFile parses the keys.json in dir.
-func readKeysFile(t *testing.T, dir string) (k keysFile) {
+// newKeysFile returns the keys of a new cluster.
+func newKeysFile(t *testing.T) keysFile {
 	t.Helper()
-	if err := json.Unmarshal([]byte(read(t, filepath.Join(dir, "keys.json"))), &k); err != nil {
+	cfg := newCluster(t)
+	open(t, cfg)
+	return parseKeysFile(t, storedKeys(t, cfg))
+}
+
+func parseKeysFile(t *testing.T, text string) (k keysFile) {
+	t.Helper()
+	if err := json.Unmarshal([]byte(text), &k); err != nil {
 		t.Fatal(err)
 	}
 	return k
+}
+
+// with returns k as JSON, with one of the current bundles replaced.
+func (k keysFile) with(t *testing.T, field, bundle string) string {
+	t.Helper()
+	k.Keys = []map[string]string{maps.Clone(k.Keys[0])}
+	k.Keys[0][field] = bundle
+	data, err := json.Marshal(k)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(data)
 }
 
 // corruptions returns ways to corrupt the PEM bundle at path. other is the path
@@ -191,141 +264,91 @@ func flipSignatureBit(text string) string {
 	return string(pem.EncodeToMemory(key)) + string(pem.EncodeToMemory(certificate))
 }
 
-func TestOpenRejectsCorruptKeys(t *testing.T) {
+func TestReadFileRejectsCorruptKeys(t *testing.T) {
+	k, other, dir := newKeysFile(t), newKeysFile(t), t.TempDir()
+	path, intact := filepath.Join(dir, "keys.json"), k.with(t, "ca", k.Keys[0]["ca"])
+	write(t, path, intact)
+	if _, err := pki.ReadFile(dir, startTime()); err != nil {
+		t.Fatal(err)
+	}
+	wantRejected := func(name string) {
+		t.Helper()
+		_, err := pki.ReadFile(dir, startTime())
+		if err == nil || !strings.Contains(err.Error(), path+" cannot be used") ||
+			!strings.Contains(err.Error(), "restore it from a backup") {
+			t.Errorf("%s: ReadFile() = %v, want an error that advises restoring %s", name, err, path)
+		}
+	}
+	files := map[string]string{
+		"empty": "", "truncated": intact[:len(intact)/2], "no keys": `{"generation": 1}`, "trailing NUL": intact + "\x00",
+	}
 	cases := corruptions()
 	delete(cases, "directory") // applies only to the whole file; see below
 	for _, field := range []string{"ca", "signing"} {
+		files[field+" of another cluster"] = k.with(t, field, other.Keys[0][field])
 		for name, corrupt := range cases {
-			t.Run(field+" "+name, func(t *testing.T) {
-				dir, other := t.TempDir(), t.TempDir()
-				for _, dir := range []string{dir, other} {
-					open(t, dir)
-					write(t, filepath.Join(dir, "bundle.pem"), readKeysFile(t, dir).Keys[0][field])
-				}
-				k := readKeysFile(t, dir)
-				keysPath, bundlePath := filepath.Join(dir, "keys.json"), filepath.Join(dir, "bundle.pem")
-				corrupt(t, bundlePath, filepath.Join(other, "bundle.pem"))
-				k.Keys[0][field] = read(t, bundlePath)
-				data, err := json.Marshal(k)
-				if err != nil {
-					t.Fatal(err)
-				}
-				write(t, keysPath, string(data))
-				checkOpenFails(t, dir, keysPath)
-			})
+			bundle, otherBundle := filepath.Join(dir, "bundle.pem"), filepath.Join(dir, "other.pem")
+			write(t, bundle, k.Keys[0][field])
+			write(t, otherBundle, other.Keys[0][field])
+			corrupt(t, bundle, otherBundle)
+			files[field+" "+name] = k.with(t, field, read(t, bundle))
 		}
 	}
-	t.Run("directory", func(t *testing.T) {
-		dir := t.TempDir()
-		open(t, dir)
-		path := filepath.Join(dir, "keys.json")
-		corruptions()["directory"](t, path, "")
-		checkOpenFails(t, dir, path)
-	})
-	for name, corrupt := range map[string]func(text string) string{
-		"empty":        func(string) string { return "" },
-		"truncated":    func(text string) string { return text[:len(text)/2] },
-		"no keys":      func(string) string { return `{"generation": 1}` },
-		"trailing NUL": func(text string) string { return text + "\x00" },
-	} {
-		t.Run(name, func(t *testing.T) {
-			dir := t.TempDir()
-			open(t, dir)
-			path := filepath.Join(dir, "keys.json")
-			write(t, path, corrupt(read(t, path)))
-			checkOpenFails(t, dir, path)
-		})
+	for name, text := range files {
+		write(t, path, text)
+		wantRejected(name)
 	}
+	corruptions()["directory"](t, path, "")
+	wantRejected("directory")
 }
 
-// checkOpenFails checks that Open reports path as unusable and leaves dir
-// unchanged.
-func checkOpenFails(t *testing.T, dir, path string) {
-	t.Helper()
-	before := readDir(t, dir)
-	_, err := pki.Open(dir, startTime, nil)
-	if err == nil || !strings.Contains(err.Error(), path+" cannot be used") ||
-		!strings.Contains(err.Error(), "restore it from a backup") {
-		t.Errorf("Open() = %v, want an error that advises restoring %s", err, path)
-	}
-	if !maps.Equal(before, readDir(t, dir)) {
-		t.Error("a failed Open modified the directory")
-	}
-}
-
-func TestOpenRejectsMixedClusterKeys(t *testing.T) {
-	for _, field := range []string{"ca", "signing"} {
-		dir, other := t.TempDir(), t.TempDir()
-		open(t, dir)
-		open(t, other)
-		k, path := readKeysFile(t, dir), filepath.Join(dir, "keys.json")
-		k.Keys[0][field] = readKeysFile(t, other).Keys[0][field]
-		data, err := json.Marshal(k)
-		if err != nil {
-			t.Fatal(err)
-		}
-		write(t, path, string(data))
-		checkOpenFails(t, dir, path)
-	}
-}
-
-func TestOpenDetectsLostKeys(t *testing.T) {
-	for _, remaining := range []string{"ca.crt", "server.pem"} {
-		dir, source := t.TempDir(), t.TempDir()
-		open(t, source)
-		write(t, filepath.Join(dir, remaining), read(t, filepath.Join(source, remaining)))
-		checkOpenFails(t, dir, filepath.Join(dir, "keys.json"))
+func TestOpenGeneratesKeysOnlyIfPermitted(t *testing.T) {
+	cfg := newCluster(t)
+	cfg.Generate = false
+	if _, err := pki.Open(t.Context(), cfg); !errors.Is(err, pki.ErrNoKeys) || len(readDir(t, cfg.Dir)) > 0 {
+		t.Errorf("Open() = %v, want ErrNoKeys and no files", err)
 	}
 }
 
 func TestOpenRewritesCACertificate(t *testing.T) {
-	dir := t.TempDir()
-	a := open(t, dir)
+	cfg := newCluster(t)
+	dir, a := cfg.Dir, open(t, cfg)
 	want := readDir(t, dir)["ca.crt"]
 	for _, text := range []string{"", want + want, want[:100]} {
 		write(t, filepath.Join(dir, "ca.crt"), text)
-		if open(t, dir).Pin() != a.Pin() || readDir(t, dir)["ca.crt"] != want {
+		if open(t, cfg).Pin() != a.Pin() || readDir(t, dir)["ca.crt"] != want {
 			t.Errorf("a corrupt ca.crt of %d bytes was not rewritten", len(text))
 		}
 	}
 }
 
 func TestCorruptServerCertificateIsReissued(t *testing.T) {
+	cluster, other := newCluster(t), newCluster(t)
+	open(t, other)
 	cases := corruptions()
-	cases["foreign bundle"] = func(t *testing.T, path, other string) { write(t, path, read(t, other)) }
 	cases["signing bundle"] = func(t *testing.T, path, _ string) {
-		write(t, path, readKeysFile(t, filepath.Dir(path)).Keys[0]["signing"])
+		write(t, path, parseKeysFile(t, storedKeys(t, cluster)).Keys[0]["signing"])
 	}
 	for name, corrupt := range cases {
 		t.Run(name, func(t *testing.T) {
-			dir, other := t.TempDir(), t.TempDir()
-			a := open(t, dir)
-			open(t, other)
-			path := filepath.Join(dir, "server.pem")
-			old, err := a.ServerCertificate()
-			if err != nil {
-				t.Fatal(err)
+			cfg := inDir(cluster, t.TempDir())
+			a := open(t, cfg)
+			old := serverCert(t, a)
+			corrupt(t, filepath.Join(cfg.Dir, "server.pem"), filepath.Join(other.Dir, "server.pem"))
+			corrupted := readDir(t, cfg.Dir)["server.pem"]
+			b := open(t, cfg)
+			if b.Pin() != a.Pin() || bytes.Equal(serverCert(t, b).Certificate[0], old.Certificate[0]) {
+				t.Error("certificate was not reissued by the same CA")
 			}
-			corrupt(t, path, filepath.Join(other, "server.pem"))
-			corrupted := readDir(t, dir)["server.pem"]
-			b := open(t, dir)
-			reissued, err := b.ServerCertificate()
-			if err != nil || b.Pin() != a.Pin() || bytes.Equal(reissued.Certificate[0], old.Certificate[0]) {
-				t.Errorf("certificate was not reissued by the same CA (error: %v)", err)
-			}
-			after := readDir(t, dir)
-			if after["server.pem.corrupt-1796126400"] != corrupted || len(after) != 4 {
+			after := readDir(t, cfg.Dir)
+			if after["server.pem.corrupt-1796126400"] != corrupted || len(after) != 3 {
 				t.Errorf("files = %v, want the corrupt certificate quarantined", slices.Sorted(maps.Keys(after)))
 			}
 		})
 	}
-	dir := t.TempDir()
-	open(t, dir)
-	if err := os.Remove(filepath.Join(dir, "server.pem")); err != nil {
-		t.Fatal(err)
-	}
-	open(t, dir)
-	if after := readDir(t, dir); len(after) != 3 {
-		t.Errorf("files = %v, want the missing server.pem recreated", slices.Sorted(maps.Keys(after)))
+	// A server that was stopped during a rotation has a certificate from another CA.
+	a := open(t, inDir(cluster, other.Dir))
+	if err := serverCert(t, a).Leaf.CheckSignatureFrom(a.CAs()[0]); err != nil || len(readDir(t, other.Dir)) != 2 {
+		t.Errorf("certificate from another CA was not simply replaced (error: %v)", err)
 	}
 }

@@ -5,9 +5,8 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"errors"
+	"maps"
 	"net"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -16,6 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
+	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
 // signedTrustDocument returns the current trust document, not addressed to any
@@ -58,9 +58,18 @@ func handshake(t *testing.T, a *pki.Authority, pins ...seal.Pin) error {
 	return err
 }
 
-func mustRotate(t *testing.T, step func() (bool, error)) {
+// rotate runs a rotation step in a transaction.
+func rotate(t *testing.T, cfg pki.Config, step func(*store.Tx) (bool, error)) (done bool, err error) {
+	err = cfg.Store.Update(t.Context(), func(tx *store.Tx) error {
+		done, err = step(tx)
+		return err
+	})
+	return done, err
+}
+
+func mustRotate(t *testing.T, cfg pki.Config, step func(*store.Tx) (bool, error)) {
 	t.Helper()
-	if done, err := step(); !done || err != nil {
+	if done, err := rotate(t, cfg, step); !done || err != nil {
 		t.Fatalf("rotation step = %v, %v; want true, nil", done, err)
 	}
 }
@@ -68,15 +77,15 @@ func mustRotate(t *testing.T, step func() (bool, error)) {
 // The test follows three agents: one that sees every step, one that misses the
 // staged phase, and one that joins during it. Each step must survive a restart.
 func TestRotation(t *testing.T) {
-	dir := t.TempDir()
-	a := open(t, dir)
+	cfg := newCluster(t)
+	a := open(t, cfg)
 	oldPin := a.Pin()
 	original := trustAfterJoin(t, a, oldPin)
-	mustRotate(t, a.Stage)
-	if staged, err := a.Stage(); staged || err != nil {
+	mustRotate(t, cfg, a.Stage)
+	if staged, err := rotate(t, cfg, a.Stage); staged || err != nil {
 		t.Errorf("second Stage() = %v, %v; want false, nil", staged, err)
 	}
-	for _, a := range []*pki.Authority{a, open(t, dir)} { // running, and after a restart
+	for _, a := range []*pki.Authority{a, open(t, cfg)} { // running, and after a restart
 		newPin := a.Pin()
 		if state := a.State(); newPin == oldPin || state.Generation != 2 || len(state.CAs) != 2 {
 			t.Fatalf("State() after Stage = %+v, want generation 2 with two CAs", state)
@@ -106,13 +115,13 @@ func TestRotation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mustRotate(t, a.Finish)
-	if finished, err := a.Finish(); finished || err != nil {
+	mustRotate(t, cfg, a.Finish)
+	if finished, err := rotate(t, cfg, a.Finish); finished || err != nil {
 		t.Errorf("second Finish() = %v, %v; want false, nil", finished, err)
 	}
-	for _, a := range []*pki.Authority{a, open(t, dir)} {
+	for _, a := range []*pki.Authority{a, open(t, cfg)} {
 		state := a.State()
-		if a.Pin() != newPin || state.Generation != 3 || len(state.CAs) != 1 || len(readDir(t, dir)) != 3 {
+		if a.Pin() != newPin || state.Generation != 3 || len(state.CAs) != 1 || len(readDir(t, cfg.Dir)) != 2 {
 			t.Errorf("State() after Finish = %+v, want generation 3 with only the new CA", state)
 		}
 		for name, trusted := range map[string]seal.TrustStore{
@@ -134,7 +143,7 @@ func TestRotation(t *testing.T) {
 			t.Errorf("handshake with the retired pin = %v, want advice to rejoin", err)
 		}
 	}
-	mustRotate(t, a.Stage) // a second rotation works too
+	mustRotate(t, cfg, a.Stage) // a second rotation works too
 	if err := errors.Join(handshake(t, a, newPin), handshake(t, a, a.Pin())); err != nil {
 		t.Error(err)
 	}
@@ -143,10 +152,11 @@ func TestRotation(t *testing.T) {
 // An attacker who has only the signing key cannot add a CA to the trust
 // document. A new CA must be cross-signed by a trusted one.
 func TestStolenSigningKeyCannotAddCA(t *testing.T) {
-	a, attacker := open(t, t.TempDir()), open(t, t.TempDir())
+	attackerCluster := newCluster(t)
+	a, attacker := open(t, newCluster(t)), open(t, attackerCluster)
 	original := trustAfterJoin(t, a, a.Pin())
 	attackerDoc := attacker.TrustDocument("")
-	mustRotate(t, attacker.Stage)
+	mustRotate(t, attackerCluster, attacker.Stage)
 	staged := attacker.TrustDocument("")
 	for name, cross := range map[string][]string{
 		"none":                         nil,
@@ -174,16 +184,20 @@ func TestStolenSigningKeyCannotAddCA(t *testing.T) {
 	}
 }
 
-func TestStageHasNoEffectIfWriteFails(t *testing.T) {
-	dir := t.TempDir()
-	a := open(t, dir)
-	if err := os.RemoveAll(dir); err != nil {
-		t.Fatal(err)
-	}
-	if staged, err := a.Stage(); staged || err == nil || a.State().Generation != 1 {
-		t.Errorf("Stage() without a data directory = %v, %v; want an error and no change", staged, err)
-	}
-	if _, err := os.Stat(filepath.Join(dir, "keys.json")); err == nil {
-		t.Error("keys.json exists after a failed Stage")
+func TestStageHasNoEffectIfTransactionFails(t *testing.T) {
+	cfg := newCluster(t)
+	a, before := open(t, cfg), readDir(t, cfg.Dir)
+	failure := errors.New("failure")
+	_, err := rotate(t, cfg, func(tx *store.Tx) (bool, error) {
+		if _, err := a.Stage(tx); err != nil {
+			return false, err
+		}
+		if k, err := a.KeysIn(tx); err != nil || k.State().Generation != 2 {
+			t.Errorf("KeysIn() = %v, want the staged keys", err)
+		}
+		return false, failure
+	})
+	if !errors.Is(err, failure) || a.State().Generation != 1 || !maps.Equal(before, readDir(t, cfg.Dir)) {
+		t.Errorf("error = %v, State() = %+v; want the failure and no change", err, a.State())
 	}
 }

@@ -17,7 +17,7 @@ func (k keySet) sealingKey() *ecdh.PrivateKey {
 // keyID, using a trusted CA's fingerprint as the encryption context. It returns
 // [api.Invalid] on failure. See PROTOCOL.md, "Sealed data".
 func (a *Authority) OpenJoin(keyID string, sealed []byte) (body []byte, err error) {
-	for _, k := range a.trust.Load().keySets() {
+	for _, k := range a.keys.Load().keySets() {
 		key := k.sealingKey()
 		if keyID != seal.KeyID(key.PublicKey()) {
 			continue

@@ -61,7 +61,9 @@ func normalizeName(text string) (string, error) {
 // the CA, so a corrupt file is simply quarantined and replaced.
 func (a *Authority) loadServerCert() error {
 	b, err := readBundle(a.path(serverCertFile))
-	if err == nil {
+	// A certificate from another CA is not corrupt: the CA may have been rotated
+	// while this server was stopped.
+	if err == nil && bytes.Equal(b.cert.AuthorityKeyId, a.keys.Load().current.ca.cert.SubjectKeyId) {
 		err = a.checkServerCert(b)
 	}
 	switch {
@@ -81,7 +83,7 @@ func (a *Authority) loadServerCert() error {
 }
 
 func (a *Authority) checkServerCert(b bundle) error {
-	if err := b.cert.CheckSignatureFrom(a.trust.Load().current.ca.cert); err != nil {
+	if err := b.cert.CheckSignatureFrom(a.keys.Load().current.ca.cert); err != nil {
 		return fmt.Errorf("not issued by the current CA: %w", err)
 	}
 	if !slices.Equal(b.cert.ExtKeyUsage, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}) ||
@@ -112,7 +114,7 @@ func (a *Authority) renewServerCert() error {
 // has the wrong names or issuer, or has less than a third of its lifetime left.
 // A valid certificate that expires with the CA cannot be extended.
 func (a *Authority) needsServerCert(now time.Time) bool {
-	c, ca := a.server.cert, a.trust.Load().current.ca.cert
+	c, ca := a.server.cert, a.keys.Load().current.ca.cert
 	if c == nil || now.Before(c.NotBefore) || !slices.Equal(namesOf(c), a.names) ||
 		!bytes.Equal(c.AuthorityKeyId, ca.SubjectKeyId) {
 		return true
@@ -150,7 +152,7 @@ func (a *Authority) issueServerCert(now time.Time) error {
 			template.DNSNames = append(template.DNSNames, name)
 		}
 	}
-	cert, err := a.trust.Load().current.issue(template, now, key.Public())
+	cert, err := a.keys.Load().current.issue(template, now, key.Public())
 	if err != nil {
 		return err
 	}

@@ -28,7 +28,7 @@ func serverCert(t *testing.T, a *pki.Authority) *tls.Certificate {
 }
 
 func TestServerCertificateNamesAndUsage(t *testing.T) {
-	a := open(t, t.TempDir(), "Beckon.Example.COM", "192.0.2.7", "2001:db8::7", "localhost", "::ffff:192.0.2.8")
+	a := open(t, newCluster(t), "Beckon.Example.COM", "192.0.2.7", "2001:db8::7", "localhost", "::ffff:192.0.2.8")
 	c := serverCert(t, a).Leaf
 	for _, name := range []string{
 		api.ServerName, "localhost", "127.0.0.1", "::1", "beckon.example.com", "192.0.2.7", "2001:db8::7", "192.0.2.8",
@@ -53,7 +53,7 @@ func TestServerCertificateNamesAndUsage(t *testing.T) {
 	for _, name := range []string{
 		"", "a..b", "https://x", "x:8443", "[::1]", "with space", "ünicode", "*.x", strings.Repeat("a", 64),
 	} {
-		_, err := pki.Open(t.TempDir(), startTime, []string{name})
+		_, err := pki.Open(t.Context(), pki.Config{Names: []string{name}})
 		if err == nil || !strings.Contains(err.Error(), "not a host name or an IP address") {
 			t.Errorf("Open() with name %q = %v, want an invalid name error", name, err)
 		}
@@ -63,7 +63,7 @@ func TestServerCertificateNamesAndUsage(t *testing.T) {
 // The handshake includes the CA, so that an agent can check its pin and verify
 // api.ServerName against it.
 func TestHandshakeIncludesCA(t *testing.T) {
-	a := open(t, t.TempDir())
+	a := open(t, newCluster(t))
 	serverConn, clientConn := net.Pipe()
 	defer serverConn.Close()
 	defer clientConn.Close()
@@ -106,18 +106,13 @@ func TestServerCertificateIsReissuedInTime(t *testing.T) {
 		"another name":            {day, []string{"new.example"}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir := t.TempDir()
 			now := startTime()
-			a, err := pki.Open(dir, func() time.Time { return now }, nil)
-			if err != nil {
-				t.Fatal(err)
-			}
+			cfg := withClock(newCluster(t), func() time.Time { return now })
+			a := open(t, cfg)
 			old := serverCert(t, a).Leaf
 			now = now.Add(c.after)
 			if c.names != nil { // names can change only at startup
-				if a, err = pki.Open(dir, func() time.Time { return now }, c.names); err != nil {
-					t.Fatal(err)
-				}
+				a = open(t, cfg, c.names...)
 			}
 			got := serverCert(t, a)
 			if got.Leaf.Equal(old) == c.wantReissue {
@@ -129,9 +124,8 @@ func TestServerCertificateIsReissuedInTime(t *testing.T) {
 			if now.Before(got.Leaf.NotBefore) || now.After(got.Leaf.NotAfter) {
 				t.Error("certificate is not currently valid")
 			}
-			b, err := pki.Open(dir, func() time.Time { return now }, c.names)
-			if err != nil || !bytes.Equal(serverCert(t, b).Certificate[0], got.Certificate[0]) {
-				t.Errorf("certificate changed after reopening (error: %v)", err)
+			if !bytes.Equal(serverCert(t, open(t, cfg, c.names...)).Certificate[0], got.Certificate[0]) {
+				t.Error("certificate changed after reopening")
 			}
 		})
 	}
@@ -139,10 +133,7 @@ func TestServerCertificateIsReissuedInTime(t *testing.T) {
 
 func TestCertificatesExpireWithCA(t *testing.T) {
 	now := startTime()
-	a, err := pki.Open(t.TempDir(), func() time.Time { return now }, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	a := open(t, withClock(newCluster(t), func() time.Time { return now }))
 	now = a.CAs()[0].NotAfter.Add(-time.Hour)
 	last := serverCert(t, a).Leaf
 	_, c, err := a.NodeCertificate("node_1", newCSR(t, nil), a.Pin())
@@ -167,10 +158,7 @@ func TestConcurrentRenewalIssuesOneCertificate(t *testing.T) {
 	var mu sync.Mutex
 	now := startTime()
 	clock := func() time.Time { mu.Lock(); defer mu.Unlock(); return now }
-	a, err := pki.Open(t.TempDir(), clock, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	a := open(t, withClock(newCluster(t), clock))
 	mu.Lock()
 	now = now.Add(300 * 24 * time.Hour)
 	mu.Unlock()
@@ -195,10 +183,7 @@ func TestConcurrentRenewalIssuesOneCertificate(t *testing.T) {
 func TestRenewalOnReadOnlyDisk(t *testing.T) {
 	dir := durabletest.SmallDisk(t, 256<<10)
 	now := startTime()
-	a, err := pki.Open(dir, func() time.Time { return now }, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	a := open(t, inDir(withClock(newCluster(t), func() time.Time { return now }), dir))
 	before := read(t, filepath.Join(dir, "server.pem"))
 	durabletest.ReadOnly(t, dir)
 	now = now.Add(400 * 24 * time.Hour)

@@ -2,6 +2,7 @@ package pki
 
 import (
 	"crypto/ed25519"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,7 +18,7 @@ type keySet struct {
 	signing bundle
 }
 
-func newKeys(now time.Time) (k keySet, err error) {
+func newKeySet(now time.Time) (k keySet, err error) {
 	if k.ca, err = newCA(now); err != nil {
 		return k, err
 	}
@@ -31,11 +32,12 @@ func (k keySet) signer() seal.Signer {
 	return seal.Signer{ID: seal.KeyID(key.Public().(ed25519.PublicKey)), Private: key}
 }
 
-// trustState is an immutable snapshot of the trusted keys and the data derived
-// from them.
-type trustState struct {
+// Keys is one generation of the cluster's keys, and the data derived from them. It
+// is immutable.
+type Keys struct {
 	generation int64     // increases with each change
 	since      time.Time // when this generation began
+	restoredAt int64     // see RestoredAt
 	current    keySet    // used for signing
 	next       *keySet   // staged keys, or nil outside a rotation
 
@@ -43,11 +45,30 @@ type trustState struct {
 	chain    [][]byte          // DER certificates sent after the server certificate
 }
 
+// State describes the cluster's trusted CAs.
+type State struct {
+	Generation int64               // increases with each change; agents then refetch the trusted keys
+	Since      time.Time           // when this generation began
+	CAs        []*x509.Certificate // newest first; there are two during a rotation
+}
+
+// State returns the public part of t.
+func (t *Keys) State() State {
+	s := State{t.generation, t.since, []*x509.Certificate{t.current.ca.cert}}
+	if t.next != nil {
+		s.CAs = []*x509.Certificate{t.next.ca.cert, t.current.ca.cert}
+	}
+	return s
+}
+
+// Signer returns the signing key.
+func (t *Keys) Signer() seal.Signer { return t.current.signer() }
+
 // buildDocumentAndChain computes the trust document and the TLS chain. During a rotation the CAs
 // cross-sign. The old CA signs the new one so that existing nodes accept it. The
 // new CA signs the old one so that nodes that know only the new CA's fingerprint
 // accept what the old keys still sign.
-func (t *trustState) buildDocumentAndChain(at time.Time) error {
+func (t *Keys) buildDocumentAndChain(at time.Time) error {
 	t.document = api.TrustDocument{Generation: t.generation}
 	t.chain = [][]byte{t.current.ca.cert.Raw}
 	if t.next != nil {
@@ -82,7 +103,7 @@ func (t *trustState) buildDocumentAndChain(at time.Time) error {
 }
 
 // keySets returns the current keys, followed by any staged keys.
-func (t *trustState) keySets() []keySet {
+func (t *Keys) keySets() []keySet {
 	if t.next != nil {
 		return []keySet{t.current, *t.next}
 	}
@@ -90,7 +111,7 @@ func (t *trustState) keySets() []keySet {
 }
 
 // verifyDocument verifies the trust document as an agent would, using only a CA pin.
-func (t *trustState) verifyDocument() error {
+func (t *Keys) verifyDocument() error {
 	data, err := json.Marshal(t.document)
 	if err != nil {
 		return err
@@ -104,7 +125,7 @@ func (t *trustState) verifyDocument() error {
 	return nil
 }
 
-// checkKeys verifies that k has the form that newKeys produces.
+// checkKeys verifies that k has the form that newKeySet produces.
 func checkKeys(k keySet) error {
 	if err := checkCA(k.ca); err != nil {
 		return fmt.Errorf("CA: %w", err)

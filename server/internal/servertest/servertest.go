@@ -105,12 +105,12 @@ func (f *Fleet) connect(t *testing.T) {
 func open(t *testing.T, url, dir string, clock *Clock) *Fleet {
 	t.Helper()
 	keyFile := filepath.Join(dir, backup.SecretKeyFile)
-	authority, err := pki.Open(dir, clock.Now, nil)
+	st := storetest.Open(t, url, clock.Now)
+	v, err := vault.Open(t.Context(), st, keyFile)
 	if err != nil {
 		t.Fatal(err)
 	}
-	st := storetest.Open(t, url, clock.Now)
-	v, err := vault.Open(t.Context(), st, keyFile)
+	authority, err := pki.Open(t.Context(), pki.Config{Store: st, Vault: v, Dir: dir, Clock: clock.Now, Generate: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,13 +21,6 @@ const dataKeyID = "vault/data-key"
 // cluster or for another purpose.
 var ErrDecrypt = errors.New("data was modified or was not encrypted by this cluster")
 
-func (v *Vault) ensureDataKey(tx *store.Tx) error {
-	k := v.keys.newest()
-	_, err := tx.Exec(`INSERT INTO vault (id, key_id, sealed) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
-		dataKeyID, k.id, k.seal(dataKeyID, randomKey()))
-	return err
-}
-
 // Encrypt encrypts and authenticates data that the caller stores elsewhere, such
 // as on a node. The result remains valid after a key rotation or a restore.
 func (v *Vault) Encrypt(tx *store.Tx, purpose string, plaintext []byte) ([]byte, error) {

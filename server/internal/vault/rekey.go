@@ -9,78 +9,135 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Rekey handles [api.RekeySecrets]. It re-encrypts all values with a new key.
-// The old key stays in the file until that finishes, so [Vault.Start] can resume
-// after an interruption.
+// Rekey handles [api.RekeySecrets]. It re-encrypts all values with a new vault key,
+// which is encrypted with the first key in the secret key file. A vault from [Open]
+// replaces that key too. The old keys are retained until nothing needs them, so
+// [Vault.Start] can resume after an interruption.
 func (v *Vault) Rekey(ctx context.Context, _ api.RekeySecretsRequest) (res api.SecretKey, err error) {
 	ctx = context.WithoutCancel(ctx) // finish even if the client disconnects
 	v.rekeyMu.Lock()
 	defer v.rekeyMu.Unlock()
-	if err := v.keys.rotate(); err != nil {
-		return res, fmt.Errorf("generate key: %w", err)
+	secretKeys, err := v.file.keys()
+	if err != nil {
+		return res, err
 	}
-	res.ID = v.keys.newest().id
+	if v.managesFile {
+		secretKeys = append([]key{newKey()}, secretKeys...)
+		if err := v.file.write(secretKeys...); err != nil {
+			return res, fmt.Errorf("generate key: %w", err)
+		}
+	}
+	k := newKey()
+	res.ID = k.id
 	err = v.store.Mutate(ctx, func(tx *store.Tx) error {
+		if err := v.activate(tx, k, secretKeys[0]); err != nil {
+			return err
+		}
 		return event.Record(tx, api.Event{Kind: "secrets_rekeyed", Message: "new key " + res.ID})
 	})
 	if err != nil {
 		return res, err
 	}
-	return res, v.finishRotation(ctx)
+	return res, v.finishRekey(ctx, secretKeys)
 }
 
-// Start completes an interrupted key rotation, if there is one.
+// Start completes an interrupted rekey, if there is one.
 func (v *Vault) Start(ctx context.Context) error {
 	v.rekeyMu.Lock()
 	defer v.rekeyMu.Unlock()
-	if v.keys.hasSingleKey() {
-		return nil
+	secretKeys, err := v.file.keys()
+	if err != nil {
+		return err
 	}
-	return v.finishRotation(ctx)
+	if v.managesFile && len(secretKeys) > 1 {
+		err := v.store.Update(ctx, func(tx *store.Tx) error { return v.activate(tx, newKey(), secretKeys[0]) })
+		if err != nil {
+			return err
+		}
+	}
+	var vaultKeys int
+	err = v.store.QueryRow(ctx, `SELECT COUNT(*) FROM vault_keys`).Scan(&vaultKeys)
+	if err != nil || vaultKeys == 1 {
+		return err
+	}
+	return v.finishRekey(ctx, secretKeys)
 }
 
-// finishRotation moves all values to the newest key and then retires the others.
-func (v *Vault) finishRotation(ctx context.Context) error {
-	// Once this commits, no transaction can write with an old key.
-	if err := v.store.Update(ctx, func(tx *store.Tx) error { return v.reencrypt(tx, dataKeyID) }); err != nil {
-		return fmt.Errorf("activate new key: %w", err)
+// activate makes k the key for new values. Once tx commits, no transaction on any
+// server can write with an older key; see currentKey.
+func (v *Vault) activate(tx *store.Tx, k, secretKey key) error {
+	if err := storeVaultKey(tx, k, secretKey); err != nil {
+		return err
 	}
-	for more := true; more; {
+	return v.reencrypt(tx, k, dataKeyID)
+}
+
+// finishRekey moves all values to the current vault key and deletes the old keys.
+// Several servers may run it at once.
+func (v *Vault) finishRekey(ctx context.Context, secretKeys []key) error {
+	for done := false; !done; {
 		err := v.store.Update(ctx, func(tx *store.Tx) (err error) {
-			more, err = v.reencryptBatch(tx)
+			done, err = v.reencryptBatch(tx)
 			return err
 		})
 		if err != nil {
 			return fmt.Errorf("re-encrypt secrets: %w", err)
 		}
 	}
-	if err := v.keys.retireOld(); err != nil {
-		return fmt.Errorf("retire old keys: %w", err)
+	if v.managesFile && len(secretKeys) > 1 {
+		if err := v.file.write(secretKeys[0]); err != nil {
+			return fmt.Errorf("retire old keys: %w", err)
+		}
 	}
 	return nil
 }
 
-// reencryptBatch re-encrypts a few values, to avoid blocking other writers, and
-// reports whether it found any.
-func (v *Vault) reencryptBatch(tx *store.Tx) (found bool, err error) {
-	rows, err := tx.Query(`SELECT id FROM vault WHERE key_id <> $1 LIMIT 20`, v.keys.newest().id)
+// reencryptBatch re-encrypts a few values, to avoid blocking other writers. If none
+// are left, it deletes the old vault keys and reports that it is done.
+func (v *Vault) reencryptBatch(tx *store.Tx) (done bool, err error) {
+	k, err := v.currentKey(tx)
 	if err != nil {
 		return false, err
 	}
-	ids, err := store.Collect(rows, store.ScanText)
+	ids, err := queryIDs(tx, `SELECT id FROM vault WHERE key_id <> $1 LIMIT 20`, k.id)
 	if err != nil {
 		return false, err
 	}
-	return len(ids) > 0, v.reencrypt(tx, ids...)
+	if len(ids) > 0 {
+		return false, v.reencrypt(tx, k, ids...)
+	}
+	_, err = tx.Exec(`DELETE FROM vault_keys WHERE id <> $1`, k.id)
+	return true, err
 }
 
-func (v *Vault) reencrypt(tx *store.Tx, ids ...string) error {
+func (v *Vault) reencrypt(tx *store.Tx, k key, ids ...string) error {
 	for _, id := range ids {
 		plaintext, err := v.Get(tx, id)
 		if err != nil {
 			return err
 		}
-		if err := put(tx, v.keys.newest(), id, plaintext); err != nil {
+		// Unlike an upsert, this conflicts with a concurrent deletion.
+		_, err = tx.Exec(`UPDATE vault SET key_id = $2, sealed = $3 WHERE id = $1`, id, k.id, k.seal(id, plaintext))
+		if err != nil {
+			return fmt.Errorf("store %s: %w", id, err)
+		}
+	}
+	return nil
+}
+
+// ChangeKeyFile encrypts the vault keys with the first key in another secret key
+// file. After tx commits, the vault must be opened with that file.
+func (v *Vault) ChangeKeyFile(tx *store.Tx, path string) error {
+	secretKeys, err := keyFile(path).keys()
+	if err != nil {
+		return err
+	}
+	keys, err := v.vaultKeys(tx)
+	if err != nil {
+		return err
+	}
+	for _, k := range keys {
+		if err := storeVaultKey(tx, k, secretKeys[0]); err != nil {
 			return err
 		}
 	}

@@ -1,15 +1,17 @@
-// Package vault stores encrypted values in the database: secret values, app
-// specs, file keys, certificates and registry passwords. They share one table, so
-// that key rotation and integrity checks cover all of them. The keys are in a file
+// Package vault stores encrypted values in the database: the CA's keys, secret
+// values, app specs, file keys, certificates and registry passwords. They share one
+// table, so that key rotation and integrity checks cover all of them.
+//
+// Values are encrypted with a vault key. That key is in the database too, so that
+// every server has it, and is encrypted with the secret key, which is in a file
 // outside the database.
 package vault
 
 import (
-	"context"
 	"database/sql"
 	"errors"
 	"fmt"
-	"os"
+	"slices"
 	"sync"
 
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -20,25 +22,12 @@ var ErrNotFound = errors.New("value not found in the vault")
 
 // Vault encrypts and decrypts stored values. It is safe for concurrent use.
 type Vault struct {
-	store *store.Store
-	keys  *keyring
+	store       *store.Store
+	file        keyFile
+	managesFile bool     // creates and replaces the secret key
+	keys        sync.Map // decrypted vault keys, by ID
 
-	rekeyMu sync.Mutex // serializes key rotations
-}
-
-// Open loads the key file at path. It creates a missing file only if the vault
-// is empty, and fails if a key that stored values need is missing. Call
-// [Vault.Start] before serving requests.
-func Open(ctx context.Context, st *store.Store, path string) (*Vault, error) {
-	keys, err := openKeyring(ctx, st, path)
-	if err != nil {
-		return nil, err
-	}
-	v := &Vault{store: st, keys: keys}
-	if err := st.Update(ctx, v.ensureDataKey); err != nil {
-		return nil, fmt.Errorf("create data key: %w", err)
-	}
-	return v, nil
+	rekeyMu sync.Mutex // serializes this server's rekeys
 }
 
 // Put stores plaintext under id, replacing any existing value. An ID is a
@@ -48,11 +37,7 @@ func (v *Vault) Put(tx *store.Tx, id string, plaintext []byte) error {
 	if err != nil {
 		return err
 	}
-	return put(tx, k, id, plaintext)
-}
-
-func put(tx *store.Tx, k key, id string, plaintext []byte) error {
-	_, err := tx.Exec(`
+	_, err = tx.Exec(`
 		INSERT INTO vault (id, key_id, sealed) VALUES ($1, $2, $3)
 		ON CONFLICT (id) DO UPDATE SET key_id = excluded.key_id, sealed = excluded.sealed`,
 		id, k.id, k.seal(id, plaintext))
@@ -71,7 +56,7 @@ func (v *Vault) currentKey(tx *store.Tx) (key, error) {
 	if err != nil {
 		return key{}, fmt.Errorf("find current key: %w", err)
 	}
-	return v.keys.find(id)
+	return v.vaultKey(tx, id)
 }
 
 // Get returns the plaintext stored under id, or [ErrNotFound].
@@ -85,7 +70,11 @@ func (v *Vault) Get(tx *store.Tx, id string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", id, err)
 	}
-	return v.keys.open(keyID, id, sealed)
+	k, err := v.vaultKey(tx, keyID)
+	if err != nil {
+		return nil, err
+	}
+	return k.open(id, sealed)
 }
 
 // Delete deletes the value stored under id, if there is one.
@@ -96,15 +85,17 @@ func Delete(tx *store.Tx, id string) error {
 	return nil
 }
 
-// Verify checks that the key file at path decrypts everything in the vault. It
-// returns the file's content and the number of values stored with [Vault.Put].
-// If the file is unusable but the vault is empty, it returns nil content and no
-// error.
-func Verify(tx *store.Tx, path string) (keyFile []byte, values int, err error) {
-	k := &keyring{path: path}
-	keyFile, fileErr := os.ReadFile(path)
-	if fileErr == nil {
-		k.active, fileErr = parseKeys(keyFile)
+// Verify checks that the secret key file at path decrypts everything in the vault.
+// It returns the part of the file that is needed for that, and the number of values
+// stored with [Vault.Put].
+func Verify(tx *store.Tx, path string) (content []byte, values int, err error) {
+	v := Existing(path)
+	keys, err := v.vaultKeys(tx)
+	if err != nil {
+		return nil, 0, err
+	}
+	if content, err = v.contentFor(tx); err != nil {
+		return nil, 0, err
 	}
 	rows, err := tx.Query(`SELECT id, key_id, sealed FROM vault`)
 	if err != nil {
@@ -112,23 +103,38 @@ func Verify(tx *store.Tx, path string) (keyFile []byte, values int, err error) {
 	}
 	defer rows.Close()
 	for rows.Next() {
-		if fileErr != nil {
-			return nil, 0, keyFileError(path, fileErr)
-		}
 		var id, keyID string
 		var sealed []byte
 		if err := rows.Scan(&id, &keyID, &sealed); err != nil {
 			return nil, 0, fmt.Errorf("read vault: %w", err)
 		}
-		if _, err := k.open(keyID, id, sealed); err != nil {
+		i := slices.IndexFunc(keys, func(k key) bool { return k.id == keyID })
+		if i < 0 {
+			return nil, 0, fmt.Errorf("decrypt %s: vault key %s is missing from the database", id, keyID)
+		}
+		if _, err := keys[i].open(id, sealed); err != nil {
 			return nil, 0, err
 		}
 		if id != dataKeyID {
 			values++
 		}
 	}
-	if fileErr != nil {
-		keyFile = nil
+	return content, values, rows.Err()
+}
+
+// contentFor returns a secret key file with exactly the keys that tx needs.
+func (v *Vault) contentFor(tx *store.Tx) ([]byte, error) {
+	ids, err := queryIDs(tx, `SELECT DISTINCT secret_key_id FROM vault_keys ORDER BY secret_key_id`)
+	if err != nil {
+		return nil, err
 	}
-	return keyFile, values, rows.Err()
+	keys, err := v.file.keys()
+	if err != nil {
+		return nil, err
+	}
+	keys = slices.DeleteFunc(keys, func(k key) bool { return !slices.Contains(ids, k.id) })
+	if len(keys) < len(ids) {
+		return nil, fmt.Errorf("%s changed while it was being read", v.file)
+	}
+	return encodeKeys(keys), nil
 }

@@ -24,6 +24,7 @@ type fixture struct {
 	t       *testing.T
 	store   *store.Store
 	keyFile string
+	shared  bool
 }
 
 func newFixture(t *testing.T, st *store.Store) *fixture {
@@ -46,7 +47,11 @@ func (f *fixture) must(err error) {
 
 func (f *fixture) restart() {
 	f.t.Helper()
-	v, err := vault.Open(f.t.Context(), f.store, f.keyFile)
+	open := vault.Open
+	if f.shared {
+		open = vault.OpenShared
+	}
+	v, err := open(f.t.Context(), f.store, f.keyFile)
 	f.must(err)
 	f.must(v.Start(f.t.Context()))
 	f.Vault = v
@@ -259,4 +264,73 @@ func TestDataKeySurvivesRekeyAndIsPerCluster(t *testing.T) {
 			}))
 		}
 	})
+}
+
+func secretKey(b byte) string { return base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{b}, 32)) }
+
+// sharedPair returns two servers' vaults, each with its own copy of the secret key.
+func sharedPair(t *testing.T) (a, b *fixture) {
+	t.Parallel()
+	st := storetest.Open(t, storetest.MigratedPostgres(t), time.Now)
+	open := func() *fixture {
+		f := &fixture{t: t, store: st, keyFile: filepath.Join(t.TempDir(), "secret.key"), shared: true}
+		f.writeKeys(secretKey(1))
+		f.restart()
+		return f
+	}
+	return open(), open()
+}
+
+func TestRekeyOnSeveralServers(t *testing.T) {
+	a, b := sharedPair(t)
+	for i := range 25 { // more than one batch
+		a.must(a.put(fmt.Sprint(i), fmt.Sprint(i)))
+	}
+	var wg sync.WaitGroup
+	errs := make([]error, 4)
+	for i, f := range []*fixture{a, b} {
+		wg.Go(func() { errs[i] = f.rekey() })
+		wg.Go(func() { errs[2+i] = f.put(fmt.Sprint(25+i), fmt.Sprint(25+i)) })
+	}
+	wg.Wait()
+	a.must(errors.Join(errs...))
+	a.must(a.rekey())
+	b.must(b.put("27", "27")) // b has not seen the new key yet
+	var stored, used int
+	a.must(a.store.QueryRow(t.Context(),
+		`SELECT (SELECT COUNT(*) FROM vault_keys), COUNT(DISTINCT key_id) FROM vault`).Scan(&stored, &used))
+	if stored != 1 || used != 1 {
+		t.Errorf("%d vault keys are stored and %d are in use, want 1", stored, used)
+	}
+	a.restart()
+	for _, f := range []*fixture{a, b} {
+		for i := range 28 {
+			f.wantValue(fmt.Sprint(i), fmt.Sprint(i))
+		}
+		if !slices.Equal(f.keys(), []string{secretKey(1)}) {
+			t.Error("Rekey() changed the secret key file")
+		}
+	}
+}
+
+// The test follows docs/key-rotation.md, "Replace the secret key".
+func TestReplaceSharedSecretKey(t *testing.T) {
+	a, b := sharedPair(t)
+	a.must(a.put("a", "one"))
+	a.writeKeys(secretKey(2), secretKey(1))
+	a.restart() // must not switch keys before b has the new one
+	b.restart()
+	b.writeKeys(secretKey(2), secretKey(1))
+	a.must(a.rekey())
+	for _, f := range []*fixture{a, b} {
+		f.writeKeys(secretKey(2))
+		f.wantValue("a", "one")
+		f.restart()
+		f.wantValue("a", "one")
+	}
+	a.writeKeys(secretKey(1))
+	_, err := vault.OpenShared(t.Context(), a.store, a.keyFile)
+	if err == nil || !strings.Contains(err.Error(), "is not in the file") {
+		t.Errorf("OpenShared() with the old key = %v, want an error about the key", err)
+	}
 }

@@ -1,0 +1,106 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/pki"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/vault"
+)
+
+// newerKeys returns the target's CA and signing keys if the CA has been rotated since
+// the backup, because nodes no longer trust the old keys. tables lists the target's
+// PostgreSQL tables.
+func (t Target) newerKeys(ctx context.Context, tables []string, l LostChanges) (*pki.Keys, KeyStatus) {
+	if !l.caRotated {
+		return nil, ""
+	}
+	if !l.sameCluster {
+		return nil, KeysLost
+	}
+	url := "sqlite:" + filepath.Join(t.Dir, DatabaseFile)
+	if len(tables) > 0 {
+		url = t.Postgres
+	}
+	keys, err := t.readKeys(ctx, url)
+	if err != nil { // an older version may have left them in a file
+		keys, err = pki.ReadFile(t.Dir, t.Clock())
+	}
+	if err != nil {
+		return nil, KeysLost
+	}
+	return keys, KeysRetained
+}
+
+func (t Target) readKeys(ctx context.Context, url string) (keys *pki.Keys, err error) {
+	st, err := store.OpenUnchecked(url, t.Clock)
+	if err != nil {
+		return nil, err
+	}
+	defer st.Close()
+	err = st.View(ctx, func(tx *store.Tx) error {
+		keys, err = pki.Read(tx, vault.Existing(t.SecretKeyPath))
+		return err
+	})
+	return keys, err
+}
+
+// retainsSecretKey reports whether the target has a secret key file that a restore
+// does not replace. Other servers may have copies of it.
+func (t Target) retainsSecretKey() bool {
+	dir, dirErr := filepath.Abs(t.Dir)
+	path, pathErr := filepath.Abs(t.SecretKeyPath)
+	return t.SecretKeyPath != "" && dirErr == nil && pathErr == nil && !api.PathContains(dir, path) &&
+		vault.IsKeyFile(path)
+}
+
+// restoreKeys verifies the vault of the unpacked database st, and stores the keys that
+// the restored server will use: keys, or the backup's if that is nil.
+func (t Target) restoreKeys(
+	ctx context.Context, st *store.Store, stagingDir string, keys *pki.Keys,
+) (*pki.Authority, error) {
+	secretKeyPath, retain := filepath.Join(stagingDir, SecretKeyFile), t.retainsSecretKey()
+	v, err := vault.Open(ctx, st, secretKeyPath)
+	if err != nil {
+		return nil, unpackError(err)
+	}
+	err = st.View(ctx, func(tx *store.Tx) error {
+		if _, _, err := vault.Verify(tx, secretKeyPath); err != nil || keys != nil {
+			return err
+		}
+		if keys, err = pki.Read(tx, v); errors.Is(err, pki.ErrNoKeys) {
+			keys, err = pki.ReadFile(stagingDir, tx.Now)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, unpackError(err)
+	}
+	err = st.Update(ctx, func(tx *store.Tx) error {
+		if err := pki.Restore(tx, v, keys); err != nil || !retain {
+			return err
+		}
+		return v.ChangeKeyFile(tx, t.SecretKeyPath)
+	})
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Remove(filepath.Join(stagingDir, keysFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	if retain {
+		if err := os.Remove(secretKeyPath); err != nil {
+			return nil, err
+		}
+		v = vault.Existing(t.SecretKeyPath)
+	}
+	if err := keys.WriteCACert(stagingDir); err != nil {
+		return nil, err
+	}
+	return pki.Load(ctx, st, v, t.Clock)
+}

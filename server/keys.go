@@ -1,0 +1,66 @@
+package server
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/beckon-fleet/beckon/server/internal/pki"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/vault"
+)
+
+// openKeys opens the vault and the CA. It generates keys only if both the database and
+// the data directory are new, because nodes would not trust a replacement.
+func openKeys(ctx context.Context, cfg Config, st *store.Store) (*vault.Vault, *pki.Authority, error) {
+	var empty, used bool
+	err := st.View(ctx, func(tx *store.Tx) (err error) {
+		if empty, err = vault.IsEmpty(tx); err != nil {
+			return err
+		}
+		// Tokens alone do not show use, because operators can sign in with OpenID Connect.
+		return tx.QueryRow(`
+			SELECT EXISTS (SELECT 1 FROM operator_tokens) OR EXISTS (SELECT 1 FROM nodes)
+				OR EXISTS (SELECT 1 FROM audit)`).Scan(&used)
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	initialized := pki.Initialized(cfg.DataDir)
+	if initialized && empty && !used {
+		return nil, nil, fmt.Errorf("the database is empty, but %s belongs to an existing cluster: check --database, "+
+			"restore a backup with `beckon restore --replace`, or use an empty data directory for a new cluster", cfg.DataDir)
+	}
+	openVault := vault.Open
+	if cfg.Storage != "" && st.Bus().Shared() {
+		openVault = vault.OpenShared
+	}
+	v, err := openVault(ctx, st, cfg.SecretKeyFile)
+	if err != nil {
+		return nil, nil, err
+	}
+	authority, err := pki.Open(ctx, pki.Config{
+		Store: st, Vault: v, Dir: cfg.DataDir, Clock: cfg.Clock, Names: cfg.TLSNames, Generate: !used && !initialized,
+	})
+	if errors.Is(err, pki.ErrNoKeys) {
+		err = fmt.Errorf("%w, and %s is missing: if an older version last used the database, start in its data "+
+			"directory; otherwise restore a backup", err, filepath.Join(cfg.DataDir, pki.KeysFile))
+	}
+	return v, authority, err
+}
+
+// handshakeRefreshTimeout limits how long a TLS handshake waits for the database.
+const handshakeRefreshTimeout = time.Second
+
+// clusterCertificate returns this server's certificate, whose chain reflects a CA
+// rotation on another server.
+func (s *Server) clusterCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+	ctx, cancel := context.WithTimeout(hello.Context(), handshakeRefreshTimeout)
+	defer cancel()
+	// During a database outage, complete the handshake so that the client gets a 503.
+	_ = s.authority.Refresh(ctx)
+	return s.authority.ServerCertificate()
+}
