@@ -1,0 +1,156 @@
+package docs
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/markdown"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/releasetest"
+	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
+	"github.com/beckon-fleet/beckon/e2e/harness/suite"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+)
+
+// TestMoveToPostgres follows docs/sqlite-to-postgresql.md with a running agent.
+func TestMoveToPostgres(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	t.Parallel()
+	testenv.Tools(t, "bash")
+	first := suite.NewCluster(t)
+	m := &move{t: t, dir: t.TempDir(), guide: markdown.Document(repofile.Read(t, "docs/sqlite-to-postgresql.md"))}
+	m.paths = strings.NewReplacer(
+		"/var/lib/beckon", first.DataDir, "/etc/beckon", m.dir, "/var/backups", t.TempDir(), "/mnt/beckon", t.TempDir(),
+		"postgres://beckon:PASSWORD@db.internal/beckon", "'"+suite.NewPostgresDatabase(t)+"'",
+	)
+	first.Start("")
+	m.populate(first)
+
+	first.Stop()
+	m.follow(first, "move the database")
+	m.start(first)
+	m.follow(first, "resume after the move")
+	m.verify(first)
+
+	first.Stop()
+	m.follow(first, "move the storage")
+	m.start(first)
+	m.run(first, `cd "$BECKON_DATA" && rm -rf files registry releases transfers backups`)
+	m.verify(first)
+
+	second := suite.NewCluster(t)
+	second.Token = first.Token
+	m.start(second)
+	m.verify(second)
+
+	// The first server's data directory is no longer needed.
+	first.Stop()
+	if err := os.RemoveAll(first.DataDir); err != nil {
+		t.Fatal(err)
+	}
+	m.start(first)
+	m.verify(first)
+}
+
+// move is an installation that follows the guide.
+type move struct {
+	t     *testing.T
+	dir   string // stands for /etc/beckon
+	guide markdown.Document
+	paths *strings.Replacer
+
+	pin, backupID string
+}
+
+const imageConfig = `{"os": "linux", "architecture": "amd64"}`
+
+var imageConfigDigest = fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(imageConfig)))
+
+// populate adds a node, and one of everything that is stored outside the database.
+func (m *move) populate(c *cluster.Cluster) {
+	c.Join("web-1").Start("")
+	m.pin = cluster.Must(c, api.GetStatus, api.StatusRequest{}).CASHA256
+	m.request(c, "PUT", "/api/v1/files", "an archive")
+	m.request(c, "POST", "/v2/shop/blobs/uploads/?digest="+imageConfigDigest, imageConfig)
+	m.request(c, "PUT", "/v2/shop/manifests/latest",
+		fmt.Sprintf(`{"schemaVersion": 2, "config": {"digest": %q, "size": %d}}`, imageConfigDigest, len(imageConfig)))
+	if err := os.WriteFile(filepath.Join(m.dir, "agent"), releasetest.Binary("1.0.0", "amd64"), 0o600); err != nil {
+		m.t.Fatal(err)
+	}
+	m.run(c, `
+		beckon release add agent --version 1.0.0
+		beckon secret set db PASSWORD=value
+		echo correct horse battery > passphrase
+		beckon backup schedule set nightly --cron @daily --server --passphrase-file passphrase
+		beckon backup schedule run nightly`)
+	m.backupID = cluster.Must(c, api.ListBackups, api.ListBackupsRequest{}).Items[0].ID
+}
+
+// verify checks, through c, that the node and everything from populate still work.
+func (m *move) verify(c *cluster.Cluster) {
+	m.t.Helper()
+	if pin := cluster.Must(c, api.GetStatus, api.StatusRequest{}).CASHA256; pin != m.pin {
+		m.t.Errorf("CA = %s, want %s", pin, m.pin)
+	}
+	m.request(c, "GET", "/v2/shop/manifests/latest", "")
+	if got := m.request(c, "GET", "/v2/shop/blobs/"+imageConfigDigest, ""); got != imageConfig {
+		m.t.Errorf("image blob = %q, want %q", got, imageConfig)
+	}
+	out := m.run(c, `
+		beckon check
+		beckon audit verify
+		beckon secret show db
+		beckon backup verify `+m.backupID+`
+		beckon command send --node web-1 --kind stop --payload '{"app_id": "app_none", "app": "none"}' --wait 60s`)
+	for _, want := range []string{"uploads verified: 1", "agent binaries verified: 1", "entries verified", "succeeded"} {
+		if !strings.Contains(out, want) {
+			m.t.Errorf("output does not contain %q:\n%s", want, out)
+		}
+	}
+}
+
+func (m *move) request(c *cluster.Cluster, method, path, body string) string {
+	m.t.Helper()
+	status, response := cluster.RawCall(m.t, c, c.Token, method, path, "", body)
+	if status >= http.StatusMultipleChoices {
+		m.t.Fatalf("%s %s = %d %s", method, path, status, response)
+	}
+	return string(response)
+}
+
+// start starts a server with the settings that the guide has written.
+func (m *move) start(c *cluster.Cluster) {
+	c.Env = strings.Fields(m.run(c, "cat server.env"))
+	c.Start("")
+}
+
+// follow runs a code block of the guide.
+func (m *move) follow(c *cluster.Cluster, name string) {
+	m.t.Helper()
+	script := m.guide.Block("test: " + name)
+	if script == "" {
+		m.t.Fatalf("the guide has no block marked <!-- test: %s -->", name)
+	}
+	m.run(c, m.paths.Replace(script))
+}
+
+func (m *move) run(c *cluster.Cluster, script string) string {
+	m.t.Helper()
+	cmd := exec.CommandContext(m.t.Context(), "bash", "-euo", "pipefail", "-c", script)
+	cmd.Dir = m.dir
+	cmd.Env = append(proc.Environ("PATH="+c.BinDir+":"+os.Getenv("PATH"),
+		"BECKON_DATA="+c.DataDir, "BECKON_URL="+c.URL, "BECKON_TOKEN="+c.Token), c.Env...)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		m.t.Fatalf("%s\nfailed: %v\n%s", script, err, out)
+	}
+	return string(out)
+}
