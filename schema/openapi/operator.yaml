@@ -7428,8 +7428,9 @@ paths:
       summary: Re-encrypts all secret values, app specs, file keys and registry passwords
         with a new key
       description: RekeySecrets re-encrypts all secret values, app specs, file keys
-        and registry passwords with a new key. The key is stored outside the database.
-        An interrupted rekey resumes when the server next starts.
+        and registry passwords with a new key. A server that cannot share its database
+        also replaces its secret key file. An interrupted rekey resumes when a server
+        next starts.
       security:
         - operatorToken:
             - admin
