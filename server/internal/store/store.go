@@ -33,6 +33,8 @@ type Store struct {
 	bus         *bus.Bus
 	cache       cache
 	keyed       keyedEntries
+	localLocks  localLocks
+	remoteLocks *remoteLocks // nil for SQLite
 
 	mu       sync.Mutex
 	closed   bool
@@ -141,6 +143,7 @@ func connect(url string, clock func() time.Time) (*Store, error) {
 		s.committer, s.bus = newGroupCommitter(s), bus.NewLocal()
 	} else {
 		s.bus = bus.New(url)
+		s.remoteLocks = &remoteLocks{url: url}
 	}
 	s.cache.subscribe(s.bus)
 	s.keyed.init(s.bus)
@@ -175,6 +178,9 @@ func (s *Store) Close() error {
 	s.inFlight.Wait()
 	if s.committer != nil {
 		s.committer.close()
+	}
+	if s.remoteLocks != nil {
+		s.remoteLocks.close()
 	}
 	// Close the writer last: SQLite checkpoints when the last connection
 	// closes, and a read-only connection cannot do that.
