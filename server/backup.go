@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -12,7 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/durable"
 	"github.com/beckon-fleet/beckon/server/internal/backup"
-	"github.com/beckon-fleet/beckon/server/internal/blob"
+	"github.com/beckon-fleet/beckon/server/internal/storage"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -23,13 +22,19 @@ func Backup(ctx context.Context, cfg Config, w io.Writer, passphrase string) (m 
 	if err != nil {
 		return m, err
 	}
-	m, err = backupSource(cfg, st).Write(ctx, w, passphrase)
+	bulk, err := cfg.openStorage()
+	if err == nil {
+		err = bulk.Verify(ctx, st) // otherwise the backup would lack all uploads
+	}
+	if err == nil {
+		m, err = backupSource(cfg, st, bulk).Write(ctx, w, passphrase)
+	}
 	return m, errors.Join(err, st.Close())
 }
 
-func backupSource(cfg Config, st *store.Store) backup.Source {
+func backupSource(cfg Config, st *store.Store, bulk *storage.Storage) backup.Source {
 	return backup.Source{
-		Store: st, Blobs: blob.Dir(cfg.DataDir), Dir: cfg.DataDir, SecretKeyPath: cfg.SecretKeyFile,
+		Store: st, Blobs: bulk.Blobs, Registry: bulk.Registry, Dir: cfg.DataDir, SecretKeyPath: cfg.SecretKeyFile,
 		Version: cfg.Version, Clock: cfg.Clock,
 	}
 }
@@ -38,36 +43,11 @@ func backupSource(cfg Config, st *store.Store) backup.Source {
 // with [Restore]. name is a file name or [api.LatestBackup]. It returns the file
 // name and the content, or [api.NotFound]. The data directory need not exist.
 func OpenStoredBackup(ctx context.Context, cfg Config, name string) (string, io.ReadCloser, error) {
-	storage, err := cfg.openBackupStorage()
+	bulk, err := cfg.openStorage()
 	if err != nil {
 		return "", nil, err
 	}
-	return backup.OpenStored(ctx, storage, name)
-}
-
-// openBackupStorage validates the storage settings. It does no I/O on the storage,
-// so an outage cannot prevent the server from starting.
-func (c Config) openBackupStorage() (blob.Bucket, error) {
-	if strings.Contains(c.BackupStorage, "://") {
-		return blob.NewS3(c.BackupStorage, c.S3Endpoint, c.S3Region)
-	}
-	if c.S3Endpoint != "" || c.S3Region != "" {
-		return nil, api.Errorf(api.Invalid, "--s3-endpoint and --s3-region require --backup-storage s3://BUCKET")
-	}
-	dataDir, err := filepath.Abs(c.DataDir)
-	if err != nil {
-		return nil, err
-	}
-	defaultDir := filepath.Join(dataDir, backup.StorageDir)
-	dir, err := filepath.Abs(cmp.Or(c.BackupStorage, defaultDir))
-	if err != nil {
-		return nil, err
-	}
-	if api.PathContains(dataDir, dir) && !api.PathContains(defaultDir, dir) {
-		return nil, api.Errorf(api.Invalid, "backup storage %s is in the data directory, where a restore would "+
-			"move it aside; use %s or a directory elsewhere", dir, defaultDir)
-	}
-	return blob.DirBucket(dir), nil
+	return backup.OpenStored(ctx, bulk.Backups, name)
 }
 
 // RestoreOptions configures [Restore]. The zero value restores an unencrypted
@@ -94,6 +74,9 @@ func Restore(ctx context.Context, cfg Config, r io.Reader, o RestoreOptions) (re
 		target.Postgres = cfg.Database
 	} else if path != filepath.Join(cfg.DataDir, backup.DatabaseFile) {
 		return res, api.Errorf(api.Invalid, "cannot restore to %s: a SQLite database must be in the data directory", path)
+	}
+	if target.Storage, err = cfg.openStorage(); err != nil {
+		return res, err
 	}
 	if err := durable.EnsurePrivateDir(cfg.DataDir); err != nil {
 		return res, err

@@ -101,7 +101,7 @@ func restoredIDs(t *testing.T, data []byte) map[string]bool {
 		t.Fatal(err)
 	}
 	defer st.Close()
-	if result := checkFiles(t.Context(), cfg, st); result.Status != CheckOK {
+	if result := checkFiles(t.Context(), blob.Dir(cfg.DataDir), st); result.Status != CheckOK {
 		t.Errorf("checkFiles() = %+v, want ok", result)
 	}
 	all := map[string]bool{}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"github.com/beckon-fleet/beckon/api/seal"
@@ -33,7 +34,7 @@ const (
 
 // CheckResult reports the state of one component: database, keys, secrets,
 // files, releases (only if there are any), backups (only if there are off-node
-// copies) or audit.
+// copies) or audit. If the storage is wrong, "storage" replaces its three components.
 type CheckResult struct {
 	Component string      `json:"component"`
 	Status    CheckStatus `json:"status"`
@@ -67,9 +68,8 @@ func Check(ctx context.Context, cfg Config) (results []CheckResult, err error) {
 		expiry := authority.CAs()[0].NotAfter.Format("2006-01-02")
 		results = append(results, CheckResult{"keys", CheckOK, "keys match their certificates; CA expires " + expiry})
 	}
-	results = append(results, checkSecrets(ctx, cfg, st), checkFiles(ctx, cfg, st))
-	results = append(results, checkReleases(ctx, cfg, st)...)
-	results = append(results, checkBackupStorage(ctx, cfg, st)...)
+	results = append(results, checkSecrets(ctx, cfg, st))
+	results = append(results, checkStorage(ctx, cfg, st)...)
 	if keysErr == nil {
 		results = append(results, checkAudit(ctx, cfg, st, authority))
 	}
@@ -119,9 +119,22 @@ func checkSecrets(ctx context.Context, cfg Config, st *store.Store) CheckResult 
 	return CheckResult{"secrets", CheckOK, fmt.Sprintf("%d values decrypted", values)}
 }
 
+// checkStorage checks that the storage is the right one, and then its content.
+func checkStorage(ctx context.Context, cfg Config, st *store.Store) []CheckResult {
+	bulk, err := cfg.openStorage()
+	if err == nil {
+		err = bulk.Verify(ctx, st)
+	}
+	if err != nil {
+		return []CheckResult{failed("storage", err)}
+	}
+	return slices.Concat([]CheckResult{checkFiles(ctx, bulk.Blobs, st)},
+		checkReleases(ctx, bulk.Blobs, st), checkBackupStorage(ctx, bulk.Backups, st))
+}
+
 // checkFiles verifies the checksums of uploaded archives.
-func checkFiles(ctx context.Context, cfg Config, st *store.Store) CheckResult {
-	intact, corrupt, err := backup.Source{Store: st, Blobs: blob.Dir(cfg.DataDir)}.VerifyUploads(ctx)
+func checkFiles(ctx context.Context, blobs blob.Store, st *store.Store) CheckResult {
+	intact, corrupt, err := backup.Source{Store: st, Blobs: blobs}.VerifyUploads(ctx)
 	switch {
 	case err != nil:
 		return failed("files", err)
@@ -136,14 +149,14 @@ func checkFiles(ctx context.Context, cfg Config, st *store.Store) CheckResult {
 }
 
 // checkReleases verifies the checksums of the agent binaries, if there are any.
-func checkReleases(ctx context.Context, cfg Config, st *store.Store) []CheckResult {
+func checkReleases(ctx context.Context, blobs blob.Store, st *store.Store) []CheckResult {
 	var all, corrupt []release.Stored
 	err := st.View(ctx, func(tx *store.Tx) (err error) {
 		all, err = release.All(tx)
 		return err
 	})
 	if err == nil {
-		corrupt, err = release.Corrupt(ctx, blob.Dir(cfg.DataDir), all)
+		corrupt, err = release.Corrupt(ctx, blobs, all)
 	}
 	result := CheckResult{"releases", CheckWarning, ""}
 	switch {
@@ -162,11 +175,7 @@ func checkReleases(ctx context.Context, cfg Config, st *store.Store) []CheckResu
 
 // checkBackupStorage checks that the off-node copies, if any, exist and have the
 // right size. It does not read them, because they can be very large.
-func checkBackupStorage(ctx context.Context, cfg Config, st *store.Store) []CheckResult {
-	storage, err := cfg.openBackupStorage()
-	if err != nil {
-		return []CheckResult{failed("backups", err)}
-	}
+func checkBackupStorage(ctx context.Context, storage blob.Bucket, st *store.Store) []CheckResult {
 	result := CheckResult{Component: "backups", Status: CheckWarning}
 	switch total, missing, err := transfer.CheckStorage(ctx, st, storage); {
 	case err != nil:

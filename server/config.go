@@ -21,9 +21,9 @@ type Config struct {
 	DataDir string
 	// Database is a "postgres://" URL. The default is a SQLite file in DataDir.
 	Database string
-	// Storage holds uploads, agent releases and the built-in registry. It is a
-	// directory or s3://BUCKET/PREFIX. The default is DataDir. Servers that have the
-	// same Storage and secret key can share a PostgreSQL database.
+	// Storage holds uploads, agent releases, transfers and the built-in registry. It is
+	// a directory outside DataDir or s3://BUCKET/PREFIX. The default is DataDir. Servers
+	// that have the same Storage and secret key can share a PostgreSQL database.
 	Storage string
 	// SecretKeyFile is the path of the key that encrypts the CA and the secrets in the
 	// database. The default is a file in DataDir. It is generated on first start,
@@ -31,7 +31,7 @@ type Config struct {
 	SecretKeyFile string
 	// BackupStorage holds off-node backup copies and scheduled backups of the
 	// server. It is a directory or s3://BUCKET/PREFIX. The default is a directory
-	// in DataDir.
+	// in Storage.
 	BackupStorage string
 	// S3Endpoint is the URL of an S3-compatible service. The default is Amazon S3.
 	S3Endpoint string

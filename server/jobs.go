@@ -11,6 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/history"
+	"github.com/beckon-fleet/beckon/server/internal/release"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -47,7 +48,7 @@ func (s *Server) runServerJobs(ctx context.Context) {
 		{"flush metrics history", history.FlushInterval, s.svc.History.Flush},
 		{"flush traffic history", history.TrafficFlushInterval, s.svc.Traffic.Flush},
 		{"prune traffic history", time.Hour, s.svc.Traffic.Prune},
-		{"prune agent releases", time.Hour, s.svc.Releases.Sweep},
+		{"renew bundled agent releases", release.RenewInterval, s.svc.Releases.RenewBundled},
 	})
 }
 
@@ -74,6 +75,7 @@ func (s *Server) runLeaderJobs(ctx context.Context) {
 		{"prune console sessions", time.Hour, s.svc.Operators.PruneSessions},
 		{"prune metrics history", time.Hour, s.svc.History.Prune},
 		{"prune idempotency keys", time.Hour, s.svc.Idempotency.Sweep},
+		{"prune agent releases", time.Hour, s.svc.Releases.Sweep},
 		{"prune unused files", time.Hour, s.svc.Files.Sweep},
 		{"collect registry garbage", time.Hour, s.svc.Registry.Sweep},
 		{"prune secret reads and deliveries", time.Hour, s.svc.Secrets.Sweep},

@@ -20,10 +20,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/backup"
-	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/httpapi"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
-	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/trace"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
@@ -96,7 +94,7 @@ func recoverDataDir(ctx context.Context, cfg Config) error {
 }
 
 func open(ctx context.Context, cfg Config, certificate *pki.ExternalCertificate) (*Server, error) {
-	storage, err := cfg.openBackupStorage()
+	bulk, err := cfg.openStorage()
 	if err != nil {
 		return nil, err
 	}
@@ -108,9 +106,8 @@ func open(ctx context.Context, cfg Config, certificate *pki.ExternalCertificate)
 	if err != nil {
 		return nil, errors.Join(err, st.Close())
 	}
-	blobs := blob.Dir(cfg.DataDir)
-	if err := blobs.Init(); err != nil {
-		return nil, errors.Join(fmt.Errorf("prepare blob storage: %w", err), st.Close())
+	if err := bulk.Start(ctx, st); err != nil {
+		return nil, errors.Join(err, st.Close())
 	}
 	s := &Server{cfg: cfg, store: st, authority: authority, certificate: certificate, stopping: make(chan struct{})}
 	s.tracer = trace.New(cfg.OTLPEndpoint, cfg.Version, cfg.Log)
@@ -118,12 +115,12 @@ func open(ctx context.Context, cfg Config, certificate *pki.ExternalCertificate)
 		Store:               st,
 		Authority:           authority,
 		Vault:               v,
-		Blobs:               blobs,
-		BackupStorage:       storage,
-		ServerBackup:        backupSource(cfg, st),
+		Blobs:               bulk.Blobs,
+		BackupStorage:       bulk.Backups,
+		ServerBackup:        backupSource(cfg, st, bulk),
 		CheckoutDir:         filepath.Join(cfg.DataDir, "checkouts"),
-		TransferDir:         filepath.Join(cfg.DataDir, "transfers"),
-		RegistryDir:         filepath.Join(cfg.DataDir, registry.DirName),
+		TransferStorage:     bulk.Transfers,
+		RegistryStorage:     bulk.Registry,
 		MaxTransferSize:     cfg.MaxTransferSize,
 		Clock:               cfg.Clock,
 		Log:                 cfg.Log,

@@ -17,7 +17,7 @@ var layers = map[string][][]string{
 	"server": {
 		{"bus", "admission"},
 		{"store", "stream", "trace", "metric", "nudge", "blob", "compose", "pack", "plan", "scheduler"},
-		{"event", "pki", "idempotency", "volume", "fleetpause"},
+		{"event", "pki", "idempotency", "volume", "fleetpause", "storage"},
 		{"auth", "audit", "vault", "rest"},
 		{"presence", "file", "transfer", "image", "registry", "signin", "notify", "git", "release"},
 		{"node", "backuprecord", "dbrecord", "source", "mirror"},
@@ -95,8 +95,7 @@ var moduleImporters = map[string][]string{
 	"golang.org/x/oauth2":                     {"server/internal/signin"},
 	"github.com/distribution/distribution/v3": {"server/internal/registry"},
 	"github.com/distribution/reference": {
-		"server/internal/image", "server/internal/mirror", "server/internal/registry", "agent/internal/docker",
-		"agent/internal/dockerfile",
+		"server/internal/image", "server/internal/mirror", "agent/internal/docker", "agent/internal/dockerfile",
 	},
 	"github.com/dustin/go-humanize": {
 		"server/internal/console/...", "agent/internal/postgres", "agent/internal/registry", "agent/internal/docker",
@@ -124,7 +123,7 @@ var moduleImporters = map[string][]string{
 	"github.com/prometheus/client_golang": {"server/internal/metric"},
 	"github.com/r3labs/sse/v2":            {"server/internal/nudge", "agent/internal/link"},
 	"github.com/robfig/cron/v3":           {"server/internal/backupschedule"},
-	"github.com/sirupsen/logrus":          {"server/internal/compose", "server/internal/registry"},
+	"github.com/sirupsen/logrus":          {"server/internal/compose"},
 	"github.com/compose-spec/compose-go":  {"server/internal/compose"},
 	"golang.org/x/term":                   {"server/internal/cli", "server/internal/cli/terminal"},
 	"github.com/xrash/smetrics":           {"internal/cmdline"},

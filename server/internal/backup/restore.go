@@ -16,7 +16,6 @@ import (
 	"github.com/beckon-fleet/beckon/internal/fault"
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
-	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/build"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
@@ -27,6 +26,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/release"
+	"github.com/beckon-fleet/beckon/server/internal/storage"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/transfer"
 )
@@ -34,6 +34,7 @@ import (
 // Target is the destination of a restore. The caller must hold its [store.Lock]
 // and must have called [Recover].
 type Target struct {
+	Storage   *storage.Storage
 	Dir       string   // data directory
 	Postgres  string   // PostgreSQL URL, or "" for SQLite in Dir
 	AuditFile *os.File // optional audit log export, read to find changes made since the backup
@@ -55,7 +56,7 @@ type RestoreResult struct {
 	// the backup's secret key is in the data directory.
 	SecretKeyRetained bool `json:"secret_key_retained,omitempty"`
 	ImagesMissing     bool `json:"images_missing,omitempty"` // the registry had images and is now empty
-	// MissingAgentBinaries lists the agent binaries that the data directory lacks, such as
+	// MissingAgentBinaries lists the agent binaries that the storage lacks, such as
 	// "1.2.3 linux/amd64". The server drops them from their releases when it starts.
 	MissingAgentBinaries []string `json:"missing_agent_binaries,omitempty"`
 	LostChanges
@@ -96,7 +97,7 @@ func (t Target) Restore(
 	if store.CheckNotLegacy(ctx, "sqlite:"+filepath.Join(stagingDir, DatabaseFile)) != nil {
 		return res, api.Errorf(api.Invalid, "the backup was %v", store.ErrLegacySchema).WithCause(store.ErrLegacySchema)
 	}
-	res.ImagesMissing = res.Manifest.OmittedImages && !registry.HasContent(t.Dir)
+	res.ImagesMissing = res.Manifest.OmittedImages && !registry.HasContent(ctx, t.Storage.Registry)
 	res.LostChanges = t.findLostChanges(ctx, res.Manifest, existing, tables)
 	var newerKeys *pki.Keys
 	newerKeys, res.Keys = t.newerKeys(ctx, tables, res.LostChanges)
@@ -107,7 +108,7 @@ func (t Target) Restore(
 	if res.Timeline, err = t.prepare(ctx, stagingDir, res.Manifest, newerKeys); err != nil {
 		return res, err
 	}
-	if res.MissingAgentBinaries, err = t.missingAgentBinaries(ctx, stagingDir); err != nil {
+	if res.MissingAgentBinaries, err = t.restoreStorage(ctx, stagingDir, replace); err != nil {
 		return res, err
 	}
 	previousDir := PreviousDirPrefix + t.Clock().UTC().Format("20060102-150405-") + res.Timeline[len(res.Timeline)-4:]
@@ -193,12 +194,15 @@ func (t Target) prepare(
 	return timeline, errors.Join(err, st.Close())
 }
 
-// missingAgentBinaries lists the agent binaries that the prepared database refers to and
-// the target does not have.
-func (t Target) missingAgentBinaries(ctx context.Context, stagingDir string) (names []string, err error) {
+// restoreStorage assigns the target's storage to the prepared database, and lists the
+// agent binaries that the database refers to and the storage does not have.
+func (t Target) restoreStorage(ctx context.Context, stagingDir string, replace bool) (names []string, err error) {
 	st, err := store.OpenCopy(ctx, filepath.Join(stagingDir, DatabaseFile), t.Clock)
 	if err != nil {
 		return nil, err
+	}
+	if err := t.Storage.Restore(ctx, st, stagingDir, replace); err != nil {
+		return nil, errors.Join(err, st.Close())
 	}
 	var all []release.Stored
 	err = st.View(ctx, func(tx *store.Tx) error {
@@ -208,7 +212,7 @@ func (t Target) missingAgentBinaries(ctx context.Context, stagingDir string) (na
 	if err = errors.Join(err, st.Close()); err != nil {
 		return nil, err
 	}
-	missing, err := release.Missing(ctx, blob.Dir(t.Dir), all)
+	missing, err := release.Missing(ctx, t.Storage.Blobs, all)
 	for _, b := range missing {
 		names = append(names, b.String())
 	}

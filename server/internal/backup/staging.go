@@ -11,7 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/internal/durable"
 	"github.com/beckon-fleet/beckon/internal/fault"
 	"github.com/beckon-fleet/beckon/server/internal/blob"
-	"github.com/beckon-fleet/beckon/server/internal/registry"
+	"github.com/beckon-fleet/beckon/server/internal/storage"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -36,7 +36,7 @@ const (
 // isPreserved reports whether a restore leaves the named directory entry alone.
 func isPreserved(name string) bool {
 	return name == store.DirLockFile || name == DatabaseFile+store.LockSuffix || name == "lost+found" ||
-		name == StorageDir || name == registry.DirName || name == string(blob.Releases) ||
+		name == storage.BackupsDir || name == storage.RegistryDir || name == string(blob.Releases) ||
 		strings.HasPrefix(name, PreviousDirPrefix) || strings.HasPrefix(name, ".restore-")
 }
 

@@ -20,10 +20,6 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
-// StorageDir is the default backup storage, relative to the data directory. A
-// restore leaves it in place.
-const StorageDir = "backups"
-
 // A stored backup is named server/TIME-CLUSTER-ID.tar.gz.age, so names sort by time
 // and clusters that share a bucket can tell their backups apart.
 const (

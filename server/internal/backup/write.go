@@ -35,14 +35,15 @@ const tempPrefix = ".tmp-"
 type Source struct {
 	Store         *store.Store
 	Blobs         blob.Store
-	Dir           string // data directory
-	SecretKeyPath string // path of the secret key file
+	Registry      blob.Bucket // not included; nil means that it is empty
+	Dir           string      // data directory
+	SecretKeyPath string      // path of the secret key file
 	Version       string
 	Clock         func() time.Time
 }
 
-// entry is one file in a backup. Files are opened up front, so they remain
-// readable even if the server deletes them.
+// entry is one file in a backup. Files are opened up front, so on a local disk
+// they remain readable even if the server deletes them. Elsewhere, that fails the backup.
 type entry struct {
 	name    string
 	size    int64
@@ -120,7 +121,7 @@ func (s Source) collect(ctx context.Context) (m Manifest, entries []entry, openF
 		At:      s.Clock().UTC().Truncate(time.Millisecond),
 		SHA256:  map[string]string{},
 
-		OmittedImages: registry.HasContent(s.Dir),
+		OmittedImages: s.Registry != nil && registry.HasContent(ctx, s.Registry),
 	}
 	var uploads []api.File
 	var secretKeys []byte
@@ -203,6 +204,8 @@ func (s Source) VerifyUploads(ctx context.Context) (intact int, corrupt []string
 		case err == nil:
 			intact++
 			content.Close() // read-only
+		case errors.Is(err, api.Unavailable):
+			return 0, nil, err
 		case !s.isDeleted(ctx, f):
 			corrupt = append(corrupt, f.ID)
 		}

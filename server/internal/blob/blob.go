@@ -2,7 +2,7 @@
 // content: the package that owns a namespace records in the database which blobs
 // exist and why, and deletes those that it no longer needs.
 //
-// It also provides [Bucket], which stores backups by name in a directory or in S3.
+// It also provides [Bucket], which stores objects by name in a directory or in S3.
 package blob
 
 import (

@@ -1,40 +1,65 @@
 package blob
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"os"
-	"path/filepath"
-	"strings"
-
-	"github.com/beckon-fleet/beckon/internal/durable"
+	"time"
 )
 
 // Bucket stores objects by name. Unlike a [Store], it can be read without the
-// database, and may be shared with other servers. A name has the form DIR/FILE.
-// Implementations are safe for concurrent use.
+// database. Several servers may use it at once. A name is a slash-separated relative
+// path. Implementations are safe for concurrent use.
+//
+// Methods that need an object return [ErrCorrupt] if it is missing or too short.
 type Bucket interface {
 	// Put atomically and durably stores the first size bytes of content, replacing
-	// any object with that name. If content is a file, it must never change again.
-	Put(ctx context.Context, name string, content io.ReaderAt, size int64) error
+	// any object with that name. If content is an [io.ReaderAt], its position is
+	// ignored. If it is a file, it must never change again.
+	Put(ctx context.Context, name string, content io.Reader, size int64) error
 	// Get opens length bytes of an object, starting at offset. length must be
-	// positive. It returns [ErrCorrupt] if the object is missing or too short.
+	// positive.
 	Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error)
+	// Open opens an object and returns its size in bytes. Reads may fail once the
+	// object is deleted.
+	Open(ctx context.Context, name string) (content io.ReadSeekCloser, size int64, err error)
+	// Stat describes an object.
+	Stat(ctx context.Context, name string) (Object, error)
+	// Touch sets the modification time of a small object to now. A service that has
+	// its own clock uses that instead.
+	Touch(ctx context.Context, name string, now time.Time) error
 	// Delete deletes an object, if it exists.
 	Delete(ctx context.Context, name string) error
-	// List returns the objects in dir, sorted by name.
+	// DeleteAll deletes a staging file, or a directory and all that it contains.
+	DeleteAll(ctx context.Context, name string) error
+	// List returns the objects in dir and its subdirectories, sorted by name.
 	List(ctx context.Context, dir string) ([]Object, error)
+
+	// WriteStaged durably replaces the content of a staging file from offset on, and
+	// returns the number of bytes that it stored, even on failure. A staging file is
+	// uploaded in several requests. The caller must serialize them, and record the
+	// file's size. offset must be 0, which creates the file, or that size.
+	WriteStaged(ctx context.Context, name string, offset int64, content io.Reader) (int64, error)
+	// GetStaged is like Get for a staging file. A write must have begun at offset.
+	// length may be 0. Reads may also return [ErrCorrupt].
+	GetStaged(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error)
+
+	// Sub returns the bucket whose root is dir.
+	Sub(dir string) Bucket
+	// Check returns an error if the bucket cannot be read.
+	Check(ctx context.Context) error
 	// String returns the location of the bucket, for messages.
 	String() string
 }
 
 // Object is an entry of a [Bucket].
 type Object struct {
-	Name string // DIR/FILE
-	Size int64  // in bytes
+	Name    string
+	Size    int64 // in bytes
+	ModTime time.Time
 }
 
 // ReadRange is like [Bucket.Get], but reads the bytes into memory.
@@ -43,6 +68,19 @@ func ReadRange(ctx context.Context, b Bucket, name string, offset, length int64)
 	if err != nil {
 		return nil, err
 	}
+	return readFull(r, name, length)
+}
+
+// ReadStaged is like [Bucket.GetStaged], but reads the bytes into memory.
+func ReadStaged(ctx context.Context, b Bucket, name string, offset, length int64) ([]byte, error) {
+	r, err := b.GetStaged(ctx, name, offset, length)
+	if err != nil {
+		return nil, err
+	}
+	return readFull(r, name, length)
+}
+
+func readFull(r io.ReadCloser, name string, length int64) ([]byte, error) {
 	defer r.Close()
 	data := make([]byte, length)
 	if _, err := io.ReadFull(r, data); err != nil {
@@ -51,108 +89,48 @@ func ReadRange(ctx context.Context, b Bucket, name string, offset, length int64)
 	return data, nil
 }
 
-// DirBucket is a [Bucket] in the named directory, which is created on first use.
-type DirBucket string
-
-// partialSuffix marks an object that is being written. The name is predictable
-// so that a retry or a deletion removes what a crash left behind, without a sweep
-// that could disturb another server.
-const partialSuffix = ".partial"
-
-func (d DirBucket) path(name string) string {
-	return filepath.Join(string(d), filepath.FromSlash(name))
-}
-
-// String implements [Bucket].
-func (d DirBucket) String() string { return string(d) }
-
-// Put implements [Bucket].
-func (d DirBucket) Put(ctx context.Context, name string, content io.ReaderAt, size int64) error {
-	path := d.path(name)
-	dir, partial := filepath.Dir(path), path+partialSuffix
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return err
-	}
-	if err := os.RemoveAll(partial); err != nil {
-		return err
-	}
-	defer os.Remove(partial)
-	if !hardLink(content, size, partial) {
-		if err := copyToFile(ctx, partial, content, size); err != nil {
-			return err
-		}
-	}
-	if err := os.Rename(partial, path); err != nil {
-		return err
-	}
-	return errors.Join(durable.SyncDir(dir), durable.SyncDir(string(d)))
-}
-
-// hardLink avoids a copy if content is a whole file on the same file system.
-func hardLink(content io.ReaderAt, size int64, path string) bool {
-	f, ok := content.(*os.File)
-	if !ok {
-		return false
-	}
-	info, err := f.Stat()
-	return err == nil && info.Size() == size && f.Sync() == nil && os.Link(f.Name(), path) == nil
-}
-
-func copyToFile(ctx context.Context, path string, content io.ReaderAt, size int64) error {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	defer context.AfterFunc(ctx, func() { f.Close() })() // interrupts the copy
-	if _, err := io.CopyN(f, io.NewSectionReader(content, 0, size), size); err != nil {
-		return fmt.Errorf("copy to %s: %w", path, err)
-	}
-	return f.Sync()
-}
-
-// Get implements [Bucket].
-func (d DirBucket) Get(_ context.Context, name string, offset, length int64) (io.ReadCloser, error) {
-	f, err := os.Open(d.path(name))
-	if errors.Is(err, fs.ErrNotExist) {
-		err = fmt.Errorf("%w: %w", ErrCorrupt, err)
-	}
+// ReadObject returns at most the first limit bytes of an object.
+func ReadObject(ctx context.Context, b Bucket, name string, limit int64) ([]byte, error) {
+	content, _, err := b.Open(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	info, err := f.Stat()
-	if err == nil && (!info.Mode().IsRegular() || info.Size() < offset+length) {
-		err = fmt.Errorf("%w: %s is truncated", ErrCorrupt, f.Name())
-	}
-	if err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return struct {
-		io.Reader
-		io.Closer
-	}{io.NewSectionReader(f, offset, length), f}, nil
+	defer content.Close()
+	return io.ReadAll(io.LimitReader(content, limit))
 }
 
-// Delete implements [Bucket].
-func (d DirBucket) Delete(_ context.Context, name string) error {
-	return errors.Join(os.RemoveAll(d.path(name)), os.RemoveAll(d.path(name)+partialSuffix))
+// WriteObject is like [Bucket.Put] for content that is in memory.
+func WriteObject(ctx context.Context, b Bucket, name string, data []byte) error {
+	return b.Put(ctx, name, bytes.NewReader(data), int64(len(data)))
 }
 
-// List implements [Bucket].
-func (d DirBucket) List(_ context.Context, dir string) (objects []Object, err error) {
-	entries, err := os.ReadDir(d.path(dir))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
+// OpenSized is like [Bucket.Open], but returns [ErrCorrupt] unless the object has
+// the given size.
+func OpenSized(ctx context.Context, b Bucket, name string, size int64) (io.ReadSeekCloser, error) {
+	content, actual, err := b.Open(ctx, name)
+	if err == nil && actual != size {
+		return nil, errors.Join(fmt.Errorf("%w: %s is not a file of %d bytes", ErrCorrupt, name, size), content.Close())
 	}
-	for _, entry := range entries {
-		info, err := entry.Info()
-		switch {
-		case errors.Is(err, fs.ErrNotExist): // just deleted
-		case err != nil:
-			return nil, err
-		case info.Mode().IsRegular() && !strings.HasSuffix(entry.Name(), partialSuffix):
-			objects = append(objects, Object{dir + "/" + entry.Name(), info.Size()})
+	return content, err
+}
+
+// writeBlocks passes content to write in blocks of at most size bytes, and returns
+// how many bytes were written. If reading fails, it writes what was read.
+func writeBlocks(
+	ctx context.Context, content io.Reader, size int64, write func(position int64, block []byte) error,
+) (written int64, err error) {
+	var block bytes.Buffer
+	for {
+		block.Reset()
+		n, readErr := block.ReadFrom(io.LimitReader(content, size))
+		if err = ctx.Err(); err == nil && n > 0 {
+			err = write(written, block.Bytes())
+		}
+		if err == nil {
+			written += n
+		}
+		if err = cmp.Or(err, readErr); err != nil || n < size {
+			return written, err
 		}
 	}
-	return objects, nil
 }

@@ -2,14 +2,18 @@ package blob
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"errors"
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strings"
 	"testing"
+	"testing/iotest"
+	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/s3server"
@@ -22,7 +26,77 @@ func put(t *testing.T, b Bucket, name, content string) {
 	}
 }
 
+func describe(objects []Object) string {
+	var all []string
+	for _, o := range objects {
+		all = append(all, fmt.Sprintf("%s:%d", o.Name, o.Size))
+	}
+	return strings.Join(all, " ")
+}
+
+func testOpen(t *testing.T, b Bucket) {
+	ctx := t.Context()
+	put(t, b, "a/b/1", "0123456789")
+	content, size, err := b.Open(ctx, "a/b/1")
+	if size != 10 || err != nil {
+		t.Fatalf("Open() = size %d, %v; want 10", size, err)
+	}
+	if err := errors.Join(iotest.TestReader(content, []byte("0123456789")), content.Close()); err != nil {
+		t.Error(err)
+	}
+	if got, err := b.Sub("a").List(ctx, ""); describe(got) != "b/1:10" || err != nil {
+		t.Errorf("List() = %v, %v; want b/1", got, err)
+	}
+	if err := errors.Join(b.Touch(ctx, "a/b/1", time.Now()), b.Check(ctx), b.DeleteAll(ctx, "a")); err != nil {
+		t.Error(err)
+	}
+	_, _, openErr := b.Open(ctx, "a/b/1")
+	_, statErr := b.Stat(ctx, "a/b/1")
+	for i, err := range []error{openErr, statErr, b.Touch(ctx, "a/b/1", time.Now())} {
+		if !errors.Is(err, ErrCorrupt) {
+			t.Errorf("request %d for a deleted object = %v, want ErrCorrupt", i, err)
+		}
+	}
+}
+
+func testStaging(t *testing.T, b Bucket) {
+	ctx := t.Context()
+	write := func(offset int64, content string, readErr error) {
+		t.Helper()
+		r := io.MultiReader(strings.NewReader(content), iotest.ErrReader(cmp.Or(readErr, io.EOF)))
+		if n, err := b.WriteStaged(ctx, "f", offset, r); n != int64(len(content)) || !errors.Is(err, readErr) {
+			t.Fatalf("WriteStaged(%d, %q) = %d, %v", offset, content, n, err)
+		}
+	}
+	write(0, "012", io.ErrUnexpectedEOF)
+	write(3, "unrecorded", nil)
+	write(3, "345", nil)
+	write(6, "6", nil)
+	if got, err := ReadStaged(ctx, b, "f", 3, 4); string(got) != "3456" {
+		t.Errorf("ReadStaged() = %q, %v; want 3456", got, err)
+	}
+	if _, err := ReadStaged(ctx, b, "f", 3, 5); !errors.Is(err, ErrCorrupt) {
+		t.Errorf("ReadStaged() past the end = %v, want ErrCorrupt", err)
+	}
+	staged, err := b.GetStaged(ctx, "f", 0, 7)
+	if err == nil {
+		err = errors.Join(b.Put(ctx, "object", staged, 7), staged.Close())
+	}
+	write(0, "new", nil) // must not change the object
+	if err := errors.Join(err, b.DeleteAll(ctx, "f")); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := ReadObject(ctx, b, "object", 100); string(got) != "0123456" {
+		t.Errorf("ReadObject() = %q, %v; want 0123456", got, err)
+	}
+	if got, err := b.List(ctx, ""); describe(got) != "object:7" {
+		t.Errorf("List() = %v, %v; want only the object", got, err)
+	}
+}
+
 func testBucket(t *testing.T, b Bucket) {
+	testOpen(t, b.Sub("open"))
+	testStaging(t, b.Sub("staging"))
 	ctx := t.Context()
 	if got, err := b.List(ctx, "a"); len(got) > 0 || err != nil {
 		t.Errorf("List() = %v, %v; want nothing", got, err)
@@ -34,7 +108,7 @@ func testBucket(t *testing.T, b Bucket) {
 	if err := b.Put(ctx, "a/2", strings.NewReader("short"), 10); err == nil {
 		t.Error("Put() of truncated content succeeded")
 	}
-	if got, err := b.List(ctx, "a"); !slices.Equal(got, []Object{{"a/1", 1}, {"a/2", 10}}) || err != nil {
+	if got, err := b.List(ctx, "a"); describe(got) != "a/1:1 a/2:10" || err != nil {
 		t.Errorf("List() = %v, %v; want a/1 and a/2", got, err)
 	}
 	for _, tt := range []struct {
@@ -57,7 +131,7 @@ func testBucket(t *testing.T, b Bucket) {
 	if err := errors.Join(b.Delete(ctx, "a/2"), b.Delete(ctx, "a/2")); err != nil {
 		t.Errorf("Delete() twice = %v", err)
 	}
-	if got, err := b.List(ctx, "a"); !slices.Equal(got, []Object{{"a/1", 1}}) || err != nil {
+	if got, err := b.List(ctx, "a"); describe(got) != "a/1:1" || err != nil {
 		t.Errorf("List() after Delete() = %v, %v; want a/1", got, err)
 	}
 }
@@ -75,6 +149,22 @@ func TestDirBucketHidesAndRemovesPartialObjects(t *testing.T) {
 	}
 	if err := errors.Join(b.Delete(t.Context(), "a/1"), os.Remove(b.path("a"))); err != nil {
 		t.Errorf("the directory is not empty after Delete(): %v", err)
+	}
+}
+
+func TestDirBucketAllowsConcurrentPuts(t *testing.T) {
+	b := DirBucket(t.TempDir())
+	body, w := io.Pipe()
+	done := make(chan error)
+	go func() { done <- b.Put(t.Context(), "a", body, 4) }()
+	io.WriteString(w, "sl")
+	put(t, b, "a", "fast")
+	io.WriteString(w, "ow")
+	if err := <-done; err != nil {
+		t.Fatal(err)
+	}
+	if got, err := ReadObject(t.Context(), b, "a", 10); string(got) != "slow" {
+		t.Errorf("ReadObject() = %q, %v; want slow", got, err)
 	}
 }
 
@@ -126,7 +216,8 @@ func TestS3Failures(t *testing.T) {
 		_, listErr := b.List(t.Context(), "a")
 		putErr := b.Put(t.Context(), "a/1", strings.NewReader("y"), 1)
 		for i, err := range []error{getErr, listErr, putErr, b.Delete(t.Context(), "a/1")} {
-			if err == nil || errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), want) {
+			if err == nil || errors.Is(err, ErrCorrupt) || !errors.Is(err, api.Unavailable) ||
+				!strings.Contains(err.Error(), want) {
 				t.Errorf("request %d = %v, want an error containing %q", i, err, want)
 			}
 		}

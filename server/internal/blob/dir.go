@@ -8,15 +8,16 @@ import (
 	"fmt"
 	"hash"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
+	"time"
 
 	"github.com/beckon-fleet/beckon/internal/durable"
 )
 
-const tempPattern = "*.tmp" // matches blobs that are being written
+const tempSuffix = ".tmp" // marks blobs that are being written
 
 var digestPattern = regexp.MustCompile(`^[0-9a-f]{64}$`)
 
@@ -24,22 +25,26 @@ var digestPattern = regexp.MustCompile(`^[0-9a-f]{64}$`)
 func ValidDigest(s string) bool { return digestPattern.MatchString(s) }
 
 // Dir is a [Store] in the named directory. Each blob is the file
-// NAMESPACE/DIGEST. An open blob remains readable after it is deleted.
+// NAMESPACE/DIGEST. On a local disk, an open blob remains readable after it is
+// deleted.
 type Dir string
 
 // Init creates the namespace directories and removes blobs that a previous
 // process left unfinished. Call it before the first write, while no other
 // process is writing.
-func (d Dir) Init() error {
+func (d Dir) Init() error { return d.init(0) }
+
+// InitShared is like [Dir.Init] for a directory that other servers may be writing
+// to. It removes only the unfinished blobs that have not changed for an hour.
+func (d Dir) InitShared() error { return d.init(time.Hour) }
+
+func (d Dir) init(minIdle time.Duration) error {
 	for _, ns := range namespaces {
 		dir := d.namespaceDir(ns)
 		if err := durable.EnsurePrivateDir(dir); err != nil {
 			return err
 		}
-		unfinished, err := fs.Glob(os.DirFS(dir), tempPattern)
-		for _, name := range unfinished {
-			err = errors.Join(err, os.Remove(filepath.Join(dir, name)))
-		}
+		err := removeIdle(dir, minIdle, func(name string) bool { return strings.HasSuffix(name, tempSuffix) })
 		if err != nil {
 			return fmt.Errorf("remove unfinished blobs: %w", err)
 		}
@@ -49,52 +54,52 @@ func (d Dir) Init() error {
 
 func (d Dir) namespaceDir(ns Namespace) string { return filepath.Join(string(d), string(ns)) }
 
-func (d Dir) path(ns Namespace, digest string) (string, error) {
+// blobName returns the name of a blob in a [Bucket].
+func blobName(ns Namespace, digest string) (string, error) {
 	if !digestPattern.MatchString(digest) {
 		return "", fmt.Errorf("invalid blob digest %q", digest)
 	}
-	return filepath.Join(d.namespaceDir(ns), digest), nil
+	return string(ns) + "/" + digest, nil
 }
 
 // Create implements [Store].
 func (d Dir) Create(_ context.Context, ns Namespace) (Writer, error) {
-	temp, err := os.CreateTemp(d.namespaceDir(ns), tempPattern)
+	dir := d.namespaceDir(ns)
+	temp, err := os.CreateTemp(dir, "*"+tempSuffix)
 	if err != nil {
 		return nil, fmt.Errorf("create blob: %w", err)
 	}
-	return &dirWriter{temp: temp, sum: sha256.New()}, nil
+	return &fileWriter{temp: temp, sum: sha256.New(), commit: func(d Descriptor) error {
+		if err := errors.Join(temp.Sync(), temp.Close()); err != nil {
+			return err
+		}
+		if err := durable.Rename(temp.Name(), filepath.Join(dir, d.SHA256)); err != nil {
+			return err
+		}
+		return durable.SyncDir(dir)
+	}}, nil
 }
 
 // Open implements [Store].
-func (d Dir) Open(_ context.Context, ns Namespace, want Descriptor) (io.ReadSeekCloser, error) {
-	path, err := d.path(ns, want.SHA256)
+func (d Dir) Open(ctx context.Context, ns Namespace, want Descriptor) (io.ReadSeekCloser, error) {
+	return openBlob(ctx, DirBucket(d), ns, want)
+}
+
+func openBlob(ctx context.Context, b Bucket, ns Namespace, want Descriptor) (io.ReadSeekCloser, error) {
+	name, err := blobName(ns, want.SHA256)
 	if err != nil {
 		return nil, err
 	}
-	content, err := os.Open(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		err = fmt.Errorf("%w: %w", ErrCorrupt, err)
-	}
-	if err != nil {
-		return nil, err
-	}
-	info, err := content.Stat()
-	if err == nil && (!info.Mode().IsRegular() || info.Size() != want.Size) {
-		err = fmt.Errorf("%w: %s is not a file of %d bytes", ErrCorrupt, path, want.Size)
-	}
-	if err != nil {
-		return nil, errors.Join(err, content.Close())
-	}
-	return content, nil
+	return OpenSized(ctx, b, name, want.Size)
 }
 
 // Delete implements [Store].
-func (d Dir) Delete(_ context.Context, ns Namespace, digest string) error {
-	path, err := d.path(ns, digest)
+func (d Dir) Delete(ctx context.Context, ns Namespace, digest string) error {
+	name, err := blobName(ns, digest)
 	if err != nil {
 		return err
 	}
-	return os.RemoveAll(path)
+	return DirBucket(d).DeleteAll(ctx, name)
 }
 
 // List implements [Store].
@@ -111,16 +116,16 @@ func (d Dir) List(_ context.Context, ns Namespace) (digests []string, err error)
 	return digests, nil
 }
 
-// dirWriter writes a blob to a temporary file in its namespace directory.
-type dirWriter struct {
-	temp    *os.File
-	sum     hash.Hash
-	size    int64
-	renamed bool
+// fileWriter writes a blob to a temporary file.
+type fileWriter struct {
+	temp   *os.File
+	commit func(Descriptor) error // stores the file; may close and rename it
+	sum    hash.Hash
+	size   int64
 }
 
 // Write implements [Writer].
-func (w *dirWriter) Write(p []byte) (int, error) {
+func (w *fileWriter) Write(p []byte) (int, error) {
 	n, err := w.temp.Write(p)
 	w.sum.Write(p[:n])
 	w.size += int64(n)
@@ -128,25 +133,16 @@ func (w *dirWriter) Write(p []byte) (int, error) {
 }
 
 // Commit implements [Writer].
-func (w *dirWriter) Commit() (Descriptor, error) {
+func (w *fileWriter) Commit() (Descriptor, error) {
 	d := Descriptor{SHA256: hex.EncodeToString(w.sum.Sum(nil)), Size: w.size}
-	dir := filepath.Dir(w.temp.Name())
-	err := errors.Join(w.temp.Sync(), w.temp.Close())
-	if err == nil {
-		err = durable.Rename(w.temp.Name(), filepath.Join(dir, d.SHA256))
-	}
-	if err != nil {
+	if err := w.commit(d); err != nil {
 		return Descriptor{}, fmt.Errorf("commit blob: %w", err)
 	}
-	w.renamed = true
-	return d, durable.SyncDir(dir)
+	return d, nil
 }
 
 // Close implements [Writer].
-func (w *dirWriter) Close() error {
-	if w.renamed {
-		return nil
-	}
-	w.temp.Close() // a failed Commit has already closed it
-	return os.Remove(w.temp.Name())
+func (w *fileWriter) Close() error {
+	w.temp.Close() // Commit may have closed it
+	return ignoreNotExist(os.Remove(w.temp.Name()))
 }

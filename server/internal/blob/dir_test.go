@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/beckon-fleet/beckon/server/internal/blob"
 )
@@ -83,6 +84,18 @@ func TestUncommittedBlobsAreRemoved(t *testing.T) {
 		if entries, err := os.ReadDir(filepath.Join(string(d), "files")); len(entries) > 0 || err != nil {
 			t.Errorf("directory after %s = %v, %v; want empty", name, entries, err)
 		}
+	}
+}
+
+func TestInitSharedRemovesOnlyAbandonedBlobs(t *testing.T) {
+	d := newDir(t)
+	abandoned, longAgo := filepath.Join(string(d), "files", "1.tmp"), time.Now().Add(-2*time.Hour)
+	must(t, errors.Join(os.WriteFile(abandoned, nil, 0o600), os.Chtimes(abandoned, longAgo, longAgo)))
+	w := write(t, d)
+	must(t, d.InitShared())
+	commit(t, w)
+	if _, err := os.Stat(abandoned); err == nil {
+		t.Error("the abandoned blob remains")
 	}
 }
 

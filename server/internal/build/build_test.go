@@ -291,8 +291,8 @@ func TestReuse(t *testing.T) {
 		rebuild("shop", task, "after garbage collection")
 
 		// A registry that cannot be read does not leave the task queued.
-		must(0, os.RemoveAll(f.Config.RegistryDir))
-		must(0, os.WriteFile(f.Config.RegistryDir, nil, 0o600))
+		must(0, os.RemoveAll(f.Config.RegistryStorage.String()))
+		must(0, os.WriteFile(f.Config.RegistryStorage.String(), nil, 0o600))
 		id := f.start("shop", task)
 		f.accept(f.builder)
 		f.want(id, api.BuildRunning, "")

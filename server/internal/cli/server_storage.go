@@ -25,7 +25,7 @@ func storageFlags() []urfave.Flag {
 		&urfave.StringFlag{
 			Name:        "backup-storage",
 			Usage:       "`LOCATION` of off-node and scheduled server backups: a directory or s3://BUCKET/PREFIX",
-			DefaultText: "backups in the data directory",
+			DefaultText: "backups in --storage",
 		},
 		&urfave.StringFlag{
 			Name:        "s3-endpoint",
@@ -55,7 +55,7 @@ func (inv *invocation) openServerBackup(ctx context.Context, hasPassphrase bool)
 	switch {
 	case !errors.Is(err, fs.ErrNotExist):
 		return file, err
-	case arg != api.LatestBackup && inv.String("backup-storage") == "":
+	case arg != api.LatestBackup && inv.String("backup-storage") == "" && inv.String("storage") == "":
 		return nil, cmdline.Usagef("file %s does not exist", arg)
 	case !hasPassphrase: // decryption also authenticates the backup
 		return nil, cmdline.Usagef("file %s does not exist, and restoring from backup storage requires "+

@@ -12,7 +12,6 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/blob"
@@ -29,11 +28,11 @@ type Service struct {
 	log       *slog.Logger
 	maxSize   int64 // bytes; 0 means api.MaxFile
 	consumers Consumers
-
-	// mu prevents the deletion of a blob whose row is about to be inserted.
-	// Uploads hold it for reading and deletions for writing.
-	mu sync.RWMutex
 }
+
+// lockName names the lock that prevents the deletion of a blob whose row is about to
+// be inserted. Uploads share it, and deletions hold it exclusively.
+const lockName = "files"
 
 // Consumers finds the apps and nodes that use a file.
 type Consumers interface {
@@ -137,8 +136,14 @@ func (s *Service) List(ctx context.Context, req api.ListFilesRequest) (page api.
 // Delete handles [api.DeleteFile]. It returns [api.FileInUse] if an app needs
 // the file.
 func (s *Service) Delete(ctx context.Context, req api.DeleteFileRequest) (f api.File, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	err = s.store.WithLock(ctx, lockName, store.LockExclusive, func(ctx context.Context) error {
+		f, err = s.delete(ctx, req)
+		return err
+	})
+	return f, err
+}
+
+func (s *Service) delete(ctx context.Context, req api.DeleteFileRequest) (f api.File, err error) {
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		if f, err = Acquire(tx, req.ID); err != nil { // blocks concurrent Acquire calls
 			return err

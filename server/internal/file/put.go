@@ -68,8 +68,17 @@ func (s *Service) put(
 	if err != nil {
 		return res, store.UploadError(err)
 	}
-	s.mu.RLock()
-	defer s.mu.RUnlock()
+	err = s.store.WithLock(ctx, lockName, store.LockShared, func(ctx context.Context) error {
+		res, err = s.commit(ctx, w, u, record)
+		return err
+	})
+	return res, err
+}
+
+// commit stores the blob and the row of an upload.
+func (s *Service) commit(
+	ctx context.Context, w blob.Writer, u upload, record func(tx *store.Tx, id string) error,
+) (res api.PutFileResponse, err error) {
 	if u.Descriptor, err = w.Commit(); err != nil {
 		return res, store.UploadError(err)
 	}

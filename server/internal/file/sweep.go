@@ -15,8 +15,10 @@ import (
 // blobs that have no database row. It does nothing while the fleet is paused
 // after a restore, because nodes may use files that appear to be unused.
 func (s *Service) Sweep(ctx context.Context) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	return s.store.WithLock(ctx, lockName, store.LockExclusive, s.sweep)
+}
+
+func (s *Service) sweep(ctx context.Context) error {
 	if paused, err := fleetpause.Active(ctx, s.store); err != nil || paused {
 		return err
 	}
@@ -41,6 +43,9 @@ func (s *Service) Sweep(ctx context.Context) error {
 	}
 	digests, err := s.blobs.List(ctx, blob.Files)
 	for _, digest := range digests {
+		if ctx.Err() != nil { // the lock may be lost
+			return ctx.Err()
+		}
 		if !known[digest] {
 			err = errors.Join(err, s.blobs.Delete(ctx, blob.Files, digest))
 		}

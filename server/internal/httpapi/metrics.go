@@ -106,7 +106,7 @@ func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
 	}
 	s.collectServer(snapshot)
 	s.collectTraffic(snapshot)
-	s.collectRegistry(snapshot)
+	s.collectRegistry(r.Context(), snapshot)
 	admission.Release(ctx)
 	return s.registry.ServeScrape(w, r, snapshot)
 }

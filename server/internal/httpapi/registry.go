@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"context"
 	"net/http"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -32,8 +33,8 @@ func (s *Server) getBlob(w http.ResponseWriter, r *http.Request) error {
 
 // collectRegistry omits the metrics if the registry cannot be read, so that the
 // rest of the scrape succeeds.
-func (s *Server) collectRegistry(snapshot *metric.Snapshot) {
-	usage, err := s.svc.Registry.Usage()
+func (s *Server) collectRegistry(ctx context.Context, snapshot *metric.Snapshot) {
+	usage, err := s.svc.Registry.Usage(ctx)
 	if err != nil {
 		s.cfg.Log.Warn("failed to collect registry metrics", "err", err)
 		return

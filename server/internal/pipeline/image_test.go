@@ -110,7 +110,7 @@ func TestRollbackToMissingImage(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		first := f.release(f.fromSource("v1"))
 		f.release(f.fromSource("v2"))
-		equal(t, "RemoveAll()", os.RemoveAll(f.Config.RegistryDir), nil)
+		equal(t, "RemoveAll()", os.RemoveAll(f.Config.RegistryStorage.String()), nil)
 		rollback := api.RollbackAppRequest{App: "web", Revision: 1}
 		contains(t, "warnings", try(f.Apps.Rollback(f.ctx, rollback)).must(t).Warnings, "only nodes that still have it")
 		equal(t, "image", f.runDeploy(f.node).image(), first.image())

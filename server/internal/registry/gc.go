@@ -2,11 +2,12 @@ package registry
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
+	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -62,6 +63,7 @@ type collector struct {
 	*Service
 	ignoreGrace bool
 	cutoff      time.Time // content that was last used after this is recent
+	repos       map[string]listing
 
 	// The sets hold the digests of all repositories.
 	referenced contents        // reachable from a tag or an owner
@@ -74,44 +76,50 @@ type collector struct {
 // blobs that no repository links to. In that order, an interruption leaves only
 // garbage for the next run.
 func (s *Service) collect(ctx context.Context, ignoreGrace bool) (api.PruneImagesResponse, error) {
-	s.gcMu.Lock()
-	defer s.gcMu.Unlock()
-	defer s.changes.Add(1)
-	s.manifests.clear()
-	defer s.manifests.clear()
 	c := &collector{
 		Service: s, ignoreGrace: ignoreGrace, cutoff: s.cfg.Clock().Add(-gracePeriod),
 		referenced: contents{}, recent: contents{}, unlinked: map[string]bool{},
 	}
-	var owners retained
-	err := s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
-		owners, err = loadRetained(tx)
-		return err
-	})
-	if err != nil {
-		return c.result, err
-	}
-	repos, err := s.dir.repositories()
-	for _, repo := range repos {
-		if err == nil {
-			err = c.sweepRepository(ctx, repo, slices.Collect(maps.Keys(owners[repo])))
-		}
-	}
-	if err == nil {
-		err = c.sweepBlobs(ctx)
-	}
-	if err != nil {
+	if err := s.cfg.Store.WithLock(ctx, gcLock, store.LockExclusive, c.run); err != nil {
 		return c.result, storageError(fmt.Errorf("collect registry garbage: %w", err))
 	}
 	return c.result, nil
 }
 
-// sweepRepository removes a repository's unneeded links and stale uploads. owned
-// lists its manifests that have an owner.
-func (c *collector) sweepRepository(ctx context.Context, repo string, owned []string) error {
+func (c *collector) run(ctx context.Context) error {
+	defer c.changes.Add(1)
+	c.manifests.clear()
+	defer c.manifests.clear()
+	var owners retained
+	err := c.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
+		owners, err = loadRetained(tx)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if c.repos, err = c.listRepositories(ctx, ""); err != nil {
+		return err
+	}
+	for repo := range c.repos {
+		if err := c.sweepRepository(ctx, repo, slices.Collect(maps.Keys(owners[repo]))); err != nil {
+			return err
+		}
+	}
+	return c.sweepBlobs(ctx)
+}
+
+// remove deletes a directory, unless the run was canceled or has lost its lock.
+func (c *collector) remove(ctx context.Context, dir string) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+	return c.cfg.Storage.DeleteAll(ctx, dir)
+}
+
+// sweepRepository removes a repository's unneeded links and stale uploads. owned
+// lists its manifests that have an owner.
+func (c *collector) sweepRepository(ctx context.Context, repo string, owned []string) error {
 	referenced, recent, err := c.mark(ctx, repo, owned)
 	if err != nil {
 		return err
@@ -121,7 +129,7 @@ func (c *collector) sweepRepository(ctx context.Context, repo string, owned []st
 	needed := maps.Clone(referenced)
 	maps.Copy(needed, recent)
 
-	manifests, err := unlink(c.dir.manifestLinks(repo), needed)
+	manifests, err := c.unlink(ctx, manifestLinks(repo), c.repos[repo].manifests, needed)
 	if err != nil {
 		return err
 	}
@@ -129,83 +137,60 @@ func (c *collector) sweepRepository(ctx context.Context, repo string, owned []st
 		c.unlinked[digest] = true
 	}
 	c.result.Manifests += len(manifests)
-	if _, err := unlink(c.dir.blobLinks(repo), needed); err != nil {
+	if _, err := c.unlink(ctx, blobLinks(repo), c.repos[repo].blobs, needed); err != nil {
 		return err
 	}
-	uploads, err := c.sweepUploads(repo)
+	uploads, err := c.sweepUploads(ctx, repo)
 	if err != nil || uploads > 0 || len(needed) > 0 {
 		return err
 	}
-	// The directory may also hold other repositories, such as shop/web in shop.
-	dir := c.dir.repository(repo)
-	for _, name := range []string{"_manifests", "_layers", "_uploads"} {
-		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
-			return err
+	for other := range c.repos {
+		if strings.HasPrefix(other, repo+"/") { // such as shop/web in shop
+			return c.remove(ctx, path.Join(repositoryDir(repo), tagsDir))
 		}
 	}
-	_ = os.Remove(dir) // fails unless it is empty
-	return nil
+	return c.remove(ctx, repositoryDir(repo))
 }
 
 // mark returns the content of a repository that is reachable from a tag or an
 // owner, and the content that is in its grace period.
 func (c *collector) mark(ctx context.Context, repo string, owned []string) (referenced, recent contents, err error) {
-	r, err := c.repository(ctx, repo)
+	tags, err := c.tagsByDigest(ctx, repo, c.repos[repo])
 	if err != nil {
 		return nil, nil, err
 	}
-	tags, err := r.tagsByDigest()
-	if err != nil {
+	if referenced, err = c.reachable(ctx, repo, slices.AppendSeq(owned, maps.Keys(tags))...); err != nil {
 		return nil, nil, err
 	}
-	if referenced, err = c.reachable(repo, slices.AppendSeq(owned, maps.Keys(tags))...); err != nil {
+	if recent, err = c.reachable(ctx, repo, c.recentLinks(c.repos[repo].manifests)...); err != nil {
 		return nil, nil, err
 	}
-	manifests, err := c.recentLinks(c.dir.manifestLinks(repo))
-	if err != nil {
-		return nil, nil, err
-	}
-	if recent, err = c.reachable(repo, manifests...); err != nil {
-		return nil, nil, err
-	}
-	blobs, err := c.recentLinks(c.dir.blobLinks(repo))
-	for _, digest := range blobs {
+	for _, digest := range c.recentLinks(c.repos[repo].blobs) {
 		recent[digest] = 0 // the size is not used
 	}
-	return referenced, recent, err
+	return referenced, recent, nil
 }
 
-func (c *collector) recentLinks(links linkDir) (recent []string, err error) {
-	digests, err := links.digests()
-	if err != nil {
-		return nil, err
-	}
-	for _, digest := range digests {
-		ok, err := c.isRecent(links.link(digest))
-		if err != nil {
-			return nil, err
-		}
-		if ok {
+func (c *collector) recentLinks(lastUsed map[string]time.Time) (recent []string) {
+	for digest, at := range lastUsed {
+		if c.isRecent(at) {
 			recent = append(recent, digest)
 		}
 	}
-	return recent, nil
+	return recent
 }
 
-func (c *collector) isRecent(path string) (bool, error) {
-	info, err := os.Stat(path)
-	return err == nil && !c.ignoreGrace && info.ModTime().After(c.cutoff), ignoreNotExist(err)
+func (c *collector) isRecent(lastUsed time.Time) bool {
+	return !c.ignoreGrace && lastUsed.After(c.cutoff)
 }
 
 // unlink removes the links that are not needed and returns their digests.
-func unlink(links linkDir, needed contents) ([]string, error) {
-	digests, err := links.digests()
-	if err != nil {
-		return nil, err
-	}
-	digests = slices.DeleteFunc(digests, needed.has)
+func (c *collector) unlink(
+	ctx context.Context, dir linkDir, links map[string]time.Time, needed contents,
+) ([]string, error) {
+	digests := slices.DeleteFunc(slices.Collect(maps.Keys(links)), needed.has)
 	for _, digest := range digests {
-		if err := os.RemoveAll(links.entry(digest)); err != nil {
+		if err := c.remove(ctx, dir.entry(digest)); err != nil {
 			return nil, err
 		}
 	}
@@ -218,56 +203,39 @@ func (c contents) has(digest string) bool {
 }
 
 // sweepUploads deletes a repository's stale uploads and returns how many remain.
-func (c *collector) sweepUploads(repo string) (remaining int, err error) {
-	entries, err := os.ReadDir(c.dir.uploads(repo))
-	if err != nil {
-		return 0, ignoreNotExist(err)
-	}
-	for _, entry := range entries {
-		deleted, err := c.sweepUpload(repo, entry.Name())
-		if err != nil {
-			return 0, err
-		}
-		if !deleted {
+func (c *collector) sweepUploads(ctx context.Context, repo string) (remaining int, err error) {
+	for id, size := range c.repos[repo].uploads {
+		err := c.withUpload(ctx, repo, id, store.LockNoWait, func(_ context.Context, u *upload) error {
+			if c.isRecent(u.savedAt) {
+				remaining++
+				c.result.RecentBytes += size
+				return nil
+			}
+			c.result.FreedBytes += size
+			return c.remove(ctx, uploadDir(repo, id))
+		})
+		if errors.Is(err, store.ErrLockBusy) { // a request is writing to it
 			remaining++
+		} else if err != nil {
+			return 0, err
 		}
 	}
 	return remaining, nil
 }
 
-func (c *collector) sweepUpload(repo, id string) (deleted bool, err error) {
-	unlock, _ := c.uploads.tryLock(repo, id)
-	if unlock == nil {
-		return false, nil // a request is writing to it
-	}
-	defer unlock()
-	var size int64
-	if info, err := os.Stat(c.dir.uploadData(repo, id)); err == nil {
-		size = info.Size()
-	}
-	if recent, err := c.isRecent(c.dir.upload(repo, id)); recent || err != nil {
-		c.result.RecentBytes += size
-		return false, err
-	}
-	c.result.FreedBytes += size
-	return true, os.RemoveAll(c.dir.upload(repo, id))
-}
-
 // sweepBlobs deletes the blobs that no repository needs.
 func (c *collector) sweepBlobs(ctx context.Context) error {
-	sizes, err := c.dir.blobSizes()
+	sizes, err := c.blobSizes(ctx)
 	if err != nil {
 		return err
 	}
 	for digest, size := range sizes {
 		switch {
-		case ctx.Err() != nil:
-			return ctx.Err()
 		case c.referenced.has(digest):
 		case c.recent.has(digest):
 			c.result.RecentBytes += size
 		default:
-			if err := os.RemoveAll(c.dir.blobDir(digest)); err != nil {
+			if err := c.remove(ctx, blobDir(digest)); err != nil {
 				return err
 			}
 			c.result.FreedBytes += size

@@ -29,12 +29,12 @@ func TestPruneRetainsReferencedContent(t *testing.T) {
 		if got, want := f.prune(), (api.PruneImagesResponse{RecentBytes: size}); got != want {
 			t.Errorf("Prune() in the grace period = %+v, want %+v", got, want)
 		}
-		before := must(f.Registry.Usage())
+		before := must(f.Registry.Usage(t.Context()))
 		f.Clock.Advance(pastGrace)
 		if got, want := f.prune(), (api.PruneImagesResponse{Manifests: 1, Blobs: 2, FreedBytes: size}); got != want {
 			t.Errorf("Prune() = %+v, want %+v", got, want)
 		}
-		if got := must(f.Registry.Usage()); got.SizeBytes != before.SizeBytes-size || got.Blobs != before.Blobs-3 {
+		if got := must(f.Registry.Usage(t.Context())); got.SizeBytes != before.SizeBytes-size || got.Blobs != before.Blobs-3 {
 			t.Errorf("Usage() = %+v, want 3 blobs and %d bytes less than %+v", got, size, before)
 		}
 		f.wantImage("shop@"+idOf(garbage), false)
@@ -48,7 +48,7 @@ func TestPruneRetainsReferencedContent(t *testing.T) {
 
 		f.update(func(tx *store.Tx) error { return registry.Release(tx, "build 3") })
 		must(f.Registry.Prune(t.Context(), api.PruneImagesRequest{All: true}))
-		if got := must(f.Registry.Usage()); got.Blobs != 0 {
+		if got := must(f.Registry.Usage(t.Context())); got.Blobs != 0 {
 			t.Errorf("Usage() = %+v, want an empty registry", got)
 		}
 	})

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"io/fs"
 	"mime"
 	"net"
 	"net/http"
@@ -219,11 +218,12 @@ func (h *Handler) ping(r request) error {
 }
 
 func (h *Handler) listRepositories(r request) error {
-	repos, err := h.s.allowedRepositories(r.Context())
+	all, err := h.s.listRepositories(r.Context(), "")
 	if err != nil {
 		return err
 	}
-	if repos, err = r.paginate(repos); err == nil {
+	repos, err := r.paginate(allowedRepositories(r.Context(), all))
+	if err == nil {
 		writeJSON(r.w, http.StatusOK, map[string]any{"repositories": repos})
 	}
 	return err
@@ -273,8 +273,8 @@ func (h *Handler) getManifest(r request) error {
 	if err != nil {
 		return err
 	}
-	content, err := h.s.readManifest(m.Digest)
-	if errors.Is(err, fs.ErrNotExist) {
+	content, err := h.s.readManifest(r.Context(), m.Digest)
+	if errors.Is(err, errMissing) {
 		return notFound(imageName{repository: m.Repository, digest: m.Digest})
 	}
 	if err != nil {
@@ -288,15 +288,15 @@ func (h *Handler) getManifest(r request) error {
 }
 
 func (h *Handler) getBlob(r request) error {
-	size, ok, err := h.s.useBlob(r.repository, r.reference)
+	size, ok, err := h.s.useBlob(r.Context(), r.repository, r.reference)
 	if err != nil {
 		return err
 	}
 	var content io.ReadSeekCloser
 	if ok {
-		content, err = h.s.openBlob(r.reference, size)
+		content, err = h.s.openBlob(r.Context(), r.reference, size)
 	}
-	if !ok || errors.Is(err, fs.ErrNotExist) {
+	if !ok || errors.Is(err, errMissing) {
 		return api.Errorf(api.NotFound, "repository %s has no blob %s", r.repository, r.reference)
 	}
 	if err != nil {

@@ -1,7 +1,6 @@
 package registry_test
 
 import (
-	"bytes"
 	"fmt"
 	"io"
 	"net/http/httptest"
@@ -16,7 +15,6 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
-	"github.com/sirupsen/logrus"
 )
 
 func TestPushAndPull(t *testing.T) {
@@ -128,19 +126,13 @@ func TestInterruptedUploadResumes(t *testing.T) {
 	f.want(404, "", "PATCH", location, "x")
 }
 
-// It is not parallel, because it redirects the global logger.
-func TestWrongDigestIsRejectedQuietly(t *testing.T) {
-	var log bytes.Buffer
-	defer logrus.SetOutput(logrus.StandardLogger().Out)
-	logrus.SetOutput(&log)
+func TestWrongDigestIsRejected(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	location := f.startUpload("shop")
 	f.want(400, "DIGEST_INVALID", "PUT", location+"?digest="+digestOf("good"), "evil")
 	f.want(404, "", "GET", location, "")
 	f.want(404, "", "GET", "/v2/shop/blobs/"+digestOf("good"), "")
-	if log.Len() > 0 {
-		t.Errorf("the global logger received %q", &log)
-	}
 }
 
 func TestInvalidManifestsAreRejected(t *testing.T) {
@@ -186,7 +178,7 @@ func TestPushRepairsDamage(t *testing.T) {
 	f := newFixture(t)
 	image := newImage("amd64", "layer")
 	f.push("shop:1", image)
-	tag := f.Config.RegistryDir + "/docker/registry/v2/repositories/shop/_manifests/tags/1/current/link"
+	tag := f.Config.RegistryStorage.String() + "/docker/registry/v2/repositories/shop/_manifests/tags/1/current/link"
 	for what, damage := range map[string]func() error{
 		"missing layer":    func() error { return os.Remove(f.blobPath(digestOf("layer"))) },
 		"truncated layer":  func() error { return os.Truncate(f.blobPath(digestOf("layer")), 1) },

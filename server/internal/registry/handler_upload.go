@@ -2,6 +2,7 @@ package registry
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -40,33 +41,24 @@ func (h *Handler) startUpload(r request) error {
 		}
 		return err
 	}
-	u, err := h.s.startUpload(r.Context(), r.repository, newUploadID())
-	if err != nil {
-		return err
-	}
-	defer u.close()
-	return r.reportProgress(u, http.StatusAccepted)
+	return h.s.withUpload(r.Context(), r.repository, newUploadID(), 0, func(ctx context.Context, u *upload) error {
+		return r.reportProgress(u, http.StatusAccepted, u.create(ctx))
+	})
 }
 
 func (h *Handler) getUpload(r request) error {
-	u, err := h.s.resumeUpload(r.Context(), r.repository, r.reference)
-	if err != nil {
-		return err
-	}
-	defer u.close()
-	return r.reportProgress(u, http.StatusNoContent)
+	return h.s.resumeUpload(r.Context(), r.repository, r.reference, func(ctx context.Context, u *upload) error {
+		return r.reportProgress(u, http.StatusNoContent, u.save(ctx)) // postpones its expiry
+	})
 }
 
 func (h *Handler) patchUpload(r request) error {
-	u, err := h.s.resumeUpload(r.Context(), r.repository, r.reference)
-	if err != nil {
-		return err
-	}
-	defer u.close()
-	if err := r.appendChunk(u); err != nil {
-		return err
-	}
-	return r.reportProgress(u, http.StatusAccepted)
+	return h.s.resumeUpload(r.Context(), r.repository, r.reference, func(ctx context.Context, u *upload) error {
+		if err := r.appendChunk(ctx, u); err != nil {
+			return err
+		}
+		return r.reportProgress(u, http.StatusAccepted, u.save(ctx))
+	})
 }
 
 func (h *Handler) finishUpload(r request) error {
@@ -74,60 +66,53 @@ func (h *Handler) finishUpload(r request) error {
 	if err := validateDigest(digest); err != nil {
 		return err
 	}
-	u, err := h.s.resumeUpload(r.Context(), r.repository, r.reference)
-	if err != nil {
-		return err
+	err := h.s.resumeUpload(r.Context(), r.repository, r.reference, func(ctx context.Context, u *upload) error {
+		if err := r.appendChunk(ctx, u); err != nil {
+			return err
+		}
+		return u.commit(ctx, digest)
+	})
+	if err == nil {
+		r.created("blobs", digest)
 	}
-	defer u.close()
-	if err := r.appendChunk(u); err != nil {
-		return err
-	}
-	if err := u.commit(digest); err != nil {
-		return err
-	}
-	r.created("blobs", digest)
-	return nil
+	return err
 }
 
 func (h *Handler) cancelUpload(r request) error {
-	u, err := h.s.resumeUpload(r.Context(), r.repository, r.reference)
-	if err != nil {
-		return err
-	}
-	defer u.close()
-	u.discard()
-	r.w.WriteHeader(http.StatusNoContent)
-	return nil
+	return h.s.resumeUpload(r.Context(), r.repository, r.reference, func(ctx context.Context, u *upload) error {
+		u.discard(ctx)
+		r.w.WriteHeader(http.StatusNoContent)
+		return nil
+	})
 }
 
 // appendChunk appends the request's body to u. A Content-Range header, if there
 // is one, must start at the end of the upload.
-func (r request) appendChunk(u *upload) error {
+func (r request) appendChunk(ctx context.Context, u *upload) error {
 	if header := r.Header.Get("Content-Range"); header != "" {
 		first, _, _ := strings.Cut(strings.TrimPrefix(header, "bytes "), "-")
-		if size := u.writer.Size(); first != strconv.FormatInt(size, 10) {
+		if first != strconv.FormatInt(u.size, 10) {
 			r.setUploadHeaders(u)
-			return api.Errorf(api.RangeUnsatisfiable, "the next chunk must start at byte %d", size)
+			return api.Errorf(api.RangeUnsatisfiable, "the next chunk must start at byte %d", u.size)
 		}
 	}
-	return u.append(r.body())
+	return u.append(ctx, r.body())
 }
 
-// reportProgress flushes u and responds with its location and size.
-func (r request) reportProgress(u *upload, status int) error {
-	if err := u.flush(); err != nil {
-		return err
+// reportProgress responds with the location and size of u, unless saving it failed.
+func (r request) reportProgress(u *upload, status int, saveErr error) error {
+	if saveErr == nil {
+		r.setUploadHeaders(u)
+		r.w.WriteHeader(status)
 	}
-	r.setUploadHeaders(u)
-	r.w.WriteHeader(status)
-	return nil
+	return saveErr
 }
 
 func (r request) setUploadHeaders(u *upload) {
 	h := r.w.Header()
 	h.Set("Location", "/v2/"+r.repository+"/blobs/uploads/"+u.id)
 	h.Set("Docker-Upload-Uuid", u.id)
-	h.Set("Range", fmt.Sprintf("0-%d", max(0, u.writer.Size()-1))) // clients expect 0-0 if it is empty
+	h.Set("Range", fmt.Sprintf("0-%d", max(0, u.size-1))) // clients expect 0-0 if it is empty
 }
 
 // body returns the request's body, which may take any time as long as it makes

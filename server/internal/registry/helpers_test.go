@@ -172,7 +172,7 @@ func (f *fixture) wantImage(reference string, want bool) {
 
 func (f *fixture) blobPath(digest string) string {
 	hex := strings.TrimPrefix(digest, "sha256:")
-	return filepath.Join(f.Config.RegistryDir, "docker/registry/v2/blobs/sha256", hex[:2], hex, "data")
+	return filepath.Join(f.Config.RegistryStorage.String(), "docker/registry/v2/blobs/sha256", hex[:2], hex, "data")
 }
 
 // want sends a request with a bearer token and header, a list of names and

@@ -5,9 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
+	"maps"
 	"math"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -20,16 +19,19 @@ import (
 // List handles [api.ListImages]. The manifests of an index are not listed
 // separately, unless they have a tag or an owner of their own.
 func (s *Service) List(ctx context.Context, req api.ListImagesRequest) (page api.Page[api.Image], err error) {
-	repos, err := s.allowedRepositories(ctx)
+	only := strings.TrimPrefix(req.Repository, api.RegistryHost+"/")
+	if req.Repository != "" {
+		if err := cmp.Or(validateRepository(only), checkAccess(only, auth.AllowedApps(ctx))); err != nil {
+			return page, err
+		}
+	}
+	listings, err := s.listRepositories(ctx, only)
 	if err != nil {
 		return page, err
 	}
-	if req.Repository != "" {
-		repo := strings.TrimPrefix(req.Repository, api.RegistryHost+"/")
-		if err := cmp.Or(validateRepository(repo), checkAccess(repo, auth.AllowedApps(ctx))); err != nil {
-			return page, err
-		}
-		repos = []string{repo}
+	repos := []string{only}
+	if only == "" {
+		repos = allowedRepositories(ctx, listings)
 	}
 	owners, err := s.visibleOwners(ctx)
 	if err != nil {
@@ -41,7 +43,7 @@ func (s *Service) List(ctx context.Context, req api.ListImagesRequest) (page api
 		if repo < afterRepo || len(images) > req.PageLimit() {
 			continue
 		}
-		more, err := s.listRepository(ctx, repo, owners[repo])
+		more, err := s.listImages(ctx, repo, listings[repo], owners[repo])
 		if err != nil {
 			return page, err
 		}
@@ -57,11 +59,10 @@ func sortKey(i api.Image) string {
 }
 
 // allowedRepositories returns the repositories that the caller may use, sorted.
-func (s *Service) allowedRepositories(ctx context.Context) ([]string, error) {
-	repos, err := s.dir.repositories()
-	return slices.DeleteFunc(repos, func(repo string) bool {
+func allowedRepositories(ctx context.Context, all map[string]listing) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(repo string) bool {
 		return checkAccess(repo, auth.AllowedApps(ctx)) != nil
-	}), storageError(err)
+	})
 }
 
 // visibleOwners returns the owners of all images, with the labels that the caller
@@ -84,28 +85,22 @@ func (s *Service) visibleOwners(ctx context.Context) (all retained, err error) {
 	return all, err
 }
 
-func (s *Service) listRepository(ctx context.Context, repo string, owners map[string][]Owner) ([]api.Image, error) {
-	r, err := s.repository(ctx, repo)
+func (s *Service) listImages(
+	ctx context.Context, repo string, l listing, owners map[string][]Owner,
+) ([]api.Image, error) {
+	tags, err := s.tagsByDigest(ctx, repo, l)
 	if err != nil {
 		return nil, err
-	}
-	tags, err := r.tagsByDigest()
-	if err != nil {
-		return nil, err
-	}
-	digests, err := s.dir.manifestLinks(repo).digests()
-	if err != nil {
-		return nil, storageError(err)
 	}
 	var images []api.Image
 	inIndex := map[string]bool{}
-	for _, digest := range digests {
-		m, err := s.loadManifest(repo, digest)
+	for digest := range l.manifests {
+		m, err := s.loadManifest(ctx, repo, digest)
 		var image api.Image
 		if err == nil {
-			image, err = s.image(repo, m, tags[digest], owners[digest])
+			image, err = s.image(ctx, repo, m, tags[digest], owners[digest])
 		}
-		if errors.Is(err, fs.ErrNotExist) {
+		if errors.Is(err, errMissing) {
 			continue
 		}
 		if err != nil {
@@ -122,17 +117,19 @@ func (s *Service) listRepository(ctx context.Context, repo string, owners map[st
 }
 
 // image describes a manifest to operators.
-func (s *Service) image(repo string, m *manifest, tags []string, owners []Owner) (api.Image, error) {
+func (s *Service) image(
+	ctx context.Context, repo string, m *manifest, tags []string, owners []Owner,
+) (api.Image, error) {
 	image := api.Image{Repository: repo, Digest: m.Digest.String(), Tags: tags}
-	info, err := os.Stat(s.dir.manifestLinks(repo).entry(image.Digest))
+	pushedAt, err := s.pushedAt(ctx, repo, image.Digest)
 	if err != nil {
 		return image, err
 	}
-	image.PushedAt = info.ModTime().UTC().Truncate(time.Millisecond)
-	if image.Platforms, err = s.platforms(repo, m); err != nil {
+	image.PushedAt = pushedAt.UTC().Truncate(time.Millisecond)
+	if image.Platforms, err = s.platforms(ctx, repo, m); err != nil {
 		return image, err
 	}
-	all, err := s.reachable(repo, image.Digest)
+	all, err := s.reachable(ctx, repo, image.Digest)
 	for _, size := range all {
 		image.SizeBytes += max(0, size)
 	}
@@ -145,6 +142,21 @@ func (s *Service) image(repo string, m *manifest, tags []string, owners []Owner)
 	return image, err
 }
 
+// pushedAt returns when a manifest was last pushed. Earlier versions recorded that as
+// the time of its directory, which a copy to S3 does not have.
+func (s *Service) pushedAt(ctx context.Context, repo, digest string) (time.Time, error) {
+	links := manifestLinks(repo)
+	text, err := s.readSmallObject(ctx, links.pushedAt(digest))
+	if at, parseErr := time.Parse(time.RFC3339Nano, text); parseErr == nil || ignoreMissing(err) != nil {
+		return at, err
+	}
+	o, err := s.cfg.Storage.Stat(ctx, links.entry(digest))
+	if errors.Is(err, errMissing) {
+		o, err = s.cfg.Storage.Stat(ctx, links.link(digest))
+	}
+	return o.ModTime, err
+}
+
 // Delete handles [api.DeleteImage]. The result has the tags that remain.
 func (s *Service) Delete(ctx context.Context, req api.DeleteImageRequest) (api.Image, error) {
 	name, err := parseName(req.Reference)
@@ -154,18 +166,20 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteImageRequest) (api.I
 	if err := cmp.Or(checkAccess(name.repository, auth.AllowedApps(ctx)), checkWritable(name.repository)); err != nil {
 		return api.Image{}, err
 	}
-	r, err := s.repository(ctx, name.repository)
-	if err != nil {
-		return api.Image{}, err
-	}
 	owners, err := s.visibleOwners(ctx)
 	if err != nil {
 		return api.Image{}, err
 	}
-	s.gcMu.RLock()
-	defer s.gcMu.RUnlock()
-	s.tagMu.Lock()
-	defer s.tagMu.Unlock()
+	var image api.Image
+	err = s.withTags(ctx, name.repository, func(ctx context.Context) (err error) {
+		image, err = s.untag(ctx, name, owners[name.repository])
+		return err
+	})
+	return image, err
+}
+
+func (s *Service) untag(ctx context.Context, name imageName, owners map[string][]Owner) (api.Image, error) {
+	repo := name.repository
 	m, err := s.findManifest(ctx, name)
 	if errors.Is(err, api.NotFound) {
 		err = api.Errorf(api.NotFound, "image %s not found; see `beckon image list`", name)
@@ -173,7 +187,11 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteImageRequest) (api.I
 	if err != nil {
 		return api.Image{}, err
 	}
-	tags, err := r.tagsByDigest()
+	listings, err := s.listRepositories(ctx, repo)
+	if err != nil {
+		return api.Image{}, err
+	}
+	tags, err := s.tagsByDigest(ctx, repo, listings[repo])
 	if err != nil {
 		return api.Image{}, err
 	}
@@ -186,12 +204,12 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteImageRequest) (api.I
 		return api.Image{}, api.Errorf(api.NotFound,
 			"image %s has no tags to remove; garbage collection deletes it once nothing needs it", name)
 	}
-	image, err := s.image(r.name, m, remaining, owners[r.name][digest])
+	image, err := s.image(ctx, repo, m, remaining, owners[digest])
 	if err != nil {
 		return api.Image{}, storageError(err)
 	}
-	return image, s.moveTags(ctx, r, removed, "", api.Event{
-		Kind: "image_removed", Subject: r.name,
-		Message: fmt.Sprintf("untagged %s: %s", api.InternalImage(r.name, digest), strings.Join(removed, ", ")),
+	return image, s.moveTags(ctx, repo, removed, "", api.Event{
+		Kind: "image_removed", Subject: repo,
+		Message: fmt.Sprintf("untagged %s: %s", api.InternalImage(repo, digest), strings.Join(removed, ", ")),
 	})
 }

@@ -1,127 +1,138 @@
 package registry
 
 import (
+	"context"
 	"errors"
-	"io/fs"
-	"os"
-	"path/filepath"
-	"slices"
+	"path"
 	"strings"
+	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/blob"
 )
 
-// layout locates files in a directory that has Distribution's storage layout.
-// Distribution's API exposes neither modification times nor uploads, which
-// garbage collection needs. Arguments must have been validated.
+// The functions in this file return the names of objects in the storage layout of
+// CNCF Distribution. Their arguments must have been validated.
 //
 // Each blob is stored once. A repository contains a blob or manifest if it has
 // a link to it. The modification time of the link is the time of the last use.
-type layout string
+const (
+	blobsDir        = "docker/registry/v2/blobs/sha256"
+	repositoriesDir = "docker/registry/v2/repositories"
 
-func (l layout) path(elem ...string) string {
-	return filepath.Join(string(l), "docker", "registry", "v2", filepath.Join(elem...))
-}
+	// These are relative to a repository.
+	layersDir    = "_layers/sha256"
+	revisionsDir = "_manifests/revisions/sha256"
+	tagsDir      = "_manifests/tags"
+	uploadsDir   = "_uploads"
+)
 
 func hexOf(digest string) string { return strings.TrimPrefix(digest, "sha256:") }
 
-func (l layout) blobDir(digest string) string {
-	return l.path("blobs", "sha256", hexOf(digest)[:2], hexOf(digest))
-}
+func blobDir(digest string) string { return path.Join(blobsDir, hexOf(digest)[:2], hexOf(digest)) }
 
-func (l layout) blob(digest string) string { return filepath.Join(l.blobDir(digest), "data") }
+func blobData(digest string) string { return blobDir(digest) + "/data" }
 
-func (l layout) repository(repo string) string { return l.path("repositories", repo) }
+func repositoryDir(repo string) string { return path.Join(repositoriesDir, repo) }
 
-// blobLinks returns the directory of a repository's layers and configurations.
-func (l layout) blobLinks(repo string) linkDir {
-	return linkDir(l.path("repositories", repo, "_layers", "sha256"))
-}
+func tagDir(repo, tag string) string { return path.Join(repositoriesDir, repo, tagsDir, tag) }
 
-// manifestLinks returns the directory of a repository's manifests and indexes.
-func (l layout) manifestLinks(repo string) linkDir {
-	return linkDir(l.path("repositories", repo, "_manifests", "revisions", "sha256"))
-}
+func tagLink(repo, tag string) string { return tagDir(repo, tag) + "/current/link" }
 
-func (l layout) uploads(repo string) string { return l.path("repositories", repo, "_uploads") }
-
-func (l layout) upload(repo, id string) string { return filepath.Join(l.uploads(repo), id) }
-
-func (l layout) uploadData(repo, id string) string { return filepath.Join(l.upload(repo, id), "data") }
-
-// repositories returns the names of all repositories, sorted. Unlike
-// Distribution's catalog, it includes those that have no manifest yet.
-func (l layout) repositories() ([]string, error) {
-	var names []string
-	err := fs.WalkDir(os.DirFS(l.path("repositories")), ".", func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || !entry.IsDir() || !strings.HasPrefix(entry.Name(), "_") {
-			return ignoreNotExist(err)
-		}
-		if name := filepath.ToSlash(filepath.Dir(path)); validateRepository(name) == nil {
-			names = append(names, name)
-		}
-		return fs.SkipDir
-	})
-	slices.Sort(names)
-	return slices.Compact(names), err
-}
-
-// HasContent reports whether the registry in a data directory has a repository.
-func HasContent(dataDir string) bool {
-	entries, _ := os.ReadDir(layout(filepath.Join(dataDir, DirName)).path("repositories")) // empty on failure
-	return len(entries) > 0
-}
-
-// blobSizes returns the size in bytes of every stored blob, by digest.
-func (l layout) blobSizes() (map[string]int64, error) {
-	prefixes, err := os.ReadDir(l.path("blobs", "sha256"))
-	if ignoreNotExist(err) != nil {
-		return nil, err
-	}
-	sizes := map[string]int64{}
-	for _, prefix := range prefixes {
-		if !prefix.IsDir() {
-			continue
-		}
-		digests, err := listDigests(l.path("blobs", "sha256", prefix.Name()))
-		if err != nil {
-			return nil, err
-		}
-		for _, digest := range digests {
-			info, err := os.Stat(l.blob(digest))
-			if ignoreNotExist(err) != nil {
-				return nil, err
-			}
-			if sizes[digest] = 0; err == nil {
-				sizes[digest] = info.Size()
-			}
-		}
-	}
-	return sizes, nil
-}
+func uploadDir(repo, id string) string { return path.Join(repositoriesDir, repo, uploadsDir, id) }
 
 // linkDir is a directory with a subdirectory for each linked digest.
 type linkDir string
 
-func (d linkDir) entry(digest string) string { return filepath.Join(string(d), hexOf(digest)) }
+// blobLinks returns the directory of a repository's layers and configurations.
+func blobLinks(repo string) linkDir { return linkDir(path.Join(repositoriesDir, repo, layersDir)) }
 
-func (d linkDir) link(digest string) string { return filepath.Join(d.entry(digest), "link") }
-
-func (d linkDir) digests() ([]string, error) { return listDigests(string(d)) }
-
-// listDigests returns the digests after which the entries of dir are named.
-func listDigests(dir string) (digests []string, err error) {
-	entries, err := os.ReadDir(dir)
-	for _, entry := range entries {
-		if digest := "sha256:" + entry.Name(); api.ValidDigest(digest) {
-			digests = append(digests, digest)
-		}
-	}
-	return digests, ignoreNotExist(err)
+// manifestLinks returns the directory of a repository's manifests and indexes.
+func manifestLinks(repo string) linkDir {
+	return linkDir(path.Join(repositoriesDir, repo, revisionsDir))
 }
 
-func ignoreNotExist(err error) error {
-	if errors.Is(err, fs.ErrNotExist) {
+func (d linkDir) entry(digest string) string { return path.Join(string(d), hexOf(digest)) }
+
+func (d linkDir) link(digest string) string { return d.entry(digest) + "/link" }
+
+// pushedAt names the object that holds the time of a manifest's last push.
+func (d linkDir) pushedAt(digest string) string { return d.entry(digest) + "/pushedat" }
+
+// listing describes the objects of one repository.
+type listing struct {
+	blobs, manifests map[string]time.Time // time of the last use, by digest
+	tags             map[string]bool
+	uploads          map[string]int64 // size in bytes, by ID
+}
+
+// listRepositories lists the repository root and those below it, by name. An empty
+// root lists all repositories.
+func (s *Service) listRepositories(ctx context.Context, root string) (map[string]listing, error) {
+	objects, err := s.cfg.Storage.List(ctx, repositoryDir(root))
+	repos := map[string]listing{}
+	for _, o := range objects {
+		// No component of a repository name starts with an underscore.
+		repo, rest, ok := strings.Cut(strings.TrimPrefix(o.Name, repositoriesDir+"/"), "/_")
+		if !ok {
+			continue
+		}
+		if _, known := repos[repo]; !known {
+			if validateRepository(repo) != nil {
+				continue
+			}
+			repos[repo] = listing{map[string]time.Time{}, map[string]time.Time{}, map[string]bool{}, map[string]int64{}}
+		}
+		repos[repo].add("_"+rest, o)
+	}
+	return repos, storageError(err)
+}
+
+// add adds an object, whose name is relative to the repository.
+func (l listing) add(name string, o blob.Object) {
+	split := func(dir string) (entry, file string) {
+		if rest, ok := strings.CutPrefix(name, dir+"/"); ok {
+			entry, file, _ = strings.Cut(rest, "/")
+		}
+		return entry, file
+	}
+	if hex, file := split(layersDir); file == "link" && blob.ValidDigest(hex) {
+		l.blobs["sha256:"+hex] = o.ModTime
+	} else if hex, file := split(revisionsDir); file == "link" && blob.ValidDigest(hex) {
+		l.manifests["sha256:"+hex] = o.ModTime
+	} else if tag, file := split(tagsDir); file == "current/link" && tagPattern.MatchString(tag) {
+		l.tags[tag] = true
+	} else if id, file := split(uploadsDir); file == uploadStateFile {
+		l.uploads[id] += 0
+	} else if id != "" {
+		l.uploads[id] += o.Size
+	}
+}
+
+// HasContent reports whether the registry in storage has a repository. It returns
+// false if storage cannot be read.
+func HasContent(ctx context.Context, storage blob.Bucket) bool {
+	objects, _ := storage.List(ctx, repositoriesDir) // empty on failure
+	return len(objects) > 0
+}
+
+// blobSizes returns the size in bytes of every stored blob, by digest.
+func (s *Service) blobSizes(ctx context.Context) (map[string]int64, error) {
+	objects, err := s.cfg.Storage.List(ctx, blobsDir)
+	sizes := map[string]int64{}
+	for _, o := range objects {
+		if digest := "sha256:" + path.Base(path.Dir(o.Name)); api.ValidDigest(digest) && o.Name == blobData(digest) {
+			sizes[digest] = o.Size
+		}
+	}
+	return sizes, err
+}
+
+// errMissing reports that content is missing or corrupt.
+var errMissing = blob.ErrCorrupt
+
+func ignoreMissing(err error) error {
+	if errors.Is(err, errMissing) {
 		return nil
 	}
 	return err

@@ -5,16 +5,16 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/distribution/distribution/v3"
 	"github.com/distribution/distribution/v3/manifest/manifestlist"
+	_ "github.com/distribution/distribution/v3/manifest/ocischema" // registers the OCI formats
 	"github.com/distribution/distribution/v3/manifest/schema2"
 	"github.com/distribution/distribution/v3/registry/api/errcode"
 	godigest "github.com/opencontainers/go-digest"
@@ -47,14 +47,14 @@ type manifest struct {
 
 // parseManifest parses and validates a Docker or OCI manifest or index. It
 // infers the media type from the content, as nodes do.
-func parseManifest(content []byte) (*manifest, distribution.Manifest, error) {
+func parseManifest(content []byte) (*manifest, error) {
 	var header struct {
 		specs.Versioned
 		MediaType string            `json:"mediaType"`
 		Manifests []json.RawMessage `json:"manifests"`
 	}
 	if err := json.Unmarshal(content, &header); err != nil || header.SchemaVersion != 2 {
-		return nil, nil, api.Errorf(api.Invalid, "invalid manifest: must be JSON with schemaVersion 2")
+		return nil, api.Errorf(api.Invalid, "invalid manifest: must be JSON with schemaVersion 2")
 	}
 	if header.MediaType == "" { // optional in OCI
 		if header.MediaType = v1.MediaTypeImageManifest; header.Manifests != nil {
@@ -63,19 +63,19 @@ func parseManifest(content []byte) (*manifest, distribution.Manifest, error) {
 	}
 	parsed, descriptor, err := distribution.UnmarshalManifest(header.MediaType, content)
 	if err != nil {
-		return nil, nil, api.Errorf(api.Invalid, "invalid manifest: %s", api.Truncate(err.Error(), 200))
+		return nil, api.Errorf(api.Invalid, "invalid manifest: %s", api.Truncate(err.Error(), 200))
 	}
 	references := parsed.References()
 	if len(references) == 0 {
-		return nil, nil, api.Errorf(api.Invalid, "invalid index: it lists no manifests")
+		return nil, api.Errorf(api.Invalid, "invalid index: it lists no manifests")
 	}
 	for _, ref := range references {
 		if err := validateDigest(ref.Digest.String()); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 		// An engine would download such a layer from anywhere.
 		if len(ref.URLs) > 0 || ref.MediaType == schema2.MediaTypeForeignLayer {
-			return nil, nil, api.Errorf(api.Invalid,
+			return nil, api.Errorf(api.Invalid,
 				"%s is a foreign layer; the registry accepts only images that contain all of their layers", ref.Digest)
 		}
 	}
@@ -83,44 +83,39 @@ func parseManifest(content []byte) (*manifest, distribution.Manifest, error) {
 	if m.MediaType == v1.MediaTypeImageIndex || m.MediaType == manifestlist.MediaTypeManifestList {
 		m.children, m.blobs = references, nil
 	}
-	return m, parsed, nil
+	return m, nil
 }
 
-// readManifest returns the bytes of a manifest. The error is [fs.ErrNotExist] if
+// readManifest returns the bytes of a manifest. The error is [errMissing] if
 // the manifest is missing or corrupt.
-func (s *Service) readManifest(digest string) ([]byte, error) {
-	content, err := s.readSmallBlob(digest)
+func (s *Service) readManifest(ctx context.Context, digest string) ([]byte, error) {
+	content, err := s.readSmallBlob(ctx, digest)
 	if err == nil && godigest.FromBytes(content).String() != digest {
-		return nil, fmt.Errorf("manifest %s is corrupt: %w", digest, fs.ErrNotExist)
+		return nil, fmt.Errorf("manifest %s is corrupt: %w", digest, errMissing)
 	}
 	return content, err
 }
 
-func (s *Service) readSmallBlob(digest string) ([]byte, error) {
-	f, err := os.Open(s.dir.blob(digest))
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return io.ReadAll(io.LimitReader(f, maxManifestBytes))
+func (s *Service) readSmallBlob(ctx context.Context, digest string) ([]byte, error) {
+	return blob.ReadObject(ctx, s.cfg.Storage, blobData(digest), maxManifestBytes)
 }
 
 // loadManifest returns a manifest of a repository. The error is
-// [fs.ErrNotExist] if the repository does not contain it.
-func (s *Service) loadManifest(repo, digest string) (*manifest, error) {
-	if _, err := os.Stat(s.dir.manifestLinks(repo).link(digest)); err != nil {
+// [errMissing] if the repository does not contain it.
+func (s *Service) loadManifest(ctx context.Context, repo, digest string) (*manifest, error) {
+	if _, err := s.cfg.Storage.Stat(ctx, manifestLinks(repo).link(digest)); err != nil {
 		return nil, err
 	}
 	if m := s.manifests.get(digest); m != nil {
 		return m, nil
 	}
-	content, err := s.readManifest(digest)
+	content, err := s.readManifest(ctx, digest)
 	if err != nil {
 		return nil, err
 	}
-	m, _, err := parseManifest(content)
+	m, err := parseManifest(content)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %s: %v", fs.ErrNotExist, digest, err) // not stored by this package
+		return nil, fmt.Errorf("%w: %s: %v", errMissing, digest, err) // not stored by this package
 	}
 	s.manifests.add(digest, m)
 	return m, nil
@@ -132,7 +127,7 @@ type contents map[string]int64
 
 // reachable returns the given manifests of a repository and all that they refer
 // to. It includes manifests that are missing, but not their references.
-func (s *Service) reachable(repo string, roots ...string) (contents, error) {
+func (s *Service) reachable(ctx context.Context, repo string, roots ...string) (contents, error) {
 	found, visited := contents{}, map[string]bool{}
 	for queue := slices.Clone(roots); len(queue) > 0; queue = queue[1:] {
 		digest := queue[0]
@@ -140,8 +135,8 @@ func (s *Service) reachable(repo string, roots ...string) (contents, error) {
 			continue
 		}
 		visited[digest] = true
-		m, err := s.loadManifest(repo, digest)
-		if errors.Is(err, fs.ErrNotExist) {
+		m, err := s.loadManifest(ctx, repo, digest)
+		if errors.Is(err, errMissing) {
 			found[digest] = missingSize
 			continue
 		}
@@ -149,8 +144,8 @@ func (s *Service) reachable(repo string, roots ...string) (contents, error) {
 			return nil, storageError(err)
 		}
 		found[digest] = m.Size
-		for _, blob := range m.blobs {
-			found[blob.Digest.String()] = blob.Size
+		for _, ref := range m.blobs {
+			found[ref.Digest.String()] = ref.Size
 		}
 		for _, child := range m.children {
 			queue = append(queue, child.Digest.String())
@@ -163,8 +158,8 @@ func (s *Service) reachable(repo string, roots ...string) (contents, error) {
 const missingSize = -1
 
 // describe returns the public description of a manifest.
-func (s *Service) describe(repo string, m *manifest) (Manifest, error) {
-	platforms, err := s.platforms(repo, m)
+func (s *Service) describe(ctx context.Context, repo string, m *manifest) (Manifest, error) {
+	platforms, err := s.platforms(ctx, repo, m)
 	return Manifest{
 		Repository: repo, Digest: m.Digest.String(), MediaType: m.MediaType, Size: m.Size, Platforms: platforms,
 	}, storageError(err)
@@ -174,7 +169,7 @@ var platformPattern = regexp.MustCompile(`^[a-z0-9]{1,20}(/[a-z0-9_.]{1,20}){1,2
 
 // platforms returns the platforms that a manifest supports. It skips
 // attestations, whose platform is unknown/unknown.
-func (s *Service) platforms(repo string, m *manifest) (names []string, err error) {
+func (s *Service) platforms(ctx context.Context, repo string, m *manifest) (names []string, err error) {
 	images := m.children
 	if images == nil {
 		images = []v1.Descriptor{m.Descriptor}
@@ -182,7 +177,7 @@ func (s *Service) platforms(repo string, m *manifest) (names []string, err error
 	for _, image := range images {
 		p := image.Platform
 		if p == nil {
-			if p, err = s.configPlatform(repo, image.Digest.String()); err != nil {
+			if p, err = s.configPlatform(ctx, repo, image.Digest.String()); err != nil {
 				return nil, err
 			}
 		}
@@ -200,15 +195,15 @@ func (s *Service) platforms(repo string, m *manifest) (names []string, err error
 
 // configPlatform returns the platform in an image's configuration. The platform
 // is empty if the manifest is missing or is not that of a container image.
-func (s *Service) configPlatform(repo, digest string) (*v1.Platform, error) {
+func (s *Service) configPlatform(ctx context.Context, repo, digest string) (*v1.Platform, error) {
 	var p v1.Platform
-	m, err := s.loadManifest(repo, digest)
+	m, err := s.loadManifest(ctx, repo, digest)
 	if err != nil || m.blobs == nil {
-		return &p, ignoreNotExist(err)
+		return &p, ignoreMissing(err)
 	}
-	config, err := s.readSmallBlob(m.blobs[0].Digest.String())
+	config, err := s.readSmallBlob(ctx, m.blobs[0].Digest.String())
 	if err != nil || json.Unmarshal(config, &p) != nil {
-		return &v1.Platform{}, ignoreNotExist(err)
+		return &v1.Platform{}, ignoreMissing(err)
 	}
 	return &p, nil
 }
@@ -216,22 +211,24 @@ func (s *Service) configPlatform(repo, digest string) (*v1.Platform, error) {
 // PutManifest stores an image manifest or index without a tag. An empty
 // mediaType is inferred. It returns [api.Invalid] if the content is malformed,
 // has foreign layers, or refers to anything that is not in the repository.
-func (s *Service) PutManifest(ctx context.Context, repo, mediaType string, content []byte) (Manifest, error) {
-	r, err := s.repository(ctx, repo)
-	if err != nil {
+func (s *Service) PutManifest(ctx context.Context, repo, mediaType string, content []byte) (m Manifest, err error) {
+	if err := validateRepository(repo); err != nil {
 		return Manifest{}, err
 	}
-	s.gcMu.RLock()
-	defer s.gcMu.RUnlock()
-	return s.putManifest(r, mediaType, content)
+	err = s.withoutGC(ctx, func(ctx context.Context) error {
+		m, err = s.putManifest(ctx, repo, mediaType, content)
+		return err
+	})
+	return m, err
 }
 
-// putManifest implements [Service.PutManifest]. The caller must hold gcMu.
-func (s *Service) putManifest(r *repository, mediaType string, content []byte) (Manifest, error) {
+// putManifest implements [Service.PutManifest]. The caller must hold off garbage
+// collection.
+func (s *Service) putManifest(ctx context.Context, repo, mediaType string, content []byte) (Manifest, error) {
 	if len(content) > maxManifestBytes {
 		return Manifest{}, api.Errorf(api.TooLarge, "the manifest exceeds %d bytes", maxManifestBytes)
 	}
-	m, parsed, err := parseManifest(content)
+	m, err := parseManifest(content)
 	if err != nil {
 		return Manifest{}, err
 	}
@@ -239,33 +236,31 @@ func (s *Service) putManifest(r *repository, mediaType string, content []byte) (
 		return Manifest{}, api.Errorf(api.Invalid, "the manifest has media type %s, but was sent as %q",
 			m.MediaType, api.Truncate(mediaType, 100))
 	}
-	err = errors.Join(
-		s.checkLinked(s.dir.blobLinks(r.name), m.blobs), s.checkLinked(s.dir.manifestLinks(r.name), m.children))
+	digest, links := m.Digest.String(), manifestLinks(repo)
+	err = errors.Join(s.checkLinked(ctx, blobLinks(repo), m.blobs), s.checkLinked(ctx, links, m.children))
 	if err != nil {
 		return Manifest{}, err
 	}
-	digest, links := m.Digest.String(), s.dir.manifestLinks(r.name)
 	defer s.changes.Add(1)
-	if err := s.removeIfCorrupt(digest); err != nil {
-		return Manifest{}, err
+	if err = s.write(ctx, blobData(digest), content); err == nil {
+		err = s.link(ctx, links, digest)
 	}
-	if _, err := r.manifests.Put(r.ctx, parsed); err != nil {
-		return Manifest{}, storageError(fmt.Errorf("store manifest: %w", err))
+	if err == nil {
+		err = s.write(ctx, links.pushedAt(digest), s.cfg.Clock().UTC().AppendFormat(nil, time.RFC3339Nano))
 	}
-	// The time of the link's directory is that of the last push.
-	if err := errors.Join(s.touch(links.link(digest)), s.touch(links.entry(digest))); err != nil {
-		return Manifest{}, err
+	if err != nil {
+		return Manifest{}, fmt.Errorf("store manifest: %w", err)
 	}
-	return s.describe(r.name, m)
+	return s.describe(ctx, repo, m)
 }
 
 // checkLinked returns [api.Invalid] unless links has all of the content, with the
 // declared sizes.
-func (s *Service) checkLinked(links linkDir, references []v1.Descriptor) error {
+func (s *Service) checkLinked(ctx context.Context, links linkDir, references []v1.Descriptor) error {
 	for _, ref := range references {
 		digest := ref.Digest.String()
-		size, err := s.linkedSize(links, digest)
-		if errors.Is(err, fs.ErrNotExist) {
+		size, err := s.linkedSize(ctx, links, digest)
+		if errors.Is(err, errMissing) {
 			return api.Errorf(api.Invalid, "the manifest refers to %s, which is not in the repository; "+
 				"push the image again", digest).WithCause(errcode.ErrorCodeManifestBlobUnknown)
 		}
@@ -274,7 +269,7 @@ func (s *Service) checkLinked(links linkDir, references []v1.Descriptor) error {
 		}
 		if size != ref.Size {
 			// If the stored blob is at fault, the next push replaces it.
-			return errors.Join(s.removeIfCorrupt(digest), api.Errorf(api.Invalid,
+			return errors.Join(s.removeIfCorrupt(ctx, digest), api.Errorf(api.Invalid,
 				"the manifest declares %d bytes for %s, but the registry has %d; push the image again",
 				ref.Size, digest, size))
 		}
@@ -293,7 +288,7 @@ func (s *Service) PutIndex(ctx context.Context, repo string, digests []string) (
 		if err != nil {
 			return Manifest{}, err
 		}
-		platform, err := s.configPlatform(repo, digest)
+		platform, err := s.configPlatform(ctx, repo, digest)
 		if err != nil {
 			return Manifest{}, storageError(err)
 		}

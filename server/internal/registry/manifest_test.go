@@ -16,7 +16,7 @@ func FuzzParseManifest(f *testing.F) {
 	f.Add([]byte(`{"schemaVersion": 2, "manifests": [` + descriptor + `]}`))
 	f.Add([]byte(`{"schemaVersion": 2, "manifests": [{"digest": "sha256:../x", "urls": ["x"]}]}`))
 	f.Fuzz(func(t *testing.T, content []byte) {
-		m, _, err := parseManifest(content)
+		m, err := parseManifest(content)
 		if err != nil {
 			return
 		}

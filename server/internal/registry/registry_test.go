@@ -84,7 +84,7 @@ func TestNodeReadsOnlyItsImages(t *testing.T) {
 	f.push("payroll:1", other)
 	lost := api.InternalImage("shop.build", digestOf("lost"))
 	s := registry.New(registry.Config{
-		Store: f.Store, Dir: f.Config.RegistryDir, Clock: f.Clock.Now, Log: f.Config.Log,
+		Store: f.Store, Storage: f.Config.RegistryStorage, Clock: f.Clock.Now, Log: f.Config.Log,
 		Consumers: []registry.Consumer{assignments{"a": {
 			api.InternalImage("shop", idOf(index)), lost,
 			api.InternalImage("shop", idOf(other)), "beckon.internal/payroll:1", "payroll@" + idOf(other),
@@ -116,7 +116,7 @@ func TestDescribeChecksStorage(t *testing.T) {
 	if got, err := f.Registry.Describe(t.Context(), api.RegistryRequest{}); err != nil || got.Host != api.RegistryHost {
 		t.Errorf("Describe() of an unused registry = %+v, %v", got, err)
 	}
-	f.check(os.Symlink(filepath.Join(t.TempDir(), "unmounted"), f.Config.RegistryDir))
+	f.check(os.Symlink(filepath.Join(t.TempDir(), "unmounted"), f.Config.RegistryStorage.String()))
 	_, err := f.Registry.Describe(t.Context(), api.RegistryRequest{})
 	servertest.WantCode(t, "broken link", err, api.Unavailable)
 }

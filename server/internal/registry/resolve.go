@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"io/fs"
-	"os"
 	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -26,38 +24,42 @@ func (s *Service) Resolve(ctx context.Context, reference string, access Access) 
 	if err := access.check(name.repository); err != nil {
 		return Manifest{}, err
 	}
-	s.gcMu.RLock()
-	defer s.gcMu.RUnlock()
+	var m Manifest
+	err = s.withoutGC(ctx, func(ctx context.Context) error {
+		m, err = s.resolve(ctx, name)
+		return err
+	})
+	return m, err
+}
+
+func (s *Service) resolve(ctx context.Context, name imageName) (Manifest, error) {
 	m, err := s.findManifest(ctx, name)
 	if err != nil {
 		return Manifest{}, err
 	}
-	if err := s.checkComplete(name, m.Digest.String()); err != nil {
+	if err := s.checkComplete(ctx, name, m.Digest.String()); err != nil {
 		return Manifest{}, err
 	}
-	if err := s.touch(s.dir.manifestLinks(name.repository).link(m.Digest.String())); err != nil {
+	if err := s.touch(ctx, manifestLinks(name.repository).link(m.Digest.String())); err != nil {
 		return Manifest{}, err
 	}
-	return s.describe(name.repository, m)
+	return s.describe(ctx, name.repository, m)
 }
 
 // findManifest returns the manifest with the given name, or [api.NotFound].
 func (s *Service) findManifest(ctx context.Context, name imageName) (*manifest, error) {
 	digest := name.digest
 	if digest == "" {
-		r, err := s.repository(ctx, name.repository)
-		if err != nil {
-			return nil, err
-		}
-		if digest, err = r.tagDigest(name.tag); err != nil {
+		var err error
+		if digest, err = s.tagDigest(ctx, name.repository, name.tag); err != nil {
 			return nil, err
 		}
 	}
 	if digest == "" {
 		return nil, notFound(name)
 	}
-	m, err := s.loadManifest(name.repository, digest)
-	if errors.Is(err, fs.ErrNotExist) {
+	m, err := s.loadManifest(ctx, name.repository, digest)
+	if errors.Is(err, errMissing) {
 		return nil, notFound(name)
 	}
 	return m, storageError(err)
@@ -76,19 +78,19 @@ func remedy(repo string) string {
 }
 
 // checkComplete returns [api.NotFound] unless all content of an image is stored.
-func (s *Service) checkComplete(name imageName, root string) error {
-	all, err := s.reachable(name.repository, root)
+func (s *Service) checkComplete(ctx context.Context, name imageName, root string) error {
+	all, err := s.reachable(ctx, name.repository, root)
 	if err != nil {
 		return err
 	}
 	for digest, size := range all {
-		info, err := os.Stat(s.dir.blob(digest))
-		if ignoreNotExist(err) != nil {
+		o, err := s.cfg.Storage.Stat(ctx, blobData(digest))
+		if ignoreMissing(err) != nil {
 			return storageError(err)
 		}
-		if err != nil || info.Size() != size {
+		if err != nil || o.Size != size {
 			// Otherwise the push that should repair the image would skip the blob.
-			if err := s.removeIfCorrupt(digest); err != nil {
+			if err := s.removeIfCorrupt(ctx, digest); err != nil {
 				return err
 			}
 			return api.Errorf(api.NotFound, "image %s is incomplete: %s is missing or corrupt on the server; %s",
@@ -120,7 +122,7 @@ func (s *Service) OpenForNode(
 	}
 	err = api.Errorf(api.NotFound, "%s is not part of an image that is assigned to this node", digest)
 	for name := range images {
-		all, walkErr := s.reachable(name.repository, name.digest)
+		all, walkErr := s.reachable(ctx, name.repository, name.digest)
 		if walkErr != nil {
 			return nil, 0, walkErr
 		}
@@ -128,7 +130,7 @@ func (s *Service) OpenForNode(
 		if !ok {
 			continue
 		}
-		if content, err = s.openBlob(digest, size); !errors.Is(err, fs.ErrNotExist) {
+		if content, err = s.openBlob(ctx, digest, size); !errors.Is(err, errMissing) {
 			return content, size, storageError(err)
 		}
 		err = api.Errorf(api.NotFound, "image %s is missing or incomplete on the server; %s", name, remedy(name.repository))
@@ -159,16 +161,8 @@ func (s *Service) nodeImages(ctx context.Context, nodeID string) (names map[imag
 }
 
 // Describe handles [api.GetRegistry].
-func (s *Service) Describe(context.Context, api.RegistryRequest) (api.Registry, error) {
-	// A missing directory is an empty registry, but a broken symbolic link is
-	// probably a disk that is not mounted.
-	_, err := os.Lstat(s.cfg.Dir)
-	if err == nil {
-		_, err = os.ReadDir(s.cfg.Dir)
-	} else {
-		err = ignoreNotExist(err)
-	}
-	if err != nil {
+func (s *Service) Describe(ctx context.Context, _ api.RegistryRequest) (api.Registry, error) {
+	if err := s.cfg.Storage.Check(ctx); err != nil {
 		return api.Registry{}, api.Errorf(api.Unavailable,
 			"the server cannot read the registry's storage; see the server log").WithCause(err)
 	}

@@ -18,7 +18,7 @@ func TestUploadLeavesDiskSpaceForTheDatabase(t *testing.T) {
 		testenv.SkipOrFailInCI(t, "mounting a file system requires root: run the tests with sudo")
 	}
 	f := newFixture(t)
-	dir := f.Config.RegistryDir
+	dir := f.Config.RegistryStorage.String()
 	f.check(os.Mkdir(dir, 0o700))
 
 	// Only this thread sees the mount. It is never unlocked, so it exits with the test.

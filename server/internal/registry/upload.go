@@ -2,20 +2,22 @@ package registry
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"hash"
 	"io"
-	"os"
-	"path/filepath"
-	"sync"
 	"time"
 	"uuid"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/distribution/distribution/v3"
+	"github.com/beckon-fleet/beckon/server/internal/blob"
+	"github.com/beckon-fleet/beckon/server/internal/store"
 	godigest "github.com/opencontainers/go-digest"
-	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
 const (
@@ -24,46 +26,44 @@ const (
 
 	// maxBlobBytes limits the size of one layer.
 	maxBlobBytes = 20 << 30
+
+	// An upload's directory holds a staging file and an [uploadState].
+	uploadDataFile  = "data"
+	uploadStateFile = "state"
 )
 
 // UploadStatus returns how much of a blob the repository has for a session,
 // such as a build task. A blob that the repository already contains is complete,
 // and is protected from garbage collection for [gracePeriod].
-func (s *Service) UploadStatus(ctx context.Context, repo, session, digest string) (api.Transfer, error) {
-	id := sessionUploadID(session, digest)
-	unlock, err := s.uploads.lock(ctx, repo, id)
-	if err != nil {
-		return api.Transfer{}, err
-	}
-	defer unlock()
-	return s.uploadStatus(repo, id, digest)
+func (s *Service) UploadStatus(ctx context.Context, repo, session, digest string) (status api.Transfer, err error) {
+	err = s.withUpload(ctx, repo, sessionUploadID(session, digest), 0, func(ctx context.Context, u *upload) error {
+		status, err = u.status(ctx, digest)
+		return err
+	})
+	return status, err
 }
 
-func (s *Service) uploadStatus(repo, id, digest string) (api.Transfer, error) {
-	size, ok, err := s.useBlob(repo, digest)
+func (u *upload) status(ctx context.Context, digest string) (api.Transfer, error) {
+	size, ok, err := u.s.useBlob(ctx, u.repo, digest)
 	if err != nil {
 		return api.Transfer{}, err
 	}
 	if ok {
 		return api.Transfer{ID: digest, SizeBytes: size, Complete: true, SHA256: hexOf(digest)}, nil
 	}
-	info, err := os.Stat(s.dir.uploadData(repo, id))
-	if err != nil {
-		return api.Transfer{ID: digest}, storageError(ignoreNotExist(err))
-	}
-	return api.Transfer{ID: digest, SizeBytes: info.Size()}, nil
+	return api.Transfer{ID: digest, SizeBytes: u.size}, nil
 }
 
 // AppendUpload appends a chunk of at most [ChunkBytes] to a session's upload of
 // a blob, and stores the blob if complete is set. It does nothing if the
-// repository already contains the blob. Uploads survive a restart.
+// repository already contains the blob. Any server can continue an upload.
 //
 // It returns [api.Conflict] unless offset is the size in [Service.UploadStatus],
 // and [api.TooLarge] for an oversized chunk or blob. If the complete blob does
 // not match the digest, it discards the upload and returns [api.Invalid].
 func (s *Service) AppendUpload(
 	ctx context.Context, repo, session, digest string, offset int64, complete bool, body io.Reader,
-) (api.Transfer, error) {
+) (status api.Transfer, err error) {
 	chunk, err := io.ReadAll(io.LimitReader(body, ChunkBytes+1))
 	if err != nil {
 		return api.Transfer{}, api.Errorf(api.Unavailable, "the chunk was interrupted; send it again")
@@ -71,34 +71,27 @@ func (s *Service) AppendUpload(
 	if len(chunk) > ChunkBytes {
 		return api.Transfer{}, api.Errorf(api.TooLarge, "a chunk must not exceed %d bytes", ChunkBytes)
 	}
-	id := sessionUploadID(session, digest)
-	unlock, err := s.uploads.lock(ctx, repo, id)
+	err = s.withUpload(ctx, repo, sessionUploadID(session, digest), 0, func(ctx context.Context, u *upload) error {
+		if status, err = u.status(ctx, digest); err != nil || status.Complete {
+			return err
+		}
+		if offset != u.size {
+			return api.Errorf(api.Conflict,
+				"the chunk has offset %d, but the server has %d bytes; resume from there", offset, u.size)
+		}
+		if err := u.append(ctx, bytes.NewReader(chunk)); err != nil {
+			return err
+		}
+		if status.SizeBytes = u.size; !complete {
+			return u.save(ctx)
+		}
+		status.Complete, status.SHA256 = true, hexOf(digest)
+		return u.commit(ctx, digest)
+	})
 	if err != nil {
 		return api.Transfer{}, err
 	}
-	defer unlock()
-	status, err := s.uploadStatus(repo, id, digest)
-	if err != nil || status.Complete {
-		return status, err
-	}
-	if offset != status.SizeBytes {
-		return api.Transfer{}, api.Errorf(api.Conflict,
-			"the chunk has offset %d, but the server has %d bytes; resume from there", offset, status.SizeBytes)
-	}
-	u, err := s.openLockedUpload(ctx, repo, id, offset == 0)
-	if err != nil {
-		return api.Transfer{}, err
-	}
-	defer u.close()
-	if err = u.append(bytes.NewReader(chunk)); err == nil && complete {
-		err = u.commit(digest)
-	} else if err == nil {
-		err = u.flush()
-	}
-	if err != nil {
-		return api.Transfer{}, err
-	}
-	return s.uploadStatus(repo, id, digest)
+	return status, nil
 }
 
 func newUploadID() string { return uuid.NewV4().String() }
@@ -108,181 +101,157 @@ func sessionUploadID(session, digest string) string {
 	return godigest.FromString(session + " " + digest).Encoded()
 }
 
-// upload is a blob upload that one request has opened. The request must call
-// close.
+// upload is a blob upload that one request has locked.
 type upload struct {
-	s      *Service
-	repo   *repository
-	id     string
-	writer distribution.BlobWriter
-	closed bool
-	unlock func() // nil if the caller holds the lock
+	s        *Service
+	repo, id string
+
+	savedAt time.Time // zero if the upload does not exist
+	size    int64     // in bytes
+	sum     hash.Hash // of the first size bytes
 }
 
-// startUpload creates an empty upload.
-func (s *Service) startUpload(ctx context.Context, repo, id string) (*upload, error) {
-	return s.openUpload(ctx, repo, id, true)
+// uploadState records an upload's progress. It is written after the content, so a
+// crash leaves only unrecorded content, which the next write replaces.
+type uploadState struct {
+	SavedAt   time.Time `json:"saved_at"`
+	SizeBytes int64     `json:"size_bytes"`
+	HashState []byte    `json:"hash_state"`
 }
 
-// resumeUpload opens an upload once no other request is using it. It returns
-// [api.NotFound] if there is no such upload.
-func (s *Service) resumeUpload(ctx context.Context, repo, id string) (*upload, error) {
-	if _, err := uuid.Parse(id); err != nil {
-		return nil, uploadNotFound()
+// withUpload locks an upload, which need not exist, and passes it to fn. fn is not
+// canceled with ctx, so that it can save what a client sent before it disconnected.
+func (s *Service) withUpload(
+	ctx context.Context, repo, id string, flags store.LockMode, fn func(context.Context, *upload) error,
+) error {
+	if err := validateRepository(repo); err != nil {
+		return err
 	}
-	return s.openUpload(ctx, repo, id, false)
+	mode := store.LockExclusive | store.LockNoCancel | flags
+	return s.cfg.Store.WithLock(ctx, "registry upload "+repo+" "+id, mode, func(ctx context.Context) error {
+		u := &upload{s: s, repo: repo, id: id, sum: sha256.New()}
+		data, err := blob.ReadObject(ctx, s.cfg.Storage, u.name(uploadStateFile), maxSmallObjectBytes)
+		if ignoreMissing(err) != nil {
+			return storageError(fmt.Errorf("open upload: %w", err))
+		}
+		var state uploadState // if it is corrupt, the upload does not exist
+		if json.Unmarshal(data, &state) == nil &&
+			u.sum.(encoding.BinaryUnmarshaler).UnmarshalBinary(state.HashState) == nil {
+			u.savedAt, u.size = state.SavedAt, state.SizeBytes
+		}
+		return fn(ctx, u)
+	})
+}
+
+// resumeUpload is like withUpload for an ID that a client sent. It returns
+// [api.NotFound] if there is no such upload.
+func (s *Service) resumeUpload(ctx context.Context, repo, id string, fn func(context.Context, *upload) error) error {
+	if _, err := uuid.Parse(id); err != nil {
+		return uploadNotFound()
+	}
+	return s.withUpload(ctx, repo, id, 0, func(ctx context.Context, u *upload) error {
+		if u.savedAt.IsZero() {
+			return uploadNotFound()
+		}
+		return fn(ctx, u)
+	})
 }
 
 func uploadNotFound() error {
 	return api.Errorf(api.NotFound, "the upload does not exist or has expired; push the image again")
 }
 
-func (s *Service) openUpload(ctx context.Context, repo, id string, create bool) (*upload, error) {
-	unlock, err := s.uploads.lock(ctx, repo, id)
-	if err != nil {
-		return nil, err
+func (u *upload) name(file string) string { return uploadDir(u.repo, u.id) + "/" + file }
+
+// create stores an empty upload, unless the upload exists.
+func (u *upload) create(ctx context.Context) error {
+	if !u.savedAt.IsZero() {
+		return nil
 	}
-	u, err := s.openLockedUpload(ctx, repo, id, create)
-	if err != nil {
-		unlock()
-		return nil, err
-	}
-	u.unlock = unlock
-	return u, nil
+	return u.s.withoutGC(ctx, u.save) // which removes repositories that have no uploads
 }
 
-func (s *Service) openLockedUpload(ctx context.Context, repo, id string, create bool) (*upload, error) {
-	r, err := s.repository(ctx, repo)
+// save records the content that was appended.
+func (u *upload) save(ctx context.Context) error {
+	u.savedAt = u.s.cfg.Clock()
+	hashState, err := u.sum.(encoding.BinaryMarshaler).MarshalBinary()
 	if err != nil {
-		return nil, err
+		return err
 	}
-	s.gcMu.RLock() // garbage collection removes empty directories
-	defer s.gcMu.RUnlock()
-	dir := s.dir.upload(repo, id)
-	if create {
-		// Distribution's Create cannot be given an ID.
-		if err := os.MkdirAll(dir, 0o700); err != nil {
-			return nil, storageError(fmt.Errorf("start upload: %w", err))
-		}
-		started := []byte(s.cfg.Clock().UTC().Format(time.RFC3339))
-		if err := os.WriteFile(filepath.Join(dir, "startedat"), started, 0o600); err != nil {
-			return nil, storageError(fmt.Errorf("start upload: %w", err))
-		}
-	}
-	writer, err := r.blobs.Resume(r.ctx, id)
-	if _, corrupt := errors.AsType[*time.ParseError](err); corrupt || errors.Is(err, distribution.ErrBlobUploadUnknown) {
-		return nil, errors.Join(uploadNotFound(), os.RemoveAll(dir))
+	data, err := json.Marshal(uploadState{u.savedAt, u.size, hashState})
+	if err == nil {
+		err = blob.WriteObject(ctx, u.s.cfg.Storage, u.name(uploadStateFile), data)
 	}
 	if err != nil {
-		return nil, storageError(fmt.Errorf("open upload: %w", err))
-	}
-	return &upload{s: s, repo: r, id: id, writer: writer}, nil
-}
-
-// append adds content to the upload. If reading fails, the upload retains what
-// was read. If the disk is full or the blob is too large, it is discarded.
-func (u *upload) append(content io.Reader) error {
-	content = &spaceGuard{content: content, dir: u.s.cfg.Dir}
-	_, err := u.writer.ReadFrom(io.LimitReader(content, maxBlobBytes+1-u.writer.Size()))
-	if err == nil && u.writer.Size() > maxBlobBytes {
-		u.discard()
-		return api.Errorf(api.TooLarge, "a layer must not exceed %d GiB", maxBlobBytes>>30)
-	}
-	if err != nil {
-		return u.failed(fmt.Errorf("write blob: %w", err))
+		return storageError(fmt.Errorf("save upload: %w", err))
 	}
 	return nil
 }
 
-// failed converts err, and discards the upload if it may have filled the disk.
-func (u *upload) failed(err error) error {
-	if err = storageError(err); errors.Is(err, api.StorageFull) {
-		u.discard()
+// append adds content to the upload, creating it if necessary. The caller must then
+// save or commit it. If reading fails, the upload retains what was read. If the disk
+// is full or the blob is too large, it is discarded.
+func (u *upload) append(ctx context.Context, content io.Reader) error {
+	if err := u.create(ctx); err != nil {
+		return err
+	}
+	limit := maxBlobBytes + 1 - u.size
+	limited := &io.LimitedReader{R: content, N: limit}
+	n, err := u.s.cfg.Storage.WriteStaged(ctx, u.name(uploadDataFile), u.size, io.TeeReader(limited, u.sum))
+	if u.size += n; u.size > maxBlobBytes {
+		u.discard(ctx)
+		return api.Errorf(api.TooLarge, "a layer must not exceed %d GiB", maxBlobBytes>>30)
+	}
+	if err == nil {
+		return nil
+	}
+	switch err = storageError(fmt.Errorf("write blob: %w", err)); {
+	case errors.Is(err, errMissing):
+		u.discard(ctx)
+		return uploadNotFound()
+	case errors.Is(err, api.StorageFull):
+		u.discard(ctx)
+	case n > 0 && n == limit-limited.N: // all that was hashed is stored
+		return errors.Join(err, u.save(ctx))
 	}
 	return err
 }
 
-// flush makes the upload's content durable. It cannot be used afterwards.
-func (u *upload) flush() error {
-	if err := u.writer.Close(); err != nil {
-		u.discard() // the content is in an unknown state
-		return storageError(fmt.Errorf("write blob: %w", err))
-	}
-	u.closed = true
-	return u.s.touch(u.s.dir.upload(u.repo.name, u.id))
-}
-
-// commit verifies the upload and adds it to the repository. It discards the
-// upload on failure.
-func (u *upload) commit(digest string) error {
+// commit verifies the upload, adds it to the repository and discards it. It replaces
+// an existing blob, which may be corrupt.
+func (u *upload) commit(ctx context.Context, digest string) error {
 	s := u.s
-	s.gcMu.RLock()
-	defer s.gcMu.RUnlock()
+	defer u.discard(ctx)
+	if godigest.NewDigest(godigest.SHA256, u.sum).String() != digest {
+		return api.Errorf(api.Invalid, "the uploaded content does not match %s and was discarded", digest)
+	}
+	// The link comes first and protects the blob from garbage collection, so the lock
+	// is not held during a long copy. The state is deleted first because the blob may
+	// be a hard link to the staging file, which then must not change.
+	err := s.withoutGC(ctx, func(ctx context.Context) error {
+		return cmp.Or(s.link(ctx, blobLinks(u.repo), digest), s.cfg.Storage.Delete(ctx, u.name(uploadStateFile)))
+	})
+	if err != nil {
+		return storageError(err)
+	}
 	defer s.changes.Add(1)
-	err := s.removeIfCorrupt(digest)
+	content, err := s.cfg.Storage.GetStaged(ctx, u.name(uploadDataFile), 0, u.size)
 	if err == nil {
-		_, err = u.writer.Commit(u.repo.ctx, v1.Descriptor{Digest: godigest.Digest(digest)})
+		defer content.Close()
+		err = s.cfg.Storage.Put(ctx, blobData(digest), content, u.size)
+	}
+	if errors.Is(err, errMissing) {
+		return uploadNotFound()
 	}
 	if err != nil {
-		u.discard()
-		if _, ok := errors.AsType[distribution.ErrBlobInvalidDigest](err); ok {
-			return api.Errorf(api.Invalid, "the uploaded content does not match %s and was discarded", digest)
-		}
 		return storageError(fmt.Errorf("store blob: %w", err))
 	}
-	u.closed = true
-	return s.touch(s.dir.blobLinks(u.repo.name).link(digest))
+	return nil
 }
 
 // discard deletes the upload. If that fails, garbage collection retries.
-func (u *upload) discard() {
-	u.closed = true
-	_ = u.writer.Cancel(u.repo.ctx) // closes the file; fails if it is already closed
-	if err := os.RemoveAll(u.s.dir.upload(u.repo.name, u.id)); err != nil {
-		u.s.cfg.Log.Warn("failed to delete a registry upload", "repository", u.repo.name, "err", err)
-	}
-}
-
-// close flushes the upload, unless it is closed, and lets other requests use it.
-func (u *upload) close() {
-	if !u.closed {
-		if err := u.flush(); err != nil {
-			u.s.cfg.Log.Warn("failed to save a registry upload", "repository", u.repo.name, "err", err)
-		}
-	}
-	if u.unlock != nil {
-		u.unlock()
-	}
-}
-
-// uploadLocks lets one request at a time use each upload.
-type uploadLocks struct {
-	held sync.Map // "REPOSITORY ID" to a channel that is closed on unlock
-}
-
-// tryLock returns either a function that releases the lock, or a channel that is
-// closed when the current holder releases it.
-func (l *uploadLocks) tryLock(repo, id string) (unlock func(), busy <-chan struct{}) {
-	key, released := repo+" "+id, make(chan struct{})
-	if other, held := l.held.LoadOrStore(key, released); held {
-		return nil, other.(chan struct{})
-	}
-	return func() {
-		l.held.Delete(key)
-		close(released)
-	}, nil
-}
-
-func (l *uploadLocks) lock(ctx context.Context, repo, id string) (unlock func(), err error) {
-	for {
-		unlock, busy := l.tryLock(repo, id)
-		if unlock != nil {
-			return unlock, nil
-		}
-		select {
-		case <-busy:
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
+func (u *upload) discard(ctx context.Context) {
+	if err := u.s.cfg.Storage.DeleteAll(ctx, uploadDir(u.repo, u.id)); err != nil {
+		u.s.cfg.Log.Warn("failed to delete a registry upload", "repository", u.repo, "err", err)
 	}
 }

@@ -36,8 +36,17 @@ func (s *Service) Add(
 	if _, err := blob.Receive(w, body, api.MaxAgentBinary, wantSHA256); err != nil {
 		return res, store.UploadError(err)
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	err = s.withLock(ctx, func(ctx context.Context) error {
+		res, err = s.commit(ctx, w, req)
+		return err
+	})
+	return res, err
+}
+
+// commit stores the blob and the rows of an uploaded binary.
+func (s *Service) commit(
+	ctx context.Context, w blob.Writer, req api.AddAgentBinaryRequest,
+) (res api.AddAgentBinaryResponse, err error) {
 	d, err := w.Commit()
 	if err != nil {
 		return res, store.UploadError(err)

@@ -3,6 +3,7 @@ package release
 import (
 	"cmp"
 	"context"
+	"database/sql"
 	"errors"
 	"io"
 	"io/fs"
@@ -10,6 +11,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/blob"
@@ -34,8 +36,16 @@ func FindBinaries(dir string) (paths []string, err error) {
 // they are after a restore on another machine. Failures are logged, because the
 // server is useful without releases.
 func (s *Service) Start(ctx context.Context) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	err := s.withLock(ctx, func(ctx context.Context) error {
+		s.importBundled(ctx)
+		return s.RenewBundled(ctx)
+	})
+	if err != nil {
+		s.cfg.Log.Error("failed to import the bundled agent binaries", "err", err)
+	}
+}
+
+func (s *Service) importBundled(ctx context.Context) {
 	// This comes first, so that a lost upload cannot conflict with a bundled binary.
 	if err := s.dropMissing(ctx); err != nil {
 		s.cfg.Log.Error("failed to check the stored agent binaries", "err", err)
@@ -107,4 +117,45 @@ func (s *Service) storeFile(ctx context.Context, f io.ReaderAt, size int64) (d b
 		return d, err
 	}
 	return w.Commit()
+}
+
+// Servers of different versions run together during a rolling upgrade. Each holds a
+// lease on its bundled releases, so that the others do not delete them.
+const (
+	// RenewInterval is the time between calls to [Service.RenewBundled].
+	RenewInterval = 5 * time.Minute
+	leaseDuration = 9 * RenewInterval
+)
+
+// leaseSetting names the row of the settings table that holds a lease's expiry time.
+func leaseSetting(version string) string { return "bundled_release/" + version }
+
+// RenewBundled protects this server's bundled releases from deletion by other servers.
+func (s *Service) RenewBundled(ctx context.Context) error {
+	if len(s.bundled) == 0 || !s.cfg.Store.Bus().Shared() {
+		return nil
+	}
+	return s.cfg.Store.Update(ctx, func(tx *store.Tx) error {
+		for _, version := range s.bundled {
+			_, err := tx.Exec(`
+				INSERT INTO settings (name, value) VALUES ($1, $2)
+				ON CONFLICT (name) DO UPDATE SET value = excluded.value`,
+				leaseSetting(version), store.JSON(tx.Now.Add(leaseDuration)))
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// isInstalled reports whether a version is bundled with this server, or with another
+// that ran recently.
+func (s *Service) isInstalled(tx *store.Tx, version string) (bool, error) {
+	var expires time.Time
+	err := tx.QueryRow(`SELECT value FROM settings WHERE name = $1`, leaseSetting(version)).Scan(store.JSON(&expires))
+	if err != nil && !errors.Is(err, sql.ErrNoRows) {
+		return false, err
+	}
+	return slices.Contains(s.bundled, version) || expires.After(tx.Now), nil
 }

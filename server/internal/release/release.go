@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/blob"
@@ -41,8 +40,12 @@ type Service struct {
 	// bundled holds the versions that were installed with this server. It does not
 	// change after Start.
 	bundled []string
-	// mu prevents the deletion of a blob whose row is about to be inserted.
-	mu sync.Mutex
+}
+
+// withLock runs fn under the lock that prevents the deletion of a blob whose row is
+// about to be inserted.
+func (s *Service) withLock(ctx context.Context, fn func(context.Context) error) error {
+	return s.cfg.Store.WithLock(ctx, "releases", store.LockExclusive, fn)
 }
 
 // New returns a Service. Call [Service.Start] before serving requests.
@@ -191,8 +194,14 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteAgentReleaseRequest)
 	if err != nil {
 		return r, err
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	err = s.withLock(ctx, func(ctx context.Context) error {
+		r, err = s.delete(ctx, version)
+		return err
+	})
+	return r, err
+}
+
+func (s *Service) delete(ctx context.Context, version string) (r api.AgentRelease, err error) {
 	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
 		needed, err := s.needed(tx, version)
 		if err != nil {
@@ -201,13 +210,16 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteAgentReleaseRequest)
 		if r, err = s.get(tx, version); err != nil {
 			return err
 		}
+		installed, err := s.isInstalled(tx, version)
 		switch {
+		case err != nil:
+			return err
 		case needed:
 			return api.Errorf(api.InvalidState, "nodes have yet to upgrade to release %s; "+
 				"wait for them, cancel the rollout, or upgrade them to another version", version)
-		case r.Bundled && slices.Contains(s.bundled, version):
+		case r.Bundled && installed:
 			return api.Errorf(api.InvalidState,
-				"release %s is bundled with this server and would be added again at the next start", version)
+				"release %s is bundled with a server and would be added again at its next start", version)
 		}
 		return deleteRecord(tx, version, "")
 	})
@@ -232,6 +244,9 @@ func (s *Service) needed(tx *store.Tx, version string) (bool, error) {
 
 func deleteRecord(tx *store.Tx, version, reason string) error {
 	if _, err := tx.Exec(`DELETE FROM releases WHERE version = $1`, version); err != nil {
+		return fmt.Errorf("delete release: %w", err)
+	}
+	if _, err := tx.Exec(`DELETE FROM settings WHERE name = $1`, leaseSetting(version)); err != nil {
 		return fmt.Errorf("delete release: %w", err)
 	}
 	return event.Record(tx, api.Event{Kind: "release_removed", Subject: version, Message: reason})

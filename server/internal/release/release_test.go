@@ -273,3 +273,22 @@ func TestStartDropsMissingBinaries(t *testing.T) {
 		wantReleases(t, f, "1.1.0 amd64 arm64 default")
 	})
 }
+
+func TestServersKeepEachOthersBundledReleases(t *testing.T) {
+	old, next := servertest.Pair(t)
+	startWith(t, old, "1.0.0", bundle("1.0.0"))
+	startWith(t, next, "1.1.0", bundle("1.1.0"))
+	old.Clock.Advance(time.Hour)
+	must(t, old.Releases.RenewBundled(t.Context()))
+	must(t, next.Releases.RenewBundled(t.Context()))
+	must(t, old.Releases.Sweep(t.Context()))
+	must(t, next.Releases.Sweep(t.Context()))
+	wantReleases(t, old, "1.1.0 amd64 bundled", "1.0.0 amd64 bundled default")
+	download(t, old, digest(releasetest.Binary("1.1.0", "amd64")))
+	_, err := old.Releases.Delete(t.Context(), api.DeleteAgentReleaseRequest{Version: "1.1.0"})
+	servertest.WantCode(t, "deleting the other server's release", err, api.InvalidState)
+
+	old.Clock.Advance(time.Hour) // the old server has stopped
+	must(t, next.Releases.Sweep(t.Context()))
+	wantReleases(t, next, "1.1.0 amd64 bundled default")
+}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -89,7 +88,7 @@ func referenced(tx *store.Tx) (map[string]int64, error) {
 }
 
 // discard deletes the content of those binaries that nothing refers to. If that
-// fails, Sweep tries again later. The caller must hold s.mu.
+// fails, Sweep tries again later. The caller must hold the lock.
 func (s *Service) discard(ctx context.Context, binaries ...api.AgentBinary) {
 	var digests []string
 	for _, b := range binaries {
@@ -110,6 +109,9 @@ func (s *Service) deleteUnreferenced(ctx context.Context, digests []string) erro
 		return err
 	}
 	for _, digest := range digests {
+		if ctx.Err() != nil { // the lock may be lost
+			return ctx.Err()
+		}
 		if _, ok := sizes[digest]; !ok {
 			err = errors.Join(err, s.cfg.Blobs.Delete(ctx, blob.Releases, digest))
 		}
@@ -121,8 +123,10 @@ func (s *Service) deleteUnreferenced(ctx context.Context, digests []string) erro
 // in use, and then the scripts and blobs that nothing needs. It does nothing while
 // the fleet is paused after a restore, because the database may be out of date.
 func (s *Service) Sweep(ctx context.Context) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	return s.withLock(ctx, s.sweep)
+}
+
+func (s *Service) sweep(ctx context.Context) error {
 	if paused, err := fleetpause.Active(ctx, s.cfg.Store); err != nil || paused {
 		return err
 	}
@@ -151,7 +155,11 @@ func (s *Service) pruneBundled(tx *store.Tx) error {
 		return err
 	}
 	for _, r := range records {
-		if !r.Bundled || r.Nodes > 0 || slices.Contains(s.bundled, r.Version) {
+		installed, err := s.isInstalled(tx, r.Version)
+		if err != nil {
+			return err
+		}
+		if !r.Bundled || r.Nodes > 0 || installed {
 			continue
 		}
 		needed, err := s.needed(tx, r.Version)

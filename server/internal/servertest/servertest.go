@@ -118,18 +118,19 @@ func open(t *testing.T, url, dir string, clock *Clock) *Fleet {
 	if err := blobs.Init(); err != nil {
 		t.Fatal(err)
 	}
+	images := blob.DirBucket(filepath.Join(dir, "registry"))
 	f := &Fleet{Clock: clock, Store: st, Authority: authority, dir: dir, Config: wiring.Config{
 		Store:         st,
 		Authority:     authority,
 		Vault:         v,
 		Blobs:         blobs,
-		BackupStorage: blob.DirBucket(filepath.Join(dir, backup.StorageDir)),
+		BackupStorage: blob.DirBucket(filepath.Join(dir, "backups")),
 		ServerBackup: backup.Source{
-			Store: st, Blobs: blobs, Dir: dir, SecretKeyPath: keyFile, Clock: clock.Now,
+			Store: st, Blobs: blobs, Registry: images, Dir: dir, SecretKeyPath: keyFile, Clock: clock.Now,
 		},
-		RegistryDir:         filepath.Join(dir, "registry"),
+		RegistryStorage:     images,
 		CheckoutDir:         filepath.Join(t.TempDir(), "checkouts"),
-		TransferDir:         filepath.Join(dir, "transfers"),
+		TransferStorage:     blob.DirBucket(filepath.Join(dir, "transfers")),
 		Clock:               clock.Now,
 		Log:                 slog.New(slog.DiscardHandler),
 		AuditCheckpointFile: filepath.Join(t.TempDir(), "checkpoint"),

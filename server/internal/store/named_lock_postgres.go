@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"errors"
+	"net/url"
 	"sync"
 	"time"
 
@@ -48,7 +49,8 @@ type remoteLocks struct {
 func (l *remoteLocks) acquire(
 	ctx context.Context, name string, mode LockMode,
 ) (session *lockSession, release func(), err error) {
-	for range 2 { // the connection may have broken while it was idle
+	name = url.QueryEscape(name) // invalid text would fail a query, and with it the session
+	for range 2 {                // the connection may have broken while it was idle
 		if session, err = l.connect(ctx); err != nil {
 			break
 		}

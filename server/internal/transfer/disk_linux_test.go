@@ -8,6 +8,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/beckon-fleet/beckon/server/internal/transfer"
 	"github.com/beckon-fleet/beckon/server/internal/wiring"
@@ -19,7 +20,7 @@ func TestUploadLeavesDiskSpaceForTheDatabase(t *testing.T) {
 		testenv.SkipOrFailInCI(t, "mounting a file system requires root: run the tests with sudo")
 	}
 	fleet, dir := servertest.New(t, servertest.SQLite(t)), t.TempDir()
-	fleet.Reconfigure(func(c *wiring.Config) { c.TransferDir = dir })
+	fleet.Reconfigure(func(c *wiring.Config) { c.TransferStorage = blob.DirBucket(dir) })
 	f := fixture{fleet, t, fleet.Join(t, "one")}
 
 	// Only this thread sees the mount. It is never unlocked, so it exits with the test.

@@ -100,7 +100,7 @@ func (s *Service) readChunk(ctx context.Context, r record, i int64) ([]byte, err
 	defer cancel()
 	offset := i * agechunk.Size
 	length := min(agechunk.Size, agechunk.CiphertextSize(r.SizeBytes)-offset)
-	chunk, err := blob.ReadRange(ctx, blob.DirBucket(s.cfg.Dir), r.contentID, offset, length)
+	chunk, err := blob.ReadStaged(ctx, s.cfg.Staging, r.contentID, offset, length)
 	if isCopy := r.Purpose == Copy || r.contentID != r.ID; isCopy && errors.Is(err, blob.ErrCorrupt) {
 		chunk, err = blob.ReadRange(ctx, s.cfg.Storage, dataName(r.contentID), offset, length)
 		if err != nil && !errors.Is(err, blob.ErrCorrupt) {

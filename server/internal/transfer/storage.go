@@ -1,13 +1,11 @@
 package transfer
 
 import (
-	"bytes"
 	"context"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"path"
 	"slices"
 	"strings"
@@ -77,38 +75,53 @@ func (s *Service) Run(ctx context.Context) {
 	}
 }
 
+// isDue matches the transfers that need work at time $1.
+const isDue = `retry_at <= $1 AND (deleted OR expires_at BETWEEN 1 AND $1 OR expires_at = 0 AND NOT in_storage)`
+
 // Sweep removes deleted and expired transfers and moves retained copies to backup
-// storage. It touches only objects that the database has a record of. Calls must
-// not overlap.
+// storage. It touches only objects that the database has a record of, and skips the
+// transfers that another call is working on.
 func (s *Service) Sweep(ctx context.Context) error {
+	var due []record
+	err := s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
+		due, err = list(tx, `WHERE `+isDue, tx.Now.UnixMilli())
+		return err
+	})
+	for _, r := range due {
+		failure := s.cfg.Store.WithLock(ctx, "transfer sweep "+r.ID, store.LockExclusive|store.LockNoWait,
+			func(ctx context.Context) error { return s.sweep(ctx, r.ID) })
+		if !errors.Is(failure, store.ErrLockBusy) {
+			err = errors.Join(err, failure)
+		}
+	}
+	return err
+}
+
+// sweep stores or removes one transfer, unless another server has just done so.
+func (s *Service) sweep(ctx context.Context, id string) error {
 	var due []record
 	var pausedAt time.Time
 	err := s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
 		if pausedAt, err = fleetpause.Since(tx); err != nil {
 			return err
 		}
-		due, err = list(tx, `
-			WHERE retry_at <= $1 AND (deleted OR expires_at BETWEEN 1 AND $1 OR expires_at = 0 AND NOT in_storage)`,
-			tx.Now.UnixMilli())
+		due, err = list(tx, `WHERE id = $2 AND `+isDue, tx.Now.UnixMilli(), id)
 		return err
 	})
-	if err != nil {
+	if err != nil || len(due) == 0 {
 		return err
 	}
-	for _, r := range due {
-		var failure error
-		switch {
-		case r.Retained && !r.deleted:
-			failure = s.moveToStorage(ctx, r)
-		case !r.Retained || pausedAt.IsZero():
-			failure = s.remove(ctx, r)
-		}
-		if failure != nil {
-			err = errors.Join(err, failure, s.scheduleRetry(ctx, r.ID, failure))
-		}
-		s.cfg.Hub.Nudge(StoredTopic)
+	defer s.cfg.Hub.Nudge(StoredTopic)
+	switch r := due[0]; {
+	case r.Retained && !r.deleted:
+		err = s.moveToStorage(ctx, r)
+	case !r.Retained || pausedAt.IsZero():
+		err = s.remove(ctx, r)
 	}
-	return err
+	if err != nil {
+		return errors.Join(err, s.scheduleRetry(ctx, id, err))
+	}
+	return nil
 }
 
 func (s *Service) scheduleRetry(ctx context.Context, id string, failure error) error {
@@ -145,18 +158,17 @@ func (s *Service) moveToStorage(ctx context.Context, r record) error {
 		return err
 	}
 	size := agechunk.CiphertextSize(r.SizeBytes)
-	info, err := os.Stat(s.stagingPath(r.ID))
-	if errors.Is(err, os.ErrNotExist) || err == nil && info.Size() != size {
+	staged, err := s.cfg.Staging.GetStaged(ctx, r.ID, 0, size)
+	if err == nil {
+		err = s.cfg.Storage.Put(ctx, dataName(r.ID), staged, size)
+		staged.Close() // read-only
+	}
+	if errors.Is(err, blob.ErrCorrupt) {
 		s.cfg.Log.Error("discarding a backup copy whose staging file is missing or truncated", "transfer", r.ID)
 		return s.cfg.Store.Update(ctx, func(tx *store.Tx) error { return s.Delete(tx, r.ID) })
 	}
-	f, err := os.Open(s.stagingPath(r.ID))
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	if err = s.cfg.Storage.Put(ctx, dataName(r.ID), f, size); err == nil {
-		err = s.cfg.Storage.Put(ctx, manifestName(r.ID), bytes.NewReader(encrypted), int64(len(encrypted)))
+	if err == nil {
+		err = blob.WriteObject(ctx, s.cfg.Storage, manifestName(r.ID), encrypted)
 	}
 	if err != nil {
 		return s.storageError(err)
@@ -168,7 +180,7 @@ func (s *Service) moveToStorage(ctx context.Context, r record) error {
 	if err != nil {
 		return err
 	}
-	return os.Remove(f.Name()) // after a crash, it is removed with the copy
+	return s.cfg.Staging.DeleteAll(ctx, r.ID) // after a crash, it is removed with the copy
 }
 
 // remove removes a deleted or expired transfer, unless an export still reads its
@@ -187,9 +199,7 @@ func (s *Service) remove(ctx context.Context, r record) error {
 		return err
 	}
 	// Delete the staging file first, so that a storage outage cannot fill the disk.
-	unlock := s.lock(r.ID)
-	err = os.RemoveAll(s.stagingPath(r.ID))
-	unlock()
+	err = s.withFileLock(ctx, r.ID, func(ctx context.Context) error { return s.cfg.Staging.DeleteAll(ctx, r.ID) })
 	if err != nil {
 		return err
 	}

@@ -2,7 +2,7 @@
 // to import, exports, and off-node copies of backups. See PROTOCOL.md, "Transfers".
 //
 // Each transfer is encrypted with its own key, which is in the vault. Its chunks
-// are appended to a staging file in the data directory. A transfer expires after
+// are appended to a staging file in the server's storage. A transfer expires after
 // [api.TransferTTL], unless it is a copy that is retained, which moves to backup
 // storage.
 package transfer
@@ -14,7 +14,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"sync"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -47,7 +46,7 @@ type Config struct {
 	Hub     *nudge.Hub
 	Vault   *vault.Vault
 	Storage blob.Bucket // backup storage
-	Dir     string      // holds the staging files; created on first use
+	Staging blob.Bucket // holds the staging files, which are named by their IDs
 	MaxSize int64       // of one transfer, in bytes; 0 means DefaultMaxSize
 	Log     *slog.Logger
 }
@@ -55,9 +54,8 @@ type Config struct {
 // Service stores transfers. Methods that take the ID of a transfer return
 // [api.NotFound] if it has expired, was deleted, or was discarded by a restore.
 type Service struct {
-	cfg   Config
-	wake  chan struct{}
-	locks [64]sync.Mutex // guard the staging files; see lock
+	cfg  Config
+	wake chan struct{}
 }
 
 // New returns a Service. Call [Service.Run] to store copies and delete files.

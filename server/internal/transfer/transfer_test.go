@@ -152,7 +152,7 @@ func (f fixture) wantContent(got []byte, err error) {
 // none of them contains plaintext or a key.
 func (f fixture) wantFiles(staged, stored int) {
 	f.t.Helper()
-	for dir, want := range map[string]int{f.Config.TransferDir: staged, f.copiesDir(): stored} {
+	for dir, want := range map[string]int{f.Config.TransferStorage.String(): staged, f.copiesDir(): stored} {
 		names, _ := filepath.Glob(filepath.Join(dir, "*"))
 		if len(names) != want {
 			f.t.Errorf("files = %q, want %d in %s", names, want, dir)
@@ -181,7 +181,7 @@ func TestOperatorUploadResumesAfterCrash(t *testing.T) {
 		servertest.WantCode(t, "incomplete download", err, api.InvalidState)
 
 		// The server crashes after writing a chunk but before recording it.
-		f.check(os.Truncate(filepath.Join(f.Config.TransferDir, created.ID), 2*agechunk.Size))
+		f.check(os.Truncate(filepath.Join(f.Config.TransferStorage.String(), created.ID), 2*agechunk.Size))
 		f.Fleet = f.Restarted()
 		status, err := f.Transfers.Get(ctx, api.TransferRequest{ID: created.ID})
 		if err != nil || status.SizeBytes != chunkSize || status.Complete {
@@ -334,7 +334,7 @@ type faultyBucket struct {
 	down bool
 }
 
-func (b *faultyBucket) Put(ctx context.Context, name string, content io.ReaderAt, size int64) error {
+func (b *faultyBucket) Put(ctx context.Context, name string, content io.Reader, size int64) error {
 	if b.down {
 		return errors.New("connection refused")
 	}
@@ -378,7 +378,7 @@ func TestStorageFailureIsReportedAndRetried(t *testing.T) {
 
 func TestLostOrCorruptContent(t *testing.T) {
 	run(t, func(t *testing.T, f fixture) {
-		staging := func(id string) string { return filepath.Join(f.Config.TransferDir, id) }
+		staging := func(id string) string { return filepath.Join(f.Config.TransferStorage.String(), id) }
 		u := f.expect(transfer.Copy, content)
 		f.check(f.put(f.node, u, 0, content[:chunkSize], false))
 		f.check(os.Remove(staging(u.TransferID)))
@@ -429,4 +429,30 @@ func TestUnknownCopiesAreAdoptedOnlyByTheirCluster(t *testing.T) {
 		}
 		f.wantContent(f.download(id, transfer.Copy))
 	})
+}
+
+func TestServersShareTransfers(t *testing.T) {
+	fleetA, fleetB := servertest.Pair(t)
+	node := fleetA.Join(t, "one")
+	a, b := fixture{fleetA, t, node}, fixture{fleetB, t, node}
+	onBoth := func(fn func(fixture) error) (errA, errB error) {
+		var wg sync.WaitGroup
+		wg.Go(func() { errA = fn(a) })
+		errB = fn(b)
+		wg.Wait()
+		return errA, errB
+	}
+	// A retry reaches one server while the other is still storing the chunk.
+	u := a.expect(transfer.Copy, content)
+	errA, errB := onBoth(func(f fixture) error { return f.put(node, u, 0, content[:chunkSize], false) })
+	if errA != nil && errB != nil || !errors.Is(errors.Join(errA, errB), api.Conflict) {
+		t.Fatalf("the same chunk on both servers = %v and %v, want one conflict", errA, errB)
+	}
+	b.check(b.put(node, u, chunkSize, content[chunkSize:], true))
+	a.wantContent(a.download(u.TransferID, transfer.Copy))
+
+	a.check(a.update(func(tx *store.Tx) error { return a.Transfers.Retain(tx, u.TransferID, nil) }))
+	a.check(errors.Join(onBoth(func(f fixture) error { return f.Transfers.Sweep(t.Context()) })))
+	a.wantFiles(0, 2)
+	b.wantContent(b.download(u.TransferID, transfer.Copy))
 }

@@ -9,22 +9,15 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
-	"os"
-	"path/filepath"
-	"syscall"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/agechunk"
-	"github.com/beckon-fleet/beckon/internal/durable"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
-
-// minFreeBytes is the disk space that uploads must leave for the server's database.
-const minFreeBytes = 256 << 20
 
 // Create implements [api.CreateTransfer].
 func (s *Service) Create(ctx context.Context, _ api.CreateTransferRequest) (api.Transfer, error) {
@@ -141,22 +134,30 @@ func incompleteBody(cause error) error {
 		"request body is incomplete; get the transfer and continue from its size_bytes").WithCause(cause)
 }
 
-// lock locks the staging file of a transfer. It is never held while reading a
-// request, so a stalled client cannot block its own retry.
-func (s *Service) lock(id string) (unlock func()) {
-	mu := &s.locks[crc32.ChecksumIEEE([]byte(id))%uint32(len(s.locks))]
-	mu.Lock()
-	return mu.Unlock
+// withFileLock runs fn under the lock on a transfer's staging file. It is never held
+// while reading a request, so a stalled client cannot block its own retry.
+func (s *Service) withFileLock(ctx context.Context, id string, fn func(context.Context) error) error {
+	// Without LockNoCancel, a commit could outlast the lock.
+	return s.cfg.Store.WithLock(ctx, "transfer file "+id, store.LockExclusive|store.LockNoCancel, fn)
 }
 
-// appendChunk encrypts and stores a chunk. The file is synced before the database
-// records its new size, so a crash leaves at most one unrecorded chunk, which the
-// retry overwrites.
+// appendChunk calls storeChunk under the lock, even if the client has disconnected.
 func (s *Service) appendChunk(
 	ctx context.Context, uploader string, req api.PutTransferRequest, chunk []byte,
 ) (t api.Transfer, err error) {
-	ctx = context.WithoutCancel(ctx) // the commit must not outlast the lock
-	defer s.lock(req.ID)()
+	err = s.withFileLock(context.WithoutCancel(ctx), req.ID, func(ctx context.Context) error {
+		t, err = s.storeChunk(ctx, uploader, req, chunk)
+		return err
+	})
+	return t, err
+}
+
+// storeChunk encrypts and stores a chunk. It is durable before the database records
+// the new size, so a crash leaves at most one unrecorded chunk, which the retry
+// overwrites.
+func (s *Service) storeChunk(
+	ctx context.Context, uploader string, req api.PutTransferRequest, chunk []byte,
+) (t api.Transfer, err error) {
 	r, key, err := s.findUpload(ctx, req.ID, uploader)
 	if err != nil {
 		return t, err
@@ -173,7 +174,11 @@ func (s *Service) appendChunk(
 	if err := r.advance(chunk, ciphertext, req.Complete); err != nil {
 		return t, err
 	}
-	if err := s.writeAt(r.ID, ciphertext, agechunk.CiphertextSize(req.Offset)); err != nil {
+	_, err = s.cfg.Staging.WriteStaged(ctx, r.ID, agechunk.CiphertextSize(req.Offset), bytes.NewReader(ciphertext))
+	if errors.Is(err, blob.ErrCorrupt) {
+		return t, api.Errorf(api.InvalidState, "the server lost part of transfer %s; start a new upload", r.ID)
+	}
+	if err != nil {
 		return t, diskError(err)
 	}
 	audited := r.Complete && r.Purpose == Import
@@ -258,47 +263,12 @@ func continueHash(state *[]byte, data []byte) (digest string, err error) {
 	return hex.EncodeToString(sum.Sum(nil)), err
 }
 
-func (s *Service) stagingPath(id string) string { return filepath.Join(s.cfg.Dir, id) }
-
-// writeAt durably replaces the staging file's content from offset on.
-func (s *Service) writeAt(id string, data []byte, offset int64) error {
-	if err := os.MkdirAll(s.cfg.Dir, 0o700); err != nil {
-		return err
-	}
-	var stat syscall.Statfs_t
-	if err := syscall.Statfs(s.cfg.Dir, &stat); err != nil {
-		return fmt.Errorf("check free disk space: %w", err)
-	}
-	if int64(stat.Bavail)*int64(stat.Bsize) < minFreeBytes+int64(len(data)) {
-		return syscall.ENOSPC
-	}
-	f, err := os.OpenFile(s.stagingPath(id), os.O_CREATE|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	size, err := f.Seek(0, io.SeekEnd)
-	if err != nil {
-		return err
-	}
-	if size < offset {
-		return api.Errorf(api.InvalidState, "the server lost part of transfer %s; start a new upload", id)
-	}
-	if _, err := f.WriteAt(data, offset); err != nil {
-		return err
-	}
-	if err := cmp.Or(f.Truncate(offset+int64(len(data))), f.Sync()); err != nil || offset > 0 {
-		return err
-	}
-	return errors.Join(durable.SyncDir(s.cfg.Dir), durable.SyncDir(filepath.Dir(s.cfg.Dir)))
-}
-
 // diskError converts a disk failure to an API error.
 func diskError(err error) error {
 	switch {
 	case store.IsDiskFull(err):
 		return api.Errorf(api.StorageFull, "the server's disk is almost full (uploads leave %d MiB free); "+
-			"free some space and retry", minFreeBytes>>20).WithCause(err)
+			"free some space and retry", blob.MinFreeBytes>>20).WithCause(err)
 	case store.IsIOError(err):
 		return api.Errorf(api.Unavailable, "the server's disk is read-only or failing").WithCause(err)
 	}

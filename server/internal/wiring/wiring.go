@@ -70,10 +70,10 @@ type Config struct {
 
 	BackupStorage   blob.Bucket
 	ServerBackup    backup.Source // what a backup of the server contains
-	TransferDir     string        // holds uploads and exports; created on first use
+	TransferStorage blob.Bucket   // holds uploads and exports
 	MaxTransferSize int64         // in bytes; 0 means transfer.DefaultMaxSize
 
-	RegistryDir         string // holds the built-in registry; created on first use
+	RegistryStorage     blob.Bucket
 	CheckoutDir         string // holds git checkouts; emptied at startup
 	MaxFileSize         int64  // in bytes; 0 means api.MaxFile
 	AuditCheckpointFile string
@@ -228,7 +228,7 @@ func newBaseServices(cfg Config) *Services {
 	})
 
 	s.Transfers = transfer.New(transfer.Config{
-		Store: st, Hub: hub, Vault: cfg.Vault, Storage: cfg.BackupStorage, Dir: cfg.TransferDir,
+		Store: st, Hub: hub, Vault: cfg.Vault, Storage: cfg.BackupStorage, Staging: cfg.TransferStorage,
 		MaxSize: cfg.MaxTransferSize, Log: cfg.Log,
 	})
 	s.ServerBackups = backup.NewStorage(cfg.BackupStorage, cfg.ServerBackup, cfg.Vault)
@@ -241,7 +241,7 @@ func newBaseServices(cfg Config) *Services {
 	s.Files = file.New(st, cfg.Blobs, cfg.Vault, cfg.MaxFileSize,
 		file.AllConsumers{app.Consumers{}, build.Consumers{}}, cfg.Log)
 	s.Registry = registry.New(registry.Config{
-		Store: st, Dir: cfg.RegistryDir, Clock: cfg.Clock, Log: cfg.Log,
+		Store: st, Storage: cfg.RegistryStorage, Clock: cfg.Clock, Log: cfg.Log,
 		Consumers: []registry.Consumer{app.Consumers{}, build.Consumers{}},
 	})
 	s.Releases = release.New(release.Config{

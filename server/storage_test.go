@@ -1,0 +1,81 @@
+package server
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/s3server"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/server/internal/file"
+	"github.com/beckon-fleet/beckon/server/internal/servertest"
+)
+
+// testStorageMove moves a server from its data directory to storage and back, using
+// backups. storageDir is where the objects of the storage are visible.
+func testStorageMove(t *testing.T, storage Config, storageDir string) {
+	local := Config{DataDir: t.TempDir(), Log: discardLog}
+	storage.DataDir, storage.Log = t.TempDir(), discardLog
+	var uploads []string
+	upload := func(cfg Config, content string) {
+		s := openIdle(t, cfg)
+		defer s.Close()
+		res, err := s.svc.Files.Put(t.Context(), strings.NewReader(content), file.PutOptions{})
+		if err = errors.Join(err, s.svc.Files.Sweep(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+		uploads = append(uploads, res.SHA256)
+	}
+	move := func(from, to Config) {
+		_, err := Restore(t.Context(), to, bytes.NewReader(createBackup(t, from, "")), RestoreOptions{Replace: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantHealthy(t, "restored", to)
+	}
+	wantUploads := func(dir string, want int) {
+		t.Helper()
+		if got, _ := os.ReadDir(filepath.Join(dir, "files")); len(got) != want {
+			t.Errorf("%s has the uploads %v, want %d of %q", dir, got, want, uploads)
+		}
+	}
+	upload(local, "first")
+	move(local, storage)
+	upload(storage, "second")
+	wantUploads(storageDir, 2)
+	wantUploads(storage.DataDir, 0)
+
+	withoutFlag := Config{DataDir: storage.DataDir, Log: discardLog}
+	_, err := New(t.Context(), withoutFlag)
+	servertest.WantCode(t, "start without the storage", err, api.Conflict)
+	_, err = Backup(t.Context(), withoutFlag, io.Discard, "")
+	servertest.WantCode(t, "backup without the storage", err, api.Conflict)
+
+	move(storage, local)
+	upload(local, "third")
+	wantUploads(local.DataDir, 3)
+
+	// Transfers are staged in the storage, and it is the default backup storage.
+	replacement := storage
+	replacement.DataDir = t.TempDir()
+	testRecovery(t, storage, replacement)
+}
+
+func TestStorageInDirectory(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	t.Parallel()
+	dir := t.TempDir()
+	testStorageMove(t, Config{Storage: dir}, dir)
+}
+
+func TestStorageInS3(t *testing.T) {
+	s3 := s3server.New(t)
+	t.Setenv("AWS_ACCESS_KEY_ID", s3.AccessKey)
+	t.Setenv("AWS_SECRET_ACCESS_KEY", s3.SecretKey)
+	testStorageMove(t, Config{Storage: "s3://" + s3.Bucket, S3Endpoint: s3.Endpoint}, s3.Dir)
+}
