@@ -24,7 +24,7 @@ import (
 func TestMoveToPostgres(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
-	testenv.Tools(t, "bash")
+	testenv.Tools(t, "bash", "curl")
 	first := suite.NewCluster(t)
 	m := &move{t: t, dir: t.TempDir(), guide: markdown.Document(repofile.Read(t, "docs/sqlite-to-postgresql.md"))}
 	m.paths = strings.NewReplacer(
@@ -78,14 +78,16 @@ var imageConfigDigest = fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(imageConfi
 func (m *move) populate(c *cluster.Cluster) {
 	c.Join("web-1").Start("")
 	m.pin = cluster.Must(c, api.GetStatus, api.StatusRequest{}).CASHA256
-	m.request(c, "PUT", "/api/v1/files", "an archive")
-	m.request(c, "POST", "/v2/shop/blobs/uploads/?digest="+imageConfigDigest, imageConfig)
-	m.request(c, "PUT", "/v2/shop/manifests/latest",
-		fmt.Sprintf(`{"schemaVersion": 2, "config": {"digest": %q, "size": %d}}`, imageConfigDigest, len(imageConfig)))
 	if err := os.WriteFile(filepath.Join(m.dir, "agent"), releasetest.Binary("1.0.0", "amd64"), 0o600); err != nil {
 		m.t.Fatal(err)
 	}
+	manifest := fmt.Sprintf(`{"schemaVersion": 2, "config": {"digest": %q, "size": %d}}`,
+		imageConfigDigest, len(imageConfig))
 	m.run(c, `
+		send() { curl -fsS -H "Authorization: Bearer $BECKON_TOKEN" -H "Content-Type: $3" -X "$1" "$BECKON_URL$2" -d "$4"; }
+		send PUT /api/v1/files application/octet-stream "an archive"
+		send POST "/v2/shop/blobs/uploads/?digest=`+imageConfigDigest+`" application/octet-stream '`+imageConfig+`'
+		send PUT /v2/shop/manifests/latest application/vnd.oci.image.manifest.v1+json '`+manifest+`'
 		beckon release add agent --version 1.0.0
 		beckon secret set db PASSWORD=value
 		echo correct horse battery > passphrase
@@ -100,8 +102,8 @@ func (m *move) verify(c *cluster.Cluster) {
 	if pin := cluster.Must(c, api.GetStatus, api.StatusRequest{}).CASHA256; pin != m.pin {
 		m.t.Errorf("CA = %s, want %s", pin, m.pin)
 	}
-	m.request(c, "GET", "/v2/shop/manifests/latest", "")
-	if got := m.request(c, "GET", "/v2/shop/blobs/"+imageConfigDigest, ""); got != imageConfig {
+	m.get(c, "/v2/shop/manifests/latest")
+	if got := m.get(c, "/v2/shop/blobs/"+imageConfigDigest); got != imageConfig {
 		m.t.Errorf("image blob = %q, want %q", got, imageConfig)
 	}
 	out := m.run(c, `
@@ -117,11 +119,11 @@ func (m *move) verify(c *cluster.Cluster) {
 	}
 }
 
-func (m *move) request(c *cluster.Cluster, method, path, body string) string {
+func (m *move) get(c *cluster.Cluster, path string) string {
 	m.t.Helper()
-	status, response := cluster.RawCall(m.t, c, c.Token, method, path, "", body)
-	if status >= http.StatusMultipleChoices {
-		m.t.Fatalf("%s %s = %d %s", method, path, status, response)
+	status, response := cluster.RawCall(m.t, c, c.Token, "GET", path, "", "")
+	if status != http.StatusOK {
+		m.t.Fatalf("GET %s = %d %s", path, status, response)
 	}
 	return string(response)
 }
