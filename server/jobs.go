@@ -34,6 +34,7 @@ func (s *Server) runServerJobs(ctx context.Context) {
 	defer wg.Wait()
 	wg.Go(func() { s.svc.Hub.Run(ctx) })
 	wg.Go(func() { s.svc.Transfers.Run(ctx) })
+	wg.Go(func() { s.svc.Presence.Run(ctx) })
 	s.runJobs(ctx, []job{
 		{"flush heartbeats", s.cfg.Intervals.Flush, s.svc.Presence.Flush},
 		{"update the heartbeat interval", s.cfg.Intervals.Sweep, s.svc.Presence.UpdateInterval},

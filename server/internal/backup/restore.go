@@ -24,6 +24,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/notify"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
+	"github.com/beckon-fleet/beckon/server/internal/presence"
 	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/release"
 	"github.com/beckon-fleet/beckon/server/internal/storage"
@@ -175,6 +176,9 @@ func (t Target) prepare(
 			return err
 		}
 		if err := transfer.DiscardAfterRestore(tx); err != nil {
+			return err
+		}
+		if err := presence.DiscardAfterRestore(tx); err != nil {
 			return err
 		}
 		if err := build.CancelAfterRestore(tx); err != nil {

@@ -77,13 +77,16 @@ func New(cfg Config) *Service {
 const crashAfterDeploymentsRead = "deployments read"
 
 // Heartbeat implements [api.Heartbeat]. It writes to the database only if the
-// agent's journal (its on-disk record of commands) was rolled back;
-// [presence.Tracker.Flush] stores the rest later.
+// agent's journal (its on-disk record of commands) was rolled back, or if other
+// servers must know of a change; [presence.Tracker.Flush] stores the rest later.
 func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res api.HeartbeatResponse, err error) {
 	caller := auth.CallerFrom(ctx)
+	if err := s.presence.Refresh(ctx); err != nil {
+		return res, err
+	}
 	followUp := s.presence.Record(caller, req)
 	if followUp.RecordMetrics {
-		s.history.Record(caller.Node, *req.Metrics)
+		s.history.RecordAt(caller.Node, followUp.ReceivedAt, *req.Metrics)
 		if err := s.traffic.Record(ctx, caller.Node, *req.Metrics); err != nil {
 			return res, err
 		}
@@ -107,6 +110,9 @@ func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res 
 		s.presence.SetDesiredConfig(caller.Node, res.Cursors.Config)
 	}
 	s.presence.RefreshConditions(caller.Node)
+	if err == nil {
+		err = s.presence.Commit(ctx, caller.Node)
+	}
 	if err == nil && req.Hello != nil {
 		fault.CrashPoint(crashAfterDeploymentsRead)
 	}

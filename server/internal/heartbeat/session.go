@@ -48,6 +48,9 @@ func (s *Service) requestLease(ctx context.Context, caller auth.Caller) error {
 		return err
 	}
 	defer admission.Release(ctx)
+	if err := s.presence.Sync(ctx); err != nil {
+		return err
+	}
 	offlineAfter := s.presence.OfflineAfter()
 	var rejection error // returned after the commit, so that the attempt is stored
 	err = s.store.Update(ctx, func(tx *store.Tx) error {
@@ -59,7 +62,7 @@ func (s *Service) requestLease(ctx context.Context, caller auth.Caller) error {
 		if s.presence.IdleTime(lease.lastSeen, tx.Now) >= lease.takeoverDelay(caller.Session, offlineAfter) {
 			return s.takeOver(tx, lease, caller.Session)
 		}
-		rejection, err = lease.reject(tx, caller, offlineAfter)
+		rejection, err = lease.reject(tx, caller, offlineAfter, s.presence.ClockSkew())
 		return err
 	})
 	if err != nil {
@@ -148,14 +151,15 @@ func (s *Service) takeOver(tx *store.Tx, l sessionLease, next api.AgentSession) 
 // reject records a request from a process other than the holder and returns the
 // error to send to it. One such request may be a delayed one from a process that
 // has exited, so a duplicate is confirmed only if it is still sending requests
-// after offlineAfter and the holder has been active in the meantime.
-func (l sessionLease) reject(tx *store.Tx, c auth.Caller, offlineAfter time.Duration) (rejection, err error) {
+// after offlineAfter and the holder has been active in the meantime, even if the
+// servers' clocks differ by skew.
+func (l sessionLease) reject(tx *store.Tx, c auth.Caller, offlineAfter, skew time.Duration) (rejection, err error) {
 	dup := &l.duplicate
 	if session := c.Session.String(); dup.Session != session {
 		dup.Session, dup.FirstRejectedAt = session, tx.Now
 	}
 	dup.Address, dup.LastSeenMillis = c.Address, tx.Now.UnixMilli()
-	bothRunning := tx.Now.Sub(dup.FirstRejectedAt) >= offlineAfter && l.lastSeen.After(dup.FirstRejectedAt)
+	bothRunning := tx.Now.Sub(dup.FirstRejectedAt) >= offlineAfter && l.lastSeen.Sub(dup.FirstRejectedAt) > skew
 	if !bothRunning {
 		retry := api.Errorf(api.Unavailable,
 			"another agent for node %s was active recently; if it has exited, this one takes over in %v",

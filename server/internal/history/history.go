@@ -2,7 +2,8 @@
 // over time, and the HTTP [Traffic] of apps.
 //
 // [Service.Record] buffers samples in memory, and [Service.Flush] merges them into
-// chunks in the database. Queries read both.
+// chunks in the database. Queries read both. If there are several servers, each
+// buffers the samples of all nodes; storing a sample twice has no effect.
 package history
 
 import (
@@ -16,12 +17,17 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/bus"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
 // maxBufferedPoints limits a buffered series while the database rejects writes.
 // At the shortest sampling interval it lasts twice as long as a flush cycle.
 const maxBufferedPoints = 2 * flushesPerCycle * int(FlushInterval/time.Second) / rawResolution
+
+// flushTopic is the bus topic on which a server that has started or reconnected
+// asks the others to store their buffers. The payload is empty.
+const flushTopic = "history-flush"
 
 // Service records samples and implements the metrics history endpoints. It is
 // safe for concurrent use.
@@ -31,6 +37,7 @@ type Service struct {
 	heartbeatInterval func() time.Duration
 	log               *slog.Logger
 	dropped           atomic.Int64
+	flushAll          atomic.Bool // another server lacks samples that are buffered here
 
 	mu             sync.Mutex
 	buffers        map[string]*buffer // by node ID
@@ -46,16 +53,25 @@ type buffer struct {
 
 // New returns a Service for agents that send a heartbeat every heartbeatInterval.
 func New(st *store.Store, clock func() time.Time, heartbeatInterval func() time.Duration, log *slog.Logger) *Service {
-	return &Service{
+	s := &Service{
 		store: st, clock: clock, heartbeatInterval: heartbeatInterval, log: log,
 		buffers: map[string]*buffer{},
 	}
+	st.Bus().Subscribe(flushTopic, bus.Handler{
+		Receive: func(string) { s.flushAll.Store(true) },
+		Resync:  func() { st.Bus().Publish(flushTopic, "") },
+	})
+	return s
 }
 
 // Record buffers a sample under the current time, without using the database. It
 // ignores a node's further samples in the same 10-second period.
-func (s *Service) Record(nodeID string, m api.Metrics) {
-	at := roundDown(s.clock().Unix(), rawResolution)
+func (s *Service) Record(nodeID string, m api.Metrics) { s.RecordAt(nodeID, s.clock(), m) }
+
+// RecordAt is like [Service.Record] for a sample that any server received at the
+// given time.
+func (s *Service) RecordAt(nodeID string, receivedAt time.Time, m api.Metrics) {
+	at := roundDown(receivedAt.Unix(), rawResolution)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	b := s.buffers[nodeID]

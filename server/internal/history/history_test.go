@@ -94,6 +94,9 @@ func TestSamplesAreVisibleAtOnceAndSurviveRestart(t *testing.T) {
 			_, err := f.Heartbeats.Heartbeat(a.Context(t.Context()), api.HeartbeatRequest{Seq: seq, Metrics: &m})
 			check(t, err)
 		}
+		// Coming online is a write on PostgreSQL.
+		_, err := f.Heartbeats.Heartbeat(a.Context(t.Context()), api.HeartbeatRequest{})
+		check(t, err)
 		before := f.Store.Stats().Updates
 		heartbeat(2, cpu(10))
 		f.Clock.Advance(10 * time.Second)

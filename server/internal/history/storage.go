@@ -50,6 +50,9 @@ const (
 // Flush stores the oldest buffers: all of them in a small fleet, and a tenth in a
 // large one. After a failure, the samples remain buffered.
 func (s *Service) Flush(ctx context.Context) error {
+	if s.flushAll.Swap(false) {
+		return s.FlushAll(ctx)
+	}
 	nodeIDs := s.flushOrder()
 	n := max(minNodesPerFlush, len(nodeIDs)/flushesPerCycle+1)
 	return s.flush(ctx, nodeIDs[:min(n, len(nodeIDs))])
@@ -60,7 +63,9 @@ func (s *Service) FlushAll(ctx context.Context) error { return s.flush(ctx, s.fl
 
 func (s *Service) flush(ctx context.Context, nodeIDs []string) error {
 	for len(nodeIDs) > 0 {
-		buffers := s.copyBuffers(nodeIDs[:min(maxNodesPerTx, len(nodeIDs))])
+		next := nodeIDs[:min(maxNodesPerTx, len(nodeIDs))]
+		slices.Sort(next) // so that servers lock rows in the same order
+		buffers := s.copyBuffers(next)
 		var done int
 		err := s.store.Update(ctx, func(tx *store.Tx) error {
 			written := 0

@@ -22,7 +22,8 @@ type Traffic struct {
 	mu      sync.Mutex
 	pending map[appMinute]TrafficCounts // not stored yet
 	hosts   map[string]HostTotal
-	omitted float64 // number of times that a node left a host out of a sample
+	failed  []trafficBatch // to be stored again
+	omitted float64        // number of times that a node left a host out of a sample
 }
 
 type appMinute struct {

@@ -1,7 +1,9 @@
 package history
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"maps"
 	"math"
@@ -37,23 +39,58 @@ func (t *Traffic) Flush(ctx context.Context) error {
 // FlushAll also stores incomplete minutes. Call it at shutdown.
 func (t *Traffic) FlushAll(ctx context.Context) error { return t.flush(ctx, math.MaxInt64) }
 
+// A trafficBatch holds the minutes that one transaction adds.
+type trafficBatch struct {
+	id        string
+	createdAt int64
+	keys      []appMinute // sorted, so that servers lock rows in the same order
+	counts    map[appMinute]TrafficCounts
+}
+
 func (t *Traffic) flush(ctx context.Context, before int64) error {
+	t.mu.Lock()
+	batches := t.failed
+	t.failed = nil
+	t.mu.Unlock()
+	if err := t.storeBatches(ctx, batches); err != nil {
+		return err
+	}
+	batches = nil
 	pending := t.takePending(before)
-	defer t.restorePending(pending)
-	for keys := range slices.Chunk(slices.Collect(maps.Keys(pending)), maxMinutesPerTx) {
-		err := t.store.Update(ctx, func(tx *store.Tx) error {
-			for _, key := range keys {
-				if err := addTraffic(tx, key, pending[key]); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
-		if err != nil {
+	keys := slices.SortedFunc(maps.Keys(pending), func(a, b appMinute) int {
+		return cmp.Or(cmp.Compare(a.app, b.app), cmp.Compare(a.start, b.start))
+	})
+	for keys := range slices.Chunk(keys, maxMinutesPerTx) {
+		batches = append(batches, trafficBatch{rand.Text(), t.clock().Unix(), keys, pending})
+	}
+	return t.storeBatches(ctx, batches)
+}
+
+// storeBatches adds the batches that it cannot store to t.failed.
+func (t *Traffic) storeBatches(ctx context.Context, batches []trafficBatch) error {
+	for i, b := range batches {
+		if err := t.store.Update(ctx, func(tx *store.Tx) error { return t.storeBatch(tx, b) }); err != nil {
+			t.mu.Lock()
+			defer t.mu.Unlock()
+			t.failed = append(t.failed, batches[i:]...)
 			return fmt.Errorf("store traffic: %w", err)
 		}
-		for _, key := range keys {
-			delete(pending, key)
+	}
+	return nil
+}
+
+func (t *Traffic) storeBatch(tx *store.Tx, b trafficBatch) error {
+	if t.store.Bus().Shared() { // an earlier attempt may have committed without a response
+		first, err := tx.ExecAffected(`
+			INSERT INTO app_traffic_batches (id, created_at) VALUES ($1, $2) ON CONFLICT (id) DO NOTHING`,
+			b.id, b.createdAt*1000)
+		if err != nil || !first {
+			return err
+		}
+	}
+	for _, key := range b.keys {
+		if err := addTraffic(tx, key, b.counts[key]); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -71,14 +108,6 @@ func (t *Traffic) takePending(before int64) map[appMinute]TrafficCounts {
 		}
 	}
 	return taken
-}
-
-func (t *Traffic) restorePending(taken map[appMinute]TrafficCounts) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for key, counts := range taken {
-		t.pending[key] = t.pending[key].plusScaled(counts, 1)
-	}
 }
 
 func addTraffic(tx *store.Tx, key appMinute, c TrafficCounts) error {
@@ -107,7 +136,15 @@ func (t *Traffic) Prune(ctx context.Context) error {
 	t.takePending(cutoff)
 	t.mu.Lock()
 	maps.DeleteFunc(t.hosts, func(_ string, h HostTotal) bool { return h.sampledAt < cutoff })
+	t.failed = slices.DeleteFunc(t.failed, func(b trafficBatch) bool { return b.createdAt < cutoff })
 	t.mu.Unlock()
+	err := t.store.Update(ctx, func(tx *store.Tx) error {
+		_, err := tx.Exec(`DELETE FROM app_traffic_batches WHERE created_at < $1`, (cutoff-day)*1000)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("prune traffic batches: %w", err)
+	}
 	return prune(ctx, t.store, trafficLevels, `
 		DELETE FROM app_traffic WHERE (app, resolution_s, start_at) IN (
 			SELECT app, resolution_s, start_at FROM app_traffic

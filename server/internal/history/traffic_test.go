@@ -85,8 +85,12 @@ func TestTrafficCountsRoutedRequestsOnce(t *testing.T) {
 		send(b, 2, requests(0))
 		f.Clock.Advance(time.Minute)
 		send(b, 3, &api.Metrics{}) // not measured
-		if got := f.Store.Stats().Updates - before; got != 0 {
+		// On PostgreSQL, a node that comes back online causes a write.
+		if got := f.Store.Stats().Updates - before; got != 0 && !f.Store.Bus().Shared() {
 			t.Errorf("heartbeats caused %d writes, want 0", got)
+		}
+		if got := f.Count(t, `FROM app_traffic`); got != 0 {
+			t.Errorf("heartbeats stored %d rows of traffic, want 0", got)
 		}
 
 		hosts, _ := f.Traffic.Totals()

@@ -93,6 +93,9 @@ func (s *Server) requireNode(grace time.Duration) func(http.Handler) http.Handle
 		if err == nil {
 			caller, err = s.svc.Nodes.Authorize(r.Context(), caller)
 		}
+		if err == nil {
+			err = s.svc.Presence.Refresh(r.Context())
+		}
 		caller.Address, _, _ = net.SplitHostPort(r.RemoteAddr) // empty if not host:port
 		return auth.WithCaller(r.Context(), caller), err
 	})
@@ -217,6 +220,9 @@ func (s *Server) requireOperator(endpoint api.EndpointInfo) func(http.Handler) h
 			}
 			if err == nil {
 				err = s.authority.Refresh(r.Context())
+			}
+			if err == nil {
+				err = s.svc.Presence.Refresh(r.Context()) // refreshing the keys has synced the bus
 			}
 			if err != nil {
 				rest.WriteError(w, r, err)

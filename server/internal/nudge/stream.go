@@ -92,6 +92,14 @@ func (s *Streams) Open(node string) bool { return s.conn(node) != nil }
 // Count returns the number of open streams.
 func (s *Streams) Count() int { return len(s.all()) }
 
+// Nodes returns the IDs of the nodes that have an open stream.
+func (s *Streams) Nodes() (nodes []string) {
+	for _, c := range s.all() {
+		nodes = append(nodes, c.node)
+	}
+	return nodes
+}
+
 // Nudge sends the latest cursors on the node's stream, if it has one. It never
 // blocks on the client.
 func (s *Streams) Nudge(node string) {

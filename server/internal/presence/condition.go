@@ -45,9 +45,10 @@ type transition struct {
 	at     time.Time
 }
 
-// update records c if its status or reason has changed.
-func (t *transition) update(c api.Condition, now time.Time) {
-	if t.status != c.Status || t.reason != c.Reason || t.at.After(now) {
+// update records c if its status or reason has changed, or if the clock was set
+// back by more than skew.
+func (t *transition) update(c api.Condition, now time.Time, skew time.Duration) {
+	if t.status != c.Status || t.reason != c.Reason || t.at.Sub(now) > skew {
 		*t = transition{c.Status, c.Reason, now.UTC()}
 	}
 }
@@ -87,6 +88,7 @@ func (t *Tracker) evalConditions(n api.Node, now time.Time) []api.Condition {
 // updated transition, which is nil if it is not tracked.
 func (t *Tracker) evalConditionsLocked(in *conditionInput, now time.Time, visit func(api.Condition, *transition)) {
 	in.supported = t.protocol
+	in.streamOpen = in.streamOpen || t.streamLoggedLocked(in.ID, now)
 	h := t.health[in.ID]
 	if h != nil {
 		in.desiredDigest, in.reportedDigest, in.incompatible = h.desiredDigest, h.reportedDigest, h.incompatible
@@ -100,7 +102,7 @@ func (t *Tracker) evalConditionsLocked(in *conditionInput, now time.Time, visit 
 		var last *transition
 		if c.Since == nil && h != nil {
 			last = &h.transitions[i]
-			last.update(c, now)
+			last.update(c, now, t.ClockSkew())
 		}
 		visit(c, last)
 	}

@@ -37,7 +37,7 @@ type Counter struct {
 type countConditions struct {
 	tracker      *Tracker
 	offlineAfter time.Duration
-	gracePeriod  bool
+	grace        int64
 }
 
 type countedNode struct {
@@ -90,7 +90,7 @@ func (t *Tracker) Count(c *Counter) (byPresence map[api.Presence]int, byTranspor
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now, log := t.clock(), &t.changes
-	conditions := countConditions{t, t.OfflineAfter(), t.inGracePeriodLocked(now)}
+	conditions := countConditions{t, t.OfflineAfter(), t.graceLocked(now)}
 	if c.conditions != conditions || now.Before(c.from) || !now.Before(c.until) ||
 		log.total-c.changes > int64(len(log.recent)) {
 		c.conditions, c.until = conditions, now.Add(conditions.offlineAfter)

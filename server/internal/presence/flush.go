@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"time"
 
@@ -13,18 +12,37 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// maxFlushPerTx limits the heartbeats that one transaction stores, so that a large
-// fleet does not block other writers for long.
-const maxFlushPerTx = 500
+// These limit the heartbeats that one transaction stores, so that a large fleet
+// does not block other writers for long. On PostgreSQL, a concurrent change to any
+// of the nodes makes the transaction start over.
+const (
+	maxFlushPerTx       = 500
+	maxSharedFlushPerTx = 50
+)
 
 // Flush stores the heartbeats recorded since the last flush, and records an event
-// for each node that came online.
+// for each node that came online. Every server must call it every few seconds.
 func (t *Tracker) Flush(ctx context.Context) error {
+	if t.log == nil {
+		return t.flushSessions(ctx, maxFlushPerTx)
+	}
+	t.beginFlush()
+	if err := t.flushLog(ctx); err != nil {
+		return err
+	}
+	if err := t.flushSessions(ctx, maxSharedFlushPerTx); err != nil {
+		return err
+	}
+	t.endFlush()
+	return nil
+}
+
+func (t *Tracker) flushSessions(ctx context.Context, perTx int) error {
 	dirty := t.takeDirty()
-	for nodeIDs := range slices.Chunk(slices.Sorted(maps.Keys(dirty)), maxFlushPerTx) {
+	for nodeIDs := range slices.Chunk(slices.Sorted(maps.Keys(dirty)), perTx) {
 		err := t.store.Update(ctx, func(tx *store.Tx) error {
 			for _, nodeID := range nodeIDs {
-				if err := flushSession(tx, nodeID, dirty[nodeID]); err != nil {
+				if err := t.flushSession(tx, nodeID, dirty[nodeID]); err != nil {
 					return err
 				}
 			}
@@ -38,23 +56,29 @@ func (t *Tracker) Flush(ctx context.Context) error {
 	return nil
 }
 
-func flushSession(tx *store.Tx, nodeID string, s *session) error {
+// flushSession stores a heartbeat, unless another server has stored a later one.
+func (t *Tracker) flushSession(tx *store.Tx, nodeID string, s *session) error {
 	const update = `
 		UPDATE nodes SET seen_at = $2, cpu_cores = $3, mem_bytes = $4, disk_bytes = $5,
 			agent_version = $6, ca_sha256 = COALESCE(NULLIF($7, ''), ca_sha256)
-		WHERE id = $1`
+		WHERE id = $1 AND (seen_at <= $2 OR seen_at > $8)`
+	var latestValid int64 // a later time is from before the clock was set back
+	if t.log != nil {
+		latestValid = tx.Now.Add(t.OfflineAfter()).UnixMilli()
+	}
 	args := []any{
 		nodeID, s.lastSeen.UnixMilli(), s.capacity.CPUCores, s.capacity.MemBytes, s.capacity.DiskBytes,
-		s.caller.Version, string(s.caller.CA),
+		s.caller.Version, string(s.caller.CA), latestValid,
 	}
 	wasOnline, err := tx.ExecAffected(update+` AND online`, args...)
+	var wasOffline bool
 	if err == nil && !wasOnline {
-		_, err = tx.Exec(update, args...)
+		wasOffline, err = tx.ExecAffected(update, args...)
 	}
 	if err != nil {
 		return fmt.Errorf("flush heartbeat: %w", err)
 	}
-	if wasOnline {
+	if !wasOffline {
 		return nil
 	}
 	cameOnline, err := tx.ExecAffected(`
@@ -94,6 +118,9 @@ func (t *Tracker) markDirty(sessions map[string]*session) {
 // Sweep marks nodes offline whose last heartbeat is too old. It must run more
 // often than [Tracker.OfflineAfter], because a longer gap looks like a clock jump.
 func (t *Tracker) Sweep(ctx context.Context) error {
+	if err := t.Sync(ctx); err != nil {
+		return err
+	}
 	var ids []string
 	err := t.store.View(ctx, func(tx *store.Tx) (err error) {
 		ids, err = t.timedOut(tx)
@@ -106,27 +133,30 @@ func (t *Tracker) Sweep(ctx context.Context) error {
 }
 
 // timedOut returns the IDs of the online nodes that have stopped sending heartbeats.
-func (t *Tracker) timedOut(tx *store.Tx) ([]string, error) {
-	from, to := t.onlineRange(tx.Now)
-	rows, err := tx.Query(`SELECT id FROM nodes WHERE online AND (seen_at <= $1 OR seen_at >= $2)`, from, to)
+// It considers the heartbeats that have not been flushed.
+func (t *Tracker) timedOut(tx *store.Tx) (ids []string, err error) {
+	if t.IdleTime(time.Time{}, tx.Now) < t.OfflineAfter() {
+		return nil, nil
+	}
+	rows, err := tx.Query(`SELECT id, seen_at FROM nodes WHERE online AND (seen_at <= $1 OR seen_at >= $2)`,
+		tx.Now.Add(-t.OfflineAfter()).UnixMilli(), tx.Now.Add(t.OfflineAfter()).UnixMilli())
 	if err != nil {
 		return nil, fmt.Errorf("list silent nodes: %w", err)
 	}
-	ids, err := store.Collect(rows, store.ScanText)
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return slices.DeleteFunc(ids, func(id string) bool { return t.wasShedLocked(id, tx.Now) }), err
-}
-
-// onlineRange returns the range of last-seen times, in Unix milliseconds, for
-// which a node stays online.
-func (t *Tracker) onlineRange(now time.Time) (from, to int64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.inGracePeriodLocked(now) {
-		return math.MinInt64, math.MaxInt64
-	}
-	return now.Add(-t.OfflineAfter()).UnixMilli(), now.Add(t.OfflineAfter()).UnixMilli()
+	nodes, err := store.Collect(rows, func(row store.Scanner) (n Stored, err error) {
+		var seen int64
+		err = row.Scan(&n.ID, &seen)
+		n.Online, n.LastSeen = true, new(time.UnixMilli(seen))
+		return n, err
+	})
+	t.Inspect(t.clock(), func(lookup Lookup) {
+		for _, n := range nodes {
+			if lookup(n) == api.Offline {
+				ids = append(ids, n.ID)
+			}
+		}
+	})
+	return ids, err
 }
 
 func (t *Tracker) markOffline(tx *store.Tx) error {

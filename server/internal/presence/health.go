@@ -21,6 +21,12 @@ type healthState struct {
 	incompatible   *auth.Caller  // set if the last request used an unsupported protocol
 	shed           shedState
 	transitions    []transition // one for each entry of conditions, in the same order
+	helloRequests  int64        // number of calls to Tracker.RequestHello
+
+	// These fields are for sharing the state with other servers.
+	generation           int64 // see order
+	compatibilityVersion int64 // increases when incompatible changes
+	log                  logState
 }
 
 // healthLocked returns the node's health state, creating it if needed. t.mu must
@@ -35,7 +41,11 @@ func (t *Tracker) healthLocked(nodeID string) *healthState {
 }
 
 func (h *healthState) record(req api.HeartbeatRequest, now time.Time) {
-	h.clockSkewS, h.reportedDigest, h.incompatible = req.ClockSkewS, req.ConfigDigest, nil
+	h.clockSkewS, h.reportedDigest = req.ClockSkewS, req.ConfigDigest
+	if h.incompatible != nil {
+		h.incompatible = nil
+		h.compatibilityVersion++
+	}
 	if req.Health != nil {
 		h.health, h.healthAt = req.Health, now
 	}
@@ -74,7 +84,10 @@ func (t *Tracker) RecordProtocolMismatch(caller auth.Caller) {
 		return
 	}
 	t.mu.Lock()
-	t.healthLocked(caller.Node).incompatible = &caller
+	h := t.healthLocked(caller.Node)
+	h.incompatible = &caller
+	h.compatibilityVersion++
+	h.log.changes++
 	t.mu.Unlock()
 	t.RefreshConditions(caller.Node)
 }

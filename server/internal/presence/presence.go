@@ -2,8 +2,9 @@
 // reported, and the conditions derived from those reports.
 //
 // Heartbeats are recorded in memory, and [Tracker.Flush] periodically stores a
-// summary. After a server restart, everything else is unknown until the agents
-// report it again. See PROTOCOL.md, "Presence".
+// summary. On SQLite, everything else is unknown after a server restart until the
+// agents report it again. On PostgreSQL, servers exchange it through the database;
+// see [Tracker.Sync] and [Tracker.Commit]. See also PROTOCOL.md, "Presence".
 package presence
 
 import (
@@ -20,13 +21,15 @@ import (
 type Tracker struct {
 	store    *store.Store
 	streams  *nudge.Streams
+	samples  SampleRecorder
+	log      *statusLog // nil if there cannot be other servers
 	clock    func() time.Time
 	protocol api.ProtocolRange
 
 	intervals intervals
 
 	mu             sync.Mutex
-	listeningSince time.Time               // server start or last clock jump
+	listeningSince time.Time               // server start, or last clock jump or database outage
 	latestTime     time.Time               // latest clock reading, for detecting jumps
 	sessions       map[string]*session     // by node ID
 	health         map[string]*healthState // by node ID
@@ -34,20 +37,30 @@ type Tracker struct {
 	refreshInput   conditionInput // reused by RefreshConditions
 }
 
+// A SampleRecorder receives the metrics samples that other servers received.
+type SampleRecorder interface {
+	// RecordAt must not do I/O or call the [Tracker].
+	RecordAt(nodeID string, receivedAt time.Time, m api.Metrics)
+}
+
 // New returns a Tracker that expects a heartbeat from each node every interval.
 // If that is 0, it depends on the size of the fleet; see [Tracker.UpdateInterval].
-// protocol is the range of versions that the server supports.
+// protocol is the range of versions that the server supports. The caller must run
+// [Tracker.Run].
 func New(
-	st *store.Store, streams *nudge.Streams, clock func() time.Time,
+	st *store.Store, streams *nudge.Streams, samples SampleRecorder, clock func() time.Time,
 	interval time.Duration, protocol api.ProtocolRange,
 ) *Tracker {
 	now := clock()
 	t := &Tracker{
-		store: st, streams: streams, clock: clock, protocol: protocol,
+		store: st, streams: streams, samples: samples, clock: clock, protocol: protocol,
 		listeningSince: now, latestTime: now,
 		sessions: map[string]*session{}, health: map[string]*healthState{},
 	}
-	t.intervals.fixed = interval
+	if st.Bus().Shared() {
+		t.log = newStatusLog(st.Bus())
+	}
+	t.intervals.fixed, t.intervals.changedAt = interval, now
 	t.intervals.current.Store(int64(cmp.Or(interval, api.HeartbeatInterval)))
 	t.intervals.longest.Store(t.intervals.current.Load())
 	return t
@@ -115,35 +128,36 @@ func (t *Tracker) presenceLocked(nodeID string, lastSeen *time.Time, storedOnlin
 		return api.PresenceUnknown
 	case now.Sub(*lastSeen).Abs() < t.OfflineAfter(), storedOnline && t.wasShedLocked(nodeID, now):
 		return api.Online
-	case storedOnline && t.inGracePeriodLocked(now):
+	case storedOnline && lastSeen.UnixMilli() > t.graceLocked(now):
 		return api.PresenceUnknown
 	}
 	return api.Offline
 }
 
 // IdleTime returns the time since lastSeen, counting only the period in which
-// this server could have received a heartbeat.
+// a server could have received a heartbeat. That period starts again after a
+// database outage.
 func (t *Tracker) IdleTime(lastSeen, now time.Time) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if since := t.observeClockLocked(now); lastSeen.Before(since) || lastSeen.After(now) {
+	if since := t.observeClockLocked(now); lastSeen.Before(since) || lastSeen.After(now.Add(t.ClockSkew())) {
 		lastSeen = since
 	}
 	return max(now.Sub(lastSeen), 0)
 }
 
-// inGracePeriodLocked reports whether the server has been listening too briefly
-// to conclude that a node is offline.
-func (t *Tracker) inGracePeriodLocked(now time.Time) bool {
-	return now.Sub(t.observeClockLocked(now)) < t.OfflineAfter()
+func (t *Tracker) observeClock(now time.Time) (listeningSince time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.observeClockLocked(now)
 }
 
 // observeClockLocked records a clock reading and returns the time since which the
 // server has been listening continuously. A jump resets that time: either the
 // clock was changed and older timestamps are not comparable, or the machine was
-// suspended and could not receive heartbeats.
+// suspended and could not receive heartbeats. So does a database outage.
 func (t *Tracker) observeClockLocked(now time.Time) (listeningSince time.Time) {
-	if step := now.Sub(t.latestTime); step.Abs() > t.OfflineAfter() {
+	if step := now.Sub(t.latestTime); step.Abs() > t.OfflineAfter() || t.inOutageLocked(now) {
 		t.listeningSince, t.latestTime = now, now
 	} else if step > 0 {
 		t.latestTime = now

@@ -12,27 +12,30 @@ import (
 
 // session holds the latest data reported by one agent process.
 type session struct {
-	caller      auth.Caller
-	lastSeen    time.Time
-	sequence    sequenceTracker
-	journalSeq  int64 // highest command seq in the agent's journal; math.MaxInt64 if unknown
-	capacity    capacity
-	hello       *api.Hello // the heartbeat field with host details
-	helloWanted bool       // the agent must resend its hello
-	process     *api.ProcessStats
-	transport   *api.TransportStatus
-	proxy       *api.Proxy // nil unless the node signs requests instead of using mutual TLS
-	dirty       bool       // changed since the last Flush
+	caller        auth.Caller
+	lastSeen      time.Time
+	sequence      sequenceTracker
+	journalSeq    int64 // highest command seq in the agent's journal; math.MaxInt64 if unknown
+	capacity      capacity
+	hello         *api.Hello // the heartbeat field with host details
+	helloRequests int64      // value of healthState.helloRequests when hello arrived
+	process       *api.ProcessStats
+	transport     *api.TransportStatus
+	proxy         *api.Proxy // nil unless the node signs requests instead of using mutual TLS
+	dirty         bool       // changed since the last Flush
 }
 
 // capacity holds the fields of the same name in [api.HeartbeatRequest].
 type capacity struct {
-	CPUCores            int
-	MemBytes, DiskBytes int64
+	CPUCores  int   `json:"cpu_cores"`
+	MemBytes  int64 `json:"mem_bytes"`
+	DiskBytes int64 `json:"disk_bytes"`
 }
 
 // FollowUp lists the actions that a recorded heartbeat requires.
 type FollowUp struct {
+	// ReceivedAt is the time under which the heartbeat was recorded.
+	ReceivedAt time.Time
 	// RequestHello is set if this session has not sent an [api.Hello] yet, or
 	// since [Tracker.RequestHello] was called.
 	RequestHello bool
@@ -48,37 +51,70 @@ type FollowUp struct {
 }
 
 // Record records a heartbeat in memory. A heartbeat that arrives out of order
-// shows that the node is online, but its contents are ignored.
+// shows that the node is online, but its contents are ignored. Call
+// [Tracker.Refresh] first and [Tracker.Commit] afterward.
 func (t *Tracker) Record(caller auth.Caller, req api.HeartbeatRequest) FollowUp {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	now, h := t.clock(), t.healthLocked(caller.Node)
+	if t.log == nil {
+		return t.recordLocked(caller, req, h, now)
+	}
+	var old session
+	if s := t.sessions[caller.Node]; s != nil {
+		old = *s
+	}
+	oldReport := reportOf(t.sessions[caller.Node], h)
+	recovered := now.Sub(old.lastSeen).Abs() >= t.OfflineAfter() || h.incompatible != nil ||
+		req.Health != nil && now.Sub(h.healthAt).Abs() >= api.HealthTTL(t.LongestInterval())
+
+	followUp := t.recordLocked(caller, req, h, now)
+
+	s := t.sessions[caller.Node]
+	if ahead := old.lastSeen.Sub(now); ahead > 0 && ahead <= maxClockSkew {
+		s.lastSeen = old.lastSeen // from a server whose clock is ahead
+	}
+	changed := recovered || !reportOf(s, h).equal(oldReport)
+	rewound := s.sequence.newest < old.sequence.newest
+	if caller.Session != old.caller.Session || rewound || changed && req.Seq == 0 {
+		h.generation++
+	}
+	if h.log.changes++; changed || rewound {
+		h.log.urgent = h.log.changes
+	}
+	return followUp
+}
+
+func (t *Tracker) recordLocked(caller auth.Caller, req api.HeartbeatRequest, h *healthState, now time.Time) FollowUp {
 	s := t.sessions[caller.Node]
 	if s == nil || s.caller.Session != caller.Session {
 		s = &session{journalSeq: math.MaxInt64}
 		t.sessions[caller.Node] = s
 	}
 	previous, transport := s.lastSeen, s.transportName()
-	s.lastSeen, s.caller, s.dirty = t.clock(), caller, true
+	s.lastSeen, s.caller, s.dirty = now, caller, true
 	repeated := req.Seq != 0 && req.Seq == s.sequence.newest
-	newest, cloned := s.sequence.observe(req.Seq, s.lastSeen, t.OfflineAfter())
-	followUp := FollowUp{RequestNewSession: cloned, RecordMetrics: newest && !repeated && req.Metrics != nil}
+	newest, cloned := s.sequence.observe(req.Seq, now, t.OfflineAfter())
+	followUp := FollowUp{
+		ReceivedAt: now, RequestNewSession: cloned, RecordMetrics: newest && !repeated && req.Metrics != nil,
+	}
 	if newest {
 		s.capacity = capacity{req.CPUCores, req.MemBytes, req.DiskBytes}
 		s.process = req.Process
 		s.transport, s.proxy = sanitizeTransportStatus(req.TransportStatus), sanitizeProxy(caller, req.Proxy)
 		if req.Hello != nil {
-			s.hello, s.helloWanted = req.Hello, false
+			s.hello, s.helloRequests = req.Hello, h.helloRequests
 		}
 		if req.Applied != nil {
 			followUp.CheckJournal = req.Applied.Commands < s.journalSeq
 			s.journalSeq = req.Applied.Commands
 		}
-		t.healthLocked(caller.Node).record(req, s.lastSeen)
+		h.record(req, now)
 	}
-	if gap := s.lastSeen.Sub(previous); gap < 0 || gap >= t.OfflineAfter() || s.transportName() != transport {
+	if gap := now.Sub(previous); gap < 0 || gap >= t.OfflineAfter() || s.transportName() != transport {
 		t.changes.add(caller.Node)
 	}
-	followUp.RequestHello = s.hello == nil || s.helloWanted
+	followUp.RequestHello = s.hello == nil || s.helloRequests < h.helloRequests
 	return followUp
 }
 
@@ -87,13 +123,14 @@ func (t *Tracker) Record(caller auth.Caller, req api.HeartbeatRequest) FollowUp 
 func (t *Tracker) RequestHello(nodeID string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if s := t.sessions[nodeID]; s != nil {
-		s.helloWanted = true
+	if h := t.health[nodeID]; h != nil {
+		h.helloRequests++
+		h.log.changes++
 	}
 }
 
 // Hello returns the hello and ID of the node's latest agent session. The hello is
-// nil if that session has not sent one since the server started.
+// nil if the server has none from that session.
 func (t *Tracker) Hello(nodeID string) (*api.Hello, api.AgentSession) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -69,7 +69,8 @@ func TestHelloIsRequestedOncePerSession(t *testing.T) {
 			t.Errorf("Hello = %+v, want nil for a new session", n.Hello)
 		}
 		check("new session with hello", restarted, hello, false)
-		check("after a server restart", restarted.WithServer(f.Restarted()), api.HeartbeatRequest{}, true)
+		stored := f.Store.Bus().Shared() // for other servers
+		check("after a server restart", restarted.WithServer(f.Restarted()), api.HeartbeatRequest{}, !stored)
 	})
 }
 

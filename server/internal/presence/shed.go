@@ -23,6 +23,7 @@ func (t *Tracker) RecordShed(caller auth.Caller) {
 	defer t.mu.Unlock()
 	h := t.healthLocked(caller.Node)
 	h.shed.at = now
+	h.log.changes++
 	t.changes.add(caller.Node)
 	if caller.Session.String() == caller.ActiveSession {
 		h.shed.holder, h.shed.holderAt = caller.Session, now

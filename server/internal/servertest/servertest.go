@@ -99,6 +99,7 @@ func (f *Fleet) connect(t *testing.T) {
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
 	wg.Go(func() { f.Hub.Run(t.Context()) })
+	wg.Go(func() { f.Presence.Run(t.Context()) })
 }
 
 // open returns a fleet whose keys and storage are in dir.

@@ -195,7 +195,6 @@ func New(cfg Config) (*Services, error) {
 	s.Webhooks = webhook.New(st, cfg.Vault, s.Apps, cfg.PublicURL)
 	s.Databases = database.New(databases, s.Commands, s.Controller)
 	s.Backups = catalog.New(backups, s.Commands, s.Databases)
-	s.History = history.New(st, cfg.Clock, s.Presence.LongestInterval, cfg.Log)
 	s.Traffic = history.NewTraffic(st, cfg.Clock)
 	s.Logs = logs.New(st, hub, s.Nodes, cfg.Clock, cfg.Log, cfg.Stopping)
 
@@ -233,7 +232,8 @@ func newBaseServices(cfg Config) *Services {
 	})
 	s.ServerBackups = backup.NewStorage(cfg.BackupStorage, cfg.ServerBackup, cfg.Vault)
 
-	s.Presence = presence.New(st, hub.Streams, cfg.Clock, cfg.HeartbeatInterval, cfg.Protocol)
+	s.History = history.New(st, cfg.Clock, func() time.Duration { return s.Presence.LongestInterval() }, cfg.Log)
+	s.Presence = presence.New(st, hub.Streams, s.History, cfg.Clock, cfg.HeartbeatInterval, cfg.Protocol)
 	s.Nodes = node.New(st, authority, s.Presence, cfg.AllowSigned)
 	s.NodeConfig = nodeconfig.New(st, hub, authority, s.Nodes)
 	s.Access = access.New(st, hub, authority, cfg.Clock)
@@ -276,5 +276,5 @@ func newBaseServices(cfg Config) *Services {
 func (s *Services) Start(ctx context.Context) error {
 	s.Releases.Start(ctx)
 	return errors.Join(s.Logs.Start(ctx), s.Vault.Start(ctx), s.Audit.Start(ctx), s.SignIn.Start(ctx), s.Git.Start(),
-		s.Presence.UpdateInterval(ctx))
+		s.Presence.UpdateInterval(ctx), s.Presence.Sync(ctx))
 }
