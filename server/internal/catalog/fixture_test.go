@@ -43,7 +43,7 @@ type flakyStorage struct {
 	down, unmounted bool
 }
 
-func (s *flakyStorage) Put(ctx context.Context, name string, r io.ReaderAt, size int64) error {
+func (s *flakyStorage) Put(ctx context.Context, name string, r io.Reader, size int64) error {
 	if s.down {
 		return errors.New("connection refused")
 	}
