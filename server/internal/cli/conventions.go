@@ -67,6 +67,6 @@ func (inv *invocation) run(ctx context.Context, action func(context.Context, *in
 	}, func(ctx context.Context, out, info io.Writer) error {
 		refresh := *inv
 		refresh.out, refresh.info = out, info
-		return action(ctx, &refresh)
+		return action(withoutRetries(ctx), &refresh)
 	})
 }

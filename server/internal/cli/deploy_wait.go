@@ -233,7 +233,7 @@ func (inv *invocation) printSteps(d api.Deployment) {
 // suffix for a node that is not online or cannot write its state. Errors are
 // ignored because the note is only informational.
 func (inv *invocation) describeNodeProblem(ctx context.Context, id string) (key, text string) {
-	n, err := call(ctx, inv, api.GetNode, api.NodeRequest{Node: id})
+	n, err := call(withoutRetries(ctx), inv, api.GetNode, api.NodeRequest{Node: id})
 	switch presence := n.Value.Presence; {
 	case err != nil:
 		return "", ""

@@ -128,6 +128,13 @@ func (s *serverClock) CloseIdleConnections() {
 	}
 }
 
+// hasResponse reports whether a response has been received.
+func (s *serverClock) hasResponse() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !s.date.IsZero()
+}
+
 func (s *serverClock) now() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -162,13 +169,20 @@ func values[T any](items []withRawJSON[T]) []T {
 	return decoded
 }
 
-// call sends an API request. Errors other than API errors and cancellation are
-// reported as an unreachable server.
+// call sends an API request, and retries it during an outage if that is safe. Errors
+// other than API errors and cancellation are reported as an unreachable server.
 func call[Req, Res any](
 	ctx context.Context, inv *invocation, e api.Endpoint[Req, Res], req Req,
-) (withRawJSON[Res], error) {
+) (res withRawJSON[Res], err error) {
+	retryCtx := ctx
+	if !isRepeatable(e, req) {
+		retryCtx = withoutRetries(ctx)
+	}
 	endpoint := api.Endpoint[Req, withRawJSON[Res]](e)
-	res, err := client.Call(ctx, inv.client, endpoint, req)
+	err = inv.retry(retryCtx, func() (err error) {
+		res, err = client.Call(ctx, inv.client, endpoint, req)
+		return err
+	})
 	return res, requestError(ctx, err)
 }
 

@@ -131,7 +131,14 @@ func (v *logView) read(ctx context.Context, req api.AppLogsRequest) error {
 	v.connected = false
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	body, err := client.Stream(ctx, v.client, api.GetAppLogs, req, "application/x-ndjson")
+	if v.everConnected && req.Follow {
+		ctx = withoutRetries(ctx) // watch reconnects indefinitely
+	}
+	var body io.ReadCloser
+	err := v.retry(ctx, func() (err error) {
+		body, err = client.Stream(ctx, v.client, api.GetAppLogs, req, "application/x-ndjson")
+		return err
+	})
 	if _, isAPIError := errors.AsType[*api.Error](err); err != nil && !isAPIError && ctx.Err() == nil {
 		err = cmdline.Unreachable(err)
 	}

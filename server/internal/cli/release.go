@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -12,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
 	"github.com/beckon-fleet/beckon/server/internal/release"
 	urfave "github.com/urfave/cli/v2"
@@ -148,16 +146,12 @@ func (inv *invocation) uploadAgentBinary(ctx context.Context, path string) (res 
 	if size > api.MaxAgentBinary {
 		return res, cmdline.Usagef("%s is larger than the limit of %s", path, formatSize(api.MaxAgentBinary))
 	}
-	body := inv.bar.Track(io.NewSectionReader(f, 0, size), size, func(sent int64) string {
-		return fmt.Sprintf("uploading %s: %s of %s", path, formatSize(sent), formatSize(size))
-	})
-	defer body.Close()
 	e := api.AddAgentBinary
 	target, header := e.Encode(api.AddAgentBinaryRequest{
 		Digest: api.Digest(sum.Sum(nil)), Version: inv.String("version"),
 	})
 	e.Path = target
-	res, err = client.Upload[api.AddAgentBinaryResponse](ctx, inv.client, e, header, io.NopCloser(body), size)
+	res, err = uploadContent[api.AddAgentBinaryResponse](ctx, inv, path, e, header, f, size)
 	if rejection, ok := errors.AsType[*api.Error](err); ok {
 		rejection.Detail = path + ": " + rejection.Detail
 	} else if err != nil && ctx.Err() == nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net/http"
 	"slices"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -100,16 +101,29 @@ func (inv *invocation) upload(
 		return f, cmdline.Usagef("the archive of %s is %s and the limit is %s; exclude files with %s",
 			name, formatSize(archive.Size), formatSize(api.MaxFile), pack.IgnoreFile)
 	}
-	body := inv.bar.Track(archive.File, archive.Size, func(sent int64) string {
-		return fmt.Sprintf("uploading %s: %s of %s", name, formatSize(sent), formatSize(archive.Size))
-	})
-	defer body.Close()
 	e := api.PutFile
 	target, header := e.Encode(api.PutFileRequest{Digest: api.Digest(archive.SHA256), Encrypt: true})
 	e.Path = target
-	res, err := client.Upload[api.PutFileResponse](ctx, inv.client, e, header, io.NopCloser(body), archive.Size)
+	res, err := uploadContent[api.PutFileResponse](ctx, inv, name, e, header, archive.File, archive.Size)
 	if _, isAPIError := errors.AsType[*api.Error](err); err != nil && !isAPIError && ctx.Err() == nil {
 		return f, cmdline.WithHint(cmdline.Unreachable(err), "the partial upload was discarded; run the command again")
 	}
+	return res, err
+}
+
+// uploadContent sends the first size bytes of content to an endpoint that deduplicates
+// by content, so that it can retry. It shows the progress under name.
+func uploadContent[Res any](
+	ctx context.Context, inv *invocation, name string,
+	e api.RawEndpoint, header http.Header, content io.ReaderAt, size int64,
+) (res Res, err error) {
+	err = inv.retry(ctx, func() (err error) {
+		body := inv.bar.Track(io.NewSectionReader(content, 0, size), size, func(sent int64) string {
+			return fmt.Sprintf("uploading %s: %s of %s", name, formatSize(sent), formatSize(size))
+		})
+		defer body.Close()
+		res, err = client.Upload[Res](ctx, inv.client, e, header, io.NopCloser(body), size)
+		return err
+	})
 	return res, err
 }

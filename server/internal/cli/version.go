@@ -47,6 +47,6 @@ func (inv *invocation) serverVersion(ctx context.Context) (string, error) {
 	}
 	defer inv.client.HTTP.CloseIdleConnections()
 	inv.client.HTTP.Timeout = 10 * time.Second
-	status, err := call(ctx, inv, api.GetStatus, api.StatusRequest{})
+	status, err := call(withoutRetries(ctx), inv, api.GetStatus, api.StatusRequest{})
 	return status.Value.Version, err
 }

@@ -82,7 +82,7 @@ func (limit waitLimit) timeoutError(operation, statusCmd string) error {
 func (inv *invocation) poll(
 	ctx context.Context, limit waitLimit, check func(context.Context) (done bool, err error),
 ) (bool, error) {
-	waitCtx, cancel := context.WithDeadline(ctx, limit.deadline)
+	waitCtx, cancel := context.WithDeadline(withoutRetries(ctx), limit.deadline)
 	defer cancel()
 	defer inv.bar.Clear()
 	var lastErr error
