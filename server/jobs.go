@@ -77,6 +77,7 @@ func (s *Server) runLeaderJobs(ctx context.Context) {
 		{"prune metrics history", time.Hour, s.svc.History.Prune},
 		{"prune idempotency keys", time.Hour, s.svc.Idempotency.Sweep},
 		{"prune agent releases", time.Hour, s.svc.Releases.Sweep},
+		{"prune request nonces", time.Minute, s.svc.ReplayCache.Prune},
 		{"prune unused files", time.Hour, s.svc.Files.Sweep},
 		{"collect registry garbage", time.Hour, s.svc.Registry.Sweep},
 		{"prune secret reads and deliveries", time.Hour, s.svc.Secrets.Sweep},

@@ -23,6 +23,9 @@ func TestEveryMutatingRouteIsAudited(t *testing.T) {
 	t.Parallel()
 	storetest.EachMigratedURL(t, func(t *testing.T, url string) {
 		m := &mutationChecker{startServer(t, Config{Database: url}), map[string]bool{}}
+		if !m.store.Bus().Shared() {
+			m.requireEarlyResponses()
+		}
 		m.checkEnrollmentRoutes()
 		nodeID, _ := m.join("web")
 		m.checkCommandRoutes()
@@ -48,6 +51,19 @@ func TestEveryMutatingRouteIsAudited(t *testing.T) {
 type mutationChecker struct {
 	*testServer
 	covered map[string]bool // by method and route
+}
+
+// requireEarlyResponses fails requests that commit an idempotency key without a
+// response, which a crash could then lose. It relies on the audit entry being the last
+// write of the transaction, and needs SQLite.
+func (m *mutationChecker) requireEarlyResponses() {
+	execSQL(m.t, m.store, `
+		CREATE TRIGGER require_response BEFORE INSERT ON audit
+		WHEN NEW.outcome = 'ok' AND EXISTS (SELECT 1 FROM idempotency_keys WHERE status = 0)
+			AND NEW.operation NOT IN (
+				-- These requests do their work after the commit.
+				'POST `+api.TestAlertChannel.Path+`', 'POST `+api.RekeySecrets.Path+`')
+		BEGIN SELECT RAISE(ABORT, 'the handler must call idempotency.Mutate or StoreResponse'); END`)
 }
 
 // wantAudited checks that send succeeds and appends exactly one audit entry.

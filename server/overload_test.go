@@ -57,7 +57,7 @@ func TestOverload(t *testing.T) {
 	s := startServer(t, Config{
 		AllowSigned: true, Clock: func() time.Time { return time.Now().Add(time.Duration(clockOffset.Load())) },
 	})
-	s.svc.ReplayCache = auth.NewReplayCache(s.startedAt().Truncate(time.Second))
+	s.svc.ReplayCache = auth.NewReplayCache(s.store, s.startedAt().Truncate(time.Second))
 	limiters := s.svc.Limiters
 	id, certificate := s.join("noisy")
 	_, otherCertificate := s.join("quiet")

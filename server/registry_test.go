@@ -56,7 +56,7 @@ func (m *mutationChecker) checkRegistryRoutes() {
 func TestGetBlobInSignedMode(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{AllowSigned: true})
-	s.svc.ReplayCache = auth.NewReplayCache(s.startedAt().Truncate(time.Second)) // see TestSignedRequests
+	s.svc.ReplayCache = auth.NewReplayCache(s.store, s.startedAt().Truncate(time.Second)) // see TestSignedRequests
 	_, assigned := s.join("assigned")
 	_, other := s.join("other")
 	digest := s.pushImage("shop").Header.Get("Docker-Content-Digest")

@@ -28,7 +28,7 @@ func (s *testServer) addBinary(binary []byte) string {
 func TestPublicFile(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{AllowSigned: true})
-	s.svc.ReplayCache = auth.NewReplayCache(s.startedAt().Truncate(time.Second))
+	s.svc.ReplayCache = auth.NewReplayCache(s.store, s.startedAt().Truncate(time.Second))
 	_, certificate := s.join("web")
 	binary := releasetest.Binary("1.0.0", "amd64")
 	path, anonymous := s.addBinary(binary), s.client(false, nil)

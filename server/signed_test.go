@@ -64,7 +64,7 @@ func TestSignedRequests(t *testing.T) {
 	s := startServer(t, Config{AllowSigned: true})
 	// Signatures have one-second resolution. Round the start time down, or
 	// requests signed during the first second would appear to predate it.
-	s.svc.ReplayCache = auth.NewReplayCache(s.startedAt().Truncate(time.Second))
+	s.svc.ReplayCache = auth.NewReplayCache(s.store, s.startedAt().Truncate(time.Second))
 	id, certificate := s.join("one")
 	noCertClient := s.client(true, nil)
 	expect := func(what string, req capturedRequest, status int, code api.Code, wantSigned bool) response {

@@ -178,7 +178,7 @@ func TestOperatorTransfersSurviveLostResponses(t *testing.T) {
 func TestSignedUploadCannotBeAltered(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{AllowSigned: true})
-	s.svc.ReplayCache = auth.NewReplayCache(s.startedAt().Truncate(time.Second))
+	s.svc.ReplayCache = auth.NewReplayCache(s.store, s.startedAt().Truncate(time.Second))
 	nodeID, certificate := s.join("one")
 	proxy, u := s.client(false, nil), s.expectUpload(transfer.Copy, nodeID)
 	path, _ := api.PutUploadChunk.Encode(api.PutTransferRequest{ID: u.TransferID})

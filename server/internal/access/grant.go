@@ -12,6 +12,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"golang.org/x/crypto/ssh"
@@ -26,7 +27,7 @@ func (s *Service) Create(ctx context.Context, req api.CreateGrantRequest) (creat
 		return created, err
 	}
 	ttl := cmp.Or(time.Duration(req.ExpiresInS)*time.Second, api.DefaultGrantTTL)
-	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.store, &created, func(tx *store.Tx) error {
 		selector, err := node.ResolveSelector(tx, req.NodeSelector)
 		if err != nil {
 			return err
@@ -182,7 +183,7 @@ func describe(g api.Grant) string {
 // Revoke handles [api.RevokeGrant]. It revokes the grant with the given ID, or
 // all grants of the given user. It returns [api.NotFound] if none is active.
 func (s *Service) Revoke(ctx context.Context, req api.RevokeGrantRequest) (res api.RevokeGrantResponse, err error) {
-	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.store, &res, func(tx *store.Tx) error {
 		const where = `WHERE (g.id = $1 OR g.local_user = $1) AND g.expires_at > $2 ORDER BY g.id`
 		grants, err := queryGrants(tx, where, req.Grant, tx.Now.UnixMilli())
 		if err != nil {

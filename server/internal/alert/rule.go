@@ -7,6 +7,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -78,7 +79,7 @@ func (s *Service) UpdateRule(ctx context.Context, req api.UpdateAlertRuleRequest
 	if req.ThresholdPercent != nil && s.kinds[i].defaults().ThresholdPercent == 0 {
 		return rule, api.Errorf(api.Invalid, "the rule %s has no threshold", req.Kind)
 	}
-	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.store, &rule, func(tx *store.Tx) error {
 		if err := lockRule(tx, req.Kind); err != nil {
 			return err
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/ingress"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -22,7 +23,7 @@ import (
 // that the node stores but cannot forge. Adopt returns [api.SpecUnknown] if there
 // is no valid recovery data. See PROTOCOL.md, "Orphans".
 func (s *Service) Adopt(ctx context.Context, req api.AdoptOrphanRequest) (res api.Deployment, err error) {
-	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.cfg.Store, &res, func(tx *store.Tx) error {
 		o, err := getOrphan(tx, req.ID)
 		if err != nil {
 			return err

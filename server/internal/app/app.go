@@ -21,6 +21,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/file"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/image"
 	"github.com/beckon-fleet/beckon/server/internal/ingress"
 	"github.com/beckon-fleet/beckon/server/internal/node"
@@ -244,7 +245,7 @@ func (s *Service) Put(ctx context.Context, req api.PutAppRequest) (res api.PutAp
 	if err != nil {
 		return res, err
 	}
-	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.cfg.Store, &res, func(tx *store.Tx) error {
 		d, err := s.draftDefinition(tx, req.App, def)
 		if err != nil {
 			return err

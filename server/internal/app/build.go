@@ -14,6 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/build"
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/scheduler"
 	"github.com/beckon-fleet/beckon/server/internal/source"
@@ -83,7 +84,14 @@ func (s *Service) deployWithBuild(
 		if err == nil {
 			id, err = s.createBuild(tx, req, d)
 		}
-		return err
+		if err != nil || !idempotency.HasKey(tx) {
+			return err
+		}
+		b, err := s.cfg.Builds.Load(tx, id)
+		if err != nil {
+			return err
+		}
+		return idempotency.StoreResponse(tx, buildResponse(b, opts))
 	})
 	if err != nil {
 		return res, err
@@ -94,14 +102,19 @@ func (s *Service) deployWithBuild(
 	if errors.Is(err, api.NotFound) { // builds are deleted with their app
 		b, err = api.Build{ID: id, App: req.App, State: api.BuildCanceled, Message: "the app was removed"}, nil
 	}
-	res = api.DeployAppResponse{
-		Build: &b, Revision: b.Revision, Rollout: api.Rollout{ID: b.RolloutID}, Items: []api.Deployment{},
-		Warnings: b.Warnings, WaitApplied: opts.Wait > 0,
-	}
+	res = buildResponse(b, opts)
 	if err == nil && b.State == api.BuildSucceeded {
 		err = s.awaitRollout(ctx, &res, deadline)
 	}
 	return res, err
+}
+
+// buildResponse returns the response to a deploy, with only the ID of its rollout.
+func buildResponse(b api.Build, opts api.WriteOptions) api.DeployAppResponse {
+	return api.DeployAppResponse{
+		Build: &b, Revision: b.Revision, Rollout: api.Rollout{ID: b.RolloutID}, Items: []api.Deployment{},
+		Warnings: b.Warnings, WaitApplied: opts.Wait > 0,
+	}
 }
 
 // draftBuild authorizes a request. The draft has no spec if that has yet to be fetched.
@@ -264,7 +277,7 @@ func (s *Service) CompleteBuild(
 		return err
 	}
 	prepare := s.buildDrafter(req, resolved)
-	_, _, err = s.commitRelease(ctx, func(tx *store.Tx) (draft, error) {
+	_, err = s.commitRelease(ctx, api.WriteOptions{}, func(tx *store.Tx) (draft, error) {
 		d, err := prepare(tx)
 		if err != nil {
 			return d, err

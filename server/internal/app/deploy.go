@@ -83,13 +83,9 @@ func (s *Service) definitionDrafter(ref string, def definition, images resolvedI
 func (s *Service) deploy(
 	ctx context.Context, opts api.WriteOptions, prepare drafter,
 ) (res api.DeployAppResponse, err error) {
-	rel, rolloutID, err := s.commitRelease(ctx, prepare)
+	res, err = s.commitRelease(ctx, opts, prepare)
 	if err != nil {
-		return res, err
-	}
-	res = api.DeployAppResponse{
-		Revision: rel.revision.Number, RestoredRevision: rel.revision.Restored,
-		Rollout: api.Rollout{ID: rolloutID}, Warnings: rel.warnings, WaitApplied: opts.Wait > 0,
+		return api.DeployAppResponse{}, err
 	}
 	fault.CrashPoint("stored")
 	err = s.awaitRollout(ctx, &res, time.Now().Add(opts.Wait.Duration()))
@@ -121,22 +117,25 @@ const maxDeployItems = 50
 // finishes even if the client has disconnected, because the response is stored for
 // retries with the same idempotency key.
 func (s *Service) describeRollout(ctx context.Context, res *api.DeployAppResponse) error {
-	return s.cfg.Store.View(context.WithoutCancel(ctx), func(tx *store.Tx) (err error) {
-		if res.Rollout, err = controller.Describe(tx, res.Rollout.ID); err != nil {
-			return err
-		}
-		sample, err := rollout.Sample(tx, res.Rollout.ID, maxDeployItems)
-		items := make([]api.Deployment, len(sample))
-		for i := 0; i < len(items) && err == nil; i++ {
-			items[i], err = s.getDeployment(tx, sample[i].DeploymentID)
-		}
-		if err != nil {
-			return err
-		}
-		page, err := store.Paginate(items, maxDeployItems, func(d api.Deployment) string { return d.ID })
-		res.Items = page.Items
+	return s.cfg.Store.View(context.WithoutCancel(ctx), func(tx *store.Tx) error { return s.loadRollout(tx, res) })
+}
+
+// loadRollout is like [Service.describeRollout], but in a transaction.
+func (s *Service) loadRollout(tx *store.Tx, res *api.DeployAppResponse) (err error) {
+	if res.Rollout, err = controller.Describe(tx, res.Rollout.ID); err != nil {
 		return err
-	})
+	}
+	sample, err := rollout.Sample(tx, res.Rollout.ID, maxDeployItems)
+	items := make([]api.Deployment, len(sample))
+	for i := 0; i < len(items) && err == nil; i++ {
+		items[i], err = s.getDeployment(tx, sample[i].DeploymentID)
+	}
+	if err != nil {
+		return err
+	}
+	page, err := store.Paginate(items, maxDeployItems, func(d api.Deployment) string { return d.ID })
+	res.Items = page.Items
+	return err
 }
 
 // createRevision makes a draft the app's spec and latest revision.
@@ -198,8 +197,10 @@ func (s *Service) queueAndWait(
 ) (res api.AppCommands, err error) {
 	var ids []string
 	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) (err error) {
-		ids, err = queue(tx)
-		return err
+		if ids, err = queue(tx); err != nil {
+			return err
+		}
+		return s.commands.StoreResponse(tx, "", ids)
 	})
 	if err != nil {
 		return res, err

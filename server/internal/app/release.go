@@ -10,6 +10,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -87,13 +88,14 @@ func (rel release) matches(other release) bool {
 	return reflect.DeepEqual(inputs(rel.draft), inputs(other.draft))
 }
 
-// commitRelease atomically creates a revision and begins its rollout.
+// commitRelease atomically creates a revision and begins its rollout. The
+// result may have only the ID of the rollout.
 func (s *Service) commitRelease(
-	ctx context.Context, prepare drafter,
-) (rel release, rolloutID string, err error) {
+	ctx context.Context, opts api.WriteOptions, prepare drafter,
+) (res api.DeployAppResponse, err error) {
 	preview, err := s.previewRelease(ctx, prepare)
 	if err != nil {
-		return rel, "", err
+		return res, err
 	}
 	if preview.draft.app.Placement.Count > 0 {
 		s.schedulingLock <- struct{}{}
@@ -101,10 +103,11 @@ func (s *Service) commitRelease(
 	}
 	err = s.cfg.Store.View(ctx, func(tx *store.Tx) error { return s.planRelease(tx, &preview) })
 	if err != nil {
-		return rel, "", err
+		return res, err
 	}
-	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) (err error) {
-		if rel, err = s.createRelease(tx, prepare); err != nil {
+	err = idempotency.Mutate(ctx, s.cfg.Store, &res, func(tx *store.Tx) error {
+		rel, err := s.createRelease(tx, prepare)
+		if err != nil {
 			return err
 		}
 		// If another request has changed the app, plan again in this transaction, during
@@ -114,10 +117,17 @@ func (s *Service) commitRelease(
 		} else if err := s.planRelease(tx, &rel); err != nil {
 			return err
 		}
-		rolloutID, err = s.beginRelease(tx, &rel)
-		return err
+		rolloutID, err := s.beginRelease(tx, &rel)
+		res = api.DeployAppResponse{
+			Revision: rel.revision.Number, RestoredRevision: rel.revision.Restored,
+			Rollout: api.Rollout{ID: rolloutID}, Warnings: rel.warnings, WaitApplied: opts.Wait > 0,
+		}
+		if err != nil || !idempotency.HasKey(tx) {
+			return err
+		}
+		return s.loadRollout(tx, &res)
 	})
-	return rel, rolloutID, err
+	return res, err
 }
 
 // beginRelease begins the rollout of a planned release and ends the app's builds.

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/bus"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -48,11 +49,16 @@ type Operators struct {
 
 	mu       sync.Mutex
 	lastUsed map[string]time.Time // by token ID, since the last Flush
+	revoked  chan struct{}        // see NextRevocation
 }
 
 // NewOperators returns an Operators backed by st.
 func NewOperators(st *store.Store) *Operators {
-	return &Operators{store: st}
+	o := &Operators{store: st, revoked: make(chan struct{})}
+	st.Bus().Subscribe(revocationTopic, bus.Handler{
+		Receive: func(string) { o.signalRevocation() }, Resync: o.signalRevocation,
+	})
+	return o
 }
 
 // CreateAdminToken creates an unnamed admin token that never expires. It is for
@@ -146,15 +152,15 @@ func (o *Operators) Authenticate(r *http.Request) (Operator, error) {
 // same query, so a client cannot distinguish them.
 func (o *Operators) AuthenticateToken(ctx context.Context, token string) (Operator, error) {
 	var operator Operator
-	var expires int64
+	var expires, usedAt int64
 	var storedHash string
 	hash := TokenHash(token)
 	now := o.store.Now()
 	err := o.store.QueryRow(ctx, `
-		SELECT hash, id, name, scope, apps, expires_at FROM operator_tokens
+		SELECT hash, id, name, scope, apps, expires_at, used_at FROM operator_tokens
 		WHERE hash = $1 AND revoked_at = 0 AND (expires_at = 0 OR expires_at > $2)`,
 		hash, now.UnixMilli()).
-		Scan(&storedHash, &operator.ID, &operator.Name, &operator.Scope, store.JSON(&operator.Apps), &expires)
+		Scan(&storedHash, &operator.ID, &operator.Name, &operator.Scope, store.JSON(&operator.Apps), &expires, &usedAt)
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {
 		return Operator{}, err
 	}
@@ -163,6 +169,11 @@ func (o *Operators) AuthenticateToken(ctx context.Context, token string) (Operat
 	}
 	operator.ExpiresAt = store.Time(expires)
 	o.recordUse(operator.ID, now)
+	if usedAt == 0 && o.store.Bus().Shared() {
+		// Reissue on another server must see the first use. A failed write stays
+		// buffered and must not block the token, for example on a full disk.
+		_ = o.Flush(store.WithoutHooks(ctx))
+	}
 	return operator, nil
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -138,7 +139,7 @@ func (o *Operators) ListSessions(
 func (o *Operators) RevokeSession(
 	ctx context.Context, req api.RevokeSessionRequest,
 ) (s api.Session, err error) {
-	err = o.store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, o.store, &s, func(tx *store.Tx) error {
 		row := tx.QueryRow(selectSessions+`AND id = $2`, tx.Now.UnixMilli(), req.ID)
 		switch s, err = scanSession(OperatorFrom(ctx))(row); {
 		case errors.Is(err, sql.ErrNoRows):
@@ -149,6 +150,7 @@ func (o *Operators) RevokeSession(
 		if _, err := tx.Exec(`DELETE FROM sessions WHERE id = $1`, s.ID); err != nil {
 			return fmt.Errorf("delete session: %w", err)
 		}
+		o.announceRevocation(tx)
 		return event.Record(tx, api.Event{Kind: "session_ended", Subject: s.ID, Message: s.Name})
 	})
 	return s, err

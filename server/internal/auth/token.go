@@ -13,6 +13,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -22,7 +23,7 @@ func (o *Operators) Create(
 	ctx context.Context, req api.CreateOperatorTokenRequest,
 ) (res api.CreatedOperatorToken, err error) {
 	token, hash := NewToken(OperatorPrefix)
-	err = o.store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, o.store, &res, func(tx *store.Tx) error {
 		t := api.OperatorToken{Name: req.Name, Scope: req.Scope}
 		t.Apps = slices.Compact(slices.Sorted(slices.Values(req.Apps))) // nil if empty
 		if req.ExpiresInS != nil {
@@ -134,7 +135,7 @@ func scanToken(now time.Time) func(store.Scanner) (api.OperatorToken, error) {
 // returns [api.LastAdminToken] rather than revoke the only non-expiring admin
 // token.
 func (o *Operators) Revoke(ctx context.Context, req api.RevokeOperatorTokenRequest) (t api.OperatorToken, err error) {
-	err = o.store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, o.store, &t, func(tx *store.Tx) error {
 		find := func(ref string) error {
 			t, err = scanToken(tx.Now)(tx.QueryRow(selectTokens+`
 				WHERE id = $1 OR name = $1 AND name <> '' ORDER BY revoked_at > 0, id DESC LIMIT 1`, ref))
@@ -164,6 +165,7 @@ func (o *Operators) Revoke(ctx context.Context, req api.RevokeOperatorTokenReque
 		if err := find(t.ID); err != nil {
 			return fmt.Errorf("read operator token: %w", err)
 		}
+		o.announceRevocation(tx)
 		return event.Record(tx, api.Event{Kind: "operator_token_revoked", Subject: t.ID, Message: t.Name})
 	})
 	return t, err

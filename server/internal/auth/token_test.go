@@ -159,6 +159,7 @@ func TestFailedFlushRetainsLastUsedTimes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		f.Exec(t, `UPDATE operator_tokens SET used_at = 1`) // the first use is not always buffered
 		if _, err := o.Authenticate(bearer(token.Token)); err != nil {
 			t.Fatal(err)
 		}
@@ -171,8 +172,8 @@ func TestFailedFlushRetainsLastUsedTimes(t *testing.T) {
 			t.Fatal(err)
 		}
 		page, err := auth.NewOperators(f.Store).List(t.Context(), api.ListOperatorTokensRequest{})
-		if err != nil || len(page.Items) != 1 || page.Items[0].LastUsedAt == nil {
-			t.Errorf("List() = %+v, %v; want one token with a last-used time", page.Items, err)
+		if err != nil || len(page.Items) != 1 || !page.Items[0].LastUsedAt.Equal(f.Clock.Now()) {
+			t.Errorf("List() = %+v, %v; want one token with the latest last-used time", page.Items, err)
 		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -127,7 +128,7 @@ func (s *Service) ListBuilders(
 
 // PutBuilder implements [api.PutNodeBuilder].
 func (q *Queue) PutBuilder(ctx context.Context, req api.PutNodeBuilderRequest) (b api.Builder, err error) {
-	err = q.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, q.cfg.Store, &b, func(tx *store.Tx) error {
 		n, err := node.Find(tx, req.Node)
 		if err != nil {
 			return err

@@ -6,6 +6,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -116,7 +117,7 @@ func (s *Service) List(ctx context.Context, req api.ListBuildsRequest) (page api
 
 // Cancel implements [api.CancelBuild]. It is idempotent.
 func (s *Service) Cancel(ctx context.Context, req api.CancelBuildRequest) (b api.Build, err error) {
-	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.cfg.Store, &b, func(tx *store.Tx) error {
 		r, err := findForOperator(tx, req.ID)
 		switch {
 		case err != nil:

@@ -16,6 +16,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/backuprecord"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/database"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/operation"
@@ -125,7 +126,7 @@ func (s *Service) Get(ctx context.Context, req api.BackupRequest) (b api.Backup,
 
 // Delete implements [api.DeleteBackup].
 func (s *Service) Delete(ctx context.Context, req api.BackupActionRequest) (b api.Backup, err error) {
-	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.cfg.Store, &b, func(tx *store.Tx) error {
 		r, err := backuprecord.Find(tx, req.ID)
 		if err != nil {
 			return err

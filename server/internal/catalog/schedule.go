@@ -13,6 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/dbrecord"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
@@ -28,7 +29,7 @@ func (s *Service) PutSchedule(
 ) (res api.BackupSchedule, err error) {
 	policy := req.BackupPolicy
 	policy.Keep = cmp.Or(policy.Keep, api.DefaultBackupKeep)
-	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.cfg.Store, &res, func(tx *store.Tx) error {
 		next, err := backupschedule.NextRun(policy, tx.Now)
 		if err != nil {
 			return err
@@ -152,7 +153,7 @@ func subjectMatches(f api.SubjectFilter, s api.Subject) bool {
 func (s *Service) DeleteSchedule(
 	ctx context.Context, req api.BackupScheduleRequest,
 ) (res api.BackupSchedule, err error) {
-	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.cfg.Store, &res, func(tx *store.Tx) error {
 		sched, err := backupschedule.Find(tx, req.Name)
 		if err != nil {
 			return err

@@ -10,6 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/internal/fault"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -25,6 +26,15 @@ func (s *Service) GetBatch(ctx context.Context, req api.BatchRequest) (res api.B
 		return !b.State.Terminal(), err
 	})
 	return res, err
+}
+
+// batchStatus returns a batch as the API reports it, without authorizing the caller.
+func batchStatus(tx *store.Tx, id string) (api.Batch, error) {
+	b, err := getBatch(tx, id)
+	if err != nil {
+		return api.Batch{}, err
+	}
+	return b.status(tx)
 }
 
 // ListBatches implements [api.ListBatches].
@@ -84,16 +94,23 @@ func (s *Service) changeBatch(
 ) (api.Batch, error) {
 	err := s.store.Mutate(ctx, func(tx *store.Tx) error {
 		b, err := lockBatch(tx, id)
-		if err != nil || b.State == to && !b.PausedByRestore {
+		switch {
+		case err != nil || b.State == to && !b.PausedByRestore:
+		case b.State.Terminal():
+			err = api.Errorf(api.BatchFinished, "batch %s is %s", id, b.State)
+		default:
+			if err = s.setBatchState(tx, b, to); err == nil {
+				err = fn(tx, b)
+			}
+		}
+		if err != nil || !idempotency.HasKey(tx) {
 			return err
 		}
-		if b.State.Terminal() {
-			return api.Errorf(api.BatchFinished, "batch %s is %s", id, b.State)
-		}
-		if err := s.setBatchState(tx, b, to); err != nil {
+		status, err := batchStatus(tx, id)
+		if err != nil {
 			return err
 		}
-		return fn(tx, b)
+		return idempotency.StoreResponse(tx, status)
 	})
 	if err != nil {
 		return api.Batch{}, err

@@ -10,6 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/fault"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -48,7 +49,8 @@ func (s *Service) CreateBatch(
 	if err := s.stageMembers(ctx, &d); err != nil {
 		return res, err
 	}
-	err = s.store.Mutate(ctx, func(tx *store.Tx) (err error) {
+	res.WaitApplied = req.Wait > 0
+	err = idempotency.Mutate(ctx, s.store, &res, func(tx *store.Tx) (err error) {
 		if err := s.authorizer.AuthorizeCommand(tx, k, req.Payload); err != nil {
 			return err
 		}
@@ -56,7 +58,10 @@ func (s *Service) CreateBatch(
 		if d.settings.Payload, err = s.secrets.ExtractSecrets(tx, d.id, k, req.Payload); err != nil {
 			return err
 		}
-		return d.start(tx)
+		if err = d.start(tx); err == nil && idempotency.HasKey(tx) {
+			res.Batch, err = batchStatus(tx, d.id)
+		}
+		return err
 	})
 	if err != nil {
 		return res, err
@@ -65,7 +70,6 @@ func (s *Service) CreateBatch(
 	if err := s.advanceBatch(context.WithoutCancel(ctx), d.id); err != nil {
 		return res, err
 	}
-	res.WaitApplied = req.Wait > 0
 	res.Batch, err = s.GetBatch(ctx, api.BatchRequest{ID: d.id, Wait: req.Wait})
 	return res, err
 }

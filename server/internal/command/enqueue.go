@@ -52,12 +52,13 @@ func (s *Service) Send(ctx context.Context, req api.SendCommandRequest) (res api
 		c, err := s.insert(tx, n, k, payload, options{
 			id: id, ttl: time.Duration(req.ExpiresInS) * time.Second, startBy: req.StartBy,
 		})
-		if err != nil || req.Wait > 0 {
+		if err != nil || req.Wait > 0 && !idempotency.HasKey(tx) {
 			return err
 		}
 		if res.CommandStatus, err = s.status(tx, c); err != nil {
 			return err
 		}
+		res.WaitApplied = req.Wait > 0
 		return idempotency.StoreResponse(tx, res)
 	})
 	if err != nil {

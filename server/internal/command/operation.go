@@ -7,6 +7,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/fault"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -95,12 +96,36 @@ func (s *Service) startOperation(
 			payload := cmp.Or(d.members[0].payload, string(d.settings.Payload))
 			commandIDs[0], err = s.enqueue(tx, op.Nodes[0], op.Kind, []byte(payload), options{})
 		}
-		if err != nil || op.Commit == nil {
+		if err == nil && op.Commit != nil {
+			err = op.Commit(tx)
+		}
+		if err != nil {
 			return err
 		}
-		return op.Commit(tx)
+		return s.StoreResponse(tx, batchID, commandIDs)
 	})
 	return batchID, commandIDs, err
+}
+
+// StoreResponse calls [idempotency.StoreResponse] with the [api.AppCommands] for a new
+// batch or, if batchID is empty, for new commands.
+func (s *Service) StoreResponse(tx *store.Tx, batchID string, commandIDs []string) (err error) {
+	if !idempotency.HasKey(tx) {
+		return nil
+	}
+	var res api.AppCommands
+	if batchID != "" {
+		res.Batch = new(api.Batch)
+		if *res.Batch, err = batchStatus(tx, batchID); err == nil {
+			res.Items, err = s.commandsForResponse(tx, batchID)
+		}
+	} else {
+		res.Items, err = s.Statuses(tx, commandIDs)
+	}
+	if err != nil {
+		return err
+	}
+	return idempotency.StoreResponse(tx, res)
 }
 
 // draftOperation builds the batch for an operation without storing it. It fails

@@ -7,6 +7,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -269,7 +270,7 @@ func finishedError(c Command) error {
 func (s *Service) modify(
 	ctx context.Context, id string, fn func(*store.Tx, Command) error,
 ) (status api.CommandStatus, err error) {
-	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.store, &status, func(tx *store.Tx) error {
 		c, err := getForOperator(tx, id)
 		if err != nil {
 			return err

@@ -8,6 +8,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/ingress"
 	"github.com/beckon-fleet/beckon/server/internal/rollout"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -97,7 +98,7 @@ func (c *Controller) GetFleet(ctx context.Context, _ api.FleetRequest) (res api.
 
 // ResumeFleet implements [api.ResumeFleet].
 func (c *Controller) ResumeFleet(ctx context.Context, _ api.ResumeFleetRequest) (res api.Fleet, err error) {
-	err = c.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, c.cfg.Store, &res, func(tx *store.Tx) error {
 		if res, err = describeFleet(tx); err != nil || !res.Paused {
 			return err
 		}

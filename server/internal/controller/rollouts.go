@@ -11,6 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/admission"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/rollout"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -177,7 +178,7 @@ func (c driver) DescribeProgress(tx *store.Tx, n *api.RolloutNode) error {
 func (c *Controller) transition(
 	ctx context.Context, ref string, to api.RolloutState, fn func(*store.Tx, *rollout.Rollout) error,
 ) (res api.Rollout, err error) {
-	err = c.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, c.cfg.Store, &res, func(tx *store.Tx) error {
 		r, err := findRollout(tx, ref)
 		switch {
 		case err != nil || r.State == to && !r.PausedByRestore():

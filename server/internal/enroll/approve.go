@@ -14,6 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -44,8 +45,10 @@ func (s *Service) Approve(ctx context.Context, req api.ApproveNodeRequest) (n ap
 		if err := s.activate(tx, attempt.nodeID); err != nil {
 			return err
 		}
-		n, err = s.nodes.Load(tx, attempt.nodeID)
-		return err
+		if n, err = s.nodes.Load(tx, attempt.nodeID); err != nil {
+			return err
+		}
+		return idempotency.StoreResponse(tx, n)
 	})
 	return n, err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -97,7 +98,7 @@ var errUnchanged = errors.New("the keys are unchanged")
 func (s *Service) rotate(
 	ctx context.Context, kind string, step func(*store.Tx) (bool, error), check func(api.CA) (string, error),
 ) (ca api.CA, err error) {
-	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.store, &ca, func(tx *store.Tx) error {
 		before, err := s.caStatus(tx)
 		if ca = before; err != nil {
 			return err

@@ -13,6 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/database"
 	"github.com/beckon-fleet/beckon/server/internal/dbrecord"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -20,7 +21,7 @@ import (
 // Revoke implements [api.RevokeNode]. It is idempotent. The node's open stream
 // and long polls end once the change commits. See PROTOCOL.md, "Revocation".
 func (s *Service) Revoke(ctx context.Context, req api.RevokeNodeRequest) (n api.Node, err error) {
-	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.store, &n, func(tx *store.Tx) error {
 		row, err := node.Find(tx, req.Node)
 		if err != nil {
 			return err
@@ -37,7 +38,7 @@ func (s *Service) Revoke(ctx context.Context, req api.RevokeNodeRequest) (n api.
 // DeleteNode implements [api.DeleteNode]. The node's row remains as a tombstone
 // until [Service.Purge] deletes it.
 func (s *Service) DeleteNode(ctx context.Context, req api.DeleteNodeRequest) (n api.Node, err error) {
-	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.store, &n, func(tx *store.Tx) error {
 		row, err := node.Find(tx, req.Node)
 		if err != nil {
 			return err

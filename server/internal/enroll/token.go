@@ -14,6 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -28,7 +29,7 @@ func (s *Service) CreateToken(
 	if req.ExpiresInS > 0 {
 		ttl = time.Duration(req.ExpiresInS) * time.Second
 	}
-	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.store, &res, func(tx *store.Tx) error {
 		replacedID, err := resolveReplaced(tx, req.Replaces)
 		if err != nil {
 			return err
@@ -188,7 +189,7 @@ func scanToken(now time.Time) func(store.Scanner) (api.JoinToken, error) {
 // RevokeToken implements [api.RevokeJoinToken] and deletes the token's pending
 // node. It is idempotent, and returns [api.TokenUsed] if the node has joined.
 func (s *Service) RevokeToken(ctx context.Context, req api.RevokeJoinTokenRequest) (t api.JoinToken, err error) {
-	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.store, &t, func(tx *store.Tx) error {
 		updated, err := tx.ExecAffected(`
 			UPDATE join_tokens SET revoked_at = $2 WHERE id = $1 AND used_at = 0 AND revoked_at = 0`,
 			req.ID, tx.Now.UnixMilli())

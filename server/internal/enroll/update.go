@@ -12,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -26,7 +27,7 @@ func (s *Service) UpdateNode(ctx context.Context, req api.UpdateNodeRequest) (re
 		return res, api.Errorf(api.InsufficientScope,
 			"changing a node's name or labels requires scope admin, because they can grant secrets and SSH access")
 	}
-	err = s.store.Mutate(ctx, func(tx *store.Tx) (err error) {
+	err = idempotency.Mutate(ctx, s.store, &res, func(tx *store.Tx) (err error) {
 		if res, err = s.updateNode(tx, req); err == nil && req.DryRun {
 			return errDryRun
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
@@ -144,7 +145,7 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteFileRequest) (f api.
 }
 
 func (s *Service) delete(ctx context.Context, req api.DeleteFileRequest) (f api.File, err error) {
-	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.store, &f, func(tx *store.Tx) error {
 		if f, err = Acquire(tx, req.ID); err != nil { // blocks concurrent Acquire calls
 			return err
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
@@ -73,7 +74,7 @@ func (s *Service) PutCredential(
 	if err != nil {
 		return res, err
 	}
-	err = s.store.Mutate(ctx, func(tx *store.Tx) (err error) {
+	err = idempotency.Mutate(ctx, s.store, &res, func(tx *store.Tx) (err error) {
 		secret, publicKey := req.Password, ""
 		if l.scheme == "ssh" {
 			if secret, publicKey, err = s.keyPair(tx, l, req.SSHKey); err != nil {
@@ -125,7 +126,7 @@ func (s *Service) DeleteCredential(
 	if err != nil {
 		return res, err
 	}
-	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.store, &res, func(tx *store.Tx) error {
 		res, err = scanPublic(tx.QueryRow(
 			`DELETE FROM git_credentials WHERE url = $1 RETURNING `+credentialColumns, l.key()))
 		if errors.Is(err, sql.ErrNoRows) {

@@ -212,6 +212,7 @@ func (s *Server) checkProtocol(c auth.Caller) error {
 func (s *Server) requireOperator(endpoint api.EndpointInfo) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			revoked := s.svc.Operators.NextRevocation() // before authenticating, so that none is missed
 			operator, err := s.authenticateOperator(r)
 			ctx := auth.WithOperator(r.Context(), operator)
 			r = r.WithContext(s.withAudit(ctx, r, endpoint, audit.Action{ActorID: operator.ID, Actor: operator.Name}))
@@ -230,7 +231,7 @@ func (s *Server) requireOperator(endpoint api.EndpointInfo) func(http.Handler) h
 			}
 			r = r.WithContext(trace.Extract(r))
 			if r.Method == http.MethodGet {
-				watchedCtx, stop := s.watchToken(r)
+				watchedCtx, stop := s.watchToken(r, revoked)
 				defer stop()
 				r = r.WithContext(watchedCtx)
 			}
@@ -239,10 +240,10 @@ func (s *Server) requireOperator(endpoint api.EndpointInfo) func(http.Handler) h
 	}
 }
 
-// watchToken returns a context that is canceled soon after the request's
-// token or session expires or is revoked. Otherwise an event or log stream could
-// stay open for days on a single authentication. The caller must call stop.
-func (s *Server) watchToken(r *http.Request) (ctx context.Context, stop func()) {
+// watchToken returns a context that is canceled when the request's token or session
+// is revoked, or soon after it expires. Otherwise an event or log stream could stay
+// open for days on a single authentication. The caller must call stop.
+func (s *Server) watchToken(r *http.Request, revoked <-chan struct{}) (ctx context.Context, stop func()) {
 	ctx, cancel := context.WithCancel(r.Context())
 	r = r.WithContext(ctx)
 	var wg sync.WaitGroup
@@ -254,6 +255,8 @@ func (s *Server) watchToken(r *http.Request) (ctx context.Context, stop func()) 
 			case <-ctx.Done():
 				return
 			case <-tick.C:
+			case <-revoked:
+				revoked = s.svc.Operators.NextRevocation()
 			}
 			if _, err := s.svc.Operators.Authenticate(r); errors.Is(err, api.OperatorTokenInvalid) {
 				cancel()

@@ -203,7 +203,8 @@ func (s *Server) bindAuthRoutes(r *rest.Router) {
 	rest.BindList(r, api.ListOperatorTokens, s.svc.Operators.List)
 	rest.Bind(r, api.RevokeOperatorToken, s.svc.Operators.Revoke)
 	rest.Bind(r, api.GetIdentity, s.svc.Operators.Identity)
-	rest.Bind(r, api.CreateSignInLink, s.svc.SignIn.CreateLink)
+	// The response is a secret, which must not be stored for retries.
+	rest.Bind(r.WithIdempotency(nil, nil), api.CreateSignInLink, s.svc.SignIn.CreateLink)
 	rest.BindList(r, api.ListSessions, s.svc.Operators.ListSessions)
 	rest.Bind(r, api.RevokeSession, s.svc.Operators.RevokeSession)
 }

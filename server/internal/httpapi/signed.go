@@ -66,7 +66,7 @@ func (s *Server) verifySignature(r *http.Request) (caller auth.Caller, authentic
 		return key, err
 	})
 	if err == nil {
-		return caller, true, s.svc.ReplayCache.Add(caller.Node, request, now)
+		return caller, true, s.svc.ReplayCache.Add(r.Context(), caller.Node, request, now)
 	}
 	return caller, errors.Is(err, api.StaleSignature) || errors.Is(err, api.ClockSkew), err
 }

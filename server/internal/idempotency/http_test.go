@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/rest"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
+	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
 // createThing is a mutating endpoint that can be made to block or panic.
@@ -144,6 +146,7 @@ func TestPanicReleasesKey(t *testing.T) {
 		s.panics = true
 		s.expect("original request", "k", "a", 500, "it panicked", "")
 		s.panics = false
+		f.Clock.Advance(time.Minute) // until then, the key may belong to another server
 		s.expect("retry", "k", "a", 409, "took effect", "")
 		if n := countChanges(t, f); n != 1 {
 			t.Errorf("got %d changes, want 1", n)
@@ -178,4 +181,28 @@ func TestConcurrentHTTPRetries(t *testing.T) {
 			t.Errorf("got %d changes, want 1", n)
 		}
 	})
+}
+
+// A retry can pass the key check just before the original commits on another server,
+// and then fail because of the original's change.
+func TestRetryThatOverlapsOriginalOnAnotherServer(t *testing.T) {
+	a, b := servertest.Pair(t)
+	serve := func(f *servertest.Fleet, handler func(context.Context, thing) (thing, error)) *httptest.ResponseRecorder {
+		router := rest.NewRouter(true).WithIdempotency(f.Idempotency, func(*http.Request) string { return "optok_1" })
+		rest.Bind(router, createThing, handler)
+		w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "/things", strings.NewReader(`{"name": "a"}`))
+		r.Header.Set(api.HeaderIdempotencyKey, "k")
+		router.ServeHTTP(w, r)
+		return w
+	}
+	var original *httptest.ResponseRecorder
+	retry := serve(b, func(context.Context, thing) (thing, error) {
+		original = serve(a, func(ctx context.Context, res thing) (thing, error) {
+			return res, idempotency.Mutate(ctx, a.Store, &res, func(*store.Tx) error { return nil })
+		})
+		return thing{}, api.Errorf(api.NameTaken, "the thing exists")
+	})
+	if retry.Code != http.StatusCreated || retry.Body.String() != original.Body.String() {
+		t.Errorf("retry = %d %s, want the original response %s", retry.Code, retry.Body, original.Body)
+	}
 }

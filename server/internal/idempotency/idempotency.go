@@ -1,6 +1,9 @@
 // Package idempotency implements the Idempotency-Key header of the operator
 // API. A request that is retried with the same key takes effect once, and each
 // retry receives the original response. See docs/operator-api.md.
+//
+// The key and a response commit together with the request's change; see [Mutate].
+// Any server can therefore respond to a retry, even if the original server crashed.
 package idempotency
 
 import (
@@ -17,6 +20,10 @@ import (
 
 // keyTTL is how long a key is retained.
 const keyTTL = 24 * time.Hour
+
+// pendingTTL is how long another server may still be working on a request whose
+// change has committed without a response.
+const pendingTTL = time.Minute
 
 // Response is the stored HTTP status and JSON body of the original request.
 type Response struct {
@@ -66,8 +73,28 @@ func (s *Service) Begin(ctx context.Context, r Request) (claimed context.Context
 	if err != nil || stored != nil {
 		return nil, stored, err
 	}
-	return store.WithBeginHook(ctx, s.storeKeyHook(r)), nil, nil
+	committed := new(bool)
+	ctx = context.WithValue(ctx, committedKey{}, committed)
+	return store.WithBeginHook(ctx, storeKeyHook(r, committed)), nil, nil
 }
+
+// Recheck is for a request that failed after [Service.Begin] returned ctx. If the
+// request has taken effect in another transaction since, that is the likely cause,
+// and Recheck returns what Begin would now. Otherwise it returns cause.
+func (s *Service) Recheck(ctx context.Context, r Request, cause error) (stored *Response, err error) {
+	if committed, _ := ctx.Value(committedKey{}).(*bool); *committed || !s.store.Bus().Shared() {
+		return nil, cause
+	}
+	stored, err = s.lookup(ctx, r)
+	if stored == nil && !errors.Is(err, api.IdempotencyKeyInUse) && !errors.Is(err, api.IdempotencyKeyReused) {
+		err = cause
+	}
+	return stored, err
+}
+
+// committedKey is the context key of a *bool that is set once the request's own
+// transaction has stored its key.
+type committedKey struct{}
 
 // End marks r as finished and stores resp, even if ctx has been canceled. resp
 // is nil if the request failed.
@@ -106,10 +133,26 @@ func WithEncoder(ctx context.Context, r Request, encode func(res any) (*Response
 	return context.WithValue(ctx, earlyResponseKey{}, &earlyResponse{request: r, encode: encode})
 }
 
-// StoreResponse stores res, the result that a handler is about to return, in the
-// handler's [store.Store.Mutate] transaction. This is optional. It saves
-// [Service.End] a commit, and a crash cannot lose the response. It does nothing if
-// the request has no idempotency key.
+// Mutate is [store.Store.Mutate] for a handler whose result is *res once fn has
+// returned. It calls [StoreResponse] at the end of the transaction.
+func Mutate[Res any](ctx context.Context, st *store.Store, res *Res, fn func(*store.Tx) error) error {
+	return st.Mutate(ctx, func(tx *store.Tx) error {
+		if err := fn(tx); err != nil {
+			return err
+		}
+		return StoreResponse(tx, *res)
+	})
+}
+
+// HasKey reports whether tx belongs to a request with an idempotency key. Use it to
+// avoid building a response that [StoreResponse] would discard.
+func HasKey(tx *store.Tx) bool { return tx.CallerContext().Value(earlyResponseKey{}) != nil }
+
+// StoreResponse stores a handler's result in its [store.Store.Mutate] transaction, so
+// that a crash cannot lose it. It does nothing if the request has no idempotency key.
+//
+// A handler that goes on to wait stores what it would return if the wait timed out at
+// once. Retries receive that until [Service.End] replaces it with the final result.
 func StoreResponse(tx *store.Tx, res any) error {
 	early, ok := tx.CallerContext().Value(earlyResponseKey{}).(*earlyResponse)
 	if !ok {
@@ -143,9 +186,11 @@ func (s *Service) release(r Request) {
 func (s *Service) lookup(ctx context.Context, r Request) (stored *Response, err error) {
 	var hash string
 	var resp Response
+	var createdAt int64
 	err = s.store.QueryRow(ctx, `
-		SELECT request_hash, status, response FROM idempotency_keys WHERE scope = $1 AND idempotency_key = $2`,
-		r.Scope, r.Key).Scan(&hash, &resp.Status, &resp.Body)
+		SELECT request_hash, status, response, created_at FROM idempotency_keys
+		WHERE scope = $1 AND idempotency_key = $2`,
+		r.Scope, r.Key).Scan(&hash, &resp.Status, &resp.Body, &createdAt)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
 		return nil, nil
@@ -154,6 +199,8 @@ func (s *Service) lookup(ctx context.Context, r Request) (stored *Response, err 
 	case hash != r.Hash:
 		return nil, api.Errorf(api.IdempotencyKeyReused,
 			"Idempotency-Key %q was used for a different request; use a new key", r.Key)
+	case resp.Status == 0 && s.store.Bus().Shared() && s.store.Now().Sub(time.UnixMilli(createdAt)) < pendingTTL:
+		return nil, keyInUseError(r)
 	case resp.Status == 0:
 		return nil, api.Errorf(api.Conflict, "the original request with Idempotency-Key %q took effect, "+
 			"but its response was lost; check the current state of the resource", r.Key)
@@ -162,7 +209,7 @@ func (s *Service) lookup(ctx context.Context, r Request) (stored *Response, err 
 }
 
 // storeKeyHook returns the hook that stores the key.
-func (s *Service) storeKeyHook(r Request) func(*store.Tx) error {
+func storeKeyHook(r Request, committed *bool) func(*store.Tx) error {
 	return func(tx *store.Tx) error {
 		inserted, err := tx.ExecAffected(`
 			INSERT INTO idempotency_keys (scope, idempotency_key, request_hash, created_at)
@@ -174,6 +221,7 @@ func (s *Service) storeKeyHook(r Request) func(*store.Tx) error {
 		if !inserted { // another process claimed it first
 			return keyInUseError(r)
 		}
+		tx.AfterCommit(func() { *committed = true })
 		return nil
 	}
 }

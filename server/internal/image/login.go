@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/distribution/reference"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -59,7 +60,7 @@ func (s *Service) PutLogin(ctx context.Context, req api.PutRegistryLoginRequest)
 			l.Verified = true
 		}
 	}
-	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.store, &l, func(tx *store.Tx) error {
 		l.UpdatedAt = tx.Now
 		_, err := tx.Exec(`
 			INSERT INTO registry_logins (`+loginColumns+`) VALUES ($1, $2, $3, $4)
@@ -97,7 +98,7 @@ func (s *Service) ListLogins(
 func (s *Service) DeleteLogin(
 	ctx context.Context, req api.DeleteRegistryLoginRequest,
 ) (l api.RegistryLogin, err error) {
-	err = s.store.Mutate(ctx, func(tx *store.Tx) (err error) {
+	err = idempotency.Mutate(ctx, s.store, &l, func(tx *store.Tx) (err error) {
 		l, err = scanLogin(tx.QueryRow(`DELETE FROM registry_logins WHERE host = $1 RETURNING `+loginColumns,
 			canonicalHost(req.Host)))
 		if errors.Is(err, sql.ErrNoRows) {

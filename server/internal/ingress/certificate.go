@@ -15,6 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
@@ -149,7 +150,7 @@ func (s *Service) PutCertificate(ctx context.Context, req api.PutCertificateRequ
 	if err != nil {
 		return c, fmt.Errorf("encode certificate: %w", err)
 	}
-	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) (err error) {
+	err = idempotency.Mutate(ctx, s.cfg.Store, &c, func(tx *store.Tx) (err error) {
 		if c, err = parseCertificate(req, tx.Now); err != nil {
 			return err
 		}
@@ -229,7 +230,7 @@ func (s *Service) ListCertificates(
 func (s *Service) DeleteCertificate(
 	ctx context.Context, req api.DeleteCertificateRequest,
 ) (c api.Certificate, err error) {
-	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.cfg.Store, &c, func(tx *store.Tx) error {
 		found, err := queryCertificates(tx, `WHERE name = $1`, req.Name)
 		if err != nil {
 			return err

@@ -16,6 +16,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
@@ -125,7 +126,7 @@ func (s *Service) describe(tx *store.Tx, ref string) (res api.NodeIngress, err e
 
 // Put implements [api.PutNodeIngress].
 func (s *Service) Put(ctx context.Context, req api.PutNodeIngressRequest) (res api.NodeIngress, err error) {
-	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.cfg.Store, &res, func(tx *store.Tx) error {
 		n, err := node.Find(tx, req.Node)
 		if err != nil {
 			return err

@@ -11,6 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -91,7 +92,7 @@ func (s *Service) CheckSignedMode(tx *store.Tx, c auth.Caller) error {
 
 // AllowSigned implements [api.AllowSigned].
 func (s *Service) AllowSigned(ctx context.Context, req api.AllowSignedRequest) (n api.Node, err error) {
-	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.store, &n, func(tx *store.Tx) error {
 		row, err := Find(tx, req.Node)
 		if err != nil {
 			return err

@@ -11,6 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
@@ -70,7 +71,7 @@ func (s *Service) PutSettings(ctx context.Context, req api.PutSettingsRequest) (
 	if err != nil {
 		return req.Settings, fmt.Errorf("encode settings: %w", err)
 	}
-	return req.Settings, s.store.Mutate(ctx, func(tx *store.Tx) error {
+	return req.Settings, idempotency.Mutate(ctx, s.store, &req.Settings, func(tx *store.Tx) error {
 		_, err := tx.Exec(`
 			INSERT INTO settings (name, value) VALUES ('nodes', $1)
 			ON CONFLICT (name) DO UPDATE SET value = excluded.value`, string(data))
@@ -90,7 +91,7 @@ func (s *Service) PutNodeSettings(ctx context.Context, req api.PutNodeSettingsRe
 	if err != nil {
 		return n, fmt.Errorf("encode settings: %w", err)
 	}
-	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.store, &n, func(tx *store.Tx) error {
 		if n, err = s.nodes.Load(tx, req.Node); err != nil {
 			return err
 		}

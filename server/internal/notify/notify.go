@@ -11,6 +11,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
@@ -90,7 +91,7 @@ func (s *Service) Put(ctx context.Context, req api.PutAlertChannelRequest) (c ap
 	if err != nil {
 		return c, err
 	}
-	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.cfg.Store, &c, func(tx *store.Tx) error {
 		_, err := tx.Exec(`
 			INSERT INTO alert_channels (name, service, version, updated_at) VALUES ($1, $2, $3, $4)
 			ON CONFLICT (name) DO UPDATE SET service = $2, version = $3, updated_at = $4, failures = 0,
@@ -113,7 +114,7 @@ func (s *Service) Put(ctx context.Context, req api.PutAlertChannelRequest) (c ap
 
 // Delete implements [api.DeleteAlertChannel].
 func (s *Service) Delete(ctx context.Context, req api.AlertChannelRequest) (c api.AlertChannel, err error) {
-	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) (err error) {
+	err = idempotency.Mutate(ctx, s.cfg.Store, &c, func(tx *store.Tx) (err error) {
 		if c, err = getChannel(tx, req.Name); err != nil {
 			return err
 		}

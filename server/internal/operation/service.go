@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -29,8 +30,13 @@ func (s *Service) Start(
 ) (res api.OperationResponse, err error) {
 	var op api.Operation
 	err = s.store.Mutate(ctx, func(tx *store.Tx) (err error) {
-		op, err = begin(tx)
-		return err
+		if op, err = begin(tx); err != nil || !idempotency.HasKey(tx) {
+			return err
+		}
+		if op, err = s.load(tx, op.ID); err != nil {
+			return err
+		}
+		return idempotency.StoreResponse(tx, api.OperationResponse{Operation: op})
 	})
 	if err != nil {
 		return res, err
@@ -54,13 +60,19 @@ func (s *Service) Finish(tx *store.Tx, op api.Operation, state api.OperationStat
 func (s *Service) Get(ctx context.Context, req api.OperationRequest) (op api.Operation, err error) {
 	err = s.hub.WaitWhile(ctx, req.Wait.Duration(), []string{req.ID}, func() (bool, error) {
 		err := s.store.View(context.WithoutCancel(ctx), func(tx *store.Tx) (err error) {
-			if op, err = Find(tx, req.ID); err != nil {
-				return err
-			}
-			return s.describeWait(tx, &op)
+			op, err = s.load(tx, req.ID)
+			return err
 		})
 		return !op.State.Terminal(), err
 	})
+	return op, err
+}
+
+// load returns an operation as the API reports it.
+func (s *Service) load(tx *store.Tx, id string) (op api.Operation, err error) {
+	if op, err = Find(tx, id); err == nil {
+		err = s.describeWait(tx, &op)
+	}
 	return op, err
 }
 

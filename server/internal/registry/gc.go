@@ -13,6 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -36,7 +37,9 @@ func (s *Service) Prune(ctx context.Context, req api.PruneImagesRequest) (api.Pr
 	if err != nil {
 		return res, err
 	}
-	return res, s.cfg.Store.Mutate(context.WithoutCancel(ctx), func(tx *store.Tx) error { return recordPruned(tx, res) })
+	return res, idempotency.Mutate(context.WithoutCancel(ctx), s.cfg.Store, &res, func(tx *store.Tx) error {
+		return recordPruned(tx, res)
+	})
 }
 
 // Sweep collects garbage, unless the fleet is paused.

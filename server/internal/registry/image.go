@@ -208,7 +208,7 @@ func (s *Service) untag(ctx context.Context, name imageName, owners map[string][
 	if err != nil {
 		return api.Image{}, storageError(err)
 	}
-	return image, s.moveTags(ctx, repo, removed, "", api.Event{
+	return image, s.moveTags(ctx, repo, removed, "", image, api.Event{
 		Kind: "image_removed", Subject: repo,
 		Message: fmt.Sprintf("untagged %s: %s", api.InternalImage(repo, digest), strings.Join(removed, ", ")),
 	})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	godigest "github.com/opencontainers/go-digest"
 )
@@ -64,9 +65,11 @@ func (s *Service) setTag(ctx context.Context, repo, tag, digest string) error {
 }
 
 // moveTags points tags at digest, or removes them if digest is empty, and
-// commits e with the request's audit entry. On failure it restores the tags. Call
-// it in [Service.withTags].
-func (s *Service) moveTags(ctx context.Context, repo string, tags []string, digest string, e api.Event) (err error) {
+// commits e with the request's audit entry and its response, res. On failure it
+// restores the tags. Call it in [Service.withTags].
+func (s *Service) moveTags(
+	ctx context.Context, repo string, tags []string, digest string, res any, e api.Event,
+) (err error) {
 	previous := map[string]string{}
 	defer func() {
 		if err == nil {
@@ -91,7 +94,7 @@ func (s *Service) moveTags(ctx context.Context, repo string, tags []string, dige
 	if app := api.RepositoryApp(repo); api.ValidName(app) {
 		e.App = app
 	}
-	return s.cfg.Store.Mutate(ctx, func(tx *store.Tx) error { return event.Record(tx, e) })
+	return idempotency.Mutate(ctx, s.cfg.Store, &res, func(tx *store.Tx) error { return event.Record(tx, e) })
 }
 
 // push stores a manifest for an operator, and tags it if name has a tag.
@@ -110,7 +113,7 @@ func (s *Service) push(ctx context.Context, name imageName, mediaType string, co
 			tags = []string{name.tag}
 			message += "@" + m.Digest
 		}
-		return s.moveTags(ctx, repo, tags, m.Digest, api.Event{Kind: "image_pushed", Subject: repo, Message: message})
+		return s.moveTags(ctx, repo, tags, m.Digest, m, api.Event{Kind: "image_pushed", Subject: repo, Message: message})
 	})
 	return m, err
 }

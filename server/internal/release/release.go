@@ -12,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -202,7 +203,7 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteAgentReleaseRequest)
 }
 
 func (s *Service) delete(ctx context.Context, version string) (r api.AgentRelease, err error) {
-	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.cfg.Store, &r, func(tx *store.Tx) error {
 		needed, err := s.needed(tx, version)
 		if err != nil {
 			return err

@@ -48,7 +48,12 @@ func (b *binding[Req, Res]) executeAndStore(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, request idempotency.Request, req Req,
 ) {
 	status := func(res any) int { return statusOf(cmp.Or(b.endpoint.Status, http.StatusOK), res) }
-	encode := func(res any) (*idempotency.Response, error) { return storableResponse(status(res), res) }
+	encode := func(res any) (*idempotency.Response, error) {
+		if _, ok := res.(Res); !ok {
+			return nil, fmt.Errorf("%s does not respond with %T", b.endpoint.Path, res)
+		}
+		return storableResponse(status(res), res)
+	}
 	ctx = idempotency.WithEncoder(ctx, request, encode)
 	var stored *idempotency.Response
 	ended := false
@@ -58,7 +63,7 @@ func (b *binding[Req, Res]) executeAndStore(
 		}
 		ended = true
 		if err := b.router.idempotency.End(ctx, request, stored); err != nil {
-			slog.ErrorContext(ctx, "failed to store response; retries with this idempotency key will fail",
+			slog.ErrorContext(ctx, "failed to store the final response for an idempotency key",
 				"key", request.Key, "err", err)
 		}
 	}
@@ -68,6 +73,13 @@ func (b *binding[Req, Res]) executeAndStore(
 		stored, err = encode(res)
 	}
 	end() // before responding, because the client may retry immediately
+	if err != nil {
+		var original *idempotency.Response
+		if original, err = b.router.idempotency.Recheck(ctx, request, err); original != nil {
+			b.replay(w, r, *original)
+			return
+		}
+	}
 	admission.Release(ctx)
 	if err != nil {
 		WriteError(w, r, err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -22,7 +23,7 @@ const maxValues = 200
 // exceed the size limit, and [api.NoEncryptionKey] if a named node has no encryption
 // key.
 func (s *Service) Set(ctx context.Context, req api.SetSecretRequest) (res api.SetSecretResponse, err error) {
-	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.store, &res, func(tx *store.Tx) error {
 		before, created, err := findOrCreate(tx, req)
 		if err != nil {
 			return err
@@ -174,7 +175,7 @@ func checkEncryptionKeys(tx *store.Tx, nodes []node.Row, requested *api.NodeSele
 // Delete handles [api.DeleteSecret]. It returns [api.SecretInUse] if an app
 // uses the set, unless req.Force is set.
 func (s *Service) Delete(ctx context.Context, req api.DeleteSecretRequest) (deleted api.Secret, err error) {
-	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.store, &deleted, func(tx *store.Tx) error {
 		item, err := find(tx, req.Secret)
 		if err != nil {
 			return err

@@ -42,7 +42,8 @@ func IsSessionOperation(operation string) bool {
 }
 
 // MaxPerHour limits the sign-ins and links of one token or user. Each adds a
-// permanent audit entry, and even a read-only token can request them.
+// permanent audit entry, and even a read-only token can request them. Each
+// server counts separately, which still bounds the log's growth.
 const MaxPerHour = 120
 
 // Config holds the dependencies and settings of a [Service].

@@ -16,13 +16,14 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
 // Create implements [api.CreateTransfer].
 func (s *Service) Create(ctx context.Context, _ api.CreateTransferRequest) (api.Transfer, error) {
 	var r record
-	err := s.cfg.Store.Mutate(ctx, func(tx *store.Tx) (err error) {
+	err := idempotency.Mutate(ctx, s.cfg.Store, &r.Transfer, func(tx *store.Tx) (err error) {
 		r, _, err = s.create(tx, record{Info: Info{Purpose: Import}})
 		tx.AddAuditNote("created transfer " + r.ID)
 		return err
@@ -52,7 +53,7 @@ func (s *Service) Get(ctx context.Context, req api.TransferRequest) (api.Transfe
 // Discard implements [api.DeleteTransfer].
 func (s *Service) Discard(ctx context.Context, req api.DeleteTransferRequest) (api.Transfer, error) {
 	var r record
-	err := s.cfg.Store.Mutate(ctx, func(tx *store.Tx) (err error) {
+	err := idempotency.Mutate(ctx, s.cfg.Store, &r.Transfer, func(tx *store.Tx) (err error) {
 		if r, err = findForOperator(tx, req.ID); err != nil {
 			return err
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/app"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
@@ -117,7 +118,7 @@ func (s *Service) Put(ctx context.Context, req api.PutWebhookRequest) (res api.W
 	if req.AllowHostAccess && !auth.HasScope(ctx, api.ScopeAdmin) {
 		return res, api.Errorf(api.InsufficientScope, "allow_host_access requires a token with the admin scope")
 	}
-	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.store, &res, func(tx *store.Tx) error {
 		if err := app.AuthorizeChange(tx, req.App); err != nil {
 			return err
 		}
@@ -183,7 +184,7 @@ func (s *Service) save(tx *store.Tx, req api.PutWebhookRequest) error {
 
 // Delete handles [api.DeleteWebhook]. It cancels a build that the webhook started.
 func (s *Service) Delete(ctx context.Context, req api.DeleteWebhookRequest) (res api.Webhook, err error) {
-	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.store, &res, func(tx *store.Tx) error {
 		if err := app.AuthorizeChange(tx, req.App); err != nil {
 			return err
 		}

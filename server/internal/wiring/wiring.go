@@ -216,7 +216,7 @@ func newBaseServices(cfg Config) *Services {
 	st, authority, hub := cfg.Store, cfg.Authority, nudge.NewHub(cfg.Store.Bus(), cfg.StreamMaxAge)
 	s := &Services{Hub: hub, Vault: cfg.Vault, Limiters: &admission.Limiters{}}
 	s.Verifier = auth.NewVerifier(authority, cfg.Clock)
-	s.ReplayCache = auth.NewReplayCache(cfg.Clock().UTC())
+	s.ReplayCache = auth.NewReplayCache(st, cfg.Clock().UTC())
 	s.Operators = auth.NewOperators(st)
 	s.Events = event.New(st, cfg.Stopping, cfg.Log)
 	s.Audit = audit.New(st, authority, cfg.AuditCheckpointFile, cfg.Log)
