@@ -40,19 +40,21 @@ type agent struct {
 var oneByOne = api.RolloutPolicy{MaxParallel: "1", MinHealthyS: new(0)}
 
 func eachDB(t *testing.T, nodes string, test func(*fixture)) {
-	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) {
-		f := &fixture{Fleet: fleet, t: t, ctx: servertest.Admin(t), agents: map[string]*agent{}}
-		// Long intervals let tests pass hours in a few steps.
-		f.Reconfigure(func(c *wiring.Config) { c.HeartbeatInterval = 2 * time.Minute })
-		for _, version := range []string{"1.0.0", "2.0.0", "3.0.0"} {
-			f.AddRelease(t, version, "amd64")
-		}
-		for name := range strings.FieldsSeq(nodes) {
-			f.join(name, api.JoinRequest{})
-		}
-		f.tick()
-		test(f)
-	})
+	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) { test(newFixture(t, fleet, nodes)) })
+}
+
+func newFixture(t *testing.T, fleet *servertest.Fleet, nodes string) *fixture {
+	f := &fixture{Fleet: fleet, t: t, ctx: servertest.Admin(t), agents: map[string]*agent{}}
+	// Long intervals let tests pass hours in a few steps.
+	f.Reconfigure(func(c *wiring.Config) { c.HeartbeatInterval = 2 * time.Minute })
+	for _, version := range []string{"1.0.0", "2.0.0", "3.0.0"} {
+		f.AddRelease(t, version, "amd64")
+	}
+	for name := range strings.FieldsSeq(nodes) {
+		f.join(name, api.JoinRequest{})
+	}
+	f.tick()
+	return f
 }
 
 func (f *fixture) join(name string, req api.JoinRequest) *agent {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -47,15 +48,34 @@ type poll struct {
 // poll at the slowest interval.
 const pollTTL = 11 * time.Minute
 
-// recordContact notes a request from an agent.
+// pollTopic is the bus topic of polls. The payload is the node ID, followed by a
+// space and the agent's version unless the agent is no longer outdated. A server
+// that misses a message catches up at the next poll, as it does after a restart.
+const pollTopic = "upgrade-poll"
+
+// recordContact notes a request from an agent, on all servers.
 func (s *Service) recordContact(c auth.Caller) {
+	message := c.Node
+	if c.Protocol < s.cfg.Protocol.Min || c.Protocol > s.cfg.Protocol.Max {
+		message += " " + c.Version
+	}
+	if s.applyPoll(message) {
+		s.cfg.Store.Bus().Publish(pollTopic, message)
+	}
+}
+
+// applyPoll applies a message of [pollTopic] and reports whether it had an effect.
+func (s *Service) applyPoll(message string) (changed bool) {
+	nodeID, version, outdated := strings.Cut(message, " ")
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if c.Protocol >= s.cfg.Protocol.Min && c.Protocol <= s.cfg.Protocol.Max {
-		delete(s.polls, c.Node)
+	_, known := s.polls[nodeID]
+	if outdated {
+		s.polls[nodeID] = poll{s.cfg.Clock(), version}
 	} else {
-		s.polls[c.Node] = poll{s.cfg.Clock(), c.Version}
+		delete(s.polls, nodeID)
 	}
+	return outdated || known
 }
 
 // lastPoll returns a node's latest poll, unless it has expired.

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/bus"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
@@ -46,7 +48,11 @@ type Service struct {
 }
 
 // New returns a Service.
-func New(cfg Config) *Service { return &Service{cfg: cfg, polls: map[string]poll{}} }
+func New(cfg Config) *Service {
+	s := &Service{cfg: cfg, polls: map[string]poll{}}
+	cfg.Store.Bus().Subscribe(pollTopic, bus.Handler{Receive: func(message string) { s.applyPoll(message) }})
+	return s
+}
 
 // wake notifies the controller and waiting operators once tx commits.
 func (s *Service) wake(tx *store.Tx) { tx.AfterCommit(func() { s.cfg.Hub.Nudge(rollout.Topic) }) }
@@ -64,7 +70,7 @@ func (s *Service) Upgrade(
 	if err != nil || req.DryRun {
 		return snapshot.summary(), err
 	}
-	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) error {
+	err = idempotency.Mutate(ctx, s.cfg.Store, &res, func(tx *store.Tx) error {
 		p, err := s.refreshPlan(tx, snapshot)
 		if err != nil {
 			return err

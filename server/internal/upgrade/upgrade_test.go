@@ -329,6 +329,21 @@ func TestOutdatedAgentCanBeTheCanary(t *testing.T) {
 	})
 }
 
+func TestOutdatedAgentPollsAnotherServer(t *testing.T) {
+	a, b := servertest.Pair(t)
+	f := newFixture(t, a, "a")
+	f.disconnect("a")
+	id := f.upgrade("2.0.0", "")
+	f.agents["a"].protocol = api.Supported.Min - 1
+	other := *f
+	other.Fleet = b
+	other.wantNoRequest("a")
+	f.check(b.Store.Bus().Sync(f.ctx))
+	f.check(a.Store.Bus().Sync(f.ctx))
+	f.elapse(5 * time.Minute)
+	f.want(id, "running a=updating")
+}
+
 func TestCancelWithdrawsRequestsThatHaveNotBegun(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
 		req := request("2.0.0", "")
