@@ -73,6 +73,9 @@ func New(st *store.Store, tracker *presence.Tracker, notifier *notify.Service) *
 func (s *Service) Evaluate(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if err := s.presence.Sync(ctx); err != nil {
+		return err
+	}
 	var changed []storedAlert
 	err := s.store.View(ctx, func(tx *store.Tx) (err error) {
 		changed, s.timers, err = s.plan(tx)

@@ -24,6 +24,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/ingress"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
+	"github.com/beckon-fleet/beckon/server/internal/presence"
 	"github.com/beckon-fleet/beckon/server/internal/rollout"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/upgrade"
@@ -41,6 +42,7 @@ type Config struct {
 	Store    *store.Store
 	Hub      *nudge.Hub
 	Nodes    *node.Service
+	Presence *presence.Tracker
 	Commands *command.Service
 	Ingress  *ingress.Service
 	Upgrades *upgrade.Service
@@ -154,6 +156,9 @@ func (c *Controller) logFailure(ctx context.Context, err error) {
 // advance steps each running rollout as far as it can go. It reports whether any
 // of them is waiting for time to pass.
 func (c *Controller) advance(ctx context.Context) (poll bool, err error) {
+	if err := c.cfg.Presence.Sync(ctx); err != nil {
+		return false, err
+	}
 	var ids []string
 	err = c.cfg.Store.View(ctx, func(tx *store.Tx) error {
 		open, err := rollout.ListOpen(tx)

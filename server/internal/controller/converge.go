@@ -19,6 +19,9 @@ import (
 // converge plans and applies the changes for every app. It returns the number of
 // nodes that it examined, as a measure of its cost.
 func (c *Controller) converge(ctx context.Context) (examined int, err error) {
+	if err := c.cfg.Presence.Sync(ctx); err != nil {
+		return 0, err
+	}
 	if err := c.expireUnreported(ctx); err != nil {
 		return 0, err
 	}

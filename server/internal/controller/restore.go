@@ -46,20 +46,22 @@ func NodeReported(tx *store.Tx, nodeID string, asOf time.Time) error {
 }
 
 // expireUnreported stops waiting for a report after a restore from nodes that are
-// not expected to have any apps and have been connected for ReportTimeout.
+// not expected to have any apps and have been connected for ReportTimeout. The timeout
+// starts again after an outage, during which they could not report.
 func (c *Controller) expireUnreported(ctx context.Context) error {
 	const (
 		seenAt              = `(SELECT seen_at FROM nodes WHERE id = unreported_nodes.node_id)`
 		reconnected         = `reconnected_at = 0 AND ` + seenAt + ` > restored_at`
-		timedOutWithoutApps = `reconnected_at > 0 AND ` + seenAt + ` >= reconnected_at + $1 AND NOT EXISTS (
+		timedOutWithoutApps = `$2 AND reconnected_at > 0 AND ` + seenAt + ` >= reconnected_at + $1 AND NOT EXISTS (
 			SELECT 1 FROM deployments d WHERE d.node_id = unreported_nodes.node_id
 				AND d.state IN ('running', 'degraded', 'stopped') AND d.created_at <= restored_at)`
 	)
 	var due bool
 	timeoutMS := c.cfg.ReportTimeout.Milliseconds()
+	noRecentOutage := c.cfg.Presence.IdleTime(time.Time{}, c.cfg.Store.Now()) >= c.cfg.ReportTimeout
 	err := c.cfg.Store.View(ctx, func(tx *store.Tx) error {
 		return tx.QueryRow(`SELECT COUNT(*) > 0 FROM unreported_nodes WHERE `+reconnected+` OR `+timedOutWithoutApps,
-			timeoutMS).Scan(&due)
+			timeoutMS, noRecentOutage).Scan(&due)
 	})
 	if err != nil || !due {
 		return err
@@ -67,7 +69,7 @@ func (c *Controller) expireUnreported(ctx context.Context) error {
 	return c.cfg.Store.Update(ctx, func(tx *store.Tx) error {
 		_, err := tx.Exec(`UPDATE unreported_nodes SET reconnected_at = ` + seenAt + ` WHERE ` + reconnected)
 		if err == nil {
-			_, err = tx.Exec(`DELETE FROM unreported_nodes WHERE `+timedOutWithoutApps, timeoutMS)
+			_, err = tx.Exec(`DELETE FROM unreported_nodes WHERE `+timedOutWithoutApps, timeoutMS, noRecentOutage)
 		}
 		return err
 	})

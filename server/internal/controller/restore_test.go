@@ -42,6 +42,26 @@ func TestControllerWaitsForResumeAndNodeReportsAfterRestore(t *testing.T) {
 	})
 }
 
+func TestReportTimeoutStartsAgainAfterAnOutage(t *testing.T) {
+	eachDB(t, "a", func(f *fixture) {
+		wantUnreported := func(want int) {
+			f.t.Helper()
+			f.reconcile()
+			if got := f.Count(f.t, `FROM unreported_nodes`); got != want {
+				f.t.Errorf("%d nodes are unreported, want %d", got, want)
+			}
+		}
+		f.restore()
+		f.elapse(time.Second)
+		wantUnreported(1)
+		f.Clock.Advance(2 * servertest.OfflineAfter) // the server could not receive anything
+		f.elapse(time.Second)
+		wantUnreported(1)
+		f.elapse(servertest.OfflineAfter)
+		wantUnreported(0)
+	})
+}
+
 func TestRestoredRolloutContinuesAfterResume(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
 		f.install(siteA)

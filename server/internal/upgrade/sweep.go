@@ -28,6 +28,9 @@ func (s *Service) Sweep(ctx context.Context) error {
 	maps.DeleteFunc(s.polls, func(_ string, p poll) bool { return s.cfg.Clock().Sub(p.at).Abs() >= pollTTL })
 	s.mu.Unlock()
 
+	if err := s.cfg.Presence.Sync(ctx); err != nil {
+		return err
+	}
 	var due []review
 	var running bool
 	err := s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {

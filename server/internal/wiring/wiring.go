@@ -184,7 +184,7 @@ func New(cfg Config) (*Services, error) {
 		Clock: cfg.Clock, Protocol: cfg.Protocol,
 	})
 	s.Controller = controller.New(controller.Config{
-		Store: st, Hub: hub, Nodes: s.Nodes, Commands: s.Commands, Ingress: s.Ingress,
+		Store: st, Hub: hub, Nodes: s.Nodes, Presence: s.Presence, Commands: s.Commands, Ingress: s.Ingress,
 		Upgrades: s.Upgrades, Audit: s.Audit, Log: cfg.Log,
 		RescheduleAfter: cfg.RescheduleAfter, ReportTimeout: s.Presence.OfflineAfter(),
 	})
