@@ -3,6 +3,7 @@ package store
 import (
 	"database/sql/driver"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"strings"
@@ -16,6 +17,10 @@ import (
 // ErrClosed is returned by operations on a closed Store. It satisfies
 // [IsUnavailable].
 var ErrClosed = errors.New("store is closed")
+
+// ErrUnavailable is the cause of an [api.Unavailable] error from a transaction. It
+// distinguishes a database outage from a failure of another service.
+var ErrUnavailable = errors.New("database unavailable")
 
 // IsUniqueViolation reports whether err is a violation of a UNIQUE or PRIMARY
 // KEY constraint.
@@ -38,7 +43,7 @@ func IsDiskFull(err error) bool {
 func IsUnavailable(err error) bool {
 	code := sqliteCode(err) & 0xff
 	return code == lib.SQLITE_BUSY || code == lib.SQLITE_LOCKED || isUnavailableState(sqlState(err)) ||
-		isConnectionError(err) || errors.Is(err, ErrClosed)
+		isConnectionError(err) || errors.Is(err, ErrClosed) || errors.Is(err, ErrUnavailable)
 }
 
 // IsIOError reports whether err was caused by a read-only or failing disk. The
@@ -59,6 +64,9 @@ func toAPIError(err error) error {
 		return api.Errorf(api.StorageFull,
 			"the server's disk is full; nothing was changed; free some space and retry").WithCause(err)
 	case IsUnavailable(err):
+		if !errors.Is(err, ErrUnavailable) {
+			err = fmt.Errorf("%w: %w", ErrUnavailable, err)
+		}
 		return api.Errorf(api.Unavailable, "the server's database is unavailable; try again").WithCause(err)
 	case IsIOError(err):
 		return api.Errorf(api.Unavailable, "the server's disk is read-only or failing (see the server log); "+
@@ -75,10 +83,11 @@ func isCorrupt(err error) bool {
 }
 
 // isUnavailableState reports whether a SQLSTATE means too many connections,
-// lock not available, shutdown, crash, startup or a connection exception.
+// lock not available, shutdown, crash, startup, an idle timeout or a connection
+// exception.
 func isUnavailableState(state string) bool {
 	switch state {
-	case "53300", "55P03", "57P01", "57P02", "57P03":
+	case "53300", "55P03", "57P01", "57P02", "57P03", "57P05", "25P03":
 		return true
 	}
 	return strings.HasPrefix(state, "08")
@@ -91,7 +100,8 @@ func isConnectionError(err error) bool {
 	if _, ok := errors.AsType[*net.OpError](err); ok {
 		return true
 	}
-	return pgconn.SafeToRetry(err) || errors.Is(err, driver.ErrBadConn) || errors.Is(err, io.ErrUnexpectedEOF)
+	return pgconn.SafeToRetry(err) || errors.Is(err, driver.ErrBadConn) || errors.Is(err, io.ErrUnexpectedEOF) ||
+		errors.Is(err, pgconn.ErrConnClosed)
 }
 
 // UploadError converts a disk failure during an upload to an API error. It returns

@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 )
 
 // OpenFiles is like Open with custom migrations.
@@ -65,4 +67,22 @@ func (s *Store) TakeStatements(t *testing.T) (statements []string) {
 		}
 	}
 	return statements
+}
+
+// HoldSchemaVersion acts as a running server that has the given number of migrations.
+func HoldSchemaVersion(t *testing.T, url string, version int) (stop func()) {
+	t.Helper()
+	conn, err := pgx.Connect(t.Context(), url)
+	if err == nil {
+		t.Cleanup(func() { conn.Close(context.Background()) })
+		err = lockSchemaVersion(t.Context(), conn, version)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return func() {
+		if _, err := conn.Exec(t.Context(), `SELECT pg_advisory_unlock_all()`); err != nil {
+			t.Fatal(err)
+		}
+	}
 }

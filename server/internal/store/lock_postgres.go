@@ -88,8 +88,10 @@ func (l *advisoryLock) acquire(ctx context.Context) (err error) {
 		return fmt.Errorf("%w: stop it first; servers can share a database only if all of them use --storage", ErrLocked)
 	case err == nil && result.RowsAffected() == 0:
 		return errors.New("no schema in search_path exists")
+	case err != nil:
+		return err
 	}
-	return err
+	return lockSchemaVersion(ctx, l.conn, SchemaVersion())
 }
 
 // maintain implements [Lock.Maintain].

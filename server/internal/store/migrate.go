@@ -13,7 +13,10 @@ import (
 
 // migration is one numbered SQL file. It must not change once it has been
 // applied to a database.
-type migration struct{ name, text, checksum string }
+type migration struct {
+	number               int
+	name, text, checksum string
+}
 
 // createMigrationsTable creates the table that records applied migrations.
 const createMigrationsTable = `CREATE TABLE IF NOT EXISTS migrations (
@@ -31,6 +34,9 @@ func (s *Store) migrate(ctx context.Context, files fs.FS, noUpgrade bool) error 
 	if err != nil {
 		return err
 	}
+	if !s.dialect.singleWriter() {
+		ignoreNewerCompatible(known, applied)
+	}
 	if err := checkMigrationHistory(known, applied); err != nil {
 		return err
 	}
@@ -45,6 +51,9 @@ func (s *Store) migrate(ctx context.Context, files fs.FS, noUpgrade bool) error 
 		if err := s.dialect.backupBeforeUpgrade(ctx, s.write); err != nil {
 			return fmt.Errorf("back up before upgrade: %w", err)
 		}
+	}
+	if !s.dialect.singleWriter() {
+		return s.migrateOnline(ctx, pending)
 	}
 	return s.withMigrationLock(ctx, func(tx *Tx) error { return applyAll(tx, pending) })
 }
@@ -74,7 +83,7 @@ func loadMigrations(files fs.FS) (all []migration, err error) {
 			return nil, err
 		}
 		sum := sha256.Sum256(text)
-		all = append(all, migration{path.Base(p), string(text), hex.EncodeToString(sum[:])})
+		all = append(all, migration{i + 1, path.Base(p), string(text), hex.EncodeToString(sum[:])})
 	}
 	return all, nil
 }

@@ -38,7 +38,7 @@ var (
 // connection, and waiters poll, so no number of them can exhaust a pool. The locks
 // of one session do not conflict, so callers must hold the [localLock] first.
 type remoteLocks struct {
-	url string
+	database postgres
 
 	mu      sync.Mutex
 	session *lockSession // nil until the first use
@@ -76,7 +76,12 @@ func (l *remoteLocks) connect(ctx context.Context) (*lockSession, error) {
 	if l.session != nil && l.session.ctx.Err() == nil {
 		return l.session, nil
 	}
-	conn, err := pgx.Connect(ctx, l.url)
+	// With the store's application name, the leader can end the session of a frozen server.
+	config, err := l.database.connector.config(l.database.url)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := pgx.ConnectConfig(ctx, config)
 	if err != nil {
 		return nil, err
 	}

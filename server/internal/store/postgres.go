@@ -11,10 +11,12 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgconn"
-	_ "github.com/jackc/pgx/v5/stdlib" // the driver
 )
 
-type postgres struct{ url string }
+type postgres struct {
+	url       string
+	connector *postgresConnector
+}
 
 const (
 	maxWriters    = 16                    // size of the write connection pool
@@ -22,22 +24,11 @@ const (
 )
 
 func (d postgres) open() (read, write *sql.DB, err error) {
-	if write, err = openPool(d.url, maxWriters); err != nil {
+	if write, err = d.connector.openPool(d.url, maxWriters, writePoolSettings); err != nil {
 		return nil, nil, err
 	}
-	read, err = openPool(d.url, maxReaders)
+	read, err = d.connector.openPool(d.url, maxReaders, poolSettings)
 	return read, write, err
-}
-
-func openPool(url string, maxConns int) (*sql.DB, error) {
-	db, err := sql.Open("pgx", url)
-	if err != nil {
-		return nil, err
-	}
-	db.SetMaxOpenConns(maxConns)
-	db.SetMaxIdleConns(maxConns)
-	db.SetConnMaxIdleTime(5 * time.Minute)
-	return db, nil
 }
 
 // String omits the URL, which may contain a password.

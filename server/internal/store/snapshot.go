@@ -40,6 +40,9 @@ func (postgres) snapshot(ctx context.Context, s *Store, path string) error {
 		return err
 	}
 	err = s.View(ctx, func(src *Tx) error {
+		if err := checkSchemaNotNewer(src); err != nil {
+			return err
+		}
 		return dst.withMigrationLock(ctx, func(tx *Tx) error {
 			tables, err := sqliteTables(tx)
 			if err != nil {

@@ -123,6 +123,9 @@ func (s *Store) migrateAndVerify(ctx context.Context, files fs.FS, noUpgrade boo
 	if err == nil {
 		err = s.verifySchema(ctx, files)
 	}
+	if err == nil {
+		err = s.recordIdentity(ctx, files)
+	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open %s: %w", s.dialect, s.dialect.explainOpenError(err)), s.Close())
 	}
@@ -143,7 +146,7 @@ func connect(url string, clock func() time.Time) (*Store, error) {
 		s.committer, s.bus = newGroupCommitter(s), bus.NewLocal()
 	} else {
 		s.bus = bus.New(url)
-		s.remoteLocks = &remoteLocks{url: url}
+		s.remoteLocks = &remoteLocks{database: d.(postgres)}
 	}
 	s.cache.subscribe(s.bus)
 	s.keyed.init(s.bus)
@@ -159,7 +162,7 @@ func dialectOf(url string) (dialect, error) {
 		return sqlite{path}, nil
 	}
 	if strings.HasPrefix(url, "postgres://") || strings.HasPrefix(url, "postgresql://") {
-		return postgres{url}, nil
+		return postgres{url, newPostgresConnector()}, nil
 	}
 	// Do not include url, which may contain a password.
 	return nil, errors.New("the database URL must be sqlite:PATH or postgres://USER@HOST/NAME")

@@ -19,6 +19,20 @@ func (s *Store) verifySchema(ctx context.Context, files fs.FS) error {
 	if err != nil {
 		return fmt.Errorf("read database schema: %w", err)
 	}
+	known, err := loadMigrations(files)
+	if err != nil {
+		return err
+	}
+	var applied int
+	if err := s.QueryRow(ctx, `SELECT COUNT(*) FROM migrations`).Scan(&applied); err != nil {
+		return fmt.Errorf("read schema version: %w", err)
+	}
+	if applied > len(known) { // compatible migrations have added to the schema
+		want := strings.SplitAfter(string(golden), "\n")
+		got = strings.Join(slices.DeleteFunc(strings.SplitAfter(got, "\n"), func(line string) bool {
+			return !slices.Contains(want, line)
+		}), "")
+	}
 	if diff := firstDifference(got, string(golden)); diff != "" {
 		return fmt.Errorf("schema does not match this version: %s: undo any manual changes or restore a backup", diff)
 	}
