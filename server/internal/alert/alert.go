@@ -68,6 +68,14 @@ func New(st *store.Store, tracker *presence.Tracker, notifier *notify.Service) *
 	}
 }
 
+// ResetTimers restarts the debounce timers. A new leader must call it, because it has
+// not observed the fleet since it last was the leader.
+func (s *Service) ResetTimers() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.timers = nil
+}
+
 // Evaluate fires, updates and resolves alerts. It writes to the database only if
 // an alert changes.
 func (s *Service) Evaluate(ctx context.Context) error {

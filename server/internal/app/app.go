@@ -65,16 +65,11 @@ type Service struct {
 	cfg        Config
 	commands   *command.Service
 	controller *controller.Controller
-
-	// schedulingLock is a semaphore that serializes deploys of apps that run on a fixed
-	// number of nodes (Placement.Count), so that each deploy accounts for the capacity
-	// that the previous one reserved.
-	schedulingLock chan struct{}
 }
 
 // New returns a Service. commands must have been created with [CommandHooks].
 func New(cfg Config, commands *command.Service, c *controller.Controller) *Service {
-	return &Service{cfg: cfg, commands: commands, controller: c, schedulingLock: make(chan struct{}, 1)}
+	return &Service{cfg: cfg, commands: commands, controller: c}
 }
 
 // appRecord is a stored app. Its ID is empty if the app does not exist yet.

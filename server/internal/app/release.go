@@ -97,10 +97,21 @@ func (s *Service) commitRelease(
 	if err != nil {
 		return res, err
 	}
-	if preview.draft.app.Placement.Count > 0 {
-		s.schedulingLock <- struct{}{}
-		defer func() { <-s.schedulingLock }()
+	if preview.draft.app.Placement.Count == 0 {
+		return s.planAndCommit(ctx, opts, prepare, preview)
 	}
+	// Deploys to a fixed number of nodes run one at a time across all servers, so that
+	// each accounts for the capacity that the previous one reserved.
+	err = s.cfg.Store.WithLock(ctx, "scheduling", store.LockExclusive, func(ctx context.Context) (err error) {
+		res, err = s.planAndCommit(ctx, opts, prepare, preview)
+		return err
+	})
+	return res, err
+}
+
+func (s *Service) planAndCommit(
+	ctx context.Context, opts api.WriteOptions, prepare drafter, preview release,
+) (res api.DeployAppResponse, err error) {
 	err = s.cfg.Store.View(ctx, func(tx *store.Tx) error { return s.planRelease(tx, &preview) })
 	if err != nil {
 		return res, err

@@ -510,8 +510,7 @@ func TestMirrorTask(t *testing.T) {
 		<-aborted
 		proceed.Store(true)
 		f.want(id, api.BuildRunning, "")
-		f.Fleet = f.Restarted()
-		defer serve()()
+		defer serve()() // the same server becomes the leader again
 		var images map[string]string
 		must(0, f.Hub.WaitWhile(t.Context(), time.Minute, []string{build.Topic}, func() (bool, error) {
 			images, _ = f.Builds.Images(t.Context(), id)

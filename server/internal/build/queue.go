@@ -56,9 +56,10 @@ func NewQueue(builds *Service, commands *command.Service, copier *mirror.Copier)
 }
 
 // Run calls [Queue.Reconcile] after each change, and at the given interval while there
-// are tasks. It returns once ctx is done and all mirroring has stopped.
+// are tasks. It returns once ctx is done and all mirroring has stopped, and may then be
+// called again.
 func (q *Queue) Run(ctx context.Context, interval time.Duration) {
-	defer q.copying.Wait()
+	defer q.reset()
 	sub := q.cfg.Hub.Subscribe(Topic)
 	defer sub.Unsubscribe()
 	for {
@@ -67,7 +68,8 @@ func (q *Queue) Run(ctx context.Context, interval time.Duration) {
 		if err != nil && ctx.Err() == nil {
 			q.cfg.Log.Error("background job failed; will retry", "job", "run build tasks", "err", err)
 		}
-		if active > 0 || err != nil {
+		// Another server may crash between its commit and its nudge.
+		if active > 0 || err != nil || q.cfg.Store.Bus().Shared() {
 			tick = time.After(interval)
 		}
 		select {
@@ -80,6 +82,14 @@ func (q *Queue) Run(ctx context.Context, interval time.Duration) {
 			}
 		}
 	}
+}
+
+// reset stops all copies and timers.
+func (q *Queue) reset() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.dropEnded(nil)
+	q.copying.Wait()
 }
 
 // Reconcile takes the next step for each task, oldest first, and returns the number of
@@ -252,12 +262,13 @@ func (q *Queue) assign(ctx context.Context, t task, now time.Time) error {
 	return q.setWaiting(ctx, t, "waiting for a builder: "+c.reason)
 }
 
-// dispatch queues the build command of a task. Only the queue takes slots, so the one
-// that was free in an earlier transaction still is.
+// dispatch queues the build command of a task. It does nothing if a previous leader
+// has taken a slot in the meantime. Two such transactions cannot both commit, because
+// queueing a command updates the node's row.
 func (q *Queue) dispatch(ctx context.Context, t task, c candidate) error {
 	return q.modify(ctx, t, func(tx *store.Tx, t task) error {
-		settings, _, err := loadBuilder(tx, c.ID)
-		if err != nil || settings.Enabled != c.settings.Enabled {
+		settings, slots, err := loadBuilder(tx, c.ID)
+		if err != nil || settings.Enabled != c.settings.Enabled || slices.Contains(slots, c.freeSlot()) {
 			return err
 		}
 		n, nodeErr := node.Find(tx, c.ID)

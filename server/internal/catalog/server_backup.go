@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -84,8 +85,8 @@ func (s *Service) processServerBackup(ctx context.Context, id string, paused boo
 		written, err = s.workOnServerBackup(ctx, r)
 		return err
 	})
-	if ctx.Err() != nil {
-		return ctx.Err() // the work is repeated once the lease expires
+	if ctx.Err() != nil || errors.Is(workErr, store.ErrUnavailable) {
+		return cmp.Or(ctx.Err(), workErr) // the work is repeated once the lease expires
 	}
 	return s.cfg.Store.Update(ctx, func(tx *store.Tx) error {
 		s.cfg.wake(tx)
@@ -172,6 +173,9 @@ func (s *Service) recordServerWork(tx *store.Tx, claimed backuprecord.Record, b 
 	r, err := backuprecord.Lookup(tx, claimed.ID)
 	if err != nil || r.ID == "" {
 		return err
+	}
+	if claimed.State == api.BackupPending && r.State == api.BackupSucceeded {
+		return nil // the lease expired, and another server has stored the backup
 	}
 	var failure string
 	if e, ok := errors.AsType[*api.Error](workErr); ok {

@@ -94,6 +94,9 @@ func (s *Service) Run(ctx context.Context) {
 	for {
 		due, wait, err := s.dueChannels(ctx)
 		s.pauseOnError(ctx, err)
+		if s.cfg.Store.Bus().Shared() { // another server may crash between its commit and its nudge
+			wait = min(wait, minBackoff)
+		}
 		for _, name := range due {
 			if busy[name] {
 				continue

@@ -30,7 +30,8 @@ import (
 const (
 	// maxFetches limits the builds that fetch their sources at the same time.
 	maxFetches = 4
-	// retryDelay is the pause after the database has failed.
+	// retryDelay is the pause after the database has failed. It is also the polling
+	// interval if there are other servers, which may crash between a commit and its nudge.
 	retryDelay = 5 * time.Second
 )
 
@@ -71,6 +72,8 @@ func (p *Pipeline) Run(ctx context.Context) {
 		builds, err := p.due(ctx)
 		if err != nil {
 			p.logFailure(ctx, err)
+		}
+		if err != nil || p.cfg.Store.Bus().Shared() {
 			retry = time.After(retryDelay)
 		}
 		for id, cancel := range running {
@@ -143,7 +146,7 @@ func (p *Pipeline) logFailure(ctx context.Context, err error) {
 }
 
 // advance runs a build's current stage, and fails the build if the stage fails. It
-// returns an error only if it could not record the outcome.
+// returns an error only if the stage must run again.
 func (p *Pipeline) advance(ctx context.Context, b build.Record) error {
 	err := p.runStage(ctx, b)
 	if err == nil || errors.Is(err, build.ErrEnded) {
@@ -151,6 +154,9 @@ func (p *Pipeline) advance(ctx context.Context, b build.Record) error {
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()
+	}
+	if errors.Is(err, store.ErrUnavailable) {
+		return err
 	}
 	return p.fail(ctx, b, err)
 }
@@ -189,7 +195,12 @@ func (p *Pipeline) fail(ctx context.Context, b build.Record, cause error) error 
 	if b.Stage == build.StageDeploy {
 		message = "the images are ready, but cannot be deployed: " + message
 	}
-	err := p.cfg.Store.Update(ctx, func(tx *store.Tx) error { return p.cfg.Builds.Fail(tx, b.ID, message, detail) })
+	err := p.cfg.Store.Update(ctx, func(tx *store.Tx) error {
+		if current, err := build.Find(tx, b.ID); err == nil && current.Stage != b.Stage {
+			return build.ErrEnded // another leader has completed the stage
+		}
+		return p.cfg.Builds.Fail(tx, b.ID, message, detail)
+	})
 	if errors.Is(err, build.ErrEnded) {
 		return nil
 	}
