@@ -164,7 +164,7 @@ var AgentEndpoints = []AnyEndpoint{
 
 // OperatorEndpoints lists the endpoints of the operator API.
 var OperatorEndpoints = []AnyEndpoint{
-	Healthz, Readyz, GetStatus, GetMetrics,
+	Healthz, Readyz, GetStatus, GetMetrics, ListServers,
 	GetCA, StageCA, FinishCA,
 	CreateJoinToken, ListJoinTokens, RevokeJoinToken,
 	ListNodes, GetNode, GetDiagnosis, ApproveNode, AllowSigned, RevokeNode, PutNodeSettings,

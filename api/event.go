@@ -65,6 +65,7 @@ type ListEventsRequest struct {
 func EventKinds() []string {
 	kinds := []string{
 		"ca_staged", "ca_finished", "settings_stored", "server_restored",
+		"server_offline", "leader_changed",
 		"operator_token_created", "operator_token_replaced", "operator_token_revoked",
 		"session_started", "session_ended",
 		"join_token_created", "join_token_replaced", "machine_already_enrolled",

@@ -54,8 +54,9 @@ var GetMetrics = RawEndpoint{
 // Healthz is the liveness check. It requires no credentials.
 var Healthz = Endpoint[HealthRequest, HealthResponse]{Method: http.MethodGet, Path: "/healthz", Public: true}
 
-// Readyz is the readiness check. It succeeds if the database accepts writes,
-// and requires no credentials.
+// Readyz is the readiness check. It succeeds if the database accepts writes and
+// the server is not shutting down. It requires no credentials. Like [Healthz], it
+// is also served on the agent listener.
 var Readyz = Endpoint[HealthRequest, HealthResponse]{
 	Method: http.MethodGet, Path: "/readyz", Public: true, Errors: []Code{Unavailable, StorageFull},
 }

@@ -7,16 +7,24 @@ import (
 	"math"
 	"net/http"
 	"net/netip"
+	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/backup"
+	"github.com/beckon-fleet/beckon/server/internal/controller"
+	"github.com/beckon-fleet/beckon/server/internal/database"
 	"github.com/beckon-fleet/beckon/server/internal/signin"
 )
 
 // Config configures a [Server]. Only DataDir is required.
 type Config struct {
+	// Name identifies the server in the list of servers. The default is the host name.
+	Name string
+	// ShutdownDelay is how long the server keeps serving after it has begun to fail
+	// the readiness check. It applies only if other servers are online.
+	ShutdownDelay time.Duration
 	// DataDir is the directory that holds the server's persistent state.
 	DataDir string
 	// Database is a "postgres://" URL. The default is a SQLite file in DataDir.
@@ -128,6 +136,10 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	c.Database = cmp.Or(c.Database, "sqlite:"+filepath.Join(c.DataDir, backup.DatabaseFile))
 	c.SecretKeyFile = cmp.Or(c.SecretKeyFile, filepath.Join(c.DataDir, backup.SecretKeyFile))
+	if c.Name == "" {
+		host, _ := os.Hostname() // empty on failure
+		c.Name = cmp.Or(host, "localhost")
+	}
 	c.AgentURL = cmp.Or(c.AgentURL, "https://localhost:8443")
 	c.Version = cmp.Or(c.Version, "0.0.0-dev")
 	c.RetentionDays, c.RetentionRows = cmp.Or(c.RetentionDays, 90), cmp.Or(c.RetentionRows, 1_000_000)
@@ -150,4 +162,24 @@ func (c Config) withDefaults() (Config, error) {
 		return c, err
 	}
 	return c, c.OIDC.Validate(c.PublicURL)
+}
+
+// sharedSettings returns the settings that should be the same on all servers, by flag
+// name. It must not include secrets.
+func (c Config) sharedSettings() map[string]string {
+	oidc := cmp.Or(c.OIDC, &OIDCConfig{})
+	return map[string]string{
+		"agent-url":          c.AgentURL,
+		"public-url":         c.PublicURL,
+		"allow-signed":       fmt.Sprint(c.AllowSigned),
+		"backup-storage":     c.BackupStorage,
+		"heartbeat-interval": c.Intervals.Heartbeat.String(),
+		"no-resolve-images":  fmt.Sprint(c.NoResolveImages),
+		"oidc-issuer":        oidc.Issuer,
+		"oidc-client-id":     oidc.ClientID,
+		"postgres-image":     cmp.Or(c.PostgresImage, database.DefaultImage),
+		"reschedule-after":   cmp.Or(c.RescheduleAfter, controller.DefaultRescheduleAfter).String(),
+		"retention-days":     fmt.Sprint(c.RetentionDays),
+		"retention-rows":     fmt.Sprint(c.RetentionRows),
+	}
 }

@@ -38,6 +38,7 @@ func (s *Server) runServerJobs(ctx context.Context) {
 	s.runJobs(ctx, []job{
 		{"flush heartbeats", s.cfg.Intervals.Flush, s.svc.Presence.Flush},
 		{"update the heartbeat interval", s.cfg.Intervals.Sweep, s.svc.Presence.UpdateInterval},
+		{"compare servers", 15 * time.Second, s.svc.Membership.LogWarnings},
 		{"log overload", s.cfg.Intervals.Sweep, admission.NewMonitor(s.svc.Limiters, s.cfg.Log).Check},
 		// A log lease is a time-limited request to send logs.
 		{"sweep log leases", s.cfg.Intervals.Sweep, s.svc.Logs.Sweep},
@@ -59,6 +60,7 @@ func (s *Server) runServerJobs(ctx context.Context) {
 func (s *Server) runLeaderJobs(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
+	s.svc.Alerts.ResetTimers()
 	wg.Go(func() { s.svc.Controller.Run(ctx, s.cfg.Intervals.Sweep) })
 	wg.Go(func() { s.svc.BuildQueue.Run(ctx, s.cfg.Intervals.Sweep) })
 	wg.Go(func() { s.svc.Pipeline.Run(ctx) })

@@ -22,25 +22,33 @@ type Listeners struct {
 	OperatorsTLS bool         // serve the operator API over TLS
 }
 
-// shutdownTimeout is how long in-flight requests may take at shutdown. It is
-// below the five seconds that net/http would wait for a connection that never
-// sent a request.
-const shutdownTimeout = 3 * time.Second
-
 // flushTimeout is how long storing buffered state may take at shutdown. With
 // shutdownTimeout, it stays below the ten seconds that Docker allows.
 const flushTimeout = 6 * time.Second
 
 // Run serves both APIs and runs the background jobs until ctx is done, a
-// listener fails or the database lock is lost. At shutdown, long polls and
-// other waiting requests return immediately. Run then waits for its goroutines
-// and closes the server.
+// listener fails, the database lock is lost or the database is replaced. If other
+// servers are online, it keeps serving for Config.ShutdownDelay after ctx is done.
+// At shutdown, long polls and other waiting requests return immediately. Run then
+// waits for its goroutines and closes the server.
 func (s *Server) Run(ctx context.Context, listeners Listeners) error {
 	defer s.Close()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	failed := make(chan error, 4) // two listeners, the lock and the membership
+
+	// The database connections outlast all requests and jobs.
+	var connections sync.WaitGroup
+	defer connections.Wait()
+	connectionsCtx, disconnect := context.WithCancel(context.WithoutCancel(ctx))
+	defer disconnect()
+	registered := make(chan struct{})
+	connections.Go(func() { failed <- s.lock.Maintain(connectionsCtx, s.cfg.Log) })
+	connections.Go(func() { s.store.Bus().Run(connectionsCtx, s.cfg.Log) })
+	connections.Go(func() { failed <- s.svc.Membership.Run(connectionsCtx, registered, s.runLeaderJobs) })
+	<-registered
+
 	var wg sync.WaitGroup
-	failed := make(chan error, 3) // two listeners and the lock
+	jobsCtx, stopJobs := context.WithCancel(connectionsCtx)
+	wg.Go(func() { s.runServerJobs(jobsCtx) })
 	servers := s.httpServers(listeners)
 	for _, srv := range servers {
 		wg.Go(func() {
@@ -51,24 +59,19 @@ func (s *Server) Run(ctx context.Context, listeners Listeners) error {
 			failed <- srv.ServeTLS(srv.listener, "", "")
 		})
 	}
-	wg.Go(func() { failed <- s.lock.Maintain(ctx, s.cfg.Log) })
-	wg.Go(func() { s.store.Bus().Run(ctx, s.cfg.Log) })
-	wg.Go(func() { s.runServerJobs(ctx) })
-	wg.Go(func() { s.runLeaderJobs(ctx) })
 
 	var err error
+	timeout := shutdownTimeout
 	select {
 	case <-ctx.Done():
+		timeout = s.drain()
 	case err = <-failed:
+		s.svc.Membership.Drain()
 	}
-	cancel()
+	stopJobs()
 	close(s.stopping)
 	s.svc.Hub.Close()
-	shutdownCtx, cancelShutdown := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
-	defer cancelShutdown()
-	for _, srv := range servers {
-		err = errors.Join(err, shutdown(shutdownCtx, srv.Server))
-	}
+	err = errors.Join(err, shutdown(servers, timeout))
 	wg.Wait()
 	s.flushBuffers()
 	return err
@@ -90,6 +93,8 @@ func (s *Server) flushBuffers() {
 	if err != nil {
 		s.cfg.Log.Warn("failed to flush buffered state at shutdown", "err", err)
 	}
+	// Send the remaining messages. If that fails, the other servers poll.
+	_ = s.store.Bus().Sync(ctx)
 }
 
 // boundServer is an HTTP server and its listener.
@@ -99,9 +104,10 @@ type boundServer struct {
 }
 
 func (s *Server) httpServers(listeners Listeners) []boundServer {
-	agents := s.cfg.AgentMiddleware(s.api.AgentHandler())
+	operatorAPI := s.api.OperatorHandler()
+	agents := withHealthChecks(s.cfg.AgentMiddleware(s.api.AgentHandler()), operatorAPI)
 	operators := console.New(console.Config{
-		API: s.api.OperatorHandler(), SignIn: s.svc.SignIn,
+		API: operatorAPI, SignIn: s.svc.SignIn,
 		PublicURL: s.cfg.PublicURL, Clock: s.cfg.Clock, Log: s.cfg.Log,
 	})
 	if listeners.Operators == listeners.Agents {
@@ -120,18 +126,9 @@ func (s *Server) httpServers(listeners Listeners) []boundServer {
 	}
 }
 
-// shutdown stops srv gracefully, or forcibly once ctx expires.
-func shutdown(ctx context.Context, srv *http.Server) error {
-	err := srv.Shutdown(ctx)
-	if errors.Is(err, context.DeadlineExceeded) {
-		err = srv.Close()
-	}
-	return err
-}
-
 func (s *Server) newHTTPServer(h http.Handler, config *tls.Config) *http.Server {
 	srv := &http.Server{
-		Handler:           s.realIP(h),
+		Handler:           s.realIP(s.closeWhenDraining(h)),
 		TLSConfig:         config,
 		ReadHeaderTimeout: 10 * time.Second, // body deadlines are set in internal/rest
 		IdleTimeout:       120 * time.Second,

@@ -140,6 +140,8 @@ func open(ctx context.Context, cfg Config, certificate *pki.ExternalCertificate)
 		ResolveImages:       !cfg.NoResolveImages,
 		PostgresImage:       cfg.PostgresImage,
 		NotifyTransport:     cfg.NotifyTransport,
+		Name:                cfg.Name,
+		SharedSettings:      cfg.sharedSettings(),
 	})
 	if err == nil {
 		err = errors.Join(s.svc.Start(ctx), s.warnIfPaused(ctx))

@@ -18,7 +18,7 @@ var layers = map[string][][]string{
 		{"bus", "admission"},
 		{"store", "stream", "trace", "metric", "nudge", "blob", "compose", "pack", "plan", "scheduler"},
 		{"event", "pki", "idempotency", "volume", "fleetpause", "storage"},
-		{"auth", "audit", "vault", "rest"},
+		{"auth", "audit", "vault", "rest", "membership"},
 		{"presence", "file", "transfer", "image", "registry", "signin", "notify", "git", "release"},
 		{"node", "backuprecord", "dbrecord", "source", "mirror"},
 		{"command", "nodeconfig", "access", "secret", "backupschedule"},

@@ -51,7 +51,8 @@ paths:
         - readyz
       summary: The readiness check
       description: Readyz is the readiness check. It succeeds if the database accepts
-        writes, and requires no credentials.
+        writes and the server is not shutting down. It requires no credentials. Like
+        Healthz, it is also served on the agent listener.
       security: []
       responses:
         "200":
@@ -141,6 +142,47 @@ paths:
             application/vnd.google.protobuf:
               schema:
                 type: string
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/servers:
+    get:
+      operationId: ListServers
+      tags:
+        - servers
+      summary: Lists the servers that share the database, ordered by name
+      description: ListServers lists the servers that share the database, ordered
+        by name. With SQLite there is exactly one. A server that has stopped or is
+        offline is listed for a day, or until another one starts with the same name.
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/ServerPage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
           $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
@@ -9223,8 +9265,9 @@ components:
         scoped to the operator token and endpoint for 24 hours. An identical retry
         gets the original response with "Idempotent-Replayed: true". A different request
         fails with idempotency_key_reused and a concurrent one with idempotency_key_in_use.
-        If the change was applied but the response was lost in a crash, the retry
-        fails with conflict. Failed requests do not consume the key.'
+        After a crash, or from another server while the original waits, a retry gets
+        the response as of the change. Requests that fail without a change do not
+        consume the key.'
       schema:
         type: string
         maxLength: 255
@@ -14207,6 +14250,8 @@ components:
             - ca_finished
             - settings_stored
             - server_restored
+            - server_offline
+            - leader_changed
             - operator_token_created
             - operator_token_replaced
             - operator_token_revoked
@@ -17993,6 +18038,77 @@ components:
           $ref: '#/components/schemas/Result'
           description: Result reported by the agent. A lost or abandoned command may
             have a late result.
+    Server:
+      description: Server describes one server process.
+      type: object
+      required:
+        - id
+        - name
+        - version
+        - state
+        - leader
+        - notifications_connected
+        - started_at
+        - last_seen_at
+      properties:
+        id:
+          type: string
+          description: Random ID that changes with each start.
+        name:
+          type: string
+          description: Value of --server-name, or the host name.
+        version:
+          type: string
+        state:
+          $ref: '#/components/schemas/ServerState'
+        leader:
+          type: boolean
+          description: Whether the server runs the fleet's background jobs, such as
+            rollouts.
+        notifications_connected:
+          type: boolean
+          description: Whether the server receives the database notifications of other
+            servers. Without them it still works, but more slowly.
+        started_at:
+          type: string
+          format: date-time
+        last_seen_at:
+          type: string
+          format: date-time
+        warnings:
+          type: array
+          items:
+            type: string
+          description: How the server's version, clock or settings differ from the
+            leader's.
+    ServerPage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/Server'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
+    ServerState:
+      description: |-
+        ServerState is the state of a Server.
+
+        * `draining`: shutting down, but still serving requests
+        * `stopped`: shut down gracefully
+        * `offline`: crashed, frozen or cut off from the database
+      type: string
+      enum:
+        - online
+        - draining
+        - stopped
+        - offline
     Service:
       description: Service is one image or process and its settings. Exactly one of
         image, build and archive must be set. Defaults are those of Docker Compose

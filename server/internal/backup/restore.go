@@ -22,6 +22,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
+	"github.com/beckon-fleet/beckon/server/internal/membership"
 	"github.com/beckon-fleet/beckon/server/internal/notify"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/presence"
@@ -170,6 +171,9 @@ func (t Target) prepare(
 			return err
 		}
 		if err := auth.EndSessionsAfterRestore(tx); err != nil {
+			return err
+		}
+		if err := membership.DiscardAfterRestore(tx); err != nil {
 			return err
 		}
 		if err := notify.DiscardAfterRestore(tx); err != nil {

@@ -37,7 +37,7 @@ The environment variable of a repeatable flag takes a comma-separated list.`,
 			dataFlags(true), serverFlags(), storageFlags(), transferFlags(), consoleFlags(),
 		)),
 		Action:      runServer,
-		Subcommands: []*urfave.Command{serverTokenCommand()},
+		Subcommands: []*urfave.Command{serverListCommand(), serverTokenCommand()},
 	}
 }
 
@@ -90,6 +90,16 @@ func serverFlags() []urfave.Flag {
 // advancedServerFlags returns the flags whose defaults suit most installations.
 func advancedServerFlags() []urfave.Flag {
 	return []urfave.Flag{
+		&urfave.StringFlag{
+			Name:        "server-name",
+			DefaultText: "the host name",
+			Usage:       "`NAME` of this server in \"beckon server list\"",
+		},
+		&urfave.DurationFlag{
+			Name:  "shutdown-delay",
+			Value: 5 * time.Second,
+			Usage: "If other servers are online, fail /readyz but keep serving for `DURATION` before shutting down",
+		},
 		&urfave.DurationFlag{
 			Name:        "heartbeat-interval",
 			DefaultText: "10s, and up to 30s in a large fleet",
@@ -221,6 +231,9 @@ func checkServerFlags(c *urfave.Context) error {
 		return cmdline.Usagef(
 			"--postgres-image: %q must contain {version} (example: mirror.example.com/postgres:{version})", image)
 	}
+	if c.Duration("shutdown-delay") < 0 {
+		return cmdline.Usagef("--shutdown-delay must not be negative")
+	}
 	if c.Duration("reschedule-after") <= 0 {
 		return cmdline.Usagef("--reschedule-after must be positive")
 	}
@@ -294,6 +307,8 @@ func runServer(c *urfave.Context) error {
 			Heartbeat: c.Duration("heartbeat-interval"), StreamMaxAge: c.Duration("stream-max-age"),
 		},
 		NoPerNodeMetrics: c.Bool("no-per-node-metrics"),
+		Name:             c.String("server-name"),
+		ShutdownDelay:    c.Duration("shutdown-delay"),
 	})
 	if err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/membership"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
@@ -26,6 +27,7 @@ type Service struct {
 	hub        *nudge.Hub
 	authority  *pki.Authority
 	nodes      *node.Service
+	membership *membership.Service
 	secrets    SecretSealer
 	authorizer Authorizer
 	tracer     *trace.Tracer
@@ -83,6 +85,7 @@ type Config struct {
 	Hub        *nudge.Hub
 	Authority  *pki.Authority
 	Nodes      *node.Service
+	Membership *membership.Service
 	Secrets    SecretSealer
 	Authorizer Authorizer
 	Tracer     *trace.Tracer // nil disables tracing
@@ -111,7 +114,7 @@ func New(cfg Config) (*Service, error) {
 		return nil, fmt.Errorf("no observer for command kinds %v", missing)
 	}
 	return &Service{
-		store: cfg.Store, hub: cfg.Hub, authority: cfg.Authority, nodes: cfg.Nodes,
+		store: cfg.Store, hub: cfg.Hub, authority: cfg.Authority, nodes: cfg.Nodes, membership: cfg.Membership,
 		secrets: cfg.Secrets, authorizer: cfg.Authorizer, tracer: cfg.Tracer, observers: observers,
 	}, nil
 }

@@ -130,7 +130,7 @@ func (s *Service) listPending(tx *store.Tx, nodeID string, after int64, limit in
 	rows, err := tx.Query(selectCommands+`
 		WHERE c.node_id = $1 AND `+isUnfinished+` AND c.state <> 'acked' AND c.seq > $2 AND c.expires_at > $3
 		ORDER BY c.seq LIMIT $4`,
-		nodeID, after, millis(tx.Now), limit)
+		nodeID, after, s.expiryCutoff(tx), limit)
 	if err != nil {
 		return nil, fmt.Errorf("list commands: %w", err)
 	}
@@ -208,7 +208,7 @@ func (s *Service) ack(
 			return res, rejection, err
 		}
 	case api.Queued, api.Delivered:
-		if millis(tx.Now) >= c.ExpiresAt {
+		if s.expiryCutoff(tx) >= c.ExpiresAt {
 			state, err := s.abortUnacked(tx, c, api.Expired, "not_delivered")
 			return res, terminalAckError(state, c), err
 		}

@@ -84,18 +84,22 @@ func (s *Service) abortUnacked(tx *store.Tx, c Command, to api.State, reason str
 	return to, s.transition(tx, c, to, transitionData{reason: reason})
 }
 
+// expiryCutoff returns the latest expiry time of the commands that have expired, in
+// Unix milliseconds. It lags after a database outage, during which no node could ack.
+func (s *Service) expiryCutoff(tx *store.Tx) int64 { return millis(s.membership.DeadlineTime(tx.Now)) }
+
 // Expire is a periodic job that expires commands that were not acked in time.
 func (s *Service) Expire(ctx context.Context) error {
 	const overdue = `WHERE c.state IN ('queued', 'delivered') AND c.expires_at <= $1 `
 	var due bool
 	err := s.store.View(ctx, func(tx *store.Tx) error {
-		return tx.QueryRow(`SELECT COUNT(*) > 0 FROM commands c `+overdue, millis(tx.Now)).Scan(&due)
+		return tx.QueryRow(`SELECT COUNT(*) > 0 FROM commands c `+overdue, s.expiryCutoff(tx)).Scan(&due)
 	})
 	if err != nil || !due {
 		return err
 	}
 	return s.store.Update(ctx, func(tx *store.Tx) error {
-		return s.forEach(tx, s.expire, overdue+`ORDER BY c.seq LIMIT 500`, millis(tx.Now))
+		return s.forEach(tx, s.expire, overdue+`ORDER BY c.seq LIMIT 500`, s.expiryCutoff(tx))
 	})
 }
 

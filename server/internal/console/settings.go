@@ -9,6 +9,7 @@ import (
 
 type settingsPage struct {
 	Status   api.Status
+	Servers  api.Page[api.Server]
 	Settings api.Settings
 	CA       api.CA
 	Logins   api.Page[api.RegistryLogin]
@@ -17,6 +18,7 @@ type settingsPage struct {
 func loadSettings(r *request) settingsPage {
 	return settingsPage{
 		Status:   get(r, api.GetStatus, api.StatusRequest{}),
+		Servers:  get(r, api.ListServers, api.ListServersRequest{}),
 		Settings: get(r, api.GetSettings, api.SettingsRequest{}),
 		CA:       get(r, api.GetCA, api.CARequest{}),
 		Logins:   get(r, api.ListRegistryLogins, api.ListRegistryLoginsRequest{PageRequest: r.pageRequest()}),

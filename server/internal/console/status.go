@@ -32,7 +32,8 @@ func statusOf(state any) status {
 	case "ok", "online", "active", "running", "healthy", "completed", "succeeded", "resolved", "verified", "valid":
 		s.Severity = severityOK
 	case "pending", "waiting", "queued", "delivered", "acked",
-		"starting", "deploying", "updating", "removing", "unused", "creating", "stopping", "restoring", "importing":
+		"starting", "deploying", "updating", "removing", "unused", "creating", "stopping", "restoring", "importing",
+		"draining":
 		s.Severity = severityPending
 	case "warning", "degraded", "paused", "restarting", "awaiting_approval", "rolled_back", "expired", "overdue":
 		s.Severity = severityWarning

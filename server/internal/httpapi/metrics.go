@@ -61,6 +61,9 @@ func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
 		if err := s.collectNodeTotals(tx, snapshot); err != nil {
 			return err
 		}
+		if err := s.collectMembership(tx, snapshot); err != nil {
+			return err
+		}
 		if err := s.collectNodes(tx, snapshot); err != nil {
 			return err
 		}
@@ -138,6 +141,7 @@ func (s *Server) collectServer(snapshot *metric.Snapshot) {
 	events := map[string]int{
 		"node_offline": 0, "deployment_failed": 0, "deployment_unknown": 0, "deployment_degraded": 0,
 		"backup_failed": 0, "backup_copy_failed": 0, "backup_verification_failed": 0,
+		"server_offline": 0, "leader_changed": 0,
 	}
 	for _, state := range api.States {
 		events["command_"+string(state)] = 0
@@ -146,6 +150,25 @@ func (s *Server) collectServer(snapshot *metric.Snapshot) {
 	for kind, n := range events {
 		snapshot.Add(metric.Events, float64(n), kind)
 	}
+}
+
+func (s *Server) collectMembership(tx *store.Tx, snapshot *metric.Snapshot) error {
+	servers, err := s.svc.Membership.Servers(tx)
+	byState := map[api.ServerState]int{
+		api.ServerOnline: 0, api.ServerDraining: 0, api.ServerStopped: 0, api.ServerOffline: 0,
+	}
+	warnings := 0
+	for _, server := range servers {
+		byState[server.State]++
+		warnings += len(server.Warnings)
+	}
+	for state, n := range byState {
+		snapshot.Add(metric.Servers, float64(n), string(state))
+	}
+	snapshot.Add(metric.ServerWarnings, float64(warnings))
+	snapshot.Add(metric.Leader, boolToFloat(s.svc.Membership.IsLeader()))
+	snapshot.Add(metric.NotificationsConnected, boolToFloat(s.store.Bus().Connected()))
+	return err
 }
 
 func (s *Server) collectTraffic(snapshot *metric.Snapshot) {

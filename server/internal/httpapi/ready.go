@@ -8,7 +8,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// readiness checks that the database accepts writes. It caches the result for a
+// readiness checks that a SQLite database accepts writes. It caches the result for a
 // second, because /readyz is unauthenticated.
 type readiness struct {
 	mu        sync.Mutex

@@ -128,6 +128,7 @@ func (s *Server) OperatorHandler() http.Handler {
 	r.Handle("/v2/*", registry.NewHandler(s.svc.Registry, s.svc.Operators, s.svc.Audit))
 	r.WithAdmission(s.admitOperator).Guarded(s.requireOperator, func(r *rest.Router) {
 		rest.Bind(r, api.GetStatus, s.status)
+		rest.BindList(r, api.ListServers, s.svc.Membership.List)
 		rest.BindRaw(r, api.GetMetrics, s.metrics)
 		rest.Bind(r, api.GetCA, s.svc.Enroll.CA)
 		rest.Bind(r, api.StageCA, s.svc.Enroll.StageCA)
@@ -317,9 +318,13 @@ func (s *Server) healthz(context.Context, api.HealthRequest) (api.HealthResponse
 	return api.HealthResponse{Status: "ok"}, nil
 }
 
-// readyz succeeds if the database accepts writes.
+// readyz succeeds if the database accepts writes and the server is not draining.
 func (s *Server) readyz(ctx context.Context, _ api.HealthRequest) (res api.HealthResponse, err error) {
-	if err := s.ready.check(ctx, s.store); err != nil {
+	err = s.svc.Membership.Ready()
+	if err == nil && !s.store.Bus().Shared() { // on PostgreSQL, the membership writes every second
+		err = s.ready.check(ctx, s.store)
+	}
+	if err != nil {
 		return res, err
 	}
 	return api.HealthResponse{Status: "ok"}, nil

@@ -8,6 +8,10 @@ package metric
 var (
 	BuildInfo = gauge("beckon_build_info",
 		"Always 1, labeled with the server version.", "version")
+	Leader = gauge("beckon_server_leader",
+		"Whether this server is the leader (1) or not (0).")
+	NotificationsConnected = gauge("beckon_server_notifications_connected",
+		"Whether this server receives the database notifications of other servers (1) or not (0).")
 	CAExpires = gauge("beckon_ca_expires_timestamp_seconds",
 		"Expiry time of the cluster CA.")
 	TLSCertificateExpires = gauge("beckon_tls_certificate_expires_timestamp_seconds",
@@ -47,6 +51,10 @@ var (
 
 // Fleet metrics.
 var (
+	Servers = gauge("beckon_servers",
+		"Servers, by state: online, draining, stopped or offline.", "state")
+	ServerWarnings = gauge("beckon_server_warnings",
+		"Differences in version, clock or settings between running servers.")
 	FleetPaused = gauge("beckon_fleet_paused",
 		"Whether automatic changes are paused after a restore (1) or not (0).")
 	Nodes = gauge("beckon_nodes",

@@ -33,6 +33,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/image"
 	"github.com/beckon-fleet/beckon/server/internal/ingress"
 	"github.com/beckon-fleet/beckon/server/internal/logs"
+	"github.com/beckon-fleet/beckon/server/internal/membership"
 	"github.com/beckon-fleet/beckon/server/internal/mirror"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nodeconfig"
@@ -92,11 +93,15 @@ type Config struct {
 	ResolveImages     bool               // contact image registries
 	PostgresImage     string             // see database.Config.Image
 	NotifyTransport   http.RoundTripper  // sends notifications; nil means http.DefaultTransport
+
+	Name           string            // of the server
+	SharedSettings map[string]string // see membership.Config.Settings; may be nil
 }
 
 // Services holds the services of one server.
 type Services struct {
 	Hub         *nudge.Hub
+	Membership  *membership.Service
 	Limiters    *admission.Limiters
 	Vault       *vault.Vault
 	Verifier    *auth.Verifier
@@ -164,7 +169,7 @@ func New(cfg Config) (*Services, error) {
 	appHooks := app.NewCommandHooks(apps)
 	var err error
 	s.Commands, err = command.New(command.Config{
-		Store: st, Hub: hub, Authority: authority, Nodes: s.Nodes, Tracer: cfg.Tracer,
+		Store: st, Hub: hub, Authority: authority, Nodes: s.Nodes, Membership: s.Membership, Tracer: cfg.Tracer,
 		Secrets: appHooks, Authorizer: appHooks,
 		Observers: []command.Observer{
 			appHooks,
@@ -215,6 +220,9 @@ func New(cfg Config) (*Services, error) {
 func newBaseServices(cfg Config) *Services {
 	st, authority, hub := cfg.Store, cfg.Authority, nudge.NewHub(cfg.Store.Bus(), cfg.StreamMaxAge)
 	s := &Services{Hub: hub, Vault: cfg.Vault, Limiters: &admission.Limiters{}}
+	s.Membership = membership.New(membership.Config{
+		Store: st, Log: cfg.Log, Name: cfg.Name, Version: cfg.Version, Settings: cfg.SharedSettings,
+	})
 	s.Verifier = auth.NewVerifier(authority, cfg.Clock)
 	s.ReplayCache = auth.NewReplayCache(st, cfg.Clock().UTC())
 	s.Operators = auth.NewOperators(st)

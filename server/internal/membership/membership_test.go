@@ -1,0 +1,161 @@
+package membership_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
+	"github.com/beckon-fleet/beckon/server/internal/membership"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
+)
+
+// cluster is a database on which no two servers may lead at once.
+type cluster struct {
+	t       *testing.T
+	url     string
+	leaders atomic.Int32
+}
+
+type server struct {
+	*membership.Service
+	t     *testing.T
+	store *store.Store
+	stop  func()
+}
+
+func newCluster(t *testing.T) *cluster {
+	t.Parallel()
+	return &cluster{t: t, url: storetest.MigratedPostgres(t)}
+}
+
+func (c *cluster) start(name string) *server {
+	return c.startWith(membership.Config{Name: name}, c.url, time.Now)
+}
+
+func (c *cluster) startWith(cfg membership.Config, url string, clock func() time.Time) *server {
+	t := c.t
+	cfg.Store, cfg.Log = storetest.Open(t, url, clock), slog.New(slog.NewTextHandler(t.Output(), nil))
+	s := &server{Service: membership.New(cfg), t: t, store: cfg.Store}
+	ctx, cancel := context.WithCancel(t.Context())
+	started := make(chan struct{})
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		err := s.Run(ctx, started, func(ctx context.Context) {
+			if c.leaders.Add(1) > 1 {
+				t.Errorf("%s became the leader while another server was", cfg.Name)
+			}
+			<-ctx.Done()
+			c.leaders.Add(-1)
+		})
+		if err != nil {
+			t.Errorf("Run() = %v", err)
+		}
+	})
+	s.stop = func() { cancel(); wg.Wait() }
+	t.Cleanup(s.stop)
+	<-started
+	return s
+}
+
+// await waits until s lists the servers in want, such as "a=online* b=stopped", where an
+// asterisk marks the leader.
+func (s *server) await(want string) (servers []api.Server) {
+	s.t.Helper()
+	wait.For(s.t, want, func() error {
+		page, err := s.List(s.t.Context(), api.ListServersRequest{})
+		servers = page.Items
+		var got []string
+		for _, r := range servers {
+			got = append(got, r.Name+"="+string(r.State)+map[bool]string{true: "*"}[r.Leader])
+		}
+		if strings.Join(got, " ") != want {
+			return errors.Join(err, fmt.Errorf("got %v", got))
+		}
+		return nil
+	})
+	return servers
+}
+
+func (s *server) awaitQuery(query string) {
+	s.t.Helper()
+	wait.For(s.t, query, func() error { return s.store.QueryRow(s.t.Context(), query).Scan(new(int)) })
+}
+
+func (s *server) awaitEvents(want string) {
+	s.t.Helper()
+	s.awaitQuery(`SELECT 1 FROM events HAVING COALESCE(string_agg(kind, ' ' ORDER BY kind), '') = '` + want + `'`)
+}
+
+func (s *server) exec(statement string) {
+	s.t.Helper()
+	err := s.store.Update(s.t.Context(), func(tx *store.Tx) error {
+		_, err := tx.Exec(statement)
+		return err
+	})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func TestDrainingLeaderHandsOver(t *testing.T) {
+	c := newCluster(t)
+	a := c.start("a")
+	a.awaitQuery(`SELECT 1 FROM servers WHERE latest_leader`)
+	b := c.start("b")
+	b.await("a=online* b=online")
+	a.Drain()
+	if errA, errB := a.Ready(), b.Ready(); !errors.Is(errA, api.Unavailable) || errB != nil {
+		t.Errorf("Ready() = %v on the draining server and %v on the other, want unavailable and nil", errA, errB)
+	}
+	b.await("a=draining b=online*")
+	b.awaitEvents("leader_changed")
+	a.stop()
+	b.await("a=stopped b=online*")
+}
+
+func TestRestartReplacesServerWithoutEvents(t *testing.T) {
+	c := newCluster(t)
+	first := c.start("a")
+	first.awaitQuery(`SELECT 1 FROM servers WHERE latest_leader`)
+	first.stop()
+	second := c.start("a")
+	second.await("a=online*")
+	second.awaitEvents("")
+}
+
+func TestWarnsAboutDifferences(t *testing.T) {
+	c := newCluster(t)
+	a := c.startWith(membership.Config{
+		Name: "a", Version: "1.0.0", Settings: map[string]string{"agent-url": "x", "same": "1"},
+	}, c.url, time.Now)
+	c.startWith(membership.Config{
+		Name: "b", Version: "1.1.0", Settings: map[string]string{"agent-url": "y", "same": "1", "new": "1"},
+	}, c.url, func() time.Time { return time.Now().Add(-time.Hour - 30*time.Second) })
+	servers := a.await("a=online* b=online")
+	want := []string{"version is 1.1.0, but 1.0.0 on a", "clock is 1h0m", `--agent-url is "y", but "x" on a`}
+	if len(servers[0].Warnings) > 0 || !slices.EqualFunc(servers[1].Warnings, want, strings.HasPrefix) {
+		t.Errorf("warnings = %q and %q, want none and %q", servers[0].Warnings, servers[1].Warnings, want)
+	}
+}
+
+func TestLeaderYieldsToNewerSchema(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	c := newCluster(t)
+	a := c.start("a")
+	b := c.start("b")
+	b.exec(`UPDATE servers SET schema_version = schema_version + 1 WHERE name = 'b'`)
+	b.await("a=online b=online*")
+	b.stop()
+	a.await("a=online* b=stopped")
+}
