@@ -144,6 +144,9 @@ func open(ctx context.Context, cfg Config, certificate *pki.ExternalCertificate)
 		SharedSettings:      cfg.sharedSettings(),
 	})
 	if err == nil {
+		err = st.Bus().Check(ctx)
+	}
+	if err == nil {
 		err = errors.Join(s.svc.Start(ctx), s.warnIfPaused(ctx))
 	}
 	if err != nil {

@@ -130,7 +130,7 @@ var moduleImporters = map[string][]string{
 	"github.com/urfave/cli/v2":            cliPackages,
 	"github.com/jackc/pgx/v5": {
 		"server/internal/store", "server/internal/bus", "agent/internal/sqldump", "agent/internal/postgres",
-		"e2e/bench/...",
+		"server/internal/store/storetest", "e2e/bench/...",
 	},
 	"go.etcd.io/bbolt": {
 		"agent/internal/boltfile", "agent/internal/desired", "agent/internal/journal", "e2e/bench",

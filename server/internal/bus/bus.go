@@ -2,13 +2,18 @@
 // database, using LISTEN and NOTIFY.
 //
 // Every other server receives a message, in the order in which messages were
-// committed; the sender does not. A server misses messages while it is
-// disconnected, so subscribers must be able to resynchronize from the database.
+// committed; the sender does not, except as described at [Bus.Prepare]. A server
+// misses messages while it is disconnected, so subscribers must be able to
+// resynchronize from the database.
+//
+// Any role that can connect to the database can read and send messages, so they
+// must not contain secrets.
 package bus
 
 import (
 	"context"
 	"crypto/rand"
+	"database/sql"
 	"errors"
 	"strings"
 	"sync"
@@ -40,13 +45,19 @@ type Handler struct {
 	// Resync, if not nil, is called when messages may have been lost. That includes
 	// each time the bus connects.
 	Resync func()
+	// Poll, if not nil, is called every second while the bus is disconnected but the
+	// database is reachable.
+	Poll func()
 }
 
 // Bus is one server's connection to the others. It is safe for concurrent use.
 type Bus struct {
 	url    string // empty if there cannot be other servers
+	pool   *sql.DB
 	id     string
 	wakeup chan struct{} // tells the sender that there is work
+
+	handlerMu sync.Mutex // held while a handler runs
 
 	mu         sync.Mutex
 	handlers   map[string][]Handler
@@ -55,6 +66,9 @@ type Bus struct {
 	queueBytes int
 	dropped    bool   // the other servers must resynchronize
 	next       *batch // the batch that will carry queue, if anyone waits for it
+
+	prepared     uint64                  // number of calls to Prepare
+	transactions map[string]*transaction // by the sender field of their frames
 }
 
 // batch is one round trip through the database.
@@ -63,17 +77,20 @@ type batch struct {
 	err  error // set before done is closed
 }
 
-// New returns a bus on the PostgreSQL database at url. The caller must run
-// [Bus.Run].
-func New(url string) *Bus {
-	return &Bus{url: url, id: newID(), wakeup: make(chan struct{}, 1), handlers: map[string][]Handler{}}
+// New returns a bus on the PostgreSQL database at url. While its own connections
+// are down, it sends messages through pool. The caller must run [Bus.Run].
+func New(url string, pool *sql.DB) *Bus {
+	return &Bus{
+		url: url, pool: pool, id: newID(), wakeup: make(chan struct{}, 1),
+		handlers: map[string][]Handler{}, transactions: map[string]*transaction{},
+	}
 }
 
 func newID() string { return strings.ToLower(rand.Text()[:16]) }
 
 // NewLocal returns the bus of a server that is alone. It discards messages and is
 // always in sync.
-func NewLocal() *Bus { return New("") }
+func NewLocal() *Bus { return New("", nil) }
 
 // Shared reports whether there can be other servers.
 func (b *Bus) Shared() bool { return b.url != "" }
@@ -196,21 +213,30 @@ func (b *Bus) deliver(m Message) {
 	b.mu.Lock()
 	handlers := b.handlers[m.Topic]
 	b.mu.Unlock()
+	b.handlerMu.Lock()
+	defer b.handlerMu.Unlock()
 	for _, h := range handlers {
 		h.Receive(m.Payload)
 	}
 }
 
-func (b *Bus) resync() {
+func (b *Bus) resync() { b.callAll(func(h Handler) func() { return h.Resync }) }
+
+func (b *Bus) poll() { b.callAll(func(h Handler) func() { return h.Poll }) }
+
+// callAll calls one of the optional functions of every handler.
+func (b *Bus) callAll(field func(Handler) func()) {
 	var all []Handler
 	b.mu.Lock()
 	for _, handlers := range b.handlers {
 		all = append(all, handlers...)
 	}
 	b.mu.Unlock()
+	b.handlerMu.Lock()
+	defer b.handlerMu.Unlock()
 	for _, h := range all {
-		if h.Resync != nil {
-			h.Resync()
+		if fn := field(h); fn != nil {
+			fn()
 		}
 	}
 }

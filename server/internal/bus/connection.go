@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -15,6 +16,10 @@ const (
 	reconnectDelay = 500 * time.Millisecond
 	// checkInterval is how often an idle bus checks its connections.
 	checkInterval = 2 * time.Second
+	// stallCheckInterval is how often the bus looks for stalled listeners.
+	stallCheckInterval = 30 * time.Second
+	pollInterval       = time.Second
+	poolTimeout        = time.Second
 )
 
 // sessionSettings spares notifications the wait for a disk write. The TCP settings
@@ -27,29 +32,106 @@ const sessionSettings = `
 	SET tcp_keepalives_count = 3;
 	SET tcp_user_timeout = 30000`
 
+const echoSQL = `SELECT pg_notify($1, '')`
+
+// terminateStalledSQL ends the sessions of servers that have stopped reading
+// notifications, for example because their process is suspended. PostgreSQL retains
+// every notification until all listeners have read it, and fails transactions that
+// send one once its queue (8 GB by default) is full.
+const terminateStalledSQL = `
+	SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+	WHERE application_name LIKE 'beckon-bus-%' AND usename = current_user AND datname = current_database()
+		AND wait_event = 'ClientWrite' AND pg_notification_queue_usage() > 0.001`
+
+var errNoNotifications = errors.New("the database does not deliver notifications; " +
+	"if you use a connection pooler such as PgBouncer, set pool_mode=session or connect to PostgreSQL directly")
+
+// Check returns an error if notifications do not work, as is the case behind a
+// connection pooler in transaction mode.
+func (b *Bus) Check(ctx context.Context) error {
+	if !b.Shared() {
+		return nil
+	}
+	s, err := b.connect(ctx)
+	if err != nil {
+		return fmt.Errorf("listen for notifications: %w", err)
+	}
+	s.close()
+	return nil
+}
+
 // Run sends and receives messages until ctx is done. It reconnects after failures.
 func (b *Bus) Run(ctx context.Context, log *slog.Logger) {
-	for failing := false; b.Shared(); {
+	if !b.Shared() {
+		return
+	}
+	stopFallback := b.startFallback(ctx)
+	for failing := false; ctx.Err() == nil; {
 		s, err := b.connect(ctx)
 		if err == nil {
 			if failing {
 				log.Info("reconnected to the database's notification channel")
 			}
+			stopFallback()
 			failing, err = false, s.run(ctx)
+			stopFallback = b.startFallback(ctx)
 		}
-		if ctx.Err() != nil {
-			return
-		}
-		if !failing {
+		if !failing && ctx.Err() == nil {
 			log.Warn("lost the database's notification channel; bypassing caches until it returns", "err", err)
 		}
 		failing = true
 		select {
 		case <-ctx.Done():
-			return
 		case <-time.After(reconnectDelay):
 		}
 	}
+	stopFallback()
+}
+
+// startFallback stands in for a session until stop is called. It sends messages
+// through the pool, because the other servers cannot tell that this one is
+// disconnected, and it lets the handlers poll.
+func (b *Bus) startFallback(ctx context.Context) (stop func()) {
+	ctx = context.WithoutCancel(ctx) // the last messages are sent at shutdown
+	stopping, stopped := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(stopped)
+		tick := time.NewTicker(pollInterval)
+		defer tick.Stop()
+		for {
+			b.sendThroughPool(ctx)
+			select {
+			case <-stopping:
+				return
+			case <-b.wakeup:
+			case <-tick.C:
+				if b.reachable(ctx) {
+					b.poll()
+				}
+			}
+		}
+	}()
+	return func() {
+		close(stopping)
+		<-stopped
+	}
+}
+
+func (b *Bus) sendThroughPool(ctx context.Context) {
+	messages, waiting := b.take()
+	if len(messages) == 0 {
+		return // nobody waits while the bus is disconnected
+	}
+	ctx, cancel := context.WithTimeout(ctx, poolTimeout)
+	defer cancel()
+	_, err := b.pool.ExecContext(ctx, NotifySQL, b.Encode(messages))
+	b.finish(messages, waiting, err)
+}
+
+func (b *Bus) reachable(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, poolTimeout)
+	defer cancel()
+	return b.pool.PingContext(ctx) == nil
 }
 
 // session is a pair of connections. After each batch of messages, the sender
@@ -62,6 +144,7 @@ type session struct {
 	echoes           chan struct{}
 }
 
+// connect returns a session that has received a notification.
 func (b *Bus) connect(ctx context.Context) (_ *session, err error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
@@ -90,7 +173,36 @@ func (b *Bus) connect(ctx context.Context) (_ *session, err error) {
 		return nil, err
 	}
 	_, err = s.listener.Exec(ctx, fmt.Sprintf(`LISTEN "%s"; LISTEN "%s"`, channel, s.echoChannel))
-	return s, err
+	if err != nil {
+		return nil, err
+	}
+	return s, s.handshake(ctx)
+}
+
+// handshake waits for the first echo. It discards the messages before it, which
+// resynchronizing makes up for.
+func (s *session) handshake(ctx context.Context) error {
+	s.terminateStalled(ctx) // first, in case the queue is already full
+	if _, err := s.sender.Exec(ctx, echoSQL, s.echoChannel); err != nil {
+		return err
+	}
+	for {
+		n, err := s.listener.WaitForNotification(ctx)
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			return errNoNotifications
+		}
+		if err != nil || n.Channel == s.echoChannel {
+			return err
+		}
+	}
+}
+
+// terminateStalled is best effort, because some hosting providers restrict the
+// functions that it needs. The next round trip detects a broken connection.
+func (s *session) terminateStalled(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+	_, _ = s.sender.Exec(ctx, terminateStalledSQL)
 }
 
 func (s *session) close() {
@@ -121,7 +233,7 @@ func (s *session) run(ctx context.Context) error {
 }
 
 func (s *session) receive(ctx context.Context) error {
-	d := decoder{self: s.bus.id}
+	var d decoder
 	for {
 		n, err := s.listener.WaitForNotification(ctx)
 		if err != nil {
@@ -132,6 +244,10 @@ func (s *session) receive(ctx context.Context) error {
 			case s.echoes <- struct{}{}:
 			default:
 			}
+			continue
+		}
+		if sender, _, _ := strings.Cut(n.Payload, " "); strings.HasPrefix(sender, s.bus.id) {
+			s.bus.updateTransaction(sender, func(tx *transaction) { tx.notified = true })
 			continue
 		}
 		messages, err := d.add(n.Payload)
@@ -147,6 +263,8 @@ func (s *session) receive(ctx context.Context) error {
 func (s *session) send(ctx context.Context) error {
 	check := time.NewTicker(checkInterval)
 	defer check.Stop()
+	stallCheck := time.NewTicker(stallCheckInterval)
+	defer stallCheck.Stop()
 	for {
 		messages, waiting := s.bus.take()
 		err := s.roundTrip(ctx, messages)
@@ -159,6 +277,8 @@ func (s *session) send(ctx context.Context) error {
 			return ctx.Err()
 		case <-s.bus.wakeup:
 		case <-check.C:
+		case <-stallCheck.C:
+			s.terminateStalled(ctx)
 		}
 	}
 }
@@ -171,7 +291,7 @@ func (s *session) roundTrip(ctx context.Context, messages []Message) error {
 	if len(messages) > 0 {
 		statements.Queue(NotifySQL, s.bus.Encode(messages))
 	}
-	statements.Queue(`SELECT pg_notify($1, '')`, s.echoChannel)
+	statements.Queue(echoSQL, s.echoChannel)
 	if err := s.sender.SendBatch(ctx, &statements).Close(); err != nil {
 		return err
 	}

@@ -24,7 +24,9 @@ const NotifySQL = `SELECT pg_notify(` + channelSQL + `, frame) FROM unnest($1::t
 // Encode returns the parameter of [NotifySQL]: frames of the form
 // "SENDER REMAINING BASE64", where REMAINING counts the frames that follow. The
 // frames of one transaction arrive together and in order.
-func (b *Bus) Encode(messages []Message) []string {
+func (b *Bus) Encode(messages []Message) []string { return encode(b.id, messages) }
+
+func encode(sender string, messages []Message) []string {
 	var data []byte
 	for _, m := range messages {
 		for _, field := range []string{m.Topic, m.Payload} {
@@ -34,7 +36,7 @@ func (b *Bus) Encode(messages []Message) []string {
 	chunks := slices.Collect(slices.Chunk(data, frameBytes))
 	frames := make([]string, len(chunks))
 	for i, chunk := range chunks {
-		frames[i] = fmt.Sprintf("%s %d %s", b.id, len(chunks)-1-i, base64.StdEncoding.EncodeToString(chunk))
+		frames[i] = fmt.Sprintf("%s %d %s", sender, len(chunks)-1-i, base64.StdEncoding.EncodeToString(chunk))
 	}
 	return frames
 }
@@ -42,17 +44,11 @@ func (b *Bus) Encode(messages []Message) []string {
 var errMalformed = errors.New("malformed notification")
 
 // decoder reassembles the messages of other servers.
-type decoder struct {
-	self string
-	data []byte
-}
+type decoder struct{ data []byte }
 
 // add returns the messages that frame completes, if any.
 func (d *decoder) add(frame string) (messages []Message, err error) {
-	sender, rest, _ := strings.Cut(frame, " ")
-	if sender == d.self {
-		return nil, nil
-	}
+	_, rest, _ := strings.Cut(frame, " ")
 	remaining, encoded, ok := strings.Cut(rest, " ")
 	if d.data, err = base64.StdEncoding.AppendDecode(d.data, []byte(encoded)); err != nil || !ok {
 		return nil, errMalformed

@@ -99,7 +99,7 @@ func (c *cache) wrapRead(fn func(*Tx) error) func(*Tx) error {
 // wrapWrite wraps the function of a write transaction. If it invalidates the cache,
 // the cache stays empty from before the commit until done is called, so that no
 // reader sees the write together with an older result.
-func (c *cache) wrapWrite(fn func(*Tx) error) (wrapped func(*Tx) error, done func(error)) {
+func (c *cache) wrapWrite(fn func(*Tx) error) (wrapped func(*Tx) error, done func()) {
 	var attempts [][]change
 	wrapped = func(tx *Tx) error {
 		err := fn(tx)
@@ -110,12 +110,8 @@ func (c *cache) wrapWrite(fn func(*Tx) error) (wrapped func(*Tx) error, done fun
 		}
 		return err
 	}
-	return wrapped, func(err error) {
+	return wrapped, func() {
 		for _, changes := range attempts {
-			if err != nil && c.bus.Shared() {
-				// The commit may still take effect, and the bus will not report it.
-				time.AfterFunc(commitTimeout, func() { c.addWriters(0, changes) })
-			}
 			c.addWriters(-1, changes)
 		}
 	}

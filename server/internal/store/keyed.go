@@ -17,9 +17,6 @@ import (
 const (
 	// maxKeyedAge limits how long a manual edit of the database can go unnoticed.
 	maxKeyedAge = 5 * time.Minute
-	// commitTimeout is how long PostgreSQL may take to finish a commit whose
-	// response was lost.
-	commitTimeout = time.Minute
 	// keyedTopic is the bus topic of invalidations. The payload is the cache's
 	// name, a space and the key.
 	keyedTopic = "keyed"
@@ -103,9 +100,10 @@ type inSyncKey struct{}
 
 // SyncCaches lets several reads of a [KeyedCache] share one [bus.Bus.Sync]. Reads
 // that use the returned context may miss what other servers commit after this
-// call, so use it only for a request that does not wait.
+// call, so use it only for a request that does not wait. It returns ctx itself
+// if that came from SyncCaches.
 func (s *Store) SyncCaches(ctx context.Context) context.Context {
-	if !s.bus.Shared() {
+	if !s.bus.Shared() || ctx.Value(inSyncKey{}) != nil {
 		return ctx
 	}
 	return context.WithValue(ctx, inSyncKey{}, s.bus.Sync(ctx) == nil)
@@ -138,7 +136,6 @@ type keyedChange struct {
 // changes are applied, readers bypass the affected keys.
 type keyedEntries struct {
 	verify atomic.Bool
-	remote bool // the database is in another process
 
 	mu      sync.Mutex
 	entries map[cacheKey]*keyedEntry
@@ -152,7 +149,6 @@ type keyedEntry struct {
 
 func (c *keyedEntries) init(b *bus.Bus) {
 	c.entries, c.writers = map[cacheKey]*keyedEntry{}, map[cacheKey]int{}
-	c.remote = b.Shared()
 	c.verify.Store(verifyCacheHitsByDefault())
 	invalidate := func(payload string) {
 		cache, key, _ := strings.Cut(payload, " ")
@@ -223,12 +219,7 @@ func (c *keyedEntries) wrapWrite(fn func(*Tx) error) (wrapped func(*Tx) error, d
 		return err
 	}
 	return wrapped, func(err error) {
-		switch {
-		case len(changes) == 0:
-		case err != nil && c.remote:
-			// The commit may still take effect, and the bus will not report it.
-			time.AfterFunc(commitTimeout, func() { c.endWrite(changes, false) })
-		default:
+		if len(changes) > 0 {
 			c.endWrite(changes, err == nil && attempts == 1)
 		}
 	}

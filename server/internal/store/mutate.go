@@ -3,7 +3,12 @@ package store
 import (
 	"context"
 	"errors"
+	"sync"
 )
+
+// maxMutations limits the connections that hold or wait for PostgreSQL's mutation
+// lock, so that a queue of operator requests leaves connections for other writes.
+const maxMutations = 2
 
 // ErrMutateRequired reports a programming error: a handler called
 // [Store.Update] while its request's hooks had yet to run, which would have
@@ -22,7 +27,18 @@ var ErrMutateRequired = errors.New(
 // Transactions that share a context with hooks must not run concurrently.
 func (s *Store) Mutate(ctx context.Context, fn func(*Tx) error) error {
 	begin, preCommit := hooksFrom(ctx)
+	release := func() {}
+	if s.mutations != nil && preCommit.pending() {
+		select {
+		case s.mutations <- struct{}{}:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		release = sync.OnceFunc(func() { <-s.mutations })
+		defer release()
+	}
 	return s.commit(ctx, func(tx *Tx) error {
+		tx.AfterCommit(release) // before the other callbacks, which may be slow
 		if preCommit.pending() {
 			if err := s.dialect.lockMutations(tx); err != nil {
 				return err

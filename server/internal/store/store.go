@@ -29,6 +29,7 @@ type Store struct {
 	clock       func() time.Time
 	read, write *sql.DB
 	committer   *groupCommitter // nil if the database supports concurrent writers
+	mutations   chan struct{}   // semaphore; nil if there is a committer
 	stats       statsRecorder
 	bus         *bus.Bus
 	cache       cache
@@ -145,8 +146,8 @@ func connect(url string, clock func() time.Time) (*Store, error) {
 	if d.singleWriter() {
 		s.committer, s.bus = newGroupCommitter(s), bus.NewLocal()
 	} else {
-		s.bus = bus.New(url)
 		s.remoteLocks = &remoteLocks{database: d.(postgres)}
+		s.bus, s.mutations = bus.New(url, write), make(chan struct{}, maxMutations)
 	}
 	s.cache.subscribe(s.bus)
 	s.keyed.init(s.bus)
@@ -230,9 +231,10 @@ func (s *Store) commit(ctx context.Context, fn func(*Tx) error) error {
 	start := time.Now()
 	fn, done := s.cache.wrapWrite(fn)
 	fn, keyedDone := s.keyed.wrapWrite(fn)
-	fn = s.withPublish(s.withLogs(fn))
+	fn, publishDone := s.withPublish(s.withLogs(fn))
 	tx, err := s.update(ctx, fn)
-	done(err)
+	publishDone(err)
+	done()
 	keyedDone(err)
 	if err != nil {
 		return toAPIError(err)
@@ -244,17 +246,26 @@ func (s *Store) commit(ctx context.Context, fn func(*Tx) error) error {
 	return nil
 }
 
-// withPublish wraps fn so that its messages are sent when it commits.
-func (s *Store) withPublish(fn func(*Tx) error) func(*Tx) error {
+// withPublish wraps fn so that its messages are sent when it commits. The caller
+// must call done with the transaction's outcome.
+func (s *Store) withPublish(fn func(*Tx) error) (wrapped func(*Tx) error, done func(error)) {
 	if !s.bus.Shared() {
-		return fn
+		return fn, func(error) {}
 	}
-	return func(tx *Tx) error {
+	var attempts []func(error)
+	wrapped = func(tx *Tx) error {
 		if err := fn(tx); err != nil || len(tx.messages) == 0 {
 			return err
 		}
-		_, err := tx.Exec(bus.NotifySQL, s.bus.Encode(tx.messages))
+		frames, done := s.bus.Prepare(tx.messages)
+		attempts = append(attempts, done)
+		_, err := tx.Exec(bus.NotifySQL, frames)
 		return err
+	}
+	return wrapped, func(err error) {
+		for _, done := range attempts {
+			done(err)
+		}
 	}
 }
 

@@ -58,6 +58,9 @@ func (t *Tx) CallerContext() context.Context { return t.callerCtx }
 // Publish sends a message to the other servers if and when the transaction commits.
 // PostgreSQL commits such transactions one at a time, so prefer [bus.Bus.Publish]
 // for hints.
+//
+// If the commit returns an error but takes effect, [Tx.AfterCommit] callbacks do not
+// run, and this server receives the message too.
 func (t *Tx) Publish(topic, payload string) {
 	t.messages = append(t.messages, bus.Message{Topic: topic, Payload: payload})
 }
