@@ -168,9 +168,9 @@ func (s *Service) remove(tx *store.Tx, id string, status api.NodeStatus, reason 
 	if err != nil {
 		return fmt.Errorf("revoke join token: %w", err)
 	}
+	s.hub.Revoke(tx, id)
 	tx.AfterCommit(func() {
 		s.presence.Remove(id)
-		s.hub.Revoke(id)
 		s.controller.Wake()
 	})
 	if err := s.commands.NodeRemoved(tx, id, reason); err != nil {

@@ -52,7 +52,7 @@ func TestStreamsDoNotLeakGoroutines(t *testing.T) {
 		// Streams not closed here are replaced later or closed at shutdown.
 		switch i % 4 {
 		case 0:
-			f.Revoke("/web-" + strconv.Itoa(i%3))
+			f.Streams.Revoke("/web-" + strconv.Itoa(i%3))
 		case 1:
 			resp.Body.Close()
 		}

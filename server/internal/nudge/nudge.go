@@ -15,6 +15,10 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/bus"
 )
 
+// recheckInterval is how often [Hub.WaitWhile] checks without a nudge if there can be
+// other servers. One that crashes just after a commit does not send its nudges.
+const recheckInterval = 5 * time.Second
+
 // Hub delivers nudges on this server and relays them to the others.
 // It is safe for concurrent use.
 type Hub struct {
@@ -31,30 +35,18 @@ type Hub struct {
 // NewHub returns a hub whose event streams last at most streamMaxAge, or
 // indefinitely if it is 0. The caller must run [Hub.Run].
 func NewHub(b *bus.Bus, streamMaxAge time.Duration) *Hub {
-	return &Hub{Streams: newStreams(streamMaxAge), bus: b, relay: newRelay(b)}
+	h := &Hub{Streams: newStreams(b, streamMaxAge), bus: b}
+	h.relay = newRelay(h)
+	return h
 }
 
 // Run delivers the nudges of other servers and maintains the event streams until
 // ctx is done.
 func (h *Hub) Run(ctx context.Context) {
 	var wg sync.WaitGroup
-	wg.Go(func() { h.relay.run(ctx, h) })
+	wg.Go(func() { h.relay.run(ctx) })
 	h.Streams.Run(ctx)
 	wg.Wait()
-}
-
-// activeTopics returns the topics that have a subscriber or a stream.
-func (h *Hub) activeTopics() map[string]bool {
-	topics := map[string]bool{}
-	for _, c := range h.Streams.all() {
-		topics[c.node] = true
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for topic := range h.topics {
-		topics[topic] = true
-	}
-	return topics
 }
 
 // A Subscription receives the nudges for one or more topics.
@@ -110,25 +102,49 @@ func (h *Hub) removeLocked(sub *Subscription) {
 // the latest resource versions (cursors) on the node's event stream. It never
 // blocks on a receiver.
 func (h *Hub) Nudge(topic string) {
-	h.bus.Publish(busTopic, topic)
-	h.nudgeLocal(topic)
-}
-
-func (h *Hub) nudgeLocal(topic string) {
-	h.mu.Lock()
-	for sub := range h.topics[topic] {
-		select {
-		case sub.c <- struct{}{}:
-		default: // a nudge is already pending
-		}
+	if h.bus.Shared() {
+		h.bus.Publish(nudgeTopic, topic)
+		h.relay.nudge(topic) // reading cursors takes a round trip, which the caller must not wait for
+		return
 	}
-	h.mu.Unlock()
+	h.notify(topic)
 	h.Streams.Nudge(topic)
 }
 
-// Revoke notifies the node's subscribers and closes its event stream.
-func (h *Hub) Revoke(node string) {
-	h.Nudge(node)
+// notify wakes the topic's subscribers on this server.
+func (h *Hub) notify(topic string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for sub := range h.topics[topic] {
+		signal(sub.c)
+	}
+}
+
+func (h *Hub) notifyAll() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, subs := range h.topics {
+		for sub := range subs {
+			signal(sub.c)
+		}
+	}
+}
+
+// Tx is a write transaction of package store.
+type Tx interface {
+	Publish(topic, payload string)
+	AfterCommit(func())
+}
+
+// Revoke notifies the node's subscribers and closes its event stream, on all
+// servers, when tx commits.
+func (h *Hub) Revoke(tx Tx, node string) {
+	tx.Publish(revokeTopic, node)
+	tx.AfterCommit(func() { h.revoke(node) })
+}
+
+func (h *Hub) revoke(node string) {
+	h.notify(node)
 	h.Streams.Revoke(node)
 }
 
@@ -160,6 +176,10 @@ func (h *Hub) WaitWhile(
 	defer sub.Unsubscribe()
 	timeout := time.NewTimer(wait)
 	defer timeout.Stop()
+	var recheck <-chan time.Time
+	if h.bus.Shared() {
+		recheck = time.Tick(recheckInterval)
+	}
 	for waiting := wait > 0; ; {
 		if pending, err := check(); err != nil || !pending || !waiting {
 			return err
@@ -171,6 +191,7 @@ func (h *Hub) WaitWhile(
 		case <-ctx.Done():
 			waiting = false
 		case _, waiting = <-sub.C():
+		case <-recheck:
 		}
 	}
 }

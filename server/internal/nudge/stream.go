@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/bus"
 	sse "github.com/r3labs/sse/v2"
 )
 
@@ -24,6 +25,7 @@ type Streams struct {
 	maxAge time.Duration
 
 	events *sse.Server
+	bus    *bus.Bus
 
 	mu     sync.Mutex
 	conns  map[string]*conn // by node
@@ -33,13 +35,27 @@ type Streams struct {
 // newStreams configures r3labs/sse. To avoid races in that library, each
 // connection gets its own sse stream, which is removed only after its
 // subscriber has gone.
-func newStreams(maxAge time.Duration) *Streams {
+func newStreams(b *bus.Bus, maxAge time.Duration) *Streams {
 	s := sse.New()
 	s.AutoReplay = false // replay retains every event forever
 	s.AutoStream = false // automatic removal races with reconnects
 	s.BufferSize = 1     // the default is 1024 per stream
 	s.Headers = map[string]string{"Cache-Control": "no-store, no-transform", "X-Accel-Buffering": "no"}
-	return &Streams{maxAge: maxAge, events: s, conns: map[string]*conn{}}
+	streams := &Streams{maxAge: maxAge, events: s, bus: b, conns: map[string]*conn{}}
+	b.Subscribe(streamTopic, bus.Handler{Receive: func(node string) {
+		if c := streams.conn(node); c != nil {
+			c.cancel(finalEvent(api.StreamReplaced))
+		}
+	}})
+	return streams
+}
+
+// replaceElsewhere closes the node's streams on other servers. It then waits for
+// earlier messages, so that the announcement of an older stream cannot close the new
+// one. A stream that misses the message is redundant, but still works.
+func (s *Streams) replaceElsewhere(ctx context.Context, node string) {
+	s.bus.Publish(streamTopic, node)
+	_ = s.bus.Sync(ctx)
 }
 
 // A CursorSource provides the data that streams send.
@@ -54,6 +70,7 @@ type CursorSource interface {
 //
 // If Serve returns an error, it has not written a response.
 func (s *Streams) Serve(w http.ResponseWriter, r *http.Request, node string, cursors CursorSource) error {
+	s.replaceElsewhere(r.Context(), node)
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
 	c := &conn{

@@ -301,7 +301,7 @@ func TestStreamSendsCloseReason(t *testing.T) {
 		drain(first)
 		second, _ := f.stream(t, "/web-1")
 		wantEvents(t, "the older stream", first, "replaced {}, end")
-		f.Revoke("/web-1")
+		f.Streams.Revoke("/web-1")
 		wantEvents(t, "the revoked stream", second, "cursors 0, revoked {}, end")
 		wantEvents(t, "another node's stream", other, "cursors 0")
 		f.stop()
@@ -381,7 +381,7 @@ func TestStopWithStalledReaders(t *testing.T) {
 	eachProtocol(t, func(t *testing.T, f *fixture) {
 		f.stall(t)
 		start := time.Now()
-		f.Revoke(largeNode)
+		f.Streams.Revoke(largeNode)
 		f.stop()
 		f.serving.Wait()
 		if elapsed := time.Since(start); elapsed > 5*time.Second {
