@@ -10,6 +10,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -416,6 +417,43 @@ func TestLog(t *testing.T) {
 			t.Errorf("GetLog() with tail = %+v, want the last line of a complete log", res)
 		}
 	})
+}
+
+func TestLogAcrossServers(t *testing.T) {
+	a, b := servertest.Pair(t)
+	f := &fixture{Fleet: a, t: t}
+	f.builder = f.join("builder")
+	f.configure(f.builder, api.BuilderSettings{Enabled: true})
+	id := f.start("shop", f.task("source"))
+	onA := f.accept(f.builder)
+	onB := onA
+	onB.agent = f.builder.WithServer(b)
+	req := api.BuildLogRequest{ID: id}
+	req.After, req.Wait = must(a.Builds.GetLog(servertest.Admin(t), req)).Next, 30
+
+	want := strings.Split("abcdefgh", "")
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for _, j := range []job{onA, onB} { // each post is retried on the other server
+		wg.Go(func() {
+			for i, line := range want {
+				j.log(int64(i), line)
+			}
+		})
+	}
+	var got []string
+	for len(got) < len(want) {
+		res := must(b.Builds.GetLog(servertest.Admin(t), req))
+		for _, l := range res.Lines {
+			got = append(got, l.Line)
+		}
+		if req.After = res.Next; len(res.Lines) == 0 {
+			break
+		}
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("followed lines = %q, want %q", got, want)
+	}
 }
 
 func TestRetentionAndAlert(t *testing.T) {

@@ -3,6 +3,7 @@ package database_test
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -112,6 +113,29 @@ func TestLogs(t *testing.T) {
 		lines, _ = f.logs(2, cursor)
 		equal(t, "lines after the cursor", lines, []string{"5", "6"})
 	})
+}
+
+func TestConcurrentReportsStoreLinesOnce(t *testing.T) {
+	a, b := servertest.Pair(t)
+	node := a.JoinDatabaseNode(t, "db-1")
+	log := api.DatabaseLog{DatabaseID: node.CreateDatabase(t, "orders").ID}
+	var want []string
+	for i := range 100 {
+		want = append(want, fmt.Sprint(i))
+		log.Lines = append(log.Lines, api.DatabaseLogLine{At: time.Unix(int64(i), 0), Line: want[i]})
+	}
+	var wg sync.WaitGroup
+	for _, server := range []*servertest.Fleet{a, b, a, b} {
+		wg.Go(func() {
+			report := api.DatabaseReport{Logs: []api.DatabaseLog{log}}
+			if err := node.WithServer(server).ReportDatabases(t, report); err != nil {
+				t.Errorf("Report() = %v, want nil", err)
+			}
+		})
+	}
+	wg.Wait()
+	lines, _ := (&fixture{Agent: node.WithServer(b), t: t, ctx: servertest.Admin(t)}).logs(0, 0)
+	equal(t, "lines", lines, want)
 }
 
 func TestLogLimits(t *testing.T) {
