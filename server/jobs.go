@@ -33,6 +33,7 @@ func (s *Server) runServerJobs(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { s.svc.Hub.Run(ctx) })
+	wg.Go(func() { s.svc.Logs.Run(ctx) })
 	wg.Go(func() { s.svc.Transfers.Run(ctx) })
 	wg.Go(func() { s.svc.Presence.Run(ctx) })
 	s.runJobs(ctx, []job{

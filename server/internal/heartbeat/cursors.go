@@ -40,14 +40,23 @@ func (s *Service) Cursors(ctx context.Context, req api.CursorsRequest) (res api.
 	}
 }
 
+// streamReadTimeout keeps an unresponsive database connection from delaying the
+// nudges of other streams.
+const streamReadTimeout = 5 * time.Second
+
 // CursorsJSON returns the node's cursors, encoded for its event stream. On
 // failure it logs the error and returns nil.
 func (s *Service) CursorsJSON(ctx context.Context, nodeID string) (data []byte) {
+	if s.store.Bus().Shared() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, streamReadTimeout)
+		defer cancel()
+	}
 	cursors, err := s.authorizedCursors(ctx, nodeID)
 	if err == nil {
 		data, err = json.Marshal(cursors)
 	}
-	if errors.Is(err, api.NodeRevoked) { // revoked while the stream was being opened
+	if errors.Is(err, api.NodeRevoked) { // while the stream was being opened, or the bus was down
 		s.hub.Streams.Revoke(nodeID)
 	}
 	if err != nil && ctx.Err() == nil {
@@ -59,13 +68,18 @@ func (s *Service) CursorsJSON(ctx context.Context, nodeID string) (data []byte) 
 // authorizedCursors combines the node's stored cursors with those held in memory.
 // It fails if the node has been revoked since the request started.
 func (s *Service) authorizedCursors(ctx context.Context, nodeID string) (api.Cursors, error) {
+	ctx = s.store.SyncCaches(ctx)
 	c, err := s.nodes.StoredCursors(ctx, nodeID)
+	if err == nil {
+		err = s.authority.Refresh(ctx) // a stream or long poll can outlast a CA rotation on another server
+	}
 	if err != nil {
 		return c, err
 	}
 	c.Trust = new(s.authority.State().Generation)
 	if approved := c.Commands != nil; approved {
-		c.Logs = new(s.appLogs.Cursor(nodeID))
+		c.Logs = new(int64)
+		*c.Logs, err = s.appLogs.Cursor(ctx, nodeID)
 	}
-	return c, nil
+	return c, err
 }

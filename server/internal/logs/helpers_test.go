@@ -19,8 +19,9 @@ import (
 // fixture serves the app logs endpoint over an in-memory network.
 type fixture struct {
 	*servertest.Fleet
-	t      *testing.T
-	client *http.Client
+	t         *testing.T
+	client    *http.Client
+	stopRelay func()
 }
 
 func newFixture(t *testing.T, f *servertest.Fleet) *fixture {
@@ -40,7 +41,7 @@ func newFixture(t *testing.T, f *servertest.Fleet) *fixture {
 		srv.Close()
 		time.Sleep(time.Minute) // fake time; lets remaining handlers finish
 	})
-	return &fixture{f, t, &http.Client{Transport: transport}}
+	return &fixture{f, t, &http.Client{Transport: transport}, runRelay(t, f)}
 }
 
 // deployTo brings the nodes online and deploys an app to each.
@@ -159,9 +160,13 @@ func (n *fakeNode) leases() (history, follow []api.LogLease) {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	if res.Cursor != n.Logs.Cursor(n.ID) || (res.Cursor == 0) != (len(res.Leases) == 0) {
+	cursor, err := n.Logs.Cursor(n.t.Context(), n.ID)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	if res.Cursor != cursor || (res.Cursor == 0) != (len(res.Leases) == 0) {
 		n.t.Errorf("inconsistent cursor: Leases() returned %d with %d leases, Cursor() = %d",
-			res.Cursor, len(res.Leases), n.Logs.Cursor(n.ID))
+			res.Cursor, len(res.Leases), cursor)
 	}
 	for _, l := range res.Leases {
 		if l.Follow {
@@ -200,6 +205,7 @@ func (n *fakeNode) post(lease api.LogLease, p api.PostLogRequest) error {
 		n.t.Fatal(err)
 	}
 	_, err := n.Logs.Post(n.Context(n.t.Context()), p)
+	synctest.Wait() // for the relay
 	return err
 }
 

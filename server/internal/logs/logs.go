@@ -29,6 +29,7 @@ type Service struct {
 	clock    func() time.Time
 	log      *slog.Logger
 	stopping <-chan struct{} // closed on shutdown
+	relay    *relay          // nil if there cannot be other servers
 
 	mu             sync.Mutex
 	leases         map[string]*lease // by id
@@ -39,12 +40,19 @@ type Service struct {
 }
 
 // New returns a Service whose streams end when stopping is closed. Call
-// [Service.Start] before serving requests.
+// [Service.Start] before serving requests, and run [Service.Run].
 func New(
 	st *store.Store, hub *nudge.Hub, nodes *node.Service,
 	clock func() time.Time, log *slog.Logger, stopping <-chan struct{},
 ) *Service {
-	return &Service{store: st, hub: hub, nodes: nodes, clock: clock, log: log, stopping: stopping}
+	s := &Service{
+		store: st, hub: hub, nodes: nodes, clock: clock, log: log, stopping: stopping,
+		leases: map[string]*lease{}, cursors: map[string]int64{},
+	}
+	if st.Bus().Shared() {
+		s.relay = newRelay(s)
+	}
+	return s
 }
 
 // lease is a request for a node's logs, along with its progress.
@@ -62,15 +70,25 @@ const maxPositions = 2 * api.MaxInstances
 
 // Cursor returns a value that changes whenever a node's leases change, or 0 if
 // the node has none.
-func (s *Service) Cursor(node string) int64 {
+func (s *Service) Cursor(ctx context.Context, node string) (int64, error) {
+	if s.relay != nil {
+		return leaseCursors.Get(ctx, s.store, node, loadCursor)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.cursors[node]
+	return s.cursors[node], nil
 }
 
 // Leases handles [api.ListLogLeases]. It returns the calling node's leases.
 func (s *Service) Leases(ctx context.Context, _ api.LogLeasesRequest) (res api.LogLeasesResponse, err error) {
 	caller, expires := auth.CallerFrom(ctx), s.clock().UTC().Add(api.LogLeaseTTL)
+	if s.relay != nil {
+		err = s.store.View(ctx, func(tx *store.Tx) error {
+			res, err = loadLeases(tx, caller.Node)
+			return err
+		})
+		return res, err
+	}
 	res.Leases = []api.LogLease{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -90,8 +108,14 @@ func (s *Service) Leases(ctx context.Context, _ api.LogLeasesRequest) (res api.L
 // blocking for up to 15 seconds while the reader's buffer is full. For a follow
 // lease it never blocks. It returns [api.NotFound] if the lease has ended or
 // belongs to another node.
+//
+// On PostgreSQL, it instead blocks while the lease's queue is full, and returns
+// [api.Unavailable] if that lasts for 15 seconds.
 func (s *Service) Post(ctx context.Context, req api.PostLogRequest) (res api.PostLogResponse, err error) {
 	node := auth.CallerFrom(ctx).Node
+	if s.relay != nil {
+		return res, s.relay.post(ctx, node, req)
+	}
 	done, err := s.receive(ctx, node, req)
 	if done {
 		s.hub.Nudge(node)
@@ -106,27 +130,38 @@ func (s *Service) receive(ctx context.Context, node string, req api.PostLogReque
 	defer s.mu.Unlock()
 	l := s.leases[req.ID]
 	if l == nil || l.node != node {
-		return false, api.Errorf(api.NotFound, "log lease %q has ended", req.ID)
+		return false, errLeaseEnded(req.ID)
 	}
 	if req.Seq <= l.Seq {
 		return false, nil // duplicate
 	}
-	l.Seq = req.Seq
-	l.recordPosition(req)
-	done = req.End && !l.Follow
+	done = s.apply(l, req)
 	for _, sub := range slices.Collect(maps.Keys(l.subs)) {
-		sub.receive(l, req)
-		if done {
-			s.finishHistory(sub)
-		}
 		s.waitForSpace(ctx, sub, l)
 	}
 	return done, nil
 }
 
-// recordPosition saves the timestamp of an instance's latest line, so that a
-// restarted agent can resume after it.
+func errLeaseEnded(id string) error { return api.Errorf(api.NotFound, "log lease %q has ended", id) }
+
+// apply passes a new batch to the lease's subscribers and reports whether it
+// completed the lease. The caller must hold s.mu.
+func (s *Service) apply(l *lease, req api.PostLogRequest) (done bool) {
+	l.recordPosition(req)
+	done = req.End && !l.Follow
+	for sub := range l.subs {
+		sub.receive(l, req)
+		if done {
+			s.finishHistory(sub)
+		}
+	}
+	return done
+}
+
+// recordPosition saves a batch's sequence number and the timestamp of its last line,
+// so that a restarted agent can resume after it.
 func (l *lease) recordPosition(req api.PostLogRequest) {
+	l.Seq = req.Seq
 	if len(req.Lines) == 0 {
 		return
 	}
@@ -142,10 +177,31 @@ func (l *lease) recordPosition(req api.PostLogRequest) {
 	}
 }
 
-// addLease creates a lease. The caller must hold s.mu, and nudge the node after
+// blocked reports whether l is a history lease whose reader has a full buffer.
+func (l *lease) blocked() bool {
+	for sub := range l.subs {
+		if sub.history == l && sub.ready.full() {
+			return true
+		}
+	}
+	return false
+}
+
+func newLeaseID() string { return "log_" + strings.ToLower(rand.Text()) }
+
+// leasesChanged makes a node's agent list its leases again.
+func (s *Service) leasesChanged(node string) {
+	if s.relay != nil {
+		s.relay.wake() // it nudges the node once the change is stored
+		return
+	}
+	s.hub.Nudge(node)
+}
+
+// addLease creates a lease. The caller must hold s.mu, and call leasesChanged after
 // releasing it.
 func (s *Service) addLease(node string, spec api.LogLease) *lease {
-	spec.ID = "log_" + strings.ToLower(rand.Text())
+	spec.ID = newLeaseID()
 	l := &lease{LogLease: spec, node: node, subs: map[*subscription]bool{}}
 	s.leases[l.ID] = l
 	s.bumpCursor(node)
@@ -155,7 +211,7 @@ func (s *Service) addLease(node string, spec api.LogLease) *lease {
 // endLease removes a lease. It has the same requirements as addLease.
 func (s *Service) endLease(l *lease) {
 	delete(s.leases, l.ID)
-	if l.stored {
+	if l.stored || s.relay != nil { // the relay may be storing it now
 		s.pendingDeletes = append(s.pendingDeletes, l.ID)
 	}
 	s.bumpCursor(l.node)
@@ -163,6 +219,9 @@ func (s *Service) endLease(l *lease) {
 
 // bumpCursor gives a node a new cursor, or clears it if the node has no leases.
 func (s *Service) bumpCursor(node string) {
+	if s.relay != nil {
+		return // see loadLeases
+	}
 	delete(s.cursors, node)
 	for _, l := range s.leases {
 		if l.node == node {

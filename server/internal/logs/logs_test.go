@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -114,9 +115,12 @@ func sweep(t *testing.T, f *servertest.Fleet) {
 }
 
 // Follow leases survive a server restart, and a restarted agent resumes after
-// the last line that the server received.
+// the last line that the server received. For PostgreSQL, see
+// TestLeasesEndWithTheirServer.
 func TestFollowSurvivesRestarts(t *testing.T) {
-	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := servertest.New(t, servertest.SQLite(t))
 		fx := newFixture(t, f)
 		web := fx.node("web-1")
 		fx.deployTo("shop", web.Agent)

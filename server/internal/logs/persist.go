@@ -13,9 +13,12 @@ import (
 // lines) outlives its last reader, so that a reconnecting reader can reuse it.
 const idleTimeout = 30 * time.Second
 
-// Start loads the stored follow leases. They expire unless a reader reconnects.
+// Start loads the stored follow leases. They expire unless a reader reconnects. On
+// PostgreSQL it does nothing, because the stored leases belong to other servers.
 func (s *Service) Start(ctx context.Context) error {
-	s.leases, s.cursors = map[string]*lease{}, map[string]int64{}
+	if s.relay != nil {
+		return nil
+	}
 	now := s.clock().UTC()
 	return s.store.View(ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(`SELECT id, node_id, app_id, app, services FROM log_leases`)
@@ -41,11 +44,18 @@ func (s *Service) Start(ctx context.Context) error {
 }
 
 // Sweep expires idle follow leases and writes lease changes to the database.
-// Leases take effect before they are stored, so logs remain readable on a full
-// disk.
+// On SQLite, leases take effect before they are stored, so logs remain readable on a
+// full disk. On PostgreSQL, every server must call it every few seconds: it renews the
+// server's own leases, and deletes those of servers that are gone.
 func (s *Service) Sweep(ctx context.Context) error {
 	for _, node := range s.expireIdleLeases() {
-		s.hub.Nudge(node)
+		s.leasesChanged(node)
+	}
+	if s.relay != nil {
+		if err := s.relay.sync(ctx); err != nil {
+			return err
+		}
+		return s.relay.expireOwners(ctx)
 	}
 	added, ended := s.pendingChanges()
 	if len(added)+len(ended) == 0 {

@@ -126,7 +126,7 @@ func (r *reader) subscribeAll(ctx context.Context) error {
 			if err := r.subscribe(n); err != nil {
 				return err
 			}
-			r.hub.Nudge(n.ID)
+			r.leasesChanged(n.ID)
 		}
 	}
 	return nil
@@ -214,7 +214,7 @@ func (r *reader) close() {
 	}
 	r.mu.Unlock()
 	for _, id := range changed {
-		r.hub.Nudge(id)
+		r.leasesChanged(id)
 	}
 }
 
@@ -226,6 +226,9 @@ func (r *reader) write(out *stream.Writer) (done bool, err error) {
 	r.notes, done = nil, !r.req.Follow
 	for _, sub := range r.subs {
 		done = done && sub.history == nil
+		if r.relay != nil && sub.history != nil && sub.history.blocked() {
+			r.relay.wake()
+		}
 		lines = append(lines, sub.drain()...)
 	}
 	r.mu.Unlock()
@@ -280,7 +283,7 @@ func (r *reader) checkNodes(ctx context.Context) {
 		}
 		r.mu.Unlock()
 		if gaveUp {
-			r.hub.Nudge(n.ID)
+			r.leasesChanged(n.ID)
 		}
 	}
 }

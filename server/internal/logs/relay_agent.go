@@ -1,0 +1,121 @@
+package logs
+
+import (
+	"context"
+	"database/sql"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/fnv"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/api/seal"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// maxQueuedBatches is the length of a lease's queue. Together, the batches fit
+// into a reader's buffer.
+const maxQueuedBatches = 2
+
+// leaseCursors holds the cursor of the stored leases by node ID.
+const leaseCursors store.KeyedCache[int64] = "log_cursor"
+
+func loadCursor(tx *store.Tx, node string) (int64, error) {
+	res, err := loadLeases(tx, node)
+	return res.Cursor, err
+}
+
+// loadLeases returns the leases that all servers have on a node. The cursor is a
+// hash of their IDs, small enough to be exact as a JSON number.
+func loadLeases(tx *store.Tx, node string) (res api.LogLeasesResponse, err error) {
+	rows, err := tx.Query(`SELECT state FROM log_leases WHERE node_id = $1 AND owner <> '' ORDER BY id`, node)
+	if err != nil {
+		return res, fmt.Errorf("read log leases: %w", err)
+	}
+	hash := fnv.New64a()
+	res.Leases, err = store.Collect(rows, func(row store.Scanner) (l api.LogLease, err error) {
+		err = row.Scan(store.JSON(&l))
+		l.ExpiresAt = tx.Now.Add(api.LogLeaseTTL)
+		hash.Write([]byte(l.ID))
+		return l, err
+	})
+	if len(res.Leases) == 0 {
+		return api.LogLeasesResponse{Leases: []api.LogLease{}}, err
+	}
+	res.Cursor = int64(hash.Sum64()>>12) + 1
+	return res, err
+}
+
+// post queues a batch for the owner of its lease, waiting while the queue is full.
+func (r *relay) post(ctx context.Context, node string, req api.PostLogRequest) error {
+	var full bool
+	err := r.hub.WaitWhile(ctx, maxPostWait, []string{req.ID}, func() (bool, error) {
+		err := r.store.Update(ctx, func(tx *store.Tx) (err error) {
+			full, err = r.enqueue(tx, node, req)
+			return err
+		})
+		return full, err
+	})
+	if err == nil && full {
+		return api.Errorf(api.Unavailable, "the reader of log lease %q is not keeping up; try again", req.ID)
+	}
+	return err
+}
+
+// enqueue stores a batch and the lease's new position, unless the batch is a
+// duplicate or the queue is full.
+func (r *relay) enqueue(tx *store.Tx, node string, req api.PostLogRequest) (full bool, err error) {
+	var l lease
+	var owner string
+	var queued int
+	err = tx.QueryRow(`
+		SELECT owner, state, (SELECT COUNT(*) FROM log_batches WHERE lease_id = $1)
+		FROM log_leases WHERE id = $1 AND node_id = $2 AND owner <> ''`, req.ID, node).
+		Scan(&owner, store.JSON(&l.LogLease), &queued)
+	switch {
+	case errors.Is(err, sql.ErrNoRows):
+		return false, errLeaseEnded(req.ID)
+	case err != nil:
+		return false, fmt.Errorf("read log lease: %w", err)
+	}
+	tx.AfterCommit(func() { r.hub.Nudge(owner) }) // in any case, since the last nudge may have been lost
+	if req.Seq <= l.Seq {
+		return false, nil
+	}
+	if queued >= maxQueuedBatches {
+		return true, nil
+	}
+	b, err := encrypt(owner, req)
+	if err != nil {
+		return false, fmt.Errorf("encrypt log batch: %w", err)
+	}
+	l.recordPosition(req)
+	// This conflicts with a concurrent post, and with the deletion of the lease.
+	if _, err := tx.Exec(`UPDATE log_leases SET state = $2 WHERE id = $1`, l.ID, store.JSON(l.LogLease)); err != nil {
+		return false, fmt.Errorf("update log lease: %w", err)
+	}
+	_, err = tx.Exec(`INSERT INTO log_batches (lease_id, seq, owner, sealed) VALUES ($1, $2, $3, $4)`,
+		b.leaseID, b.seq, owner, b.sealed)
+	if err != nil {
+		return false, fmt.Errorf("queue log batch: %w", err)
+	}
+	return false, nil
+}
+
+func encrypt(owner string, req api.PostLogRequest) (batch, error) {
+	b := batch{leaseID: req.ID, seq: req.Seq}
+	key, err := hex.DecodeString(owner)
+	if err != nil {
+		return b, err
+	}
+	recipient, err := seal.ParseRecipient(key)
+	if err != nil {
+		return b, err
+	}
+	data, err := json.Marshal(req)
+	if err == nil {
+		b.sealed, err = seal.Seal(recipient, b.info(), data)
+	}
+	return b, err
+}
