@@ -17,9 +17,9 @@ func Unmarshal(data []byte, v any) error {
 }
 
 // decodeLenient decodes the next value as [unmarshalLenient] does, unless in
-// decodes exactly.
+// is strict.
 func decodeLenient(in *jsontext.Decoder, v any, required ...string) (dropped []string, err error) {
-	if decodesExactly(in) {
+	if isStrict(in) {
 		return nil, json.UnmarshalDecode(in, v)
 	}
 	data, err := in.ReadValue()
@@ -29,11 +29,11 @@ func decodeLenient(in *jsontext.Decoder, v any, required ...string) (dropped []s
 	return unmarshalLenient(data, v, required...)
 }
 
-// decodesExactly reports whether in rejects unknown fields. Lenient types then
+// isStrict reports whether in rejects unknown fields. Lenient types then
 // reject undecodable fields too, so they need not buffer and parse their input again.
-func decodesExactly(in *jsontext.Decoder) bool {
-	exact, _ := json.GetOption(in.Options(), json.RejectUnknownMembers)
-	return exact
+func isStrict(in *jsontext.Decoder) bool {
+	strict, _ := json.GetOption(in.Options(), json.RejectUnknownMembers)
+	return strict
 }
 
 // unmarshalLenient is like [Unmarshal] but skips fields that cannot be decoded

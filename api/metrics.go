@@ -122,13 +122,13 @@ func (m *NodeMetrics) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 	return err
 }
 
-// UnmarshalJSONFrom drops fields that are malformed or out of range. It never
-// fails, so that one bad instance does not discard the others. [Metrics]
-// removes entries that are left without a valid deployment ID.
+// UnmarshalJSONFrom drops fields that are malformed or out of range. It fails
+// only in strict mode, so that one bad instance does not discard the others.
+// [Metrics] removes entries that are left without a valid deployment ID.
 func (m *InstanceMetrics) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 	type plain InstanceMetrics
 	dropped, err := decodeLenient(in, (*plain)(m))
-	if err != nil && decodesExactly(in) {
+	if err != nil && isStrict(in) {
 		return err
 	}
 	dropOutOfRange(&dropped, "cpu_cores", &m.CPUCores, 0, 1<<20)

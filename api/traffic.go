@@ -40,10 +40,11 @@ func (t HostTraffic) OtherStatus() int64 {
 }
 
 // UnmarshalJSONFrom decodes a malformed entry as the zero value, which [Metrics]
-// removes. It never fails, so that one bad host does not discard the others.
+// removes. It fails only in strict mode, so that one bad host does not discard
+// the others.
 func (t *HostTraffic) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 	type plain HostTraffic
-	if decodesExactly(in) {
+	if isStrict(in) {
 		return json.UnmarshalDecode(in, (*plain)(t))
 	}
 	data, err := in.ReadValue()

@@ -167,6 +167,7 @@ func (s *Service) recoverRevision(
 	switch {
 	case r.Number <= a.Revision:
 	case a.UpdatedAt.After(r.CreatedAt):
+		// Keep the newer spec, and mark the app as having undeployed changes.
 		_, err = tx.Exec(`UPDATE apps SET undeployed = TRUE WHERE id = $1`, a.ID)
 	default:
 		err = s.recoverApp(tx, a, recovery)

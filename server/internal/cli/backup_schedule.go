@@ -98,7 +98,7 @@ reset to their defaults, except that an existing schedule keeps its passphrase.`
 				Name: "time-zone", Usage: "Interpret --cron in the IANA time `ZONE`", DefaultText: "UTC",
 			},
 			&urfave.StringFlag{Name: "database", Usage: "Back up `DATABASE`"},
-			&urfave.StringFlag{Name: "volume", Usage: "Back up the volume `APP/KEY`"},
+			&urfave.StringFlag{Name: "volume", Usage: "Back up the volume `APP/KEY`, where KEY is its name in the app"},
 			&urfave.StringFlag{Name: "node", Usage: "Back up the volume on `NODE`, if several nodes have it"},
 			&urfave.BoolFlag{Name: "server", Usage: "Back up the server itself; requires --passphrase-file"},
 			passphraseFlag(),

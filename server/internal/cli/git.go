@@ -50,7 +50,7 @@ key pair and print the public key, which you add to the repository as a deploy k
 					},
 					cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
 						Name: "app", Usage: "Let only `APP` use the credential; \"\" allows all apps",
-						DefaultText: "the current limit, or all apps",
+						DefaultText: "unchanged, or all apps for a new credential",
 					}),
 				},
 				Action: apiAction(gitLogin),

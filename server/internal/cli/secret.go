@@ -65,7 +65,8 @@ database. Apps receive them as environment variables.`,
 older copies of the database, so also change any secrets that they contain.
 
 This also replaces the secret key file, except on servers that use PostgreSQL with
---storage. There, add a new first line to the file on every server beforehand.`,
+--storage. In that case, first generate a key with "openssl rand -base64 32" and add
+it as the first line of the file on every server.`,
 			},
 		},
 	}

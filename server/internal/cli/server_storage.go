@@ -25,7 +25,7 @@ func storageFlags() []urfave.Flag {
 		&urfave.StringFlag{
 			Name:        "backup-storage",
 			Usage:       "`LOCATION` of off-node and scheduled server backups: a directory or s3://BUCKET/PREFIX",
-			DefaultText: "backups in --storage",
+			DefaultText: "the backups/ directory under --storage",
 		},
 		&urfave.StringFlag{
 			Name:        "s3-endpoint",

@@ -105,7 +105,9 @@ func backupVolumeCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "backup",
 		Usage: "Back up a volume and copy the backup off its node",
-		Description: `The services that mount the volume are stopped while it is read, and then started
+		Description: `KEY is the volume's name within the app, as shown by "beckon volume list".
+
+The services that mount the volume are stopped while it is read, and then started
 again. ` + offNodeCopyHelp,
 		ArgsUsage: "APP KEY",
 		Flags: append(backupWaitFlags(), liveFlag(),
@@ -137,7 +139,7 @@ func restoreVolumeCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "restore",
 		Usage: "Replace the contents of a volume with a backup",
-		Description: `The node, app and key default to those of the backup. A missing volume is created,
+		Description: `The node, app and volume default to those of the backup. A missing volume is created,
 and an existing one is backed up first. The services that mount the volume are
 stopped during the restore. If it fails, the volume is unchanged.`,
 		ArgsUsage: "BACKUP",

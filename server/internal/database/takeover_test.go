@@ -112,7 +112,7 @@ func TestRemovedDatabaseIsNotTakenOver(t *testing.T) {
 		wantEvents("once the name is reused", 2)
 
 		f.advanceClock(api.DatabasePurgeDelay + time.Minute)
-		f.reconcile() // the node is told to delete nothing
+		f.reconcile() // sends no purge command to the node
 		equal(t, "records after the purge", f.Count(t, `FROM databases`), 1)
 		f.check(f.reportFrom(f.Agent))
 		wantEvents("after the purge", 3)

@@ -53,8 +53,10 @@ func (name KeyedCache[T]) Get(
 		s.keyed.fill(k, entry, value, err == nil)
 		return value, err
 	}
-	read := err == nil || api.AsError(err).Code.Status() < http.StatusInternalServerError
-	if read && !reflect.DeepEqual(cached, value) && s.bus.Sync(ctx) == nil && s.keyed.current(k, entry) {
+	// A client error, such as "not found", is a valid result to compare with.
+	querySucceeded := err == nil || api.AsError(err).Code.Status() < http.StatusInternalServerError
+	if querySucceeded && !reflect.DeepEqual(cached, value) &&
+		s.bus.Sync(ctx) == nil && s.keyed.current(k, entry) {
 		err = fmt.Errorf("stale cache entry %s %s: cached %+v, but the database has %+v", name, key, cached, value)
 	}
 	return value, err
