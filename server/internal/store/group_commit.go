@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"runtime"
+	"time"
 )
 
 const (
@@ -12,6 +13,9 @@ const (
 	// maxIdleYields is how many times in a row the committer yields the processor
 	// without receiving another update before it starts a batch.
 	maxIdleYields = 2
+	// maxYieldTime limits the yields for one batch. On a busy server, each can take
+	// tens of milliseconds and still bring only one update.
+	maxYieldTime = 10 * time.Millisecond
 )
 
 var errGoexit = errors.New("transaction function called runtime.Goexit")
@@ -88,13 +92,13 @@ func (g *groupCommitter) run() {
 // On one CPU, a request that is about to write cannot join the batch unless this
 // goroutine yields. If nothing else is ready to run, yielding returns at once.
 func (g *groupCommitter) collectBatch(u *update) []*update {
-	batch := []*update{u}
+	batch, start := []*update{u}, time.Now()
 	for yields := 0; len(batch) < maxBatchSize; {
 		select {
 		case u := <-g.queue:
 			batch, yields = append(batch, u), 0
 		default:
-			if yields++; yields > maxIdleYields {
+			if yields++; yields > maxIdleYields || time.Since(start) > maxYieldTime {
 				return batch
 			}
 			runtime.Gosched()
