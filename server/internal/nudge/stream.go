@@ -7,6 +7,8 @@ import (
 	mathrand "math/rand/v2"
 	"net/http"
 	"net/url"
+	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -133,6 +135,10 @@ func (s *Streams) Revoke(node string) {
 	}
 }
 
+// keepalivesPerTurn is how many streams get their keepalive before other goroutines
+// run. Otherwise, requests would wait behind the keepalives of a whole fleet.
+const keepalivesPerTurn = 250
+
 // Run sends keepalives until ctx is done, then closes all streams.
 func (s *Streams) Run(ctx context.Context) {
 	tick := time.NewTicker(api.Keepalive - api.StreamQuietPeriod)
@@ -143,8 +149,11 @@ func (s *Streams) Run(ctx context.Context) {
 			s.close()
 			return
 		case <-tick.C:
-			for _, c := range s.all() {
-				c.keepalive()
+			for conns := range slices.Chunk(s.all(), keepalivesPerTurn) {
+				for _, c := range conns {
+					c.keepalive()
+				}
+				runtime.Gosched()
 			}
 		}
 	}
