@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/beckon-fleet/beckon/server/internal/admission"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/console"
 )
@@ -110,9 +111,10 @@ func (s *Server) httpServers(listeners Listeners) []boundServer {
 		API: operatorAPI, SignIn: s.svc.SignIn,
 		PublicURL: s.cfg.PublicURL, Clock: s.cfg.Clock, Log: s.cfg.Log,
 	})
+	agentListener := s.withProxyProtocol(admission.Listener(listeners.Agents))
 	if listeners.Operators == listeners.Agents {
 		return []boundServer{
-			{s.newHTTPServer(s.routeBySNI(agents, operators), s.sharedTLSConfig()), s.withProxyProtocol(listeners.Agents)},
+			{s.newHTTPServer(s.routeBySNI(agents, operators), s.sharedTLSConfig()), agentListener},
 		}
 	}
 	var operatorTLS *tls.Config
@@ -121,7 +123,7 @@ func (s *Server) httpServers(listeners Listeners) []boundServer {
 	}
 	return []boundServer{
 		// Package httpapi verifies the client certificate on each request.
-		{s.newHTTPServer(agents, s.tlsConfig(tls.RequestClientCert)), s.withProxyProtocol(listeners.Agents)},
+		{s.newHTTPServer(agents, s.tlsConfig(tls.RequestClientCert)), agentListener},
 		{s.newHTTPServer(operators, operatorTLS), s.withProxyProtocol(listeners.Operators)},
 	}
 }
