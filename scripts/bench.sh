@@ -24,7 +24,7 @@ if [[ ${1:--} != -* ]]; then
 	pattern=$1
 	shift
 fi
-scale='^Benchmark(Heartbeat|Command|CommandLatency|Fleet)$'
+scale='^Benchmark(Heartbeat|Command|CommandLatency|Fleet|Flood)$'
 case $pattern in
 scale) pattern=$scale/SQLite ;;
 postgres) pattern=$scale/PostgreSQL ;;
