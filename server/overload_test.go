@@ -24,7 +24,7 @@ func flood(t *testing.T, l *admission.Limiter, client string) (stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
-	for range admission.SharedSlots + admission.MaxQueued {
+	for range admission.ClientSlots + admission.MaxQueued {
 		wg.Go(func() {
 			for ctx.Err() == nil {
 				if slot, err := l.Acquire(ctx, client); err == nil {
@@ -113,6 +113,61 @@ func TestOverload(t *testing.T) {
 	for class, want := range map[string]float64{"heartbeat": 3, "operator": 1, "anonymous": 2} {
 		if got := values[fmt.Sprintf("beckon_shed_requests_total{class=%q}", class)]; got < want {
 			t.Errorf("shed %s requests = %v, want at least %v", class, got, want)
+		}
+	}
+}
+
+func TestEveryKindOfClientIsThrottled(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, Config{})
+	limiters := s.svc.Limiters
+	id, certificate := s.join("web")
+	revokedID, revokedCertificate := s.join("revoked")
+	s.mustSucceed("POST", "/api/v1/nodes/revoked/revoke", "")
+	var token api.CreatedOperatorToken
+	s.asAdmin("POST", api.CreateOperatorToken.Path, `{"name": "ci", "scope": "read"}`).decode(t, 201, &token)
+	header := http.Header{"Authorization": {"Bearer " + token.Token}}
+	s.send(http.DefaultClient, "GET", s.operatorURL+api.GetStatus.Path, "", header).decode(t, 200, new(any))
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+
+	for _, tt := range []struct {
+		name        string
+		limiter     *admission.Limiter
+		id          string
+		client      *http.Client
+		method, url string
+	}{
+		{"heartbeat", &limiters.Heartbeat, id, s.client(true, certificate), "POST", s.agentURL + api.Heartbeat.Path},
+		{"stream", &limiters.Agent, id, s.client(true, certificate), "GET", s.agentURL + api.Stream.Path},
+		{"revoked", &limiters.Agent, revokedID, s.client(true, revokedCertificate), "GET", s.agentURL + api.Stream.Path},
+		{"token", &limiters.Operator, token.ID, http.DefaultClient, "GET", s.operatorURL + api.GetStatus.Path},
+		{"join", &limiters.Anonymous, "127.0.0.1", s.client(true, nil), "POST", s.agentURL + api.Join.Path},
+		{"registry", &limiters.Anonymous, "127.0.0.1", http.DefaultClient, "GET", s.operatorURL + "/v2/"},
+	} {
+		for range admission.ClientBurst + admission.ClientRate*int(admission.MaxWait.Seconds()) {
+			tt.limiter.Throttle(canceled, tt.id) // uses up the limit without waiting
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		req, err := http.NewRequestWithContext(ctx, tt.method, tt.url, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Header = header
+		go func() {
+			defer cancel()
+			if resp, err := tt.client.Do(req); err == nil {
+				resp.Body.Close()
+			}
+		}()
+		for tt.limiter.Stats().Queued == 0 && ctx.Err() == nil {
+			runtime.Gosched()
+		}
+		if ctx.Err() != nil {
+			t.Errorf("%s: the request did not wait for the rate limit", tt.name)
+		}
+		for cancel(); tt.limiter.Stats().Queued > 0; {
+			runtime.Gosched()
 		}
 	}
 }

@@ -139,6 +139,7 @@ var moduleImporters = map[string][]string{
 	"go.yaml.in/yaml":          {"schema/generate", "server/internal/compose"},
 	"golang.org/x/mod":         {"agent/internal/launcher", "agent/internal/service", "server/internal/upgrade"},
 	"golang.org/x/sync":        {"agent/internal/app", "agent/internal/docker", "server/internal/store"},
+	"golang.org/x/time":        {"server/internal/admission"},
 	"golang.org/x/crypto": {
 		"api/seal", "server/internal/access", "server/internal/git", "e2e/security", "e2e/harness/gitserver",
 	},

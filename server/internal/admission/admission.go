@@ -1,12 +1,14 @@
-// Package admission limits how many requests the server works on at once. When
-// it is saturated, requests wait briefly in a queue that serves clients in turn,
-// and are then shed. See PROTOCOL.md, "Overload".
+// Package admission limits how many requests the server works on at once, and how
+// many each client may start per second. Requests beyond a limit wait briefly, in
+// a queue that serves clients in turn, and are then shed. See PROTOCOL.md,
+// "Overload".
 package admission
 
 import (
 	"container/list"
 	"context"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,13 +18,12 @@ import (
 )
 
 const (
-	// SharedSlots is how many requests may run before a client is limited to one
-	// at a time.
-	SharedSlots = 32
-	// Slots is how many requests may run at once. Those beyond [SharedSlots] are
-	// reserved for clients with no running request, so that one client's slow
-	// requests cannot keep the others out.
-	Slots = 128
+	// Slots is how many requests may run at once. It is enough to fill a group
+	// commit; more would only make the writes of other classes wait longer.
+	Slots = 64
+	// ClientSlots is how many requests of one client may run at once. It is below
+	// the size of the database's read pool, so that one client cannot occupy it.
+	ClientSlots = 4
 	// MaxQueued is how many requests of one client may wait for a slot.
 	MaxQueued = 256
 	// MaxWait is how long a request may wait for a slot.
@@ -43,6 +44,7 @@ type Limiter struct {
 	queues  map[string]*queue // by client; never empty
 	turns   list.List         // of *queue, in the order in which they are served
 	stats   Stats
+	rates   rateLimits
 }
 
 // queue holds the waiting requests of one client, oldest first. Closing a channel
@@ -72,26 +74,41 @@ func (l *Limiter) Stats() Stats {
 //
 // It returns [api.Overloaded] if the request is shed, or the error of ctx.
 func (l *Limiter) Acquire(ctx context.Context, client string) (context.Context, error) {
-	l.mu.Lock()
-	// This does not jump the queue: a request waits only while it cannot run.
-	if l.canRunLocked(client) {
-		l.startLocked(client)
-		l.mu.Unlock()
-		return &slot{Context: ctx, limiter: l, client: client}, nil
-	}
-	admitted, err := l.enqueueLocked(client)
-	l.mu.Unlock()
-	if err == nil {
-		err = l.wait(ctx, client, admitted)
-	}
-	if err != nil {
+	if err := l.acquire(ctx, client, true); err != nil {
 		return nil, err
 	}
 	return &slot{Context: ctx, limiter: l, client: client}, nil
 }
 
+func (l *Limiter) acquire(ctx context.Context, client string, mayShed bool) error {
+	l.mu.Lock()
+	if l.rates.busy(client, time.Now()) {
+		// A request that never blocks would free its slot before the next one asks for
+		// it, and the backlog would build up in the scheduler, which is not fair.
+		// Yielding with the slot held moves it to the client's queue.
+		defer runtime.Gosched()
+	}
+	// This does not jump the queue: a request waits only while it cannot run.
+	if l.canRunLocked(client) {
+		l.startLocked(client)
+		l.mu.Unlock()
+		return nil
+	}
+	if q := l.queues[client]; mayShed && q != nil && len(q.waiters) >= MaxQueued {
+		defer l.mu.Unlock()
+		return l.shedLocked(client)
+	}
+	admitted := l.enqueueLocked(client)
+	l.mu.Unlock()
+	var timeout <-chan time.Time
+	if mayShed {
+		timeout = time.After(MaxWait)
+	}
+	return l.wait(ctx, client, admitted, timeout)
+}
+
 func (l *Limiter) canRunLocked(client string) bool {
-	return l.inUse < SharedSlots || l.inUse < Slots && l.running[client] == 0
+	return l.inUse < Slots && l.running[client] < ClientSlots
 }
 
 func (l *Limiter) startLocked(client string) {
@@ -102,19 +119,16 @@ func (l *Limiter) startLocked(client string) {
 	l.running[client]++
 }
 
-func (l *Limiter) enqueueLocked(client string) (admitted chan struct{}, err error) {
+func (l *Limiter) enqueueLocked(client string) (admitted chan struct{}) {
 	q := l.queues[client]
 	if q == nil {
 		q = &queue{client: client}
 		q.turn, l.queues[client] = l.turns.PushBack(q), q
 	}
-	if len(q.waiters) >= MaxQueued {
-		return nil, l.shedLocked(client)
-	}
 	admitted = make(chan struct{})
 	q.waiters = append(q.waiters, admitted)
 	l.stats.Queued++
-	return admitted, nil
+	return admitted
 }
 
 func (l *Limiter) dequeueLocked(q *queue, i int) {
@@ -126,12 +140,14 @@ func (l *Limiter) dequeueLocked(q *queue, i int) {
 }
 
 // wait returns nil once the request has a slot. Otherwise it leaves the queue.
-func (l *Limiter) wait(ctx context.Context, client string, admitted chan struct{}) error {
+func (l *Limiter) wait(
+	ctx context.Context, client string, admitted chan struct{}, timeout <-chan time.Time,
+) error {
 	select {
 	case <-admitted:
 		return nil
 	case <-ctx.Done():
-	case <-time.After(MaxWait):
+	case <-timeout:
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -164,7 +180,7 @@ func (l *Limiter) release(client string) {
 	if l.running[client]--; l.running[client] == 0 {
 		delete(l.running, client)
 	}
-	// Only clients with a running request are skipped, so the loop is short.
+	// Only clients with ClientSlots running requests are skipped, so the loop is short.
 	for turn := l.turns.Front(); turn != nil && l.inUse < Slots; {
 		q := turn.Value.(*queue)
 		if !l.canRunLocked(q.client) {
@@ -182,10 +198,17 @@ func (l *Limiter) release(client string) {
 // slot is a context that holds one slot of a limiter.
 type slot struct {
 	context.Context
-	limiter  *Limiter
-	client   string
-	released atomic.Bool
+	limiter *Limiter
+	client  string
+	state   atomic.Int32
 }
+
+// The states of a slot.
+const (
+	held = iota
+	paused
+	released
+)
 
 type slotKey struct{}
 
@@ -197,10 +220,26 @@ func (s *slot) Value(key any) any {
 }
 
 // Release frees the slot that ctx holds, if it still holds one. A handler must
-// call it before it waits for a node or a long time; the rest of the request then
-// runs without a slot.
+// call it, or [Pause], before it waits for anything but the database. The rest of
+// the request then runs without a slot.
 func Release(ctx context.Context) {
-	if s, ok := ctx.Value(slotKey{}).(*slot); ok && !s.released.Swap(true) {
+	if s, ok := ctx.Value(slotKey{}).(*slot); ok && s.state.Swap(released) == held {
 		s.limiter.release(s.client)
+	}
+}
+
+// Pause is like [Release] for a handler that has more work to do after it has
+// waited. resume blocks until ctx holds a slot again or is done. It never sheds the
+// request, which may already have had an effect.
+func Pause(ctx context.Context) (resume func()) {
+	s, ok := ctx.Value(slotKey{}).(*slot)
+	if !ok || !s.state.CompareAndSwap(held, paused) {
+		return func() {}
+	}
+	s.limiter.release(s.client)
+	return func() {
+		if s.limiter.acquire(ctx, s.client, false) == nil && !s.state.CompareAndSwap(paused, held) {
+			s.limiter.release(s.client) // the request has ended in the meantime
+		}
 	}
 }

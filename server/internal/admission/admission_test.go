@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -80,10 +82,10 @@ func TestFloodDoesNotDelayOtherClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l Limiter
 		const excess = 10
-		for range SharedSlots + MaxQueued + excess {
+		for range ClientSlots + MaxQueued + excess {
 			go func() {
 				if ctx, err := l.Acquire(t.Context(), "flood"); err == nil {
-					time.Sleep(100 * time.Millisecond)
+					time.Sleep(10 * time.Millisecond)
 					Release(ctx)
 				}
 			}()
@@ -97,6 +99,86 @@ func TestFloodDoesNotDelayOtherClients(t *testing.T) {
 		if got := l.Stats().Shed; got != excess {
 			t.Errorf("shed %d requests, want only the %d that did not fit in the queue", got, excess)
 		}
+		wantIdle(t, &l)
+	})
+}
+
+func TestFloodThatNeverBlocksDoesNotDelayOtherGoroutines(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	synctest.Test(t, func(t *testing.T) {
+		var l Limiter
+		var served atomic.Int64
+		const requests = 4 * busyRate
+		for range requests {
+			go func() {
+				if ctx, err := l.Acquire(t.Context(), "flood"); err == nil {
+					served.Add(1)
+					Release(ctx)
+				}
+			}()
+		}
+		for served.Load()+int64(l.Stats().Queued) < requests-ClientSlots {
+			runtime.Gosched()
+		}
+		if got := served.Load(); got > requests/2 {
+			t.Errorf("%d of %d requests ran without waiting in the queue, want at most half", got, requests)
+		}
+		synctest.Wait()
+		wantIdle(t, &l)
+	})
+}
+
+func TestThrottle(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l Limiter
+		const excess = 1000
+		start, accepted := time.Now(), new(atomic.Int64)
+		for range ClientBurst + ClientRate*int(MaxWait.Seconds()) + excess {
+			go func() {
+				if err := l.Throttle(t.Context(), "flood"); err == nil {
+					accepted.Add(1)
+				} else if !errors.Is(err, api.Overloaded) || time.Since(start) != MaxWait {
+					t.Errorf("Throttle() = %v after %v, want overloaded after %v", err, time.Since(start), MaxWait)
+				}
+			}()
+		}
+		synctest.Wait()
+		if err := l.Throttle(t.Context(), "other"); err != nil || time.Since(start) != 0 {
+			t.Errorf("Throttle(other) = %v after %v, want no delay", err, time.Since(start))
+		}
+		synctest.Sleep(time.Second)
+		if got := accepted.Load(); got != ClientBurst+ClientRate {
+			t.Errorf("accepted %d requests in the first second, want %d", got, ClientBurst+ClientRate)
+		}
+		synctest.Sleep(MaxWait)
+		if got, want := l.Stats(), (Stats{0, excess, "flood"}); got != want {
+			t.Errorf("Stats() = %+v, want %+v", got, want)
+		}
+		time.Sleep(pruneInterval)
+		if err := l.Throttle(t.Context(), "new"); err != nil || len(l.rates.clients) != 1 {
+			t.Errorf("Throttle(new) = %v with %d buckets, want idle ones pruned", err, len(l.rates.clients))
+		}
+	})
+}
+
+func TestPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l Limiter
+		ctx := hold(t, &l, "a")
+		resume := Pause(ctx)
+		others := saturate(t, &l)
+		time.AfterFunc(2*MaxWait, func() { Release(others[0]) })
+		start := time.Now()
+		if resume(); time.Since(start) != 2*MaxWait || l.running["a"] != 1 {
+			t.Errorf("resume() took %v and holds %d slots, want %v and 1", time.Since(start), l.running["a"], 2*MaxWait)
+		}
+		for _, other := range others {
+			Release(other)
+		}
+		// A request that ends while it is paused does not get its slot back.
+		resume = Pause(ctx)
+		Release(ctx)
+		resume()
 		wantIdle(t, &l)
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/admission"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/ingress"
@@ -44,7 +45,9 @@ func (s *Service) planDrafter(ctx context.Context, req api.PlanAppRequest) (draf
 		return nil, err
 	}
 	if def.Git != nil {
+		resume := admission.Pause(ctx)
 		project, err := s.cfg.Sources.Fetch(ctx, source.Request{App: a.Name, Compose: def.Git, DryRun: true})
+		resume()
 		if err != nil {
 			return nil, err
 		}

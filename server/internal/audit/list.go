@@ -12,6 +12,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
+	"github.com/beckon-fleet/beckon/server/internal/admission"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/stream"
 )
@@ -85,6 +86,7 @@ func (s *Service) NDJSON(w http.ResponseWriter, r *http.Request, req api.ListAud
 	if err != nil {
 		return err
 	}
+	admission.Release(r.Context())
 	out := stream.Start(w, "application/x-ndjson")
 	if err := s.export(r.Context(), out, head); err != nil {
 		// The response has already started. Verification detects the truncation.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/admission"
 	"github.com/beckon-fleet/beckon/server/internal/stream"
 )
 
@@ -82,6 +83,7 @@ func (s *Service) writeEvents(
 	ctx context.Context, out *stream.Writer, req api.ListEventsRequest, page api.Page[api.Event], f streamFormat,
 ) (err error) {
 	for {
+		resume := admission.Pause(ctx)
 		for _, e := range page.Items {
 			if err := f.encode(out, e); err != nil {
 				return err
@@ -101,6 +103,7 @@ func (s *Service) writeEvents(
 				return nil
 			}
 		}
+		resume()
 		if page, err = s.List(ctx, req); err != nil {
 			return err
 		}

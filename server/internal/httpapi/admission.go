@@ -11,19 +11,40 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/admission"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/rest"
 )
+
+// limiterFor returns the limiter and the client for a request without an operator
+// token. nodeID is empty if the caller is anonymous.
+func (s *Server) limiterFor(r *http.Request, nodeID string) (_ *admission.Limiter, client string) {
+	switch {
+	case nodeID == "":
+		return &s.svc.Limiters.Anonymous, clientNetwork(r)
+	case r.URL.Path == api.Heartbeat.Path:
+		return &s.svc.Limiters.Heartbeat, nodeID
+	}
+	return &s.svc.Limiters.Agent, nodeID
+}
+
+// throttle applies the rate limit of the calling node, or else of the client's
+// address. It is for endpoints that require neither a node nor an operator.
+func (s *Server) throttle(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		limiter, client := s.limiterFor(r, auth.CallerFrom(r.Context()).Node)
+		if err := limiter.Throttle(r.Context(), client); err != nil {
+			rest.WriteError(w, r, err)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
 
 // admitAgent implements [rest.Admitter] for the agent API.
 func (s *Server) admitAgent(r *http.Request) (context.Context, error) {
 	caller := auth.CallerFrom(r.Context())
-	switch {
-	case caller.Node == "":
-		return s.svc.Limiters.Anonymous.Acquire(r.Context(), clientNetwork(r))
-	case r.URL.Path != api.Heartbeat.Path:
-		return s.svc.Limiters.Agent.Acquire(r.Context(), caller.Node)
-	}
-	ctx, err := s.svc.Limiters.Heartbeat.Acquire(r.Context(), caller.Node)
-	if errors.Is(err, api.Overloaded) {
+	limiter, client := s.limiterFor(r, caller.Node)
+	ctx, err := limiter.Acquire(r.Context(), client)
+	if limiter == &s.svc.Limiters.Heartbeat && errors.Is(err, api.Overloaded) {
 		s.svc.Presence.RecordShed(caller)
 	}
 	return ctx, err
@@ -42,6 +63,9 @@ func (s *Server) authenticateOperator(r *http.Request) (auth.Operator, error) {
 	limiter, client := &s.svc.Limiters.Operator, s.credentials.get(credential)
 	if client == "" {
 		limiter, client = &s.svc.Limiters.Anonymous, clientNetwork(r)
+	}
+	if err := limiter.Throttle(r.Context(), client); err != nil {
+		return auth.Operator{}, err
 	}
 	ctx, err := limiter.Acquire(r.Context(), client)
 	if err != nil {

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -90,7 +91,9 @@ func withContext(prepare func(*http.Request) (context.Context, error)) func(http
 func (s *Server) requireNode(grace time.Duration) func(http.Handler) http.Handler {
 	return withContext(func(r *http.Request) (context.Context, error) {
 		caller, err := s.authenticateNode(r, grace)
-		if err == nil {
+		// The rate limit comes first, so that it also applies to a revoked node.
+		limiter, client := s.limiterFor(r, caller.Node)
+		if err = cmp.Or(limiter.Throttle(r.Context(), client), err); err == nil {
 			caller, err = s.svc.Nodes.Authorize(r.Context(), caller)
 		}
 		if err == nil {

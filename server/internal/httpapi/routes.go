@@ -28,11 +28,11 @@ func (s *Server) AgentHandler() http.Handler {
 	r = r.WithAdmission(s.admitAgent)
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.GetTrust, s.svc.Enroll.Trust)
-	}, s.optionalNodeAuth, s.agentHeaders(true))
-	r.Group(func(r *rest.Router) { rest.BindRaw(r, api.GetPublicFile, s.getPublicFile) }, s.optionalNodeAuth)
+	}, s.optionalNodeAuth, s.throttle, s.agentHeaders(true))
+	r.Group(func(r *rest.Router) { rest.BindRaw(r, api.GetPublicFile, s.getPublicFile) }, s.optionalNodeAuth, s.throttle)
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.Join, s.svc.Enroll.Join)
-	}, s.auditMembership(api.Join.Describe()), s.agentHeaders(false), s.decryptJoin)
+	}, s.throttle, s.auditMembership(api.Join.Describe()), s.agentHeaders(false), s.decryptJoin)
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.Renew, s.svc.Enroll.Renew)
 	}, s.requireNode(api.RenewGrace), s.agentHeaders(true))
@@ -124,8 +124,8 @@ func (s *Server) OperatorHandler() http.Handler {
 	bindOpenAPI(r, operatorDocument)
 	rest.Bind(r, api.Healthz, s.healthz)
 	rest.Bind(r, api.Readyz, s.readyz)
-	r.Group(func(r *rest.Router) { rest.BindRaw(r, api.DeliverWebhook, s.deliverWebhook) }, s.auditWebhook)
-	r.Handle("/v2/*", registry.NewHandler(s.svc.Registry, s.svc.Operators, s.svc.Audit))
+	r.Group(func(r *rest.Router) { rest.BindRaw(r, api.DeliverWebhook, s.deliverWebhook) }, s.throttle, s.auditWebhook)
+	r.Handle("/v2/*", s.throttle(registry.NewHandler(s.svc.Registry, s.svc.Operators, s.svc.Audit)))
 	r.WithAdmission(s.admitOperator).Guarded(s.requireOperator, func(r *rest.Router) {
 		rest.Bind(r, api.GetStatus, s.status)
 		rest.BindList(r, api.ListServers, s.svc.Membership.List)

@@ -9,6 +9,7 @@ import (
 	"github.com/distribution/reference"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/admission"
 )
 
 // Resolve returns the current digest ("sha256:...") of each service's image tag.
@@ -21,6 +22,8 @@ import (
 // whose lookup failed. There is one warning per failed lookup. Images that are in
 // the built-in registry, or that a build puts there, are not looked up.
 func (s *Service) Resolve(ctx context.Context, spec api.AppSpec) (digests map[string]string, warnings []string) {
+	resume := admission.Pause(ctx)
+	defer resume()
 	ctx, cancel := context.WithTimeout(ctx, registryTimeout)
 	defer cancel()
 	lookups := s.planLookups(spec)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/admission"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
@@ -149,6 +150,7 @@ func (s *Service) Test(ctx context.Context, req api.AlertChannelRequest) (res ap
 	if err != nil {
 		return res, err
 	}
+	admission.Release(ctx)
 	res.Error = s.send(ctx, a.url, Message{
 		Title:  "Test notification",
 		Body:   fmt.Sprintf("The channel %s can receive alerts from Beckon.", req.Name),

@@ -125,7 +125,8 @@ func Bind[Req, Res any](
 type Option[Req, Res any] func(*binding[Req, Res])
 
 // WithContentType sends requests that accept contentType to handler, which must
-// either write the response or return an error without writing anything.
+// either write the response or return an error without writing anything. It must
+// not hold the request's slot while it writes; see [admission.Pause].
 func WithContentType[Req, Res any](
 	contentType string, handler func(http.ResponseWriter, *http.Request, Req) error,
 ) Option[Req, Res] {
@@ -175,8 +176,8 @@ func (b *binding[Req, Res]) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	for _, h := range b.contentTypeHandlers {
 		if strings.Contains(r.Header.Get("Accept"), h.contentType) {
-			admission.Release(ctx) // the response is a stream
-			if err := h.handler(w, r, req); err != nil {
+			if err := h.handler(w, r.WithContext(ctx), req); err != nil {
+				admission.Release(ctx)
 				WriteError(w, r, err)
 			}
 			return

@@ -1,0 +1,88 @@
+package admission
+
+import (
+	"context"
+	"maps"
+	"time"
+
+	"golang.org/x/time/rate"
+)
+
+const (
+	// ClientRate is how many requests one client may start per second.
+	ClientRate = 500
+	// ClientBurst is how many requests a client may start at once after a pause.
+	ClientBurst = 500
+
+	// busyRate is how many slots per second, and at once, make a client busy.
+	busyRate = 50
+
+	pruneInterval = time.Minute
+)
+
+// Throttle waits until client may start another request. It also limits the
+// requests that take no slot, such as transfers and those that are rejected.
+//
+// It returns [api.Overloaded] if the request is shed, or the error of ctx. Shedding
+// takes [MaxWait], because an immediate error would let the client flood faster.
+func (l *Limiter) Throttle(ctx context.Context, client string) error {
+	l.mu.Lock()
+	delay, ok := l.rates.reserve(client, time.Now())
+	if delay == 0 {
+		l.mu.Unlock()
+		return nil
+	}
+	l.stats.Queued++
+	l.mu.Unlock()
+	select {
+	case <-ctx.Done():
+	case <-time.After(delay):
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.stats.Queued--
+	if ok || ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return l.shedLocked(client)
+}
+
+// rateLimits holds the token buckets of the clients that were recently active.
+type rateLimits struct {
+	clients  map[string]buckets
+	prunedAt time.Time
+}
+
+type buckets struct{ requests, slots *rate.Limiter }
+
+func (r *rateLimits) get(client string, now time.Time) buckets {
+	if r.clients == nil {
+		r.clients = map[string]buckets{}
+	}
+	if now.Sub(r.prunedAt) >= pruneInterval {
+		r.prunedAt = now
+		maps.DeleteFunc(r.clients, func(_ string, b buckets) bool { return b.requests.TokensAt(now) >= ClientBurst })
+	}
+	b, ok := r.clients[client]
+	if !ok {
+		b = buckets{rate.NewLimiter(ClientRate, ClientBurst), rate.NewLimiter(busyRate, busyRate)}
+		r.clients[client] = b
+	}
+	return b
+}
+
+// reserve counts a request and returns the time until it may start. If that would
+// exceed MaxWait, it does not count it and returns MaxWait and false.
+func (r *rateLimits) reserve(client string, now time.Time) (delay time.Duration, ok bool) {
+	reservation := r.get(client, now).requests.ReserveN(now, 1)
+	if delay = reservation.DelayFrom(now); delay > MaxWait {
+		reservation.CancelAt(now)
+		return MaxWait, false
+	}
+	return delay, true
+}
+
+// busy counts an attempt to get a slot and reports whether it exceeds busyRate.
+func (r *rateLimits) busy(client string, now time.Time) bool {
+	return !r.get(client, now).slots.AllowN(now, 1)
+}
