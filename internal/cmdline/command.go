@@ -25,8 +25,11 @@ func rootCommand(app *cli.App) command {
 	}}
 }
 
+// Standalone is the Category of a subcommand that does not inherit its parent's flags.
+const Standalone = "standalone"
+
 func (c command) child(sub *cli.Command) command {
-	if c.isHybrid() {
+	if c.isHybrid() || sub.Category == Standalone {
 		c.Command = &cli.Command{} // its flags apply only to its own action
 	}
 	inherited := slices.DeleteFunc(c.withInheritedFlags().Flags, func(f cli.Flag) bool {

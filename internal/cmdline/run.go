@@ -26,7 +26,7 @@ import (
 // trimmed or split at commas, and may be empty only if the flag is declared
 // with [AllowEmpty] or [AllowEmptyItems]. If ArgsUsage is "[CMD...]", flags end
 // at the first argument. If it is "FILE", the command may also have subcommands,
-// which do not inherit its flags.
+// which do not inherit its flags. Nor does a [Standalone] subcommand.
 //
 // The first SIGINT or SIGTERM cancels the action's context, and the second
 // terminates the process. A closed stdout pipe neither stops the action nor

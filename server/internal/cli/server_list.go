@@ -4,11 +4,12 @@ import (
 	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/internal/cmdline"
 	urfave "github.com/urfave/cli/v2"
 )
 
 func serverListCommand() *urfave.Command {
-	return list[api.ListServersRequest, api.Server]{
+	c := list[api.ListServersRequest, api.Server]{
 		usage:    "List the servers that share the database",
 		endpoint: api.ListServers,
 		request: func(_ *invocation, pageReq api.PageRequest) api.ListServersRequest {
@@ -18,6 +19,8 @@ func serverListCommand() *urfave.Command {
 		row:          serverRow,
 		emptyMessage: "no servers",
 	}.command()
+	c.Category = cmdline.Standalone // it is a client of the API
+	return c
 }
 
 func serverRow(inv *invocation, s api.Server) []string {
