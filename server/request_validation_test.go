@@ -90,7 +90,7 @@ func TestListCursors(t *testing.T) {
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: paged items = %v, want %v", path, got, want)
 		}
-		if cursors[path] == "" {
+		if cursors[path] == "" && path != api.ListServers.Path { // SQLite has only one server
 			t.Errorf("%s returned no cursor; this test must give it at least two items", path)
 		}
 	}

@@ -120,7 +120,8 @@ func (e *elector) register(state api.ServerState) (newest bool, err error) {
 			notifications_connected = excluded.notifications_connected,
 			clock_offset_ms = excluded.clock_offset_ms, session_pid = excluded.session_pid
 		RETURNING NOT EXISTS (
-			SELECT 1 FROM servers WHERE schema_version > $4 AND state = 'online' AND NOT `+timedOutSQL+`)`,
+			SELECT 1 FROM servers
+			WHERE id <> $1 AND schema_version > $4 AND state = 'online' AND NOT `+timedOutSQL+`)`,
 		st.Bus().ServerID(), e.cfg.Name, e.cfg.Version, store.SchemaVersion(), store.JSON(e.cfg.Settings),
 		string(state), st.Bus().Connected(), st.Now().UnixMilli()).Scan(&newest)
 	if err != nil {

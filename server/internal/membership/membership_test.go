@@ -73,14 +73,20 @@ func (c *cluster) startWith(cfg membership.Config, url string, clock func() time
 func (s *server) await(want string) (servers []api.Server) {
 	s.t.Helper()
 	wait.For(s.t, want, func() error {
-		page, err := s.List(s.t.Context(), api.ListServersRequest{})
-		servers = page.Items
+		first, firstErr := s.List(s.t.Context(), api.ListServersRequest{PageRequest: api.PageRequest{Limit: 1}})
+		if servers = first.Items; first.Next != "" {
+			rest, err := s.List(s.t.Context(), api.ListServersRequest{PageRequest: api.PageRequest{After: first.Next}})
+			if err != nil {
+				return err
+			}
+			servers = append(servers, rest.Items...)
+		}
 		var got []string
 		for _, r := range servers {
 			got = append(got, r.Name+"="+string(r.State)+map[bool]string{true: "*"}[r.Leader])
 		}
 		if strings.Join(got, " ") != want {
-			return errors.Join(err, fmt.Errorf("got %v", got))
+			return errors.Join(firstErr, fmt.Errorf("got %v", got))
 		}
 		return nil
 	})
@@ -158,4 +164,35 @@ func TestLeaderYieldsToNewerSchema(t *testing.T) {
 	b.await("a=online b=online*")
 	b.stop()
 	a.await("a=online* b=stopped")
+}
+
+// To the database, a frozen server looks the same.
+func TestPartitionedLeaderIsReplaced(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	c := newCluster(t)
+	proxy := storetest.NewProxy(t, c.url)
+	a := c.startWith(membership.Config{Name: "a"}, proxy.URL, time.Now)
+	a.awaitQuery(`SELECT 1 FROM servers WHERE latest_leader`)
+	b := c.start("b")
+
+	const lock = `UPDATE migrations SET name = name`
+	var heal func()
+	var partitionedAt time.Time
+	err := a.store.Update(t.Context(), func(tx *store.Tx) error {
+		_, err := tx.Exec(lock)
+		heal, partitionedAt = proxy.Partition(), time.Now()
+		return err
+	})
+	if !errors.Is(err, api.Unavailable) {
+		t.Errorf("Update() during the partition = %v, want unavailable", err)
+	}
+	b.awaitQuery(`SELECT 1 FROM servers WHERE latest_leader AND name = 'b'`)
+	if elapsed := time.Since(partitionedAt); elapsed > 10*time.Second || a.Ready() == nil || a.IsLeader() {
+		t.Errorf("took over after %v; old leader: Ready() = %v, IsLeader() = %v", elapsed, a.Ready(), a.IsLeader())
+	}
+	b.exec(lock) // the abandoned transaction must not block it forever
+	b.await("a=offline b=online*")
+	b.awaitEvents("leader_changed server_offline")
+	heal()
+	a.await("a=online b=online*")
 }

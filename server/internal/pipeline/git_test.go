@@ -12,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/gitserver"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/pipeline"
+	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
 func fromGit(url string) api.AppDefinition {
@@ -106,6 +107,25 @@ func TestFetchIsInterrupted(t *testing.T) {
 		<-interrupted
 		f.wantBuild(id, api.BuildCanceled, "")
 	})
+}
+
+func TestFetchIsCanceledThroughAnotherServer(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	leader, follower := servertest.Pair(t)
+	started, interrupted := make(chan struct{}), make(chan struct{})
+	host := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		close(started)
+		<-r.Context().Done()
+		close(interrupted)
+	}))
+	defer host.Close()
+	f := newFixture(t, follower)
+	(&fixture{Fleet: leader, t: t}).runInBackground()
+	id := f.start(fromGit(host.URL + "/web"))
+	<-started
+	try(f.Builds.Cancel(f.ctx, api.CancelBuildRequest{ID: id})).must(t)
+	<-interrupted
+	f.wantBuild(id, api.BuildCanceled, "")
 }
 
 func TestComposeErrorIsConfidential(t *testing.T) {

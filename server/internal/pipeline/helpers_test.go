@@ -34,12 +34,14 @@ type fixture struct {
 var siteA = api.Placement{Labels: api.Labels{"site": "a"}}
 
 func eachDB(t *testing.T, test func(*testing.T, *fixture)) {
-	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) {
-		f := &fixture{Fleet: fleet, t: t, ctx: servertest.Admin(t)}
-		f.builder, f.node = f.join("builder", "amd64", nil), f.join("node-1", "amd64", siteA.Labels)
-		f.setBuilder(api.BuilderSettings{Enabled: true, MaxConcurrent: 4, Platforms: []string{"linux/arm64"}})
-		test(t, f)
-	})
+	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) { test(t, newFixture(t, fleet)) })
+}
+
+func newFixture(t *testing.T, fleet *servertest.Fleet) *fixture {
+	f := &fixture{Fleet: fleet, t: t, ctx: servertest.Admin(t)}
+	f.builder, f.node = f.join("builder", "amd64", nil), f.join("node-1", "amd64", siteA.Labels)
+	f.setBuilder(api.BuilderSettings{Enabled: true, MaxConcurrent: 4, Platforms: []string{"linux/arm64"}})
+	return f
 }
 
 func (f *fixture) join(name, arch string, labels api.Labels) *servertest.Agent {

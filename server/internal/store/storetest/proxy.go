@@ -23,6 +23,10 @@ type Proxy struct {
 	busBlocked        bool
 	dropNotifications bool
 	commitDelay       <-chan struct{}
+	conns             map[net.Conn]bool
+	refusing          bool
+
+	partition sync.RWMutex // locked while nothing is forwarded
 }
 
 // NewProxy starts a proxy for the database at databaseURL, until the test ends.
@@ -46,7 +50,7 @@ func NewProxy(t *testing.T, databaseURL string) *Proxy {
 	query.Del("port")
 	query.Set("sslmode", "disable")
 	u.Host, u.RawQuery = listener.Addr().String(), query.Encode()
-	p := &Proxy{URL: u.String(), busConns: map[net.Conn]bool{}}
+	p := &Proxy{URL: u.String(), busConns: map[net.Conn]bool{}, conns: map[net.Conn]bool{}}
 	network, address := pgconn.NetworkAddress(config.Host, config.Port)
 	go func() {
 		for {
@@ -58,6 +62,35 @@ func NewProxy(t *testing.T, databaseURL string) *Proxy {
 		}
 	}()
 	return p
+}
+
+// Disconnect closes all connections and refuses new ones until reconnect is called.
+func (p *Proxy) Disconnect() (reconnect func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.refusing = true
+	for conn := range p.conns {
+		conn.Close()
+	}
+	return func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.refusing = false
+	}
+}
+
+// Partition forwards nothing, not even the end of a connection, until heal is called.
+func (p *Proxy) Partition() (heal func()) {
+	p.partition.Lock()
+	return p.partition.Unlock
+}
+
+// read is like readMessage, but withholds the result during a partition.
+func (p *Proxy) read(r io.Reader, typeBytes int) ([]byte, error) {
+	message, err := readMessage(r, typeBytes)
+	p.partition.RLock()
+	defer p.partition.RUnlock()
+	return message, err
 }
 
 // BlockBus closes the connections of package bus and refuses new ones.
@@ -100,7 +133,7 @@ func (p *Proxy) DelayNextCommit() (release func()) {
 func (p *Proxy) serve(client net.Conn, network, address string) {
 	defer client.Close()
 	in := bufio.NewReader(client)
-	message, err := readMessage(in, 0)
+	message, err := p.read(in, 0)
 	if err != nil || !p.admit(client, message) {
 		return
 	}
@@ -110,7 +143,7 @@ func (p *Proxy) serve(client net.Conn, network, address string) {
 	}
 	defer server.Close()
 	go p.forwardResponses(client, bufio.NewReader(server))
-	for ; err == nil; message, err = readMessage(in, 1) {
+	for ; err == nil; message, err = p.read(in, 1) {
 		if delay := p.delayFor(message); delay != nil {
 			client.Close()
 			<-delay
@@ -122,11 +155,12 @@ func (p *Proxy) serve(client net.Conn, network, address string) {
 }
 
 func (p *Proxy) admit(client net.Conn, startup []byte) bool {
-	if !bytes.Contains(startup, []byte("beckon-bus-")) {
-		return true
-	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.conns[client] = true
+	if p.refusing || !bytes.Contains(startup, []byte("beckon-bus-")) {
+		return !p.refusing
+	}
 	p.busConns[client] = false
 	return !p.busBlocked
 }
@@ -143,7 +177,7 @@ func (p *Proxy) delayFor(message []byte) (delay <-chan struct{}) {
 func (p *Proxy) forwardResponses(client net.Conn, server io.Reader) {
 	defer client.Close()
 	for {
-		message, err := readMessage(server, 1)
+		message, err := p.read(server, 1)
 		if err != nil {
 			return
 		}
