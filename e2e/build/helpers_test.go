@@ -119,7 +119,8 @@ func serveRegistry(t *testing.T, b *testbed.Testbed) string {
 func registryContent(t *testing.T, b *testbed.Testbed) string {
 	t.Helper()
 	var all bytes.Buffer
-	err := filepath.WalkDir(filepath.Join(b.Server.DataDir, "registry"), func(path string, d fs.DirEntry, err error) error {
+	dir := filepath.Join(b.Server.StorageDir, "registry")
+	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/beckon-fleet/beckon/e2e/harness/agentbin"
+	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/dockerenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
@@ -71,6 +72,8 @@ func TestTranscripts(t *testing.T) {
 type scriptState struct {
 	t         testing.TB
 	processes map[string]*proc.Process
+	binDir    string
+	cluster   *cluster.Cluster // nil unless the script runs against two servers
 }
 
 func setup(e *testscript.Env, binDir string) error {
@@ -78,7 +81,7 @@ func setup(e *testscript.Env, binDir string) error {
 	if !ok {
 		return errors.New("testscript.Env.T() does not implement testing.TB")
 	}
-	s := &scriptState{t, map[string]*proc.Process{}}
+	s := &scriptState{t: t, processes: map[string]*proc.Process{}, binDir: binDir}
 	e.Values["state"] = s
 	e.Setenv("PATH", binDir+string(os.PathListSeparator)+os.Getenv("PATH"))
 	e.Setenv("HOME", e.WorkDir)
@@ -99,6 +102,12 @@ func setup(e *testscript.Env, binDir string) error {
 
 // cleanup kills the script's background processes and removes its containers.
 func (s *scriptState) cleanup(dir string) {
+	if s.cluster != nil {
+		s.cluster.Stop() // before the script's directory is removed
+		if s.t.Failed() {
+			s.t.Log(s.cluster.Logs())
+		}
+	}
 	for _, p := range s.processes {
 		p.Kill()
 		if strings.Contains(p.Stderr(), "DATA RACE") {
@@ -165,7 +174,7 @@ func launch(ts *testscript.TestScript, name, binary string, args ...string) *pro
 	var env []string
 	for _, key := range []string{
 		"PATH", "GORACE", "HOME", "TMPDIR", "DOCKER_HOST", "BECKON_URL", "BECKON_TOKEN", "BECKON_AGENT_STATE",
-		"HTTPS_PROXY", "BECKON_NO_DATABASES", "BECKON_AGENT_BINARIES",
+		"HTTPS_PROXY", "BECKON_PROXY_CA", "BECKON_NO_DATABASES", "BECKON_AGENT_BINARIES",
 		"INVOCATION_ID", "BECKON_UPGRADE_TRIAL_PERIOD", "BECKON_NO_REMOTE_UPGRADES",
 	} {
 		if value := ts.Getenv(key); value != "" {
@@ -248,12 +257,32 @@ func cmdCapture(ts *testscript.TestScript, neg bool, args []string) {
 
 func cmdStartServer(ts *testscript.TestScript, neg bool, args []string) {
 	checkArgs(ts, neg, args, 0, "start-server")
+	if cluster.HAFromEnv() != nil {
+		startTwoServers(ts)
+		return
+	}
 	p := launch(ts, "server", "beckon", "server", "--data", "srv", "--no-resolve-images",
 		"--agent-listen", ts.Getenv("AGENTS"), "--operator-listen", ts.Getenv("OPERATORS"))
 	cmdWaitMatch(ts, false, []string{"msg=serving", "server.err"})
 	if strings.Contains(p.Stdout(), "operator token") {
 		cmdCapture(ts, false, []string{"BECKON_TOKEN", `^operator token: (\S+)$`, "server.out"})
 	}
+}
+
+// startTwoServers starts those of two servers that are not running. The process
+// "server" is the first one.
+func startTwoServers(ts *testscript.TestScript) {
+	s := stateOf(ts)
+	if s.cluster == nil {
+		s.cluster = cluster.New(s.t, cluster.Config{
+			BinDir: s.binDir, DataDir: ts.MkAbs("srv"),
+			AgentAddr: ts.Getenv("AGENTS"), OperatorAddr: ts.Getenv("OPERATORS"),
+		})
+	}
+	s.cluster.Start("")
+	s.processes["server"] = s.cluster.Process
+	ts.Setenv("BECKON_TOKEN", s.cluster.Token)
+	ts.Setenv("BECKON_PROXY_CA", s.cluster.ProxyCA)
 }
 
 func cmdStartNode(ts *testscript.TestScript, neg bool, args []string) {

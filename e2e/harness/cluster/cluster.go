@@ -1,4 +1,5 @@
-// Package cluster runs a server and its agents as child processes of a test.
+// Package cluster runs a server and its agents as child processes of a test. With
+// [HAConfig], it runs two servers instead.
 package cluster
 
 import (
@@ -12,34 +13,49 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
+	"github.com/beckon-fleet/beckon/e2e/harness/haproxy"
+	"github.com/beckon-fleet/beckon/e2e/harness/postgres"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
 // Config configures a [Cluster].
 type Config struct {
-	BinDir       string   // directory that contains the binaries
-	DataDir      string   // server data directory (default: temporary)
-	StateRoot    string   // parent of the agents' state directories (default: temporary)
-	AgentAddr    string   // listen address of the agent API, such as 127.0.0.1:8443
-	OperatorAddr string   // listen address of the operator API
-	Flags        []string // additional server flags
-	Env          []string // additional environment of the server
+	BinDir       string    // directory that contains the binaries
+	DataDir      string    // server data directory (default: temporary)
+	StateRoot    string    // parent of the agents' state directories (default: temporary)
+	AgentAddr    string    // listen address of the agent API, such as 127.0.0.1:8443
+	OperatorAddr string    // listen address of the operator API
+	Flags        []string  // additional server flags
+	Env          []string  // additional environment of the server
+	HA           *HAConfig // default: [HAFromEnv]
 }
 
 // Cluster is a server process that can be killed and restarted.
 type Cluster struct {
 	Config
-	URL     string // base URL of the operator API
-	Token   string // admin token
-	Process *proc.Process
+	URL        string        // base URL of the operator API
+	Token      string        // admin token
+	Process    *proc.Process // with two servers, the first one
+	StorageDir string        // parent of the uploads and the registry
+
+	// These fields are set only with [HAConfig].
+	Servers        []*Server
+	Postgres       *postgres.Server // nil with [HAConfig.Database]
+	LoadBalancer   *haproxy.Proxy   // nil without [HAConfig.LoadBalancer]
+	MaintenanceEnv []string         // what commands such as beckon backup need besides --data
+	ProxyCA        string           // the --proxy-ca of agents if the load balancer terminates TLS
 
 	t         testing.TB
+	sharedEnv []string // of all servers
+	secretKey []byte
+	joinURL   string // overrides the URL of join tokens
 	logDir    string
 	faultFile string // passed as BECKON_FAULT
 	starts    int
@@ -53,14 +69,19 @@ func New(t testing.TB, cfg Config) *Cluster {
 	if cfg.DataDir == "" {
 		cfg.DataDir = filepath.Join(t.TempDir(), "data")
 	}
+	cfg.HA = cmp.Or(cfg.HA, HAFromEnv())
 	c := &Cluster{
-		Config:    cfg,
-		URL:       "http://" + cfg.OperatorAddr,
-		t:         t,
-		logDir:    t.TempDir(),
-		transport: &http.Transport{},
+		Config:     cfg,
+		StorageDir: cfg.DataDir,
+		URL:        "http://" + cfg.OperatorAddr,
+		t:          t,
+		logDir:     t.TempDir(),
+		transport:  &http.Transport{},
 	}
 	c.faultFile = filepath.Join(c.logDir, "server.fault")
+	if cfg.HA != nil {
+		c.setUpHA()
+	}
 	t.Cleanup(func() {
 		c.Stop()
 		c.transport.CloseIdleConnections()
@@ -78,17 +99,35 @@ func (c *Cluster) ForSubtest(t testing.TB) *Cluster {
 
 var tokenLine = regexp.MustCompile(`(?m)^operator token: (\S+)$`)
 
-// Start starts the server and waits until it is ready. It passes crashPoint,
-// which may be empty, to [Cluster.CrashAt].
+// Start starts the server, or each of [Cluster.Servers] that is not running, and waits
+// until it is ready. It passes crashPoint, which may be empty, to [Cluster.CrashAt].
 func (c *Cluster) Start(crashPoint string) {
 	c.t.Helper()
 	c.CrashAt(crashPoint)
-	p := c.run()
+	if c.HA == nil {
+		c.Process = c.run(c.onlyServer())
+		c.waitUntilReady(c.Process, func() *Cluster { return c })
+	}
+	for _, s := range c.Servers {
+		if s.Process == nil || !s.Process.Running() {
+			c.StartServer(s)
+		}
+	}
+}
+
+// onlyServer describes the server of a cluster without [HAConfig].
+func (c *Cluster) onlyServer() *Server {
+	return &Server{DataDir: c.DataDir, AgentAddr: c.AgentAddr, OperatorAddr: c.OperatorAddr}
+}
+
+// waitUntilReady waits for the server process p, which view connects to.
+func (c *Cluster) waitUntilReady(p *proc.Process, view func() *Cluster) {
+	c.t.Helper()
 	wait.For(c.t, "the server", func() error {
 		if !p.Running() {
 			c.t.Fatalf("server exited during startup:\n%s", p.Stderr())
 		}
-		_, err := Call(c, api.Readyz, api.HealthRequest{})
+		_, err := Call(view(), api.Readyz, api.HealthRequest{})
 		return err
 	})
 	if m := tokenLine.FindStringSubmatch(p.Stdout()); m != nil {
@@ -117,39 +156,53 @@ func writeCrashPoint(t testing.TB, faultFile, point string) {
 // RunUntilExit runs a server that is expected to fail at startup.
 func (c *Cluster) RunUntilExit() (code int, stderr string) {
 	c.t.Helper()
-	code, err := c.run().Wait(wait.Timeout)
+	c.Process = c.run(c.onlyServer())
+	return c.waitForExit(c.Process)
+}
+
+func (c *Cluster) waitForExit(p *proc.Process) (code int, stderr string) {
+	c.t.Helper()
+	code, err := p.Wait(wait.Timeout)
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return code, c.Process.Stderr()
+	return code, p.Stderr()
 }
 
-func (c *Cluster) run() *proc.Process {
+func (c *Cluster) run(s *Server) *proc.Process {
 	c.t.Helper()
 	c.starts++
-	env := append([]string{"BECKON_NO_RESOLVE_IMAGES=1", "BECKON_AGENT_BINARIES=none"}, c.Env...) // c.Env takes precedence
+	defaults := []string{"BECKON_NO_RESOLVE_IMAGES=1", "BECKON_AGENT_BINARIES=none"}
+	env := slices.Concat(defaults, c.sharedEnv, c.Env, s.Env) // the last value takes precedence
 	p, err := proc.Start(proc.Spec{
-		Name: fmt.Sprintf("server-%d", c.starts), LogDir: c.logDir, Path: filepath.Join(c.BinDir, "beckon"),
+		Name: fmt.Sprintf("server-%d%s", c.starts, s.Name), LogDir: c.logDir, Path: filepath.Join(c.BinDir, "beckon"),
 		Args: append([]string{
-			"server", "--data", c.DataDir, "--agent-listen", c.AgentAddr, "--operator-listen", c.OperatorAddr,
+			"server", "--data", s.DataDir, "--agent-listen", s.AgentAddr, "--operator-listen", s.OperatorAddr,
 		}, c.Flags...),
 		Env: append(proc.Environ(env...), "BECKON_FAULT="+c.faultFile),
 	})
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	c.Process = p
 	return p
 }
 
-// Stop shuts the server down gracefully if it is running.
+// Stop shuts the running servers down gracefully.
 func (c *Cluster) Stop() {
 	c.t.Helper()
-	if c.Process == nil || !c.Process.Running() {
+	c.stop(c.Process)
+	for _, s := range c.Servers {
+		c.stop(s.Process)
+	}
+}
+
+func (c *Cluster) stop(p *proc.Process) {
+	c.t.Helper()
+	if p == nil || !p.Running() {
 		return
 	}
-	if code, err := c.Process.Stop(); err != nil || code != 0 {
-		c.t.Errorf("server exit code = %d (error: %v), want 0:\n%s", code, err, c.Process.Stderr())
+	if code, err := p.Stop(); err != nil || code != 0 {
+		c.t.Errorf("server exit code = %d (error: %v), want 0:\n%s", code, err, p.Stderr())
 	}
 }
 
@@ -166,6 +219,9 @@ func (c *Cluster) Logs() string {
 			c.t.Fatal(err)
 		}
 		fmt.Fprintf(&all, "== %s\n%s", file, data)
+	}
+	if c.LoadBalancer != nil {
+		fmt.Fprintf(&all, "== HAProxy\n%s", c.LoadBalancer.Log())
 	}
 	return all.String()
 }
@@ -247,7 +303,11 @@ func (n *Node) rejoin(req api.CreateJoinTokenRequest) {
 
 func (n *Node) join(token api.CreatedJoinToken, flags ...string) {
 	n.cluster.t.Helper()
-	args := []string{"join", "--no-run", "--url", token.URL, "--token", token.Token, "--ca-sha256", token.CASHA256}
+	url := cmp.Or(n.cluster.joinURL, token.URL)
+	args := []string{"join", "--no-run", "--url", url, "--token", token.Token, "--ca-sha256", token.CASHA256}
+	if n.cluster.ProxyCA != "" && !slices.Contains(flags, "--proxy-ca") {
+		args = append(args, "--proxy-ca", n.cluster.ProxyCA)
+	}
 	code, err := n.run("join", append(args, flags...)...).Wait(wait.Timeout)
 	if err != nil || code != 0 {
 		n.cluster.t.Fatalf("join: exit code %d, %v\n%s", code, err, n.Process.Stderr())

@@ -22,7 +22,8 @@ type Spec struct {
 	Path   string
 	Args   []string
 	Dir    string
-	Env    []string // the complete environment
+	Env    []string            // the complete environment
+	User   *syscall.Credential // default: the current user
 }
 
 // Process is a running or exited child process.
@@ -35,7 +36,7 @@ type Process struct {
 // Start starts a process, truncating any existing output files.
 func Start(s Spec) (*Process, error) {
 	cmd := exec.Command(s.Path, s.Args...)
-	cmd.Dir, cmd.Env, cmd.SysProcAttr = s.Dir, s.Env, &syscall.SysProcAttr{}
+	cmd.Dir, cmd.Env, cmd.SysProcAttr = s.Dir, s.Env, &syscall.SysProcAttr{Credential: s.User}
 	killOnParentExit(cmd.SysProcAttr)
 	stdout, err := os.Create(filepath.Join(s.LogDir, s.Name+".out"))
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -118,7 +119,7 @@ func (b *Testbed) TryBeckon(args ...string) (string, error) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, filepath.Join(b.Server.BinDir, "beckon"), args...)
 	cmd.Dir, cmd.Env = b.Dir, proc.Environ("BECKON_URL="+b.Server.URL, "BECKON_TOKEN="+b.Server.Token)
-	cmd.Env = append(cmd.Env, b.Env...)
+	cmd.Env = slices.Concat(cmd.Env, b.Server.MaintenanceEnv, b.Env)
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
