@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs what a make target needs, if it is missing, and logs what it installs.
 #
-#   scripts/setup.sh demo|demo-full|check|test|test-full [SUITE]|soak|bench|screenshots
+#   scripts/setup.sh demo|demo-full|demo-ha|check|test|test-full [SUITE]|soak|bench|screenshots
 set -euo pipefail
 # shellcheck source=scripts/env.sh
 source "$(dirname "${BASH_SOURCE[0]}")/env.sh"
@@ -154,10 +154,17 @@ warn_no_docker() {
 	log "Docker tests will be skipped (or fail with BECKON_CI=1), and the demo will run its app as a process"
 }
 
+# need_postgres_server installs PostgreSQL for scripts/postgres.sh.
+need_postgres_server() {
+	"$root/scripts/postgres.sh" installed || need_packages /usr/lib/postgresql=postgresql
+}
+
+need_haproxy() { [[ -e /usr/sbin/haproxy ]] || install_without_starting haproxy; }
+
 # need_test_basics installs what make test needs. The race detector needs gcc.
 need_test_basics() {
 	need_packages gcc=gcc /usr/include/stdlib.h=libc6-dev curl=curl jq=jq openssl=openssl git=git
-	"$root/scripts/postgres.sh" installed || need_packages /usr/lib/postgresql=postgresql
+	need_postgres_server
 	need_docker
 	need_packages ip=iproute2 nsenter=util-linux tini=tini
 	need_app_images
@@ -274,6 +281,11 @@ need_suite() {
 		need_postgres 17 trixie
 		need_tools s3server "${XDG_CACHE_HOME:-$HOME/.cache}/beckon/s3server"
 		;;
+	ha)
+		need_haproxy
+		need_suite console # scripts/test.sh repeats tests of these suites on two servers
+		need_suite database
+		;;
 	ingress)
 		need_packages /sbin/setcap=libcap2-bin
 		need_ingress_tools
@@ -307,6 +319,10 @@ main() {
 		need_packages hey=hey
 		need_ingress_tools
 		;;
+	demo-ha)
+		need_postgres_server
+		need_haproxy
+		;;
 	test)
 		need_test_basics
 		need_suite console
@@ -335,7 +351,7 @@ main() {
 		need_packages shellcheck=shellcheck
 		;;
 	*)
-		die "unknown target \"$1\" (must be demo, demo-full, check, test, test-full, soak, bench or screenshots)"
+		die "unknown target \"$1\" (must be demo, demo-full, demo-ha, check, test, test-full, soak, bench or screenshots)"
 		;;
 	esac
 }

@@ -48,6 +48,33 @@ run_tests() {
 	log "$name took $((SECONDS - start))s"
 }
 
+# repeat_on_two_servers MODE SUITE:TESTS... runs tests of other suites against two
+# servers behind HAProxy. TESTS is a pattern for go test -run.
+repeat_on_two_servers() {
+	local mode=$1 selection
+	shift
+	for selection in "$@"; do
+		BECKON_TEST_HA=$mode run_tests "suite ${selection%%:*} on two servers with TLS $mode" \
+			"${race[@]}" -timeout 30m -parallel 4 "./e2e/${selection%%:*}" -run "${selection#*:}"
+	done
+}
+
+# run_core_tests_on_two_servers omits the tests that depend on a single server's
+# files or process. Those that need mutual TLS run only with passthrough.
+run_core_tests_on_two_servers() {
+	repeat_on_two_servers termination \
+		'app:SecretsArePinned|WritableMount' \
+		'build:PushIsBuilt|PushedImagesRun|InterruptedPush|BuildSurvivesServerCrash' \
+		'cli:Transcripts/^(access|audit|command|file|logs|output|rollout|route|settings)$' \
+		'console:Lifecycle|SignIn' \
+		'database:CLIImportAndExport|RecoverFromLostNode' \
+		'fleet:.' \
+		'install:UpgradeAndRollback$|UpgradeRunsInBatches'
+	repeat_on_two_servers passthrough \
+		'cli:Transcripts/^(ca|logs)$' \
+		'conformance:CurlAgent(Lifecycle|Deploys|Renews|RunsCommand)'
+}
+
 cross_build() {
 	local platform
 	for platform in linux/amd64 linux/arm64 linux/arm darwin/arm64; do
@@ -80,6 +107,7 @@ test-full)
 	if [[ ${suite:-model} == model ]]; then
 		run_tests "all fault scenario seeds" -timeout 30m -run '^TestGeneratedFaultScenarios$' ./e2e/model
 	fi
+	[[ ${suite:-ha} != ha ]] || run_core_tests_on_two_servers
 	[[ -n $suite ]] || cross_build
 	;;
 soak)
