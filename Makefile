@@ -6,7 +6,7 @@ version := $(shell git describe --tags --always --dirty 2>/dev/null)
 ldflags := -X github.com/beckon-fleet/beckon/internal/version.stamp=beckon-version:$(version):
 
 .DEFAULT_GOAL := help
-.PHONY: help demo demo-full build release check fmt test test-full soak fuzz bench screenshots generate clean
+.PHONY: help demo demo-full demo-ha build release check fmt test test-full soak fuzz bench screenshots generate clean
 
 help: ## List the targets
 	@awk -F ': ## ' '/^[a-z-]+: ## / { printf "  make %-12s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -16,6 +16,9 @@ demo: ## Start a server and an agent and deploy an app (DEMO_ONCE=1 exits after 
 
 demo-full: ## Like demo, and then redeploy behind ingress under load (builds Caddy once)
 	@DEMO_INGRESS=1 scripts/demo.sh
+
+demo-ha: ## Like demo, with PostgreSQL, two servers and HAProxy, and then kill one server
+	@DEMO_HA=1 scripts/demo.sh
 
 build: ## Build the binaries into bin/
 	CGO_ENABLED=0 go build -trimpath -ldflags '$(ldflags)' -o bin/ ./server/cmd/... ./agent/cmd/...

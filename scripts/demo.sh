@@ -5,11 +5,14 @@
 #
 #   DEMO_ONCE=1            exit as soon as the app responds (status 1 on failure)
 #   DEMO_INGRESS=1         also redeploy the app behind ingress, under load
+#   DEMO_HA=1              run two servers on PostgreSQL behind HAProxy, and kill one
 #   DEMO_RUNTIME=process   run the app as a process even if Docker is available
 set -euo pipefail
 # shellcheck source=scripts/env.sh
 source "$(dirname "${BASH_SOURCE[0]}")/env.sh"
 cd "$root"
+# shellcheck source=scripts/demo-ha.sh
+source scripts/demo-ha.sh
 
 dir='' server='' agent='' node_id='' image='' load='' # resources to clean up
 node=web-1
@@ -71,6 +74,7 @@ cleanup() {
 	stop "$agent"
 	remove_docker_resources >/dev/null 2>&1
 	stop "$server"
+	stop_servers >/dev/null 2>&1
 	remove_image >/dev/null 2>&1
 	[[ -z $dir ]] || rm -rf "$dir"
 	exit "$code"
@@ -79,7 +83,7 @@ cleanup() {
 # show_logs prints the tail of each log before the directory is deleted.
 show_logs() {
 	local log
-	for log in server agent cli; do
+	for log in server server-a server-b haproxy agent cli; do
 		[[ -s $dir/$log.log ]] || continue
 		log "last lines of $log.log:"
 		tail -n 15 "$dir/$log.log" >&2
@@ -124,7 +128,6 @@ start_server() {
 	agent_port=$(free_port 8443)
 	operator_port=$(free_port 8080)
 	export BECKON_URL=http://127.0.0.1:$operator_port
-	unset BECKON_CA_SHA256
 	log "starting the server (operator API: $BECKON_URL, agent API: https://127.0.0.1:$agent_port)"
 	install -m 600 /dev/null "$dir/server.out" # receives the admin token
 	# setsid prevents Ctrl-C from reaching the server before cleanup has run.
@@ -133,6 +136,12 @@ start_server() {
 		>"$dir/server.out" 2>"$dir/server.log" </dev/null &
 	server=$!
 	wait_for 30 http_get "$BECKON_URL/readyz" || die "the server did not become ready"
+	export_token
+}
+
+# export_token passes the admin token to the CLI, here and in other terminals.
+export_token() {
+	unset BECKON_CA_SHA256
 	BECKON_TOKEN=$(sed -n 's/^operator token: *//p' "$dir/server.out")
 	[[ -n $BECKON_TOKEN ]] || die "the server printed no operator token"
 	export BECKON_TOKEN
@@ -245,8 +254,8 @@ summary() {
 
 		  More      in another terminal: source $dir/env
 		            then beckon app show $app, beckon logs $app, or the README's curl examples
-		  Data      $dir/server and $dir/agent
-		  Logs      $dir/server.log and $dir/agent.log
+		  Data      $dir
+		  Logs      $dir/*.log
 		  Binaries  $root/bin/beckon and $root/bin/beckon-agent
 
 		  Console   $2
@@ -258,6 +267,11 @@ summary() {
 main() {
 	[[ $runtime == docker || $runtime == process ]] ||
 		die "invalid DEMO_RUNTIME \"$runtime\" (must be docker or process)"
+	if [[ ${DEMO_HA:-} == 1 && ${1:-} != --postgres-started ]]; then
+		"$root/scripts/setup.sh" demo-ha
+		log "starting PostgreSQL"
+		exec scripts/postgres.sh run --durable scripts/demo.sh --postgres-started
+	fi
 	"$root/scripts/setup.sh" demo
 	if [[ $runtime == docker ]] && ! timeout 10 docker version >/dev/null 2>&1; then
 		log "Docker is unavailable; running the app as a process"
@@ -275,7 +289,7 @@ main() {
 	make -s build
 	build_app
 	[[ $runtime != docker ]] || build_image
-	start_server
+	if [[ ${DEMO_HA:-} == 1 ]]; then start_servers; else start_server; fi
 	# Sample more often than by default, so that the charts fill quickly.
 	bin/beckon node set --all --metrics-interval 10s >>"$dir/cli.log" 2>&1 || die "cannot change the settings"
 	start_agent
@@ -283,6 +297,7 @@ main() {
 	local ms link
 	ms=$(ack_latency_ms)
 	[[ ${DEMO_INGRESS:-} != 1 ]] || show_ingress
+	[[ ${DEMO_HA:-} != 1 ]] || show_failover
 	link=$(bin/beckon console --no-browser 2>>"$dir/cli.log") || die "cannot create a sign-in link"
 	if [[ ${DEMO_ONCE:-} == 1 ]]; then
 		log "the app responded at $url; the agent acknowledged the command after $ms ms"
@@ -294,4 +309,4 @@ main() {
 	die "the server or the agent exited unexpectedly"
 }
 
-main
+main "$@"
