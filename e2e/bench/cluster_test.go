@@ -185,7 +185,7 @@ var nodeLabels = api.Labels{"role": "bench"}
 // because all benchmark nodes run on one machine.
 func (s *server) createJoinToken() (api.CreatedJoinToken, error) {
 	req := api.CreateJoinTokenRequest{AllowMachineReuse: true, AutoApprove: true, Labels: nodeLabels}
-	return callPatiently(context.Background(), s.operator, api.CreateJoinToken, req)
+	return callWithRetry(context.Background(), s.operator, api.CreateJoinToken, req)
 }
 
 // join enrolls count simulated nodes concurrently.
@@ -222,7 +222,7 @@ func (s *server) joinOne(hostname string) (n node, err error) {
 	n.hostname, n.pins = hostname, []seal.Pin{pin}
 	conn := n.connect(s.agentURL, true)
 	defer conn.close()
-	res, err := callPatiently(context.Background(), conn.client, api.Join, api.JoinRequest{
+	res, err := callWithRetry(context.Background(), conn.client, api.Join, api.JoinRequest{
 		Token: token.Token, Hostname: hostname, EncryptionKey: seal.SealingKey(key).PublicKey().Bytes(),
 		CSR: string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: csr})),
 	})

@@ -22,7 +22,7 @@ func BenchmarkCommand(b *testing.B) {
 		s := startServer(b, db)
 		toMinimal, toServer := make([]commandWorker, workers), make([]commandWorker, workers)
 		for i, n := range s.join(b, workers) {
-			token, err := callPatiently(b.Context(), s.operator, api.CreateOperatorToken,
+			token, err := callWithRetry(b.Context(), s.operator, api.CreateOperatorToken,
 				api.CreateOperatorTokenRequest{Name: fmt.Sprint("worker-", i), Scope: api.ScopeDeploy})
 			check(b, err)
 			operator := *s.operator
@@ -67,11 +67,11 @@ type commandWorker struct {
 
 // runCommand sends, fetches, acks and completes a command.
 func (w commandWorker) runCommand(ctx context.Context) error {
-	sent, err := callPatiently(ctx, w.operator, api.SendCommand, stopCommand(w.nodeID, 0))
+	sent, err := callWithRetry(ctx, w.operator, api.SendCommand, stopCommand(w.nodeID, 0))
 	if err != nil {
 		return err
 	}
-	queue, err := callPatiently(ctx, w.conn.client, api.FetchCommands, api.CommandsRequest{})
+	queue, err := callWithRetry(ctx, w.conn.client, api.FetchCommands, api.CommandsRequest{})
 	if err != nil {
 		return err
 	}
@@ -79,10 +79,10 @@ func (w commandWorker) runCommand(ctx context.Context) error {
 		return fmt.Errorf("fetched %d commands, want 1", len(queue.Commands))
 	}
 	ack := api.AckRequest{ID: sent.ID, Capabilities: api.Capabilities()}
-	if _, err := callPatiently(ctx, w.conn.client, api.Ack, ack); err != nil {
+	if _, err := callWithRetry(ctx, w.conn.client, api.Ack, ack); err != nil {
 		return err
 	}
-	_, err = callPatiently(ctx, w.conn.client, api.PostResult, api.ResultRequest{ID: sent.ID, Result: stopResult()})
+	_, err = callWithRetry(ctx, w.conn.client, api.PostResult, api.ResultRequest{ID: sent.ID, Result: stopResult()})
 	return err
 }
 

@@ -28,8 +28,8 @@ func newPgbench(b *testing.B, scale int) *testbed.Database {
 // BenchmarkDatabaseBackup times whole backup and restore operations with the CLI,
 // without the off-node copy and the safety backup. The baseline is plain pg_dump
 // and pg_restore, which run in the same rounds and use a file inside the
-// database's container. The dump
-// step, as timed by the agent, lasts until the file is hashed and flushed to disk.
+// database's container. The dump step, as timed by the agent, lasts until the file
+// is hashed and flushed to disk.
 func BenchmarkDatabaseBackup(b *testing.B) {
 	const rounds, scale = 5, 50
 	bed := newPgbench(b, scale)

@@ -55,7 +55,7 @@ func (f *fleet) floodWithHeartbeats() floodSender {
 	for i := range conns {
 		conns[i] = n.connect(f.agentURL, true)
 		f.b.Cleanup(conns[i].close)
-		_, err := callPatiently(f.ctx, conns[i].client, api.Heartbeat, api.HeartbeatRequest{
+		_, err := callWithRetry(f.ctx, conns[i].client, api.Heartbeat, api.HeartbeatRequest{
 			CPUCores: 1, MemBytes: 1, DiskBytes: 1,
 		})
 		f.check(err)

@@ -19,7 +19,7 @@ func BenchmarkHistory(b *testing.B) {
 	s := startServer(b, sqlite)
 	n := s.join(b, 1)[0]
 	for range 50 { // one full page
-		if _, err := callPatiently(b.Context(), s.operator, api.SendCommand, stopCommand(n.id, 0)); err != nil {
+		if _, err := callWithRetry(b.Context(), s.operator, api.SendCommand, stopCommand(n.id, 0)); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -46,8 +46,8 @@ func startDockerRegistry(b *testing.B, bed *testbed.Testbed) string {
 	return address
 }
 
-// importNoise creates an image whose only layer holds BusyBox and random data.
-func importNoise(b *testing.B, e *engine.Engine, name string, size int64) {
+// importRandomImage creates an image whose only layer holds BusyBox and random data.
+func importRandomImage(b *testing.B, e *engine.Engine, name string, size int64) {
 	path := filepath.Join(b.TempDir(), "rootfs.tar")
 	defer os.Remove(path)
 	f, err := os.Create(path)
@@ -85,7 +85,7 @@ func BenchmarkRegistryPull(b *testing.B) {
 	bed.Env = []string{"DOCKER_HOST=" + bed.Engine.Host}
 	baselineImage := startDockerRegistry(b, bed) + "/noise:latest"
 	viaAgent := func(app string, size int64) float64 {
-		importNoise(b, bed.Engine, app, size)
+		importRandomImage(b, bed.Engine, app, size)
 		bed.Beckon("image", "push", app)
 		bed.Engine.Docker("rmi", app)
 		bed.Beckon("app", "put", app, "--image", "beckon.internal/"+app)
@@ -99,7 +99,7 @@ func BenchmarkRegistryPull(b *testing.B) {
 		return created.Sub(start).Seconds()
 	}
 	direct := func() float64 {
-		importNoise(b, bed.Engine, baselineImage, large)
+		importRandomImage(b, bed.Engine, baselineImage, large)
 		bed.Engine.Docker("push", baselineImage)
 		bed.Engine.Docker("rmi", baselineImage)
 		start := time.Now()

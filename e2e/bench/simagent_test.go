@@ -356,8 +356,8 @@ func retryAfter(err error) (delay time.Duration, ok bool) {
 	return 0, false
 }
 
-// callPatiently is like [client.Call], but retries if the server sends Retry-After.
-func callPatiently[Req, Res any](
+// callWithRetry is like [client.Call], but retries if the server sends Retry-After.
+func callWithRetry[Req, Res any](
 	ctx context.Context, c *client.Client, e api.Endpoint[Req, Res], req Req,
 ) (Res, error) {
 	for {

@@ -146,7 +146,7 @@ func (f *fleet) countOffline(since time.Time) int {
 // callOperator sends a request that must succeed.
 func callOperator[Req, Res any](f *fleet, e api.Endpoint[Req, Res], req Req) Res {
 	f.b.Helper()
-	res, err := callPatiently(f.ctx, f.operator, e, req)
+	res, err := callWithRetry(f.ctx, f.operator, e, req)
 	f.check(err)
 	return res
 }
@@ -211,7 +211,7 @@ func (f *fleet) maxWriteLatency(interval time.Duration, fn func()) (longest time
 	wg.Go(func() {
 		for ok := true; ok; ok = sleep(ctx, interval) == nil {
 			start := time.Now()
-			_, err := callPatiently(f.ctx, f.operator, api.CreateOperatorToken, api.CreateOperatorTokenRequest{
+			_, err := callWithRetry(f.ctx, f.operator, api.CreateOperatorToken, api.CreateOperatorTokenRequest{
 				WriteOptions: writeOptions(0), Name: fmt.Sprint("unrelated-", start.UnixNano()), Scope: api.ScopeRead,
 			})
 			if err != nil {
