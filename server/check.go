@@ -34,7 +34,8 @@ const (
 
 // CheckResult reports the state of one component: database, keys, secrets,
 // files, releases (only if there are any), backups (only if there are off-node
-// copies) or audit. If the storage is wrong, "storage" replaces its three components.
+// copies) or audit. If the storage does not belong to the database, one "storage"
+// result replaces files, releases and backups.
 type CheckResult struct {
 	Component string      `json:"component"`
 	Status    CheckStatus `json:"status"`

@@ -34,7 +34,7 @@ const flushTimeout = 6 * time.Second
 // waits for its goroutines and closes the server.
 func (s *Server) Run(ctx context.Context, listeners Listeners) error {
 	defer s.Close()
-	failed := make(chan error, 4) // two listeners, the lock and the membership
+	failed := make(chan error, 4) // two listeners, Lock.Maintain and Membership.Run
 
 	// The database connections outlast all requests and jobs.
 	var connections sync.WaitGroup

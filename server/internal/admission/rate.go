@@ -14,7 +14,8 @@ const (
 	// ClientBurst is how many requests a client may start at once after a pause.
 	ClientBurst = 500
 
-	// busyRate is how many slots per second, and at once, make a client busy.
+	// busyRate is the rate per second, and the burst, of slot requests above which a
+	// client counts as busy.
 	busyRate = 50
 
 	pruneInterval = time.Minute

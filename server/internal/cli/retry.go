@@ -61,8 +61,8 @@ func (inv *invocation) retry(ctx context.Context, send func() error) error {
 }
 
 // isOutage reports whether err means that a server or its database has failed and
-// should return. Unless the server's address is known to work, a failure to connect is
-// more likely a mistake in it.
+// should recover. A failure to connect counts only if the address is known to work,
+// because it is otherwise more likely to be a wrong address.
 func isOutage(err error, addressWorks bool) bool {
 	if e, ok := errors.AsType[*api.Error](err); ok {
 		return e.Code == api.Unavailable || e.Code == api.IdempotencyKeyInUse
@@ -70,7 +70,7 @@ func isOutage(err error, addressWorks bool) bool {
 	if e, ok := errors.AsType[*client.IntermediaryError](err); ok {
 		return e.Status >= http.StatusBadGateway && e.Status <= http.StatusGatewayTimeout
 	}
-	cut := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
+	dropped := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
 		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
-	return cut || addressWorks && err != nil && isTransient(err)
+	return dropped || addressWorks && err != nil && isTransient(err)
 }

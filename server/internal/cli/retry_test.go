@@ -10,8 +10,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// cutResponse acts like a server that dies while it responds.
-func cutResponse(w http.ResponseWriter, _ *http.Request) {
+// abortResponse acts like a server that dies while it responds.
+func abortResponse(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Length", "100")
 	w.Write([]byte("{"))
 }
@@ -21,7 +21,7 @@ func TestRequestsAreRetriedDuringOutage(t *testing.T) {
 	running := deployment(idDep1, "web-1", api.DeploymentRunning, "")
 	for name, failure := range map[string]any{
 		"no response":  func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
-		"cut response": cutResponse,
+		"cut response": abortResponse,
 		"bad gateway":  func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) },
 		"no database":  api.Errorf(api.Unavailable, "the server's database is unavailable"),
 		"in progress":  api.Errorf(api.IdempotencyKeyInUse, "still in progress"),
@@ -43,7 +43,7 @@ func TestRequestsAreRetriedDuringOutage(t *testing.T) {
 
 func TestRetriesEndAtTimeout(t *testing.T) {
 	f := newDeployServer(t)
-	stub(f, api.DeployApp, cutResponse)
+	stub(f, api.DeployApp, abortResponse)
 	if code, _, errOut := f.run("deploy web --timeout 10ms"); code != 6 || !strings.Contains(errOut, "; retrying\n") {
 		t.Errorf("exit %d, want 6 after retrying\n%s", code, errOut)
 	}
@@ -51,7 +51,7 @@ func TestRetriesEndAtTimeout(t *testing.T) {
 
 func TestWriteWithoutKeyIsNotRetried(t *testing.T) {
 	f := newFakeServer(t)
-	stub(f, api.CreateSignInLink, cutResponse, api.SignInLink{})
+	stub(f, api.CreateSignInLink, abortResponse, api.SignInLink{})
 	if code, _, errOut := f.run("console"); code != 6 || len(f.requests) != 1 {
 		t.Errorf("exit %d after requests %q, want 6 after one\n%s", code, f.requests, errOut)
 	}

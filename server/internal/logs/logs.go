@@ -130,7 +130,7 @@ func (s *Service) receive(ctx context.Context, node string, req api.PostLogReque
 	defer s.mu.Unlock()
 	l := s.leases[req.ID]
 	if l == nil || l.node != node {
-		return false, errLeaseEnded(req.ID)
+		return false, leaseEndedError(req.ID)
 	}
 	if req.Seq <= l.Seq {
 		return false, nil // duplicate
@@ -142,7 +142,7 @@ func (s *Service) receive(ctx context.Context, node string, req api.PostLogReque
 	return done, nil
 }
 
-func errLeaseEnded(id string) error { return api.Errorf(api.NotFound, "log lease %q has ended", id) }
+func leaseEndedError(id string) error { return api.Errorf(api.NotFound, "log lease %q has ended", id) }
 
 // apply passes a new batch to the lease's subscribers and reports whether it
 // completed the lease. The caller must hold s.mu.

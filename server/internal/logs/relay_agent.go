@@ -75,7 +75,7 @@ func (r *relay) enqueue(tx *store.Tx, node string, req api.PostLogRequest) (full
 		Scan(&owner, store.JSON(&l.LogLease), &queued)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
-		return false, errLeaseEnded(req.ID)
+		return false, leaseEndedError(req.ID)
 	case err != nil:
 		return false, fmt.Errorf("read log lease: %w", err)
 	}

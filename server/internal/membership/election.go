@@ -58,7 +58,7 @@ func (e *elector) termDone() <-chan struct{} {
 	return e.term.done
 }
 
-// step updates this server's row, and takes or gives up the leadership.
+// step updates this server's row, and acquires or releases the leader lock.
 func (e *elector) step() error {
 	select {
 	case <-e.termDone():

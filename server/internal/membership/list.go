@@ -16,8 +16,8 @@ import (
 const (
 	// offlineAfter is how long a server may go without updating its row.
 	offlineAfter = 10 * time.Second
-	// maxClockSkew is the difference between servers' clocks that causes a warning.
-	maxClockSkew = 3 * time.Second
+	// skewWarningThreshold is the difference between servers' clocks that causes a warning.
+	skewWarningThreshold = 3 * time.Second
 
 	nowSQL     = `(EXTRACT(EPOCH FROM statement_timestamp()) * 1000)::bigint`
 	runningSQL = `(state IN ('online', 'draining'))`
@@ -102,7 +102,7 @@ func (r server) differences(other server) (warnings []string) {
 	if r.Version != other.Version {
 		warnings = append(warnings, fmt.Sprintf("version is %s, but %s on %s", r.Version, other.Version, other.Name))
 	}
-	if skew := r.clockOffset - other.clockOffset; skew.Abs() > maxClockSkew {
+	if skew := r.clockOffset - other.clockOffset; skew.Abs() > skewWarningThreshold {
 		direction := "ahead of"
 		if skew < 0 {
 			direction = "behind"

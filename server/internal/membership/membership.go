@@ -93,8 +93,8 @@ func (s *Service) Run(ctx context.Context, started chan<- struct{}, lead func(co
 	return err
 }
 
-// Drain marks this server as shutting down. It is no longer ready, and gives up the
-// leadership.
+// Drain marks this server as shutting down. It is no longer ready, and steps down
+// as leader.
 func (s *Service) Drain() { s.drain() }
 
 // Draining reports whether [Service.Drain] has been called.

@@ -89,8 +89,8 @@ func (s *Service) markOffline(ctx context.Context, r server) error {
 	})
 }
 
-// recordLeader records that self is the leader. That is no event if it is the first
-// leader, or a restart of the previous one.
+// recordLeader records that self is the leader. It records no event if self is the
+// first leader, or a restart of the previous one.
 func recordLeader(tx *store.Tx, self server) error {
 	servers, err := load(tx)
 	if err != nil {

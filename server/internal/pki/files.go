@@ -41,8 +41,8 @@ func exists(path string) bool {
 
 // WriteCACert writes the newest CA certificate to the data directory dir, unless
 // it is already there.
-func (t *Keys) WriteCACert(dir string) error {
-	path, want := filepath.Join(dir, caCertFile), []byte(seal.EncodeCertificate(t.State().CAs[0]))
+func (k *Keys) WriteCACert(dir string) error {
+	path, want := filepath.Join(dir, caCertFile), []byte(seal.EncodeCertificate(k.State().CAs[0]))
 	if got, err := os.ReadFile(path); err == nil && bytes.Equal(got, want) {
 		return nil
 	}
@@ -77,6 +77,6 @@ func retireKeysFile(dir string) error {
 	if err := os.Rename(from, to); err != nil {
 		return err
 	}
-	slog.Info("the cluster's keys are now in the database; delete the old file once you will not downgrade", "file", to)
+	slog.Info("moved the cluster's keys to the database; the old file is needed only for a downgrade", "file", to)
 	return durable.SyncDir(dir)
 }

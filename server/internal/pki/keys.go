@@ -65,15 +65,15 @@ func Read(tx *store.Tx, v Vault) (*Keys, error) {
 	return k, nil
 }
 
-// save stores t. Of two transactions that do so concurrently, one is retried.
-func (t *Keys) save(tx *store.Tx, v Vault) error {
-	data, err := t.encode()
+// save stores k. Of two transactions that do so concurrently, one is retried.
+func (k *Keys) save(tx *store.Tx, v Vault) error {
+	data, err := k.encode()
 	if err != nil {
 		return err
 	}
 	_, err = tx.Exec(`
 		INSERT INTO cluster_keys (id, generation) VALUES (1, $1)
-		ON CONFLICT (id) DO UPDATE SET generation = excluded.generation`, t.generation)
+		ON CONFLICT (id) DO UPDATE SET generation = excluded.generation`, k.generation)
 	if err != nil {
 		return fmt.Errorf("store the cluster's keys: %w", err)
 	}
@@ -81,9 +81,9 @@ func (t *Keys) save(tx *store.Tx, v Vault) error {
 	return v.Put(tx, vaultID, data)
 }
 
-func (t *Keys) encode() ([]byte, error) {
-	k := storedKeys{Generation: t.generation, Since: t.since, RestoredAt: t.restoredAt}
-	for _, set := range t.keySets() {
+func (k *Keys) encode() ([]byte, error) {
+	stored := storedKeys{Generation: k.generation, Since: k.since, RestoredAt: k.restoredAt}
+	for _, set := range k.keySets() {
 		ca, err := set.ca.encodePEM()
 		if err != nil {
 			return nil, err
@@ -92,24 +92,24 @@ func (t *Keys) encode() ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		k.Keys = append(k.Keys, storedKeySet{string(ca), string(signing)})
+		stored.Keys = append(stored.Keys, storedKeySet{string(ca), string(signing)})
 	}
-	return json.Marshal(k)
+	return json.Marshal(stored)
 }
 
-func parseKeys(data []byte, now time.Time) (t *Keys, err error) {
-	var k storedKeys
-	if err := json.Unmarshal(data, &k); err != nil {
+func parseKeys(data []byte, now time.Time) (k *Keys, err error) {
+	var stored storedKeys
+	if err := json.Unmarshal(data, &stored); err != nil {
 		return nil, fmt.Errorf("data is corrupt: %w", err)
 	}
-	if k.Generation < 1 || len(k.Keys) < 1 || len(k.Keys) > 2 {
+	if stored.Generation < 1 || len(stored.Keys) < 1 || len(stored.Keys) > 2 {
 		return nil, errors.New("data is corrupt: invalid generation or number of key sets")
 	}
-	t = &Keys{generation: k.Generation, since: k.Since, restoredAt: k.RestoredAt}
-	for i, stored := range k.Keys {
+	k = &Keys{generation: stored.Generation, since: stored.Since, restoredAt: stored.RestoredAt}
+	for i, pem := range stored.Keys {
 		var set keySet
-		if set.ca, err = parseBundle([]byte(stored.CA)); err == nil {
-			set.signing, err = parseBundle([]byte(stored.Signing))
+		if set.ca, err = parseBundle([]byte(pem.CA)); err == nil {
+			set.signing, err = parseBundle([]byte(pem.Signing))
 		}
 		if err == nil {
 			err = checkKeys(set)
@@ -118,10 +118,10 @@ func parseKeys(data []byte, now time.Time) (t *Keys, err error) {
 			return nil, fmt.Errorf("data is corrupt: %w", err)
 		}
 		if i == 0 {
-			t.current = set
+			k.current = set
 		} else {
-			t.next = &set
+			k.next = &set
 		}
 	}
-	return t, t.buildDocumentAndChain(now)
+	return k, k.buildDocumentAndChain(now)
 }

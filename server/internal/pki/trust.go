@@ -52,73 +52,73 @@ type State struct {
 	CAs        []*x509.Certificate // newest first; there are two during a rotation
 }
 
-// State returns the public part of t.
-func (t *Keys) State() State {
-	s := State{t.generation, t.since, []*x509.Certificate{t.current.ca.cert}}
-	if t.next != nil {
-		s.CAs = []*x509.Certificate{t.next.ca.cert, t.current.ca.cert}
+// State returns the public part of k.
+func (k *Keys) State() State {
+	s := State{k.generation, k.since, []*x509.Certificate{k.current.ca.cert}}
+	if k.next != nil {
+		s.CAs = []*x509.Certificate{k.next.ca.cert, k.current.ca.cert}
 	}
 	return s
 }
 
 // Signer returns the signing key.
-func (t *Keys) Signer() seal.Signer { return t.current.signer() }
+func (k *Keys) Signer() seal.Signer { return k.current.signer() }
 
 // buildDocumentAndChain computes the trust document and the TLS chain. During a rotation the CAs
 // cross-sign. The old CA signs the new one so that existing nodes accept it. The
 // new CA signs the old one so that nodes that know only the new CA's fingerprint
 // accept what the old keys still sign.
-func (t *Keys) buildDocumentAndChain(at time.Time) error {
-	t.document = api.TrustDocument{Generation: t.generation}
-	t.chain = [][]byte{t.current.ca.cert.Raw}
-	if t.next != nil {
-		newByOld, err := t.current.issue(caTemplate(t.next.ca.cert.Subject, at), at, t.next.ca.cert.PublicKey)
+func (k *Keys) buildDocumentAndChain(at time.Time) error {
+	k.document = api.TrustDocument{Generation: k.generation}
+	k.chain = [][]byte{k.current.ca.cert.Raw}
+	if k.next != nil {
+		newByOld, err := k.current.issue(caTemplate(k.next.ca.cert.Subject, at), at, k.next.ca.cert.PublicKey)
 		if err != nil {
 			return err
 		}
-		oldByNew, err := t.next.issue(caTemplate(t.current.ca.cert.Subject, at), at, t.current.ca.cert.PublicKey)
+		oldByNew, err := k.next.issue(caTemplate(k.current.ca.cert.Subject, at), at, k.current.ca.cert.PublicKey)
 		if err != nil {
 			return err
 		}
-		signer, err := t.next.certifySigner(t.current.signing.key.Public(), at)
+		signer, err := k.next.certifySigner(k.current.signing.key.Public(), at)
 		if err != nil {
 			return err
 		}
-		t.document.CAs = []string{seal.EncodeCertificate(t.next.ca.cert)}
-		t.document.CrossCertificates = []string{seal.EncodeCertificate(newByOld)}
-		t.document.SigningCertificates = []string{
-			seal.EncodeCertificate(signer), seal.EncodeCertificate(t.next.signing.cert),
+		k.document.CAs = []string{seal.EncodeCertificate(k.next.ca.cert)}
+		k.document.CrossCertificates = []string{seal.EncodeCertificate(newByOld)}
+		k.document.SigningCertificates = []string{
+			seal.EncodeCertificate(signer), seal.EncodeCertificate(k.next.signing.cert),
 		}
 		// Chain builders use the first match, so the cross-certificate precedes
 		// the old CA.
-		t.chain = [][]byte{oldByNew.Raw, t.next.ca.cert.Raw, t.current.ca.cert.Raw}
+		k.chain = [][]byte{oldByNew.Raw, k.next.ca.cert.Raw, k.current.ca.cert.Raw}
 	}
-	t.document.CAs = append(t.document.CAs, seal.EncodeCertificate(t.current.ca.cert))
-	t.document.SigningCertificates = append(t.document.SigningCertificates,
-		seal.EncodeCertificate(t.current.signing.cert))
-	for _, k := range t.keySets() {
-		t.document.SealingKeys = append(t.document.SealingKeys, k.sealingKey().PublicKey().Bytes())
+	k.document.CAs = append(k.document.CAs, seal.EncodeCertificate(k.current.ca.cert))
+	k.document.SigningCertificates = append(k.document.SigningCertificates,
+		seal.EncodeCertificate(k.current.signing.cert))
+	for _, set := range k.keySets() {
+		k.document.SealingKeys = append(k.document.SealingKeys, set.sealingKey().PublicKey().Bytes())
 	}
-	return t.verifyDocument()
+	return k.verifyDocument()
 }
 
 // keySets returns the current keys, followed by any staged keys.
-func (t *Keys) keySets() []keySet {
-	if t.next != nil {
-		return []keySet{t.current, *t.next}
+func (k *Keys) keySets() []keySet {
+	if k.next != nil {
+		return []keySet{k.current, *k.next}
 	}
-	return []keySet{t.current}
+	return []keySet{k.current}
 }
 
 // verifyDocument verifies the trust document as an agent would, using only a CA pin.
-func (t *Keys) verifyDocument() error {
-	data, err := json.Marshal(t.document)
+func (k *Keys) verifyDocument() error {
+	data, err := json.Marshal(k.document)
 	if err != nil {
 		return err
 	}
-	envelope := t.current.signer().Sign(seal.TagTrust, "", 1, data)
-	for _, k := range t.keySets() {
-		if _, _, err := seal.VerifyTrustDocument(envelope, "", seal.PinOf(k.ca.cert)); err != nil {
+	envelope := k.current.signer().Sign(seal.TagTrust, "", 1, data)
+	for _, set := range k.keySets() {
+		if _, _, err := seal.VerifyTrustDocument(envelope, "", seal.PinOf(set.ca.cert)); err != nil {
 			return fmt.Errorf("signing key does not verify against the CA: %w", err)
 		}
 	}

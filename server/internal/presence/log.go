@@ -37,9 +37,9 @@ type statusLog struct {
 	announced atomic.Int64 // counts the reasons to read the log
 	applied   atomic.Int64 // value of announced before the last successful read
 	wakeup    chan struct{}
-	reading   mutex
+	reading   contextMutex
 
-	appending   mutex // guards the next three fields
+	appending   contextMutex // guards the next three fields
 	seq         int64
 	compactedAt time.Time
 	lastStreams []string // nodes that had a stream here at the previous flush
@@ -64,10 +64,10 @@ type logState struct {
 	at       time.Time // of the newest batch with the node's latest heartbeat
 }
 
-// mutex is a lock that a canceled request can stop waiting for.
-type mutex chan struct{}
+// contextMutex is a lock that a canceled request can stop waiting for.
+type contextMutex chan struct{}
 
-func (m mutex) lock(ctx context.Context) error {
+func (m contextMutex) lock(ctx context.Context) error {
 	select {
 	case m <- struct{}{}:
 		return nil
@@ -76,12 +76,12 @@ func (m mutex) lock(ctx context.Context) error {
 	}
 }
 
-func (m mutex) unlock() { <-m }
+func (m contextMutex) unlock() { <-m }
 
 func newStatusLog(b *bus.Bus) *statusLog {
 	l := &statusLog{
 		writer: rand.Text(), wakeup: make(chan struct{}, 1),
-		reading: make(mutex, 1), appending: make(mutex, 1), servers: map[string]*server{},
+		reading: make(contextMutex, 1), appending: make(contextMutex, 1), servers: map[string]*server{},
 	}
 	l.announced.Store(1)
 	b.Subscribe(logTopic, bus.Handler{Receive: func(string) { l.announce() }, Resync: l.announce})

@@ -278,7 +278,7 @@ func offlineFor(t *testing.T, f *servertest.Fleet, id string) time.Duration {
 	return nodes[0].OfflineFor
 }
 
-func TestDatabaseOutageIsNotHeldAgainstNodes(t *testing.T) {
+func TestDatabaseOutageDoesNotMakeNodesOffline(t *testing.T) {
 	a, b := servertest.Pair(t)
 	alive, dead := a.Join(t, "alive"), a.Join(t, "dead")
 	alive.Heartbeat(t, numbered(1, true))

@@ -14,7 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// A storage outside the data directory has a random ID, which is in idFile and in a
+// Storage outside the data directory has a random ID, which is in idFile and in a
 // row of the settings table. Without that row, the storage is the data directory.
 const (
 	idFile    = "storage.id"
@@ -91,7 +91,7 @@ func (s *Storage) verify(ctx context.Context, st *store.Store, want identity, ha
 	return nil
 }
 
-// checkCopied checks that a new storage has the content of the data directory.
+// checkCopied checks that a new storage location has the content of the data directory.
 func (s *Storage) checkCopied(ctx context.Context, st *store.Store) error {
 	dirs := []string{string(blob.Files), string(blob.Releases), RegistryDir}
 	if s.cfg.BackupLocation == "" {
@@ -130,7 +130,7 @@ func (s *Storage) checkCopied(ctx context.Context, st *store.Store) error {
 }
 
 // Start is like [Storage.Verify], and prepares the storage for writing. The first
-// start with a storage outside the data directory assigns it to the database.
+// start with storage outside the data directory assigns it to the database.
 func (s *Storage) Start(ctx context.Context, st *store.Store) error {
 	return st.WithLock(ctx, "storage", store.LockExclusive, func(ctx context.Context) error {
 		want, have, err := s.readIDs(ctx, st)

@@ -15,7 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/blob"
 )
 
-// These are the directories of a storage, besides the namespaces of package blob.
+// These are the directories in the storage, besides the namespaces of package blob.
 const (
 	RegistryDir  = "registry"
 	TransfersDir = "transfers"

@@ -313,7 +313,7 @@ func TestRekeyOnSeveralServers(t *testing.T) {
 	}
 }
 
-// The test follows docs/key-rotation.md, "Replace the secret key".
+// The test follows docs/key-rotation.md, "Replace a shared secret key".
 func TestReplaceSharedSecretKey(t *testing.T) {
 	a, b := sharedPair(t)
 	a.must(a.put("a", "one"))
