@@ -95,7 +95,7 @@ func TestDrainingServerFinishesRequests(t *testing.T) {
 	defer wg.Wait()
 	wg.Go(func() {
 		<-a.stopping
-		time.Sleep(shutdownTimeout + time.Second) // longer than a lone server would wait
+		time.Sleep(shutdownTimeout + time.Second) // longer than a single server would wait
 		io.WriteString(bodyWriter, "{}")
 		bodyWriter.Close()
 	})
@@ -191,7 +191,7 @@ func TestCommandsDoNotExpireDuringDatabaseOutage(t *testing.T) {
 	ack(ignored.ID).wantError(t, "a minute after the outage", api.CommandExpired)
 }
 
-func TestServerExitsAfterMissingRestore(t *testing.T) {
+func TestServerExitsIfRestoredWhileDisconnected(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	url := storetest.Postgres(t)

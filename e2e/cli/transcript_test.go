@@ -269,7 +269,7 @@ func cmdStartServer(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// startTwoServers starts those of two servers that are not running. The process
+// startTwoServers starts each of the two servers unless it is running. The process
 // "server" is the first one.
 func startTwoServers(ts *testscript.TestScript) {
 	s := stateOf(ts)

@@ -20,13 +20,13 @@ func TestRequestsAreRetriedDuringOutage(t *testing.T) {
 	testenv.SkipIfShort(t)
 	running := deployment(idDep1, "web-1", api.DeploymentRunning, "")
 	for name, failure := range map[string]any{
-		"no response":  func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
-		"cut response": abortResponse,
-		"bad gateway":  func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) },
-		"no database":  api.Errorf(api.Unavailable, "the server's database is unavailable"),
-		"in progress":  api.Errorf(api.IdempotencyKeyInUse, "still in progress"),
+		"no response":      func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
+		"aborted response": abortResponse,
+		"bad gateway":      func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) },
+		"no database":      api.Errorf(api.Unavailable, "the server's database is unavailable"),
+		"in progress":      api.Errorf(api.IdempotencyKeyInUse, "still in progress"),
 	} {
-		if name != "cut response" && name != "no database" && !testenv.IsFull() {
+		if name != "aborted response" && name != "no database" && !testenv.IsFull() {
 			continue
 		}
 		f := newDeployServer(t)
