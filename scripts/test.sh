@@ -66,13 +66,14 @@ run_core_tests_on_two_servers() {
 		'app:SecretsArePinned|WritableMount' \
 		'build:PushIsBuilt|PushedImagesRun|InterruptedPush|BuildSurvivesServerCrash' \
 		'cli:Transcripts/^(access|audit|command|file|logs|output|rollout|route|settings)$' \
-		'console:Lifecycle|SignIn' \
+		'console:SignIn' \
 		'database:CLIImportAndExport|RecoverFromLostNode' \
 		'fleet:.' \
 		'install:UpgradeAndRollback$|UpgradeRunsInBatches'
 	repeat_on_two_servers passthrough \
-		'cli:Transcripts/^(ca|logs)$' \
-		'conformance:CurlAgent(Lifecycle|Deploys|Renews|RunsCommand)'
+		'cli:Transcripts/^(ca|conformance|logs)$' \
+		'conformance:CurlAgent(Lifecycle|Deploys|Renews|RunsCommand)' \
+		'console:Lifecycle'
 }
 
 cross_build() {
