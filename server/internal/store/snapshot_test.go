@@ -164,7 +164,7 @@ func fillTable(t *testing.T, s *store.Store, table string) error {
 				case "BOOLEAN", "BOOL":
 					values = append(values, n%2 == 0)
 				case "BYTEA":
-					values = append(values, []byte{0, 0xff, byte(n)}[:n%4])
+					values = append(values, []byte{0, 0xff, byte(n)}[:min(n, 3)]) // unique, and once empty
 				default:
 					values = append(values, int64(n)<<40)
 				}
