@@ -30,7 +30,7 @@ func TestWaitingRequestsHoldNoSlots(t *testing.T) {
 		} {
 			var limiter admission.Limiter
 			var wg sync.WaitGroup
-			for range admission.SharedSlots + 1 {
+			for range admission.Slots + 1 {
 				wg.Go(func() {
 					ctx, err := limiter.Acquire(a.Context(t.Context()), a.ID)
 					if err == nil {
