@@ -37,7 +37,8 @@ func (s *Server) runServerJobs(ctx context.Context) {
 	wg.Go(func() { s.svc.Transfers.Run(ctx) })
 	wg.Go(func() { s.svc.Presence.Run(ctx) })
 	s.runJobs(ctx, []job{
-		{"flush heartbeats", s.cfg.Intervals.Flush, s.svc.Presence.Flush},
+		{"share node status", s.cfg.Intervals.Flush, s.svc.Presence.FlushStatus},
+		{"flush heartbeats", s.cfg.Intervals.Flush, s.svc.Presence.FlushHeartbeats},
 		{"update the heartbeat interval", s.cfg.Intervals.Sweep, s.svc.Presence.UpdateInterval},
 		{"compare servers", 15 * time.Second, s.svc.Membership.LogWarnings},
 		{"log overload", s.cfg.Intervals.Sweep, admission.NewMonitor(s.svc.Limiters, s.cfg.Log).Check},

@@ -20,24 +20,36 @@ const (
 	maxSharedFlushPerTx = 50
 )
 
-// Flush stores the heartbeats recorded since the last flush, and records an event
-// for each node that came online. Every server must call it every few seconds.
+// Flush calls [Tracker.FlushStatus] and [Tracker.FlushHeartbeats].
 func (t *Tracker) Flush(ctx context.Context) error {
+	if err := t.FlushStatus(ctx); err != nil {
+		return err
+	}
+	return t.FlushHeartbeats(ctx)
+}
+
+// FlushStatus shares this server's node status with the other servers, if any. Every
+// server must call it every few seconds. A delay counts as an outage, so it must not
+// wait for [Tracker.FlushHeartbeats], which takes longer in a larger fleet.
+func (t *Tracker) FlushStatus(ctx context.Context) error {
 	if t.log == nil {
-		return t.flushSessions(ctx, maxFlushPerTx)
+		return nil
 	}
 	t.beginFlush()
 	if err := t.flushLog(ctx); err != nil {
-		return err
-	}
-	if err := t.flushSessions(ctx, maxSharedFlushPerTx); err != nil {
 		return err
 	}
 	t.endFlush()
 	return nil
 }
 
-func (t *Tracker) flushSessions(ctx context.Context, perTx int) error {
+// FlushHeartbeats stores the heartbeats recorded since the last call, and records an
+// event for each node that came online. Every server must call it every few seconds.
+func (t *Tracker) FlushHeartbeats(ctx context.Context) error {
+	perTx := maxFlushPerTx
+	if t.log != nil {
+		perTx = maxSharedFlushPerTx
+	}
 	dirty := t.takeDirty()
 	for nodeIDs := range slices.Chunk(slices.Sorted(maps.Keys(dirty)), perTx) {
 		err := t.store.Update(ctx, func(tx *store.Tx) error {

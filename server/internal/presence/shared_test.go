@@ -3,6 +3,7 @@ package presence_test
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http/httptest"
 	"testing"
 	"time"
@@ -311,6 +312,28 @@ func TestDatabaseOutageDoesNotMakeNodesOffline(t *testing.T) {
 	if got := offlineFor(t, b, dead.ID); got != 30*time.Second {
 		t.Errorf("OfflineFor = %v, want the 30s since the outage", got)
 	}
+}
+
+func TestBacklogOfHeartbeatsIsNotAnOutage(t *testing.T) {
+	a, b := servertest.Pair(t)
+	alive, dead := a.Join(t, "alive"), a.Join(t, "dead")
+	alive.Heartbeat(t, numbered(1, true))
+	dead.Heartbeat(t, numbered(1, true))
+	flush(t, a, b)
+
+	a.Exec(t, fmt.Sprintf(`ALTER TABLE nodes ADD CHECK (seen_at <= %d)`, a.Clock.Now().UnixMilli()))
+	for seq := range int64(8) {
+		a.Clock.Advance(5 * time.Second)
+		alive.Heartbeat(t, numbered(2+seq, true))
+		if a.Presence.Flush(t.Context()) == nil {
+			t.Fatal("Flush() stored the heartbeat")
+		}
+		must(t, b.Presence.FlushStatus(t.Context()))
+		must(t, a.Presence.Sweep(t.Context()))
+	}
+	wantPresence(t, "alive", alive.ID, api.Online, a, b)
+	wantPresence(t, "dead", dead.ID, api.Offline, a, b)
+	wantEvents(t, a, "node_offline", 1)
 }
 
 func TestLogRetainsOfflineNodesButNotRemovedOnes(t *testing.T) {
