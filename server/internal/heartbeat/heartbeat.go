@@ -85,14 +85,15 @@ func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res 
 		return res, err
 	}
 	followUp := s.presence.Record(caller, req)
-	if followUp.RecordMetrics {
-		s.history.RecordAt(caller.Node, followUp.ReceivedAt, *req.Metrics)
-		if err := s.traffic.Record(ctx, caller.Node, *req.Metrics); err != nil {
+	if followUp.CheckJournal {
+		if err := s.detectJournalRollback(ctx, caller, req.Applied.Commands); err != nil {
+			s.presence.RequestJournalCheck(caller.Node)
 			return res, err
 		}
 	}
-	if followUp.CheckJournal {
-		if err := s.detectJournalRollback(ctx, caller, req.Applied.Commands); err != nil {
+	if followUp.RecordMetrics {
+		s.history.RecordAt(caller.Node, followUp.ReceivedAt, *req.Metrics)
+		if err := s.traffic.Record(ctx, caller.Node, *req.Metrics); err != nil {
 			return res, err
 		}
 	}

@@ -242,6 +242,34 @@ func TestJournalRollbackLosesAckedCommands(t *testing.T) {
 	})
 }
 
+func TestFailedJournalCheckIsRepeated(t *testing.T) {
+	f, other := servertest.Pair(t)
+	a := f.Join(t, "web")
+	a.Heartbeat(t, api.HeartbeatRequest{})
+	missing := a.SendStop(t)
+	a.Fetch(t)
+	if err := a.Ack(t, missing.ID); err != nil {
+		t.Fatal(err)
+	}
+	a.Heartbeat(t, api.HeartbeatRequest{Seq: 1, Applied: &api.Applied{Commands: missing.Seq}})
+	f.Clock.Advance(time.Second)
+	restored := a.WithSession("e1", 2, "r2")
+	req := api.HeartbeatRequest{Seq: 1, Applied: &api.Applied{Commands: missing.Seq - 1}}
+
+	f.Exec(t, `ALTER TABLE nodes ADD CONSTRAINT fail CHECK (state_reverted_at = 0)`)
+	if _, err := restored.TryHeartbeat(t, req); err == nil {
+		t.Fatal("the heartbeat succeeded although the rollback could not be stored")
+	}
+	f.Exec(t, `ALTER TABLE nodes DROP CONSTRAINT fail`)
+	f.FlushAndSweep(t)
+	other.Node(t, a.ID) // waits for the shared status
+	req.Seq++
+	restored.WithServer(other).Heartbeat(t, req)
+	if s := f.CommandStatus(t, missing.ID); s.State != api.Lost {
+		t.Errorf("state of the missing command = %s, want lost", s.State)
+	}
+}
+
 // A process with a lower start count takes over once the holder is idle. The
 // commands that the holder had acked are lost.
 func TestRestoredSnapshotTakesOverIdleSession(t *testing.T) {

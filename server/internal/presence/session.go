@@ -129,6 +129,17 @@ func (t *Tracker) RequestHello(nodeID string) {
 	}
 }
 
+// RequestJournalCheck sets [FollowUp.CheckJournal] for the node's next heartbeat. Call
+// it if a check has failed.
+func (t *Tracker) RequestJournalCheck(nodeID string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s := t.sessions[nodeID]; s != nil {
+		s.journalSeq = math.MaxInt64
+		t.healthLocked(nodeID).log.changes++
+	}
+}
+
 // Hello returns the hello and ID of the node's latest agent session. The hello is
 // nil if the server has none from that session.
 func (t *Tracker) Hello(nodeID string) (*api.Hello, api.AgentSession) {
