@@ -98,9 +98,9 @@ func (e *elector) campaign(eligible bool) (err error) {
 	return err
 }
 
-// register updates this server's row. It reports whether no online server has a newer
-// schema. Such a server must lead, because only it has all the jobs that the schema
-// needs, and only it can back up all tables.
+// register updates this server's row. It reports whether no online, connected server has
+// a newer schema. Such a server must lead, because only it has all the jobs that the
+// schema needs, and only it can back up all tables.
 func (e *elector) register(state api.ServerState) (newest bool, err error) {
 	st := e.cfg.Store
 	if e.session == nil {
@@ -121,7 +121,8 @@ func (e *elector) register(state api.ServerState) (newest bool, err error) {
 			clock_offset_ms = excluded.clock_offset_ms, session_pid = excluded.session_pid
 		RETURNING NOT EXISTS (
 			SELECT 1 FROM servers
-			WHERE id <> $1 AND schema_version > $4 AND state = 'online' AND NOT `+timedOutSQL+`)`,
+			WHERE id <> $1 AND schema_version > $4 AND state = 'online' AND NOT `+timedOutSQL+`
+				AND session_pid IN (SELECT pid FROM pg_stat_activity))`,
 		st.Bus().ServerID(), e.cfg.Name, e.cfg.Version, store.SchemaVersion(), store.JSON(e.cfg.Settings),
 		string(state), st.Bus().Connected(), st.Now().UnixMilli()).Scan(&newest)
 	if err != nil {

@@ -155,6 +155,17 @@ func TestWarnsAboutDifferences(t *testing.T) {
 	}
 }
 
+func TestCrashedServerWithNewerSchemaDoesNotBlockElection(t *testing.T) {
+	c := newCluster(t)
+	crashed := c.start("crashed")
+	crashed.stop()
+	crashed.awaitQuery(`SELECT 1 WHERE NOT EXISTS (` + store.LeaderPIDSQL + `)`)
+	crashed.exec(`UPDATE servers SET schema_version = schema_version + 1, state = 'online', session_pid = 0`)
+	if !c.start("a").IsLeader() {
+		t.Error("the only running server is not the leader")
+	}
+}
+
 func TestLeaderYieldsToNewerSchema(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	c := newCluster(t)
