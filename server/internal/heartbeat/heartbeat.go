@@ -78,7 +78,7 @@ const crashAfterDeploymentsRead = "deployments read"
 
 // Heartbeat implements [api.Heartbeat]. It writes to the database only if the
 // agent's journal (its on-disk record of commands) was rolled back, or if other
-// servers must know of a change; [presence.Tracker.Flush] stores the rest later.
+// servers must know of a change; [presence.Tracker] stores the rest later.
 func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res api.HeartbeatResponse, err error) {
 	caller := auth.CallerFrom(ctx)
 	if err := s.presence.Refresh(ctx); err != nil {
