@@ -2,6 +2,7 @@ package pki
 
 import (
 	"bytes"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -23,7 +24,8 @@ const (
 	// KeysFile holds the keys in the data directories and backups of the versions
 	// that did not store them in the database. [Open] imports it.
 	KeysFile = "keys.json"
-	// importedKeysFile is the name of KeysFile after the import. A downgrade needs it.
+	// importedKeysFile is the name of KeysFile after the import. A downgrade needs it,
+	// until a rotation retires its keys.
 	importedKeysFile = KeysFile + ".before-upgrade"
 )
 
@@ -79,4 +81,31 @@ func retireKeysFile(dir string) error {
 	}
 	slog.Info("moved the cluster's keys to the database; the old file is needed only for a downgrade", "file", to)
 	return durable.SyncDir(dir)
+}
+
+// removeRetiredKeysFile deletes the importedKeysFile in dir if the change from old to
+// k retires the last of its keys. It never deletes the keys of another cluster.
+func removeRetiredKeysFile(dir string, old, k *Keys) error {
+	path := filepath.Join(dir, importedKeysFile)
+	data, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	imported, err := parseKeys(data, k.since)
+	if err != nil || !imported.sharesCA(old) || imported.sharesCA(k) {
+		return err
+	}
+	if err := os.Remove(path); err != nil {
+		return err
+	}
+	return durable.SyncDir(dir)
+}
+
+func (k *Keys) sharesCA(other *Keys) bool {
+	return slices.ContainsFunc(k.State().CAs, func(ca *x509.Certificate) bool {
+		return slices.ContainsFunc(other.State().CAs, ca.Equal)
+	})
 }

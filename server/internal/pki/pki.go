@@ -136,7 +136,8 @@ func (a *Authority) reload(ctx context.Context) error {
 func (a *Authority) use(k *Keys) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if old := a.keys.Load(); old != nil && old.generation >= k.generation {
+	old := a.keys.Load()
+	if old != nil && old.generation >= k.generation {
 		return
 	}
 	a.keys.Store(k)
@@ -145,6 +146,9 @@ func (a *Authority) use(k *Keys) {
 	}
 	if err := errors.Join(k.WriteCACert(a.dir), a.renewServerCert()); err != nil { // retried later
 		slog.Warn("failed to update the certificate files", "err", err)
+	}
+	if err := removeRetiredKeysFile(a.dir, old, k); err != nil {
+		slog.Warn("failed to delete the unencrypted copy of the old keys", "file", a.path(importedKeysFile), "err", err)
 	}
 }
 

@@ -179,6 +179,33 @@ func TestOpenImportsKeysFile(t *testing.T) {
 	}
 }
 
+func TestRotationDeletesImportedKeysFile(t *testing.T) {
+	source, cfg := newCluster(t), newCluster(t)
+	a := open(t, source)
+	mustRotate(t, source, a.Stage)
+	keys := storedKeys(t, source)
+	write(t, filepath.Join(cfg.Dir, "keys.json"), keys)
+	b := open(t, cfg)
+	hasFile := func() bool { return readDir(t, cfg.Dir)["keys.json.before-upgrade"] != "" }
+
+	mustRotate(t, cfg, b.Finish)
+	mustRotate(t, cfg, b.Stage)
+	if !hasFile() {
+		t.Fatal("the file was deleted while one of its keys was in use")
+	}
+	mustRotate(t, cfg, b.Finish)
+	if hasFile() {
+		t.Error("the file remains after its keys were retired")
+	}
+
+	write(t, filepath.Join(cfg.Dir, "keys.json.before-upgrade"), keys)
+	mustRotate(t, cfg, b.Stage)
+	mustRotate(t, cfg, b.Finish)
+	if !hasFile() {
+		t.Error("a rotation deleted a file with unrelated keys")
+	}
+}
+
 type keysFile struct {
 	Generation int                 `json:"generation"`
 	Keys       []map[string]string `json:"keys"`
