@@ -16,6 +16,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/server/internal/backup"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
@@ -135,6 +136,28 @@ func TestCARotationAppliesToAllServers(t *testing.T) {
 	var status api.Status
 	if b.asAdmin("GET", "/api/v1/status", "").decode(t, 200, &status); status.CASHA256 != ca.SHA256 {
 		t.Errorf("the other server reports CA %s, want %s", status.CASHA256, ca.SHA256)
+	}
+}
+
+func TestRepeatedRestoreRetainsRotatedCA(t *testing.T) {
+	t.Parallel()
+	cfg := Config{DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}
+	var data []byte
+	var ca api.CA
+	t.Run("before", func(t *testing.T) {
+		s := startServer(t, cfg)
+		data = createBackup(t, cfg, "")
+		s.asAdmin("POST", "/api/v1/ca/stage", `{}`).decode(t, 200, &ca)
+		s.asAdmin("POST", "/api/v1/ca/finish", `{}`).decode(t, 200, &ca)
+	})
+	for i := range 2 {
+		res, err := Restore(t.Context(), cfg, bytes.NewReader(data), RestoreOptions{Replace: true})
+		if err != nil || res.Keys != backup.KeysRetained {
+			t.Fatalf("restore %d: Keys = %q, error = %v; want the keys retained", i+1, res.Keys, err)
+		}
+	}
+	if pin := startServer(t, cfg).Pin(); string(pin) != ca.SHA256 {
+		t.Errorf("CA = %s, want the rotated CA %s", pin, ca.SHA256)
 	}
 }
 

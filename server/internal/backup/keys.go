@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
@@ -16,12 +17,13 @@ import (
 // newerKeys returns the target's CA and signing keys if the CA has been rotated since
 // the backup, because nodes no longer trust the old keys. tables lists the target's
 // PostgreSQL tables.
-func (t Target) newerKeys(ctx context.Context, tables []string, l LostChanges) (*pki.Keys, KeyStatus) {
-	if !l.caRotated {
-		return nil, ""
+func (t Target) newerKeys(ctx context.Context, m Manifest, tables []string, l LostChanges) (*pki.Keys, KeyStatus) {
+	var unavailable KeyStatus
+	if l.caRotated {
+		unavailable = KeysLost
 	}
 	if !l.sameCluster {
-		return nil, KeysLost
+		return nil, unavailable
 	}
 	url := "sqlite:" + filepath.Join(t.Dir, DatabaseFile)
 	if len(tables) > 0 {
@@ -32,7 +34,11 @@ func (t Target) newerKeys(ctx context.Context, tables []string, l LostChanges) (
 		keys, err = pki.ReadFile(t.Dir, t.Clock())
 	}
 	if err != nil {
-		return nil, KeysLost
+		return nil, unavailable
+	}
+	// An earlier restore retains the keys, but removes the rotation from the audit log.
+	if !l.caRotated && string(seal.PinOf(keys.State().CAs[0])) == m.CA {
+		return nil, ""
 	}
 	return keys, KeysRetained
 }

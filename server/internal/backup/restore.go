@@ -102,7 +102,7 @@ func (t Target) Restore(
 	res.ImagesMissing = res.Manifest.OmittedImages && !registry.HasContent(ctx, t.Storage.Registry)
 	res.LostChanges = t.findLostChanges(ctx, res.Manifest, existing, tables)
 	var newerKeys *pki.Keys
-	newerKeys, res.Keys = t.newerKeys(ctx, tables, res.LostChanges)
+	newerKeys, res.Keys = t.newerKeys(ctx, res.Manifest, tables, res.LostChanges)
 	res.SecretKeyRetained = t.retainsSecretKey()
 	if res.Keys == KeysRetained { // the rotation is still in effect
 		res.AccessChanges = slices.DeleteFunc(res.AccessChanges, isCARotation)
