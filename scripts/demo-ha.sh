@@ -59,6 +59,10 @@ leader() { bin/beckon server list -o json | jq -er '.items[] | select(.leader) |
 
 leader_is() { [[ $(leader) == "$1" ]]; }
 
+is_offline() {
+	bin/beckon server list -o json | jq -e --arg name "$1" '.items[] | select(.name == $name) | .state == "offline"'
+}
+
 # show_failover kills the leader, deploys through the other server and restarts the first.
 show_failover() {
 	local old new=a service=()
@@ -76,6 +80,7 @@ show_failover() {
 	[[ $(http_get "$url") == *failover* ]] || die "the app was not updated"
 	[[ $(bin/beckon event list --limit 200) != *node_offline* ]] || die "the node went offline"
 	log "the app was updated, and node $node stayed online"
+	wait_for 30 is_offline "$old" || die "server $old is not listed as offline"
 	start_named_server "$old"
 	bin/beckon server list
 	log "to fail over again: kill ${server_pid[a]} (server a) or kill ${server_pid[b]} (server b)"
