@@ -63,6 +63,8 @@ func TestStorageBelongsToOneDatabase(t *testing.T) {
 		wantConflict(t, "another backup", s.Restore(t.Context(), other, t.TempDir(), false), "--replace")
 		must(t, s.Restore(t.Context(), other, t.TempDir(), true))
 		must(t, s.Verify(t.Context(), other))
+		wantConflict(t, "a backup of the same database",
+			s.Restore(t.Context(), other, t.TempDir(), false), "to test a backup")
 	})
 }
 

@@ -17,8 +17,8 @@ import (
 // If the storage is outside the data directory, it also moves the backup's uploads
 // there. It deletes nothing from the storage, so the restore may still be abandoned.
 //
-// It returns [api.Conflict] if the storage has another ID than the backup, unless
-// replace is set.
+// It returns [api.Conflict] if the storage already has an ID, unless replace is set.
+// Even the backup's own ID may belong to a database that is still in use.
 func (s *Storage) Restore(ctx context.Context, restored *store.Store, dir string, replace bool) error {
 	if !s.external() {
 		return saveIdentity(ctx, restored, identity{})
@@ -30,6 +30,11 @@ func (s *Storage) Restore(ctx context.Context, restored *store.Store, dir string
 	if have != "" && have != want.ID && !replace {
 		return api.Errorf(api.Conflict, "storage %s is in use, but not by the server that was backed up: "+
 			"correct --storage, or use --replace to take it over", s)
+	}
+	if have != "" && !replace {
+		return api.Errorf(api.Conflict, "storage %s belongs to the database that was backed up, and two "+
+			"databases that share storage delete each other's files: if that database is permanently gone, "+
+			"use --replace; to test a backup, use an empty --storage or a copy of this one with --replace", s)
 	}
 	if err := s.initDir(); err != nil {
 		return err
