@@ -10,8 +10,12 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/s3server"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
 
@@ -112,4 +116,30 @@ func TestPruneSparesWorkOfAnotherServer(t *testing.T) {
 	if ok, err := a.Registry.HasBlob(t.Context(), "shop", digestOf("slow")); !ok {
 		t.Errorf("HasBlob() = false, %v; want true", err)
 	}
+}
+
+func TestTagMatchesOutcomeOfFailedCommit(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	t.Parallel()
+	proxy := storetest.NewProxy(t, storetest.MigratedPostgres(t))
+	f := serve(t, servertest.New(t, proxy.URL))
+	f.push("shop/web:1", newImage("amd64", "layer"))
+	remove := func(beforeCommit func(*store.Tx) error) error {
+		ctx := store.WithPreCommitHook(servertest.Admin(t), beforeCommit)
+		_, err := f.Registry.Delete(ctx, api.DeleteImageRequest{Reference: "shop/web:1"})
+		return err
+	}
+
+	err := remove(func(*store.Tx) error { return api.Errorf(api.Conflict, "rolled back") })
+	servertest.WantCode(t, "rollback", err, api.Conflict)
+	f.wantImage("shop/web:1", true)
+
+	var release func()
+	err = remove(func(*store.Tx) error { release = proxy.DelayNextCommit(); return nil })
+	servertest.WantCode(t, "lost connection", err, api.Unavailable)
+	release()
+	wait.For(t, "the commit", func() error {
+		return f.Store.QueryRow(t.Context(), `SELECT 1 FROM events WHERE kind = 'image_removed'`).Scan(new(int))
+	})
+	f.wantImage("shop/web:1", false)
 }

@@ -2,6 +2,7 @@ package registry
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -66,13 +67,15 @@ func (s *Service) setTag(ctx context.Context, repo, tag, digest string) error {
 
 // moveTags points tags at digest, or removes them if digest is empty, and
 // commits e with the request's audit entry and its response, res. On failure it
-// restores the tags. Call it in [Service.withTags].
+// restores the tags, unless the commit may have succeeded: a retry would then get
+// res for a change that was undone. Call it in [Service.withTags].
 func (s *Service) moveTags(
 	ctx context.Context, repo string, tags []string, digest string, res any, e api.Event,
 ) (err error) {
 	previous := map[string]string{}
+	var mayHaveCommitted bool
 	defer func() {
-		if err == nil {
+		if err == nil || mayHaveCommitted {
 			return
 		}
 		for tag, old := range previous {
@@ -94,7 +97,15 @@ func (s *Service) moveTags(
 	if app := api.RepositoryApp(repo); api.ValidName(app) {
 		e.App = app
 	}
-	return idempotency.Mutate(ctx, s.cfg.Store, &res, func(tx *store.Tx) error { return event.Record(tx, e) })
+	var recorded bool
+	err = idempotency.Mutate(ctx, s.cfg.Store, &res, func(tx *store.Tx) error {
+		err := event.Record(tx, e)
+		recorded = err == nil
+		return err
+	})
+	// PostgreSQL may commit after the connection is lost or the request is canceled.
+	mayHaveCommitted = recorded && s.cfg.Store.Bus().Shared() && (errors.Is(err, api.Unavailable) || ctx.Err() != nil)
+	return err
 }
 
 // push stores a manifest for an operator, and tags it if name has a tag.
