@@ -23,7 +23,7 @@ const (
 	// compactInterval is how often a server deletes old batches and lists all of
 	// its streams.
 	compactInterval = 20 * time.Second
-	// logTimeout bounds a read or an append, during which others must wait.
+	// logTimeout bounds an incremental read or an append, during which others must wait.
 	logTimeout       = 15 * time.Second
 	maxNodesPerBatch = 500
 )
@@ -140,8 +140,11 @@ func (t *Tracker) Refresh(ctx context.Context) error {
 	if l.applied.Load() >= wanted { // concurrent calls share a read
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, logTimeout)
-	defer cancel()
+	if l.applied.Load() > 0 { // the first read, at startup, loads the whole log
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, logTimeout)
+		defer cancel()
+	}
 	announced := l.announced.Load()
 	if err := t.store.View(ctx, t.readLog); err != nil {
 		return fmt.Errorf("read node status: %w", err)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/presence"
 	"github.com/beckon-fleet/beckon/server/internal/scheduler"
@@ -364,4 +365,17 @@ func TestLogRetainsOfflineNodesButNotRemovedOnes(t *testing.T) {
 	if got := offlineFor(t, started, offline.ID); got != 122*time.Second {
 		t.Errorf("on a new server: OfflineFor = %v, want 2m2s", got)
 	}
+}
+
+func TestStartWaitsForSlowStatusLog(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	a, _ := servertest.Pair(t)
+	n := a.Join(t, "web-1")
+	n.Heartbeat(t, numbered(1, true))
+	flush(t, a)
+	a.Exec(t, `ALTER TABLE node_status_log RENAME TO stored_status`)
+	a.Exec(t, `CREATE VIEW node_status_log AS
+		WITH delay AS MATERIALIZED (SELECT pg_sleep(16)) SELECT stored_status.* FROM stored_status, delay`)
+	started := a.Restarted()
+	must(t, started.Presence.Refresh(t.Context()))
 }
