@@ -35,13 +35,15 @@ type server struct {
 	applicationName string
 	latestLeader    bool
 	timedOut        bool
+	connected       bool // its database session exists
 }
 
 // load returns the servers on PostgreSQL, oldest first and without warnings.
 func load(tx *store.Tx) ([]server, error) {
 	rows, err := tx.Query(`
 		SELECT id, name, version, state, notifications_connected, started_at, seen_at, settings, clock_offset_ms,
-			application_name, latest_leader, ` + timedOutSQL + `, session_pid IN (` + store.LeaderPIDSQL + `)
+			application_name, latest_leader, ` + timedOutSQL + `, session_pid IN (` + store.LeaderPIDSQL + `),
+			session_pid IN (SELECT pid FROM pg_stat_activity)
 		FROM servers ORDER BY started_at, id`)
 	if err != nil {
 		return nil, fmt.Errorf("list servers: %w", err)
@@ -49,7 +51,7 @@ func load(tx *store.Tx) ([]server, error) {
 	return store.Collect(rows, func(row store.Scanner) (r server, err error) {
 		var started, seen, offset int64
 		err = row.Scan(&r.ID, &r.Name, &r.Version, &r.State, &r.NotificationsConnected, &started, &seen,
-			store.JSON(&r.settings), &offset, &r.applicationName, &r.latestLeader, &r.timedOut, &r.Leader)
+			store.JSON(&r.settings), &offset, &r.applicationName, &r.latestLeader, &r.timedOut, &r.Leader, &r.connected)
 		r.StartedAt, r.LastSeenAt = time.UnixMilli(started).UTC(), time.UnixMilli(seen).UTC()
 		r.clockOffset = time.Duration(offset) * time.Millisecond
 		if r.timedOut {
@@ -62,7 +64,7 @@ func load(tx *store.Tx) ([]server, error) {
 	})
 }
 
-// Servers returns all servers, oldest first.
+// Servers returns all servers, oldest first. A server that has restarted is listed once.
 func (s *Service) Servers(tx *store.Tx) ([]api.Server, error) {
 	if !s.shared() {
 		return []api.Server{{
@@ -71,7 +73,10 @@ func (s *Service) Servers(tx *store.Tx) ([]api.Server, error) {
 		}}, nil
 	}
 	rows, err := load(tx)
-	return withWarnings(rows), err
+	current := slices.DeleteFunc(slices.Clone(rows), func(r server) bool {
+		return (!r.connected || !r.State.Running()) && r.replacedIn(rows)
+	})
+	return withWarnings(current), err
 }
 
 func (s *Service) servers(ctx context.Context) (servers []api.Server, err error) {

@@ -140,6 +140,18 @@ func TestRestartReplacesServerWithoutEvents(t *testing.T) {
 	second.awaitEvents("")
 }
 
+func TestRestartAfterCrashIsListedOnce(t *testing.T) {
+	c := newCluster(t)
+	crashed := c.start("a")
+	crashed.stop()
+	crashed.exec(`UPDATE servers SET state = 'online', session_pid = 0`)
+	restarted := c.start("a")
+	page, err := restarted.List(t.Context(), api.ListServersRequest{})
+	if err != nil || len(page.Items) != 1 || page.Items[0].ID != restarted.store.Bus().ServerID() {
+		t.Errorf("List() = %+v, %v; want only the restarted server", page.Items, err)
+	}
+}
+
 func TestWarnsAboutDifferences(t *testing.T) {
 	c := newCluster(t)
 	a := c.startWith(membership.Config{

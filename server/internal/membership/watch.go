@@ -112,10 +112,14 @@ func (r server) replaces(old server) bool {
 	return r.ID != old.ID && r.Name == old.Name && !r.StartedAt.Before(old.LastSeenAt)
 }
 
-// obsolete reports whether r should no longer be listed.
+// replacedIn reports whether all contains a restart of r.
+func (r server) replacedIn(all []server) bool {
+	return slices.ContainsFunc(all, func(other server) bool { return other.replaces(r) })
+}
+
+// obsolete reports whether r's row should be deleted.
 func (r server) obsolete(all []server, now time.Time) bool {
-	return !r.State.Running() && !r.timedOut && (now.Sub(r.LastSeenAt) > retention ||
-		slices.ContainsFunc(all, func(other server) bool { return other.replaces(r) }))
+	return !r.State.Running() && !r.timedOut && (now.Sub(r.LastSeenAt) > retention || r.replacedIn(all))
 }
 
 // DiscardAfterRestore removes the servers that were running when a backup was taken.
