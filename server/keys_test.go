@@ -142,15 +142,17 @@ func TestCARotationAppliesToAllServers(t *testing.T) {
 func TestRepeatedRestoreRetainsRotatedCA(t *testing.T) {
 	t.Parallel()
 	cfg := Config{DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}
-	var data []byte
+	var older, newer []byte
 	var ca api.CA
 	t.Run("before", func(t *testing.T) {
 		s := startServer(t, cfg)
-		data = createBackup(t, cfg, "")
+		older = createBackup(t, cfg, "")
+		s.asAdmin("PUT", "/api/v1/files", archive).decode(t, 201, &api.File{})
+		newer = createBackup(t, cfg, "")
 		s.asAdmin("POST", "/api/v1/ca/stage", `{}`).decode(t, 200, &ca)
 		s.asAdmin("POST", "/api/v1/ca/finish", `{}`).decode(t, 200, &ca)
 	})
-	for i := range 2 {
+	for i, data := range [][]byte{older, older, newer} {
 		res, err := Restore(t.Context(), cfg, bytes.NewReader(data), RestoreOptions{Replace: true})
 		if err != nil || res.Keys != backup.KeysRetained {
 			t.Fatalf("restore %d: Keys = %q, error = %v; want the keys retained", i+1, res.Keys, err)

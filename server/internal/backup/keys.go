@@ -22,12 +22,13 @@ func (t Target) newerKeys(ctx context.Context, m Manifest, tables []string, l Lo
 	if l.caRotated {
 		unavailable = KeysLost
 	}
-	if !l.sameCluster {
-		return nil, unavailable
-	}
-	url := "sqlite:" + filepath.Join(t.Dir, DatabaseFile)
-	if len(tables) > 0 {
-		url = t.Postgres
+	url := t.Postgres
+	if len(tables) == 0 {
+		path := filepath.Join(t.Dir, DatabaseFile)
+		if _, err := os.Stat(path); err != nil {
+			return nil, unavailable
+		}
+		url = "sqlite:" + path
 	}
 	keys, err := t.readKeys(ctx, url)
 	if err != nil { // an older version may have left them in a file
@@ -36,11 +37,14 @@ func (t Target) newerKeys(ctx context.Context, m Manifest, tables []string, l Lo
 	if err != nil {
 		return nil, unavailable
 	}
-	// An earlier restore retains the keys, but removes the rotation from the audit log.
-	if !l.caRotated && string(seal.PinOf(keys.State().CAs[0])) == m.CA {
-		return nil, ""
+	// An earlier restore retains the keys, but removes the rotation from the audit log,
+	// and possibly this backup's last entry too. Older versions recorded rotations only
+	// in the audit log.
+	differs := string(seal.PinOf(keys.State().CAs[0])) != m.CA
+	if keys.Supersedes(seal.Pin(m.CA)) || l.sameCluster && (l.caRotated || differs) {
+		return keys, KeysRetained
 	}
-	return keys, KeysRetained
+	return nil, unavailable
 }
 
 func (t Target) readKeys(ctx context.Context, url string) (keys *pki.Keys, err error) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -31,6 +32,7 @@ type storedKeys struct {
 	Generation int64          `json:"generation"`
 	Since      time.Time      `json:"since"`
 	RestoredAt int64          `json:"restored_at_ms,omitempty"`
+	Superseded []seal.Pin     `json:"superseded,omitempty"`
 	Keys       []storedKeySet `json:"keys"` // the current keys, then the staged keys during a rotation
 }
 
@@ -82,7 +84,7 @@ func (k *Keys) save(tx *store.Tx, v Vault) error {
 }
 
 func (k *Keys) encode() ([]byte, error) {
-	stored := storedKeys{Generation: k.generation, Since: k.since, RestoredAt: k.restoredAt}
+	stored := storedKeys{Generation: k.generation, Since: k.since, RestoredAt: k.restoredAt, Superseded: k.superseded}
 	for _, set := range k.keySets() {
 		ca, err := set.ca.encodePEM()
 		if err != nil {
@@ -105,7 +107,10 @@ func parseKeys(data []byte, now time.Time) (k *Keys, err error) {
 	if stored.Generation < 1 || len(stored.Keys) < 1 || len(stored.Keys) > 2 {
 		return nil, errors.New("data is corrupt: invalid generation or number of key sets")
 	}
-	k = &Keys{generation: stored.Generation, since: stored.Since, restoredAt: stored.RestoredAt}
+	k = &Keys{
+		generation: stored.Generation, since: stored.Since, restoredAt: stored.RestoredAt,
+		superseded: stored.Superseded,
+	}
 	for i, pem := range stored.Keys {
 		var set keySet
 		if set.ca, err = parseBundle([]byte(pem.CA)); err == nil {

@@ -2,7 +2,9 @@ package pki
 
 import (
 	"fmt"
+	"slices"
 
+	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -39,6 +41,10 @@ func (a *Authority) Finish(tx *store.Tx) (finished bool, err error) {
 func (a *Authority) replace(tx *store.Tx, old *Keys, current keySet, next *keySet) error {
 	k := &Keys{
 		generation: old.generation + 1, since: tx.Now, restoredAt: old.restoredAt, current: current, next: next,
+		superseded: old.superseded,
+	}
+	if pin := seal.PinOf(old.current.ca.cert); !k.Supersedes(pin) {
+		k.superseded = append(slices.Clone(k.superseded), pin)
 	}
 	if err := k.buildDocumentAndChain(tx.Now); err != nil {
 		return err
@@ -54,7 +60,7 @@ func Restore(tx *store.Tx, v Vault, k *Keys) error {
 	restored := &Keys{
 		generation: max(k.generation+1, tx.Now.Unix()), since: tx.Now,
 		restoredAt: max(k.restoredAt+1, tx.Now.UnixMilli()),
-		current:    k.current, next: k.next,
+		current:    k.current, next: k.next, superseded: k.superseded,
 	}
 	return restored.save(tx, v)
 }

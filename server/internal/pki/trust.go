@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -35,11 +36,12 @@ func (k keySet) signer() seal.Signer {
 // Keys is one generation of the cluster's keys, and the data derived from them. It
 // is immutable.
 type Keys struct {
-	generation int64     // increases with each change
-	since      time.Time // when this generation began
-	restoredAt int64     // see RestoredAt
-	current    keySet    // used for signing
-	next       *keySet   // staged keys, or nil outside a rotation
+	generation int64      // increases with each change
+	since      time.Time  // when this generation began
+	restoredAt int64      // see RestoredAt
+	current    keySet     // used for signing
+	next       *keySet    // staged keys, or nil outside a rotation
+	superseded []seal.Pin // the CAs that rotations have replaced or are replacing, oldest first
 
 	document api.TrustDocument // without nonce and server time
 	chain    [][]byte          // DER certificates sent after the server certificate
@@ -60,6 +62,10 @@ func (k *Keys) State() State {
 	}
 	return s
 }
+
+// Supersedes reports whether k results from rotating the CA with the given pin,
+// directly or through later CAs. The rotation need not have finished.
+func (k *Keys) Supersedes(pin seal.Pin) bool { return slices.Contains(k.superseded, pin) }
 
 // Signer returns the signing key.
 func (k *Keys) Signer() seal.Signer { return k.current.signer() }
