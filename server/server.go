@@ -102,6 +102,10 @@ func open(ctx context.Context, cfg Config, certificate *pki.ExternalCertificate)
 	if err != nil {
 		return nil, err
 	}
+	// A start with the wrong storage must not create keys in an empty database.
+	if err := bulk.VerifyBeforeStart(ctx, st); err != nil {
+		return nil, errors.Join(err, st.Close())
+	}
 	v, authority, err := openKeys(ctx, cfg, st)
 	if err != nil {
 		return nil, errors.Join(err, st.Close())

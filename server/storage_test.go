@@ -14,6 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
+	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
 
 // testStorageMove moves a server from its data directory to storage and back, using
@@ -71,6 +72,19 @@ func TestStorageInDirectory(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	testStorageMove(t, Config{Storage: dir}, dir)
+}
+
+func TestRejectedStorageLeavesDatabaseWithoutKeys(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	t.Parallel()
+	cfg, _ := configsSharing(t, storetest.Postgres(t))
+	if err := os.WriteFile(filepath.Join(cfg.Storage, "storage.id"), []byte("other\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	_, err := New(t.Context(), cfg)
+	servertest.WantCode(t, "start with another cluster's storage", err, api.Conflict)
+	cfg.Storage, cfg.SecretKeyFile = t.TempDir(), writeSecretKey(t, 2)
+	startServer(t, cfg)
 }
 
 func TestStorageInS3(t *testing.T) {

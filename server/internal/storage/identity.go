@@ -21,6 +21,9 @@ const (
 	idSetting = "storage_id"
 )
 
+// startLock is the name of the lock under which a server assigns the ID.
+const startLock = "storage"
+
 // identity is the value of idSetting.
 type identity struct {
 	ID      string `json:"id"`
@@ -129,10 +132,18 @@ func (s *Storage) checkCopied(ctx context.Context, st *store.Store) error {
 	return err
 }
 
+// VerifyBeforeStart is like [Storage.Verify], but waits for another server that is in
+// [Storage.Start].
+func (s *Storage) VerifyBeforeStart(ctx context.Context, st *store.Store) error {
+	return st.WithLock(ctx, startLock, store.LockExclusive, func(ctx context.Context) error {
+		return s.Verify(ctx, st)
+	})
+}
+
 // Start is like [Storage.Verify], and prepares the storage for writing. The first
 // start with storage outside the data directory assigns it to the database.
 func (s *Storage) Start(ctx context.Context, st *store.Store) error {
-	return st.WithLock(ctx, "storage", store.LockExclusive, func(ctx context.Context) error {
+	return st.WithLock(ctx, startLock, store.LockExclusive, func(ctx context.Context) error {
 		want, have, err := s.readIDs(ctx, st)
 		if err != nil {
 			return err
