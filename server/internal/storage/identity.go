@@ -84,6 +84,9 @@ func (s *Storage) verify(ctx context.Context, st *store.Store, want identity, ha
 	case have != "" && have != want.ID:
 		return api.Errorf(api.Conflict, "storage %s belongs to another database, according to its file %s: "+
 			"correct --storage or --database, or delete that file if no server uses the storage", s, idFile)
+	case inUse && !s.external():
+		return api.Errorf(api.Conflict, "--storage is missing: this database keeps its files outside the data "+
+			"directory, so all servers and commands need the same --storage or BECKON_STORAGE")
 	case inUse:
 		return api.Errorf(api.Conflict, "%s is not the storage of this database, because it has no file %s: "+
 			"use the same --storage for all servers and commands, and check that it is mounted. To move the "+

@@ -50,7 +50,7 @@ func TestStorageBelongsToOneDatabase(t *testing.T) {
 		must(t, start(data, shared))
 		must(t, start(t.TempDir(), shared))
 
-		wantConflict(t, "no storage", start(data, ""), "is not the storage of this database")
+		wantConflict(t, "no storage", start(data, ""), "--storage is missing")
 		wantConflict(t, "empty storage", start(data, moved), "is not the storage of this database")
 		must(t, os.CopyFS(moved, os.DirFS(shared)))
 		must(t, start(data, moved))
