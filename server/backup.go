@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -82,6 +83,9 @@ func Restore(ctx context.Context, cfg Config, r io.Reader, o RestoreOptions) (re
 		return res, err
 	}
 	lock, err := store.AcquireLock(ctx, cfg.DataDir, cfg.Database)
+	if errors.Is(err, store.ErrLocked) && target.Postgres != "" {
+		err = fmt.Errorf("the database or data directory is %w: stop all servers before restoring", store.ErrLocked)
+	}
 	if err != nil {
 		return res, err
 	}

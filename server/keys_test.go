@@ -186,7 +186,7 @@ func TestRestoreWithSeveralServers(t *testing.T) {
 		elsewhere := cfgA
 		elsewhere.DataDir = t.TempDir()
 		_, err = Restore(t.Context(), elsewhere, bytes.NewReader(data), RestoreOptions{Replace: true})
-		if !errors.Is(err, store.ErrLocked) {
+		if !errors.Is(err, store.ErrLocked) || !strings.Contains(err.Error(), "stop all servers") {
 			t.Errorf("Restore() while servers are running = %v, want ErrLocked", err)
 		}
 	})
