@@ -150,6 +150,9 @@ func TestRestartAfterCrashIsListedOnce(t *testing.T) {
 	if err != nil || len(page.Items) != 1 || page.Items[0].ID != restarted.store.Bus().ServerID() {
 		t.Errorf("List() = %+v, %v; want only the restarted server", page.Items, err)
 	}
+	if testenv.IsFull() {
+		restarted.awaitQuery(`SELECT 1 FROM events WHERE kind = 'server_offline' AND message LIKE '%has since restarted'`)
+	}
 }
 
 func TestWarnsAboutDifferences(t *testing.T) {

@@ -50,7 +50,7 @@ func (s *Service) sweep(ctx context.Context) error {
 	// an outage, the others get time to reconnect.
 	for _, r := range servers {
 		if r.timedOut && s.connectedFor() >= offlineAfter {
-			err = errors.Join(err, s.markOffline(ctx, r))
+			err = errors.Join(err, s.markOffline(ctx, r, r.replacedIn(servers)))
 		}
 	}
 	if !self.latestLeader {
@@ -69,7 +69,7 @@ func (s *Service) sweep(ctx context.Context) error {
 
 // markOffline ends the database sessions of a server that has timed out, and records
 // the event. If the server is alive after all, it reconnects.
-func (s *Service) markOffline(ctx context.Context, r server) error {
+func (s *Service) markOffline(ctx context.Context, r server, restarted bool) error {
 	err := s.cfg.Store.QueryRow(ctx, `
 		SELECT COUNT(pg_terminate_backend(pid)) FROM pg_stat_activity
 		WHERE application_name = $1 AND usename = current_user`, r.applicationName).Scan(new(int))
@@ -81,11 +81,15 @@ func (s *Service) markOffline(ctx context.Context, r server) error {
 		if err != nil || !marked {
 			return err
 		}
-		tx.AfterCommit(func() { s.cfg.Log.Warn("a server is offline", "server", r.Name, "id", r.ID) })
-		return event.Record(tx, api.Event{
-			Kind: "server_offline", Subject: r.ID,
-			Message: fmt.Sprintf("server %s was last seen at %s", r.Name, r.LastSeenAt.Format(time.RFC3339)),
+		tx.AfterCommit(func() {
+			s.cfg.Log.Warn("a server is offline", "server", r.Name, "id", r.ID, "restarted", restarted)
 		})
+		message := fmt.Sprintf("server %s was last seen at %s", r.Name, r.LastSeenAt.Format(time.RFC3339))
+		if restarted {
+			message = fmt.Sprintf("server %s failed at %s and has since restarted",
+				r.Name, r.LastSeenAt.Format(time.RFC3339))
+		}
+		return event.Record(tx, api.Event{Kind: "server_offline", Subject: r.ID, Message: message})
 	})
 }
 
