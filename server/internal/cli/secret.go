@@ -312,7 +312,7 @@ func rekeySecrets(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	inv.infof("Back up the server's secret key file now. " +
-		"If it has changed, older copies can no longer decrypt the database.")
+	inv.infof("With PostgreSQL and --storage, the secret key file is unchanged. " +
+		"Otherwise back it up now, because older copies may no longer decrypt the database.")
 	return inv.print(res, func() error { return inv.printf("re-encrypted all secrets with key %s", res.Value.ID) })
 }

@@ -144,5 +144,6 @@ func TestSecrets(t *testing.T) {
 	}
 	code, out, errOut = f.run("secret rekey")
 	checkOutput(t, "secret rekey", code, out, errOut, 0, "re-encrypted all secrets with key k2\n",
-		"Back up the server's secret key file now. If it has changed, older copies can no longer decrypt the database.\n")
+		"With PostgreSQL and --storage, the secret key file is unchanged. "+
+			"Otherwise back it up now, because older copies may no longer decrypt the database.\n")
 }
