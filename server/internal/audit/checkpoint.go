@@ -26,7 +26,11 @@ func (s *Service) Start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := s.LoadCheckpoint(); err != nil && last.Seq > 0 {
+	switch err := s.LoadCheckpoint(); {
+	case err == nil || last.Seq == 0:
+	case errors.Is(err, os.ErrNotExist) && s.store.Bus().Shared(): // normal for a server that joins
+		s.log.Info("creating this server's first audit checkpoint", "seq", last.Seq)
+	default:
 		s.log.Warn("creating a new audit checkpoint; this server cannot detect earlier truncation", "err", err)
 	}
 	s.poll.Store(s.store.Bus().Shared())
