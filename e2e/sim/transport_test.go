@@ -334,10 +334,16 @@ func TestNudgesAreCoalesced(t *testing.T) {
 		defer closeStream()
 		operatorTransport := &http.Transport{DialContext: sc.DialOperatorAPI, MaxIdleConnsPerHost: 20}
 		defer operatorTransport.CloseIdleConnections()
-		c := client.New("http://server", operatorTransport, http.Header{"Authorization": {"Bearer " + sc.Token}})
+		// The server runs only a few requests per token at a time, so a burst needs many.
+		var clients []*client.Client
+		for i := range operators {
+			req := api.CreateOperatorTokenRequest{Name: fmt.Sprint("operator-", i), Scope: api.ScopeAdmin}
+			header := http.Header{"Authorization": {"Bearer " + simcluster.Must(sc, api.CreateOperatorToken, req).Token}}
+			clients = append(clients, client.New("http://server", operatorTransport, header))
+		}
 		synctest.Wait()
 		var wg sync.WaitGroup
-		for range operators {
+		for _, c := range clients {
 			wg.Go(func() {
 				for range perOperator {
 					req := api.SendCommandRequest{
