@@ -82,6 +82,7 @@ func TestKillMatrix(t *testing.T) {
 
 // This runs one case of TestKillMatrix, which runs only in the full test suite.
 func TestUpdateSurvivesAgentKill(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	f := newCrashFixture(t)
 	f.crashDuringUpdate("after instance start")
 }

@@ -68,6 +68,7 @@ func trustedSigner(t *testing.T, dir string) seal.Signer {
 }
 
 func TestCurlAgentRejectsTamperedEnvelopes(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	dir := t.TempDir()
 	trust := filepath.Join(dir, "trust")

@@ -14,6 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 // forgeResponse returns a mutation that replaces an endpoint's responses.
@@ -209,6 +210,7 @@ var commandMutationTests = map[violation]mutationTest{
 
 // This verifies the checker itself: every invariant must be able to fail.
 func TestInvariantsDetectInjectedBugs(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	tests := map[string]map[violation]mutationTest{
 		"commands": commandMutationTests, "stack": stackMutationTests, "rollouts": rolloutMutationTests,
 	}
