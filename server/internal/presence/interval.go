@@ -17,6 +17,9 @@ const (
 	nodesPerStep = 5000
 	// maxAdaptiveInterval still lets heartbeats deliver every metrics sample.
 	maxAdaptiveInterval = api.MetricsInterval
+	// reconnectTimePerNode allows for the TLS handshakes and first requests of a fleet
+	// that reconnects at once. One core needs about half as long.
+	reconnectTimePerNode = 10 * time.Millisecond
 	// longestSetting names the row of the settings table that holds
 	// intervals.longest in seconds. It is absent until that exceeds the default.
 	longestSetting = "longest_heartbeat_interval_s"
@@ -35,6 +38,7 @@ type intervals struct {
 	fixed   time.Duration // 0 if the interval depends on the size of the fleet
 	current atomic.Int64  // sent to agents
 	longest atomic.Int64  // that an agent may still be using; at least current
+	nodes   atomic.Int64  // size of the fleet
 
 	changedAt time.Time // of current; used only by UpdateInterval
 }
@@ -49,6 +53,11 @@ func (t *Tracker) LongestInterval() time.Duration { return time.Duration(t.inter
 // OfflineAfter returns the time without a heartbeat after which a node is offline.
 func (t *Tracker) OfflineAfter() time.Duration { return api.OfflineAfter(t.LongestInterval()) }
 
+// reconnectPeriod returns how long nodes have to reconnect after an interruption.
+func (t *Tracker) reconnectPeriod() time.Duration {
+	return max(t.OfflineAfter(), time.Duration(t.intervals.nodes.Load())*reconnectTimePerNode)
+}
+
 // UpdateInterval adapts the heartbeat interval to the size of the fleet. It must
 // be called before requests are served and then periodically, but not
 // concurrently.
@@ -60,7 +69,7 @@ func (t *Tracker) UpdateInterval(ctx context.Context) error {
 	var nodes int
 	var stored time.Duration
 	err := t.store.View(ctx, func(tx *store.Tx) (err error) {
-		if stored, err = loadLongestInterval(tx); err == nil && t.intervals.fixed == 0 {
+		if stored, err = loadLongestInterval(tx); err == nil {
 			nodes, err = countJoined(tx)
 		}
 		return err
@@ -68,6 +77,7 @@ func (t *Tracker) UpdateInterval(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	t.intervals.nodes.Store(int64(nodes))
 	interval := t.intervals.fixed
 	if interval == 0 {
 		interval = IntervalFor(nodes)

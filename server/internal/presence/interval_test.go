@@ -103,6 +103,25 @@ func TestIntervalFollowsFleetSize(t *testing.T) {
 	})
 }
 
+func TestLargeFleetHasLongerToReconnect(t *testing.T) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		a := f.Join(t, "web")
+		wantInterval(t, a, 10)
+		f.Exec(t, `
+			WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 5000)
+			INSERT INTO nodes (id, name, status, labels, created_at) SELECT 'n' || i, 'n' || i, 'active', '{}', 1 FROM n`)
+		restartWithInterval(t, f, 10*time.Second)
+		runJobs(t, f, 45*time.Second)
+		if got := f.Node(t, a.ID).Presence; got != api.PresenceUnknown {
+			t.Errorf("presence 45s after a restart = %s, want unknown", got)
+		}
+		runJobs(t, f, 10*time.Second)
+		if got := f.Node(t, a.ID).Presence; got != api.Offline {
+			t.Errorf("presence 55s after a restart = %s, want offline", got)
+		}
+	})
+}
+
 func TestRestartWithShorterInterval(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		restartWithInterval(t, f, time.Minute)

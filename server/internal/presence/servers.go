@@ -97,11 +97,11 @@ func (t *Tracker) streamLoggedLocked(nodeID string, now time.Time) bool {
 // it may be healthy even if it has timed out.
 //
 // That applies to all nodes while the servers have been listening too briefly. For
-// one offline threshold after a server stops, it applies to the nodes that were
+// one reconnect period after a server stops, it applies to the nodes that were
 // online then, because that server may have received heartbeats that it never stored.
 func (t *Tracker) graceLocked(now time.Time) (seenAfter int64) {
-	threshold := t.OfflineAfter()
-	if now.Sub(t.observeClockLocked(now)) < threshold {
+	threshold, period := t.OfflineAfter(), t.reconnectPeriod()
+	if now.Sub(t.observeClockLocked(now)) < period {
 		return math.MinInt64
 	}
 	seenAfter = math.MaxInt64
@@ -109,7 +109,7 @@ func (t *Tracker) graceLocked(now time.Time) (seenAfter int64) {
 		return seenAfter
 	}
 	for writer, s := range t.log.servers {
-		if writer != t.log.writer && !s.running(now) && now.Sub(s.at).Abs() < threshold {
+		if writer != t.log.writer && !s.running(now) && now.Sub(s.at).Abs() < period {
 			seenAfter = min(seenAfter, s.at.Add(-threshold).UnixMilli())
 		}
 	}
@@ -147,7 +147,7 @@ func (t *Tracker) endFlush() {
 	t.observeClockLocked(now)
 	t.log.flushingSince = time.Time{}
 	maps.DeleteFunc(t.log.servers, func(_ string, s *server) bool {
-		return now.Sub(s.at).Abs() >= 2*logRetention+t.OfflineAfter()
+		return now.Sub(s.at).Abs() >= 2*logRetention+t.reconnectPeriod()
 	})
 }
 
