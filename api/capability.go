@@ -42,6 +42,8 @@ const (
 	CapabilityBuilds = "builds"
 	// CapabilityUpgrade means that the agent applies an [UpgradeDocument].
 	CapabilityUpgrade = "upgrade"
+	// CapabilityMesh means that the agent applies a [PeersDocument] and [MeshRoutes].
+	CapabilityMesh = "mesh"
 )
 
 // Capabilities returns the names of all capabilities in this version of the
@@ -51,7 +53,7 @@ func Capabilities() []string {
 		CapabilityConfigDigest, CapabilityDiagnostics, CapabilityReleaseInfo, CapabilitySelfStats,
 		CapabilityLinkCapabilities, CapabilityAppServices, CapabilityAppVolumes, CapabilityNodeValues,
 		CapabilityIngress, CapabilityDatabases, CapabilityBackups, CapabilityRegistry, CapabilityBuilds,
-		CapabilityUpgrade,
+		CapabilityUpgrade, CapabilityMesh,
 	}
 }
 

@@ -58,6 +58,10 @@ const (
 	// enabled. Reasons: Serving, Starting, PortInUse, CaddyTooOld, CaddyUnavailable,
 	// ConfigRejected, TierTooLow.
 	ConditionIngress ConditionType = "IngressReady"
+	// The node's mesh interface is configured. Present only if the mesh is enabled.
+	// Reasons: Configured, Starting, RangeConflict, PortInUse, Unavailable,
+	// ProxyUnavailable, TierTooLow.
+	ConditionMesh ConditionType = "MeshReady"
 	// The node can use the built-in registry. Present only if the node has Docker
 	// and has checked the registry. Reasons: Reachable, Unreachable.
 	ConditionRegistry ConditionType = "RegistryReachable"

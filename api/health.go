@@ -16,6 +16,8 @@ type Health struct {
 	Registry *RegistryHealth `json:"registry,omitempty"`
 	// State of the reverse proxy. Omitted unless ingress is enabled.
 	Ingress *IngressHealth `json:"ingress,omitempty"`
+	// State of the WireGuard mesh. Omitted unless the mesh is enabled.
+	Mesh *MeshHealth `json:"mesh,omitempty"`
 	// Why the node does not offer managed databases. Truncated to 4 KiB.
 	IsolationError string `json:"isolation_error,omitempty"`
 
@@ -69,6 +71,11 @@ func (h *Health) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 	}
 	if i := h.Ingress; i != nil {
 		i.Reason, i.Message = IngressReason(Truncate(string(i.Reason), 40)), Truncate(i.Message, MaxMessage)
+	}
+	if m := h.Mesh; m != nil {
+		m.Reason, m.Message = MeshReason(Truncate(string(m.Reason), 40)), Truncate(m.Message, MaxMessage)
+		m.Peers = min(max(m.Peers, 0), MaxMeshNodes)
+		m.Connected = min(max(m.Connected, 0), m.Peers)
 	}
 	if h.Registry != nil {
 		h.Registry.Error = Truncate(h.Registry.Error, MaxMessage)

@@ -169,6 +169,9 @@ type Cursors struct {
 	// Changes with the node's routes document. Omitted until ingress is configured on
 	// the node or the server is restored from a backup.
 	Routes *int64 `json:"routes,omitempty"`
+	// Changes with the node's peers document. Omitted until the mesh is configured on
+	// the node or the server is restored from a backup.
+	Peers *int64 `json:"peers,omitempty"`
 	// Changes with the node's upgrade document. Omitted until an upgrade is requested.
 	Upgrade *int64 `json:"upgrade,omitempty"`
 }

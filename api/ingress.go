@@ -124,6 +124,9 @@ type RoutesDocument struct {
 	// JSON array of the [KeyPair] values that the routes name, encrypted with the
 	// node's public key and bound to the enclosing [Envelope].
 	SealedCertificates []byte `json:"sealed_certificates,omitempty"`
+	// Present if the node is in the mesh. For a gateway, routes also has the routes
+	// of the nodes that it serves.
+	Mesh *MeshRoutes `json:"mesh,omitempty"`
 }
 
 // KeyPair is an uploaded certificate chain and its private key, both in PEM.

@@ -73,10 +73,12 @@ type RouteSummary struct {
 	// Why the route is not active, naming an affected node. For an active route, it
 	// names a node that is offline, if there is one.
 	Message string `json:"message,omitempty"`
-	// Number of nodes that have the route and have ingress enabled.
+	// Number of nodes that have ingress enabled and serve the route, including gateways.
 	Nodes int `json:"nodes"`
 	// Number of those nodes on which the route was last known to be active.
 	ActiveNodes int `json:"active_nodes"`
+	// Number of those nodes that are gateways and forward the route to other nodes.
+	Gateways int `json:"gateways,omitempty"`
 	// Status of the certificate in the worst state on any node. If several have
 	// that state, the one that expires first is reported.
 	CertificateStatus *CertificateStatus `json:"certificate_status,omitempty"`

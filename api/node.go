@@ -90,6 +90,8 @@ type Node struct {
 
 	// Whether ingress is enabled. See [GetNodeIngress].
 	Ingress bool `json:"ingress,omitempty"`
+	// Whether the mesh is enabled. See [GetNodeMesh].
+	Mesh bool `json:"mesh,omitempty"`
 	// Protocol version of the running agent.
 	Protocol int `json:"protocol,omitempty"`
 	// The agent's description of itself and its machine, such as its kernel

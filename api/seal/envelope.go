@@ -27,6 +27,7 @@ const (
 	TagAuditHead Tag = "beckon-audit-head:v1"
 	TagAccess    Tag = "beckon-access:v1"
 	TagRoutes    Tag = "beckon-routes:v1"
+	TagPeers     Tag = "beckon-peers:v1"
 	TagUpgrade   Tag = "beckon-upgrade:v1"
 )
 

@@ -20,6 +20,7 @@ const (
 	Secrets Document = "secrets_cursor"
 	Access  Document = "access_cursor"
 	Routes  Document = "routes_cursor"
+	Peers   Document = "peers_cursor"
 	Upgrade Document = "upgrade_cursor"
 )
 
