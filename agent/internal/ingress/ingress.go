@@ -62,6 +62,7 @@ type Manager struct {
 
 	mu      sync.Mutex // guards the fields below and the upstream files
 	doc     state.Routes
+	mesh    MeshNetwork
 	routes  map[string][]api.AppRoute                     // by app
 	pools   map[string]map[upstream.Backend]upstream.Pool // by app
 	version int                                           // incremented when doc or routes change
