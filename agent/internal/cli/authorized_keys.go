@@ -20,9 +20,9 @@ Set AuthorizedKeysCommandUser to the user that runs the agent. Do not use
 "nobody": other services share it and could tamper with the output.
 
 This command works while the agent is stopped and, as sshd requires, exits with
-0 even if no key matches. If the node cannot use its SSH grants, such as after a
-week without contact with the server, it prints no keys and writes the reason to
-stderr.`,
+0 even if no key matches. The keys come from "beckon access grant". If the node's
+copy of them is unusable, such as after a week without contact with the server,
+the command prints no keys and writes the reason to stderr.`,
 		ArgsUsage: "USER [FINGERPRINT]",
 		Flags:     []urfave.Flag{stateFlag()},
 		Action: func(c *urfave.Context) error {

@@ -69,7 +69,7 @@ func dockerFlag() urfave.Flag {
 func noDatabasesFlag() urfave.Flag {
 	return &urfave.BoolFlag{
 		Name: "no-databases", EnvVars: []string{"BECKON_NO_DATABASES"},
-		Usage: "Do not offer managed databases, which need firewall rules and a network isolation self-check",
+		Usage: "Do not offer managed databases, for which the agent adds and tests firewall rules",
 	}
 }
 

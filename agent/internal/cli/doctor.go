@@ -36,7 +36,7 @@ the latest report; view it with "beckon node doctor NODE --last".`,
 			},
 			&urfave.BoolFlag{Name: "json", Usage: "Shorthand for --output json"},
 		}, proxyFlags()...),
-		Action: delegated(func(c *urfave.Context) error {
+		Action: withActiveVersion(func(c *urfave.Context) error {
 			if d := c.Duration("stream-duration"); d < 0 || d > time.Minute {
 				return cmdline.Usagef("--stream-duration must be at most 1m")
 			}

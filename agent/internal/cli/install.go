@@ -198,7 +198,7 @@ func uninstall(c *urfave.Context) error {
 		return err
 	}
 	// The installed binary may be too old for the server or for the state directory.
-	return delegated(removeAgent)(c)
+	return withActiveVersion(removeAgent)(c)
 }
 
 func removeAgent(c *urfave.Context) error {

@@ -18,7 +18,7 @@ read-only mounted files, configs and secrets are deleted.`,
 			stateFlag(),
 			&urfave.BoolFlag{Name: "force", Usage: "Leave even if apps are deployed on this node"},
 		),
-		Action: delegated(func(c *urfave.Context) error {
+		Action: withActiveVersion(func(c *urfave.Context) error {
 			name, err := agent.Leave(c.Context, agentConfig(c), c.Bool("force"))
 			if err != nil {
 				return err

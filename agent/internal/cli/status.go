@@ -19,7 +19,7 @@ func statusCommand() *urfave.Command {
 		Name:  "status",
 		Usage: "Show the node's identity and the agent's status",
 		Flags: []urfave.Flag{stateFlag()},
-		Action: delegated(func(c *urfave.Context) error {
+		Action: withActiveVersion(func(c *urfave.Context) error {
 			status, err := agent.ReadStatus(agent.Config{StateDir: c.String("state")})
 			if err != nil {
 				return withSudoHint(err)

@@ -29,11 +29,11 @@ func upgradeFlags() []urfave.Flag {
 		noRemoteUpgradesFlag(),
 		&urfave.DurationFlag{
 			Name: "upgrade-trial-period", EnvVars: []string{"BECKON_UPGRADE_TRIAL_PERIOD"}, DefaultText: "30s",
-			Usage: "`DURATION` for which a new agent version must stay connected to be confirmed",
+			Usage: "`DURATION` for which a new agent version must stay connected for the upgrade to succeed",
 		},
 		&urfave.DurationFlag{
 			Name: "upgrade-timeout", EnvVars: []string{"BECKON_UPGRADE_TIMEOUT"}, DefaultText: "5m",
-			Usage: "Roll back a new agent version that is not confirmed within `DURATION`",
+			Usage: "Roll back an agent upgrade that has not succeeded within `DURATION`",
 		},
 	}
 }
@@ -55,9 +55,9 @@ func runArgs(c *urfave.Context) []string {
 	return args
 }
 
-// delegated returns an action that runs the command with the active agent version, if
-// remote upgrades have made that a different binary.
-func delegated(action urfave.ActionFunc) urfave.ActionFunc {
+// withActiveVersion returns an action that runs the command with the active agent
+// version, if remote upgrades have made that a different binary.
+func withActiveVersion(action urfave.ActionFunc) urfave.ActionFunc {
 	return func(c *urfave.Context) error {
 		cfg := agent.Config{StateDir: c.String("state"), Version: version.String()}
 		if err := agent.Delegate(cfg, os.Args[1:]); err != nil {

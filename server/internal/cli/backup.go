@@ -33,7 +33,9 @@ host. The server can keep running. Use "-" as FILE to write to stdout. Anyone wi
 an unencrypted backup can impersonate the server.
 
 The subcommands use the API to manage backups of databases, volumes and the server.
-To take one, use "beckon db backup", "beckon volume backup" or a schedule.`,
+To take one, use "beckon db backup", "beckon volume backup" or a schedule.
+Database and volume backups are written on the node. The server stores a second,
+encrypted copy (the off-node copy) in its --backup-storage.`,
 		Subcommands: append(backupSubcommands(), backupScheduleCommand()),
 		Flags: append(slices.Concat(dataFlags(false), storageFlags()), passphraseFlag(),
 			&urfave.BoolFlag{Name: "replace", Usage: "Overwrite the backup file if it already exists"},

@@ -66,7 +66,7 @@ to it can connect, and they are placed on the same node.`,
 				Name:  "remove",
 				Usage: "Take a final backup and delete a database",
 				Description: `Nothing is deleted if the final backup fails or an app still links to the database.
-Its backups are deleted 7 days later.`,
+The database's backups are deleted 7 days after it is removed.`,
 				ArgsUsage: "DATABASE",
 				Flags:     destructiveFlags(api.BackupFinal),
 				Action:    databaseAction(removeDatabase),

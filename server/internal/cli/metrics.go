@@ -11,9 +11,9 @@ import (
 	urfave "github.com/urfave/cli/v2"
 )
 
-const metricsDescription = `Shows the latest, average and highest value in the time range. The trend is a small
-chart from zero to the highest value, with a dot where there is no data. JSON output has
-every value. Samples are stored for a day, and hourly averages for 30 days.`
+const metricsDescription = `Shows the latest, average and highest value in the time range. The TREND column is a
+sparkline scaled from zero to the highest value, with a dot where there is no data. JSON
+output has every value. Samples are stored for a day, and hourly averages for 30 days.`
 
 func nodeMetricsCommand() *urfave.Command {
 	return metricsCommand("Show a node's CPU, memory and disk usage over time", "NODE", api.GetNodeMetrics,

@@ -37,7 +37,8 @@ func builderCommand() *urfave.Command {
 		Name:  "builder",
 		Usage: "Choose the nodes that build images for other nodes",
 		Description: `A builder sees the source code and build secrets of apps, and other nodes run the
-images that it produces. An app that is placed with --node needs no builder.`,
+images that it produces. An app that is deployed with --node needs no builder,
+because that node can build it.`,
 		Subcommands: []*urfave.Command{
 			{
 				Name:        "enable",

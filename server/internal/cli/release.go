@@ -46,9 +46,12 @@ func releaseCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "release",
 		Usage: "Manage the agent binaries that nodes install and upgrade to",
-		Description: `A release is a version of the agent, with one binary per platform. The server adds
-the release that is bundled with it at startup. Install commands use the default
-release, and "beckon node upgrade" moves nodes to any release.`,
+		Description: `A release is a version of the agent, with one binary per platform. At startup, the
+server imports the release that is bundled with it. "beckon node upgrade" moves nodes
+to any release.
+
+The install command from "beckon token create" uses the default release: the bundled
+one, or else the one with the server's version, or else the most recently added.`,
 		Subcommands: []*urfave.Command{
 			{
 				Name:      "add",
@@ -60,7 +63,7 @@ a binary again repairs the server's copy.`,
 				Flags: []urfave.Flag{
 					&urfave.StringFlag{
 						Name:  "version",
-						Usage: "`VERSION` that the binaries report, if they have no version stamp",
+						Usage: "`VERSION` that the binaries report, if it was not embedded at build time",
 					},
 				},
 				Action: apiAction(addRelease),

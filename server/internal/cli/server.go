@@ -60,7 +60,7 @@ func serverFlags() []urfave.Flag {
 		&urfave.StringFlag{
 			Name:        "agent-binaries",
 			Usage:       "Import the bundled agent release from `DIR` at startup, or \"none\"",
-			DefaultText: "beside the server's binary, and ../lib/beckon/agents",
+			DefaultText: "the server binary's directory, and ../lib/beckon/agents relative to it",
 		},
 		&urfave.StringSliceFlag{
 			Name:  "tls-san",

@@ -24,7 +24,7 @@ func storageFlags() []urfave.Flag {
 		},
 		&urfave.StringFlag{
 			Name:        "backup-storage",
-			Usage:       "`LOCATION` of off-node and scheduled server backups: a directory or s3://BUCKET/PREFIX",
+			Usage:       "`LOCATION` for database, volume and scheduled server backups: a directory or s3://BUCKET/PREFIX",
 			DefaultText: "the backups/ directory under --storage",
 		},
 		&urfave.StringFlag{

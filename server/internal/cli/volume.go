@@ -35,11 +35,7 @@ without containers are listed as volumes too.`,
 		Subcommands: []*urfave.Command{
 			volumes.command(),
 			backupVolumeCommand(),
-			backupList("List backups of volumes, newest first", func(inv *invocation) api.SubjectFilter {
-				return api.SubjectFilter{
-					Type: api.SubjectVolume, App: inv.Args().Get(0), Volume: inv.Args().Get(1),
-				}
-			}).commandWithArgs("backups", "[APP] [KEY]"),
+			volumeBackupsCommand(),
 			restoreVolumeCommand(),
 			{
 				Name:  "remove",
@@ -55,6 +51,14 @@ than one node has the volume, --node or --all-nodes is required.`,
 			},
 		},
 	}
+}
+
+func volumeBackupsCommand() *urfave.Command {
+	c := backupList("List backups of volumes, newest first", func(inv *invocation) api.SubjectFilter {
+		return api.SubjectFilter{Type: api.SubjectVolume, App: inv.Args().Get(0), Volume: inv.Args().Get(1)}
+	}).commandWithArgs("backups", "[APP] [KEY]")
+	c.Description = `KEY is the volume's name within the app, as shown by "beckon volume list".`
+	return c
 }
 
 func volumeRow(inv *invocation, v api.Volume) []string {
@@ -140,8 +144,8 @@ func restoreVolumeCommand() *urfave.Command {
 		Name:  "restore",
 		Usage: "Replace the contents of a volume with a backup",
 		Description: `The node, app and volume default to those of the backup. A missing volume is created,
-and an existing one is backed up first. The services that mount the volume are
-stopped during the restore. If it fails, the volume is unchanged.`,
+and an existing one is first saved in a safety backup. The services that mount the
+volume are stopped during the restore. If it fails, the volume is unchanged.`,
 		ArgsUsage: "BACKUP",
 		Flags: append(destructiveFlags(api.BackupSafety),
 			&urfave.StringFlag{Name: "node", Usage: "Restore on `NODE`"},
