@@ -38,7 +38,7 @@ type worker struct {
 	// app. It guards observer and suspended.
 	lock      chan struct{}
 	observer  observer
-	suspended []string // names of slots; see Manager.Suspend
+	suspended []string // names of the replicas that Manager.Suspend stopped
 
 	routing routing
 
@@ -51,7 +51,7 @@ type worker struct {
 
 	desired    atomic.Pointer[desired.App]
 	masker     atomic.Pointer[redact.Masker]
-	preparing  atomic.Bool // downloads must not be pruned
+	preparing  atomic.Bool // a deploy is downloading files, which must not be pruned
 	snapshot   atomic.Pointer[snapshot]
 	progress   atomic.Pointer[api.DeploymentReport] // nil unless deploying
 	generation atomic.Int64                         // Manager.generation after the last operation

@@ -9,8 +9,9 @@ import (
 )
 
 // Enqueue stores a record in the named outbox until [Flush] delivers it. It
-// calls build with a unique ID of the form "<session>.<number>" and stores the
-// result as JSON. An outbox that exceeds limit records drops the oldest.
+// calls build with a unique ID of the form "<session>.<number>", where session
+// identifies this run of the agent, and stores the result as JSON. An outbox
+// that exceeds limit records drops the oldest.
 func (j *Journal) Enqueue(outbox string, limit int, build func(id string) any) error {
 	return j.write(func(tx *bbolt.Tx) error {
 		b, err := tx.CreateBucketIfNotExists(outboxBucket(outbox))

@@ -48,6 +48,9 @@ const (
 // whose last merge was interrupted. It compares the previous upload (state.Base),
 // the new upload (want) and the file on the node. It also reports whether the
 // node's version exists nowhere else and must be backed up first.
+//
+// A merge is "undoing" if it reverts a merge that is not final yet, as when a
+// failed deploy returns to the previous revision.
 func decide(state pathState, want, node version, policy api.ConflictPolicy) (a action, backup bool) {
 	undoing := state.undoneBy(want)
 	unmodified := slices.ContainsFunc(append(state.uploadedVersions(), want), node.sameContent)
@@ -61,12 +64,14 @@ func decide(state pathState, want, node version, policy api.ConflictPolicy) (a a
 		return actionKeep, false
 	case node.sameContent(want) && want.Exec == state.Base.Exec && want.Private == state.Base.Private && !state.Dirty:
 		return actionKeep, false
-	case want.Kind == kindAbsent: // only undoing deletes files
+	case want.Kind == kindAbsent: // a file that is no longer uploaded stays on the node
 		return actionKeep, false
 	case unmodified:
 		return actionWrite, false
 	case state.Base.Kind == kindAbsent && node.sameContent(state.Dropped):
-		return actionWrite, backup // the previous revision could not restore it
+		// The file is uploaded again. Back it up, because the previous revision
+		// does not include it and so could not restore it.
+		return actionWrite, backup
 	case state.Base.Kind == kindAbsent && want == state.Dropped:
 		return actionKeep, false
 	case state.Dirty: // the file may be half written
@@ -241,8 +246,8 @@ func (m *merge) observe(name string, state pathState, cleared map[string]bool) (
 	return reached, v, err
 }
 
-// checkSource verifies that the engine can mount a source safely. The engine
-// follows symlinks as root, so one could expose any file on the host.
+// checkSource verifies that the source of a bind mount is safe to mount. Docker
+// follows symlinks as root, so a symlink could expose any file on the host.
 func (m *merge) checkSource(source string) (exists bool, err error) {
 	for name := source; name != "."; name = path.Dir(name) {
 		if m.upload[name].Kind == kindSymlink {

@@ -22,7 +22,8 @@ import (
 )
 
 const (
-	// maxImportExpansion allows for SQL text being larger than the stored rows.
+	// maxImportExpansion limits an uncompressed dump to this multiple of the
+	// database's storage limit. SQL text can be larger than the stored rows.
 	maxImportExpansion = 10
 	// stallTimeout is how long a download may deliver nothing.
 	stallTimeout = 2 * time.Minute
@@ -44,8 +45,9 @@ func (m *Manager) Import(
 	return res, dispatch.WithOutput(err, res)
 }
 
-// importUntrusted is like importDump, but has the swap or the cleanup revert the
-// dump's changes to the settings of the app role.
+// importUntrusted is like importDump, but first saves the settings of the app's
+// PostgreSQL role, which the dump can change. [cluster.swap] or [cluster.cleanUp]
+// restores them.
 func (c cluster) importUntrusted(ctx context.Context, dump *sqldump.Dump) (api.ImportSummary, error) {
 	if _, err := c.admin(ctx, saveAppSettings); err != nil {
 		return dump.Summary(), fmt.Errorf("save the settings of the app role: %w", err)
@@ -97,8 +99,8 @@ func (c cluster) convert(ctx context.Context, w io.Writer, archive *sqldump.Dump
 	return nil
 }
 
-// loadSQL runs a script in the scratch database, in a session that was
-// authenticated without privileges.
+// loadSQL runs a script in the scratch database, logged in as the unprivileged
+// loadRole.
 func (c cluster) loadSQL(ctx context.Context, script *sqldump.Dump) (api.ImportSummary, error) {
 	// pgconn takes defaults from the agent's environment, so set everything.
 	config, err := pgconn.ParseConfig("host=127.0.0.1 port=5432 sslmode=disable sslnegotiation=postgres " +
@@ -108,7 +110,9 @@ func (c cluster) loadSQL(ctx context.Context, script *sqldump.Dump) (api.ImportS
 	}
 	config.Password, config.RuntimeParams = "", map[string]string{"options": loadOptions}
 	config.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
-		// BusyBox cat would use sendfile, which locks the pipe while it waits for input.
+		// Connect through a shell in the container that relays its stdin and stdout
+		// to PostgreSQL. It uses dd because BusyBox cat calls sendfile, which locks
+		// the pipe while it waits for input.
 		const relay = `exec 3<>/dev/tcp/127.0.0.1/$0 && { dd bs=64k <&0 >&3 2>/dev/null & exec dd bs=64k <&3; }`
 		return c.engine.DialExec(ctx, c.containerID, taskArgs("bash", "-c", relay, strconv.Itoa(api.PostgresPort)))
 	}

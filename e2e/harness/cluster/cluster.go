@@ -49,7 +49,7 @@ type Cluster struct {
 	Servers        []*Server
 	Postgres       *postgres.Server // nil with [HAConfig.Database]
 	LoadBalancer   *haproxy.Proxy   // nil without [HAConfig.LoadBalancer]
-	MaintenanceEnv []string         // what commands such as beckon backup need besides --data
+	MaintenanceEnv []string         // environment for commands that take --data, such as beckon backup
 	ProxyCA        string           // the --proxy-ca of agents if the load balancer terminates TLS
 
 	t         testing.TB
@@ -120,7 +120,8 @@ func (c *Cluster) onlyServer() *Server {
 	return &Server{DataDir: c.DataDir, AgentAddr: c.AgentAddr, OperatorAddr: c.OperatorAddr}
 }
 
-// waitUntilReady waits for the server process p, which view connects to.
+// waitUntilReady waits until the server process p is ready. view returns a
+// Cluster that sends its requests to that server.
 func (c *Cluster) waitUntilReady(p *proc.Process, view func() *Cluster) {
 	c.t.Helper()
 	wait.For(c.t, "the server", func() error {

@@ -37,9 +37,10 @@ func (t Target) newerKeys(ctx context.Context, m Manifest, tables []string, l Lo
 	if err != nil {
 		return nil, unavailable
 	}
-	// An earlier restore retains the keys, but removes the rotation from the audit log,
-	// and possibly this backup's last entry too. Older versions recorded rotations only
-	// in the audit log.
+	// Look for a rotation in both the keys and the audit log. The log is not enough:
+	// an earlier restore may have kept the rotated keys but replaced the log with one
+	// that lacks the rotation, or even this backup's last entry. The keys are not
+	// enough: older Beckon versions recorded rotations only in the log.
 	differs := string(seal.PinOf(keys.State().CAs[0])) != m.CA
 	if keys.Supersedes(seal.Pin(m.CA)) || l.sameCluster && (l.caRotated || differs) {
 		return keys, KeysRetained

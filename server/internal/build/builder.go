@@ -16,7 +16,7 @@ import (
 )
 
 // loadBuilder returns a node's settings, with the default concurrency filled in, and
-// the slots that its tasks hold.
+// the numbers of the concurrency slots in use. Each unfinished task occupies one.
 func loadBuilder(tx *store.Tx, nodeID string) (settings api.BuilderSettings, slots []int, err error) {
 	err = tx.QueryRow(`SELECT settings FROM builders WHERE node_id = $1`, nodeID).Scan(store.JSON(&settings))
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {
@@ -42,7 +42,8 @@ func enabledBuilders(tx *store.Tx) ([]string, error) {
 	return store.Collect(rows, store.ScanText)
 }
 
-// candidates returns the enabled builders and, if it is active, the node ownNode.
+// candidates returns the enabled builders and, if it is active, ownNode: the node
+// that the app is pinned to, which may build it without being a builder.
 func (s *Service) candidates(tx *store.Tx, ownNode string) (all []candidate, err error) {
 	ids, err := enabledBuilders(tx)
 	if ownNode != "" && !slices.Contains(ids, ownNode) {
@@ -65,8 +66,9 @@ func (s *Service) candidates(tx *store.Tx, ownNode string) (all []candidate, err
 	return all, nil
 }
 
-// Check returns [api.InvalidState] with a remedy if no node could build t, not even
-// after waiting for it. It uses only t's service, platform, settings and own node.
+// Check returns an [api.InvalidState] error that suggests a fix if no node could
+// build t, even after busy or offline builders become available. It uses only t's
+// service, platform, settings and [Task.OwnNode].
 func (s *Service) Check(tx *store.Tx, t Task) error {
 	if t.MirrorOf != "" {
 		return nil

@@ -16,20 +16,21 @@ func (c counts[K]) add(key K, n int) {
 	}
 }
 
-// fleetStatus holds the status of apps as sums over their nodes, so that one node
-// can be replaced without reading the others.
+// fleetStatus holds the status of apps as sums over their nodes, so that a change
+// on one node can be applied without reading the other nodes' deployments.
 type fleetStatus struct {
-	apps   map[string]*appStatus // by ID; only those that have nodes
-	active counts[api.DeploymentState]
+	apps   map[string]*appStatus       // by ID; only those that have nodes
+	active counts[api.DeploymentState] // deployments that match IsActive, by state
 }
 
 type appStatus struct {
 	name            string
 	nodes           map[string]*nodeStatus // by ID
-	active, removed tally                  // by the status of the node
+	active, removed tally                  // sums over active nodes, and over all other nodes
 }
 
-// add adds the deployments of apps on nodes that f does not have, oldest first.
+// add adds deployments to the sums. The rows must be sorted oldest first, and f
+// must not already have a status for the same app and node.
 func (f *fleetStatus) add(rows []statusRow) {
 	groups := map[[2]string][]statusRow{}
 	for _, r := range rows {
@@ -87,7 +88,8 @@ type nodeStatus struct {
 	problem                        *problem // the most important one, if any
 	nodeActive, hostAccess         bool
 
-	// These fields describe the deployment that represents the node.
+	// These fields describe the node's current deployment: the installed one if
+	// there is one (see Live), or else the newest.
 	failedOnFormerNode bool
 	state              api.DeploymentState
 	ready, desired     int
@@ -132,14 +134,14 @@ func newNodeStatus(rows []statusRow) *nodeStatus {
 
 // tally is the sum of an app's status on some nodes.
 type tally struct {
-	deploying, live                  int // deployments
-	hostAccess                       int // nodes
-	all, current                     nodeCounts
+	deploying, live                  int        // deployments
+	hostAccess                       int        // nodes
+	all, current                     nodeCounts // current omits nodes with failedOnFormerNode
 	activeRevisions, failedRevisions counts[int64]
 	problems                         []*problem // sorted by compareProblems
 }
 
-// nodeCounts sums the deployments that represent some nodes.
+// nodeCounts sums the current deployments of a set of nodes.
 type nodeCounts struct {
 	nodes, ready, desired int
 	states                counts[api.DeploymentState]
@@ -190,8 +192,8 @@ func (a *appStatus) summary() (s Summary) {
 	if t.all.nodes == 0 { // nodes that were removed matter only if the app has no others
 		t = &a.removed
 	}
-	// A node that no longer has the app is not counted either, but its failed deploy
-	// can still provide the status message.
+	// If the app is installed anywhere, do not count nodes where a deploy failed and
+	// that should no longer run it. Their failures can still set the status message.
 	c := t.all
 	if t.live > 0 {
 		c = t.current

@@ -23,8 +23,8 @@ const vaultID = "pki/keys"
 // ErrNoKeys reports that the database has no CA and signing keys.
 var ErrNoKeys = errors.New("the database has no CA")
 
-// generationCache caches the generation of the keys in the database. Its only key
-// is the empty string.
+// generationCache caches the generation number of the keys in the database, which
+// increases whenever they change. It has one entry, under the empty string.
 const generationCache = store.KeyedCache[int64]("cluster-keys")
 
 // storedKeys is the JSON format of [Keys].
