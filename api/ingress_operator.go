@@ -33,10 +33,10 @@ type NodeIngress struct {
 
 // PutNodeIngress replaces a node's ingress settings. Enabling ingress requires
 // the node's highest privilege level (tier 3). The IngressReady condition shows
-// the outcome.
+// the outcome. Disabling it on a mesh gateway fails with [Conflict].
 var PutNodeIngress = Endpoint[PutNodeIngressRequest, NodeIngress]{
 	Method: http.MethodPut, Path: "/api/v1/nodes/{node}/ingress", Scope: ScopeAdmin,
-	Errors: []Code{NotFound, NodeInactive, TierTooLow, CapabilityMissing},
+	Errors: []Code{NotFound, NodeInactive, TierTooLow, CapabilityMissing, Conflict, TooLarge},
 }
 
 // PutNodeIngressRequest is the complete set of a node's ingress settings.
@@ -58,20 +58,22 @@ type ListRoutesRequest struct {
 	PageRequest
 	// Only the routes of the app with this ID or name.
 	App string `query:"app" json:"-"`
-	// Only the routes on the node with this ID or name, with their status there.
+	// Only the routes on the node with this ID or name, with their status there
+	// or, if it has ingress disabled, on the gateways that serve it.
 	Node string `query:"node" json:"-"`
 }
 
 // RouteSummary is a route and its status across the nodes that should serve it.
 type RouteSummary struct {
 	AppRoute
-	// Includes the port if the route's nodes listen on a nonstandard one.
+	// Includes the port if the route's nodes listen on a nonstandard one. Gateways
+	// take precedence.
 	URL string `json:"url"`
-	// The worst state on any node, or pending if no node has ingress enabled. A route
+	// The worst state on any node, or pending if no node serves the route. A route
 	// is active only if the proxy is ready and, with TLS, has a valid certificate.
 	State RouteState `json:"state"`
 	// Why the route is not active, naming an affected node. For an active route, it
-	// names a node that is offline, if there is one.
+	// names a node that is offline or a gateway that lacks upstreams, if there is one.
 	Message string `json:"message,omitempty"`
 	// Number of nodes that have ingress enabled and serve the route, including gateways.
 	Nodes int `json:"nodes"`

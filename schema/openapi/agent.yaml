@@ -4157,6 +4157,11 @@ components:
           format: int64
           description: Changes with the node's routes document. Omitted until ingress
             is configured on the node or the server is restored from a backup.
+        peers:
+          type: integer
+          format: int64
+          description: Changes with the node's peers document. Omitted until the mesh
+            is configured on the node or the server is restored from a backup.
         upgrade:
           type: integer
           format: int64
@@ -4197,6 +4202,11 @@ components:
           type: integer
           format: int64
           description: Changes with the node's routes document. Omitted until ingress
+            is configured on the node or the server is restored from a backup.
+        peers:
+          type: integer
+          format: int64
+          description: Changes with the node's peers document. Omitted until the mesh
             is configured on the node or the server is restored from a backup.
         upgrade:
           type: integer
@@ -4942,6 +4952,9 @@ components:
         ingress:
           $ref: '#/components/schemas/IngressHealth'
           description: State of the reverse proxy. Omitted unless ingress is enabled.
+        mesh:
+          $ref: '#/components/schemas/MeshHealth'
+          description: State of the WireGuard mesh. Omitted unless the mesh is enabled.
         isolation_error:
           type: string
           description: Why the node does not offer managed databases. Truncated to
@@ -5699,6 +5712,69 @@ components:
         digest:
           type: string
           description: Digest, as sha256:HEX.
+    MeshHealth:
+      description: MeshHealth summarizes a node's mesh. It does not affect placement.
+      type: object
+      required:
+        - peers
+        - connected
+      properties:
+        peers:
+          type: integer
+          description: Number of configured peers.
+        connected:
+          type: integer
+          description: Number of peers with a handshake in the last 3 minutes.
+        ready:
+          type: boolean
+          description: The interface, its firewall rules and the proxy are in place.
+        reason:
+          $ref: '#/components/schemas/MeshReason'
+        message:
+          type: string
+          description: Human-readable explanation and remedy. Truncated to 4 KiB.
+    MeshReason:
+      description: |-
+        MeshReason explains a MeshHealth. New values may be added.
+
+        * `Configured`: The configuration is applied.
+        * `Starting`: The interface or the proxy is being started.
+        * `RangeConflict`: The address range overlaps a route of the node, which was left unchanged.
+        * `PortInUse`: Another program is using the UDP port.
+        * `Unavailable`: The agent cannot create the interface or its firewall rules, for example because it is not root or the system is not Linux.
+        * `ProxyUnavailable`: The tunnel is up, but the proxy that receives requests is not.
+        * `TierTooLow`: The node does not grant the server the highest privilege level (tier 3).
+      type: string
+      enum:
+        - Configured
+        - Starting
+        - RangeConflict
+        - PortInUse
+        - Unavailable
+        - ProxyUnavailable
+        - TierTooLow
+    MeshRoutes:
+      description: MeshRoutes is the part of a RoutesDocument that concerns the mesh.
+        It is empty for a node that is not a gateway.
+      type: object
+      properties:
+        gateway:
+          type: boolean
+        apps:
+          type: object
+          additionalProperties:
+            type: array
+            items:
+              type: string
+          description: Names of the apps with routes on each node that the gateway
+            serves, by node ID. It omits the gateway itself. A node must not receive
+            the requests of other apps.
+        challenge_peers:
+          type: array
+          items:
+            type: string
+          description: IDs of the peer gateways that serve the same nodes, to which
+            ACME challenges that this gateway did not order are forwarded.
     Metrics:
       description: Metrics is a sample of the resource usage of a node and its instances.
         Values that could not be measured are omitted. Out-of-range values are dropped
@@ -6456,6 +6532,10 @@ components:
           contentEncoding: base64
           description: JSON array of the KeyPair values that the routes name, encrypted
             with the node's public key and bound to the enclosing Envelope.
+        mesh:
+          $ref: '#/components/schemas/MeshRoutes'
+          description: Present if the node is in the mesh. For a gateway, routes also
+            has the routes of the nodes that it serves.
     Runtime:
       description: |-
         Runtime identifies the driver that runs instances.

@@ -4843,7 +4843,7 @@ paths:
       summary: Replaces a node's ingress settings
       description: PutNodeIngress replaces a node's ingress settings. Enabling ingress
         requires the node's highest privilege level (tier 3). The IngressReady condition
-        shows the outcome.
+        shows the outcome. Disabling it on a mesh gateway fails with Conflict.
       security:
         - operatorToken:
             - admin
@@ -4921,7 +4921,8 @@ paths:
         - name: node
           in: query
           description: Only the routes on the node with this ID or name, with their
-            status there.
+            status there or, if it has ingress disabled, on the gateways that serve
+            it.
           schema:
             type: string
       responses:
@@ -12713,6 +12714,7 @@ components:
         * `StateWritable`: The agent can write to its state directory. Reasons: Writable, WriteFailed.
         * `DuplicateIdentity`: A second agent is using the node's identity. Reasons: MultipleAgents, SingleAgent.
         * `IngressReady`: The node's reverse proxy is serving its routes. Present only if ingress is enabled. Reasons: Serving, Starting, PortInUse, CaddyTooOld, CaddyUnavailable, ConfigRejected, TierTooLow.
+        * `MeshReady`: The node's mesh interface is configured. Present only if the mesh is enabled. Reasons: Configured, Starting, RangeConflict, PortInUse, Unavailable, ProxyUnavailable, TierTooLow.
         * `RegistryReachable`: The node can use the built-in registry. Present only if the node has Docker and has checked the registry. Reasons: Reachable, Unreachable.
       type: string
       enum:
@@ -12724,6 +12726,7 @@ components:
         - StateWritable
         - DuplicateIdentity
         - IngressReady
+        - MeshReady
         - RegistryReachable
     Config:
       description: Config is the effective configuration of a node's agent. The agent
@@ -14808,6 +14811,9 @@ components:
         ingress:
           $ref: '#/components/schemas/IngressHealth'
           description: State of the reverse proxy. Omitted unless ingress is enabled.
+        mesh:
+          $ref: '#/components/schemas/MeshHealth'
+          description: State of the WireGuard mesh. Omitted unless the mesh is enabled.
         isolation_error:
           type: string
           description: Why the node does not offer managed databases. Truncated to
@@ -15332,6 +15338,47 @@ components:
           type: object
           additionalProperties:
             type: string
+    MeshHealth:
+      description: MeshHealth summarizes a node's mesh. It does not affect placement.
+      type: object
+      required:
+        - peers
+        - connected
+      properties:
+        peers:
+          type: integer
+          description: Number of configured peers.
+        connected:
+          type: integer
+          description: Number of peers with a handshake in the last 3 minutes.
+        ready:
+          type: boolean
+          description: The interface, its firewall rules and the proxy are in place.
+        reason:
+          $ref: '#/components/schemas/MeshReason'
+        message:
+          type: string
+          description: Human-readable explanation and remedy. Truncated to 4 KiB.
+    MeshReason:
+      description: |-
+        MeshReason explains a MeshHealth. New values may be added.
+
+        * `Configured`: The configuration is applied.
+        * `Starting`: The interface or the proxy is being started.
+        * `RangeConflict`: The address range overlaps a route of the node, which was left unchanged.
+        * `PortInUse`: Another program is using the UDP port.
+        * `Unavailable`: The agent cannot create the interface or its firewall rules, for example because it is not root or the system is not Linux.
+        * `ProxyUnavailable`: The tunnel is up, but the proxy that receives requests is not.
+        * `TierTooLow`: The node does not grant the server the highest privilege level (tier 3).
+      type: string
+      enum:
+        - Configured
+        - Starting
+        - RangeConflict
+        - PortInUse
+        - Unavailable
+        - ProxyUnavailable
+        - TierTooLow
     MetricSeries:
       description: MetricSeries is the history of one metric of a node, an instance
         or an app.
@@ -15597,6 +15644,9 @@ components:
         ingress:
           type: boolean
           description: Whether ingress is enabled. See GetNodeIngress.
+        mesh:
+          type: boolean
+          description: Whether the mesh is enabled. See GetNodeMesh.
         protocol:
           type: integer
           description: Protocol version of the running agent.
@@ -17606,23 +17656,29 @@ components:
         url:
           type: string
           description: Includes the port if the route's nodes listen on a nonstandard
-            one.
+            one. Gateways take precedence.
         state:
           $ref: '#/components/schemas/RouteState'
-          description: The worst state on any node, or pending if no node has ingress
-            enabled. A route is active only if the proxy is ready and, with TLS, has
+          description: The worst state on any node, or pending if no node serves the
+            route. A route is active only if the proxy is ready and, with TLS, has
             a valid certificate.
         message:
           type: string
           description: Why the route is not active, naming an affected node. For an
-            active route, it names a node that is offline, if there is one.
+            active route, it names a node that is offline or a gateway that lacks
+            upstreams, if there is one.
         nodes:
           type: integer
-          description: Number of nodes that have the route and have ingress enabled.
+          description: Number of nodes that have ingress enabled and serve the route,
+            including gateways.
         active_nodes:
           type: integer
           description: Number of those nodes on which the route was last known to
             be active.
+        gateways:
+          type: integer
+          description: Number of those nodes that are gateways and forward the route
+            to other nodes.
         certificate_status:
           $ref: '#/components/schemas/CertificateStatus'
           description: Status of the certificate in the worst state on any node. If

@@ -16,3 +16,10 @@ CREATE TABLE gateway_nodes (
   PRIMARY KEY (gateway_id, node_id)
 );
 CREATE INDEX gateway_nodes_node_idx ON gateway_nodes (node_id);
+
+-- Digest of the node's routes as of the last time its gateways were notified.
+ALTER TABLE nodes ADD COLUMN mesh_routes_digest TEXT NOT NULL DEFAULT '';
+-- The revision in which the app's routes last changed, which may have been pruned.
+-- Empty for a revision without routes.
+ALTER TABLE revisions ADD COLUMN routes_revision_id TEXT NOT NULL DEFAULT '';
+UPDATE revisions SET routes_revision_id = id WHERE routes_digest <> '';

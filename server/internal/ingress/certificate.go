@@ -187,12 +187,15 @@ func (s *Service) saveCertificate(tx *store.Tx, c api.Certificate, pair []byte) 
 	})
 }
 
-// certificateChanged makes the nodes that use a certificate fetch their ingress
-// configuration again.
+// certificateChanged makes the nodes that use a certificate, and their gateways,
+// fetch their ingress configuration again.
 func (s *Service) certificateChanged(tx *store.Tx, name string) error {
 	const nodesUsingCert = `(
-		SELECT d.node_id FROM deployments d WHERE ` + deployment.IsActive + `
-			AND d.revision_id IN (SELECT revision_id FROM revision_hosts WHERE certificate = %s))`
+		WITH direct AS (
+			SELECT d.node_id FROM deployments d WHERE ` + deployment.IsActive + `
+				AND d.revision_id IN (SELECT revision_id FROM revision_hosts WHERE certificate = %s))
+		SELECT node_id FROM direct
+		UNION SELECT gateway_id FROM gateway_nodes WHERE node_id IN (SELECT node_id FROM direct))`
 	tables, err := queryTables(tx, `n.ingress AND n.id IN `+fmt.Sprintf(nodesUsingCert, "$1"), name)
 	if err != nil {
 		return err

@@ -1,7 +1,6 @@
 package ingress
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -12,7 +11,6 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
-	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -143,7 +141,12 @@ func indexRoutes(tx *store.Tx, revisionID string, routes []api.AppRoute) error {
 	}
 	digest, err := digestOf(routes)
 	if err == nil {
-		_, err = tx.Exec(`UPDATE revisions SET routes_digest = $2 WHERE id = $1`, revisionID, digest)
+		_, err = tx.Exec(`
+			UPDATE revisions SET routes_digest = $2, routes_revision_id = COALESCE((
+				SELECT CASE WHEN p.routes_digest = $2 THEN p.routes_revision_id END FROM revisions p
+				WHERE p.app_id = revisions.app_id AND p.number < revisions.number
+				ORDER BY p.number DESC LIMIT 1), id)
+			WHERE id = $1`, revisionID, digest)
 	}
 	return err
 }
@@ -214,46 +217,4 @@ func describeOwner(ctx context.Context, name string) string {
 		return "an app that this token cannot access"
 	}
 	return "app " + name
-}
-
-// CheckNodes returns warnings about deploying routes to nodes. It returns
-// [api.TooLarge] if a node's ingress configuration would exceed the response
-// size limit.
-func CheckNodes(tx *store.Tx, routes []api.AppRoute, nodes []node.Row) (warnings []string, err error) {
-	if len(routes) == 0 {
-		return nil, nil
-	}
-	condition, args := `n.ingress`, []any{}
-	if len(nodes) == 1 {
-		condition += store.AndIn(&args, "n.id", []string{nodes[0].ID})
-	}
-	proxies, err := queryProxies(tx, condition, args...)
-	if err != nil {
-		return nil, err
-	}
-	tables, err := queryTables(tx, condition, args...)
-	if err != nil {
-		return nil, err
-	}
-	empty := newTable(nil)
-	for _, p := range proxies {
-		tables[p.nodeID] = cmp.Or(tables[p.nodeID], empty)
-	}
-	var disabled []string
-	checked := map[*table]bool{}
-	for _, n := range nodes {
-		if t := tables[n.ID]; t == nil {
-			disabled = append(disabled, n.Name)
-		} else if !checked[t] {
-			checked[t] = true
-			if err := t.checkGrowth(tx, routes, n.Name); err != nil {
-				return nil, err
-			}
-		}
-	}
-	if len(disabled) > 0 {
-		warnings = append(warnings, fmt.Sprintf("ingress is not enabled on %s, so the app's routes are not "+
-			"served there; enable it with `beckon node set %s --ingress`", api.Abbreviate(disabled), disabled[0]))
-	}
-	return warnings, nil
 }

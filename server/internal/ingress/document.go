@@ -2,7 +2,6 @@ package ingress
 
 import (
 	"context"
-	"database/sql"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -41,15 +40,24 @@ func (s *Service) buildDocument(tx *store.Tx, caller auth.Caller, seq int64) (d 
 		return d, err
 	}
 	d = api.RoutesDocument{Settings: p.settings, Routes: []api.AppRoute{}}
-	if err := tx.QueryRow(`SELECT routes_cursor FROM nodes WHERE id = $1`, caller.Node).Scan(&d.Cursor); err != nil {
+	var inMesh bool
+	err = tx.QueryRow(`SELECT routes_cursor, mesh FROM nodes WHERE id = $1`, caller.Node).Scan(&d.Cursor, &inMesh)
+	if err != nil {
 		return d, fmt.Errorf("read routes cursor: %w", err)
+	}
+	if inMesh {
+		d.Mesh = &api.MeshRoutes{}
 	}
 	if d.Paused, err = isFleetPaused(tx); err != nil || !p.settings.Enabled {
 		return d, err
 	}
 	t, err := getTable(tx, caller.Node)
-	if err == nil {
-		err = t.checkSize(tx, p.node) // a change of labels can add apps without a deploy
+	if err != nil {
+		return d, err
+	}
+	err = t.checkSize(tx, p.node) // a change of labels can add apps without a deploy
+	if err == nil && t.gateway != nil {
+		d.Mesh, err = t.meshRoutes(tx)
 	}
 	if d.Routes = t.routes; err == nil && len(t.certificates) > 0 {
 		d.SealedCertificates, err = s.sealCertificates(tx, caller, t.certificates, seq)
@@ -79,18 +87,21 @@ func (s *Service) sealCertificates(tx *store.Tx, caller auth.Caller, names []str
 	return seal.Seal(recipient, seal.DocumentInfo(seal.TagRoutes, caller.Node, seq), data)
 }
 
-// DeploymentsChanged makes a node fetch its routes again if they have changed,
-// by advancing their version number (cursor). Call it after changing the node's
-// deployments.
+// DeploymentsChanged makes a node and the gateways that serve it fetch their routes
+// again if they have changed, by advancing their version number (cursor). Call it
+// after changing the node's deployments.
 func (s *Service) DeploymentsChanged(tx *store.Tx, nodeID string) error {
-	var stored string
+	var hasIngress, inMesh bool
+	var stored, storedForMesh string
 	err := tx.QueryRow(`
-		SELECT i.routes_digest FROM node_ingress i JOIN nodes n ON n.id = i.node_id
-		WHERE i.node_id = $1 AND n.ingress`, nodeID).Scan(&stored)
-	if errors.Is(err, sql.ErrNoRows) {
-		return nil
-	} else if err != nil {
+		SELECT n.ingress, COALESCE(i.routes_digest, ''), n.mesh, n.mesh_routes_digest
+		FROM nodes n LEFT JOIN node_ingress i ON i.node_id = n.id WHERE n.id = $1`,
+		nodeID).Scan(&hasIngress, &stored, &inMesh, &storedForMesh)
+	if err != nil {
 		return fmt.Errorf("read routes digest: %w", err)
+	}
+	if err := s.notifyGateways(tx, nodeID, inMesh, storedForMesh); err != nil || !hasIngress {
+		return err
 	}
 	digest, err := routesDigest(tx, nodeID)
 	if err != nil || digest == stored {

@@ -8,12 +8,16 @@ import (
 )
 
 // AppsByHost returns the hosts that a node serves, each with the names of the apps
-// that have routes for it there. It is empty unless the node has ingress enabled.
+// that have routes for it there or, for a gateway, on the nodes that it serves. It
+// is empty unless the node has ingress enabled.
 func AppsByHost(tx *store.Tx, nodeID string) (map[string][]string, error) {
 	rows, err := tx.Query(`
-		SELECT DISTINCT h.host, d.app
-		FROM nodes n JOIN deployments d ON d.node_id = n.id JOIN revision_hosts h ON h.revision_id = d.revision_id
-		WHERE n.id = $1 AND n.ingress AND `+deployment.IsActive, nodeID)
+		SELECT DISTINCT h.host, used.app FROM (
+			SELECT DISTINCT d.revision_id, d.app FROM deployments d
+			WHERE `+deployment.IsActive+` AND d.node_id IN (
+				SELECT id FROM nodes WHERE id = $1 AND ingress
+				UNION ALL SELECT node_id FROM gateway_nodes WHERE gateway_id = $1)
+		) used JOIN revision_hosts h ON h.revision_id = used.revision_id`, nodeID)
 	if err != nil {
 		return nil, fmt.Errorf("list routed hosts: %w", err)
 	}

@@ -4,7 +4,8 @@
 //
 // Routes are part of a revision. Their owners and the nodes that have them are
 // derived from rollouts and deployments, so ownership never has to be released
-// explicitly.
+// explicitly. A mesh gateway also gets the routes of the nodes that it serves,
+// which package mesh determines.
 package ingress
 
 import (
@@ -148,7 +149,7 @@ func (s *Service) checkNode(tx *store.Tx, n node.Row, enable bool) error {
 	case n.Status != api.StatusActive:
 		return api.Errorf(api.NodeInactive, "node %s has status %s; ingress requires an active node", n.Name, n.Status)
 	case !enable:
-		return nil
+		return checkNotGateway(tx, n)
 	case n.Tier != nil && *n.Tier < int(api.TierManage):
 		return api.Errorf(api.TierTooLow,
 			"node %s allows tier %d, but ingress requires tier %d", n.Name, *n.Tier, api.TierManage)
@@ -161,6 +162,15 @@ func (s *Service) checkNode(tx *store.Tx, n node.Row, enable bool) error {
 		return err
 	}
 	return t.checkSize(tx, n.Name)
+}
+
+func checkNotGateway(tx *store.Tx, n node.Row) error {
+	gateways, err := queryGateways(tx, `n.id = $1`, n.ID)
+	if len(gateways) > 0 {
+		return api.Errorf(api.Conflict, "node %s is a mesh gateway, which requires ingress; "+
+			"first run `beckon node set %[1]s --mesh-gateway=false`", n.Name)
+	}
+	return err
 }
 
 func (s *Service) saveSettings(tx *store.Tx, nodeID string, settings api.IngressSettings) error {

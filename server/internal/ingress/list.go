@@ -70,7 +70,8 @@ func Summaries(tx *store.Tx, appName string) ([]api.RouteSummary, error) {
 	all, err := store.Cached(tx, "route status", func() (map[string]status, error) {
 		return queryStatus(tx, `n.ingress`)
 	})
-	const unservedMessage = "no node with this route has ingress enabled; run `beckon node set NODE --ingress`"
+	const unservedMessage = "no node with this route has ingress enabled or is served by a gateway; " +
+		"run `beckon node set NODE --ingress`, or see `beckon mesh status`"
 	return summarize(winningClaims(claims), all, unservedMessage, tx.Now), err
 }
 
@@ -83,18 +84,27 @@ func nodeSummaries(tx *store.Tx, ref string) ([]api.RouteSummary, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, err := queryStatus(tx, `n.ingress AND n.id = $1`, n.ID)
+	roles, err := queryRoles(tx, []node.Row{n})
+	if err != nil {
+		return nil, err
+	}
+	condition := `n.ingress AND n.id = $1`
 	unservedMessage := fmt.Sprintf("ingress is not enabled; run `beckon node set %s --ingress`", n.Name)
+	if roles[n.ID].mesh && !n.Ingress {
+		condition = `n.ingress AND ` + servesNode("$1")
+		unservedMessage = "no gateway serves this route; " + noGatewayRemedy
+	}
+	all, err := queryStatus(tx, condition, n.ID)
 	return summarize(t.routes, all, unservedMessage, tx.Now), err
 }
 
 // status is the combined status of a route on its nodes.
 type status struct {
 	routeStatus
-	nodes, active int
-	certificate   *api.CertificateStatus
-	settings      api.IngressSettings // of the first node
-	route         api.AppRoute        // as the first node runs it
+	nodes, active, gateways int
+	certificate             *api.CertificateStatus
+	settings                api.IngressSettings // of the first node; gateways come first
+	route                   api.AppRoute        // as the first node runs it
 }
 
 // queryStatus combines the reports of the nodes that match an SQL condition. The
@@ -106,7 +116,7 @@ func queryStatus(tx *store.Tx, condition string, args ...any) (map[string]status
 	}
 	rows, err := tx.Query(`
 		SELECT `+proxyColumns+`, CASE WHEN i.reported_settings = '' THEN '' ELSE i.report END`+
-		fromProxies+` AND `+condition+` ORDER BY n.name`, args...)
+		fromProxies+` AND `+condition+` ORDER BY `+isGateway+` DESC, n.name`, args...)
 	if err != nil {
 		return nil, fmt.Errorf("list ingress reports: %w", err)
 	}
@@ -118,12 +128,17 @@ func queryStatus(tx *store.Tx, condition string, args ...any) (map[string]status
 		if err := rows.Scan(append(p.fields(), store.JSON(&r))...); err != nil {
 			return nil, fmt.Errorf("read ingress report: %w", err)
 		}
-		if tables[p.nodeID] == nil {
+		t := tables[p.nodeID]
+		if t == nil {
 			continue
 		}
-		for _, route := range tables[p.nodeID].routes {
+		for _, route := range t.routes {
 			key := statusKey(route)
-			all[key] = all[key].withNode(p, route, r.routeStatus(p, route, tx.Now), r.Certificates[route.Host])
+			s := all[key].withNode(p, route, r.routeStatus(p, t, route, tx.Now), r.Certificates[route.Host])
+			if t.forwards(route.App) {
+				s.gateways++
+			}
+			all[key] = s
 		}
 	}
 	return all, rows.Err()
@@ -150,16 +165,35 @@ func (r report) effectiveStatus(route api.AppRoute, now time.Time) routeStatus {
 	return s
 }
 
+// gatewayStatus refines the status of a route that a gateway reports as active.
+// Each of the app's nodes should contribute at least one upstream.
+func gatewayStatus(upstreams, nodes int) routeStatus {
+	const remedy = "; see `beckon mesh status` and `beckon app show`"
+	switch {
+	case upstreams == 0:
+		return routeStatus{api.RouteUnavailable, "no node is ready and reachable" + remedy}
+	case upstreams < nodes:
+		return routeStatus{api.RouteActive, fmt.Sprintf(
+			"the app is on %d nodes, but the number of upstreams is %d%s", nodes, upstreams, remedy)}
+	}
+	return routeStatus{State: api.RouteActive}
+}
+
 // routeStatus returns the status of a route, with a message that names the node.
 // The proxy keeps running when the agent stops, so the routes of an offline node
 // keep their state.
-func (r report) routeStatus(p proxy, route api.AppRoute, now time.Time) routeStatus {
+func (r report) routeStatus(p proxy, t *table, route api.AppRoute, now time.Time) routeStatus {
 	s := r.effectiveStatus(route, now)
+	if s.State == api.RouteActive {
+		s.Message = ""
+		if n, ok := r.Upstreams[statusKey(route)]; ok && t.gateway != nil && route.Redirect == "" {
+			s = gatewayStatus(n, len(t.appNodes[route.App]))
+		}
+	}
 	switch {
 	case p.offline:
 		s.Message = "node " + p.node + " is offline, so the state may be out of date"
-	case s.State == api.RouteActive:
-		s.Message = ""
+	case s.Message == "" && s.State == api.RouteActive:
 	case s.Message == "" && s.State == api.RoutePending:
 		s.Message = "waiting for node " + p.node
 	default:
@@ -213,7 +247,7 @@ func summarize(routes []api.AppRoute, all map[string]status, unservedMessage str
 		}
 		items[i] = api.RouteSummary{
 			AppRoute: r, URL: routeURL(r.Route, s.settings), State: s.State, Message: s.Message,
-			Nodes: s.nodes, ActiveNodes: s.active, CertificateStatus: s.certificate,
+			Nodes: s.nodes, ActiveNodes: s.active, Gateways: s.gateways, CertificateStatus: s.certificate,
 		}
 	}
 	return items

@@ -34,6 +34,7 @@ type report struct {
 	InternalCA   string                           `json:"internal_ca,omitempty"`
 	Routes       map[string]routeStatus           `json:"routes,omitempty"`       // by statusKey
 	Certificates map[string]api.CertificateStatus `json:"certificates,omitempty"` // by host
+	Upstreams    map[string]int                   `json:"upstreams,omitempty"`    // by statusKey; only for a gateway
 }
 
 type routeStatus struct {
@@ -63,7 +64,7 @@ func (s *Service) Report(ctx context.Context, req api.IngressReport) (res api.In
 		if err != nil {
 			return err
 		}
-		r := newReport(req, t.routes)
+		r := newReport(req, t)
 		alertAt, alertHost := r.firstCertificateAlert(t.routes, tx.Now)
 		changed, err := tx.ExecAffected(`
 			INSERT INTO node_ingress AS i (node_id, reported_settings, report, ready,
@@ -89,8 +90,8 @@ func sanitize(text string, limit int) string {
 	return api.Truncate(strings.Join(strings.Fields(api.Printable(text)), " "), limit)
 }
 
-// newReport sanitizes a request. It retains only the status of the given routes.
-func newReport(req api.IngressReport, routes []api.AppRoute) (r report) {
+// newReport sanitizes a request. It retains only the status of the routes in t.
+func newReport(req api.IngressReport, t *table) (r report) {
 	if !req.Settings.Enabled {
 		return r
 	}
@@ -99,15 +100,19 @@ func newReport(req api.IngressReport, routes []api.AppRoute) (r report) {
 	r = report{
 		Health: &h, Proxy: sanitize(req.Proxy, maxNameBytes), InternalCA: sanitizeCA(req.InternalCA),
 		Routes: map[string]routeStatus{}, Certificates: map[string]api.CertificateStatus{},
+		Upstreams: map[string]int{},
 	}
 	keys, usesTLS := map[string]bool{}, map[string]bool{}
-	for _, route := range routes {
+	for _, route := range t.routes {
 		keys[statusKey(route)], usesTLS[route.Host] = true, route.TLS != api.TLSNone
 	}
 	for _, s := range req.Routes {
 		key := statusKey(api.AppRoute{App: s.App, Route: api.Route{Host: s.Host, Path: s.Path}})
 		if keys[key] && slices.Contains(routeStates, s.State) {
 			r.Routes[key] = routeStatus{s.State, sanitize(s.Message, api.MaxRouteMessage)}
+			if t.gateway != nil {
+				r.Upstreams[key] = max(0, s.Upstreams)
+			}
 		}
 	}
 	for _, c := range req.Certificates {

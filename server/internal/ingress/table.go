@@ -25,6 +25,10 @@ const maxTableBytes = api.MaxBody - 128<<10
 type table struct {
 	routes       []api.AppRoute // one per host and path; routes of a host share TLS settings
 	certificates []string       // names, including those that only overridden routes use
+
+	// These are nil unless the node is a gateway.
+	gateway  *gateway
+	appNodes map[string]map[string]bool // IDs of the served nodes that have each app
 }
 
 // newTable merges routes. Where they conflict, the first one wins.
@@ -48,14 +52,24 @@ func newTable(routes []api.AppRoute) *table {
 	return t
 }
 
-// checkGrowth checks the size of t with routes added, because a node has both
-// the old and new routes during a deploy. It accepts a deploy that adds nothing,
-// so that an oversized table can shrink.
-func (t *table) checkGrowth(tx *store.Tx, routes []api.AppRoute, nodeName string) error {
+// checkGrowth checks the size of t after an app's routes are deployed to nodes,
+// because a node has both the old and new routes during a deploy. It accepts a
+// deploy that adds nothing, so that an oversized table can shrink.
+func (t *table) checkGrowth(tx *store.Tx, routes []api.AppRoute, nodeIDs []string, nodeName string) error {
+	app := routes[0].App
 	next := newTable(slices.Concat(routes, t.routes))
 	next.certificates = slices.Compact(slices.Sorted(slices.Values(append(next.certificates, t.certificates...))))
+	if t.gateway != nil {
+		nodes := map[string]bool{}
+		maps.Copy(nodes, t.appNodes[app])
+		for _, id := range nodeIDs {
+			nodes[id] = true
+		}
+		next.gateway, next.appNodes = t.gateway, maps.Clone(t.appNodes)
+		next.appNodes[app] = nodes
+	}
 	if len(next.routes) == len(t.routes) && len(next.certificates) == len(t.certificates) &&
-		errors.Is(t.checkSize(tx, nodeName), api.TooLarge) {
+		len(next.appNodes[app]) == len(t.appNodes[app]) && errors.Is(t.checkSize(tx, nodeName), api.TooLarge) {
 		return nil
 	}
 	return next.checkSize(tx, nodeName)
@@ -63,7 +77,7 @@ func (t *table) checkGrowth(tx *store.Tx, routes []api.AppRoute, nodeName string
 
 // checkSize returns [api.TooLarge] if the table does not fit in one response.
 func (t *table) checkSize(tx *store.Tx, nodeName string) error {
-	data, err := json.Marshal(t.routes)
+	data, err := json.Marshal([]any{t.routes, t.remoteApps()})
 	if err != nil {
 		return fmt.Errorf("encode routes: %w", err)
 	}
@@ -77,9 +91,13 @@ func (t *table) checkSize(tx *store.Tx, nodeName string) error {
 		size += (n + 2) * 4 / 3 // in base64, with a separator
 	}
 	if size > maxTableBytes {
+		remedy := "move apps to other nodes"
+		if t.gateway != nil {
+			remedy = "divide the nodes among several gateways with gateway labels"
+		}
 		return api.Errorf(api.TooLarge, "the %d routes and %d certificates of node %s need %d KiB, but the limit "+
-			"is %d KiB; use wildcard hosts or move apps to other nodes",
-			len(t.routes), len(t.certificates), nodeName, (size+1023)>>10, maxTableBytes>>10)
+			"is %d KiB; use wildcard hosts or %s",
+			len(t.routes), len(t.certificates), nodeName, (size+1023)>>10, maxTableBytes>>10, remedy)
 	}
 	return nil
 }
@@ -88,46 +106,70 @@ const (
 	fromRoutedDeployments = `
 		FROM nodes n JOIN deployments d ON d.node_id = n.id JOIN revisions r ON r.id = d.revision_id
 		WHERE n.status = 'active' AND r.routes_digest <> '' AND ` + deployment.IsActive
-	// byPrecedence decides between deployments that have the same route.
+	isUnfinished = `(d.state IN ('waiting', 'starting'))`
+	// byPrecedence decides between deployments on a node that have the same route.
 	// Unfinished deploys come last. Otherwise the newest deployment wins,
 	// because its app was the last to own the route.
-	byPrecedence = ` ORDER BY d.state IN ('waiting', 'starting'), d.id DESC`
+	byPrecedence = ` ORDER BY ` + isUnfinished + `, d.id DESC`
 )
 
+// routeLoader reads the routes of each revision at most once.
+type routeLoader struct {
+	tx     *store.Tx
+	loaded map[string][]api.AppRoute // by revision ID
+}
+
+func newRouteLoader(tx *store.Tx) routeLoader {
+	return routeLoader{tx: tx, loaded: map[string][]api.AppRoute{}}
+}
+
+// merge returns the table of some revisions, given in order of precedence.
+func (l routeLoader) merge(revisionIDs []string) (*table, error) {
+	var all []api.AppRoute
+	for _, id := range revisionIDs {
+		if l.loaded[id] == nil {
+			r, err := revision.Get(l.tx, id)
+			if err != nil {
+				return nil, err
+			}
+			l.loaded[id] = r.Redacted.Routes(r.App)
+		}
+		all = append(all, l.loaded[id]...)
+	}
+	return newTable(all), nil
+}
+
 // queryTables returns, by node ID, the tables of the nodes that match an SQL
-// condition and have routes. Nodes with the same revisions share a table.
+// condition and have routes or are gateways. Except for gateways, nodes with the
+// same revisions share a table.
 func queryTables(tx *store.Tx, condition string, args ...any) (map[string]*table, error) {
+	routes := newRouteLoader(tx)
+	tables, err := queryGatewayTables(routes, condition, args...)
+	if err != nil {
+		return nil, err
+	}
 	rows, err := tx.Query(`SELECT n.id, r.id`+fromRoutedDeployments+` AND `+condition+byPrecedence, args...)
 	if err != nil {
 		return nil, fmt.Errorf("list deployments with routes: %w", err)
 	}
 	revisions := map[string][]string{} // by node ID
-	ids, err := store.Collect(rows, func(row store.Scanner) (id string, err error) {
+	_, err = store.Collect(rows, func(row store.Scanner) (id string, err error) {
 		var nodeID string
-		err = row.Scan(&nodeID, &id)
-		revisions[nodeID] = append(revisions[nodeID], id)
+		if err = row.Scan(&nodeID, &id); tables[nodeID] == nil {
+			revisions[nodeID] = append(revisions[nodeID], id)
+		}
 		return id, err
 	})
 	if err != nil {
 		return nil, err
 	}
-	routes := map[string][]api.AppRoute{} // by revision ID
-	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
-		r, err := revision.Get(tx, id)
-		if err != nil {
-			return nil, err
-		}
-		routes[id] = r.Redacted.Routes(r.App)
-	}
-	tables, shared := map[string]*table{}, map[string]*table{}
+	shared := map[string]*table{}
 	for nodeID, ids := range revisions {
 		key := strings.Join(ids, " ")
 		if shared[key] == nil {
-			var all []api.AppRoute
-			for _, id := range ids {
-				all = append(all, routes[id]...)
+			if shared[key], err = routes.merge(ids); err != nil {
+				return nil, err
 			}
-			shared[key] = newTable(all)
 		}
 		tables[nodeID] = shared[key]
 	}
@@ -140,8 +182,8 @@ func getTable(tx *store.Tx, nodeID string) (*table, error) {
 	return cmp.Or(tables[nodeID], newTable(nil)), err
 }
 
-// routesDigest returns a value that changes with a node's table, without reading
-// any routes.
+// routesDigest returns a value that changes with the routes of a node's own apps,
+// without reading them.
 func routesDigest(tx *store.Tx, nodeID string) (string, error) {
 	rows, err := tx.Query(`SELECT r.routes_digest`+fromRoutedDeployments+` AND n.id = $1`+byPrecedence, nodeID)
 	if err != nil {
