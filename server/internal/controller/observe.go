@@ -7,6 +7,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
+	"github.com/beckon-fleet/beckon/server/internal/ingress"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/scheduler"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -241,7 +242,8 @@ func matchesPlacement(n *scheduler.Node, p api.Placement) bool {
 	return p.Node == n.ID || p.Node == "" && !p.IsEmpty() && node.Row{Labels: n.Labels}.HasLabels(p.Labels)
 }
 
-// addLoad fills in the number of apps on each host and what they reserve.
+// addLoad fills in the number of apps on each host and what they reserve, and the
+// ports that the node itself uses.
 func addLoad(tx *store.Tx, hosts []host) error {
 	type reservation struct {
 		cpuCores float64
@@ -262,8 +264,13 @@ func addLoad(tx *store.Tx, hosts []host) error {
 	if err != nil {
 		return err
 	}
+	systemPorts, err := ingress.ReservedPorts(tx)
+	if err != nil {
+		return err
+	}
 	byID := make(map[string]*host, len(hosts))
 	for i := range hosts {
+		hosts[i].SystemPorts = systemPorts[hosts[i].ID]
 		byID[hosts[i].ID] = &hosts[i]
 	}
 	return scanEach(tx, `

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"github.com/beckon-fleet/beckon/api"
 )
@@ -28,11 +29,15 @@ func FixedPorts(spec api.AppSpec) (ports []api.Port) {
 
 func (f *filter) checkPorts(n *Node) string {
 	for _, want := range f.ports {
-		for _, used := range n.ReservedPorts {
-			if want.Published == used.Published && want.Protocol == used.Protocol &&
-				addressesOverlap(want.HostIP, used.HostIP) {
-				return fmt.Sprintf("another app publishes port %d/%s", want.Published, want.Protocol)
-			}
+		conflicts := func(used api.Port) bool {
+			return want.Published == used.Published && want.Protocol == used.Protocol &&
+				addressesOverlap(want.HostIP, used.HostIP)
+		}
+		if slices.ContainsFunc(n.ReservedPorts, conflicts) {
+			return fmt.Sprintf("another app publishes port %d/%s", want.Published, want.Protocol)
+		}
+		if slices.ContainsFunc(n.SystemPorts, conflicts) {
+			return fmt.Sprintf("ingress or the mesh uses port %d/%s", want.Published, want.Protocol)
 		}
 	}
 	return ""

@@ -62,6 +62,8 @@ type Node struct {
 	ReservedCPU   float64
 	ReservedMem   int64
 	ReservedPorts []api.Port // see [FixedPorts]
+	// SystemPorts are the host ports that ingress and the mesh listen on.
+	SystemPorts []api.Port
 }
 
 // Decision is the outcome for one node.
