@@ -10,6 +10,7 @@
 package upstream
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -22,10 +23,10 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// filesPerPool is the number of links for each service port. It is fixed, so that
+// FilesPerPool is the number of links for each service port. It is fixed, so that
 // scaling a service needs no reload. It exceeds the limit on replicas and is
 // divisible by common replica counts, which spreads requests evenly.
-const filesPerPool = 120
+const FilesPerPool = 120
 
 // Addresses for a pool that has no endpoints.
 const (
@@ -43,6 +44,26 @@ type Backend struct {
 
 // BackendOf returns the backend of a route that is not a redirect.
 func BackendOf(r api.AppRoute) Backend { return Backend{r.App, r.Service, r.Port} }
+
+// String returns APP/SERVICE:PORT.
+func (b Backend) String() string { return fmt.Sprintf("%s:%d", b.QualifiedService(), b.Port) }
+
+// QualifiedService returns APP/SERVICE.
+func (b Backend) QualifiedService() string { return b.App + "/" + b.Service }
+
+// Compare orders backends by app, service and port.
+func (b Backend) Compare(other Backend) int {
+	return cmp.Or(cmp.Compare(b.App, other.App), cmp.Compare(b.Service, other.Service), cmp.Compare(b.Port, other.Port))
+}
+
+// PortCounts returns the number of backends by [Backend.QualifiedService].
+func PortCounts(backends []Backend) map[string]int {
+	counts := map[string]int{}
+	for _, b := range backends {
+		counts[b.QualifiedService()]++
+	}
+	return counts
+}
 
 // Endpoint is an instance that can receive requests.
 type Endpoint struct {
@@ -68,7 +89,7 @@ type Dir string
 
 // Files returns the paths that the proxy reads for a backend.
 func (d Dir) Files(b Backend) []string {
-	paths := make([]string, filesPerPool)
+	paths := make([]string, FilesPerPool)
 	for i := range paths {
 		paths[i] = filepath.Join(d.poolDir(b), strconv.Itoa(i))
 	}
@@ -83,7 +104,7 @@ func (d Dir) addressDir(app string) string { return filepath.Join(string(d), app
 
 // Exists reports whether a backend has all of its files.
 func (d Dir) Exists(b Backend) bool {
-	_, err := os.Lstat(filepath.Join(d.poolDir(b), strconv.Itoa(filesPerPool-1)))
+	_, err := os.Lstat(filepath.Join(d.poolDir(b), strconv.Itoa(FilesPerPool-1)))
 	return err == nil
 }
 
@@ -118,6 +139,20 @@ func (d Dir) Set(b Backend, p Pool) error {
 		}
 	}
 	return os.WriteFile(manifest, []byte(content), 0o600)
+}
+
+// Endpoints returns the endpoints that were last set for a backend, possibly by
+// an earlier process. Their instance IDs are shortened.
+func (d Dir) Endpoints(b Backend) (endpoints []Endpoint) {
+	manifest, _ := os.ReadFile(filepath.Join(d.poolDir(b), "targets")) // missing before the first Set
+	for target := range strings.SplitSeq(string(manifest), "\n") {
+		if id, address, ok := strings.Cut(filepath.Base(target), "@"); ok {
+			e := Endpoint{InstanceID: id, Address: address}
+			_, _ = fmt.Sscanf(target, "/proc/%d/", &e.PID) // only the path of a container matches
+			endpoints = append(endpoints, e)
+		}
+	}
+	return endpoints
 }
 
 // writeAddresses creates the address files of a pool and returns the paths to

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"testing"
 )
 
@@ -50,6 +51,18 @@ func TestSetAndPrune(t *testing.T) {
 	}
 	if d.Exists(other) {
 		t.Error("a pruned backend still exists")
+	}
+}
+
+func TestEndpointsReturnsWhatWasSet(t *testing.T) {
+	d := Dir(t.TempDir())
+	for _, p := range []Pool{
+		{Endpoints: []Endpoint{{"a", "10.0.0.1:80", 42}, {"b", "[fd00::2]:80", 0}}}, {Starting: true}, {},
+	} {
+		set(t, d, web, p)
+		if got := d.Endpoints(web); !slices.Equal(got, p.Endpoints) {
+			t.Errorf("Endpoints() = %v, want %v", got, p.Endpoints)
+		}
 	}
 }
 
