@@ -42,8 +42,11 @@ var layers = map[string][][]string{
 			"buildkit", "cgroup", "dockerfile", "service",
 		},
 		{"archive", "journal", "desired", "file", "transfer", "loop", "netconf", "sqldump", "backup", "registry", "versions"},
-		{"docker", "process", "mount", "dispatch", "probe", "volumetar", "staticsite", "launcher", "upgrade"},
-		{"plan", "caddy", "volumebackup", "buildpacks"},
+		{
+			"docker", "process", "mount", "dispatch", "probe", "volumetar", "staticsite", "launcher", "upgrade",
+			"meshprobe",
+		},
+		{"plan", "caddy", "gateway", "volumebackup", "buildpacks"},
 		{"app", "access", "secret", "logs", "status", "ingress", "postgres", "build"},
 		{"enroll", "metrics", "report", "isolation"},
 		{"docsync"},
@@ -126,6 +129,7 @@ var moduleImporters = map[string][]string{
 	"github.com/sirupsen/logrus":          {"server/internal/compose"},
 	"github.com/compose-spec/compose-go":  {"server/internal/compose"},
 	"golang.org/x/term":                   {"server/internal/cli", "server/internal/cli/terminal"},
+	"github.com/vishvananda/netlink":      {"agent/internal/gateway"},
 	"github.com/xrash/smetrics":           {"internal/cmdline"},
 	"github.com/urfave/cli/v2":            cliPackages,
 	"github.com/jackc/pgx/v5": {
@@ -139,7 +143,7 @@ var moduleImporters = map[string][]string{
 	"go.yaml.in/yaml":          {"schema/generate", "server/internal/compose"},
 	"golang.org/x/mod":         {"agent/internal/launcher", "agent/internal/service", "server/internal/upgrade"},
 	"golang.org/x/sync":        {"agent/internal/app", "agent/internal/docker", "server/internal/store"},
-	"golang.org/x/time":        {"server/internal/admission"},
+	"golang.org/x/time":        {"server/internal/admission", "agent/internal/meshprobe"},
 	"golang.org/x/crypto": {
 		"api/seal", "server/internal/access", "server/internal/git", "e2e/security", "e2e/harness/gitserver",
 	},

@@ -1,0 +1,272 @@
+// Package gateway maintains the pools of a mesh gateway. The pool of a backend has
+// the gateway's own instances and the other nodes that can serve it. A node is in a
+// pool only if the server lists the app for it, its probe works and it reports the
+// backend as ready. See PROTOCOL.md, "Routing over the mesh".
+package gateway
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/agent/internal/upstream"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// holdTime is how long requests wait after a pool has lost its last endpoint. An
+// app that moves may be ready on its new node before the gateway learns of that.
+const holdTime = 10 * time.Second
+
+// errNoBackends prevents a confirmation while the proxy may be using pools that
+// the Gateway does not know.
+var errNoBackends = errors.New("the backends are not known yet")
+
+// Config holds the dependencies of a [Gateway]. All fields are required.
+type Config struct {
+	Files   upstream.Dir
+	Network Network
+	Changed loop.Signal // notified when the status of a pool changes
+	Log     *slog.Logger
+}
+
+// Node is a peer of the gateway, or a node that it serves but has no tunnel to.
+type Node struct {
+	ID      string
+	Address netip.Addr // invalid if the node is not a peer
+	Served  bool       // false for another gateway that only exchanges ACME challenges
+	Apps    []string   // those whose requests it may receive
+}
+
+// Gateway probes nodes and writes the upstream files. It leaves the files of an
+// earlier process as they are until it learns otherwise. It is safe for concurrent
+// use.
+type Gateway struct {
+	cfg    Config
+	wakeup loop.Signal
+
+	// filesMu guards the files and the fields below. It is acquired before mu.
+	filesMu  sync.Mutex
+	backends map[string][]upstream.Backend // by app; nil until SetBackends
+	pools    map[upstream.Backend]pool
+
+	mu       sync.Mutex // guards the fields below and those of the nodes
+	seed     string
+	nodes    map[string]*node                              // by ID
+	appNodes map[string][]*node                            // sorted by ID
+	local    map[string]map[upstream.Backend]upstream.Pool // by app
+	dirty    map[string]bool                               // apps whose pools are out of date
+	active   int                                           // number of nodes that have apps
+}
+
+// A pool is a plan that was written to the files.
+type pool struct {
+	poolPlan
+	heldUntil time.Time // zero unless the pool has just become empty
+}
+
+// New returns a Gateway without nodes or backends.
+func New(cfg Config) *Gateway {
+	return &Gateway{
+		cfg: cfg, wakeup: loop.NewSignal(), pools: map[upstream.Backend]pool{},
+		local: map[string]map[upstream.Backend]upstream.Pool{}, dirty: map[string]bool{},
+	}
+}
+
+// SetNodes replaces the nodes, whose pools are then updated in the background. self
+// is the gateway's own mesh address.
+func (g *Gateway) SetNodes(self netip.Addr, nodes []Node) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	oldNodes, oldApps := g.nodes, g.appNodes
+	g.seed, g.nodes, g.appNodes, g.active = self.String(), map[string]*node{}, map[string][]*node{}, 0
+	for _, spec := range slices.SortedFunc(slices.Values(nodes), compareNodes) {
+		n := oldNodes[spec.ID]
+		switch {
+		case n == nil || n.address != spec.Address || n.served != spec.Served:
+			n = &node{gateway: g, id: spec.ID, address: spec.Address, served: spec.Served}
+		case len(n.apps) == 0 && len(spec.Apps) > 0: // a new prober does not finish the long idle wait
+			n = &node{gateway: g, id: n.id, address: n.address, served: n.served, result: n.result}
+		}
+		n.apps, g.nodes[n.id] = spec.Apps, n
+		g.active += min(len(n.apps), 1)
+		for _, app := range n.apps {
+			g.appNodes[app] = append(g.appNodes[app], n)
+		}
+	}
+	for _, apps := range []map[string][]*node{oldApps, g.appNodes} {
+		for app := range apps {
+			if !slices.Equal(oldApps[app], g.appNodes[app]) {
+				g.dirty[app] = true
+			}
+		}
+	}
+	g.wakeup.Notify()
+}
+
+// SetLocal replaces the pools of an app's instances on the gateway itself. Once it
+// returns nil, new requests follow them.
+func (g *Gateway) SetLocal(app string, pools map[upstream.Backend]upstream.Pool) error {
+	g.mu.Lock()
+	if !reflect.DeepEqual(g.local[app], pools) {
+		g.local[app], g.dirty[app] = pools, true
+	}
+	g.mu.Unlock()
+	g.filesMu.Lock()
+	defer g.filesMu.Unlock()
+	return g.flush()
+}
+
+// SetBackends replaces the backends that have pools. It creates any missing files
+// and deletes those of other backends.
+func (g *Gateway) SetBackends(backends []upstream.Backend) error {
+	g.filesMu.Lock()
+	defer g.filesMu.Unlock()
+	old := g.backends
+	g.backends = map[string][]upstream.Backend{}
+	for _, b := range backends {
+		g.backends[b.App] = append(g.backends[b.App], b)
+	}
+	for app, list := range g.backends {
+		missing := func(b upstream.Backend) bool { return !g.cfg.Files.Exists(b) }
+		if !slices.Equal(old[app], list) || slices.ContainsFunc(list, missing) {
+			g.markDirty(app)
+		}
+	}
+	err := g.flush()
+	if maps.EqualFunc(old, g.backends, slices.Equal) {
+		return err
+	}
+	g.wakeup.Notify()
+	for b := range g.pools {
+		if !slices.Contains(g.backends[b.App], b) {
+			delete(g.pools, b)
+		}
+		if g.backends[b.App] == nil {
+			err = errors.Join(err, g.cfg.Files.PruneAddresses(b.App, nil))
+		}
+	}
+	return errors.Join(err, g.cfg.Files.PrunePools(backends))
+}
+
+// Status returns the status of a backend. It is pending until the pool is written.
+func (g *Gateway) Status(b upstream.Backend) Status {
+	g.filesMu.Lock()
+	defer g.filesMu.Unlock()
+	return cmp.Or(g.pools[b].status, Status{State: api.RoutePending})
+}
+
+// Paused reports whether requests are waiting for a node that is reloading its
+// proxy. Reloading the gateway's proxy would fail them.
+func (g *Gateway) Paused() bool {
+	g.filesMu.Lock()
+	defer g.filesMu.Unlock()
+	for _, p := range g.pools {
+		if p.paused {
+			return true
+		}
+	}
+	return false
+}
+
+// Probes returns the error of the last probe of each node, by ID. It omits the
+// nodes that have not been probed.
+func (g *Gateway) Probes() map[string]error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	probes := make(map[string]error, len(g.nodes))
+	for id, n := range g.nodes {
+		if n.result != nil {
+			probes[id] = n.result.Err
+		}
+	}
+	return probes
+}
+
+func (g *Gateway) markDirty(app string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.dirty[app] = true
+}
+
+// flush updates the pools of the dirty apps. Changes that arrive meanwhile are
+// combined in the next flush. The caller must hold g.filesMu.
+func (g *Gateway) flush() (err error) {
+	g.mu.Lock()
+	var apps []string
+	if g.backends != nil {
+		apps = slices.Collect(maps.Keys(g.dirty))
+		clear(g.dirty)
+	}
+	g.mu.Unlock()
+	for _, app := range apps {
+		if appErr := g.writePools(app); appErr != nil {
+			err = fmt.Errorf("write upstream files: %w", appErr)
+			g.markDirty(app)
+		}
+	}
+	return err
+}
+
+func (g *Gateway) writePools(app string) error {
+	if len(g.backends[app]) == 0 {
+		return nil
+	}
+	g.mu.Lock()
+	local, seed := g.local[app], g.seed
+	nodes := make([]candidate, len(g.appNodes[app]))
+	for i, n := range g.appNodes[app] {
+		nodes[i] = n.candidate()
+	}
+	g.mu.Unlock()
+
+	var instanceIDs []string
+	ports := upstream.PortCounts(g.backends[app])
+	for _, b := range g.backends[app] {
+		in := planInput{
+			backend: b, anyPort: ports[b.QualifiedService()] == 1, nodes: nodes,
+			current: g.cfg.Files.Endpoints(b), seed: seed,
+		}
+		if p, ok := local[b]; ok {
+			in.local = &p
+		}
+		old, next := g.pools[b], pool{poolPlan: plan(in)}
+		switch {
+		case len(next.pool.Endpoints) > 0:
+		case len(in.current) > 0:
+			next.heldUntil = time.Now().Add(holdTime)
+		case time.Now().Before(old.heldUntil):
+			next.heldUntil = old.heldUntil
+		}
+		next.pool.Starting = next.pool.Starting || !next.heldUntil.IsZero()
+		if err := g.cfg.Files.Set(b, next.pool); err != nil {
+			return err
+		}
+		if g.pools[b] = next; next.status != old.status {
+			g.cfg.Changed.Notify()
+		}
+		for _, e := range next.pool.Endpoints {
+			instanceIDs = append(instanceIDs, e.InstanceID)
+		}
+	}
+	return g.cfg.Files.PruneAddresses(app, instanceIDs)
+}
+
+// refresh ends the holds that have expired and retries failed writes.
+func (g *Gateway) refresh() error {
+	g.filesMu.Lock()
+	defer g.filesMu.Unlock()
+	for b, p := range g.pools {
+		if !p.heldUntil.IsZero() && time.Now().After(p.heldUntil) {
+			g.markDirty(b.App)
+		}
+	}
+	return g.flush()
+}

@@ -1,0 +1,178 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math/rand/v2"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/meshprobe"
+	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+const (
+	// A poll waits for minPollWait, or longer if necessary to stay below
+	// maxPollsPerSecond for all nodes that have apps. A node leaves its pools at most
+	// 3 seconds after its poll should have ended.
+	minPollWait       = 2 * time.Second
+	maxPollsPerSecond = 250
+	// idlePollWait is for nodes without apps.
+	idlePollWait = 20 * time.Second
+	// resetDelay is how long the probes of a node must time out before its open
+	// connections are reset. These survive a shorter outage.
+	resetDelay      = 10 * time.Second
+	refreshInterval = time.Second
+)
+
+// A node is a [Node] and the results of probing it.
+type node struct {
+	gateway *Gateway
+	id      string
+	address netip.Addr
+	served  bool
+
+	// Guarded by gateway.mu.
+	apps    []string
+	result  *meshprobe.Result
+	resetAt time.Time // when to reset its connections; zero if that is not due
+}
+
+func compareNodes(a, b Node) int { return cmp.Compare(a.ID, b.ID) }
+
+func (n *node) candidate() candidate {
+	c := candidate{id: n.id, result: n.result}
+	if n.address.IsValid() {
+		c.address = meshprobe.ProxyAddress(n.address)
+	}
+	return c
+}
+
+// PollWait implements [meshprobe.Observer].
+func (n *node) PollWait() time.Duration {
+	g := n.gateway
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	wait := max(minPollWait, time.Duration(g.active)*time.Second/maxPollsPerSecond)
+	if len(n.apps) == 0 {
+		return max(wait, idlePollWait)
+	}
+	return wait
+}
+
+// Apply implements [meshprobe.Observer].
+func (n *node) Apply(r meshprobe.Result) error {
+	n.record(r)
+	g := n.gateway
+	g.filesMu.Lock()
+	defer g.filesMu.Unlock()
+	if g.backends == nil {
+		return errNoBackends
+	}
+	return g.flush()
+}
+
+func (n *node) record(r meshprobe.Result) {
+	g := n.gateway
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	var old meshprobe.Result
+	if n.result != nil {
+		if old = *n.result; old.Status == r.Status && errorText(old.Err) == errorText(r.Err) {
+			return
+		}
+	}
+	switch {
+	case old.Err == nil && r.Err != nil && len(n.apps) > 0:
+		g.cfg.Log.Warn("mesh node is unreachable", "peer", n.id, "err", r.Err)
+	case old.Err != nil && r.Err == nil && len(n.apps) > 0:
+		g.cfg.Log.Info("mesh node is reachable", "peer", n.id)
+	}
+	switch n.result = &r; {
+	case r.Err == nil:
+		n.resetAt = time.Time{}
+	case n.resetAt.IsZero() && errors.Is(r.Err, meshprobe.ErrTimeout):
+		n.resetAt = time.Now().Add(resetDelay)
+	}
+	for _, app := range n.apps {
+		g.dirty[app] = true
+	}
+}
+
+func errorText(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
+}
+
+// Run probes the nodes and keeps the pools up to date until ctx is done. The files
+// remain afterward.
+func (g *Gateway) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	probers := map[*node]context.CancelFunc{}
+	for failing := false; ctx.Err() == nil; {
+		added, dead := g.syncProbers(probers)
+		for _, n := range added {
+			ctx, cancel := context.WithCancel(ctx)
+			probers[n] = cancel
+			delay := rand.N(time.Duration(len(added)) * time.Millisecond) // spreads the polls out
+			wg.Go(func() {
+				retry.Sleep(ctx, delay)
+				meshprobe.NewProber(n.address, g.cfg.Network.DialContext, n).Run(ctx)
+			})
+		}
+		err := g.refresh()
+		if err != nil && !failing {
+			g.cfg.Log.Error("failed to update the gateway's pools; will retry", "err", err)
+		}
+		failing = err != nil
+		// Without this, requests that were sent to a dead node would wait for TCP to
+		// give up, which takes up to 15 minutes.
+		if len(dead) > 0 {
+			if err := g.cfg.Network.ResetConnections(dead); err != nil {
+				g.cfg.Log.Warn("cannot reset the connections to an unreachable node", "err", err)
+			}
+		}
+		if len(probers) == 0 && !failing && !g.hasPools() {
+			g.wakeup.Wait(ctx, time.Hour)
+		} else {
+			g.wakeup.Wait(ctx, refreshInterval)
+		}
+	}
+}
+
+func (g *Gateway) hasPools() bool {
+	g.filesMu.Lock()
+	defer g.filesMu.Unlock()
+	return len(g.pools) > 0
+}
+
+// syncProbers stops the probers of removed nodes. It returns the nodes that need a
+// prober, and the mesh listeners to which connections should be reset now.
+func (g *Gateway) syncProbers(probers map[*node]context.CancelFunc) (added []*node, dead map[netip.AddrPort]bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	dead = map[netip.AddrPort]bool{}
+	for n, cancel := range probers {
+		current := g.nodes[n.id]
+		if current != n {
+			cancel()
+			delete(probers, n)
+		}
+		tunnelRemoved := current == nil || current.address != n.address
+		if tunnelRemoved || !n.resetAt.IsZero() && time.Now().After(n.resetAt) {
+			n.resetAt, dead[netip.AddrPortFrom(n.address, api.MeshProxyPort)] = time.Time{}, true
+		}
+	}
+	for _, n := range g.nodes {
+		if n.served && n.address.IsValid() && probers[n] == nil {
+			added = append(added, n)
+		}
+	}
+	return added, dead
+}

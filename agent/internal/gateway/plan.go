@@ -1,0 +1,171 @@
+package gateway
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/agent/internal/meshprobe"
+	"github.com/beckon-fleet/beckon/agent/internal/upstream"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// maxProblems is how many nodes the message of a pool names.
+const maxProblems = 3
+
+// Status describes the pool of a backend.
+type Status struct {
+	State     api.RouteState
+	Upstreams int    // local instances and other nodes
+	Message   string // why nodes or instances are left out
+}
+
+// A candidate is a node that the server lists for an app.
+type candidate struct {
+	id      string
+	address string            // of its mesh listener; empty if it is not a peer
+	result  *meshprobe.Result // nil until it has been probed
+}
+
+// planInput is all that determines the pool of a backend.
+type planInput struct {
+	backend upstream.Backend
+	anyPort bool           // it is the service's only routed port
+	local   *upstream.Pool // nil if the gateway itself does not run the service
+	nodes   []candidate
+	current []upstream.Endpoint // in the files; used for nodes whose status is unknown
+	seed    string              // makes each gateway select a different subset
+}
+
+// A poolPlan is the desired pool of a backend.
+type poolPlan struct {
+	pool   upstream.Pool
+	status Status
+	paused bool // requests wait for a node that is reloading its proxy
+}
+
+// plan returns the pool of a backend.
+func plan(in planInput) (p poolPlan) {
+	var local, remote []upstream.Endpoint
+	var problems []string
+	failing, paused := false, 0
+	if in.local != nil {
+		local, p.pool.Starting = in.local.Endpoints, in.local.Starting
+		if failing = len(local) == 0; failing {
+			problems = append(problems, withReason("the gateway has no ready instance", in.local.Message))
+		}
+	}
+	for _, n := range in.nodes {
+		switch a := in.assess(n); {
+		case a.ready && a.paused:
+			paused++
+		case a.ready:
+			remote = append(remote, upstream.Endpoint{InstanceID: n.id, Address: n.address})
+		default:
+			p.pool.Starting, failing = p.pool.Starting || a.starting, failing || !a.pending
+			problems = append(problems, "node "+n.id+" "+a.problem)
+		}
+	}
+	if capacity := upstream.FilesPerPool - min(len(local), 1); len(remote) > capacity {
+		remote = subset(remote, in.seed+in.backend.String(), capacity)
+	}
+	p.pool.Endpoints = interleave(local, remote)
+	p.paused = len(p.pool.Endpoints) == 0 && paused > 0
+	p.pool.Starting = p.pool.Starting || p.paused
+
+	// A paused node counts, because its requests are delayed only briefly.
+	upstreams := min(countDistinct(p.pool.Endpoints)+paused, upstream.FilesPerPool)
+	p.status = Status{State: api.RouteActive, Upstreams: upstreams, Message: summarize(problems)}
+	switch {
+	case upstreams > 0:
+	case failing:
+		p.status.State = api.RouteUnavailable
+	default:
+		p.status.State, p.status.Message = api.RoutePending, cmp.Or(p.status.Message, "waiting for the app")
+	}
+	return p
+}
+
+// An assessment is whether a node can serve a backend.
+type assessment struct {
+	ready, paused bool
+	starting      bool   // requests should wait for it
+	pending       bool   // it is too early to tell
+	problem       string // completes the sentence "node ID ..."
+}
+
+func (in planInput) assess(n candidate) assessment {
+	switch {
+	case n.address == "":
+		return assessment{problem: "is unreachable: there is no tunnel to it"}
+	case n.result != nil && n.result.Err != nil:
+		return assessment{problem: "is unreachable: " + n.result.Err.Error()}
+	case n.result != nil && n.result.Status != nil:
+		r, deployed := n.result.Status.Lookup(in.backend, in.anyPort)
+		if !deployed {
+			return assessment{pending: true, problem: "does not run the service yet"}
+		}
+		return assessment{
+			ready: r.Ready, paused: n.result.Status.Paused, starting: r.Starting,
+			problem: withReason("has no ready instance", r.Message),
+		}
+	case slices.ContainsFunc(in.current, func(e upstream.Endpoint) bool { return e.Address == n.address }):
+		return assessment{ready: true} // as the previous agent process found
+	case n.result == nil:
+		return assessment{starting: true, pending: true, problem: "has not been probed yet"}
+	}
+	return assessment{problem: "has no known instances: its agent is not running"}
+}
+
+// subset selects n nodes by rendezvous hashing, so that a node that comes or goes
+// displaces at most one other.
+func subset(nodes []upstream.Endpoint, seed string, n int) []upstream.Endpoint {
+	scores := make(map[string]string, len(nodes))
+	for _, e := range nodes {
+		sum := sha256.Sum256([]byte(seed + "\x00" + e.InstanceID))
+		scores[e.InstanceID] = string(sum[:])
+	}
+	return slices.SortedFunc(slices.Values(nodes), func(a, b upstream.Endpoint) int {
+		return cmp.Compare(scores[a.InstanceID], scores[b.InstanceID])
+	})[:n]
+}
+
+// interleave follows each local instance with every other node. All nodes run the
+// same number of replicas, so this spreads requests evenly, and a retry goes to
+// another node.
+func interleave(local, remote []upstream.Endpoint) (all []upstream.Endpoint) {
+	if len(local) == 0 {
+		return remote
+	}
+	for _, e := range local {
+		if len(all)+1+len(remote) > upstream.FilesPerPool {
+			break
+		}
+		all = append(append(all, e), remote...)
+	}
+	return all
+}
+
+func countDistinct(endpoints []upstream.Endpoint) int {
+	seen := map[string]bool{}
+	for _, e := range endpoints {
+		seen[e.Address] = true
+	}
+	return len(seen)
+}
+
+func withReason(problem, reason string) string {
+	if reason == "" {
+		return problem
+	}
+	return problem + ": " + reason
+}
+
+func summarize(problems []string) string {
+	if n := len(problems); n > maxProblems {
+		problems = append(problems[:maxProblems:maxProblems], fmt.Sprintf("and %d more", n-maxProblems))
+	}
+	return strings.Join(problems, "; ")
+}
