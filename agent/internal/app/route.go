@@ -33,7 +33,7 @@ type Ingress interface {
 	Enabled() bool
 	SetRoutes(app string, routes []api.AppRoute)
 	CheckRoutes(ctx context.Context, routes []api.AppRoute) error
-	SetPools(app string, pools map[upstream.Backend]upstream.Pool, instanceIDs []string) error
+	SetPools(ctx context.Context, app string, pools map[upstream.Backend]upstream.Pool, instanceIDs []string) error
 	Drain(ctx context.Context, app, instanceID string, timeout time.Duration) (remaining int)
 	Apply(ctx context.Context, app string) (problems []string)
 }
@@ -98,7 +98,7 @@ func (w *worker) switchTraffic(ctx context.Context) error {
 		for _, inst := range w.routing.observed.Instances {
 			ids = append(ids, inst.ID)
 		}
-		if err := ingress.SetPools(w.name, pools, ids); err != nil {
+		if err := ingress.SetPools(ctx, w.name, pools, ids); err != nil {
 			return err
 		}
 	}

@@ -32,7 +32,9 @@ func (*fakeIngress) CheckRoutes(context.Context, []api.AppRoute) error { return 
 func (*fakeIngress) SetRoutes(string, []api.AppRoute)                  {}
 func (*fakeIngress) Apply(context.Context, string) []string            { return nil }
 
-func (i *fakeIngress) SetPools(_ string, pools map[upstream.Backend]upstream.Pool, _ []string) (err error) {
+func (i *fakeIngress) SetPools(
+	_ context.Context, _ string, pools map[upstream.Backend]upstream.Pool, _ []string,
+) (err error) {
 	i.engine.with(func() {
 		err = i.err
 		for _, pool := range pools {

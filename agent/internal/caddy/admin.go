@@ -61,13 +61,10 @@ func (a *Admin) Has(ctx context.Context, c Config) (bool, error) {
 func (a *Admin) Ping(ctx context.Context) error { return a.get(ctx, "/config/admin", nil) }
 
 // Load makes Caddy reload with c, which can close client connections. After
-// [ErrPortInUse] or [ErrRejected], the previous configuration is still in effect.
+// [ErrRejected], the previous configuration is still in effect.
 func (a *Admin) Load(ctx context.Context, c Config) error {
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
-	if err := a.checkPorts(ctx, c); err != nil {
-		return err
-	}
 	if err := a.dir.write(acmeRootsFile, []byte(c.settings.ACMERoots)); err != nil {
 		return err
 	}
@@ -77,29 +74,40 @@ func (a *Admin) Load(ctx context.Context, c Config) error {
 // Save stores c as the configuration that Caddy loads if it restarts.
 func (a *Admin) Save(c Config) error { return a.dir.write(configFile, c.json) }
 
-// checkPorts checks the ports that Caddy has not bound yet. Caddy itself would
-// silently share a port with another program that uses SO_REUSEPORT.
-func (a *Admin) checkPorts(ctx context.Context, c Config) error {
-	var bound [2]int
-	for i, field := range []string{"http_port", "https_port"} {
-		if err := a.get(ctx, "/config/apps/http/"+field, &bound[i]); err != nil && !errors.Is(err, ErrRejected) {
+// CheckPorts returns [ErrPortInUse] if another program uses a port of c that Caddy
+// has not bound yet. Call it before [Admin.Load], because Caddy itself would
+// silently share a port with a program that uses SO_REUSEPORT.
+func (a *Admin) CheckPorts(ctx context.Context, c Config) error {
+	var bound []string
+	for _, server := range []string{"http", "https", "mesh"} {
+		var address string
+		err := a.get(ctx, "/config/apps/http/servers/"+server+"/listen/0", &address)
+		if err != nil && !errors.Is(err, ErrRejected) {
 			return err
 		}
+		bound = append(bound, portOf(address))
 	}
-	var ports [2]int
-	ports[0], ports[1] = c.settings.Ports()
-	for i, address := range []string{c.settings.HTTPAddress, c.settings.HTTPSAddress} {
-		if slices.Contains(bound[:], ports[i]) {
+	addresses := []string{c.meshAddress}
+	if c.settings.Enabled {
+		addresses = append(addresses, c.settings.HTTPAddress, c.settings.HTTPSAddress)
+	}
+	for _, address := range addresses {
+		if address == "" || slices.Contains(bound, portOf(address)) {
 			continue
 		}
 		switch l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", address); {
 		case err == nil:
 			l.Close()
 		case errors.Is(err, syscall.EADDRINUSE):
-			return fmt.Errorf("port %d is %w", ports[i], ErrPortInUse)
+			return fmt.Errorf("port %s is %w", portOf(address), ErrPortInUse)
 		}
 	}
 	return nil
+}
+
+func portOf(address string) string {
+	_, port, _ := net.SplitHostPort(address) // empty if there is no address
+	return port
 }
 
 // InFlight returns the number of unfinished requests to the given upstream

@@ -2,12 +2,14 @@ package caddy
 
 import (
 	"errors"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/beckon-fleet/beckon/agent/internal/upstream"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -26,16 +28,17 @@ func TestDigestDependsOnlyOnContent(t *testing.T) {
 				App: "a", Service: "b", Route: api.Route{Host: host, Port: 80}.Normalize(),
 			})
 		}
-		c, err := Render("/run/test", s, routes, nil)
+		c, err := Render("/run/test", s, routes, nil, Mesh{})
 		must(t, err)
 		return c.Digest
 	}
-	settings := api.IngressSettings{ACMERoots: "one"}
+	settings := api.IngressSettings{Enabled: true, ACMERoots: "one"}
 	base := digest(settings, "a.com", "b.com")
 	if digest(settings.WithDefaults(), "b.com", "a.com") != base {
 		t.Error("equivalent configurations have different digests")
 	}
-	if digest(settings, "a.com") == base || digest(api.IngressSettings{ACMERoots: "two"}, "a.com", "b.com") == base {
+	otherRoots := api.IngressSettings{Enabled: true, ACMERoots: "two"}
+	if digest(settings, "a.com") == base || digest(otherRoots, "a.com", "b.com") == base {
 		t.Error("different configurations have the same digest")
 	}
 }
@@ -108,10 +111,53 @@ func TestDigestIsStable(t *testing.T) {
 	} {
 		routes = append(routes, api.AppRoute{App: "shop", Service: "web", Route: r.Normalize()})
 	}
-	settings := api.IngressSettings{TrustedProxies: []string{"10.0.0.0/8"}, ACMEEmail: "a@example.com", ACMERoots: "pem"}
-	c, err := Render("/run/test", settings, routes, map[string]api.KeyPair{"corp": {Certificate: "a", PrivateKey: "b"}})
+	settings := api.IngressSettings{
+		Enabled: true, TrustedProxies: []string{"10.0.0.0/8"}, ACMEEmail: "a@example.com", ACMERoots: "pem",
+	}
+	certs := map[string]api.KeyPair{"corp": {Certificate: "a", PrivateKey: "b"}}
+	c, err := Render("/run/test", settings, routes, certs, Mesh{})
 	must(t, err)
 	if want := "config-ce0f0c8356955ed2f1e4ed7cedb3033d2b7543cb884ec207f17eee0509c4a110"; c.Digest != want {
 		t.Errorf("Digest = %s, want %s", c.Digest, want)
+	}
+}
+
+func TestMeshConfiguration(t *testing.T) {
+	a, b := netip.MustParseAddr("198.19.0.1"), netip.MustParseAddr("198.19.0.2")
+	routes := []api.AppRoute{
+		{App: "blog", Service: "web", Route: api.Route{Host: "blog.example.com", Port: 80}.Normalize()},
+		{App: "shop", Service: "web", Route: api.Route{Host: "shop.example.com", Port: 80}.Normalize()},
+	}
+	mesh := Mesh{
+		Address: netip.MustParseAddr("198.19.0.3"), Gateways: []netip.Addr{a, b},
+		Backends: []upstream.Backend{upstream.BackendOf(routes[0]), upstream.BackendOf(routes[1])},
+	}
+	render := func(ingress bool) Config {
+		c, err := Render("/run/test", api.IngressSettings{Enabled: ingress}, routes, nil, mesh)
+		must(t, err)
+		return c
+	}
+	node := render(false)
+	if text := string(node.json); strings.Count(text, `"listen":[`) != 1 || strings.Contains(text, "example.com") {
+		t.Error("a node without ingress has more than the mesh listener")
+	}
+	mesh.Gateway = true
+	single := render(true)
+	mesh.ChallengePeers = []netip.Addr{a, b}
+	gateway, noALPN := render(true), `"tls-alpn":{"disabled":true}`
+	if strings.Contains(string(single.json), noALPN) || !strings.Contains(string(gateway.json), noALPN) {
+		t.Error("TLS-ALPN must be disabled if and only if there are challenge peers")
+	}
+	slices.Reverse(mesh.Gateways)
+	slices.Reverse(mesh.Backends)
+	slices.Reverse(mesh.ChallengePeers)
+	if render(true).Digest != gateway.Digest {
+		t.Error("the digest depends on the order of peers or backends")
+	}
+	// See TestDigestIsStable.
+	const want = "config-bcaccc99506429201bcc5840945d30ecd06dae83c769ba62bbd5593651180381 " +
+		"config-d9c3baea1be2f490abc93f084903e961fe069e23421bf878aa063adb7584133a"
+	if got := node.Digest + " " + gateway.Digest; got != want {
+		t.Errorf("digests = %s, want %s", got, want)
 	}
 }

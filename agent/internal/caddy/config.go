@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/beckon-fleet/beckon/agent/internal/meshprobe"
 	"github.com/beckon-fleet/beckon/agent/internal/upstream"
 	"github.com/beckon-fleet/beckon/api"
 )
@@ -18,28 +20,34 @@ type object = map[string]any
 
 // Config is a rendered configuration.
 type Config struct {
-	Digest   string // equal for equal configurations
-	settings api.IngressSettings
-	json     []byte
+	Digest      string // equal for equal configurations
+	settings    api.IngressSettings
+	meshAddress string // empty without a mesh listener
+	json        []byte
 }
 
 // Render returns the configuration that serves routes. The settings, routes and
 // certificates must be valid and must not conflict. Their order has no effect.
+// Unless ingress is enabled, the configuration has only the mesh listener.
 func Render(
-	dir RuntimeDir, s api.IngressSettings, routes []api.AppRoute, certs map[string]api.KeyPair,
+	dir RuntimeDir, s api.IngressSettings, routes []api.AppRoute, certs map[string]api.KeyPair, mesh Mesh,
 ) (Config, error) {
-	r := renderer{dir: dir, settings: s.WithDefaults()}
-	sites := groupByHost(routes)
-	httpPort, httpsPort := s.Ports()
-	apps := object{
-		"http": object{
-			"http_port": httpPort, "https_port": httpsPort,
-			"servers": object{"http": r.httpServer(sites), "https": r.httpsServer(sites)},
-		},
-		"tls": r.tlsApp(sites, certs),
-		"pki": object{"certificate_authorities": object{
+	r := renderer{dir: dir, settings: s.WithDefaults(), mesh: mesh}
+	servers := object{}
+	httpApp := object{"servers": servers}
+	apps := object{"http": httpApp}
+	if s.Enabled {
+		sites := groupByHost(routes)
+		httpApp["http_port"], httpApp["https_port"] = s.Ports()
+		servers["http"], servers["https"] = r.httpServer(sites), r.httpsServer(sites)
+		apps["tls"] = r.tlsApp(sites, certs)
+		apps["pki"] = object{"certificate_authorities": object{
 			"local": object{"name": "Beckon Ingress CA", "install_trust": false},
-		}},
+		}}
+	}
+	var meshAddress string
+	if mesh.Address.IsValid() {
+		meshAddress, servers["mesh"] = meshprobe.ProxyAddress(mesh.Address), r.meshServer()
 	}
 	admin := adminConfig(dir)
 	root := object{"admin": admin, "logging": loggingConfig(dir), "apps": apps}
@@ -50,7 +58,7 @@ func Render(
 	digest := fmt.Sprintf("config-%x", sha256.Sum256(append(data, s.ACMERoots...)))
 	admin["@id"] = digest // lets Admin.Has identify the loaded configuration
 	data, err = json.Marshal(root)
-	return Config{Digest: digest, settings: r.settings, json: data}, err
+	return Config{Digest: digest, settings: r.settings, meshAddress: meshAddress, json: data}, err
 }
 
 func adminConfig(dir RuntimeDir) object {
@@ -78,6 +86,7 @@ func groupByHost(routes []api.AppRoute) (sites []site) {
 type renderer struct {
 	dir      RuntimeDir
 	settings api.IngressSettings
+	mesh     Mesh
 }
 
 func (r renderer) httpServer(sites []site) object {
@@ -88,12 +97,16 @@ func (r renderer) httpServer(sites []site) object {
 		route(nil, redirect(fmt.Sprintf("https://{http.request.host}:%d", port))),
 	))}
 	var routes []object
+	forwardChallenge := r.challengeHandlers(namedRoutes)
 	for _, s := range sites {
-		handler := invoke("to-https")
+		handlers := append(slices.Clone(forwardChallenge), invoke("to-https"))
 		if s[0].TLS == api.TLSNone {
-			handler = r.siteHandler(s, namedRoutes)
+			handlers = []object{r.siteHandler(s, namedRoutes)}
 		}
-		routes = append(routes, hostRoute(s[0].Host, handler))
+		routes = append(routes, hostRoute(s[0].Host, handlers...))
+	}
+	if forwardChallenge != nil { // a peer may learn of a new host first
+		routes = append(routes, route(nil, forwardChallenge...))
 	}
 	return r.server(r.settings.HTTPAddress, routes, namedRoutes)
 }
@@ -151,7 +164,7 @@ func (r renderer) server(address string, routes []object, namedRoutes object) ob
 	server := object{
 		"listen": []string{address}, "protocols": []string{"h1", "h2"}, "logs": object{},
 		"routes": append(routes, route(nil, notFound())), "named_routes": namedRoutes,
-		"errors": object{"routes": []object{route(noUpstream, respond(503, "503 service unavailable\n"))}},
+		"errors": object{"routes": []object{route(noUpstream, unavailable())}},
 	}
 	if cidrs := r.settings.TrustedProxies; len(cidrs) > 0 {
 		server["trusted_proxies"] = object{"source": "static", "ranges": cidrs}
@@ -161,9 +174,9 @@ func (r renderer) server(address string, routes []object, namedRoutes object) ob
 
 // hostRoute logs the configured host with each request, so that traffic is never
 // counted by a value that a client chose.
-func hostRoute(host string, handler object) object {
-	return route(object{"host": []string{host}},
-		object{"handler": "log_append", "key": "host", "value": host}, handler)
+func hostRoute(host string, handlers ...object) object {
+	logHost := object{"handler": "log_append", "key": "host", "value": host}
+	return route(object{"host": []string{host}}, append([]object{logHost}, handlers...)...)
 }
 
 // siteHandler returns the handler for a host and adds its backends to namedRoutes.
@@ -180,9 +193,9 @@ func (r renderer) siteHandler(s site, namedRoutes object) object {
 		}
 		handler := redirect(rt.Redirect)
 		if rt.Redirect == "" {
-			name := fmt.Sprintf("%s/%s:%d", rt.App, rt.Service, rt.Port)
-			if handler = invoke(name); namedRoutes[name] == nil {
-				namedRoutes[name] = route(nil, r.reverseProxy(upstream.BackendOf(rt)))
+			b := upstream.BackendOf(rt)
+			if handler = invoke(b.String()); namedRoutes[b.String()] == nil {
+				namedRoutes[b.String()] = route(nil, r.backendHandler(b))
 			}
 		}
 		if match == nil && len(s) == 1 {
@@ -193,9 +206,26 @@ func (r renderer) siteHandler(s site, namedRoutes object) object {
 	return subroute(append(routes, route(nil, notFound()))...)
 }
 
-func (r renderer) reverseProxy(b upstream.Backend) object {
+func (r renderer) backendHandler(b upstream.Backend) object {
+	if r.mesh.Gateway {
+		return r.gatewayProxy(b)
+	}
+	return r.reverseProxy(r.dir.Upstreams().Files(b))
+}
+
+// IdleTimeout is how long Caddy retains an idle connection to an upstream. It must
+// close first (Gunicorn waits 2 seconds), or a POST could be sent on a connection
+// that is closing.
+const IdleTimeout = 1500 * time.Millisecond
+
+func keepAlive() object {
+	return object{"idle_timeout": fmt.Sprintf("%dms", IdleTimeout.Milliseconds())}
+}
+
+// reverseProxy returns a handler that balances across the addresses in files.
+func (r renderer) reverseProxy(files []string) object {
 	var upstreams []object
-	for _, path := range r.dir.Upstreams().Files(b) {
+	for _, path := range files {
 		upstreams = append(upstreams, object{"dial": "{file." + path + "}"})
 	}
 	return object{
@@ -207,9 +237,7 @@ func (r renderer) reverseProxy(b upstream.Backend) object {
 			// retries, because a request that reached an instance may have crashed it.
 			"retry_match": []object{{"not": []object{{}}}},
 		},
-		// Close idle connections before the app does (Gunicorn waits 2 seconds), or a
-		// POST could be sent on a connection that is closing.
-		"transport": object{"protocol": "http", "keep_alive": object{"idle_timeout": "1500ms"}},
+		"transport": object{"protocol": "http", "keep_alive": keepAlive()},
 		// By default, a reload closes every WebSocket.
 		"stream_close_delay": "168h",
 	}
@@ -219,6 +247,9 @@ func (r renderer) tlsApp(sites []site, certs map[string]api.KeyPair) object {
 	acme := object{"module": "acme", "email": r.settings.ACMEEmail, "ca": r.settings.ACMEDirectory}
 	if r.settings.ACMERoots != "" {
 		acme["trusted_roots_pem_files"] = []string{r.dir.path(acmeRootsFile)}
+	}
+	if len(r.mesh.ChallengePeers) > 0 { // unlike HTTP-01, this challenge cannot be forwarded
+		acme["challenges"] = object{"tls-alpn": object{"disabled": true}}
 	}
 	policies, loaded, seen := []object{}, []object{}, map[string]bool{}
 	if hosts := hostsWithTLSMode(sites, api.TLSACME); len(hosts) > 0 {
@@ -293,6 +324,8 @@ func subroute(routes ...object) object { return object{"handler": "subroute", "r
 func invoke(name string) object { return object{"handler": "invoke", "name": name} }
 
 func notFound() object { return respond(404, "404 no route for this host and path\n") }
+
+func unavailable() object { return respond(503, "503 service unavailable\n") }
 
 func respond(status int, body string) object {
 	return object{"handler": "static_response", "status_code": status, "body": body}

@@ -23,6 +23,7 @@ const (
 	sourceFile       = "source"     // see Launcher.Source
 	imageSettingFile = "image"      // the image passed to the last Launcher.Start
 	acmeRootsFile    = "acme-roots.pem"
+	probeSocket      = "probe.sock"
 	writableDir      = "caddy" // the only part that Caddy can modify
 	adminSocket      = writableDir + "/admin.sock"
 	accessLogFile    = writableDir + "/access.log"
@@ -50,6 +51,14 @@ func (d RuntimeDir) path(name string) string { return filepath.Join(string(d), n
 
 // Upstreams returns the directory of the upstream files.
 func (d RuntimeDir) Upstreams() upstream.Dir { return upstream.Dir(d.path("upstreams")) }
+
+// GatewayUpstreams returns the directory of a gateway's second set of upstream
+// files, which also point to other nodes.
+func (d RuntimeDir) GatewayUpstreams() upstream.Dir { return upstream.Dir(d.path("gateway")) }
+
+// ProbeSocket returns the path of the Unix socket to which the mesh listener
+// forwards the probes of gateways.
+func (d RuntimeDir) ProbeSocket() string { return d.path(probeSocket) }
 
 // Prepare creates the directory, or empties it if it is from an earlier boot.
 func (d RuntimeDir) Prepare() error {

@@ -72,7 +72,7 @@ func (s *routesStore) apply(e api.Envelope) (cursor string, err error) {
 		return "", err
 	}
 	id := s.cfg.Node.Identity()
-	next := state.Routes{NodeID: id.NodeID, Settings: doc.Settings, Routes: doc.Routes}
+	next := state.Routes{NodeID: id.NodeID, Settings: doc.Settings, Routes: doc.Routes, Mesh: doc.Mesh}
 	if len(doc.SealedCertificates) > 0 {
 		plaintext, err := id.Open(seal.DocumentInfo(seal.TagRoutes, id.NodeID, e.Seq), doc.SealedCertificates)
 		if err != nil {

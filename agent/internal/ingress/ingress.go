@@ -4,7 +4,9 @@
 // does that. A deploy moves traffic by replacing the upstream files, from which
 // Caddy reads instance addresses (see package upstream). The "document" is the
 // signed set of settings, routes and certificates that the server sends.
-// See PROTOCOL.md, "Ingress".
+//
+// In the mesh, Caddy also has a listener for the requests that gateways forward,
+// even if ingress is disabled. See PROTOCOL.md, "Ingress" and "Routing over the mesh".
 package ingress
 
 import (
@@ -19,7 +21,9 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/caddy"
+	"github.com/beckon-fleet/beckon/agent/internal/gateway"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/agent/internal/meshprobe"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/agent/internal/upstream"
@@ -44,11 +48,13 @@ type TierSource interface{ Tier() *int }
 // Manager keeps Caddy running with the node's routes. It is safe for concurrent
 // use.
 type Manager struct {
-	cfg     Config
-	admin   *caddy.Admin
-	traffic trafficCounter
-	wakeup  loop.Signal
-	changed loop.Signal // wakes the Reporter
+	cfg         Config
+	admin       *caddy.Admin
+	traffic     trafficCounter
+	gateway     *gateway.Gateway // has no nodes or backends unless the node is a gateway
+	probeServer *meshprobe.Server
+	wakeup      loop.Signal
+	changed     loop.Signal // wakes the Reporter
 
 	reportedHealth atomic.Pointer[api.IngressHealth]
 
@@ -65,9 +71,13 @@ type Manager struct {
 	mesh    MeshNetwork
 	routes  map[string][]api.AppRoute                     // by app
 	pools   map[string]map[upstream.Backend]upstream.Pool // by app
-	version int                                           // incremented when doc or routes change
+	version int                                           // incremented when doc, mesh or routes change
 	loaded  table                                         // what Caddy is serving
 	status  api.IngressReport                             // as of the last reconcile, without routes
+	// serving is the last configuration that Caddy was known to have, if any.
+	serving     *renderedConfig
+	paused      bool               // all backends are withdrawn from gateways
+	proxyHealth *api.IngressHealth // like status.Health, but also without ingress
 	// statusSeq is the sequence number of the document that status reflects.
 	statusSeq int64
 }
@@ -75,9 +85,14 @@ type Manager struct {
 // New returns a Manager. Before calling [Manager.Run], supply the stored document
 // and the routes of all apps, so that a running Caddy is left as it is.
 func New(cfg Config) *Manager {
+	changed := loop.NewSignal()
 	return &Manager{
-		cfg: cfg, admin: caddy.NewAdmin(cfg.Dir), wakeup: loop.NewSignal(), changed: loop.NewSignal(),
-		routes: map[string][]api.AppRoute{}, pools: map[string]map[upstream.Backend]upstream.Pool{},
+		cfg: cfg, admin: caddy.NewAdmin(cfg.Dir), wakeup: loop.NewSignal(), changed: changed,
+		gateway: gateway.New(gateway.Config{
+			Files: cfg.Dir.GatewayUpstreams(), Network: &gateway.HostNetwork{}, Changed: changed, Log: cfg.Log,
+		}),
+		probeServer: meshprobe.NewServer(cfg.Dir.ProbeSocket()),
+		routes:      map[string][]api.AppRoute{}, pools: map[string]map[upstream.Backend]upstream.Pool{},
 		traffic: trafficCounter{log: cfg.Dir.AccessLog(), counts: map[string]api.HostTraffic{}},
 		certs:   newCertMonitor(cfg.Dir.TLSLog()), lastContact: time.Now(),
 	}
@@ -88,12 +103,20 @@ func (m *Manager) SetDocument(doc state.Routes) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.doc = doc
+	m.updatePeers()
 	m.version++
 	m.wakeup.Notify()
 }
 
-// Enabled reports whether the node is configured and permitted to run the proxy.
-func (m *Manager) Enabled() bool { return m.document().Settings.Enabled && m.tierAllowsIngress() }
+// Enabled reports whether the node is configured and permitted to run the proxy,
+// for ingress or for the mesh.
+func (m *Manager) Enabled() bool { return m.needsProxy() && m.tierAllowsIngress() }
+
+func (m *Manager) needsProxy() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.doc.Settings.Enabled || m.doc.Mesh != nil || m.mesh.Address.IsValid()
+}
 
 func (m *Manager) tierAllowsIngress() bool {
 	tier := m.cfg.Node.Tier()
@@ -109,10 +132,12 @@ func (m *Manager) document() state.Routes {
 // CheckRoutes returns an error if replacing an app's routes with these would leave
 // them unserved, because a certificate is missing or Caddy cannot be reloaded.
 func (m *Manager) CheckRoutes(ctx context.Context, routes []api.AppRoute) error {
-	t := buildTable(state.Routes{Certificates: m.document().Certificates}, nil)
-	for _, r := range routes {
-		if err := t.add(r); err != nil {
-			return fmt.Errorf("%s: %w", r.Key(), err)
+	if doc := m.document(); doc.Settings.Enabled { // otherwise only gateways need certificates
+		t := buildTable(state.Routes{Certificates: doc.Certificates}, nil)
+		for _, r := range routes {
+			if err := t.add(r); err != nil {
+				return fmt.Errorf("%s: %w", r.Key(), err)
+			}
 		}
 	}
 	if _, err := m.load(ctx, false); errors.Is(err, caddy.ErrPortInUse) || errors.Is(err, caddy.ErrRejected) {
@@ -135,25 +160,58 @@ func (m *Manager) SetRoutes(app string, routes []api.AppRoute) {
 // SetPools switches an app's traffic: once it returns nil, new requests go only to
 // the given endpoints. instanceIDs lists all of the app's instances, including
 // those that have yet to be drained.
-func (m *Manager) SetPools(app string, pools map[upstream.Backend]upstream.Pool, instanceIDs []string) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	err := m.cfg.Dir.Prepare()
+//
+// If a backend loses its last endpoint, SetPools first withdraws it from the node's
+// gateways, which can take several seconds.
+func (m *Manager) SetPools(
+	ctx context.Context, app string, pools map[upstream.Backend]upstream.Pool, instanceIDs []string,
+) error {
+	withdrawn, err := m.publishPools(app, pools)
 	if err != nil {
 		return err
 	}
+	if len(withdrawn) > 0 && m.probeServer.Sync(ctx) && ctx.Err() != nil {
+		return ctx.Err()
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	files := m.cfg.Dir.Upstreams()
-	for backend, pool := range pools {
-		err = errors.Join(err, files.Set(backend, pool))
+	for _, b := range withdrawn {
+		if err := files.Set(b, pools[b]); err != nil {
+			return fmt.Errorf("write upstream files: %w", err)
+		}
+	}
+	return files.PruneAddresses(app, instanceIDs)
+}
+
+// publishPools records an app's pools and notifies the node's gateways. It writes
+// the files of all backends except those that lose their last endpoint, which it
+// returns.
+func (m *Manager) publishPools(
+	app string, pools map[upstream.Backend]upstream.Pool,
+) (withdrawn []upstream.Backend, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if err := m.cfg.Dir.Prepare(); err != nil {
+		return nil, err
+	}
+	files := m.cfg.Dir.Upstreams()
+	for b, pool := range pools {
+		if len(pool.Endpoints) == 0 && len(files.Endpoints(b)) > 0 {
+			withdrawn = append(withdrawn, b)
+		} else {
+			err = errors.Join(err, files.Set(b, pool))
+		}
 	}
 	if err != nil {
-		return fmt.Errorf("write upstream files: %w", err)
+		return nil, fmt.Errorf("write upstream files: %w", err)
 	}
 	if !reflect.DeepEqual(m.pools[app], pools) {
 		m.pools[app] = pools
 		m.changed.Notify()
+		m.publishReadiness()
 	}
-	return files.PruneAddresses(app, instanceIDs)
+	return withdrawn, m.gateway.SetLocal(app, pools)
 }
 
 // Drain waits until an instance that was removed from its pools has no unfinished
@@ -189,16 +247,20 @@ func (m *Manager) Drain(ctx context.Context, app, instanceID string, timeout tim
 	return 0
 }
 
-// Apply loads any changed routes now, and describes those of app that are not
-// being served.
+// Apply loads any changed routes now, waits until the node's gateways know of them,
+// and describes those of app that this node does not serve.
 func (m *Manager) Apply(ctx context.Context, app string) (problems []string) {
 	if _, err := m.load(ctx, false); err != nil {
 		message := healthOf(err).Message
 		if h := m.health(); h != nil && !h.Ready {
 			message = h.Message // includes the reason why Caddy is not running
 		}
+		if !m.document().Settings.Enabled {
+			return []string{"the mesh proxy is not ready on this node: " + message}
+		}
 		return []string{"ingress is not ready on this node: " + message}
 	}
+	m.probeServer.Sync(ctx)
 	report, _ := m.report()
 	for _, r := range report.Routes {
 		if r.App == app && r.State != api.RouteActive {
@@ -216,5 +278,5 @@ func (m *Manager) Health() *api.IngressHealth { return m.reportedHealth.Load() }
 func (m *Manager) health() *api.IngressHealth {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.status.Health
+	return m.proxyHealth
 }

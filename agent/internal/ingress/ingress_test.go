@@ -65,6 +65,34 @@ func TestTablePrecedence(t *testing.T) {
 	}
 }
 
+func TestGatewayTableHasTheRoutesOfOtherNodes(t *testing.T) {
+	type routes = []api.AppRoute
+	shop := appRoute("shop", api.Route{Host: "a.test", Port: 80})
+	newPort := appRoute("shop", api.Route{Host: "a.test", Port: 81})
+	redirect := appRoute("shop", api.Route{Host: "b.test", Redirect: "https://a.test"})
+	sameHost := appRoute("api", api.Route{Host: "a.test", Path: "/api", Port: 80})
+	orphan := appRoute("orphan", shop.Route)
+	for name, c := range map[string]struct{ document, local, want routes }{
+		"remote app":                {routes{shop, redirect}, nil, routes{shop, redirect}},
+		"host shared with local":    {routes{shop, sameHost}, routes{sameHost}, routes{sameHost, shop}},
+		"new path waits for commit": {routes{shop, sameHost}, nil, routes{shop}},
+		"local revision wins":       {routes{shop}, routes{newPort}, routes{newPort}},
+		"document decides conflict": {routes{shop}, routes{orphan}, routes{shop}},
+	} {
+		local := map[string]routes{}
+		for _, r := range c.local {
+			local[r.App] = append(local[r.App], r)
+		}
+		doc := state.Routes{
+			Settings: api.IngressSettings{Enabled: true}, Routes: c.document,
+			Mesh: &api.MeshRoutes{Gateway: true, Apps: map[string][]string{"home": {"shop"}}},
+		}
+		if got := buildTable(doc, local).routes; !slices.Equal(got, c.want) {
+			t.Errorf("%s: routes = %v, want %v", name, got, c.want)
+		}
+	}
+}
+
 func TestTrafficListsBusiestHostsOnce(t *testing.T) {
 	c := trafficCounter{
 		log:   caddy.RuntimeDir(t.TempDir()).AccessLog(),

@@ -1,10 +1,27 @@
 package ingress
 
 import (
+	"context"
+	"fmt"
+	"math/rand/v2"
 	"net/netip"
 	"slices"
+	"time"
 
+	"github.com/beckon-fleet/beckon/agent/internal/caddy"
+	"github.com/beckon-fleet/beckon/agent/internal/gateway"
+	"github.com/beckon-fleet/beckon/agent/internal/meshprobe"
+	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/agent/internal/upstream"
 	"github.com/beckon-fleet/beckon/api"
+)
+
+const (
+	// maxReloadDelay is how long a gateway postpones its reload for those of other nodes.
+	maxReloadDelay = 8 * time.Second
+	// pauseCheckInterval exceeds the interval at which Caddy retries a waiting request.
+	pauseCheckInterval = 250 * time.Millisecond
 )
 
 // MeshNetwork is the node's mesh interface. The zero value means that there is none.
@@ -20,6 +37,7 @@ func (m *Manager) SetMesh(n MeshNetwork) {
 	defer m.mu.Unlock()
 	if n.Address != m.mesh.Address || !slices.Equal(n.Peers, m.mesh.Peers) {
 		m.mesh = MeshNetwork{n.Address, slices.Clone(n.Peers)}
+		m.updatePeers()
 		m.version++
 		m.wakeup.Notify()
 	}
@@ -27,9 +45,146 @@ func (m *Manager) SetMesh(n MeshNetwork) {
 
 // MeshProbes returns the result of the last probe of each node that this gateway
 // serves, by node ID. It omits the nodes that have not been probed yet.
-func (m *Manager) MeshProbes() map[string]error { return nil }
+func (m *Manager) MeshProbes() map[string]error { return m.gateway.Probes() }
 
 // MeshProxyHealth reports whether the mesh listener is serving.
 func (m *Manager) MeshProxyHealth() api.IngressHealth {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	listening := m.mesh.Address.IsValid() && m.serving != nil && m.serving.mesh.Address == m.mesh.Address
+	if h := m.proxyHealth; h != nil && (listening || !h.Ready) {
+		return *h
+	}
 	return api.IngressHealth{Reason: api.IngressStarting, Message: "Caddy is starting"}
+}
+
+func isGateway(doc state.Routes) bool {
+	return doc.Settings.Enabled && doc.Mesh != nil && doc.Mesh.Gateway
+}
+
+// meshConfig returns the mesh part of Caddy's configuration, without backends.
+func meshConfig(doc state.Routes, network MeshNetwork) caddy.Mesh {
+	mesh := caddy.Mesh{Address: network.Address, Gateway: isGateway(doc)}
+	for _, p := range network.Peers {
+		address, err := netip.ParseAddr(p.Address)
+		if err != nil || !p.Gateway {
+			continue
+		}
+		if p.ServesNode {
+			mesh.Gateways = append(mesh.Gateways, address)
+		}
+		if mesh.Gateway && slices.Contains(doc.Mesh.ChallengePeers, p.NodeID) {
+			mesh.ChallengePeers = append(mesh.ChallengePeers, address)
+		}
+	}
+	return mesh
+}
+
+// gatewayNodes returns the peers of a gateway and the nodes that have its apps.
+func gatewayNodes(doc state.Routes, network MeshNetwork) (nodes []gateway.Node) {
+	if !isGateway(doc) {
+		return nil
+	}
+	isPeer := map[string]bool{}
+	for _, p := range network.Peers {
+		address, _ := netip.ParseAddr(p.Address) // a node without a valid one is unreachable
+		apps, listed := doc.Mesh.Apps[p.NodeID]
+		// A node that is not a gateway is a peer only of the gateways that serve it.
+		nodes = append(nodes, gateway.Node{ID: p.NodeID, Address: address, Served: listed || !p.Gateway, Apps: apps})
+		isPeer[p.NodeID] = true
+	}
+	for id, apps := range doc.Mesh.Apps {
+		if !isPeer[id] {
+			nodes = append(nodes, gateway.Node{ID: id, Served: true, Apps: apps})
+		}
+	}
+	return nodes
+}
+
+// updatePeers applies a change of the document or the mesh network that must not
+// wait for a reload. The caller must hold m.mu.
+func (m *Manager) updatePeers() {
+	m.gateway.SetNodes(m.mesh.Address, gatewayNodes(m.doc, m.mesh))
+	m.probeServer.SetGateways(meshConfig(m.doc, m.mesh).Gateways)
+}
+
+// prepare creates the runtime directory and, in the mesh, the socket for probes.
+func (m *Manager) prepare(ctx context.Context) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if err := m.cfg.Dir.Prepare(); err != nil || !m.mesh.Address.IsValid() {
+		return err
+	}
+	m.publishReadiness()
+	if err := m.probeServer.Listen(ctx); err != nil {
+		return fmt.Errorf("listen for probes: %w", err)
+	}
+	return nil
+}
+
+// publishReadiness notifies the node's gateways of what it can serve. The caller
+// must hold m.mu.
+func (m *Manager) publishReadiness() {
+	if !m.mesh.Address.IsValid() {
+		return
+	}
+	status := meshprobe.Status{Paused: m.paused}
+	for app := range m.routes {
+		for b, pool := range m.localPools(app) {
+			// Until it is known, assume that Caddy has what the previous process loaded.
+			loaded := m.serving == nil
+			if !loaded {
+				_, loaded = slices.BinarySearchFunc(m.serving.backends, b, upstream.Backend.Compare)
+			}
+			switch {
+			case len(pool.Endpoints) == 0:
+				status.Set(b, meshprobe.Readiness{Starting: pool.Starting, Message: pool.Message})
+			case loaded:
+				status.Set(b, meshprobe.Readiness{Ready: true})
+			default:
+				status.Set(b, meshprobe.Readiness{Starting: true, Message: "the proxy has not loaded the route"})
+			}
+		}
+	}
+	m.probeServer.Publish(status)
+}
+
+// withdrawAll prepares for a reload. It makes the node's gateways use other nodes
+// or hold their requests until resume is called.
+//
+// A reload fails the requests that Caddy is holding, so a gateway first waits for
+// other nodes to resume. If two gateways that serve each other pause at once, both
+// resume and try again after a random delay.
+func (m *Manager) withdrawAll(ctx context.Context) (resume func()) {
+	deadline := time.Now().Add(maxReloadDelay)
+	blocked := func() bool { return m.gateway.Paused() && time.Now().Before(deadline) && ctx.Err() == nil }
+	for {
+		if blocked() {
+			for blocked() {
+				retry.Sleep(ctx, pauseCheckInterval)
+			}
+			retry.Sleep(ctx, pauseCheckInterval)
+		}
+		m.setPaused(true)
+		polled := m.probeServer.Sync(ctx)
+		if !blocked() {
+			return func() {
+				// The old listener drops a request on a connection that it accepted but that
+				// was never used. Wait until the gateways have closed those.
+				if polled {
+					retry.Sleep(ctx, caddy.IdleTimeout)
+				}
+				m.setPaused(false)
+			}
+		}
+		m.setPaused(false)
+		retry.Sleep(ctx, pauseCheckInterval+rand.N(time.Second))
+	}
+}
+
+func (m *Manager) setPaused(paused bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.paused = paused
+	m.publishReadiness()
 }

@@ -4,15 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"reflect"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/caddy"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
-	"github.com/beckon-fleet/beckon/agent/internal/upstream"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -35,7 +34,9 @@ func (m *Manager) Run(ctx context.Context) error {
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
+	defer m.probeServer.Close()
 	wg.Go(func() { m.traffic.run(ctx) })
+	wg.Go(func() { m.gateway.Run(ctx) })
 	for delay := checkInterval; ctx.Err() == nil; m.wakeup.Wait(ctx, delay) {
 		if _, err := m.reconcile(ctx, false); err == nil || errors.Is(err, caddy.ErrPortInUse) {
 			delay = checkInterval
@@ -75,7 +76,7 @@ func (m *Manager) reconcile(ctx context.Context, forceReload bool) (reloaded boo
 	m.reconcileMu.Lock()
 	defer m.reconcileMu.Unlock()
 	doc := m.document()
-	if !doc.Settings.Enabled || !m.tierAllowsIngress() {
+	if !m.Enabled() {
 		return false, m.stop(ctx, doc)
 	}
 	startErr := m.ensureRunning(ctx, doc)
@@ -86,7 +87,7 @@ func (m *Manager) reconcile(ctx context.Context, forceReload bool) (reloaded boo
 	m.mu.Lock()
 	status, hosts := m.status, m.loaded.hosts
 	m.mu.Unlock()
-	if err == nil {
+	if err == nil && doc.Settings.Enabled {
 		status.Certificates = m.certs.check(ctx, doc.Settings.WithDefaults().HTTPSAddress, hosts)
 		if status.InternalCA == "" || reloaded {
 			status.InternalCA, _ = m.admin.InternalCA(ctx) // tried again next time
@@ -101,13 +102,15 @@ func (m *Manager) reconcile(ctx context.Context, forceReload bool) (reloaded boo
 }
 
 func (m *Manager) stop(ctx context.Context, doc state.Routes) error {
+	m.probeServer.Close()
 	err := m.cfg.Launcher.Stop(ctx)
-	if err == nil && doc.Settings.Enabled {
+	if err == nil && m.needsProxy() && !m.tierAllowsIngress() {
 		err = errTierTooLow
 	}
 	m.mu.Lock()
-	m.loaded = table{}
+	m.loaded, m.serving = table{}, nil
 	clear(m.pools)
+	err = errors.Join(err, m.gateway.SetBackends(nil))
 	m.mu.Unlock()
 	var status api.IngressReport
 	if err != nil {
@@ -118,9 +121,7 @@ func (m *Manager) stop(ctx context.Context, doc state.Routes) error {
 }
 
 func (m *Manager) ensureRunning(ctx context.Context, doc state.Routes) error {
-	m.mu.Lock()
-	err := m.cfg.Dir.Prepare()
-	m.mu.Unlock()
+	err := m.prepare(ctx)
 	if err != nil {
 		return err
 	}
@@ -143,106 +144,25 @@ func (m *Manager) ensureRunning(ctx context.Context, doc state.Routes) error {
 			Health: &api.IngressHealth{Reason: api.IngressStarting, Message: "Caddy is starting"},
 		})
 	}
-	return m.cfg.Launcher.Start(ctx, image)
-}
-
-// A renderedConfig is the table and configuration for one value of Manager.version.
-type renderedConfig struct {
-	version int
-	table   table
-	config  caddy.Config
-}
-
-// load makes Caddy serve the current routes. Unless force is set, it reloads only
-// if Caddy has a different configuration.
-func (m *Manager) load(ctx context.Context, force bool) (reloaded bool, err error) {
-	m.loadMu.Lock()
-	defer m.loadMu.Unlock()
-	r, err := m.render()
-	if err != nil {
-		return false, err
+	if err := m.cfg.Launcher.Start(ctx, image); err != nil {
+		return err
 	}
-	current, err := m.admin.Has(ctx, r.config)
-	if err != nil {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		m.loaded = table{}
-		return false, err
-	}
-	if reloaded = force || !current; reloaded {
-		if err := m.admin.Load(ctx, r.config); err != nil {
-			return false, err
-		}
-		m.cfg.Log.Info("ingress configuration loaded", "routes", len(r.table.routes), "rejected", len(r.table.rejected))
-		m.certs.stale.Store(true)
-		m.savedDigest = ""
-	}
-	m.setLoaded(r.table)
-	if m.savedDigest != r.config.Digest {
-		if err := m.admin.Save(r.config); err != nil {
-			return reloaded, fmt.Errorf("save configuration: %w", err)
-		}
-		m.savedDigest = r.config.Digest
-	}
-	return reloaded, nil
-}
-
-// render returns the desired configuration and creates the files that it needs.
-func (m *Manager) render() (*renderedConfig, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.rendered == nil || m.rendered.version != m.version {
-		t := buildTable(m.doc, m.routes)
-		config, err := caddy.Render(m.cfg.Dir, m.doc.Settings, t.routes, t.certs)
-		if err != nil {
-			return nil, err
-		}
-		m.rendered = &renderedConfig{m.version, t, config}
-	}
-	files := m.cfg.Dir.Upstreams()
-	for _, b := range m.rendered.table.backends() {
-		if !files.Exists(b) {
-			// The app's reconcile loop supplies the endpoints on its next pass.
-			if err := files.Set(b, upstream.Pool{Starting: m.awaitsPools(b.App)}); err != nil {
-				return nil, fmt.Errorf("write upstream files: %w", err)
-			}
-		}
-	}
-	return m.rendered, nil
-}
-
-// awaitsPools reports whether an app is deployed but has not been observed since
-// ingress started. The caller must hold m.mu.
-func (m *Manager) awaitsPools(app string) bool { return len(m.routes[app]) > 0 && m.pools[app] == nil }
-
-// setLoaded records what Caddy is serving and deletes unused upstream files.
-func (m *Manager) setLoaded(t table) {
-	m.traffic.setHosts(t.hosts)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if slices.Equal(m.loaded.routes, t.routes) && slices.Equal(m.loaded.rejected, t.rejected) {
-		return
-	}
-	m.loaded = t
-	m.changed.Notify()
-	keep := t.backends()
-	for _, pools := range m.pools { // these may be newer than t
-		keep = slices.AppendSeq(keep, maps.Keys(pools))
-	}
-	if err := m.cfg.Dir.Upstreams().PrunePools(keep); err != nil {
-		m.cfg.Log.Warn("failed to remove upstream files", "err", err)
-	}
+	m.probeServer.ResetGateways() // they cannot confirm anything until Caddy has its configuration
+	return nil
 }
 
 // publish records the outcome of applying doc.
 func (m *Manager) publish(doc state.Routes, status api.IngressReport) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	status.Settings = doc.Settings
 	h := status.Health
-	if h != nil && !h.Ready && h.Reason != api.IngressStarting && !reflect.DeepEqual(h, m.status.Health) {
+	if h != nil && !h.Ready && h.Reason != api.IngressStarting && !reflect.DeepEqual(h, m.proxyHealth) {
 		m.cfg.Log.Error("ingress is not ready", "reason", h.Reason, "err", h.Message)
 	}
+	if m.proxyHealth = h; !doc.Settings.Enabled && (doc.Mesh != nil || m.mesh.Address.IsValid()) {
+		status = api.IngressReport{} // the mesh reports this proxy's health
+	}
+	status.Settings = doc.Settings
 	if doc.Seq != m.statusSeq || !reflect.DeepEqual(status, m.status) {
 		m.status, m.statusSeq = status, doc.Seq
 		m.changed.Notify()
@@ -261,7 +181,10 @@ func healthOf(err error) *api.IngressHealth {
 		h.Reason = api.IngressCaddyTooOld
 	case errors.Is(err, caddy.ErrPortInUse):
 		h.Reason = api.IngressPortInUse
-		h.Message += "; stop that program (find it with `ss -ltnp`), or change the node's ingress addresses"
+		h.Message += "; stop that program (find it with `ss -ltnp`)"
+		if !strings.Contains(h.Message, fmt.Sprintf("port %d ", api.MeshProxyPort)) { // that one is fixed
+			h.Message += ", or change the node's ingress addresses"
+		}
 	case errors.Is(err, caddy.ErrRejected):
 		h.Reason = api.IngressConfigRejected
 		h.Message = "configuration " + h.Message + "; any previous one is still in use. Check that the ingress " +

@@ -24,7 +24,12 @@ func (m *Manager) report() (report api.IngressReport, ok bool) {
 		pool, deployed := m.pools[r.App][upstream.BackendOf(r)]
 		status := newRouteStatus(r, api.RouteActive, "")
 		switch {
-		case r.Redirect != "", len(pool.Endpoints) > 0:
+		case r.Redirect != "":
+		case m.serving.mesh.Gateway:
+			s := m.gateway.Status(upstream.BackendOf(r))
+			status = newRouteStatus(r, s.State, s.Message)
+			status.Upstreams = s.Upstreams
+		case len(pool.Endpoints) > 0:
 			status.Upstreams = len(pool.Endpoints)
 		case !deployed:
 			status = newRouteStatus(r, api.RoutePending, "waiting for the app")

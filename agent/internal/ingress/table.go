@@ -27,7 +27,8 @@ type table struct {
 // The revisions take precedence, so that routes change together with instances
 // and without the server. The document decides between apps that claim the same
 // route, and adds the hosts of an app's first deploy, which respond with 503 while
-// their certificates are issued.
+// their certificates are issued. On a gateway, it also supplies the routes of the
+// apps on other nodes.
 func buildTable(doc state.Routes, local map[string][]api.AppRoute) table {
 	t := table{hosts: map[string]api.Route{}, owners: map[string]string{}, certs: map[string]api.KeyPair{}}
 	for _, c := range doc.Certificates {
@@ -40,25 +41,45 @@ func buildTable(doc state.Routes, local map[string][]api.AppRoute) table {
 		inDocument[r] = true
 	}
 	var confirmed, unconfirmed []api.AppRoute
-	localHosts := map[string]bool{}
+	servedHosts, localKeys := map[string]bool{}, map[[2]string]bool{}
 	for _, app := range slices.Sorted(maps.Keys(local)) {
 		for _, r := range local[app] {
-			if localHosts[r.Host] = true; inDocument[r] {
+			if servedHosts[r.Host], localKeys[[2]string{app, r.Key()}] = true, true; inDocument[r] {
 				confirmed = append(confirmed, r)
 			} else {
 				unconfirmed = append(unconfirmed, r)
 			}
 		}
 	}
+	var remote []api.AppRoute
+	isRemote := remoteApps(doc)
+	for _, r := range doc.Routes {
+		if isRemote[r.App] && !localKeys[[2]string{r.App, r.Key()}] {
+			remote, servedHosts[r.Host] = append(remote, r), true
+		}
+	}
 	firstDeploy := slices.DeleteFunc(slices.Clone(doc.Routes), func(r api.AppRoute) bool {
-		return len(local[r.App]) > 0 || r.Redirect != "" || localHosts[r.Host] || localHosts[caddy.WildcardOf(r.Host)]
+		return len(local[r.App]) > 0 || r.Redirect != "" || servedHosts[r.Host] || servedHosts[caddy.WildcardOf(r.Host)]
 	})
-	for _, r := range slices.Concat(confirmed, unconfirmed, firstDeploy) {
+	for _, r := range slices.Concat(confirmed, remote, unconfirmed, firstDeploy) {
 		if err := t.add(r); err != nil {
 			t.rejected = append(t.rejected, newRouteStatus(r, api.RouteFailed, err.Error()))
 		}
 	}
 	return t
+}
+
+// remoteApps returns the set of apps that a gateway serves from other nodes.
+func remoteApps(doc state.Routes) map[string]bool {
+	set := map[string]bool{}
+	if isGateway(doc) {
+		for _, apps := range doc.Mesh.Apps {
+			for _, app := range apps {
+				set[app] = true
+			}
+		}
+	}
+	return set
 }
 
 func (t *table) add(r api.AppRoute) error {
@@ -82,14 +103,15 @@ func (t *table) add(r api.AppRoute) error {
 	return nil
 }
 
-func (t *table) backends() []upstream.Backend {
-	set := map[upstream.Backend]bool{}
-	for _, r := range t.routes {
+// backendsOf returns the backends of routes, sorted and without duplicates.
+func backendsOf(routes []api.AppRoute) (backends []upstream.Backend) {
+	for _, r := range routes {
 		if r.Redirect == "" {
-			set[upstream.BackendOf(r)] = true
+			backends = append(backends, upstream.BackendOf(r))
 		}
 	}
-	return slices.Collect(maps.Keys(set))
+	slices.SortFunc(backends, upstream.Backend.Compare)
+	return slices.Compact(backends)
 }
 
 func newRouteStatus(r api.AppRoute, state api.RouteState, message string) api.RouteStatus {

@@ -22,7 +22,7 @@ const logPollInterval = 500 * time.Millisecond
 // busiest hosts, and the number of other hosts. hosts is nil if ingress is
 // disabled. See PROTOCOL.md, "Metrics".
 func (m *Manager) TakeTraffic() (hosts []api.HostTraffic, omitted int) {
-	if !m.Enabled() {
+	if !m.document().Settings.Enabled || !m.Enabled() {
 		return nil, 0
 	}
 	return m.traffic.take()

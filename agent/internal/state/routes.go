@@ -17,6 +17,7 @@ type Routes struct {
 	Settings     api.IngressSettings `json:"settings"`
 	Routes       []api.AppRoute      `json:"routes"`
 	Certificates []api.KeyPair       `json:"certificates"`
+	Mesh         *api.MeshRoutes     `json:"mesh,omitempty"` // nil if the node is not in the mesh
 }
 
 // Routes reads the stored document. The result is empty if there is none. It may

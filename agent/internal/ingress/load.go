@@ -1,0 +1,170 @@
+package ingress
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/beckon-fleet/beckon/agent/internal/caddy"
+	"github.com/beckon-fleet/beckon/agent/internal/upstream"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// A renderedConfig is the table and configuration for one value of Manager.version.
+type renderedConfig struct {
+	version  int
+	table    table
+	mesh     caddy.Mesh
+	backends []upstream.Backend // all that need local upstream files, sorted
+	config   caddy.Config
+}
+
+// gatewayBackends returns the backends that need gateway pools. r may be nil.
+func (r *renderedConfig) gatewayBackends() []upstream.Backend {
+	if r == nil || !r.mesh.Gateway {
+		return nil
+	}
+	return r.backends
+}
+
+// load makes Caddy serve the current routes. Unless force is set, it reloads only
+// if Caddy has a different configuration.
+func (m *Manager) load(ctx context.Context, force bool) (reloaded bool, err error) {
+	m.loadMu.Lock()
+	defer m.loadMu.Unlock()
+	r, err := m.render()
+	if err == nil {
+		err = m.createFiles(r)
+	}
+	if err != nil {
+		return false, err
+	}
+	current, err := m.admin.Has(ctx, r.config)
+	if err != nil {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.loaded = table{}
+		return false, err
+	}
+	if reloaded = force || !current; reloaded {
+		if err := m.admin.CheckPorts(ctx, r.config); err != nil {
+			return false, err
+		}
+		resume := m.withdrawAll(ctx)
+		defer resume()
+		if err := m.admin.Load(ctx, r.config); err != nil {
+			return false, err
+		}
+		m.cfg.Log.Info("ingress configuration loaded", "routes", len(r.table.routes), "rejected", len(r.table.rejected))
+		m.certs.stale.Store(true)
+		m.savedDigest = ""
+	}
+	m.setLoaded(r)
+	if m.savedDigest != r.config.Digest {
+		if err := m.admin.Save(r.config); err != nil {
+			return reloaded, fmt.Errorf("save configuration: %w", err)
+		}
+		m.savedDigest = r.config.Digest
+	}
+	return reloaded, nil
+}
+
+// render returns the desired configuration. The caller must hold m.loadMu.
+func (m *Manager) render() (*renderedConfig, error) {
+	m.mu.Lock()
+	version, doc, network, local := m.version, m.doc, m.mesh, maps.Clone(m.routes)
+	m.mu.Unlock()
+	if m.rendered != nil && m.rendered.version == version {
+		return m.rendered, nil
+	}
+	r := &renderedConfig{version: version, mesh: meshConfig(doc, network)}
+	if doc.Settings.Enabled {
+		r.table = buildTable(doc, local)
+	}
+	// A gateway's listener has all backends of the table, so that its configuration
+	// does not depend on which apps run on the gateway itself.
+	routes := slices.Clone(r.table.routes)
+	if network.Address.IsValid() {
+		for _, appRoutes := range local {
+			routes = append(routes, slices.DeleteFunc(slices.Clone(appRoutes), isInvalid)...)
+		}
+	}
+	r.backends = backendsOf(routes)
+	r.mesh.Backends = r.backends
+	var err error
+	if r.config, err = caddy.Render(m.cfg.Dir, doc.Settings, r.table.routes, r.table.certs, r.mesh); err != nil {
+		return nil, err
+	}
+	m.rendered = r
+	return r, nil
+}
+
+func isInvalid(r api.AppRoute) bool { return r.Validate() != nil }
+
+// createFiles creates the upstream files that a configuration needs.
+func (m *Manager) createFiles(r *renderedConfig) (err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	files := m.cfg.Dir.Upstreams()
+	for _, b := range r.backends {
+		if !files.Exists(b) {
+			// The app's reconcile loop supplies the endpoints on its next pass.
+			if err := files.Set(b, upstream.Pool{Starting: m.awaitsPools(b.App)}); err != nil {
+				return fmt.Errorf("write upstream files: %w", err)
+			}
+		}
+	}
+	if r.mesh.Gateway {
+		for app := range m.routes {
+			err = errors.Join(err, m.gateway.SetLocal(app, m.localPools(app)))
+		}
+	}
+	// Caddy needs its current pools until it has loaded r.
+	backends := slices.Concat(r.gatewayBackends(), m.serving.gatewayBackends())
+	slices.SortFunc(backends, upstream.Backend.Compare)
+	return errors.Join(err, m.gateway.SetBackends(slices.Compact(backends)))
+}
+
+// awaitsPools reports whether an app is deployed but has not been observed since
+// the proxy was enabled or the agent started. The caller must hold m.mu.
+func (m *Manager) awaitsPools(app string) bool { return len(m.routes[app]) > 0 && m.pools[app] == nil }
+
+// localPools returns the pools of an app. Until it has been observed, they are
+// those that the previous agent process left. The caller must hold m.mu.
+func (m *Manager) localPools(app string) map[upstream.Backend]upstream.Pool {
+	if !m.awaitsPools(app) {
+		return m.pools[app]
+	}
+	pools := map[upstream.Backend]upstream.Pool{}
+	for _, b := range backendsOf(m.routes[app]) {
+		pools[b] = upstream.Pool{Endpoints: m.cfg.Dir.Upstreams().Endpoints(b), Starting: true}
+	}
+	return pools
+}
+
+// setLoaded records what Caddy is serving and deletes unused upstream files.
+func (m *Manager) setLoaded(r *renderedConfig) {
+	m.traffic.setHosts(r.table.hosts)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	old, t := m.serving, r.table
+	sameTable := slices.Equal(m.loaded.routes, t.routes) && slices.Equal(m.loaded.rejected, t.rejected)
+	m.serving, m.loaded = r, t
+	if sameTable && old != nil && old.config.Digest == r.config.Digest {
+		return
+	}
+	if !sameTable || r.mesh.Gateway || old.gatewayBackends() != nil {
+		m.changed.Notify()
+	}
+	m.publishReadiness()
+	keep := slices.Clone(r.backends)
+	for _, pools := range m.pools { // these may be newer than r
+		keep = slices.AppendSeq(keep, maps.Keys(pools))
+	}
+	err := errors.Join(m.cfg.Dir.Upstreams().PrunePools(keep), m.gateway.SetBackends(r.gatewayBackends()))
+	if err != nil {
+		m.cfg.Log.Warn("failed to remove upstream files", "err", err)
+	}
+}

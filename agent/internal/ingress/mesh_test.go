@@ -1,0 +1,248 @@
+package ingress
+
+import (
+	"bufio"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/caddy"
+	"github.com/beckon-fleet/beckon/agent/internal/meshprobe"
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
+)
+
+func TestGatewayForwardsRequests(t *testing.T) {
+	t.Parallel()
+	home := newTestNode(t, "home")
+	g := newGateway(t, []string{"shop", "blog"}, home)
+	g.waitForStatus("shop", "pending 0 node home does not run")
+	home.deploy("shop", "shop-1", 80)
+	home.deploy("blog", "blog-1", 80)
+	g.waitForStatus("shop", "active 1")
+	c := g.client()
+
+	forged := http.Header{"X-Forwarded-For": {"10.0.0.1"}, "X-Forwarded-Proto": {"https"}}
+	wantResponse(t, c, "http://shop.test/headers?a=%7Benv.HOME%7D", forged,
+		"200 shop.test /headers?a=%7Benv.HOME%7D [127.0.0.9] [http] [shop.test] []")
+	for _, header := range []http.Header{
+		{"Beckon-Backend": {"blog/web:80"}},
+		{"Beckon-Backend": {"probe", "blog/web:80"}},
+		{"Beckon-Backend": {"probe"}, "Connection": {"Beckon-Backend"}},
+	} {
+		wantResponse(t, c, "http://shop.test/v1/status?version=0&wait_ms=0", header, "200 shop-1")
+	}
+	if hosts, _ := home.TakeTraffic(); hosts != nil {
+		t.Errorf("the node counted %v, want nothing", hosts)
+	}
+	if report, _ := home.report(); report.Health != nil || report.Routes != nil || !home.MeshProxyHealth().Ready {
+		t.Errorf("report = %+v and health = %+v, want only a healthy mesh proxy", report, home.MeshProxyHealth())
+	}
+
+	// Streams pass through without buffering, and outlast a reload of the node.
+	stream, err := send(t, c, http.MethodGet, "http://shop.test/stream", nil)
+	must(t, err)
+	defer stream.Body.Close()
+	socket, err := send(t, c, http.MethodGet, "http://shop.test/upgrade",
+		http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}})
+	must(t, err)
+	defer socket.Body.Close()
+	home.deploy("wiki", "wiki-1", 80)
+	_, err = io.WriteString(socket.Body.(io.Writer), "first\n")
+	must(t, err)
+	for _, res := range []*http.Response{stream, socket} {
+		if line, err := bufio.NewReader(res.Body).ReadString('\n'); line != "first\n" {
+			t.Errorf("read %q, %v from %s, want the first line", line, err, res.Request.URL)
+		}
+	}
+}
+
+func TestMeshListenerAdmitsOnlyServingGateways(t *testing.T) {
+	t.Parallel()
+	home := newTestNode(t, "home")
+	home.network.Peers = append(home.network.Peers, api.MeshPeer{NodeID: "peer", Address: "127.0.0.2", Gateway: true})
+	home.sync()
+	home.deploy("shop", "shop-1", 80)
+	listener := meshprobe.ProxyAddress(home.network.Address)
+	const url, forbidden = "http://shop.test/v1/status?version=0&wait_ms=0", "403 403 not a gateway of this node"
+	for backend, want := range map[string]string{
+		"shop/web:80": "200 shop-1", "shop/web:81": "200 shop-1", "shop/db:80": "503 503 service unavailable",
+	} {
+		wantResponse(t, client("127.0.0.1", listener), url, http.Header{"Beckon-Backend": {backend}}, want)
+	}
+	for _, backend := range []string{"shop/web:80", "probe"} {
+		header := http.Header{
+			"Beckon-Backend": {backend}, "Beckon-Gateway": {"127.0.0.1"}, "X-Forwarded-For": {"127.0.0.1"},
+		}
+		wantResponse(t, client("127.0.0.2", listener), url, header, forbidden)
+	}
+	home.network.Peers = home.network.Peers[1:]
+	home.sync()
+	wantResponse(t, client("127.0.0.1", listener), url, http.Header{"Beckon-Backend": {"shop/web:80"}}, forbidden)
+}
+
+func TestNoRequestFailsDuringRolloutsAndRestarts(t *testing.T) {
+	t.Parallel()
+	home := newTestNode(t, "home")
+	g := newGateway(t, []string{"shop"}, home)
+	home.deploy("shop", "shop-1", 80)
+	g.waitForStatus("shop", "active 1")
+	finish := g.startLoad("shop")
+
+	home.deploy("shop", "shop-2", 80)
+	home.stopApp("shop", true)
+	home.deploy("shop", "shop-3", 80)
+	home.deploy("shop", "shop-4", 81)
+	reloads := home.reloads.Load()
+	home.restartAgent()
+	g.restartAgent()
+	if got := home.reloads.Load() - reloads; got != 0 {
+		t.Errorf("restarting the agents reloaded the node %d times, want 0", got)
+	}
+	finish()
+	wantResponse(t, g.client(), "http://shop.test/", nil, "200 shop-4")
+}
+
+func TestNoRequestFailsWhileAppsMove(t *testing.T) {
+	t.Parallel()
+	apps := []string{"shop", "blog"}
+	a, b := newTestNode(t, "a"), newTestNode(t, "b")
+	g := newGateway(t, apps, a, b)
+	for _, app := range apps {
+		a.deploy(app, app+"-a", 80)
+		g.waitForStatus(app, "active 1")
+	}
+	finish := g.startLoad(apps...)
+	for _, move := range [][2]*testNode{{a, b}, {b, g}, {g, a}} {
+		for _, app := range apps {
+			inst := move[1].deploy(app, app+"-"+move[1].name, 80)
+			if move[0].remove(app); inst.requests.Load() == 0 {
+				t.Errorf("%s received no requests", inst.name)
+			}
+		}
+	}
+	finish()
+}
+
+func TestGatewayPostponesItsReloadForANode(t *testing.T) {
+	t.Parallel()
+	home := newTestNode(t, "home")
+	g := newGateway(t, []string{"shop", "blog"}, home)
+	home.deploy("shop", "shop-1", 80)
+	home.deploy("blog", "blog-1", 80)
+	g.waitForStatus("shop", "active 1")
+
+	home.remove("blog")
+	for !g.gateway.Paused() {
+		time.Sleep(time.Millisecond)
+	}
+	response := make(chan string)
+	go func() { response <- fetch(t, g.client(), http.MethodPost, "http://shop.test/", nil) }()
+	time.Sleep(100 * time.Millisecond)
+	g.document.Routes = g.document.Routes[:1]
+	g.sync()
+	if got := <-response; got != "200 shop-1" {
+		t.Errorf("a held request = %q, want 200", got)
+	}
+}
+
+func TestGatewayFailsOver(t *testing.T) {
+	t.Parallel()
+	a, b := newTestNode(t, "a"), newTestNode(t, "b")
+	g := newGateway(t, []string{"shop"}, a, b)
+	a.deploy("shop", "shop-a", 80)
+	b.deploy("shop", "shop-b", 80)
+	g.waitForStatus("shop", "active 2")
+
+	// One of two requests is stuck on the frozen node until its connection is reset.
+	must(t, a.caddy.Signal(syscall.SIGSTOP))
+	responses := make(chan string, 2)
+	for range 2 {
+		go func() { responses <- fetch(t, g.client(), http.MethodPost, "http://shop.test/", nil) }()
+	}
+	g.waitForStatus("shop", "active 1 node a is unreachable: the probe timed out")
+	g.startLoad("shop")()
+	if os.Geteuid() == 0 {
+		wait.For(t, "the stuck request", func() error {
+			if len(responses) < 2 {
+				return os.ErrDeadlineExceeded
+			}
+			return nil
+		})
+		if got := []string{<-responses, <-responses}; !slices.Equal(got, []string{"200 shop-b", "502 "}) {
+			t.Errorf("responses = %q, want one from b and one 502", got)
+		}
+	}
+	must(t, a.caddy.Signal(syscall.SIGCONT))
+	g.waitForStatus("shop", "active 2")
+
+	// Requests skip a node that refuses connections, even without the gateway's agent.
+	g.stop()
+	a.stop()
+	a.caddy.Kill()
+	g.startLoad("shop")()
+}
+
+func TestChallengesAreOfferedToEachPeer(t *testing.T) {
+	t.Parallel()
+	g := newGateway(t, nil)
+	dead := api.MeshPeer{NodeID: "dead", Address: newMeshAddress().String()}
+	other, owner := newTestNode(t, "other"), newMeshAddress()
+	l, err := net.Listen("tcp", meshprobe.ProxyAddress(owner))
+	must(t, err)
+	defer l.Close()
+	go http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/unknown") {
+			w.WriteHeader(http.StatusNotFound)
+		}
+		io.WriteString(w, r.Host+" "+r.Header.Get("Beckon-Backend"))
+	}))
+	for _, p := range []api.MeshPeer{dead, other.peer(), {NodeID: "owner", Address: owner.String()}} {
+		p.Gateway, g.document.Mesh = true, &api.MeshRoutes{
+			Gateway: true, ChallengePeers: append(g.document.Mesh.ChallengePeers, p.NodeID),
+		}
+		g.network.Peers = append(g.network.Peers, p)
+	}
+	g.document.Routes = []api.AppRoute{appRoute("shop", api.Route{Host: "shop.internal", Port: 80})}
+	g.sync()
+
+	const path = "/.well-known/acme-challenge/"
+	for url, want := range map[string]string{
+		"http://shop.internal" + path + "token":   "200 shop.internal acme-challenge",
+		"http://new.example" + path + "token":     "200 new.example acme-challenge",
+		"http://shop.internal" + path + "unknown": "308 ",
+		"http://new.example" + path + "unknown":   "404 404 no route for this host and path",
+		"http://shop.internal/token":              "308 ",
+	} {
+		wantResponse(t, g.client(), url, http.Header{"Beckon-Backend": {"probe"}}, want)
+	}
+	if probes := g.MeshProbes(); len(probes) != 0 {
+		t.Errorf("MeshProbes() = %v, want none for challenge peers", probes)
+	}
+}
+
+func TestMeshPortInUse(t *testing.T) {
+	t.Parallel()
+	n := newTestNode(t, "home")
+	n.network = MeshNetwork{}
+	n.sync()
+	address := newMeshAddress()
+	l, err := net.Listen("tcp", meshprobe.ProxyAddress(address))
+	must(t, err)
+	n.SetMesh(MeshNetwork{Address: address})
+	_, err = n.reconcile(t.Context(), false)
+	if h := n.MeshProxyHealth(); h.Reason != api.IngressPortInUse || !strings.Contains(h.Message, "7480") {
+		t.Errorf("health = %+v after %v, want %v", h, err, caddy.ErrPortInUse)
+	}
+	l.Close()
+	n.network.Address = address
+	if n.sync(); !n.MeshProxyHealth().Ready {
+		t.Errorf("health = %+v, want ready", n.MeshProxyHealth())
+	}
+}
