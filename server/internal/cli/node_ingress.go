@@ -74,89 +74,69 @@ func (inv *invocation) applyIngressFlags(s *api.IngressSettings) (err error) {
 	return s.Validate()
 }
 
-// setNodeIngress runs "node set" with ingress flags. It stores any agent settings
-// first, because they may raise the tier to the one that ingress requires.
+// setNodeIngress runs "node set" with ingress flags.
 func setNodeIngress(ctx context.Context, inv *invocation, name string) error {
-	limit, err := inv.waitLimit()
+	update, err := newIngressUpdate(ctx, inv, name)
 	if err != nil {
 		return err
 	}
-	previous, err := call(ctx, inv, api.GetNodeIngress, api.NodeRequest{Node: name})
-	if err != nil {
-		return err
-	}
-	settings := previous.Value.Settings
-	if err := inv.applyIngressFlags(&settings); err != nil {
-		return err
-	}
-	node, err := inv.updateAgentSettings(ctx, name)
-	if err != nil {
-		return err
-	}
-	res, err := call(ctx, inv, api.PutNodeIngress, api.PutNodeIngressRequest{
-		WriteOptions: writeOptions(0), Node: node.Value.ID, IngressSettings: settings,
-	})
-	if err != nil {
-		return err
-	}
-	var waitErr error
-	if limit.timeout > 0 && (settings.Enabled || previous.Value.Settings.Enabled) {
-		waitErr = inv.awaitIngress(ctx, limit, node.Value, &res)
-	}
-	if !settings.Enabled && !inv.IsSet("ingress") {
-		inv.infof("ingress is disabled; enable it with: beckon node set %s --ingress", name)
-	}
-	if err := inv.print(res, func() error { return inv.printFields(ingressFields(res.Value)...) }); err != nil {
-		return err
-	}
-	return waitErr
+	return inv.updateComponents(ctx, name, update, update)
 }
 
-// awaitIngress refreshes res until the node has applied its settings, and returns
-// an error if the proxy is not ready. It only warns if the node is offline or the
-// fleet is paused.
-func (inv *invocation) awaitIngress(
-	ctx context.Context, limit waitLimit, n api.Node, res *withRawJSON[api.NodeIngress],
-) error {
-	name := inv.Args().First()
-	statusCmd := "beckon node show " + name
-	switch fleet, err := call(ctx, inv, api.GetFleet, api.FleetRequest{}); {
-	case err != nil:
-		return cmdline.WithHint(err, backgroundHint(statusCmd))
-	case fleet.Value.Paused:
-		inv.warn("the settings are saved, but changes are paused after a restore; allow them with: beckon fleet resume")
-		return nil
-	case n.Status != api.StatusActive:
-		inv.warn("node " + name + " is not active yet; it applies the settings once it is")
-		return nil
-	case n.Presence == api.Offline:
-		inv.warn("node " + name + " is offline; it applies the settings when it reconnects")
-		return nil
-	case n.Hello != nil && !slices.Contains(n.Hello.Capabilities, api.CapabilityIngress):
-		if !res.Value.Settings.Enabled {
-			return nil
-		}
-		return cmdline.Failedf("the settings are saved, but the agent on %s does not support ingress; upgrade it", name)
+// ingressUpdate is the [componentUpdate] for a node's proxy.
+type ingressUpdate struct {
+	inv        *invocation
+	settings   api.IngressSettings
+	wasEnabled bool
+	latest     withRawJSON[api.NodeIngress]
+}
+
+// newIngressUpdate applies the flags to the node's current settings. It changes
+// nothing on the server.
+func newIngressUpdate(ctx context.Context, inv *invocation, name string) (*ingressUpdate, error) {
+	u := &ingressUpdate{inv: inv}
+	if err := u.refresh(ctx, name); err != nil {
+		return nil, err
 	}
-	inv.infof("waiting for %s to apply the settings", name)
-	done, err := inv.poll(ctx, limit, func(ctx context.Context) (bool, error) {
-		latest, err := call(ctx, inv, api.GetNodeIngress, api.NodeRequest{Node: n.ID})
-		if err == nil {
-			*res = latest
-		}
-		i := res.Value
-		return i.Applied && (!i.Settings.Enabled || i.Health != nil && i.Health.Reason != api.IngressStarting), err
+	u.settings = u.latest.Value.Settings
+	u.wasEnabled = u.settings.Enabled
+	return u, inv.applyIngressFlags(&u.settings)
+}
+
+func (u *ingressUpdate) save(ctx context.Context, nodeID string) (err error) {
+	u.latest, err = call(ctx, u.inv, api.PutNodeIngress, api.PutNodeIngressRequest{
+		WriteOptions: writeOptions(0), Node: nodeID, IngressSettings: u.settings,
 	})
-	switch health := res.Value.Health; {
-	case err != nil:
-		return cmdline.WithHint(err, backgroundHint(statusCmd))
-	case !done:
-		return limit.timeoutError("the proxy on "+name, statusCmd)
-	case res.Value.Settings.Enabled && !health.Ready:
-		return cmdline.WithHint(cmdline.Failedf("the proxy on %s is not ready%s", name, reasonSuffix(health.Message)),
-			"the settings are saved and the node keeps trying; check with: "+statusCmd)
+	return err
+}
+
+func (u *ingressUpdate) refresh(ctx context.Context, nodeID string) error {
+	res, err := call(ctx, u.inv, api.GetNodeIngress, api.NodeRequest{Node: nodeID})
+	if err == nil {
+		u.latest = res
 	}
-	return nil
+	return err
+}
+
+func (u *ingressUpdate) status() componentStatus {
+	i := u.latest.Value
+	s := componentStatus{
+		name: "the proxy", capability: api.CapabilityIngress,
+		enabled: i.Settings.Enabled, settled: !i.Settings.Enabled && (i.Applied || !u.wasEnabled),
+	}
+	if h := i.Health; h != nil && s.enabled {
+		s.settled = i.Applied && h.Reason != api.IngressStarting
+		s.failed, s.message = s.settled && !h.Ready, h.Message
+	}
+	return s
+}
+
+func (u *ingressUpdate) result() (any, []field) { return u.latest, ingressFields(u.latest.Value) }
+
+func (u *ingressUpdate) printHints(context.Context) {
+	if !u.settings.Enabled && !u.inv.IsSet("ingress") {
+		u.inv.infof("ingress is disabled; enable it with: beckon node set %s --ingress", u.inv.Args().First())
+	}
 }
 
 // nodeIngressFields describes a node's proxy. It returns nothing if ingress is
