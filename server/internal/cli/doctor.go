@@ -14,7 +14,7 @@ import (
 func doctorCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "doctor",
-		Usage: "Diagnose a node's connectivity to the server",
+		Usage: "Diagnose a node's connectivity to the server and to its mesh peers",
 		Description: `The node must be online. Otherwise, run "beckon-agent doctor" on the node, or use
 --last to see its latest report.`,
 		ArgsUsage: "NODE",
@@ -49,13 +49,14 @@ func doctor(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	err = inv.print(report, func() error {
-		if inv.Bool("last") {
-			inv.infof("report created: %s", inv.relativeTime(&report.Value.TakenAt))
-		}
-		return cmdline.PrintFindings(inv.out, report.Value)
-	})
-	if err != nil {
+	var output any = report
+	if inv.Bool("last") {
+		inv.infof("report created: %s", inv.relativeTime(&report.Value.TakenAt))
+	} else if mesh := inv.checkMesh(ctx, name); len(mesh) > 0 {
+		report.Value.Findings = append(report.Value.Findings, mesh...)
+		output = report.Value
+	}
+	if err := inv.print(output, func() error { return cmdline.PrintFindings(inv.out, report.Value) }); err != nil {
 		return err
 	}
 	return cmdline.FindingsError(report.Value)

@@ -256,7 +256,12 @@ func (inv *invocation) nonemptyItems(flag string) []string {
 
 // keyValues parses a repeatable KEY=VALUE flag.
 func (inv *invocation) keyValues(flag string) (map[string]string, error) {
-	args := inv.StringSlice(flag)
+	return parseKeyValues(flag, inv.StringSlice(flag))
+}
+
+// parseKeyValues parses the KEY=VALUE arguments of a flag. It returns nil if there
+// are none.
+func parseKeyValues(flag string, args []string) (map[string]string, error) {
 	if len(args) == 0 {
 		return nil, nil
 	}

@@ -124,8 +124,10 @@ func showNode(ctx context.Context, inv *invocation) error {
 	return inv.print(res, func() error {
 		n := res.Value
 		ingress, err := inv.nodeIngressFields(ctx, n)
+		mesh, meshErr := inv.nodeMeshFields(ctx, n)
 		builder, builderErr := inv.nodeBuilderFields(ctx, n)
-		return errors.Join(err, builderErr, inv.printFields(slices.Concat(nodeFields(inv, n), builder, ingress)...),
+		return errors.Join(err, meshErr, builderErr,
+			inv.printFields(slices.Concat(nodeFields(inv, n), builder, ingress, mesh)...),
 			printConditions(inv, n.Conditions), printInstances(inv, n.Metrics))
 	})
 }

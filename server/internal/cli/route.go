@@ -31,7 +31,8 @@ func routeCommand() *urfave.Command {
 		Usage: "Inspect and synchronize the HTTP routes of apps",
 		Description: `A route sends the requests for a host and path to a service. Routes are deployed with
 their app: set x-beckon.routes in its Compose file, or use "beckon app put --route".
-A node serves the routes of its apps after "beckon node set NODE --ingress".`,
+A node serves the routes of its apps after "beckon node set NODE --ingress", and a
+gateway also serves those of other nodes; see "beckon mesh".`,
 		Subcommands: []*urfave.Command{
 			routes.command(),
 			{
@@ -67,10 +68,11 @@ func routeRow(inv *invocation, r api.RouteSummary) []string {
 		certificate, expires = fmt.Sprintf("%s (%s)", c.State, r.TLS), inv.relativeTime(c.ExpiresAt)
 		message = strings.Trim(message+"; "+c.Error, "; ")
 	}
-	return []string{
-		r.URL, r.App, routeTarget(r), string(r.State), formatFraction(r.ActiveNodes, r.Nodes),
-		certificate, expires, message,
+	nodes := formatFraction(r.ActiveNodes, r.Nodes)
+	if r.Gateways > 0 {
+		nodes += " (" + pluralize(r.Gateways, "gateway") + ")"
 	}
+	return []string{r.URL, r.App, routeTarget(r), string(r.State), nodes, certificate, expires, message}
 }
 
 func routeTarget(r api.RouteSummary) string {

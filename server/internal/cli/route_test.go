@@ -11,13 +11,13 @@ func TestListRoutes(t *testing.T) {
 	f := newFakeServer(t)
 	stub(f, api.ListRoutes, api.Page[api.RouteSummary]{Items: []api.RouteSummary{{
 		AppRoute: api.AppRoute{App: "shop", Service: "web", Route: api.Route{Port: 80, TLS: api.TLSACME}},
-		URL:      "https://a", State: api.RouteFailed, Message: "rejected", Nodes: 2, ActiveNodes: 1,
+		URL:      "https://a", State: api.RouteFailed, Message: "rejected", Nodes: 2, ActiveNodes: 1, Gateways: 1,
 		CertificateStatus: &api.CertificateStatus{State: api.CertValid, ExpiresAt: ago(-time.Hour), Error: "no DNS"},
 	}}})
 	code, out, errOut := f.run("route list --app shop --node web-1")
 	checkOutput(t, "route list", code, out, errOut, 0, lines(
-		"URL        APP   TARGET  STATE   NODES  CERTIFICATE   EXPIRES  MESSAGE",
-		"https://a  shop  web:80  failed  1/2    valid (acme)  in 1h    rejected; no DNS",
+		"URL        APP   TARGET  STATE   NODES            CERTIFICATE   EXPIRES  MESSAGE",
+		"https://a  shop  web:80  failed  1/2 (1 gateway)  valid (acme)  in 1h    rejected; no DNS",
 	), "")
 	checkContains(t, f.lastRequest(), "app=shop", "node=web-1")
 }

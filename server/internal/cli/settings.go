@@ -22,15 +22,19 @@ func setNodeCommand() *urfave.Command {
 settings override those set with --all. Agents apply changes immediately or when
 they reconnect; check with "beckon node show NODE".
 
-The --ingress and --acme options configure the reverse proxy of one node, which needs
-tier 3. An empty value restores an option's default. If the node is online, the
-command waits for the proxy and fails if it is not ready.
+The --ingress and --acme options configure the reverse proxy of one node, and the --mesh
+options its membership in the WireGuard mesh. Both need tier 3. An empty value restores
+an option's default. If the node is online, the command waits for the outcome and fails
+if the proxy or the mesh is not ready. With a --mesh option, JSON output describes the
+mesh.
 
 ` + cmdline.TierHelp,
 		ArgsUsage: "[NODE]",
 		Flags: slices.Concat([]urfave.Flag{
 			&urfave.BoolFlag{Name: "all", Usage: "Apply to all current and future nodes"},
-			&urfave.BoolFlag{Name: "reset", Usage: "Clear the existing settings first, except those for ingress"},
+			&urfave.BoolFlag{
+				Name: "reset", Usage: "Clear the existing settings first, except those for ingress and the mesh",
+			},
 			&urfave.IntFlag{
 				Name:  "tier",
 				Usage: "Reject commands above `TIER` (0 to 3); cannot raise the tier that the node joined with",
@@ -47,7 +51,7 @@ command waits for the proxy and fails if it is not ready.
 				Name:  "fallback-url",
 				Usage: "Server `URL` to try, in the order given, when the current one is unreachable",
 			},
-		}, ingressFlags(), waitFlags(ingressTimeout)),
+		}, ingressFlags(), meshFlags(), waitFlags(ingressTimeout)),
 		Action: apiAction(setNode),
 	}
 }
@@ -57,14 +61,17 @@ func setNode(ctx context.Context, inv *invocation) error {
 		return cmdline.Usagef("node set: specify exactly one of NODE and --all")
 	}
 	if inv.Bool("all") {
-		if inv.anySet(ingressFlags()) {
-			return cmdline.Usagef("node set: ingress is configured per node; specify NODE instead of --all")
+		if inv.anySet(ingressFlags()) || inv.anySet(meshFlags()) {
+			return cmdline.Usagef("node set: ingress and mesh settings are per node; specify NODE instead of --all")
 		}
 		return setClusterSettings(ctx, inv)
 	}
 	name, err := inv.nameArg()
 	if err != nil {
 		return err
+	}
+	if inv.anySet(meshFlags()) {
+		return setNodeMesh(ctx, inv, name)
 	}
 	if inv.anySet(ingressFlags()) {
 		return setNodeIngress(ctx, inv, name)
@@ -76,9 +83,10 @@ func setNode(ctx context.Context, inv *invocation) error {
 	return inv.print(res, func() error {
 		n := res.Value
 		ingress, err := inv.nodeIngressFields(ctx, n)
+		mesh, meshErr := inv.nodeMeshFields(ctx, n)
 		settings := cmp.Or(formatSettings(n.Settings), "none")
-		return errors.Join(err, inv.printf("settings for node %s: %s", nameWithID(n.Name, n.ID), settings),
-			inv.printFields(ingress...))
+		return errors.Join(err, meshErr, inv.printf("settings for node %s: %s", nameWithID(n.Name, n.ID), settings),
+			inv.printFields(slices.Concat(ingress, mesh)...))
 	})
 }
 

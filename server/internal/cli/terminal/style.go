@@ -48,13 +48,13 @@ func stateColor(text string) (color Color) {
 	for word := range strings.FieldsFuncSeq(text, func(r rune) bool { return r < 'a' || r > 'z' }) {
 		switch word {
 		case "failed", "failure", "offline", "unhealthy", "lost", "rejected", "denied", "firing", "critical",
-			"unavailable":
+			"unavailable", "unreachable":
 			return Red
 		case "degraded", "unknown", "warning", "paused", "pending", "awaiting", "waiting", "starting",
 			"restarting", "deploying", "updating", "removing", "draining", "cordoned", "rolled", "not",
-			"creating", "stopping", "restoring", "importing", "read", "overdue", "queued":
+			"creating", "stopping", "restoring", "importing", "read", "overdue", "queued", "connecting":
 			color = Yellow
-		case "running", "online", "active", "healthy", "succeeded", "completed", "ok", "resolved":
+		case "running", "online", "active", "healthy", "succeeded", "completed", "ok", "resolved", "connected":
 			if color == "" {
 				color = Green
 			}
