@@ -39,7 +39,7 @@ var layers = map[string][][]string{
 	"agent": {
 		{
 			"workload", "disk", "redact", "hostinfo", "link", "localapi", "boltfile", "state", "retry", "upstream",
-			"buildkit", "cgroup", "dockerfile", "service",
+			"buildkit", "cgroup", "dockerfile", "service", "iptables",
 		},
 		{"archive", "journal", "desired", "file", "transfer", "loop", "netconf", "sqldump", "backup", "registry", "versions"},
 		{

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
+	"github.com/beckon-fleet/beckon/agent/internal/iptables"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
 	"github.com/beckon-fleet/beckon/agent/internal/status"
 	"github.com/beckon-fleet/beckon/api"
@@ -115,7 +116,7 @@ func (m *Manager) check(ctx context.Context) error {
 	if err := m.firewall.ensure(ctx); err != nil {
 		return err
 	}
-	rules, err := listRules(ctx, ipv4, "filter")
+	rules, err := iptables.IPv4.List(ctx, "filter")
 	if err != nil {
 		return err
 	}
@@ -159,7 +160,7 @@ func (m *Manager) publish(err error) {
 // remain, because databases keep running without the agent. It must be called
 // after all other calls have returned.
 func (m *Manager) Close() {
-	ctx, cancel := context.WithTimeout(context.Background(), iptablesTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), iptables.Timeout)
 	defer cancel()
 	if err := m.firewall.removeIfUnused(ctx); err != nil {
 		m.cfg.Log.Warn("failed to remove the unused firewall rules", "err", err)

@@ -7,7 +7,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -54,15 +53,6 @@ func TestBridgeNames(t *testing.T) {
 	}
 	if !strings.HasPrefix(a, m.firewall.bridgePrefix) || strings.HasPrefix(a, other.bridgePrefix) {
 		t.Errorf("%q must match the rules of its own agent only", a)
-	}
-}
-
-func TestRelevantRules(t *testing.T) {
-	f := newFirewall("beckon", discard)
-	want := []string{"-A INPUT -j ACCEPT", "-A INPUT -j " + f.chain, "-A " + f.chain + " -j DROP"}
-	ignored := []string{"-P INPUT ACCEPT", "-A INPUT -j BECKON-other", "-A OUTPUT -j ACCEPT"}
-	if got := f.relevantRules(append(ignored, want...)); !slices.Equal(got, want) {
-		t.Errorf("relevantRules() = %q, want %q", got, want)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
+	"github.com/beckon-fleet/beckon/agent/internal/iptables"
 	"github.com/beckon-fleet/beckon/agent/internal/workload"
 	"github.com/beckon-fleet/beckon/api"
 )
@@ -112,7 +113,7 @@ func (m *Manager) checkExistingNetworks(ctx context.Context) error {
 		}
 		bridges = append(bridges, found...)
 	}
-	rules, err := listRules(ctx, ipv4, "filter")
+	rules, err := iptables.IPv4.List(ctx, "filter")
 	if err != nil {
 		return err
 	}
