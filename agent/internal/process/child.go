@@ -88,7 +88,7 @@ func (s *supervisor) command() (*exec.Cmd, error) {
 	}
 	attributes := &syscall.SysProcAttr{Setpgid: true}
 	dieWithParent(attributes)
-	if o := s.spec.Owner; o != nil {
+	if o := s.spec.Owner; o != nil && !s.spec.StartAsRoot {
 		attributes.Credential = &syscall.Credential{Uid: uint32(o.UID), Gid: uint32(o.GID)} // no supplementary groups
 		if s.spec.PrivilegedPorts {
 			allowPrivilegedPorts(attributes)

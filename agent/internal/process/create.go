@@ -28,6 +28,9 @@ type Spec struct {
 	Limits  Limits     `json:"limits,omitzero"`
 	// PrivilegedPorts allows binding ports below 1024, if the agent is root.
 	PrivilegedPorts bool `json:"privileged_ports,omitempty"`
+	// StartAsRoot runs the command as the agent's user. The command must switch to
+	// the app's user itself, and must not trust its working directory until then.
+	StartAsRoot bool `json:"start_as_root,omitempty"`
 
 	Restart     RestartPolicy `json:"restart"`
 	MaxRestarts int           `json:"max_restarts,omitempty"` // for OnFailure; 0 means unlimited

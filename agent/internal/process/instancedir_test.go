@@ -18,7 +18,7 @@ func TestFileFormatsAreStable(t *testing.T) {
 			"identity": {"app": "a", "service": "s", "replica": 1, "config_hash": "ab",
 				"app_id": "i", "deployment_id": "d", "revision": 2},
 			"command": ["./app"], "env": ["A=1"], "ports": [{"target": 80, "published": 8080}],
-			"limits": {"cpu_cores": 0.5, "mem_bytes": 1, "pids": 2}, "privileged_ports": true,
+			"limits": {"cpu_cores": 0.5, "mem_bytes": 1, "pids": 2}, "privileged_ports": true, "start_as_root": true,
 			"restart": "on_failure", "max_restarts": 3, "stop_signal": 15, "stop_grace_period_ns": 4,
 			"data_dir": "/data", "owner": {"uid": 5, "gid": 6}, "warnings": ["w"]}`},
 		{desiredFile, new(desiredState), `{
