@@ -306,8 +306,8 @@ func (d *Dir) Reset() error {
 }
 
 // deleteAppSecrets makes the stored revisions and encrypted downloads unreadable
-// and deletes read-only mounted files, configs, secrets and uploaded TLS keys.
-// Writable data stays.
+// and deletes read-only mounted files, configs, secrets, uploaded TLS keys and the
+// mesh key. Writable data stays.
 func (d *Dir) deleteAppSecrets() error {
 	names, err := fs.Glob(os.DirFS(d.path), MountsDir+"/*/content/*")
 	if len(names) > 0 {
@@ -317,7 +317,7 @@ func (d *Dir) deleteAppSecrets() error {
 		err = d.replaceHashKey()
 		names = slices.Insert(names, 0, MountsDir+"/.salt")
 	}
-	for _, name := range append(names, AppKeysDir, routesFile) {
+	for _, name := range append(names, AppKeysDir, routesFile, peersFile, meshKeyFile) {
 		err = errors.Join(err, os.RemoveAll(d.Path(name)))
 	}
 	return err

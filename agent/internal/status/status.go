@@ -68,6 +68,31 @@ type Status struct {
 	Runtimes map[string]api.RuntimeHealth `json:"runtimes,omitempty"`
 	// Isolation reports whether the node offers managed databases.
 	Isolation *Isolation `json:"isolation,omitempty"`
+	// Mesh is omitted unless the node has the mesh enabled.
+	Mesh *Mesh `json:"mesh,omitempty"`
+}
+
+// Mesh is the state of the node's WireGuard mesh.
+type Mesh struct {
+	Health api.MeshHealth `json:"health"`
+	// Unreachable lists the first few peers whose tunnel does not work.
+	Unreachable []api.MeshPeerStatus `json:"unreachable,omitempty"`
+
+	// The remaining fields are set if the interface exists.
+
+	Interface string `json:"interface,omitempty"`
+	Address   string `json:"address,omitempty"` // with the prefix length
+	Driver    string `json:"driver,omitempty"`  // "kernel" or "userspace"
+	MTU       int    `json:"mtu,omitempty"`
+}
+
+// String summarizes the mesh in one line.
+func (m Mesh) String() string {
+	if !m.Health.Ready {
+		return strings.TrimSuffix(fmt.Sprintf("not ready (%s): %s", m.Health.Reason, m.Health.Message), ": ")
+	}
+	return fmt.Sprintf("%s on %s (%s WireGuard, MTU %d), recent handshakes with %d of %d peers",
+		m.Address, m.Interface, m.Driver, m.MTU, m.Health.Connected, m.Health.Peers)
 }
 
 // Isolation is the result of the isolation self-check. The zero value means that

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"maps"
 	"os"
+	"reflect"
 	"sync"
 	"time"
 
@@ -27,6 +28,7 @@ type Tracker struct {
 	transport api.TransportStatus
 	runtimes  Runtimes
 	isolation Isolation
+	mesh      *Mesh
 
 	writeMu                   sync.Mutex // held while writing the file
 	written                   Status
@@ -102,6 +104,21 @@ func (t *Tracker) SetIsolation(i Isolation) {
 	t.isolation = i
 }
 
+// Mesh returns the state of the mesh, or nil if it is disabled. The result must not
+// be modified.
+func (t *Tracker) Mesh() *Mesh {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.mesh
+}
+
+// SetMesh records the state of the mesh.
+func (t *Tracker) SetMesh(m *Mesh) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.mesh = m
+}
+
 // RecordHeartbeat updates the status file after a successful heartbeat.
 func (t *Tracker) RecordHeartbeat() { t.writeStatus(nil) }
 
@@ -134,6 +151,7 @@ func (t *Tracker) writeStatus(failure error) {
 		Proxy:            t.link.InterceptingProxy(),
 		Runtimes:         t.Runtimes().Health,
 		Isolation:        new(t.Isolation()),
+		Mesh:             t.Mesh(),
 	}
 	if failure != nil {
 		next.LastHeartbeatAt, next.LastFailure = t.written.LastHeartbeatAt, FormatError(failure)
@@ -155,6 +173,7 @@ func needsRewrite(prev, next Status) bool {
 		prev.LastFailure != next.LastFailure,
 		(prev.Proxy == nil) != (next.Proxy == nil),
 		prev.Isolation == nil || *prev.Isolation != *next.Isolation,
+		!reflect.DeepEqual(prev.Mesh, next.Mesh),
 		!maps.Equal(prev.Runtimes, next.Runtimes):
 		return true
 	case prev.LastHeartbeatAt == nil:

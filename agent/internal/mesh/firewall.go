@@ -1,0 +1,103 @@
+package mesh
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+
+	"github.com/beckon-fleet/beckon/agent/internal/iptables"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// A firewall restricts the mesh interface to ingress traffic.
+type firewall struct {
+	link string
+	log  *slog.Logger
+	// restrict drops traffic in the mangle table, which no rule of Docker or ufw can
+	// override. PREROUTING sees destinations before Docker translates them.
+	restrict iptables.Chain
+	// accept and acceptIPv6 admit mesh traffic if the INPUT chain drops by default.
+	accept, acceptIPv6 iptables.Chain
+}
+
+func newFirewall(n Names, log *slog.Logger) *firewall {
+	input := []string{"INPUT"}
+	return &firewall{
+		link: n.Interface, log: log,
+		restrict: iptables.Chain{
+			Command: iptables.IPv4, Table: "mangle", Name: n.Chain,
+			Parents: []string{"PREROUTING", "FORWARD"}, First: true,
+		},
+		accept:     iptables.Chain{Command: iptables.IPv4, Table: "filter", Name: n.Chain, Parents: input},
+		acceptIPv6: iptables.Chain{Command: iptables.IPv6, Table: "filter", Name: n.Chain, Parents: input},
+	}
+}
+
+// Matches for the traffic that the mesh interface admits.
+const (
+	matchReply = "-m conntrack --ctstate RELATED,ESTABLISHED --ctdir REPLY"
+	matchPing  = "-p icmp -m icmp --icmp-type echo-request"
+)
+
+var matchProxyPort = fmt.Sprintf("-p tcp -m tcp --dport %d", api.MeshProxyPort)
+
+// restrictRules needs no IPv6 counterpart, because WireGuard drops packets from
+// addresses other than a peer's allowed IP.
+func (f *firewall) restrictRules(s *spec) []string {
+	own := s.address.Addr().String()
+	rules := []string{
+		"-i lo -j RETURN",
+		"-o " + f.link + " -j DROP", // forwarded into the mesh
+		"! -i " + f.link + " -d " + own + " -j DROP",
+		"! -i " + f.link + " -j RETURN",
+		"! -d " + own + " -j DROP", // for another address, or translated to a container's
+		matchReply + " -j RETURN",
+		matchPing + " -j RETURN",
+	}
+	for _, p := range s.peers {
+		if p.Gateway { // checked for each packet, so it also applies to open connections
+			rules = append(rules, fmt.Sprintf("-s %s %s -j RETURN", p.address, matchProxyPort))
+		}
+	}
+	return append(rules, "-j DROP")
+}
+
+// ensure installs the rules unless they are intact.
+func (f *firewall) ensure(ctx context.Context, s *spec) error {
+	var tunnel []string // a node without a fixed port receives only replies
+	if port := s.doc.Settings.EffectiveListenPort(); port != 0 {
+		tunnel = []string{fmt.Sprintf("-p udp -m udp --dport %d -j ACCEPT", port)}
+	}
+	var inner []string
+	for _, match := range []string{matchReply, matchPing, matchProxyPort} {
+		inner = append(inner, "-i "+f.link+" "+match+" -j ACCEPT")
+	}
+	if err := f.ensureChain(ctx, &f.restrict, f.restrictRules(s)); err != nil {
+		return err
+	}
+	if err := f.ensureChain(ctx, &f.accept, append(inner, tunnel...)); err != nil {
+		return err
+	}
+	if err := f.ensureChain(ctx, &f.acceptIPv6, tunnel); err != nil {
+		// Without ip6tables, there are no such rules to get past.
+		f.log.Debug("cannot open the mesh port for IPv6", "err", err)
+	}
+	return nil
+}
+
+func (f *firewall) ensureChain(ctx context.Context, chain *iptables.Chain, rules []string) error {
+	repaired, err := chain.Ensure(ctx, rules)
+	if repaired {
+		f.log.Warn("reinstalled the firewall rules for the mesh after a change",
+			"command", chain.Command, "table", chain.Table)
+	}
+	return err
+}
+
+func (f *firewall) remove(ctx context.Context) error {
+	if err := f.acceptIPv6.Remove(ctx); err != nil {
+		f.log.Debug("cannot close the mesh port for IPv6", "err", err)
+	}
+	return errors.Join(f.accept.Remove(ctx), f.restrict.Remove(ctx))
+}

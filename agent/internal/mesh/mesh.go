@@ -1,0 +1,220 @@
+// Package mesh connects the node to its WireGuard peers. It applies the signed peers
+// document to the mesh interface and its firewall rules, and reports the state of
+// each tunnel. Both stay in place while the agent is down. See PROTOCOL.md, "Mesh".
+package mesh
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/ingress"
+	"github.com/beckon-fleet/beckon/agent/internal/iptables"
+	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/agent/internal/status"
+	"github.com/beckon-fleet/beckon/agent/internal/wireguard"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+const (
+	// checkInterval is how often the interface and its peers are checked.
+	checkInterval = 2 * time.Second
+	// retryInterval replaces checkInterval after a failure.
+	retryInterval = 5 * time.Second
+	// hostInterval is how often the routes and the firewall rules are checked.
+	hostInterval = 10 * time.Second
+)
+
+// Config holds the dependencies of a [Manager]. All fields are required.
+type Config struct {
+	Allowed   bool // if false, the Manager reports that the mesh is unavailable
+	Names     Names
+	State     *state.Dir
+	Node      Node
+	Proxy     Proxy
+	Status    *status.Tracker
+	Heartbeat loop.Signal // notified when the readiness changes
+	Log       *slog.Logger
+}
+
+// Node is the part of [state.Node] that a Manager uses.
+type Node interface {
+	ID() string
+	Tier() *int
+}
+
+// Proxy is the part of [ingress.Manager] that a Manager uses.
+type Proxy interface {
+	SetMesh(ingress.MeshNetwork)
+	MeshProbes() map[string]error
+	MeshProxyHealth() api.IngressHealth
+}
+
+// Names identifies what an agent creates on the machine for its mesh.
+type Names struct {
+	Interface string
+	Chain     string // in the mangle and filter tables
+	// Dir holds the files of the userspace driver's supervisor. With either driver,
+	// it exists whenever the interface or the chains might.
+	Dir        string
+	RuntimeDir string
+}
+
+// NewNames returns the names for the agent with the given [state.Namespace] name.
+func NewNames(namespace, dir string) Names {
+	id := fmt.Sprintf("%x", sha256.Sum256([]byte(namespace)))[:6]
+	n := Names{
+		Interface: "beckon" + id, Chain: iptables.ChainPrefix + "MESH-" + id,
+		Dir: dir, RuntimeDir: filepath.Join("/run", namespace+"-mesh"),
+	}
+	if namespace == "beckon" { // the default
+		n.Interface = "beckon0"
+	}
+	return n
+}
+
+func (n Names) device() *wireguard.Device {
+	return wireguard.NewDevice(wireguard.Options{Name: n.Interface, Dir: n.Dir, RuntimeDir: n.RuntimeDir})
+}
+
+// inUse reports whether the interface or the chains might exist.
+func (n Names) inUse() bool {
+	_, err := os.Stat(n.Dir)
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// Uninstall removes the interface, its process and its firewall rules, if they
+// exist. It is for a node whose [Manager] is not running.
+func Uninstall(ctx context.Context, n Names) error {
+	return uninstall(ctx, n, n.device(), newFirewall(n, slog.New(slog.DiscardHandler)))
+}
+
+func uninstall(ctx context.Context, n Names, device *wireguard.Device, f *firewall) error {
+	if !n.inUse() {
+		return nil
+	}
+	if err := device.Remove(ctx); err != nil { // first, so that it is never unprotected
+		return err
+	}
+	if err := f.remove(ctx); err != nil {
+		return fmt.Errorf("remove the firewall rules: %w", err)
+	}
+	return os.RemoveAll(n.Dir)
+}
+
+// Manager keeps the mesh interface consistent with the peers document.
+type Manager struct {
+	cfg         Config
+	unsupported error // why this agent can never create the interface
+	wakeup      loop.Signal
+	changed     loop.Signal // wakes the Reporter
+	spec        atomic.Pointer[spec]
+	rejectedKey atomic.Pointer[string] // a public key that another node has
+
+	// These fields are used only by Run.
+	device   *wireguard.Device
+	firewall *firewall
+	resolver *resolver
+	peers    peerTracker
+	key      wireguard.Key // private; zero until it is loaded
+	host     hostCheck
+	cursor   int64 // of the last document whose removals have taken effect
+
+	mu        sync.Mutex
+	report    api.MeshReport
+	reportSeq int64 // sequence number of the document that report reflects; 0 if none
+}
+
+// New returns a Manager. It changes nothing on the machine until it has a document.
+func New(cfg Config) *Manager {
+	m := &Manager{
+		cfg: cfg, wakeup: loop.NewSignal(), changed: loop.NewSignal(),
+		device: cfg.Names.device(), firewall: newFirewall(cfg.Names, cfg.Log),
+	}
+	m.resolver = newResolver(net.DefaultResolver.LookupNetIP, m.wakeup)
+	switch {
+	case !cfg.Allowed:
+		m.unsupported = errors.New("disabled by the agent's --no-mesh option")
+	case runtime.GOOS != "linux":
+		m.unsupported = errors.New("the mesh requires Linux")
+	case os.Geteuid() != 0:
+		m.unsupported = errors.New("the agent cannot create a network interface: run it as root")
+	}
+	return m
+}
+
+// SetDocument replaces the peers document. It is safe for concurrent use.
+//
+// If the interface already exists, the first call also passes it to the proxy, which
+// would otherwise start without it and reload Caddy.
+func (m *Manager) SetDocument(doc state.Peers) {
+	s := parseDocument(doc)
+	if m.spec.Swap(s) == nil && doc.Settings.Enabled && m.unsupported == nil {
+		m.cfg.Proxy.SetMesh(s.network(wireguard.Address(m.cfg.Names.Interface)))
+	}
+	m.wakeup.Notify()
+}
+
+// Run applies the document and repairs the interface until ctx is done. The
+// interface keeps working afterward.
+func (m *Manager) Run(ctx context.Context) error {
+	defer m.resolver.wait()
+	for delay := time.Hour; ctx.Err() == nil; m.wakeup.Wait(ctx, delay) {
+		s := m.spec.Load()
+		if s == nil { // leave the interface alone if the document was lost
+			continue
+		}
+		report, err := m.reconcile(ctx, s)
+		if ctx.Err() != nil {
+			break
+		}
+		m.publish(s, report, err)
+		switch {
+		case err != nil:
+			delay = retryInterval
+		case s.doc.Settings.Enabled:
+			delay = checkInterval
+		default:
+			delay = time.Hour
+		}
+	}
+	return nil
+}
+
+// healthOf returns the readiness of the mesh, without the numbers of peers.
+func healthOf(err error, proxy api.IngressHealth) *api.MeshHealth {
+	h := &api.MeshHealth{Reason: api.MeshUnavailable}
+	if err != nil {
+		h.Message = api.Truncate(err.Error(), api.MaxMessage/2)
+	}
+	switch {
+	case errors.Is(err, errTierTooLow):
+		h.Reason = api.MeshTierTooLow
+	case errors.Is(err, errRangeConflict):
+		h.Reason = api.MeshRangeConflict
+		h.Message += "; choose another range with `beckon mesh set --cidr`"
+	case errors.Is(err, wireguard.ErrPortInUse):
+		h.Reason = api.MeshPortInUse
+		h.Message += "; stop that program (find it with `ss -lunp`), or change the node's mesh port"
+	case err != nil:
+	case proxy.Ready:
+		h.Ready, h.Reason = true, api.MeshConfigured
+	case proxy.Reason == api.IngressStarting:
+		h.Reason, h.Message = api.MeshStarting, proxy.Message
+	default:
+		h.Reason, h.Message = api.MeshProxyUnavailable, cmp.Or(proxy.Message, "the proxy is not running")
+	}
+	return h
+}

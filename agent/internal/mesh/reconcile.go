@@ -1,0 +1,214 @@
+package mesh
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/netip"
+	"os"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/ingress"
+	"github.com/beckon-fleet/beckon/agent/internal/iptables"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/agent/internal/wireguard"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+var errTierTooLow = errors.New("the mesh requires tier 3: raise the node's tier, or disable the mesh")
+
+// hostCheck is the result of the last successful call to prepareHost.
+type hostCheck struct {
+	spec         *spec
+	at           time.Time
+	mtu          int
+	localAddress netip.Addr
+	conflict     error // a route that appeared after the interface was created
+}
+
+// reconcile applies a document. It returns a report without health, and the reason
+// why the mesh is not ready or could not be removed.
+func (m *Manager) reconcile(ctx context.Context, s *spec) (api.MeshReport, error) {
+	tier := m.cfg.Node.Tier()
+	if enabled := s.doc.Settings.Enabled; !enabled || tier != nil && *tier < int(api.TierManage) {
+		m.key = wireguard.Key{}
+		err := errors.Join(m.remove(ctx, s), m.cfg.State.DeleteMeshKey())
+		if err == nil && enabled {
+			err = errTierTooLow
+		}
+		return api.MeshReport{Cursor: m.cursor, Settings: s.doc.Settings}, err
+	}
+
+	device, err := m.apply(ctx, s)
+	if err != nil && ctx.Err() == nil {
+		var removeErr error
+		device, removeErr = m.removeStalePeers(ctx, s, err)
+		err = errors.Join(err, removeErr)
+	}
+	report := api.MeshReport{
+		Settings: s.doc.Settings, Driver: string(device.Driver),
+		Peers: m.peers.statuses(s, m.cfg.Proxy.MeshProbes(), time.Now()),
+	}
+	if m.key != (wireguard.Key{}) {
+		report.PublicKey = m.key.PublicKey().String()
+	}
+	if device.Driver != "" {
+		report.MTU = m.host.mtu
+	}
+	if m.host.localAddress.IsValid() {
+		report.LocalAddress = m.host.localAddress.String()
+	}
+	if err == nil {
+		m.cursor, err = s.doc.Cursor, m.host.conflict
+	}
+	report.Cursor = m.cursor
+	return report, err
+}
+
+// apply creates or updates the firewall rules, the interface and its peers. It
+// returns the status from before the peers were changed.
+func (m *Manager) apply(ctx context.Context, s *spec) (device wireguard.Status, err error) {
+	if err := errors.Join(m.ensureKey(), s.err, m.unsupported); err != nil {
+		return device, err
+	}
+	if m.host.spec != s || time.Since(m.host.at) >= hostInterval {
+		if err := m.prepareHost(ctx, s); err != nil {
+			return device, err
+		}
+	}
+	device, err = m.device.Up(ctx, wireguard.Config{
+		PrivateKey: m.key, ListenPort: s.doc.Settings.EffectiveListenPort(), Address: s.address, MTU: m.host.mtu,
+	})
+	if err != nil {
+		return device, err
+	}
+	now := time.Now()
+	m.peers.observe(s, device.Peers, now)
+	endpoints := m.resolver.resolve(ctx, m.peers.lookups(s, now), s.address)
+	peers, probes := m.peers.plan(s, endpoints, now)
+	if err := m.device.SetPeers(device, peers); err != nil {
+		return device, err
+	}
+	m.cfg.Proxy.SetMesh(s.network(s.address))
+	sendProbes(s.address.Addr(), probes)
+	return device, nil
+}
+
+// prepareHost checks the address range against the node's routes, and only then
+// installs the firewall rules.
+func (m *Manager) prepareHost(ctx context.Context, s *spec) error {
+	device, _ := m.device.Status() // if this fails, Up repairs it
+	host, err := inspectHost(m.cfg.Names.Interface, s.endpointAddresses(device))
+	if err != nil {
+		return fmt.Errorf("read the node's routes: %w", err)
+	}
+	conflict := checkRange(s.address.Masked(), host.routes)
+	if conflict != nil && wireguard.Address(m.cfg.Names.Interface).Masked() != s.address.Masked() {
+		return conflict
+	}
+	if !m.cfg.Names.inUse() {
+		// Without a working iptables, nothing could be installed or removed again.
+		if _, err := iptables.IPv4.List(ctx, m.firewall.restrict.Table); err != nil {
+			return err
+		}
+		if err := os.Mkdir(m.cfg.Names.Dir, 0o700); err != nil {
+			return err
+		}
+	}
+	if err := m.firewall.ensure(ctx, s); err != nil {
+		return err
+	}
+	m.host = hostCheck{
+		spec: s, at: time.Now(), mtu: tunnelMTU(s.doc.Settings.MTU, host.mtu),
+		localAddress: host.localAddress, conflict: conflict,
+	}
+	return nil
+}
+
+// removeStalePeers removes the peers that are not in a document that could not be
+// applied. The others keep working if possible. If not, it removes the interface.
+func (m *Manager) removeStalePeers(ctx context.Context, s *spec, cause error) (wireguard.Status, error) {
+	if !m.cfg.Names.inUse() || m.unsupported != nil || errors.Is(cause, errRangeConflict) {
+		return wireguard.Status{}, m.remove(ctx, s)
+	}
+	device, err := m.device.Status()
+	if err == nil {
+		m.peers.observe(s, device.Peers, time.Now())
+		var remaining []wireguard.Peer
+		for _, p := range s.peers {
+			if current, ok := device.Peers[p.key]; ok {
+				current.Endpoint = netip.AddrPort{}
+				remaining = append(remaining, current.Peer)
+			}
+		}
+		err = m.device.SetPeers(device, remaining)
+	}
+	if err != nil {
+		return wireguard.Status{}, m.remove(ctx, s)
+	}
+	m.cursor = s.doc.Cursor
+	m.cfg.Proxy.SetMesh(s.network(wireguard.Address(m.cfg.Names.Interface)))
+	return device, nil
+}
+
+// remove deletes the interface and its firewall rules.
+func (m *Manager) remove(ctx context.Context, s *spec) error {
+	m.cfg.Proxy.SetMesh(ingress.MeshNetwork{})
+	m.host, m.peers = hostCheck{}, peerTracker{}
+	if err := uninstall(ctx, m.cfg.Names, m.device, m.firewall); err != nil {
+		return err
+	}
+	m.cursor = s.doc.Cursor
+	return nil
+}
+
+// ensureKey loads the private key. It generates one if there is none for this node,
+// or if the server has rejected it.
+func (m *Manager) ensureKey() error {
+	stored, err := m.cfg.State.MeshKey()
+	if errors.Is(err, fs.ErrNotExist) && m.key != (wireguard.Key{}) {
+		// Another process has left the cluster and removed the interface.
+		return errors.New("the WireGuard key was deleted: restart the agent to generate another")
+	}
+	key := m.key
+	if key == (wireguard.Key{}) && err == nil && stored.NodeID == m.cfg.Node.ID() {
+		key, _ = wireguard.ParseKey(stored.PrivateKey) // a corrupt key is replaced
+	}
+	rejected := m.rejectedKey.Load()
+	if key == (wireguard.Key{}) || rejected != nil && *rejected == key.PublicKey().String() {
+		if key, err = wireguard.GenerateKey(); err == nil {
+			err = m.cfg.State.SaveMeshKey(state.MeshKey{NodeID: m.cfg.Node.ID(), PrivateKey: key.String()})
+		}
+		if err != nil {
+			return fmt.Errorf("generate a WireGuard key: %w", err)
+		}
+		m.cfg.Log.Info("generated a WireGuard key", "public_key", key.PublicKey().String())
+	}
+	m.key = key
+	return nil
+}
+
+// sendProbes sends an empty datagram through the tunnel to each address.
+//
+// WireGuard does not expect a response to a keepalive, so an idle node would not
+// notice for minutes that its peer has restarted and lost the session. It does expect
+// one to data, and starts a new handshake after 15 seconds without it. The peer's
+// WireGuard responds even though its firewall drops the datagram.
+func sendProbes(from netip.Addr, to []netip.Addr) {
+	if len(to) == 0 {
+		return
+	}
+	conn, err := net.ListenUDP("udp4", &net.UDPAddr{IP: from.AsSlice()})
+	if err != nil {
+		return // the address was just removed, which the next check repairs
+	}
+	defer conn.Close()
+	_ = conn.SetWriteDeadline(time.Now().Add(time.Second))
+	for _, address := range to {
+		const discardPort = 9
+		// A failure shows in the state of the peer.
+		_, _ = conn.WriteToUDPAddrPort(nil, netip.AddrPortFrom(address, discardPort))
+	}
+}

@@ -1,0 +1,67 @@
+package state
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+const (
+	peersFile   = "peers.json"
+	meshKeyFile = "mesh-key.json"
+)
+
+// Peers is a verified [api.PeersDocument].
+type Peers struct {
+	NodeID   string           `json:"node_id"`
+	Seq      int64            `json:"seq"` // 0 if there is no document
+	Cursor   int64            `json:"cursor"`
+	Settings api.MeshSettings `json:"settings"`
+	Address  string           `json:"address,omitempty"`
+	Peers    []api.MeshPeer   `json:"peers,omitempty"`
+}
+
+// Peers reads the stored document. The result is empty if there is none. It may be
+// from before the machine joined again as another node.
+func (d *Dir) Peers() (p Peers, err error) {
+	if err = d.load(peersFile, &p); errors.Is(err, fs.ErrNotExist) {
+		return Peers{}, nil
+	}
+	if err == nil && (p.NodeID == "" || p.Seq == 0) {
+		err = errors.New(d.Path(peersFile) + " is incomplete")
+	}
+	if err != nil {
+		return Peers{}, err
+	}
+	return p, nil
+}
+
+// SavePeers replaces the stored document. If that fails, for example on a full disk,
+// it makes the old one unreadable, so that a restart cannot restore a removed peer.
+func (d *Dir) SavePeers(p Peers) error {
+	err := d.write(peersFile, p)
+	if err != nil {
+		_ = os.Truncate(d.Path(peersFile), 0) // there may be no old document
+	}
+	return err
+}
+
+// MeshKey is a node's WireGuard key.
+type MeshKey struct {
+	NodeID     string `json:"node_id"`
+	PrivateKey string `json:"private_key"` // in base64
+}
+
+// MeshKey reads the stored key. It returns [fs.ErrNotExist] if there is none.
+func (d *Dir) MeshKey() (k MeshKey, err error) {
+	err = d.load(meshKeyFile, &k)
+	return k, err
+}
+
+// SaveMeshKey replaces the stored key.
+func (d *Dir) SaveMeshKey(k MeshKey) error { return d.write(meshKeyFile, k) }
+
+// DeleteMeshKey removes the stored key, if there is one.
+func (d *Dir) DeleteMeshKey() error { return os.RemoveAll(d.Path(meshKeyFile)) }
