@@ -1,6 +1,6 @@
 // Package agent implements the Beckon node agent.
 //
-// The agent makes only outbound connections. It consists of independent loops
+// The agent opens all connections to the server. It consists of independent loops
 // that send heartbeats, wait for nudges (change notifications from the server),
 // run commands, report instance state and stream logs. Each loop lives in a
 // package under internal; wire.go connects them.
@@ -55,7 +55,7 @@ func New(cfg Config) (*Agent, error) {
 	}
 	id, err := loadIdentity(dir, localapi.PublicDirFor(cfg.StateDir))
 	if errors.Is(err, api.NodeRevoked) {
-		err = errors.Join(err, uninstallIngress(context.Background(), cfg))
+		err = errors.Join(err, uninstallNetworking(context.Background(), cfg))
 	}
 	if err != nil {
 		return nil, err
@@ -128,7 +128,7 @@ func (a *Agent) Run(ctx context.Context) error {
 
 	if errors.Is(err, api.NodeRevoked) {
 		return errors.Join(err, a.dir.Revoke(a.node.ID()), access.RemoveCachedGrants(a.publicDir),
-			uninstallIngress(ctx, a.cfg))
+			uninstallNetworking(ctx, a.cfg))
 	}
 	return err
 }

@@ -39,6 +39,10 @@ type Config struct {
 	// firewall rules and runs its own binary, which must be beckon-agent, in
 	// probe containers.
 	Databases bool
+	// Mesh lets the server add the node to the WireGuard mesh. The agent then creates
+	// a network interface and firewall rules, and may run its own binary, which must
+	// be beckon-agent, as the tunnel.
+	Mesh bool
 
 	// Proxy is the URL of a forward proxy, or "none". It defaults to HTTPS_PROXY and
 	// then to the value used to join.

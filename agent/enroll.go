@@ -41,5 +41,5 @@ func Leave(ctx context.Context, cfg Config, force bool) (name string, err error)
 	if name, err = enroll.Leave(ctx, cfg.enrollConfig(), force); err != nil {
 		return name, err
 	}
-	return name, uninstallIngress(ctx, cfg)
+	return name, uninstallNetworking(ctx, cfg)
 }

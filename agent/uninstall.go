@@ -86,12 +86,12 @@ func leaveForUninstall(ctx context.Context, cfg Config, force bool, progress io.
 }
 
 // removeAgentState deletes the credentials, secrets and upgraded binaries of an
-// agent that has stopped, and stops its ingress proxy.
+// agent that has stopped, and removes its ingress proxy and mesh interface.
 func removeAgentState(ctx context.Context, cfg Config) error {
 	dir, err := state.Open(cfg.StateDir, cfg.Clock, cfg.Log)
 	if err != nil {
 		return err
 	}
-	return errors.Join(dir.Reset(), uninstallIngress(ctx, cfg), os.RemoveAll(dir.Path("versions")),
+	return errors.Join(dir.Reset(), uninstallNetworking(ctx, cfg), os.RemoveAll(dir.Path("versions")),
 		os.RemoveAll(string(localapi.PublicDirFor(cfg.StateDir))))
 }

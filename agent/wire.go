@@ -24,6 +24,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/localapi"
 	"github.com/beckon-fleet/beckon/agent/internal/logs"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/agent/internal/mesh"
 	"github.com/beckon-fleet/beckon/agent/internal/metrics"
 	"github.com/beckon-fleet/beckon/agent/internal/mount"
 	"github.com/beckon-fleet/beckon/agent/internal/netconf"
@@ -202,7 +203,8 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 	sampler, err := metrics.NewSampler(metrics.Config{
 		StateDir: cfg.StateDir, Interval: cfg.Intervals.Metrics, Node: s.node, Apps: s.apps, Clock: cfg.Clock,
 	})
-	if err != nil {
+	tunnels, meshErr := newMesh(cfg, s)
+	if err := errors.Join(err, meshErr); err != nil {
 		return nil, errors.Join(err, s.appStore.Close())
 	}
 	reporter := report.NewReporter(report.Config{
@@ -222,6 +224,7 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 	})
 	secretsSyncer := docsync.NewSecretsSyncer(s.docs, s.dir)
 	accessSyncer := docsync.NewAccessSyncer(s.docs, s.ssh)
+	peersSyncer := docsync.NewPeersSyncer(s.docs, s.dir, tunnels)
 	upgrades, upgradeSyncer := newUpgrades(cfg, s)
 	leases := logs.NewLeasePoller(s.appLogs, s.link, s.runner, resync)
 	renewer := enroll.NewRenewer(s.node, s.link, s.runner, s.jitter.Fork("renew"), log)
@@ -230,7 +233,7 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 	router := nudge.Router{
 		Node: s.node, Heartbeat: s.trigger, Commands: fetcher,
 		Secrets: secretsSyncer, Access: accessSyncer, Routes: s.routes, Upgrade: upgradeSyncer,
-		Logs: leases, Trust: renewer,
+		Peers: peersSyncer, Logs: leases, Trust: renewer,
 	}
 	watcher := nudge.NewWatcher(nudge.Config{
 		Transport: cmp.Or(network.Settings.Transport, nudge.Auto), PollWait: cfg.Intervals.Poll,
@@ -254,13 +257,13 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 		cfg: cfg, appStore: s.appStore, isolation: s.isolation,
 		tasks: []task{
 			heartbeats, watcher, fetcher, sampler, s.apps, s.ingress, s.data.databases, s.data.volumes,
-			s.builder, upgrades,
+			s.builder, upgrades, tunnels,
 			processWatchdog{s.processes, log},
 			enroll.NewApprovalReminder(s.node, log),
 		},
 		approvedTasks: []task{
 			results, reporter, leases, secretsSyncer, accessSyncer, s.routes, s.isolation, registryMonitor,
-			upgradeSyncer,
+			upgradeSyncer, peersSyncer, mesh.NewReporter(tunnels, s.link, s.runner),
 			ingress.NewReporter(s.ingress, s.link, s.runner),
 			postgres.NewReporter(s.data.databases, s.link, s.runner),
 			secret.NewUploader(s.secrets, s.link, s.runner, resync),

@@ -92,6 +92,7 @@ func setup(e *testscript.Env, binDir string) error {
 	e.Setenv("BECKON_URL", "http://"+e.Getenv("OPERATORS"))
 	e.Setenv("BECKON_TOKEN", "")
 	e.Setenv("BECKON_NO_DATABASES", "1")
+	e.Setenv("BECKON_NO_MESH", "1")
 	e.Setenv("BECKON_AGENT_BINARIES", "none")
 	if host, ok := os.LookupEnv("DOCKER_HOST"); ok {
 		e.Setenv("DOCKER_HOST", host)
@@ -174,7 +175,7 @@ func launch(ts *testscript.TestScript, name, binary string, args ...string) *pro
 	var env []string
 	for _, key := range []string{
 		"PATH", "GORACE", "HOME", "TMPDIR", "DOCKER_HOST", "BECKON_URL", "BECKON_TOKEN", "BECKON_AGENT_STATE",
-		"HTTPS_PROXY", "BECKON_PROXY_CA", "BECKON_NO_DATABASES", "BECKON_AGENT_BINARIES",
+		"HTTPS_PROXY", "BECKON_PROXY_CA", "BECKON_NO_DATABASES", "BECKON_NO_MESH", "BECKON_AGENT_BINARIES",
 		"INVOCATION_ID", "BECKON_UPGRADE_TRIAL_PERIOD", "BECKON_NO_REMOTE_UPGRADES",
 	} {
 		if value := ts.Getenv(key); value != "" {

@@ -46,9 +46,9 @@ var layers = map[string][][]string{
 			"docker", "process", "mount", "dispatch", "probe", "volumetar", "staticsite", "launcher", "upgrade",
 			"meshprobe",
 		},
-		{"plan", "caddy", "gateway", "volumebackup", "buildpacks"},
+		{"plan", "caddy", "gateway", "volumebackup", "buildpacks", "wireguard"},
 		{"app", "access", "secret", "logs", "status", "ingress", "postgres", "build"},
-		{"enroll", "metrics", "report", "isolation"},
+		{"enroll", "metrics", "report", "isolation", "mesh"},
 		{"docsync"},
 		{"command"},
 		{"nudge"},
@@ -129,7 +129,8 @@ var moduleImporters = map[string][]string{
 	"github.com/sirupsen/logrus":          {"server/internal/compose"},
 	"github.com/compose-spec/compose-go":  {"server/internal/compose"},
 	"golang.org/x/term":                   {"server/internal/cli", "server/internal/cli/terminal"},
-	"github.com/vishvananda/netlink":      {"agent/internal/gateway"},
+	"github.com/vishvananda/netlink":      {"agent/internal/gateway", "agent/internal/wireguard", "agent/internal/mesh"},
+	"golang.zx2c4.com/wireguard":          {"agent/internal/wireguard"},
 	"github.com/xrash/smetrics":           {"internal/cmdline"},
 	"github.com/urfave/cli/v2":            cliPackages,
 	"github.com/jackc/pgx/v5": {
@@ -150,7 +151,7 @@ var moduleImporters = map[string][]string{
 	"golang.org/x/sys": {
 		"agent/internal/hostinfo", "agent/internal/process", "agent/internal/localapi", "e2e/harness/netns",
 		"agent/internal/disk", "agent/internal/mount", "agent/internal/volumetar", "e2e/harness/browser/launcher",
-		"agent/internal/cgroup",
+		"agent/internal/cgroup", "agent/internal/wireguard",
 	},
 	"gopkg.in/cenkalti/backoff.v1": {"agent/internal/link"}, // to disable reconnects in r3labs/sse
 	"modernc.org/sqlite":           {"server/internal/store", "e2e/bench/..."},

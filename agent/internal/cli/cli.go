@@ -21,8 +21,9 @@ func NewApp() *urfave.App {
 		Name:    "beckon-agent",
 		Usage:   "Run and manage the Beckon agent on this machine",
 		Version: version.String(),
-		Description: `The agent makes only outbound connections and opens no ports. It stores the node's
-identity in its state directory, which must persist across restarts.`,
+		Description: `The agent connects outward to the server, and opens ports only for ingress and the
+mesh. It stores the node's identity in its state directory, which must persist across
+restarts.`,
 		Flags: []urfave.Flag{cmdline.OutputFlag()},
 		Commands: []*urfave.Command{
 			installCommand(),
@@ -35,6 +36,7 @@ identity in its state directory, which must persist across restarts.`,
 			authorizedKeysCommand(),
 			superviseCommand(),
 			probeCommand(),
+			wireguardCommand(),
 			selfTestCommand(),
 			cmdline.CompletionCommand(),
 		},
@@ -70,6 +72,13 @@ func noDatabasesFlag() urfave.Flag {
 	return &urfave.BoolFlag{
 		Name: "no-databases", EnvVars: []string{"BECKON_NO_DATABASES"},
 		Usage: "Do not offer managed databases, for which the agent adds and tests firewall rules",
+	}
+}
+
+func noMeshFlag() urfave.Flag {
+	return &urfave.BoolFlag{
+		Name: "no-mesh", EnvVars: []string{"BECKON_NO_MESH"},
+		Usage: "Do not let the server add this node to the WireGuard mesh",
 	}
 }
 
@@ -120,6 +129,7 @@ func agentConfig(c *urfave.Context) agent.Config {
 		StateDir:           c.String("state"),
 		Docker:             c.String("docker"),
 		Databases:          !c.Bool("no-databases"),
+		Mesh:               !c.Bool("no-mesh"),
 		Transport:          c.String("transport"),
 		NoRemoteUpgrades:   c.Bool("no-remote-upgrades"),
 		UpgradeTrialPeriod: c.Duration("upgrade-trial-period"),

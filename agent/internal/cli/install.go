@@ -36,13 +36,13 @@ you add --rejoin, and needs no --url, --token or --ca-sha256. If a newer binary 
 already installed, it is kept and runs this command, unless you add --allow-downgrade.
 
 The service keeps the proxy settings of this command, from flags or the environment.
---state, --docker, --no-databases and --no-remote-upgrades are saved in
+--state, --docker, --no-databases, --no-mesh and --no-remote-upgrades are saved in
 /etc/beckon/agent.env. To turn a setting off again, pass, for example,
 --no-databases=false.
 
 ` + cmdline.TierHelp,
 		Flags: slices.Concat(joinFlags(false), []urfave.Flag{
-			stateFlag(), dockerFlag(), transportFlag(), noDatabasesFlag(), noRemoteUpgradesFlag(),
+			stateFlag(), dockerFlag(), transportFlag(), noDatabasesFlag(), noMeshFlag(), noRemoteUpgradesFlag(),
 			&urfave.BoolFlag{Name: "allow-downgrade", Usage: "Replace the installed binary even if it is newer"},
 			&urfave.DurationFlag{
 				Name: "timeout", Value: 2 * time.Minute,
@@ -161,7 +161,8 @@ func serviceVariables(c *urfave.Context) (map[string]string, error) {
 		variables["DOCKER_HOST"] = host
 	}
 	for flag, name := range map[string]string{
-		"no-databases": "BECKON_NO_DATABASES", "no-remote-upgrades": "BECKON_NO_REMOTE_UPGRADES",
+		"no-databases": "BECKON_NO_DATABASES", "no-mesh": "BECKON_NO_MESH",
+		"no-remote-upgrades": "BECKON_NO_REMOTE_UPGRADES",
 	} {
 		if c.IsSet(flag) {
 			variables[name] = strconv.FormatBool(c.Bool(flag))

@@ -40,7 +40,7 @@ anywhere else. Everything after CMD is passed to it unchanged:
 // to newer versions, so none may be removed.
 func agentFlags() []urfave.Flag {
 	return slices.Concat(proxyFlags(),
-		[]urfave.Flag{stateFlag(), dockerFlag(), transportFlag(), noDatabasesFlag()}, upgradeFlags())
+		[]urfave.Flag{stateFlag(), dockerFlag(), transportFlag(), noDatabasesFlag(), noMeshFlag()}, upgradeFlags())
 }
 
 func run(c *urfave.Context) error {

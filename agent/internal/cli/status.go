@@ -70,6 +70,9 @@ func printStatus(c *urfave.Context, s agent.Status) error {
 		}
 		row(name, status)
 	}
+	if s.Mesh != nil {
+		row("mesh", s.Mesh.String())
+	}
 	row("clock", formatClockSkew(s.ClockSkewS))
 	if s.Version != "" {
 		row("version", s.Version)

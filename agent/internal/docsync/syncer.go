@@ -1,6 +1,6 @@
 // Package docsync keeps the node's copies of signed documents up to date: its
-// configuration, secret sets, SSH access list and routes. See PROTOCOL.md,
-// "Envelopes" and "Cursors".
+// configuration, secret sets, SSH access list, routes and mesh peers. See
+// PROTOCOL.md, "Envelopes" and "Cursors".
 package docsync
 
 import (

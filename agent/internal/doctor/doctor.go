@@ -132,6 +132,7 @@ func (c *checker) newLink() *link.Link {
 func (c *checker) run(ctx context.Context, l *link.Link) bool {
 	hasDocker := c.checkDocker(ctx)
 	c.checkIsolation()
+	c.checkMesh()
 	c.checkUpgrade()
 	c.pass("proxy", l.ProxyRoute())
 	if c.network.Link.Dial == nil && !c.checkFirstHop(ctx) {

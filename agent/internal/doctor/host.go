@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
+	"strings"
 
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
@@ -95,6 +97,29 @@ func (c *checker) checkIsolation() {
 		c.warn(check, "unavailable: "+s.Isolation.Error, "")
 	default:
 		c.pass(check, "the isolation self-check passed")
+	}
+}
+
+// checkMesh reports the state of the running agent's mesh, if it is enabled.
+func (c *checker) checkMesh() {
+	const check = "mesh"
+	s, err := status.Read(c.cfg.StateDir, c.cfg.Log)
+	switch {
+	case err != nil || s.Mesh == nil:
+	case s.Mesh.Health.Reason == api.MeshStarting:
+		c.warn(check, s.Mesh.String(), "")
+	case !s.Mesh.Health.Ready:
+		c.add(check, api.FindingFailure, s.Mesh.String(), "")
+	case len(s.Mesh.Unreachable) > 0:
+		message := s.Mesh.String()
+		for _, p := range s.Mesh.Unreachable {
+			message += fmt.Sprintf("; node %s is unreachable (%s): %s", p.NodeID, p.Reason, p.Message)
+			message = strings.TrimSuffix(message, ": ")
+		}
+		c.warn(check, message, "check that the peer is running and that UDP can reach the gateway's endpoint; "+
+			"`beckon mesh status` shows both ends")
+	default:
+		c.pass(check, s.Mesh.String())
 	}
 }
 

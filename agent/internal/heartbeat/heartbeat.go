@@ -184,6 +184,9 @@ func (s *Sender) buildRequest() (api.HeartbeatRequest, error) {
 	if health := s.cfg.Status.Runtimes().Health; len(health) > 0 {
 		req.Health = &api.Health{Runtimes: health, State: s.stateHealth(), Ingress: s.cfg.Ingress.Health()}
 		req.Health.Registry = s.cfg.Registry.current()
+		if mesh := s.cfg.Status.Mesh(); mesh != nil {
+			req.Health.Mesh = new(mesh.Health)
+		}
 		if h := req.Health.Ingress; h != nil && h.Ready {
 			req.Health.Features = []string{api.FeatureIngress, api.FeatureTrafficMetrics}
 		}

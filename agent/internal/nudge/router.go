@@ -21,6 +21,7 @@ type Router struct {
 	Secrets   *docsync.Syncer
 	Access    *docsync.Syncer
 	Routes    *docsync.RoutesSyncer
+	Peers     *docsync.Syncer
 	Upgrade   *docsync.UpgradeSyncer
 	Logs      *logs.LeasePoller
 	Trust     *enroll.Renewer
@@ -43,6 +44,9 @@ func (r Router) Route(c api.Cursors) {
 	}
 	if c.Routes != nil {
 		r.Routes.ObserveCursor(strconv.FormatInt(*c.Routes, 10))
+	}
+	if c.Peers != nil {
+		r.Peers.ObserveCursor(strconv.FormatInt(*c.Peers, 10))
 	}
 	if c.Upgrade != nil {
 		r.Upgrade.ObserveCursor(strconv.FormatInt(*c.Upgrade, 10))

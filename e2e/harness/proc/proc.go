@@ -129,15 +129,16 @@ func (p *Process) read(ext string) string {
 }
 
 // Environ returns the current environment without BECKON_ variables, plus
-// GORACE and the extra KEY=VALUE pairs. Unless extra has BECKON_NO_DATABASES=0,
-// it disables managed databases, for which an agent would change the firewall.
+// GORACE and the extra KEY=VALUE pairs. Unless extra has BECKON_NO_DATABASES=0 or
+// BECKON_NO_MESH=0, it disables managed databases and the mesh, for which an agent
+// would change the host's firewall and network.
 func Environ(extra ...string) (env []string) {
 	for _, pair := range os.Environ() {
 		if !strings.HasPrefix(pair, "BECKON_") {
 			env = append(env, pair)
 		}
 	}
-	return append(append(env, "GORACE="+RaceOptions, "BECKON_NO_DATABASES=1"), extra...)
+	return append(append(env, "GORACE="+RaceOptions, "BECKON_NO_DATABASES=1", "BECKON_NO_MESH=1"), extra...)
 }
 
 // RaceOptions is the GORACE value for child processes: exit on the first data

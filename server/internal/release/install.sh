@@ -83,7 +83,7 @@ become_root() {
 		echo "rm -f \"\$0\""
 		for name in HTTPS_PROXY https_proxy NO_PROXY no_proxy \
 			BECKON_PROXY BECKON_NO_PROXY BECKON_PROXY_CA BECKON_PROXY_CREDENTIALS \
-			BECKON_TRANSPORT BECKON_AGENT_STATE BECKON_NO_DATABASES BECKON_NO_REMOTE_UPGRADES; do
+			BECKON_TRANSPORT BECKON_AGENT_STATE BECKON_NO_DATABASES BECKON_NO_MESH BECKON_NO_REMOTE_UPGRADES; do
 			value=
 			eval "value=\${$name:-}"
 			[ -z "$value" ] || printf 'export%s\n' "$(quote "$name=$value")"
