@@ -179,7 +179,8 @@ debian_archive() {
 # need_unpacked NAME RELEASE PACKAGE... unpacks the packages of a Debian release
 # into the directory NAME of the test cache, without installing them. If
 # with_libraries is set, it also unpacks the C and Node.js libraries that they
-# depend on, except for the large ones that belong to LLVM and Perl.
+# depend on, except for the large ones that belong to LLVM and Perl, and the kernel
+# that a linux-image metapackage refers to.
 need_unpacked() {
 	local dir=${XDG_CACHE_HOME:-$HOME/.cache}/beckon/packages/$1 release=$2
 	shift 2
@@ -201,7 +202,7 @@ need_unpacked() {
 	local libraries=()
 	if [[ -n ${with_libraries:-} ]]; then
 		mapfile -t libraries < <("${apt[@]}" install --simulate --no-install-recommends "$@" |
-			awk '$1 == "Inst" && $2 ~ /^(z?lib|node-)/ && $2 !~ /llvm|z3|perl/ { print $2 }')
+			awk '$1 == "Inst" && $2 ~ /^(z?lib|node-|linux-image-[0-9])/ && $2 !~ /llvm|z3|perl/ { print $2 }')
 	fi
 	(cd "$work" && "${apt[@]}" download "$@" "${libraries[@]}") || die "cannot download: $*"
 	for deb in "$work"/*.deb; do dpkg -x "$deb" "$work/root"; done
@@ -243,6 +244,13 @@ need_compose() { need_unpacked compose trixie docker-compose; }
 need_postgres() {
 	[[ ! -e /usr/lib/postgresql/$1/bin/postgres ]] || return 0
 	with_libraries=1 need_unpacked "postgres$1" "$2" "postgresql-$1" "postgresql-client-$1" libc-bin
+}
+
+# need_qemu provides a virtual machine in which to test the kernel's WireGuard module.
+need_qemu() {
+	[[ $(uname -m) == x86_64 ]] || return 0
+	with_libraries=1 need_unpacked qemu bookworm \
+		qemu-system-x86 qemu-system-data seabios busybox-static linux-image-cloud-amd64
 }
 
 # need_tools MODULE DIR [FLAG...] builds the tools of a Go module in scripts into
@@ -331,6 +339,7 @@ main() {
 		need_test_basics
 		local suite
 		for suite in ${2:-$(ls "$root/e2e")}; do need_suite "$suite"; done
+		[[ -n ${2:-} ]] || need_qemu
 		;;
 	soak)
 		need_test_basics
