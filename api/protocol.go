@@ -194,6 +194,11 @@ func Printable(text string) string {
 	}, text)
 }
 
+// OneLine returns untrusted text as one printable line of at most limit bytes.
+func OneLine(text string, limit int) string {
+	return Truncate(strings.Join(strings.Fields(Printable(text)), " "), limit)
+}
+
 // isIdentifier reports whether s consists of 1 to limit ASCII letters, digits,
 // "-" or "_".
 func isIdentifier(s string, limit int) bool {

@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -103,6 +104,21 @@ func (r Row) HasLabels(labels api.Labels) bool {
 // Hello returns the node's latest description of its agent and machine, and the
 // session ID of the agent process that sent it. See [presence.Tracker.Hello].
 func (s *Service) Hello(id string) (*api.Hello, api.AgentSession) { return s.presence.Hello(id) }
+
+// CheckSupport returns [api.TierTooLow] unless the node allows the highest tier, and
+// [api.CapabilityMissing] unless its agent has the capability. It accepts a node that
+// has not reported them yet. feature names what requires them, as in "the mesh".
+func (s *Service) CheckSupport(n Row, capability, feature string) error {
+	if n.Tier != nil && *n.Tier < int(api.TierManage) {
+		return api.Errorf(api.TierTooLow,
+			"node %s allows tier %d, but %s requires tier %d", n.Name, *n.Tier, feature, api.TierManage)
+	}
+	if hello, _ := s.Hello(n.ID); hello != nil && !slices.Contains(hello.Capabilities, capability) {
+		return api.Errorf(api.CapabilityMissing,
+			"the agent on node %s does not support %s; upgrade the agent", n.Name, feature)
+	}
+	return nil
+}
 
 // Delete deletes a node and its keys. Other packages must have purged the rows
 // that refer to it.
