@@ -24,6 +24,9 @@ const (
 	MaxMeshNodes = 2500
 	// MaxMeshGateways is the maximum number of gateways.
 	MaxMeshGateways = 32
+	// MaxMeshEndpoint is the length limit, in bytes, of [MeshSettings.Endpoint]. It
+	// lets the peers of a gateway fit in one response.
+	MaxMeshEndpoint = 128
 	// MeshHandshakeTimeout is how long a peer counts as connected after a
 	// WireGuard handshake.
 	MeshHandshakeTimeout = 3 * time.Minute
@@ -69,6 +72,7 @@ func (s MeshSettings) Validate() (err error) {
 	_, _, ok := SplitMeshEndpoint(s.Endpoint)
 	v.check(s.Endpoint == "" || ok, "endpoint",
 		"must be HOST or HOST:PORT (examples: vps.example.com, 203.0.113.7:51820)")
+	v.check(len(s.Endpoint) <= MaxMeshEndpoint, "endpoint", "must be at most %d characters", MaxMeshEndpoint)
 	v.inRange("listen_port", s.ListenPort, 0, 65535)
 	if s.MTU != 0 {
 		v.inRange("mtu", s.MTU, 576, 8920)

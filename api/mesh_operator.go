@@ -130,6 +130,11 @@ type ListMeshTunnelsRequest struct {
 	State PeerState `query:"state" json:"-"`
 }
 
+// Validate returns an [Invalid] error for an unknown state.
+func (r ListMeshTunnelsRequest) Validate() error {
+	return oneOf("state", r.State, PeerConnected, PeerConnecting, PeerUnreachable)
+}
+
 // MeshTunnel is the state of the tunnel between a gateway and another node. It
 // combines the reports of both.
 type MeshTunnel struct {
