@@ -364,7 +364,8 @@ func extractWireConstants(d markdown.Document, _ apiSource) (document, code map[
 	for _, value := range []string{
 		seal.SignerUsage.String(), string(seal.TagCommand), string(seal.TagTrust),
 		string(seal.TagConfig), string(seal.TagRevoked), string(seal.TagSecrets),
-		string(seal.TagAccess), string(seal.TagRoutes), string(seal.TagAudit), string(seal.TagAuditHead),
+		string(seal.TagAccess), string(seal.TagRoutes), string(seal.TagPeers),
+		string(seal.TagAudit), string(seal.TagAuditHead),
 		api.ServerName, api.HeaderProtocol, api.HeaderAgentVersion,
 		api.HeaderAgentSession, api.HeaderProtocolMin, api.HeaderProtocolMax, api.HeaderRequestID,
 		api.StreamOpening, api.StreamOpen, api.StreamReconnect,
