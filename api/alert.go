@@ -19,6 +19,7 @@ const (
 
 	AlertIngressDown        AlertKind = "ingress_down"        // a node's reverse proxy is not ready
 	AlertCertificateFailing AlertKind = "certificate_failing" // a route's certificate is missing or expiring
+	AlertMeshDown           AlertKind = "mesh_down"           // a node's mesh has failed, or a gateway cannot reach it
 
 	AlertBackupFailed     AlertKind = "backup_failed"      // the latest backup, copy or verification failed
 	AlertBackupOverdue    AlertKind = "backup_overdue"     // a scheduled backup or its off-node copy is late

@@ -8,7 +8,7 @@ import (
 // Fleet reports whether the server may change nodes on its own. After a restore
 // from a backup, its desired state may be stale, so it waits for an operator.
 type Fleet struct {
-	// Whether rollouts, placement and ingress changes, and garbage collection are paused.
+	// Whether rollouts, placement, ingress and mesh changes, and garbage collection are paused.
 	Paused   bool       `json:"paused"`
 	PausedAt *time.Time `json:"paused_at,omitempty"`
 	// Number of active nodes that have not reported their apps since the restore.
@@ -33,7 +33,8 @@ var ListDifferences = Endpoint[ListDifferencesRequest, Page[Difference]]{
 type ListDifferencesRequest struct{ PageRequest }
 
 // Difference is an app that is not in its desired state on a node. If app is empty,
-// it concerns a database, the agent's version or else the node's ingress settings.
+// it concerns a database, the agent's version, the mesh or else the node's ingress
+// settings.
 type Difference struct {
 	NodeID string `json:"node_id"`
 	// Node name.
@@ -46,12 +47,17 @@ type Difference struct {
 	// Version that an upgrade will move the agent to, and the version that it runs.
 	DesiredAgentVersion string `json:"desired_agent_version,omitempty"`
 	ActualAgentVersion  string `json:"actual_agent_version,omitempty"`
+	// The node's mesh settings differ.
+	Mesh bool `json:"mesh,omitempty"`
 }
 
 // Name returns what differs, such as an app's name or "(agent)".
 func (d Difference) Name() string {
 	if d.DesiredAgentVersion != "" {
 		return "(agent)"
+	}
+	if d.Mesh {
+		return "(mesh)"
 	}
 	return d.NodeApp.Name()
 }

@@ -111,7 +111,7 @@ func ParseMeshCIDR(cidr string) (netip.Prefix, error) {
 	contains := func(r netip.Prefix) bool { return r.Bits() <= p.Bits() && r.Contains(p.Addr()) }
 	switch {
 	case err != nil:
-		return p, Errorf(Invalid, "cidr: invalid CIDR %q (example: 10.213.0.0/20)", Truncate(cidr, 60))
+		return p, Errorf(Invalid, "cidr: invalid CIDR %q (example: 10.240.0.0/20)", Truncate(cidr, 60))
 	case !slices.ContainsFunc(meshRanges, contains):
 		return p, Errorf(Invalid,
 			"cidr: must be within 10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16, 100.64.0.0/10 or 198.18.0.0/15")

@@ -45,7 +45,7 @@ var PutMesh = Endpoint[PutMeshRequest, Mesh]{
 // PutMeshRequest holds the settings that apply to the whole mesh.
 type PutMeshRequest struct {
 	WriteOptions
-	// A private IPv4 network, such as 10.213.0.0/20.
+	// A private IPv4 network, such as 10.240.0.0/20.
 	CIDR string `json:"cidr"`
 }
 
@@ -62,7 +62,11 @@ var ListMeshNodes = Endpoint[ListMeshNodesRequest, Page[NodeMesh]]{
 }
 
 // ListMeshNodesRequest holds the parameters of [ListMeshNodes].
-type ListMeshNodesRequest struct{ PageRequest }
+type ListMeshNodesRequest struct {
+	PageRequest
+	// Only the nodes that have not confirmed their latest settings and peers.
+	Pending bool `query:"pending" json:"-"`
+}
 
 // GetNodeMesh returns a node's mesh settings and status.
 var GetNodeMesh = Endpoint[NodeRequest, NodeMesh]{

@@ -144,6 +144,11 @@ func (s *testServer) populateFleet() {
 			{"host": "canary.test", "state": "valid", "expires_at": "2100-01-01T00:00:00Z"}
 		]}`, nil).decode(s.t, 200, &struct{}{})
 	_, otherCertificate := s.join("odd")
+	do("PUT", "/api/v1/nodes/web/mesh", `{"enabled": true, "gateway": true}`, 200)
+	do("PUT", "/api/v1/nodes/odd/mesh", `{"enabled": true}`, 200)
+	s.send(s.client(false, certificate), "POST", s.agentURL+api.PostMeshReport.Path, `{
+		"settings": {"enabled": true, "gateway": true},
+		"health": {"ready": true}}`, nil).decode(s.t, 200, &struct{}{})
 	heartbeat(s.client(false, otherCertificate), `, "transport_status": {"transport": "canary-transport"}`)
 	do("POST", "/api/v1/join-tokens", `{"name": "new"}`, 201)
 	s.send(http.DefaultClient, "GET", s.operatorURL+"/canary-path", "", nil)
@@ -214,6 +219,11 @@ func TestMetrics(t *testing.T) {
 			`beckon_ingress_request_duration_seconds_total{host="shop.test"}`:                      9.5,
 			`beckon_ingress_slow_requests_total{host="shop.test"}`:                                 6,
 			`beckon_ingress_omitted_hosts_total`:                                                   7,
+			`beckon_mesh_nodes`:                                                                    2,
+			`beckon_mesh_nodes_ready`:                                                              1,
+			`beckon_mesh_nodes_pending`:                                                            2,
+			`beckon_mesh_tunnels{state="connected"}`:                                               0,
+			`beckon_mesh_tunnels{state="connecting"}`:                                              1,
 			`beckon_commands{state="queued"}`:                                                      2,
 			`beckon_commands{state="acked"}`:                                                       0,
 			`beckon_events_total{kind="node_joined"}`:                                              2,

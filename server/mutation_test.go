@@ -282,6 +282,8 @@ func (m *mutationChecker) checkAdminRoutes() {
 	m.checkRoute("PUT", "/certificates/{name}", "site", certificate)
 	m.checkRoute("DELETE", "/certificates/{name}", "site", "")
 	m.checkRoute("PUT", "/nodes/{node}/ingress", "web", `{"enabled": true}`)
+	m.checkRoute("PUT", "/nodes/{node}/mesh", "web", `{"enabled": true}`)
+	m.checkRoute("PUT", "/mesh", "", `{"cidr": "10.240.0.0/20"}`)
 	m.checkRoute("PUT", "/settings", "", `{"log_level": "debug"}`)
 	m.checkRoute("PUT", "/nodes/{node}/settings", "web", `{"tier": 1}`)
 	m.checkRoute("POST", "/nodes/{node}/allow-signed", "web", `{"allow": true}`)

@@ -21,7 +21,7 @@ var layers = map[string][][]string{
 		{"auth", "audit", "vault", "rest", "membership"},
 		{"presence", "file", "transfer", "image", "registry", "signin", "notify", "git", "release"},
 		{"node", "backuprecord", "dbrecord", "source", "mirror"},
-		{"command", "nodeconfig", "access", "secret", "backupschedule"},
+		{"command", "nodeconfig", "access", "secret", "backupschedule", "mesh"},
 		{"revision", "rollout", "operation", "build"},
 		{"deployment", "upgrade"},
 		{"ingress"},

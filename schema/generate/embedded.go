@@ -19,6 +19,7 @@ func agentEmbeddedTypes() []reflect.Type {
 		reflect.TypeFor[api.SecretSets](),
 		reflect.TypeFor[api.AccessDocument](),
 		reflect.TypeFor[api.RoutesDocument](),
+		reflect.TypeFor[api.PeersDocument](),
 		reflect.TypeFor[api.UpgradeDocument](),
 		reflect.TypeFor[api.KeyPair](),
 	)

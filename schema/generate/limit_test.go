@@ -84,6 +84,8 @@ func validRequests() []any {
 		&api.PutWebhookRequest{Secret: "0123456789abcdef"},
 		&api.PutNodeIngressRequest{},
 		&api.IngressReport{},
+		&api.PutNodeMeshRequest{},
+		&api.MeshReport{},
 		&api.RollbackAppRequest{},
 		&api.UpgradeAgentsRequest{
 			Version: "1.0.0", NodeSelector: api.NodeSelector{Nodes: []string{"n"}, Labels: api.Labels{"a": "b"}},

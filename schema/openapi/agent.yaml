@@ -1103,6 +1103,113 @@ paths:
           $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
+  /agent/v1/peers:
+    get:
+      operationId: GetPeers
+      tags:
+        - peers
+      summary: Returns the calling node's mesh settings, address and peers
+      description: GetPeers returns the calling node's mesh settings, address and
+        peers. The response is an envelope containing a PeersDocument. See PROTOCOL.md,
+        "Mesh".
+      parameters:
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+        - name: after
+          in: query
+          description: Seq of the last document of this type that the agent accepted.
+            The response has a higher seq even if the server's clock has moved backward.
+          schema:
+            type: integer
+            format: int64
+            minimum: 0
+            maximum: 9007199254740990
+      responses:
+        "200":
+          description: 'OK: a JSON document signed by the server'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Envelope'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
+        "403":
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
+        "409":
+          $ref: '#/components/responses/Problem409.duplicate_identity'
+        "426":
+          $ref: '#/components/responses/Problem426.upgrade_required'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /agent/v1/peers/status:
+    post:
+      operationId: PostMeshReport
+      tags:
+        - peers
+      summary: Publishes the calling node's public key and replaces the status of
+        its peers
+      description: PostMeshReport publishes the calling node's public key and replaces
+        the status of its peers. The agent sends it after a change and after each
+        fetch of the peers document. It fails with Conflict if another node has the
+        key. See PROTOCOL.md, "Mesh".
+      parameters:
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/MeshReport'
+      responses:
+        "200":
+          description: 'OK: empty'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/MeshReportResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
+        "403":
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.duplicate_identity'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "426":
+          $ref: '#/components/responses/Problem426.upgrade_required'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/upgrade:
     get:
       operationId: GetUpgrade
@@ -5733,6 +5840,55 @@ components:
         message:
           type: string
           description: Human-readable explanation and remedy. Truncated to 4 KiB.
+    MeshPeer:
+      description: MeshPeer is a node with which another has a WireGuard tunnel.
+      type: object
+      required:
+        - node_id
+        - public_key
+        - address
+      properties:
+        node_id:
+          type: string
+        public_key:
+          type: string
+          description: WireGuard public key, in base64.
+        address:
+          type: string
+          description: Mesh address, without a prefix length. It is the peer's only
+            allowed IP.
+        endpoint:
+          type: string
+          description: HOST:PORT at which the peer accepts UDP. Omitted if it only
+            connects outward.
+        gateway:
+          type: boolean
+          description: The peer is a gateway, and may connect to this node's proxy
+            port.
+        serves_node:
+          type: boolean
+          description: The peer is a gateway that serves this node's routes. Other
+            gateways may only forward ACME challenges.
+    MeshPeerStatus:
+      description: MeshPeerStatus is the state of a tunnel, as seen from one end.
+      type: object
+      required:
+        - node_id
+        - state
+      properties:
+        node_id:
+          type: string
+        state:
+          $ref: '#/components/schemas/PeerState'
+        reason:
+          $ref: '#/components/schemas/PeerReason'
+          description: Why the peer is unreachable.
+        message:
+          type: string
+          description: Details, such as an error. Truncated to 120 bytes.
+        endpoint:
+          type: string
+          description: IP:PORT with which the node exchanges packets, if known.
     MeshReason:
       description: |-
         MeshReason explains a MeshHealth. New values may be added.
@@ -5753,6 +5909,47 @@ components:
         - Unavailable
         - ProxyUnavailable
         - TierTooLow
+    MeshReport:
+      description: MeshReport is the state of the mesh on a node. It has only a cursor
+        and settings once the mesh is disabled and removed.
+      type: object
+      required:
+        - cursor
+        - settings
+      properties:
+        cursor:
+          type: integer
+          format: int64
+          description: Cursor of the peers document that the node last tried to apply.
+            The node has no peers other than those in that document, even if health
+            is not ready.
+        settings:
+          $ref: '#/components/schemas/MeshSettings'
+          description: Settings that the node is using, without defaults.
+        public_key:
+          type: string
+          description: WireGuard public key, in base64. The private key never leaves
+            the node.
+        health:
+          $ref: '#/components/schemas/MeshHealth'
+          description: Outcome of applying the document. Heartbeats repeat it.
+        driver:
+          type: string
+          description: 'The WireGuard implementation: kernel or userspace.'
+        mtu:
+          type: integer
+          description: MTU of the interface, in bytes.
+        local_address:
+          type: string
+          description: IP address of the interface that has the node's default route.
+            It is a candidate for a gateway's endpoint.
+        peers:
+          type: array
+          items:
+            $ref: '#/components/schemas/MeshPeerStatus'
+    MeshReportResponse:
+      description: MeshReportResponse is empty.
+      type: object
     MeshRoutes:
       description: MeshRoutes is the part of a RoutesDocument that concerns the mesh.
         It is empty for a node that is not a gateway.
@@ -5775,6 +5972,40 @@ components:
             type: string
           description: IDs of the peer gateways that serve the same nodes, to which
             ACME challenges that this gateway did not order are forwarded.
+    MeshSettings:
+      description: MeshSettings configures a node's membership in the WireGuard mesh.
+      type: object
+      required:
+        - enabled
+      properties:
+        enabled:
+          type: boolean
+          description: Whether the node is in the mesh.
+        gateway:
+          type: boolean
+          description: 'Whether the node is a gateway: an ingress node that also serves
+            the routes of apps on other nodes. Requires ingress.'
+        gateway_labels:
+          $ref: '#/components/schemas/Labels'
+          description: 'Restricts a gateway to the mesh nodes that have all of these
+            labels. Default: it serves every mesh node.'
+        endpoint:
+          type: string
+          description: 'Where peers reach the node over UDP, as HOST or HOST:PORT.
+            The port defaults to listen_port. Default: detected for a gateway; other
+            nodes have none and connect outward.'
+        listen_port:
+          type: integer
+          minimum: 0
+          maximum: 65535
+          description: 'UDP port to listen on. Default: 51820 for a gateway or a node
+            with an endpoint, and otherwise any free port.'
+        mtu:
+          type: integer
+          minimum: 0
+          maximum: 8920
+          description: 'MTU of the mesh interface in bytes, at least 576. Default:
+            1280, or less if the node''s network requires it.'
     Metrics:
       description: Metrics is a sample of the resource usage of a node and its instances.
         Values that could not be measured are omitted. Out-of-range values are dropped
@@ -5978,6 +6209,72 @@ components:
         - rejected
         - superseded
         - unknown
+    PeerReason:
+      description: |-
+        PeerReason explains why a peer is unreachable. New values may be added.
+
+        * `NoPublicEndpoint`: Neither node has a public endpoint, so both are probably behind NAT.
+        * `DNSFailed`: The host name of the peer's endpoint cannot be resolved.
+        * `NoHandshake`: There was no handshake in the last 3 minutes: UDP is blocked, the endpoint is wrong or the peer is down.
+        * `ProbeFailed`: There was a recent handshake, but requests to the proxy port fail.
+        * `NotReady`: The mesh is not ready on one of the nodes.
+      type: string
+      enum:
+        - NoPublicEndpoint
+        - DNSFailed
+        - NoHandshake
+        - ProbeFailed
+        - NotReady
+    PeerState:
+      description: |-
+        PeerState describes whether a tunnel carries traffic.
+
+        * `connected`: There was a recent handshake, and a gateway's requests get through.
+        * `connecting`: The peer is new, and the first handshake has not completed yet.
+        * `unreachable`: The tunnel does not work, and no requests are routed over it.
+      type: string
+      enum:
+        - connected
+        - connecting
+        - unreachable
+    PeersDocument:
+      description: PeersDocument is the mesh configuration of a node. If the mesh
+        is disabled on the node, it has no address or peers.
+      type: object
+      required:
+        - cursor
+        - settings
+        - peers
+      properties:
+        cursor:
+          type: integer
+          format: int64
+          description: Version of this document, comparable to `cursors.peers` in
+            a heartbeat response.
+        paused:
+          type: boolean
+          description: The server was restored from a backup and an operator has not
+            yet resumed automatic changes, so the document may be out of date. An
+            agent that has an earlier document must keep using that, without the peers
+            in revoked_nodes.
+        revoked_nodes:
+          type: array
+          items:
+            type: string
+          description: IDs of the nodes that were revoked or left since the restore.
+            Present only while paused.
+        settings:
+          $ref: '#/components/schemas/MeshSettings'
+        address:
+          type: string
+          description: The node's address and the prefix length of the mesh, such
+            as 198.19.0.2/20.
+        peers:
+          type: array
+          items:
+            $ref: '#/components/schemas/MeshPeer'
+          description: Sorted by node ID. A node is listed once it has reported its
+            public key.
     Port:
       description: Port publishes a port of an instance on the node.
       type: object

@@ -5103,6 +5103,303 @@ paths:
           $ref: '#/components/responses/Problem503.overloaded.unavailable'
         "507":
           $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/mesh:
+    get:
+      operationId: GetMesh
+      tags:
+        - mesh
+      summary: Returns the address range of the mesh and a summary of its state
+      security:
+        - operatorToken:
+            - read
+      responses:
+        "200":
+          description: 'OK: summarizes the WireGuard mesh'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Mesh'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    put:
+      operationId: PutMesh
+      tags:
+        - mesh
+      summary: Sets the address range
+      description: PutMesh sets the address range. If it changes, every mesh node
+        gets a new address, which interrupts mesh traffic. It fails with Conflict
+        if the range is too small for the nodes.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/PutMeshRequest'
+      responses:
+        "200":
+          description: 'OK: summarizes the WireGuard mesh'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Mesh'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/mesh/nodes:
+    get:
+      operationId: ListMeshNodes
+      tags:
+        - mesh
+      summary: Lists, sorted by name, the nodes that have the mesh enabled or have
+        not yet confirmed that they disabled it
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+        - name: pending
+          in: query
+          description: Only the nodes that have not confirmed their latest settings
+            and peers.
+          schema:
+            type: boolean
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/NodeMeshPage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/nodes/{node}/mesh:
+    get:
+      operationId: GetNodeMesh
+      tags:
+        - nodes
+      summary: Returns a node's mesh settings and status
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - name: node
+          in: path
+          description: Node ID or name.
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: describes the mesh on a node'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/NodeMesh'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    put:
+      operationId: PutNodeMesh
+      tags:
+        - nodes
+      summary: Replaces a node's mesh settings
+      description: PutNodeMesh replaces a node's mesh settings. Enabling the mesh
+        requires the node's highest privilege level (tier 3). It fails with Conflict
+        if the mesh is full, or if a gateway does not have ingress enabled. The MeshReady
+        condition shows the outcome.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: node
+          in: path
+          description: Node ID or name.
+          required: true
+          schema:
+            type: string
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/PutNodeMeshRequest'
+      responses:
+        "200":
+          description: 'OK: describes the mesh on a node'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/NodeMesh'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.node_inactive.tier_too_low'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/mesh/tunnels:
+    get:
+      operationId: ListMeshTunnels
+      tags:
+        - mesh
+      summary: Lists the pairs of nodes that should have a tunnel, sorted by gateway
+        and node name
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+        - name: node
+          in: query
+          description: Only the tunnels that have the node with this ID or name at
+            either end.
+          schema:
+            type: string
+        - name: state
+          in: query
+          description: Only the tunnels in this state.
+          schema:
+            $ref: '#/components/schemas/PeerState'
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/MeshTunnelPage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/registry-logins/{host}:
     put:
       operationId: PutRegistryLogin
@@ -11041,6 +11338,7 @@ components:
         * `disk_nearly_full`: a node's disk usage reached the threshold
         * `ingress_down`: a node's reverse proxy is not ready
         * `certificate_failing`: a route's certificate is missing or expiring
+        * `mesh_down`: a node's mesh has failed, or a gateway cannot reach it
         * `backup_failed`: the latest backup, copy or verification failed
         * `backup_overdue`: a scheduled backup or its off-node copy is late
         * `database_down`: a managed database is not running
@@ -11054,6 +11352,7 @@ components:
         - disk_nearly_full
         - ingress_down
         - certificate_failing
+        - mesh_down
         - backup_failed
         - backup_overdue
         - database_down
@@ -14033,8 +14332,8 @@ components:
           description: 'Seconds to hold the test stream open. Default: 20.'
     Difference:
       description: Difference is an app that is not in its desired state on a node.
-        If app is empty, it concerns a database, the agent's version or else the node's
-        ingress settings.
+        If app is empty, it concerns a database, the agent's version, the mesh or
+        else the node's ingress settings.
       type: object
       required:
         - node_id
@@ -14071,6 +14370,9 @@ components:
             that it runs.
         actual_agent_version:
           type: string
+        mesh:
+          type: boolean
+          description: The node's mesh settings differ.
     DifferencePage:
       description: Page is one page of a list. It may hold fewer items than the limit
         even when more follow.
@@ -14368,6 +14670,11 @@ components:
             - webhook_removed
             - ingress_configured
             - route_failed
+            - mesh_configured
+            - mesh_range_changed
+            - mesh_failed
+            - mesh_peers_unreachable
+            - mesh_peers_recovered
             - certificate_stored
             - certificate_removed
             - certificate_issued
@@ -14552,8 +14859,8 @@ components:
       properties:
         paused:
           type: boolean
-          description: Whether rollouts, placement and ingress changes, and garbage
-            collection are paused.
+          description: Whether rollouts, placement, ingress and mesh changes, and
+            garbage collection are paused.
         paused_at:
           type: string
           format: date-time
@@ -15338,6 +15645,48 @@ components:
           type: object
           additionalProperties:
             type: string
+    Mesh:
+      description: Mesh summarizes the WireGuard mesh.
+      type: object
+      required:
+        - cidr
+        - nodes
+        - ready_nodes
+        - gateways
+        - tunnels
+        - connected_tunnels
+        - unreachable_tunnels
+        - pending_nodes
+      properties:
+        cidr:
+          type: string
+          description: Range from which nodes get their addresses.
+        nodes:
+          type: integer
+          description: Number of nodes that have the mesh enabled, including gateways.
+        ready_nodes:
+          type: integer
+          description: Number of those nodes that are online and ready.
+        gateways:
+          type: integer
+          description: Number of gateways.
+        tunnels:
+          type: integer
+          description: Number of pairs of nodes that should have a tunnel.
+        connected_tunnels:
+          type: integer
+          description: Number of those tunnels that are connected.
+        unreachable_tunnels:
+          type: integer
+          description: Number of those tunnels that are unreachable.
+        pending_nodes:
+          type: integer
+          description: Number of nodes that have not confirmed their latest settings
+            and peers, and so may still have a peer that was removed.
+        paused:
+          type: boolean
+          description: The server was restored from a backup. Changes are stored,
+            but nodes apply only revocations until an operator resumes the fleet.
     MeshHealth:
       description: MeshHealth summarizes a node's mesh. It does not affect placement.
       type: object
@@ -15379,6 +15728,86 @@ components:
         - Unavailable
         - ProxyUnavailable
         - TierTooLow
+    MeshSettings:
+      description: MeshSettings configures a node's membership in the WireGuard mesh.
+      type: object
+      required:
+        - enabled
+      properties:
+        enabled:
+          type: boolean
+          description: Whether the node is in the mesh.
+        gateway:
+          type: boolean
+          description: 'Whether the node is a gateway: an ingress node that also serves
+            the routes of apps on other nodes. Requires ingress.'
+        gateway_labels:
+          $ref: '#/components/schemas/Labels'
+          description: 'Restricts a gateway to the mesh nodes that have all of these
+            labels. Default: it serves every mesh node.'
+        endpoint:
+          type: string
+          description: 'Where peers reach the node over UDP, as HOST or HOST:PORT.
+            The port defaults to listen_port. Default: detected for a gateway; other
+            nodes have none and connect outward.'
+        listen_port:
+          type: integer
+          minimum: 0
+          maximum: 65535
+          description: 'UDP port to listen on. Default: 51820 for a gateway or a node
+            with an endpoint, and otherwise any free port.'
+        mtu:
+          type: integer
+          minimum: 0
+          maximum: 8920
+          description: 'MTU of the mesh interface in bytes, at least 576. Default:
+            1280, or less if the node''s network requires it.'
+    MeshTunnel:
+      description: MeshTunnel is the state of the tunnel between a gateway and another
+        node. It combines the reports of both.
+      type: object
+      required:
+        - gateway
+        - node
+        - state
+      properties:
+        gateway:
+          type: string
+          description: Name of the gateway.
+        node:
+          type: string
+          description: Name of the other node, which may also be a gateway.
+        state:
+          $ref: '#/components/schemas/PeerState'
+        reason:
+          $ref: '#/components/schemas/PeerReason'
+          description: Why the tunnel is unreachable.
+        message:
+          type: string
+          description: Human-readable explanation and remedy.
+        endpoint:
+          type: string
+          description: IP:PORT from which the gateway receives the node's packets,
+            if known.
+        since:
+          type: string
+          format: date-time
+          description: When the server first saw the tunnel in this state, if known.
+    MeshTunnelPage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/MeshTunnel'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     MetricSeries:
       description: MetricSeries is the history of one metric of a node, an instance
         or an app.
@@ -15765,6 +16194,66 @@ components:
           type: string
           description: PEM root certificate that clients must trust for routes with
             internal TLS.
+    NodeMesh:
+      description: NodeMesh describes the mesh on a node.
+      type: object
+      required:
+        - node
+        - presence
+        - settings
+        - applied
+      properties:
+        node:
+          type: string
+          description: Node name.
+        presence:
+          $ref: '#/components/schemas/Presence'
+        settings:
+          $ref: '#/components/schemas/MeshSettings'
+        address:
+          type: string
+          description: Mesh address, without a prefix length.
+        public_key:
+          type: string
+          description: WireGuard public key, in base64. Omitted until the node has
+            reported it.
+        endpoint:
+          type: string
+          description: HOST:PORT that peers connect to, whether configured or detected.
+        applied:
+          type: boolean
+          description: Whether the node has confirmed its latest settings and peers.
+            Health shows the outcome.
+        paused:
+          type: boolean
+          description: The server was restored from a backup. Changed settings are
+            stored, but the node does not apply them until an operator resumes the
+            fleet.
+        health:
+          $ref: '#/components/schemas/MeshHealth'
+          description: Last reported state. Omitted if the node has not reported on
+            these settings, is offline or has the mesh disabled.
+        driver:
+          type: string
+          description: 'The WireGuard implementation: kernel or userspace.'
+        mtu:
+          type: integer
+          description: MTU of the interface, in bytes.
+    NodeMeshPage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/NodeMesh'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     NodeMetrics:
       description: NodeMetrics is the resource usage of a whole node.
       type: object
@@ -16238,6 +16727,34 @@ components:
         - rejected
         - superseded
         - unknown
+    PeerReason:
+      description: |-
+        PeerReason explains why a peer is unreachable. New values may be added.
+
+        * `NoPublicEndpoint`: Neither node has a public endpoint, so both are probably behind NAT.
+        * `DNSFailed`: The host name of the peer's endpoint cannot be resolved.
+        * `NoHandshake`: There was no handshake in the last 3 minutes: UDP is blocked, the endpoint is wrong or the peer is down.
+        * `ProbeFailed`: There was a recent handshake, but requests to the proxy port fail.
+        * `NotReady`: The mesh is not ready on one of the nodes.
+      type: string
+      enum:
+        - NoPublicEndpoint
+        - DNSFailed
+        - NoHandshake
+        - ProbeFailed
+        - NotReady
+    PeerState:
+      description: |-
+        PeerState describes whether a tunnel carries traffic.
+
+        * `connected`: There was a recent handshake, and a gateway's requests get through.
+        * `connecting`: The peer is new, and the first handshake has not completed yet.
+        * `unreachable`: The tunnel does not work, and no requests are routed over it.
+      type: string
+      enum:
+        - connected
+        - connecting
+        - unreachable
     PendingNode:
       description: PendingNode is a node that would be locked out if the CA rotation
         finished now.
@@ -16853,6 +17370,16 @@ components:
             allows all apps. Default: the list of the credential that is replaced,
             or else all apps.'
       additionalProperties: false
+    PutMeshRequest:
+      description: PutMeshRequest holds the settings that apply to the whole mesh.
+      type: object
+      required:
+        - cidr
+      properties:
+        cidr:
+          type: string
+          description: A private IPv4 network, such as 10.240.0.0/20.
+      additionalProperties: false
     PutNodeBuilderRequest:
       description: PutNodeBuilderRequest holds a node's new builder settings.
       type: object
@@ -16924,6 +17451,41 @@ components:
           type: string
           description: 'Caddy image to run if the node has no recent caddy binary.
             Default: a pinned version of the official image.'
+      additionalProperties: false
+    PutNodeMeshRequest:
+      description: PutNodeMeshRequest is the complete set of a node's mesh settings.
+      type: object
+      required:
+        - enabled
+      properties:
+        enabled:
+          type: boolean
+          description: Whether the node is in the mesh.
+        gateway:
+          type: boolean
+          description: 'Whether the node is a gateway: an ingress node that also serves
+            the routes of apps on other nodes. Requires ingress.'
+        gateway_labels:
+          $ref: '#/components/schemas/Labels'
+          description: 'Restricts a gateway to the mesh nodes that have all of these
+            labels. Default: it serves every mesh node.'
+        endpoint:
+          type: string
+          description: 'Where peers reach the node over UDP, as HOST or HOST:PORT.
+            The port defaults to listen_port. Default: detected for a gateway; other
+            nodes have none and connect outward.'
+        listen_port:
+          type: integer
+          minimum: 0
+          maximum: 65535
+          description: 'UDP port to listen on. Default: 51820 for a gateway or a node
+            with an endpoint, and otherwise any free port.'
+        mtu:
+          type: integer
+          minimum: 0
+          maximum: 8920
+          description: 'MTU of the mesh interface in bytes, at least 576. Default:
+            1280, or less if the node''s network requires it.'
       additionalProperties: false
     PutNodeSettingsRequest:
       description: PutNodeSettingsRequest is the complete set of overrides for one

@@ -3,10 +3,21 @@ ALTER TABLE nodes ADD COLUMN peers_cursor BIGINT NOT NULL DEFAULT 0;
 
 -- The mesh settings of a node, and what its agent last reported.
 CREATE TABLE node_mesh (
-  node_id  TEXT PRIMARY KEY REFERENCES nodes (id) ON DELETE CASCADE,
-  settings TEXT NOT NULL DEFAULT '',      -- JSON
-  gateway  BOOLEAN NOT NULL DEFAULT FALSE -- copied from the settings
+  node_id         TEXT PRIMARY KEY REFERENCES nodes (id) ON DELETE CASCADE,
+  settings        TEXT NOT NULL DEFAULT '',       -- JSON
+  gateway         BOOLEAN NOT NULL DEFAULT FALSE, -- copied from the settings
+  address         TEXT NOT NULL DEFAULT '',       -- empty unless the mesh is enabled
+
+  -- From the agent's reports.
+  public_key      TEXT NOT NULL DEFAULT '',
+  detected_host   TEXT NOT NULL DEFAULT '',  -- IP address of a gateway's default endpoint
+  limit_resets_at BIGINT NOT NULL DEFAULT 0, -- of the rate limit on changes to those two
+  report          TEXT NOT NULL DEFAULT '',  -- JSON; empty if it is out of date
+  peer_status     TEXT NOT NULL DEFAULT ''   -- JSON object, by node ID
 );
+CREATE UNIQUE INDEX node_mesh_address_idx ON node_mesh (address) WHERE address <> '';
+CREATE UNIQUE INDEX node_mesh_public_key_idx ON node_mesh (public_key) WHERE public_key <> '';
+CREATE INDEX node_mesh_gateway_idx ON node_mesh (node_id) WHERE gateway;
 
 -- The nodes whose routes each gateway serves, derived from its settings and the
 -- nodes' labels. Both are active, have the mesh enabled and are distinct.

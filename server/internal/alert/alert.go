@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/mesh"
 	"github.com/beckon-fleet/beckon/server/internal/notify"
 	"github.com/beckon-fleet/beckon/server/internal/presence"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -49,7 +50,7 @@ type Service struct {
 }
 
 // New returns a Service with the built-in rules.
-func New(st *store.Store, tracker *presence.Tracker, notifier *notify.Service) *Service {
+func New(st *store.Store, tracker *presence.Tracker, meshService *mesh.Service, notifier *notify.Service) *Service {
 	return &Service{
 		store: st, presence: tracker, notifier: notifier,
 		kinds: []kind{
@@ -62,6 +63,7 @@ func New(st *store.Store, tracker *presence.Tracker, notifier *notify.Service) *
 			databaseReadOnly{},
 			diskNearlyFull{tracker},
 			ingressDown{},
+			meshDown{meshService},
 			nodeOffline{},
 			rolloutFailed{},
 		},

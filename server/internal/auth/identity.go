@@ -45,7 +45,7 @@ type Caller struct {
 	Version          string           // agent version
 	Session          api.AgentSession // zero if the request had no session header
 	ActiveSession    string           // the node's active agent session, in text form
-	Address          string           // client IP address, for display only
+	Address          string           // client IP address; not for authorization
 }
 
 // Identify verifies the connection's client certificate and returns its node.

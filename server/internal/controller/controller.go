@@ -22,6 +22,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/ingress"
+	"github.com/beckon-fleet/beckon/server/internal/mesh"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/presence"
@@ -45,6 +46,7 @@ type Config struct {
 	Presence *presence.Tracker
 	Commands *command.Service
 	Ingress  *ingress.Service
+	Mesh     *mesh.Service
 	Upgrades *upgrade.Service
 	Audit    *audit.Service
 	Log      *slog.Logger

@@ -8,6 +8,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/ingress"
+	"github.com/beckon-fleet/beckon/server/internal/mesh"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -154,7 +155,12 @@ func (c *Controller) ListDifferences(
 			return err
 		}
 		proxies, err := ingress.Differences(tx)
-		items = slices.DeleteFunc(slices.Concat(items, databases, agents, proxies), func(d api.Difference) bool {
+		if err != nil {
+			return err
+		}
+		meshNodes, err := mesh.Differences(tx)
+		items = slices.Concat(items, databases, agents, proxies, meshNodes)
+		items = slices.DeleteFunc(items, func(d api.Difference) bool {
 			return d.Action == api.PlacementKeep && (d.DesiredRevision == 0 || d.DesiredRevision == d.ActualRevision)
 		})
 		if err == nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/ingress"
+	"github.com/beckon-fleet/beckon/server/internal/mesh"
 	"github.com/beckon-fleet/beckon/server/internal/rollout"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/upgrade"
@@ -29,6 +30,9 @@ func PauseAfterRestore(tx *store.Tx) error {
 		return fmt.Errorf("pause convergence: %w", err)
 	}
 	if err := ingress.ResetAfterRestore(tx); err != nil {
+		return err
+	}
+	if err := mesh.ResetAfterRestore(tx); err != nil {
 		return err
 	}
 	if err := upgrade.ResetAfterRestore(tx); err != nil {
@@ -113,6 +117,9 @@ func (c *Controller) ResumeFleet(ctx context.Context, _ api.ResumeFleetRequest) 
 			return err
 		}
 		if err := c.cfg.Ingress.FleetResumed(tx); err != nil {
+			return err
+		}
+		if err := c.cfg.Mesh.FleetResumed(tx); err != nil {
 			return err
 		}
 		if err := c.cfg.Upgrades.FleetResumed(tx); err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/access"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
+	"github.com/beckon-fleet/beckon/server/internal/mesh"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
@@ -31,6 +32,7 @@ type Config struct {
 	Commands   *command.Service
 	Secrets    *secret.Service
 	Access     *access.Service
+	Mesh       *mesh.Service
 	Controller *controller.Controller
 	Releases   *release.Service
 	Clock      func() time.Time
@@ -48,6 +50,7 @@ type Service struct {
 	commands   *command.Service
 	secrets    *secret.Service
 	access     *access.Service
+	mesh       *mesh.Service
 	controller *controller.Controller
 	releases   *release.Service
 	clock      func() time.Time
@@ -62,7 +65,7 @@ func New(cfg Config) *Service {
 	return &Service{
 		store: cfg.Store, hub: cfg.Hub, authority: cfg.Authority, presence: cfg.Presence,
 		nodes: cfg.Nodes, commands: cfg.Commands, clock: cfg.Clock, log: cfg.Log, agentURL: cfg.AgentURL,
-		secrets: cfg.Secrets, access: cfg.Access, controller: cfg.Controller, releases: cfg.Releases,
+		secrets: cfg.Secrets, access: cfg.Access, mesh: cfg.Mesh, controller: cfg.Controller, releases: cfg.Releases,
 	}
 }
 

@@ -27,6 +27,9 @@ func TestPurgeDeletesRemovedNodes(t *testing.T) {
 		deploy("kept", former)
 		deploy("removed", purged)
 		purged.PutIngress(t, api.IngressSettings{Enabled: true})
+		live.PutIngress(t, api.IngressSettings{Enabled: true})
+		live.PutMesh(t, api.MeshSettings{Enabled: true, Gateway: true})
+		purged.PutMesh(t, api.MeshSettings{Enabled: true})
 		f.Exec(t, `WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1001)
 			INSERT INTO commands (id, node_id, seq, kind, payload, state, created_at, expires_at)
 			SELECT 'cmd_' || i, $1, i, 'stop', '{}', 'canceled', 0, 0 FROM n`, purged.ID) // needs three purge batches
@@ -83,9 +86,9 @@ func TestPurgeDeletesRemovedNodes(t *testing.T) {
 		}
 		purge(api.DefaultJoinTokenTTL) // a token's retention period starts when it expires
 		for _, table := range []string{
-			"batch_nodes", "build_tasks", "builders", "commands", "deployments", "events", "grant_uses",
-			"join_tokens", "log_leases", "metric_chunks", "node_ingress", "node_keys", "orphans", "rollout_nodes",
-			"secret_deliveries", "secret_reads", "unreported_nodes", "volumes",
+			"batch_nodes", "build_tasks", "builders", "commands", "deployments", "events", "gateway_nodes",
+			"grant_uses", "join_tokens", "log_leases", "metric_chunks", "node_ingress", "node_keys", "node_mesh",
+			"orphans", "rollout_nodes", "secret_deliveries", "secret_reads", "unreported_nodes", "volumes",
 		} {
 			if n := f.Count(t, `FROM `+table+` WHERE node_id = $1`, purged.ID); (n > 0) != (table == "events") {
 				t.Errorf("table %s has %d rows for the purged node; only events should remain", table, n)
@@ -111,9 +114,10 @@ func TestPurgeCoversAllNodeTables(t *testing.T) {
 		return err
 	})
 	want := []string{
-		"batch_nodes", "build_tasks", "builders", "commands", "deployments", "grant_uses",
-		"join_tokens", "log_leases", "metric_chunks", "node_ingress", "node_keys", "node_upgrades", "orphans",
-		"rollout_nodes", "secret_deliveries", "secret_reads", "transfer_grants", "unreported_nodes", "volumes",
+		"batch_nodes", "build_tasks", "builders", "commands", "deployments", "gateway_nodes", "grant_uses",
+		"join_tokens", "log_leases", "metric_chunks", "node_ingress", "node_keys", "node_mesh", "node_upgrades",
+		"orphans", "rollout_nodes", "secret_deliveries", "secret_reads", "transfer_grants",
+		"unreported_nodes", "volumes",
 	}
 	outliveNode := []string{"backup_schedules", "backups", "databases", "events", "operations"}
 	tables = slices.DeleteFunc(tables, func(name string) bool { return slices.Contains(outliveNode, name) })

@@ -147,7 +147,8 @@ func (s *Service) checkCanLeave(tx *store.Tx, id string) error {
 }
 
 // remove sets a node's status to revoked or left, and finalizes its unused join
-// token, commands and deployments. It does nothing if the node is already removed.
+// token, commands, deployments and mesh membership. It does nothing if the node is
+// already removed.
 func (s *Service) remove(tx *store.Tx, id string, status api.NodeStatus, reason string) error {
 	var name string
 	tx.MarkChanged(store.Nodes, id)
@@ -180,6 +181,9 @@ func (s *Service) remove(tx *store.Tx, id string, status api.NodeStatus, reason 
 		return err
 	}
 	if err := database.NodeRemoved(tx, id); err != nil {
+		return err
+	}
+	if err := s.mesh.NodeRemoved(tx, id); err != nil {
 		return err
 	}
 	return event.Record(tx, api.Event{Kind: "node_" + string(status), NodeID: id, Message: name + ": " + reason})

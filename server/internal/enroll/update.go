@@ -117,6 +117,9 @@ func (s *Service) propagateLabels(tx *store.Tx, before, after node.Row) error {
 	if err := s.access.NodeRelabeled(tx, before, after); err != nil {
 		return err
 	}
+	if err := s.mesh.NodeRelabeled(tx, before, after); err != nil {
+		return err
+	}
 	changes := slices.Concat(
 		labelsOnlyIn(after.Labels, before.Labels, "added "), labelsOnlyIn(before.Labels, after.Labels, "removed "))
 	return event.Record(tx, api.Event{

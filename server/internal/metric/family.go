@@ -158,6 +158,18 @@ var (
 		"Images that are being built or mirrored, by state: queued or running.", "state")
 )
 
+// Mesh metrics.
+var (
+	MeshNodes = gauge("beckon_mesh_nodes",
+		"Nodes that have the mesh enabled, including gateways.")
+	MeshReadyNodes = gauge("beckon_mesh_nodes_ready",
+		"Mesh nodes that are online and ready.")
+	MeshPendingNodes = gauge("beckon_mesh_nodes_pending",
+		"Nodes that have not confirmed their latest mesh settings and peers.")
+	MeshTunnels = gauge("beckon_mesh_tunnels",
+		"Pairs of mesh peers, by state: connected, connecting or unreachable.", "state")
+)
+
 // Traffic metrics, summed across nodes.
 var (
 	IngressRequests = counter("beckon_ingress_requests_total",

@@ -95,6 +95,9 @@ func (s *Service) StoredCursors(ctx context.Context, id string) (api.Cursors, er
 	if state.routes != 0 {
 		c.Routes = &state.routes
 	}
+	if state.peers != 0 {
+		c.Peers = &state.peers
+	}
 	if state.upgrade != 0 {
 		c.Upgrade = &state.upgrade
 	}

@@ -16,7 +16,7 @@ const selectNodes = `
 	SELECT id, name, status, labels, availability, hostname, os, arch, agent_version, tier,
 		cpu_cores, mem_bytes, disk_bytes, online, seen_at, created_at, joined_at, revoked_at,
 		certificate_expires_at, approval_attempts, duplicate_identity, duplicate_seen_at, allow_signed,
-		ingress, ` + settingsColumns + `,
+		ingress, mesh, ` + settingsColumns + `,
 		COALESCE(u.version, ''), COALESCE(u.state, ''), COALESCE(u.message, ''),
 		COALESCE(u.rollout_id, ''), COALESCE(u.updated_at, 0)
 	FROM nodes LEFT JOIN node_upgrades u ON u.node_id = id `
@@ -92,7 +92,7 @@ func (s *Service) scan(now time.Time) func(store.Scanner) (api.Node, error) {
 		err = row.Scan(&n.ID, &n.Name, &n.Status, store.JSON(&n.Labels), &n.Availability, &n.Hostname,
 			&n.OS, &n.Arch, &n.AgentVersion, &n.Tier, &n.CPUCores, &n.MemBytes, &n.DiskBytes, &online,
 			&seen, &created, &joined, &revoked, &expires, &attempts,
-			store.JSON(&duplicate), &duplicate.LastSeenMillis, &n.AllowSigned, &n.Ingress,
+			store.JSON(&duplicate), &duplicate.LastSeenMillis, &n.AllowSigned, &n.Ingress, &n.Mesh,
 			store.JSON(&settings.node), store.JSON(&settings.global),
 			&upgrade.DesiredVersion, &upgrade.State, &upgrade.Message, &upgrade.RolloutID, &upgraded)
 		if err != nil {

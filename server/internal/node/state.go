@@ -17,7 +17,7 @@ type agentState struct {
 	allowSigned  bool
 	configDigest string
 
-	commands, secrets, access, routes, upgrade int64 // cursors
+	commands, secrets, access, routes, peers, upgrade int64 // cursors
 }
 
 // agentStates is keyed by node ID.
@@ -50,9 +50,11 @@ func loadAgentState(tx *store.Tx, id string) (s agentState, err error) {
 	var settings layeredSettings
 	err = tx.QueryRow(`
 		SELECT status, agent_session, allow_signed,
-			commands_cursor, secrets_cursor, access_cursor, routes_cursor, upgrade_cursor, `+settingsColumns+`
+			commands_cursor, secrets_cursor, access_cursor, routes_cursor, peers_cursor, upgrade_cursor,
+			`+settingsColumns+`
 		FROM nodes WHERE id = $1`, id).
-		Scan(&s.status, &s.session, &s.allowSigned, &s.commands, &s.secrets, &s.access, &s.routes, &s.upgrade,
+		Scan(&s.status, &s.session, &s.allowSigned,
+			&s.commands, &s.secrets, &s.access, &s.routes, &s.peers, &s.upgrade,
 			store.JSON(&settings.node), store.JSON(&settings.global))
 	switch {
 	case errors.Is(err, sql.ErrNoRows):

@@ -26,6 +26,7 @@ var conditions = []struct {
 	{api.ConditionStateWritable, stateWritable},
 	{api.ConditionDuplicateIdentity, duplicateIdentity},
 	{api.ConditionIngress, ingressReady},
+	{api.ConditionMesh, meshReady},
 }
 
 // conditionInput is the data that conditions are computed from.
@@ -77,7 +78,8 @@ func (t *Tracker) evalConditions(n api.Node, now time.Time) []api.Condition {
 		if last != nil {
 			c.Since = new(last.at)
 		}
-		if c.Status != "" && (c.Type != api.ConditionIngress || n.Ingress) {
+		disabled := c.Type == api.ConditionIngress && !n.Ingress || c.Type == api.ConditionMesh && !n.Mesh
+		if c.Status != "" && !disabled {
 			result = append(result, c)
 		}
 	})
@@ -248,6 +250,18 @@ func ingressReady(in *conditionInput) api.Condition {
 		return condition(api.ConditionTrue, string(api.IngressServing), "")
 	}
 	reason := cmp.Or(api.Printable(string(h.Reason)), string(api.IngressCaddyUnavailable))
+	return condition(api.ConditionFalse, reason, h.Message)
+}
+
+func meshReady(in *conditionInput) api.Condition {
+	if in.Health == nil || in.Health.Mesh == nil {
+		return notReported(in)
+	}
+	h := in.Health.Mesh
+	if h.Ready {
+		return condition(api.ConditionTrue, string(api.MeshConfigured), "")
+	}
+	reason := cmp.Or(api.Printable(string(h.Reason)), string(api.MeshUnavailable))
 	return condition(api.ConditionFalse, reason, h.Message)
 }
 

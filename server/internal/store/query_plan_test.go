@@ -20,7 +20,7 @@ var (
 	// one object or one node's rows, or its table has no rows per node.
 	boundedAccess = regexp.MustCompile(`\b(id|rowid|name|hash|node_id|command_id|deployment_id)=\?` +
 		`|^\w+ (CONSTANT|newest|apps|revisions|registry_logins|timelines)\b` +
-		`|batches_running_idx|rollouts_version_id_idx|secret_values|secret_retained_values`)
+		`|batches_running_idx|node_mesh_gateway_idx|rollouts_version_id_idx|secret_values|secret_retained_values`)
 	// firstRows matches a statement that stops after the first rows of an index range.
 	firstRows = regexp.MustCompile(`(LIMIT 1|LIMIT \$\d|NOT EXISTS \([^()]*\))$`)
 )
@@ -43,6 +43,7 @@ func TestAgentRequestsDoNotScanTheFleet(t *testing.T) {
 		a := f.JoinWith(t, api.CreateJoinTokenRequest{Name: name, Labels: labels}, api.JoinRequest{})
 		a.Heartbeat(t, hello)
 		a.PutIngress(t, api.IngressSettings{Enabled: true})
+		a.PutMesh(t, api.MeshSettings{Enabled: true})
 		agents = append(agents, a)
 	}
 	f.FlushAndSweep(t)
@@ -125,6 +126,7 @@ func runNextCommand(t *testing.T, a *servertest.Agent, hello api.HeartbeatReques
 	_, err := a.Apps.Report(a.Context(t.Context()), report)
 	_, fetchErr := a.Ingress.Fetch(a.Context(t.Context()), api.DocumentRequest{})
 	a.ReportIngress(t, api.IngressReport{Settings: api.IngressSettings{Enabled: true}})
+	a.ReportMesh(t, nil)
 	if err := errors.Join(err, fetchErr, a.Authorize(t, a.ID)); err != nil {
 		t.Fatal(err)
 	}

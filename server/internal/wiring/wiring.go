@@ -34,6 +34,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/ingress"
 	"github.com/beckon-fleet/beckon/server/internal/logs"
 	"github.com/beckon-fleet/beckon/server/internal/membership"
+	"github.com/beckon-fleet/beckon/server/internal/mesh"
 	"github.com/beckon-fleet/beckon/server/internal/mirror"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nodeconfig"
@@ -127,6 +128,7 @@ type Services struct {
 	Images     *image.Service
 	Registry   *registry.Service
 	Ingress    *ingress.Service
+	Mesh       *mesh.Service
 	Builds     *build.Service
 	Notifier   *notify.Service
 	Alerts     *alert.Service
@@ -190,7 +192,7 @@ func New(cfg Config) (*Services, error) {
 	})
 	s.Controller = controller.New(controller.Config{
 		Store: st, Hub: hub, Nodes: s.Nodes, Presence: s.Presence, Commands: s.Commands, Ingress: s.Ingress,
-		Upgrades: s.Upgrades, Audit: s.Audit, Log: cfg.Log,
+		Mesh: s.Mesh, Upgrades: s.Upgrades, Audit: s.Audit, Log: cfg.Log,
 		RescheduleAfter: cfg.RescheduleAfter, ReportTimeout: s.Presence.OfflineAfter(),
 	})
 	s.Apps = app.New(apps, s.Commands, s.Controller)
@@ -211,7 +213,7 @@ func New(cfg Config) (*Services, error) {
 	s.Enroll = enroll.New(enroll.Config{
 		Store: st, Hub: hub, Authority: authority, Presence: s.Presence, Nodes: s.Nodes,
 		Commands: s.Commands, Clock: cfg.Clock, Log: cfg.Log, AgentURL: cfg.AgentURL,
-		Secrets: s.Secrets, Access: s.Access, Controller: s.Controller, Releases: s.Releases,
+		Secrets: s.Secrets, Access: s.Access, Mesh: s.Mesh, Controller: s.Controller, Releases: s.Releases,
 	})
 	return s, nil
 }
@@ -271,11 +273,14 @@ func newBaseServices(cfg Config) *Services {
 		Store: st, Vault: cfg.Vault, Hub: hub, Log: cfg.Log,
 		PublicURL: cfg.PublicURL, Transport: cfg.NotifyTransport,
 	})
-	s.Alerts = alert.New(st, s.Presence, s.Notifier)
 	s.Ingress = ingress.New(ingress.Config{
 		Store: st, Hub: hub, Authority: authority, Vault: cfg.Vault, Nodes: s.Nodes,
 		ServerURLs: []string{cfg.PublicURL, cfg.AgentURL},
 	})
+	s.Mesh = mesh.New(mesh.Config{
+		Store: st, Hub: hub, Authority: authority, Nodes: s.Nodes, Presence: s.Presence, Routes: s.Ingress,
+	})
+	s.Alerts = alert.New(st, s.Presence, s.Mesh, s.Notifier)
 	return s
 }
 

@@ -1,0 +1,58 @@
+package mesh
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/api/seal"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// Fetch implements [api.GetPeers].
+func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Envelope, err error) {
+	nodeID := auth.CallerFrom(ctx).Node
+	var seq int64
+	var document api.PeersDocument
+	err = s.cfg.Store.View(ctx, func(tx *store.Tx) error {
+		seq = max(tx.Now.UnixMilli(), req.After+1)
+		document, err = buildDocument(tx, nodeID)
+		return err
+	})
+	if err != nil {
+		return e, err
+	}
+	data, err := json.Marshal(document)
+	if err != nil {
+		return e, fmt.Errorf("encode peers: %w", err)
+	}
+	return s.cfg.Authority.Signer().Sign(seal.TagPeers, nodeID, seq, data), nil
+}
+
+func buildDocument(tx *store.Tx, nodeID string) (d api.PeersDocument, err error) {
+	m, err := getMember(tx, nodeID)
+	if err != nil {
+		return d, err
+	}
+	d = api.PeersDocument{Cursor: m.cursor, Settings: m.settings, Peers: []api.MeshPeer{}}
+	if d.Paused, d.RevokedNodes, err = revokedDuringPause(tx); err != nil || !m.settings.Enabled {
+		return d, err
+	}
+	net, err := getNetwork(tx)
+	if err != nil {
+		return d, err
+	}
+	d.Address = fmt.Sprintf("%s/%d", m.address, net.Prefix.Bits())
+	others, err := queryMembers(tx, candidates(m.settings.Gateway))
+	for _, other := range others {
+		if peer := m.peerEntry(other); peer.NodeID != "" {
+			d.Peers = append(d.Peers, peer)
+		}
+	}
+	slices.SortFunc(d.Peers, func(a, b api.MeshPeer) int { return strings.Compare(a.NodeID, b.NodeID) })
+	return d, err
+}
