@@ -10,6 +10,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/desired"
 	"github.com/beckon-fleet/beckon/agent/internal/dispatch"
+	"github.com/beckon-fleet/beckon/agent/internal/plan"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/fault"
 )
@@ -151,6 +152,7 @@ func (w *worker) rollOut(ctx context.Context) error {
 // drains and removes them. An error reverts the deploy.
 func (w *worker) promote() error {
 	return w.commit(func(state *desired.App) {
+		state.Aliases = plan.Aliases(*state)
 		state.Current, state.Pending, state.Inherited = state.Pending, nil, nil
 	})
 }

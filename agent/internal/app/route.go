@@ -31,7 +31,7 @@ const (
 // documents it. Only SetRoutes is called while it is disabled.
 type Ingress interface {
 	Enabled() bool
-	SetRoutes(app string, routes []api.AppRoute)
+	SetRoutes(app string, routes []api.AppRoute, aliases ...upstream.Backend)
 	CheckRoutes(ctx context.Context, routes []api.AppRoute) error
 	SetPools(ctx context.Context, app string, pools map[upstream.Backend]upstream.Pool, instanceIDs []string) error
 	Drain(ctx context.Context, app, instanceID string, timeout time.Duration) (remaining int)
@@ -57,6 +57,17 @@ func (w *worker) currentRoutes() []api.AppRoute {
 		return rev.Spec.Routes(w.name)
 	}
 	return nil
+}
+
+func (w *worker) backend(p desired.ServicePort) upstream.Backend {
+	return upstream.Backend{App: w.name, Service: p.Service, Port: p.Port}
+}
+
+func (w *worker) aliasBackends() (backends []upstream.Backend) {
+	for _, alias := range w.state().Aliases {
+		backends = append(backends, w.backend(alias.From))
+	}
+	return backends
 }
 
 // updateTraffic switches traffic according to a new observation.
@@ -94,6 +105,9 @@ func (w *worker) switchTraffic(ctx context.Context) error {
 			}
 			pools[backend] = pool
 		}
+		for _, alias := range w.state().Aliases {
+			pools[w.backend(alias.From)] = pools[w.backend(alias.To)]
+		}
 		var ids []string
 		for _, inst := range w.routing.observed.Instances {
 			ids = append(ids, inst.ID)
@@ -102,7 +116,7 @@ func (w *worker) switchTraffic(ctx context.Context) error {
 			return err
 		}
 	}
-	ingress.SetRoutes(w.name, routes)
+	ingress.SetRoutes(w.name, routes, w.aliasBackends()...)
 	return nil
 }
 

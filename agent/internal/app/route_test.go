@@ -22,21 +22,22 @@ type fakeIngress struct {
 	engine  *fakeRuntime // its lock guards the fields below
 	err     error
 	target  string
+	pools   map[upstream.Backend]upstream.Pool
 }
 
 func (i *fakeIngress) Enabled() bool {
 	return i.enabled.Load()
 }
 
-func (*fakeIngress) CheckRoutes(context.Context, []api.AppRoute) error { return nil }
-func (*fakeIngress) SetRoutes(string, []api.AppRoute)                  {}
-func (*fakeIngress) Apply(context.Context, string) []string            { return nil }
+func (*fakeIngress) CheckRoutes(context.Context, []api.AppRoute) error     { return nil }
+func (*fakeIngress) SetRoutes(string, []api.AppRoute, ...upstream.Backend) {}
+func (*fakeIngress) Apply(context.Context, string) []string                { return nil }
 
 func (i *fakeIngress) SetPools(
 	_ context.Context, _ string, pools map[upstream.Backend]upstream.Pool, _ []string,
 ) (err error) {
 	i.engine.with(func() {
-		err = i.err
+		err, i.pools = i.err, pools
 		for _, pool := range pools {
 			target := map[bool]string{true: "wait", false: "reject"}[pool.Starting]
 			for _, e := range pool.Endpoints {
@@ -79,6 +80,20 @@ func TestStartFirstSwitchesBeforeStopping(t *testing.T) {
 		f.wantChanges("")
 		f.must(f.Stop(f.command("stop"), servicesPayload()))
 		f.wantChanges("reject, drain web.1@2 5s, stop web.1@2")
+	})
+}
+
+func TestRenamedServiceKeepsItsOldBackend(t *testing.T) {
+	withRoutedApp(t, func(f *fixture) {
+		f.must(f.deploy(2, api.AppSpec{Services: map[string]api.Service{"front": routedService("A")}}))
+		f.restartAgent()
+		f.wantState(api.DeploymentRunning)
+		f.engine.with(func() {
+			endpoints := f.ingress.pools[upstream.Backend{App: "shop", Service: "web", Port: 80}].Endpoints
+			if len(endpoints) != 1 || f.engine.instances[endpoints[0].InstanceID].label() != "front.1@2" {
+				t.Errorf("endpoints of web = %v, want front.1@2", endpoints)
+			}
+		})
 	})
 }
 

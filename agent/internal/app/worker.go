@@ -66,7 +66,7 @@ func newWorker(m *Manager, name string, state desired.App) *worker {
 	w.snapshot.Store(&snapshot{})
 	w.updateMasker()
 	w.routing.endpoints = map[endpointKey]upstream.Endpoint{}
-	m.cfg.Ingress.SetRoutes(name, w.currentRoutes())
+	m.cfg.Ingress.SetRoutes(name, w.currentRoutes(), w.aliasBackends()...)
 	return w
 }
 

@@ -32,6 +32,21 @@ type App struct {
 	Inherited map[string]bool `json:"inherited,omitempty"`
 	// LastCommandID identifies the last start or restart that was applied.
 	LastCommandID string `json:"last_command_id,omitempty"`
+	// Aliases are the routed ports that the last change of routes replaced. A gateway
+	// keeps using them until the server has sent it the new routes.
+	Aliases []Alias `json:"aliases,omitempty"`
+}
+
+// An Alias sends the requests for a port that is no longer routed to another one.
+type Alias struct {
+	From ServicePort `json:"from"`
+	To   ServicePort `json:"to"`
+}
+
+// ServicePort identifies a port of a service.
+type ServicePort struct {
+	Service string `json:"service"`
+	Port    int    `json:"port"`
 }
 
 // Revision is a deployment with all node-specific values resolved.

@@ -53,8 +53,10 @@ type Gateway struct {
 	wakeup loop.Signal
 
 	// filesMu guards the files and the fields below. It is acquired before mu.
-	filesMu  sync.Mutex
-	backends map[string][]upstream.Backend // by app; nil until SetBackends
+	filesMu sync.Mutex
+	// backends holds, by app, whether each backend is its service's only one in a route
+	// table. It is nil until SetBackends.
+	backends map[string]map[upstream.Backend]bool
 	pools    map[upstream.Backend]pool
 
 	mu       sync.Mutex // guards the fields below and those of the nodes
@@ -124,36 +126,44 @@ func (g *Gateway) SetLocal(app string, pools map[upstream.Backend]upstream.Pool)
 	return g.flush()
 }
 
-// SetBackends replaces the backends that have pools. It creates any missing files
-// and deletes those of other backends.
-func (g *Gateway) SetBackends(backends []upstream.Backend) error {
+// SetBackends replaces the backends that have pools with those of the given route
+// tables. It creates any missing files and deletes those of other backends.
+func (g *Gateway) SetBackends(tables ...[]upstream.Backend) error {
 	g.filesMu.Lock()
 	defer g.filesMu.Unlock()
 	old := g.backends
-	g.backends = map[string][]upstream.Backend{}
-	for _, b := range backends {
-		g.backends[b.App] = append(g.backends[b.App], b)
+	g.backends = map[string]map[upstream.Backend]bool{}
+	for _, table := range tables {
+		ports := upstream.PortCounts(table)
+		for _, b := range table {
+			if g.backends[b.App] == nil {
+				g.backends[b.App] = map[upstream.Backend]bool{}
+			}
+			g.backends[b.App][b] = g.backends[b.App][b] || ports[b.QualifiedService()] == 1
+			if !g.cfg.Files.Exists(b) {
+				g.markDirty(b.App)
+			}
+		}
 	}
-	for app, list := range g.backends {
-		missing := func(b upstream.Backend) bool { return !g.cfg.Files.Exists(b) }
-		if !slices.Equal(old[app], list) || slices.ContainsFunc(list, missing) {
+	if maps.EqualFunc(old, g.backends, maps.Equal) {
+		return g.flush()
+	}
+	for app, backends := range g.backends {
+		if !maps.Equal(old[app], backends) {
 			g.markDirty(app)
 		}
 	}
-	err := g.flush()
-	if maps.EqualFunc(old, g.backends, slices.Equal) {
-		return err
-	}
 	g.wakeup.Notify()
+	err := g.flush()
 	for b := range g.pools {
-		if !slices.Contains(g.backends[b.App], b) {
+		if _, ok := g.backends[b.App][b]; !ok {
 			delete(g.pools, b)
 		}
 		if g.backends[b.App] == nil {
 			err = errors.Join(err, g.cfg.Files.PruneAddresses(b.App, nil))
 		}
 	}
-	return errors.Join(err, g.cfg.Files.PrunePools(backends))
+	return errors.Join(err, g.cfg.Files.PrunePools(slices.Concat(tables...)))
 }
 
 // Status returns the status of a backend. It is pending until the pool is written.
@@ -228,14 +238,10 @@ func (g *Gateway) writePools(app string) error {
 	g.mu.Unlock()
 
 	var instanceIDs []string
-	ports := upstream.PortCounts(g.backends[app])
-	for _, b := range g.backends[app] {
+	for b, anyPort := range g.backends[app] {
 		in := planInput{
-			backend: b, anyPort: ports[b.QualifiedService()] == 1, nodes: nodes,
+			backend: b, anyPort: anyPort, local: findPool(local, b, anyPort), nodes: nodes,
 			current: g.cfg.Files.Endpoints(b), seed: seed,
-		}
-		if p, ok := local[b]; ok {
-			in.local = &p
 		}
 		old, next := g.pools[b], pool{poolPlan: plan(in)}
 		switch {

@@ -276,6 +276,20 @@ func TestNodeGetsOnlyItsOwnApps(t *testing.T) {
 	})
 }
 
+func TestPoolSurvivesAPortChange(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		next := web
+		next.Port = 81
+		f.a.Publish(statusOf(ready, next))
+		err := errors.Join(f.SetBackends([]upstream.Backend{next}, []upstream.Backend{web}),
+			f.SetLocal("shop", map[upstream.Backend]upstream.Pool{next: {Endpoints: endpoints("local")}}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		f.wantPool(time.Second, "a b local")
+	})
+}
+
 func TestHostileNodeDoesNotAffectOthers(t *testing.T) {
 	var version atomic.Int64
 	for name, c := range map[string]struct {

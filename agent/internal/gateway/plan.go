@@ -88,6 +88,24 @@ func plan(in planInput) (p poolPlan) {
 	return p
 }
 
+// findPool is like [meshprobe.Status.Lookup] for the gateway's own pools of an app. It
+// returns nil if there is none.
+func findPool(pools map[upstream.Backend]upstream.Pool, b upstream.Backend, anyPort bool) *upstream.Pool {
+	if p, ok := pools[b]; ok {
+		return &p
+	}
+	var sameService []upstream.Pool
+	for other, p := range pools {
+		if other.Service == b.Service {
+			sameService = append(sameService, p)
+		}
+	}
+	if anyPort && len(sameService) == 1 {
+		return &sameService[0]
+	}
+	return nil
+}
+
 // An assessment is whether a node can serve a backend.
 type assessment struct {
 	ready, paused bool

@@ -70,6 +70,7 @@ type Manager struct {
 	doc     state.Routes
 	mesh    MeshNetwork
 	routes  map[string][]api.AppRoute                     // by app
+	aliases map[string][]upstream.Backend                 // by app
 	pools   map[string]map[upstream.Backend]upstream.Pool // by app
 	version int                                           // incremented when doc, mesh or routes change
 	loaded  table                                         // what Caddy is serving
@@ -91,8 +92,8 @@ func New(cfg Config) *Manager {
 		gateway: gateway.New(gateway.Config{
 			Files: cfg.Dir.GatewayUpstreams(), Network: &gateway.HostNetwork{}, Changed: changed, Log: cfg.Log,
 		}),
-		probeServer: meshprobe.NewServer(cfg.Dir.ProbeSocket()),
-		routes:      map[string][]api.AppRoute{}, pools: map[string]map[upstream.Backend]upstream.Pool{},
+		probeServer: meshprobe.NewServer(cfg.Dir.ProbeSocket()), aliases: map[string][]upstream.Backend{},
+		routes: map[string][]api.AppRoute{}, pools: map[string]map[upstream.Backend]upstream.Pool{},
 		traffic: trafficCounter{log: cfg.Dir.AccessLog(), counts: map[string]api.HostTraffic{}},
 		certs:   newCertMonitor(cfg.Dir.TLSLog()), lastContact: time.Now(),
 	}
@@ -146,12 +147,13 @@ func (m *Manager) CheckRoutes(ctx context.Context, routes []api.AppRoute) error 
 	return nil // a Caddy that is down gets the routes when it starts
 }
 
-// SetRoutes replaces the routes of an app. They are loaded in the background.
-func (m *Manager) SetRoutes(app string, routes []api.AppRoute) {
+// SetRoutes replaces the routes of an app. They are loaded in the background. aliases
+// are backends that no route has any more, but that gateways may still request.
+func (m *Manager) SetRoutes(app string, routes []api.AppRoute, aliases ...upstream.Backend) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !slices.Equal(m.routes[app], routes) {
-		m.routes[app] = routes
+	if !slices.Equal(m.routes[app], routes) || !slices.Equal(m.aliases[app], aliases) {
+		m.routes[app], m.aliases[app] = routes, aliases
 		m.version++
 		m.wakeup.Notify()
 	}

@@ -14,19 +14,20 @@ import (
 
 // A renderedConfig is the table and configuration for one value of Manager.version.
 type renderedConfig struct {
-	version  int
-	table    table
-	mesh     caddy.Mesh
-	backends []upstream.Backend // all that need local upstream files, sorted
-	config   caddy.Config
+	version      int
+	table        table
+	mesh         caddy.Mesh
+	backends     []upstream.Backend // all that need local upstream files, sorted
+	gatewayPools []upstream.Backend // those of the table, on a gateway
+	config       caddy.Config
 }
 
 // gatewayBackends returns the backends that need gateway pools. r may be nil.
 func (r *renderedConfig) gatewayBackends() []upstream.Backend {
-	if r == nil || !r.mesh.Gateway {
+	if r == nil {
 		return nil
 	}
-	return r.backends
+	return r.gatewayPools
 }
 
 // load makes Caddy serve the current routes. Unless force is set, it reloads only
@@ -75,6 +76,7 @@ func (m *Manager) load(ctx context.Context, force bool) (reloaded bool, err erro
 func (m *Manager) render() (*renderedConfig, error) {
 	m.mu.Lock()
 	version, doc, network, local := m.version, m.doc, m.mesh, maps.Clone(m.routes)
+	aliases := slices.Concat(slices.Collect(maps.Values(m.aliases))...)
 	m.mu.Unlock()
 	if m.rendered != nil && m.rendered.version == version {
 		return m.rendered, nil
@@ -85,13 +87,18 @@ func (m *Manager) render() (*renderedConfig, error) {
 	}
 	// A gateway's listener has all backends of the table, so that its configuration
 	// does not depend on which apps run on the gateway itself.
-	routes := slices.Clone(r.table.routes)
-	if network.Address.IsValid() {
-		for _, appRoutes := range local {
-			routes = append(routes, slices.DeleteFunc(slices.Clone(appRoutes), isInvalid)...)
-		}
+	r.backends = backendsOf(r.table.routes)
+	if r.mesh.Gateway {
+		r.gatewayPools = slices.Clone(r.backends)
 	}
-	r.backends = backendsOf(routes)
+	if network.Address.IsValid() {
+		for _, routes := range local {
+			r.backends = append(r.backends, backendsOf(slices.DeleteFunc(slices.Clone(routes), isInvalid))...)
+		}
+		r.backends = append(r.backends, aliases...)
+		slices.SortFunc(r.backends, upstream.Backend.Compare)
+		r.backends = slices.Compact(r.backends)
+	}
 	r.mesh.Backends = r.backends
 	var err error
 	if r.config, err = caddy.Render(m.cfg.Dir, doc.Settings, r.table.routes, r.table.certs, r.mesh); err != nil {
@@ -122,9 +129,7 @@ func (m *Manager) createFiles(r *renderedConfig) (err error) {
 		}
 	}
 	// Caddy needs its current pools until it has loaded r.
-	backends := slices.Concat(r.gatewayBackends(), m.serving.gatewayBackends())
-	slices.SortFunc(backends, upstream.Backend.Compare)
-	return errors.Join(err, m.gateway.SetBackends(slices.Compact(backends)))
+	return errors.Join(err, m.gateway.SetBackends(r.gatewayBackends(), m.serving.gatewayBackends()))
 }
 
 // awaitsPools reports whether an app is deployed but has not been observed since
@@ -138,7 +143,7 @@ func (m *Manager) localPools(app string) map[upstream.Backend]upstream.Pool {
 		return m.pools[app]
 	}
 	pools := map[upstream.Backend]upstream.Pool{}
-	for _, b := range backendsOf(m.routes[app]) {
+	for _, b := range append(backendsOf(m.routes[app]), m.aliases[app]...) {
 		pools[b] = upstream.Pool{Endpoints: m.cfg.Dir.Upstreams().Endpoints(b), Starting: true}
 	}
 	return pools

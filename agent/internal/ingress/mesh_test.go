@@ -14,6 +14,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/caddy"
 	"github.com/beckon-fleet/beckon/agent/internal/meshprobe"
+	"github.com/beckon-fleet/beckon/agent/internal/upstream"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
@@ -109,6 +110,22 @@ func TestNoRequestFailsDuringRolloutsAndRestarts(t *testing.T) {
 	wantResponse(t, g.client(), "http://shop.test/", nil, "200 shop-4")
 }
 
+func TestGatewayReachesAReplacedBackend(t *testing.T) {
+	t.Parallel()
+	home := newTestNode(t, "home")
+	g := newGateway(t, []string{"shop"}, home)
+	inst := home.deploy("shop", "shop-1", 80)
+	g.waitForStatus("shop", "active 1")
+	defer g.startLoad("shop")()
+
+	old, renamed := upstream.BackendOf(inst.route), inst.route
+	renamed.Service = "front"
+	pools := map[upstream.Backend]upstream.Pool{old: inst.pool(), upstream.BackendOf(renamed): inst.pool()}
+	must(t, home.SetPools(t.Context(), "shop", pools, []string{inst.name}))
+	home.SetRoutes("shop", []api.AppRoute{renamed}, old)
+	home.sync()
+}
+
 func TestNoRequestFailsWhileAppsMove(t *testing.T) {
 	t.Parallel()
 	apps := []string{"shop", "blog"}
@@ -161,6 +178,7 @@ func TestGatewayFailsOver(t *testing.T) {
 	g.waitForStatus("shop", "active 2")
 
 	// One of two requests is stuck on the frozen node until its connection is reset.
+	a.stop() // it would replace Caddy
 	must(t, a.caddy.Signal(syscall.SIGSTOP))
 	responses := make(chan string, 2)
 	for range 2 {
@@ -184,7 +202,6 @@ func TestGatewayFailsOver(t *testing.T) {
 
 	// Requests skip a node that refuses connections, even without the gateway's agent.
 	g.stop()
-	a.stop()
 	a.caddy.Kill()
 	g.startLoad("shop")()
 }

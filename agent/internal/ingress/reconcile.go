@@ -110,7 +110,7 @@ func (m *Manager) stop(ctx context.Context, doc state.Routes) error {
 	m.mu.Lock()
 	m.loaded, m.serving = table{}, nil
 	clear(m.pools)
-	err = errors.Join(err, m.gateway.SetBackends(nil))
+	err = errors.Join(err, m.gateway.SetBackends())
 	m.mu.Unlock()
 	var status api.IngressReport
 	if err != nil {

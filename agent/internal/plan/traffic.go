@@ -2,6 +2,7 @@ package plan
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/beckon-fleet/beckon/agent/internal/desired"
 	"github.com/beckon-fleet/beckon/agent/internal/workload"
@@ -49,4 +50,39 @@ func canServe(app desired.App, slot desired.Slot, inst Instance) bool {
 	// A probe starts over when the agent restarts or a deploy changes it. Neither
 	// should take an instance that has been serving out of rotation.
 	return inst.Probe.Health != api.Unhealthy && (inst.Probe.Health != api.HealthStarting || app.Pending != nil)
+}
+
+// Aliases returns the aliases that an app needs once its pending revision is current.
+// A port gets one if it is no longer routed and all of its remaining routes have moved
+// to the same port. It needs none if it was and still is its service's only one,
+// because gateways then disregard the port number.
+func Aliases(app desired.App) (aliases []desired.Alias) {
+	if app.Current == nil {
+		return nil
+	}
+	before, after := app.Current.Spec, app.Pending.Spec
+	oldRoutes, newRoutes := before.Routes(""), after.Routes("")
+	if slices.Equal(oldRoutes, newRoutes) {
+		return app.Aliases // removing them would reload the proxy
+	}
+	portOf := func(r api.AppRoute) desired.ServicePort { return desired.ServicePort{Service: r.Service, Port: r.Port} }
+	targets, routed := map[string]desired.ServicePort{}, map[desired.ServicePort]bool{}
+	for _, r := range newRoutes {
+		if r.Redirect == "" {
+			targets[r.Key()], routed[portOf(r)] = portOf(r), true
+		}
+	}
+	counts := map[desired.ServicePort]int{}
+	for _, r := range oldRoutes {
+		a := desired.Alias{From: portOf(r), To: targets[r.Key()]}
+		if r.Redirect == "" && !routed[a.From] && routed[a.To] && !slices.Contains(aliases, a) {
+			aliases = append(aliases, a)
+			counts[a.From]++
+		}
+	}
+	return slices.DeleteFunc(aliases, func(a desired.Alias) bool {
+		service := a.From.Service
+		return counts[a.From] > 1 || a.To.Service == service &&
+			len(before.Services[service].RoutedPorts()) == 1 && len(after.Services[service].RoutedPorts()) == 1
+	})
 }
