@@ -52,6 +52,8 @@ type Gateway struct {
 	cfg    Config
 	wakeup loop.Signal
 
+	freezeMu sync.RWMutex // held for reading while the result of a probe is applied
+
 	// filesMu guards the files and the fields below. It is acquired before mu.
 	filesMu sync.Mutex
 	// backends holds, by app, whether each backend is its service's only one in a route
@@ -173,17 +175,24 @@ func (g *Gateway) Status(b upstream.Backend) Status {
 	return cmp.Or(g.pools[b].status, Status{State: api.RoutePending})
 }
 
-// Paused reports whether requests are waiting for a node that is reloading its
-// proxy. Reloading the gateway's proxy would fail them.
-func (g *Gateway) Paused() bool {
+// Holding reports whether requests are waiting for another node that should soon be
+// ready again. Reloading the gateway's proxy would fail them.
+func (g *Gateway) Holding() bool {
 	g.filesMu.Lock()
 	defer g.filesMu.Unlock()
 	for _, p := range g.pools {
-		if p.paused {
+		if p.paused || p.remoteStarting && !p.heldUntil.IsZero() {
 			return true
 		}
 	}
 	return false
+}
+
+// Freeze postpones the results of probes until unfreeze is called. A node that
+// withdraws a backend meanwhile keeps serving it, because it gets no confirmation.
+func (g *Gateway) Freeze() (unfreeze func()) {
+	g.freezeMu.Lock()
+	return g.freezeMu.Unlock
 }
 
 // Probes returns the error of the last probe of each node, by ID. It omits the

@@ -255,13 +255,24 @@ func TestPauseEndsIfTheAgentDies(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.withdraw(f.b)
 		f.a.Publish(meshprobe.Status{Paused: true, Services: statusOf(ready, web).Services})
-		if f.wantPool(2*holdTime, "wait"); !f.Paused() {
-			t.Error("Paused() = false, want true")
+		if f.wantPool(2*holdTime, "wait"); !f.Holding() {
+			t.Error("Holding() = false, want true")
 		}
 		f.a.inject(agentDown)
-		if f.wantPool(3*time.Second, "a"); f.Paused() {
-			t.Error("Paused() = true, want false")
+		if f.wantPool(3*time.Second, "a"); f.Holding() {
+			t.Error("Holding() = true, want false")
 		}
+	})
+}
+
+func TestShutdownWaitsForAStartingNode(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.withdraw(f.b)
+		f.a.Publish(statusOf(meshprobe.Readiness{Starting: true}, web))
+		f.wantPool(0, "wait")
+		time.AfterFunc(2*time.Second, func() { f.a.Publish(statusOf(ready, web)) })
+		f.stop()
+		f.wantPool(0, "a")
 	})
 }
 

@@ -26,6 +26,8 @@ const (
 	// connections are reset. These survive a shorter outage.
 	resetDelay      = 10 * time.Second
 	refreshInterval = time.Second
+	// shutdownTimeout is how long the agent's exit waits for held requests.
+	shutdownTimeout = 3 * time.Second
 )
 
 // A node is a [Node] and the results of probing it.
@@ -65,8 +67,10 @@ func (n *node) PollWait() time.Duration {
 
 // Apply implements [meshprobe.Observer].
 func (n *node) Apply(r meshprobe.Result) error {
-	n.record(r)
 	g := n.gateway
+	g.freezeMu.RLock()
+	defer g.freezeMu.RUnlock()
+	n.record(r)
 	g.filesMu.Lock()
 	defer g.filesMu.Unlock()
 	if g.backends == nil {
@@ -114,11 +118,13 @@ func errorText(err error) string {
 func (g *Gateway) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
+	probeCtx, stopProbes := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopProbes()
 	probers := map[*node]context.CancelFunc{}
 	for failing := false; ctx.Err() == nil; {
 		added, dead := g.syncProbers(probers)
 		for _, n := range added {
-			ctx, cancel := context.WithCancel(ctx)
+			ctx, cancel := context.WithCancel(probeCtx)
 			probers[n] = cancel
 			delay := rand.N(time.Duration(len(added)) * time.Millisecond) // spreads the polls out
 			wg.Go(func() {
@@ -143,6 +149,10 @@ func (g *Gateway) Run(ctx context.Context) {
 		} else {
 			g.wakeup.Wait(ctx, refreshInterval)
 		}
+	}
+	// A pool that is empty now stays so until the agent is back.
+	for start := time.Now(); g.Holding() && time.Since(start) < shutdownTimeout; {
+		time.Sleep(shutdownTimeout / 30)
 	}
 }
 

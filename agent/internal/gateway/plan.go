@@ -41,9 +41,10 @@ type planInput struct {
 
 // A poolPlan is the desired pool of a backend.
 type poolPlan struct {
-	pool   upstream.Pool
-	status Status
-	paused bool // requests wait for a node that is reloading its proxy
+	pool           upstream.Pool
+	status         Status
+	paused         bool // requests wait for a node that is reloading its proxy
+	remoteStarting bool // another node is expected to become ready
 }
 
 // plan returns the pool of a backend.
@@ -64,7 +65,7 @@ func plan(in planInput) (p poolPlan) {
 		case a.ready:
 			remote = append(remote, upstream.Endpoint{InstanceID: n.id, Address: n.address})
 		default:
-			p.pool.Starting, failing = p.pool.Starting || a.starting, failing || !a.pending
+			p.remoteStarting, failing = p.remoteStarting || a.starting, failing || !a.pending
 			problems = append(problems, "node "+n.id+" "+a.problem)
 		}
 	}
@@ -73,7 +74,7 @@ func plan(in planInput) (p poolPlan) {
 	}
 	p.pool.Endpoints = interleave(local, remote)
 	p.paused = len(p.pool.Endpoints) == 0 && paused > 0
-	p.pool.Starting = p.pool.Starting || p.paused
+	p.pool.Starting = p.pool.Starting || p.remoteStarting || p.paused
 
 	// A paused node counts, because its requests are delayed only briefly.
 	upstreams := min(countDistinct(p.pool.Endpoints)+paused, upstream.FilesPerPool)

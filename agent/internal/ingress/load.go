@@ -53,12 +53,9 @@ func (m *Manager) load(ctx context.Context, force bool) (reloaded bool, err erro
 		if err := m.admin.CheckPorts(ctx, r.config); err != nil {
 			return false, err
 		}
-		resume := m.withdrawAll(ctx)
-		defer resume()
-		if err := m.admin.Load(ctx, r.config); err != nil {
+		if err := m.reload(ctx, r); err != nil {
 			return false, err
 		}
-		m.cfg.Log.Info("ingress configuration loaded", "routes", len(r.table.routes), "rejected", len(r.table.rejected))
 		m.certs.stale.Store(true)
 		m.savedDigest = ""
 	}

@@ -149,36 +149,43 @@ func (m *Manager) publishReadiness() {
 	m.probeServer.Publish(status)
 }
 
-// withdrawAll prepares for a reload. It makes the node's gateways use other nodes
-// or hold their requests until resume is called.
+// reload loads a configuration without failing the requests that cross the mesh. It
+// withdraws all backends first, so that the node's gateways use other nodes or hold
+// their requests.
 //
-// A reload fails the requests that Caddy is holding, so a gateway first waits for
-// other nodes to resume. If two gateways that serve each other pause at once, both
+// A reload also fails the requests that this Caddy is holding, so a gateway waits
+// until it has none. If two gateways that serve each other pause at once, one or both
 // resume and try again after a random delay.
-func (m *Manager) withdrawAll(ctx context.Context) (resume func()) {
+func (m *Manager) reload(ctx context.Context, r *renderedConfig) error {
+	defer m.setPaused(false)
 	deadline := time.Now().Add(maxReloadDelay)
-	blocked := func() bool { return m.gateway.Paused() && time.Now().Before(deadline) && ctx.Err() == nil }
+	blocked := func() bool { return m.gateway.Holding() && time.Now().Before(deadline) && ctx.Err() == nil }
 	for {
-		if blocked() {
-			for blocked() {
-				retry.Sleep(ctx, pauseCheckInterval)
-			}
-			retry.Sleep(ctx, pauseCheckInterval)
+		for wait := blocked(); wait; retry.Sleep(ctx, pauseCheckInterval) {
+			wait = blocked()
 		}
 		m.setPaused(true)
 		polled := m.probeServer.Sync(ctx)
-		if !blocked() {
-			return func() {
-				// The old listener drops a request on a connection that it accepted but that
-				// was never used. Wait until the gateways have closed those.
-				if polled {
-					retry.Sleep(ctx, caddy.IdleTimeout)
-				}
-				m.setPaused(false)
-			}
+		unfreeze := m.gateway.Freeze()
+		if blocked() {
+			unfreeze()
+			m.setPaused(false)
+			retry.Sleep(ctx, pauseCheckInterval+rand.N(time.Second))
+			continue
 		}
-		m.setPaused(false)
-		retry.Sleep(ctx, pauseCheckInterval+rand.N(time.Second))
+		err := m.admin.Load(ctx, r.config)
+		unfreeze()
+		if err != nil {
+			return err
+		}
+		m.cfg.Log.Info("ingress configuration loaded", "routes", len(r.table.routes), "rejected", len(r.table.rejected))
+		m.setLoaded(r)
+		// The old listener drops a request on a connection that it accepted but that was
+		// never used. Wait until the gateways have closed those.
+		if polled {
+			retry.Sleep(ctx, caddy.IdleTimeout)
+		}
+		return nil
 	}
 }
 

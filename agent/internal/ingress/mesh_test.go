@@ -156,7 +156,7 @@ func TestGatewayPostponesItsReloadForANode(t *testing.T) {
 	g.waitForStatus("shop", "active 1")
 
 	home.remove("blog")
-	for !g.gateway.Paused() {
+	for !g.gateway.Holding() {
 		time.Sleep(time.Millisecond)
 	}
 	response := make(chan string)
@@ -167,6 +167,23 @@ func TestGatewayPostponesItsReloadForANode(t *testing.T) {
 	if got := <-response; got != "200 shop-1" {
 		t.Errorf("a held request = %q, want 200", got)
 	}
+}
+
+func TestNodeWaitsForTheReloadOfItsGateway(t *testing.T) {
+	t.Parallel()
+	home := newTestNode(t, "home")
+	g := newGateway(t, []string{"shop"}, home)
+	home.deploy("shop", "shop-1", 80)
+	g.waitForStatus("shop", "active 1")
+
+	unfreeze := g.gateway.Freeze()
+	home.SetRoutes("blog", []api.AppRoute{routeOf("blog", 80)})
+	reloads := home.reloads.Load()
+	g.startLoad("shop")()
+	if home.reloads.Load() != reloads || g.gateway.Holding() {
+		t.Error("the node reloaded while its gateway was reloading")
+	}
+	unfreeze()
 }
 
 func TestGatewayFailsOver(t *testing.T) {
