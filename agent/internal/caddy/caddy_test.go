@@ -155,8 +155,8 @@ func TestMeshConfiguration(t *testing.T) {
 		t.Error("the digest depends on the order of peers or backends")
 	}
 	// See TestDigestIsStable.
-	const want = "config-bcaccc99506429201bcc5840945d30ecd06dae83c769ba62bbd5593651180381 " +
-		"config-d9c3baea1be2f490abc93f084903e961fe069e23421bf878aa063adb7584133a"
+	const want = "config-482dee87642f28127ac79e5560afcf6b9c439bb31e23d9ae95b5f0fb62bf30d4 " +
+		"config-db64859d84982ec87ddefcfc44153cd82572f7a64581fb770c06fc94a8d2ec5e"
 	if got := node.Digest + " " + gateway.Digest; got != want {
 		t.Errorf("digests = %s, want %s", got, want)
 	}

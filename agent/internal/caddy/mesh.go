@@ -53,6 +53,11 @@ func (r renderer) meshRoutes() []object {
 		"handler": "reverse_proxy", "upstreams": []object{{"dial": "unix/" + r.dir.ProbeSocket()}},
 		"headers": object{"request": setHeader(meshprobe.GatewayHeader, "{http.request.remote.host}")},
 	})}
+	ping := respond(http.StatusServiceUnavailable, "")
+	ping["headers"] = object{
+		meshprobe.PaddingHeader: []string{"{http.request.header." + meshprobe.PaddingHeader + "}"},
+	}
+	routes = append(routes, route(named(meshprobe.PingBackend), ping))
 	// Caddy would append the gateway's address to X-Forwarded-For.
 	headers := setHeader("X-Forwarded-For", "{http.request.header.X-Forwarded-For}")
 	headers["delete"] = []string{meshprobe.BackendHeader}

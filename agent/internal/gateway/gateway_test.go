@@ -203,7 +203,7 @@ func TestWithdrawalWaitsForARestartingGatewayButNotADeadOne(t *testing.T) {
 func TestDeadNodeLeavesThePool(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.a.inject(hang)
-		f.wantPool(7*time.Second, "b")
+		f.wantPool(8*time.Second, "b")
 		if got := f.Probes(); !errors.Is(got["a"], meshprobe.ErrTimeout) || got["b"] != nil || len(got) != 2 {
 			t.Errorf("Probes() = %v, want a timeout for a only", got)
 		}
@@ -228,7 +228,7 @@ func TestPathThatDropsLargePacketsIsUnreachable(t *testing.T) {
 				f.a.Server.ServeHTTP(w, r)
 			}
 		})
-		time.Sleep(40 * time.Second) // until a padded probe has timed out
+		time.Sleep(42 * time.Second) // until a padded probe has timed out
 		for range 20 {
 			f.wantPool(time.Second, "b")
 		}
@@ -255,13 +255,26 @@ func TestPauseEndsIfTheAgentDies(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.withdraw(f.b)
 		f.a.Publish(meshprobe.Status{Paused: true, Services: statusOf(ready, web).Services})
-		if f.wantPool(2*holdTime, "wait"); !f.Holding() {
+		if f.wantPool(holdTime+5*time.Second, "wait"); !f.Holding() {
 			t.Error("Holding() = false, want true")
 		}
 		f.a.inject(agentDown)
 		if f.wantPool(3*time.Second, "a"); f.Holding() {
 			t.Error("Holding() = true, want false")
 		}
+	})
+}
+
+func TestEndlessPauseIsAFailure(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.withdraw(f.b)
+		f.a.Publish(meshprobe.Status{Paused: true, Services: statusOf(ready, web).Services})
+		f.wantPool(30*time.Second, "reject")
+		if got := f.Status(web); got.Upstreams != 0 || !strings.Contains(got.Message, "not finished reloading") {
+			t.Errorf("Status() = %+v, want no upstreams and the reason", got)
+		}
+		f.a.Publish(statusOf(ready, web))
+		f.wantPool(time.Second, "a")
 	})
 }
 

@@ -17,7 +17,7 @@ import (
 const (
 	// A poll waits for minPollWait, or longer if necessary to stay below
 	// maxPollsPerSecond for all nodes that have apps. A node leaves its pools at most
-	// 3 seconds after its poll should have ended.
+	// 4 seconds after its poll should have ended.
 	minPollWait       = 2 * time.Second
 	maxPollsPerSecond = 250
 	// idlePollWait is for nodes without apps.

@@ -186,6 +186,34 @@ func TestNodeWaitsForTheReloadOfItsGateway(t *testing.T) {
 	unfreeze()
 }
 
+func TestHungAgentDoesNotStopTraffic(t *testing.T) {
+	t.Parallel()
+	home := newTestNode(t, "home")
+	g := newGateway(t, []string{"shop"}, home)
+	home.deploy("shop", "shop-1", 80)
+	g.waitForStatus("shop", "active 1")
+
+	home.stop()
+	must(t, os.Remove(home.dir.ProbeSocket()))
+	l, err := net.Listen("unix", home.dir.ProbeSocket()) // it never accepts
+	must(t, err)
+	defer l.Close()
+	for range 80 {
+		if time.Sleep(100 * time.Millisecond); g.MeshProbes()["home"] != nil {
+			t.Fatalf("MeshProbes() = %v, want no error", g.MeshProbes())
+		}
+	}
+	wantResponse(t, g.client(), "http://shop.test/", nil, "200 shop-1")
+
+	header := http.Header{"Beckon-Backend": {"ping"}, "Beckon-Padding": {"000"}}
+	listener := client("127.0.0.1", meshprobe.ProxyAddress(home.network.Address))
+	res, err := send(t, listener, http.MethodGet, "http://home/", header)
+	must(t, err)
+	if res.Body.Close(); res.Header.Get("Beckon-Padding") != "000" {
+		t.Errorf("response to a ping = %v, want it to repeat the padding", res.Header)
+	}
+}
+
 func TestGatewayFailsOver(t *testing.T) {
 	t.Parallel()
 	a, b := newTestNode(t, "a"), newTestNode(t, "b")

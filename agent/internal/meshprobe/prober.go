@@ -1,6 +1,7 @@
 package meshprobe
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,8 +18,10 @@ import (
 )
 
 const (
-	// responseTimeout is how long a probe may take in addition to its wait.
-	responseTimeout = 3 * time.Second
+	// responseTimeout is how long a request may take in addition to its wait.
+	responseTimeout = 2 * time.Second
+	// maxPause is how long a node may be paused before its probe fails.
+	maxPause = 20 * time.Second
 	// A padded probe detects a path that drops full-sized packets. Padding only some
 	// probes saves traffic on metered links.
 	paddingSize     = 2048
@@ -89,17 +92,19 @@ func (p *Prober) Run(ctx context.Context) {
 	var applied uint64
 	var paddedAt time.Time
 	limiter := rate.NewLimiter(rate.Every(minPollInterval), pollBurst)
-	for failures := 0; limiter.Wait(ctx) == nil; {
+	for failures, unpausedAt := 0, time.Now(); limiter.Wait(ctx) == nil; {
 		wait, pad := p.observer.PollWait(), last.Err != nil || time.Since(paddedAt) > paddingInterval
-		status, err := p.poll(ctx, applied, wait, pad)
-		if err != nil && !errors.Is(err, ErrTimeout) && !errors.Is(err, errAgentDown) {
-			status, err = p.poll(ctx, 0, 0, true) // a reload of the proxy closes connections
+		if pad {
+			paddedAt = time.Now()
 		}
+		status, err := p.probe(ctx, applied, wait, pad)
 		if ctx.Err() != nil {
 			return
 		}
-		if pad {
-			paddedAt = time.Now()
+		if err != nil || !cmp.Or(status, last.Status).Paused {
+			unpausedAt = time.Now()
+		} else if time.Since(unpausedAt) > wait+maxPause {
+			err = errors.New("its proxy has not finished reloading")
 		}
 		if err == nil && status == nil {
 			continue
@@ -114,6 +119,18 @@ func (p *Prober) Run(ctx context.Context) {
 		}
 		retry.Sleep(ctx, wait)
 	}
+}
+
+// probe polls the node, and confirms a failure with a second request.
+func (p *Prober) probe(ctx context.Context, version uint64, wait time.Duration, pad bool) (*Status, error) {
+	status, err := p.poll(ctx, ProbeBackend, version, wait, pad)
+	switch {
+	case err == nil, errors.Is(err, errAgentDown):
+		return status, err
+	case errors.Is(err, ErrTimeout): // it may be only the agent that hangs
+		return p.poll(ctx, PingBackend, 0, 0, true)
+	}
+	return p.poll(ctx, ProbeBackend, 0, 0, true) // a reload of the proxy closes connections
 }
 
 // nextResult combines the previous result with the outcome of a poll.
@@ -131,7 +148,9 @@ func nextResult(last Result, status *Status, err error) Result {
 
 // poll confirms version and returns the next status, or nil if there was none
 // within wait. Version 0 asks for the current status.
-func (p *Prober) poll(ctx context.Context, version uint64, wait time.Duration, pad bool) (*Status, error) {
+func (p *Prober) poll(
+	ctx context.Context, backend string, version uint64, wait time.Duration, pad bool,
+) (*Status, error) {
 	if version == 0 {
 		wait = 0
 	}
@@ -142,9 +161,9 @@ func (p *Prober) poll(ctx context.Context, version uint64, wait time.Duration, p
 	if err != nil {
 		return nil, err
 	}
-	req.Header.Set(BackendHeader, ProbeBackend)
+	req.Header.Set(BackendHeader, backend)
 	if pad {
-		req.Header.Set(paddingHeader, strings.Repeat("0", paddingSize))
+		req.Header.Set(PaddingHeader, strings.Repeat("0", paddingSize))
 	}
 	res, err := p.transport.RoundTrip(req) // does not follow redirects
 	if err != nil {

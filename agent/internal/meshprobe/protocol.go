@@ -17,18 +17,19 @@ import (
 
 // Headers of requests to a mesh listener.
 const (
-	// BackendHeader selects the recipient: an [upstream.Backend], [ProbeBackend] or
-	// [ChallengeBackend]. A gateway sets it on every request.
+	// BackendHeader selects the recipient: an [upstream.Backend], or one of the
+	// constants below. A gateway sets it on every request.
 	BackendHeader = "Beckon-Backend"
 	// GatewayHeader is the source address of a probe. The mesh listener sets it.
 	GatewayHeader = "Beckon-Gateway"
-	// paddingHeader makes a probe larger than a packet. The response repeats it.
-	paddingHeader = "Beckon-Padding"
+	// PaddingHeader makes a probe larger than a packet. The response repeats it.
+	PaddingHeader = "Beckon-Padding"
 )
 
 // Values of [BackendHeader] that do not name a backend.
 const (
 	ProbeBackend     = "probe"
+	PingBackend      = "ping" // the proxy responds as if the agent were down
 	ChallengeBackend = "acme-challenge"
 )
 

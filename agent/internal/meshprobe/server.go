@@ -204,7 +204,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), min(time.Duration(waitMS)*time.Millisecond, maxWait))
 	defer cancel()
 	status, ok := s.poll(ctx, gateway, version)
-	w.Header()[paddingHeader] = r.Header[paddingHeader]
+	w.Header()[PaddingHeader] = r.Header[PaddingHeader]
 	switch {
 	case !ok:
 		http.Error(w, "not a gateway of this node", http.StatusForbidden)
