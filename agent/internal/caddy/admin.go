@@ -74,40 +74,51 @@ func (a *Admin) Load(ctx context.Context, c Config) error {
 // Save stores c as the configuration that Caddy loads if it restarts.
 func (a *Admin) Save(c Config) error { return a.dir.write(configFile, c.json) }
 
-// CheckPorts returns [ErrPortInUse] if another program uses a port of c that Caddy
-// has not bound yet. Call it before [Admin.Load], because Caddy itself would
+// CheckPorts returns [ErrPortInUse] if another program uses an ingress port of c that
+// Caddy has not bound yet. Call it before [Admin.Load], because Caddy itself would
 // silently share a port with a program that uses SO_REUSEPORT.
 func (a *Admin) CheckPorts(ctx context.Context, c Config) error {
-	var bound []string
-	for _, server := range []string{"http", "https", "mesh"} {
-		var address string
-		err := a.get(ctx, "/config/apps/http/servers/"+server+"/listen/0", &address)
-		if err != nil && !errors.Is(err, ErrRejected) {
+	if !c.settings.Enabled {
+		return nil
+	}
+	var bound [2]int
+	for i, field := range []string{"http_port", "https_port"} {
+		if err := a.get(ctx, "/config/apps/http/"+field, &bound[i]); err != nil && !errors.Is(err, ErrRejected) {
 			return err
 		}
-		bound = append(bound, portOf(address))
 	}
-	addresses := []string{c.meshAddress}
-	if c.settings.Enabled {
-		addresses = append(addresses, c.settings.HTTPAddress, c.settings.HTTPSAddress)
-	}
-	for _, address := range addresses {
-		if address == "" || slices.Contains(bound, portOf(address)) {
+	var ports [2]int
+	ports[0], ports[1] = c.settings.Ports()
+	for i, address := range []string{c.settings.HTTPAddress, c.settings.HTTPSAddress} {
+		if slices.Contains(bound[:], ports[i]) {
 			continue
 		}
-		switch l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", address); {
-		case err == nil:
-			l.Close()
-		case errors.Is(err, syscall.EADDRINUSE):
-			return fmt.Errorf("port %s is %w", portOf(address), ErrPortInUse)
+		if err := CheckAddress(ctx, address); errors.Is(err, ErrPortInUse) {
+			return err
 		}
 	}
 	return nil
 }
 
-func portOf(address string) string {
-	_, port, _ := net.SplitHostPort(address) // empty if there is no address
-	return port
+// CheckAddress returns an error, such as [ErrPortInUse], if it cannot listen on a TCP
+// address.
+func CheckAddress(ctx context.Context, address string) error {
+	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", address)
+	if errors.Is(err, syscall.EADDRINUSE) {
+		_, port, _ := net.SplitHostPort(address) // Listen has parsed it
+		return fmt.Errorf("port %s is %w", port, ErrPortInUse)
+	} else if err != nil {
+		return err
+	}
+	return l.Close()
+}
+
+// MeshListener returns the address of the mesh listener, or "" if there is none.
+func (a *Admin) MeshListener(ctx context.Context) (address string, err error) {
+	if err = a.get(ctx, "/config/apps/http/servers/mesh/listen/0", &address); errors.Is(err, ErrRejected) {
+		return "", nil
+	}
+	return address, err
 }
 
 // InFlight returns the number of unfinished requests to the given upstream

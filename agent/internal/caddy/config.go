@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/meshprobe"
 	"github.com/beckon-fleet/beckon/agent/internal/upstream"
 	"github.com/beckon-fleet/beckon/api"
 )
@@ -20,10 +19,9 @@ type object = map[string]any
 
 // Config is a rendered configuration.
 type Config struct {
-	Digest      string // equal for equal configurations
-	settings    api.IngressSettings
-	meshAddress string // empty without a mesh listener
-	json        []byte
+	Digest   string // equal for equal configurations
+	settings api.IngressSettings
+	json     []byte
 }
 
 // Render returns the configuration that serves routes. The settings, routes and
@@ -45,9 +43,8 @@ func Render(
 			"local": object{"name": "Beckon Ingress CA", "install_trust": false},
 		}}
 	}
-	var meshAddress string
 	if mesh.Address.IsValid() {
-		meshAddress, servers["mesh"] = meshprobe.ProxyAddress(mesh.Address), r.meshServer()
+		servers["mesh"] = r.meshServer()
 	}
 	admin := adminConfig(dir)
 	root := object{"admin": admin, "logging": loggingConfig(dir), "apps": apps}
@@ -58,7 +55,7 @@ func Render(
 	digest := fmt.Sprintf("config-%x", sha256.Sum256(append(data, s.ACMERoots...)))
 	admin["@id"] = digest // lets Admin.Has identify the loaded configuration
 	data, err = json.Marshal(root)
-	return Config{Digest: digest, settings: r.settings, meshAddress: meshAddress, json: data}, err
+	return Config{Digest: digest, settings: r.settings, json: data}, err
 }
 
 func adminConfig(dir RuntimeDir) object {

@@ -77,6 +77,8 @@ type Manager struct {
 	status  api.IngressReport                             // as of the last reconcile, without routes
 	// serving is the last configuration that Caddy was known to have, if any.
 	serving     *renderedConfig
+	meshKnown   bool               // SetMesh has been called
+	listenErr   error              // why Caddy cannot have the mesh listener
 	paused      bool               // all backends are withdrawn from gateways
 	proxyHealth *api.IngressHealth // like status.Health, but also without ingress
 	// statusSeq is the sequence number of the document that status reflects.
@@ -116,7 +118,8 @@ func (m *Manager) Enabled() bool { return m.needsProxy() && m.tierAllowsIngress(
 func (m *Manager) needsProxy() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.doc.Settings.Enabled || m.doc.Mesh != nil || m.mesh.Address.IsValid()
+	// Without a document, it is unknown what else Caddy should serve.
+	return m.doc.Settings.Enabled || m.doc.Mesh != nil || m.doc.Seq != 0 && m.mesh.Address.IsValid()
 }
 
 func (m *Manager) tierAllowsIngress() bool {
@@ -262,7 +265,9 @@ func (m *Manager) Apply(ctx context.Context, app string) (problems []string) {
 		}
 		return []string{"ingress is not ready on this node: " + message}
 	}
-	m.probeServer.Sync(ctx)
+	if !m.probeServer.Sync(ctx) && m.hasGateways() {
+		problems = append(problems, "no gateway reaches this node over the mesh; see `beckon mesh status`")
+	}
 	report, _ := m.report()
 	for _, r := range report.Routes {
 		if r.App == app && r.State != api.RouteActive {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 
 	"github.com/beckon-fleet/beckon/agent/internal/caddy"
@@ -35,6 +36,9 @@ func (r *renderedConfig) gatewayBackends() []upstream.Backend {
 func (m *Manager) load(ctx context.Context, force bool) (reloaded bool, err error) {
 	m.loadMu.Lock()
 	defer m.loadMu.Unlock()
+	if err := m.checkMeshListener(ctx); err != nil {
+		return false, err
+	}
 	r, err := m.render()
 	if err == nil {
 		err = m.createFiles(r)
@@ -73,12 +77,16 @@ func (m *Manager) load(ctx context.Context, force bool) (reloaded bool, err erro
 func (m *Manager) render() (*renderedConfig, error) {
 	m.mu.Lock()
 	version, doc, network, local := m.version, m.doc, m.mesh, maps.Clone(m.routes)
+	listenErr := m.listenErr
 	aliases := slices.Concat(slices.Collect(maps.Values(m.aliases))...)
 	m.mu.Unlock()
 	if m.rendered != nil && m.rendered.version == version {
 		return m.rendered, nil
 	}
 	r := &renderedConfig{version: version, mesh: meshConfig(doc, network)}
+	if listenErr != nil {
+		r.mesh.Address = netip.Addr{}
+	}
 	if doc.Settings.Enabled {
 		r.table = buildTable(doc, local)
 	}

@@ -2,6 +2,7 @@ package ingress
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
@@ -31,12 +32,13 @@ type MeshNetwork struct {
 }
 
 // SetMesh replaces the mesh network. Call it once the address exists and, at
-// startup, before [Manager.Run], so that a running Caddy is not reloaded.
+// startup, before [Manager.Run], so that a running Caddy is not reloaded. Until the
+// first call, a Caddy that has a mesh listener is left as it is.
 func (m *Manager) SetMesh(n MeshNetwork) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if n.Address != m.mesh.Address || !slices.Equal(n.Peers, m.mesh.Peers) {
-		m.mesh = MeshNetwork{n.Address, slices.Clone(n.Peers)}
+	if !m.meshKnown || n.Address != m.mesh.Address || !slices.Equal(n.Peers, m.mesh.Peers) {
+		m.mesh, m.meshKnown = MeshNetwork{n.Address, slices.Clone(n.Peers)}, true
 		m.updatePeers()
 		m.version++
 		m.wakeup.Notify()
@@ -51,11 +53,53 @@ func (m *Manager) MeshProbes() map[string]error { return m.gateway.Probes() }
 func (m *Manager) MeshProxyHealth() api.IngressHealth {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	switch {
+	case errors.Is(m.listenErr, caddy.ErrPortInUse):
+		return api.IngressHealth{
+			Reason:  api.IngressPortInUse,
+			Message: m.listenErr.Error() + "; stop that program (find it with `ss -ltnp`)",
+		}
+	case m.listenErr != nil:
+		return *healthOf(m.listenErr)
+	}
 	listening := m.mesh.Address.IsValid() && m.serving != nil && m.serving.mesh.Address == m.mesh.Address
 	if h := m.proxyHealth; h != nil && (listening || !h.Ready) {
 		return *h
 	}
 	return api.IngressHealth{Reason: api.IngressStarting, Message: "Caddy is starting"}
+}
+
+// checkMeshListener finds out whether Caddy can have the mesh listener. If not, the
+// configuration omits it, so that ingress keeps working. It returns an error if the
+// configuration must not be changed.
+func (m *Manager) checkMeshListener(ctx context.Context) error {
+	m.mu.Lock()
+	address, known, inMesh := m.mesh.Address, m.meshKnown, m.doc.Mesh != nil
+	m.mu.Unlock()
+	var listenErr error
+	if address.IsValid() || inMesh && !known {
+		switch current, err := m.admin.MeshListener(ctx); {
+		case err != nil:
+			return nil // Caddy is down, which the caller is about to find
+		case !known && current != "":
+			return errors.New("the node's mesh peers are unknown; waiting for the server to send them")
+		case address.IsValid() && current != meshprobe.ProxyAddress(address):
+			listenErr = caddy.CheckAddress(ctx, meshprobe.ProxyAddress(address))
+		}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if (listenErr == nil) != (m.listenErr == nil) {
+		m.version++
+	}
+	m.listenErr = listenErr
+	return nil
+}
+
+func (m *Manager) hasGateways() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(meshConfig(m.doc, m.mesh).Gateways) > 0
 }
 
 func isGateway(doc state.Routes) bool {

@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/caddy"
 	"github.com/beckon-fleet/beckon/agent/internal/meshprobe"
 	"github.com/beckon-fleet/beckon/agent/internal/upstream"
 	"github.com/beckon-fleet/beckon/api"
@@ -289,22 +288,49 @@ func TestChallengesAreOfferedToEachPeer(t *testing.T) {
 	}
 }
 
-func TestMeshPortInUse(t *testing.T) {
+func TestMeshPortInUseDoesNotAffectIngress(t *testing.T) {
 	t.Parallel()
-	n := newTestNode(t, "home")
-	n.network = MeshNetwork{}
-	n.sync()
-	address := newMeshAddress()
-	l, err := net.Listen("tcp", meshprobe.ProxyAddress(address))
+	g := newGateway(t, []string{"shop"})
+	g.network.Address = newMeshAddress()
+	l, err := net.Listen("tcp", meshprobe.ProxyAddress(g.network.Address))
 	must(t, err)
-	n.SetMesh(MeshNetwork{Address: address})
-	_, err = n.reconcile(t.Context(), false)
-	if h := n.MeshProxyHealth(); h.Reason != api.IngressPortInUse || !strings.Contains(h.Message, "7480") {
-		t.Errorf("health = %+v after %v, want %v", h, err, caddy.ErrPortInUse)
+	g.sync()
+	g.deploy("blog", "blog-1", 80)
+	wantResponse(t, g.client(), "http://blog.test/", nil, "200 blog-1")
+	if h := g.MeshProxyHealth(); h.Reason != api.IngressPortInUse || !strings.Contains(h.Message, "7480") {
+		t.Errorf("health = %+v, want port 7480 in use", h)
 	}
 	l.Close()
-	n.network.Address = address
-	if n.sync(); !n.MeshProxyHealth().Ready {
-		t.Errorf("health = %+v, want ready", n.MeshProxyHealth())
+	if g.sync(); !g.MeshProxyHealth().Ready {
+		t.Errorf("health = %+v, want ready", g.MeshProxyHealth())
+	}
+}
+
+func TestLostDocumentsLeaveTheGatewayAlone(t *testing.T) {
+	t.Parallel()
+	home := newTestNode(t, "home")
+	g := newGateway(t, []string{"shop"}, home)
+	home.deploy("shop", "shop-1", 80)
+	g.waitForStatus("shop", "active 1")
+	g.stop()
+	defer g.startLoad("shop")()
+
+	withoutRoutes, withoutPeers := New(g.cfg), New(g.cfg)
+	if withoutRoutes.SetMesh(g.network); withoutRoutes.Enabled() {
+		t.Error("Enabled() = true without a routes document")
+	}
+	withoutPeers.SetDocument(g.document)
+	defer withoutPeers.closeLogs()
+	if _, err := withoutPeers.reconcile(t.Context(), false); err == nil {
+		t.Error("reconcile() = nil without the peers")
+	}
+}
+
+func TestDeployWarnsIfNoGatewayIsConnected(t *testing.T) {
+	t.Parallel()
+	home := newTestNode(t, "home")
+	home.SetRoutes("shop", []api.AppRoute{routeOf("shop", 80)})
+	if got := home.Apply(t.Context(), "shop"); len(got) != 1 || !strings.Contains(got[0], "no gateway reaches") {
+		t.Errorf("Apply() = %q, want a warning about the gateway", got)
 	}
 }

@@ -3,10 +3,8 @@ package ingress
 import (
 	"context"
 	"errors"
-	"fmt"
 	"reflect"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -181,10 +179,7 @@ func healthOf(err error) *api.IngressHealth {
 		h.Reason = api.IngressCaddyTooOld
 	case errors.Is(err, caddy.ErrPortInUse):
 		h.Reason = api.IngressPortInUse
-		h.Message += "; stop that program (find it with `ss -ltnp`)"
-		if !strings.Contains(h.Message, fmt.Sprintf("port %d ", api.MeshProxyPort)) { // that one is fixed
-			h.Message += ", or change the node's ingress addresses"
-		}
+		h.Message += "; stop that program (find it with `ss -ltnp`), or change the node's ingress addresses"
 	case errors.Is(err, caddy.ErrRejected):
 		h.Reason = api.IngressConfigRejected
 		h.Message = "configuration " + h.Message + "; any previous one is still in use. Check that the ingress " +
