@@ -250,7 +250,7 @@ need_postgres() {
 need_qemu() {
 	[[ $(uname -m) == x86_64 ]] || return 0
 	with_libraries=1 need_unpacked qemu bookworm \
-		qemu-system-x86 qemu-system-data seabios busybox-static linux-image-cloud-amd64
+		qemu-system-x86 qemu-system-common qemu-system-data seabios busybox-static linux-image-cloud-amd64
 }
 
 # need_tools MODULE DIR [FLAG...] builds the tools of a Go module in scripts into

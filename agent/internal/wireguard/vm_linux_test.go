@@ -63,7 +63,7 @@ func TestKernelDriverInVM(t *testing.T) {
 	run := func(dir, name string, args ...string) string {
 		t.Helper()
 		cmd := exec.CommandContext(ctx, name, args...)
-		cmd.Dir, cmd.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), "CGO_ENABLED=0", "QEMU_MODULE_DIR=usr/lib/x86_64-linux-gnu/qemu")
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", name, err, out)
