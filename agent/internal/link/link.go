@@ -12,6 +12,7 @@ import (
 	"mime"
 	"net"
 	"net/http"
+	"net/netip"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -54,7 +55,8 @@ var ErrReconfigured = errors.New("connection to the server was reconfigured")
 type Link struct {
 	cfg Config
 
-	http1 atomic.Bool
+	http1    atomic.Bool
+	dialedIP atomic.Pointer[netip.Addr]
 
 	mu            sync.Mutex
 	client        *client.Client
@@ -88,7 +90,7 @@ func (l *Link) SetCertificate(certificate *tls.Certificate, pins ...seal.Pin) {
 	}
 	conns := &connTracker{dial: l.cfg.Dial, open: map[*trackedConn]struct{}{}}
 	if conns.dial == nil {
-		conns.dial = (&net.Dialer{Timeout: dialTimeout, KeepAlive: 30 * time.Second}).DialContext
+		conns.dial = (&net.Dialer{Timeout: dialTimeout, KeepAlive: 30 * time.Second, Control: l.recordDial}).DialContext
 	}
 	conns.dial = l.cfg.Proxy.wrapDial(conns.dial, l.cfg.ProxyCAs)
 	negotiated, defaultTransports := l.newRoundTripper(conns, config, certificate, pins, false)

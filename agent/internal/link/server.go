@@ -2,6 +2,8 @@ package link
 
 import (
 	"context"
+	"net/netip"
+	"syscall"
 
 	"github.com/beckon-fleet/beckon/api/client"
 )
@@ -32,4 +34,21 @@ func (l *Link) ProxyRoute() string { return l.cfg.Proxy.Describe(l.Server()) }
 // ViaProxy reports whether requests pass through a forward or TLS-intercepting proxy.
 func (l *Link) ViaProxy() bool {
 	return l.cfg.Proxy.Proxied(l.Server()) || l.InterceptingProxy() != nil
+}
+
+// DialedIP returns the IP address of the server or forward proxy in the latest
+// connection attempt, even if that failed. It is zero before the first one.
+func (l *Link) DialedIP() netip.Addr {
+	if ip := l.dialedIP.Load(); ip != nil {
+		return *ip
+	}
+	return netip.Addr{}
+}
+
+// recordDial implements [net.Dialer.Control].
+func (l *Link) recordDial(_, address string, _ syscall.RawConn) error {
+	if target, err := netip.ParseAddrPort(address); err == nil {
+		l.dialedIP.Store(new(target.Addr().Unmap()))
+	}
+	return nil
 }

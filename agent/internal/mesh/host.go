@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os"
+	"strings"
 )
 
 const (
@@ -45,6 +47,34 @@ func checkRange(meshRange netip.Prefix, routes []route) error {
 		return fmt.Errorf("the mesh range %s %w the node's route %s", meshRange, errRangeConflict, name)
 	}
 	return nil
+}
+
+// checkManagement returns an error if meshRange contains the server, its forward proxy
+// or a name server. They are often behind the default route, where checkRange does not
+// see them, and a node that has lost them could never get another range.
+func checkManagement(meshRange netip.Prefix, server netip.Addr, resolvConf string) error {
+	if meshRange.Contains(server) {
+		return fmt.Errorf("the mesh range %s %w %s, through which the node reaches the server",
+			meshRange, errRangeConflict, server)
+	}
+	for line := range strings.Lines(resolvConf) {
+		if fields := strings.Fields(line); len(fields) > 1 && fields[0] == "nameserver" {
+			if address, err := netip.ParseAddr(fields[1]); err == nil && meshRange.Contains(address) {
+				return fmt.Errorf("the mesh range %s %w the node's name server %s", meshRange, errRangeConflict, address)
+			}
+		}
+	}
+	return nil
+}
+
+// readResolvConf returns the node's DNS settings, including the upstream servers of
+// systemd-resolved.
+func readResolvConf() (text string) {
+	for _, path := range []string{"/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"} {
+		data, _ := os.ReadFile(path) // both are optional
+		text += string(data) + "\n"
+	}
+	return text
 }
 
 // tunnelMTU returns the MTU of the mesh interface. Either argument may be 0.

@@ -12,6 +12,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -44,6 +45,7 @@ type Config struct {
 	State     *state.Dir
 	Node      Node
 	Proxy     Proxy
+	Server    Server
 	Status    *status.Tracker
 	Heartbeat loop.Signal // notified when the readiness changes
 	Log       *slog.Logger
@@ -54,6 +56,9 @@ type Node interface {
 	ID() string
 	Tier() *int
 }
+
+// Server is the part of [link.Link] that a Manager uses.
+type Server interface{ DialedIP() netip.Addr }
 
 // Proxy is the part of [ingress.Manager] that a Manager uses.
 type Proxy interface {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/netip"
 	"os"
 	"slices"
 	"strings"
@@ -387,6 +388,16 @@ func TestRangeConflictAndDisableLeaveNothingBehind(t *testing.T) {
 	if r := m.waitFor(api.MeshConfigured); r.MTU != 1220 || r.LocalAddress != "203.0.113.1" {
 		t.Errorf("report = %+v, want MTU 1220 and local address 203.0.113.1", r)
 	}
+
+	server := m.cfg.Server.(*fakeServer)
+	server.ip.Store(netip.MustParseAddr("198.19.3.3"))
+	m.send()
+	m.waitFor(api.MeshRangeConflict)
+	wantUnchanged()
+	server.ip.Store(netip.Addr{})
+	m.send()
+	m.waitFor(api.MeshConfigured)
+
 	m.doc.Settings = api.MeshSettings{}
 	m.send()
 	m.waitFor("")

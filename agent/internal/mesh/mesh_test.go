@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -88,6 +89,24 @@ func TestCheckRange(t *testing.T) {
 		named := errors.Is(err, errRangeConflict) && strings.Contains(err.Error(), destination+" on interface eth0")
 		if named != conflicts || (err != nil) != conflicts {
 			t.Errorf("checkRange(%s) = %v, want conflict = %v", destination, err, conflicts)
+		}
+	}
+}
+
+func TestCheckManagement(t *testing.T) {
+	outside, inside := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("198.19.0.53")
+	for _, tc := range []struct {
+		server     netip.Addr
+		resolvConf string
+		conflicts  bool
+	}{
+		{netip.Addr{}, "", false},
+		{outside, "nameserver 10.0.0.53\n# nameserver 198.19.0.53\nnameserver", false},
+		{inside, "", true},
+		{outside, "search lan\nnameserver 10.0.0.53\nnameserver\t198.19.0.53 # VPN\n", true},
+	} {
+		if err := checkManagement(meshRange, tc.server, tc.resolvConf); errors.Is(err, errRangeConflict) != tc.conflicts {
+			t.Errorf("checkManagement(%v, %q) = %v, want conflict = %v", tc.server, tc.resolvConf, err, tc.conflicts)
 		}
 	}
 }
@@ -299,6 +318,13 @@ type fakeNode struct {
 func (n *fakeNode) ID() string { return n.id }
 func (n *fakeNode) Tier() *int { return n.tier }
 
+type fakeServer struct{ ip atomic.Value }
+
+func (s *fakeServer) DialedIP() netip.Addr {
+	ip, _ := s.ip.Load().(netip.Addr)
+	return ip
+}
+
 // fakeProxy is always ready, and sends each change of the network to a channel.
 type fakeProxy struct {
 	last     ingress.MeshNetwork
@@ -322,7 +348,7 @@ func testConfig(t *testing.T, nodeID string) Config {
 	return Config{
 		Names: NewNames("beckon-test-"+rand.Text(), dir.Path("mesh")),
 		State: dir, Node: &fakeNode{id: nodeID}, Proxy: &fakeProxy{networks: make(chan ingress.MeshNetwork, 100)},
-		Status: status.NewTracker(nil, nil, discard), Heartbeat: loop.NewSignal(), Log: discard,
+		Server: new(fakeServer), Status: status.NewTracker(nil, nil, discard), Heartbeat: loop.NewSignal(), Log: discard,
 	}
 }
 

@@ -104,6 +104,9 @@ func (m *Manager) prepareHost(ctx context.Context, s *spec) error {
 	if err != nil {
 		return fmt.Errorf("read the node's routes: %w", err)
 	}
+	if err := checkManagement(s.address.Masked(), m.cfg.Server.DialedIP(), readResolvConf()); err != nil {
+		return err
+	}
 	conflict := checkRange(s.address.Masked(), host.routes)
 	if conflict != nil && wireguard.Address(m.cfg.Names.Interface).Masked() != s.address.Masked() {
 		return conflict
