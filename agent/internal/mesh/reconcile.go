@@ -176,6 +176,10 @@ func (m *Manager) ensureKey() error {
 		return errors.New("the WireGuard key was deleted: restart the agent to generate another")
 	}
 	key := m.key
+	_, ioError := errors.AsType[*fs.PathError](err)
+	if ioError && !errors.Is(err, fs.ErrNotExist) && key == (wireguard.Key{}) {
+		return fmt.Errorf("read the WireGuard key: %w", err) // it may be intact and in use
+	}
 	if key == (wireguard.Key{}) && err == nil && stored.NodeID == m.cfg.Node.ID() {
 		key, _ = wireguard.ParseKey(stored.PrivateKey) // a corrupt key is replaced
 	}

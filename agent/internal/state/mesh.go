@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"slices"
 
 	"github.com/beckon-fleet/beckon/api"
 )
@@ -39,13 +40,29 @@ func (d *Dir) Peers() (p Peers, err error) {
 }
 
 // SavePeers replaces the stored document. If that fails, for example on a full disk,
-// it makes the old one unreadable, so that a restart cannot restore a removed peer.
+// and p withdraws a peer's access, it makes the old document unreadable, so that a
+// restart cannot restore that access.
 func (d *Dir) SavePeers(p Peers) error {
 	err := d.write(peersFile, p)
-	if err != nil {
-		_ = os.Truncate(d.Path(peersFile), 0) // there may be no old document
+	if err == nil {
+		return nil
+	}
+	if old, _ := d.Peers(); old.grantsMoreThan(p) { // it is empty if unreadable
+		err = errors.Join(err, os.Truncate(d.Path(peersFile), 0))
 	}
 	return err
+}
+
+// grantsMoreThan reports whether p has a peer or a gateway that other lacks.
+func (p Peers) grantsMoreThan(other Peers) bool {
+	isGateway := map[string]bool{}
+	for _, peer := range other.Peers {
+		isGateway[peer.PublicKey] = peer.Gateway
+	}
+	return slices.ContainsFunc(p.Peers, func(peer api.MeshPeer) bool {
+		gateway, listed := isGateway[peer.PublicKey]
+		return !listed || peer.Gateway && !gateway
+	})
 }
 
 // MeshKey is a node's WireGuard key.
