@@ -40,7 +40,7 @@ const (
 var identity = workload.Identity{App: "caddy", Service: "proxy", Replica: 1, ConfigHash: "0"}
 
 // Launcher starts and stops Caddy, as a supervised process or as a container. It
-// is not safe for concurrent use, except for Source.
+// is not safe for concurrent use, except for Source and UID.
 type Launcher struct {
 	dir        string
 	runtimeDir RuntimeDir
@@ -57,6 +57,16 @@ func NewLauncher(dir string, runtimeDir RuntimeDir, engine *docker.Driver) *Laun
 
 // RuntimeDir returns the directory that the agent shares with Caddy.
 func (l *Launcher) RuntimeDir() RuntimeDir { return l.runtimeDir }
+
+// UID returns the user ID that Caddy runs as, or will once it is started. It is safe
+// for concurrent use.
+func (l *Launcher) UID() (int, error) {
+	_, owner, err := l.processes.EnsureDataDir(identity.App)
+	if err != nil || owner == nil {
+		return os.Geteuid(), err
+	}
+	return owner.UID, nil
+}
 
 // Source describes the last Caddy that was started, as "caddy VERSION" or
 // "image REFERENCE".

@@ -49,6 +49,9 @@ func (m *Manager) SetMesh(n MeshNetwork) {
 // serves, by node ID. It omits the nodes that have not been probed yet.
 func (m *Manager) MeshProbes() map[string]error { return m.gateway.Probes() }
 
+// ProxyUID returns the user ID from which the proxy connects to other nodes.
+func (m *Manager) ProxyUID() (int, error) { return m.cfg.Launcher.UID() }
+
 // MeshProxyHealth reports whether the mesh listener is serving.
 func (m *Manager) MeshProxyHealth() api.IngressHealth {
 	m.mu.Lock()

@@ -21,6 +21,9 @@ const (
 	ChainPrefix = "BECKON-"
 )
 
+// ErrNotInstalled means that a chain is known to differ from the rules it should have.
+var ErrNotInstalled = errors.New("cannot install the firewall rules")
+
 // A Command is the name of the iptables binary for an IP version.
 type Command string
 
@@ -56,7 +59,8 @@ func (c *Chain) Installed() bool { return c.installed != nil }
 
 // Ensure atomically replaces the chain's rules, such as "-i eth0 -j DROP", unless
 // it has installed the same ones and they are intact. repaired reports that another
-// program had changed them.
+// program had changed them. If it can read the table but not change it, it returns
+// [ErrNotInstalled].
 func (c *Chain) Ensure(ctx context.Context, rules []string) (repaired bool, err error) {
 	current, err := c.Command.List(ctx, c.Table)
 	if err != nil {
@@ -68,15 +72,15 @@ func (c *Chain) Ensure(ctx context.Context, rules []string) (repaired bool, err 
 		return false, nil
 	}
 	if err := c.restore(ctx, c.installCommands(current, rules)); err != nil {
-		return false, err
+		return false, fmt.Errorf("%w: %w", ErrNotInstalled, err)
 	}
 	if current, err = c.Command.List(ctx, c.Table); err != nil {
 		return false, err
 	}
 	own := slices.DeleteFunc(slices.Clone(current), func(rule string) bool { return !c.owns(rule) })
 	if len(own) < len(rules)+len(c.Parents) {
-		return false, fmt.Errorf("another process removed the rules of the %s chain %s: "+
-			"configure it to leave the %s table alone", c.Command, c.Name, c.Table)
+		return false, fmt.Errorf("%w: another process removed the rules of the %s chain %s: "+
+			"configure it to leave the %s table alone", ErrNotInstalled, c.Command, c.Name, c.Table)
 	}
 	c.rules, c.installed = slices.Clone(rules), c.relevantRules(current)
 	return repaired, nil

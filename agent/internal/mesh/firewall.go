@@ -5,10 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/iptables"
 	"github.com/beckon-fleet/beckon/api"
 )
+
+var errUnprotected = errors.New("the mesh interface would be unprotected")
 
 // A firewall restricts the mesh interface to ingress traffic.
 type firewall struct {
@@ -17,8 +20,13 @@ type firewall struct {
 	// restrict drops traffic in the mangle table, which no rule of Docker or ufw can
 	// override. PREROUTING sees destinations before Docker translates them.
 	restrict iptables.Chain
+	// output stops local users and apps from connecting to peers as this node.
+	output iptables.Chain
 	// accept and acceptIPv6 admit mesh traffic if the INPUT chain drops by default.
 	accept, acceptIPv6 iptables.Chain
+
+	acceptedPort int       // as passed to the last successful ensureAccepts
+	acceptedAt   time.Time // time of that call
 }
 
 func newFirewall(n Names, log *slog.Logger) *firewall {
@@ -28,6 +36,9 @@ func newFirewall(n Names, log *slog.Logger) *firewall {
 		restrict: iptables.Chain{
 			Command: iptables.IPv4, Table: "mangle", Name: n.Chain,
 			Parents: []string{"PREROUTING", "FORWARD"}, First: true,
+		},
+		output: iptables.Chain{
+			Command: iptables.IPv4, Table: "mangle", Name: n.Chain + "-OUT", Parents: []string{"OUTPUT"}, First: true,
 		},
 		accept:     iptables.Chain{Command: iptables.IPv4, Table: "filter", Name: n.Chain, Parents: input},
 		acceptIPv6: iptables.Chain{Command: iptables.IPv6, Table: "filter", Name: n.Chain, Parents: input},
@@ -63,18 +74,36 @@ func (f *firewall) restrictRules(s *spec) []string {
 	return append(rules, "-j DROP")
 }
 
-// ensure installs the rules unless they are intact.
-func (f *firewall) ensure(ctx context.Context, s *spec) error {
-	var tunnel []string // a node without a fixed port receives only replies
-	if port := s.doc.Settings.EffectiveListenPort(); port != 0 {
-		tunnel = []string{fmt.Sprintf("-p udp -m udp --dport %d -j ACCEPT", port)}
+// ensureDrops installs the restrictions unless they are intact. It must succeed before
+// the interface is created. It returns errUnprotected if they are known to be missing.
+func (f *firewall) ensureDrops(ctx context.Context, s *spec, proxyUID int) error {
+	err := f.ensureChain(ctx, &f.restrict, f.restrictRules(s))
+	if err == nil {
+		err = f.ensureChain(ctx, &f.output, []string{
+			"! -o " + f.link + " -j RETURN",
+			"-m owner --uid-owner 0 -j RETURN",
+			fmt.Sprintf("-m owner --uid-owner %d -j RETURN", proxyUID),
+			"-p tcp -m tcp --syn -j DROP",
+		})
 	}
-	var inner []string
+	if errors.Is(err, iptables.ErrNotInstalled) {
+		return fmt.Errorf("%w: %w", errUnprotected, err)
+	}
+	return err
+}
+
+// ensureAccepts admits mesh traffic, and opens a UDP port unless it is 0. It checks
+// unchanged rules only once per hostInterval.
+func (f *firewall) ensureAccepts(ctx context.Context, port int) error {
+	if f.accept.Installed() && port == f.acceptedPort && time.Since(f.acceptedAt) < hostInterval {
+		return nil
+	}
+	var inner, tunnel []string
 	for _, match := range []string{matchReply, matchPing, matchProxyPort} {
 		inner = append(inner, "-i "+f.link+" "+match+" -j ACCEPT")
 	}
-	if err := f.ensureChain(ctx, &f.restrict, f.restrictRules(s)); err != nil {
-		return err
+	if port != 0 {
+		tunnel = []string{fmt.Sprintf("-p udp -m udp --dport %d -j ACCEPT", port)}
 	}
 	if err := f.ensureChain(ctx, &f.accept, append(inner, tunnel...)); err != nil {
 		return err
@@ -83,6 +112,7 @@ func (f *firewall) ensure(ctx context.Context, s *spec) error {
 		// Without ip6tables, there are no such rules to get past.
 		f.log.Debug("cannot open the mesh port for IPv6", "err", err)
 	}
+	f.acceptedPort, f.acceptedAt = port, time.Now()
 	return nil
 }
 
@@ -99,5 +129,5 @@ func (f *firewall) remove(ctx context.Context) error {
 	if err := f.acceptIPv6.Remove(ctx); err != nil {
 		f.log.Debug("cannot close the mesh port for IPv6", "err", err)
 	}
-	return errors.Join(f.accept.Remove(ctx), f.restrict.Remove(ctx))
+	return errors.Join(f.accept.Remove(ctx), f.output.Remove(ctx), f.restrict.Remove(ctx))
 }

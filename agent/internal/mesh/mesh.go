@@ -65,6 +65,7 @@ type Proxy interface {
 	SetMesh(ingress.MeshNetwork)
 	MeshProbes() map[string]error
 	MeshProxyHealth() api.IngressHealth
+	ProxyUID() (int, error)
 }
 
 // Names identifies what an agent creates on the machine for its mesh.

@@ -227,6 +227,13 @@ func TestFirewallAdmitsOnlyIngressTraffic(t *testing.T) {
 	container.wantDropped(homeProxy)
 	container.wantDropped("198.19.0.1:7480")
 
+	for uid, want := range map[int]bool{proxyUID: true, proxyUID + 1: false} {
+		script := fmt.Sprintf("timeout 3 setpriv --reuid %d bash -c ': </dev/tcp/198.19.0.2/7480'", uid)
+		if _, err := gateway.Run(script); (err == nil) != want {
+			t.Errorf("connecting as user %d = %v, want success = %v", uid, err, want)
+		}
+	}
+
 	home.sh("iptables -t mangle -F")
 	wait.For(t, "the repair", func() error {
 		_, err := home.Run("iptables -t mangle -S PREROUTING | grep BECKON-MESH")
@@ -291,6 +298,9 @@ func TestRemovalTakesEffectDespiteOtherErrors(t *testing.T) {
 					t.Fatalf("the remaining peer stopped working: %v", err)
 				}
 			}
+			if rules := gateway.sh("iptables -S"); !strings.Contains(rules, "51820") || strings.Contains(rules, "5000") {
+				t.Errorf("rules = %s, want only the port in use to be open", rules)
+			}
 			gateway.doc.Peers = nil
 			gateway.send()
 			gateway.waitFor(tc.reason)
@@ -299,6 +309,27 @@ func TestRemovalTakesEffectDespiteOtherErrors(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestInterfaceIsRemovedIfRulesCannotBeInstalled(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	t.Parallel()
+	m := newMachine(t, 1)
+	m.start()
+	m.waitFor(api.MeshConfigured)
+	// The kernel refuses the owner match in a chain that INPUT leads to.
+	m.stop()
+	m.sh(fmt.Sprintf(`iptables -t mangle -F; iptables -t mangle -N other
+		iptables -t mangle -A INPUT -j other; iptables -t mangle -A other -g %s-OUT`, m.cfg.Names.Chain))
+	m.start()
+	wait.For(t, "the removal", func() error {
+		if out, err := m.Run("ip link show " + m.cfg.Names.Interface); err == nil {
+			return errors.New(out)
+		}
+		return nil
+	})
+	m.sh("iptables -t mangle -F other")
+	m.waitFor(api.MeshConfigured)
 }
 
 func TestRestartLeavesTunnelAlone(t *testing.T) {

@@ -325,6 +325,8 @@ func (s *fakeServer) DialedIP() netip.Addr {
 	return ip
 }
 
+const proxyUID = 1234
+
 // fakeProxy is always ready, and sends each change of the network to a channel.
 type fakeProxy struct {
 	last     ingress.MeshNetwork
@@ -337,6 +339,7 @@ func (p *fakeProxy) SetMesh(n ingress.MeshNetwork) {
 		p.networks <- n
 	}
 }
+func (*fakeProxy) ProxyUID() (int, error)             { return proxyUID, nil }
 func (*fakeProxy) MeshProbes() map[string]error       { return nil }
 func (*fakeProxy) MeshProxyHealth() api.IngressHealth { return api.IngressHealth{Ready: true} }
 

@@ -1,6 +1,7 @@
 package mesh
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,8 +48,17 @@ func (m *Manager) reconcile(ctx context.Context, s *spec) (api.MeshReport, error
 		device, removeErr = m.removeStalePeers(ctx, s, err)
 		err = errors.Join(err, removeErr)
 	}
+	if m.firewall.restrict.Installed() {
+		// Open the port that WireGuard has, because another program may have the
+		// configured one. A node without a fixed port receives only replies.
+		port := device.ListenPort
+		if s.doc.Settings.EffectiveListenPort() == 0 {
+			port = 0
+		}
+		err = cmp.Or(err, m.firewall.ensureAccepts(ctx, port))
+	}
 	report := api.MeshReport{
-		Settings: s.doc.Settings, Driver: string(device.Driver),
+		Cursor: m.cursor, Settings: s.doc.Settings, Driver: string(device.Driver),
 		Peers: m.peers.statuses(s, m.cfg.Proxy.MeshProbes(), time.Now()),
 	}
 	if m.key != (wireguard.Key{}) {
@@ -60,11 +70,7 @@ func (m *Manager) reconcile(ctx context.Context, s *spec) (api.MeshReport, error
 	if m.host.localAddress.IsValid() {
 		report.LocalAddress = m.host.localAddress.String()
 	}
-	if err == nil {
-		m.cursor, err = s.doc.Cursor, m.host.conflict
-	}
-	report.Cursor = m.cursor
-	return report, err
+	return report, cmp.Or(err, m.host.conflict)
 }
 
 // apply creates or updates the firewall rules, the interface and its peers. It
@@ -91,6 +97,7 @@ func (m *Manager) apply(ctx context.Context, s *spec) (device wireguard.Status, 
 	if err := m.device.SetPeers(device, peers); err != nil {
 		return device, err
 	}
+	m.cursor = s.doc.Cursor
 	m.cfg.Proxy.SetMesh(s.network(s.address))
 	sendProbes(s.address.Addr(), probes)
 	return device, nil
@@ -120,7 +127,11 @@ func (m *Manager) prepareHost(ctx context.Context, s *spec) error {
 			return err
 		}
 	}
-	if err := m.firewall.ensure(ctx, s); err != nil {
+	proxyUID, err := m.cfg.Proxy.ProxyUID()
+	if err != nil {
+		return fmt.Errorf("create the proxy's user: %w", err)
+	}
+	if err := m.firewall.ensureDrops(ctx, s, proxyUID); err != nil {
 		return err
 	}
 	m.host = hostCheck{
@@ -133,7 +144,8 @@ func (m *Manager) prepareHost(ctx context.Context, s *spec) error {
 // removeStalePeers removes the peers that are not in a document that could not be
 // applied. The others keep working if possible. If not, it removes the interface.
 func (m *Manager) removeStalePeers(ctx context.Context, s *spec, cause error) (wireguard.Status, error) {
-	if !m.cfg.Names.inUse() || m.unsupported != nil || errors.Is(cause, errRangeConflict) {
+	unsafe := errors.Is(cause, errRangeConflict) || errors.Is(cause, errUnprotected)
+	if unsafe || m.unsupported != nil || !m.cfg.Names.inUse() {
 		return wireguard.Status{}, m.remove(ctx, s)
 	}
 	device, err := m.device.Status()
