@@ -98,7 +98,7 @@ func (n Names) device() *wireguard.Device {
 // inUse reports whether the interface or the chains might exist.
 func (n Names) inUse() bool {
 	_, err := os.Stat(n.Dir)
-	return !errors.Is(err, fs.ErrNotExist)
+	return !errors.Is(err, fs.ErrNotExist) || wireguard.Address(n.Interface).IsValid()
 }
 
 // Uninstall removes the interface, its process and its firewall rules, if they

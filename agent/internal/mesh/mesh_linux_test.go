@@ -429,8 +429,12 @@ func TestRangeConflictAndDisableLeaveNothingBehind(t *testing.T) {
 	m.send()
 	m.waitFor(api.MeshConfigured)
 
+	m.stop()
+	if err := os.RemoveAll(m.cfg.Names.Dir); err != nil {
+		t.Fatal(err)
+	}
 	m.doc.Settings = api.MeshSettings{}
-	m.send()
+	m.start()
 	m.waitFor("")
 	wantUnchanged()
 }

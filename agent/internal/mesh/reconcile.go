@@ -123,9 +123,9 @@ func (m *Manager) prepareHost(ctx context.Context, s *spec) error {
 		if _, err := iptables.IPv4.List(ctx, m.firewall.restrict.Table); err != nil {
 			return err
 		}
-		if err := os.Mkdir(m.cfg.Names.Dir, 0o700); err != nil {
-			return err
-		}
+	}
+	if err := os.MkdirAll(m.cfg.Names.Dir, 0o700); err != nil {
+		return err
 	}
 	proxyUID, err := m.cfg.Proxy.ProxyUID()
 	if err != nil {
