@@ -95,9 +95,9 @@ func (g *Gateway) SetNodes(self netip.Addr, nodes []Node) {
 		n := oldNodes[spec.ID]
 		switch {
 		case n == nil || n.address != spec.Address || n.served != spec.Served:
-			n = &node{gateway: g, id: spec.ID, address: spec.Address, served: spec.Served}
+			n = newNode(g, spec, nil)
 		case len(n.apps) == 0 && len(spec.Apps) > 0: // a new prober does not finish the long idle wait
-			n = &node{gateway: g, id: n.id, address: n.address, served: n.served, result: n.result}
+			n = newNode(g, spec, n.result)
 		}
 		n.apps, g.nodes[n.id] = spec.Apps, n
 		g.active += min(len(n.apps), 1)

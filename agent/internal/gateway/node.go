@@ -32,10 +32,11 @@ const (
 
 // A node is a [Node] and the results of probing it.
 type node struct {
-	gateway *Gateway
-	id      string
-	address netip.Addr
-	served  bool
+	gateway  *Gateway
+	id       string
+	address  netip.Addr
+	listener string // HOST:PORT of its mesh listener; empty if address is invalid
+	served   bool
 
 	// Guarded by gateway.mu.
 	apps    []string
@@ -43,14 +44,18 @@ type node struct {
 	resetAt time.Time // when to reset its connections; zero if that is not due
 }
 
+func newNode(g *Gateway, spec Node, result *meshprobe.Result) *node {
+	n := &node{gateway: g, id: spec.ID, address: spec.Address, served: spec.Served, result: result}
+	if n.address.IsValid() {
+		n.listener = meshprobe.ProxyAddress(n.address)
+	}
+	return n
+}
+
 func compareNodes(a, b Node) int { return cmp.Compare(a.ID, b.ID) }
 
 func (n *node) candidate() candidate {
-	c := candidate{id: n.id, result: n.result}
-	if n.address.IsValid() {
-		c.address = meshprobe.ProxyAddress(n.address)
-	}
-	return c
+	return candidate{id: n.id, address: n.listener, result: n.result}
 }
 
 // PollWait implements [meshprobe.Observer].
@@ -126,7 +131,7 @@ func (g *Gateway) Run(ctx context.Context) {
 		for _, n := range added {
 			ctx, cancel := context.WithCancel(probeCtx)
 			probers[n] = cancel
-			delay := rand.N(time.Duration(len(added)) * time.Millisecond) // spreads the polls out
+			delay := rand.N(time.Duration(len(added)) * time.Second / maxPollsPerSecond)
 			wg.Go(func() {
 				retry.Sleep(ctx, delay)
 				meshprobe.NewProber(n.address, g.cfg.Network.DialContext, n).Run(ctx)
