@@ -29,7 +29,7 @@ import (
 const agentVersion = "1.3.2"
 
 // fleet is a real server and real agents in this process. Only Docker, BuildKit,
-// Caddy, PostgreSQL, upgrades and the machines' hardware are simulated.
+// Caddy, WireGuard, PostgreSQL, upgrades and the machines' hardware are simulated.
 type fleet struct {
 	*simcluster.Cluster
 	dir      string
@@ -47,6 +47,7 @@ type machine struct {
 	docker    *fakedocker.Engine
 	databases *fakedb.Node
 	upgrades  *fakeupgrade.Node
+	mesh      *fakeMesh         // nil if the machine is not in the mesh
 	agent     *simcluster.Agent // nil while the machine is off
 }
 
@@ -131,7 +132,8 @@ func (f *fleet) agentConfig(m *machine) agent.Config {
 			if !m.noUpgrades {
 				next = m.upgrades.Wrap(next)
 			}
-			return fakeHardwareTransport{m, fakeProxyTransport{m, m.databases.Wrap(f.T, m.docker, f.builder.Wrap(next))}}
+			next = m.databases.Wrap(f.T, m.docker, f.builder.Wrap(next))
+			return fakeHardwareTransport{m, fakeProxyTransport{m, fakeMeshTransport{m, next}}}
 		},
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			switch {

@@ -26,17 +26,20 @@ var proxyHealth = api.IngressHealth{Ready: true, Reason: api.IngressServing}
 
 func (p fakeProxyTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	switch {
-	case p.internalCA == "":
-	case r.URL.Path == api.Heartbeat.Path:
+	case r.URL.Path == api.Heartbeat.Path && p.internalCA != "":
 		return sendWithEditedBody(r, p.next, p.addTraffic)
-	case r.URL.Path == api.GetRoutes.Path:
-		return nil, errors.Join(errors.New("the proxy is simulated"), p.reportRoutes(r))
+	case r.URL.Path == api.GetRoutes.Path && (p.internalCA != "" || p.mesh != nil):
+		return nil, simulateDocument(r, p.next, api.PostIngressReport.Path, p.report)
 	}
 	return p.next.RoundTrip(r)
 }
 
-func (p fakeProxyTransport) reportRoutes(fetch *http.Request) error {
-	res, err := p.next.RoundTrip(fetch)
+// simulateDocument fetches a signed document and posts a report about it. It always
+// returns an error, so that the agent does not apply the document itself.
+func simulateDocument[Doc, Report any](
+	fetch *http.Request, next http.RoundTripper, reportPath string, report func(Doc) Report,
+) error {
+	res, err := next.RoundTrip(fetch)
 	if err != nil {
 		return err
 	}
@@ -45,21 +48,24 @@ func (p fakeProxyTransport) reportRoutes(fetch *http.Request) error {
 	if err := json.NewDecoder(res.Body).Decode(&envelope); err != nil {
 		return err
 	}
-	var doc api.RoutesDocument
+	var doc Doc
 	if err := json.Unmarshal([]byte(envelope.Data), &doc); err != nil {
 		return err
 	}
 	post := fetch.Clone(fetch.Context())
-	post.Method, post.URL.Path, post.URL.RawQuery = http.MethodPost, api.PostIngressReport.Path, ""
+	post.Method, post.URL.Path, post.URL.RawQuery = http.MethodPost, reportPath, ""
 	post.Body = io.NopCloser(strings.NewReader("{}"))
-	res, err = sendWithEditedBody(post, p.next, func(report *api.IngressReport) { *report = p.report(doc) })
+	res, err = sendWithEditedBody(post, next, func(r *Report) { *r = report(doc) })
 	if err != nil {
 		return err
 	}
-	return res.Body.Close()
+	return errors.Join(errors.New("the document is simulated"), res.Body.Close())
 }
 
 func (p fakeProxyTransport) report(doc api.RoutesDocument) api.IngressReport {
+	if !doc.Settings.Enabled {
+		return api.IngressReport{}
+	}
 	report := api.IngressReport{
 		Settings: doc.Settings, Health: &proxyHealth, Proxy: "v2.11.4", InternalCA: p.internalCA,
 	}

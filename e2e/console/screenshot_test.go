@@ -30,6 +30,10 @@ func (s *showcase) scenes() []scene {
 		{"node", "/nodes/web-1", nil},
 		{"node-offline", "/nodes/store-osaka", nil},
 		{"node-ingress", "/nodes/web-1/ingress", nil},
+		{"node-ingress-mesh", "/nodes/ops-1/ingress", nil},
+		{"node-mesh", "/nodes/web-3/mesh", nil},
+		{"node-mesh-conflict", "/nodes/store-austin/mesh", nil},
+		{"node-mesh-disabled", "/nodes/web-1/mesh", nil},
 		{"node-commands", "/nodes/store-osaka/commands", nil},
 		{"node-diagnostics", "/nodes/web-1/diagnostics", nil},
 		{"node-settings", "/nodes/web-1/settings", nil},
@@ -71,6 +75,13 @@ func (s *showcase) scenes() []scene {
 		{"git-credentials", "/git-credentials", nil},
 		{"routes", "/routes", nil},
 		{"certificates", "/certificates", nil},
+		{"mesh", "/mesh", nil},
+		{"mesh-tunnels", "/mesh/tunnels", nil},
+		{"mesh-range", "/mesh", func(b *browser.Browser) {
+			clickAndWaitFor("Change range", "#dialog")(b)
+			b.Fill("[name=cidr]", "10.240.0.0/20")
+			clickAndWaitFor("Save", "[data-preview]")(b)
+		}},
 		{"volumes", "/volumes", nil},
 		{"volume", "/volumes/grafana/ops-1?key=data", nil},
 		{"databases", "/databases", nil},
@@ -105,6 +116,7 @@ func (s *showcase) scenes() []scene {
 		{"dialog", "/tokens", clickAndWaitFor("Create token", "#dialog")},
 		{"dialog-rollback", "/apps/shop", clickAndWaitFor("Roll back", "#dialog")},
 		{"dialog-ingress", "/nodes/web-1/ingress", clickAndWaitFor("Edit settings", "#dialog")},
+		{"dialog-mesh", "/nodes/web-3/mesh", clickAndWaitFor("Edit settings", "#dialog")},
 		{"dialog-certificate", "/certificates", clickAndWaitFor("Upload certificate", "#dialog")},
 		{"dialog-database", "/databases", clickAndWaitFor("Create database", "#dialog")},
 		{"dialog-import", "/databases/catalog", clickAndWaitFor("Import a file", "#dialog")},
@@ -205,7 +217,8 @@ func TestScenes(t *testing.T) {
 		signIn(b, sc.Token)
 		show(b, scene{"overview-empty", "/", nil}, scene{"nodes-empty", "/nodes", nil},
 			scene{"routes-empty", "/routes", nil}, scene{"databases-empty", "/databases", nil},
-			scene{"builds-empty", "/builds", nil}, scene{"upgrades-empty", "/upgrades", nil})
+			scene{"builds-empty", "/builds", nil}, scene{"upgrades-empty", "/upgrades", nil},
+			scene{"mesh-empty", "/mesh", nil})
 	})
 	t.Run("populated", func(t *testing.T) {
 		s := newShowcase(t)

@@ -76,6 +76,9 @@ func newShowcase(t *testing.T) *showcase {
 		f.Token = simcluster.Must(f.Cluster, api.CreateOperatorToken,
 			api.CreateOperatorTokenRequest{Name: "maria", Scope: api.ScopeAdmin}).Token
 		for _, m := range showcaseMachines {
+			if m.role == "store" || m.name == "ops-1" || m.name == "web-3" {
+				m.mesh = &fakeMesh{conflict: m.name == "store-austin"}
+			}
 			if m.role == "web" {
 				s.addWithIngress(m)
 			} else {
@@ -148,7 +151,14 @@ func (s *showcase) simulatePastActivity() {
 	time.Sleep(20 * time.Minute)
 	s.deploy("shop", "web", shopCompose("2.3.1"))
 	s.backup = s.Backup()
-	s.deploy("grafana", "ops", statefulCompose("grafana", "grafana/grafana:12.2"))
+	s.enableMesh()
+	s.deploy("grafana", "ops", `services:
+  grafana:
+    image: grafana/grafana:12.2
+    restart: unless-stopped
+    volumes: ["data:/data"]
+    x-beckon: {routes: [{host: grafana.example.com, port: 3000}]}
+volumes: {data: {}}`)
 	s.addDatabases()
 	s.upgradeAgents()
 	time.Sleep(25 * time.Minute)

@@ -22,7 +22,7 @@ func allActions() map[string]anyAction {
 	for _, group := range []map[string]anyAction{
 		nodeActions, connectActions, appActions, editorActions, rolloutActions, commandActions,
 		recoveryActions, secretActions, accessActions, tokenActions, alertActions, settingsActions, ingressActions,
-		databaseActions, backupActions, buildActions, gitActions, imageActions, upgradeActions,
+		databaseActions, backupActions, buildActions, gitActions, imageActions, upgradeActions, meshActions,
 	} {
 		maps.Copy(all, group)
 	}

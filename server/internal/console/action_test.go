@@ -42,6 +42,7 @@ func TestEveryAction(t *testing.T) {
 		a.testImages()
 		a.testGitCredentials()
 		a.testIngress()
+		a.testMesh()
 		a.testDatabases()
 		a.testVolumeBackups()
 		a.testServerBackups()
@@ -235,6 +236,49 @@ func (a *actionTester) testIngress() {
 	a.do("/apps/site", "app/remove")
 }
 
+func (a *actionTester) testMesh() {
+	// The agents are stopped, so that they do not start a proxy.
+	for _, n := range startNodes(a.sc, "home", "vps") {
+		n.Stop()
+	}
+	const home, vps = "/nodes/home/mesh", "/nodes/vps/mesh"
+	a.expectText("/mesh", "No mesh nodes yet")
+	a.expectText(home, "Mesh Disabled")
+	a.do(home, "node/mesh", "role=member")
+	a.expectText(home, "No gateway serves this node")
+	a.expectText("/mesh", "The mesh has no gateway")
+
+	a.do("/nodes/vps/ingress", "node/ingress", "enabled=true")
+	a.do(vps, "node/mesh", "role=gateway", "labels=site=a", "endpoint=vps.test", "port=4500", "mtu=1400")
+	a.admin.post("/actions/node/mesh?node=vps", url.Values{"role": {"gateway"}}).
+		expect(http.StatusOK, "every current and future mesh node")
+	a.do(vps, "node/mesh") // must preserve every setting
+	want := api.MeshSettings{
+		Enabled: true, Gateway: true, GatewayLabels: api.Labels{"site": "a"},
+		Endpoint: "vps.test", ListenPort: 4500, MTU: 1400,
+	}
+	got := simcluster.Must(a.sc, api.GetNodeMesh, api.NodeRequest{Node: "vps"}).Settings
+	if !reflect.DeepEqual(got, want) {
+		a.t.Errorf("mesh settings = %+v, want %+v", got, want)
+	}
+	a.expectText(vps, "UDP port 4500 must be open")
+	a.expectText("/mesh", "may still have a peer that was removed: home, vps")
+	a.expectText("/mesh/tunnels?node=home", "vps home to vps")
+	a.expectText("/mesh/tunnels?state=connected", "No matches")
+	a.expectText("/mesh/tunnels?node=missing", "No matches")
+
+	a.admin.post("/actions/mesh/range", url.Values{"cidr": {"10.240.0.0/20"}}).expect(http.StatusOK, "Move 2 nodes")
+	a.expectText("/mesh", "Address range "+api.DefaultMeshCIDR)
+	a.do("/mesh", "mesh/range", "cidr=10.240.0.0/20")
+	a.expectText(home, "Address 10.240.0.")
+
+	a.do(vps, "node/mesh", "role=disabled")
+	a.expectText(vps, "Mesh Disabling")
+	for _, name := range []string{"home", "vps"} {
+		a.do("/nodes/"+name+"/settings", "node/remove", "force=true")
+	}
+}
+
 func (a *actionTester) testCredentials() {
 	const secret = "/secrets/db"
 	a.do("/secrets", "secret/set", "secret=db", "key=KEY", "value= s3cret\r\n")
@@ -370,7 +414,7 @@ func TestNodeDialogsSurviveNameReuse(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		startNodes(sc, "web-1", "web-2")
 		admin, id := signIn(sc, sc.Token), sc.Node("web-1").ID
-		for _, tab := range []string{"", "/ingress", "/diagnostics", "/settings"} {
+		for _, tab := range []string{"", "/ingress", "/mesh", "/diagnostics", "/settings"} {
 			for _, target := range admin.get("/nodes/web-1"+tab).attributes("data-dialog", "") {
 				if !strings.Contains(target, id) {
 					t.Errorf("%s does not identify the node by ID", target)

@@ -39,6 +39,7 @@ func templateFuncs(clock func() time.Time, appLimited bool) template.FuncMap {
 		"progressStatus":  progressStatus,
 		"commandApp":      commandApp,
 		"routeLink":       routeLink,
+		"meshStatus":      meshStatus,
 		"nodeStatus":      nodeStatus,
 		"nodeProblems":    nodeProblems,
 		"nodeUsage":       nodeUsage,

@@ -29,15 +29,16 @@ type status struct {
 func statusOf(state any) status {
 	s := status{severityUnknown, titleFor(state)}
 	switch fmt.Sprint(state) {
-	case "ok", "online", "active", "running", "healthy", "completed", "succeeded", "resolved", "verified", "valid":
+	case "ok", "online", "active", "running", "healthy", "completed", "succeeded", "resolved", "verified", "valid",
+		"connected":
 		s.Severity = severityOK
 	case "pending", "waiting", "queued", "delivered", "acked",
 		"starting", "deploying", "updating", "removing", "unused", "creating", "stopping", "restoring", "importing",
-		"draining":
+		"draining", "connecting":
 		s.Severity = severityPending
 	case "warning", "degraded", "paused", "restarting", "awaiting_approval", "rolled_back", "expired", "overdue":
 		s.Severity = severityWarning
-	case "failure", "failed", "rejected", "unhealthy", "offline", "firing", "denied", "unavailable":
+	case "failure", "failed", "rejected", "unhealthy", "offline", "firing", "denied", "unavailable", "unreachable":
 		s.Severity = severityError
 	case "stopped", "not_deployed", "canceled", "superseded", "replaced", "removed", "revoked", "left",
 		"skipped", "used", "done", "disabled", "closed":
@@ -83,6 +84,7 @@ var conditionText = map[api.ConditionType]struct{ healthy, unhealthy, subject st
 	api.ConditionClock:             {"Clock synchronized", "Clock not synchronized", "Clock"},
 	api.ConditionStateWritable:     {"State directory writable", "State directory not writable", "State directory"},
 	api.ConditionIngress:           {"Ingress ready", "Ingress not ready", "Ingress"},
+	api.ConditionMesh:              {"Mesh ready", "Mesh not ready", "Mesh"},
 	api.ConditionDuplicateIdentity: {"Identity unique", "Duplicate identity", "Identity"},
 }
 
