@@ -73,7 +73,7 @@ type RouteSummary struct {
 	// is active only if the proxy is ready and, with TLS, has a valid certificate.
 	State RouteState `json:"state"`
 	// Why the route is not active, naming an affected node. For an active route, it
-	// names a node that is offline or a gateway that lacks upstreams, if there is one.
+	// names a node that is offline or that a gateway cannot use, if there is one.
 	Message string `json:"message,omitempty"`
 	// Number of nodes that have ingress enabled and serve the route, including gateways.
 	Nodes int `json:"nodes"`

@@ -11,6 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/history"
+	"github.com/beckon-fleet/beckon/server/internal/ingress"
 	"github.com/beckon-fleet/beckon/server/internal/release"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -76,6 +77,7 @@ func (s *Server) runLeaderJobs(ctx context.Context) {
 		{"expire commands", s.cfg.Intervals.Sweep, s.svc.Commands.Expire},
 		{"advance batches", s.cfg.Intervals.Sweep, s.svc.Commands.Advance},
 		{"sweep agent upgrades", s.cfg.Intervals.Sweep, s.svc.Upgrades.Sweep},
+		{"refresh gateway routes", ingress.GatewaySweepInterval, s.svc.Ingress.SweepGateways},
 		{"evaluate alerts", alert.Interval, s.svc.Alerts.Evaluate},
 		{"prune console sessions", time.Hour, s.svc.Operators.PruneSessions},
 		{"prune metrics history", time.Hour, s.svc.History.Prune},

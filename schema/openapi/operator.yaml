@@ -18227,8 +18227,8 @@ components:
         message:
           type: string
           description: Why the route is not active, naming an affected node. For an
-            active route, it names a node that is offline or a gateway that lacks
-            upstreams, if there is one.
+            active route, it names a node that is offline or that a gateway cannot
+            use, if there is one.
         nodes:
           type: integer
           description: Number of nodes that have ingress enabled and serve the route,

@@ -30,6 +30,9 @@ CREATE INDEX gateway_nodes_node_idx ON gateway_nodes (node_id);
 
 -- Digest of the node's routes as of the last time its gateways were notified.
 ALTER TABLE nodes ADD COLUMN mesh_routes_digest TEXT NOT NULL DEFAULT '';
+-- The deployment had ended, and the node had no other of the app, when the node
+-- reported it again.
+ALTER TABLE deployments ADD COLUMN revived BOOLEAN NOT NULL DEFAULT FALSE;
 -- The revision in which the app's routes last changed, which may have been pruned.
 -- Empty for a revision without routes.
 ALTER TABLE revisions ADD COLUMN routes_revision_id TEXT NOT NULL DEFAULT '';

@@ -61,6 +61,11 @@ func Update(tx *store.Tx, d Row, c Change) error {
 	if reflect.DeepEqual(d, next) {
 		return nil
 	}
+	if d.State.Settled() && !d.Present() && next.Present() {
+		if err := markRevived(tx, d); err != nil {
+			return err
+		}
+	}
 	live := Live(c.State)
 	if live && !Live(d.State) {
 		if err := makeCurrent(tx, next, c.Reported); err != nil {
@@ -99,6 +104,20 @@ func Update(tx *store.Tx, d Row, c Change) error {
 		return err
 	}
 	return updateRollout(tx, d.State, next)
+}
+
+// markRevived flags an ended deployment that becomes active again, unless the app
+// is still assigned to the node. Only the node's word supports such a deployment,
+// so gateways do not forward requests to it.
+func markRevived(tx *store.Tx, d Row) error {
+	_, err := tx.Exec(`
+		UPDATE deployments SET revived = NOT EXISTS (
+			SELECT 1 FROM deployments d WHERE d.node_id = $2 AND d.app = $3 AND NOT d.revived AND `+IsActive+`)
+		WHERE id = $1`, d.ID, d.NodeID, d.App)
+	if err != nil {
+		return fmt.Errorf("mark deployment as revived: %w", err)
+	}
+	return nil
 }
 
 // updateRollout passes a change of state on to the deployment's rollout.

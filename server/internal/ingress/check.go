@@ -102,7 +102,7 @@ func checkGateways(
 		}
 		var ids []string
 		for _, n := range nodes {
-			if t.gateway.nodes[n.ID] {
+			if t.gateway.serves(n.ID) {
 				ids, served[n.ID] = append(ids, n.ID), true
 			}
 		}
@@ -111,6 +111,10 @@ func checkGateways(
 				return nil, err
 			}
 		}
+	}
+	if size := encodedSize(routes); len(served) > 0 && size > maxAppBytes {
+		return nil, api.Errorf(api.TooLarge, "the app's %d routes need %d KiB, but a gateway allows %d KiB "+
+			"for each app; use wildcard hosts", len(routes), (size+1023)>>10, maxAppBytes>>10)
 	}
 	return served, nil
 }

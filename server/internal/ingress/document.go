@@ -55,11 +55,16 @@ func (s *Service) buildDocument(tx *store.Tx, caller auth.Caller, seq int64) (d 
 	if err != nil {
 		return d, err
 	}
-	err = t.checkSize(tx, p.node) // a change of labels can add apps without a deploy
-	if err == nil && t.gateway != nil {
+	// A change of labels can add apps without a deploy, so the table may be too large.
+	if t.gateway == nil {
+		err = t.checkSize(tx, p.node)
+	} else if t, _, err = t.fit(tx); err == nil {
 		d.Mesh, err = t.meshRoutes(tx)
 	}
-	if d.Routes = t.routes; err == nil && len(t.certificates) > 0 {
+	if err != nil {
+		return d, err
+	}
+	if d.Routes = t.routes; len(t.certificates) > 0 {
 		d.SealedCertificates, err = s.sealCertificates(tx, caller, t.certificates, seq)
 	}
 	return d, err

@@ -2,8 +2,10 @@ package ingress
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -17,8 +19,8 @@ const isGateway = `(n.mesh AND n.id IN (SELECT node_id FROM node_mesh WHERE gate
 // gateway is an ingress node that also serves the routes of other mesh nodes.
 type gateway struct {
 	id, name string
-	labels   api.Labels      // that the nodes it serves must have
-	nodes    map[string]bool // IDs of the nodes that it serves, including its own
+	labels   api.Labels        // that the nodes it serves must have
+	nodes    map[string]string // names of the nodes that it serves, including itself, by ID
 }
 
 // queryGateways returns the gateways that match an SQL condition, sorted by ID.
@@ -44,7 +46,8 @@ func servesNode(param string) string {
 	return `(n.id = ` + param + ` OR n.id IN (SELECT gateway_id FROM gateway_nodes WHERE node_id = ` + param + `))`
 }
 
-// routedDeployment is an active deployment that has routes.
+// routedDeployment is an active deployment that has routes, and that the server
+// assigned to its node.
 type routedDeployment struct {
 	nodeID, app, revisionID string
 	// routesID is the revision in which the app's routes last changed. Deployments
@@ -55,7 +58,7 @@ type routedDeployment struct {
 
 func queryRoutedDeployments(tx *store.Tx, condition string, args ...any) ([]routedDeployment, error) {
 	rows, err := tx.Query(`SELECT n.id, d.app, r.id, r.routes_revision_id, NOT `+isUnfinished+
-		fromRoutedDeployments+` AND `+condition, args...)
+		fromRoutedDeployments+` AND NOT d.revived AND `+condition, args...)
 	if err != nil {
 		return nil, fmt.Errorf("list deployments with routes: %w", err)
 	}
@@ -98,43 +101,97 @@ func queryGatewayTables(routes routeLoader, condition string, args ...any) (map[
 	if err != nil || len(gateways) == 0 {
 		return tables, err
 	}
-	deployments, err := queryRoutedDeployments(routes.tx, `n.mesh`)
+	ids := make([]string, len(gateways))
+	for i, g := range gateways {
+		ids[i] = g.id
+	}
+	args = nil
+	deployments, err := queryRoutedDeployments(routes.tx, `n.id IN (
+		SELECT node_id FROM gateway_nodes WHERE TRUE`+store.AndIn(&args, "gateway_id", ids)+`
+		UNION SELECT id FROM nodes WHERE TRUE`+store.AndIn(&args, "id", ids)+`)`, args...)
+	if err != nil {
+		return nil, err
+	}
+	owned, err := queryOwned(routes.tx, deployments)
 	if err != nil {
 		return nil, err
 	}
 	for _, g := range gateways {
-		if tables[g.id], err = g.buildTable(routes, deployments); err != nil {
+		if err := g.loadNodes(routes.tx); err != nil {
+			return nil, err
+		}
+		if tables[g.id], err = g.buildTable(routes, deployments, owned); err != nil {
 			return nil, err
 		}
 	}
 	return tables, nil
 }
 
-// buildTable merges the routes of those deployments that the gateway serves.
-func (g gateway) buildTable(routes routeLoader, deployments []routedDeployment) (*table, error) {
-	rows, err := routes.tx.Query(`SELECT node_id FROM gateway_nodes WHERE gateway_id = $1`, g.id)
+// queryOwned returns the status keys of the routes, on the hosts of some
+// deployments, that belong to their apps. A deployment on an offline node may have
+// others, which its app has since given up.
+func queryOwned(tx *store.Tx, deployments []routedDeployment) (map[string]bool, error) {
+	if len(deployments) == 0 {
+		return nil, nil
+	}
+	var revisionIDs []string
+	for _, d := range rankRoutes(deployments) {
+		revisionIDs = append(revisionIDs, d.revisionID)
+	}
+	var args []any
+	condition := `host IN (SELECT host FROM revision_hosts WHERE TRUE` +
+		store.AndIn(&args, "revision_id", revisionIDs) + `)`
+	claims, err := queryClaims(tx, condition, args...)
+	owned := map[string]bool{}
+	for _, c := range winningClaims(claims) {
+		owned[statusKey(c)] = true
+	}
+	return owned, err
+}
+
+func (g *gateway) loadNodes(tx *store.Tx) error {
+	rows, err := tx.Query(`
+		SELECT n.id, n.name FROM gateway_nodes g JOIN nodes n ON n.id = g.node_id WHERE g.gateway_id = $1`, g.id)
 	if err != nil {
-		return nil, fmt.Errorf("list served nodes: %w", err)
+		return fmt.Errorf("list served nodes: %w", err)
 	}
-	ids, err := store.Collect(rows, store.ScanText)
-	if err != nil {
-		return nil, err
-	}
-	g.nodes = map[string]bool{g.id: true}
-	for _, id := range ids {
-		g.nodes[id] = true
-	}
+	g.nodes = map[string]string{g.id: g.name}
+	_, err = store.Collect(rows, func(row store.Scanner) (id string, err error) {
+		var name string
+		err = row.Scan(&id, &name)
+		g.nodes[id] = name
+		return id, err
+	})
+	return err
+}
+
+func (g *gateway) serves(nodeID string) bool {
+	_, ok := g.nodes[nodeID]
+	return ok
+}
+
+var nodeIDPattern = regexp.MustCompile(`node_[0-9a-f-]{36}`)
+
+// replaceNodeIDs replaces the IDs of served nodes in a gateway's message with
+// their names, which agents do not know.
+func (g *gateway) replaceNodeIDs(message string) string {
+	return nodeIDPattern.ReplaceAllStringFunc(message, func(id string) string { return cmp.Or(g.nodes[id], id) })
+}
+
+// buildTable merges the owned routes of those deployments that the gateway serves.
+func (g gateway) buildTable(loader routeLoader, deployments []routedDeployment, owned map[string]bool) (*table, error) {
 	deployments = slices.DeleteFunc(slices.Clone(deployments), func(d routedDeployment) bool {
-		return !g.nodes[d.nodeID]
+		return !g.serves(d.nodeID)
 	})
 	var revisionIDs []string
 	for _, d := range rankRoutes(deployments) {
 		revisionIDs = append(revisionIDs, d.revisionID)
 	}
-	t, err := routes.merge(revisionIDs)
+	routes, err := loader.load(revisionIDs)
 	if err != nil {
 		return nil, err
 	}
+	t := newTable(slices.DeleteFunc(routes, func(r api.AppRoute) bool { return !owned[statusKey(r)] }))
 	slices.SortFunc(t.routes, func(a, b api.AppRoute) int {
 		return cmp.Or(strings.Compare(a.Host, b.Host), strings.Compare(a.Path, b.Path))
 	})
@@ -146,6 +203,36 @@ func (g gateway) buildTable(routes routeLoader, deployments []routedDeployment) 
 		t.appNodes[d.app][d.nodeID] = true
 	}
 	return t, nil
+}
+
+// fit returns a gateway's table without its largest apps, if those have to be left
+// out for it to fit in a response, and the names of those apps. The controller can
+// place apps without a size check, and that must not block changes to the others.
+func (t *table) fit(tx *store.Tx) (fitted *table, omitted map[string]bool, err error) {
+	if err := t.checkSize(tx, t.gateway.name); !errors.Is(err, api.TooLarge) {
+		return t, nil, err
+	}
+	sizes := map[string]int{}
+	for app := range t.appNodes {
+		sizes[app] = 0
+	}
+	for _, r := range t.routes {
+		sizes[r.App] += encodedSize(r)
+	}
+	omitted = map[string]bool{}
+	for _, app := range slices.SortedFunc(maps.Keys(sizes), func(a, b string) int {
+		return cmp.Or(cmp.Compare(sizes[b], sizes[a]), strings.Compare(a, b))
+	}) {
+		omitted[app] = true
+		isOmitted := func(r api.AppRoute) bool { return omitted[r.App] }
+		fitted = newTable(slices.DeleteFunc(slices.Clone(t.routes), isOmitted))
+		fitted.gateway, fitted.appNodes = t.gateway, maps.Clone(t.appNodes)
+		maps.DeleteFunc(fitted.appNodes, func(app string, _ map[string]bool) bool { return omitted[app] })
+		if err = fitted.checkSize(tx, t.gateway.name); !errors.Is(err, api.TooLarge) {
+			break
+		}
+	}
+	return fitted, omitted, err
 }
 
 // remoteApps returns [api.MeshRoutes.Apps] for a gateway's table.
@@ -191,35 +278,4 @@ func (*Service) MeshChanged(tx *store.Tx, nodeID string) error {
 		}
 	}
 	return err
-}
-
-// notifyGateways makes the gateways that serve a node fetch their routes again if
-// the node's part in them has changed. It reads only that node's deployments.
-//
-// The stored digest is cleared at the first change after the mesh is disabled, so
-// it cannot be out of date when the mesh is enabled again.
-func (s *Service) notifyGateways(tx *store.Tx, nodeID string, inMesh bool, stored string) error {
-	var digest string
-	if inMesh {
-		deployments, err := queryRoutedDeployments(tx, `n.id = $1`, nodeID)
-		if err != nil {
-			return err
-		}
-		finished := map[string]bool{} // by routesID
-		for _, d := range deployments {
-			finished[d.routesID] = finished[d.routesID] || d.finished
-		}
-		if digest, err = digestOf(finished); err != nil {
-			return err
-		}
-	}
-	if digest == stored {
-		return nil
-	}
-	if _, err := tx.Exec(`UPDATE nodes SET mesh_routes_digest = $2 WHERE id = $1`, nodeID, digest); err != nil {
-		return fmt.Errorf("store mesh routes digest: %w", err)
-	}
-	return s.bumpCursors(tx, `id IN (
-		SELECT gateway_id FROM gateway_nodes WHERE node_id = $2
-		UNION ALL SELECT node_id FROM node_mesh WHERE node_id = $2 AND gateway)`, nodeID)
 }

@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"sync"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
@@ -38,7 +39,12 @@ type Config struct {
 }
 
 // Service implements the ingress endpoints. It is safe for concurrent use.
-type Service struct{ cfg Config }
+type Service struct {
+	cfg Config
+
+	sweepMu      sync.Mutex
+	sweptDigests map[string]string // of the gateways' tables, by node ID
+}
 
 // New returns a Service.
 func New(cfg Config) *Service { return &Service{cfg: cfg} }

@@ -114,6 +114,14 @@ func queryStatus(tx *store.Tx, condition string, args ...any) (map[string]status
 	if err != nil {
 		return nil, err
 	}
+	omitted := map[string]map[string]bool{} // names of apps, by gateway ID
+	for id, t := range tables {
+		if t.gateway != nil {
+			if _, omitted[id], err = t.fit(tx); err != nil {
+				return nil, err
+			}
+		}
+	}
 	rows, err := tx.Query(`
 		SELECT `+proxyColumns+`, CASE WHEN i.reported_settings = '' THEN '' ELSE i.report END`+
 		fromProxies+` AND `+condition+` ORDER BY `+isGateway+` DESC, n.name`, args...)
@@ -128,20 +136,28 @@ func queryStatus(tx *store.Tx, condition string, args ...any) (map[string]status
 		if err := rows.Scan(append(p.fields(), store.JSON(&r))...); err != nil {
 			return nil, fmt.Errorf("read ingress report: %w", err)
 		}
-		t := tables[p.nodeID]
-		if t == nil {
-			continue
-		}
-		for _, route := range t.routes {
-			key := statusKey(route)
-			s := all[key].withNode(p, route, r.routeStatus(p, t, route, tx.Now), r.Certificates[route.Host])
-			if t.forwards(route.App) {
-				s.gateways++
-			}
-			all[key] = s
+		if t := tables[p.nodeID]; t != nil {
+			addStatus(all, p, r, t, omitted[p.nodeID], tx.Now)
 		}
 	}
 	return all, rows.Err()
+}
+
+// addStatus adds the status of one node's routes to all. The routes of omittedApps
+// were not sent to the node.
+func addStatus(all map[string]status, p proxy, r report, t *table, omittedApps map[string]bool, now time.Time) {
+	for _, route := range t.routes {
+		onNode := r.routeStatus(p, t, route, now)
+		if omittedApps[route.App] {
+			onNode = routeStatus{api.RouteFailed, p.node + ": the gateway has too many routes; " +
+				"use wildcard hosts or " + gatewaySizeRemedy}
+		}
+		s := all[statusKey(route)].withNode(p, route, onNode, r.Certificates[route.Host])
+		if t.forwards(route.App) {
+			s.gateways++
+		}
+		all[statusKey(route)] = s
+	}
 }
 
 // effectiveStatus combines the status of a route, its proxy and its certificate.
@@ -165,35 +181,16 @@ func (r report) effectiveStatus(route api.AppRoute, now time.Time) routeStatus {
 	return s
 }
 
-// gatewayStatus refines the status of a route that a gateway reports as active.
-// Each of the app's nodes should contribute at least one upstream.
-func gatewayStatus(upstreams, nodes int) routeStatus {
-	const remedy = "; see `beckon mesh status` and `beckon app show`"
-	switch {
-	case upstreams == 0:
-		return routeStatus{api.RouteUnavailable, "no node is ready and reachable" + remedy}
-	case upstreams < nodes:
-		return routeStatus{api.RouteActive, fmt.Sprintf(
-			"the app is on %d nodes, but the number of upstreams is %d%s", nodes, upstreams, remedy)}
-	}
-	return routeStatus{State: api.RouteActive}
-}
-
 // routeStatus returns the status of a route, with a message that names the node.
 // The proxy keeps running when the agent stops, so the routes of an offline node
 // keep their state.
 func (r report) routeStatus(p proxy, t *table, route api.AppRoute, now time.Time) routeStatus {
 	s := r.effectiveStatus(route, now)
-	if s.State == api.RouteActive {
-		s.Message = ""
-		if n, ok := r.Upstreams[statusKey(route)]; ok && t.gateway != nil && route.Redirect == "" {
-			s = gatewayStatus(n, len(t.appNodes[route.App]))
-		}
-	}
 	switch {
 	case p.offline:
 		s.Message = "node " + p.node + " is offline, so the state may be out of date"
-	case s.Message == "" && s.State == api.RouteActive:
+	case s.State == api.RouteActive && (s.Message == "" || t.gateway == nil):
+		s.Message = "" // only a gateway has something to add: the nodes that it cannot use
 	case s.Message == "" && s.State == api.RoutePending:
 		s.Message = "waiting for node " + p.node
 	default:

@@ -34,7 +34,6 @@ type report struct {
 	InternalCA   string                           `json:"internal_ca,omitempty"`
 	Routes       map[string]routeStatus           `json:"routes,omitempty"`       // by statusKey
 	Certificates map[string]api.CertificateStatus `json:"certificates,omitempty"` // by host
-	Upstreams    map[string]int                   `json:"upstreams,omitempty"`    // by statusKey; only for a gateway
 }
 
 type routeStatus struct {
@@ -55,11 +54,15 @@ func getReport(tx *store.Tx, nodeID string) (r report, err error) {
 // Report implements [api.PostIngressReport].
 func (s *Service) Report(ctx context.Context, req api.IngressReport) (res api.IngressReportResponse, err error) {
 	nodeID := auth.CallerFrom(ctx).Node
+	var t *table // a gateway's takes too long to read in a write transaction
+	err = s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
+		t, err = getTable(tx, nodeID)
+		return err
+	})
+	if err != nil {
+		return res, err
+	}
 	return res, s.cfg.Store.Update(ctx, func(tx *store.Tx) error {
-		t, err := getTable(tx, nodeID)
-		if err != nil {
-			return err
-		}
 		previous, err := getReport(tx, nodeID)
 		if err != nil {
 			return err
@@ -100,20 +103,24 @@ func newReport(req api.IngressReport, t *table) (r report) {
 	r = report{
 		Health: &h, Proxy: sanitize(req.Proxy, maxNameBytes), InternalCA: sanitizeCA(req.InternalCA),
 		Routes: map[string]routeStatus{}, Certificates: map[string]api.CertificateStatus{},
-		Upstreams: map[string]int{},
 	}
-	keys, usesTLS := map[string]bool{}, map[string]bool{}
+	routes, usesTLS := map[string]api.AppRoute{}, map[string]bool{}
 	for _, route := range t.routes {
-		keys[statusKey(route)], usesTLS[route.Host] = true, route.TLS != api.TLSNone
+		routes[statusKey(route)], usesTLS[route.Host] = route, route.TLS != api.TLSNone
 	}
 	for _, s := range req.Routes {
 		key := statusKey(api.AppRoute{App: s.App, Route: api.Route{Host: s.Host, Path: s.Path}})
-		if keys[key] && slices.Contains(routeStates, s.State) {
-			r.Routes[key] = routeStatus{s.State, sanitize(s.Message, api.MaxRouteMessage)}
-			if t.gateway != nil {
-				r.Upstreams[key] = max(0, s.Upstreams)
+		route, ok := routes[key]
+		if !ok || !slices.Contains(routeStates, s.State) {
+			continue
+		}
+		if t.gateway != nil {
+			s.Message = t.gateway.replaceNodeIDs(api.Truncate(s.Message, api.MaxRouteMessage))
+			if s.State == api.RouteActive && s.Upstreams <= 0 && route.Redirect == "" {
+				s.State, s.Message = api.RouteUnavailable, cmp.Or(s.Message, "no node is ready and reachable")
 			}
 		}
+		r.Routes[key] = routeStatus{s.State, sanitize(s.Message, api.MaxRouteMessage)}
 	}
 	for _, c := range req.Certificates {
 		c.Issuer, c.Error = sanitize(c.Issuer, maxNameBytes), sanitize(c.Error, api.MaxRouteMessage)

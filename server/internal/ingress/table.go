@@ -21,6 +21,11 @@ import (
 // leaves room for the settings and the signature.
 const maxTableBytes = api.MaxBody - 128<<10
 
+// maxAppBytes limits the size of one app's routes on a gateway, which many share.
+const maxAppBytes = maxTableBytes / 4
+
+const gatewaySizeRemedy = "divide the nodes among several gateways with gateway labels"
+
 // table is the routing table of one node.
 type table struct {
 	routes       []api.AppRoute // one per host and path; routes of a host share TLS settings
@@ -75,13 +80,16 @@ func (t *table) checkGrowth(tx *store.Tx, routes []api.AppRoute, nodeIDs []strin
 	return next.checkSize(tx, nodeName)
 }
 
+// encodedSize returns the number of bytes that v takes in a signed response, which
+// embeds its JSON as a string.
+func encodedSize[T api.AppRoute | []api.AppRoute | map[string][]string](v T) int {
+	data, _ := json.Marshal(v) // cannot fail for these types
+	return len(data) + bytes.Count(data, []byte(`"`))
+}
+
 // checkSize returns [api.TooLarge] if the table does not fit in one response.
 func (t *table) checkSize(tx *store.Tx, nodeName string) error {
-	data, err := json.Marshal([]any{t.routes, t.remoteApps()})
-	if err != nil {
-		return fmt.Errorf("encode routes: %w", err)
-	}
-	size := len(data) + bytes.Count(data, []byte(`"`)) // the signed response embeds the JSON as a string
+	size := encodedSize(t.routes) + encodedSize(t.remoteApps())
 	for _, name := range t.certificates {
 		var n int
 		err := tx.QueryRow(`SELECT COALESCE(MAX(size_bytes), 0) FROM certificates WHERE name = $1`, name).Scan(&n)
@@ -93,7 +101,7 @@ func (t *table) checkSize(tx *store.Tx, nodeName string) error {
 	if size > maxTableBytes {
 		remedy := "move apps to other nodes"
 		if t.gateway != nil {
-			remedy = "divide the nodes among several gateways with gateway labels"
+			remedy = gatewaySizeRemedy
 		}
 		return api.Errorf(api.TooLarge, "the %d routes and %d certificates of node %s need %d KiB, but the limit "+
 			"is %d KiB; use wildcard hosts or %s",
@@ -123,9 +131,8 @@ func newRouteLoader(tx *store.Tx) routeLoader {
 	return routeLoader{tx: tx, loaded: map[string][]api.AppRoute{}}
 }
 
-// merge returns the table of some revisions, given in order of precedence.
-func (l routeLoader) merge(revisionIDs []string) (*table, error) {
-	var all []api.AppRoute
+// load returns the routes of some revisions, in order.
+func (l routeLoader) load(revisionIDs []string) (all []api.AppRoute, err error) {
 	for _, id := range revisionIDs {
 		if l.loaded[id] == nil {
 			r, err := revision.Get(l.tx, id)
@@ -136,7 +143,7 @@ func (l routeLoader) merge(revisionIDs []string) (*table, error) {
 		}
 		all = append(all, l.loaded[id]...)
 	}
-	return newTable(all), nil
+	return all, nil
 }
 
 // queryTables returns, by node ID, the tables of the nodes that match an SQL
@@ -167,9 +174,11 @@ func queryTables(tx *store.Tx, condition string, args ...any) (map[string]*table
 	for nodeID, ids := range revisions {
 		key := strings.Join(ids, " ")
 		if shared[key] == nil {
-			if shared[key], err = routes.merge(ids); err != nil {
+			all, err := routes.load(ids)
+			if err != nil {
 				return nil, err
 			}
+			shared[key] = newTable(all)
 		}
 		tables[nodeID] = shared[key]
 	}
