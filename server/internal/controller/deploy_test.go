@@ -61,3 +61,29 @@ func TestConcurrentDeploysDoNotShareAHostPort(t *testing.T) {
 		f.wantContains("errors", errors.Join(errs...), "another app publishes port 8080/tcp")
 	})
 }
+
+func TestSchedulerAvoidsIngressAndMeshPorts(t *testing.T) {
+	eachDB(t, "a", func(f *fixture) {
+		f.agents["a"].PutIngress(f.t, api.IngressSettings{Enabled: true, HTTPSAddress: "10.0.0.5:8443"})
+		f.agents["a"].PutMesh(f.t, api.MeshSettings{Enabled: true, Gateway: true})
+		for port, conflicts := range map[api.Port]bool{
+			{Published: 80}:                                         true,
+			{Published: 443}:                                        false,
+			{Published: 8443}:                                       true,
+			{Published: 8443, HostIP: "10.0.0.6"}:                   false,
+			{Published: api.MeshProxyPort}:                          true,
+			{Published: api.DefaultMeshListenPort}:                  false,
+			{Published: api.DefaultMeshListenPort, Protocol: "udp"}: true,
+		} {
+			port.Target = 80
+			f.service.Ports = []api.Port{port}
+			def := f.definition(oneNodeAtSiteA, atOnce)
+			_, err := f.Apps.Plan(f.ctx, api.PlanAppRequest{App: "web", AppDefinition: def})
+			if conflicts {
+				f.wantContains("error", err, "ingress or the mesh uses port")
+			} else {
+				f.check(err)
+			}
+		}
+	})
+}

@@ -31,6 +31,7 @@ type fixture struct {
 	t    *testing.T
 	ctx  context.Context
 	a, b *servertest.Agent
+	c    *servertest.Agent // only in tests of the mesh
 }
 
 func eachDB(t *testing.T, test func(*testing.T, *fixture)) {
@@ -112,13 +113,18 @@ func (f *fixture) deploy(app, nodeName string, routes ...api.Route) api.DeployAp
 
 func (f *fixture) finish(res api.DeployAppResponse, outcome api.Outcome) {
 	f.t.Helper()
-	const output = `{"instances": [
-		{"service": "web", "replica": 1, "id": "c", "runtime": "docker", "state": "running"}]}`
 	for _, d := range res.Items {
-		agent := map[string]*servertest.Agent{"a": f.a, "b": f.b}[d.Node]
-		agent.Run(f.t, d.CommandID, api.Result{Status: outcome, Output: json.RawMessage(output)})
+		f.runCommand(d.Node, d.CommandID, outcome)
 	}
 	f.must(nil, f.Controller.Reconcile(f.t.Context()))
+}
+
+func (f *fixture) runCommand(nodeName, id string, outcome api.Outcome) {
+	f.t.Helper()
+	const output = `{"instances": [
+		{"service": "web", "replica": 1, "id": "c", "runtime": "docker", "state": "running"}]}`
+	agent := map[string]*servertest.Agent{"a": f.a, "b": f.b, "c": f.c}[nodeName]
+	agent.Run(f.t, id, api.Result{Status: outcome, Output: json.RawMessage(output)})
 }
 
 // install deploys an app successfully and returns the warnings.

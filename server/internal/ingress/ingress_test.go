@@ -79,19 +79,22 @@ func TestNodeIsNotifiedWhenRoutesChange(t *testing.T) {
 	})
 }
 
+// deployLarge deploys an app with n routes of more than 300 bytes each.
+func (f *fixture) deployLarge(letter, nodeName string, n int) error {
+	name := strings.Repeat(letter, 40)
+	routes := make([]api.Route, n)
+	for i := range routes {
+		routes[i].Host = fmt.Sprintf("%d.%s.%[2]s.%[2]s.%[2]s.example.com", i, name)
+	}
+	return errorOf(f.tryDeploy(name, nodeName, routes...))
+}
+
 func TestDocumentSizeLimit(t *testing.T) {
 	t.Parallel()
 	f := &fixture{Fleet: servertest.New(t, servertest.SQLite(t)), t: t, ctx: servertest.Admin(t)}
 	f.a = f.Join(t, "a")
 	f.a.PutIngress(t, enabled)
-	deploy := func(letter string) error {
-		name := strings.Repeat(letter, 40)
-		routes := make([]api.Route, api.MaxAppRoutes)
-		for i := range routes {
-			routes[i].Host = fmt.Sprintf("%d.%s.%[2]s.%[2]s.%[2]s.example.com", i, name)
-		}
-		return errorOf(f.tryDeploy(name, "a", routes...))
-	}
+	deploy := func(letter string) error { return f.deployLarge(letter, "a", api.MaxAppRoutes) }
 	f.must(nil, errors.Join(deploy("x"), deploy("y")))
 	d, _ := f.fetch(f.a)
 	f.wantEqual("number of routes", len(d.Routes), 2*api.MaxAppRoutes)
