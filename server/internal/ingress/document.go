@@ -9,6 +9,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/mesh"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
@@ -59,7 +60,8 @@ func (s *Service) buildDocument(tx *store.Tx, caller auth.Caller, seq int64) (d 
 	if t.gateway == nil {
 		err = t.checkSize(tx, p.node)
 	} else if t, _, err = t.fit(tx); err == nil {
-		d.Mesh, err = t.meshRoutes(tx)
+		d.Mesh = &api.MeshRoutes{Gateway: true, Apps: t.remoteApps()}
+		d.Mesh.ChallengePeers, err = mesh.ChallengePeers(tx, caller.Node)
 	}
 	if err != nil {
 		return d, err

@@ -19,7 +19,6 @@ const isGateway = `(n.mesh AND n.id IN (SELECT node_id FROM node_mesh WHERE gate
 // gateway is an ingress node that also serves the routes of other mesh nodes.
 type gateway struct {
 	id, name string
-	labels   api.Labels        // that the nodes it serves must have
 	nodes    map[string]string // names of the nodes that it serves, including itself, by ID
 }
 
@@ -27,15 +26,13 @@ type gateway struct {
 // It does not fill in their nodes.
 func queryGateways(tx *store.Tx, condition string, args ...any) ([]gateway, error) {
 	rows, err := tx.Query(`
-		SELECT n.id, n.name, m.settings FROM node_mesh m JOIN nodes n ON n.id = m.node_id
+		SELECT n.id, n.name FROM node_mesh m JOIN nodes n ON n.id = m.node_id
 		WHERE m.gateway AND n.mesh AND n.status = 'active' AND `+condition+` ORDER BY n.id`, args...)
 	if err != nil {
 		return nil, fmt.Errorf("list gateways: %w", err)
 	}
 	return store.Collect(rows, func(row store.Scanner) (g gateway, err error) {
-		var settings api.MeshSettings
-		err = row.Scan(&g.id, &g.name, store.JSON(&settings))
-		g.labels = settings.GatewayLabels
+		err = row.Scan(&g.id, &g.name)
 		return g, err
 	})
 }
@@ -252,19 +249,6 @@ func (t *table) remoteApps() map[string][]string {
 func (t *table) forwards(app string) bool {
 	nodes := t.appNodes[app]
 	return len(nodes) > 1 || len(nodes) == 1 && !nodes[t.gateway.id]
-}
-
-// meshRoutes returns the mesh part of the routes document of the gateway whose
-// table is t.
-func (t *table) meshRoutes(tx *store.Tx) (*api.MeshRoutes, error) {
-	m := &api.MeshRoutes{Gateway: true, Apps: t.remoteApps()}
-	others, err := queryGateways(tx, `n.id <> $1`, t.gateway.id)
-	for _, other := range others {
-		if maps.Equal(other.labels, t.gateway.labels) {
-			m.ChallengePeers = append(m.ChallengePeers, other.id)
-		}
-	}
-	return m, err
 }
 
 // MeshChanged returns [api.TooLarge] if the routes document of a gateway that
