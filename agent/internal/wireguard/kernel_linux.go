@@ -22,9 +22,11 @@ func (k kernelDriver) status() (Status, error) {
 	if err != nil {
 		return Status{}, err
 	}
-	s := Status{Driver: Kernel, PublicKey: device.PublicKey, ListenPort: device.ListenPort, Peers: map[Key]PeerStatus{}}
+	s := Status{
+		Driver: Kernel, PublicKey: Key(device.PublicKey), ListenPort: device.ListenPort, Peers: map[Key]PeerStatus{},
+	}
 	for _, p := range device.Peers {
-		peer := Peer{PublicKey: p.PublicKey, Keepalive: p.PersistentKeepaliveInterval}
+		peer := Peer{PublicKey: Key(p.PublicKey), Keepalive: p.PersistentKeepaliveInterval}
 		if p.Endpoint != nil {
 			endpoint := p.Endpoint.AddrPort()
 			peer.Endpoint = netip.AddrPortFrom(endpoint.Addr().Unmap(), endpoint.Port())
@@ -33,7 +35,9 @@ func (k kernelDriver) status() (Status, error) {
 			prefix, _ := netip.ParsePrefix(allowed.String()) // always valid
 			peer.Address = onlyAddress(prefix, len(p.AllowedIPs))
 		}
-		s.Peers[p.PublicKey] = PeerStatus{Peer: peer, LastHandshake: p.LastHandshakeTime, ReceivedBytes: p.ReceiveBytes}
+		s.Peers[peer.PublicKey] = PeerStatus{
+			Peer: peer, LastHandshake: p.LastHandshakeTime, ReceivedBytes: p.ReceiveBytes,
+		}
 	}
 	return s, nil
 }
@@ -49,7 +53,7 @@ func onlyAddress(allowed netip.Prefix, count int) netip.Addr {
 }
 
 func (k kernelDriver) configure(_ context.Context, cfg Config) error {
-	update := wgtypes.Config{PrivateKey: &cfg.PrivateKey}
+	update := wgtypes.Config{PrivateKey: new(wgtypes.Key(cfg.PrivateKey))}
 	if cfg.ListenPort != 0 {
 		update.ListenPort = &cfg.ListenPort
 	}
@@ -59,11 +63,11 @@ func (k kernelDriver) configure(_ context.Context, cfg Config) error {
 func (k kernelDriver) apply(diff peerDiff) error {
 	var peers []wgtypes.PeerConfig
 	for _, key := range diff.remove {
-		peers = append(peers, wgtypes.PeerConfig{PublicKey: key, Remove: true})
+		peers = append(peers, wgtypes.PeerConfig{PublicKey: wgtypes.Key(key), Remove: true})
 	}
 	for _, p := range diff.set {
 		peer := wgtypes.PeerConfig{
-			PublicKey: p.PublicKey, PersistentKeepaliveInterval: &p.Keepalive, ReplaceAllowedIPs: true,
+			PublicKey: wgtypes.Key(p.PublicKey), PersistentKeepaliveInterval: &p.Keepalive, ReplaceAllowedIPs: true,
 		}
 		if p.Address.IsValid() {
 			peer.AllowedIPs = []net.IPNet{{IP: p.Address.AsSlice(), Mask: net.CIDRMask(32, 32)}}

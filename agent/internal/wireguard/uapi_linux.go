@@ -88,5 +88,6 @@ func parseHexKey(text string) (Key, error) {
 	if err != nil {
 		return Key{}, err
 	}
-	return wgtypes.NewKey(raw)
+	key, err := wgtypes.NewKey(raw)
+	return Key(key), err
 }

@@ -19,14 +19,26 @@ const ServeCommand = "wireguard"
 // ErrPortInUse means that another socket is bound to the listen port.
 var ErrPortInUse = errors.New("already in use")
 
-// Key is a Curve25519 public or private key. Its String method returns base64.
-type Key = wgtypes.Key
+// Key is a Curve25519 public or private key.
+type Key [wgtypes.KeyLen]byte
 
 // GenerateKey returns a new private key.
-func GenerateKey() (Key, error) { return wgtypes.GeneratePrivateKey() }
+func GenerateKey() (Key, error) {
+	key, err := wgtypes.GeneratePrivateKey()
+	return Key(key), err
+}
 
 // ParseKey parses a key in base64.
-func ParseKey(text string) (Key, error) { return wgtypes.ParseKey(text) }
+func ParseKey(text string) (Key, error) {
+	key, err := wgtypes.ParseKey(text)
+	return Key(key), err
+}
+
+// PublicKey returns the public key of a private key.
+func (k Key) PublicKey() Key { return Key(wgtypes.Key(k).PublicKey()) }
+
+// String returns the key in base64.
+func (k Key) String() string { return wgtypes.Key(k).String() }
 
 // A Driver is an implementation of WireGuard.
 type Driver string
