@@ -20,7 +20,7 @@ const ServeCommand = "wireguard"
 var ErrPortInUse = errors.New("already in use")
 
 // Key is a Curve25519 public or private key.
-type Key [wgtypes.KeyLen]byte
+type Key [32]byte
 
 // GenerateKey returns a new private key.
 func GenerateKey() (Key, error) {
