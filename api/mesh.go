@@ -238,7 +238,8 @@ type MeshReport struct {
 	Settings MeshSettings `json:"settings"`
 	// WireGuard public key, in base64. The private key never leaves the node.
 	PublicKey string `json:"public_key,omitempty"`
-	// Outcome of applying the document. Heartbeats repeat it.
+	// Outcome of applying the document. Heartbeats repeat it. If the mesh is
+	// disabled, it is present only if removing it failed.
 	Health *MeshHealth `json:"health,omitempty"`
 	// The WireGuard implementation: kernel or userspace.
 	Driver string `json:"driver,omitempty"`

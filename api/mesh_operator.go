@@ -92,8 +92,8 @@ type NodeMesh struct {
 	// The server was restored from a backup. Changed settings are stored, but the
 	// node does not apply them until an operator resumes the fleet.
 	Paused bool `json:"paused,omitempty"`
-	// Last reported state. Omitted if the node has not reported on these settings,
-	// is offline or has the mesh disabled.
+	// Last reported state. Omitted if the node has not reported on these settings or
+	// is offline. If the mesh is disabled, it is present only if removing it failed.
 	Health *MeshHealth `json:"health,omitempty"`
 	// The WireGuard implementation: kernel or userspace.
 	Driver string `json:"driver,omitempty"`

@@ -48,7 +48,13 @@ func (m member) settingsApplied() bool {
 
 // applied reports whether the node has confirmed its latest settings and peers.
 func (m member) applied() bool {
-	return m.settingsApplied() && (!m.settings.Enabled || m.report.Cursor == m.cursor)
+	switch {
+	case !m.settingsApplied():
+		return false
+	case !m.settings.Enabled:
+		return m.report.Health == nil // otherwise the node could not remove the mesh
+	}
+	return m.report.Cursor == m.cursor
 }
 
 // equalSettings reports whether a and b have the same effect.

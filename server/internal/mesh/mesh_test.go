@@ -59,6 +59,11 @@ func TestNodeJoinsAndLeavesTheMesh(t *testing.T) {
 			f.wantEqual("pending nodes", f.summary().PendingNodes, pending)
 		}
 		wantListed(3, 2)
+		failure := &api.MeshHealth{Reason: api.MeshUnavailable, Message: "cannot remove the interface"}
+		a.ReportMesh(t, func(r *api.MeshReport) { r.Health = failure })
+		f.wantEqual("not removed", f.get(a), api.NodeMesh{Node: "office", Presence: api.Online, Health: failure})
+		f.wantEqual("events", f.Count(t, `FROM events WHERE kind = 'mesh_failed'`), 1)
+		wantListed(3, 2)
 		a.ReportMesh(t, nil)
 		wantListed(2, 1)
 		f.vps.ReportMesh(t, nil)

@@ -108,7 +108,7 @@ func peerNames(tx *store.Tx, nodeID string) (map[string]string, error) {
 func (m member) withReport(req api.MeshReport, clientAddress string, now time.Time) (member, error) {
 	m.report = newReport(req)
 	if !req.Settings.Enabled || !m.settings.Enabled {
-		if m.settingsApplied() { // the node has confirmed that it deleted its key
+		if m.applied() { // the node has confirmed that it deleted its key
 			m.publicKey, m.detectedHost = "", ""
 		}
 		return m, nil
@@ -144,7 +144,7 @@ func (m *member) allowChange(now time.Time) bool {
 }
 
 func newReport(req api.MeshReport) *report {
-	if !req.Settings.Enabled {
+	if !req.Settings.Enabled && (req.Health == nil || req.Health.Ready) {
 		return &report{}
 	}
 	h := *cmp.Or(req.Health, &api.MeshHealth{Reason: api.MeshStarting})
@@ -199,7 +199,7 @@ func (s *Service) saveReport(tx *store.Tx, before, after member) (err error) {
 		err = after.save(tx)
 	}
 	old, h := before.report.failure(), after.report.failure()
-	if err != nil || !after.settings.Enabled || h == nil || old != nil && old.Reason == h.Reason {
+	if err != nil || h == nil || old != nil && old.Reason == h.Reason {
 		return err
 	}
 	return event.RecordStateChange(tx, api.Event{

@@ -24,7 +24,7 @@ func (n *nodeStatus) offline() bool { return n.presence == api.Offline }
 // currentReport returns the node's report if it describes the present, or else nil.
 // The health in heartbeats is not used, because it may be for other settings.
 func (n *nodeStatus) currentReport() *report {
-	if !n.settings.Enabled || !n.settingsApplied() || n.offline() {
+	if !n.settingsApplied() || n.offline() {
 		return nil
 	}
 	return n.report
@@ -35,7 +35,7 @@ func (n *nodeStatus) failure() *api.MeshHealth { return n.currentReport().failur
 
 func (n *nodeStatus) ready() bool {
 	r := n.currentReport()
-	return r != nil && r.Health.Ready
+	return r != nil && n.settings.Enabled && r.Health.Ready
 }
 
 func (n *nodeStatus) describe(paused bool) api.NodeMesh {
