@@ -47,7 +47,7 @@ type Difference struct {
 	// Version that an upgrade will move the agent to, and the version that it runs.
 	DesiredAgentVersion string `json:"desired_agent_version,omitempty"`
 	ActualAgentVersion  string `json:"actual_agent_version,omitempty"`
-	// The node's mesh settings differ.
+	// The node's mesh settings, address or peers differ.
 	Mesh bool `json:"mesh,omitempty"`
 }
 

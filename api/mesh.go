@@ -236,6 +236,8 @@ type MeshReport struct {
 	Cursor int64 `json:"cursor"`
 	// Settings that the node is using, without defaults.
 	Settings MeshSettings `json:"settings"`
+	// The address in the document that the node is using, with its prefix length.
+	Address string `json:"address,omitempty"`
 	// WireGuard public key, in base64. The private key never leaves the node.
 	PublicKey string `json:"public_key,omitempty"`
 	// Outcome of applying the document. Heartbeats repeat it. If the mesh is
@@ -247,8 +249,9 @@ type MeshReport struct {
 	MTU int `json:"mtu,omitempty"`
 	// IP address of the interface that has the node's default route. It is a
 	// candidate for a gateway's endpoint.
-	LocalAddress string           `json:"local_address,omitempty"`
-	Peers        []MeshPeerStatus `json:"peers,omitempty"`
+	LocalAddress string `json:"local_address,omitempty"`
+	// Every peer in the document that the node is using.
+	Peers []MeshPeerStatus `json:"peers,omitempty"`
 }
 
 // Validate checks the settings and the key. The server ignores other invalid values.

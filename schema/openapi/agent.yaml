@@ -5926,13 +5926,18 @@ components:
         settings:
           $ref: '#/components/schemas/MeshSettings'
           description: Settings that the node is using, without defaults.
+        address:
+          type: string
+          description: The address in the document that the node is using, with its
+            prefix length.
         public_key:
           type: string
           description: WireGuard public key, in base64. The private key never leaves
             the node.
         health:
           $ref: '#/components/schemas/MeshHealth'
-          description: Outcome of applying the document. Heartbeats repeat it.
+          description: Outcome of applying the document. Heartbeats repeat it. If
+            the mesh is disabled, it is present only if removing it failed.
         driver:
           type: string
           description: 'The WireGuard implementation: kernel or userspace.'
@@ -5947,6 +5952,7 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/MeshPeerStatus'
+          description: Every peer in the document that the node is using.
     MeshReportResponse:
       description: MeshReportResponse is empty.
       type: object

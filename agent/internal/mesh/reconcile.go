@@ -58,7 +58,7 @@ func (m *Manager) reconcile(ctx context.Context, s *spec) (api.MeshReport, error
 		err = cmp.Or(err, m.firewall.ensureAccepts(ctx, port))
 	}
 	report := api.MeshReport{
-		Cursor: m.cursor, Settings: s.doc.Settings, Driver: string(device.Driver),
+		Cursor: m.cursor, Settings: s.doc.Settings, Address: s.doc.Address, Driver: string(device.Driver),
 		Peers: m.peers.statuses(s, m.cfg.Proxy.MeshProbes(), time.Now()),
 	}
 	if m.key != (wireguard.Key{}) {

@@ -20,7 +20,7 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 	var document api.PeersDocument
 	err = s.cfg.Store.View(ctx, func(tx *store.Tx) error {
 		seq = max(tx.Now.UnixMilli(), req.After+1)
-		document, err = buildDocument(tx, nodeID)
+		document, _, err = buildDocument(tx, nodeID)
 		return err
 	})
 	if err != nil {
@@ -33,26 +33,28 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 	return s.cfg.Authority.Signer().Sign(seal.TagPeers, nodeID, seq, data), nil
 }
 
-func buildDocument(tx *store.Tx, nodeID string) (d api.PeersDocument, err error) {
+// buildDocument returns a node's peers document and, by ID, the names of its peers.
+func buildDocument(tx *store.Tx, nodeID string) (d api.PeersDocument, names map[string]string, err error) {
 	m, err := getMember(tx, nodeID)
 	if err != nil {
-		return d, err
+		return d, names, err
 	}
 	d = api.PeersDocument{Cursor: m.cursor, Settings: m.settings, Peers: []api.MeshPeer{}}
 	if d.Paused, d.RevokedNodes, err = revokedDuringPause(tx); err != nil || !m.settings.Enabled {
-		return d, err
+		return d, names, err
 	}
 	net, err := getNetwork(tx)
 	if err != nil {
-		return d, err
+		return d, names, err
 	}
 	d.Address = fmt.Sprintf("%s/%d", m.address, net.Prefix.Bits())
 	others, err := queryMembers(tx, candidates(m.settings.Gateway))
+	names = map[string]string{}
 	for _, other := range others {
 		if peer := m.peerEntry(other); peer.NodeID != "" {
-			d.Peers = append(d.Peers, peer)
+			d.Peers, names[other.id] = append(d.Peers, peer), other.name
 		}
 	}
 	slices.SortFunc(d.Peers, func(a, b api.MeshPeer) int { return strings.Compare(a.NodeID, b.NodeID) })
-	return d, err
+	return d, names, err
 }

@@ -54,7 +54,7 @@ func (m member) applied() bool {
 	case !m.settings.Enabled:
 		return m.report.Health == nil // otherwise the node could not remove the mesh
 	}
-	return m.report.Cursor == m.cursor
+	return m.report.Cursor == m.cursor && m.report.Drift == ""
 }
 
 // equalSettings reports whether a and b have the same effect.

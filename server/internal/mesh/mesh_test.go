@@ -216,15 +216,47 @@ func TestAddresses(t *testing.T) {
 	})
 }
 
+func (f *fixture) simulateRestore() {
+	f.must(nil, f.Store.Update(f.ctx, func(tx *store.Tx) error {
+		return errors.Join(fleetpause.Set(tx), controller.PauseAfterRestore(tx))
+	}))
+}
+
+func TestPausedNodesWithAnotherAddressOrPeersArePending(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		want := func(edit func(*api.MeshReport), reason string) {
+			t.Helper()
+			f.home.ReportMesh(t, edit)
+			diff, err := f.Controller.ListDifferences(f.ctx, api.ListDifferencesRequest{})
+			f.must(diff, err)
+			got := ""
+			for _, d := range diff.Items {
+				got += d.Reason
+			}
+			f.wantEqual("difference", got, reason)
+			f.wantEqual("applied", f.get(f.home).Applied, reason == "")
+		}
+		f.simulateRestore()
+		want(nil, "")
+		want(func(r *api.MeshReport) { r.Address = "10.0.0.2/24" },
+			"the mesh address is 10.0.0.2/24, but will be 198.19.0.2/20")
+		want(func(r *api.MeshReport) { r.Peers = nil }, "the mesh peers will change: 1 added, 0 removed")
+		f.vps.PutMesh(t, api.MeshSettings{})
+		f.vps.ReportMesh(t, nil)
+		want(func(r *api.MeshReport) { r.Peers = []api.MeshPeerStatus{{NodeID: f.vps.ID}} },
+			"the mesh peers will change: 0 added, 1 removed")
+		f.must(f.Controller.ResumeFleet(f.ctx, api.ResumeFleetRequest{}))
+		want(nil, "")
+	})
+}
+
 func TestRestorePausesMeshChanges(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		office, earlier := f.join("office"), f.join("earlier")
 		f.revoke(earlier)
 		f.Clock.Advance(time.Second)
 		before := f.home.FetchPeers(t).Cursor
-		f.must(nil, f.Store.Update(f.ctx, func(tx *store.Tx) error {
-			return errors.Join(fleetpause.Set(tx), controller.PauseAfterRestore(tx))
-		}))
+		f.simulateRestore()
 		f.wantEqual("restored", f.summary(),
 			api.Mesh{CIDR: api.DefaultMeshCIDR, Nodes: 2, Gateways: 1, Tunnels: 1, PendingNodes: 2, Paused: true})
 		for a, before := range map[*servertest.Agent]int64{f.home: before, office: 0} {

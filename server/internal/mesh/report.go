@@ -36,6 +36,9 @@ type report struct {
 	Health   *api.MeshHealth  `json:"health,omitempty"`
 	Driver   string           `json:"driver,omitempty"`
 	MTU      int              `json:"mtu,omitempty"`
+	// Drift describes how the node differs from the document with that cursor. It is
+	// set only after a restore, when nodes keep using an earlier document.
+	Drift string `json:"drift,omitempty"`
 }
 
 // failure returns the reported health if it shows a problem, and otherwise nil.
@@ -59,10 +62,11 @@ type peerStatus struct {
 // changes its key too often.
 func (s *Service) Report(ctx context.Context, req api.MeshReport) (res api.MeshReportResponse, err error) {
 	caller := auth.CallerFrom(ctx)
-	var peers map[string]string
+	var document api.PeersDocument
+	var names map[string]string
 	// A gateway can have thousands of peers, so they are not read while writing.
 	err = s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
-		peers, err = peerNames(tx, caller.Node)
+		document, names, err = buildDocument(tx, caller.Node)
 		return err
 	})
 	if err != nil {
@@ -77,31 +81,18 @@ func (s *Service) Report(ctx context.Context, req api.MeshReport) (res api.MeshR
 		if err != nil {
 			return err
 		}
+		if document.Paused {
+			after.report.Drift = describeDrift(req, document)
+		}
 		if err := s.saveReport(tx, before, after); err != nil || !after.settings.Enabled {
 			return err
 		}
-		return savePeerStatus(tx, after, req.Peers, peers)
+		return savePeerStatus(tx, after, req.Peers, names)
 	})
 	if s.cfg.Store.IsUniqueViolation(err) {
 		err = api.Errorf(api.Conflict, "another node has this WireGuard public key; generate a new key").WithCause(err)
 	}
 	return res, err
-}
-
-// peerNames returns the names of a node's peers, by ID.
-func peerNames(tx *store.Tx, nodeID string) (map[string]string, error) {
-	m, err := getMember(tx, nodeID)
-	if err != nil || !m.settings.Enabled {
-		return nil, err
-	}
-	others, err := queryMembers(tx, candidates(m.settings.Gateway))
-	names := map[string]string{}
-	for _, other := range others {
-		if m.isPeer(other) {
-			names[other.id] = other.name
-		}
-	}
-	return names, err
 }
 
 // withReport returns m updated with a report that came from the given IP address.

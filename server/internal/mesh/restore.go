@@ -45,16 +45,44 @@ func ResetAfterRestore(tx *store.Tx) error {
 // an operator resumes automatic changes after a restore from a backup.
 func (s *Service) FleetResumed(tx *store.Tx) error { return s.bumpCursors(tx, `TRUE`) }
 
-// Differences returns the nodes whose reported and stored settings differ.
+// describeDrift returns how applying d would change the address or peers of the node
+// that sent r, or "" if it would not. It does not compare settings.
+func describeDrift(r api.MeshReport, d api.PeersDocument) string {
+	if r.Address == "" || d.Address == "" {
+		return ""
+	}
+	if r.Address != d.Address {
+		return fmt.Sprintf("the mesh address is %s, but will be %s", api.OneLine(r.Address, maxNameBytes), d.Address)
+	}
+	removed, added := map[string]bool{}, 0
+	for _, p := range r.Peers {
+		removed[p.NodeID] = true
+	}
+	for _, p := range d.Peers {
+		if !removed[p.NodeID] {
+			added++
+		}
+		delete(removed, p.NodeID)
+	}
+	if added == 0 && len(removed) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("the mesh peers will change: %d added, %d removed", added, len(removed))
+}
+
+// Differences returns the nodes whose reported settings differ from the stored ones
+// and, after a restore, those whose address or peers differ.
 func Differences(tx *store.Tx) (items []api.Difference, err error) {
 	members, err := queryMembers(tx, `m.report <> ''`)
 	for _, m := range members {
-		if m.settingsApplied() {
-			continue
-		}
-		reason := "the node's mesh settings differ from the stored ones and will be replaced"
-		if actual, desired := describeSettings(m.report.Settings), describeSettings(m.settings); actual != desired {
+		reason := m.report.Drift
+		switch actual, desired := describeSettings(m.report.Settings), describeSettings(m.settings); {
+		case actual != desired:
 			reason = fmt.Sprintf("the mesh is %s, but will be %s", actual, desired)
+		case !m.settingsApplied():
+			reason = "the node's mesh settings differ from the stored ones and will be replaced"
+		case reason == "":
+			continue
 		}
 		items = append(items, api.Difference{
 			NodeID: m.id, Node: m.name, Mesh: true, NodeApp: api.NodeApp{Action: api.PlacementUpdate, Reason: reason},

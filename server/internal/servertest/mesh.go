@@ -50,7 +50,7 @@ func (a *Agent) ReportMesh(t testing.TB, edit func(*api.MeshReport)) {
 func (a *Agent) TryReportMesh(t testing.TB, edit func(*api.MeshReport)) error {
 	t.Helper()
 	d := a.FetchPeers(t)
-	r := api.MeshReport{Cursor: d.Cursor, Settings: d.Settings}
+	r := api.MeshReport{Cursor: d.Cursor, Settings: d.Settings, Address: d.Address}
 	if d.Settings.Enabled {
 		r.PublicKey = MeshKey(a.ID)
 		r.Health = &api.MeshHealth{
