@@ -205,11 +205,11 @@ func (s *Service) NodeRemoved(tx *store.Tx, nodeID string) error {
 	if err != nil {
 		return fmt.Errorf("remove node from the mesh: %w", err)
 	}
-	// After a restore, any node may have this one as a peer.
+	// After a restore, any node that runs the mesh may have this one as a peer.
 	if paused, err := isFleetPaused(tx); err != nil || !paused {
 		return err
 	}
-	return s.bumpCursors(tx, `TRUE`)
+	return s.bumpCursors(tx, `id IN (SELECT node_id FROM node_mesh)`)
 }
 
 // update stores a changed member and notifies the nodes that the change affects.

@@ -252,7 +252,8 @@ func TestPausedNodesWithAnotherAddressOrPeersArePending(t *testing.T) {
 
 func TestRestorePausesMeshChanges(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		office, earlier := f.join("office"), f.join("earlier")
+		office, earlier, unrelated := f.join("office"), f.join("earlier"), f.join("unrelated")
+		f.join("outside")
 		f.revoke(earlier)
 		f.Clock.Advance(time.Second)
 		before := f.home.FetchPeers(t).Cursor
@@ -263,8 +264,11 @@ func TestRestorePausesMeshChanges(t *testing.T) {
 			if d := a.FetchPeers(t); !d.Paused || d.Cursor <= before || len(d.RevokedNodes) > 0 {
 				t.Errorf("document of %s = %+v, want it paused with a cursor after %d", a.Name, d, before)
 			}
-			a.ReportMesh(t, func(r *api.MeshReport) { r.Settings = enabled }) // office joined after the backup
 		}
+		joined := func(r *api.MeshReport) { r.Settings = enabled } // after the backup
+		f.wantNotified("office", "", func() { office.ReportMesh(t, joined) })
+		f.wantNotified("", "", func() { office.ReportMesh(t, joined) })
+		f.wantNotified("home office vps", "", func() { f.revoke(unrelated) })
 		office.ReportIngress(t, api.IngressReport{Settings: api.IngressSettings{Enabled: true}})
 		first, err := f.Controller.ListDifferences(f.ctx,
 			api.ListDifferencesRequest{PageRequest: api.PageRequest{Limit: 1}})
@@ -279,8 +283,8 @@ func TestRestorePausesMeshChanges(t *testing.T) {
 
 		// The server does not know that office is a peer of the gateway.
 		f.wantNotified("home vps", "", func() { f.revoke(office) })
-		f.wantEqual("revoked nodes", f.vps.FetchPeers(t).RevokedNodes, []string{office.ID})
-		f.wantNotified("home vps", "home vps", func() {
+		f.wantEqual("revoked nodes", f.vps.FetchPeers(t).RevokedNodes, []string{office.ID, unrelated.ID})
+		f.wantNotified("home outside vps", "home outside vps", func() {
 			f.must(f.Controller.ResumeFleet(f.ctx, api.ResumeFleetRequest{}))
 		})
 		if d := f.vps.FetchPeers(t); d.Paused || d.RevokedNodes != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -186,6 +187,12 @@ func (s *Service) saveReport(tx *store.Tx, before, after member) (err error) {
 	switch {
 	case after.identityChanged(before):
 		err = s.update(tx, before, after)
+	case !after.settings.Enabled && after.report.Settings.Enabled && reflect.DeepEqual(before.report, &report{}):
+		// The node joined the mesh after a backup that was restored. The server did not
+		// know that, so it has not notified the node of revocations.
+		if err = after.save(tx); err == nil {
+			err = node.Peers.BumpCursor(tx, s.cfg.Hub, after.id)
+		}
 	case !reflect.DeepEqual(before, after):
 		err = after.save(tx)
 	}
