@@ -234,14 +234,21 @@ func planUpdate(tx *store.Tx, before, after member) (plan, error) {
 }
 
 func (s *Service) apply(tx *store.Tx, p plan) error {
-	for statement, pairs := range map[string][]servedNode{
-		`INSERT INTO gateway_nodes (gateway_id, node_id) VALUES ($1, $2)`:  p.added,
-		`DELETE FROM gateway_nodes WHERE gateway_id = $1 AND node_id = $2`: p.removed,
-	} {
-		for _, pair := range pairs {
-			if _, err := tx.Exec(statement, pair.gatewayID, pair.nodeID); err != nil {
-				return fmt.Errorf("update the nodes of a gateway: %w", err)
-			}
+	for _, row := range p.added {
+		_, err := tx.Exec(`INSERT INTO gateway_nodes (gateway_id, node_id) VALUES ($1, $2)`, row.gatewayID, row.nodeID)
+		if err == nil {
+			// A concurrent change to the node's routes also writes this row. On
+			// PostgreSQL, it would otherwise not notify the new gateway.
+			_, err = tx.Exec(`UPDATE nodes SET mesh = TRUE WHERE id = $1`, row.nodeID)
+		}
+		if err != nil {
+			return fmt.Errorf("add a node to a gateway: %w", err)
+		}
+	}
+	for _, row := range p.removed {
+		_, err := tx.Exec(`DELETE FROM gateway_nodes WHERE gateway_id = $1 AND node_id = $2`, row.gatewayID, row.nodeID)
+		if err != nil {
+			return fmt.Errorf("remove a node from a gateway: %w", err)
 		}
 	}
 	if len(p.routesChanged) > 0 {

@@ -12,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/mesh"
+	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -293,30 +294,41 @@ func TestRestorePausesMeshChanges(t *testing.T) {
 	})
 }
 
-// Without the lock, PostgreSQL would let a new gateway and a new node miss each other.
+// PostgreSQL runs transactions concurrently, each on its own snapshot.
 func TestConcurrentChangesSeeEachOther(t *testing.T) {
 	first, second := servertest.Pair(t)
 	f := newFixture(t, first)
-	const pairs = 4
-	var changes []func()
-	for i := range pairs {
-		g, n := f.join(fmt.Sprint("g", i)), f.join(fmt.Sprint("n", i))
-		g.PutIngress(t, api.IngressSettings{Enabled: true})
-		g.PutMesh(t, enabled) // so that it needs no address, which would also conflict
-		for a, settings := range map[*servertest.Agent]api.MeshSettings{g.WithServer(second): gateway, n: enabled} {
-			changes = append(changes, func() {
-				req := api.PutNodeMeshRequest{Node: a.ID, MeshSettings: settings}
-				if _, err := a.Mesh.PutNode(f.ctx, req); err != nil {
-					t.Error(err)
-				}
-			})
+	f.vps.PutMesh(t, enabled)
+	office, site := f.add("office", enabled), api.Labels{"site": "x"}
+	// overlap commits a change on the other server after fn's snapshot is taken.
+	overlap := func(settings api.MeshSettings, fn func(*store.Tx) error) {
+		commit := sync.OnceFunc(func() { f.vps.WithServer(second).PutMesh(t, settings) })
+		f.must(nil, f.Store.Update(f.ctx, func(tx *store.Tx) error {
+			if _, err := node.Find(tx, "vps"); err != nil {
+				return err
+			}
+			commit()
+			return fn(tx)
+		}))
+	}
+
+	overlap(api.MeshSettings{Enabled: true, Gateway: true, GatewayLabels: site}, func(tx *store.Tx) error {
+		if _, err := tx.Exec(`UPDATE nodes SET labels = $2 WHERE id = $1`, office.ID, store.JSON(site)); err != nil {
+			return err
 		}
-	}
-	f.vps.PutMesh(t, api.MeshSettings{}) // so that the changes do not conflict on its cursor
-	var wg sync.WaitGroup
-	for _, change := range changes {
-		wg.Go(change)
-	}
-	wg.Wait()
-	f.wantEqual("served nodes", f.Count(t, `FROM gateway_nodes`), pairs*2*pairs)
+		return f.Mesh.NodeRelabeled(tx, node.Row{ID: office.ID}, node.Row{ID: office.ID, Labels: site})
+	})
+	f.wantServed("vps>office")
+
+	// A change to a node's routes must see a gateway that has no key yet.
+	f.vps.PutMesh(t, api.MeshSettings{})
+	f.vps.ReportMesh(t, nil)
+	var gateways int
+	overlap(gateway, func(tx *store.Tx) error {
+		if _, err := tx.Exec(`UPDATE nodes SET mesh_routes_digest = 'x' WHERE id = $1`, f.home.ID); err != nil {
+			return err
+		}
+		return tx.QueryRow(`SELECT COUNT(*) FROM gateway_nodes WHERE node_id = $1`, f.home.ID).Scan(&gateways)
+	})
+	f.wantEqual("gateways of home", gateways, 1)
 }
