@@ -16,6 +16,9 @@ import (
 type nodeStatus struct {
 	member
 	presence api.Presence
+	// peerJSON is decoded into peers on first use, because a gateway's is large and a
+	// page of a list needs few of them.
+	peerJSON string
 	peers    map[string]peerStatus // by node ID
 }
 
@@ -61,7 +64,7 @@ func (s *Service) queryStatus(tx *store.Tx, condition string, args ...any) ([]*n
 	}
 	nodes, err := store.Collect(rows, func(row store.Scanner) (n *nodeStatus, err error) {
 		n = &nodeStatus{}
-		n.member, err = scanMember(row, store.JSON(&n.peers))
+		n.member, err = scanMember(row, &n.peerJSON)
 		return n, err
 	})
 	nodes = slices.DeleteFunc(nodes, func(n *nodeStatus) bool { return !n.settings.Enabled && n.applied() })

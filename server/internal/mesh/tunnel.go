@@ -1,6 +1,7 @@
 package mesh
 
 import (
+	"encoding/json"
 	"fmt"
 	"iter"
 
@@ -81,6 +82,10 @@ func (t tunnel) reportedStatus() (status peerStatus, from *nodeStatus) {
 
 // statusOf returns what n has reported about its tunnel to peer.
 func (n *nodeStatus) statusOf(peer *nodeStatus) peerStatus {
+	if n.peerJSON != "" {
+		_ = json.Unmarshal([]byte(n.peerJSON), &n.peers) // the server encoded it
+		n.peerJSON = ""
+	}
 	if status, ok := n.peers[peer.id]; ok {
 		return status
 	}
