@@ -121,11 +121,11 @@ func parseCertificate(req api.PutCertificateRequest, now time.Time) (c api.Certi
 			"the certificate cannot be used for TLS; use an ECDSA P-256 or P-384 key, or RSA with 2048 to 8192 bits")
 	}
 	c = api.Certificate{
-		Name: req.Name, Issuer: sanitize(leaf.Issuer.CommonName, maxNameBytes),
+		Name: req.Name, Issuer: api.OneLine(leaf.Issuer.CommonName, maxNameBytes),
 		ExpiresAt: leaf.NotAfter, UpdatedAt: now,
 	}
 	for _, host := range leaf.DNSNames {
-		c.Hosts = append(c.Hosts, sanitize(host, maxNameBytes))
+		c.Hosts = append(c.Hosts, api.OneLine(host, maxNameBytes))
 	}
 	return c, nil
 }

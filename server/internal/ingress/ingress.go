@@ -12,7 +12,6 @@ import (
 	"context"
 	"fmt"
 	"reflect"
-	"slices"
 	"sync"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -151,17 +150,14 @@ func (s *Service) Put(ctx context.Context, req api.PutNodeIngressRequest) (res a
 }
 
 func (s *Service) checkNode(tx *store.Tx, n node.Row, enable bool) error {
-	switch hello, _ := s.cfg.Nodes.Hello(n.ID); {
+	switch {
 	case n.Status != api.StatusActive:
 		return api.Errorf(api.NodeInactive, "node %s has status %s; ingress requires an active node", n.Name, n.Status)
 	case !enable:
 		return checkNotGateway(tx, n)
-	case n.Tier != nil && *n.Tier < int(api.TierManage):
-		return api.Errorf(api.TierTooLow,
-			"node %s allows tier %d, but ingress requires tier %d", n.Name, *n.Tier, api.TierManage)
-	case hello != nil && !slices.Contains(hello.Capabilities, api.CapabilityIngress):
-		return api.Errorf(api.CapabilityMissing,
-			"the agent on node %s does not support ingress; upgrade the agent", n.Name)
+	}
+	if err := s.cfg.Nodes.CheckSupport(n, api.CapabilityIngress, "ingress"); err != nil {
+		return err
 	}
 	t, err := getTable(tx, n.ID)
 	if err != nil {

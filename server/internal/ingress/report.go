@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -88,20 +87,16 @@ func (s *Service) Report(ctx context.Context, req api.IngressReport) (res api.In
 	})
 }
 
-// sanitize returns untrusted text as one printable line.
-func sanitize(text string, limit int) string {
-	return api.Truncate(strings.Join(strings.Fields(api.Printable(text)), " "), limit)
-}
-
 // newReport sanitizes a request. It retains only the status of the routes in t.
 func newReport(req api.IngressReport, t *table) (r report) {
 	if !req.Settings.Enabled {
 		return r
 	}
 	h := *cmp.Or(req.Health, &api.IngressHealth{Reason: api.IngressStarting})
-	h.Reason, h.Message = api.IngressReason(sanitize(string(h.Reason), 40)), sanitize(h.Message, api.MaxMessage)
+	h.Reason = api.IngressReason(api.OneLine(string(h.Reason), 40))
+	h.Message = api.OneLine(h.Message, api.MaxMessage)
 	r = report{
-		Health: &h, Proxy: sanitize(req.Proxy, maxNameBytes), InternalCA: sanitizeCA(req.InternalCA),
+		Health: &h, Proxy: api.OneLine(req.Proxy, maxNameBytes), InternalCA: sanitizeCA(req.InternalCA),
 		Routes: map[string]routeStatus{}, Certificates: map[string]api.CertificateStatus{},
 	}
 	routes, usesTLS := map[string]api.AppRoute{}, map[string]bool{}
@@ -120,10 +115,10 @@ func newReport(req api.IngressReport, t *table) (r report) {
 				s.State, s.Message = api.RouteUnavailable, cmp.Or(s.Message, "no node is ready and reachable")
 			}
 		}
-		r.Routes[key] = routeStatus{s.State, sanitize(s.Message, api.MaxRouteMessage)}
+		r.Routes[key] = routeStatus{s.State, api.OneLine(s.Message, api.MaxRouteMessage)}
 	}
 	for _, c := range req.Certificates {
-		c.Issuer, c.Error = sanitize(c.Issuer, maxNameBytes), sanitize(c.Error, api.MaxRouteMessage)
+		c.Issuer, c.Error = api.OneLine(c.Issuer, maxNameBytes), api.OneLine(c.Error, api.MaxRouteMessage)
 		c.ExpiresAt = store.Time(max(0, store.Millis(c.ExpiresAt)))
 		if c.ExpiresAt != nil && c.ExpiresAt.Year() > 9999 { // cannot be encoded
 			c.ExpiresAt = nil
