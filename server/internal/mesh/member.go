@@ -73,7 +73,8 @@ const memberColumns = `n.id, n.name, n.labels, n.online, n.seen_at, n.peers_curs
 	COALESCE(m.settings, ''), COALESCE(m.address, ''), COALESCE(m.public_key, ''),
 	COALESCE(m.detected_host, ''), COALESCE(m.limit_resets_at, 0), COALESCE(m.report, '{}')`
 
-const fromMembers = ` FROM node_mesh m JOIN nodes n ON n.id = m.node_id WHERE n.status = 'active' AND `
+// fromMembers uses CROSS JOIN to keep SQLite from scanning all nodes.
+const fromMembers = ` FROM node_mesh m CROSS JOIN nodes n WHERE n.id = m.node_id AND n.status = 'active' AND `
 
 // scanMember reads memberColumns, followed by any other columns.
 func scanMember(row store.Scanner, other ...any) (m member, err error) {
