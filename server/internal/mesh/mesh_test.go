@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/mesh"
@@ -168,6 +169,7 @@ func TestRemovedNodeIsWithdrawnFromItsPeers(t *testing.T) {
 }
 
 func TestGatewayRoutesMustFit(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	f := newFixture(t, servertest.New(t, servertest.SQLite(t)))
 	site := api.Labels{"site": "x"}

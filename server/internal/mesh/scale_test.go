@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -41,6 +42,7 @@ func TestAddingANodeUpdatesOnlyItsPeers(t *testing.T) {
 }
 
 func TestLargestMesh(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	f := newFixture(t, servertest.New(t, servertest.SQLite(t)))
 	label := strings.Repeat("a", 60) + "."
