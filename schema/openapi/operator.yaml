@@ -14372,7 +14372,7 @@ components:
           type: string
         mesh:
           type: boolean
-          description: The node's mesh settings differ.
+          description: The node's mesh settings, address or peers differ.
     DifferencePage:
       description: Page is one page of a list. It may hold fewer items than the limit
         even when more follow.
@@ -16232,7 +16232,8 @@ components:
         health:
           $ref: '#/components/schemas/MeshHealth'
           description: Last reported state. Omitted if the node has not reported on
-            these settings, is offline or has the mesh disabled.
+            these settings or is offline. If the mesh is disabled, it is present only
+            if removing it failed.
         driver:
           type: string
           description: 'The WireGuard implementation: kernel or userspace.'
