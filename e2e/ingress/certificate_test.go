@@ -15,9 +15,9 @@ import (
 func (f *fixture) writeCertificate(name, subjectAltName string) (certPEM, keyPEM string) {
 	f.t.Helper()
 	path := filepath.Join(f.Dir, name)
-	f.shell(fmt.Sprintf("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 90 "+
+	f.RunOnNode(fmt.Sprintf("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 90 "+
 		"-subj /CN=%s -addext 'subjectAltName=%s' -out %[3]s.crt -keyout %[3]s.key", name, subjectAltName, path))
-	return f.shell("cat " + path + ".crt"), f.shell("cat " + path + ".key")
+	return f.RunOnNode("cat " + path + ".crt"), f.RunOnNode("cat " + path + ".key")
 }
 
 func (f *fixture) trust(certPEM string) {

@@ -106,9 +106,9 @@ func TestProcessDeploysDropNoRequests(t *testing.T) {
 	for i := 1; i <= 3; i++ {
 		deploy(i)
 	}
-	before := f.shell("pidof echoapp")
+	before := f.RunOnNode("pidof echoapp")
 	f.Beckon("deploy", "shop")
-	if after := f.shell("pidof echoapp"); after != before {
+	if after := f.RunOnNode("pidof echoapp"); after != before {
 		t.Errorf("PID after deploying no change = %s, want %s", after, before)
 	}
 	finish()

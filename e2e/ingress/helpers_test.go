@@ -155,16 +155,6 @@ func (f *fixture) waitForCondition(reason api.IngressReason) {
 	})
 }
 
-// shell runs a command on the node and returns its output.
-func (f *fixture) shell(command string) string {
-	f.t.Helper()
-	p := f.StartOnNode(command)
-	if code, err := p.Wait(wait.Timeout); code != 0 || err != nil {
-		f.t.Fatalf("%s: exit code %d, %v\n%s", command, code, err, p.Stderr())
-	}
-	return strings.TrimSpace(p.Stdout())
-}
-
 func (f *fixture) caddyReloadCount() int {
 	return strings.Count(f.Server.Logs(), "ingress configuration loaded")
 }

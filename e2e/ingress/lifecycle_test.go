@@ -21,7 +21,7 @@ func TestServesWithoutAgentAndServer(t *testing.T) {
 			if mode == "image" {
 				must(t, os.Remove(filepath.Join(f.PathDir, "caddy")))
 				caddy := filepath.Join(f.Dir, "caddy") // with the same capability as in the official image
-				f.shell(fmt.Sprintf("cp %s %s && /sbin/setcap cap_net_bind_service=+ep %[2]s",
+				f.RunOnNode(fmt.Sprintf("cp %s %s && /sbin/setcap cap_net_bind_service=+ep %[2]s",
 					testbed.IngressTool(t, "caddy"), caddy))
 				f.Engine.Import(engine.Image{
 					Name: api.DefaultCaddyImage, Binaries: map[string]string{"caddy": caddy},
@@ -32,18 +32,18 @@ func TestServesWithoutAgentAndServer(t *testing.T) {
 			const url = "https://shop.internal:8443/"
 			f.waitForResponse(url, "200 1 ")
 			f.wantResponse("http://shop.internal:800", "308 "+url)
-			if uid := f.shell("stat -c %u /proc/$(pidof caddy)"); uid == "0" {
+			if uid := f.RunOnNode("stat -c %u /proc/$(pidof caddy)"); uid == "0" {
 				t.Error("Caddy runs as root")
 			}
-			if got := f.shell("ss -Hltunp | grep -c caddy"); got != "2" {
+			if got := f.RunOnNode("ss -Hltunp | grep -c caddy"); got != "2" {
 				t.Errorf("Caddy listens on %s ports, want only HTTP and HTTPS", got)
 			}
-			f.shell("! setpriv --reuid 65534 --regid 65534 --clear-groups ls /run/beckon-*-ingress/caddy.json")
+			f.RunOnNode("! setpriv --reuid 65534 --regid 65534 --clear-groups ls /run/beckon-*-ingress/caddy.json")
 
 			f.Server.Stop()
 			f.Node.Process.Kill()
 			f.wantResponse(url, "200 1 ")
-			f.shell("pid=$(pidof caddy); kill -9 $pid; while [ -e /proc/$pid ]; do sleep 0.1; done")
+			f.RunOnNode("pid=$(pidof caddy); kill -9 $pid; while [ -e /proc/$pid ]; do sleep 0.1; done")
 			f.waitForResponse(url, "200 1 ")
 
 			f.Engine.Kill()
@@ -62,7 +62,8 @@ func TestServesWithoutAgentAndServer(t *testing.T) {
 			_, err := f.Node.Process.Wait(wait.Timeout)
 			must(t, err)
 			f.wantResponse(url, ".*refused")
-			f.shell(fmt.Sprintf("! ls -d /run/beckon-*-ingress %[1]s-ingress %[1]s/routes.json | grep .", f.Node.State))
+			f.RunOnNode(fmt.Sprintf(
+				"! ls -d /run/beckon-*-ingress %[1]s-ingress %[1]s/routes.json | grep .", f.Node.State))
 		})
 	}
 }

@@ -105,7 +105,7 @@ func TestTrafficCounts(t *testing.T) {
 		t.Errorf("the agent sent %q to the server", leak)
 	}
 	entry := regexp.MustCompile(`^{"duration":[\d.e-]+,"status":\d+(,"host":"(\*\.)?shop\.test")?}$`)
-	for line := range strings.SplitSeq(f.shell("cat /run/beckon-*-ingress/caddy/access.log"), "\n") {
+	for line := range strings.SplitSeq(f.RunOnNode("cat /run/beckon-*-ingress/caddy/access.log"), "\n") {
 		if !entry.MatchString(line) {
 			t.Fatalf("access log entry = %s, want only the duration, status and routed host", line)
 		}

@@ -267,6 +267,12 @@ var Labels = api.Labels{"machine": "this"}
 // It passes flags to beckon-agent join.
 func (c *Cluster) Join(name string, flags ...string) *Node {
 	c.t.Helper()
+	return c.JoinFrom(nil, nil, name, flags...)
+}
+
+// JoinFrom is like [Cluster.Join], but sets [Node.Namespace] and [Node.Env] first.
+func (c *Cluster) JoinFrom(namespace Namespace, env []string, name string, flags ...string) *Node {
+	c.t.Helper()
 	token := Must(c, api.CreateJoinToken, api.CreateJoinTokenRequest{
 		Name: name, Labels: Labels, AllowMachineReuse: true, AutoApprove: true,
 	})
@@ -275,7 +281,7 @@ func (c *Cluster) Join(name string, flags ...string) *Node {
 		stateRoot = c.t.TempDir()
 	}
 	n := &Node{ID: token.NodeID, Name: name, State: filepath.Join(stateRoot, name), cluster: c}
-	n.faultFile = filepath.Join(c.logDir, name+".fault")
+	n.Namespace, n.Env, n.faultFile = namespace, env, filepath.Join(c.logDir, name+".fault")
 	n.join(token, flags...)
 	return n
 }

@@ -6,6 +6,7 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -49,13 +50,14 @@ type Engine struct {
 // New starts an engine that has no images. It requires root.
 func New(t testing.TB, kind Kind) *Engine {
 	t.Helper()
-	testenv.SkipIfShort(t)
-	for _, binary := range []string{"docker", "dockerd", "tini"} {
-		if _, err := exec.LookPath(binary); err != nil {
-			testenv.SkipOrFailInCI(t, "this test needs root and the packages docker.io and tini: "+err.Error())
-		}
-	}
-	network := netns.New(t)
+	testenv.Tools(t, "docker", "dockerd", "tini")
+	e := newStopped(t, kind, netns.New(t))
+	e.Start()
+	return e
+}
+
+func newStopped(t testing.TB, kind Kind, network *netns.Namespace) *Engine {
+	t.Helper()
 	dir, err := os.MkdirTemp("", "beckon-engine-") // t.TempDir can be too long for a socket path
 	if err != nil {
 		t.Fatal(err)
@@ -67,7 +69,6 @@ func New(t testing.TB, kind Kind) *Engine {
 			t.Error(err)
 		}
 	})
-	e.Start()
 	return e
 }
 
@@ -79,7 +80,13 @@ iptables -t nat -F && iptables -t nat -X && ip neigh flush all && exec tini -- "
 // Start starts the engine and waits until it responds.
 func (e *Engine) Start() {
 	e.t.Helper()
-	command, env := e.command()
+	e.startInit(e.command())
+	e.waitForAPI(e.process)
+}
+
+// startInit runs a command in new mount and PID namespaces.
+func (e *Engine) startInit(command, env []string) {
+	e.t.Helper()
 	p, err := proc.Start(e.Network.Enter(proc.Spec{
 		Name: "engine", LogDir: e.dir, Path: "unshare", Env: proc.Environ(append(env, "NO_PROXY=*")...),
 		Args: append([]string{"--pid", "--kill-child", "--mount-proc", "sh", "-c", startScript, "sh"}, command...),
@@ -88,6 +95,11 @@ func (e *Engine) Start() {
 		e.t.Fatal(err)
 	}
 	e.process = p
+}
+
+// waitForAPI waits until the daemon, which p runs, responds.
+func (e *Engine) waitForAPI(p *proc.Process) {
+	e.t.Helper()
 	wait.For(e.t, "the engine", func() error {
 		if !p.Running() {
 			e.t.Fatalf("engine exited during startup:\n%s", p.Stderr())
@@ -108,7 +120,7 @@ network_backend = "netavark"
 // and additional environment.
 func (e *Engine) command() (args, env []string) {
 	path, data := filepath.Join(e.dir, "config"), filepath.Join(e.dir, "data")
-	config := fmt.Sprintf(`{"insecure-registries": ["%s/32"]}`, e.Network.GatewayIP)
+	config := fmt.Sprintf(`{"insecure-registries": ["%s/32"]}`, cmp.Or(e.Network.GatewayIP, "127.0.0.1"))
 	args = []string{"dockerd", "--config-file", path, "--host", e.Host, "--data-root", data, "--dns", "127.0.0.1"}
 	switch e.kind {
 	case Containerd:

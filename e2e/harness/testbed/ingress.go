@@ -3,6 +3,7 @@ package testbed
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/beckon-fleet/beckon/e2e/harness/build"
@@ -10,6 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/mitmproxy"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
 // EchoImage runs the command in the directory echoapp. [NewIngress] creates it.
@@ -33,13 +35,7 @@ func NewIngress(t testing.TB, binDir string) *Ingress {
 	b.Proxy = b.intercept()
 	b.Server.Start("")
 
-	app := filepath.Join(b.Dir, "echo", "echoapp")
-	if err := build.Static("./e2e/harness/testbed/echoapp", app); err != nil {
-		t.Fatal(err)
-	}
-	b.Engine.Import(engine.Image{
-		Name: EchoImage, Binaries: map[string]string{"echoapp": app}, Instructions: []string{`CMD ["echoapp"]`},
-	})
+	b.importEchoImage()
 	if err := os.Symlink(IngressTool(t, "caddy"), filepath.Join(b.PathDir, "caddy")); err != nil {
 		t.Fatal(err)
 	}
@@ -47,6 +43,20 @@ func NewIngress(t testing.TB, binDir string) *Ingress {
 	b.Node.Namespace, b.Node.Env = b.Engine, []string{"DOCKER_HOST=" + b.Engine.Host, "PATH=" + b.PathDir}
 	b.Node.Start("")
 	return b
+}
+
+// importEchoImage creates [EchoImage] from echo/echoapp, which it builds if needed.
+func (b *Testbed) importEchoImage() {
+	b.t.Helper()
+	app := filepath.Join(b.Dir, "echo", "echoapp")
+	if _, err := os.Stat(app); err != nil {
+		if err := build.Static("./e2e/harness/testbed/echoapp", app); err != nil {
+			b.t.Fatal(err)
+		}
+	}
+	b.Engine.Import(engine.Image{
+		Name: EchoImage, Binaries: map[string]string{"echoapp": app}, Instructions: []string{`CMD ["echoapp"]`},
+	})
 }
 
 // IngressTool returns the path of caddy or pebble, which scripts/setup.sh builds.
@@ -64,7 +74,7 @@ func IngressTool(t testing.TB, name string) string {
 }
 
 // StartOnNode starts a shell command on the node. It is killed when the test ends.
-func (b *Ingress) StartOnNode(command string) *proc.Process {
+func (b *Testbed) StartOnNode(command string) *proc.Process {
 	b.t.Helper()
 	p, err := proc.Start(b.Engine.Enter(proc.Spec{
 		Name: "command", LogDir: b.t.TempDir(), Path: "sh", Args: []string{"-c", command}, Env: proc.Environ(),
@@ -74,4 +84,15 @@ func (b *Ingress) StartOnNode(command string) *proc.Process {
 	}
 	b.t.Cleanup(p.Kill)
 	return p
+}
+
+// RunOnNode runs a shell command on the node and returns its trimmed output. It
+// fails the test if the command does.
+func (b *Testbed) RunOnNode(command string) string {
+	b.t.Helper()
+	p := b.StartOnNode(command)
+	if code, err := p.Wait(wait.Timeout); code != 0 || err != nil {
+		b.t.Fatalf("%s: exit code %d, %v\n%s%s", command, code, err, p.Stdout(), p.Stderr())
+	}
+	return strings.TrimSpace(p.Stdout())
 }

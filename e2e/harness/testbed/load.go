@@ -10,16 +10,24 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"testing"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/connectproxy"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
 // Transport returns an HTTP/1.1 transport that sends every request to the node. It
 // trusts the node's internal CA.
 func (b *Ingress) Transport() *http.Transport {
+	b.t.Helper()
+	return b.transport(new(net.Dialer).DialContext, b.Engine.Network.InternalIP)
+}
+
+// transport returns a transport that connects to ip with dial.
+func (b *Testbed) transport(dial connectproxy.DialFunc, ip string) *http.Transport {
 	b.t.Helper()
 	roots := x509.NewCertPool()
 	ingress := cluster.Must(b.Server, api.GetNodeIngress, api.NodeRequest{Node: b.Node.ID})
@@ -28,14 +36,14 @@ func (b *Ingress) Transport() *http.Transport {
 		TLSClientConfig: &tls.Config{RootCAs: roots}, MaxIdleConnsPerHost: 100, ResponseHeaderTimeout: wait.Timeout,
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 			_, port, _ := net.SplitHostPort(address)
-			return new(net.Dialer).DialContext(ctx, network, net.JoinHostPort(b.Engine.Network.InternalIP, port))
+			return dial(ctx, network, net.JoinHostPort(ip, port))
 		},
 	}
 	b.t.Cleanup(t.CloseIdleConnections)
 	return t
 }
 
-// LoadResult summarizes the requests of [Ingress.StartLoad].
+// LoadResult summarizes the requests of [StartLoad].
 type LoadResult struct {
 	Sent     int
 	Failures []string
@@ -44,11 +52,18 @@ type LoadResult struct {
 	MaxDelay time.Duration
 }
 
-// StartLoad sends 200 requests per second to the echo app until stop is called. It
-// mixes GET and POST, reused and new connections, plain HTTP, HTTP/1.1 and HTTP/2
-// over TLS, and slow requests. No request is retried.
+// StartLoad calls [StartLoad] with 200 requests per second.
 func (b *Ingress) StartLoad(plainHost, tlsHost string) (stop func() LoadResult) {
-	reused, fresh, http2 := b.Transport(), b.Transport(), b.Transport()
+	return StartLoad(b.t, b.Transport(), 200, plainHost, tlsHost)
+}
+
+// StartLoad sends requests to the echo app until stop is called. It mixes GET and
+// POST, reused and new connections, plain HTTP, HTTP/1.1 and HTTP/2 over TLS, and
+// slow requests. No request is retried.
+func StartLoad(
+	t testing.TB, base *http.Transport, perSecond int, plainHost, tlsHost string,
+) (stop func() LoadResult) {
+	reused, fresh, http2 := base.Clone(), base.Clone(), base.Clone()
 	fresh.DisableKeepAlives = true
 	http2.Protocols = new(http.Protocols)
 	http2.Protocols.SetHTTP2(true)
@@ -90,15 +105,17 @@ func (b *Ingress) StartLoad(plainHost, tlsHost string) (stop func() LoadResult) 
 	wg.Go(func() {
 		for i, start := 0, time.Now(); ctx.Err() == nil; i++ {
 			wg.Go(func() { send(i) })
-			time.Sleep(time.Until(start.Add(time.Duration(i+1) * time.Second / 200)))
+			time.Sleep(time.Until(start.Add(time.Duration(i+1) * time.Second / time.Duration(perSecond))))
 		}
 	})
 	stop = func() LoadResult {
 		cancel()
 		wg.Wait()
+		reused.CloseIdleConnections()
+		http2.CloseIdleConnections()
 		return result
 	}
-	b.t.Cleanup(func() { stop() })
+	t.Cleanup(func() { stop() })
 	return stop
 }
 

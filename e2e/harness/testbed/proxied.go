@@ -51,7 +51,12 @@ func (b *Testbed) AddProxiedNode(name string) *Proxied {
 // the node can reach. The node's engine accepts it as an insecure registry.
 func (b *Testbed) ServeToNode(handler http.Handler) string {
 	b.t.Helper()
-	server := &httptest.Server{Listener: b.listen(b.Engine.Network.GatewayIP), Config: &http.Server{Handler: handler}}
+	return b.serve(b.listen(b.Engine.Network.GatewayIP), handler)
+}
+
+// serve serves plain HTTP until the test ends, and returns the listener's address.
+func (b *Testbed) serve(listener net.Listener, handler http.Handler) string {
+	server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: handler}}
 	server.Start()
 	b.t.Cleanup(server.Close)
 	return server.Listener.Addr().String()

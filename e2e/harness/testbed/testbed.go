@@ -100,10 +100,14 @@ func (b *Testbed) intercept(options ...func(*http.Server)) *mitmproxy.Proxy {
 func newEngine(t testing.TB, kind engine.Kind) *engine.Engine {
 	t.Helper()
 	e := engine.New(t, kind)
+	importBusyBox(e)
+	return e
+}
+
+func importBusyBox(e *engine.Engine) {
 	e.Import(engine.Image{
 		Name: BusyBox, Instructions: []string{`CMD ["sh", "-c", "trap exit TERM; sleep 86400 & wait"]`},
 	})
-	return e
 }
 
 func (b *Testbed) join(name string, flags ...string) {
