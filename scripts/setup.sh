@@ -166,7 +166,7 @@ need_test_basics() {
 	need_packages gcc=gcc /usr/include/stdlib.h=libc6-dev curl=curl jq=jq openssl=openssl git=git
 	need_postgres_server
 	need_docker
-	need_packages ip=iproute2 nsenter=util-linux tini=tini
+	need_packages ip=iproute2 nsenter=util-linux tini=tini /usr/sbin/iptables=iptables /usr/sbin/nft=nftables
 	need_app_images
 }
 
@@ -282,7 +282,7 @@ need_suite() {
 		need_packages pgrep=procps
 		need_ingress_tools
 		;;
-	compat) need_ingress_tools ;;
+	compat | mesh) need_ingress_tools ;;
 	console) need_packages chromium=chromium ;;
 	database)
 		need_postgres 15 bookworm

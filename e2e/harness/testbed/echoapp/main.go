@@ -4,7 +4,8 @@
 //
 // The query parameters delay and status control a response. /events is an event
 // stream, and /socket upgrades the connection and echoes it. /healthz fails if
-// $BROKEN is set or /tmp/broken exists.
+// $BROKEN is set or /tmp/broken exists. /headers responds with the request's
+// headers, and /download with 10 MB from ChaCha8 with a zero seed.
 package main
 
 import (
@@ -12,6 +13,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
@@ -36,6 +38,13 @@ func main() {
 		if _, err := os.Stat("/tmp/broken"); err == nil || os.Getenv("BROKEN") != "" {
 			w.WriteHeader(http.StatusInternalServerError)
 		}
+	})
+	http.HandleFunc("/headers", func(w http.ResponseWriter, r *http.Request) {
+		r.Header.Set("Host", r.Host)
+		r.Header.Write(w)
+	})
+	http.HandleFunc("/download", func(w http.ResponseWriter, _ *http.Request) {
+		io.CopyN(w, rand.NewChaCha8([32]byte{}), 10_000_000)
 	})
 	http.HandleFunc("/events", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/event-stream")
