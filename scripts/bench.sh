@@ -30,6 +30,7 @@ scale) pattern=$scale/SQLite ;;
 postgres) pattern=$scale/PostgreSQL ;;
 rollout) pattern=GatedRollout/SQLite ;;
 agent) pattern='^Benchmark(IdleAgent|Size)$' ;;
+mesh) pattern='^BenchmarkMesh' ;;
 workloads) pattern='^Benchmark(History|Deploy|Database|Ingress|Registry)' ;;
 esac
 

@@ -16,6 +16,7 @@ var mainPackages = map[string]string{
 	"beckon-agent":   "./agent/cmd/beckon-agent",
 	"baselineserver": "./e2e/bench/baselineserver",
 	"baselineagent":  "./e2e/bench/baselineagent",
+	"wireguard-go":   "golang.zx2c4.com/wireguard",
 }
 
 // binarySet is a temporary directory of binaries that are built on first use.

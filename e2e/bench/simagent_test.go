@@ -49,6 +49,7 @@ type simulatedAgent struct {
 	offset int64         // spreads the fleet's metrics samples over the heartbeats
 	wakeup chan struct{} // wakes runCommands
 	resume chan struct{} // ends the backoff of runStream
+	mesh   simulatedMesh
 
 	seq           int64 // owned by runHeartbeats
 	cursor        atomic.Int64
@@ -66,6 +67,7 @@ func newSimulatedAgent(n node, s *server, stats *agentStats, index, fleetSize in
 		node: n, conn: n.connect(s.agentURL, true), stats: stats, noop: s.binary == "baselineserver",
 		phase:  heartbeatInterval * time.Duration(index) / time.Duration(fleetSize),
 		offset: int64(index), wakeup: make(chan struct{}, 1), resume: make(chan struct{}, 1),
+		mesh: simulatedMesh{wakeup: make(chan struct{}, 1)},
 	}
 }
 
@@ -170,6 +172,7 @@ func (a *simulatedAgent) observe(c api.Cursors) {
 	if c.Commands != nil && *c.Commands > a.cursor.Load() {
 		notify(a.wakeup)
 	}
+	a.mesh.observe(c)
 }
 
 // runStream keeps the event stream open.
