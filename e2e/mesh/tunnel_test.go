@@ -1,0 +1,26 @@
+package mesh
+
+import (
+	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/suite"
+	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
+)
+
+// This test needs neither Caddy nor Docker. It listens on the proxy port itself.
+func TestTunnelThroughNAT(t *testing.T) {
+	t.Parallel()
+	f := &fixture{Mesh: testbed.NewMesh(t, suite.BinDir(t)), t: t}
+	vps, home := f.addMachine("vps", machine{DropInput: true}), f.addMachine("home", machine{BehindNAT: true})
+	f.listen(home, api.MeshProxyPort)
+	address := f.EnableTunnel(vps, home)
+	f.waitForConnection(vps, address, api.MeshProxyPort)
+
+	home.Node.Process.Kill() // otherwise it would remove its own end of the tunnel
+	f.waitForConnection(vps, address, api.MeshProxyPort)
+	cluster.Must(f.Server, api.RevokeNode, api.RevokeNodeRequest{Node: "home"})
+	f.waitForConfirmation()
+	f.wantBlocked("the former gateway", vps.Host, address, api.MeshProxyPort)
+}
