@@ -95,6 +95,8 @@ func (p *Prober) Run(ctx context.Context) {
 	for failures, unpausedAt := 0, time.Now(); limiter.Wait(ctx) == nil; {
 		wait, pad := p.observer.PollWait(), last.Err != nil || time.Since(paddedAt) > paddingInterval
 		if pad {
+			// An open connection keeps its segment size if the MTU is raised.
+			p.transport.CloseIdleConnections()
 			paddedAt = time.Now()
 		}
 		status, err := p.probe(ctx, applied, wait, pad)
