@@ -30,8 +30,8 @@ type peerSpec struct {
 	address netip.Addr
 }
 
-// parseDocument validates a document. It leaves out invalid peers instead of
-// rejecting it, because the document may also remove a revoked one.
+// parseDocument validates a document. It skips invalid peers instead of rejecting
+// the whole document, which may also remove a revoked peer.
 func parseDocument(doc state.Peers) *spec {
 	s := &spec{doc: doc}
 	if !doc.Settings.Enabled {

@@ -15,7 +15,7 @@ var errUnprotected = errors.New("the mesh interface would be unprotected")
 
 // A firewall restricts the mesh interface to ingress traffic.
 type firewall struct {
-	link string
+	link string // name of the mesh interface
 	log  *slog.Logger
 	// restrict drops traffic in the mangle table, which no rule of Docker or ufw can
 	// override. PREROUTING sees destinations before Docker translates them.
@@ -93,9 +93,9 @@ func (f *firewall) ensureDrops(ctx context.Context, s *spec, proxyUID int) error
 }
 
 // ensureAccepts admits mesh traffic, and opens a UDP port unless it is 0. It checks
-// unchanged rules only once per hostInterval.
+// unchanged rules only once per hostCheckInterval.
 func (f *firewall) ensureAccepts(ctx context.Context, port int) error {
-	if f.accept.Installed() && port == f.acceptedPort && time.Since(f.acceptedAt) < hostInterval {
+	if f.accept.Installed() && port == f.acceptedPort && time.Since(f.acceptedAt) < hostCheckInterval {
 		return nil
 	}
 	var inner, tunnel []string
@@ -109,7 +109,7 @@ func (f *firewall) ensureAccepts(ctx context.Context, port int) error {
 		return err
 	}
 	if err := f.ensureChain(ctx, &f.acceptIPv6, tunnel); err != nil {
-		// Without ip6tables, there are no such rules to get past.
+		// A host without a working ip6tables has no rules that block the port.
 		f.log.Debug("cannot open the mesh port for IPv6", "err", err)
 	}
 	f.acceptedPort, f.acceptedAt = port, time.Now()

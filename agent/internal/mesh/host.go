@@ -17,6 +17,7 @@ const (
 	tunnelOverhead = 80
 )
 
+// errRangeConflict is wrapped in the middle of a sentence, hence its text.
 var errRangeConflict = errors.New("overlaps")
 
 // hostNetwork describes the node's network, apart from the mesh interface.
@@ -49,10 +50,10 @@ func checkRange(meshRange netip.Prefix, routes []route) error {
 	return nil
 }
 
-// checkManagement returns an error if meshRange contains the server, its forward proxy
-// or a name server. They are often behind the default route, where checkRange does not
-// see them, and a node that has lost them could never get another range.
-func checkManagement(meshRange netip.Prefix, server netip.Addr, resolvConf string) error {
+// checkServerAndDNS returns an error if meshRange contains the server, its forward
+// proxy or a name server. checkRange misses those that are behind the default route,
+// and a node that is cut off from them could never receive a corrected range.
+func checkServerAndDNS(meshRange netip.Prefix, server netip.Addr, resolvConf string) error {
 	if meshRange.Contains(server) {
 		return fmt.Errorf("the mesh range %s %w %s, through which the node reaches the server",
 			meshRange, errRangeConflict, server)

@@ -1,6 +1,7 @@
 // Package mesh connects the node to its WireGuard peers. It applies the signed peers
 // document to the mesh interface and its firewall rules, and reports the state of
-// each tunnel. Both stay in place while the agent is down. See PROTOCOL.md, "Mesh".
+// each tunnel. The interface and the rules stay in place while the agent is down. See
+// PROTOCOL.md, "Mesh".
 package mesh
 
 import (
@@ -34,8 +35,8 @@ const (
 	checkInterval = 2 * time.Second
 	// retryInterval replaces checkInterval after a failure.
 	retryInterval = 5 * time.Second
-	// hostInterval is how often the routes and the firewall rules are checked.
-	hostInterval = 10 * time.Second
+	// hostCheckInterval is how often the routes and the firewall rules are checked.
+	hostCheckInterval = 10 * time.Second
 )
 
 // Config holds the dependencies of a [Manager]. All fields are required.
@@ -68,7 +69,7 @@ type Proxy interface {
 	ProxyUID() (int, error)
 }
 
-// Names identifies what an agent creates on the machine for its mesh.
+// Names holds the names of the mesh's interface, iptables chains and directories.
 type Names struct {
 	Interface string
 	Chain     string // in the mangle and filter tables
@@ -111,7 +112,7 @@ func uninstall(ctx context.Context, n Names, device *wireguard.Device, f *firewa
 	if !n.inUse() {
 		return nil
 	}
-	if err := device.Remove(ctx); err != nil { // first, so that it is never unprotected
+	if err := device.Remove(ctx); err != nil { // first, so that it never lacks its firewall rules
 		return err
 	}
 	if err := f.remove(ctx); err != nil {

@@ -93,7 +93,7 @@ func TestCheckRange(t *testing.T) {
 	}
 }
 
-func TestCheckManagement(t *testing.T) {
+func TestCheckServerAndDNS(t *testing.T) {
 	outside, inside := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("198.19.0.53")
 	for _, tc := range []struct {
 		server     netip.Addr
@@ -105,8 +105,9 @@ func TestCheckManagement(t *testing.T) {
 		{inside, "", true},
 		{outside, "search lan\nnameserver 10.0.0.53\nnameserver\t198.19.0.53 # VPN\n", true},
 	} {
-		if err := checkManagement(meshRange, tc.server, tc.resolvConf); errors.Is(err, errRangeConflict) != tc.conflicts {
-			t.Errorf("checkManagement(%v, %q) = %v, want conflict = %v", tc.server, tc.resolvConf, err, tc.conflicts)
+		err := checkServerAndDNS(meshRange, tc.server, tc.resolvConf)
+		if errors.Is(err, errRangeConflict) != tc.conflicts {
+			t.Errorf("checkServerAndDNS(%v, %q) = %v, want conflict = %v", tc.server, tc.resolvConf, err, tc.conflicts)
 		}
 	}
 }
@@ -121,14 +122,14 @@ func TestTunnelMTU(t *testing.T) {
 
 // simulatedPeer drives a peerTracker with one peer.
 type simulatedPeer struct {
-	t        *testing.T
-	tracker  peerTracker
-	now      time.Time
-	endpoint string                // in the document
-	device   *wireguard.PeerStatus // nil if it is not configured
-	dnsErr   error
-	probeErr error
-	probed   bool
+	t           *testing.T
+	tracker     peerTracker
+	now         time.Time
+	endpoint    string                // in the document
+	device      *wireguard.PeerStatus // nil if it is not configured
+	dnsErr      error
+	probeErr    error
+	livenessDue bool
 }
 
 func newSimulatedPeer(t *testing.T, endpoint string) *simulatedPeer {
@@ -154,8 +155,8 @@ func (p *simulatedPeer) check(elapsed time.Duration, want string) {
 	}
 	p.tracker.observe(s, current, p.now)
 	resolved, _ := netip.ParseAddrPort(p.endpoint)
-	peers, probes := p.tracker.plan(s, map[string]resolution{p.endpoint: {resolved, p.dnsErr}}, p.now)
-	if p.probed = len(probes) > 0; peers[0].Endpoint.IsValid() {
+	peers, livenessTargets := p.tracker.plan(s, map[string]resolution{p.endpoint: {resolved, p.dnsErr}}, p.now)
+	if p.livenessDue = len(livenessTargets) > 0; peers[0].Endpoint.IsValid() {
 		p.device.Endpoint = peers[0].Endpoint
 	}
 	status := p.tracker.statuses(s, map[string]error{"node-2": p.probeErr}, p.now)[0]
@@ -234,15 +235,15 @@ func TestEndpointSurvivesDriverRestart(t *testing.T) {
 	p.check(0, "unreachable NoPublicEndpoint "+roamed)
 }
 
-func TestProbesAreRateLimited(t *testing.T) {
+func TestLivenessPacketsAreRateLimited(t *testing.T) {
 	p := newSimulatedPeer(t, endpointA)
 	var got []bool
 	for range 5 {
 		p.check(checkInterval, "connecting "+endpointA)
-		got = append(got, p.probed)
+		got = append(got, p.livenessDue)
 	}
 	if want := []bool{true, false, false, true, false}; !slices.Equal(got, want) {
-		t.Errorf("probes = %v, want %v", got, want)
+		t.Errorf("liveness packets = %v, want %v", got, want)
 	}
 }
 

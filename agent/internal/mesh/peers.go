@@ -13,8 +13,9 @@ import (
 const (
 	// keepaliveInterval keeps NAT mappings open, even while the agent is down.
 	keepaliveInterval = 15 * time.Second
-	// probeInterval is the minimum time between probes of a peer. See sendProbes.
-	probeInterval = 5 * time.Second
+	// livenessInterval is the minimum time between liveness packets to a peer. See
+	// sendLivenessPackets.
+	livenessInterval = 5 * time.Second
 	// silenceTimeout is how long a working peer can go without sending a packet. It
 	// allows for the loss of one keepalive.
 	silenceTimeout = 2*keepaliveInterval + 5*time.Second
@@ -22,24 +23,26 @@ const (
 	connectTimeout = 20 * time.Second
 )
 
-// A peerTracker follows the peers of the interface over time, and decides on their
+// A peerTracker records the history of the interface's peers, and computes their
 // endpoints and states. It does no I/O. The zero value has no peers.
 type peerTracker struct {
 	peers map[wireguard.Key]*trackedPeer
 }
 
 type trackedPeer struct {
-	present    bool                 // it is configured on the interface
-	planned    bool                 // plan has returned it before
-	status     wireguard.PeerStatus // as last observed
-	receivedAt time.Time            // when its byte count last grew; zero if never
-	probedAt   time.Time
-	// connectBy is when it stops counting as connecting; zero once it has connected.
+	present        bool                 // the peer is configured on the interface
+	planned        bool                 // plan has returned it before
+	status         wireguard.PeerStatus // as last observed
+	receivedAt     time.Time            // when ReceivedBytes last increased; zero if never
+	livenessSentAt time.Time
+	// connectBy is the deadline of the state "connecting". It is zero once the peer
+	// has connected.
 	connectBy time.Time
 
 	endpoint   string     // as in the document
-	resolution resolution // of that endpoint
-	// lastEndpoint is where it was last seen. It survives a restart of the driver.
+	resolution resolution // DNS result for that endpoint
+	// lastEndpoint is the last one seen on the interface. It is restored after a
+	// restart of the driver.
 	lastEndpoint netip.AddrPort
 }
 
@@ -71,7 +74,8 @@ func (t *peerTracker) observe(s *spec, current map[wireguard.Key]wireguard.PeerS
 			p.receivedAt, p.connectBy = time.Time{}, now.Add(connectTimeout)
 		}
 		if want.Endpoint != p.endpoint {
-			// Try a new endpoint at once, unless the peer works at a roamed one.
+			// Switch to the new endpoint at once, unless the peer has roamed to another
+			// address and the tunnel works there.
 			if want.Endpoint != "" && (!p.receiving(now) || status.Endpoint == p.resolution.endpoint) {
 				p.receivedAt, p.connectBy = time.Time{}, now.Add(connectTimeout)
 			}
@@ -98,17 +102,17 @@ func (t *peerTracker) lookups(s *spec, now time.Time) map[string]bool {
 	return endpoints
 }
 
-// plan returns the peers to configure, and the addresses to probe now. It must
-// follow a call to observe with the same spec.
+// plan returns the peers to configure, and the addresses that are due for a liveness
+// packet. It must follow a call to observe with the same spec.
 func (t *peerTracker) plan(
 	s *spec, endpoints map[string]resolution, now time.Time,
-) (peers []wireguard.Peer, probes []netip.Addr) {
+) (peers []wireguard.Peer, livenessTargets []netip.Addr) {
 	for _, want := range s.peers {
 		p := t.peers[want.key]
 		p.resolution = endpoints[want.Endpoint]
 		peer := wireguard.Peer{PublicKey: want.key, Address: want.address}
 		switch {
-		case p.receiving(now): // wherever its packets come from is the best endpoint
+		case p.receiving(now): // leave a working endpoint unchanged
 		case p.resolution.endpoint.IsValid():
 			peer.Endpoint = p.resolution.endpoint
 		case !p.status.Endpoint.IsValid():
@@ -117,8 +121,8 @@ func (t *peerTracker) plan(
 		// Keepalives start a handshake at once, but only if there is an endpoint by then.
 		if want.Endpoint != "" && (peer.Endpoint.IsValid() || p.status.Endpoint.IsValid()) {
 			peer.Keepalive = keepaliveInterval
-			if now.Sub(p.probedAt) >= probeInterval {
-				p.probedAt, probes = now, append(probes, want.address)
+			if now.Sub(p.livenessSentAt) >= livenessInterval {
+				p.livenessSentAt, livenessTargets = now, append(livenessTargets, want.address)
 			}
 		}
 		if !p.present && !p.planned {
@@ -127,7 +131,7 @@ func (t *peerTracker) plan(
 		p.present, p.planned = true, true
 		peers = append(peers, peer)
 	}
-	return peers, probes
+	return peers, livenessTargets
 }
 
 // countHandshakes returns the number of peers with a recent handshake.
@@ -144,11 +148,11 @@ func (t *peerTracker) countHandshakes(now time.Time) (n int) {
 // gateway's requests through the tunnels, by node ID.
 func (t *peerTracker) statuses(s *spec, probes map[string]error, now time.Time) []api.MeshPeerStatus {
 	all := slices.Clone(s.invalid)
-	reachable := s.doc.Settings.Gateway || s.doc.Settings.Endpoint != ""
+	hasEndpoint := s.doc.Settings.Gateway || s.doc.Settings.Endpoint != ""
 	for _, want := range s.peers {
 		status := api.MeshPeerStatus{NodeID: want.NodeID, State: api.PeerUnreachable, Reason: api.PeerNotReady}
 		if p := t.peers[want.key]; p != nil && p.present {
-			status.Reason, status.Message = p.diagnose(reachable, probes[want.NodeID], now)
+			status.Reason, status.Message = p.diagnose(hasEndpoint, probes[want.NodeID], now)
 			transient := status.Reason == api.PeerNoHandshake || status.Reason == api.PeerProbeFailed
 			switch {
 			case status.Reason == "":
@@ -166,9 +170,9 @@ func (t *peerTracker) statuses(s *spec, probes map[string]error, now time.Time) 
 	return all
 }
 
-// diagnose returns why the tunnel does not work, or "" if it does. reachable is
-// whether this node has an endpoint.
-func (p *trackedPeer) diagnose(reachable bool, probeErr error, now time.Time) (_ api.PeerReason, message string) {
+// diagnose returns why the tunnel does not work, or "" if it does. hasEndpoint is
+// whether the local node has an endpoint.
+func (p *trackedPeer) diagnose(hasEndpoint bool, probeErr error, now time.Time) (_ api.PeerReason, message string) {
 	switch handshake := p.hasRecentHandshake(now); {
 	case handshake && p.receiving(now) && probeErr != nil:
 		return api.PeerProbeFailed, probeErr.Error()
@@ -176,7 +180,7 @@ func (p *trackedPeer) diagnose(reachable bool, probeErr error, now time.Time) (_
 		return "", ""
 	case p.resolution.err != nil:
 		return api.PeerDNSFailed, p.resolution.err.Error()
-	case p.endpoint == "" && !reachable:
+	case p.endpoint == "" && !hasEndpoint:
 		return api.PeerNoPublicEndpoint, ""
 	case handshake:
 		return api.PeerNoHandshake, fmt.Sprintf("no packets received for more than %v", silenceTimeout)

@@ -49,8 +49,8 @@ func (m *Manager) reconcile(ctx context.Context, s *spec) (api.MeshReport, error
 		err = errors.Join(err, removeErr)
 	}
 	if m.firewall.restrict.Installed() {
-		// Open the port that WireGuard has, because another program may have the
-		// configured one. A node without a fixed port receives only replies.
+		// Open the port that WireGuard is listening on, because another process may be
+		// using the configured one. A node without a fixed port receives only replies.
 		port := device.ListenPort
 		if s.doc.Settings.EffectiveListenPort() == 0 {
 			port = 0
@@ -79,7 +79,7 @@ func (m *Manager) apply(ctx context.Context, s *spec) (device wireguard.Status, 
 	if err := errors.Join(m.ensureKey(), s.err, m.unsupported); err != nil {
 		return device, err
 	}
-	if m.host.spec != s || time.Since(m.host.at) >= hostInterval {
+	if m.host.spec != s || time.Since(m.host.at) >= hostCheckInterval {
 		if err := m.prepareHost(ctx, s); err != nil {
 			return device, err
 		}
@@ -93,13 +93,13 @@ func (m *Manager) apply(ctx context.Context, s *spec) (device wireguard.Status, 
 	now := time.Now()
 	m.peers.observe(s, device.Peers, now)
 	endpoints := m.resolver.resolve(ctx, m.peers.lookups(s, now), s.address)
-	peers, probes := m.peers.plan(s, endpoints, now)
+	peers, livenessTargets := m.peers.plan(s, endpoints, now)
 	if err := m.device.SetPeers(device, peers); err != nil {
 		return device, err
 	}
 	m.cursor = s.doc.Cursor
 	m.cfg.Proxy.SetMesh(s.network(s.address))
-	sendProbes(s.address.Addr(), probes)
+	sendLivenessPackets(s.address.Addr(), livenessTargets)
 	return device, nil
 }
 
@@ -111,7 +111,7 @@ func (m *Manager) prepareHost(ctx context.Context, s *spec) error {
 	if err != nil {
 		return fmt.Errorf("read the node's routes: %w", err)
 	}
-	if err := checkManagement(s.address.Masked(), m.cfg.Server.DialedIP(), readResolvConf()); err != nil {
+	if err := checkServerAndDNS(s.address.Masked(), m.cfg.Server.DialedIP(), readResolvConf()); err != nil {
 		return err
 	}
 	conflict := checkRange(s.address.Masked(), host.routes)
@@ -119,7 +119,8 @@ func (m *Manager) prepareHost(ctx context.Context, s *spec) error {
 		return conflict
 	}
 	if !m.cfg.Names.inUse() {
-		// Without a working iptables, nothing could be installed or removed again.
+		// Check iptables before creating Names.Dir. Once that exists, removing the
+		// mesh also requires iptables.
 		if _, err := iptables.IPv4.List(ctx, m.firewall.restrict.Table); err != nil {
 			return err
 		}
@@ -141,8 +142,9 @@ func (m *Manager) prepareHost(ctx context.Context, s *spec) error {
 	return nil
 }
 
-// removeStalePeers removes the peers that are not in a document that could not be
-// applied. The others keep working if possible. If not, it removes the interface.
+// removeStalePeers runs after s could not be applied, so that revocations still take
+// effect. It removes the peers that s omits and leaves the others working. If that
+// is unsafe or fails, it removes the interface.
 func (m *Manager) removeStalePeers(ctx context.Context, s *spec, cause error) (wireguard.Status, error) {
 	unsafe := errors.Is(cause, errRangeConflict) || errors.Is(cause, errUnprotected)
 	if unsafe || m.unsupported != nil || !m.cfg.Names.inUse() {
@@ -184,7 +186,7 @@ func (m *Manager) remove(ctx context.Context, s *spec) error {
 func (m *Manager) ensureKey() error {
 	stored, err := m.cfg.State.MeshKey()
 	if errors.Is(err, fs.ErrNotExist) && m.key != (wireguard.Key{}) {
-		// Another process has left the cluster and removed the interface.
+		// Another process, such as "beckon-agent leave", has removed the mesh.
 		return errors.New("the WireGuard key was deleted: restart the agent to generate another")
 	}
 	key := m.key
@@ -209,13 +211,13 @@ func (m *Manager) ensureKey() error {
 	return nil
 }
 
-// sendProbes sends an empty datagram through the tunnel to each address.
+// sendLivenessPackets sends an empty datagram through the tunnel to each address.
 //
 // WireGuard does not expect a response to a keepalive, so an idle node would not
 // notice for minutes that its peer has restarted and lost the session. It does expect
 // one to data, and starts a new handshake after 15 seconds without it. The peer's
 // WireGuard responds even though its firewall drops the datagram.
-func sendProbes(from netip.Addr, to []netip.Addr) {
+func sendLivenessPackets(from netip.Addr, to []netip.Addr) {
 	if len(to) == 0 {
 		return
 	}
@@ -227,7 +229,7 @@ func sendProbes(from netip.Addr, to []netip.Addr) {
 	_ = conn.SetWriteDeadline(time.Now().Add(time.Second))
 	for _, address := range to {
 		const discardPort = 9
-		// A failure shows in the state of the peer.
+		// Errors are ignored, because a broken tunnel is reported as unreachable.
 		_, _ = conn.WriteToUDPAddrPort(nil, netip.AddrPortFrom(address, discardPort))
 	}
 }

@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// delayPerPeer spaces out large reports, to one every 10 seconds at most.
+	// delayPerPeer is added to the delay between reports for each peer. In the largest
+	// mesh, it amounts to 10 seconds.
 	delayPerPeer = 4 * time.Millisecond
 	// maxStatusPeers is the number of unreachable peers in the agent's status.
 	maxStatusPeers = 5
