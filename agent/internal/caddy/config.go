@@ -102,7 +102,7 @@ func (r renderer) httpServer(sites []site) object {
 		}
 		routes = append(routes, hostRoute(s[0].Host, handlers...))
 	}
-	if forwardChallenge != nil { // a peer may learn of a new host first
+	if forwardChallenge != nil { // another gateway may receive a new host before this one
 		routes = append(routes, route(nil, forwardChallenge...))
 	}
 	return r.server(r.settings.HTTPAddress, routes, namedRoutes)
@@ -210,9 +210,9 @@ func (r renderer) backendHandler(b upstream.Backend) object {
 	return r.reverseProxy(r.dir.Upstreams().Files(b))
 }
 
-// IdleTimeout is how long Caddy retains an idle connection to an upstream. It must
-// close first (Gunicorn waits 2 seconds), or a POST could be sent on a connection
-// that is closing.
+// IdleTimeout is how long Caddy retains an idle connection to an upstream. Caddy must
+// close it before the app does (Gunicorn waits 2 seconds), or a POST could be sent on
+// a connection that is closing.
 const IdleTimeout = 1500 * time.Millisecond
 
 func keepAlive() object {

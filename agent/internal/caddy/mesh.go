@@ -13,11 +13,11 @@ import (
 // a node that is not in it. The order of the lists has no effect. See PROTOCOL.md,
 // "Routing over the mesh".
 type Mesh struct {
-	// Address is that of the mesh listener. There is none if it is invalid.
+	// Address is the IP address of the mesh listener. The zero value disables it.
 	Address netip.Addr
 	// Gateways may send requests and probes to the mesh listener.
 	Gateways []netip.Addr
-	// Backends are those that the mesh listener forwards to local instances.
+	// Backends lists the backends that the mesh listener forwards to local instances.
 	Backends []upstream.Backend
 	// Gateway makes routes use [RuntimeDir.GatewayUpstreams].
 	Gateway bool
@@ -37,7 +37,7 @@ func (r renderer) meshServer() object {
 		}
 		allowed = []object{route(object{"remote_ip": object{"ranges": gateways}}, subroute(r.meshRoutes()...))}
 	}
-	server := r.server(meshprobe.ProxyAddress(r.mesh.Address), nil, object{})
+	server := r.server(meshprobe.ListenerAddress(r.mesh.Address), nil, object{})
 	server["routes"] = append(allowed, route(nil, respond(http.StatusForbidden, "403 not a gateway of this node\n")))
 	server["protocols"], server["automatic_https"] = []string{"h1"}, object{"disable": true}
 	server["trusted_proxies"] = object{"source": "static", "ranges": gateways}
@@ -100,7 +100,7 @@ func (r renderer) challengeHandlers(namedRoutes object) []object {
 	var attempts []object
 	for _, peer := range slices.SortedFunc(slices.Values(r.mesh.ChallengePeers), netip.Addr.Compare) {
 		attempt := subroute(route(nil, object{
-			"handler": "reverse_proxy", "upstreams": []object{{"dial": meshprobe.ProxyAddress(peer)}},
+			"handler": "reverse_proxy", "upstreams": []object{{"dial": meshprobe.ListenerAddress(peer)}},
 			"headers": object{"request": setHeader(meshprobe.BackendHeader, meshprobe.ChallengeBackend)},
 			"transport": object{
 				"protocol": "http", "dial_timeout": "2s", "response_header_timeout": "2s",

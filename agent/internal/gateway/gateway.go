@@ -25,8 +25,8 @@ import (
 // app that moves may be ready on its new node before the gateway learns of that.
 const holdTime = 10 * time.Second
 
-// errNoBackends prevents a confirmation while the proxy may be using pools that
-// the Gateway does not know.
+// errNoBackends is returned for probe results until SetBackends is called. The pools
+// cannot be updated before that, so the node's status must not be confirmed.
 var errNoBackends = errors.New("the backends are not known yet")
 
 // Config holds the dependencies of a [Gateway]. All fields are required.
@@ -42,12 +42,12 @@ type Node struct {
 	ID      string
 	Address netip.Addr // invalid if the node is not a peer
 	Served  bool       // false for another gateway that only exchanges ACME challenges
-	Apps    []string   // those whose requests it may receive
+	Apps    []string   // names of the apps whose requests it may receive
 }
 
-// Gateway probes nodes and writes the upstream files. It leaves the files of an
-// earlier process as they are until it learns otherwise. It is safe for concurrent
-// use.
+// Gateway probes nodes and writes the upstream files. After an agent restart, a node
+// stays in the existing files until it has been probed. A Gateway is safe for
+// concurrent use.
 type Gateway struct {
 	cfg    Config
 	wakeup loop.Signal
@@ -56,8 +56,8 @@ type Gateway struct {
 
 	// filesMu guards the files and the fields below. It is acquired before mu.
 	filesMu sync.Mutex
-	// backends holds, by app, whether each backend is its service's only one in a route
-	// table. It is nil until SetBackends.
+	// backends holds the backends of each app. The value is true if the backend is its
+	// service's only routed port (see planInput.anyPort). It is nil until SetBackends.
 	backends map[string]map[upstream.Backend]bool
 	pools    map[upstream.Backend]pool
 
@@ -73,7 +73,7 @@ type Gateway struct {
 // A pool is a plan that was written to the files.
 type pool struct {
 	poolPlan
-	heldUntil time.Time // zero unless the pool has just become empty
+	heldUntil time.Time // requests wait until then; zero unless the pool just became empty
 }
 
 // New returns a Gateway without nodes or backends.
@@ -96,7 +96,7 @@ func (g *Gateway) SetNodes(self netip.Addr, nodes []Node) {
 		switch {
 		case n == nil || n.address != spec.Address || n.served != spec.Served:
 			n = newNode(g, spec, nil)
-		case len(n.apps) == 0 && len(spec.Apps) > 0: // a new prober does not finish the long idle wait
+		case len(n.apps) == 0 && len(spec.Apps) > 0: // restart the prober to skip idlePollWait
 			n = newNode(g, spec, n.result)
 		}
 		n.apps, g.nodes[n.id] = spec.Apps, n
@@ -116,7 +116,7 @@ func (g *Gateway) SetNodes(self netip.Addr, nodes []Node) {
 }
 
 // SetLocal replaces the pools of an app's instances on the gateway itself. Once it
-// returns nil, new requests follow them.
+// returns nil, the proxy uses them for new requests.
 func (g *Gateway) SetLocal(app string, pools map[upstream.Backend]upstream.Pool) error {
 	g.mu.Lock()
 	if !reflect.DeepEqual(g.local[app], pools) {
@@ -175,9 +175,9 @@ func (g *Gateway) Status(b upstream.Backend) Status {
 	return cmp.Or(g.pools[b].status, Status{State: api.RoutePending})
 }
 
-// Holding reports whether requests are waiting for another node that should soon be
-// ready again. Reloading the gateway's proxy would fail them.
-func (g *Gateway) Holding() bool {
+// HoldingRequests reports whether requests are waiting for another node that should
+// soon be ready again. Reloading the gateway's proxy would fail them.
+func (g *Gateway) HoldingRequests() bool {
 	g.filesMu.Lock()
 	defer g.filesMu.Unlock()
 	for _, p := range g.pools {

@@ -103,7 +103,7 @@ func (f *fixture) start() {
 }
 
 func (f *fixture) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
-	if address == meshprobe.ProxyAddress(f.a.Address) {
+	if address == meshprobe.ListenerAddress(f.a.Address) {
 		return f.a.network.Dial(ctx, network, address)
 	}
 	return f.b.network.Dial(ctx, network, address)
@@ -147,7 +147,7 @@ func (f *fixture) wantPool(delay time.Duration, want string) {
 func (f *fixture) withdraw(n *testNode) time.Duration {
 	start := time.Now()
 	n.Publish(statusOf(meshprobe.Readiness{}, web))
-	n.Sync(f.t.Context())
+	n.WaitForGateways(f.t.Context())
 	return time.Since(start)
 }
 
@@ -194,7 +194,7 @@ func TestWithdrawalWaitsForARestartingGatewayButNotADeadOne(t *testing.T) {
 		if took := f.withdraw(f.b); took > 12*time.Second {
 			t.Errorf("withdrawal from a dead gateway took %s, want at most 12s", took)
 		}
-		if f.b.Sync(t.Context()) {
+		if f.b.WaitForGateways(t.Context()) {
 			t.Error("the node still waits for a dead gateway")
 		}
 	})
@@ -255,12 +255,12 @@ func TestPauseEndsIfTheAgentDies(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.withdraw(f.b)
 		f.a.Publish(meshprobe.Status{Paused: true, Services: statusOf(ready, web).Services})
-		if f.wantPool(holdTime+5*time.Second, "wait"); !f.Holding() {
-			t.Error("Holding() = false, want true")
+		if f.wantPool(holdTime+5*time.Second, "wait"); !f.HoldingRequests() {
+			t.Error("HoldingRequests() = false, want true")
 		}
 		f.a.inject(agentDown)
-		if f.wantPool(3*time.Second, "a"); f.Holding() {
-			t.Error("Holding() = true, want false")
+		if f.wantPool(3*time.Second, "a"); f.HoldingRequests() {
+			t.Error("HoldingRequests() = true, want false")
 		}
 	})
 }

@@ -23,7 +23,7 @@ const (
 	// idlePollWait is for nodes without apps.
 	idlePollWait = 20 * time.Second
 	// resetDelay is how long the probes of a node must time out before its open
-	// connections are reset. These survive a shorter outage.
+	// connections are reset. Connections survive a shorter outage.
 	resetDelay      = 10 * time.Second
 	refreshInterval = time.Second
 	// shutdownTimeout is how long the agent's exit waits for held requests.
@@ -47,7 +47,7 @@ type node struct {
 func newNode(g *Gateway, spec Node, result *meshprobe.Result) *node {
 	n := &node{gateway: g, id: spec.ID, address: spec.Address, served: spec.Served, result: result}
 	if n.address.IsValid() {
-		n.listener = meshprobe.ProxyAddress(n.address)
+		n.listener = meshprobe.ListenerAddress(n.address)
 	}
 	return n
 }
@@ -155,8 +155,9 @@ func (g *Gateway) Run(ctx context.Context) {
 			g.wakeup.Wait(ctx, refreshInterval)
 		}
 	}
-	// A pool that is empty now stays so until the agent is back.
-	for start := time.Now(); g.Holding() && time.Since(start) < shutdownTimeout; {
+	// Keep probing briefly while requests are held, because an empty pool stays empty
+	// until the agent restarts.
+	for start := time.Now(); g.HoldingRequests() && time.Since(start) < shutdownTimeout; {
 		time.Sleep(shutdownTimeout / 30)
 	}
 }

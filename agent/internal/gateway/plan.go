@@ -29,7 +29,7 @@ type candidate struct {
 	result  *meshprobe.Result // nil until it has been probed
 }
 
-// planInput is all that determines the pool of a backend.
+// planInput holds the inputs from which the pool of a backend is computed.
 type planInput struct {
 	backend upstream.Backend
 	anyPort bool           // it is the service's only routed port
@@ -107,11 +107,11 @@ func findPool(pools map[upstream.Backend]upstream.Pool, b upstream.Backend, anyP
 	return nil
 }
 
-// An assessment is whether a node can serve a backend.
+// An assessment describes whether a node can serve a backend.
 type assessment struct {
 	ready, paused bool
 	starting      bool   // requests should wait for it
-	pending       bool   // it is too early to tell
+	pending       bool   // not ready, but not a failure yet
 	problem       string // completes the sentence "node ID ..."
 }
 
@@ -131,7 +131,7 @@ func (in planInput) assess(n candidate) assessment {
 			problem: withReason("has no ready instance", r.Message),
 		}
 	case slices.ContainsFunc(in.current, func(e upstream.Endpoint) bool { return e.Address == n.address }):
-		return assessment{ready: true} // as the previous agent process found
+		return assessment{ready: true} // the previous agent process left it in the pool
 	case n.result == nil:
 		return assessment{starting: true, pending: true, problem: "has not been probed yet"}
 	}
@@ -151,9 +151,9 @@ func subset(nodes []upstream.Endpoint, seed string, n int) []upstream.Endpoint {
 	})[:n]
 }
 
-// interleave follows each local instance with every other node. All nodes run the
-// same number of replicas, so this spreads requests evenly, and a retry goes to
-// another node.
+// interleave repeats the remote nodes after each local instance, as in L1 R1 R2 L2 R1
+// R2. All nodes run the same number of replicas, so this spreads requests evenly, and
+// a retry goes to another node.
 func interleave(local, remote []upstream.Endpoint) (all []upstream.Endpoint) {
 	if len(local) == 0 {
 		return remote

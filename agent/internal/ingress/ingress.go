@@ -78,9 +78,9 @@ type Manager struct {
 	// serving is the last configuration that Caddy was known to have, if any.
 	serving     *renderedConfig
 	meshKnown   bool               // SetMesh has been called
-	listenErr   error              // why Caddy cannot have the mesh listener
+	listenErr   error              // why Caddy cannot bind the mesh listener
 	paused      bool               // all backends are withdrawn from gateways
-	proxyHealth *api.IngressHealth // like status.Health, but also without ingress
+	proxyHealth *api.IngressHealth // like status.Health, but set even if ingress is disabled
 	// statusSeq is the sequence number of the document that status reflects.
 	statusSeq int64
 }
@@ -175,7 +175,7 @@ func (m *Manager) SetPools(
 	if err != nil {
 		return err
 	}
-	if len(withdrawn) > 0 && m.probeServer.Sync(ctx) && ctx.Err() != nil {
+	if len(withdrawn) > 0 && m.probeServer.WaitForGateways(ctx) && ctx.Err() != nil {
 		return ctx.Err()
 	}
 	m.mu.Lock()
@@ -265,7 +265,7 @@ func (m *Manager) Apply(ctx context.Context, app string) (problems []string) {
 		}
 		return []string{"ingress is not ready on this node: " + message}
 	}
-	if !m.probeServer.Sync(ctx) && m.hasGateways() {
+	if !m.probeServer.WaitForGateways(ctx) && m.hasGateways() {
 		problems = append(problems, "no gateway reaches this node over the mesh; see `beckon mesh status`")
 	}
 	report, _ := m.report()

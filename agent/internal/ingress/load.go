@@ -19,7 +19,7 @@ type renderedConfig struct {
 	table        table
 	mesh         caddy.Mesh
 	backends     []upstream.Backend // all that need local upstream files, sorted
-	gatewayPools []upstream.Backend // those of the table, on a gateway
+	gatewayPools []upstream.Backend // backends of table; nil unless the node is a gateway
 	config       caddy.Config
 }
 

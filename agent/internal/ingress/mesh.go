@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// maxReloadDelay is how long a gateway postpones its reload for those of other nodes.
+	// maxReloadDelay is how long a gateway postpones its reload while it holds requests.
 	maxReloadDelay = 8 * time.Second
 	// pauseCheckInterval exceeds the interval at which Caddy retries a waiting request.
 	pauseCheckInterval = 250 * time.Millisecond
@@ -72,7 +72,7 @@ func (m *Manager) MeshProxyHealth() api.IngressHealth {
 	return api.IngressHealth{Reason: api.IngressStarting, Message: "Caddy is starting"}
 }
 
-// checkMeshListener finds out whether Caddy can have the mesh listener. If not, the
+// checkMeshListener checks whether Caddy can bind the mesh listener. If not, the
 // configuration omits it, so that ingress keeps working. It returns an error if the
 // configuration must not be changed.
 func (m *Manager) checkMeshListener(ctx context.Context) error {
@@ -83,11 +83,11 @@ func (m *Manager) checkMeshListener(ctx context.Context) error {
 	if address.IsValid() || inMesh && !known {
 		switch current, err := m.admin.MeshListener(ctx); {
 		case err != nil:
-			return nil // Caddy is down, which the caller is about to find
+			return nil // Caddy is down; the caller's next request reports that
 		case !known && current != "":
 			return errors.New("the node's mesh peers are unknown; waiting for the server to send them")
-		case address.IsValid() && current != meshprobe.ProxyAddress(address):
-			listenErr = caddy.CheckAddress(ctx, meshprobe.ProxyAddress(address))
+		case address.IsValid() && current != meshprobe.ListenerAddress(address):
+			listenErr = caddy.CheckAddress(ctx, meshprobe.ListenerAddress(address))
 		}
 	}
 	m.mu.Lock()
@@ -134,7 +134,7 @@ func gatewayNodes(doc state.Routes, network MeshNetwork) (nodes []gateway.Node) 
 	}
 	isPeer := map[string]bool{}
 	for _, p := range network.Peers {
-		address, _ := netip.ParseAddr(p.Address) // a node without a valid one is unreachable
+		address, _ := netip.ParseAddr(p.Address) // an invalid address makes the node unreachable
 		apps, listed := doc.Mesh.Apps[p.NodeID]
 		// A node that is not a gateway is a peer only of the gateways that serve it.
 		nodes = append(nodes, gateway.Node{ID: p.NodeID, Address: address, Served: listed || !p.Gateway, Apps: apps})
@@ -148,8 +148,8 @@ func gatewayNodes(doc state.Routes, network MeshNetwork) (nodes []gateway.Node) 
 	return nodes
 }
 
-// updatePeers applies a change of the document or the mesh network that must not
-// wait for a reload. The caller must hold m.mu.
+// updatePeers passes the current peers to the gateway and the probe server, without
+// waiting for a reload. The caller must hold m.mu.
 func (m *Manager) updatePeers() {
 	m.gateway.SetNodes(m.mesh.Address, gatewayNodes(m.doc, m.mesh))
 	m.probeServer.SetGateways(meshConfig(m.doc, m.mesh).Gateways)
@@ -178,7 +178,8 @@ func (m *Manager) publishReadiness() {
 	status := meshprobe.Status{Paused: m.paused}
 	for app := range m.routes {
 		for b, pool := range m.localPools(app) {
-			// Until it is known, assume that Caddy has what the previous process loaded.
+			// Before the first load, assume that Caddy still has the backend from the
+			// previous agent process.
 			loaded := m.serving == nil
 			if !loaded {
 				_, loaded = slices.BinarySearchFunc(m.serving.backends, b, upstream.Backend.Compare)
@@ -206,13 +207,13 @@ func (m *Manager) publishReadiness() {
 func (m *Manager) reload(ctx context.Context, r *renderedConfig) error {
 	defer m.setPaused(false)
 	deadline := time.Now().Add(maxReloadDelay)
-	blocked := func() bool { return m.gateway.Holding() && time.Now().Before(deadline) && ctx.Err() == nil }
+	blocked := func() bool { return m.gateway.HoldingRequests() && time.Now().Before(deadline) && ctx.Err() == nil }
 	for {
 		for wait := blocked(); wait; retry.Sleep(ctx, pauseCheckInterval) {
 			wait = blocked()
 		}
 		m.setPaused(true)
-		polled := m.probeServer.Sync(ctx)
+		polled := m.probeServer.WaitForGateways(ctx)
 		unfreeze := m.gateway.Freeze()
 		if blocked() {
 			unfreeze()

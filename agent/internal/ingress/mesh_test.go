@@ -69,7 +69,7 @@ func TestMeshListenerAdmitsOnlyServingGateways(t *testing.T) {
 	home.network.Peers = append(home.network.Peers, api.MeshPeer{NodeID: "peer", Address: "127.0.0.2", Gateway: true})
 	home.sync()
 	home.deploy("shop", "shop-1", 80)
-	listener := meshprobe.ProxyAddress(home.network.Address)
+	listener := meshprobe.ListenerAddress(home.network.Address)
 	const url, forbidden = "http://shop.test/v1/status?version=0&wait_ms=0", "403 403 not a gateway of this node"
 	for backend, want := range map[string]string{
 		"shop/web:80": "200 shop-1", "shop/web:81": "200 shop-1", "shop/db:80": "503 503 service unavailable",
@@ -155,7 +155,7 @@ func TestGatewayPostponesItsReloadForANode(t *testing.T) {
 	g.waitForStatus("shop", "active 1")
 
 	home.remove("blog")
-	for !g.gateway.Holding() {
+	for !g.gateway.HoldingRequests() {
 		time.Sleep(time.Millisecond)
 	}
 	response := make(chan string)
@@ -179,7 +179,7 @@ func TestNodeWaitsForTheReloadOfItsGateway(t *testing.T) {
 	home.SetRoutes("blog", []api.AppRoute{routeOf("blog", 80)})
 	reloads := home.reloads.Load()
 	g.startLoad("shop")()
-	if home.reloads.Load() != reloads || g.gateway.Holding() {
+	if home.reloads.Load() != reloads || g.gateway.HoldingRequests() {
 		t.Error("the node reloaded while its gateway was reloading")
 	}
 	unfreeze()
@@ -205,7 +205,7 @@ func TestHungAgentDoesNotStopTraffic(t *testing.T) {
 	wantResponse(t, g.client(), "http://shop.test/", nil, "200 shop-1")
 
 	header := http.Header{"Beckon-Backend": {"ping"}, "Beckon-Padding": {"000"}}
-	listener := client("127.0.0.1", meshprobe.ProxyAddress(home.network.Address))
+	listener := client("127.0.0.1", meshprobe.ListenerAddress(home.network.Address))
 	res, err := send(t, listener, http.MethodGet, "http://home/", header)
 	must(t, err)
 	if res.Body.Close(); res.Header.Get("Beckon-Padding") != "000" {
@@ -255,7 +255,7 @@ func TestChallengesAreOfferedToEachPeer(t *testing.T) {
 	g := newGateway(t, nil)
 	dead := api.MeshPeer{NodeID: "dead", Address: newMeshAddress().String()}
 	other, owner := newTestNode(t, "other"), newMeshAddress()
-	l, err := net.Listen("tcp", meshprobe.ProxyAddress(owner))
+	l, err := net.Listen("tcp", meshprobe.ListenerAddress(owner))
 	must(t, err)
 	defer l.Close()
 	go http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -292,7 +292,7 @@ func TestMeshPortInUseDoesNotAffectIngress(t *testing.T) {
 	t.Parallel()
 	g := newGateway(t, []string{"shop"})
 	g.network.Address = newMeshAddress()
-	l, err := net.Listen("tcp", meshprobe.ProxyAddress(g.network.Address))
+	l, err := net.Listen("tcp", meshprobe.ListenerAddress(g.network.Address))
 	must(t, err)
 	g.sync()
 	g.deploy("blog", "blog-1", 80)

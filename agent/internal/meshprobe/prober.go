@@ -52,8 +52,8 @@ type Result struct {
 
 // An Observer receives the results of probing one node.
 type Observer interface {
-	// Apply makes requests follow r. The node gets its confirmation only if Apply
-	// returns nil.
+	// Apply updates the gateway's pools according to r. The next poll confirms the
+	// status to the node only if Apply returns nil.
 	Apply(r Result) error
 	// PollWait returns how long the next poll should wait for a change.
 	PollWait() time.Duration
@@ -72,7 +72,7 @@ type Prober struct {
 // NewProber returns a Prober for the node with the given mesh address.
 func NewProber(node netip.Addr, dial DialFunc, observer Observer) *Prober {
 	return &Prober{
-		url: "http://" + ProxyAddress(node) + statusPath, observer: observer,
+		url: "http://" + ListenerAddress(node) + statusPath, observer: observer,
 		transport: &http.Transport{
 			// The transport does not cancel a dial along with its request.
 			DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -129,7 +129,7 @@ func (p *Prober) probe(ctx context.Context, version uint64, wait time.Duration, 
 	switch {
 	case err == nil, errors.Is(err, errAgentDown):
 		return status, err
-	case errors.Is(err, ErrTimeout): // it may be only the agent that hangs
+	case errors.Is(err, ErrTimeout): // check whether the proxy responds without the agent
 		return p.poll(ctx, PingBackend, 0, 0, true)
 	}
 	return p.poll(ctx, ProbeBackend, 0, 0, true) // a reload of the proxy closes connections
@@ -142,7 +142,7 @@ func nextResult(last Result, status *Status, err error) Result {
 		return Result{Status: status}
 	case !errors.Is(err, errAgentDown):
 		return Result{Status: last.Status, Err: err}
-	case last.Status != nil && last.Status.Paused: // nothing is left to end the pause
+	case last.Status != nil && last.Status.Paused: // the agent is down, so it cannot unpause
 		return Result{Status: &Status{Version: last.Status.Version, Services: last.Status.Services}}
 	}
 	return Result{Status: last.Status}

@@ -41,8 +41,8 @@ const (
 	maxMessage    = 120
 )
 
-// ProxyAddress returns the HOST:PORT of a node's mesh listener.
-func ProxyAddress(node netip.Addr) string {
+// ListenerAddress returns the HOST:PORT of a node's mesh listener.
+func ListenerAddress(node netip.Addr) string {
 	return netip.AddrPortFrom(node, api.MeshProxyPort).String()
 }
 
@@ -78,7 +78,7 @@ func (s *Status) Set(b upstream.Backend, r Readiness) {
 }
 
 // Lookup returns the readiness of a backend. With anyPort, a service that has a
-// single port matches whatever that port is.
+// single port matches regardless of b.Port.
 func (s *Status) Lookup(b upstream.Backend, anyPort bool) (r Readiness, ok bool) {
 	ports := s.Services[b.QualifiedService()]
 	if anyPort && len(ports) == 1 {

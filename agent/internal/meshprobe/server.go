@@ -30,8 +30,8 @@ const (
 // Server publishes a node's [Status] to its gateways. It is safe for concurrent use.
 type Server struct {
 	socket string
-	// restartedAt is when this process took over from another. Gateways may have
-	// been polling that one.
+	// restartedAt is when the Server was created, if an earlier agent process had left
+	// its socket behind. Gateways may have been polling that process until then.
 	restartedAt time.Time
 
 	listenMu sync.Mutex // guards http and serving
@@ -115,7 +115,7 @@ func (s *Server) SetGateways(addresses []netip.Addr) {
 	s.broadcast()
 }
 
-// ResetGateways makes [Server.Sync] ignore each gateway until it polls again.
+// ResetGateways makes [Server.WaitForGateways] ignore each gateway until it polls again.
 func (s *Server) ResetGateways() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -142,17 +142,17 @@ func (s *Server) broadcast() {
 	s.changed = make(chan struct{})
 }
 
-// Sync waits until the gateways have applied the current status and the requests
-// that they sent before that have arrived. It gives up on a gateway after 10
-// seconds, and ignores those that have not polled for that long. It reports whether
-// any gateway was polling.
-func (s *Server) Sync(ctx context.Context) (polled bool) {
+// WaitForGateways waits until the gateways have applied the current status and the
+// requests that they sent before that have arrived. It gives up on a gateway after
+// 10 seconds, and ignores those that have not polled for that long. It reports
+// whether any gateway was polling.
+func (s *Server) WaitForGateways(ctx context.Context) (polled bool) {
 	start := time.Now()
 	s.mu.Lock()
 	version := s.status.Version
 	s.mu.Unlock()
 	for ctx.Err() == nil {
-		deadline, polling, changed := s.awaited(version, start)
+		deadline, polling, changed := s.confirmDeadline(version, start)
 		if polled = polled || polling; !deadline.After(time.Now()) {
 			break
 		}
@@ -163,15 +163,18 @@ func (s *Server) Sync(ctx context.Context) (polled bool) {
 		}
 	}
 	if polled {
-		// Confirming took a round trip. A request may need another to connect.
+		// Wait for requests in transit. The confirmation took about one round trip, and
+		// a request on a new connection takes two.
 		retry.Sleep(ctx, min(minTransitTime+2*time.Since(start), maxTransitTime))
 	}
 	return polled
 }
 
-// awaited returns the time until which to wait for the gateways that have not
+// confirmDeadline returns the time until which to wait for the gateways that have not
 // confirmed version, and whether any gateway was polling at start.
-func (s *Server) awaited(version uint64, start time.Time) (deadline time.Time, polling bool, changed chan struct{}) {
+func (s *Server) confirmDeadline(
+	version uint64, start time.Time,
+) (deadline time.Time, polling bool, changed chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, g := range s.gateways {

@@ -48,7 +48,7 @@ func TestRestartedServerWaitsForTheGatewaysOfItsPredecessor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		socket := filepath.Join(t.TempDir(), "socket")
 		first := NewServer(socket)
-		if first.SetGateways(gateways); first.Sync(t.Context()) {
+		if first.SetGateways(gateways); first.WaitForGateways(t.Context()) {
 			t.Error("a new node waited for a gateway that never polled")
 		}
 		if err := os.WriteFile(socket, nil, 0o600); err != nil {
@@ -57,8 +57,9 @@ func TestRestartedServerWaitsForTheGatewaysOfItsPredecessor(t *testing.T) {
 		second, start := NewServer(socket), time.Now()
 		second.SetGateways(gateways)
 		poll(second, "192.0.2.1", "/v1/status?version=18446744073709551615&wait_ms=0")
-		if second.Sync(t.Context()); time.Since(start) < confirmTimeout {
-			t.Errorf("Sync() returned after %s without a confirmation, want %s", time.Since(start), confirmTimeout)
+		if second.WaitForGateways(t.Context()); time.Since(start) < confirmTimeout {
+			t.Errorf("WaitForGateways() returned after %s without a confirmation, want %s",
+				time.Since(start), confirmTimeout)
 		}
 	})
 }

@@ -54,8 +54,8 @@ func canServe(app desired.App, slot desired.Slot, inst Instance) bool {
 
 // Aliases returns the aliases that an app needs once its pending revision is current.
 // A port gets one if it is no longer routed and all of its remaining routes have moved
-// to the same port. It needs none if it was and still is its service's only one,
-// because gateways then disregard the port number.
+// to the same port. No alias is needed if the service has a single routed port before
+// and after, because gateways then ignore the port number.
 func Aliases(app desired.App) (aliases []desired.Alias) {
 	if app.Current == nil {
 		return nil

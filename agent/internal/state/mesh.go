@@ -47,7 +47,7 @@ func (d *Dir) SavePeers(p Peers) error {
 	if err == nil {
 		return nil
 	}
-	if old, _ := d.Peers(); old.grantsMoreThan(p) { // it is empty if unreadable
+	if old, _ := d.Peers(); old.grantsMoreThan(p) { // old is empty if the file is unreadable
 		err = errors.Join(err, os.Truncate(d.Path(peersFile), 0))
 	}
 	return err
