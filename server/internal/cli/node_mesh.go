@@ -158,7 +158,7 @@ func (u *meshUpdate) status() componentStatus {
 		name: "the mesh", capability: api.CapabilityMesh,
 		enabled: m.Settings.Enabled, settled: m.Applied && !m.Settings.Enabled,
 	}
-	if h := m.Health; h != nil { // if the mesh is disabled, it could not be removed
+	if h := m.Health; h != nil { // a disabled mesh has health only if its removal failed
 		s.settled = !s.enabled || m.Applied && h.Reason != api.MeshStarting
 		s.failed, s.message = s.settled && !h.Ready, h.Message
 	}

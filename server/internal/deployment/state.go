@@ -106,9 +106,9 @@ func Update(tx *store.Tx, d Row, c Change) error {
 	return updateRollout(tx, d.State, next)
 }
 
-// markRevived flags an ended deployment that becomes active again, unless the app
-// is still assigned to the node. Only the node's word supports such a deployment,
-// so gateways do not forward requests to it.
+// markRevived flags an inactive deployment that its node reports as running again,
+// unless the app is still assigned to the node. Gateways do not forward requests to
+// such a deployment, because a compromised node could have forged the report.
 func markRevived(tx *store.Tx, d Row) error {
 	_, err := tx.Exec(`
 		UPDATE deployments SET revived = NOT EXISTS (

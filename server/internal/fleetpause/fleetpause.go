@@ -27,12 +27,17 @@ func Since(tx *store.Tx) (since time.Time, err error) {
 	return since, nil
 }
 
-// Active reports whether the fleet is paused. A pause cannot begin while the server is
-// running, so a false result remains valid.
+// IsPaused reports whether the fleet is paused.
+func IsPaused(tx *store.Tx) (bool, error) {
+	since, err := Since(tx)
+	return !since.IsZero(), err
+}
+
+// Active is like [IsPaused], but starts its own transaction. A pause cannot begin while
+// the server is running, so a false result remains valid.
 func Active(ctx context.Context, st *store.Store) (active bool, err error) {
 	err = st.View(ctx, func(tx *store.Tx) error {
-		since, err := Since(tx)
-		active = !since.IsZero()
+		active, err = IsPaused(tx)
 		return err
 	})
 	return active, err

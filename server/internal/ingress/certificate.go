@@ -15,6 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
@@ -23,7 +24,7 @@ import (
 func vaultID(name string) string { return "certificate/" + name }
 
 func queryCertificates(tx *store.Tx, clause string, args ...any) ([]api.Certificate, error) {
-	paused, err := isFleetPaused(tx)
+	paused, err := fleetpause.IsPaused(tx)
 	if err != nil {
 		return nil, err
 	}
@@ -158,7 +159,7 @@ func (s *Service) PutCertificate(ctx context.Context, req api.PutCertificateRequ
 		if err := cmp.Or(err, checkCoversHosts(c, routes)); err != nil {
 			return err
 		}
-		if c.Paused, err = isFleetPaused(tx); err != nil {
+		if c.Paused, err = fleetpause.IsPaused(tx); err != nil {
 			return err
 		}
 		if err := s.saveCertificate(tx, c, pair); err != nil {

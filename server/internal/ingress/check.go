@@ -66,10 +66,11 @@ func CheckNodes(tx *store.Tx, routes []api.AppRoute, nodes []node.Row) (warnings
 const noGatewayRemedy = "run `beckon node set NODE --mesh-gateway` for a public node, " +
 	"or check the labels of the existing gateways"
 
-// role is what a node has enabled.
+// role records whether a node has ingress and the mesh enabled.
 type role struct{ ingress, mesh bool }
 
-// queryRoles returns, by node ID, the roles of at least those nodes that have any.
+// queryRoles returns the roles of nodes, by ID. It omits those that have neither
+// ingress nor the mesh enabled, and may include other nodes.
 func queryRoles(tx *store.Tx, nodes []node.Row) (map[string]role, error) {
 	query, args := `SELECT id, ingress, mesh FROM nodes WHERE (ingress OR mesh)`, []any{}
 	if len(nodes) == 1 {

@@ -9,6 +9,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/mesh"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -49,7 +50,7 @@ func (s *Service) buildDocument(tx *store.Tx, caller auth.Caller, seq int64) (d 
 	if inMesh {
 		d.Mesh = &api.MeshRoutes{}
 	}
-	if d.Paused, err = isFleetPaused(tx); err != nil || !p.settings.Enabled {
+	if d.Paused, err = fleetpause.IsPaused(tx); err != nil || !p.settings.Enabled {
 		return d, err
 	}
 	t, err := getTable(tx, caller.Node)
@@ -59,7 +60,7 @@ func (s *Service) buildDocument(tx *store.Tx, caller auth.Caller, seq int64) (d 
 	// A change of labels can add apps without a deploy, so the table may be too large.
 	if t.gateway == nil {
 		err = t.checkSize(tx, p.node)
-	} else if t, _, err = t.fit(tx); err == nil {
+	} else if t, _, err = t.trimToFit(tx); err == nil {
 		d.Mesh = &api.MeshRoutes{Gateway: true, Apps: t.remoteApps()}
 		d.Mesh.ChallengePeers, err = mesh.ChallengePeers(tx, caller.Node)
 	}

@@ -109,7 +109,7 @@ func queryGatewayTables(routes routeLoader, condition string, args ...any) (map[
 	if err != nil {
 		return nil, err
 	}
-	owned, err := queryOwned(routes.tx, deployments)
+	owned, err := queryOwnedRoutes(routes.tx, deployments)
 	if err != nil {
 		return nil, err
 	}
@@ -124,10 +124,10 @@ func queryGatewayTables(routes routeLoader, condition string, args ...any) (map[
 	return tables, nil
 }
 
-// queryOwned returns the status keys of the routes, on the hosts of some
-// deployments, that belong to their apps. A deployment on an offline node may have
-// others, which its app has since given up.
-func queryOwned(tx *store.Tx, deployments []routedDeployment) (map[string]bool, error) {
+// queryOwnedRoutes returns the [statusKey] of each route that an app currently owns on
+// the hosts that the deployments use. A deployment on an offline node may also have
+// routes that its app no longer owns.
+func queryOwnedRoutes(tx *store.Tx, deployments []routedDeployment) (map[string]bool, error) {
 	if len(deployments) == 0 {
 		return nil, nil
 	}
@@ -175,7 +175,8 @@ func (g *gateway) replaceNodeIDs(message string) string {
 	return nodeIDPattern.ReplaceAllStringFunc(message, func(id string) string { return cmp.Or(g.nodes[id], id) })
 }
 
-// buildTable merges the owned routes of those deployments that the gateway serves.
+// buildTable merges the routes of the deployments on the nodes that g serves. It omits
+// the routes that are not in owned.
 func (g gateway) buildTable(loader routeLoader, deployments []routedDeployment, owned map[string]bool) (*table, error) {
 	deployments = slices.DeleteFunc(slices.Clone(deployments), func(d routedDeployment) bool {
 		return !g.serves(d.nodeID)
@@ -202,10 +203,10 @@ func (g gateway) buildTable(loader routeLoader, deployments []routedDeployment, 
 	return t, nil
 }
 
-// fit returns a gateway's table without its largest apps, if those have to be left
-// out for it to fit in a response, and the names of those apps. The controller can
-// place apps without a size check, and that must not block changes to the others.
-func (t *table) fit(tx *store.Tx) (fitted *table, omitted map[string]bool, err error) {
+// trimToFit omits the largest apps from a gateway's table until it fits in a response,
+// and also returns their names. The controller can place apps without a size check,
+// and that must not block changes to the other apps.
+func (t *table) trimToFit(tx *store.Tx) (fitted *table, omitted map[string]bool, err error) {
 	if err := t.checkSize(tx, t.gateway.name); !errors.Is(err, api.TooLarge) {
 		return t, nil, err
 	}
@@ -251,10 +252,10 @@ func (t *table) forwards(app string) bool {
 	return len(nodes) > 1 || len(nodes) == 1 && !nodes[t.gateway.id]
 }
 
-// MeshChanged returns [api.TooLarge] if the routes document of a gateway that
+// CheckGatewaySize returns [api.TooLarge] if the routes document of a gateway that
 // serves the node, or is the node, exceeds the response size limit. Call it after
 // changing the node's mesh settings or labels.
-func (*Service) MeshChanged(tx *store.Tx, nodeID string) error {
+func (*Service) CheckGatewaySize(tx *store.Tx, nodeID string) error {
 	tables, err := queryGatewayTables(newRouteLoader(tx), servesNode("$1"), nodeID)
 	for _, id := range slices.Sorted(maps.Keys(tables)) {
 		if err := tables[id].checkSize(tx, tables[id].gateway.name); err != nil {

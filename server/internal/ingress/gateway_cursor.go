@@ -10,7 +10,7 @@ import (
 )
 
 // notifyGateways makes the gateways that serve a node fetch their routes again if
-// the node's part in them has changed. It reads only that node's deployments.
+// the node's routes have changed. It reads only that node's deployments.
 //
 // The stored digest is cleared at the first change after the mesh is disabled, so
 // it cannot be out of date when the mesh is enabled again.

@@ -17,6 +17,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
@@ -126,7 +127,7 @@ func (s *Service) describe(tx *store.Tx, ref string) (res api.NodeIngress, err e
 	if res.Applied && p.settings.Enabled && n.Presence != api.Offline {
 		res.Health = report.Health
 	}
-	res.Paused, err = isFleetPaused(tx)
+	res.Paused, err = fleetpause.IsPaused(tx)
 	return res, err
 }
 

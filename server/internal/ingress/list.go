@@ -117,7 +117,7 @@ func queryStatus(tx *store.Tx, condition string, args ...any) (map[string]status
 	omitted := map[string]map[string]bool{} // names of apps, by gateway ID
 	for id, t := range tables {
 		if t.gateway != nil {
-			if _, omitted[id], err = t.fit(tx); err != nil {
+			if _, omitted[id], err = t.trimToFit(tx); err != nil {
 				return nil, err
 			}
 		}
@@ -190,7 +190,7 @@ func (r report) routeStatus(p proxy, t *table, route api.AppRoute, now time.Time
 	case p.offline:
 		s.Message = "node " + p.node + " is offline, so the state may be out of date"
 	case s.State == api.RouteActive && (s.Message == "" || t.gateway == nil):
-		s.Message = "" // only a gateway has something to add: the nodes that it cannot use
+		s.Message = "" // only a gateway's message is retained; it names unusable nodes
 	case s.Message == "" && s.State == api.RoutePending:
 		s.Message = "waiting for node " + p.node
 	default:

@@ -53,7 +53,7 @@ func getReport(tx *store.Tx, nodeID string) (r report, err error) {
 // Report implements [api.PostIngressReport].
 func (s *Service) Report(ctx context.Context, req api.IngressReport) (res api.IngressReportResponse, err error) {
 	nodeID := auth.CallerFrom(ctx).Node
-	var t *table // a gateway's takes too long to read in a write transaction
+	var t *table // a gateway's table takes too long to read in a write transaction
 	err = s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
 		t, err = getTable(tx, nodeID)
 		return err

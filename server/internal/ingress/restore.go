@@ -5,15 +5,9 @@ import (
 	"slices"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
-
-func isFleetPaused(tx *store.Tx) (bool, error) {
-	since, err := fleetpause.Since(tx)
-	return !since.IsZero(), err
-}
 
 // ResetAfterRestore marks all reports as out of date and makes the nodes send new
 // ones. That includes nodes without ingress, which may have enabled it after the

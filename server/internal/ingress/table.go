@@ -21,7 +21,7 @@ import (
 // leaves room for the settings and the signature.
 const maxTableBytes = api.MaxBody - 128<<10
 
-// maxAppBytes limits the size of one app's routes on a gateway, which many share.
+// maxAppBytes limits the size of one app's routes on a gateway, which serves many apps.
 const maxAppBytes = maxTableBytes / 4
 
 const gatewaySizeRemedy = "divide the nodes among several gateways with gateway labels"

@@ -35,7 +35,7 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 
 // buildDocument returns a node's peers document and, by ID, the names of its peers.
 func buildDocument(tx *store.Tx, nodeID string) (d api.PeersDocument, names map[string]string, err error) {
-	m, err := getMember(tx, nodeID)
+	m, err := getMeshNode(tx, nodeID)
 	if err != nil {
 		return d, names, err
 	}
@@ -48,7 +48,7 @@ func buildDocument(tx *store.Tx, nodeID string) (d api.PeersDocument, names map[
 		return d, names, err
 	}
 	d.Address = fmt.Sprintf("%s/%d", m.address, net.Prefix.Bits())
-	others, err := queryMembers(tx, candidates(m.settings.Gateway))
+	others, err := queryMeshNodes(tx, possiblePeers(m.settings.Gateway))
 	names = map[string]string{}
 	for _, other := range others {
 		if peer := m.peerEntry(other); peer.NodeID != "" {

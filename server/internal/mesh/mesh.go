@@ -15,6 +15,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
@@ -25,9 +26,9 @@ import (
 
 // RouteChecker limits the size of the gateways' routing tables.
 type RouteChecker interface {
-	// MeshChanged returns [api.TooLarge] if the node is, or is served by, a
+	// CheckGatewaySize returns [api.TooLarge] if the node is, or is served by, a
 	// gateway that has too many routes.
-	MeshChanged(tx *store.Tx, nodeID string) error
+	CheckGatewaySize(tx *store.Tx, nodeID string) error
 }
 
 // Config holds the dependencies of a [Service]. All fields are required.
@@ -60,7 +61,7 @@ func (s *Service) PutNode(ctx context.Context, req api.PutNodeMeshRequest) (res 
 			return err
 		}
 		if req.Enabled {
-			if err := s.cfg.Routes.MeshChanged(tx, n.ID); err != nil {
+			if err := s.cfg.Routes.CheckGatewaySize(tx, n.ID); err != nil {
 				return err
 			}
 		}
@@ -88,7 +89,7 @@ func (s *Service) checkNode(n node.Row, settings api.MeshSettings) error {
 }
 
 func (s *Service) saveSettings(tx *store.Tx, nodeID string, settings api.MeshSettings) error {
-	before, err := getMember(tx, nodeID)
+	before, err := getMeshNode(tx, nodeID)
 	if err != nil {
 		return err
 	}
@@ -107,9 +108,9 @@ func (s *Service) saveSettings(tx *store.Tx, nodeID string, settings api.MeshSet
 
 // withSettings returns m with new settings, and with an address if they enable the
 // mesh. It fails if the mesh has no room for the node.
-func withSettings(tx *store.Tx, m member, settings api.MeshSettings) (member, error) {
+func withSettings(tx *store.Tx, m meshNode, settings api.MeshSettings) (meshNode, error) {
 	previous := m.settings
-	m.settings, m.limitResetsAt = settings, 0
+	m.settings, m.rateLimitResetsAt = settings, 0
 	if !settings.Enabled {
 		m.address = ""
 		return m, nil
@@ -127,7 +128,7 @@ func withSettings(tx *store.Tx, m member, settings api.MeshSettings) (member, er
 		}
 	}
 	if !previous.Enabled {
-		m.report = nil // it cannot confirm that the mesh is disabled again later
+		m.report = nil // or the old report would confirm a later change back to disabled
 		m.address, err = allocateAddress(tx, net)
 	}
 	return m, err
@@ -164,7 +165,7 @@ func describeSettings(s api.MeshSettings) string {
 // NodeRelabeled updates the peers of a node whose labels have changed. It returns
 // [api.TooLarge] if that gives a gateway too many routes.
 func (s *Service) NodeRelabeled(tx *store.Tx, before, after node.Row) error {
-	old, err := getMember(tx, after.ID)
+	old, err := getMeshNode(tx, after.ID)
 	if err != nil || !old.settings.Enabled {
 		return err
 	}
@@ -177,18 +178,18 @@ func (s *Service) NodeRelabeled(tx *store.Tx, before, after node.Row) error {
 	if err := s.apply(tx, p); err != nil || len(p.added) == 0 {
 		return err
 	}
-	return s.cfg.Routes.MeshChanged(tx, m.id)
+	return s.cfg.Routes.CheckGatewaySize(tx, m.id)
 }
 
 // NodeRemoved takes a node that was revoked or has left out of the mesh, and
 // releases its address and key.
 func (s *Service) NodeRemoved(tx *store.Tx, nodeID string) error {
-	before, err := getMember(tx, nodeID)
+	before, err := getMeshNode(tx, nodeID)
 	if err != nil {
 		return err
 	}
 	if before.settings.Enabled {
-		p, err := planUpdate(tx, before, member{id: nodeID})
+		p, err := planUpdate(tx, before, meshNode{id: nodeID})
 		if err != nil {
 			return err
 		}
@@ -206,14 +207,14 @@ func (s *Service) NodeRemoved(tx *store.Tx, nodeID string) error {
 		return fmt.Errorf("remove node from the mesh: %w", err)
 	}
 	// After a restore, any node that runs the mesh may have this one as a peer.
-	if paused, err := isFleetPaused(tx); err != nil || !paused {
+	if paused, err := fleetpause.IsPaused(tx); err != nil || !paused {
 		return err
 	}
 	return s.bumpCursors(tx, `id IN (SELECT node_id FROM node_mesh)`)
 }
 
-// update stores a changed member and notifies the nodes that the change affects.
-func (s *Service) update(tx *store.Tx, before, after member) error {
+// update stores a changed node and notifies the nodes that the change affects.
+func (s *Service) update(tx *store.Tx, before, after meshNode) error {
 	p, err := planUpdate(tx, before, after)
 	if err != nil {
 		return err
@@ -224,12 +225,12 @@ func (s *Service) update(tx *store.Tx, before, after member) error {
 	return s.apply(tx, p)
 }
 
-// planUpdate locks the mesh and returns the effects of a change to one member.
-func planUpdate(tx *store.Tx, before, after member) (plan, error) {
+// planUpdate locks the mesh and returns the effects of a change to one node.
+func planUpdate(tx *store.Tx, before, after meshNode) (plan, error) {
 	if err := lock(tx); err != nil {
 		return plan{}, err
 	}
-	others, err := queryMembers(tx, candidates(before.settings.Gateway || after.settings.Gateway))
+	others, err := queryMeshNodes(tx, possiblePeers(before.settings.Gateway || after.settings.Gateway))
 	return newPlan(before, after, others), err
 }
 

@@ -57,9 +57,9 @@ func lock(tx *store.Tx) error {
 // capacity returns the number of addresses, without the first and the last one.
 func (n network) capacity() int { return 1<<(32-n.Prefix.Bits()) - 2 }
 
-// next assigns the first free address after the last one, wrapping around at the
-// end of the range. An address is therefore reused as late as possible. There must
-// be a free one.
+// next assigns the first free address after n.Last, wrapping around at the end of the
+// range. An address is therefore reused as late as possible. The range must have a
+// free address.
 func (n *network) next(used map[string]bool) string {
 	for {
 		if n.Last = n.Last.Next(); !n.Prefix.Contains(n.Last.Next()) {
@@ -72,7 +72,7 @@ func (n *network) next(used map[string]bool) string {
 }
 
 // checkEndpoint rejects an endpoint that peers could reach only through the mesh.
-func (n network) checkEndpoint(m member) error {
+func (n network) checkEndpoint(m meshNode) error {
 	host, _, _ := api.SplitMeshEndpoint(m.settings.Endpoint)
 	if ip, err := netip.ParseAddr(host); err == nil && n.Prefix.Contains(ip.Unmap()) {
 		return api.Errorf(api.Conflict, "the endpoint %s of node %s is inside the mesh range %s; "+
@@ -127,19 +127,19 @@ func (s *Service) Put(ctx context.Context, req api.PutMeshRequest) (res api.Mesh
 
 // renumber moves all nodes to a new range.
 func (s *Service) renumber(tx *store.Tx, from netip.Prefix, to network) error {
-	members, err := queryMembers(tx, `n.mesh`)
+	nodes, err := queryMeshNodes(tx, `n.mesh`)
 	if err != nil {
 		return err
 	}
-	if len(members) > to.capacity() {
+	if len(nodes) > to.capacity() {
 		return api.Errorf(api.Conflict, "%s has room for %d nodes, but the mesh has %d; choose a larger range",
-			to.Prefix, to.capacity(), len(members))
+			to.Prefix, to.capacity(), len(nodes))
 	}
 	if _, err := tx.Exec(`UPDATE node_mesh SET address = ''`); err != nil { // the ranges may overlap
 		return fmt.Errorf("release mesh addresses: %w", err)
 	}
-	slices.SortFunc(members, func(a, b member) int { return strings.Compare(a.name, b.name) })
-	for _, m := range members {
+	slices.SortFunc(nodes, func(a, b meshNode) int { return strings.Compare(a.name, b.name) })
+	for _, m := range nodes {
 		if err := to.checkEndpoint(m); err != nil {
 			return err
 		}

@@ -65,7 +65,7 @@ func (s *Service) Report(ctx context.Context, req api.MeshReport) (res api.MeshR
 	caller := auth.CallerFrom(ctx)
 	var document api.PeersDocument
 	var names map[string]string
-	// A gateway can have thousands of peers, so they are not read while writing.
+	// A gateway can have thousands of peers, so read them outside the write transaction.
 	err = s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
 		document, names, err = buildDocument(tx, caller.Node)
 		return err
@@ -74,7 +74,7 @@ func (s *Service) Report(ctx context.Context, req api.MeshReport) (res api.MeshR
 		return res, err
 	}
 	err = s.cfg.Store.Update(ctx, func(tx *store.Tx) error {
-		before, err := getMember(tx, caller.Node)
+		before, err := getMeshNode(tx, caller.Node)
 		if err != nil {
 			return err
 		}
@@ -97,7 +97,7 @@ func (s *Service) Report(ctx context.Context, req api.MeshReport) (res api.MeshR
 }
 
 // withReport returns m updated with a report that came from the given IP address.
-func (m member) withReport(req api.MeshReport, clientAddress string, now time.Time) (member, error) {
+func (m meshNode) withReport(req api.MeshReport, clientAddress string, now time.Time) (meshNode, error) {
 	m.report = newReport(req)
 	if !req.Settings.Enabled || !m.settings.Enabled {
 		if m.applied() { // the node has confirmed that it deleted its key
@@ -108,7 +108,7 @@ func (m member) withReport(req api.MeshReport, clientAddress string, now time.Ti
 	next := m
 	next.publicKey = cmp.Or(req.PublicKey, m.publicKey)
 	next.detectedHost = cmp.Or(detectHost(req.LocalAddress, clientAddress), m.detectedHost)
-	if !next.identityChanged(m) || next.allowChange(now) {
+	if !next.keyOrEndpointChanged(m) || next.allowChange(now) {
 		return next, nil
 	}
 	if next.publicKey == m.publicKey {
@@ -119,19 +119,19 @@ func (m member) withReport(req api.MeshReport, clientAddress string, now time.Ti
 	return m, err
 }
 
-// identityChanged reports whether the node's peers need a new key or endpoint for it.
-func (m member) identityChanged(before member) bool {
+// keyOrEndpointChanged reports whether the node's peers need a new key or endpoint for it.
+func (m meshNode) keyOrEndpointChanged(before meshNode) bool {
 	return m.settings.Enabled && (m.publicKey != before.publicKey || m.endpoint() != before.endpoint())
 }
 
 // allowChange counts a change toward the node's rate limit, if that allows one. It
 // is a token bucket that is stored as the time at which it will be full again.
-func (m *member) allowChange(now time.Time) bool {
-	resetsAt := max(m.limitResetsAt, now.UnixMilli()) + changeInterval.Milliseconds()
+func (m *meshNode) allowChange(now time.Time) bool {
+	resetsAt := max(m.rateLimitResetsAt, now.UnixMilli()) + changeInterval.Milliseconds()
 	if resetsAt > now.Add(changeBurst*changeInterval).UnixMilli() {
 		return false
 	}
-	m.limitResetsAt = resetsAt
+	m.rateLimitResetsAt = resetsAt
 	return true
 }
 
@@ -183,9 +183,9 @@ func isPublic(ip netip.Addr) bool {
 	return ip.IsValid() && !ip.IsPrivate() && !carrierGradeNAT.Contains(ip) && !benchmarking.Contains(ip)
 }
 
-func (s *Service) saveReport(tx *store.Tx, before, after member) (err error) {
+func (s *Service) saveReport(tx *store.Tx, before, after meshNode) (err error) {
 	switch {
-	case after.identityChanged(before):
+	case after.keyOrEndpointChanged(before):
 		err = s.update(tx, before, after)
 	case !after.settings.Enabled && after.report.Settings.Enabled && reflect.DeepEqual(before.report, &report{}):
 		// The node joined the mesh after a backup that was restored. The server did not
@@ -211,7 +211,7 @@ func describeHealth(h *api.MeshHealth) string {
 
 // savePeerStatus replaces the status of m's peers, whose names are given by ID. It
 // ignores the status of other nodes.
-func savePeerStatus(tx *store.Tx, m member, reported []api.MeshPeerStatus, names map[string]string) error {
+func savePeerStatus(tx *store.Tx, m meshNode, reported []api.MeshPeerStatus, names map[string]string) error {
 	var previous map[string]peerStatus
 	err := tx.QueryRow(`SELECT peer_status FROM node_mesh WHERE node_id = $1`, m.id).Scan(store.JSON(&previous))
 	if err != nil {
@@ -231,7 +231,7 @@ func savePeerStatus(tx *store.Tx, m member, reported []api.MeshPeerStatus, names
 		return fmt.Errorf("store peer status: %w", err)
 	}
 	if !m.settings.Gateway {
-		return nil // or else an outage of a gateway would record an event for every node
+		return nil // otherwise a gateway outage would record an event for every node
 	}
 	return recordPeerEvents(tx, m.id, previous, current, names)
 }

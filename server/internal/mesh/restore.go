@@ -9,11 +9,6 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-func isFleetPaused(tx *store.Tx) (bool, error) {
-	since, err := fleetpause.Since(tx)
-	return !since.IsZero(), err
-}
-
 // revokedDuringPause reports whether the fleet is paused after a restore and, if so,
 // returns the IDs of the nodes that were revoked or have left since then.
 func revokedDuringPause(tx *store.Tx) (paused bool, ids []string, err error) {
@@ -73,8 +68,8 @@ func describeDrift(r api.MeshReport, d api.PeersDocument) string {
 // Differences returns the nodes whose reported settings differ from the stored ones
 // and, after a restore, those whose address or peers differ.
 func Differences(tx *store.Tx) (items []api.Difference, err error) {
-	members, err := queryMembers(tx, `m.report <> ''`)
-	for _, m := range members {
+	nodes, err := queryMeshNodes(tx, `m.report <> ''`)
+	for _, m := range nodes {
 		reason := m.report.Drift
 		switch actual, desired := describeSettings(m.report.Settings), describeSettings(m.settings); {
 		case actual != desired:

@@ -7,14 +7,15 @@ import (
 	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/presence"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// nodeStatus is a member with its presence and the status of its peers.
+// nodeStatus is a meshNode with its presence and the status of its peers.
 type nodeStatus struct {
-	member
+	meshNode
 	presence api.Presence
 	// peerJSON is decoded into peers on first use, because a gateway's is large and a
 	// page of a list needs few of them.
@@ -58,13 +59,13 @@ func (n *nodeStatus) describe(paused bool) api.NodeMesh {
 // queryStatus returns, sorted by name, the nodes that match an SQL condition and
 // have the mesh enabled or have not confirmed that it is disabled.
 func (s *Service) queryStatus(tx *store.Tx, condition string, args ...any) ([]*nodeStatus, error) {
-	rows, err := tx.Query(`SELECT `+memberColumns+`, m.peer_status`+fromMembers+condition, args...)
+	rows, err := tx.Query(`SELECT `+meshNodeColumns+`, m.peer_status`+fromMeshNodes+condition, args...)
 	if err != nil {
 		return nil, fmt.Errorf("list mesh nodes: %w", err)
 	}
 	nodes, err := store.Collect(rows, func(row store.Scanner) (n *nodeStatus, err error) {
 		n = &nodeStatus{}
-		n.member, err = scanMember(row, &n.peerJSON)
+		n.meshNode, err = scanMeshNode(row, &n.peerJSON)
 		return n, err
 	})
 	nodes = slices.DeleteFunc(nodes, func(n *nodeStatus) bool { return !n.settings.Enabled && n.applied() })
@@ -114,7 +115,7 @@ func (s *Service) Summary(tx *store.Tx) (res api.Mesh, err error) {
 		count(&res.ConnectedTunnels, status.State == api.PeerConnected)
 		count(&res.UnreachableTunnels, status.State == api.PeerUnreachable)
 	}
-	res.Paused, err = isFleetPaused(tx)
+	res.Paused, err = fleetpause.IsPaused(tx)
 	return res, err
 }
 
@@ -132,12 +133,12 @@ func (s *Service) describeNode(tx *store.Tx, ref string) (res api.NodeMesh, err 
 	if err != nil {
 		return res, err
 	}
-	m, err := getMember(tx, n.ID)
+	m, err := getMeshNode(tx, n.ID)
 	if err != nil {
 		return res, err
 	}
-	paused, err := isFleetPaused(tx)
-	return (&nodeStatus{member: m, presence: n.Presence}).describe(paused), err
+	paused, err := fleetpause.IsPaused(tx)
+	return (&nodeStatus{meshNode: m, presence: n.Presence}).describe(paused), err
 }
 
 // ListNodes implements [api.ListMeshNodes].
@@ -146,7 +147,7 @@ func (s *Service) ListNodes(
 ) (page api.Page[api.NodeMesh], err error) {
 	items := []api.NodeMesh{}
 	err = s.cfg.Store.View(ctx, func(tx *store.Tx) error {
-		paused, err := isFleetPaused(tx)
+		paused, err := fleetpause.IsPaused(tx)
 		if err != nil {
 			return err
 		}
@@ -169,7 +170,7 @@ func (s *Service) ListTunnels(
 	ctx context.Context, req api.ListMeshTunnelsRequest,
 ) (page api.Page[api.MeshTunnel], err error) {
 	var nodes []*nodeStatus
-	var only member
+	var only meshNode
 	err = s.cfg.Store.View(ctx, func(tx *store.Tx) error {
 		if req.Node == "" {
 			nodes, err = s.queryStatus(tx, `n.mesh`)
@@ -179,10 +180,10 @@ func (s *Service) ListTunnels(
 		if err != nil {
 			return err
 		}
-		if only, err = getMember(tx, n.ID); err != nil {
+		if only, err = getMeshNode(tx, n.ID); err != nil {
 			return err
 		}
-		nodes, err = s.queryStatus(tx, `(n.id = $1 OR `+candidates(only.settings.Gateway)+`)`, n.ID)
+		nodes, err = s.queryStatus(tx, `(n.id = $1 OR `+possiblePeers(only.settings.Gateway)+`)`, n.ID)
 		return err
 	})
 	if err != nil {

@@ -10,26 +10,26 @@ import (
 )
 
 // serves reports whether m is a gateway that serves the routes of other.
-func (m member) serves(other member) bool {
+func (m meshNode) serves(other meshNode) bool {
 	return m.settings.Gateway && other.settings.Enabled && m.id != other.id &&
 		node.Row{Labels: other.labels}.HasLabels(m.settings.GatewayLabels)
 }
 
 // sharesChallenges reports whether m and other are gateways for the same nodes, so
 // that an ACME challenge for one of them may arrive at the other.
-func (m member) sharesChallenges(other member) bool {
+func (m meshNode) sharesChallenges(other meshNode) bool {
 	return m.settings.Gateway && other.settings.Gateway && m.id != other.id &&
 		maps.Equal(m.settings.GatewayLabels, other.settings.GatewayLabels)
 }
 
 // isPeer reports whether m and other should have a tunnel.
-func (m member) isPeer(other member) bool {
+func (m meshNode) isPeer(other meshNode) bool {
 	return m.serves(other) || other.serves(m) || m.sharesChallenges(other)
 }
 
 // peerEntry returns the entry for other in m's peers document, or the zero value
 // if it has none.
-func (m member) peerEntry(other member) api.MeshPeer {
+func (m meshNode) peerEntry(other meshNode) api.MeshPeer {
 	if other.publicKey == "" || !m.isPeer(other) {
 		return api.MeshPeer{}
 	}
@@ -42,16 +42,17 @@ func (m member) peerEntry(other member) api.MeshPeer {
 // servedNode is a row of the table gateway_nodes.
 type servedNode struct{ gatewayID, nodeID string }
 
-// plan holds the effects of a change to one member.
+// plan holds the effects of a change to one node.
 type plan struct {
 	added, removed []servedNode
 	// IDs of the nodes whose peers and routes documents change.
 	peersChanged, routesChanged []string
 }
 
-// newPlan compares a member's relationships with others before and after a change.
+// newPlan compares a node's relationships with others before and after a change.
 // others must include all of its former and future peers.
-func newPlan(before, after member, others []member) (p plan) {
+func newPlan(before, after meshNode, others []meshNode) (p plan) {
+	// Whether the changed node's own documents change.
 	ownPeers := !equalSettings(before.settings, after.settings)
 	ownRoutes := before.settings.Enabled != after.settings.Enabled || before.settings.Gateway != after.settings.Gateway
 	for _, other := range others {
@@ -94,11 +95,11 @@ func (p *plan) compare(row servedNode, before, after bool) (changed bool) {
 // ChallengePeers returns the value of [api.MeshRoutes.ChallengePeers] for a node,
 // sorted. It is empty unless the node is a gateway.
 func ChallengePeers(tx *store.Tx, nodeID string) (ids []string, err error) {
-	m, err := getMember(tx, nodeID)
+	m, err := getMeshNode(tx, nodeID)
 	if err != nil {
 		return nil, err
 	}
-	gateways, err := queryMembers(tx, `m.gateway`)
+	gateways, err := queryMeshNodes(tx, `m.gateway`)
 	for _, other := range gateways {
 		if m.sharesChallenges(other) {
 			ids = append(ids, other.id)

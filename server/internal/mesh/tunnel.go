@@ -9,7 +9,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// tunnel is a pair of peers. If both are gateways, node may also serve gateway.
+// tunnel is a pair of peers. The node end may be a gateway too.
 type tunnel struct{ gateway, node *nodeStatus }
 
 // tunnels yields each pair of peers once, sorted by gateway and node. nodes must be
@@ -21,7 +21,7 @@ func tunnels(nodes []*nodeStatus) iter.Seq[tunnel] {
 				continue
 			}
 			for _, n := range nodes {
-				if g.listsTunnelTo(n.member) && !yield(tunnel{g, n}) {
+				if g.isGatewayEndOf(n.meshNode) && !yield(tunnel{g, n}) {
 					return
 				}
 			}
@@ -29,9 +29,9 @@ func tunnels(nodes []*nodeStatus) iter.Seq[tunnel] {
 	}
 }
 
-// listsTunnelTo reports whether m and other are peers, with m in the role of the
-// gateway. Between equals, that is the one whose name sorts first.
-func (m member) listsTunnelTo(other member) bool {
+// isGatewayEndOf reports whether m has a tunnel to other and is listed as its gateway
+// end. If both or neither serve the other, that is the one whose name sorts first.
+func (m meshNode) isGatewayEndOf(other meshNode) bool {
 	serves, served := m.serves(other), other.serves(m)
 	if serves != served {
 		return serves
@@ -106,7 +106,7 @@ func (s peerStatus) severity() int {
 }
 
 // hasPublicEndpoint assumes that an endpoint that an operator chose is reachable.
-func (m member) hasPublicEndpoint() bool {
+func (m meshNode) hasPublicEndpoint() bool {
 	return m.settings.Endpoint != "" || m.settings.Gateway && isPublic(parseUnicast(m.detectedHost))
 }
 

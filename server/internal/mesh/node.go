@@ -13,8 +13,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// member is the stored mesh state of a node, whether or not the mesh is enabled.
-type member struct {
+// meshNode is the stored mesh state of a node, whether or not the mesh is enabled.
+type meshNode struct {
 	id, name string
 	labels   api.Labels
 	seen     presence.Stored
@@ -23,14 +23,14 @@ type member struct {
 	settings api.MeshSettings
 	address  string // empty unless the mesh is enabled
 
-	publicKey     string
-	detectedHost  string  // IP address of the default endpoint
-	limitResetsAt int64   // see allowChange
-	report        *report // nil if there is none since the mesh was enabled or restored
+	publicKey         string
+	detectedHost      string  // IP address of the default endpoint
+	rateLimitResetsAt int64   // see allowChange
+	report            *report // nil if there is none since the mesh was enabled or restored
 }
 
 // endpoint returns the HOST:PORT at which peers reach m, or "" if it has none.
-func (m member) endpoint() string {
+func (m meshNode) endpoint() string {
 	host, port, _ := api.SplitMeshEndpoint(m.settings.Endpoint)
 	if host == "" && m.settings.Gateway {
 		host = m.detectedHost
@@ -42,12 +42,12 @@ func (m member) endpoint() string {
 }
 
 // settingsApplied reports whether the node's last report is for its current settings.
-func (m member) settingsApplied() bool {
+func (m meshNode) settingsApplied() bool {
 	return m.report != nil && equalSettings(m.settings, m.report.Settings)
 }
 
 // applied reports whether the node has confirmed its latest settings and peers.
-func (m member) applied() bool {
+func (m meshNode) applied() bool {
 	switch {
 	case !m.settingsApplied():
 		return false
@@ -67,50 +67,50 @@ func equalSettings(a, b api.MeshSettings) bool {
 	return sameLabels && reflect.DeepEqual(a, b)
 }
 
-// memberColumns describes a node without a node_mesh row as one that has confirmed
+// meshNodeColumns describes a node without a node_mesh row as one that has confirmed
 // that the mesh is disabled.
-const memberColumns = `n.id, n.name, n.labels, n.online, n.seen_at, n.peers_cursor,
+const meshNodeColumns = `n.id, n.name, n.labels, n.online, n.seen_at, n.peers_cursor,
 	COALESCE(m.settings, ''), COALESCE(m.address, ''), COALESCE(m.public_key, ''),
 	COALESCE(m.detected_host, ''), COALESCE(m.limit_resets_at, 0), COALESCE(m.report, '{}')`
 
-// fromMembers uses CROSS JOIN to keep SQLite from scanning all nodes.
-const fromMembers = ` FROM node_mesh m CROSS JOIN nodes n WHERE n.id = m.node_id AND n.status = 'active' AND `
+// fromMeshNodes uses CROSS JOIN to keep SQLite from scanning all nodes.
+const fromMeshNodes = ` FROM node_mesh m CROSS JOIN nodes n WHERE n.id = m.node_id AND n.status = 'active' AND `
 
-// scanMember reads memberColumns, followed by any other columns.
-func scanMember(row store.Scanner, other ...any) (m member, err error) {
+// scanMeshNode reads meshNodeColumns, followed by any other columns.
+func scanMeshNode(row store.Scanner, other ...any) (m meshNode, err error) {
 	var seenAt int64
 	err = row.Scan(append([]any{
 		&m.id, &m.name, store.JSON(&m.labels), &m.seen.Online, &seenAt, &m.cursor,
 		store.JSON(&m.settings), &m.address, &m.publicKey,
-		&m.detectedHost, &m.limitResetsAt, store.JSON(&m.report),
+		&m.detectedHost, &m.rateLimitResetsAt, store.JSON(&m.report),
 	}, other...)...)
 	m.seen.ID, m.seen.LastSeen = m.id, store.Time(seenAt)
 	return m, err
 }
 
-// getMember returns the state of a node with any status.
-func getMember(tx *store.Tx, nodeID string) (member, error) {
-	m, err := scanMember(tx.QueryRow(`
-		SELECT `+memberColumns+` FROM nodes n LEFT JOIN node_mesh m ON m.node_id = n.id WHERE n.id = $1`, nodeID))
+// getMeshNode returns the state of a node with any status.
+func getMeshNode(tx *store.Tx, nodeID string) (meshNode, error) {
+	m, err := scanMeshNode(tx.QueryRow(`
+		SELECT `+meshNodeColumns+` FROM nodes n LEFT JOIN node_mesh m ON m.node_id = n.id WHERE n.id = $1`, nodeID))
 	if err != nil {
 		return m, fmt.Errorf("read mesh settings: %w", err)
 	}
 	return m, nil
 }
 
-// queryMembers returns, in no particular order, the active nodes that have a
+// queryMeshNodes returns, in no particular order, the active nodes that have a
 // node_mesh row and match an SQL condition.
-func queryMembers(tx *store.Tx, condition string) ([]member, error) {
-	rows, err := tx.Query(`SELECT ` + memberColumns + fromMembers + condition)
+func queryMeshNodes(tx *store.Tx, condition string) ([]meshNode, error) {
+	rows, err := tx.Query(`SELECT ` + meshNodeColumns + fromMeshNodes + condition)
 	if err != nil {
 		return nil, fmt.Errorf("list mesh nodes: %w", err)
 	}
-	return store.Collect(rows, func(row store.Scanner) (member, error) { return scanMember(row) })
+	return store.Collect(rows, func(row store.Scanner) (meshNode, error) { return scanMeshNode(row) })
 }
 
-// candidates returns the SQL condition for the members that could be peers of a
+// possiblePeers returns the SQL condition for the nodes that could be peers of a
 // node. Only the work for a gateway grows with the size of the mesh.
-func candidates(ofGateway bool) string {
+func possiblePeers(ofGateway bool) string {
 	if ofGateway {
 		return `n.mesh`
 	}
@@ -118,7 +118,7 @@ func candidates(ofGateway bool) string {
 }
 
 // save stores m. The status of its peers is discarded along with its address or report.
-func (m member) save(tx *store.Tx) error {
+func (m meshNode) save(tx *store.Tx) error {
 	_, err := tx.Exec(`
 		INSERT INTO node_mesh (node_id, settings, gateway, address, public_key, detected_host,
 			limit_resets_at, report)
@@ -127,7 +127,7 @@ func (m member) save(tx *store.Tx) error {
 			detected_host = $6, limit_resets_at = $7, report = $8,
 			peer_status = CASE WHEN $4 = '' OR $8 = '' THEN '' ELSE node_mesh.peer_status END`,
 		m.id, store.JSON(m.settings), m.settings.Gateway, m.address, m.publicKey, m.detectedHost,
-		m.limitResetsAt, store.JSON(m.report))
+		m.rateLimitResetsAt, store.JSON(m.report))
 	if err != nil {
 		return fmt.Errorf("store mesh state: %w", err)
 	}
