@@ -206,7 +206,8 @@ const (
 	MeshConfigured MeshReason = "Configured"
 	// The interface or the proxy is being started.
 	MeshStarting MeshReason = "Starting"
-	// The address range overlaps a route of the node, which was left unchanged.
+	// The address range overlaps a route of the node, or contains the address of its
+	// server, forward proxy or name server.
 	MeshRangeConflict MeshReason = "RangeConflict"
 	// Another program is using the UDP port.
 	MeshPortInUse MeshReason = "PortInUse"
@@ -302,8 +303,8 @@ const (
 	PeerNoPublicEndpoint PeerReason = "NoPublicEndpoint"
 	// The host name of the peer's endpoint cannot be resolved.
 	PeerDNSFailed PeerReason = "DNSFailed"
-	// There was no handshake in the last 3 minutes: UDP is blocked, the endpoint
-	// is wrong or the peer is down.
+	// No packets arrive from the peer: UDP is blocked, the endpoint is wrong or the
+	// peer is down.
 	PeerNoHandshake PeerReason = "NoHandshake"
 	// There was a recent handshake, but requests to the proxy port fail.
 	PeerProbeFailed PeerReason = "ProbeFailed"

@@ -5895,7 +5895,7 @@ components:
 
         * `Configured`: The configuration is applied.
         * `Starting`: The interface or the proxy is being started.
-        * `RangeConflict`: The address range overlaps a route of the node, which was left unchanged.
+        * `RangeConflict`: The address range overlaps a route of the node, or contains the address of its server, forward proxy or name server.
         * `PortInUse`: Another program is using the UDP port.
         * `Unavailable`: The agent cannot create the interface or its firewall rules, for example because it is not root or the system is not Linux.
         * `ProxyUnavailable`: The tunnel is up, but the proxy that receives requests is not.
@@ -6221,7 +6221,7 @@ components:
 
         * `NoPublicEndpoint`: Neither node has a public endpoint, so both are probably behind NAT.
         * `DNSFailed`: The host name of the peer's endpoint cannot be resolved.
-        * `NoHandshake`: There was no handshake in the last 3 minutes: UDP is blocked, the endpoint is wrong or the peer is down.
+        * `NoHandshake`: No packets arrive from the peer: UDP is blocked, the endpoint is wrong or the peer is down.
         * `ProbeFailed`: There was a recent handshake, but requests to the proxy port fail.
         * `NotReady`: The mesh is not ready on one of the nodes.
       type: string
