@@ -95,7 +95,8 @@ func (p *Prober) Run(ctx context.Context) {
 	for failures, unpausedAt := 0, time.Now(); limiter.Wait(ctx) == nil; {
 		wait, pad := p.observer.PollWait(), last.Err != nil || time.Since(paddedAt) > paddingInterval
 		if pad {
-			// An open connection keeps its segment size if the MTU is raised.
+			// Use a new connection. An open one keeps its TCP segment size after the
+			// MTU is raised, so it would not send full-sized packets.
 			p.transport.CloseIdleConnections()
 			paddedAt = time.Now()
 		}
