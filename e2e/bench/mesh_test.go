@@ -26,7 +26,7 @@ import (
 // wireguard-go, configured by hand between two other machines. They are measured
 // alternately.
 func BenchmarkMeshThroughput(b *testing.B) {
-	const rounds, defaultMTU = 7, 1420
+	const rounds, wireGuardGoMTU = 7, 1420
 	bed := testbed.NewMesh(b, binaries.Dir(b))
 	addPair := func(name string) (gateway, node *testbed.MeshNode) {
 		gateway = bed.AddMachine(name+"-gateway", testbed.MeshNodeConfig{})
@@ -55,7 +55,7 @@ func BenchmarkMeshThroughput(b *testing.B) {
 	var mesh, sameMTU, stock []float64
 	for range rounds {
 		mesh = append(mesh, downloadRate(b, gateway, address))
-		sameMTU, stock = append(sameMTU, measureStock(status.MTU)), append(stock, measureStock(defaultMTU))
+		sameMTU, stock = append(sameMTU, measureStock(status.MTU)), append(stock, measureStock(wireGuardGoMTU))
 	}
 	median := func(values []float64) float64 { return slices.Sorted(slices.Values(values))[rounds/2] }
 	name := fmt.Sprintf("Tunnel throughput, %s, MTU %d (median)", status.Driver, status.MTU)

@@ -8,13 +8,13 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// Each site has its own gateway. A node whose access is withdrawn is frozen first,
-// so that it keeps its keys like a compromised machine.
+// Each site has its own gateway. Before a node loses access, its agent is suspended,
+// so that it keeps its keys as a compromised machine would.
 func TestOnlyCurrentPeersHaveAccess(t *testing.T) {
 	f := newFixture(t)
 	vps := f.addGateway("vps", publicMachine, "--mesh-gateway-label", "site=a")
 	other := f.addGateway("other", publicMachine, "--mesh-gateway-label", "site=b")
-	home := f.addNode("home", privateMachine, "site=a")
+	home := f.addMember("home", privateMachine, "site=a")
 	f.deploy("shop", "1", "--node", "home")
 	c, otherClient := f.waitForApp(vps, "shop", "1"), f.clientOf(other)
 	vpsIP, otherIP, homeIP := f.nodeMesh(vps).Address, f.nodeMesh(other).Address, f.nodeMesh(home).Address

@@ -16,12 +16,12 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testcert"
 )
 
-// Each host resolves to only one of the gateways, so every validation of the other
-// gateway's order reaches the gateway that did not place it.
+// Each host resolves to only one of the gateways, so the other gateway gets its
+// certificate only if the ACME challenge is forwarded to it.
 func TestGatewaysShareACMEChallenges(t *testing.T) {
 	f := newFixture(t)
 	east, west := f.addMachine("east", publicMachine), f.addMachine("west", machine{Caddy: true, DropInput: true})
-	f.addNode("home", privateMachine)
+	f.addMember("home", privateMachine)
 	directory, root := f.startPebble(east.Host.IP + " east.example.com\n" + west.Host.IP + " west.example.com\n")
 	for _, name := range []string{"east", "west"} {
 		f.Beckon("node", "set", name, "--mesh-gateway", "--acme-directory", directory, "--acme-roots", "pebble.crt")

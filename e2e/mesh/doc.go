@@ -1,3 +1,3 @@
-// Package mesh tests the WireGuard mesh on a simulated internet, with real NAT
-// routers, firewalls, Docker engines and Caddy.
+// Package mesh tests the WireGuard mesh on a simulated internet, with nftables NAT
+// routers and real firewalls, Docker engines and Caddy.
 package mesh

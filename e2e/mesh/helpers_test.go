@@ -40,7 +40,7 @@ type fixture struct {
 	t *testing.T
 }
 
-// newFixture starts a server for a parallel test of the full level.
+// newFixture starts a server for a parallel test that runs only in make test-full.
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	testenv.SkipUnlessFull(t)
@@ -79,8 +79,8 @@ func (f *fixture) addGateway(name string, config machine, flags ...string) *node
 	return n
 }
 
-// addNode adds a machine, sets its labels and enables the mesh.
-func (f *fixture) addNode(name string, config machine, labels ...string) *node {
+// addMember adds a machine, sets its labels and enables the mesh.
+func (f *fixture) addMember(name string, config machine, labels ...string) *node {
 	f.t.Helper()
 	n := f.addMachine(name, config)
 	if len(labels) > 0 {
@@ -225,7 +225,7 @@ func (f *fixture) clientOf(gateway *node) client {
 	return c
 }
 
-// waitForApp waits until a gateway serves both hosts of an app from deploy.
+// waitForApp waits until a gateway serves both hosts that f.deploy gives an app.
 func (f *fixture) waitForApp(gateway *node, app, version string) client {
 	f.t.Helper()
 	f.waitForRoute(app+".internal", inState(api.RouteActive))

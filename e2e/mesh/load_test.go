@@ -13,7 +13,7 @@ import (
 func TestNoRequestFails(t *testing.T) {
 	f := newFixture(t)
 	vps := f.addGateway("vps", machine{Caddy: true, Proxied: true})
-	home := f.addNode("home", privateMachine, "role=web")
+	home := f.addMember("home", privateMachine, "role=web")
 	apps := []string{"shop", "blog"}
 	for _, app := range apps {
 		f.deploy(app, "1", "--label", "role=web", "--count", "1")
@@ -28,7 +28,7 @@ func TestNoRequestFails(t *testing.T) {
 
 	var office *node
 	underLoad("new node", func() {
-		office = f.addNode("office", privateMachine, "role=web")
+		office = f.addMember("office", privateMachine, "role=web")
 		f.waitForTunnel(vps, office, api.PeerConnected, "")
 	})
 	underLoad("drain", func() {

@@ -22,7 +22,7 @@ import (
 func TestPublishAppsBehindNAT(t *testing.T) {
 	f := newFixture(t)
 	vps := f.addGateway("vps", machine{Caddy: true, Docker: true, DropInput: true})
-	home := f.addNode("home", machine{Caddy: true, Docker: true, BehindNAT: true, DropInput: true, Proxied: true})
+	home := f.addMember("home", machine{Caddy: true, Docker: true, BehindNAT: true, DropInput: true, Proxied: true})
 	office := f.addMachine("office", privateMachine)
 	office.RunOnNode("ip link set eth0 mtu 1300") // too small for the default MTU of the mesh
 	f.Beckon("node", "set", "office", "--mesh")

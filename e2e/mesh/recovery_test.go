@@ -14,7 +14,7 @@ import (
 func TestTrafficRecovers(t *testing.T) {
 	f := newFixture(t)
 	vps := f.addGateway("vps", machine{Caddy: true, DropInput: true})
-	home := f.addNode("home", machine{Caddy: true, Docker: true, BehindNAT: true, DropInput: true})
+	home := f.addMember("home", machine{Caddy: true, Docker: true, BehindNAT: true, DropInput: true})
 	f.deploy("shop", "1", "--node", "home")
 	c := f.waitForApp(vps, "shop", "1")
 	homeIP := f.nodeMesh(home).Address
@@ -71,7 +71,7 @@ func TestTrafficRecovers(t *testing.T) {
 
 func TestRestoreChangesNoTunnelsUntilResume(t *testing.T) {
 	f := newFixture(t)
-	vps, home := f.addGateway("vps", publicMachine), f.addNode("home", privateMachine)
+	vps, home := f.addGateway("vps", publicMachine), f.addMember("home", privateMachine)
 	office := f.addMachine("office", privateMachine)
 	f.deploy("shop", "1", "--node", "home")
 	f.waitForApp(vps, "shop", "1")

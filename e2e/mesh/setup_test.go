@@ -13,7 +13,7 @@ func TestUnreachablePairsAreReported(t *testing.T) {
 	edge := f.addGateway("edge", machine{Caddy: true, BehindNAT: true})
 	edge.Host.NAT.ForwardPort("tcp", 80)
 	edge.Host.NAT.ForwardPort("tcp", 443)
-	home := f.addNode("home", privateMachine)
+	home := f.addMember("home", privateMachine)
 	c := f.clientOf(edge)
 	wantUnreachable := func(version string) {
 		t.Helper()
