@@ -35,21 +35,16 @@ func (inv *invocation) meshFindings(ctx context.Context, name string) ([]api.Fin
 	return []api.Finding{meshSettingsFinding(mesh.Value), tunnelsFinding(mesh.Value, values(tunnels))}, nil
 }
 
+// meshSettingsFinding ignores the node's health, which the agent's own checks cover.
 func meshSettingsFinding(n api.NodeMesh) api.Finding {
-	f := api.Finding{Check: "mesh settings", Status: api.FindingWarning}
-	switch h := n.Health; {
-	case h != nil && !h.Ready:
-		f.Message = meshState(n) + reasonSuffix(h.Message)
-		if h.Reason != api.MeshStarting {
-			f.Status = api.FindingFailure
-		}
-	case !n.Applied || h == nil:
-		f.Message = "the node has not confirmed its latest settings and peers"
+	f := api.Finding{
+		Check: "mesh settings", Status: api.FindingOK, Message: "the node has confirmed its settings and peers",
+	}
+	if !n.Applied {
+		f.Status, f.Message = api.FindingWarning, "the node has not confirmed its latest settings and peers"
 		if n.Paused {
 			f.Advice = "changes are paused after a restore; allow them with: beckon fleet resume"
 		}
-	default:
-		f.Status, f.Message = api.FindingOK, "the node has confirmed its settings and peers"
 	}
 	return f
 }

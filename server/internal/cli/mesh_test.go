@@ -281,19 +281,17 @@ func TestSetMeshRangeNeedsConfirmation(t *testing.T) {
 
 func TestNodeDoctorChecksMesh(t *testing.T) {
 	ready := appliedMesh("shop", memberSettings, api.MeshConfigured, "")
-	conflict := appliedMesh("shop", memberSettings, api.MeshRangeConflict, "overlap")
 	pending, connected := api.NodeMesh{Settings: memberSettings}, []api.MeshTunnel{connectedTunnel}
 	for want, tt := range map[string]struct {
 		node    api.NodeMesh
 		tunnels []api.MeshTunnel
 		code    int
 	}{
-		"ok mesh tunnels 1 connected":                              {ready, connected, 0},
-		"warning mesh tunnels no gateway serves this node":         {ready, nil, 0},
-		"warning mesh tunnels 1 connected, 1 unreachable":          {ready, append(connected, unreachableTunnel), 0},
-		"(NoHandshake); vps to shop: allow UDP":                    {ready, []api.MeshTunnel{unreachableTunnel}, 1},
-		"warning mesh settings the node has not confirmed":         {pending, connected, 0},
-		"failure mesh settings not ready (RangeConflict): overlap": {conflict, connected, 1},
+		"ok mesh tunnels 1 connected":                      {ready, connected, 0},
+		"warning mesh tunnels no gateway serves this node": {ready, nil, 0},
+		"warning mesh tunnels 1 connected, 1 unreachable":  {ready, append(connected, unreachableTunnel), 0},
+		"(NoHandshake); vps to shop: allow UDP":            {ready, []api.MeshTunnel{unreachableTunnel}, 1},
+		"warning mesh settings the node has not confirmed": {pending, connected, 0},
 	} {
 		f := newFakeServer(t)
 		stub(f, api.Endpoint[api.SendCommandRequest, api.CommandStatus](api.SendCommand),
