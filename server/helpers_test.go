@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
+	"github.com/beckon-fleet/beckon/server/sqlitetest"
 )
 
 // testServer is a running server with helpers for calling its APIs.
@@ -38,6 +40,10 @@ func startServer(t *testing.T, cfg Config) *testServer {
 
 func startServerOn(t *testing.T, cfg Config, listeners Listeners) *testServer {
 	t.Helper()
+	if cfg.DataDir == "" && cfg.Database == "" {
+		cfg.DataDir = filepath.Join(t.TempDir(), "data")
+		sqlitetest.CreateDataDir(t, cfg.DataDir)
+	}
 	cfg.DataDir, cfg.Log = cmp.Or(cfg.DataDir, t.TempDir()), slog.New(slog.DiscardHandler)
 	cfg.NoResolveImages = true
 	s, err := New(t.Context(), cfg)

@@ -8,9 +8,11 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"io/fs"
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -25,6 +27,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
 	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
 	"github.com/beckon-fleet/beckon/server"
+	"github.com/beckon-fleet/beckon/server/sqlitetest"
 )
 
 // Cluster is a simulated server that agents can join. Changes to the server's
@@ -76,6 +79,9 @@ func Run(t *testing.T, test func(*testing.T, *Cluster)) {
 // StartServer starts the server on DataDir.
 func (sc *Cluster) StartServer() {
 	sc.T.Helper()
+	if _, err := os.Stat(sc.DataDir); errors.Is(err, fs.ErrNotExist) {
+		sqlitetest.CreateDataDir(sc.T, sc.DataDir)
+	}
 	s, err := server.New(sc.T.Context(), server.Config{
 		NoResolveImages: true,
 		DataDir:         sc.DataDir, AgentURL: "https://server", Protocol: sc.Protocol, Log: sc.Log,

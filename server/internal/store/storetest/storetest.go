@@ -35,7 +35,7 @@ func EachAt(t *testing.T, clock func() time.Time, fn func(*testing.T, *store.Sto
 func Open(t *testing.T, url string, clock func() time.Time) *store.Store {
 	t.Helper()
 	if path, ok := strings.CutPrefix(url, "sqlite:"); ok && store.CheckExists(url) != nil {
-		copyTemplate(t, path)
+		CopyTemplate(t, path)
 	}
 	s, err := open(t.Context(), url, clock)
 	if err != nil {
@@ -59,7 +59,8 @@ func open(ctx context.Context, url string, clock func() time.Time) (*store.Store
 	return store.Open(ctx, url, clock)
 }
 
-func copyTemplate(t *testing.T, path string) {
+// CopyTemplate writes a migrated, empty SQLite database to path.
+func CopyTemplate(t *testing.T, path string) {
 	t.Helper()
 	data, err := sqliteTemplate()
 	if err == nil {
@@ -104,7 +105,7 @@ func EachMigratedURL(t *testing.T, fn func(t *testing.T, url string)) {
 	t.Helper()
 	t.Run("sqlite", func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "state.db")
-		copyTemplate(t, path)
+		CopyTemplate(t, path)
 		fn(t, "sqlite:"+path)
 	})
 	t.Run("postgres", func(t *testing.T) { fn(t, MigratedPostgres(t)) })
