@@ -88,6 +88,7 @@ cross_build() {
 case $level in
 test)
 	export RAPID_SEED=1
+	export BECKON_TEST_POSTGRES_NEW_SQL=1 # see servertest.EachDB
 	build_binaries
 	run_tests "unit and integration tests" -p 4 ./e2e/... ./...
 	# The most concurrent code. make test-full checks everything for races.
