@@ -89,8 +89,12 @@ case $level in
 test)
 	export RAPID_SEED=1
 	export BECKON_TEST_POSTGRES_NEW_SQL=1 # see servertest.EachDB
+	export GOGC=400                       # most test processes have small heaps
 	build_binaries
-	run_tests "unit and integration tests" -p 4 ./e2e/... ./...
+	# Suites that have only full-level tests are not worth linking.
+	list=$(go list ./e2e/... ./... | grep -Ev '/e2e/(compat|ingress)$')
+	mapfile -t packages <<<"$list"
+	run_tests "unit and integration tests" -p 4 "${packages[@]}"
 	# The most concurrent code. make test-full checks everything for races.
 	run_tests "race detector tests" "${race[@]}" -short \
 		./server/internal/{command,event,heartbeat,logs,nudge,store} \
