@@ -211,6 +211,7 @@ func TestBadHeartbeatResponses(t *testing.T) {
 
 // When long polls fail, the agent learns of commands from heartbeats.
 func TestBadLongPollResponses(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	testBadResponses(t, api.GetCursors, agent.Config{Transport: "long_poll"}, func(fx *faultFixture) faultHooks {
 		return faultHooks{
 			extraDelay: time.Minute, // one full long poll plus a heartbeat

@@ -361,6 +361,7 @@ func TestAgentFailsOverToNewServerAddress(t *testing.T) {
 }
 
 func TestUnapprovedAgentFailsOver(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := &movableServer{Cluster: simcluster.New(t), addr: "server:443"}

@@ -34,7 +34,7 @@ var stateFiles = map[string]string{
 // fails with an actionable error. It never rejoins on its own, and it starts
 // again once the file is restored.
 func TestAgentHandlesCorruptStateFiles(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{})

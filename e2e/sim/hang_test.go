@@ -91,7 +91,7 @@ func deployWithoutRestart(sc *simcluster.Cluster, app string) api.Deployment {
 // A failed deploy restarts only instances that it stopped itself, not one that
 // exited while the image was being pulled.
 func TestAppThatExitsDuringPullIsNotRestarted(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := newClusterWithApp(t)
@@ -128,7 +128,7 @@ func TestHungCommandDoesNotBlockReports(t *testing.T) {
 // While Docker is unresponsive, commands that need it fail with a clear error
 // and heartbeats continue. Commands succeed again once it recovers.
 func TestCommandsTimeOutWhileDockerHangs(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := newClusterWithApp(t)

@@ -55,7 +55,7 @@ func TestHeartbeatReportsInstanceMetrics(t *testing.T) {
 // The server learns of each change in Docker's availability, and its cause,
 // within a minute. No restart is needed and heartbeats are never delayed.
 func TestDockerConditionTracksDaemonState(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc, cfg := newClusterWithDocker(t)

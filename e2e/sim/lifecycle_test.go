@@ -108,7 +108,7 @@ func TestRenewalGracePeriod(t *testing.T) {
 // After upgrade_required the agent retries every five minutes. It returns to
 // its normal interval as soon as a request succeeds.
 func TestAgentBacksOffWhenUpgradeRequired(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{})

@@ -21,6 +21,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 // logFollower reads a log stream like a browser's EventSource, sending
@@ -209,6 +210,7 @@ func TestLogFollowersSurviveRestarts(t *testing.T) {
 
 // Log lines are resent after a bad response and arrive exactly once.
 func TestBadLogUploadResponses(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	testBadResponses(t, api.PostLog, agent.Config{}, func(fx *faultFixture) faultHooks {
 		fx.Docker = fakedocker.Start(fx.T)
 		written := 1 // the container logs one line at startup
