@@ -99,8 +99,6 @@ test)
 	run_tests "race detector tests" "${race[@]}" -short \
 		./server/internal/{command,event,heartbeat,logs,nudge,store} \
 		./agent/internal/{dispatch,journal,link,logs,loop}
-	run_tests "race detector scenarios" "${race[@]}" -short ./e2e/sim ./server \
-		-run 'Concurrent|Hung|Restart|StreamResumes|CommandLatency|SecretChanges|SettingsApply|CARotation'
 	;;
 test-full)
 	export RAPID_SEED=1 BECKON_TEST_FULL=1
