@@ -69,6 +69,11 @@ func TestListCursors(t *testing.T) {
 		s.startBuild("site-"+name, name)
 		s.mustSucceed("PUT", "/api/v1/nodes/"+name+"/builder", `{"enabled": true}`)
 		s.mustSucceed("PUT", api.PutGitCredential.Path, `{"url": "https://git.example/`+name+`", "password": "x"}`)
+
+		s.join("mesh-" + name)
+		s.mustSucceed("PUT", "/api/v1/nodes/mesh-"+name+"/mesh", `{"enabled": true}`)
+		s.mustSucceed("PUT", "/api/v1/nodes/"+name+"/ingress", `{"enabled": true}`)
+		s.mustSucceed("PUT", "/api/v1/nodes/"+name+"/mesh", `{"enabled": true, "gateway": true}`)
 	}
 	get := func(target string) (page api.Page[struct{ ID, Name, Seq, Node, URL, Repository, Version any }]) {
 		s.asAdmin("GET", target, "").decode(t, 200, &page)
