@@ -88,7 +88,6 @@ cross_build() {
 case $level in
 test)
 	export RAPID_SEED=1
-	export BECKON_TEST_POSTGRES_NEW_SQL=1 # see servertest.EachDB
 	export GOGC=400                       # most test processes have small heaps
 	build_binaries
 	# Suites that have only full-level tests are not worth linking.

@@ -109,7 +109,6 @@ func TestRemovalFinishesWhenNoNodeHasTheApp(t *testing.T) {
 }
 
 func TestRemovalFinishesAfterConcurrentResults(t *testing.T) {
-	servertest.AlwaysOnPostgres(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
 		agents := map[string]*servertest.Agent{"node-1": f.agent, "node-2": f.join("node-2")}
 		f.markOnline()

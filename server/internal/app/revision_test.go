@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
@@ -140,7 +139,6 @@ func TestPlanComparesWithWhatRuns(t *testing.T) {
 }
 
 func TestUpdateEnv(t *testing.T) {
-	servertest.AlwaysOnPostgres(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.deployWithResult(appWithImage("web:1"), failed)
 		res := f.setEnv("A").must(t)

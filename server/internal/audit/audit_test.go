@@ -228,7 +228,6 @@ func TestVerifyAfterCARotation(t *testing.T) {
 }
 
 func TestConcurrentWritersProduceOneChain(t *testing.T) {
-	servertest.AlwaysOnPostgres(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		s, dir := startService(t, f, t.TempDir()), t.TempDir()
 		other := startService(t, f, dir)

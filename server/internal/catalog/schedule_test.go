@@ -50,7 +50,6 @@ func TestVerificationWaitsForTheCopy(t *testing.T) {
 }
 
 func TestScheduleCatchesUpOnce(t *testing.T) {
-	servertest.AlwaysOnPostgres(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.schedule("hourly", api.BackupPolicy{Cron: "@hourly"})
 		f.a.offline = true

@@ -20,7 +20,6 @@ import (
 // Exactly one of a concurrent cancel and ack succeeds, and the other's error
 // says why it failed.
 func TestCancelRacesAck(t *testing.T) {
-	servertest.AlwaysOnPostgres(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		wins := map[api.State]int{}
@@ -49,7 +48,6 @@ func TestCancelRacesAck(t *testing.T) {
 }
 
 func TestTwoProcessesRaceForAnAck(t *testing.T) {
-	servertest.AlwaysOnPostgres(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		id := a.SendStop(t).ID

@@ -220,7 +220,6 @@ type bulkOperation struct {
 // Eight operators and four agent processes of one node send concurrent requests
 // while the clock advances. The history of every command must be linearizable.
 func TestQueueIsLinearizable(t *testing.T) {
-	servertest.AlwaysOnPostgres(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		r := &recorder{Fleet: f, node: f.Join(t, "web"), ops: map[string][]porcupine.Operation{}}
 		seed := uint64(1)

@@ -48,7 +48,6 @@ func TestDeploySeesChangesMadeAfterItsPlan(t *testing.T) {
 }
 
 func TestConcurrentDeploysDoNotShareAHostPort(t *testing.T) {
-	servertest.AlwaysOnPostgres(t)
 	eachDB(t, "a b", func(f *fixture) {
 		f.service.Ports = []api.Port{{Target: 80, Published: 8080}}
 		var wg sync.WaitGroup

@@ -224,7 +224,6 @@ func TestResumeNeedsAdminForHostAccess(t *testing.T) {
 }
 
 func TestLargeBatchWithConcurrentControllers(t *testing.T) {
-	servertest.AlwaysOnPostgres(t)
 	eachDB(t, "a", func(f *fixture) {
 		var names string
 		for i := range 69 {

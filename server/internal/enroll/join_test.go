@@ -48,7 +48,6 @@ func runConcurrently(n int, fn func(i int) error) map[api.Code]int {
 }
 
 func TestConcurrentJoinsUseTokenOnce(t *testing.T) {
-	servertest.AlwaysOnPostgres(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		token := f.Token(t, api.CreateJoinTokenRequest{}).Token
 		requests := make([]api.JoinRequest, 50)
@@ -69,7 +68,6 @@ func TestConcurrentJoinsUseTokenOnce(t *testing.T) {
 }
 
 func TestConcurrentJoinsEnrollMachineOnce(t *testing.T) {
-	servertest.AlwaysOnPostgres(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		requests := make([]api.JoinRequest, 50)
 		for i := range requests {

@@ -65,7 +65,6 @@ func wantTraffic(t *testing.T, f *servertest.Fleet, r api.MetricsRange, want ...
 }
 
 func TestTrafficCountsRoutedRequestsOnce(t *testing.T) {
-	servertest.AlwaysOnPostgres(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, b, c := joinIngress(t, f, "a", "shop"), joinIngress(t, f, "b", "shop"), joinIngress(t, f, "c", "blog")
 		deployRouted(t, f, "shop")

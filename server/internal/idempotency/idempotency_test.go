@@ -150,7 +150,6 @@ func TestKeyCommitsWithChange(t *testing.T) {
 // If the server crashes after the commit but before storing the response, a
 // retry must report that instead of repeating the change.
 func TestRetryAfterLostResponse(t *testing.T) {
-	servertest.AlwaysOnPostgres(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		svc := idempotency.New(f.Store)
 		ctx, _, err := svc.Begin(t.Context(), request("a", "h"))
@@ -216,7 +215,6 @@ func TestKeysExpire(t *testing.T) {
 }
 
 func TestConcurrentRetriesApplyOnce(t *testing.T) {
-	servertest.AlwaysOnPostgres(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		servers := []*idempotency.Service{idempotency.New(f.Store), idempotency.New(f.Store)}
 		var wg sync.WaitGroup

@@ -36,7 +36,6 @@ func TestConflictNamesTheOwner(t *testing.T) {
 }
 
 func TestConcurrentClaimsHaveOneWinner(t *testing.T) {
-	servertest.AlwaysOnPostgres(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
 		var wg sync.WaitGroup
 		for i := range 6 {

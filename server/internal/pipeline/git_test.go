@@ -79,7 +79,6 @@ func TestClientCannotSetSource(t *testing.T) {
 }
 
 func TestFetchIsInterrupted(t *testing.T) {
-	servertest.AlwaysOnPostgres(t)
 	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
 		started, interrupted := make(chan struct{}), make(chan struct{})

@@ -316,7 +316,6 @@ func TestAdoptBuiltApp(t *testing.T) {
 }
 
 func TestDeployWaitsForBuildAndRollout(t *testing.T) {
-	servertest.AlwaysOnPostgres(t)
 	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.release(f.fromSource("v1")) // the next build reuses this image

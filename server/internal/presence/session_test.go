@@ -51,7 +51,6 @@ func TestTransportStatusIsSanitized(t *testing.T) {
 }
 
 func TestHelloIsRequestedOncePerSession(t *testing.T) {
-	servertest.AlwaysOnPostgres(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		hello := api.HeartbeatRequest{Hello: &api.Hello{OS: "linux"}}

@@ -15,7 +15,6 @@ import (
 // Read IDs such as "e1.1.r1.2" are an agent session ID followed by a counter. The
 // server uses them to detect duplicates.
 func TestRecordReads(t *testing.T) {
-	servertest.AlwaysOnPostgres(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, other := f.Join(t, "web"), f.Join(t, "other")
 		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}})

@@ -18,7 +18,6 @@ import (
 // Creating, updating or deleting a set affects and nudges only the nodes it
 // selects.
 func TestSecretsReachTheirNodes(t *testing.T) {
-	servertest.AlwaysOnPostgres(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		lab := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "lab", Labels: api.Labels{"site": "lab"}},
 			api.JoinRequest{})

@@ -54,28 +54,11 @@ type Fleet struct {
 }
 
 // EachDB marks t as parallel and runs fn with a new fleet on SQLite and on
-// PostgreSQL. Under make test, it skips PostgreSQL if other tests have run all of
-// fn's statements there; see [AlwaysOnPostgres].
+// PostgreSQL.
 func EachDB(t *testing.T, fn func(*testing.T, *Fleet)) {
 	t.Helper()
 	t.Parallel()
-	var statements sync.Map
-	t.Run("sqlite", func(t *testing.T) {
-		defer func() {
-			if t.Skipped() {
-				statements.Clear() // only some of the test has run
-			}
-		}()
-		f := New(t, SQLite(t))
-		f.Store.RecordStatements(&statements)
-		fn(t, f)
-	})
-	t.Run("postgres", func(t *testing.T) {
-		if !needsPostgres(t, &statements) {
-			t.Skip("other tests run the same statements on PostgreSQL; make test-full runs them all")
-		}
-		fn(t, New(t, storetest.MigratedPostgres(t)))
-	})
+	storetest.EachMigratedURL(t, func(t *testing.T, url string) { fn(t, New(t, url)) })
 }
 
 // EachDBSynctest is like [EachDB] but runs fn under [synctest.Test], so that it

@@ -192,7 +192,6 @@ func TestSessionsAndLinksEndWithTheirToken(t *testing.T) {
 }
 
 func TestLinkWorksOnce(t *testing.T) {
-	servertest.AlwaysOnPostgres(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		token := createToken(t, f, "ann", nil)
 		code, late := createLink(t, f, token), createLink(t, f, token)

@@ -15,7 +15,6 @@ import (
 	"io/fs"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/beckon-fleet/beckon/schema"
@@ -41,8 +40,6 @@ type Store struct {
 	mu       sync.Mutex
 	closed   bool
 	inFlight sync.WaitGroup // operations in progress
-
-	statements atomic.Pointer[sync.Map] // nil except in tests
 }
 
 // dialect abstracts the differences between SQLite and PostgreSQL.
@@ -316,7 +313,7 @@ func (s *Store) QueryRow(ctx context.Context, query string, args ...any) Scanner
 				return err
 			}
 			defer conn.Close()
-			return s.withRecording(conn).QueryRowContext(queryCtx, query, args...).Scan(dest...)
+			return conn.QueryRowContext(queryCtx, query, args...).Scan(dest...)
 		}))
 	})
 }

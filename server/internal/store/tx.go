@@ -48,7 +48,7 @@ func (s *Store) Now() time.Time { return s.clock().UTC().Truncate(time.Milliseco
 
 // newTx wraps tx. Statements run with ctx; callerCtx only provides values.
 func (s *Store) newTx(callerCtx, ctx context.Context, tx querier) *Tx {
-	return &Tx{Now: s.Now(), callerCtx: callerCtx, ctx: ctx, tx: s.withRecording(tx)}
+	return &Tx{Now: s.Now(), callerCtx: callerCtx, ctx: ctx, tx: tx}
 }
 
 // CallerContext returns the context passed to View, Update or Mutate. Use it

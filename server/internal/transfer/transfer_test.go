@@ -198,7 +198,6 @@ func TestOperatorUploadResumesAfterCrash(t *testing.T) {
 }
 
 func TestUploadAcceptsOnlyTheExpectedContentOnce(t *testing.T) {
-	servertest.AlwaysOnPostgres(t)
 	run(t, func(t *testing.T, f fixture) {
 		u, first, rest := f.expect(transfer.Export, content), content[:chunkSize], content[chunkSize:]
 		want := func(what string, err error, code api.Code) { t.Helper(); servertest.WantCode(t, what, err, code) }
