@@ -76,7 +76,8 @@ func startWireGuardGo(b *testing.B, first, second *testbed.MeshNode) string {
 	for i, n := range nodes {
 		dir := b.TempDir() // makes the control socket reachable from outside the machine
 		n.RunOnNode("ln -s " + dir + " /run/wireguard")
-		n.StartOnNode("exec " + binaries.path(b, "wireguard-go") + " --foreground wg0")
+		// Linux shares CPU time by session, and the mesh's process has its own.
+		n.StartOnNode("exec setsid " + binaries.path(b, "wireguard-go") + " --foreground wg0")
 		var conn net.Conn
 		wait.For(b, "wireguard-go", func() (err error) {
 			conn, err = net.Dial("unix", dir+"/wg0.sock")
