@@ -152,14 +152,23 @@ func (a *Admin) get(ctx context.Context, path string, result any) error {
 	return a.do(ctx, http.MethodGet, path, nil, result)
 }
 
-func (a *Admin) do(ctx context.Context, method, path string, body []byte, result any) error {
+func (a *Admin) roundTrip(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, "http://127.0.0.1"+path, bytes.NewReader(body))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	req.Header.Set("Content-Type", "application/json")
 	req.Header.Set("Cache-Control", "must-revalidate") // reload even if nothing has changed
-	res, err := a.transport.RoundTrip(req)             // does not follow redirects
+	return a.transport.RoundTrip(req)                  // does not follow redirects
+}
+
+func (a *Admin) do(ctx context.Context, method, path string, body []byte, result any) error {
+	res, err := a.roundTrip(ctx, method, path, body)
+	if err != nil && ctx.Err() == nil {
+		// After a load, the previous admin server stops in the background. It closes
+		// any connection that it has just accepted, without handling the request.
+		res, err = a.roundTrip(ctx, method, path, body)
+	}
 	if err != nil {
 		return fmt.Errorf("contact Caddy: %w", err)
 	}
