@@ -15,7 +15,8 @@ func TestValidateMeshRequests(t *testing.T) {
 	key := func(s string) request { return api.MeshReport{PublicKey: s} }
 	for want, requests := range map[string][]request{
 		"": {
-			api.MeshSettings{}, api.MeshSettings{Enabled: true, Gateway: true, GatewayLabels: api.Labels{"a": "b"}},
+			api.MeshSettings{},
+			api.MeshSettings{Enabled: true, Gateway: true, GatewayLabels: api.Labels{"a": "b"}},
 			endpoint("VPS.example.com"), endpoint("10.0.0.1:7"), endpoint("2001:db8::1"), endpoint("[2001:db8::1]:7"),
 			cidr(api.DefaultMeshCIDR), cidr("10.0.0.0/8"), cidr("192.168.0.8/29"),
 			key(""), key(strings.Repeat("B", 42) + "A="),

@@ -165,13 +165,19 @@ func TestTunnelStatus(t *testing.T) {
 		{"working", "", nil, nil, "connected  "},
 		{"gateway has not reported", "", silent, nil, "connecting  "},
 		{"probes succeed", "", nil, noHandshake, "connected  "},
-		{"UDP blocked", "", noHandshake, noHandshake,
+		{
+			"UDP blocked", "", noHandshake, noHandshake,
 			"unreachable NoHandshake no WireGuard handshake; check that firewalls allow UDP from " +
-				"home to 192.0.2.7:51820"},
-		{"cause known to the node", "", noHandshake, unreachable(api.PeerDNSFailed),
-			"unreachable DNSFailed home cannot resolve the endpoint 192.0.2.7:51820 of vps (details)"},
-		{"probes fail", "", unreachable(api.PeerProbeFailed), nil,
-			"unreachable ProbeFailed requests from vps to home fail (details)"},
+				"home to 192.0.2.7:51820",
+		},
+		{
+			"cause known to the node", "", noHandshake, unreachable(api.PeerDNSFailed),
+			"unreachable DNSFailed home cannot resolve the endpoint 192.0.2.7:51820 of vps (details)",
+		},
+		{
+			"probes fail", "", unreachable(api.PeerProbeFailed), nil,
+			"unreachable ProbeFailed requests from vps to home fail (details)",
+		},
 		{"unknown reason", "", unreachable("New"), nil, "unreachable New vps cannot reach home (details)"},
 		{"not ready", "", noHandshake, conflict, "unreachable NotReady the mesh is not ready on home: overlap"},
 		{"agent stopped", "home", nil, conflict, "connected  "},
