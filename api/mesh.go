@@ -69,7 +69,10 @@ func (s MeshSettings) Validate() (err error) {
 	v.check(s.Gateway || len(s.GatewayLabels) == 0, "gateway_labels", "applies only to a gateway")
 	labelErr := s.GatewayLabels.Validate()
 	v.check(labelErr == nil, "gateway_labels", "%v", labelErr)
-	_, _, ok := SplitMeshEndpoint(s.Endpoint)
+	host, _, ok := SplitMeshEndpoint(s.Endpoint)
+	ip, ipErr := netip.ParseAddr(host)
+	v.check(ipErr != nil || ip.IsGlobalUnicast(), "endpoint",
+		"loopback, link-local, multicast, broadcast and unspecified addresses are not allowed")
 	v.check(s.Endpoint == "" || ok, "endpoint",
 		"must be HOST or HOST:PORT (examples: vps.example.com, 203.0.113.7:51820)")
 	v.check(len(s.Endpoint) <= MaxMeshEndpoint, "endpoint", "must be at most %d characters", MaxMeshEndpoint)

@@ -26,8 +26,12 @@ func TestValidateMeshRequests(t *testing.T) {
 			api.MeshSettings{Enabled: true, GatewayLabels: api.Labels{"a": "b"}},
 			api.MeshSettings{Enabled: true, Gateway: true, GatewayLabels: api.Labels{"a": ","}},
 		},
-		"endpoint:": {
-			endpoint(":7"), endpoint("a.test:0"), endpoint("a.test:65536"), endpoint("127.0.0.1"), endpoint("0.0.0.0"),
+		"endpoint: loopback, link-local, multicast": {
+			endpoint("127.0.0.1"), endpoint("[::1]:7"), endpoint("169.254.0.1"), endpoint("224.0.0.1"),
+			endpoint("0.0.0.0"),
+		},
+		"endpoint: must be": {
+			endpoint(":7"), endpoint("a.test:0"), endpoint("a.test:65536"),
 			endpoint("1.2.3"), endpoint("*.a.test"), endpoint("a.test\nb"), endpoint(strings.Repeat("a.", 64) + "test"),
 		},
 		"mtu:": {api.MeshSettings{MTU: 575}},
