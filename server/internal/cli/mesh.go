@@ -75,7 +75,12 @@ func showMeshStatus(ctx context.Context, inv *invocation) (err error) {
 	if s.Nodes, err = inv.meshNodes(ctx, name); err != nil {
 		return err
 	}
-	if name != "" || inv.json || inv.Bool("all") {
+	// Gateway labels can leave a member unserved, which only the full list of tunnels shows.
+	hasLabels := slices.ContainsFunc(values(s.Nodes), func(n api.NodeMesh) bool {
+		return len(n.Settings.GatewayLabels) > 0
+	})
+	allTunnels := name != "" || inv.json || inv.Bool("all") || hasLabels
+	if allTunnels {
 		s.Tunnels, err = inv.meshTunnels(ctx, name, "", math.MaxInt)
 	} else {
 		s.Tunnels, err = inv.worstTunnels(ctx)
@@ -86,6 +91,9 @@ func showMeshStatus(ctx context.Context, inv *invocation) (err error) {
 	return inv.print(s, func() error {
 		mesh, nodes, tunnels := s.Mesh.Value, values(s.Nodes), values(s.Tunnels)
 		defer inv.printMeshHints(mesh)
+		if allTunnels && mesh.Gateways > 0 {
+			defer inv.warnAboutUnservedMembers(nodes, tunnels)
+		}
 		if name != "" {
 			return cmp.Or(inv.printFields(nodeMeshStatusFields(mesh, nodes[0], tunnels)...),
 				inv.printTunnels(tunnels, len(tunnels)))
@@ -241,6 +249,25 @@ func (inv *invocation) printMeshTable(noun, header string, rows [][]string, tota
 		defer inv.infof("%s omitted; add --all to show them", pluralize(total-len(rows), noun))
 	}
 	return printSection(inv, header, rows)
+}
+
+// warnAboutUnservedMembers names the members that have no tunnel. tunnels must
+// include every tunnel of nodes.
+func (inv *invocation) warnAboutUnservedMembers(nodes []api.NodeMesh, tunnels []api.MeshTunnel) {
+	served := map[string]bool{}
+	for _, t := range tunnels {
+		served[t.Node] = true
+	}
+	var names []string
+	for _, n := range nodes {
+		if n.Settings.Enabled && !n.Settings.Gateway && !served[n.Node] {
+			names = append(names, n.Node)
+		}
+	}
+	if len(names) > 0 {
+		inv.warn("no gateway serves " + formatNodes(names, len(names)) +
+			"; compare the node labels with each gateway's --mesh-gateway-label")
+	}
 }
 
 func (inv *invocation) printMeshHints(mesh api.Mesh) {

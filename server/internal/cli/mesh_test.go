@@ -223,6 +223,53 @@ func TestMeshStatus(t *testing.T) {
 	checkContains(t, f.lastRequest(), "node=shop")
 }
 
+func TestMeshStatusWarnsAboutUnservedMembers(t *testing.T) {
+	shop := appliedMesh("shop", memberSettings, api.MeshConfigured, "")
+	nodes := []api.NodeMesh{shop, appliedMesh("vps", gatewaySettings, api.MeshConfigured, "")}
+	var tunnels []api.MeshTunnel
+	for i := range maxMeshRows + 1 { // a member is served even if its tunnel is omitted
+		name := fmt.Sprint("node-", i)
+		nodes = append(nodes, appliedMesh(name, memberSettings, api.MeshConfigured, ""))
+		tunnels = append(tunnels, api.MeshTunnel{Gateway: "vps", Node: name, State: api.PeerConnected})
+	}
+	f := newFakeServer(t)
+	stub(f, api.GetMesh, api.Mesh{Gateways: 1, Tunnels: len(tunnels)})
+	stub(f, api.GetNodeMesh, shop)
+	stub(f, api.ListMeshNodes, api.Page[api.NodeMesh]{Items: nodes})
+	stubTunnels(f, tunnels...)
+	for _, command := range []string{"mesh status", "mesh status shop"} {
+		_, _, errOut := f.run(command)
+		checkContains(t, errOut, "warning: no gateway serves shop;")
+	}
+}
+
+func TestSetTierWarnsAboutMeshAndIngress(t *testing.T) {
+	for _, tt := range []struct {
+		flags         string
+		mesh, ingress bool
+		want          string
+	}{
+		{"--tier 2", true, false, "warning: the mesh needs tier 3"},
+		{"--tier 0", false, true, "warning: ingress needs tier 3"},
+		{"--tier 2", false, false, ""},
+		{"--tier 3", true, true, ""},
+		{"--log-level debug", true, true, ""},
+		{"--tier 2 --mesh=false --detach", true, false, ""},
+	} {
+		f := newFakeServer(t)
+		node := api.Node{ID: "n", Mesh: tt.mesh, Ingress: tt.ingress}
+		stub(f, api.GetNode, node)
+		stub(f, api.PutNodeSettings, node)
+		stub(f, api.GetNodeMesh, api.NodeMesh{})
+		stub(f, api.PutNodeMesh, api.NodeMesh{})
+		stub(f, api.GetNodeIngress, api.NodeIngress{})
+		code, _, errOut := f.run("node set web-1 " + tt.flags)
+		if code != 0 || !strings.Contains(errOut, tt.want) || tt.want == "" && errOut != "" {
+			t.Errorf("%+v: exit %d, stderr %q", tt, code, errOut)
+		}
+	}
+}
+
 func TestMeshStatusOfLargeMesh(t *testing.T) {
 	const size = 1000
 	var nodes api.Page[api.NodeMesh]

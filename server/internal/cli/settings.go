@@ -101,9 +101,26 @@ func (inv *invocation) updateAgentSettings(ctx context.Context, name string) (wi
 	if err != nil || !changed {
 		return res, err
 	}
-	return call(ctx, inv, api.PutNodeSettings, api.PutNodeSettingsRequest{
+	res, err = call(ctx, inv, api.PutNodeSettings, api.PutNodeSettingsRequest{
 		WriteOptions: writeOptions(0), Node: res.Value.ID, Settings: settings,
 	})
+	if err == nil && inv.IsSet("tier") && api.Tier(inv.Int("tier")) < api.TierManage {
+		inv.warnAboutLowTier(res.Value)
+	}
+	return res, err
+}
+
+// warnAboutLowTier warns about the features of n that stop below tier 3, except
+// those that the same command disables.
+func (inv *invocation) warnAboutLowTier(n api.Node) {
+	disables := func(flag string) bool { return inv.IsSet(flag) && !inv.Bool(flag) }
+	undo := "; to undo this, run: beckon node set " + cmp.Or(n.Name, n.ID) + " --tier 3"
+	if n.Mesh && !disables("mesh") {
+		inv.warn("the mesh needs tier 3, so the node will remove its tunnels" + undo)
+	}
+	if n.Ingress && !disables("ingress") {
+		inv.warn("ingress needs tier 3, so the node will stop serving its routes" + undo)
+	}
 }
 
 func setClusterSettings(ctx context.Context, inv *invocation) error {
