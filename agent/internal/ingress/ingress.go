@@ -266,7 +266,8 @@ func (m *Manager) Apply(ctx context.Context, app string) (problems []string) {
 		return []string{"ingress is not ready on this node: " + message}
 	}
 	if !m.probeServer.WaitForGateways(ctx) && m.hasGateways() {
-		problems = append(problems, "no gateway reaches this node over the mesh; see `beckon mesh status`")
+		problems = append(problems, "no gateway reaches this node over the mesh yet; "+
+			"a new tunnel can take several seconds to connect, so check `beckon mesh status`")
 	}
 	report, _ := m.report()
 	for _, r := range report.Routes {

@@ -330,7 +330,8 @@ func TestDeployWarnsIfNoGatewayIsConnected(t *testing.T) {
 	t.Parallel()
 	home := newTestNode(t, "home")
 	home.SetRoutes("shop", []api.AppRoute{routeOf("shop", 80)})
-	if got := home.Apply(t.Context(), "shop"); len(got) != 1 || !strings.Contains(got[0], "no gateway reaches") {
+	const want = "no gateway reaches this node over the mesh yet; a new tunnel can take several seconds"
+	if got := home.Apply(t.Context(), "shop"); len(got) != 1 || !strings.Contains(got[0], want) {
 		t.Errorf("Apply() = %q, want a warning about the gateway", got)
 	}
 }

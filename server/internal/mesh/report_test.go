@@ -176,7 +176,8 @@ func TestTunnelStatus(t *testing.T) {
 		},
 		{
 			"probes fail", "", unreachable(api.PeerProbeFailed), nil,
-			"unreachable ProbeFailed requests from vps to home fail (details)",
+			"unreachable ProbeFailed requests from vps to home fail (details); " +
+				"the network path may have just failed (UDP blocked or node down)",
 		},
 		{"unknown reason", "", unreachable("New"), nil, "unreachable New vps cannot reach home (details)"},
 		{"not ready", "", noHandshake, conflict, "unreachable NotReady the mesh is not ready on home: overlap"},

@@ -155,7 +155,8 @@ func (t tunnel) explain(status peerStatus, from *nodeStatus) string {
 		return fmt.Sprintf("%s cannot resolve the endpoint %s of %s%s; check the name and the node's DNS settings",
 			from.name, peer.endpoint(), peer.name, detail)
 	case api.PeerProbeFailed:
-		return fmt.Sprintf("requests from %s to %s fail%s; run `beckon-agent doctor` on %[2]s, and check that its "+
+		return fmt.Sprintf("requests from %s to %s fail%s; the network path may have just failed "+
+			"(UDP blocked or node down); otherwise run `beckon-agent doctor` on %[2]s, and check that its "+
 			"firewall allows TCP port %[4]d on the mesh interface and that the MTU is not too large",
 			from.name, peer.name, detail, api.MeshProxyPort)
 	}
