@@ -81,5 +81,6 @@ func TestOnlyCurrentPeersHaveAccess(t *testing.T) {
 		_, err := home.Node.Process.Wait(wait.Timeout)
 		f.must(err)
 		f.must(checkMeshRemoved(home))
+		waitForSupervisorsToExit(t, home)
 	})
 }

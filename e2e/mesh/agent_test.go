@@ -31,4 +31,5 @@ func TestAgentShowsMeshAndRemovesItOnLeave(t *testing.T) {
 	if err := checkMeshRemoved(vps); err != nil {
 		t.Errorf("after leaving (%s): %v", out, err)
 	}
+	waitForSupervisorsToExit(t, vps)
 }

@@ -83,6 +83,7 @@ func TestRangeConflictAndDisabling(t *testing.T) {
 		f.Beckon("node", "set", "vps", "--mesh=false", "--ingress=false")
 		for _, n := range []*node{home, vps} {
 			wait.For(t, "the removal of the mesh", func() error { return checkMeshRemoved(n) })
+			waitForSupervisorsToExit(t, n)
 			wantUnchanged(n)
 		}
 
@@ -107,8 +108,20 @@ func checkMeshRemoved(n *node) error {
 	if found != "" {
 		return fmt.Errorf("%s has:\n%s", n.Node.Name, found)
 	}
-	if len(pids(n, tunnelProcess+"|"+caddyProcess+"| supervise ")) > 0 {
+	return checkNoProcess(n, tunnelProcess+"|"+caddyProcess)
+}
+
+func checkNoProcess(n *node, pattern string) error {
+	if len(pids(n, pattern)) > 0 {
 		return fmt.Errorf("processes on %s = %q", n.Node.Name, n.Machine.Processes())
 	}
 	return nil
+}
+
+// waitForSupervisorsToExit is separate from checkMeshRemoved because a supervisor
+// exits after releasing the lock that the agent waits for. With the race detector,
+// that takes a second.
+func waitForSupervisorsToExit(t *testing.T, n *node) {
+	t.Helper()
+	wait.For(t, "the supervisors to exit", func() error { return checkNoProcess(n, " supervise ") })
 }
