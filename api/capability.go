@@ -44,10 +44,20 @@ const (
 	CapabilityUpgrade = "upgrade"
 	// CapabilityMesh means that the agent applies a [PeersDocument] and [MeshRoutes].
 	CapabilityMesh = "mesh"
+	// CapabilityChunkedSync means that the agent sends a Kubernetes inventory as a
+	// snapshot in chunks, followed by deltas. See [BeginSnapshot].
+	CapabilityChunkedSync = "chunked-sync"
 )
 
-// Capabilities returns the names of all capabilities in this version of the
-// protocol. The agent of the same release implements all of them.
+// KubeCapabilities returns the capabilities of this release's Kubernetes agent.
+func KubeCapabilities() []string {
+	return []string{
+		CapabilityConfigDigest, CapabilityReleaseInfo, CapabilitySelfStats, CapabilityLinkCapabilities,
+		CapabilityChunkedSync,
+	}
+}
+
+// Capabilities returns the capabilities of this release's agent for machines.
 func Capabilities() []string {
 	return []string{
 		CapabilityConfigDigest, CapabilityDiagnostics, CapabilityReleaseInfo, CapabilitySelfStats,

@@ -58,6 +58,10 @@ type Settings struct {
 	// HTTPS URLs of the agent listener in failover order, without a trailing
 	// slash.
 	Servers []string `json:"servers,omitempty" limit:"..8"`
+	// Inventory collectors that do not run. Only for a Kubernetes cluster.
+	PausedCollectors []Collector `json:"paused_collectors,omitempty"`
+	// Namespaces to omit from the inventory. Only for a Kubernetes cluster.
+	ExcludedNamespaces []string `json:"excluded_namespaces,omitempty" limit:"..256"`
 }
 
 // LogLevel is the minimum severity that the agent logs.
@@ -88,7 +92,7 @@ func (s Settings) Validate() error {
 				Truncate(text, 255))
 		}
 	}
-	return oneOf("log_level", s.LogLevel, LogDebug, LogInfo, LogWarn, LogError)
+	return cmp.Or(s.validateInventoryScope(), oneOf("log_level", s.LogLevel, LogDebug, LogInfo, LogWarn, LogError))
 }
 
 // MaxServers is the maximum length of [Settings.Servers].

@@ -90,6 +90,9 @@ const (
 	SecretMissing        Code = "secret_missing"
 	SecretNotAllowed     Code = "secret_not_allowed"
 	SecretsTooLarge      Code = "secrets_too_large"
+	WrongNodeKind        Code = "wrong_node_kind"
+	ScopeChanged         Code = "scope_changed"
+	SnapshotRequired     Code = "snapshot_required"
 )
 
 // Action is how an agent should react to an error. Every error response
@@ -411,6 +414,18 @@ var codes = map[Code]codeInfo{
 	InvalidState: {
 		http.StatusConflict, ActionGiveUp, 5,
 		"The current state of the resource does not allow the request. The detail explains what to do first.",
+	},
+	WrongNodeKind: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"The request applies only to machines or only to Kubernetes clusters. Nothing was changed.",
+	},
+	ScopeChanged: {
+		http.StatusConflict, ActionRetry, 5,
+		"The agent's inventory scope differs from the server's. Apply the current configuration and retry.",
+	},
+	SnapshotRequired: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"The server cannot continue this inventory snapshot. Begin a new one.",
 	},
 	SecretMissing: {
 		http.StatusConflict, ActionGiveUp, 5,

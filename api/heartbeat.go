@@ -76,13 +76,16 @@ type Hello struct {
 	Installation *Installation `json:"installation,omitempty"`
 	// Versions of up to 8 available runtimes, by runtime name.
 	Runtimes map[string]string `json:"runtimes,omitempty"`
+	// Set by the agent of a Kubernetes cluster, whose `tier` is the highest access
+	// tier that its Helm release allows.
+	Kubernetes *KubernetesInfo `json:"kubernetes,omitempty"`
 
 	dropped []string
 }
 
 // Installation describes how the agent was installed.
 type Installation struct {
-	// One of systemd, container or manual.
+	// One of systemd, container, helm or manual.
 	Kind string `json:"kind"`
 	// Why the agent refuses remote upgrades, and how to upgrade it instead.
 	// Omitted if it accepts them.
@@ -265,6 +268,11 @@ func (h *Hello) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 	}
 	if h.Installation != nil {
 		h.Installation.UpgradesDisabled = Truncate(h.Installation.UpgradesDisabled, 255)
+	}
+	if k := h.Kubernetes; k != nil {
+		for _, text := range []*string{&k.UID, &k.Version, &k.Namespace, &k.Release} {
+			*text = Truncate(*text, 255)
+		}
 	}
 	h.Capabilities = sanitizeCapabilities(h.Capabilities)
 	return nil

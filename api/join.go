@@ -12,7 +12,7 @@ import (
 var Join = Endpoint[JoinRequest, JoinResponse]{
 	Method: http.MethodPost, Path: "/agent/v1/join", Status: http.StatusCreated, Public: true,
 	Errors: []Code{
-		CSRInvalid, TokenInvalid, TokenExpired, TokenUsed, ApprovalRequired, MachineEnrolled,
+		CSRInvalid, TokenInvalid, TokenExpired, TokenUsed, ApprovalRequired, MachineEnrolled, WrongNodeKind,
 		NodeUnknown, NodeRevoked, // when a join is retried
 		SigningNotAllowed, // when the request is encrypted (see JoinRequest.Sealed)
 		Unavailable, StorageFull,
@@ -26,6 +26,8 @@ type JoinRequest struct {
 	// PEM-encoded PKCS #10 request for an Ed25519 key generated on the node.
 	// The server uses only its public key. Required unless sealed is set.
 	CSR string `json:"csr,omitempty" limit:"1..8192"`
+	// Kind of node, which must match the token. Default: machine.
+	Kind NodeKind `json:"kind,omitempty"`
 	// Host name, from which the node name is derived if the token sets none.
 	Hostname string `json:"hostname,omitempty" limit:"..255"`
 	// Stable machine identifier, 64 lowercase hex digits. Omitted if

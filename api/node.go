@@ -27,6 +27,18 @@ const (
 // call the agent API.
 func (s NodeStatus) Joined() bool { return s == StatusActive || s == StatusAwaiting }
 
+// NodeKind distinguishes machines from Kubernetes clusters.
+type NodeKind string
+
+// Node kinds.
+const (
+	// A machine that runs beckon-agent.
+	NodeKindMachine NodeKind = "machine"
+	// A Kubernetes cluster that runs beckon-kube-agent. It reports an inventory and
+	// never receives apps, commands, secrets or SSH grants.
+	NodeKindKubernetes NodeKind = "kubernetes"
+)
+
 // Presence indicates whether a node is sending heartbeats. See PROTOCOL.md,
 // "Presence".
 type Presence string
@@ -50,6 +62,7 @@ type Node struct {
 	ID string `json:"id"`
 	// Unique name. It can be reused after the node leaves or is revoked.
 	Name     string     `json:"name"`
+	Kind     NodeKind   `json:"kind"`
 	Status   NodeStatus `json:"status"`
 	Presence Presence   `json:"presence"`
 	Labels   Labels     `json:"labels"`
@@ -151,6 +164,8 @@ type ListNodesRequest struct {
 	Presence Presence `query:"presence" json:"-"`
 	// Only nodes that are active or awaiting approval.
 	Joined bool `query:"joined" json:"-"`
+	// Only nodes of this kind.
+	Kind NodeKind `query:"kind" json:"-"`
 }
 
 // Validate rejects an invalid filter, for which an empty list would be
@@ -159,6 +174,7 @@ func (r ListNodesRequest) Validate() error {
 	_, err := ParseLabels(r.Label)
 	return cmp.Or(err,
 		oneOf("status", r.Status, StatusPending, StatusAwaiting, StatusActive, StatusLeft, StatusRevoked),
+		oneOf("kind", r.Kind, NodeKindMachine, NodeKindKubernetes),
 		oneOf("presence", r.Presence, Online, Offline, PresenceUnknown))
 }
 

@@ -33,6 +33,21 @@ type CreateJoinTokenRequest struct {
 	// Allow the node to authenticate with HTTP message signatures instead of
 	// mutual TLS ("signed mode"), as it must behind a TLS-intercepting proxy.
 	AllowSigned bool `json:"allow_signed,omitempty"`
+	// Set to connect a Kubernetes cluster instead of a machine.
+	Kubernetes *KubernetesInstall `json:"kubernetes,omitempty"`
+}
+
+// KubernetesInstall holds the values for the Helm command that installs the agent.
+type KubernetesInstall struct {
+	// Access tier: 0 (identity only), 1 (adds nodes, storage classes and ingress
+	// classes) or 2 (adds namespaces and the resources in them). Default: 2.
+	Tier *int `json:"tier,omitempty" limit:"0..2"`
+	// Namespace of the Helm release. Default: that of the cluster being replaced,
+	// or else beckon.
+	Namespace string `json:"namespace,omitempty" limit:"..63"`
+	// Name of the Helm release. Default: that of the cluster being replaced, or else
+	// beckon-kube-agent.
+	Release string `json:"release,omitempty" limit:"..53"`
 }
 
 // Validate returns an [Invalid] error for the first invalid field.
@@ -54,6 +69,7 @@ type JoinToken struct {
 	NodeID string `json:"node_id"`
 	// Node name. An unnamed node has a "pending-" placeholder until it joins.
 	Node      string         `json:"node"`
+	Kind      NodeKind       `json:"kind"`
 	State     JoinTokenState `json:"state"`
 	CreatedAt time.Time      `json:"created_at"`
 	ExpiresAt time.Time      `json:"expires_at"`
@@ -83,7 +99,8 @@ type CreatedJoinToken struct {
 	CASHA256 string `json:"ca_sha256"`
 	// URL of the agent listener.
 	URL string `json:"url"`
-	// Shell command that joins a machine on which the agent is installed.
+	// Shell command that joins a machine on which the agent is installed or, for a
+	// Kubernetes cluster, the Helm command that installs the agent.
 	Command string `json:"command"`
 	// Shell command that downloads the agent, installs it as a systemd service and
 	// joins. Omitted if the server has no agent release.

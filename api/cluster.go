@@ -1,0 +1,144 @@
+package api
+
+import (
+	"net/http"
+	"time"
+)
+
+// Cluster is a connected Kubernetes cluster. It is also a [Node] of kind kubernetes
+// with the same ID and name, so the node endpoints approve, label, configure and
+// revoke it. See PROTOCOL.md, "Kubernetes clusters".
+type Cluster struct {
+	ID         string     `json:"id"`
+	Name       string     `json:"name"`
+	Status     NodeStatus `json:"status"`
+	Presence   Presence   `json:"presence"`
+	Labels     Labels     `json:"labels"`
+	LastSeenAt *time.Time `json:"last_seen_at,omitempty"`
+
+	AgentVersion string `json:"agent_version,omitempty"`
+	// As last reported by the agent. Omitted until its first heartbeat.
+	Kubernetes *KubernetesInfo `json:"kubernetes,omitempty"`
+	// Highest access tier that the Helm release allows (access.tier).
+	MaxTier int `json:"max_tier"`
+	// What the agent should collect.
+	Scope InventoryScope `json:"scope"`
+	// Whether the agent has confirmed the configuration that contains the scope.
+	ScopeApplied bool `json:"scope_applied"`
+
+	Inventory InventorySummary `json:"inventory"`
+}
+
+// KubernetesInfo describes a cluster and the installation of its agent. Strings are
+// truncated to 255 bytes.
+type KubernetesInfo struct {
+	// UID of the kube-system namespace, which identifies the cluster.
+	UID string `json:"uid,omitempty"`
+	// Version of the API server, such as v1.35.2.
+	Version string `json:"version,omitempty"`
+	// Namespace of the Helm release.
+	Namespace string `json:"namespace,omitempty"`
+	// Name of the Helm release.
+	Release string `json:"release,omitempty"`
+}
+
+// InventorySummary describes what the server holds about a cluster.
+type InventorySummary struct {
+	State InventoryState `json:"state"`
+	// Why the inventory is not current.
+	Reason string `json:"reason,omitempty"`
+	// Time at which the visible snapshot was committed.
+	SnapshotAt *time.Time `json:"snapshot_at,omitempty"`
+	// Time of the last snapshot or delta.
+	UpdatedAt *time.Time `json:"updated_at,omitempty"`
+	// Number of deltas applied since the snapshot.
+	Deltas int64 `json:"deltas"`
+	// Number of resources, by kind. Kinds without resources are omitted.
+	Counts map[KubeKind]int `json:"counts"`
+	// Every collector, ordered by tier.
+	Collectors []CollectorStatus `json:"collectors"`
+}
+
+// InventoryState indicates whether an inventory reflects its cluster.
+type InventoryState string
+
+// Inventory states.
+const (
+	// No snapshot has been committed yet.
+	InventoryPending InventoryState = "pending"
+	// The agent is online, its collectors are running and the server is in sync.
+	InventoryCurrent InventoryState = "current"
+	// The inventory may be out of date. The reason explains why.
+	InventoryStale InventoryState = "stale"
+)
+
+// ListClusters lists Kubernetes clusters, sorted by name.
+var ListClusters = Endpoint[ListClustersRequest, Page[Cluster]]{
+	Method: http.MethodGet, Path: "/api/v1/clusters", Scope: ScopeRead,
+}
+
+// ListClustersRequest holds the parameters of [ListClusters].
+type ListClustersRequest struct {
+	PageRequest
+	// Only clusters that are active or awaiting approval.
+	Joined bool `query:"joined" json:"-"`
+}
+
+// GetCluster returns a Kubernetes cluster.
+var GetCluster = Endpoint[ClusterRequest, Cluster]{
+	Method: http.MethodGet, Path: "/api/v1/clusters/{cluster}", Scope: ScopeRead,
+	Errors: []Code{NotFound},
+}
+
+// ClusterRequest identifies a cluster.
+type ClusterRequest struct {
+	// Cluster ID or name.
+	Cluster string `path:"cluster" json:"-"`
+}
+
+// UpdateCluster changes the scope of a cluster's inventory. If the scope becomes
+// narrower, the server deletes the resources outside it before responding. It fails
+// with tier_too_low if the tier exceeds the one that the Helm release allows.
+var UpdateCluster = Endpoint[UpdateClusterRequest, Cluster]{
+	Method: http.MethodPatch, Path: "/api/v1/clusters/{cluster}", Scope: ScopeAdmin,
+	Errors: []Code{NotFound, NodeInactive, TierTooLow},
+}
+
+// UpdateClusterRequest holds changes to a cluster's scope. Whatever it does not
+// name stays unchanged.
+type UpdateClusterRequest struct {
+	WriteOptions
+	// Cluster ID or name.
+	Cluster string `path:"cluster" json:"-"`
+	// New access tier.
+	Tier *int `json:"tier,omitempty" limit:"0..2"`
+	// Collectors to pause.
+	Pause []Collector `json:"pause,omitempty"`
+	// Collectors to resume.
+	Resume []Collector `json:"resume,omitempty"`
+	// Namespaces to exclude.
+	ExcludeNamespaces []string `json:"exclude_namespaces,omitempty" limit:"..256"`
+	// Namespaces to stop excluding.
+	IncludeNamespaces []string `json:"include_namespaces,omitempty" limit:"..256"`
+}
+
+// ListClusterResources lists the resources in a cluster's inventory, sorted by kind,
+// namespace and name. Each page comes from one complete snapshot and its deltas.
+// [Cluster.Inventory] shows whether they are current.
+var ListClusterResources = Endpoint[ListClusterResourcesRequest, Page[KubeResource]]{
+	Method: http.MethodGet, Path: "/api/v1/clusters/{cluster}/resources", Scope: ScopeRead,
+	Errors: []Code{NotFound},
+}
+
+// ListClusterResourcesRequest holds the parameters of [ListClusterResources].
+type ListClusterResourcesRequest struct {
+	PageRequest
+	// Cluster ID or name.
+	Cluster string `path:"cluster" json:"-"`
+	// Only resources of this kind, named as in kubectl: Pod, pods or po.
+	Kind string `query:"kind" json:"-"`
+	// Only resources in this namespace.
+	Namespace string `query:"namespace" json:"-"`
+	// Only resources whose name contains this text, ignoring case.
+	Search string `query:"q" json:"-"`
+}
