@@ -29,7 +29,7 @@ func Join(ctx context.Context, cfg Config, opts JoinOptions) (JoinResult, error)
 // ApproveCommand returns the command that an operator runs to approve a node.
 func ApproveCommand(node, code string) string { return enroll.ApproveCommand(node, code) }
 
-// Leave removes the node from the cluster, deletes its identity and returns its
+// Leave removes the node from the fleet, deletes its identity and returns its
 // name. A running agent stops at its next request.
 //
 // Unless force is set, Leave returns api.WorkloadsRunning while instances are

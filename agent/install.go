@@ -30,13 +30,13 @@ type InstallOptions struct {
 	Progress io.Writer
 }
 
-// Install joins the cluster if necessary, installs the running binary as a
+// Install joins the fleet if necessary, installs the running binary as a
 // systemd service and returns once that service has sent a heartbeat. It requires
 // root. Nothing is installed unless the machine has joined. Calling Install again
 // completes an interrupted installation and leaves a complete one untouched.
 //
 // It returns the errors of [Join], [ErrNotJoined] if there is neither an identity
-// nor opts.Join, and api.Invalid if the machine belongs to another cluster.
+// nor opts.Join, and api.Invalid if the machine belongs to another fleet.
 func Install(ctx context.Context, cfg Config, opts InstallOptions) (Status, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -153,14 +153,14 @@ func (in *installer) join(ctx context.Context) error {
 }
 
 // checkSameMembership returns an error if a join with this CA fingerprint and tier
-// would give the machine another cluster or tier than it has.
+// would give the machine another fleet or tier than it has.
 func checkSameMembership(id *state.Identity, fingerprint string, tier *int) error {
 	pin, err := seal.ParsePin(fingerprint)
 	if err != nil {
 		return err
 	}
 	if !slices.Contains(id.Pins(), pin) {
-		return api.Errorf(api.Invalid, "this machine is node %s of another cluster (%s), whose CA does not match "+
+		return api.Errorf(api.Invalid, "this machine is node %s of another fleet (%s), whose CA does not match "+
 			"--ca-sha256; run `beckon-agent uninstall` first, or add --rejoin to discard its identity",
 			id.Name, id.Server)
 	}

@@ -19,10 +19,10 @@ import (
 // leaveTimeout bounds the wait for a server that does not respond.
 const leaveTimeout = 30 * time.Second
 
-// ErrStillJoined wraps the reason why [Uninstall] could not leave the cluster.
-var ErrStillJoined = errors.New("could not leave the cluster")
+// ErrStillJoined wraps the reason why [Uninstall] could not leave the fleet.
+var ErrStillJoined = errors.New("could not leave the fleet")
 
-// Uninstall leaves the cluster and removes the service, its settings, the node's
+// Uninstall leaves the fleet and removes the service, its settings, the node's
 // credentials and every agent binary that no package owns. It requires root and
 // can be repeated. It writes each step to progress, and returns the directories
 // that it has kept because they may hold app data or backups.
@@ -75,7 +75,7 @@ func leaveForUninstall(ctx context.Context, cfg Config, force bool, progress io.
 	switch {
 	case errors.Is(err, ErrNotJoined):
 	case name != "" || err == nil: // removeAgentState repeats any cleanup that failed
-		fmt.Fprintf(progress, "node %s has left the cluster\n", cmp.Or(name, status.Name))
+		fmt.Fprintf(progress, "node %s has left the fleet\n", cmp.Or(name, status.Name))
 	case !force || ctx.Err() != nil:
 		return fmt.Errorf("%w: %w", ErrStillJoined, err)
 	default:

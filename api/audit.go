@@ -73,7 +73,7 @@ func ParseAuditCheckpoint(text string) (c AuditCheckpoint, err error) {
 }
 
 // AuditHead is the first line of an audit export. It allows the entries that
-// follow to be verified with only the fingerprint of the cluster CA.
+// follow to be verified with only the fingerprint of the fleet CA.
 type AuditHead struct {
 	// [AuditCheckpoint] of the latest entry, signed with the tag
 	// beckon-audit-head:v1.

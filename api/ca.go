@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// GetCA returns the cluster CA and the progress of any rotation. See
+// GetCA returns the fleet CA and the progress of any rotation. See
 // PROTOCOL.md, "CA rotation".
 var GetCA = Endpoint[CARequest, CA]{Method: http.MethodGet, Path: "/api/v1/ca", Scope: ScopeRead}
 
 // CARequest is empty.
 type CARequest struct{}
 
-// CA is the status of the cluster's certificate authority. The signing and
+// CA is the status of the fleet's certificate authority. The signing and
 // encryption keys are rotated together with it.
 type CA struct {
 	// Hex SHA-256 fingerprint of the CA certificate, which new nodes pin.

@@ -45,7 +45,7 @@ type Config struct {
 }
 
 // Settings are the agent options that operators control. Per-node settings
-// override the cluster-wide ones field by field.
+// override the fleet-wide ones field by field.
 type Settings struct {
 	// Highest privilege level that the server has on the node: 0 (read-only) to
 	// 3 (full control). It can lower, but never raise, the level chosen when
@@ -168,7 +168,7 @@ func (c *Config) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// GetSettings returns the cluster-wide agent settings.
+// GetSettings returns the fleet-wide agent settings.
 var GetSettings = Endpoint[SettingsRequest, Settings]{
 	Method: http.MethodGet, Path: "/api/v1/settings", Scope: ScopeRead,
 }
@@ -176,13 +176,13 @@ var GetSettings = Endpoint[SettingsRequest, Settings]{
 // SettingsRequest is empty.
 type SettingsRequest struct{}
 
-// PutSettings replaces the cluster-wide agent settings. Nodes pick up the
+// PutSettings replaces the fleet-wide agent settings. Nodes pick up the
 // change with their next heartbeat.
 var PutSettings = Endpoint[PutSettingsRequest, Settings]{
 	Method: http.MethodPut, Path: "/api/v1/settings", Scope: ScopeAdmin,
 }
 
-// PutSettingsRequest is the complete set of cluster-wide settings. Omitted
+// PutSettingsRequest is the complete set of fleet-wide settings. Omitted
 // fields are reset to their defaults.
 type PutSettingsRequest struct {
 	WriteOptions
@@ -198,7 +198,7 @@ var PutNodeSettings = Endpoint[PutNodeSettingsRequest, Node]{
 }
 
 // PutNodeSettingsRequest is the complete set of overrides for one node. Omitted
-// fields inherit the cluster-wide settings.
+// fields inherit the fleet-wide settings.
 type PutNodeSettingsRequest struct {
 	WriteOptions
 	// Node ID or name.

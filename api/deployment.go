@@ -51,7 +51,7 @@ const (
 	// An operator stopped every service.
 	DeploymentStopped DeploymentState = "stopped"
 	// The command failed, was rejected, expired or was canceled, or the node left
-	// the cluster.
+	// the fleet.
 	DeploymentFailed DeploymentState = "failed"
 	// A newer revision replaced this one.
 	DeploymentReplaced DeploymentState = "replaced"

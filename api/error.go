@@ -211,7 +211,7 @@ var codes = map[Code]codeInfo{
 	},
 	CertificateInvalid: {
 		http.StatusUnauthorized, ActionRetrySlowly, 3,
-		"The client certificate is not a node certificate issued by this cluster.",
+		"The client certificate is not a node certificate issued by this fleet.",
 	},
 	// The agent tries to renew its certificate before it falls back to slow
 	// retries.
@@ -250,7 +250,7 @@ var codes = map[Code]codeInfo{
 	// This is the only code that makes an agent discard its identity.
 	NodeRevoked: {
 		http.StatusForbidden, ActionStop, 77,
-		"The node was revoked or has left the cluster. The machine can rejoin with a new token.",
+		"The node was revoked or has left the fleet. The machine can rejoin with a new token.",
 	},
 	DuplicateIdentity: {
 		http.StatusConflict, ActionRetrySlowly, 5,

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Event records a change in the cluster. It is stored atomically with the
+// Event records a change in the fleet. It is stored atomically with the
 // change and retained for 90 days by default.
 type Event struct {
 	// Time-ordered ID.

@@ -12,7 +12,7 @@ type Health struct {
 	// as for capabilities.
 	Features []string     `json:"features,omitempty"`
 	State    *StateHealth `json:"state,omitempty"` // health of the agent's state directory
-	// Access to the cluster's image registry. Omitted if unknown.
+	// Access to the fleet's image registry. Omitted if unknown.
 	Registry *RegistryHealth `json:"registry,omitempty"`
 	// State of the reverse proxy. Omitted unless ingress is enabled.
 	Ingress *IngressHealth `json:"ingress,omitempty"`
@@ -31,7 +31,7 @@ type StateHealth struct {
 	Message  string `json:"message,omitempty"` // the write error, if not writable
 }
 
-// RegistryHealth reports whether the node can reach the cluster's image registry.
+// RegistryHealth reports whether the node can reach the fleet's image registry.
 // A node that cannot reach a configured registry gets no new instances.
 type RegistryHealth struct {
 	// False if there is no registry to check.

@@ -156,7 +156,7 @@ type HeartbeatResponse struct {
 // Agents compare them for equality only; an omitted cursor is unknown. A node
 // awaiting approval receives only trust and config. See PROTOCOL.md, "Cursors".
 type Cursors struct {
-	// Version of the trust document, which lists the cluster's CAs and keys.
+	// Version of the trust document, which lists the fleet's CAs and keys.
 	Trust *int64 `json:"trust,omitempty"`
 	// Digest of the node's configuration.
 	Config string `json:"config,omitempty"`

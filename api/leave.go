@@ -2,7 +2,7 @@ package api
 
 import "net/http"
 
-// Leave permanently removes the calling node from the cluster. Unless forced,
+// Leave permanently removes the calling node from the fleet. Unless forced,
 // it fails with workloads_running while deployments may have instances on the
 // node. See PROTOCOL.md, "Leave".
 var Leave = Endpoint[LeaveRequest, LeaveResponse]{
@@ -10,7 +10,7 @@ var Leave = Endpoint[LeaveRequest, LeaveResponse]{
 	Errors: []Code{WorkloadsRunning},
 }
 
-// LeaveRequest holds the options for leaving the cluster.
+// LeaveRequest holds the options for leaving the fleet.
 type LeaveRequest struct {
 	// Leave even if deployments remain. They are marked as failed.
 	Force bool `query:"force" json:"-"`

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// NodeStatus is the state of a node's cluster membership.
+// NodeStatus is the state of a node's fleet membership.
 type NodeStatus string
 
 // Node statuses.
@@ -17,13 +17,13 @@ const (
 	StatusAwaiting NodeStatus = "awaiting_approval"
 	// The node can receive work.
 	StatusActive NodeStatus = "active"
-	// The node removed itself from the cluster.
+	// The node removed itself from the fleet.
 	StatusLeft NodeStatus = "left"
 	// The node's identity was revoked.
 	StatusRevoked NodeStatus = "revoked"
 )
 
-// Joined reports whether a node with this status is a cluster member and may
+// Joined reports whether a node with this status is a fleet member and may
 // call the agent API.
 func (s NodeStatus) Joined() bool { return s == StatusActive || s == StatusAwaiting }
 
@@ -95,9 +95,9 @@ type Node struct {
 	MemBytes  int64 `json:"mem_bytes,omitempty"`
 	DiskBytes int64 `json:"disk_bytes,omitempty"`
 
-	// Per-node overrides of the cluster-wide settings.
+	// Per-node overrides of the fleet-wide settings.
 	Settings Settings `json:"settings,omitzero"`
-	// Effective configuration: the overrides merged with the cluster-wide
+	// Effective configuration: the overrides merged with the fleet-wide
 	// settings.
 	Config *Config `json:"config,omitempty"`
 

@@ -29,7 +29,7 @@ func (s Scope) Includes(required Scope) bool {
 
 // PinnedALPN is a TLS application protocol name that a client offers, in
 // addition to HTTP, to ask the operator listener for the certificate issued by
-// the cluster CA. The server never selects it.
+// the fleet CA. The server never selects it.
 const PinnedALPN = "beckon-pinned"
 
 // MaxOperatorTokenTTL is the maximum lifetime of an expiring operator token.

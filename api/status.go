@@ -23,7 +23,7 @@ type Status struct {
 	ServerTime  time.Time `json:"server_time"`
 	// Advertised URL of the agent listener.
 	AgentURL string `json:"agent_url"`
-	// SHA-256 fingerprint of the cluster CA, in hex.
+	// SHA-256 fingerprint of the fleet CA, in hex.
 	CASHA256 string `json:"ca_sha256"`
 	// Number of active nodes that are online, offline or unknown.
 	Nodes map[Presence]int `json:"nodes"`

@@ -95,7 +95,7 @@ type CreatedJoinToken struct {
 	JoinToken
 	// Secret (`bkn_join_…`). It cannot be retrieved later.
 	Token string `json:"token"`
-	// SHA-256 fingerprint of the cluster CA, in hex.
+	// SHA-256 fingerprint of the fleet CA, in hex.
 	CASHA256 string `json:"ca_sha256"`
 	// URL of the agent listener.
 	URL string `json:"url"`

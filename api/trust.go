@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// GetTrust returns the cluster's CAs, signing keys and encryption keys. The
+// GetTrust returns the fleet's CAs, signing keys and encryption keys. The
 // response is an envelope containing a [TrustDocument]. It requires no
-// credentials and can be verified with only the fingerprint of the cluster CA.
+// credentials and can be verified with only the fingerprint of the fleet CA.
 // See PROTOCOL.md, "Trust document".
 var GetTrust = Endpoint[TrustRequest, Envelope]{
 	Method: http.MethodGet, Path: "/agent/v1/trust", Public: true, AnyProtocol: true,
@@ -30,7 +30,7 @@ func (r TrustRequest) Validate() error {
 	return nil
 }
 
-// TrustDocument lists the cluster's public keys. Its envelope tag is
+// TrustDocument lists the fleet's public keys. Its envelope tag is
 // beckon-trust:v1.
 type TrustDocument struct {
 	// Increases whenever the trusted keys change. Agents receive it as

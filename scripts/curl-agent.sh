@@ -6,7 +6,7 @@
 # Usage: curl-agent.sh [--leave] https://HOST:PORT STATE_DIR [TOKEN PIN]
 #
 # TOKEN and PIN are needed only to join. With --leave, SIGTERM or SIGINT removes
-# the node from the cluster. The script exits with 77 if the node is revoked.
+# the node from the fleet. The script exits with 77 if the node is revoked.
 #
 # For each command, the agent runs the executable named by CURL_AGENT_HOOK with
 # the command kind as its argument and the payload on stdin. The hook must
@@ -204,9 +204,9 @@ back_off() {
 
 # Identity
 
-# join_cluster TOKEN exchanges a join token for a client certificate. It sends
+# join_fleet TOKEN exchanges a join token for a client certificate. It sends
 # the token only to a server that matches the CA pin. See "Join".
-join_cluster() {
+join_fleet() {
 	local token=$1 key_file hostname body
 	if [[ ! $token || ! $pin =~ ^[0-9a-f]{64}$ ]]; then
 		die "joining requires a token and a CA pin of 64 hex digits"
@@ -328,16 +328,16 @@ start_session() {
 	joined=true
 }
 
-# leave_cluster removes the node from the cluster and deletes its identity.
+# leave_fleet removes the node from the fleet and deletes its identity.
 # See "Leave".
-leave_cluster() {
+leave_fleet() {
 	# From here on, node_revoked means that an earlier attempt succeeded.
 	joined=false
 	if ! request_with_retry leave '{}' && [[ $error_code != node_revoked ]]; then
 		die "leave failed: $error_detail: $(query_response '.workloads[]?')"
 	fi
 	rm "$state_dir/node.pem"
-	log "left the cluster"
+	log "left the fleet"
 }
 
 # Heartbeats
@@ -562,12 +562,12 @@ command_loop() {
 
 # Startup and shutdown
 
-# handle_signal exits, first leaving the cluster if --leave was given.
+# handle_signal exits, first leaving the fleet if --leave was given.
 handle_signal() {
 	trap - TERM INT
 	kill_jobs
 	if $leave_on_signal && $joined; then
-		leave_cluster
+		leave_fleet
 	fi
 	exit 0
 }
@@ -597,7 +597,7 @@ main() {
 		die "node is revoked; join again with a new token" "$EXIT_REVOKED"
 	fi
 	if [[ -e $state_dir/revoked || ! -e $state_dir/node.pem ]]; then
-		join_cluster "$token"
+		join_fleet "$token"
 	fi
 	start_session
 	log "running as $node_id"

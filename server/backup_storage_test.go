@@ -174,7 +174,7 @@ func TestStoredServerBackups(t *testing.T) {
 	other.storeBackup("bkp_2")
 
 	_, _, err = OpenStoredBackup(ctx, cfg, api.LatestBackup)
-	servertest.WantCode(t, "latest of two clusters", err, api.Invalid)
+	servertest.WantCode(t, "latest of two fleets", err, api.Invalid)
 	name, content, err := OpenStoredBackup(ctx, cfg, b.ID)
 	if err != nil {
 		t.Fatal(err)

@@ -9,7 +9,7 @@ import (
 )
 
 // operatorTLSConfig serves Config.TLSCertFile for the names that it covers.
-// Other names, and clients that pin the cluster CA, get the cluster's
+// Other names, and clients that pin the fleet CA, get the fleet's
 // certificate.
 func (s *Server) operatorTLSConfig() *tls.Config {
 	config := s.tlsConfig(tls.NoClientCert)
@@ -19,7 +19,7 @@ func (s *Server) operatorTLSConfig() *tls.Config {
 	config.GetCertificate = func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 		cert := s.certificate.For(hello.ServerName)
 		if cert == nil || slices.Contains(hello.SupportedProtos, api.PinnedALPN) {
-			return s.clusterCertificate(hello)
+			return s.fleetCertificate(hello)
 		}
 		return cert, nil
 	}

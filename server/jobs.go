@@ -49,7 +49,7 @@ func (s *Server) runServerJobs(ctx context.Context) {
 		{"flush audit rejection counts", audit.TickInterval, s.svc.Audit.Tick},
 		{"flush operator token usage", time.Minute, s.svc.Operators.Flush},
 		{"reload the TLS certificate", s.cfg.Intervals.Sweep, s.reloadCertificate},
-		{"reload the cluster keys", s.cfg.Intervals.Sweep, s.authority.Refresh},
+		{"reload the fleet keys", s.cfg.Intervals.Sweep, s.authority.Refresh},
 		{"flush metrics history", history.FlushInterval, s.svc.History.Flush},
 		{"flush traffic history", history.TrafficFlushInterval, s.svc.Traffic.Flush},
 		{"prune traffic history", time.Hour, s.svc.Traffic.Prune},

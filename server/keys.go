@@ -31,8 +31,8 @@ func openKeys(ctx context.Context, cfg Config, st *store.Store) (*vault.Vault, *
 	}
 	initialized := pki.Initialized(cfg.DataDir)
 	if initialized && empty && !used {
-		return nil, nil, fmt.Errorf("the database is empty, but %s belongs to an existing cluster: check --database, "+
-			"restore a backup with `beckon restore --replace`, or use an empty data directory for a new cluster", cfg.DataDir)
+		return nil, nil, fmt.Errorf("the database is empty, but %s belongs to an existing fleet: check --database, "+
+			"restore a backup with `beckon restore --replace`, or use an empty data directory for a new fleet", cfg.DataDir)
 	}
 	openVault := vault.Open
 	if cfg.Storage != "" && st.Bus().Shared() {
@@ -55,9 +55,9 @@ func openKeys(ctx context.Context, cfg Config, st *store.Store) (*vault.Vault, *
 // handshakeRefreshTimeout limits how long a TLS handshake waits for the database.
 const handshakeRefreshTimeout = time.Second
 
-// clusterCertificate returns this server's certificate, whose chain reflects a CA
+// fleetCertificate returns this server's certificate, whose chain reflects a CA
 // rotation on another server.
-func (s *Server) clusterCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+func (s *Server) fleetCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	ctx, cancel := context.WithTimeout(hello.Context(), handshakeRefreshTimeout)
 	defer cancel()
 	// During a database outage, complete the handshake so that the client gets a 503.

@@ -158,6 +158,6 @@ func (s *Server) tlsConfig(clientAuth tls.ClientAuthType) *tls.Config {
 		MinVersion:     tls.VersionTLS13,
 		ClientAuth:     clientAuth,
 		Time:           s.cfg.Clock,
-		GetCertificate: s.clusterCertificate,
+		GetCertificate: s.fleetCertificate,
 	}
 }

@@ -192,7 +192,7 @@ func (s *Server) Close() {
 	s.lock.Release()
 }
 
-// Pin returns the fingerprint of the cluster CA, which agents and the CLI use
+// Pin returns the fingerprint of the fleet CA, which agents and the CLI use
 // to verify the server.
 func (s *Server) Pin() seal.Pin { return s.authority.Pin() }
 

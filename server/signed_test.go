@@ -162,7 +162,7 @@ func TestSealedJoins(t *testing.T) {
 		{"unsupported protocol", withHeader(api.HeaderProtocol, "99", join(s.Pin(), valid)), 426, false},
 		{"wrong digest", withHeader(api.HeaderDigest, api.Digest(make([]byte, 32)), join(s.Pin(), valid)), 401, false},
 		{"no digest", noDigest, 400, false},
-		{"wrong cluster", join("00", valid), 400, false},
+		{"wrong fleet", join("00", valid), 400, false},
 		{"nested sealed data", join(s.Pin(), api.JoinRequest{Sealed: []byte("x")}), 400, true},
 		{"a bad token", join(s.Pin(), api.JoinRequest{Token: "bkn_join_x", CSR: valid.CSR}), 401, true},
 		{

@@ -82,7 +82,7 @@ func TestRejectedStorageLeavesDatabaseWithoutKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := New(t.Context(), cfg)
-	servertest.WantCode(t, "start with another cluster's storage", err, api.Conflict)
+	servertest.WantCode(t, "start with another fleet's storage", err, api.Conflict)
 	cfg.Storage, cfg.SecretKeyFile = t.TempDir(), writeSecretKey(t, 2)
 	startServer(t, cfg)
 }

@@ -154,13 +154,13 @@ func TestPinnedTLS(t *testing.T) {
 			selfSigned, nil, []seal.Pin{selfSigned.pin()}, "the pin matches the server's own certificate",
 		},
 		"CA as leaf": {ca, nil, []seal.Pin{ca.pin()}, "not valid for any names"},
-		"other cluster": {
+		"other fleet": {
 			other.issue(t, nil), []keyPair{other}, []seal.Pin{ca.pin()}, "does not match the CA pin",
 		},
-		"other cluster, both CAs": {
+		"other fleet, both CAs": {
 			other.issue(t, nil), []keyPair{other, ca}, []seal.Pin{ca.pin()}, "unknown authority",
 		},
-		"other cluster, pinned CA only": {
+		"other fleet, pinned CA only": {
 			other.issue(t, nil), []keyPair{ca}, []seal.Pin{ca.pin()}, "unknown authority",
 		},
 		"self-signed with pinned CA": {selfSigned, []keyPair{ca}, []seal.Pin{ca.pin()}, "unknown authority"},

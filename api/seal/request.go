@@ -95,7 +95,7 @@ func VerifyBody(r *http.Request) error { return checkBody(r.Header, &r.Body) }
 
 // requestComponents returns the components covered by a request signature. The
 // host is excluded because reverse proxies rewrite it. That is safe because an
-// identity key is valid in only one cluster.
+// identity key is valid in only one fleet.
 func requestComponents(r *http.Request) ([]component, error) {
 	covered := []component{
 		{`"@method"`, method(r)}, {`"@path"`, signedPath(r)}, {`"@query"`, "?" + r.URL.RawQuery},

@@ -22,7 +22,7 @@ func CommandInfo(node, command string) Info {
 	return append(signingPrefix(TagCommand, node), command...)
 }
 
-// JoinInfo returns the info for a join request to the cluster with the given
+// JoinInfo returns the info for a join request to the fleet with the given
 // pin.
 func JoinInfo(pin Pin) Info { return Info("beckon-join:v1" + pin) }
 

@@ -21,7 +21,7 @@ import (
 // as a signer.
 //
 // The OID is under the example enterprise number of RFC 5612 and is meaningful
-// only under a cluster's own CA. Its components are below 2^31, the limit of
+// only under a fleet's own CA. Its components are below 2^31, the limit of
 // Go's and other parsers.
 var SignerUsage = asn1.ObjectIdentifier{1, 3, 6, 1, 4, 1, 32473, 2451, 1}
 
@@ -182,7 +182,7 @@ func SigningKeys(certificates []string, roots *x509.CertPool) (Keys, error) {
 	}
 	if len(keys) == 0 {
 		return nil, api.Errorf(api.SignatureInvalid,
-			"no valid signing certificate for this cluster: %v",
+			"no valid signing certificate for this fleet: %v",
 			lastErr)
 	}
 	return keys, nil

@@ -221,7 +221,7 @@ func TestCurlAgentSendsTokenOnlyToPinnedServer(t *testing.T) {
 			out := strings.Join(runWithAgentFunctions(t,
 				`mkdir "$1/tmp" && tmp_dir=$1/tmp state_dir=$1 address=$2 pin=$3
 				interruptible_sleep() { echo backing off && exit; }
-				(join_cluster token) || true`, dir, address, string(seal.PinOf(pinned.cert))), "\n")
+				(join_fleet token) || true`, dir, address, string(seal.PinOf(pinned.cert))), "\n")
 			if sent := joins.Load() > 0; !strings.Contains(out, c.want) || sent != (c.want == "token_used") {
 				t.Errorf("want output containing %q (token sent: %t), got:\n%s", c.want, sent, out)
 			}

@@ -141,14 +141,14 @@ func TestInstallCommand(t *testing.T) {
 		wantExactly(t, m, installedFiles, "")
 	})
 
-	t.Run("other cluster and rejoin", func(t *testing.T) {
+	t.Run("other fleet and rejoin", func(t *testing.T) {
 		m := host.Boot(t, "mover")
 		first := newCommand(t, m.Name)
 		m.Run(first)
 		pid := m.Run(agentPID)
 		other := startBuiltServer(t, host.Network.GatewayIP)
 		second := installCommand(t, other, api.CreateJoinTokenRequest{Name: "moved", AutoApprove: true})
-		wantFailure(t, m, second, "node mover of another cluster", "--rejoin")
+		wantFailure(t, m, second, "node mover of another fleet", "--rejoin")
 		wantExactly(t, m, agentPID, pid)
 
 		wantFailure(t, m, first+" --rejoin", "token")

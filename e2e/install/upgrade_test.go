@@ -191,7 +191,7 @@ func TestUpgradeBackAndForth(t *testing.T) {
 	}
 }
 
-func TestLeavingClusterReturnsToInstalledVersion(t *testing.T) {
+func TestLeavingFleetReturnsToInstalledVersion(t *testing.T) {
 	f, other := newFleet(t), startFleet(t)
 	f.addReleases(goodVersion)
 	other.addReleases(goodVersion)

@@ -109,7 +109,7 @@ func TestSignedModeRejectsForgedResponses(t *testing.T) {
 }
 
 // A TLS-intercepting proxy can neither steal the join token nor make the agent
-// join another cluster.
+// join another fleet.
 func TestSignedJoinRejectsForgedResponses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

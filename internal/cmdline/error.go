@@ -111,7 +111,7 @@ func networkHint(err error) string {
 	case unresolved:
 		return "check the host name and this machine's DNS settings"
 	case isCertificateError(err):
-		return "the server certificate is not trusted; set BECKON_CA_SHA256 to the cluster CA fingerprint, " +
+		return "the server certificate is not trusted; set BECKON_CA_SHA256 to the fleet CA fingerprint, " +
 			"or pass it to `beckon login --ca-sha256`"
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return "the server does not use TLS; use http:// instead of https://"

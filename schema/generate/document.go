@@ -28,7 +28,7 @@ func apiSpecs() []apiSpec {
 		{
 			name: "agent", title: "Beckon Agent API", endpoints: api.AgentEndpoints,
 			embedded: agentEmbeddedTypes(),
-			description: "The API that agents call, served over TLS 1.3 with a certificate from the cluster CA. " +
+			description: "The API that agents call, served over TLS 1.3 with a certificate from the fleet CA. " +
 				"This document defines the routes and types; PROTOCOL.md specifies the behavior.\n\n" +
 				"The server ignores unknown request fields. " +
 				conventions,
@@ -50,7 +50,7 @@ func apiSpecs() []apiSpec {
 		{
 			name: "operator", title: "Beckon Operator API", endpoints: api.OperatorEndpoints, strict: true,
 			embedded: operatorEmbeddedTypes(),
-			description: "The API for managing a cluster. See docs/operator-api.md for a guide.\n\n" +
+			description: "The API for managing a fleet. See docs/operator-api.md for a guide.\n\n" +
 				"The server rejects unknown request fields and query parameters. " + conventions,
 			server: object{{"url", "http://127.0.0.1:8080"}, {"description", "Default operator listener"}},
 			scheme: entry{"operatorToken", object{

@@ -4,7 +4,7 @@ info:
   version: "1"
   summary: Generated from package api by `make generate`. Do not edit.
   description: |-
-    The API that agents call, served over TLS 1.3 with a certificate from the cluster CA. This document defines the routes and types; PROTOCOL.md specifies the behavior.
+    The API that agents call, served over TLS 1.3 with a certificate from the fleet CA. This document defines the routes and types; PROTOCOL.md specifies the behavior.
 
     The server ignores unknown request fields. Field names are case-sensitive, and duplicates are rejected. Newer servers may add response fields and enum values. Unknown values are omitted, never null. String length limits are in bytes. JSON bodies are limited to 1 MiB, and requests may use `Content-Encoding: gzip`.
 
@@ -27,10 +27,10 @@ paths:
       operationId: GetTrust
       tags:
         - trust
-      summary: Returns the cluster's CAs, signing keys and encryption keys
-      description: GetTrust returns the cluster's CAs, signing keys and encryption
+      summary: Returns the fleet's CAs, signing keys and encryption keys
+      description: GetTrust returns the fleet's CAs, signing keys and encryption
         keys. The response is an envelope containing a TrustDocument. It requires
-        no credentials and can be verified with only the fingerprint of the cluster
+        no credentials and can be verified with only the fingerprint of the fleet
         CA. See PROTOCOL.md, "Trust document".
       security: []
       parameters:
@@ -175,8 +175,8 @@ paths:
       operationId: Leave
       tags:
         - leave
-      summary: Permanently removes the calling node from the cluster
-      description: Leave permanently removes the calling node from the cluster. Unless
+      summary: Permanently removes the calling node from the fleet
+      description: Leave permanently removes the calling node from the fleet. Unless
         forced, it fails with workloads_running while deployments may have instances
         on the node. See PROTOCOL.md, "Leave".
       parameters:
@@ -2582,7 +2582,7 @@ components:
         Unauthorized
 
         * `certificate_expired`: The client certificate has expired. It can be renewed for 7 days after expiry; after that the node must rejoin.
-        * `certificate_invalid`: The client certificate is not a node certificate issued by this cluster.
+        * `certificate_invalid`: The client certificate is not a node certificate issued by this fleet.
         * `certificate_missing`: The request requires a node client certificate, but none was presented.
         * `clock_skew`: The certificate is not yet valid or the signature time is in the future. Check the node and server clocks.
         * `node_unknown`: The certificate is valid, but the node is unknown. The server may have been restored from an older backup.
@@ -2677,7 +2677,7 @@ components:
         Forbidden
 
         * `approval_required`: The join token requires approval, so the request must include an approval code hash. The token was not consumed.
-        * `node_revoked`: The node was revoked or has left the cluster. The machine can rejoin with a new token.
+        * `node_revoked`: The node was revoked or has left the fleet. The machine can rejoin with a new token.
         * `signing_not_allowed`: Signed mode, used behind TLS-intercepting proxies, is not enabled for this node. Run `beckon node allow-signed`, or `beckon server --allow-signed` for all nodes.
       headers:
         X-Protocol-Min:
@@ -2702,7 +2702,7 @@ components:
         Forbidden
 
         * `awaiting_approval`: The node receives no work until it is approved. Run `beckon node approve` with the code displayed by its agent.
-        * `node_revoked`: The node was revoked or has left the cluster. The machine can rejoin with a new token.
+        * `node_revoked`: The node was revoked or has left the fleet. The machine can rejoin with a new token.
         * `not_owner`: The request refers to a resource owned by another node. Nothing was changed.
         * `signing_not_allowed`: Signed mode, used behind TLS-intercepting proxies, is not enabled for this node. Run `beckon node allow-signed`, or `beckon server --allow-signed` for all nodes.
       headers:
@@ -2729,7 +2729,7 @@ components:
         Forbidden
 
         * `awaiting_approval`: The node receives no work until it is approved. Run `beckon node approve` with the code displayed by its agent.
-        * `node_revoked`: The node was revoked or has left the cluster. The machine can rejoin with a new token.
+        * `node_revoked`: The node was revoked or has left the fleet. The machine can rejoin with a new token.
         * `signing_not_allowed`: Signed mode, used behind TLS-intercepting proxies, is not enabled for this node. Run `beckon node allow-signed`, or `beckon server --allow-signed` for all nodes.
       headers:
         X-Protocol-Min:
@@ -2753,7 +2753,7 @@ components:
       description: |-
         Forbidden
 
-        * `node_revoked`: The node was revoked or has left the cluster. The machine can rejoin with a new token.
+        * `node_revoked`: The node was revoked or has left the fleet. The machine can rejoin with a new token.
         * `signing_not_allowed`: Signed mode, used behind TLS-intercepting proxies, is not enabled for this node. Run `beckon node allow-signed`, or `beckon server --allow-signed` for all nodes.
       headers:
         X-Protocol-Min:
@@ -4237,7 +4237,7 @@ components:
         trust:
           type: integer
           format: int64
-          description: Version of the trust document, which lists the cluster's CAs
+          description: Version of the trust document, which lists the fleet's CAs
             and keys.
         config:
           type: string
@@ -4283,7 +4283,7 @@ components:
         trust:
           type: integer
           format: int64
-          description: Version of the trust document, which lists the cluster's CAs
+          description: Version of the trust document, which lists the fleet's CAs
             and keys.
         config:
           type: string
@@ -4716,7 +4716,7 @@ components:
         * `running`: Every instance is ready, completed or stopped on request.
         * `degraded`: The deploy succeeded, but at least one instance is now unhealthy or down.
         * `stopped`: An operator stopped every service.
-        * `failed`: The command failed, was rejected, expired or was canceled, or the node left the cluster.
+        * `failed`: The command failed, was rejected, expired or was canceled, or the node left the fleet.
         * `replaced`: A newer revision replaced this one.
         * `removed`: The app was removed from the node.
         * `unknown`: The state cannot be determined, for example because the command was lost or the node was revoked.
@@ -5055,7 +5055,7 @@ components:
           description: health of the agent's state directory
         registry:
           $ref: '#/components/schemas/RegistryHealth'
-          description: Access to the cluster's image registry. Omitted if unknown.
+          description: Access to the fleet's image registry. Omitted if unknown.
         ingress:
           $ref: '#/components/schemas/IngressHealth'
           description: State of the reverse proxy. Omitted unless ingress is enabled.
@@ -5664,7 +5664,7 @@ components:
       additionalProperties:
         type: string
     LeaveRequest:
-      description: LeaveRequest holds the options for leaving the cluster.
+      description: LeaveRequest holds the options for leaving the fleet.
       type: object
     LeaveResponse:
       description: LeaveResponse is the node's new status.
@@ -6187,12 +6187,12 @@ components:
           description: Bytes used on the file system that holds the state directory.
     NodeStatus:
       description: |-
-        NodeStatus is the state of a node's cluster membership.
+        NodeStatus is the state of a node's fleet membership.
 
         * `pending`: The node's join token has not been used yet.
         * `awaiting_approval`: The node has joined but receives no work until it is approved.
         * `active`: The node can receive work.
-        * `left`: The node removed itself from the cluster.
+        * `left`: The node removed itself from the fleet.
         * `revoked`: The node's identity was revoked.
       type: string
       enum:
@@ -6485,7 +6485,7 @@ components:
         password:
           type: string
     RegistryHealth:
-      description: RegistryHealth reports whether the node can reach the cluster's
+      description: RegistryHealth reports whether the node can reach the fleet's
         image registry. A node that cannot reach a configured registry gets no new
         instances.
       type: object
@@ -7322,7 +7322,7 @@ components:
           format: date-time
           description: Time at which the agent switched to this transport.
     TrustDocument:
-      description: TrustDocument lists the cluster's public keys. Its envelope tag
+      description: TrustDocument lists the fleet's public keys. Its envelope tag
         is beckon-trust:v1.
       type: object
       required:

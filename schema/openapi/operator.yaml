@@ -4,7 +4,7 @@ info:
   version: "1"
   summary: Generated from package api by `make generate`. Do not edit.
   description: |-
-    The API for managing a cluster. See docs/operator-api.md for a guide.
+    The API for managing a fleet. See docs/operator-api.md for a guide.
 
     The server rejects unknown request fields and query parameters. Field names are case-sensitive, and duplicates are rejected. Newer servers may add response fields and enum values. Unknown values are omitted, never null. String length limits are in bytes. JSON bodies are limited to 1 MiB, and requests may use `Content-Encoding: gzip`.
 
@@ -198,15 +198,15 @@ paths:
       operationId: GetCA
       tags:
         - ca
-      summary: Returns the cluster CA and the progress of any rotation
-      description: GetCA returns the cluster CA and the progress of any rotation.
+      summary: Returns the fleet CA and the progress of any rotation
+      description: GetCA returns the fleet CA and the progress of any rotation.
         See PROTOCOL.md, "CA rotation".
       security:
         - operatorToken:
             - read
       responses:
         "200":
-          description: 'OK: the status of the cluster''s certificate authority'
+          description: 'OK: the status of the fleet''s certificate authority'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -252,7 +252,7 @@ paths:
               $ref: '#/components/schemas/StageCARequest'
       responses:
         "200":
-          description: 'OK: the status of the cluster''s certificate authority'
+          description: 'OK: the status of the fleet''s certificate authority'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -308,7 +308,7 @@ paths:
               $ref: '#/components/schemas/FinishCARequest'
       responses:
         "200":
-          description: 'OK: the status of the cluster''s certificate authority'
+          description: 'OK: the status of the fleet''s certificate authority'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -1200,7 +1200,7 @@ paths:
       operationId: GetSettings
       tags:
         - settings
-      summary: Returns the cluster-wide agent settings
+      summary: Returns the fleet-wide agent settings
       security:
         - operatorToken:
             - read
@@ -1234,8 +1234,8 @@ paths:
       operationId: PutSettings
       tags:
         - settings
-      summary: Replaces the cluster-wide agent settings
-      description: PutSettings replaces the cluster-wide agent settings. Nodes pick
+      summary: Replaces the fleet-wide agent settings
+      description: PutSettings replaces the fleet-wide agent settings. Nodes pick
         up the change with their next heartbeat.
       security:
         - operatorToken:
@@ -11832,7 +11832,7 @@ components:
             page.
     AuditHead:
       description: AuditHead is the first line of an audit export. It allows the entries
-        that follow to be verified with only the fingerprint of the cluster CA.
+        that follow to be verified with only the fingerprint of the fleet CA.
       type: object
       required:
         - head
@@ -12574,7 +12574,7 @@ components:
           description: Cursor to pass as the after parameter. Omitted on the last
             page.
     CA:
-      description: CA is the status of the cluster's certificate authority. The signing
+      description: CA is the status of the fleet's certificate authority. The signing
         and encryption keys are rotated together with it.
       type: object
       required:
@@ -13494,7 +13494,7 @@ components:
           description: Secret (`bkn_join_…`). It cannot be retrieved later.
         ca_sha256:
           type: string
-          description: SHA-256 fingerprint of the cluster CA, in hex.
+          description: SHA-256 fingerprint of the fleet CA, in hex.
         url:
           type: string
           description: URL of the agent listener.
@@ -14251,7 +14251,7 @@ components:
         * `running`: Every instance is ready, completed or stopped on request.
         * `degraded`: The deploy succeeded, but at least one instance is now unhealthy or down.
         * `stopped`: An operator stopped every service.
-        * `failed`: The command failed, was rejected, expired or was canceled, or the node left the cluster.
+        * `failed`: The command failed, was rejected, expired or was canceled, or the node left the fleet.
         * `replaced`: A newer revision replaced this one.
         * `removed`: The app was removed from the node.
         * `unknown`: The state cannot be determined, for example because the command was lost or the node was revoked.
@@ -14512,7 +14512,7 @@ components:
           $ref: '#/components/schemas/Envelope'
           description: Signed proof of revocation. Set only for node_revoked.
     Event:
-      description: Event records a change in the cluster. It is stored atomically
+      description: Event records a change in the fleet. It is stored atomically
         with the change and retained for 90 days by default.
       type: object
       required:
@@ -15114,7 +15114,7 @@ components:
           description: health of the agent's state directory
         registry:
           $ref: '#/components/schemas/RegistryHealth'
-          description: Access to the cluster's image registry. Omitted if unknown.
+          description: Access to the fleet's image registry. Omitted if unknown.
         ingress:
           $ref: '#/components/schemas/IngressHealth'
           description: State of the reverse proxy. Omitted unless ingress is enabled.
@@ -16065,10 +16065,10 @@ components:
           format: int64
         settings:
           $ref: '#/components/schemas/Settings'
-          description: Per-node overrides of the cluster-wide settings.
+          description: Per-node overrides of the fleet-wide settings.
         config:
           $ref: '#/components/schemas/Config'
-          description: 'Effective configuration: the overrides merged with the cluster-wide
+          description: 'Effective configuration: the overrides merged with the fleet-wide
             settings.'
         ingress:
           type: boolean
@@ -16394,12 +16394,12 @@ components:
             nodes or labels.
     NodeStatus:
       description: |-
-        NodeStatus is the state of a node's cluster membership.
+        NodeStatus is the state of a node's fleet membership.
 
         * `pending`: The node's join token has not been used yet.
         * `awaiting_approval`: The node has joined but receives no work until it is approved.
         * `active`: The node can receive work.
-        * `left`: The node removed itself from the cluster.
+        * `left`: The node removed itself from the fleet.
         * `revoked`: The node's identity was revoked.
       type: string
       enum:
@@ -17490,7 +17490,7 @@ components:
       additionalProperties: false
     PutNodeSettingsRequest:
       description: PutNodeSettingsRequest is the complete set of overrides for one
-        node. Omitted fields inherit the cluster-wide settings.
+        node. Omitted fields inherit the fleet-wide settings.
       type: object
       properties:
         tier:
@@ -17531,7 +17531,7 @@ components:
           description: Password or access token.
       additionalProperties: false
     PutSettingsRequest:
-      description: PutSettingsRequest is the complete set of cluster-wide settings.
+      description: PutSettingsRequest is the complete set of fleet-wide settings.
         Omitted fields are reset to their defaults.
       type: object
       properties:
@@ -17595,7 +17595,7 @@ components:
           type: boolean
           description: Run no probe, not even the default one.
     RegistryHealth:
-      description: RegistryHealth reports whether the node can reach the cluster's
+      description: RegistryHealth reports whether the node can reach the fleet's
         image registry. A node that cannot reach a configured registry gets no new
         instances.
       type: object
@@ -19130,7 +19130,7 @@ components:
             next deploy.
     Settings:
       description: Settings are the agent options that operators control. Per-node
-        settings override the cluster-wide ones field by field.
+        settings override the fleet-wide ones field by field.
       type: object
       properties:
         tier:
@@ -19254,7 +19254,7 @@ components:
           description: Advertised URL of the agent listener.
         ca_sha256:
           type: string
-          description: SHA-256 fingerprint of the cluster CA, in hex.
+          description: SHA-256 fingerprint of the fleet CA, in hex.
         nodes:
           type: object
           propertyNames:
@@ -19425,7 +19425,7 @@ components:
           format: date-time
           description: Time at which the agent switched to this transport.
     TrustDocument:
-      description: TrustDocument lists the cluster's public keys. Its envelope tag
+      description: TrustDocument lists the fleet's public keys. Its envelope tag
         is beckon-trust:v1.
       type: object
       required:

@@ -26,7 +26,7 @@ the latest report; view it with "beckon node doctor NODE --last".`,
 			},
 			&urfave.StringFlag{
 				Name:        "ca-sha256",
-				Usage:       "SHA-256 `FINGERPRINT` of the cluster CA",
+				Usage:       "SHA-256 `FINGERPRINT` of the fleet CA",
 				DefaultText: "the value used to join",
 			},
 			&urfave.DurationFlag{

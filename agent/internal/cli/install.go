@@ -26,8 +26,8 @@ import (
 func installCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "install",
-		Usage: "Join a cluster and run the agent as a systemd service",
-		Description: `Join the cluster, copy this binary to /usr/local/bin (unless a package provides it),
+		Usage: "Join a fleet and run the agent as a systemd service",
+		Description: `Join the fleet, copy this binary to /usr/local/bin (unless a package provides it),
 and enable and start beckon-agent.service. The command returns once the service has
 reached the server, and prints the approval code. It requires root.
 
@@ -61,7 +61,7 @@ func install(c *urfave.Context) error {
 	joining := slices.ContainsFunc([]string{"url", "token", "ca-sha256", "label", "tier", "rejoin"}, c.IsSet)
 	for _, name := range []string{"url", "token", "ca-sha256"} {
 		if joining && c.String(name) == "" {
-			return cmdline.Usagef("install: --%s is required to join a cluster", name)
+			return cmdline.Usagef("install: --%s is required to join a fleet", name)
 		}
 	}
 	if err := execNewerBinary(c); err != nil {
@@ -179,8 +179,8 @@ func serviceVariables(c *urfave.Context) (map[string]string, error) {
 func uninstallCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "uninstall",
-		Usage: "Leave the cluster and remove the agent, but keep app data",
-		Description: `Leave the cluster, then remove the service, its settings, the node's credentials and
+		Usage: "Leave the fleet and remove the agent, but keep app data",
+		Description: `Leave the fleet, then remove the service, its settings, the node's credentials and
 the agent's binaries, except for files that belong to a package. App data, volumes and
 backups stay on the machine. It requires root.
 

@@ -16,7 +16,7 @@ import (
 func joinCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "join",
-		Usage: "Join this machine to a cluster and run the agent",
+		Usage: "Join this machine to a fleet and run the agent",
 		Description: `"beckon token create" prints the complete join command. If this machine has
 already joined, the token is ignored and this command is equivalent to "run". To
 run the agent as a systemd service, use "install" instead.
@@ -40,7 +40,7 @@ func joinFlags(required bool) []urfave.Flag {
 		&urfave.StringFlag{
 			Name: "token", Required: required, EnvVars: []string{"BECKON_JOIN_TOKEN"}, Usage: "Join `TOKEN`",
 		},
-		&urfave.StringFlag{Name: "ca-sha256", Required: required, Usage: "SHA-256 `FINGERPRINT` of the cluster CA"},
+		&urfave.StringFlag{Name: "ca-sha256", Required: required, Usage: "SHA-256 `FINGERPRINT` of the fleet CA"},
 		&urfave.StringSliceFlag{
 			Name:  "label",
 			Usage: "Request the node label `KEY=VALUE`; only an admin can then approve the node",

@@ -10,7 +10,7 @@ import (
 func leaveCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "leave",
-		Usage: "Remove this machine from the cluster",
+		Usage: "Remove this machine from the fleet",
 		Description: `The server must be reachable. If apps are deployed on this node, remove them first
 or use --force, which leaves them running but unmanaged. With --force, the apps'
 read-only mounted files, configs and secrets are deleted.`,

@@ -37,7 +37,7 @@ type Config struct {
 // Options adjust a diagnosis. All are optional on a machine that has joined.
 type Options struct {
 	URL            string        // server URL; defaults to the node's
-	Pin            string        // cluster CA pin; defaults to the node's
+	Pin            string        // fleet CA pin; defaults to the node's
 	StreamDuration time.Duration // how long to test streams; defaults to 20 seconds
 }
 

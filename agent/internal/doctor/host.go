@@ -22,7 +22,7 @@ func (c *checker) checkStateDir() (state.NetworkSettings, error) {
 	const check = "state directory"
 	_, err := os.Stat(c.cfg.StateDir)
 	if errors.Is(err, fs.ErrNotExist) {
-		c.warn(check, c.cfg.StateDir+" does not exist", "join the cluster, or specify the directory with --state")
+		c.warn(check, c.cfg.StateDir+" does not exist", "join the fleet, or specify the directory with --state")
 		return state.NetworkSettings{}, nil
 	}
 	dir := state.OpenReadOnly(c.cfg.StateDir, c.cfg.Clock, c.cfg.Log)
@@ -38,7 +38,7 @@ func (c *checker) checkStateDir() (state.NetworkSettings, error) {
 		return state.NetworkSettings{}, err
 	}
 	if c.id == nil {
-		c.warn(check, c.cfg.StateDir+" contains no identity", "join the cluster")
+		c.warn(check, c.cfg.StateDir+" contains no identity", "join the fleet")
 		return state.NetworkSettings{}, nil
 	}
 	if len(c.pins) == 0 {

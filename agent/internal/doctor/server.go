@@ -154,7 +154,7 @@ func (c *checker) checkProtocol(header http.Header) bool {
 func (c *checker) checkAuthentication(ctx context.Context, l *link.Link) bool {
 	const check = "authentication"
 	if c.id == nil {
-		c.warn(check, "this machine has not joined; skipping the remaining checks", "join the cluster")
+		c.warn(check, "this machine has not joined; skipping the remaining checks", "join the fleet")
 		return false
 	}
 	err := l.ProbeStream(ctx, false, 0, 0, func(string, []byte) {})

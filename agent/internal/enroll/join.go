@@ -1,4 +1,4 @@
-// Package enroll manages a node's membership in the cluster: joining, waiting for
+// Package enroll manages a node's membership in the fleet: joining, waiting for
 // approval, renewing its certificate and leaving.
 package enroll
 
@@ -43,7 +43,7 @@ type Config struct {
 type JoinOptions struct {
 	URL    string // https://host:port of the server's agent listener
 	Token  string
-	Pin    string // cluster CA pin, in any format accepted by [seal.ParsePin]
+	Pin    string // fleet CA pin, in any format accepted by [seal.ParsePin]
 	Labels api.Labels
 	Rejoin bool // replace an existing identity once the join succeeds
 }
@@ -87,7 +87,7 @@ func Join(ctx context.Context, cfg Config, opts JoinOptions) (JoinResult, error)
 	case id != nil:
 		j.priorNodeID = id.NodeID
 	}
-	j.sameCluster = id != nil && slices.Contains(id.Pins(), j.pin)
+	j.sameFleet = id != nil && slices.Contains(id.Pins(), j.pin)
 	if id, err = j.join(ctx); err != nil {
 		return JoinResult{}, err
 	}
@@ -118,7 +118,7 @@ type joiner struct {
 	pin         seal.Pin
 	network     netconf.Network
 	priorNodeID string
-	sameCluster bool // the identity being replaced trusts the same CA
+	sameFleet   bool // the identity being replaced trusts the same CA
 }
 
 func (j *joiner) join(ctx context.Context) (*state.Identity, error) {
@@ -159,7 +159,7 @@ func (j *joiner) join(ctx context.Context) (*state.Identity, error) {
 	if res.Status == api.StatusAwaiting {
 		id.ApprovalCode = key.Code
 	}
-	if !j.sameCluster {
+	if !j.sameFleet {
 		if err := versions.In(j.cfg.StateDir).RequestReset(); err != nil {
 			return nil, err
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Leave removes the node from the cluster, deletes its identity and returns its
+// Leave removes the node from the fleet, deletes its identity and returns its
 // name. See PROTOCOL.md, "Leave".
 func Leave(ctx context.Context, cfg Config, force bool) (name string, err error) {
 	dir, err := state.Open(cfg.StateDir, cfg.Clock, cfg.Log)

@@ -210,7 +210,7 @@ func (l *launcher) logSwitch(prev, next versions.Record, reset bool) {
 		return
 	}
 	if reset {
-		l.cfg.Log.Info("the machine has left its previous cluster; using the installed binary",
+		l.cfg.Log.Info("the machine has left its previous fleet; using the installed binary",
 			"from", from.Version, "to", to)
 		return
 	}

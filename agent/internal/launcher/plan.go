@@ -25,7 +25,7 @@ type observed struct {
 	installed versions.BuildInfo
 	format    int              // of the state directory
 	unusable  map[string]error // why a binary cannot be started, by digest
-	reset     bool             // the machine has left the cluster that selected the versions
+	reset     bool             // the machine has left the fleet that selected the versions
 	history
 }
 

@@ -96,7 +96,7 @@ func TestPlan(t *testing.T) {
 			name: "failed trial that migrated the state too early", record: onTrial(version("2.0.0", 2), 3),
 			observed: observed{format: 2}, want: "2.0.0#4 1.2.0 1.1.0",
 		},
-		{name: "machine leaves its cluster", record: onTrial(c, 1), observed: observed{reset: true}, want: "- - -"},
+		{name: "machine leaves its fleet", record: onTrial(c, 1), observed: observed{reset: true}, want: "- - -"},
 		{
 			name:   "machine leaves with state that the installed version cannot read",
 			record: versions.Record{Active: version("2.0.0", 2)}, observed: observed{format: 2, reset: true},

@@ -20,7 +20,7 @@ import (
 )
 
 // A cluster is one PostgreSQL server in a container. The name is PostgreSQL's term
-// for a server's data directory and has nothing to do with a Beckon cluster.
+// for a server's data directory and has nothing to do with Kubernetes.
 type cluster struct {
 	engine      *docker.Driver
 	containerID string

@@ -94,7 +94,7 @@ func (f *fixture) wantIdentity(want *state.Identity) {
 	}
 }
 
-// authority is a cluster's CA.
+// authority is a fleet's CA.
 type authority struct {
 	t       *testing.T
 	cert    *x509.Certificate

@@ -260,7 +260,7 @@ func (r *Revocation) AppliesTo(id *Identity) bool {
 // Revoke deletes the node's keys and secrets and writes a marker. The marker
 // stops a restarted agent from contacting the server and supplies the prior
 // node ID to a later join. No marker is written if the machine has left the
-// cluster.
+// fleet.
 func (d *Dir) Revoke(node string) error {
 	if err := errors.Join(d.DeleteSecrets(), d.deleteAppSecrets()); err != nil {
 		return fmt.Errorf("delete secrets: %w", err)

@@ -86,7 +86,7 @@ func (d Dir) Load(log *slog.Logger) (Record, error) {
 }
 
 // RequestReset asks the launcher to return to the installed binary at the next start,
-// because the downloaded versions came from a cluster that the machine has left. It
+// because the downloaded versions came from a fleet that the machine has left. It
 // does not touch the record, so it is safe while an agent runs.
 func (d Dir) RequestReset() error {
 	if _, err := os.Stat(filepath.Join(d.path, recordFile)); errors.Is(err, fs.ErrNotExist) {

@@ -50,7 +50,7 @@ func ReadIdentity(t testing.TB, stateDir string) (id Identity) {
 }
 
 // TLSConfig returns a client configuration that presents the node's certificate
-// and pins the cluster CA.
+// and pins the fleet CA.
 func TLSConfig(t testing.TB, stateDir string) *tls.Config {
 	t.Helper()
 	id := ReadIdentity(t, stateDir)

@@ -73,7 +73,7 @@ func (c *Cluster) setUpHA() {
 	}
 	c.LoadBalancer = haproxy.New(c.t, haproxy.Config{
 		Mode: c.HA.LoadBalancer, Listen: haproxy.Addrs{Agents: c.AgentAddr, Operators: c.OperatorAddr},
-		A: a.addrs(), B: b.addrs(), ClusterCA: filepath.Join(a.DataDir, "ca.crt"),
+		A: a.addrs(), B: b.addrs(), FleetCA: filepath.Join(a.DataDir, "ca.crt"),
 	})
 	c.t.Cleanup(c.expectBalanced)
 	c.sharedEnv = append(c.sharedEnv, "BECKON_TRUSTED_PROXIES=127.0.0.1")

@@ -50,9 +50,9 @@ type Config struct {
 	Mode Mode
 	// Listen holds the proxy's addresses. Like a server, it serves the operator API
 	// over plain HTTP on a loopback address.
-	Listen    Addrs
-	A, B      Addrs
-	ClusterCA string // path of ca.crt, which must exist when the proxy starts
+	Listen  Addrs
+	A, B    Addrs
+	FleetCA string // path of ca.crt, which must exist when the proxy starts
 }
 
 // Proxy is an HAProxy process.
@@ -84,7 +84,7 @@ func New(t testing.TB, cfg Config) *Proxy {
 		"10.0.0.11:8080", cfg.A.Operators, "10.0.0.11:8443", cfg.A.Agents,
 		"10.0.0.12:8080", cfg.B.Operators, "10.0.0.12:8443", cfg.B.Agents,
 		"/etc/haproxy/site.pem", p.writeFile("site.pem", cert+key),
-		"/etc/haproxy/beckon-ca.crt", cfg.ClusterCA,
+		"/etc/haproxy/beckon-ca.crt", cfg.FleetCA,
 	).Replace(common + "\n" + agentSection + "\n")
 	p.writeFile("haproxy.cfg", "global\n maxconn 1000\n stats socket ipv4@"+p.adminAddr+"\n"+config)
 	t.Cleanup(func() {

@@ -205,9 +205,9 @@ func (env *Env) StartReverseProxies() {
 	if _, err := os.Stat(nginxStreamModule); err != nil {
 		testenv.SkipOrFailInCI(env.t, "the nginx stream module is required: install libnginx-mod-stream")
 	}
-	clusterCA, err := os.ReadFile(filepath.Join(env.Cluster.DataDir, "ca.crt"))
+	fleetCA, err := os.ReadFile(filepath.Join(env.Cluster.DataDir, "ca.crt"))
 	env.must(err)
-	env.writeFile("ca.crt", string(clusterCA))
+	env.writeFile("ca.crt", string(fleetCA))
 	env.startProxy("443", "haproxy", "-db", "-f", env.writeFile("haproxy.cfg", env.documentedConfig("haproxy", "443")))
 	env.startProxy("8001", "nginx", "-p", env.dir, "-e", "nginx.log", "-c", env.writeFile("nginx.conf", fmt.Sprintf(`
 daemon off;

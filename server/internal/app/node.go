@@ -44,7 +44,7 @@ func NodeRemoved(tx *store.Tx, nodeID, reason string) error {
 		State: api.DeploymentUnknown, Message: "the node can no longer report its state: " + reason,
 	}
 	if reason == "node_left" {
-		change = deployment.Change{State: api.DeploymentFailed, Message: "the node left the cluster"}
+		change = deployment.Change{State: api.DeploymentFailed, Message: "the node left the fleet"}
 	}
 	active, err := deployment.Active(tx, "", nodeID)
 	if err != nil {

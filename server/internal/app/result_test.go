@@ -150,7 +150,7 @@ func TestNodeLeaves(t *testing.T) {
 		refused.wantError(t, api.WorkloadsRunning, "")
 		equal(t, "workloads", api.AsError(refused.err).Workloads, []string{d.ID, acked.ID, queued.ID})
 		equal(t, "status", leave(true).must(t).Status, api.StatusLeft)
-		f.wantState(d.ID, api.DeploymentFailed, "left the cluster")
+		f.wantState(d.ID, api.DeploymentFailed, "left the fleet")
 		for id, want := range map[string]api.State{acked.CommandID: api.Lost, queued.CommandID: api.Canceled} {
 			equal(t, "command state", f.CommandStatus(t, id).State, want)
 			equal(t, "reason", f.CommandStatus(t, id).Reason, "node_left")

@@ -55,14 +55,14 @@ func TestIdentify(t *testing.T) {
 		{"no certificate", nil, issued, 0, api.CertificateMissing},
 		{"node certificate", []*x509.Certificate{node}, issued, 0, ""},
 		{"node certificate followed by its CA", []*x509.Certificate{node, f.Authority.CAs()[0]}, issued, 0, ""},
-		{"other cluster", []*x509.Certificate{foreign}, issued, 0, api.CertificateInvalid},
+		{"other fleet", []*x509.Certificate{foreign}, issued, 0, api.CertificateInvalid},
 		{
-			"other cluster, followed by its CA",
+			"other fleet, followed by its CA",
 			[]*x509.Certificate{foreign, other.Authority.CAs()[0]},
 			issued, 0, api.CertificateInvalid,
 		},
 		{
-			"other cluster, followed by a valid certificate",
+			"other fleet, followed by a valid certificate",
 			[]*x509.Certificate{foreign, node},
 			issued, 0, api.CertificateInvalid,
 		},
@@ -89,7 +89,7 @@ func TestIdentify(t *testing.T) {
 			expiresAt.Add(api.RenewGrace), api.RenewGrace, api.CertificateExpired,
 		},
 		{
-			"other cluster, expired",
+			"other fleet, expired",
 			[]*x509.Certificate{foreign},
 			expiresAt.Add(time.Hour), api.RenewGrace, api.CertificateInvalid,
 		},

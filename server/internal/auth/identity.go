@@ -56,7 +56,7 @@ type Caller struct {
 //
 // Identify returns [api.CertificateMissing], [api.CertificateInvalid],
 // [api.ClockSkew] or [api.CertificateExpired]. It checks the validity period
-// last, so that another cluster's certificate is never reported as expired.
+// last, so that another fleet's certificate is never reported as expired.
 func (v *Verifier) Identify(
 	ctx context.Context, state *tls.ConnectionState, grace time.Duration,
 ) (c Caller, err error) {
@@ -115,7 +115,7 @@ func verifyChain(ctx context.Context, leaf *x509.Certificate, cas []*x509.Certif
 	key, isEd25519 := leaf.PublicKey.(ed25519.PublicKey) // all node keys are Ed25519
 	if err != nil || !isEd25519 {
 		return c, api.Errorf(api.CertificateInvalid,
-			"the client certificate was not issued by a current CA of this cluster; "+
+			"the client certificate was not issued by a current CA of this fleet; "+
 				"join again with a new token and --rejoin").WithCause(err)
 	}
 	chain := chains[0]

@@ -42,7 +42,7 @@ func (t Target) newerKeys(ctx context.Context, m Manifest, tables []string, l Lo
 	// that lacks the rotation, or even this backup's last entry. The keys are not
 	// enough: older Beckon versions recorded rotations only in the log.
 	differs := string(seal.PinOf(keys.State().CAs[0])) != m.CA
-	if keys.Supersedes(seal.Pin(m.CA)) || l.sameCluster && (l.caRotated || differs) {
+	if keys.Supersedes(seal.Pin(m.CA)) || l.sameFleet && (l.caRotated || differs) {
 		return keys, KeysRetained
 	}
 	return nil, unavailable

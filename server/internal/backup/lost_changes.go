@@ -32,8 +32,8 @@ type LostChanges struct {
 	// IncompleteReason, if set, explains why there may be more changes.
 	IncompleteReason string `json:"incomplete_reason,omitempty"`
 
-	sameCluster bool // the existing database contains the backup's last audit entry
-	caRotated   bool // the existing database or the export records a CA rotation
+	sameFleet bool // the existing database contains the backup's last audit entry
+	caRotated bool // the existing database or the export records a CA rotation
 }
 
 // isCARotation reports whether e records a step of a CA rotation.
@@ -42,7 +42,7 @@ func isCARotation(e api.AuditEntry) bool {
 		e.Operation == api.FinishCA.Method+" "+api.FinishCA.Path
 }
 
-// routineEndpoints are known not to change access control or the cluster's
+// routineEndpoints are known not to change access control or the fleet's
 // configuration. The list cannot be derived from the endpoints' token scopes,
 // because some requests need a higher scope than their endpoint declares.
 var routineEndpoints = []api.AnyEndpoint{
@@ -134,7 +134,7 @@ func (l *LostChanges) readDatabase(ctx context.Context, url string, m Manifest) 
 			return fmt.Errorf("read existing audit log: %w", err)
 		}
 		for _, e := range page.Items {
-			l.sameCluster = l.sameCluster || e.Hash == m.Audit.Hash
+			l.sameFleet = l.sameFleet || e.Hash == m.Audit.Hash
 			l.add(e, m.At)
 		}
 		if req.After = page.Next; page.Next == "" {

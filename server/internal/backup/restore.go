@@ -70,7 +70,7 @@ type KeyStatus string
 // After a rotation, nodes reject a server that has only the backup's keys.
 const (
 	KeysRetained KeyStatus = "retained" // the newer keys remain in use
-	KeysLost     KeyStatus = "lost"     // the newer keys were missing, corrupt or not verifiably from this cluster
+	KeysLost     KeyStatus = "lost"     // the newer keys were missing, corrupt or not verifiably from this fleet
 )
 
 // Restore restores the backup read from r. It validates the whole backup before

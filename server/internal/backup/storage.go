@@ -20,8 +20,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
-// A stored backup is named server/TIME-CLUSTER-ID.tar.gz.age, so names sort by time
-// and clusters that share a bucket can tell their backups apart.
+// A stored backup is named server/TIME-FLEET-ID.tar.gz.age, so names sort by time
+// and fleets that share a bucket can tell their backups apart.
 const (
 	storedDir        = "server"
 	storedTimeLayout = "20060102T150405Z"
@@ -43,8 +43,9 @@ func NewStorage(bucket blob.Bucket, source Source, v *vault.Vault) *Storage {
 	return &Storage{bucket: bucket, source: source, vault: v}
 }
 
-// cluster returns an ID that survives key rotations and restores.
-func (s *Storage) cluster(ctx context.Context) (id string, err error) {
+// fleetID returns an ID that survives key rotations and restores. Changing the
+// label that it is derived from would hide existing backups.
+func (s *Storage) fleetID(ctx context.Context) (id string, err error) {
 	err = s.source.Store.View(ctx, func(tx *store.Tx) error {
 		id, err = s.vault.Fingerprint(tx, "cluster", nil)
 		return err
@@ -56,9 +57,9 @@ func (s *Storage) cluster(ctx context.Context) (id string, err error) {
 }
 
 func (s *Storage) objectName(ctx context.Context, b api.Backup) (string, error) {
-	cluster, err := s.cluster(ctx)
+	fleet, err := s.fleetID(ctx)
 	at := b.CreatedAt.UTC().Format(storedTimeLayout)
-	return fmt.Sprintf("%s/%s-%s-%s.tar.gz.age", storedDir, at, cluster, b.ID), err
+	return fmt.Sprintf("%s/%s-%s-%s.tar.gz.age", storedDir, at, fleet, b.ID), err
 }
 
 func storageError(bucket blob.Bucket, err error) error {
@@ -141,16 +142,16 @@ func (s *Storage) Delete(ctx context.Context, b api.Backup) error {
 	return nil
 }
 
-// List returns the ID, creation time (in whole seconds) and size of this cluster's
+// List returns the ID, creation time (in whole seconds) and size of this fleet's
 // backups, oldest first.
 func (s *Storage) List(ctx context.Context) (backups []api.Backup, err error) {
-	cluster, err := s.cluster(ctx)
+	fleet, err := s.fleetID(ctx)
 	if err != nil {
 		return nil, err
 	}
 	all, err := listStored(ctx, s.bucket)
 	for _, b := range all {
-		if b.cluster == cluster {
+		if b.fleet == fleet {
 			backups = append(backups, api.Backup{
 				ID: b.id, Subject: api.Subject{Type: api.SubjectServer}, CreatedAt: b.at, SizeBytes: b.Size,
 			})
@@ -162,11 +163,11 @@ func (s *Storage) List(ctx context.Context) (backups []api.Backup, err error) {
 // storedBackup is an object with a parsed name.
 type storedBackup struct {
 	blob.Object
-	at          time.Time
-	cluster, id string
+	at        time.Time
+	fleet, id string
 }
 
-// listStored returns the backups of all clusters, oldest first.
+// listStored returns the backups of all fleets, oldest first.
 func listStored(ctx context.Context, bucket blob.Bucket) (backups []storedBackup, err error) {
 	objects, err := bucket.List(ctx, storedDir)
 	if err != nil {
@@ -186,7 +187,7 @@ func listStored(ctx context.Context, bucket blob.Bucket) (backups []storedBackup
 // name, a backup ID or [api.LatestBackup]. It returns the file name and the content.
 //
 // It returns [api.NotFound] if there is no such backup, and [api.Invalid] if the
-// latest is requested but bucket holds backups of several clusters.
+// latest is requested but bucket holds backups of several fleets.
 func OpenStored(ctx context.Context, bucket blob.Bucket, name string) (string, io.ReadCloser, error) {
 	backups, err := listStored(ctx, bucket)
 	if err != nil {
@@ -197,18 +198,18 @@ func OpenStored(ctx context.Context, bucket blob.Bucket, name string) (string, i
 			bucket)
 	}
 	slices.Reverse(backups)
-	var newest, newestPerCluster []string
-	clusters := map[string]bool{}
+	var newest, newestPerFleet []string
+	fleets := map[string]bool{}
 	for _, b := range backups {
 		newest = append(newest, path.Base(b.Name))
-		if !clusters[b.cluster] {
-			clusters[b.cluster] = true
-			newestPerCluster = append(newestPerCluster, path.Base(b.Name))
+		if !fleets[b.fleet] {
+			fleets[b.fleet] = true
+			newestPerFleet = append(newestPerFleet, path.Base(b.Name))
 		}
 	}
-	if name == api.LatestBackup && len(clusters) > 1 {
-		return "", nil, api.Errorf(api.Invalid, "%s contains backups of %d clusters; specify one of: %s",
-			bucket, len(clusters), strings.Join(newestPerCluster, ", "))
+	if name == api.LatestBackup && len(fleets) > 1 {
+		return "", nil, api.Errorf(api.Invalid, "%s contains backups of %d fleets; specify one of: %s",
+			bucket, len(fleets), strings.Join(newestPerFleet, ", "))
 	}
 	for i, b := range backups {
 		if name == api.LatestBackup || name == b.id || path.Base(name) == newest[i] {

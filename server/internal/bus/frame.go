@@ -13,7 +13,7 @@ import (
 const frameBytes = 5850
 
 // channelSQL is the name of the notification channel. It depends on the schema, so
-// that clusters can share a database.
+// that fleets can share a database.
 const channelSQL = `'beckon_' || md5(current_schema())`
 
 // NotifySQL is the statement that sends the result of [Bus.Encode] when its

@@ -199,7 +199,7 @@ func (inv *invocation) verifyExport(export io.Reader) error {
 			return nil
 		}
 		if pin == "" {
-			inv.infof("The log is authenticated by CA %s. Confirm that this is your cluster CA.", report.CA)
+			inv.infof("The log is authenticated by CA %s. Confirm that this is your fleet CA.", report.CA)
 		}
 		inv.infof("Entries verified: %d. Save this checkpoint to detect truncation later:", report.Entries)
 		return inv.printf("%s", report.Head)

@@ -173,7 +173,7 @@ func (inv *invocation) printBackupSummary(result backupResult) {
 			"To keep those that you uploaded, also copy releases/ from the data directory.")
 	}
 	if !result.Encrypted {
-		inv.infof("The backup is not encrypted and grants full control of the cluster. " +
+		inv.infof("The backup is not encrypted and grants full control of the fleet. " +
 			"Store it securely or use --passphrase-file.")
 	}
 }

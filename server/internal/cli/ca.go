@@ -13,7 +13,7 @@ import (
 func caCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "ca",
-		Usage: "Manage the cluster certificate authority",
+		Usage: "Manage the fleet certificate authority",
 		Subcommands: []*urfave.Command{
 			{
 				Name:   "status",

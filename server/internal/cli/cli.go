@@ -20,7 +20,7 @@ func NewApp() *urfave.App {
 		Description: `The server, backup FILE, restore and check commands run on the server host. The
 other commands use the API of the server that you saved with "beckon login". In
 scripts, set BECKON_URL and BECKON_TOKEN instead, and BECKON_CA_SHA256 to trust the
-cluster CA by its fingerprint. Flags override the environment, which overrides the
+fleet CA by its fingerprint. Flags override the environment, which overrides the
 current context.`,
 		Flags: append([]urfave.Flag{cmdline.OutputFlag()}, apiclient.Flags()...),
 		Commands: []*urfave.Command{

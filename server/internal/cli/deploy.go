@@ -30,7 +30,7 @@ previous revision. After a timeout (exit code 8), the deploy continues.
   beckon deploy shop --git URL        # deploy the Compose file in a git repository
 
 Without --node or --label, the nodes are selected by x-beckon.placement in the file,
-or else by the app's previous --node or --label. If neither is set and the cluster
+or else by the app's previous --node or --label. If neither is set and the fleet
 has only one active node, that node is used.
 If you use --count or --spread without --label, nodes are chosen from those that match
 the labels in the file or in the app's previous deploy.

@@ -43,7 +43,7 @@ With --follow, JSON output has one event per line.`
 	})
 	return &urfave.Command{
 		Name:        "event",
-		Usage:       "Inspect cluster events",
+		Usage:       "Inspect fleet events",
 		Subcommands: []*urfave.Command{c},
 	}
 }

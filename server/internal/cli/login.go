@@ -33,7 +33,7 @@ log in to the server that other commands would use.`,
 			&urfave.BoolFlag{Name: "token-stdin", Usage: "Read the token from stdin"},
 			cmdline.AllowEmpty(&urfave.StringFlag{
 				Name:        "ca-sha256",
-				Usage:       "Trust only the cluster CA with this `FINGERPRINT`; \"\" trusts the system's CAs",
+				Usage:       "Trust only the fleet CA with this `FINGERPRINT`; \"\" trusts the system's CAs",
 				DefaultText: "$" + apiclient.PinEnv + ", or the saved fingerprint",
 			}),
 		},

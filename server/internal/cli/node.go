@@ -320,7 +320,7 @@ func formatTier(t *int) string {
 	return fmt.Sprint(*t)
 }
 
-// effectiveSettings formats the node's merged cluster and per-node settings.
+// effectiveSettings formats the node's merged fleet and per-node settings.
 func effectiveSettings(n api.Node) string {
 	if n.Config == nil {
 		return placeholder

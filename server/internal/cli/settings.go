@@ -64,7 +64,7 @@ func setNode(ctx context.Context, inv *invocation) error {
 		if inv.anySet(ingressFlags()) || inv.anySet(meshFlags()) {
 			return cmdline.Usagef("node set: ingress and mesh settings are per node; specify NODE instead of --all")
 		}
-		return setClusterSettings(ctx, inv)
+		return setFleetSettings(ctx, inv)
 	}
 	name, err := inv.nameArg()
 	if err != nil {
@@ -123,7 +123,7 @@ func (inv *invocation) warnAboutLowTier(n api.Node) {
 	}
 }
 
-func setClusterSettings(ctx context.Context, inv *invocation) error {
+func setFleetSettings(ctx context.Context, inv *invocation) error {
 	res, err := call(ctx, inv, api.GetSettings, api.SettingsRequest{})
 	if err != nil {
 		return err

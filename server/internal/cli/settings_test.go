@@ -13,9 +13,9 @@ func TestNodeSetKeepsOmittedSettings(t *testing.T) {
 	lowered.Settings = api.Settings{Tier: new(0), MetricsIntervalS: 60}
 	stub(f, api.GetNode, web1(), web1(), web1(), web1())
 	stub(f, api.PutNodeSettings, lowered, web2(), api.Errorf(api.TierTooLow, "node web-1 was installed with tier 2"))
-	cluster := api.Settings{LogLevel: api.LogWarn, Servers: []string{"https://old:8443"}}
-	stub(f, api.GetSettings, cluster, cluster)
-	moved := cluster
+	fleet := api.Settings{LogLevel: api.LogWarn, Servers: []string{"https://old:8443"}}
+	stub(f, api.GetSettings, fleet, fleet)
+	moved := fleet
 	moved.Servers = []string{"https://new:8443", "https://old:8443"}
 	stub(f, api.PutSettings, moved)
 

@@ -12,7 +12,7 @@ import (
 func statusCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:   "status",
-		Usage:  "Show server and cluster status",
+		Usage:  "Show server and fleet status",
 		Action: apiAction(showStatus),
 	}
 }

@@ -30,7 +30,7 @@ func tokenCommand() *urfave.Command {
 	}
 	return &urfave.Command{
 		Name:  "token",
-		Usage: "Manage join tokens, which add machines to the cluster",
+		Usage: "Manage join tokens, which add machines to the fleet",
 		Subcommands: []*urfave.Command{
 			{
 				Name:  "create",

@@ -134,7 +134,7 @@ var nodeActions = map[string]anyAction{
 	"node/settings": action[api.PutNodeSettingsRequest, api.Node]{
 		endpoint: api.PutNodeSettings, fields: settingsFields,
 		label: "Edit settings", submitLabel: "Save", title: "Agent settings of $node", message: "Settings saved",
-		help:    "Empty fields use the cluster's settings.",
+		help:    "Empty fields use the fleet's settings.",
 		prepare: func(r *request, d *dialog) { fillSettings(d, targetNode(r).Settings) },
 		build: func(v *form.Values) api.PutNodeSettingsRequest {
 			return api.PutNodeSettingsRequest{Node: v.String("node"), Settings: parseSettings(v)}

@@ -1,4 +1,4 @@
-// Package enroll manages cluster membership: join tokens, joining, approval,
+// Package enroll manages fleet membership: join tokens, joining, approval,
 // certificate renewal, CA rotation, renaming and relabeling, revocation and
 // leaving. See PROTOCOL.md, "Identity".
 package enroll
@@ -40,7 +40,7 @@ type Config struct {
 	AgentURL   string // server URL shown in join commands
 }
 
-// Service adds nodes to the cluster and removes them.
+// Service adds nodes to the fleet and removes them.
 type Service struct {
 	store      *store.Store
 	hub        *nudge.Hub

@@ -308,7 +308,7 @@ func TestPriorNodeIdentifiesMachineWithoutID(t *testing.T) {
 			t.Fatal(err)
 		}
 		f.JoinWith(t, api.CreateJoinTokenRequest{}, api.JoinRequest{PriorNodeID: live.ID})
-		f.JoinWith(t, api.CreateJoinTokenRequest{}, api.JoinRequest{PriorNodeID: "node_of_another_cluster"})
+		f.JoinWith(t, api.CreateJoinTokenRequest{}, api.JoinRequest{PriorNodeID: "node_of_another_fleet"})
 		f.JoinWith(t, api.CreateJoinTokenRequest{}, api.JoinRequest{})
 	})
 }

@@ -13,7 +13,7 @@ var (
 	NotificationsConnected = gauge("beckon_server_notifications_connected",
 		"Whether this server receives the database notifications of other servers (1) or not (0).")
 	CAExpires = gauge("beckon_ca_expires_timestamp_seconds",
-		"Expiry time of the cluster CA.")
+		"Expiry time of the fleet CA.")
 	TLSCertificateExpires = gauge("beckon_tls_certificate_expires_timestamp_seconds",
 		"Expiry time of the --tls-cert certificate that is being served.")
 	Sessions = gauge("beckon_console_sessions",

@@ -40,7 +40,7 @@ func (s *Service) SaveKeys(tx *store.Tx, id string, cert *x509.Certificate, encr
 	return nil
 }
 
-// issuerPin returns the fingerprint of the cluster CA that signed cert, or "" if
+// issuerPin returns the fingerprint of the fleet CA that signed cert, or "" if
 // none did.
 func (s *Service) issuerPin(cert *x509.Certificate) seal.Pin {
 	for _, ca := range s.authority.CAs() {

@@ -79,12 +79,12 @@ func retireKeysFile(dir string) error {
 	if err := os.Rename(from, to); err != nil {
 		return err
 	}
-	slog.Info("moved the cluster's keys to the database; the old file is needed only for a downgrade", "file", to)
+	slog.Info("moved the fleet's keys to the database; the old file is needed only for a downgrade", "file", to)
 	return durable.SyncDir(dir)
 }
 
 // removeRetiredKeysFile deletes the importedKeysFile in dir if the change from old to
-// k retires the last of its keys. It never deletes the keys of another cluster.
+// k retires the last of its keys. It never deletes the keys of another fleet.
 func removeRetiredKeysFile(dir string, old, k *Keys) error {
 	path := filepath.Join(dir, importedKeysFile)
 	data, err := os.ReadFile(path)

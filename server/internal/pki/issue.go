@@ -30,7 +30,7 @@ func newCA(now time.Time) (b bundle, err error) {
 	if err != nil {
 		return b, fmt.Errorf("generate CA key: %w", err)
 	}
-	var name [4]byte // distinguishes the CAs of different clusters
+	var name [4]byte // distinguishes the CAs of different fleets
 	rand.Read(name[:])
 	template := caTemplate(pkix.Name{CommonName: "Beckon CA " + hex.EncodeToString(name[:])}, now)
 	cert, err := createCertificate(template, template, key.Public(), key)

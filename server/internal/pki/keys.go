@@ -25,7 +25,7 @@ var ErrNoKeys = errors.New("the database has no CA")
 
 // generationCache caches the generation number of the keys in the database, which
 // increases whenever they change. It has one entry, under the empty string.
-const generationCache = store.KeyedCache[int64]("cluster-keys")
+const generationCache = store.KeyedCache[int64]("fleet-keys")
 
 // storedKeys is the JSON format of [Keys].
 type storedKeys struct {
@@ -62,7 +62,7 @@ func Read(tx *store.Tx, v Vault) (*Keys, error) {
 	}
 	k, err := parseKeys(data, tx.Now)
 	if err != nil {
-		return nil, fmt.Errorf("read the cluster's keys: %w", err)
+		return nil, fmt.Errorf("read the fleet's keys: %w", err)
 	}
 	return k, nil
 }
@@ -77,7 +77,7 @@ func (k *Keys) save(tx *store.Tx, v Vault) error {
 		INSERT INTO cluster_keys (id, generation) VALUES (1, $1)
 		ON CONFLICT (id) DO UPDATE SET generation = excluded.generation`, k.generation)
 	if err != nil {
-		return fmt.Errorf("store the cluster's keys: %w", err)
+		return fmt.Errorf("store the fleet's keys: %w", err)
 	}
 	generationCache.Invalidate(tx, "")
 	return v.Put(tx, vaultID, data)

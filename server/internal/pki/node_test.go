@@ -65,7 +65,7 @@ func newCSR(t *testing.T, key crypto.Signer) string {
 }
 
 func TestNodeCertificateUsesOnlyCSRKey(t *testing.T) {
-	a := open(t, newCluster(t))
+	a := open(t, newFleet(t))
 	key := newKey(t)
 	text, c, err := a.NodeCertificate("node_1", newCSR(t, key), a.Pin())
 	if err != nil {
@@ -111,7 +111,7 @@ func TestNodeCertificateUsesOnlyCSRKey(t *testing.T) {
 }
 
 func TestNodeCertificateRejectsBadCSR(t *testing.T) {
-	a := open(t, newCluster(t))
+	a := open(t, newFleet(t))
 	rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
 		t.Fatal(err)
@@ -146,7 +146,7 @@ func TestNodeCertificateRejectsBadCSR(t *testing.T) {
 }
 
 func TestCertificatesHaveOneUsage(t *testing.T) {
-	a := open(t, newCluster(t))
+	a := open(t, newFleet(t))
 	_, node, err := a.NodeCertificate("node_1", newCSR(t, nil), a.Pin())
 	if err != nil {
 		t.Fatal(err)
@@ -194,8 +194,8 @@ func signAndVerify(t *testing.T, a *pki.Authority, s seal.Signer, doc api.TrustD
 }
 
 func TestTrustDocumentMustChainToPin(t *testing.T) {
-	cfg := newCluster(t)
-	a, attacker := open(t, cfg), open(t, newCluster(t))
+	cfg := newFleet(t)
+	a, attacker := open(t, cfg), open(t, newFleet(t))
 	doc := a.TrustDocument("nonce-1")
 	if doc.Generation != 1 || doc.Nonce != "nonce-1" || !doc.ServerTime.Equal(startTime()) {
 		t.Errorf("TrustDocument() = %+v, want generation 1, the nonce and the current time", doc)
@@ -203,7 +203,7 @@ func TestTrustDocumentMustChainToPin(t *testing.T) {
 	got, err := signAndVerify(t, a, a.Signer(), doc)
 	if err != nil || len(got.CAs) != 1 || !got.CAs[0].Equal(a.CAs()[0]) ||
 		len(got.Keys) != 1 || got.Keys[a.Signer().ID] == nil {
-		t.Fatalf("trusted = %+v, %v; want only the cluster's CA and signing key", got, err)
+		t.Fatalf("trusted = %+v, %v; want only the fleet's CA and signing key", got, err)
 	}
 
 	both := doc
@@ -231,10 +231,10 @@ func TestTrustDocumentMustChainToPin(t *testing.T) {
 		"node key without certificate": {node, doc.CAs, doc.SigningCertificates},
 		"server certificate as signer": {node, doc.CAs, []string{serverText}},
 		"CA certificate as signer":     {node, doc.CAs, doc.CAs},
-		"another cluster": {
+		"another fleet": {
 			attacker.Signer(), attacker.TrustDocument("").CAs, attacker.TrustDocument("").SigningCertificates,
 		},
-		"another cluster with our CA": {
+		"another fleet with our CA": {
 			attacker.Signer(), both.CAs, attacker.TrustDocument("").SigningCertificates,
 		},
 		"no signing certificate":   {a.Signer(), doc.CAs, nil},
@@ -249,10 +249,10 @@ func TestTrustDocumentMustChainToPin(t *testing.T) {
 	}
 }
 
-// Only the cluster that a join request was sealed to can decrypt it.
+// Only the fleet that a join request was sealed to can decrypt it.
 func TestOpenJoin(t *testing.T) {
-	cfg := newCluster(t)
-	a, other := open(t, cfg), open(t, newCluster(t))
+	cfg := newFleet(t)
+	a, other := open(t, cfg), open(t, newFleet(t))
 	key, err := seal.ParseRecipient(a.TrustDocument("").SealingKeys[0])
 	if err != nil {
 		t.Fatal(err)
@@ -267,7 +267,7 @@ func TestOpenJoin(t *testing.T) {
 	}
 	_, err = other.OpenJoin(id, sealed)
 	if !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), "no sealing key") {
-		t.Errorf("OpenJoin() by another cluster = %v, want an unknown key error", err)
+		t.Errorf("OpenJoin() by another fleet = %v, want an unknown key error", err)
 	}
 	if _, err := a.OpenJoin(id, sealed[1:]); !errors.Is(err, api.Invalid) {
 		t.Errorf("OpenJoin(modified) = %v, want Invalid", err)

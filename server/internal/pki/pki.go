@@ -1,4 +1,4 @@
-// Package pki manages the cluster CA, the key that signs commands and other
+// Package pki manages the fleet CA, the key that signs commands and other
 // messages to agents, and the server and node certificates. The CA and signing keys
 // are in the vault, so all servers share them. Each server has its own TLS
 // certificate in its data directory. See PROTOCOL.md, "Identity".
@@ -21,7 +21,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Authority issues the cluster's certificates. It is safe for concurrent use.
+// Authority issues the fleet's certificates. It is safe for concurrent use.
 //
 // Methods without a transaction use the keys in memory. Call [Authority.Refresh]
 // first if another server may have rotated them.
@@ -45,7 +45,7 @@ type Config struct {
 	Clock func() time.Time
 	// Names lists additional host names and IP addresses for the server certificate.
 	Names []string
-	// Generate permits new keys if there are none. Set it only for a new cluster,
+	// Generate permits new keys if there are none. Set it only for a new fleet,
 	// because existing nodes would not trust them.
 	Generate bool
 }

@@ -27,7 +27,7 @@ import (
 // startTime is the initial time of the test clocks.
 func startTime() time.Time { return time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC) }
 
-// database returns the configuration of a new cluster, without a data directory.
+// database returns the configuration of a new fleet, without a data directory.
 func database(t *testing.T, url string) pki.Config {
 	t.Helper()
 	st := storetest.Open(t, url, startTime)
@@ -38,8 +38,8 @@ func database(t *testing.T, url string) pki.Config {
 	return pki.Config{Store: st, Vault: v, Clock: startTime, Generate: true}
 }
 
-// newCluster is like database, on SQLite and with a data directory.
-func newCluster(t *testing.T) pki.Config {
+// newFleet is like database, on SQLite and with a data directory.
+func newFleet(t *testing.T) pki.Config {
 	t.Helper()
 	return inDir(database(t, "sqlite:"+filepath.Join(t.TempDir(), "db")), t.TempDir())
 }
@@ -64,7 +64,7 @@ func open(t *testing.T, cfg pki.Config, names ...string) *pki.Authority {
 	return a
 }
 
-// storedKeys returns the cluster's keys in the format of keys.json.
+// storedKeys returns the fleet's keys in the format of keys.json.
 func storedKeys(t *testing.T, cfg pki.Config) string {
 	t.Helper()
 	var data []byte
@@ -113,7 +113,7 @@ func write(t *testing.T, path, text string) {
 }
 
 func TestOpenCreatesFilesOnce(t *testing.T) {
-	cfg := newCluster(t)
+	cfg := newFleet(t)
 	dir, a := cfg.Dir, open(t, cfg)
 	for name, mode := range map[string]fs.FileMode{"server.pem": 0o600, "ca.crt": 0o644} {
 		info, err := os.Stat(filepath.Join(dir, name))
@@ -152,7 +152,7 @@ func TestOpenCreatesFilesOnce(t *testing.T) {
 }
 
 func TestOpenImportsKeysFile(t *testing.T) {
-	source, cfg := newCluster(t), newCluster(t)
+	source, cfg := newFleet(t), newFleet(t)
 	a, path := open(t, source), filepath.Join(cfg.Dir, "keys.json")
 	mustRotate(t, source, a.Stage)
 	keys := storedKeys(t, source)
@@ -180,7 +180,7 @@ func TestOpenImportsKeysFile(t *testing.T) {
 }
 
 func TestRotationDeletesImportedKeysFile(t *testing.T) {
-	source, cfg := newCluster(t), newCluster(t)
+	source, cfg := newFleet(t), newFleet(t)
 	a := open(t, source)
 	mustRotate(t, source, a.Stage)
 	keys := storedKeys(t, source)
@@ -211,10 +211,10 @@ type keysFile struct {
 	Keys       []map[string]string `json:"keys"`
 }
 
-// newKeysFile returns the keys of a new cluster.
+// newKeysFile returns the keys of a new fleet.
 func newKeysFile(t *testing.T) keysFile {
 	t.Helper()
-	cfg := newCluster(t)
+	cfg := newFleet(t)
 	open(t, cfg)
 	return parseKeysFile(t, storedKeys(t, cfg))
 }
@@ -240,7 +240,7 @@ func (k keysFile) with(t *testing.T, field, bundle string) string {
 }
 
 // corruptions returns ways to corrupt the PEM bundle at path. other is the path
-// of the corresponding bundle from another cluster.
+// of the corresponding bundle from another fleet.
 func corruptions() map[string]func(t *testing.T, path, other string) {
 	change := func(transform func(text, other string) string) func(t *testing.T, path, other string) {
 		return func(t *testing.T, path, other string) { write(t, path, transform(read(t, path), read(t, other))) }
@@ -312,7 +312,7 @@ func TestReadFileRejectsCorruptKeys(t *testing.T) {
 	cases := corruptions()
 	delete(cases, "directory") // applies only to the whole file; see below
 	for _, field := range []string{"ca", "signing"} {
-		files[field+" of another cluster"] = k.with(t, field, other.Keys[0][field])
+		files[field+" of another fleet"] = k.with(t, field, other.Keys[0][field])
 		for name, corrupt := range cases {
 			bundle, otherBundle := filepath.Join(dir, "bundle.pem"), filepath.Join(dir, "other.pem")
 			write(t, bundle, k.Keys[0][field])
@@ -330,7 +330,7 @@ func TestReadFileRejectsCorruptKeys(t *testing.T) {
 }
 
 func TestOpenGeneratesKeysOnlyIfPermitted(t *testing.T) {
-	cfg := newCluster(t)
+	cfg := newFleet(t)
 	cfg.Generate = false
 	if _, err := pki.Open(t.Context(), cfg); !errors.Is(err, pki.ErrNoKeys) || len(readDir(t, cfg.Dir)) > 0 {
 		t.Errorf("Open() = %v, want ErrNoKeys and no files", err)
@@ -338,7 +338,7 @@ func TestOpenGeneratesKeysOnlyIfPermitted(t *testing.T) {
 }
 
 func TestOpenRewritesCACertificate(t *testing.T) {
-	cfg := newCluster(t)
+	cfg := newFleet(t)
 	dir, a := cfg.Dir, open(t, cfg)
 	want := readDir(t, dir)["ca.crt"]
 	for _, text := range []string{"", want + want, want[:100]} {
@@ -350,15 +350,15 @@ func TestOpenRewritesCACertificate(t *testing.T) {
 }
 
 func TestCorruptServerCertificateIsReissued(t *testing.T) {
-	cluster, other := newCluster(t), newCluster(t)
+	fleet, other := newFleet(t), newFleet(t)
 	open(t, other)
 	cases := corruptions()
 	cases["signing bundle"] = func(t *testing.T, path, _ string) {
-		write(t, path, parseKeysFile(t, storedKeys(t, cluster)).Keys[0]["signing"])
+		write(t, path, parseKeysFile(t, storedKeys(t, fleet)).Keys[0]["signing"])
 	}
 	for name, corrupt := range cases {
 		t.Run(name, func(t *testing.T) {
-			cfg := inDir(cluster, t.TempDir())
+			cfg := inDir(fleet, t.TempDir())
 			a := open(t, cfg)
 			old := serverCert(t, a)
 			corrupt(t, filepath.Join(cfg.Dir, "server.pem"), filepath.Join(other.Dir, "server.pem"))
@@ -374,7 +374,7 @@ func TestCorruptServerCertificateIsReissued(t *testing.T) {
 		})
 	}
 	// A server that was stopped during a rotation has a certificate from another CA.
-	a := open(t, inDir(cluster, other.Dir))
+	a := open(t, inDir(fleet, other.Dir))
 	if err := serverCert(t, a).Leaf.CheckSignatureFrom(a.CAs()[0]); err != nil || len(readDir(t, other.Dir)) != 2 {
 		t.Errorf("certificate from another CA was not simply replaced (error: %v)", err)
 	}

@@ -77,7 +77,7 @@ func mustRotate(t *testing.T, cfg pki.Config, step func(*store.Tx) (bool, error)
 // The test follows three agents: one that sees every step, one that misses the
 // staged phase, and one that joins during it. Each step must survive a restart.
 func TestRotation(t *testing.T) {
-	cfg := newCluster(t)
+	cfg := newFleet(t)
 	a := open(t, cfg)
 	oldPin := a.Pin()
 	original := trustAfterJoin(t, a, oldPin)
@@ -152,17 +152,17 @@ func TestRotation(t *testing.T) {
 // An attacker who has only the signing key cannot add a CA to the trust
 // document. A new CA must be cross-signed by a trusted one.
 func TestStolenSigningKeyCannotAddCA(t *testing.T) {
-	attackerCluster := newCluster(t)
-	a, attacker := open(t, newCluster(t)), open(t, attackerCluster)
+	attackerFleet := newFleet(t)
+	a, attacker := open(t, newFleet(t)), open(t, attackerFleet)
 	original := trustAfterJoin(t, a, a.Pin())
 	attackerDoc := attacker.TrustDocument("")
-	mustRotate(t, attackerCluster, attacker.Stage)
+	mustRotate(t, attackerFleet, attacker.Stage)
 	staged := attacker.TrustDocument("")
 	for name, cross := range map[string][]string{
 		"none":                         nil,
 		"attacker's CA":                attackerDoc.CAs,
 		"attacker's cross-certificate": staged.CrossCertificates,
-		"cluster CA":                   a.TrustDocument("").CAs,
+		"fleet CA":                     a.TrustDocument("").CAs,
 	} {
 		forged := a.TrustDocument("")
 		forged.Generation, forged.CrossCertificates = 2, cross
@@ -178,14 +178,14 @@ func TestStolenSigningKeyCannotAddCA(t *testing.T) {
 			func() (seal.TrustStore, api.TrustDocument, error) { return seal.VerifyTrustDocument(e, "", a.Pin()) },
 		} {
 			if got, _, err := verify(); err != nil || !slices.Equal(got.Pins(), original.Pins()) || len(got.Keys) != 1 {
-				t.Errorf("cross-certificates = %s: agent trusts %v, %v; want only the cluster CA", name, got.Pins(), err)
+				t.Errorf("cross-certificates = %s: agent trusts %v, %v; want only the fleet CA", name, got.Pins(), err)
 			}
 		}
 	}
 }
 
 func TestStageHasNoEffectIfTransactionFails(t *testing.T) {
-	cfg := newCluster(t)
+	cfg := newFleet(t)
 	a, before := open(t, cfg), readDir(t, cfg.Dir)
 	failure := errors.New("failure")
 	_, err := rotate(t, cfg, func(tx *store.Tx) (bool, error) {

@@ -33,7 +33,7 @@ func (k keySet) signer() seal.Signer {
 	return seal.Signer{ID: seal.KeyID(key.Public().(ed25519.PublicKey)), Private: key}
 }
 
-// Keys is one generation of the cluster's keys, and the data derived from them. It
+// Keys is one generation of the fleet's keys, and the data derived from them. It
 // is immutable.
 type Keys struct {
 	generation int64      // increases with each change
@@ -47,7 +47,7 @@ type Keys struct {
 	chain    [][]byte          // DER certificates sent after the server certificate
 }
 
-// State describes the cluster's trusted CAs.
+// State describes the fleet's trusted CAs.
 type State struct {
 	Generation int64               // increases with each change; agents then refetch the trusted keys
 	Since      time.Time           // when this generation began

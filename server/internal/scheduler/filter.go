@@ -166,7 +166,7 @@ func (f *filter) checkHealth(n *Node) string {
 		return degradedReason("the agent cannot write to its state directory", h.State.Message)
 	}
 	if r := h.Registry; r != nil && r.Configured && !r.Reachable {
-		return degradedReason("the cluster's image registry is unreachable", r.Error)
+		return degradedReason("the fleet's image registry is unreachable", r.Error)
 	}
 	return ""
 }

@@ -37,7 +37,7 @@ const (
 )
 
 // manifest lets a restored server use a copy that its database lacks. It is
-// encrypted with [vault.Vault.Encrypt], so only the same cluster can read it.
+// encrypted with [vault.Vault.Encrypt], so only the same fleet can read it.
 type manifest struct {
 	ID               string `json:"id"`
 	SizeBytes        int64  `json:"size_bytes"`
@@ -224,7 +224,7 @@ type StoredCopy struct {
 // results are valid.
 var ErrUnreadableManifest = errors.New("skipped a copy with an unreadable manifest")
 
-// Scan compares backup storage with the database. It returns this cluster's
+// Scan compares backup storage with the database. It returns this fleet's
 // unknown copies, such as those made after the backup that the server was restored
 // from, and the IDs of stored copies that are missing or have the wrong size. It
 // changes nothing, and returns [api.Unavailable] if backup storage fails, or
@@ -253,7 +253,7 @@ func (s *Service) Scan(ctx context.Context) (unknown []StoredCopy, missing []str
 		}
 		found, err := s.readManifest(ctx, name, size)
 		switch {
-		case errors.Is(err, vault.ErrDecrypt), errors.Is(err, blob.ErrCorrupt): // not this cluster's, or deleted
+		case errors.Is(err, vault.ErrDecrypt), errors.Is(err, blob.ErrCorrupt): // not this fleet's, or deleted
 		case err != nil: // for example, a lifecycle rule has archived it
 			skipped = fmt.Errorf("%w (%s): %w", ErrUnreadableManifest, name, err)
 		case found.ID == id && sizes[dataName(id)] == agechunk.CiphertextSize(found.manifest.SizeBytes):

@@ -403,7 +403,7 @@ func TestLostOrCorruptContent(t *testing.T) {
 	})
 }
 
-func TestUnknownCopiesAreAdoptedOnlyByTheirCluster(t *testing.T) {
+func TestUnknownCopiesAreAdoptedOnlyByTheirFleet(t *testing.T) {
 	run(t, func(t *testing.T, f fixture) {
 		id := f.retainCopy()
 		f.sweep()
@@ -414,7 +414,7 @@ func TestUnknownCopiesAreAdoptedOnlyByTheirCluster(t *testing.T) {
 		other := servertest.New(t, servertest.SQLite(t))
 		other.Reconfigure(func(c *wiring.Config) { c.BackupStorage = f.Config.BackupStorage })
 		if unknown, _, err := other.Transfers.Scan(t.Context()); len(unknown) > 0 || err != nil {
-			t.Errorf("Scan() by another cluster = %v, %v; want nothing", unknown, err)
+			t.Errorf("Scan() by another fleet = %v, %v; want nothing", unknown, err)
 		}
 		f.check(other.Transfers.Sweep(t.Context()))
 		f.sweep()

@@ -18,8 +18,8 @@ import (
 const dataKeyID = "vault/data-key"
 
 // ErrDecrypt reports that a ciphertext was modified, or was encrypted by another
-// cluster or for another purpose.
-var ErrDecrypt = errors.New("data was modified or was not encrypted by this cluster")
+// fleet or for another purpose.
+var ErrDecrypt = errors.New("data was modified or was not encrypted by this fleet")
 
 // Encrypt encrypts and authenticates data that the caller stores elsewhere, such
 // as on a node. The result remains valid after a key rotation or a restore.

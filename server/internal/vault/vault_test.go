@@ -225,7 +225,7 @@ func TestOpenRejectsUnusableKeyFile(t *testing.T) {
 	})
 }
 
-func TestDataKeySurvivesRekeyAndIsPerCluster(t *testing.T) {
+func TestDataKeySurvivesRekeyAndIsPerFleet(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		plaintext := []byte("canary")
 		var ciphertext []byte
@@ -244,9 +244,9 @@ func TestDataKeySurvivesRekeyAndIsPerCluster(t *testing.T) {
 			purpose string
 			wantErr error
 		}{
-			"same cluster":  {f, "a", nil},
+			"same fleet":    {f, "a", nil},
 			"other purpose": {f, "b", vault.ErrDecrypt},
-			"other cluster": {other, "a", vault.ErrDecrypt},
+			"other fleet":   {other, "a", vault.ErrDecrypt},
 		} {
 			f.must(tt.vault.update(func(tx *store.Tx) error {
 				got, err := tt.vault.Decrypt(tx, tt.purpose, ciphertext)

@@ -1,4 +1,4 @@
-// Package eventstream reads cluster events across reconnects, without gaps or
+// Package eventstream reads fleet events across reconnects, without gaps or
 // duplicates.
 package eventstream
 
