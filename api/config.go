@@ -14,7 +14,7 @@ import (
 // the agent can detect replays. It is available before approval so that waiting
 // nodes learn of new server addresses. See PROTOCOL.md, "Configuration".
 var GetConfig = Endpoint[DocumentRequest, Envelope]{
-	Method: http.MethodGet, Path: "/agent/v1/config", AllowUnapproved: true,
+	Method: http.MethodGet, Path: "/agent/v1/config", AllowUnapproved: true, Callers: AnyNode,
 }
 
 // DocumentRequest requests a signed config, secrets, access or routes document.

@@ -36,6 +36,7 @@ type Endpoint[Req, Res any] struct {
 	ReplacesState         bool     // overwrites stored values; implied by PUT
 	AnyProtocol           bool     // exempt from protocol version negotiation
 	AllowUnapproved       bool     // available to nodes awaiting approval
+	Callers               Callers  // kinds of nodes that may call an agent endpoint
 	Errors                []Code   // endpoint-specific codes; see [EndpointInfo.Codes]
 }
 
@@ -56,7 +57,25 @@ type RawEndpoint struct {
 	AllowAppLimitedTokens bool     // accepts app-limited tokens; the handler enforces the limit
 	Public                bool     // requires no credentials
 	AllowUnapproved       bool     // available to nodes awaiting approval
+	Callers               Callers  // kinds of nodes that may call an agent endpoint
 	Errors                []Code   // endpoint-specific codes; see [EndpointInfo.Codes]
+}
+
+// Callers specifies which kinds of nodes may call an agent endpoint that is not
+// public. See PROTOCOL.md, "Kubernetes clusters".
+type Callers int
+
+// Values of [Callers]. By default, an endpoint is closed to Kubernetes clusters.
+const (
+	MachinesOnly Callers = iota
+	ClustersOnly
+	AnyNode
+)
+
+// Includes reports whether a node of the given kind is one of the callers.
+func (c Callers) Includes(kind NodeKind) bool {
+	return c == AnyNode || c == MachinesOnly && kind == NodeKindMachine ||
+		c == ClustersOnly && kind == NodeKindKubernetes
 }
 
 // HasBody reports whether requests to e have a body.

@@ -30,6 +30,7 @@ type EndpointInfo struct {
 	AllowAppLimitedTokens, ReadOnly bool
 	Public, AnyProtocol             bool
 	AllowUnapproved                 bool
+	Callers                         Callers
 	Errors                          []Code
 }
 
@@ -50,6 +51,7 @@ func (e Endpoint[Req, Res]) Describe() EndpointInfo {
 		Public:                e.Public,
 		AnyProtocol:           e.AnyProtocol,
 		AllowUnapproved:       e.AllowUnapproved,
+		Callers:               e.Callers,
 		Errors:                e.Errors,
 	}
 	if e.HasBody() {
@@ -76,6 +78,7 @@ func (r RawEndpoint) Describe() EndpointInfo {
 		ReadOnly:              r.Method == http.MethodGet || r.Method == http.MethodHead,
 		Public:                r.Public,
 		AllowUnapproved:       r.AllowUnapproved,
+		Callers:               r.Callers,
 		Errors:                r.Errors,
 	}
 }
@@ -121,6 +124,9 @@ func (e EndpointInfo) Codes() []Code {
 	}
 	if agent && !e.Public && !e.AllowUnapproved {
 		codes = append(codes, AwaitingApproval)
+	}
+	if agent && !e.Public && e.Callers != AnyNode {
+		codes = append(codes, WrongNodeKind)
 	}
 	if e.acceptsIdempotencyKey() {
 		codes = append(codes, IdempotencyKeyReused, IdempotencyKeyInUse, Conflict)

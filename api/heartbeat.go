@@ -12,7 +12,7 @@ import (
 // field is dropped and listed in the response's warnings. See PROTOCOL.md,
 // "Heartbeat".
 var Heartbeat = Endpoint[HeartbeatRequest, HeartbeatResponse]{
-	Method: http.MethodPost, Path: "/agent/v1/heartbeat", AllowUnapproved: true,
+	Method: http.MethodPost, Path: "/agent/v1/heartbeat", AllowUnapproved: true, Callers: AnyNode,
 }
 
 // HeartbeatRequest is a node's periodic status report. An omitted field means
@@ -183,7 +183,7 @@ type Cursors struct {
 // differs from If-None-Match, or with 304 when the wait times out. See
 // PROTOCOL.md, "Long polling".
 var GetCursors = Endpoint[CursorsRequest, CursorsResponse]{
-	Method: http.MethodGet, Path: "/agent/v1/cursors", AllowUnapproved: true,
+	Method: http.MethodGet, Path: "/agent/v1/cursors", AllowUnapproved: true, Callers: AnyNode,
 }
 
 // CursorsRequest holds the parameters of a long poll.

@@ -14,7 +14,7 @@ const (
 // It fails with scope_changed unless the scope equals the server's. See
 // PROTOCOL.md, "Inventory".
 var BeginSnapshot = Endpoint[BeginSnapshotRequest, BeginSnapshotResponse]{
-	Method: http.MethodPost, Path: "/agent/v1/inventory/snapshots", Status: http.StatusCreated,
+	Method: http.MethodPost, Path: "/agent/v1/inventory/snapshots", Status: http.StatusCreated, Callers: ClustersOnly,
 	Errors: []Code{ScopeChanged},
 }
 
@@ -34,7 +34,7 @@ type BeginSnapshotResponse struct {
 // order, and repeating the last one has no effect. It fails with snapshot_required
 // if the snapshot was discarded or a chunk is missing.
 var PutSnapshotChunk = Endpoint[SnapshotChunk, InventoryAck]{
-	Method: http.MethodPut, Path: "/agent/v1/inventory/snapshots/{id}/chunks",
+	Method: http.MethodPut, Path: "/agent/v1/inventory/snapshots/{id}/chunks", Callers: ClustersOnly,
 	Errors: []Code{SnapshotRequired},
 }
 
@@ -53,7 +53,7 @@ type InventoryAck struct{}
 // idempotent. It fails with snapshot_required if the snapshot was discarded or the
 // server holds a different number of resources for it.
 var CommitSnapshot = Endpoint[CommitSnapshotRequest, InventoryAck]{
-	Method: http.MethodPost, Path: "/agent/v1/inventory/snapshots/{id}/commit",
+	Method: http.MethodPost, Path: "/agent/v1/inventory/snapshots/{id}/commit", Callers: ClustersOnly,
 	Errors: []Code{SnapshotRequired},
 }
 
@@ -70,7 +70,7 @@ type CommitSnapshotRequest struct {
 // the last delta has no effect. It fails with snapshot_required if a delta is
 // missing, the snapshot is not the visible one or the scope has changed.
 var PostInventoryDelta = Endpoint[InventoryDelta, InventoryAck]{
-	Method: http.MethodPost, Path: "/agent/v1/inventory/snapshots/{id}/deltas",
+	Method: http.MethodPost, Path: "/agent/v1/inventory/snapshots/{id}/deltas", Callers: ClustersOnly,
 	Errors: []Code{SnapshotRequired},
 }
 
@@ -87,7 +87,7 @@ type InventoryDelta struct {
 // PutInventoryStatus reports the state of a cluster's collectors. The agent sends it
 // when that state changes, when its configuration changes and once a minute.
 var PutInventoryStatus = Endpoint[InventoryStatus, InventoryStatusResponse]{
-	Method: http.MethodPut, Path: "/agent/v1/inventory/status",
+	Method: http.MethodPut, Path: "/agent/v1/inventory/status", Callers: ClustersOnly,
 }
 
 // InventoryStatus is the agent's view of the synchronization.

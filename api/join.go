@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 	"strings"
 	"time"
@@ -40,7 +41,8 @@ type JoinRequest struct {
 	AgentVersion string `json:"agent_version,omitempty" limit:"..255"`
 	// Highest privilege level that the node grants the server: 0 (read-only), 1
 	// (restart and stop apps), 2 (deploy and remove apps) or 3 (manage the
-	// node). Default: unrestricted.
+	// node). Default: unrestricted. A Kubernetes cluster must set it to the access
+	// tier of its Helm release, 0 to 2.
 	Tier   *int   `json:"tier,omitempty" limit:"0..3"`
 	Labels Labels `json:"labels,omitempty"`
 
@@ -71,12 +73,14 @@ func (r JoinRequest) Validate() error {
 		return Errorf(Invalid, "csr is required and must be at most 8 KiB of PEM")
 	case r.MachineID != "" && !isHash(r.MachineID):
 		return Errorf(Invalid, "machine_id must be 64 hex digits or empty")
+	case r.Kind == NodeKindKubernetes && (r.Tier == nil || !validKubeTier(*r.Tier)):
+		return Errorf(Invalid, "tier is required for a Kubernetes cluster and must be 0 to 2")
 	case r.Tier != nil && (*r.Tier < 0 || *r.Tier > int(TierManage)):
 		return Errorf(Invalid, "tier must be 0 to 3, or omitted")
 	case len(r.Approval) != 0 && len(r.Approval) != 32:
 		return Errorf(Invalid, "approval must be 32 bytes in base64, or omitted")
 	}
-	if err := checkEncryptionKey(r.EncryptionKey); err != nil {
+	if err := cmp.Or(r.Kind.validate(), checkEncryptionKey(r.EncryptionKey)); err != nil {
 		return err
 	}
 	for name, value := range map[string]string{
@@ -129,7 +133,8 @@ type JoinResponse struct {
 // available in every protocol version. See PROTOCOL.md, "Certificate renewal".
 var Renew = Endpoint[RenewRequest, RenewResponse]{
 	Method: http.MethodPost, Path: "/agent/v1/renew", AnyProtocol: true, AllowUnapproved: true,
-	Errors: []Code{CSRInvalid},
+	Callers: AnyNode,
+	Errors:  []Code{CSRInvalid},
 }
 
 // RenewRequest carries a node's newly generated public keys.

@@ -6,7 +6,7 @@ import "net/http"
 // it fails with workloads_running while deployments may have instances on the
 // node. See PROTOCOL.md, "Leave".
 var Leave = Endpoint[LeaveRequest, LeaveResponse]{
-	Method: http.MethodPost, Path: "/agent/v1/leave", AllowUnapproved: true,
+	Method: http.MethodPost, Path: "/agent/v1/leave", AllowUnapproved: true, Callers: AnyNode,
 	Errors: []Code{WorkloadsRunning},
 }
 

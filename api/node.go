@@ -39,6 +39,8 @@ const (
 	NodeKindKubernetes NodeKind = "kubernetes"
 )
 
+func (k NodeKind) validate() error { return oneOf("kind", k, NodeKindMachine, NodeKindKubernetes) }
+
 // Presence indicates whether a node is sending heartbeats. See PROTOCOL.md,
 // "Presence".
 type Presence string
@@ -55,8 +57,8 @@ const (
 	PresenceUnknown Presence = "unknown"
 )
 
-// Node is a machine that runs an agent. The server holds the agent's live
-// status only in memory, so fields such as `protocol`, `hello`, `process` and
+// Node is a machine or Kubernetes cluster that runs an agent. The server holds the
+// agent's live status only in memory, so fields such as `protocol`, `hello`, `process` and
 // `transport_status` are omitted after a server restart until the agent reports them again.
 type Node struct {
 	ID string `json:"id"`
@@ -174,7 +176,7 @@ func (r ListNodesRequest) Validate() error {
 	_, err := ParseLabels(r.Label)
 	return cmp.Or(err,
 		oneOf("status", r.Status, StatusPending, StatusAwaiting, StatusActive, StatusLeft, StatusRevoked),
-		oneOf("kind", r.Kind, NodeKindMachine, NodeKindKubernetes),
+		r.Kind.validate(),
 		oneOf("presence", r.Presence, Online, Offline, PresenceUnknown))
 }
 

@@ -10,6 +10,7 @@ import (
 // See PROTOCOL.md, "Event stream".
 var Stream = RawEndpoint{
 	Method: http.MethodGet, Path: "/agent/v1/stream", ContentType: "text/event-stream", AllowUnapproved: true,
+	Callers: AnyNode,
 }
 
 // Stream event names. The data of a cursors event is a [Cursors] document; the

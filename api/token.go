@@ -11,7 +11,7 @@ import (
 // or revoked. See PROTOCOL.md, "Join tokens".
 var CreateJoinToken = Endpoint[CreateJoinTokenRequest, CreatedJoinToken]{
 	Method: http.MethodPost, Path: "/api/v1/join-tokens", Scope: ScopeAdmin, Status: http.StatusCreated,
-	Errors: []Code{NotFound, NameTaken, NodeInactive, TokenUsed},
+	Errors: []Code{NotFound, NameTaken, NodeInactive, TokenUsed, WrongNodeKind},
 }
 
 // CreateJoinTokenRequest configures a join token and the node it enrolls.
@@ -24,7 +24,8 @@ type CreateJoinTokenRequest struct {
 	Labels Labels `json:"labels,omitempty"`
 	// Lifetime in seconds. Default: 3600. Maximum: 30 days.
 	ExpiresInS int `json:"expires_in_s,omitempty" limit:"0..2592000"`
-	// ID or name of a node to revoke when the new one joins. It may already be revoked.
+	// ID or name of a node to revoke when the new one joins. It may already be revoked,
+	// and must be of the same kind. A Kubernetes cluster passes on its inventory scope.
 	Replaces string `json:"replaces,omitempty"`
 	// Allow the join even if an active node has the same machine ID.
 	AllowMachineReuse bool `json:"allow_machine_reuse,omitempty"`
@@ -40,7 +41,8 @@ type CreateJoinTokenRequest struct {
 // KubernetesInstall holds the values for the Helm command that installs the agent.
 type KubernetesInstall struct {
 	// Access tier: 0 (identity only), 1 (adds nodes, storage classes and ingress
-	// classes) or 2 (adds namespaces and the resources in them). Default: 2.
+	// classes) or 2 (adds namespaces and the resources in them). Default: that of the
+	// cluster being replaced, or else 2.
 	Tier *int `json:"tier,omitempty" limit:"0..2"`
 	// Namespace of the Helm release. Default: that of the cluster being replaced,
 	// or else beckon.
@@ -48,6 +50,40 @@ type KubernetesInstall struct {
 	// Name of the Helm release. Default: that of the cluster being replaced, or else
 	// beckon-kube-agent.
 	Release string `json:"release,omitempty" limit:"..53"`
+}
+
+// Defaults of [KubernetesInstall].
+const (
+	DefaultKubeNamespace = "beckon"
+	DefaultKubeRelease   = "beckon-kube-agent"
+)
+
+// Validate returns an [Invalid] error for the first invalid field.
+func (k KubernetesInstall) Validate() error {
+	switch {
+	case k.Tier != nil && !validKubeTier(*k.Tier):
+		return Errorf(Invalid, "kubernetes.tier must be 0 to 2")
+	case k.Namespace != "" && !ValidNamespace(k.Namespace):
+		return Errorf(Invalid,
+			"kubernetes.namespace must be 1 to 63 lowercase letters, digits or hyphens (example: beckon)")
+	case k.Release != "" && !ValidHelmRelease(k.Release):
+		return Errorf(Invalid,
+			"kubernetes.release must be 1 to 53 lowercase letters, digits or hyphens (example: beckon-kube-agent)")
+	}
+	return nil
+}
+
+// ValidHelmRelease reports whether name can name the agent's Helm release.
+func ValidHelmRelease(name string) bool { return len(name) <= 53 && ValidNamespace(name) }
+
+func validKubeTier(tier int) bool { return tier >= KubeTierIdentity && tier <= KubeTierWorkloads }
+
+// Kind returns the kind of node that the token enrolls.
+func (r CreateJoinTokenRequest) Kind() NodeKind {
+	if r.Kubernetes != nil {
+		return NodeKindKubernetes
+	}
+	return NodeKindMachine
 }
 
 // Validate returns an [Invalid] error for the first invalid field.
@@ -59,6 +95,11 @@ func (r CreateJoinTokenRequest) Validate() error {
 		return Errorf(Invalid,
 			"expires_in_s must be 1 to %d, or 0 for the default (3600)",
 			int(MaxJoinTokenTTL.Seconds()))
+	}
+	if r.Kubernetes != nil {
+		if err := r.Kubernetes.Validate(); err != nil {
+			return err
+		}
 	}
 	return r.Labels.Validate()
 }
@@ -105,6 +146,10 @@ type CreatedJoinToken struct {
 	// Shell command that downloads the agent, installs it as a systemd service and
 	// joins. Omitted if the server has no agent release.
 	InstallCommand string `json:"install_command,omitempty"`
+	// Values in the Helm command, with defaults applied. Set for a Kubernetes cluster.
+	Kubernetes *KubernetesInstall `json:"kubernetes,omitempty"`
+	// Problems that may prevent the command from working.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // WithoutSecret returns a copy that is safe to store for idempotent replay. A
