@@ -36,6 +36,7 @@ func NewVerifier(cas CASource, clock func() time.Time) *Verifier {
 // Caller describes the agent that sent a request.
 type Caller struct {
 	Node             string           // node ID
+	Kind             api.NodeKind     // machine or Kubernetes cluster
 	AwaitingApproval bool             // no operator has approved the node yet
 	Signed           bool             // the request used a request signature instead of mutual TLS
 	ExpiresAt        time.Time        // certificate expiry; streams must close by then

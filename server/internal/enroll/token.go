@@ -39,15 +39,15 @@ func (s *Service) CreateToken(
 			return err
 		}
 		t := api.JoinToken{
-			ID: tx.NewID("jtk"), NodeID: nodeID, Node: name, State: api.TokenStateUnused,
+			ID: tx.NewID("jtk"), NodeID: nodeID, Node: name, Kind: req.Kind(), State: api.TokenStateUnused,
 			AutoApprove: req.AutoApprove, CreatedAt: tx.Now, ExpiresAt: tx.Now.Add(ttl),
 		}
 		_, err = tx.Exec(`
 			INSERT INTO join_tokens (id, hash, node_id, replaces, machine_reuse, auto_approve,
-				ca_sha256, created_at, expires_at)
-			VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)`,
+				ca_sha256, created_at, expires_at, kind)
+			VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)`,
 			t.ID, hash, nodeID, replacedID, req.AllowMachineReuse, t.AutoApprove,
-			pin, t.CreatedAt.UnixMilli(), t.ExpiresAt.UnixMilli())
+			pin, t.CreatedAt.UnixMilli(), t.ExpiresAt.UnixMilli(), t.Kind)
 		if err != nil {
 			return fmt.Errorf("store join token: %w", err)
 		}
@@ -134,9 +134,9 @@ func createPendingNode(tx *store.Tx, req api.CreateJoinTokenRequest) (id, name s
 	}
 	tx.MarkChanged(store.Nodes, id)
 	_, err = tx.Exec(`
-		INSERT INTO nodes (id, name, status, labels, allow_signed, created_at)
-		VALUES ($1, $2, 'pending', $3, $4, $5)`,
-		id, name, store.JSON(req.Labels), req.AllowSigned, tx.Now.UnixMilli())
+		INSERT INTO nodes (id, name, kind, status, labels, allow_signed, created_at)
+		VALUES ($1, $2, $3, 'pending', $4, $5, $6)`,
+		id, name, req.Kind(), store.JSON(req.Labels), req.AllowSigned, tx.Now.UnixMilli())
 	if err != nil {
 		return "", "", fmt.Errorf("store pending node: %w", err)
 	}
@@ -144,7 +144,7 @@ func createPendingNode(tx *store.Tx, req api.CreateJoinTokenRequest) (id, name s
 }
 
 const selectTokens = `
-	SELECT t.id, t.node_id, COALESCE(n.name, ''), t.auto_approve,
+	SELECT t.id, t.node_id, COALESCE(n.name, ''), t.kind, t.auto_approve,
 		t.created_at, t.expires_at, t.used_at, t.revoked_at
 	FROM join_tokens t LEFT JOIN nodes n ON n.id = t.node_id `
 
@@ -167,7 +167,7 @@ func (s *Service) ListTokens(
 func scanToken(now time.Time) func(store.Scanner) (api.JoinToken, error) {
 	return func(row store.Scanner) (t api.JoinToken, err error) {
 		var created, expires, used, revoked int64
-		err = row.Scan(&t.ID, &t.NodeID, &t.Node, &t.AutoApprove, &created, &expires, &used, &revoked)
+		err = row.Scan(&t.ID, &t.NodeID, &t.Node, &t.Kind, &t.AutoApprove, &created, &expires, &used, &revoked)
 		if err != nil {
 			return t, err
 		}

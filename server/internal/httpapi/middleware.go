@@ -132,6 +132,24 @@ func requireApproved(next http.Handler) http.Handler {
 	})
 }
 
+// requireNodeKind rejects nodes that are not among the endpoint's callers. It runs
+// after [Server.requireNode].
+func requireNodeKind(endpoint api.EndpointInfo) func(http.Handler) http.Handler {
+	return func(next http.Handler) http.Handler {
+		if endpoint.Public || endpoint.Callers == api.AnyNode {
+			return next
+		}
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if kind := auth.CallerFrom(r.Context()).Kind; !endpoint.Callers.Includes(kind) {
+				rest.WriteError(w, r, api.Errorf(api.WrongNodeKind,
+					"a node of kind %s cannot call %s %s", kind, endpoint.Method, endpoint.Path))
+				return
+			}
+			next.ServeHTTP(w, r)
+		})
+	}
+}
+
 // optionalNodeAuth identifies the caller of a public endpoint if it can, including
 // a node whose certificate has expired but is still renewable. An invalid
 // signature is still an error, so that the agent signs the request again.

@@ -25,7 +25,12 @@ func (s *Server) AgentHandler() http.Handler {
 	rest.BindProblemDocs(r)
 	bindOpenAPI(r, agentDocument)
 	r.NotFound(agentNotFound)
-	r = r.WithAdmission(s.admitAgent)
+	r.WithAdmission(s.admitAgent).Guarded(requireNodeKind, s.bindAgentRoutes)
+	return r
+}
+
+// bindAgentRoutes binds the agent endpoints, grouped by what they require of the caller.
+func (s *Server) bindAgentRoutes(r *rest.Router) {
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.GetTrust, s.svc.Enroll.Trust)
 	}, s.optionalNodeAuth, s.throttle, s.agentHeaders(true))
@@ -86,7 +91,6 @@ func (s *Server) AgentHandler() http.Handler {
 		rest.BindRaw(r, api.GetDownload, s.getDownload)
 		rest.BindRaw(r, api.GetBlob, s.getBlob)
 	}, s.requireNode(0), s.agentHeaders(false), s.requireSession, requireApproved)
-	return r
 }
 
 // serveStream implements [api.Stream]. The stream closes no later than the

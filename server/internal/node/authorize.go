@@ -19,11 +19,11 @@ import (
 const restoreHint = "the server may have been restored from an older backup"
 
 // Authorize checks that an authenticated node may use the agent API, and returns
-// c with the node's approval status and current session filled in. Its errors
-// are those of [Service.CheckJoined] and [Service.CheckSignedMode].
+// c with the node's kind, approval status and current session filled in. Its
+// errors are those of [Service.CheckJoined] and [Service.CheckSignedMode].
 func (s *Service) Authorize(ctx context.Context, c auth.Caller) (auth.Caller, error) {
 	state, err := s.joinedState(ctx, c.Node)
-	c.AwaitingApproval, c.ActiveSession = state.status == api.StatusAwaiting, state.session
+	c.Kind, c.AwaitingApproval, c.ActiveSession = state.kind, state.status == api.StatusAwaiting, state.session
 	if err != nil || !c.Signed || s.allowSigned || state.allowSigned {
 		return c, err
 	}

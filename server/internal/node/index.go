@@ -18,6 +18,7 @@ import (
 type indexEntry struct {
 	presence.Stored
 	sortKey    string
+	kind       api.NodeKind
 	status     api.NodeStatus
 	searchText string // name and hostname in lowercase
 	labels     string // compact JSON
@@ -63,7 +64,7 @@ func queryEntries(tx *store.Tx, ids []string) ([]*indexEntry, error) {
 	var filter store.Filter
 	filter.In("id", ids)
 	clause, args := filter.Clause(`AND NOT deleted`)
-	rows, err := tx.Query(`SELECT id, name, hostname, status, labels, online, seen_at FROM nodes `+clause, args...)
+	rows, err := tx.Query(`SELECT id, name, hostname, kind, status, labels, online, seen_at FROM nodes `+clause, args...)
 	if err != nil {
 		return nil, fmt.Errorf("read nodes: %w", err)
 	}
@@ -71,7 +72,7 @@ func queryEntries(tx *store.Tx, ids []string) ([]*indexEntry, error) {
 		var e indexEntry
 		var name, hostname string
 		var seen int64
-		err := row.Scan(&e.ID, &name, &hostname, &e.status, &e.labels, &e.Online, &seen)
+		err := row.Scan(&e.ID, &name, &hostname, &e.kind, &e.status, &e.labels, &e.Online, &seen)
 		e.LastSeen, e.sortKey = store.Time(seen), name+" "+e.ID
 		e.searchText = strings.ToLower(name + "\x00" + hostname)
 		return &e, err
@@ -123,6 +124,7 @@ func (s *Service) search(tx *store.Tx, req api.ListNodesRequest) (ids []string, 
 			for i := x.position(req.After); i < len(x.sorted) && len(ids) <= limit; i++ {
 				switch e := x.sorted[i]; {
 				case req.Status != "" && e.status != req.Status,
+					req.Kind != "" && e.kind != req.Kind,
 					!strings.Contains(e.searchText, text),
 					req.Joined && !e.status.Joined(),
 					e.sortKey == req.After,

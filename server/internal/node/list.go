@@ -13,7 +13,7 @@ import (
 )
 
 const selectNodes = `
-	SELECT id, name, status, labels, availability, hostname, os, arch, agent_version, tier,
+	SELECT id, name, kind, status, labels, availability, hostname, os, arch, agent_version, tier,
 		cpu_cores, mem_bytes, disk_bytes, online, seen_at, created_at, joined_at, revoked_at,
 		certificate_expires_at, approval_attempts, duplicate_identity, duplicate_seen_at, allow_signed,
 		ingress, mesh, ` + settingsColumns + `,
@@ -31,7 +31,7 @@ func (s *Service) List(ctx context.Context, req api.ListNodesRequest) (page api.
 		// The sort key includes the ID because names of removed nodes are reused.
 		sortKey := func(n api.Node) string { return n.Name + " " + n.ID }
 		query, args := listQuery, []any{req.After, req.Joined, req.PageLimit() + 1}
-		filtered := req.Status != "" || req.Search != "" || req.Label != "" || req.Presence != ""
+		filtered := req.Status != "" || req.Search != "" || req.Label != "" || req.Presence != "" || req.Kind != ""
 		if filtered {
 			ids, err := s.search(tx, req)
 			if err != nil || len(ids) == 0 {
@@ -89,7 +89,7 @@ func (s *Service) scan(now time.Time) func(store.Scanner) (api.Node, error) {
 			upgrade                                 api.NodeUpgrade
 			upgraded                                int64
 		)
-		err = row.Scan(&n.ID, &n.Name, &n.Status, store.JSON(&n.Labels), &n.Availability, &n.Hostname,
+		err = row.Scan(&n.ID, &n.Name, &n.Kind, &n.Status, store.JSON(&n.Labels), &n.Availability, &n.Hostname,
 			&n.OS, &n.Arch, &n.AgentVersion, &n.Tier, &n.CPUCores, &n.MemBytes, &n.DiskBytes, &online,
 			&seen, &created, &joined, &revoked, &expires, &attempts,
 			store.JSON(&duplicate), &duplicate.LastSeenMillis, &n.AllowSigned, &n.Ingress, &n.Mesh,

@@ -33,6 +33,7 @@ func New(st *store.Store, authority *pki.Authority, tracker *presence.Tracker, a
 // Row is the part of a node's record that is needed to select it for work.
 type Row struct {
 	ID, Name string
+	Kind     api.NodeKind
 	Status   api.NodeStatus
 	Labels   api.Labels
 	Tier     *int // privilege level allowed for commands, after applying settings; nil if unknown
@@ -46,7 +47,7 @@ type Row struct {
 }
 
 const selectRows = `
-	SELECT id, name, status, labels, tier, availability, ingress, online, seen_at, ` + settingsColumns + `
+	SELECT id, name, kind, status, labels, tier, availability, ingress, online, seen_at, ` + settingsColumns + `
 	FROM nodes `
 
 const findQuery = selectRows + `
@@ -58,7 +59,7 @@ const findQuery = selectRows + `
 func scanRow(row store.Scanner) (r Row, err error) {
 	var settings layeredSettings
 	var seen int64
-	err = row.Scan(&r.ID, &r.Name, &r.Status, store.JSON(&r.Labels), &r.Tier, &r.Availability,
+	err = row.Scan(&r.ID, &r.Name, &r.Kind, &r.Status, store.JSON(&r.Labels), &r.Tier, &r.Availability,
 		&r.Ingress, &r.Online, &seen, store.JSON(&settings.node), store.JSON(&settings.global))
 	if seen != 0 {
 		r.LastSeen = *store.Time(seen)

@@ -12,6 +12,7 @@ import (
 
 // agentState holds the columns of a node that its agent's requests read.
 type agentState struct {
+	kind         api.NodeKind
 	status       api.NodeStatus
 	session      string
 	allowSigned  bool
@@ -49,11 +50,11 @@ func (s *Service) joinedState(ctx context.Context, id string) (agentState, error
 func loadAgentState(tx *store.Tx, id string) (s agentState, err error) {
 	var settings layeredSettings
 	err = tx.QueryRow(`
-		SELECT status, agent_session, allow_signed,
+		SELECT kind, status, agent_session, allow_signed,
 			commands_cursor, secrets_cursor, access_cursor, routes_cursor, peers_cursor, upgrade_cursor,
 			`+settingsColumns+`
 		FROM nodes WHERE id = $1`, id).
-		Scan(&s.status, &s.session, &s.allowSigned,
+		Scan(&s.kind, &s.status, &s.session, &s.allowSigned,
 			&s.commands, &s.secrets, &s.access, &s.routes, &s.peers, &s.upgrade,
 			store.JSON(&settings.node), store.JSON(&settings.global))
 	switch {

@@ -22,6 +22,7 @@ type Agent struct {
 	ID, Name string
 	Session  api.AgentSession
 	Key      ed25519.PrivateKey // identity key; seal.SealingKey derives the encryption key from it
+	Kind     api.NodeKind
 }
 
 // CSR returns a PEM-encoded certificate signing request for key.
@@ -61,6 +62,14 @@ func (f *Fleet) Join(t testing.TB, name string) *Agent {
 	return f.JoinWith(t, api.CreateJoinTokenRequest{Name: name}, api.JoinRequest{})
 }
 
+// JoinCluster creates an active Kubernetes cluster whose Helm release allows the
+// given access tier.
+func (f *Fleet) JoinCluster(t testing.TB, name string, tier int) *Agent {
+	t.Helper()
+	return f.JoinWith(t, api.CreateJoinTokenRequest{Name: name, Kubernetes: &api.KubernetesInstall{}},
+		api.JoinRequest{Kind: api.NodeKindKubernetes, Tier: &tier})
+}
+
 // JoinWith creates an active node from the given requests. It fills in the
 // token and keys of req.
 func (f *Fleet) JoinWith(t testing.TB, token api.CreateJoinTokenRequest, req api.JoinRequest) *Agent {
@@ -74,7 +83,7 @@ func (f *Fleet) JoinWith(t testing.TB, token api.CreateJoinTokenRequest, req api
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &Agent{f, res.NodeID, res.Name, api.AgentSession{Epoch: "e1", Starts: 1, Random: "r1"}, key}
+	return &Agent{f, res.NodeID, res.Name, api.AgentSession{Epoch: "e1", Starts: 1, Random: "r1"}, key, token.Kind()}
 }
 
 // The approval code of every node created by JoinUnapproved, and its hash for
@@ -101,7 +110,7 @@ func (f *Fleet) JoinUnapproved(t testing.TB, token api.CreateJoinTokenRequest, r
 	if err != nil || res.Status != api.StatusAwaiting {
 		t.Fatalf("Join() = %s, %v; want awaiting_approval", res.Status, err)
 	}
-	return &Agent{f, res.NodeID, res.Name, api.AgentSession{Epoch: "e1", Starts: 1, Random: "r1"}, key}
+	return &Agent{f, res.NodeID, res.Name, api.AgentSession{Epoch: "e1", Starts: 1, Random: "r1"}, key, token.Kind()}
 }
 
 // Approve approves a node created by [Fleet.JoinUnapproved], as an admin.
@@ -128,16 +137,18 @@ func (f *Fleet) Authorize(t testing.TB, node string) error {
 // the parts of its [api.AgentSession]: the ID of its command journal, the number of
 // agent starts, and a value unique to the process. A new agent has "e1", 1, "r1".
 func (a *Agent) WithSession(epoch string, starts int64, random string) *Agent {
-	return &Agent{a.Fleet, a.ID, a.Name, api.AgentSession{Epoch: epoch, Starts: starts, Random: random}, a.Key}
+	next := *a
+	next.Session = api.AgentSession{Epoch: epoch, Starts: starts, Random: random}
+	return &next
 }
 
 // WithServer returns the same agent process, connected to f.
-func (a *Agent) WithServer(f *Fleet) *Agent { return &Agent{f, a.ID, a.Name, a.Session, a.Key} }
+func (a *Agent) WithServer(f *Fleet) *Agent { return &Agent{f, a.ID, a.Name, a.Session, a.Key, a.Kind} }
 
 // Context returns ctx with the agent as the authenticated caller.
 func (a *Agent) Context(ctx context.Context) context.Context {
 	return auth.WithCaller(ctx, auth.Caller{
-		Node: a.ID, Protocol: api.Protocol, Version: "1.2.3", Session: a.Session, Address: "192.0.2.7",
+		Node: a.ID, Kind: a.Kind, Protocol: api.Protocol, Version: "1.2.3", Session: a.Session, Address: "192.0.2.7",
 		Key: seal.KeyHash(a.Key.Public().(ed25519.PublicKey)),
 	})
 }
