@@ -2,6 +2,7 @@ package seal
 
 import (
 	"crypto/ed25519"
+	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/subtle"
@@ -33,9 +34,15 @@ const (
 )
 
 // NewApprovalCode generates a code with 40 bits of entropy.
-func NewApprovalCode() ApprovalCode {
-	code := make([]byte, 8)
-	rand.Read(code)
+func NewApprovalCode() ApprovalCode { return DeriveApprovalCode([]byte(rand.Text())) }
+
+// DeriveApprovalCode returns the code that belongs to secret, such as a private
+// key, for an agent that must not store the code itself. The code reveals nothing
+// useful about the secret.
+func DeriveApprovalCode(secret []byte) ApprovalCode {
+	mac := hmac.New(sha256.New, secret)
+	mac.Write([]byte(approvalTag))
+	code := mac.Sum(nil)[:8]
 	for i, b := range code {
 		code[i] = approvalSymbols[b%32]
 	}
