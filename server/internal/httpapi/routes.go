@@ -182,16 +182,7 @@ func (s *Server) OperatorHandler() http.Handler {
 		rest.BindList(r, api.ListGrants, s.svc.Access.List)
 		rest.Bind(r, api.RevokeGrant, s.svc.Access.Revoke)
 		rest.BindList(r, api.ListAccessLog, s.svc.Access.ListUses)
-		rest.Bind(r, api.SendCommand, s.svc.Commands.Send)
-		rest.BindList(r, api.ListCommands, s.svc.Commands.List)
-		rest.Bind(r, api.GetCommand, s.svc.Commands.Get)
-		rest.Bind(r, api.CancelCommand, s.svc.Commands.Cancel)
-		rest.Bind(r, api.AbandonCommand, s.svc.Commands.Abandon)
-		rest.Bind(r, api.CreateBatch, s.svc.Commands.CreateBatch)
-		rest.BindList(r, api.ListBatches, s.svc.Commands.ListBatches)
-		rest.Bind(r, api.GetBatch, s.svc.Commands.GetBatch)
-		rest.Bind(r, api.ResumeBatch, s.svc.Commands.ResumeBatch)
-		rest.Bind(r, api.CancelBatch, s.svc.Commands.CancelBatch)
+		s.bindCommandRoutes(r)
 		rest.BindList(r, api.ListEvents, s.svc.Events.List,
 			rest.WithResumeKey[api.ListEventsRequest, api.Page[api.Event]](event.ValidID),
 			rest.WithContentType[api.ListEventsRequest, api.Page[api.Event]]("application/x-ndjson", s.svc.Events.NDJSON),
@@ -202,6 +193,20 @@ func (s *Server) OperatorHandler() http.Handler {
 			rest.WithContentType[api.ListAuditRequest, api.Page[api.AuditEntry]]("application/x-ndjson", s.svc.Audit.NDJSON))
 	})
 	return r
+}
+
+// bindCommandRoutes binds the operator endpoints for commands and batches.
+func (s *Server) bindCommandRoutes(r *rest.Router) {
+	rest.Bind(r, api.SendCommand, s.svc.Commands.Send)
+	rest.BindList(r, api.ListCommands, s.svc.Commands.List)
+	rest.Bind(r, api.GetCommand, s.svc.Commands.Get)
+	rest.Bind(r, api.CancelCommand, s.svc.Commands.Cancel)
+	rest.Bind(r, api.AbandonCommand, s.svc.Commands.Abandon)
+	rest.Bind(r, api.CreateBatch, s.svc.Commands.CreateBatch)
+	rest.BindList(r, api.ListBatches, s.svc.Commands.ListBatches)
+	rest.Bind(r, api.GetBatch, s.svc.Commands.GetBatch)
+	rest.Bind(r, api.ResumeBatch, s.svc.Commands.ResumeBatch)
+	rest.Bind(r, api.CancelBatch, s.svc.Commands.CancelBatch)
 }
 
 // bindAuthRoutes binds the endpoints for operator tokens and console sessions.
