@@ -23,7 +23,7 @@ const leaveTimeout = 30 * time.Second
 var ErrStillJoined = errors.New("could not leave the fleet")
 
 // Uninstall leaves the fleet and removes the service, its settings, the node's
-// credentials and every agent binary that no package owns. It requires root and
+// credentials and any agent binary that is not from a package. It requires root and
 // can be repeated. It writes each step to progress, and returns the directories
 // that it has kept because they may hold app data or backups.
 //

@@ -190,7 +190,7 @@ func (fx *faultFixture) expectFirstWarning(bad faultnet.BadResponse) {
 	}
 }
 
-// The node is offline while its heartbeats are intercepted.
+// The node is offline while its heartbeats get bad responses.
 func TestBadHeartbeatResponses(t *testing.T) {
 	testBadResponses(t, api.Heartbeat, agent.Config{}, func(fx *faultFixture) faultHooks {
 		return faultHooks{
@@ -209,7 +209,7 @@ func TestBadHeartbeatResponses(t *testing.T) {
 	})
 }
 
-// When long polls fail, the agent learns of commands from heartbeats.
+// When long polls fail, heartbeat responses notify the agent of commands.
 func TestBadLongPollResponses(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	testBadResponses(t, api.GetCursors, agent.Config{Transport: "long_poll"}, func(fx *faultFixture) faultHooks {

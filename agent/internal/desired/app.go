@@ -71,7 +71,7 @@ type Revision struct {
 	AwaitingRestore []string `json:"awaiting_restore,omitempty"`
 }
 
-// A Slot is the desired state of one replica of a service.
+// A Slot is the desired state of one replica of a service, like a task slot in Docker Swarm.
 type Slot struct {
 	Service    string     `json:"service"`
 	Replica    int        `json:"replica"`

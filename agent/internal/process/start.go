@@ -24,7 +24,7 @@ const (
 	killTimeout = 10 * time.Second
 	// pollInterval is how often pollUntil checks its condition.
 	pollInterval = 20 * time.Millisecond
-	// startTimeout is how long a supervisor has to report the start's outcome.
+	// startTimeout is how long a supervisor may take to report whether the process started.
 	startTimeout = 20 * time.Second
 )
 
@@ -124,7 +124,7 @@ func (d *Driver) spawn(inst instanceDir, update func(*desiredState, state) bool)
 	if err != nil {
 		return "", err
 	}
-	defer lock.Close() // the supervisor has its own copy
+	defer lock.Close() // the supervisor inherits the descriptor and holds the lock
 	desired.RunID = rand.Text()
 	if err := save(inst, desiredFile, desired); err != nil {
 		return "", fmt.Errorf("write desired state: %w", err)

@@ -42,12 +42,12 @@ func TestMain(m *testing.M) {
 
 // A node is a Device in its own network namespace.
 type node struct {
-	t      *testing.T
-	ns     *netns.Namespace
-	opts   Options
-	device *Device
-	cfg    Config
-	outer  netip.Addr
+	t        *testing.T
+	ns       *netns.Namespace
+	opts     Options
+	device   *Device
+	cfg      Config
+	underlay netip.Addr
 }
 
 func newNode(t *testing.T, n byte, driver Driver) *node {
@@ -56,7 +56,7 @@ func newNode(t *testing.T, n byte, driver Driver) *node {
 		t.Fatal(err)
 	}
 	nd := &node{
-		t: t, ns: netns.NewIsolated(t), outer: netip.AddrFrom4([4]byte{203, 0, 113, n}),
+		t: t, ns: netns.NewIsolated(t), underlay: netip.AddrFrom4([4]byte{203, 0, 113, n}),
 		opts: Options{Name: "wg0", Dir: t.TempDir(), RuntimeDir: runtimeDir},
 		cfg: Config{
 			PrivateKey: newKey(t), ListenPort: 443, MTU: 1280,
@@ -111,7 +111,7 @@ func (n *node) asPeer() Peer {
 
 func (n *node) asGateway() Peer {
 	p := n.asPeer()
-	p.Endpoint, p.Keepalive = netip.AddrPortFrom(n.outer, uint16(n.cfg.ListenPort)), 15*time.Second
+	p.Endpoint, p.Keepalive = netip.AddrPortFrom(n.underlay, uint16(n.cfg.ListenPort)), 15*time.Second
 	return p
 }
 
@@ -141,7 +141,8 @@ func newPair(t *testing.T, driver Driver) (gateway, client *node, conn net.Conn)
 		return netlink.LinkAdd(veth)
 	})
 	for _, n := range []*node{gateway, client} {
-		if _, err := n.ns.Run(fmt.Sprintf("ip address add %s/24 dev eth0; ip link set eth0 up", n.outer)); err != nil {
+		script := fmt.Sprintf("ip address add %s/24 dev eth0; ip link set eth0 up", n.underlay)
+		if _, err := n.ns.Run(script); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -190,7 +191,7 @@ func forEachDriver(t *testing.T, test func(*testing.T, Driver)) {
 	}
 }
 
-func TestPeerChangesLeaveOtherSessionsAlone(t *testing.T) {
+func TestPeerChangesPreserveOtherSessions(t *testing.T) {
 	forEachDriver(t, func(t *testing.T, driver Driver) {
 		gateway, client, conn := newPair(t, driver)
 		wantEcho(t, conn)

@@ -20,8 +20,8 @@ const (
 )
 
 // PushEvent returns the request that a host sends to a webhook after a push to ref,
-// such as refs/heads/main. Until the ref moves, each request is a replay of the
-// first.
+// such as refs/heads/main. The payload is identical until the ref points to another
+// commit.
 func (r *Repo) PushEvent(host Host, webhookURL, secret, ref string) *http.Request {
 	r.server.t.Helper()
 	payload := map[string]any{"ref": ref, "after": r.Git("rev-parse", ref)}

@@ -11,9 +11,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// appUnhealthy detects deployments that are degraded, or that their node can no
-// longer observe, as when Docker is down. A target is an app on a node, so an
-// alert lasts across revisions. The stored state is not trusted while the node
+// appUnhealthy detects deployments that are degraded, or whose state is unknown,
+// for example because Docker is down. Alerts are keyed by app and node, so they
+// persist across revisions. The stored state is not trusted while the node
 // is offline or has not reported since a restore.
 type appUnhealthy struct{}
 

@@ -253,6 +253,8 @@ func waitingRestores(tx *store.Tx) ([]string, error) {
 		WHERE ended_at = 0 AND kind IN ('create', 'restore') AND backup_id <> '' AND waiting_on <> '' ORDER BY id`)
 }
 
+// planRestore returns the next step of a restore that is waiting for an off-node
+// copy, or nil if there is nothing to do yet.
 func (s *Service) planRestore(tx *store.Tx, operationID string) (*task, error) {
 	op, err := operation.Find(tx, operationID)
 	if err != nil || op.State.Terminal() || op.WaitingOn == "" {
@@ -263,14 +265,14 @@ func (s *Service) planRestore(tx *store.Tx, operationID string) (*task, error) {
 		return nil, err
 	}
 	op.WaitingOn = ""
-	end := func(state api.OperationState, reason string) error {
+	finish := func(state api.OperationState, reason string) error {
 		op.SafetyBackupID = ""
 		return s.cfg.Operations.Finish(tx, op, state, reason)
 	}
 	if !historyComplete {
 		// The restore may have run already, and repeating it would destroy newer data.
 		return &task{run: func() error {
-			return end(api.OperationUnknown, "the server was restored from a backup during the operation")
+			return finish(api.OperationUnknown, "the server was restored from a backup during the operation")
 		}}, nil
 	}
 	r, err := findUsable(tx, op.BackupID, "")
@@ -289,6 +291,6 @@ func (s *Service) planRestore(tx *store.Tx, operationID string) (*task, error) {
 			}
 			return s.queueRestore(tx, op, r)
 		},
-		fail: func(reason string) error { return end(api.OperationFailed, reason) },
+		fail: func(reason string) error { return finish(api.OperationFailed, reason) },
 	}, nil
 }

@@ -31,7 +31,7 @@ func batchCommand() *urfave.Command {
 	}
 	return &urfave.Command{
 		Name:        "batch",
-		Usage:       "Manage batches of commands",
+		Usage:       "Manage commands sent to many nodes at once",
 		Description: `A batch runs one command on many nodes. Create one with "beckon command send --label".`,
 		Subcommands: []*urfave.Command{
 			batches.command(),

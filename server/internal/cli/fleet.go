@@ -11,7 +11,7 @@ import (
 func fleetCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "fleet",
-		Usage: "Review and resume automatic changes after a restore",
+		Usage: "Review drift and resume reconciliation after a server restore",
 		Description: `A restored database may be out of date, so the server changes nothing on its own until
 you run "beckon fleet resume". Review the pending changes first with
 "beckon fleet diff".`,

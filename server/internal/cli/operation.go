@@ -34,7 +34,7 @@ func operationCommand() *urfave.Command {
 	}
 	return &urfave.Command{
 		Name:  "operation",
-		Usage: "Track work on databases, volumes and backups",
+		Usage: "Track long-running database, volume and backup operations",
 		Description: `An operation is one request, such as a restore. It continues on the node when the
 command that started it is detached or interrupted.`,
 		Subcommands: []*urfave.Command{

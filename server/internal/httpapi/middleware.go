@@ -34,7 +34,7 @@ func (s *Server) CommonHeaders(next http.Handler) http.Handler {
 	fixed.Set(api.HeaderProtocolMax, strconv.Itoa(s.cfg.Protocol.Max))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
-		maps.Copy(h, fixed) // the values are shared, but Header.Add does not modify a full slice
+		maps.Copy(h, fixed) // sharing the slices is safe: they have no spare capacity, so Add copies them
 		h.Set(api.HeaderRequestID, uuid.NewV4().String())
 		if r.ContentLength != 0 {
 			// Set the deadline even if no handler reads the body: net/http
@@ -58,9 +58,9 @@ func (s *Server) CommonHeaders(next http.Handler) http.Handler {
 }
 
 // growStack grows the goroutine's stack to the 16 KiB that decoding a JSON body
-// needs. HTTP/2 starts a goroutine for each request, and growing a stack costs time
-// for every frame on it: about a tenth of a heartbeat's CPU time if it is left to
-// happen twice, deep in the call chain.
+// needs. HTTP/2 starts a goroutine for each request, and growing a stack is cheapest
+// while it has few frames. Otherwise it would grow twice, deep in the call chain,
+// which takes about 10% of a heartbeat's CPU time.
 //
 //go:noinline
 func growStack() {
@@ -104,9 +104,9 @@ func (s *Server) requireNode(grace time.Duration) func(http.Handler) http.Handle
 	})
 }
 
-// syncCaches makes an agent's request see a CA rotation on another server. A
-// heartbeat also shares that round trip to the other servers with its cache reads.
-// Other requests cannot, because they may wait and would then miss changes.
+// syncCaches reloads the keys if another server has rotated the CA. A heartbeat
+// reuses that check to validate all its cache reads. Other requests validate each
+// read separately, because they may block while the cached data changes.
 func (s *Server) syncCaches(next http.Handler) http.Handler {
 	if !s.store.Bus().Shared() {
 		return next
@@ -244,7 +244,7 @@ func (s *Server) requireOperator(endpoint api.EndpointInfo) func(http.Handler) h
 				err = s.authority.Refresh(r.Context())
 			}
 			if err == nil {
-				err = s.svc.Presence.Refresh(r.Context()) // refreshing the keys has synced the bus
+				err = s.svc.Presence.Refresh(r.Context()) // authority.Refresh has processed pending notifications
 			}
 			if err != nil {
 				rest.WriteError(w, r, err)

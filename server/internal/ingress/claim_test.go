@@ -84,20 +84,20 @@ func TestRouteIsReservedWhileRevisionMayRun(t *testing.T) {
 func TestOfflineNodeDoesNotReserveRemovedRoute(t *testing.T) {
 	eachDB(t, func(_ *testing.T, f *fixture) {
 		f.install("shop", "", rootRoute)
-		f.onlyOnline()
+		f.setOfflineExcept()
 		f.wantError(errorOf(f.plan("blog", "b", rootRoute)), api.RouteConflict, "app shop")
-		f.onlyOnline(f.b)
+		f.setOfflineExcept(f.b)
 		f.install("shop", "")
 		f.install("blog", "b", rootRoute)
 
 		// Node a returns with the old revision, which does not regain the route.
-		f.onlyOnline(f.a, f.b)
+		f.setOfflineExcept(f.a, f.b)
 		f.wantEqual("routes of shop", f.list(api.ListRoutesRequest{App: "shop"}), []api.RouteSummary{})
 		f.wantError(errorOf(f.plan("shop", "a", rootRoute)), api.RouteConflict, "app blog")
 		f.install("blog", "", rootRoute)
 		f.wantRoutes("blog shop.example.com/ acme")
 
-		f.onlyOnline()
+		f.setOfflineExcept()
 		f.must(f.Apps.Delete(f.ctx, api.DeleteAppRequest{App: "blog"}))
 		f.must(f.plan("wiki", "a", rootRoute))
 	})
@@ -149,7 +149,7 @@ func TestAdoptingOrphanedDeploymentReservesRoutes(t *testing.T) {
 			f.wantContains("warnings", adopted.Warnings, "certificate site")
 		})
 		f.wantRoutes("shop shop.example.com/ custom")
-		f.onlyOnline(f.b)
+		f.setOfflineExcept(f.b)
 		f.wantError(errorOf(f.plan("blog", "b", rootRoute)), api.RouteConflict, "app shop")
 	})
 }

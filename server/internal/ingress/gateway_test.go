@@ -233,7 +233,7 @@ func TestGatewayDropsRoutesThatOnlyAnOfflineNodeHas(t *testing.T) {
 		f.install("shop", "c", rootRoute)
 		sweep()
 		f.wantRoutes("shop admin.example.com/ acme", "shop shop.example.com/ acme")
-		f.onlyOnline(f.a, f.c)
+		f.setOfflineExcept(f.a, f.c)
 		f.wantNudge(f.a, sweep)
 		f.wantRoutes("shop shop.example.com/ acme")
 		f.wantApps("shop", "shop")

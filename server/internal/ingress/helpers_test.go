@@ -38,7 +38,7 @@ func eachDB(t *testing.T, test func(*testing.T, *fixture)) {
 	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) {
 		f := &fixture{Fleet: fleet, t: t, ctx: servertest.Admin(t), a: fleet.Join(t, "a"), b: fleet.Join(t, "b")}
 		f.Exec(t, `UPDATE nodes SET labels = '{"site": "x"}'`)
-		f.onlyOnline(f.a, f.b)
+		f.setOfflineExcept(f.a, f.b)
 		f.a.PutIngress(t, enabled)
 		test(t, f)
 	})
@@ -74,9 +74,9 @@ func (f *fixture) wantEqual(name string, got, want any) {
 	}
 }
 
-// onlyOnline advances the clock until all nodes except the given ones are
+// setOfflineExcept advances the clock until all nodes except the given ones are
 // offline.
-func (f *fixture) onlyOnline(agents ...*servertest.Agent) {
+func (f *fixture) setOfflineExcept(agents ...*servertest.Agent) {
 	for range 2 {
 		f.Clock.Advance(servertest.OfflineAfter - time.Second)
 		for _, a := range agents {

@@ -53,7 +53,7 @@ func TestHealthIsReportedOnlyForAppliedSettings(t *testing.T) {
 		f.wantEqual("changed", f.a.PutIngress(t, fixed), api.NodeIngress{Node: "a", Settings: fixed})
 		f.a.ReportIngress(t, api.IngressReport{Settings: fixed, Health: serving})
 		f.wantEqual("health", f.get(f.a).Health, serving)
-		f.onlyOnline()
+		f.setOfflineExcept()
 		f.wantEqual("offline", f.get(f.a), api.NodeIngress{Node: "a", Settings: fixed, Applied: true})
 	})
 }

@@ -55,8 +55,8 @@ func findApp(tx *store.Tx, ref string) (name string, err error) {
 	return name, err
 }
 
-// Summaries returns the status of routes across the fleet. If appName is set, it
-// may omit those of other apps.
+// Summaries returns the status of routes across the fleet. If appName is set, the
+// result has all routes of that app, and possibly some of other apps.
 func Summaries(tx *store.Tx, appName string) ([]api.RouteSummary, error) {
 	condition, args := `TRUE`, []any{}
 	if appName != "" {
@@ -104,7 +104,7 @@ type status struct {
 	nodes, active, gateways int
 	certificate             *api.CertificateStatus
 	settings                api.IngressSettings // of the first node; gateways come first
-	route                   api.AppRoute        // as the first node runs it
+	route                   api.AppRoute        // the version deployed on the first node
 }
 
 // queryStatus combines the reports of the nodes that match an SQL condition. The
@@ -190,7 +190,7 @@ func (r report) routeStatus(p proxy, t *table, route api.AppRoute, now time.Time
 	case p.offline:
 		s.Message = "node " + p.node + " is offline, so the state may be out of date"
 	case s.State == api.RouteActive && (s.Message == "" || t.gateway == nil):
-		s.Message = "" // only a gateway's message is retained; it names unusable nodes
+		s.Message = "" // on an active route, only a gateway has a message: its unusable backends
 	case s.Message == "" && s.State == api.RoutePending:
 		s.Message = "waiting for node " + p.node
 	default:

@@ -35,7 +35,7 @@ func TestListRoutesShowsTheWorstStatus(t *testing.T) {
 
 		f.b.ReportIngress(t, reportOf(api.RouteActive, "", validFor(time.Second)))
 		check("", "active 2/2: .")
-		f.onlyOnline(f.a)
+		f.setOfflineExcept(f.a)
 		r = check("", "unavailable 1/2: node b is offline")
 		f.wantEqual("certificate state", r.CertificateStatus.State, api.CertExpired)
 	})
@@ -125,9 +125,9 @@ func TestListRoutesShowsWhatIsServed(t *testing.T) {
 
 		r := reportOf(api.RouteActive, "", api.CertificateStatus{Host: host, State: api.CertValid})
 		f.a.ReportIngress(t, r)
-		f.onlyOnline()
+		f.setOfflineExcept()
 		f.wantEqual("state while offline", list().State, api.RouteActive)
-		f.onlyOnline(f.a)
+		f.setOfflineExcept(f.a)
 		r.Settings = f.a.PutIngress(t, api.IngressSettings{Enabled: true, HTTPSAddress: ":8443"}).Settings
 		f.wantEqual("URL before the node reports", list().URL, "https://"+host)
 		r.Health = &api.IngressHealth{Reason: api.IngressPortInUse, Message: "port in use"}

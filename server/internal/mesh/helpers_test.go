@@ -100,8 +100,8 @@ func (f *fixture) revoke(a *servertest.Agent) {
 	f.must(f.Enroll.Revoke(f.ctx, api.RevokeNodeRequest{Node: a.ID}))
 }
 
-// onlyOnline advances the clock until all other nodes are offline.
-func (f *fixture) onlyOnline(agents ...*servertest.Agent) {
+// setOfflineExcept advances the clock until all nodes but the given ones are offline.
+func (f *fixture) setOfflineExcept(agents ...*servertest.Agent) {
 	for range 2 {
 		f.Clock.Advance(servertest.OfflineAfter - time.Second)
 		for _, a := range agents {
@@ -166,8 +166,8 @@ func (f *fixture) wantServed(want string) {
 		FROM gateway_nodes JOIN nodes g ON g.id = gateway_id JOIN nodes n ON n.id = node_id`), want)
 }
 
-// wantNotified checks the names of the active nodes whose peers and routes cursors
-// change advances, and that each of them gets a nudge.
+// wantNotified calls change and checks which active nodes have a new peers cursor or
+// routes cursor afterward, and that each of them was nudged.
 func (f *fixture) wantNotified(wantPeers, wantRoutes string, change func()) {
 	f.t.Helper()
 	var peers, routes []string

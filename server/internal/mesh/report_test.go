@@ -199,12 +199,12 @@ func TestTunnelStatus(t *testing.T) {
 			f.vps.ReportMesh(t, tt.vps)
 			f.home.ReportMesh(t, tt.home)
 			if tt.offline != "" {
-				f.onlyOnline(map[string][]*servertest.Agent{"home": {f.vps}, "vps": {f.home}}[tt.offline]...)
+				f.setOfflineExcept(map[string][]*servertest.Agent{"home": {f.vps}, "vps": {f.home}}[tt.offline]...)
 			}
 			want(tt.name, tt.want)
 		}
 
-		f.onlyOnline(f.vps, f.home)
+		f.setOfflineExcept(f.vps, f.home)
 		ctx := auth.WithCaller(t.Context(), auth.Caller{Node: f.vps.ID, Address: "10.0.0.5"})
 		f.must(f.Mesh.Report(ctx, api.MeshReport{Settings: gateway, LocalAddress: "10.0.0.5"}))
 		f.home.ReportMesh(t, noHandshake)
@@ -214,7 +214,7 @@ func TestTunnelStatus(t *testing.T) {
 		f.home.ReportMesh(t, nil)
 		f.home.PutMesh(t, enabled)
 		want("no key", "connecting  waiting for home")
-		f.onlyOnline(f.vps)
+		f.setOfflineExcept(f.vps)
 		want("offline without a key", "unreachable NotReady home is offline and has not set up")
 	})
 }

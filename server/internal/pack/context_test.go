@@ -74,7 +74,7 @@ func TestContextSelectsFiles(t *testing.T) {
 			files: []string{"Dockerfile", ".dockerignore=*\n!d/keep", "d/keep", "d/drop", "e/keep"},
 			want:  ".dockerignore Dockerfile d/keep",
 		},
-		"own ignore file of an ignored Dockerfile": {
+		"Dockerfile-specific ignore file that excludes the Dockerfile": {
 			files:    []string{"ci/web", "ci/web.dockerignore=ci\nb", "ci/other", ".dockerignore=a", "a", "b"},
 			settings: api.BuildSettings{Dockerfile: "ci/web"},
 			want:     ".dockerignore a ci/web ci/web.dockerignore",

@@ -12,13 +12,13 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/releasetest"
 )
 
-func TestInspectRejects(t *testing.T) {
+func TestInspectRejectsInvalidBinaries(t *testing.T) {
 	patched := func(offset int, value byte) string {
 		data := releasetest.Binary("1.0.0", "amd64")
 		data[offset] = value
 		return string(data)
 	}
-	files := map[string]string{ // by the expected error
+	files := map[string]string{ // contents, keyed by the expected error
 		"is empty":                 "",
 		"HTML":                     "\n<!DOCTYPE html>",
 		"gzip":                     "\x1f\x8b\x08",
