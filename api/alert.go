@@ -21,6 +21,8 @@ const (
 	AlertCertificateFailing AlertKind = "certificate_failing" // a route's certificate is missing or expiring
 	AlertMeshDown           AlertKind = "mesh_down"           // a node's mesh has failed, or a gateway cannot reach it
 
+	AlertInventoryStale AlertKind = "inventory_stale" // a Kubernetes cluster's inventory is not being updated
+
 	AlertBackupFailed     AlertKind = "backup_failed"      // the latest backup, copy or verification failed
 	AlertBackupOverdue    AlertKind = "backup_overdue"     // a scheduled backup or its off-node copy is late
 	AlertDatabaseDown     AlertKind = "database_down"      // a managed database is not running

@@ -1,7 +1,9 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
+	"slices"
 	"time"
 )
 
@@ -122,6 +124,32 @@ type UpdateClusterRequest struct {
 	IncludeNamespaces []string `json:"include_namespaces,omitempty" limit:"..256"`
 }
 
+// Validate rejects invalid values and contradictory changes.
+func (r UpdateClusterRequest) Validate() error {
+	if r.Tier != nil && (*r.Tier < KubeTierIdentity || *r.Tier > KubeTierWorkloads) {
+		return Errorf(Invalid, "tier must be %d to %d", KubeTierIdentity, KubeTierWorkloads)
+	}
+	err := cmp.Or(
+		validateCollectors("pause", r.Pause),
+		validateCollectors("resume", r.Resume),
+		validateNamespaces("exclude_namespaces", r.ExcludeNamespaces),
+		validateNamespaces("include_namespaces", r.IncludeNamespaces))
+	if err != nil {
+		return err
+	}
+	for _, collector := range r.Pause {
+		if slices.Contains(r.Resume, collector) {
+			return Errorf(Invalid, "cannot both pause and resume collector %s", collector)
+		}
+	}
+	for _, name := range r.ExcludeNamespaces {
+		if slices.Contains(r.IncludeNamespaces, name) {
+			return Errorf(Invalid, "cannot both exclude and include namespace %s", name)
+		}
+	}
+	return nil
+}
+
 // ListClusterResources lists the resources in a cluster's inventory, sorted by kind,
 // namespace and name. Each page comes from one complete snapshot and its deltas.
 // [Cluster.Inventory] shows whether they are current.
@@ -141,4 +169,18 @@ type ListClusterResourcesRequest struct {
 	Namespace string `query:"namespace" json:"-"`
 	// Only resources whose name contains this text, ignoring case.
 	Search string `query:"q" json:"-"`
+}
+
+// Validate rejects an invalid filter, for which an empty list would be misleading.
+func (r ListClusterResourcesRequest) Validate() error {
+	if r.Namespace != "" {
+		if err := validateNamespaces("namespace", []string{r.Namespace}); err != nil {
+			return err
+		}
+	}
+	if r.Kind == "" {
+		return nil
+	}
+	_, err := ParseKubeKind(r.Kind)
+	return err
 }

@@ -167,6 +167,7 @@ var AgentEndpoints = []AnyEndpoint{
 	GetUpload, PutUploadChunk, GetDownload,
 	GetRegistry, GetBlob,
 	PostBuildLog, ResolveBaseImage, GetBuildBlob, PutBuildBlob, PutBuildManifest,
+	BeginSnapshot, PutSnapshotChunk, CommitSnapshot, PostInventoryDelta, PutInventoryStatus,
 }
 
 // OperatorEndpoints lists the endpoints of the operator API.
@@ -176,6 +177,7 @@ var OperatorEndpoints = []AnyEndpoint{
 	CreateJoinToken, ListJoinTokens, RevokeJoinToken,
 	ListNodes, GetNode, GetDiagnosis, ApproveNode, AllowSigned, RevokeNode, PutNodeSettings,
 	UpdateNode, DeleteNode,
+	ListClusters, GetCluster, UpdateCluster, ListClusterResources,
 	GetNodeMetrics, GetAppMetrics, GetAppTraffic,
 	GetSettings, PutSettings,
 	PutApp, ListApps, GetApp, DeleteApp, RestartApp, StopApp, DeployApp, RollbackApp, GetAppLogs,

@@ -101,6 +101,7 @@ func EventKinds() []string {
 		"git_credential_stored", "git_credential_removed", "webhook_stored", "webhook_removed",
 		"ingress_configured", "route_failed",
 		"mesh_configured", "mesh_range_changed", "mesh_failed", "mesh_peers_unreachable", "mesh_peers_recovered",
+		"inventory_synced", "inventory_scope_changed", "collector_failed", "collector_recovered",
 		"certificate_stored", "certificate_removed", "certificate_issued", "certificate_failed",
 		"alert_firing", "alert_resolved", "alert_rule_changed",
 		"alert_channel_stored", "alert_channel_removed", "alert_channel_tested",

@@ -9,10 +9,13 @@ const (
 	MaxInventoryBytes     = 256 << 20 // JSON size of a cluster's resources
 )
 
+// maxCollectorStatuses leaves room for the collectors of newer agents.
+const maxCollectorStatuses = 32
+
 // BeginSnapshot starts the upload of a cluster's complete inventory and discards
 // any unfinished one. The previous snapshot stays visible until [CommitSnapshot].
-// It fails with scope_changed unless the scope equals the server's. See
-// PROTOCOL.md, "Inventory".
+// It fails with scope_changed unless the scope equals the server's, and while the
+// fleet is paused after a restore. See PROTOCOL.md, "Inventory".
 var BeginSnapshot = Endpoint[BeginSnapshotRequest, BeginSnapshotResponse]{
 	Method: http.MethodPost, Path: "/agent/v1/inventory/snapshots", Status: http.StatusCreated, Callers: ClustersOnly,
 	Errors: []Code{ScopeChanged},
@@ -32,7 +35,8 @@ type BeginSnapshotResponse struct {
 
 // PutSnapshotChunk adds resources to an unfinished snapshot. Chunks are sent in
 // order, and repeating the last one has no effect. It fails with snapshot_required
-// if the snapshot was discarded or a chunk is missing.
+// if the snapshot was discarded or a chunk is missing, and with too_large if the
+// inventory would exceed its limits.
 var PutSnapshotChunk = Endpoint[SnapshotChunk, InventoryAck]{
 	Method: http.MethodPut, Path: "/agent/v1/inventory/snapshots/{id}/chunks", Callers: ClustersOnly,
 	Errors: []Code{SnapshotRequired},
@@ -44,6 +48,17 @@ type SnapshotChunk struct {
 	// Position of the chunk, starting at 1.
 	Seq       int64          `json:"seq" limit:"1.."`
 	Resources []KubeResource `json:"resources" limit:"1..500"`
+}
+
+// Validate checks the position and length of the chunk.
+func (c SnapshotChunk) Validate() error {
+	switch {
+	case c.Seq < 1:
+		return Errorf(Invalid, "seq must be positive")
+	case len(c.Resources) < 1 || len(c.Resources) > MaxInventoryBatch:
+		return Errorf(Invalid, "a chunk must have 1 to %d resources", MaxInventoryBatch)
+	}
+	return nil
 }
 
 // InventoryAck is empty.
@@ -66,9 +81,18 @@ type CommitSnapshotRequest struct {
 	Collectors []CollectorStatus `json:"collectors,omitempty" limit:"..32"`
 }
 
+// Validate checks the numbers of resources and collectors.
+func (r CommitSnapshotRequest) Validate() error {
+	if r.Resources < 0 || r.Resources > MaxInventoryResources {
+		return Errorf(Invalid, "resources must be 0 to %d", MaxInventoryResources)
+	}
+	return validateCollectorStatuses(r.Collectors)
+}
+
 // PostInventoryDelta atomically applies changes to the visible snapshot. Repeating
 // the last delta has no effect. It fails with snapshot_required if a delta is
-// missing, the snapshot is not the visible one or the scope has changed.
+// missing, the snapshot is not the visible one or the scope has changed, and with
+// too_large if the inventory would exceed its limits.
 var PostInventoryDelta = Endpoint[InventoryDelta, InventoryAck]{
 	Method: http.MethodPost, Path: "/agent/v1/inventory/snapshots/{id}/deltas", Callers: ClustersOnly,
 	Errors: []Code{SnapshotRequired},
@@ -82,6 +106,17 @@ type InventoryDelta struct {
 	// Resources that were created or changed.
 	Updated []KubeResource    `json:"updated,omitempty" limit:"..500"`
 	Deleted []KubeResourceKey `json:"deleted,omitempty" limit:"..500"`
+}
+
+// Validate checks the position and length of the delta.
+func (d InventoryDelta) Validate() error {
+	switch {
+	case d.Seq < 1:
+		return Errorf(Invalid, "seq must be positive")
+	case len(d.Updated)+len(d.Deleted) > MaxInventoryBatch:
+		return Errorf(Invalid, "a delta must have at most %d changes", MaxInventoryBatch)
+	}
+	return nil
 }
 
 // PutInventoryStatus reports the state of a cluster's collectors. The agent sends it
@@ -102,6 +137,33 @@ type InventoryStatus struct {
 	Error string `json:"error,omitempty" limit:"..1024"`
 }
 
+// Validate returns an [Invalid] error for the first field that exceeds its limit.
+func (s InventoryStatus) Validate() error {
+	switch {
+	case len(s.SnapshotID) > 64:
+		return Errorf(Invalid, "snapshot_id must be at most 64 bytes")
+	case s.Seq < 0:
+		return Errorf(Invalid, "seq must not be negative")
+	case len(s.Error) > 1024:
+		return Errorf(Invalid, "error must be at most 1024 bytes")
+	}
+	return validateCollectorStatuses(s.Collectors)
+}
+
+func validateCollectorStatuses(statuses []CollectorStatus) error {
+	if len(statuses) > maxCollectorStatuses {
+		return Errorf(Invalid, "collectors must have at most %d entries", maxCollectorStatuses)
+	}
+	for _, s := range statuses {
+		switch s.State {
+		case CollectorStarting, CollectorRunning, CollectorFailing:
+		default:
+			return Errorf(Invalid, "the state of a collector must be starting, running or failing")
+		}
+	}
+	return nil
+}
+
 // InventoryStatusResponse tells the agent whether the server's inventory matches.
 type InventoryStatusResponse struct {
 	// The server does not hold the reported snapshot and deltas, for example after a
@@ -113,7 +175,7 @@ type InventoryStatusResponse struct {
 type CollectorStatus struct {
 	Name  Collector      `json:"name"`
 	State CollectorState `json:"state"`
-	// Why the collector is failing. At most 512 bytes.
+	// Why the collector is failing. Truncated to 512 bytes.
 	Error string `json:"error,omitempty"`
 }
 

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -159,22 +160,29 @@ func (s InventoryScope) Includes(key KubeResourceKey) bool {
 
 // validateInventoryScope checks the settings that apply only to clusters.
 func (s Settings) validateInventoryScope() error {
-	for _, collector := range s.PausedCollectors {
+	return cmp.Or(validateCollectors("paused_collectors", s.PausedCollectors),
+		validateNamespaces("excluded_namespaces", s.ExcludedNamespaces))
+}
+
+func validateCollectors(field string, collectors []Collector) error {
+	for _, collector := range collectors {
 		if collector == "" {
-			return Errorf(Invalid, "paused_collectors must not contain an empty name")
+			return Errorf(Invalid, "%s must not contain an empty name", field)
 		}
-		if err := oneOf("paused_collectors", collector, Collectors()...); err != nil {
+		if err := oneOf(field, collector, Collectors()...); err != nil {
 			return err
 		}
 	}
-	if len(s.ExcludedNamespaces) > MaxExcludedNamespaces {
-		return Errorf(Invalid, "excluded_namespaces has %d names (maximum: %d)",
-			len(s.ExcludedNamespaces), MaxExcludedNamespaces)
+	return nil
+}
+
+func validateNamespaces(field string, names []string) error {
+	if len(names) > MaxExcludedNamespaces {
+		return Errorf(Invalid, "%s has %d names (maximum: %d)", field, len(names), MaxExcludedNamespaces)
 	}
-	for _, name := range s.ExcludedNamespaces {
+	for _, name := range names {
 		if !ValidNamespace(name) {
-			return Errorf(Invalid,
-				"excluded_namespaces: invalid namespace %q (example: kube-system)", Truncate(name, 64))
+			return Errorf(Invalid, "%s: invalid namespace %q (example: kube-system)", field, Truncate(name, 64))
 		}
 	}
 	return nil

@@ -29,6 +29,8 @@ func (r serviceRequest) Validate() error {
 // tags. Slices whose elements have limits contain one element.
 func validRequests() []any {
 	tier := 2
+	settings := api.Settings{Tier: &tier, Servers: []string{"https://server"}, ExcludedNamespaces: []string{"a"}}
+	collectors := []api.CollectorStatus{{Name: api.CollectorPods, State: api.CollectorRunning}}
 	app := api.AppDefinition{SingleService: api.SingleService{Image: "i", Port: 1}}
 	return []any{
 		&api.UpdateAlertRuleRequest{Kind: api.AlertDiskNearlyFull, DelayS: new(60), ThresholdPercent: new(90)},
@@ -69,8 +71,8 @@ func validRequests() []any {
 			Options:      []string{"pty"},
 			NodeSelector: api.NodeSelector{Nodes: []string{"n"}, Labels: api.Labels{"a": "b"}},
 		},
-		&api.PutSettingsRequest{Settings: api.Settings{Tier: &tier, Servers: []string{"https://server"}}},
-		&api.PutNodeSettingsRequest{Settings: api.Settings{Tier: &tier, Servers: []string{"https://server"}}},
+		&api.PutSettingsRequest{Settings: settings},
+		&api.PutNodeSettingsRequest{Settings: settings},
 		&api.PutAppRequest{App: "web", AppDefinition: app},
 		&api.DeployAppRequest{App: "web", AppDefinition: app},
 		&api.PlanAppRequest{App: "web", AppDefinition: app},
@@ -86,6 +88,11 @@ func validRequests() []any {
 		&api.IngressReport{},
 		&api.PutNodeMeshRequest{},
 		&api.MeshReport{},
+		&api.SnapshotChunk{Seq: 1, Resources: []api.KubeResource{{}}},
+		&api.CommitSnapshotRequest{Collectors: collectors},
+		&api.InventoryDelta{Seq: 1},
+		&api.InventoryStatus{Collectors: collectors},
+		&api.UpdateClusterRequest{Tier: &tier, ExcludeNamespaces: []string{"a"}, IncludeNamespaces: []string{"b"}},
 		&api.RollbackAppRequest{},
 		&api.UpgradeAgentsRequest{
 			Version: "1.0.0", NodeSelector: api.NodeSelector{Nodes: []string{"n"}, Labels: api.Labels{"a": "b"}},
