@@ -67,7 +67,7 @@ func (e *PinError) Error() string {
 	}
 	return text + "; the pin belongs to another server, " +
 		"a proxy intercepts TLS (exempt this address or trust the proxy with --proxy-ca), " +
-		"or the CA was rotated (join with a new token and --rejoin)"
+		"or the CA was rotated (join again with a new token and, on a machine, --rejoin)"
 }
 
 // Unwrap returns the underlying verification error, if any.
