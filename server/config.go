@@ -15,6 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/backup"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/database"
+	"github.com/beckon-fleet/beckon/server/internal/helm"
 	"github.com/beckon-fleet/beckon/server/internal/signin"
 )
 
@@ -88,6 +89,13 @@ type Config struct {
 	// PostgresImage is the image of new managed databases, in which {version} stands
 	// for the major version. The default is postgres:{version}.
 	PostgresImage string
+	// KubeAgentChart is the Helm chart in the command that connects a Kubernetes
+	// cluster: oci://HOST/PATH[:VERSION], a URL or a path. {version} stands for
+	// Version. The default is the chart of the published release.
+	KubeAgentChart string
+	// KubeAgentImage is the image in that command. Without a tag or digest, the chart
+	// selects its own version. The default is the published image.
+	KubeAgentImage string
 
 	// RetentionDays is how long finished commands, finished deployments and
 	// events are retained. The default is 90.
@@ -108,6 +116,8 @@ type Config struct {
 	// AgentMiddleware, if set, wraps the agent API. The conformance suite uses it
 	// to record requests and inject faults.
 	AgentMiddleware func(http.Handler) http.Handler
+
+	kubeAgent helm.Source // set by withDefaults
 }
 
 // OIDCConfig configures sign-in with OpenID Connect.
@@ -158,6 +168,9 @@ func (c Config) withDefaults() (Config, error) {
 		c.Log = slog.Default()
 	}
 	var err error
+	if c.kubeAgent, err = helm.ParseSource(c.KubeAgentChart, c.KubeAgentImage, c.Version); err != nil {
+		return c, err
+	}
 	if c.PublicURL, err = signin.ParsePublicURL(c.PublicURL); err != nil {
 		return c, err
 	}
@@ -174,6 +187,8 @@ func (c Config) sharedSettings() map[string]string {
 		"allow-signed":       fmt.Sprint(c.AllowSigned),
 		"backup-storage":     c.BackupStorage,
 		"heartbeat-interval": c.Intervals.Heartbeat.String(),
+		"kube-agent-chart":   cmp.Or(c.KubeAgentChart, helm.DefaultChart),
+		"kube-agent-image":   cmp.Or(c.KubeAgentImage, helm.DefaultImage),
 		"no-resolve-images":  fmt.Sprint(c.NoResolveImages),
 		"oidc-issuer":        oidc.Issuer,
 		"oidc-client-id":     oidc.ClientID,

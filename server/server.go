@@ -132,6 +132,7 @@ func open(ctx context.Context, cfg Config, certificate *pki.ExternalCertificate)
 		Stopping:            s.stopping,
 		AuditCheckpointFile: filepath.Join(cfg.DataDir, audit.CheckpointFile),
 		Version:             cfg.Version,
+		KubeAgent:           cfg.kubeAgent,
 		AgentBinaryDirs:     cfg.AgentBinaryDirs,
 		AgentURL:            cfg.AgentURL,
 		PublicURL:           cfg.PublicURL,

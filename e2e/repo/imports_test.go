@@ -16,7 +16,7 @@ import (
 var layers = map[string][][]string{
 	"server": {
 		{"bus", "admission"},
-		{"store", "stream", "trace", "metric", "nudge", "blob", "compose", "pack", "plan", "scheduler"},
+		{"store", "stream", "trace", "metric", "nudge", "blob", "compose", "pack", "plan", "scheduler", "helm"},
 		{"event", "pki", "idempotency", "volume", "fleetpause", "storage"},
 		{"auth", "audit", "vault", "rest", "membership"},
 		{"presence", "file", "transfer", "image", "registry", "signin", "notify", "git", "release"},
@@ -99,6 +99,7 @@ var moduleImporters = map[string][]string{
 	"github.com/distribution/distribution/v3": {"server/internal/registry"},
 	"github.com/distribution/reference": {
 		"server/internal/image", "server/internal/mirror", "agent/internal/docker", "agent/internal/dockerfile",
+		"server/internal/helm",
 	},
 	"github.com/dustin/go-humanize": {
 		"server/internal/console/...", "agent/internal/postgres", "agent/internal/registry", "agent/internal/docker",

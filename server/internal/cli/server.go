@@ -17,6 +17,7 @@ import (
 	"github.com/beckon-fleet/beckon/server"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/database"
+	"github.com/beckon-fleet/beckon/server/internal/helm"
 	urfave "github.com/urfave/cli/v2"
 )
 
@@ -127,6 +128,16 @@ func advancedServerFlags() []urfave.Flag {
 			Value: database.DefaultImage,
 			Usage: "Image `TEMPLATE` for new managed databases; {version} stands for the major version",
 		},
+		&urfave.StringFlag{
+			Name:        "kube-agent-chart",
+			DefaultText: "the chart of this release",
+			Usage:       "Helm `CHART` for connecting Kubernetes clusters: an oci:// reference, a URL or a path",
+		},
+		&urfave.StringFlag{
+			Name:  "kube-agent-image",
+			Value: helm.DefaultImage,
+			Usage: "`IMAGE` of the Kubernetes agent; without a tag or digest, the chart's version is used",
+		},
 		&urfave.DurationFlag{
 			Name:  "reschedule-after",
 			Value: controller.DefaultRescheduleAfter,
@@ -231,6 +242,10 @@ func checkServerFlags(c *urfave.Context) error {
 		return cmdline.Usagef(
 			"--postgres-image: %q must contain {version} (example: mirror.example.com/postgres:{version})", image)
 	}
+	_, err = helm.ParseSource(c.String("kube-agent-chart"), c.String("kube-agent-image"), version.String())
+	if err != nil {
+		return cmdline.Usagef("--kube-agent-chart or --kube-agent-image: %v", err)
+	}
 	if c.Duration("shutdown-delay") < 0 {
 		return cmdline.Usagef("--shutdown-delay must not be negative")
 	}
@@ -300,6 +315,8 @@ func runServer(c *urfave.Context) error {
 		OTLPEndpoint:    c.String("otlp-endpoint"),
 		RescheduleAfter: c.Duration("reschedule-after"),
 		PostgresImage:   c.String("postgres-image"),
+		KubeAgentChart:  c.String("kube-agent-chart"),
+		KubeAgentImage:  c.String("kube-agent-image"),
 		RetentionDays:   c.Int("retention-days"),
 		RetentionRows:   c.Int("retention-rows"),
 		Log:             log,

@@ -56,6 +56,7 @@ func (s *Service) Approve(ctx context.Context, req api.ApproveNodeRequest) (n ap
 // approvalAttempt holds the data needed to check an approval code.
 type approvalAttempt struct {
 	nodeID, nodeName string
+	kind             api.NodeKind
 	remaining        int // attempts left after this one
 	codeHash         []byte
 	joinKey          ed25519.PublicKey // the identity key the node joined with
@@ -79,7 +80,7 @@ func (s *Service) countAttempt(ctx context.Context, ref string) (a approvalAttem
 		if err := checkApproverScope(tx, n, auth.OperatorFrom(ctx).Scope); err != nil {
 			return err
 		}
-		a = approvalAttempt{nodeID: n.ID, nodeName: n.Name}
+		a = approvalAttempt{nodeID: n.ID, nodeName: n.Name, kind: n.Kind}
 		var hash, key string
 		err = tx.QueryRow(`
 			UPDATE nodes SET approval_attempts = approval_attempts + 1 WHERE id = $1 AND approval_attempts < $2
@@ -87,7 +88,7 @@ func (s *Service) countAttempt(ctx context.Context, ref string) (a approvalAttem
 			n.ID, api.MaxApprovalAttempts).Scan(&a.remaining, &hash, &key)
 		if errors.Is(err, sql.ErrNoRows) {
 			return api.Errorf(api.ApprovalLocked,
-				"node %s is locked after %d wrong codes; revoke it and join the machine again with a new token",
+				"node %s is locked after %d wrong codes; revoke it and join it again with a new token",
 				n.Name, api.MaxApprovalAttempts)
 		}
 		if err != nil {
@@ -143,6 +144,9 @@ func (s *Service) rejectCode(ctx context.Context, a approvalAttempt) error {
 	if err != nil {
 		return err
 	}
+	if a.kind == api.NodeKindKubernetes {
+		return api.Errorf(api.ApprovalCodeWrong, "cluster %s; the code is in the log of the agent's pod", message)
+	}
 	return api.Errorf(api.ApprovalCodeWrong,
 		"node %s; to see the code, check the agent's log or run `beckon-agent status` on the node", message)
 }
@@ -172,6 +176,11 @@ func (s *Service) activate(tx *store.Tx, id string) error {
 	}
 	if !updated {
 		return notAwaitingError(n)
+	}
+	if n.Kind == api.NodeKindKubernetes {
+		if err := inheritScope(tx, id, replacedID); err != nil {
+			return err
+		}
 	}
 	tx.AfterCommit(func() { s.hub.Nudge(id) })
 	message := name + " was approved"
@@ -207,6 +216,10 @@ func planActivation(tx *store.Tx, id string) (name, replacedID string, err error
 }
 
 func notAwaitingError(n node.Row) error {
+	if n.Status == api.StatusPending && n.Kind == api.NodeKindKubernetes {
+		return api.Errorf(api.NotAwaitingApproval,
+			"cluster %s is pending; run its Helm command first to get the approval code", n.Name)
+	}
 	if n.Status == api.StatusPending {
 		return api.Errorf(api.NotAwaitingApproval,
 			"node %s is pending; run its join command on the machine first to get the approval code", n.Name)

@@ -12,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/access"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
+	"github.com/beckon-fleet/beckon/server/internal/helm"
 	"github.com/beckon-fleet/beckon/server/internal/mesh"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
@@ -37,7 +38,8 @@ type Config struct {
 	Releases   *release.Service
 	Clock      func() time.Time
 	Log        *slog.Logger
-	AgentURL   string // server URL shown in join commands
+	AgentURL   string      // server URL shown in join commands
+	KubeAgent  helm.Source // chart and image in Helm commands
 }
 
 // Service adds nodes to the fleet and removes them.
@@ -56,6 +58,7 @@ type Service struct {
 	clock      func() time.Time
 	log        *slog.Logger
 	agentURL   string
+	kubeAgent  helm.Source
 
 	approveMu sync.Mutex // serializes approvals, because hashing a code takes 64 MiB
 }
@@ -66,6 +69,7 @@ func New(cfg Config) *Service {
 		store: cfg.Store, hub: cfg.Hub, authority: cfg.Authority, presence: cfg.Presence,
 		nodes: cfg.Nodes, commands: cfg.Commands, clock: cfg.Clock, log: cfg.Log, agentURL: cfg.AgentURL,
 		secrets: cfg.Secrets, access: cfg.Access, mesh: cfg.Mesh, controller: cfg.Controller, releases: cfg.Releases,
+		kubeAgent: cfg.KubeAgent,
 	}
 }
 

@@ -1,6 +1,7 @@
 package enroll
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/x509"
@@ -54,6 +55,7 @@ type joinAttempt struct {
 // joinToken is a row of the join_tokens table.
 type joinToken struct {
 	id, nodeID                     string
+	kind                           api.NodeKind
 	replaces                       string   // ID of the node to replace, if any
 	usedKeyHash                    string   // of the identity key that used the token
 	ca                             seal.Pin // the CA fingerprint in the join command
@@ -94,12 +96,13 @@ func tokenError(code api.Code, problem string) error {
 func (j *joinAttempt) consumeToken(tx *store.Tx) (retry bool, err error) {
 	t := &j.token
 	err = tx.QueryRow(`
-		SELECT id, node_id, replaces, machine_reuse, auto_approve, ca_sha256,
+		SELECT id, node_id, kind, replaces, machine_reuse, auto_approve, ca_sha256,
 			expires_at, used_at, used_key, revoked_at
 		FROM join_tokens WHERE hash = $1`, auth.TokenHash(j.req.Token)).
-		Scan(&t.id, &t.nodeID, &t.replaces, &t.allowMachineReuse, &t.autoApprove, &t.ca,
+		Scan(&t.id, &t.nodeID, &t.kind, &t.replaces, &t.allowMachineReuse, &t.autoApprove, &t.ca,
 			&t.expiresAt, &t.usedAt, &t.usedKeyHash, &t.revokedAt)
 	now, keyHash := tx.Now.UnixMilli(), seal.KeyHash(j.key)
+	kind := cmp.Or(j.req.Kind, api.NodeKindMachine)
 	formatTime := func(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
@@ -114,6 +117,9 @@ func (j *joinAttempt) consumeToken(tx *store.Tx) (retry bool, err error) {
 		return false, tokenError(api.TokenInvalid, "was revoked")
 	case now >= t.expiresAt:
 		return false, tokenError(api.TokenExpired, "expired at "+formatTime(t.expiresAt))
+	case kind != t.kind:
+		return false, api.Errorf(api.WrongNodeKind, "this join token is for a %s, not a %s; %s",
+			kindNames[t.kind], kindNames[kind], tokenHint(kind))
 	}
 	updated, err := tx.ExecAffected(`
 		UPDATE join_tokens SET used_at = $2, used_key = $3 WHERE id = $1 AND used_at = 0`,
@@ -131,13 +137,14 @@ func (j *joinAttempt) consumeToken(tx *store.Tx) (retry bool, err error) {
 // that is being replaced is revoked only when its replacement becomes active.
 func (j *joinAttempt) admit(tx *store.Tx) error {
 	status, message := api.StatusActive, "joined"
+	var approval []byte // stored until the node is approved
 	switch {
 	case !j.token.autoApprove && len(j.req.Approval) == 0:
 		return api.Errorf(api.ApprovalRequired,
 			"this token requires approval, but the request has no approval code hash (field \"approval\"); "+
 				"if the agent cannot provide one, create a token with --auto-approve")
 	case !j.token.autoApprove:
-		status, message = api.StatusAwaiting, "joined and is awaiting approval"
+		status, message, approval = api.StatusAwaiting, "joined and is awaiting approval", j.req.Approval
 	case j.token.replaces != "":
 		if err := j.remove(tx, j.token.replaces, api.StatusRevoked, "node_replaced"); err != nil {
 			return err
@@ -171,12 +178,17 @@ func (j *joinAttempt) admit(tx *store.Tx) error {
 		WHERE id = $1`,
 		j.token.nodeID, name, store.JSON(labels), j.req.MachineID, uniqueMachineID, j.req.Hostname,
 		j.req.OS, j.req.Arch, j.req.AgentVersion, j.req.Tier, tx.Now.UnixMilli(), status,
-		encode(j.req.Approval), encode(spki), j.token.ca, hasAgentLabels)
+		encode(approval), encode(spki), j.token.ca, hasAgentLabels)
 	if err != nil {
 		return fmt.Errorf("admit node: %w", err)
 	}
 	if !updated {
 		return tokenError(api.TokenInvalid, "belongs to a deleted node")
+	}
+	if j.token.kind == api.NodeKindKubernetes && status == api.StatusActive {
+		if err := inheritScope(tx, j.token.nodeID, j.token.replaces); err != nil {
+			return err
+		}
 	}
 	return event.Record(tx, api.Event{Kind: "node_joined", NodeID: j.token.nodeID, Message: name + " " + message})
 }
@@ -192,16 +204,23 @@ func checkNotEnrolled(tx *store.Tx, machineID, priorNodeID, replacedID string) e
 		return nil
 	}
 	var id, name string
+	var kind api.NodeKind
 	err := tx.QueryRow(`
-		SELECT id, name FROM nodes
+		SELECT id, name, kind FROM nodes
 		WHERE status = 'active' AND id <> $3
 			AND (($1 <> '' AND machine_lock = $1) OR ($1 = '' AND id = $2))
-		LIMIT 1`, machineID, priorNodeID, replacedID).Scan(&id, &name)
+		LIMIT 1`, machineID, priorNodeID, replacedID).Scan(&id, &name, &kind)
 	if errors.Is(err, sql.ErrNoRows) {
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("find node by machine ID: %w", err)
+	}
+	if kind == api.NodeKindKubernetes {
+		return api.Errorf(api.MachineEnrolled,
+			"this cluster is already connected as %s (%s); to join it again, run the command from "+
+				"`beckon token create --kubernetes --replaces %[1]s`; a second agent in one cluster needs a "+
+				"token with --allow-machine-reuse", name, id)
 	}
 	return api.Errorf(api.MachineEnrolled,
 		"this machine is already enrolled as node %s (%s); to join it again, use a token from "+

@@ -44,6 +44,9 @@ func generateName(tx *store.Tx, token joinToken, hostname string) (string, error
 			return "", fmt.Errorf("read replaced node: %w", err)
 		}
 	}
+	if name == "" && token.kind == api.NodeKindKubernetes {
+		return "cluster-" + suffix, nil
+	}
 	if name == "" {
 		return "node-" + suffix, nil
 	}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/idempotency"
@@ -30,7 +29,7 @@ func (s *Service) CreateToken(
 		ttl = time.Duration(req.ExpiresInS) * time.Second
 	}
 	err = idempotency.Mutate(ctx, s.store, &res, func(tx *store.Tx) error {
-		replacedID, err := resolveReplaced(tx, req.Replaces)
+		replacedID, err := resolveReplaced(tx, req.Replaces, req.Kind())
 		if err != nil {
 			return err
 		}
@@ -51,7 +50,13 @@ func (s *Service) CreateToken(
 		if err != nil {
 			return fmt.Errorf("store join token: %w", err)
 		}
-		if res, err = s.tokenResponse(tx, t, token, pin); err != nil {
+		res = api.CreatedJoinToken{JoinToken: t, Token: token, CASHA256: string(pin)}
+		if req.Kubernetes != nil {
+			if res.Kubernetes, err = prepareCluster(tx, nodeID, replacedID, *req.Kubernetes); err != nil {
+				return err
+			}
+		}
+		if err := s.addCommands(tx, &res, replacedID); err != nil {
 			return err
 		}
 		return event.Record(tx, api.Event{Kind: "join_token_created", NodeID: nodeID, Subject: t.ID})
@@ -72,18 +77,21 @@ func (s *Service) ReissueToken(ctx context.Context, first api.CreatedJoinToken) 
 	token, hash := auth.NewToken(auth.JoinPrefix)
 	pin := s.authority.Pin()
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
-		updated, err := tx.ExecAffected(`
+		var replacedID string
+		err := tx.QueryRow(`
 			UPDATE join_tokens SET hash = $2, ca_sha256 = $4
-			WHERE id = $1 AND used_at = 0 AND revoked_at = 0 AND expires_at > $3`,
-			first.ID, hash, tx.Now.UnixMilli(), pin)
-		if err != nil {
-			return fmt.Errorf("replace join token: %w", err)
-		}
-		if !updated {
+			WHERE id = $1 AND used_at = 0 AND revoked_at = 0 AND expires_at > $3 RETURNING replaces`,
+			first.ID, hash, tx.Now.UnixMilli(), pin).Scan(&replacedID)
+		if errors.Is(err, sql.ErrNoRows) {
 			return api.Errorf(api.TokenUsed,
 				"the token created with this idempotency key is used, revoked or expired and cannot be reissued")
 		}
-		if res, err = s.tokenResponse(tx, first.JoinToken, token, pin); err != nil {
+		if err != nil {
+			return fmt.Errorf("replace join token: %w", err)
+		}
+		res = first
+		res.Token, res.CASHA256 = token, string(pin)
+		if err := s.addCommands(tx, &res, replacedID); err != nil {
 			return err
 		}
 		return event.Record(tx, api.Event{Kind: "join_token_replaced", NodeID: first.NodeID, Subject: first.ID})
@@ -91,18 +99,19 @@ func (s *Service) ReissueToken(ctx context.Context, first api.CreatedJoinToken) 
 	return res, err
 }
 
-func (s *Service) tokenResponse(
-	tx *store.Tx, t api.JoinToken, token string, pin seal.Pin,
-) (api.CreatedJoinToken, error) {
-	flags := fmt.Sprintf("--url %s --token %s --ca-sha256 %s", shellWord(s.agentURL), token, pin)
-	install, err := s.releases.InstallCommand(tx, flags, t.ExpiresAt)
-	return api.CreatedJoinToken{
-		JoinToken: t, Token: token, CASHA256: string(pin), URL: s.agentURL,
-		Command: "beckon-agent join " + flags, InstallCommand: install,
-	}, err
+// addCommands adds the server's URL and the commands that use the token to res.
+func (s *Service) addCommands(tx *store.Tx, res *api.CreatedJoinToken, replacedID string) (err error) {
+	res.URL = s.agentURL
+	if res.Kubernetes != nil {
+		return s.addHelmCommand(tx, res, replacedID != "")
+	}
+	flags := fmt.Sprintf("--url %s --token %s --ca-sha256 %s", shellWord(res.URL), res.Token, res.CASHA256)
+	res.Command = "beckon-agent join " + flags
+	res.InstallCommand, err = s.releases.InstallCommand(tx, flags, res.ExpiresAt)
+	return err
 }
 
-var plainWord = regexp.MustCompile(`^[\w:/.-]+$`)
+var plainWord = regexp.MustCompile(`^[\w:/.@+=-]+$`)
 
 // shellWord quotes s if a shell could interpret it, like the brackets of an IPv6 URL.
 func shellWord(s string) string {
@@ -114,16 +123,31 @@ func shellWord(s string) string {
 
 // resolveReplaced returns the ID of the node to replace, or "" if ref is empty. The
 // node may already be removed, so that its machine can still take over its databases.
-func resolveReplaced(tx *store.Tx, ref string) (string, error) {
+func resolveReplaced(tx *store.Tx, ref string, kind api.NodeKind) (string, error) {
 	if ref == "" {
 		return "", nil
 	}
 	n, err := node.Find(tx, ref)
-	if err == nil && (n.Status == api.StatusPending || n.Status == api.StatusAwaiting) {
+	switch {
+	case err != nil:
+	case n.Kind != kind:
+		err = api.Errorf(api.WrongNodeKind, "%s is a %s and can only be replaced by one; %s",
+			n.Name, kindNames[n.Kind], tokenHint(n.Kind))
+	case n.Status == api.StatusPending, n.Status == api.StatusAwaiting:
 		err = api.Errorf(api.NodeInactive,
 			"node %s has status %s; a node that was never active cannot be replaced", n.Name, n.Status)
 	}
 	return n.ID, err
+}
+
+var kindNames = map[api.NodeKind]string{api.NodeKindMachine: "machine", api.NodeKindKubernetes: "Kubernetes cluster"}
+
+// tokenHint explains how to get a token for a kind of node.
+func tokenHint(kind api.NodeKind) string {
+	if kind == api.NodeKindKubernetes {
+		return "create a token with `beckon token create --kubernetes`"
+	}
+	return "create a token without --kubernetes"
 }
 
 func createPendingNode(tx *store.Tx, req api.CreateJoinTokenRequest) (id, name string, err error) {

@@ -15,6 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/backup"
 	"github.com/beckon-fleet/beckon/server/internal/blob"
+	"github.com/beckon-fleet/beckon/server/internal/helm"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
@@ -119,6 +120,10 @@ func open(t *testing.T, url, dir string, clock *Clock) *Fleet {
 	if err := blobs.Init(); err != nil {
 		t.Fatal(err)
 	}
+	kubeAgent, err := helm.ParseSource("", "", "1.2.3")
+	if err != nil {
+		t.Fatal(err)
+	}
 	images := blob.DirBucket(filepath.Join(dir, "registry"))
 	f := &Fleet{Clock: clock, Store: st, Authority: authority, dir: dir, Config: wiring.Config{
 		Store:         st,
@@ -136,6 +141,7 @@ func open(t *testing.T, url, dir string, clock *Clock) *Fleet {
 		Log:                 slog.New(slog.DiscardHandler),
 		AuditCheckpointFile: filepath.Join(t.TempDir(), "checkpoint"),
 		AgentURL:            "https://server:8443",
+		KubeAgent:           kubeAgent,
 		HeartbeatInterval:   api.HeartbeatInterval,
 		Protocol:            api.Supported,
 	}}

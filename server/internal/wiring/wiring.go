@@ -28,6 +28,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/git"
 	"github.com/beckon-fleet/beckon/server/internal/heartbeat"
+	"github.com/beckon-fleet/beckon/server/internal/helm"
 	"github.com/beckon-fleet/beckon/server/internal/history"
 	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/image"
@@ -80,8 +81,9 @@ type Config struct {
 	MaxFileSize         int64  // in bytes; 0 means api.MaxFile
 	AuditCheckpointFile string
 
-	Version         string   // of the server
-	AgentBinaryDirs []string // searched for bundled agent binaries; may be empty
+	Version         string      // of the server
+	KubeAgent       helm.Source // chart and image in Helm commands
+	AgentBinaryDirs []string    // searched for bundled agent binaries; may be empty
 
 	AgentURL          string             // server URL shown in join commands
 	PublicURL         string             // origin of the console, without a trailing slash; may be empty
@@ -214,6 +216,7 @@ func New(cfg Config) (*Services, error) {
 		Store: st, Hub: hub, Authority: authority, Presence: s.Presence, Nodes: s.Nodes,
 		Commands: s.Commands, Clock: cfg.Clock, Log: cfg.Log, AgentURL: cfg.AgentURL,
 		Secrets: s.Secrets, Access: s.Access, Mesh: s.Mesh, Controller: s.Controller, Releases: s.Releases,
+		KubeAgent: cfg.KubeAgent,
 	})
 	return s, nil
 }

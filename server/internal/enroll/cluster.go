@@ -1,0 +1,148 @@
+package enroll
+
+import (
+	"cmp"
+	"database/sql"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/helm"
+	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// clusterRecord holds what a cluster passes on to its successor.
+type clusterRecord struct {
+	name     string
+	maxTier  *int // of the Helm release; nil before the join
+	settings api.Settings
+	info     api.KubernetesInfo
+}
+
+// loadCluster returns the zero value if there is no node with the ID.
+func loadCluster(tx *store.Tx, id string) (c clusterRecord, err error) {
+	err = tx.QueryRow(`SELECT name, tier, settings, kubernetes FROM nodes WHERE id = $1`, id).
+		Scan(&c.name, &c.maxTier, store.JSON(&c.settings), store.JSON(&c.info))
+	if err != nil && !errors.Is(err, sql.ErrNoRows) {
+		return c, fmt.Errorf("read cluster: %w", err)
+	}
+	return c, nil
+}
+
+// prepareCluster sets the scope of a token's pending cluster, and returns the
+// requested Helm values with defaults applied. replacedID may be empty.
+func prepareCluster(
+	tx *store.Tx, id, replacedID string, requested api.KubernetesInstall,
+) (*api.KubernetesInstall, error) {
+	replaced, err := loadCluster(tx, replacedID)
+	if err != nil {
+		return nil, err
+	}
+	install := &api.KubernetesInstall{
+		Tier:      cmp.Or(requested.Tier, replaced.maxTier, new(api.KubeTierWorkloads)),
+		Namespace: cmp.Or(requested.Namespace, replaced.info.Namespace, api.DefaultKubeNamespace),
+		Release:   cmp.Or(requested.Release, replaced.info.Release, api.DefaultKubeRelease),
+	}
+	// The replaced agent chose these values, and an operator will run the command.
+	if err := install.Validate(); err != nil {
+		return nil, api.Errorf(api.Invalid, "cluster %s reported an invalid namespace or Helm release name; "+
+			"specify them in the request", replaced.name).WithCause(err)
+	}
+	limit := replaced.settings
+	if *install.Tier < api.KubeTierWorkloads {
+		// Whoever runs the command could raise access.tier.
+		limit = narrowScope(limit, api.Settings{Tier: install.Tier})
+	}
+	_, err = limitScope(tx, id, limit)
+	return install, err
+}
+
+// inheritScope limits a cluster that is becoming active to the scope of its
+// predecessor, so that joining again never widens what is collected. Without a
+// replaced cluster, the predecessor is the last approved one that had the same
+// machine ID and has not been deleted.
+func inheritScope(tx *store.Tx, id, replacedID string) error {
+	if replacedID == "" {
+		err := tx.QueryRow(`
+			SELECT p.id FROM nodes n JOIN nodes p ON p.machine_id = n.machine_id AND p.kind = n.kind
+			WHERE n.id = $1 AND n.machine_id <> ''
+				AND p.status IN ('revoked', 'left') AND p.approval_hash = '' AND NOT p.deleted
+			ORDER BY p.revoked_at DESC, p.id DESC LIMIT 1`, id).Scan(&replacedID)
+		if errors.Is(err, sql.ErrNoRows) {
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("find previous cluster: %w", err)
+		}
+	}
+	previous, err := loadCluster(tx, replacedID)
+	if err != nil {
+		return err
+	}
+	if narrowed, err := limitScope(tx, id, previous.settings); err != nil || !narrowed {
+		return err
+	}
+	return event.Record(tx, api.Event{
+		Kind: "settings_stored", NodeID: id, Message: "inherited the inventory scope of " + previous.name,
+	})
+}
+
+// limitScope narrows the scope of a cluster that has no inventory yet, and reports
+// whether that changed it.
+func limitScope(tx *store.Tx, id string, limit api.Settings) (narrowed bool, err error) {
+	c, err := loadCluster(tx, id)
+	if err != nil {
+		return false, err
+	}
+	settings := narrowScope(c.settings, limit)
+	if settings.InventoryScope(api.KubeTierWorkloads).Equal(c.settings.InventoryScope(api.KubeTierWorkloads)) {
+		return false, nil
+	}
+	if err := settings.Validate(); err != nil { // the lists may have grown too long
+		return false, err
+	}
+	node.Invalidate(tx, id)
+	if _, err := tx.Exec(`UPDATE nodes SET settings = $2 WHERE id = $1`, id, store.JSON(settings)); err != nil {
+		return false, fmt.Errorf("store inventory scope: %w", err)
+	}
+	return true, nil
+}
+
+// narrowScope returns s with the intersection of its scope and that of limit.
+func narrowScope(s, limit api.Settings) api.Settings {
+	s.Tier = s.EffectiveTier(limit.Tier)
+	s.PausedCollectors = union(s.PausedCollectors, limit.PausedCollectors)
+	s.ExcludedNamespaces = union(s.ExcludedNamespaces, limit.ExcludedNamespaces)
+	return s
+}
+
+func union[S ~string](a, b []S) []S {
+	all := slices.Concat(a, b)
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// addHelmCommand completes the response for a cluster's token. If upgrade is true,
+// the command also works if the release exists.
+func (s *Service) addHelmCommand(tx *store.Tx, res *api.CreatedJoinToken, upgrade bool) error {
+	install := helm.Install{
+		Namespace: res.Kubernetes.Namespace, Release: res.Kubernetes.Release, Tier: *res.Kubernetes.Tier,
+		ServerURL: res.URL, CASHA256: res.CASHA256, Token: res.Token, Upgrade: upgrade,
+	}
+	args := s.kubeAgent.Command(install)
+	for i, arg := range args {
+		args[i] = shellWord(arg)
+	}
+	res.Command, res.Warnings = strings.Join(args, " "), s.kubeAgent.Warnings(install)
+
+	c, err := loadCluster(tx, res.NodeID)
+	if tier := c.settings.Tier; tier != nil && *tier < install.Tier {
+		res.Warnings = append(res.Warnings, fmt.Sprintf("the cluster inherits access tier %d from the one that "+
+			"it replaces; to raise the tier after it has joined, use `beckon cluster update`", *tier))
+	}
+	return err
+}
