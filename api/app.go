@@ -135,7 +135,7 @@ type AppRequest struct {
 var PutApp = Endpoint[PutAppRequest, PutAppResponse]{
 	Method: http.MethodPut, Path: "/api/v1/apps/{app}", Scope: ScopeDeploy,
 	AltStatuses:           []int{http.StatusCreated},
-	Errors:                []Code{NotFound, SecretMissing, SecretNotAllowed, SecretsTooLarge},
+	Errors:                []Code{NotFound, WrongNodeKind, SecretMissing, SecretNotAllowed, SecretsTooLarge},
 	AllowAppLimitedTokens: true,
 }
 
@@ -320,7 +320,7 @@ var DeployApp = Endpoint[DeployAppRequest, DeployAppResponse]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/deployments", Scope: ScopeDeploy, Status: http.StatusCreated,
 	AltStatuses: []int{http.StatusOK, http.StatusAccepted},
 	Errors: []Code{
-		NotFound, FileMissing, NoNodeMatches, NoEligibleNode, NodeInactive,
+		NotFound, FileMissing, NoNodeMatches, NoEligibleNode, NodeInactive, WrongNodeKind,
 		TierTooLow, SecretMissing, SecretNotAllowed, SecretsTooLarge, NoEncryptionKey,
 		CapabilityMissing, RouteConflict,
 	},
@@ -336,7 +336,7 @@ var RollbackApp = Endpoint[RollbackAppRequest, DeployAppResponse]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/rollback", Scope: ScopeDeploy, Status: http.StatusCreated,
 	AltStatuses: []int{http.StatusOK, http.StatusAccepted},
 	Errors: []Code{
-		NotFound, NoEarlierRevision, FileMissing, NoNodeMatches, NoEligibleNode, NodeInactive,
+		NotFound, NoEarlierRevision, FileMissing, NoNodeMatches, NoEligibleNode, NodeInactive, WrongNodeKind,
 		TierTooLow, SecretMissing, SecretNotAllowed, SecretsTooLarge, NoEncryptionKey,
 		CapabilityMissing, RouteConflict,
 	},

@@ -194,7 +194,7 @@ type BackupVolumeRequest struct {
 // volume with a backup. It creates the volume if necessary.
 var RestoreVolume = Endpoint[RestoreVolumeRequest, OperationResponse]{
 	Method: http.MethodPost, Path: "/api/v1/volumes/restore", Scope: ScopeAdmin,
-	AltStatuses: []int{http.StatusAccepted}, Errors: operationErrors,
+	AltStatuses: []int{http.StatusAccepted}, Errors: append([]Code{WrongNodeKind}, operationErrors...),
 }
 
 // RestoreVolumeRequest holds the parameters of [RestoreVolume]. The node, app and

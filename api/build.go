@@ -202,7 +202,7 @@ var GetNodeBuilder = Endpoint[NodeRequest, Builder]{
 // PutNodeBuilder replaces a node's builder settings. Running builds are unaffected.
 var PutNodeBuilder = Endpoint[PutNodeBuilderRequest, Builder]{
 	Method: http.MethodPut, Path: "/api/v1/nodes/{node}/builder", Scope: ScopeAdmin,
-	Errors: []Code{NotFound, NodeInactive, TierTooLow, CapabilityMissing},
+	Errors: []Code{NotFound, NodeInactive, WrongNodeKind, TierTooLow, CapabilityMissing},
 }
 
 // PutNodeBuilderRequest holds a node's new builder settings.

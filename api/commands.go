@@ -167,7 +167,7 @@ type ResultResponse struct {
 var SendCommand = Endpoint[SendCommandRequest, SendCommandResponse]{
 	Method: http.MethodPost, Path: "/api/v1/commands", Scope: ScopeDeploy, Status: http.StatusCreated,
 	AltStatuses: []int{http.StatusOK, http.StatusAccepted},
-	Errors:      []Code{NotFound, NodeInactive, TierTooLow, CapabilityMissing},
+	Errors:      []Code{NotFound, NodeInactive, WrongNodeKind, TierTooLow, CapabilityMissing},
 }
 
 // SendCommandRequest describes a command and its target node.

@@ -80,7 +80,8 @@ const (
 // CreateDatabase places a new database on a node and starts it.
 var CreateDatabase = Endpoint[CreateDatabaseRequest, OperationResponse]{
 	Method: http.MethodPost, Path: "/api/v1/databases", Scope: ScopeDeploy,
-	AltStatuses: []int{http.StatusAccepted}, Errors: append([]Code{NameTaken, NoEligibleNode}, operationErrors...),
+	AltStatuses: []int{http.StatusAccepted},
+	Errors:      append([]Code{NameTaken, NoEligibleNode, WrongNodeKind}, operationErrors...),
 }
 
 // CreateDatabaseRequest describes a new database.

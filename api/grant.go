@@ -48,7 +48,7 @@ const (
 // 750 KiB.
 var CreateGrant = Endpoint[CreateGrantRequest, Grant]{
 	Method: http.MethodPost, Path: "/api/v1/access", Scope: ScopeAdmin, Status: http.StatusCreated,
-	Errors: []Code{NotFound, NodeInactive},
+	Errors: []Code{NotFound, NodeInactive, WrongNodeKind},
 }
 
 // CreateGrantRequest describes a new grant. At least one of nodes, labels and

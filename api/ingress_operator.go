@@ -36,7 +36,7 @@ type NodeIngress struct {
 // the outcome. Disabling it on a mesh gateway fails with [Conflict].
 var PutNodeIngress = Endpoint[PutNodeIngressRequest, NodeIngress]{
 	Method: http.MethodPut, Path: "/api/v1/nodes/{node}/ingress", Scope: ScopeAdmin,
-	Errors: []Code{NotFound, NodeInactive, TierTooLow, CapabilityMissing, Conflict, TooLarge},
+	Errors: []Code{NotFound, NodeInactive, WrongNodeKind, TierTooLow, CapabilityMissing, Conflict, TooLarge},
 }
 
 // PutNodeIngressRequest is the complete set of a node's ingress settings.

@@ -156,7 +156,7 @@ func SanitizeLogLine(raw []byte) string {
 var GetAppLogs = RawEndpoint{
 	Method: http.MethodGet, Path: "/api/v1/apps/{app}/logs", Scope: ScopeRead,
 	ContentType: "text/plain", AltContentTypes: []string{"application/x-ndjson", "text/event-stream"},
-	Params: AppLogsRequest{}, Errors: []Code{NotFound, NodeInactive},
+	Params: AppLogsRequest{}, Errors: []Code{NotFound, NodeInactive, WrongNodeKind},
 	AllowAppLimitedTokens: true,
 }
 

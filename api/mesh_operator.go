@@ -107,7 +107,7 @@ type NodeMesh struct {
 // shows the outcome.
 var PutNodeMesh = Endpoint[PutNodeMeshRequest, NodeMesh]{
 	Method: http.MethodPut, Path: "/api/v1/nodes/{node}/mesh", Scope: ScopeAdmin,
-	Errors: []Code{NotFound, NodeInactive, TierTooLow, CapabilityMissing, Conflict, TooLarge},
+	Errors: []Code{NotFound, NodeInactive, WrongNodeKind, TierTooLow, CapabilityMissing, Conflict, TooLarge},
 }
 
 // PutNodeMeshRequest is the complete set of a node's mesh settings.

@@ -48,7 +48,7 @@ const (
 // background.
 var UpdateNode = Endpoint[UpdateNodeRequest, NodeUpdate]{
 	Method: http.MethodPatch, Path: "/api/v1/nodes/{node}", Scope: ScopeDeploy,
-	Errors: []Code{NotFound, NodeInactive, NameTaken, SecretsTooLarge, TooLarge},
+	Errors: []Code{NotFound, NodeInactive, WrongNodeKind, NameTaken, SecretsTooLarge, TooLarge},
 }
 
 // UpdateNodeRequest describes changes to a node. Omitted fields are unchanged.

@@ -130,7 +130,7 @@ type SecretValue struct {
 var SetSecret = Endpoint[SetSecretRequest, SetSecretResponse]{
 	Method: http.MethodPost, Path: "/api/v1/secrets/{secret}", Scope: ScopeAdmin,
 	AltStatuses: []int{http.StatusCreated},
-	Errors:      []Code{NotFound, NodeInactive, NoEncryptionKey, SecretsTooLarge},
+	Errors:      []Code{NotFound, NodeInactive, WrongNodeKind, NoEncryptionKey, SecretsTooLarge},
 }
 
 // SetSecretRequest describes changes to a secret set. Omitted fields and values

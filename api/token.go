@@ -41,8 +41,9 @@ type CreateJoinTokenRequest struct {
 // KubernetesInstall holds the values for the Helm command that installs the agent.
 type KubernetesInstall struct {
 	// Access tier: 0 (identity only), 1 (adds nodes, storage classes and ingress
-	// classes) or 2 (adds namespaces and the resources in them). Default: that of the
-	// cluster being replaced, or else 2.
+	// classes) or 2 (adds namespaces and the resources in them). The server enforces
+	// it even if the command is edited. Default: that of the cluster being replaced,
+	// or else 2.
 	Tier *int `json:"tier,omitempty" limit:"0..2"`
 	// Namespace of the Helm release. Default: that of the cluster being replaced,
 	// or else beckon.

@@ -89,7 +89,7 @@ type NodeUpgrade struct {
 var UpgradeAgents = Endpoint[UpgradeAgentsRequest, UpgradeAgentsResponse]{
 	Method: http.MethodPost, Path: "/api/v1/upgrades", Scope: ScopeAdmin,
 	Status: http.StatusCreated, AltStatuses: []int{http.StatusOK},
-	Errors: []Code{NotFound, NoNodeMatches, NoEligibleNode},
+	Errors: []Code{NotFound, WrongNodeKind, NoNodeMatches, NoEligibleNode},
 }
 
 // UpgradeAgentsRequest selects a release and the nodes to upgrade.
