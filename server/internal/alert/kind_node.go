@@ -29,6 +29,9 @@ func checkNode(tx *store.Tx, id string) (f finding, err error) {
 // nodeOffline detects approved nodes that have stopped sending heartbeats.
 type nodeOffline struct{}
 
+// clusterDetail marks the finding of a Kubernetes cluster.
+const clusterDetail = "Kubernetes cluster"
+
 func (nodeOffline) defaults() api.AlertRule {
 	return api.AlertRule{
 		Kind: api.AlertNodeOffline, Title: "Node offline", Enabled: true, DelayS: 120,
@@ -37,14 +40,18 @@ func (nodeOffline) defaults() api.AlertRule {
 }
 
 func (nodeOffline) scan(tx *store.Tx, _ api.AlertRule) (map[target]finding, error) {
-	rows, err := tx.Query(`SELECT id, name FROM nodes WHERE status = 'active' AND NOT online AND seen_at > 0`)
+	rows, err := tx.Query(`SELECT id, name, kind FROM nodes WHERE status = 'active' AND NOT online AND seen_at > 0`)
 	if err != nil {
 		return nil, err
 	}
 	found := map[target]finding{}
 	_, err = store.Collect(rows, func(row store.Scanner) (t target, err error) {
 		f := finding{status: failing}
-		err = row.Scan(&t.ID, &f.node)
+		var kind api.NodeKind
+		err = row.Scan(&t.ID, &f.node, &kind)
+		if kind == api.NodeKindKubernetes {
+			f.detail = clusterDetail
+		}
 		found[t] = f
 		return t, err
 	})
@@ -55,7 +62,11 @@ func (nodeOffline) check(tx *store.Tx, _ api.AlertRule, t target) (finding, erro
 	return checkNode(tx, t.ID)
 }
 
-func (nodeOffline) describe(a api.Alert, _ string) (summary, remedy string) {
+func (nodeOffline) describe(a api.Alert, detail string) (summary, remedy string) {
+	if detail == clusterDetail {
+		return fmt.Sprintf("Node %s is offline", a.Nodes[0]),
+			"This node is a Kubernetes cluster. Check the status and log of the agent's pod."
+	}
 	if a.NodeCount == 1 {
 		return fmt.Sprintf("Node %s is offline", a.Nodes[0]),
 			"Check the machine's power and network, then run `beckon-agent doctor` on it."

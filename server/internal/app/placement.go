@@ -15,18 +15,18 @@ import (
 )
 
 // choosePlacement returns the requested placement, or else the stored one, or
-// else the only active node.
+// else the only active machine.
 func choosePlacement(tx *store.Tx, requested, stored api.Placement) (api.Placement, error) {
 	switch {
 	case requested.Node != "":
-		_, err := node.Find(tx, requested.Node)
+		_, err := node.FindMachine(tx, requested.Node)
 		return requested, err
 	case !requested.IsEmpty():
 		return requested, nil
 	case !stored.IsEmpty():
 		return stored, nil
 	}
-	nodes, err := node.ListActive(tx)
+	nodes, err := node.ListActiveMachines(tx)
 	switch {
 	case err != nil:
 		return requested, err

@@ -131,7 +131,7 @@ func (s *Service) ListBuilders(
 // PutBuilder implements [api.PutNodeBuilder].
 func (q *Queue) PutBuilder(ctx context.Context, req api.PutNodeBuilderRequest) (b api.Builder, err error) {
 	err = idempotency.Mutate(ctx, q.cfg.Store, &b, func(tx *store.Tx) error {
-		n, err := node.Find(tx, req.Node)
+		n, err := node.FindMachine(tx, req.Node)
 		if err != nil {
 			return err
 		}

@@ -100,7 +100,7 @@ func (s *Service) RestoreVolume(ctx context.Context, req api.RestoreVolumeReques
 			return op, api.Errorf(api.NodeInactive,
 				"node %s, which took the backup, was removed; choose another one with --node", r.Subject.Node)
 		}
-		n, err := node.Find(tx, cmp.Or(req.Node, r.Subject.NodeID))
+		n, err := node.FindMachine(tx, cmp.Or(req.Node, r.Subject.NodeID))
 		if err != nil {
 			return op, err
 		}

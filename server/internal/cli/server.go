@@ -129,9 +129,9 @@ func advancedServerFlags() []urfave.Flag {
 			Usage: "Image `TEMPLATE` for new managed databases; {version} stands for the major version",
 		},
 		&urfave.StringFlag{
-			Name:        "kube-agent-chart",
-			DefaultText: "the chart of this release",
-			Usage:       "Helm `CHART` for connecting Kubernetes clusters: an oci:// reference, a URL or a path",
+			Name:  "kube-agent-chart",
+			Value: helm.DefaultChart,
+			Usage: "Helm `CHART` for connecting Kubernetes clusters: an oci:// reference, a URL or a path",
 		},
 		&urfave.StringFlag{
 			Name:  "kube-agent-image",
@@ -262,6 +262,10 @@ func checkServerFlags(c *urfave.Context) error {
 	return nil
 }
 
+func serverIntervals(c *urfave.Context) server.Intervals {
+	return server.Intervals{Heartbeat: c.Duration("heartbeat-interval"), StreamMaxAge: c.Duration("stream-max-age")}
+}
+
 func runServer(c *urfave.Context) error {
 	if err := checkServerFlags(c); err != nil {
 		return err
@@ -293,36 +297,34 @@ func runServer(c *urfave.Context) error {
 		agentURL = defaultAgentURL(listeners.Agents.Addr())
 	}
 	s, err := server.New(c.Context, server.Config{
-		DataDir:         c.String("data"),
-		Database:        c.String("database"),
-		AgentURL:        strings.TrimSuffix(agentURL, "/"),
-		AgentBinaryDirs: binaryDirs,
-		TLSNames:        listFlag(c, "tls-san"),
-		TLSCertFile:     c.String("tls-cert"),
-		TLSKeyFile:      c.String("tls-key"),
-		PublicURL:       publicURL,
-		OIDC:            oidc,
-		Version:         version.String(),
-		AllowSigned:     c.Bool("allow-signed"),
-		NoResolveImages: c.Bool("no-resolve-images"),
-		SecretKeyFile:   c.String("secret-key-file"),
-		Storage:         c.String("storage"),
-		BackupStorage:   c.String("backup-storage"),
-		S3Endpoint:      c.String("s3-endpoint"),
-		S3Region:        c.String("s3-region"),
-		MaxTransferSize: maxTransferSize,
-		TrustedProxies:  trusted,
-		OTLPEndpoint:    c.String("otlp-endpoint"),
-		RescheduleAfter: c.Duration("reschedule-after"),
-		PostgresImage:   c.String("postgres-image"),
-		KubeAgentChart:  c.String("kube-agent-chart"),
-		KubeAgentImage:  c.String("kube-agent-image"),
-		RetentionDays:   c.Int("retention-days"),
-		RetentionRows:   c.Int("retention-rows"),
-		Log:             log,
-		Intervals: server.Intervals{
-			Heartbeat: c.Duration("heartbeat-interval"), StreamMaxAge: c.Duration("stream-max-age"),
-		},
+		DataDir:          c.String("data"),
+		Database:         c.String("database"),
+		AgentURL:         strings.TrimSuffix(agentURL, "/"),
+		AgentBinaryDirs:  binaryDirs,
+		TLSNames:         listFlag(c, "tls-san"),
+		TLSCertFile:      c.String("tls-cert"),
+		TLSKeyFile:       c.String("tls-key"),
+		PublicURL:        publicURL,
+		OIDC:             oidc,
+		Version:          version.String(),
+		AllowSigned:      c.Bool("allow-signed"),
+		NoResolveImages:  c.Bool("no-resolve-images"),
+		SecretKeyFile:    c.String("secret-key-file"),
+		Storage:          c.String("storage"),
+		BackupStorage:    c.String("backup-storage"),
+		S3Endpoint:       c.String("s3-endpoint"),
+		S3Region:         c.String("s3-region"),
+		MaxTransferSize:  maxTransferSize,
+		TrustedProxies:   trusted,
+		OTLPEndpoint:     c.String("otlp-endpoint"),
+		RescheduleAfter:  c.Duration("reschedule-after"),
+		PostgresImage:    c.String("postgres-image"),
+		KubeAgentChart:   c.String("kube-agent-chart"),
+		KubeAgentImage:   c.String("kube-agent-image"),
+		RetentionDays:    c.Int("retention-days"),
+		RetentionRows:    c.Int("retention-rows"),
+		Log:              log,
+		Intervals:        serverIntervals(c),
 		NoPerNodeMetrics: c.Bool("no-per-node-metrics"),
 		Name:             c.String("server-name"),
 		ShutdownDelay:    c.Duration("shutdown-delay"),

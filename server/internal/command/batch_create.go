@@ -85,9 +85,9 @@ func noMatchError(req api.CreateBatchRequest) error {
 	return api.Errorf(api.NoNodeMatches, "no active node has %s", strings.Join(criteria, " and "))
 }
 
-// matchingNodes returns the active nodes that have the labels.
+// matchingNodes returns the active machines that have the labels.
 func matchingNodes(tx *store.Tx, labels api.Labels, ingressOnly bool) (members []member, err error) {
-	nodes, err := node.ListActive(tx)
+	nodes, err := node.ListActiveMachines(tx)
 	for _, n := range nodes {
 		if n.HasLabels(labels) && (n.Ingress || !ingressOnly) {
 			members = append(members, member{nodeID: n.ID})

@@ -27,7 +27,7 @@ func noError(t *testing.T, err error) {
 func operationOnAll(t *testing.T, f *servertest.Fleet, kind api.AnyKind) command.Operation {
 	op := command.Operation{Kind: kind, Payload: api.ServicesPayload{AppID: "app_1", App: "web"}}
 	noError(t, f.Store.View(t.Context(), func(tx *store.Tx) (err error) {
-		op.Nodes, err = node.ListActive(tx)
+		op.Nodes, err = node.ListActiveMachines(tx)
 		return err
 	}))
 	return op

@@ -9,11 +9,14 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// CheckNode returns [api.NodeInactive], [api.TierTooLow] or
+// CheckNode returns [api.WrongNodeKind], [api.NodeInactive], [api.TierTooLow] or
 // [api.CapabilityMissing] if the node cannot accept a command with the given
 // requirements. If its tier is unknown, that check is left to the agent. If its
 // capabilities are unknown, they are checked when it acks the command.
 func (s *Service) CheckNode(n node.Row, r api.Requirements) error {
+	if err := n.CheckMachine(); err != nil {
+		return err
+	}
 	switch {
 	case n.Status == api.StatusAwaiting:
 		return api.Errorf(api.NodeInactive,

@@ -11,6 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/ingress"
 	"github.com/beckon-fleet/beckon/server/internal/mesh"
+	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/rollout"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/upgrade"
@@ -20,7 +21,7 @@ import (
 // and what it records about each node as unconfirmed. Call it with [fleetpause.Set].
 func PauseAfterRestore(tx *store.Tx) error {
 	_, err := tx.Exec(`
-		INSERT INTO unreported_nodes (node_id, restored_at) SELECT id, $1 FROM nodes WHERE status = 'active'
+		INSERT INTO unreported_nodes (node_id, restored_at) SELECT id, $1 FROM nodes WHERE `+node.IsActiveMachine+`
 		ON CONFLICT (node_id) DO UPDATE SET restored_at = excluded.restored_at, reconnected_at = 0`,
 		tx.Now.UnixMilli())
 	if err == nil {

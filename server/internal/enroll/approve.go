@@ -145,7 +145,8 @@ func (s *Service) rejectCode(ctx context.Context, a approvalAttempt) error {
 		return err
 	}
 	if a.kind == api.NodeKindKubernetes {
-		return api.Errorf(api.ApprovalCodeWrong, "cluster %s; the code is in the log of the agent's pod", message)
+		return api.Errorf(api.ApprovalCodeWrong,
+			"cluster %s; to see the code, run `kubectl logs` for the agent's pod", message)
 	}
 	return api.Errorf(api.ApprovalCodeWrong,
 		"node %s; to see the code, check the agent's log or run `beckon-agent status` on the node", message)

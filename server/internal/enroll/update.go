@@ -54,6 +54,9 @@ func (s *Service) updateNode(tx *store.Tx, req api.UpdateNodeRequest) (res api.N
 			before.Name, before.Status)
 	}
 	after := applyUpdate(before, req)
+	if err := before.CheckMachine(); err != nil && after.Availability != before.Availability {
+		return res, err
+	}
 	if err := after.Labels.Validate(); err != nil {
 		return res, err
 	}

@@ -77,7 +77,7 @@ func (s *Service) authorizedCursors(ctx context.Context, nodeID string) (api.Cur
 		return c, err
 	}
 	c.Trust = new(s.authority.State().Generation)
-	if approved := c.Commands != nil; approved {
+	if approvedMachine := c.Secrets != nil; approvedMachine {
 		c.Logs = new(int64)
 		*c.Logs, err = s.appLogs.Cursor(ctx, nodeID)
 	}

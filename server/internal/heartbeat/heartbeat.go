@@ -84,6 +84,11 @@ func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res 
 	if err := s.presence.Refresh(ctx); err != nil {
 		return res, err
 	}
+	if caller.Kind == api.NodeKindKubernetes {
+		// These fields would describe the agent's container, not the cluster.
+		req.CPUCores, req.MemBytes, req.DiskBytes = 0, 0, 0
+		req.Health, req.Metrics, req.Applied = nil, nil, nil
+	}
 	followUp := s.presence.Record(caller, req)
 	if followUp.CheckJournal {
 		if err := s.detectJournalRollback(ctx, caller, req.Applied.Commands); err != nil {

@@ -15,8 +15,7 @@ import (
 
 // Where releases publish the chart and the image.
 const (
-	DefaultChart = "https://github.com/beckon-fleet/beckon/releases/download/v{version}/" +
-		"beckon-kube-agent-{version}.tgz"
+	DefaultChart = "oci://ghcr.io/beckon-fleet/charts/beckon-kube-agent"
 	DefaultImage = "ghcr.io/beckon-fleet/beckon-kube-agent"
 )
 

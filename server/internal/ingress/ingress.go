@@ -134,7 +134,7 @@ func (s *Service) describe(tx *store.Tx, ref string) (res api.NodeIngress, err e
 // Put implements [api.PutNodeIngress].
 func (s *Service) Put(ctx context.Context, req api.PutNodeIngressRequest) (res api.NodeIngress, err error) {
 	err = idempotency.Mutate(ctx, s.cfg.Store, &res, func(tx *store.Tx) error {
-		n, err := node.Find(tx, req.Node)
+		n, err := node.FindMachine(tx, req.Node)
 		if err != nil {
 			return err
 		}

@@ -146,7 +146,7 @@ func (r *reader) sourceNodes(ctx context.Context) (nodes []node.Row, err error) 
 		if r.app, nodes = found, sources; r.req.Node == "" {
 			return nil
 		}
-		n, err := node.Find(tx, r.req.Node)
+		n, err := node.FindMachine(tx, r.req.Node)
 		if err == nil && n.Status != api.StatusActive {
 			err = api.Errorf(api.NodeInactive, "node %s is %s", n.Name, n.Status)
 		}

@@ -50,7 +50,7 @@ func New(cfg Config) *Service { return &Service{cfg: cfg} }
 // PutNode implements [api.PutNodeMesh].
 func (s *Service) PutNode(ctx context.Context, req api.PutNodeMeshRequest) (res api.NodeMesh, err error) {
 	err = idempotency.Mutate(ctx, s.cfg.Store, &res, func(tx *store.Tx) error {
-		n, err := node.Find(tx, req.Node)
+		n, err := node.FindMachine(tx, req.Node)
 		if err != nil {
 			return err
 		}

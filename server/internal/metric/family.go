@@ -62,9 +62,9 @@ var (
 	NodesByTransport = gauge("beckon_nodes_by_transport",
 		"Active online nodes, by the transport that notifies them of work.", "transport")
 	NodesByAvailability = gauge("beckon_nodes_by_availability",
-		"Active nodes, by whether they are schedulable, cordoned or draining.", "availability")
+		"Active machines, by whether they are schedulable, cordoned or draining.", "availability")
 	NodesByAgentVersion = gauge("beckon_nodes_by_agent_version",
-		"Active nodes, by agent version. All but the 20 most common versions count as other.", "version")
+		"Active machines, by agent version. All but the 20 most common versions count as other.", "version")
 	AgentUpgrades = gauge("beckon_agent_upgrades",
 		"Active nodes, by the state of their latest upgrade request.", "state")
 	Commands = gauge("beckon_commands",

@@ -58,10 +58,10 @@ func (d Document) BumpCursorsOf(tx *store.Tx, hub *nudge.Hub, nodes []Row) error
 	return nil
 }
 
-// BumpCursors advances the cursor for d of the active nodes that match an SQL
+// BumpCursors advances the cursor for d of the active machines that match an SQL
 // condition, whose parameters start at $2. It returns their IDs without notifying them.
 func (d Document) BumpCursors(tx *store.Tx, condition string, args ...any) ([]string, error) {
-	rows, err := tx.Query(d.bumpStatement()+`WHERE status = 'active' AND `+condition+` RETURNING id`,
+	rows, err := tx.Query(d.bumpStatement()+`WHERE `+IsActiveMachine+` AND `+condition+` RETURNING id`,
 		append([]any{tx.Now.UnixMilli()}, args...)...)
 	if err != nil {
 		return nil, fmt.Errorf("advance %s: %w", d, err)
@@ -82,7 +82,7 @@ func (d Document) bumpStatement() string {
 // StoredCursors returns the cursors of a node that are stored in the database,
 // or one of the errors of [Service.CheckJoined]. A node that is awaiting approval
 // has only the config cursor; the appearance of the commands cursor is how its
-// agent detects approval.
+// agent detects approval. A Kubernetes cluster has only those two.
 func (s *Service) StoredCursors(ctx context.Context, id string) (api.Cursors, error) {
 	state, err := s.joinedState(ctx, id)
 	if err != nil {
@@ -90,8 +90,12 @@ func (s *Service) StoredCursors(ctx context.Context, id string) (api.Cursors, er
 	}
 	c := api.Cursors{Config: state.configDigest}
 	if state.status != api.StatusAwaiting {
-		c.Commands, c.Secrets, c.Access = &state.commands, &state.secrets, &state.access
+		c.Commands = &state.commands
 	}
+	if c.Commands == nil || state.kind == api.NodeKindKubernetes {
+		return c, nil
+	}
+	c.Secrets, c.Access = &state.secrets, &state.access
 	if state.routes != 0 {
 		c.Routes = &state.routes
 	}

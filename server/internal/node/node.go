@@ -83,9 +83,32 @@ func Find(tx *store.Tx, ref string) (Row, error) {
 	return r, nil
 }
 
-// ListActive returns the active nodes, sorted by name.
-func ListActive(tx *store.Tx) ([]Row, error) {
-	rows, err := tx.Query(selectRows + `WHERE status = 'active' ORDER BY name`)
+// FindMachine is like [Find] for a node that is to be given work. It returns the
+// error of [Row.CheckMachine] for a Kubernetes cluster.
+func FindMachine(tx *store.Tx, ref string) (Row, error) {
+	r, err := Find(tx, ref)
+	if err != nil {
+		return r, err
+	}
+	return r, r.CheckMachine()
+}
+
+// CheckMachine returns [api.WrongNodeKind] if the node is a Kubernetes cluster.
+func (r Row) CheckMachine() error {
+	if r.Kind == api.NodeKindKubernetes {
+		return api.Errorf(api.WrongNodeKind,
+			"%s is a Kubernetes cluster, which only reports its inventory; this operation requires a machine", r.Name)
+	}
+	return nil
+}
+
+// IsActiveMachine is an SQL condition for the rows of the nodes table that can be
+// given work. Kubernetes clusters never are.
+const IsActiveMachine = `status = 'active' AND kind = 'machine'`
+
+// ListActiveMachines returns the active machines, sorted by name.
+func ListActiveMachines(tx *store.Tx) ([]Row, error) {
+	rows, err := tx.Query(selectRows + `WHERE ` + IsActiveMachine + ` ORDER BY name`)
 	if err != nil {
 		return nil, fmt.Errorf("list active nodes: %w", err)
 	}

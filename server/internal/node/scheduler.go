@@ -13,10 +13,10 @@ const selectSchedulerNodes = `
 	SELECT id, name, labels, availability, os, arch, tier, cpu_cores, mem_bytes, online, seen_at,
 		COALESCE((SELECT encryption_key FROM node_keys WHERE node_id = nodes.id
 			ORDER BY expires_at DESC LIMIT 1), '') <> '', ` + settingsColumns + `
-	FROM nodes WHERE status = 'active'`
+	FROM nodes WHERE ` + IsActiveMachine
 
-// SchedulerNodes returns the active nodes with the given IDs, or all active
-// nodes if there are no IDs, sorted by name. The caller fills in
+// SchedulerNodes returns the active machines with the given IDs, or all of
+// them if there are no IDs, sorted by name. The caller fills in
 // [scheduler.Node.Lost] and the fields that describe apps. After a server
 // restart, a node that was online remains so until it has had time to reconnect.
 func (s *Service) SchedulerNodes(tx *store.Tx, ids ...string) ([]scheduler.Node, error) {

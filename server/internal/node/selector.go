@@ -13,16 +13,19 @@ import (
 )
 
 // Matches reports whether sel selects the node. sel must list nodes by ID; see
-// [ResolveSelector].
+// [ResolveSelector]. No selector matches a Kubernetes cluster.
 func (r Row) Matches(sel api.NodeSelector) bool {
+	if r.Kind == api.NodeKindKubernetes {
+		return false
+	}
 	return sel.AllNodes || slices.Contains(sel.Nodes, r.ID) ||
 		len(sel.Labels) > 0 && r.HasLabels(sel.Labels)
 }
 
-// Select returns the active nodes that match any of the selectors, which must list
-// nodes by ID. They are sorted by name and have only their ID, name and labels,
-// which must not be modified. It is several times faster than [ListActive], for use
-// in write transactions.
+// Select returns the active machines that match any of the selectors, which must
+// list nodes by ID. They are sorted by name and have only their ID, name and labels,
+// which must not be modified. It is several times faster than [ListActiveMachines],
+// for use in write transactions.
 func Select(tx *store.Tx, selectors ...api.NodeSelector) (nodes []Row, err error) {
 	var filter store.Filter
 	var named []string
@@ -36,7 +39,7 @@ func Select(tx *store.Tx, selectors ...api.NodeSelector) (nodes []Row, err error
 	if onlyNamed && len(named) <= maxIDsPerStatement {
 		filter.In("id", named)
 	}
-	clause, args := filter.Clause(`AND status = 'active'`)
+	clause, args := filter.Clause(`AND ` + IsActiveMachine)
 	rows, err := tx.Query(`SELECT id, name, labels FROM nodes `+clause, args...)
 	if err != nil {
 		return nil, fmt.Errorf("select nodes: %w", err)
@@ -63,13 +66,13 @@ const maxIDsPerStatement = 100
 // stored in this form so that a node that reuses a name does not inherit secrets
 // or SSH access.
 //
-// It returns [api.NotFound] for an unknown node and [api.NodeInactive] for one
-// that was revoked or has left.
+// It returns [api.NotFound] for an unknown node, [api.NodeInactive] for one that
+// was revoked or has left, and [api.WrongNodeKind] for a Kubernetes cluster.
 func ResolveSelector(tx *store.Tx, sel api.NodeSelector) (api.NodeSelector, error) {
 	resolved := api.NodeSelector{Nodes: []string{}, Labels: api.Labels{}, AllNodes: sel.AllNodes}
 	maps.Copy(resolved.Labels, sel.Labels)
 	for _, ref := range sel.Nodes {
-		n, err := Find(tx, ref)
+		n, err := FindMachine(tx, ref)
 		if err != nil {
 			return resolved, err
 		}

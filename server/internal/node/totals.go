@@ -10,10 +10,10 @@ import (
 
 // Totals holds the numbers of nodes that have not been removed.
 type Totals struct {
-	ByStatus map[api.NodeStatus]map[api.Presence]int
+	ByStatus    map[api.NodeStatus]map[api.Presence]int
+	ByTransport map[string]int // of the active nodes that are online
 
-	// The other fields count only active nodes.
-	ByTransport    map[string]int // of those that are online
+	// The other fields count only active machines.
 	ByAvailability map[api.Availability]int
 	ByAgentVersion map[string]int
 	ByUpgradeState map[api.UpgradeState]int
@@ -39,7 +39,7 @@ func (s *Service) Totals(tx *store.Tx) (Totals, error) {
 	rows, err := tx.Query(`
 		SELECT n.status, n.availability, n.agent_version, COALESCE(u.state, ''), COUNT(*)
 		FROM nodes n LEFT JOIN node_upgrades u ON u.node_id = n.id
-		WHERE n.status IN ('pending', 'active') GROUP BY 1, 2, 3, 4`)
+		WHERE n.status = 'pending' OR n.status = 'active' AND n.kind = 'machine' GROUP BY 1, 2, 3, 4`)
 	if err != nil {
 		return t, fmt.Errorf("count nodes: %w", err)
 	}

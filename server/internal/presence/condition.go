@@ -78,12 +78,24 @@ func (t *Tracker) evalConditions(n api.Node, now time.Time) []api.Condition {
 		if last != nil {
 			c.Since = new(last.at)
 		}
-		disabled := c.Type == api.ConditionIngress && !n.Ingress || c.Type == api.ConditionMesh && !n.Mesh
-		if c.Status != "" && !disabled {
+		if c.Status != "" && appliesTo(c.Type, &n) {
 			result = append(result, c)
 		}
 	})
 	return result
+}
+
+// appliesTo reports whether a node has the feature that a condition describes.
+func appliesTo(kind api.ConditionType, n *api.Node) bool {
+	switch kind {
+	case api.ConditionIngress:
+		return n.Ingress
+	case api.ConditionMesh:
+		return n.Mesh
+	case api.ConditionDocker, api.ConditionStateWritable:
+		return n.Kind != api.NodeKindKubernetes
+	}
+	return true
 }
 
 // evalConditionsLocked completes in and calls visit with each condition and its

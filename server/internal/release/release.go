@@ -139,8 +139,9 @@ func (s *Service) describe(tx *store.Tx) ([]record, error) {
 	if err != nil {
 		return nil, err
 	}
-	rows, err := tx.Query(`SELECT agent_version, COUNT(*) FROM nodes WHERE status = $1 GROUP BY agent_version`,
-		api.StatusActive)
+	rows, err := tx.Query(`
+		SELECT agent_version, COUNT(*) FROM nodes WHERE status = $1 AND kind = $2 GROUP BY agent_version`,
+		api.StatusActive, api.NodeKindMachine)
 	if err != nil {
 		return nil, fmt.Errorf("count nodes by version: %w", err)
 	}

@@ -146,7 +146,7 @@ func (s *Service) Get(ctx context.Context, req api.SecretRequest) (details api.S
 		if details.Secret, err = item.toAPI(tx); err != nil {
 			return err
 		}
-		nodes, err := node.ListActive(tx)
+		nodes, err := node.ListActiveMachines(tx)
 		if err != nil {
 			return err
 		}

@@ -130,8 +130,8 @@ func (s *Service) selectNodes(tx *store.Tx, sel api.NodeSelector) (nodes []nodeI
 		byNode[req.nodeID] = req
 	}
 	for _, stored := range all {
-		matches := stored.Status == api.StatusActive && node.Row{ID: stored.ID, Labels: stored.Labels}.Matches(sel)
-		if matches || slices.Contains(sel.Nodes, stored.ID) {
+		row := node.Row{ID: stored.ID, Kind: stored.Kind, Labels: stored.Labels}
+		if stored.Status == api.StatusActive && row.Matches(sel) || slices.Contains(sel.Nodes, stored.ID) {
 			nodes = append(nodes, s.newNodeInfo(stored, byNode[stored.ID], tx.Now))
 		}
 	}
