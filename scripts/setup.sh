@@ -268,6 +268,9 @@ need_tools() {
 # is too old.
 need_ingress_tools() { need_tools ingresstools "$ingress_tools" -tags=nobadger,nomysql,nopgx; }
 
+# need_helm builds Helm, which Debian lacks.
+need_helm() { need_tools helm "${XDG_CACHE_HOME:-$HOME/.cache}/beckon/helm"; }
+
 # need_suite installs the additional packages of one suite in e2e.
 need_suite() {
 	case $1 in
@@ -302,6 +305,11 @@ need_suite() {
 		need_systemd_image
 		need_unpacked docker26 trixie docker.io
 		need_ingress_tools
+		need_helm
+		;;
+	kube)
+		need_helm
+		need_haproxy
 		;;
 	proxy) need_proxies ;;
 	security)
