@@ -23,8 +23,8 @@ import (
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
-// serverUID is the user and group ID of the server in its image.
-const serverUID = 65532
+// nonRootUID is the user and group ID of the images that do not run as root.
+const nonRootUID = 65532
 
 // writeImages writes an archive for "docker load" for each architecture, and one
 // OCI archive with all of them, for copying to a registry.
@@ -68,15 +68,7 @@ func (r release) writeOCIArchive(binary string, tag name.Tag, index v1.ImageInde
 	if err != nil {
 		return err
 	}
-	files, source := tree{}, os.DirFS(string(dir))
-	err = fs.WalkDir(source, ".", func(name string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return err
-		}
-		data, err := fs.ReadFile(source, name)
-		files.add(name, entry{mode: 0o644, data: data})
-		return err
-	})
+	files, err := readTree(os.DirFS(string(dir)), ".")
 	if err != nil {
 		return err
 	}
@@ -88,6 +80,7 @@ func (r release) writeOCIArchive(binary string, tag name.Tag, index v1.ImageInde
 // image returns an image with one layer and no base image.
 func (r release) image(binary string, platform v1.Platform) (v1.Image, error) {
 	dataDir := "/var/lib/" + binary
+	nonRootUser := fmt.Sprintf("%d:%[1]d", nonRootUID) // numeric, for Kubernetes's runAsNonRoot
 	config := v1.Config{
 		Entrypoint: []string{"/usr/bin/" + binary},
 		Env:        []string{"PATH=/usr/local/bin:/usr/bin:/bin"},
@@ -107,11 +100,11 @@ func (r release) image(binary string, platform v1.Platform) (v1.Image, error) {
 	switch binary {
 	case server:
 		config.Cmd = []string{"server"}
-		config.User = fmt.Sprintf("%d:%[1]d", serverUID) // numeric, for Kubernetes's runAsNonRoot
+		config.User = nonRootUser
 		config.Env = append(config.Env, "BECKON_DATA="+dataDir, "BECKON_OPERATOR_LISTEN=:8080")
 		config.ExposedPorts = map[string]struct{}{"8080/tcp": {}, "8443/tcp": {}}
-		files.add(dataDir, entry{mode: 0o700, dir: true, owner: serverUID})
-		files.add("/home/beckon", entry{mode: 0o700, dir: true, owner: serverUID})
+		files.add(dataDir, entry{mode: 0o700, dir: true, owner: nonRootUID})
+		files.add("/home/beckon", entry{mode: 0o700, dir: true, owner: nonRootUID})
 	case agent:
 		config.Cmd = []string{"run"}
 		config.Env = append(config.Env, "container=oci")
@@ -147,8 +140,8 @@ func (r release) imageFiles(binary, arch string) (tree, error) {
 	files.add("/root", entry{mode: 0o700, dir: true})
 	files.add("/etc/ssl/certs/ca-certificates.crt", entry{mode: 0o644, data: rootCertificates()})
 	files.add("/etc/passwd", entry{mode: 0o644, data: fmt.Appendf(nil,
-		"root:x:0:0::/root:/sbin/nologin\nbeckon:x:%d:%[1]d::/home/beckon:/sbin/nologin\n", serverUID)})
-	files.add("/etc/group", entry{mode: 0o644, data: fmt.Appendf(nil, "root:x:0:\nbeckon:x:%d:\n", serverUID)})
+		"root:x:0:0::/root:/sbin/nologin\nbeckon:x:%d:%[1]d::/home/beckon:/sbin/nologin\n", nonRootUID)})
+	files.add("/etc/group", entry{mode: 0o644, data: fmt.Appendf(nil, "root:x:0:\nbeckon:x:%d:\n", nonRootUID)})
 	license, err := os.ReadFile(root + "/LICENSE")
 	if err != nil {
 		return nil, err
@@ -183,6 +176,19 @@ type entry struct {
 	dir   bool
 	owner int
 	data  []byte
+}
+
+// readTree returns the files under dir. Their paths include dir.
+func readTree(source fs.FS, dir string) (tree, error) {
+	files := tree{}
+	return files, fs.WalkDir(source, dir, func(name string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		data, err := fs.ReadFile(source, name)
+		files.add(name, entry{mode: 0o644, data: data})
+		return err
+	})
 }
 
 // add adds an entry and any missing parent directories.
