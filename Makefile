@@ -23,7 +23,7 @@ demo-ha: ## Like demo, with PostgreSQL, two servers and HAProxy, and then kill o
 build: ## Build the binaries into bin/
 	CGO_ENABLED=0 go build -trimpath -ldflags '$(ldflags)' -o bin/ ./server/cmd/... ./agent/cmd/...
 
-release: ## Build binaries, packages, images and checksums into dist/ (VERSION, PLATFORMS)
+release: ## Build binaries, packages, images, chart and checksums into dist/ (VERSION, PLATFORMS)
 	@rm -rf dist
 	@CGO_ENABLED=0 go -C scripts/release run -trimpath . -version '$(VERSION)' -platforms '$(PLATFORMS)'
 

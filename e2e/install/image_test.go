@@ -13,12 +13,13 @@ import (
 
 	"github.com/beckon-fleet/beckon/e2e/harness/build"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
+	"github.com/beckon-fleet/beckon/e2e/harness/helm"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 	"github.com/beckon-fleet/beckon/internal/version"
 )
 
-// TestImages runs both images as docs/install.md describes, and deploys an app.
+// TestImages runs the images as docs/install.md describes, and deploys an app.
 func TestImages(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
@@ -110,6 +111,32 @@ func TestImages(t *testing.T) {
 			t.Errorf("--version = %q, want beckon-agent 1.0.0", got)
 		}
 	})
+	t.Run("Kubernetes agent", func(t *testing.T) { checkKubeAgentRelease(t, e, dist) })
+}
+
+// checkKubeAgentRelease verifies that the packaged chart refers to the image of the
+// same release, and that the image runs under the chart's restrictions.
+func checkKubeAgentRelease(t *testing.T, e *engine.Engine, dist string) {
+	const image = "beckon-kube-agent:1.0.0_abc"
+	e.Docker("load", "--input", filepath.Join(dist, "beckon-kube-agent_1.0.0+abc_"+runtime.GOARCH+".docker.tar"))
+	got := e.Docker("run", "--rm", "--read-only", "--cap-drop", "ALL", image, "--version")
+	if got != "beckon-kube-agent 1.0.0" {
+		t.Errorf("--version = %q, want beckon-kube-agent 1.0.0", got)
+	}
+	// The kubelet can verify runAsNonRoot only for a numeric user.
+	if got := e.Docker("inspect", "--format", "{{.Config.User}}", image); got != "65532:65532" {
+		t.Errorf("user = %q, want 65532:65532", got)
+	}
+
+	chart := filepath.Join(dist, "beckon-kube-agent-1.0.0+abc.tgz")
+	values := "--set-string=server.url=" + helm.ServerURL + ",server.caSHA256=" + helm.CASHA256 +
+		",join.token=" + helm.Token
+	if _, err := helm.Run(t, "lint", "--strict", chart, values); err != nil {
+		t.Error(err)
+	}
+	if out, err := helm.Run(t, "template", chart, values); err != nil || !strings.Contains(out, "/"+image+`"`) {
+		t.Errorf("helm template = %v, want the image %s:\n%s", err, image, out)
+	}
 }
 
 // staticBinaries returns a directory with binaries of version 1.0.0 that need no
@@ -122,7 +149,7 @@ func staticBinaries(t *testing.T) string {
 	}
 	dir := t.TempDir()
 	cmd := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w "+version.LinkerFlag("1.0.0"), "-o", dir,
-		"./server/cmd/beckon", "./agent/cmd/beckon-agent")
+		"./server/cmd/beckon", "./agent/cmd/beckon-agent", "./agent/cmd/beckon-kube-agent")
 	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)

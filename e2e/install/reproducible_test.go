@@ -45,9 +45,10 @@ sha256sum --check --strict SHA256SUMS`, "sh", root, dir)
 	if first != second {
 		t.Errorf("checksums differ:\n%s\n%s", first, second)
 	}
-	// Each of the two binaries also has a package and two image archives.
-	if got := strings.Count(first, "\n"); got != 8 {
-		t.Errorf("SHA256SUMS lists %d files, want 8:\n%s", got, first)
+	// Each of the two binaries also has a package and two image archives. The
+	// Kubernetes agent has two image archives and a chart.
+	if got := strings.Count(first, "\n"); got != 11 {
+		t.Errorf("SHA256SUMS lists %d files, want 11:\n%s", got, first)
 	}
 
 	for _, name := range []string{"beckon", "beckon-agent"} {

@@ -18,9 +18,14 @@ var buildEnv = []string{
 	"GOAMD64=v1", "GOARM64=v8.0", "GOARM=" + armVersion,
 }
 
-// binary returns the path of a binary in the output directory.
+// binary returns the path of a binary in the output directory or, if it is
+// released only as an image, in the temporary one.
 func (r release) binary(name, platform string) string {
-	return filepath.Join(r.out, name+"-"+strings.ReplaceAll(platform, "/", "-"))
+	dir := r.out
+	if name == kubeAgent {
+		dir = r.temp
+	}
+	return filepath.Join(dir, name+"-"+strings.ReplaceAll(platform, "/", "-"))
 }
 
 // writeBinaries writes beckon and, for Linux, beckon-agent.
@@ -51,9 +56,8 @@ func (r release) writeBinary(name, pkg, platform string) error {
 	return cmd.Run()
 }
 
-// installedBinaries maps paths in a package or image to files in the output
-// directory. The server comes with the agents of all architectures, which it
-// serves to nodes.
+// installedBinaries maps paths in a package or image to the built binaries. The
+// server comes with the agents of all architectures, which it serves to nodes.
 func (r release) installedBinaries(name, arch string) map[string]string {
 	paths := map[string]string{"/usr/bin/" + name: r.binary(name, "linux/"+arch)}
 	if name == server {

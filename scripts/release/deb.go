@@ -18,8 +18,9 @@ import (
 var debianArchs = map[string]string{"amd64": "amd64", "arm64": "arm64", "arm": "armhf"}
 
 var summaries = map[string]string{
-	server: "Deploy and manage software on machines behind NAT and proxies",
-	agent:  "Agent that runs on the machines that a Beckon server manages",
+	server:    "Deploy and manage software on machines behind NAT and proxies",
+	agent:     "Agent that runs on the machines that a Beckon server manages",
+	kubeAgent: "Agent that reports the inventory of a Kubernetes cluster to a Beckon server",
 }
 
 // writePackage writes a Debian package. Its maintainer scripts are in the

@@ -109,6 +109,10 @@ func (r release) image(binary string, platform v1.Platform) (v1.Image, error) {
 		config.Cmd = []string{"run"}
 		config.Env = append(config.Env, "container=oci")
 		files.add(dataDir, entry{mode: 0o755, dir: true})
+	case kubeAgent:
+		config.Cmd = []string{"run"}
+		config.User = nonRootUser
+		config.Volumes = nil // its state is in a Secret
 	}
 
 	var archive bytes.Buffer

@@ -1,6 +1,6 @@
-// Command release builds the binaries, Debian packages, container images and
-// checksums of a release. Its output depends only on the source, the version,
-// the commit time and the Go toolchain. See docs/install.md.
+// Command release builds the binaries, Debian packages, container images, Helm
+// chart and checksums of a release. Its output depends only on the source, the
+// version, the commit time and the Go toolchain. See docs/install.md.
 //
 // It is a separate module so that its dependencies stay out of the main one.
 // Run it from its directory, or through "make release".
@@ -26,8 +26,9 @@ const (
 	module   = "github.com/beckon-fleet/beckon"
 	homepage = "https://" + module
 
-	server = "beckon"
-	agent  = "beckon-agent"
+	server    = "beckon"
+	agent     = "beckon-agent"
+	kubeAgent = "beckon-kube-agent"
 )
 
 var allPlatforms = []string{"linux/amd64", "linux/arm64", "linux/arm", "darwin/amd64", "darwin/arm64"}
@@ -57,7 +58,7 @@ func run() (err error) {
 	platforms := flag.String("platforms", "", "`list` of OS/ARCH pairs (default: all)")
 	flag.StringVar(&r.out, "out", filepath.Join(root, "dist"), "empty output `directory`")
 	flag.StringVar(&r.prebuilt, "prebuilt", "", "package the binaries in `directory`, for one platform")
-	flag.BoolVar(&r.images, "images", true, "build container images")
+	flag.BoolVar(&r.images, "images", true, "build container images and the Helm chart")
 	flag.Parse()
 
 	if r.version, err = releaseVersion(*version); err != nil {
@@ -104,6 +105,11 @@ func (r release) build() error {
 			if err := r.writeImages(name); err != nil {
 				return fmt.Errorf("image %s: %w", name, err)
 			}
+		}
+	}
+	if r.images && len(r.linuxArchs()) > 0 {
+		if err := r.writeKubeAgent(); err != nil {
+			return fmt.Errorf("%s: %w", kubeAgent, err)
 		}
 	}
 	// The checksums come last, so that an incomplete release has none.
