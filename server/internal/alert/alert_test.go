@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -120,6 +121,16 @@ func (f *fixture) deploy(def api.AppDefinition, outcome api.Outcome) (deployment
 
 func onNodeA(image string) api.AppDefinition {
 	return servertest.Definition(image, api.Placement{Node: "a"})
+}
+
+func TestClusterOffline(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.JoinCluster(t, "prod", 2).Heartbeat(t, api.HeartbeatRequest{})
+		f.expectNotifications("Node prod is offline")
+		if got := f.list(api.AlertFiring); len(got) != 1 || !strings.Contains(got[0].Remedy, "pod") {
+			t.Errorf("firing alerts = %+v, want one that refers to the agent's pod", got)
+		}
+	})
 }
 
 func TestNodeOffline(t *testing.T) {
