@@ -337,7 +337,7 @@ func extractCapabilities(d markdown.Document, _ apiSource) (document, code map[s
 	for _, r := range d.Table("capabilities") {
 		document[r.Name()] = ""
 	}
-	for _, name := range api.Capabilities() {
+	for _, name := range slices.Concat(api.Capabilities(), api.KubeCapabilities()) {
 		code[name] = ""
 	}
 	return document, code
