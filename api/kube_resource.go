@@ -1,6 +1,9 @@
 package api
 
-import "time"
+import (
+	"strings"
+	"time"
+)
 
 // MaxKubeResourceBytes is the maximum size of a [KubeResource] in JSON. The agent
 // shortens the lists and labels of a larger one and sets Truncated.
@@ -12,6 +15,20 @@ type KubeResourceKey struct {
 	// Omitted for cluster-scoped kinds.
 	Namespace string `json:"namespace,omitempty"`
 	Name      string `json:"name"`
+}
+
+// Valid reports whether the key can be part of an inventory: its kind is known, it
+// has a valid namespace if and only if the kind is namespaced, and its name has 1 to
+// 253 bytes without spaces or unprintable characters.
+func (k KubeResourceKey) Valid() bool {
+	const maxNameBytes = 253
+	info, known := k.Kind.Info()
+	validNamespace := k.Namespace == ""
+	if info.Namespaced {
+		validNamespace = ValidNamespace(k.Namespace)
+	}
+	return known && validNamespace && k.Name != "" && !strings.Contains(k.Name, " ") &&
+		k.Name == OneLine(k.Name, maxNameBytes)
 }
 
 // KubeResource summarizes a Kubernetes object. Its fields are the allow-list of
