@@ -44,9 +44,9 @@ var layers = map[string][][]string{
 		{"archive", "journal", "desired", "file", "transfer", "loop", "netconf", "sqldump", "backup", "registry", "versions"},
 		{
 			"docker", "process", "mount", "dispatch", "probe", "volumetar", "staticsite", "launcher", "upgrade",
-			"meshprobe",
+			"meshprobe", "kubewatch",
 		},
-		{"plan", "caddy", "gateway", "volumebackup", "buildpacks", "wireguard"},
+		{"plan", "caddy", "gateway", "volumebackup", "buildpacks", "wireguard", "inventory"},
 		{"app", "access", "secret", "logs", "status", "ingress", "postgres", "build"},
 		{"enroll", "metrics", "report", "isolation", "mesh"},
 		{"docsync"},
@@ -156,6 +156,10 @@ var moduleImporters = map[string][]string{
 	},
 	"gopkg.in/cenkalti/backoff.v1": {"agent/internal/link"}, // to disable reconnects in r3labs/sse
 	"modernc.org/sqlite":           {"server/internal/store", "e2e/bench/..."},
+	"github.com/go-logr/logr":      {"agent/internal/kubewatch"}, // to adapt klog
+	"k8s.io": {
+		"agent/internal/kubewatch", "internal/kubetest", "e2e/harness/kube", "e2e/harness/helm", "e2e/kube", "e2e/bench",
+	},
 }
 
 // testOnlyModules may be imported by any test, but not by production code.
