@@ -17,6 +17,13 @@ func RelaySocket(t testing.TB, path, target string) (stop func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return Forward(t, listener, target)
+}
+
+// Forward forwards the connections that listener accepts to target, an address of
+// the same network type. The returned function, which also runs when the test ends,
+// closes the listener and its connections.
+func Forward(t testing.TB, listener net.Listener, target string) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	forward := func(to, from net.Conn) {
@@ -30,7 +37,7 @@ func RelaySocket(t testing.TB, path, target string) (stop func()) {
 			if err != nil {
 				return
 			}
-			server, err := net.Dial("unix", target)
+			server, err := net.Dial(listener.Addr().Network(), target)
 			if err != nil {
 				client.Close()
 				continue

@@ -143,14 +143,20 @@ func (p *Proxy) WaitForServer(name string) {
 	})
 }
 
-func (p *Proxy) start() {
-	p.t.Helper()
+// Path returns the path of HAProxy's binary, which it requires like [testenv.Tools].
+func Path(t testing.TB) string {
+	t.Helper()
 	path, _ := exec.LookPath("haproxy") // only root has /usr/sbin in its PATH
 	path = cmp.Or(path, "/usr/sbin/haproxy")
-	testenv.Tools(p.t, path)
+	testenv.Tools(t, path)
+	return path
+}
+
+func (p *Proxy) start() {
+	p.t.Helper()
 	var err error
 	p.process, err = proc.Start(proc.Spec{
-		Name: "haproxy", LogDir: p.dir, Dir: p.dir, Path: path, Args: []string{"-db", "-f", "haproxy.cfg"},
+		Name: "haproxy", LogDir: p.dir, Dir: p.dir, Path: Path(p.t), Args: []string{"-db", "-f", "haproxy.cfg"},
 		Env: proc.Environ(),
 	})
 	if err != nil {
