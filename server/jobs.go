@@ -78,6 +78,7 @@ func (s *Server) runLeaderJobs(ctx context.Context) {
 		{"advance batches", s.cfg.Intervals.Sweep, s.svc.Commands.Advance},
 		{"sweep agent upgrades", s.cfg.Intervals.Sweep, s.svc.Upgrades.Sweep},
 		{"refresh gateway routes", ingress.GatewaySweepInterval, s.svc.Ingress.SweepGateways},
+		{"prune inventory snapshots", s.cfg.Intervals.Sweep, s.svc.Inventories.Prune},
 		{"evaluate alerts", alert.Interval, s.svc.Alerts.Evaluate},
 		{"prune console sessions", time.Hour, s.svc.Operators.PruneSessions},
 		{"prune metrics history", time.Hour, s.svc.History.Prune},

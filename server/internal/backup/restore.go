@@ -22,6 +22,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
+	"github.com/beckon-fleet/beckon/server/internal/inventory"
 	"github.com/beckon-fleet/beckon/server/internal/membership"
 	"github.com/beckon-fleet/beckon/server/internal/notify"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
@@ -186,6 +187,9 @@ func (t Target) prepare(
 			return err
 		}
 		if err := build.CancelAfterRestore(tx); err != nil {
+			return err
+		}
+		if err := inventory.FreezeAfterRestore(tx); err != nil {
 			return err
 		}
 		if err := fleetpause.Set(tx); err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/history"
+	"github.com/beckon-fleet/beckon/server/internal/inventory"
 	"github.com/beckon-fleet/beckon/server/internal/logs"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/rollout"
@@ -69,6 +70,7 @@ func purgeStep(tx *store.Tx, id string) (more bool, err error) {
 	for _, purge := range []func(*store.Tx, string) (bool, error){
 		command.PurgeNode, app.PurgeNode, logs.PurgeNode, secret.PurgeNode, access.PurgeNode,
 		rollout.PurgeNode, history.PurgeNode, transfer.PurgeNode, build.PurgeNode, upgrade.PurgeNode,
+		inventory.PurgeNode,
 	} {
 		if deleted, err := purge(tx, id); err != nil || deleted {
 			return deleted, err

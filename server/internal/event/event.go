@@ -83,12 +83,12 @@ func RecordFromAgent(tx *store.Tx, e api.Event) error {
 }
 
 // maxNodeEventsPerHour is the number of events of any kind after which a node's
-// deployment state changes stop producing events.
+// state changes stop producing events.
 const maxNodeEventsPerHour = 1000
 
-// RecordStateChange is like [Record] for a deployment state change reported by
-// an agent. It drops the event if the node had too many events in the last
-// hour, so that a flapping deployment cannot displace other history.
+// RecordStateChange is like [Record] for a state change that an agent can cause.
+// It drops the event if the node had too many events in the last hour, so that
+// a flapping deployment or collector cannot displace other history.
 func RecordStateChange(tx *store.Tx, e api.Event) error {
 	allowed := maxNodeEventsPerHour
 	for _, pending := range eventLog.Pending(tx) {

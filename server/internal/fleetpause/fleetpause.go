@@ -18,6 +18,10 @@ import (
 // setting names the row of the settings table that exists during a pause.
 const setting = "fleet_paused_at"
 
+// PausedSQL is an SQL condition that holds while the fleet is paused. Cached values
+// may depend on it.
+const PausedSQL = `EXISTS (SELECT 1 FROM settings WHERE name = '` + setting + `')`
+
 // Since returns when the fleet was paused, or the zero time if it is not paused.
 func Since(tx *store.Tx) (since time.Time, err error) {
 	err = tx.QueryRow(`SELECT value FROM settings WHERE name = $1`, setting).Scan(store.JSON(&since))
@@ -45,6 +49,7 @@ func Active(ctx context.Context, st *store.Store) (active bool, err error) {
 
 // Set starts a pause at tx.Now, replacing any earlier one.
 func Set(tx *store.Tx) error {
+	tx.InvalidateKeyedCaches()
 	_, err := tx.Exec(`
 		INSERT INTO settings (name, value) VALUES ($1, $2)
 		ON CONFLICT (name) DO UPDATE SET value = excluded.value`, setting, store.JSON(tx.Now))
@@ -56,6 +61,7 @@ func Set(tx *store.Tx) error {
 
 // Clear resumes the fleet, if it is paused.
 func Clear(tx *store.Tx) error {
+	tx.InvalidateKeyedCaches()
 	if _, err := tx.Exec(`DELETE FROM settings WHERE name = $1`, setting); err != nil {
 		return fmt.Errorf("resume the fleet: %w", err)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/admission"
 	"github.com/beckon-fleet/beckon/server/internal/app"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/cluster"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/deployment"
 	"github.com/beckon-fleet/beckon/server/internal/event"
@@ -37,6 +38,7 @@ type Config struct {
 	Authority *pki.Authority
 	Presence  *presence.Tracker
 	Nodes     *node.Service
+	Clusters  *cluster.Service
 	Commands  *command.Service
 	AppLogs   *logs.Service
 	History   *history.Service
@@ -53,6 +55,7 @@ type Service struct {
 	authority *pki.Authority
 	presence  *presence.Tracker
 	nodes     *node.Service
+	clusters  *cluster.Service
 	commands  *command.Service
 	appLogs   *logs.Service
 	history   *history.Service
@@ -66,7 +69,7 @@ type Service struct {
 func New(cfg Config) *Service {
 	return &Service{
 		store: cfg.Store, hub: cfg.Hub, authority: cfg.Authority, presence: cfg.Presence,
-		nodes: cfg.Nodes, commands: cfg.Commands, appLogs: cfg.AppLogs, history: cfg.History,
+		nodes: cfg.Nodes, clusters: cfg.Clusters, commands: cfg.Commands, appLogs: cfg.AppLogs, history: cfg.History,
 		traffic: cfg.Traffic, limiter: cfg.Limiter, clock: cfg.Clock, log: cfg.Log,
 	}
 }
@@ -77,8 +80,9 @@ func New(cfg Config) *Service {
 const crashAfterDeploymentsRead = "deployments read"
 
 // Heartbeat implements [api.Heartbeat]. It writes to the database only if the
-// agent's journal (its on-disk record of commands) was rolled back, or if other
-// servers must know of a change; [presence.Tracker] stores the rest later.
+// agent's journal (its on-disk record of commands) was rolled back, if a cluster's
+// installation has changed, or if other servers must know of a change;
+// [presence.Tracker] stores the rest later.
 func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res api.HeartbeatResponse, err error) {
 	caller := auth.CallerFrom(ctx)
 	if err := s.presence.Refresh(ctx); err != nil {
@@ -88,6 +92,11 @@ func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res 
 		// These fields would describe the agent's container, not the cluster.
 		req.CPUCores, req.MemBytes, req.DiskBytes = 0, 0, 0
 		req.Health, req.Metrics, req.Applied = nil, nil, nil
+	}
+	if req.Hello != nil {
+		if err := s.clusters.RecordHello(ctx, caller, req.Hello); err != nil {
+			return res, err
+		}
 	}
 	followUp := s.presence.Record(caller, req)
 	if followUp.CheckJournal {

@@ -105,6 +105,9 @@ func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
 		if err := s.collectMesh(tx, snapshot); err != nil {
 			return err
 		}
+		if err := s.collectClusters(tx, snapshot); err != nil {
+			return err
+		}
 		return collectApps(tx, snapshot)
 	})
 	if err != nil {

@@ -170,6 +170,18 @@ var (
 		"Pairs of mesh peers, by state: connected, connecting or unreachable.", "state")
 )
 
+// Inventory metrics, for each active Kubernetes cluster.
+var (
+	InventoryCurrent = gauge("beckon_inventory_current",
+		"Whether the cluster's inventory is current (1) or not (0).", "node")
+	InventoryUpdated = gauge("beckon_inventory_updated_timestamp_seconds",
+		"Time of the last snapshot or delta.", "node")
+	InventoryResources = gauge("beckon_inventory_resources",
+		"Resources in the cluster's inventory, by kind.", "node", "kind")
+	InventoryCollectorFailing = gauge("beckon_inventory_collector_failing",
+		"Whether the collector is failing (1) or not (0).", "node", "collector")
+)
+
 // Traffic metrics, summed across nodes.
 var (
 	IngressRequests = counter("beckon_ingress_requests_total",

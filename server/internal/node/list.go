@@ -93,7 +93,7 @@ func (s *Service) scan(now time.Time) func(store.Scanner) (api.Node, error) {
 			&n.OS, &n.Arch, &n.AgentVersion, &n.Tier, &n.CPUCores, &n.MemBytes, &n.DiskBytes, &online,
 			&seen, &created, &joined, &revoked, &expires, &attempts,
 			store.JSON(&duplicate), &duplicate.LastSeenMillis, &n.AllowSigned, &n.Ingress, &n.Mesh,
-			store.JSON(&settings.node), store.JSON(&settings.global),
+			store.JSON(&settings.node), store.JSON(&settings.global), &settings.maxClusterTier,
 			&upgrade.DesiredVersion, &upgrade.State, &upgrade.Message, &upgrade.RolloutID, &upgraded)
 		if err != nil {
 			return n, err

@@ -31,7 +31,7 @@ func (s *Service) SchedulerNodes(tx *store.Tx, ids ...string) ([]scheduler.Node,
 		var seen int64
 		err = row.Scan(&n.ID, &n.Name, store.JSON(&n.Labels), &n.Availability, &n.OS, &n.Arch, &n.Tier,
 			&n.CPUCores, &n.MemBytes, &n.Online, &seen, &n.HasEncryptionKey,
-			store.JSON(&settings.node), store.JSON(&settings.global))
+			store.JSON(&settings.node), store.JSON(&settings.global), &settings.maxClusterTier)
 		if err != nil {
 			return n, err
 		}

@@ -7,21 +7,39 @@ import (
 	"fmt"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
 const (
 	// globalSettings is an SQL expression for the settings shared by all nodes.
 	globalSettings = `COALESCE((SELECT value FROM settings WHERE name = 'nodes'), '{}')`
-	// settingsColumns selects the two fields of layeredSettings from nodes.
-	settingsColumns = `settings, ` + globalSettings
+	// maxClusterTier is an SQL expression for the highest tier in a cluster's config.
+	// A restore may have undone a narrowing of the scope, so clusters collect nothing
+	// until an operator resumes the fleet.
+	maxClusterTier = `CASE WHEN kind <> 'kubernetes' THEN NULL WHEN ` + fleetpause.PausedSQL + ` THEN 0
+		ELSE COALESCE(tier, 0) END`
+	// settingsColumns selects the fields of layeredSettings from nodes.
+	settingsColumns = `settings, ` + globalSettings + `, ` + maxClusterTier
 )
 
 // layeredSettings holds a node's own settings and the global ones, which apply
 // to the fields that the node's settings leave unset.
-type layeredSettings struct{ node, global api.Settings }
+type layeredSettings struct {
+	node, global   api.Settings
+	maxClusterTier *int // nil for a machine
+}
 
-func (l layeredSettings) merged() api.Settings { return l.node.WithDefaults(l.global) }
+// merged returns the settings in the node's config. A cluster's always include its
+// effective tier, so that the digest covers the whole scope and an agent whose Helm
+// release allows more does not use it. The global tier is only for machines.
+func (l layeredSettings) merged() api.Settings {
+	settings := l.node.WithDefaults(l.global)
+	if l.maxClusterTier != nil {
+		settings.Tier = l.node.EffectiveTier(l.maxClusterTier)
+	}
+	return settings
+}
 
 func (l layeredSettings) config() (api.Config, error) {
 	settings := l.merged()
@@ -34,7 +52,7 @@ func (l layeredSettings) config() (api.Config, error) {
 func DesiredConfig(tx *store.Tx, id string) (api.Config, error) {
 	var settings layeredSettings
 	err := tx.QueryRow(`SELECT `+settingsColumns+` FROM nodes WHERE id = $1`, id).
-		Scan(store.JSON(&settings.node), store.JSON(&settings.global))
+		Scan(store.JSON(&settings.node), store.JSON(&settings.global), &settings.maxClusterTier)
 	if err != nil {
 		return api.Config{}, fmt.Errorf("read settings: %w", err)
 	}

@@ -56,7 +56,7 @@ func loadAgentState(tx *store.Tx, id string) (s agentState, err error) {
 		FROM nodes WHERE id = $1`, id).
 		Scan(&s.kind, &s.status, &s.session, &s.allowSigned,
 			&s.commands, &s.secrets, &s.access, &s.routes, &s.peers, &s.upgrade,
-			store.JSON(&settings.node), store.JSON(&settings.global))
+			store.JSON(&settings.node), store.JSON(&settings.global), &settings.maxClusterTier)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
 		return s, api.Errorf(api.NodeUnknown, "unknown node %s; %s", id, restoreHint)

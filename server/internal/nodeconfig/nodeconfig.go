@@ -12,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/idempotency"
+	"github.com/beckon-fleet/beckon/server/internal/inventory"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
@@ -67,6 +68,10 @@ func (s *Service) Settings(ctx context.Context, _ api.SettingsRequest) (settings
 // PutSettings implements [api.PutSettings]. It does not notify the nodes: agents
 // pick up the change with their next heartbeat, which spreads out their requests.
 func (s *Service) PutSettings(ctx context.Context, req api.PutSettingsRequest) (api.Settings, error) {
+	if hasClusterSettings(req.Settings) {
+		return req.Settings, api.Errorf(api.Invalid,
+			"paused_collectors and excluded_namespaces must be set for each cluster; use `beckon cluster update`")
+	}
 	data, err := json.Marshal(req.Settings)
 	if err != nil {
 		return req.Settings, fmt.Errorf("encode settings: %w", err)
@@ -83,34 +88,91 @@ func (s *Service) PutSettings(ctx context.Context, req api.PutSettingsRequest) (
 	})
 }
 
-// PutNodeSettings implements [api.PutNodeSettings]. It returns [api.NodeInactive]
-// for a removed node, and [api.TierTooLow] if the requested tier (the privilege
-// level allowed for commands) exceeds the one that the node joined with.
+// PutNodeSettings implements [api.PutNodeSettings]. Its errors are those of
+// [Service.Replace].
 func (s *Service) PutNodeSettings(ctx context.Context, req api.PutNodeSettingsRequest) (n api.Node, err error) {
-	data, err := json.Marshal(req.Settings)
-	if err != nil {
-		return n, fmt.Errorf("encode settings: %w", err)
-	}
 	err = idempotency.Mutate(ctx, s.store, &n, func(tx *store.Tx) error {
 		if n, err = s.nodes.Load(tx, req.Node); err != nil {
 			return err
 		}
-		switch {
-		case n.Status == api.StatusLeft, n.Status == api.StatusRevoked:
-			return api.Errorf(api.NodeInactive, "node %s has status %s and cannot be configured", n.Name, n.Status)
-		case req.Tier != nil && n.Tier != nil && *req.Tier > *n.Tier:
-			return api.Errorf(api.TierTooLow,
-				"node %s was installed with tier %d, which can only be raised on the node itself", n.Name, *n.Tier)
-		}
-		if _, err := tx.Exec(`UPDATE nodes SET settings = $2 WHERE id = $1`, n.ID, string(data)); err != nil {
-			return fmt.Errorf("store settings: %w", err)
-		}
-		node.Invalidate(tx, n.ID)
-		tx.AfterCommit(func() { s.hub.Nudge(n.ID) })
-		if n, err = s.nodes.Load(tx, n.ID); err != nil {
+		if err := s.Replace(tx, n, req.Settings); err != nil {
 			return err
 		}
-		return event.Record(tx, api.Event{Kind: "settings_stored", NodeID: n.ID, Message: string(data)})
+		n, err = s.nodes.Load(tx, n.ID)
+		return err
 	})
 	return n, err
+}
+
+// Replace replaces a node's settings on behalf of an operator. It returns
+// [api.NodeInactive] for a removed node, [api.WrongNodeKind] if a machine is given
+// the settings of a cluster, and the errors of [CheckTier] if the tier changes.
+func (s *Service) Replace(tx *store.Tx, n api.Node, settings api.Settings) error {
+	switch {
+	case n.Status == api.StatusLeft, n.Status == api.StatusRevoked:
+		return api.Errorf(api.NodeInactive, "node %s has status %s and cannot be configured", n.Name, n.Status)
+	case n.Kind != api.NodeKindKubernetes && hasClusterSettings(settings):
+		return api.Errorf(api.WrongNodeKind,
+			"node %s is a machine; paused_collectors and excluded_namespaces apply only to clusters", n.Name)
+	case settings.Tier != nil && (n.Settings.Tier == nil || *settings.Tier != *n.Settings.Tier):
+		if err := CheckTier(n, *settings.Tier); err != nil {
+			return err
+		}
+	}
+	if err := settings.Validate(); err != nil {
+		return err
+	}
+	data, err := json.Marshal(settings)
+	if err != nil {
+		return fmt.Errorf("encode settings: %w", err)
+	}
+	if err := s.save(tx, n, settings, n.Tier); err != nil {
+		return err
+	}
+	return event.Record(tx, api.Event{Kind: "settings_stored", NodeID: n.ID, Message: string(data)})
+}
+
+// CheckTier returns [api.TierTooLow] if tier exceeds the one that the node's agent
+// was installed with.
+func CheckTier(n api.Node, tier int) error {
+	switch {
+	case n.Tier == nil || tier <= *n.Tier:
+		return nil
+	case n.Kind == api.NodeKindKubernetes:
+		return api.Errorf(api.TierTooLow,
+			"the Helm release of cluster %s allows only tier %d; first raise access.tier with `helm upgrade`",
+			n.Name, *n.Tier)
+	}
+	return api.Errorf(api.TierTooLow,
+		"node %s was installed with tier %d, which can only be raised on the node itself", n.Name, *n.Tier)
+}
+
+// SetMaxTier stores the highest access tier that a cluster's Helm release allows.
+// Only an operator can raise the effective tier of an approved cluster, so if that
+// would happen, the current one becomes the cluster's tier setting.
+func (s *Service) SetMaxTier(tx *store.Tx, n api.Node, maxTier int) error {
+	settings, current := n.Settings, inventory.Scope(n).Tier
+	if n.Status != api.StatusAwaiting && settings.InventoryScope(maxTier).Tier > current {
+		settings.Tier = &current
+	}
+	return s.save(tx, n, settings, &maxTier)
+}
+
+// save stores a node's settings and tier, applies them to a cluster's inventory and
+// notifies the agent. n is the node before the change.
+func (s *Service) save(tx *store.Tx, n api.Node, settings api.Settings, tier *int) error {
+	_, err := tx.Exec(`UPDATE nodes SET settings = $2, tier = $3 WHERE id = $1`, n.ID, store.JSON(settings), tier)
+	if err != nil {
+		return fmt.Errorf("store settings: %w", err)
+	}
+	node.Invalidate(tx, n.ID)
+	tx.AfterCommit(func() { s.hub.Nudge(n.ID) })
+	if n.Kind != api.NodeKindKubernetes {
+		return nil
+	}
+	return inventory.ApplyScope(tx, n.ID, inventory.Scope(n))
+}
+
+func hasClusterSettings(s api.Settings) bool {
+	return len(s.PausedCollectors) > 0 || len(s.ExcludedNamespaces) > 0
 }

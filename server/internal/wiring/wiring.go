@@ -20,6 +20,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/build"
 	"github.com/beckon-fleet/beckon/server/internal/catalog"
+	"github.com/beckon-fleet/beckon/server/internal/cluster"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/database"
@@ -33,6 +34,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/image"
 	"github.com/beckon-fleet/beckon/server/internal/ingress"
+	"github.com/beckon-fleet/beckon/server/internal/inventory"
 	"github.com/beckon-fleet/beckon/server/internal/logs"
 	"github.com/beckon-fleet/beckon/server/internal/membership"
 	"github.com/beckon-fleet/beckon/server/internal/mesh"
@@ -117,6 +119,9 @@ type Services struct {
 
 	Transfers     *transfer.Service
 	ServerBackups *backup.Storage
+
+	Clusters    *cluster.Service
+	Inventories *inventory.Service
 
 	Presence   *presence.Tracker
 	Nodes      *node.Service
@@ -210,7 +215,7 @@ func New(cfg Config) (*Services, error) {
 	s.Heartbeats = heartbeat.New(heartbeat.Config{
 		Store: st, Hub: hub, Authority: authority, Presence: s.Presence, Nodes: s.Nodes,
 		Commands: s.Commands, AppLogs: s.Logs, History: s.History, Traffic: s.Traffic,
-		Limiter: &s.Limiters.Agent, Clock: cfg.Clock, Log: cfg.Log,
+		Clusters: s.Clusters, Limiter: &s.Limiters.Agent, Clock: cfg.Clock, Log: cfg.Log,
 	})
 	s.Enroll = enroll.New(enroll.Config{
 		Store: st, Hub: hub, Authority: authority, Presence: s.Presence, Nodes: s.Nodes,
@@ -249,6 +254,8 @@ func newBaseServices(cfg Config) *Services {
 	s.Presence = presence.New(st, hub.Streams, s.History, cfg.Clock, cfg.HeartbeatInterval, cfg.Protocol)
 	s.Nodes = node.New(st, authority, s.Presence, cfg.AllowSigned)
 	s.NodeConfig = nodeconfig.New(st, hub, authority, s.Nodes)
+	s.Clusters = cluster.New(st, s.Nodes, s.NodeConfig)
+	s.Inventories = inventory.New(st)
 	s.Access = access.New(st, hub, authority, cfg.Clock)
 	s.Secrets = secret.New(st, hub, authority, cfg.Vault, app.Consumers{}, cfg.Clock)
 	s.Files = file.New(st, cfg.Blobs, cfg.Vault, cfg.MaxFileSize,
