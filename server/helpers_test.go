@@ -111,8 +111,15 @@ func (s *testServer) join(name string) (id string, certificate *tls.Certificate)
 // rejected.
 func (s *testServer) joinWithToken(token string) (id string, certificate *tls.Certificate) {
 	s.t.Helper()
+	return s.joinWithRequest(api.JoinRequest{Token: token})
+}
+
+// joinWithRequest is like joinWithToken. It adds the key and approval code to req.
+func (s *testServer) joinWithRequest(req api.JoinRequest) (id string, certificate *tls.Certificate) {
+	s.t.Helper()
 	key := servertest.Key(s.t)
-	body, err := json.Marshal(api.JoinRequest{Token: token, CSR: servertest.CSR(s.t, key), Approval: make([]byte, 32)})
+	req.CSR, req.Approval = servertest.CSR(s.t, key), make([]byte, 32)
+	body, err := json.Marshal(req)
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -151,6 +151,7 @@ func (s *testServer) populateFleet() {
 		"health": {"ready": true}}`, nil).decode(s.t, 200, &struct{}{})
 	heartbeat(s.client(false, otherCertificate), `, "transport_status": {"transport": "canary-transport"}`)
 	do("POST", "/api/v1/join-tokens", `{"name": "new"}`, 201)
+	s.addCluster("prod")
 	s.send(http.DefaultClient, "GET", s.operatorURL+"/canary-path", "", nil)
 	s.send(http.DefaultClient, "canary-method", s.operatorURL+"/healthz", "", nil)
 }
@@ -224,9 +225,12 @@ func TestMetrics(t *testing.T) {
 			`beckon_mesh_nodes_pending`:                                                            2,
 			`beckon_mesh_tunnels{state="connected"}`:                                               0,
 			`beckon_mesh_tunnels{state="connecting"}`:                                              1,
+			`beckon_inventory_current{node="prod"}`:                                                0,
+			`beckon_inventory_resources{kind="Pod",node="prod"}`:                                   2,
+			`beckon_inventory_collector_failing{collector="pods",node="prod"}`:                     0,
 			`beckon_commands{state="queued"}`:                                                      2,
 			`beckon_commands{state="acked"}`:                                                       0,
-			`beckon_events_total{kind="node_joined"}`:                                              2,
+			`beckon_events_total{kind="node_joined"}`:                                              3,
 			`beckon_events_total{kind="command_lost"}`:                                             0,
 			`beckon_http_requests_total{route="POST /agent/v1/heartbeat",status="200"}`:            2,
 			`beckon_http_request_duration_seconds{route="POST /agent/v1/heartbeat"}`:               2,

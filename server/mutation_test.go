@@ -284,6 +284,8 @@ func (m *mutationChecker) checkAdminRoutes() {
 	m.checkRoute("PUT", "/nodes/{node}/ingress", "web", `{"enabled": true}`)
 	m.checkRoute("PUT", "/nodes/{node}/mesh", "web", `{"enabled": true}`)
 	m.checkRoute("PUT", "/mesh", "", `{"cidr": "10.240.0.0/20"}`)
+	m.addCluster("prod")
+	m.checkRoute("PATCH", "/clusters/{cluster}", "prod", `{"exclude_namespaces": ["shop"]}`)
 	m.checkRoute("PUT", "/settings", "", `{"log_level": "debug"}`)
 	m.checkRoute("PUT", "/nodes/{node}/settings", "web", `{"tier": 1}`)
 	m.checkRoute("POST", "/nodes/{node}/allow-signed", "web", `{"allow": true}`)

@@ -18,7 +18,8 @@ func listPaths(t *testing.T) (paths []string) {
 	t.Helper()
 	for _, e := range api.OperatorEndpoints {
 		if slices.Contains(e.(interface{ QueryParams() []string }).QueryParams(), "limit") {
-			paths = append(paths, pathParam.ReplaceAllString(e.Describe().Path, "web"))
+			path := strings.Replace(e.Describe().Path, "{cluster}", "cluster-web", 1)
+			paths = append(paths, pathParam.ReplaceAllString(path, "web"))
 		}
 	}
 	if len(paths) < 14 {
@@ -75,6 +76,8 @@ func TestListCursors(t *testing.T) {
 		s.mustSucceed("PUT", "/api/v1/nodes/"+name+"/ingress", `{"enabled": true}`)
 		s.mustSucceed("PUT", "/api/v1/nodes/"+name+"/mesh", `{"enabled": true, "gateway": true}`)
 	}
+	s.addCluster("cluster-web")
+	s.addCluster("cluster-db")
 	get := func(target string) (page api.Page[struct{ ID, Name, Seq, Node, URL, Repository, Version any }]) {
 		s.asAdmin("GET", target, "").decode(t, 200, &page)
 		return page

@@ -58,7 +58,9 @@ func TestPurgeDeletesRemovedNodes(t *testing.T) {
 		f.Exec(t, `INSERT INTO build_tasks (id, build_id, spec, service, input_key, state, node_id, created_at)
 			VALUES ('tsk_1', 'bld_1', '{}', 'web', '', 'failed', $1, 1)`, purged.ID)
 		f.Exec(t, `INSERT INTO unreported_nodes VALUES ($1, 0, 0)`, purged.ID)
-		for _, a := range []*servertest.Agent{former, purged} {
+		cluster := f.JoinCluster(t, "cluster", 2)
+		cluster.SyncInventory(t, servertest.KubeResource(api.KubeKindNode, "", "a"))
+		for _, a := range []*servertest.Agent{former, purged, cluster} {
 			if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
 				t.Fatal(err)
 			}
@@ -75,7 +77,15 @@ func TestPurgeDeletesRemovedNodes(t *testing.T) {
 
 		purge(api.TombstoneTTL - time.Second)
 		servertest.WantCode(t, "before the tombstone expires", f.Authorize(t, purged.ID), api.NodeRevoked)
+		if n := f.Count(t, `FROM inventory_resources`); n != 1 {
+			t.Errorf("the revoked cluster has %d resources before its tombstone expires, want 1", n)
+		}
 		purge(time.Second)
+		for _, table := range []string{"inventories", "inventory_snapshots", "inventory_resources"} {
+			if n := f.Count(t, `FROM `+table); n != 0 {
+				t.Errorf("table %s has %d rows for the purged cluster, want none", table, n)
+			}
+		}
 		servertest.WantCode(t, "after the tombstone expires", f.Authorize(t, purged.ID), api.NodeUnknown)
 		servertest.WantCode(t, "former node of an app", f.Authorize(t, former.ID), api.NodeUnknown)
 		if _, err := f.Apps.Export(t.Context(), api.ExportAppRequest{App: "kept", Revision: 1}); err != nil {
@@ -115,6 +125,7 @@ func TestPurgeCoversAllNodeTables(t *testing.T) {
 	})
 	want := []string{
 		"batch_nodes", "build_tasks", "builders", "commands", "deployments", "gateway_nodes", "grant_uses",
+		"inventories", "inventory_snapshots",
 		"join_tokens", "log_leases", "metric_chunks", "node_ingress", "node_keys", "node_mesh", "node_upgrades",
 		"orphans", "rollout_nodes", "secret_deliveries", "secret_reads", "transfer_grants",
 		"unreported_nodes", "volumes",
