@@ -55,7 +55,9 @@ func TestUpdateChangesSignedScope(t *testing.T) {
 		c := update(t, a, api.UpdateClusterRequest{
 			Resume: []api.Collector{"pods"}, ExcludeNamespaces: []string{"a", "c"}, IncludeNamespaces: []string{"b"},
 		})
-		want := api.InventoryScope{Tier: 1, PausedCollectors: []api.Collector{"nodes"}, ExcludedNamespaces: []string{"a", "c"}}
+		want := api.InventoryScope{
+			Tier: 1, PausedCollectors: []api.Collector{"nodes"}, ExcludedNamespaces: []string{"a", "c"},
+		}
 		if !c.Scope.Equal(want) || c.MaxTier != 2 || c.ScopeApplied {
 			t.Errorf("cluster = %+v, want max tier 2 and the unapplied scope %+v", c, want)
 		}

@@ -9,10 +9,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-const (
-	maxNameBytes   = 253  // as in Kubernetes
-	maxStringBytes = 1024 // of any other string in a resource
-)
+// maxStringBytes limits each string in a resource.
+const maxStringBytes = 1024
 
 // resource is a validated and sanitized [api.KubeResource].
 type resource struct {
@@ -29,7 +27,7 @@ func encodeResources(resources []api.KubeResource) ([]resource, error) {
 	encoded := make([]resource, len(resources))
 	for i := range resources {
 		r := &resources[i]
-		if !validKey(r.KubeResourceKey) {
+		if !r.Valid() {
 			return nil, api.Errorf(api.Invalid, "invalid resource %s", describeKey(r.KubeResourceKey))
 		}
 		sanitize(reflect.ValueOf(r))
@@ -46,16 +44,6 @@ func encodeResources(resources []api.KubeResource) ([]resource, error) {
 		encoded[i] = resource{r.KubeResourceKey, string(data)}
 	}
 	return encoded, nil
-}
-
-func validKey(key api.KubeResourceKey) bool {
-	info, known := key.Kind.Info()
-	validNamespace := key.Namespace == ""
-	if info.Namespaced {
-		validNamespace = api.ValidNamespace(key.Namespace)
-	}
-	return known && validNamespace && key.Name != "" && !strings.Contains(key.Name, " ") &&
-		key.Name == api.OneLine(key.Name, maxNameBytes)
 }
 
 // describeKey formats an untrusted key for an error message.
