@@ -2,9 +2,7 @@ package kubetest
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -120,10 +118,13 @@ func statusOf(err error) metav1.Status {
 
 // serve handles an authorized request. It returns an error only if it wrote nothing.
 func (s *Server) serve(x *exchange) error {
-	if x.r.URL.Path == "/version" {
+	if document := discoveryDocument(x.r.URL.Path); document != nil {
 		x.writeHeader(http.StatusOK)
-		fmt.Fprintf(x.w, `{"major":"1","minor":"37","gitVersion":%q,"platform":"linux/amd64"}`, Version)
+		x.w.Write(document)
 		return nil
+	}
+	if x.Verb == "create" && x.Resource == "serviceaccounts/token" {
+		return s.serveTokenRequest(x)
 	}
 	k := kindAt(x.Group, x.Resource)
 	if k == nil || !k.namespaced && x.Namespace != "" {
@@ -155,33 +156,4 @@ func (s *Server) serve(x *exchange) error {
 	x.writeHeader(status)
 	result.write(x.w, true)
 	return nil
-}
-
-func (s *Server) put(x *exchange, k *kind, mode putMode) (*record, error) {
-	var o Object
-	if err := json.NewDecoder(x.r.Body).Decode(&o); err != nil {
-		return nil, fmt.Errorf("decode request body: %w", err)
-	}
-	if x.Verb == "patch" {
-		if x.r.Header.Get("Content-Type") != "application/merge-patch+json" {
-			return nil, errors.New("the test API server supports only JSON merge patches")
-		}
-		old, err := s.store.get(k, key{x.Namespace, x.Name})
-		if err != nil {
-			return nil, err
-		}
-		var target Object
-		old.decode(&target)
-		o = mergePatch(target, o)
-	}
-	if k.namespaced {
-		if _, err := s.store.get(kindNamed("Namespace"), key{name: x.Namespace}); err != nil {
-			return nil, err
-		}
-		o.Set("metadata.namespace", cmp.Or(o.Namespace(), x.Namespace))
-	}
-	if o.Namespace() != x.Namespace || mode == update && o.Name() != x.Name {
-		return nil, errors.New("the namespace or name of the object does not match the URL")
-	}
-	return s.store.put(k, o, mode)
 }

@@ -2,8 +2,9 @@
 //
 // The server stores the kinds in [api.KubeKinds], Secrets, ConfigMaps, service
 // accounts and RBAC objects, and enforces the latter. It follows kube-apiserver in
-// paging, resource versions, watches and errors. It speaks only JSON and has no
-// discovery, label selectors, defaulting or controllers. It validates only Secrets.
+// paging, resource versions, watches and errors. It is complete enough for Helm to
+// install and upgrade a chart, but it has no defaulting, admission or controllers,
+// and it validates only Secrets.
 package kubetest
 
 import (

@@ -15,6 +15,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/apimachinery/pkg/watch"
@@ -26,6 +27,7 @@ type listOptions struct {
 	kind      *kind
 	namespace string
 	selector  fields.Selector
+	labels    labels.Selector
 	version   int // zero if unset
 }
 
@@ -34,8 +36,8 @@ func parseListOptions(x *exchange, k *kind) (o listOptions, err error) {
 	if err := metav1.Convert_url_Values_To_v1_ListOptions(&x.Query, &o.ListOptions, nil); err != nil {
 		return o, err
 	}
-	if o.LabelSelector != "" {
-		return o, errors.New("the test API server does not support label selectors")
+	if o.labels, err = labels.Parse(o.LabelSelector); err != nil {
+		return o, err
 	}
 	if o.version, err = strconv.Atoi(cmp.Or(o.ResourceVersion, "0")); err != nil {
 		return o, fmt.Errorf("invalid resource version: %w", err)
@@ -53,7 +55,7 @@ func parseListOptions(x *exchange, k *kind) (o listOptions, err error) {
 }
 
 func (o *listOptions) excludes(r *record) bool {
-	return r.kind != o.kind || o.namespace != "" && r.namespace != o.namespace ||
+	return r.kind != o.kind || o.namespace != "" && r.namespace != o.namespace || !o.labels.Matches(r.labels) ||
 		!o.selector.Matches(fields.Set{"metadata.name": r.name, "metadata.namespace": r.namespace})
 }
 

@@ -2,6 +2,7 @@ package kubetest
 
 import (
 	"crypto/rand"
+	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -23,6 +24,33 @@ func serviceAccountUser(namespace, name string) user {
 		name:   "system:serviceaccount:" + namespace + ":" + name,
 		groups: []string{"system:authenticated", "system:serviceaccounts", "system:serviceaccounts:" + namespace},
 	}
+}
+
+// issueToken returns a new token for a service account. s.mu must be held.
+func (s *Server) issueToken(namespace, name string) string {
+	token := rand.Text()
+	s.users[token] = serviceAccountUser(namespace, name)
+	return token
+}
+
+func (s *Server) serveTokenRequest(x *exchange) error {
+	if _, err := s.store.get(kindNamed("ServiceAccount"), key{x.Namespace, x.Name}); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	token := s.issueToken(x.Namespace, x.Name)
+	s.mu.Unlock()
+	x.writeHeader(http.StatusCreated)
+	response := Object{"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest"}
+	x.w.Write(encode(response.Set("status.token", token)))
+	return nil
+}
+
+// ExpireTokens expires the tokens of all service accounts.
+func (s *Server) ExpireTokens() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.users = map[string]user{s.adminToken: s.users[s.adminToken]}
 }
 
 // ServiceAccount issues new credentials for a service account, which need not exist.
@@ -58,8 +86,7 @@ func (a *ServiceAccount) RotateToken() {
 	a.server.mu.Lock()
 	defer a.server.mu.Unlock()
 	delete(a.server.users, a.token)
-	a.token = rand.Text()
-	a.server.users[a.token] = serviceAccountUser(a.namespace, a.name)
+	a.token = a.server.issueToken(a.namespace, a.name)
 	a.writeFile("token", []byte(a.token))
 }
 

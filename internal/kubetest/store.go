@@ -14,6 +14,7 @@ import (
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/uuid"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -31,8 +32,9 @@ type record struct {
 	version int
 	uid     string
 	created string
+	labels  labels.Set
 	// tail is the object's JSON from the middle of its metadata to the end. It lacks
-	// the fields above, so objects that differ only in those can share it.
+	// the name, UID and version, so objects that differ only in those can share it.
 	tail []byte
 }
 
@@ -166,6 +168,7 @@ func newRecord(k *kind, o Object, old *record) (record, error) {
 	r := record{
 		key: o.key(), kind: k, event: watch.Added, uid: cmp.Or(o.text("metadata.uid"), string(uuid.NewUUID())),
 		created: cmp.Or(o.text("metadata.creationTimestamp"), time.Now().UTC().Format(time.RFC3339)),
+		labels:  convert[labels.Set](o.Get("metadata.labels")),
 	}
 	if old != nil {
 		r.event, r.uid, r.created = watch.Modified, old.uid, old.created
