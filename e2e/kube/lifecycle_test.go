@@ -1,0 +1,258 @@
+package kube
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
+	"github.com/beckon-fleet/beckon/internal/kubetest"
+)
+
+// TestConnect follows a cluster from its token to the replacement of its pod.
+func TestConnect(t *testing.T) {
+	t.Parallel()
+	f := startFixture(t)
+	f.install()
+	f.release.StartPod(t)
+	_, code := f.release.ApprovalCode(t)
+
+	waiting := f.waitFor("the first heartbeat", func(c api.Cluster) bool { return c.Kubernetes != nil })
+	if waiting.Status != api.StatusAwaiting || waiting.Inventory.State != api.InventoryPending {
+		t.Errorf("cluster before approval = %+v, want it awaiting approval without an inventory", waiting)
+	}
+	for _, r := range f.agentRequests() {
+		if r.Verb == "list" || r.Verb == "watch" {
+			t.Errorf("request before approval: %+v", r)
+		}
+	}
+	for place, text := range map[string]string{
+		"the server's data": f.serverData(), "the Secret": f.identity(),
+		"the termination message": f.release.TerminationMessage(t),
+	} {
+		f.expectOmits(place, text, code)
+		f.expectOmits(place, text, strings.ReplaceAll(code, "-", ""))
+	}
+
+	f.release.Approve(t, f.server)
+	connected := f.waitForSync(fullScope)
+	f.expectHello(connected)
+	f.expectContains("cluster list", f.beckon("cluster", "list"), clusterName, connected.Kubernetes.Version)
+	f.expectContains("cluster show", f.beckon("cluster", "show", clusterName), f.release.Name, "current")
+	f.expectContains("cluster resources",
+		f.beckon("cluster", "resources", clusterName, "ingresses", "-n", f.shop), "web.example.com")
+	f.expectDeltas(fullScope)
+
+	// The new pod has no files from the old one, and no join token.
+	f.kube.Delete(kubetest.Secret(f.release.KubeNamespace, f.release.Name+"-join"))
+	f.replacePod()
+	f.waitForSync(fullScope)
+	f.expectOnlyCluster(connected.ID)
+	f.expectNoDenials()
+}
+
+func (f *fixture) expectHello(c api.Cluster) {
+	f.t.Helper()
+	var version struct{ GitVersion string }
+	var namespace struct{ Metadata struct{ UID string } }
+	f.kube.Get("/version", &version)
+	f.kube.Get(kubetest.Path("Namespace", "", "kube-system"), &namespace)
+	want := api.KubernetesInfo{
+		UID: namespace.Metadata.UID, Version: version.GitVersion,
+		Namespace: f.release.KubeNamespace, Release: f.release.Name,
+	}
+	if c.Kubernetes == nil || *c.Kubernetes != want {
+		f.t.Fatalf("cluster.Kubernetes = %+v, want %+v", c.Kubernetes, want)
+	}
+	hello := cluster.Must(f.server, api.GetNode, api.NodeRequest{Node: c.ID}).Hello
+	if hello == nil || !slices.Contains(hello.Capabilities, "chunked-sync") {
+		f.t.Errorf("hello = %+v, want the capability chunked-sync", hello)
+	}
+}
+
+// expectOnlyCluster checks that the fleet has one member, and that one agent uses its identity.
+func (f *fixture) expectOnlyCluster(id string) {
+	f.t.Helper()
+	nodes := cluster.Must(f.server, api.ListNodes, api.ListNodesRequest{Joined: true}).Items
+	if len(nodes) != 1 || nodes[0].ID != id || nodes[0].Status != api.StatusActive || nodes[0].DuplicateAgent != nil {
+		f.t.Errorf("nodes = %+v, want only %s", nodes, id)
+	}
+}
+
+// waitForExit waits until the agent has failed, and returns its exit code.
+func (f *fixture) waitForExit() int {
+	f.t.Helper()
+	code, err := f.release.Pod.Wait(wait.Timeout)
+	if err != nil || code == 0 {
+		f.t.Fatalf("agent exit code = %d (error: %v), want a failure", code, err)
+	}
+	return code
+}
+
+// expectQuietCrashLoop restarts the agent as Kubernetes would. It checks that the agent
+// exits with the reason each time, and does not contact the server.
+func (f *fixture) expectQuietCrashLoop(reason string) {
+	f.t.Helper()
+	want, start := f.waitForExit(), time.Now()
+	for range 5 {
+		f.expectContains("the pod's log", f.release.Pod.Stderr(), reason)
+		f.expectContains("the termination message", f.release.TerminationMessage(f.t), reason)
+		f.release.StartPod(f.t)
+		if code := f.waitForExit(); code != want {
+			f.t.Errorf("exit code after a restart = %d, want %d", code, want)
+		}
+	}
+	if n := f.proxy.Requests(start, time.Hour); n > 0 {
+		f.t.Errorf("the restarted agents opened %d connections to the server, want none", n)
+	}
+}
+
+func TestApprovalSurvivesPodReplacement(t *testing.T) {
+	f := newFixture(t)
+	f.install("--release", "inventory-agent")
+	f.release.StartPod(t)
+	_, first := f.release.ApprovalCode(t)
+	f.release.StartPod(t)
+	if _, second := f.release.ApprovalCode(t); second != first {
+		t.Errorf("approval code of the second pod = %s, want %s", second, first)
+	}
+	f.release.Approve(t, f.server)
+	f.expectHello(f.waitForSync(fullScope))
+}
+
+func TestIdentitySurvivesHelmUpgrade(t *testing.T) {
+	f := newFixture(t)
+	f.connect()
+	id, oldPod := f.cluster().ID, f.release.Pod
+	f.release.Set(t, "join.token=") // deletes the token's Secret
+	if oldPod.Running() {
+		t.Fatal("helm upgrade did not replace the pod")
+	}
+	f.kube.Apply(kubetest.Pod(f.shop, "after-upgrade"))
+	f.waitForSync(fullScope)
+	f.expectOnlyCluster(id)
+}
+
+func TestRevokeAndRejoin(t *testing.T) {
+	for name, flags := range map[string][]string{
+		"replaces":  {"--replaces", clusterName},
+		"same name": {"--name", clusterName},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t, withProxy)
+			f.connect()
+			scope := api.InventoryScope{Tier: 2, PausedCollectors: []api.Collector{api.CollectorPods}}
+			f.beckon("cluster", "update", clusterName, "--pause", "pods")
+			old := f.waitForSync(scope)
+
+			cluster.Must(f.server, api.RevokeNode, api.RevokeNodeRequest{Node: old.ID})
+			f.expectQuietCrashLoop("revoked")
+			revoked := cluster.Must(f.server, api.GetCluster, api.ClusterRequest{Cluster: old.ID})
+			if revoked.Inventory.State != api.InventoryStale || len(revoked.Inventory.Counts) == 0 {
+				t.Errorf("inventory after revocation = %+v, want it retained and stale", revoked.Inventory)
+			}
+
+			// Without --replaces, the operator has to turn the command into an upgrade. In
+			// both cases, it retains the proxy settings.
+			command := f.kube.HelmCommand(t, f.server, flags...)
+			if install, ok := strings.CutPrefix(command, "helm install "); ok {
+				command = "helm upgrade " + install + " --reset-then-reuse-values"
+			}
+			f.release.Upgrade(t, command)
+			f.release.Approve(t, f.server)
+			if id := f.waitForSync(scope).ID; id == old.ID {
+				t.Errorf("the cluster joined again with its revoked ID %s", id)
+			}
+			f.replacePod()
+		})
+	}
+}
+
+func TestReplaceActiveCluster(t *testing.T) {
+	f := newFixture(t)
+	f.connect()
+	old := f.cluster().ID
+	f.release.Upgrade(t, f.kube.HelmCommand(t, f.server, "--replaces", clusterName))
+	f.release.Approve(t, f.server)
+	if id := f.waitForSync(fullScope).ID; id == old {
+		t.Errorf("the cluster still has the ID %s", id)
+	} else {
+		f.expectOnlyCluster(id)
+	}
+}
+
+func TestWrongPinDoesNotConsumeToken(t *testing.T) {
+	f := newFixture(t, withProxy)
+	pin := strings.Repeat("ab", 32)
+	f.helmFlags += " --set-string server.caSHA256=" + pin
+	f.install()
+	f.release.StartPod(t)
+	f.expectQuietCrashLoop("CA")
+
+	f.release.Set(t, "server.caSHA256="+cluster.Must(f.server, api.GetCA, api.CARequest{}).SHA256)
+	f.release.Approve(t, f.server)
+	f.waitForSync(fullScope)
+}
+
+func TestMachineTokenIsRejected(t *testing.T) {
+	f := newFixture(t, withProxy)
+	token := cluster.Must(f.server, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "machine"})
+	f.helmFlags += " --set-string join.token=" + token.Token
+	f.install()
+	f.release.StartPod(t)
+	f.expectQuietCrashLoop("--kubernetes")
+	for _, listed := range cluster.Must(f.server, api.ListJoinTokens, api.ListJoinTokensRequest{}).Items {
+		if listed.ID == token.ID && listed.State != api.TokenStateUnused {
+			t.Errorf("the machine's token is %s, want unused", listed.State)
+		}
+	}
+}
+
+// A CA rotation makes the agent renew its certificate without waiting for half a day.
+func TestRenewedCertificateIsStored(t *testing.T) {
+	f := newFixture(t)
+	f.connect()
+	id := f.cluster().ID
+	f.beckon("ca", "rotate", "--stage")
+	wait.For(t, "the renewal", func() error {
+		_, err := cluster.Call(f.server, api.FinishCA, api.FinishCARequest{})
+		return err // as long as a node depends on the old CA
+	})
+
+	// The old certificate and the pin in the Helm values are now useless.
+	f.release.Pod.Kill()
+	f.replacePod()
+	f.expectDeltas(fullScope)
+	f.expectOnlyCluster(id)
+	f.expectNoDenials()
+}
+
+func TestAppsAreNeverScheduled(t *testing.T) {
+	f := newFixture(t)
+	f.join("--label", "site=berlin")
+	id := f.waitForSync(fullScope).ID
+	for name, placement := range map[string]api.Placement{
+		"only-node": {}, "by-name": {Node: clusterName}, "by-count": {Count: 1},
+		"by-label": {Labels: api.Labels{"site": "berlin"}},
+	} {
+		_, err := cluster.Call(f.server, api.DeployApp, api.DeployAppRequest{App: name, AppDefinition: api.AppDefinition{
+			SingleService: api.SingleService{Image: "nginx"}, Placement: placement,
+		}})
+		if _, ok := errors.AsType[*api.Error](err); !ok {
+			t.Errorf("deploy %s: error = %v, want a rejection", name, err)
+		}
+	}
+	_, err := cluster.Call(f.server, api.SendCommand, api.SendCommandRequest{
+		Node: id, Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`),
+	})
+	if !errors.Is(err, api.WrongNodeKind) {
+		t.Errorf("SendCommand() = %v, want wrong_node_kind", err)
+	}
+	if commands := cluster.Must(f.server, api.ListCommands, api.ListCommandsRequest{}).Items; len(commands) > 0 {
+		t.Errorf("commands = %+v, want none", commands)
+	}
+}
