@@ -138,6 +138,7 @@ func TestIdentitySurvivesHelmUpgrade(t *testing.T) {
 }
 
 func TestRevokeAndRejoin(t *testing.T) {
+	t.Parallel()
 	for name, flags := range map[string][]string{
 		"replaces":  {"--replaces", clusterName},
 		"same name": {"--name", clusterName},

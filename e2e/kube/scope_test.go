@@ -26,6 +26,7 @@ var kindsByTier = [][]api.KubeKind{
 }
 
 func TestTiers(t *testing.T) {
+	t.Parallel()
 	for tier := range kindsByTier {
 		t.Run(strconv.Itoa(tier), func(t *testing.T) {
 			f := newFixture(t)

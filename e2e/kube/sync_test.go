@@ -69,6 +69,7 @@ func (f *fixture) prepareSnapshot() (before, after inventory) {
 }
 
 func TestInterruptedSnapshotIsNeverVisible(t *testing.T) {
+	t.Parallel()
 	for database, options := range map[string][]func(*fixture){
 		"sqlite":   {withTestAPI, withInterception},
 		"postgres": {withTestAPI, withServers(cluster.HAConfig{}), withInterception},
@@ -170,6 +171,7 @@ func TestServerRestore(t *testing.T) {
 }
 
 func TestTwoServers(t *testing.T) {
+	t.Parallel()
 	for _, mode := range []haproxy.Mode{haproxy.Passthrough, haproxy.Termination} {
 		t.Run(string(mode), func(t *testing.T) {
 			f := newFixture(t, withServers(cluster.HAConfig{LoadBalancer: mode}))
@@ -194,6 +196,7 @@ func TestTwoServers(t *testing.T) {
 }
 
 func TestProxyWithPassword(t *testing.T) {
+	t.Parallel()
 	const credentials = "beckon:p@ss/w0rd"
 	for name, option := range map[string]func(*fixture){"forwarding": withProxy, "intercepting": withInterception} {
 		t.Run(name, func(t *testing.T) {
