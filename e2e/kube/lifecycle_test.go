@@ -240,11 +240,10 @@ func TestAppsAreNeverScheduled(t *testing.T) {
 		"only-node": {}, "by-name": {Node: clusterName}, "by-count": {Count: 1},
 		"by-label": {Labels: api.Labels{"site": "berlin"}},
 	} {
-		_, err := cluster.Call(f.server, api.DeployApp, api.DeployAppRequest{App: name, AppDefinition: api.AppDefinition{
-			SingleService: api.SingleService{Image: "nginx"}, Placement: placement,
-		}})
-		if _, ok := errors.AsType[*api.Error](err); !ok {
-			t.Errorf("deploy %s: error = %v, want a rejection", name, err)
+		app := api.AppDefinition{SingleService: api.SingleService{Image: "nginx"}, Placement: placement}
+		_, err := cluster.Call(f.server, api.DeployApp, api.DeployAppRequest{App: name, AppDefinition: app})
+		if !errors.Is(err, api.WrongNodeKind) && !errors.Is(err, api.NoNodeMatches) {
+			t.Errorf("deploy %s: error = %v, want wrong_node_kind or no_node_matches", name, err)
 		}
 	}
 	_, err := cluster.Call(f.server, api.SendCommand, api.SendCommandRequest{

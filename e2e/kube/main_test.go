@@ -228,7 +228,8 @@ func (f *fixture) actual(scope api.InventoryScope) inventory {
 		f.kube.Get(kubetest.Path(string(info.Kind), "", ""), &list)
 		for _, item := range list.Items {
 			m := item.Metadata
-			if key := (api.KubeResourceKey{Kind: info.Kind, Namespace: m.Namespace, Name: m.Name}); scope.Includes(key) {
+			key := api.KubeResourceKey{Kind: info.Kind, Namespace: m.Namespace, Name: m.Name}
+			if scope.Includes(key) {
 				f.add(objects, key, m.UID, m.Labels)
 			}
 		}

@@ -71,7 +71,8 @@ func (f *fixture) expectPermissions(kinds []api.KubeKind) {
 	expect(false, http.MethodPost, kubetest.Path("Secret", own, ""))
 	for _, path := range []string{
 		kubetest.Path("Secret", "", ""), kubetest.Path("Secret", own, ""),
-		kubetest.Path("Secret", own, f.release.Name+"-join"), kubetest.Path("Secret", f.shop, f.release.Name+"-identity"),
+		kubetest.Path("Secret", own, f.release.Name+"-join"),
+		kubetest.Path("Secret", f.shop, f.release.Name+"-identity"),
 		kubetest.Path("ConfigMap", "", ""), kubetest.Path("ConfigMap", own, "kube-root-ca.crt"),
 		kubetest.Path("Pod", f.shop, "web") + "/log", kubetest.Path("Pod", f.shop, "web") + "/exec",
 		kubetest.Path("Node", "", "web") + "/proxy",

@@ -83,7 +83,9 @@ func (r *Release) applyManifests(t testing.TB, args []string) {
 	tier, err := strconv.Atoi(values["access.tier"])
 	must(t, err)
 	text := strings.NewReplacer(
-		helm.ServerURL, values["server.url"], helm.CASHA256, values["server.caSHA256"], helm.Token, values["join.token"],
+		helm.ServerURL, values["server.url"],
+		helm.CASHA256, values["server.caSHA256"],
+		helm.Token, values["join.token"],
 	).Replace(helm.ManifestText(t, tier))
 	r.cluster.Apply(kubetest.Namespace(r.KubeNamespace))
 	for _, o := range helm.Parse(t, text) {
