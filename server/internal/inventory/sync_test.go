@@ -284,8 +284,9 @@ func TestReadersSeeWholeSnapshotsAcrossServers(t *testing.T) {
 	defer close(done)
 	for _, server := range []*servertest.Fleet{a, b} {
 		wg.Go(func() {
+			req := api.ListClusterResourcesRequest{Cluster: "prod"}
 			for {
-				page, err := server.Clusters.ListResources(t.Context(), api.ListClusterResourcesRequest{Cluster: "prod"})
+				page, err := server.Clusters.ListResources(t.Context(), req)
 				err = errors.Join(err, server.Inventories.Prune(t.Context()))
 				if got := page.Items; err != nil || len(got) != size || got[0].Namespace != got[size-1].Namespace {
 					t.Errorf("resources = %v, %v; want %d from one snapshot", keysOf(got), err, size)

@@ -60,7 +60,8 @@ func scanRow(row store.Scanner) (r Row, err error) {
 	var settings layeredSettings
 	var seen int64
 	err = row.Scan(&r.ID, &r.Name, &r.Kind, &r.Status, store.JSON(&r.Labels), &r.Tier, &r.Availability,
-		&r.Ingress, &r.Online, &seen, store.JSON(&settings.node), store.JSON(&settings.global), &settings.maxClusterTier)
+		&r.Ingress, &r.Online, &seen,
+		store.JSON(&settings.node), store.JSON(&settings.global), &settings.maxClusterTier)
 	if seen != 0 {
 		r.LastSeen = *store.Time(seen)
 	}
