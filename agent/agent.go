@@ -18,6 +18,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
 	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/localapi"
+	"github.com/beckon-fleet/beckon/agent/internal/loop"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/api"
 )
@@ -37,8 +38,8 @@ type Agent struct {
 	dispatcher *dispatch.Dispatcher
 	isolation  *isolation.Manager
 
-	tasks         []task // started immediately
-	approvedTasks []task // started once the node is approved
+	tasks         []loop.Task // started immediately
+	approvedTasks []loop.Task // started once the node is approved
 }
 
 // New opens and locks the state directory of a node. The caller must call
@@ -108,9 +109,8 @@ func (a *Agent) NodeID() string { return a.node.ID() }
 // the node, Run deletes its credentials and returns [api.NodeRevoked].
 // If a task fails for any other reason, Run returns its error.
 func (a *Agent) Run(ctx context.Context) error {
-	tasks := newTaskGroup(ctx)
-	ctx = tasks.ctx
-	defer tasks.cancel(nil)
+	tasks, ctx := loop.NewGroup(ctx)
+	defer tasks.Stop()
 	defer a.journal.Close()
 	defer a.appStore.Close()
 	defer a.link.Close()
@@ -118,11 +118,11 @@ func (a *Agent) Run(ctx context.Context) error {
 		return err
 	}
 
-	tasks.start(a.tasks...)
+	tasks.Start(a.tasks...)
 	if a.node.WaitApproved(ctx) == nil {
-		tasks.start(a.approvedTasks...)
+		tasks.Start(a.approvedTasks...)
 	}
-	err := tasks.wait()
+	err := tasks.Wait()
 	a.dispatcher.Wait()
 	a.isolation.Close()
 

@@ -255,13 +255,13 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 	a := &Agent{
 		dir: s.dir, publicDir: s.publicDir, node: s.node, journal: s.journal, link: s.link, dispatcher: s.dispatcher,
 		cfg: cfg, appStore: s.appStore, isolation: s.isolation,
-		tasks: []task{
+		tasks: []loop.Task{
 			heartbeats, watcher, fetcher, sampler, s.apps, s.ingress, s.data.databases, s.data.volumes,
 			s.builder, upgrades, tunnels,
 			processWatchdog{s.processes, log},
 			enroll.NewApprovalReminder(s.node, log),
 		},
-		approvedTasks: []task{
+		approvedTasks: []loop.Task{
 			results, reporter, leases, secretsSyncer, accessSyncer, s.routes, s.isolation, registryMonitor,
 			upgradeSyncer, peersSyncer, mesh.NewReporter(tunnels, s.link, s.runner),
 			ingress.NewReporter(s.ingress, s.link, s.runner),

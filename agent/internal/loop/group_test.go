@@ -1,4 +1,4 @@
-package agent
+package loop
 
 import (
 	"context"
@@ -18,19 +18,19 @@ func (f fakeTask) Run(ctx context.Context) error {
 
 func TestTaskFailureStopsGroup(t *testing.T) {
 	want := errors.New("task failed")
-	g := newTaskGroup(t.Context())
-	g.start(fakeTask{}, fakeTask{want})
-	if err := g.wait(); !errors.Is(err, want) {
-		t.Errorf("wait() = %v, want %v", err, want)
+	g, _ := NewGroup(t.Context())
+	g.Start(fakeTask{}, fakeTask{want})
+	if err := g.Wait(); !errors.Is(err, want) {
+		t.Errorf("Wait() = %v, want %v", err, want)
 	}
 }
 
 func TestShutdownIsNotTaskFailure(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
-	g := newTaskGroup(ctx)
-	g.start(fakeTask{})
+	g, _ := NewGroup(ctx)
+	g.Start(fakeTask{})
 	cancel(errors.New("signal received"))
-	if err := g.wait(); err != nil {
-		t.Errorf("wait() = %v, want nil", err)
+	if err := g.Wait(); err != nil {
+		t.Errorf("Wait() = %v, want nil", err)
 	}
 }
