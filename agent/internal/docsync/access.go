@@ -1,22 +1,29 @@
 package docsync
 
 import (
-	"github.com/beckon-fleet/beckon/agent/internal/access"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
+// AccessList stores the SSH access list.
+type AccessList interface {
+	// Cursor returns the cursor of the stored list, or "" if there is none.
+	Cursor() string
+	// Apply stores a verified document and returns its cursor.
+	Apply(api.Envelope) (cursor string, err error)
+}
+
 // NewAccessSyncer returns the Syncer that supplies service with the SSH access
 // list. See PROTOCOL.md, "SSH access".
-func NewAccessSyncer(cfg Config, service *access.Service) *Syncer {
+func NewAccessSyncer(cfg Config, service AccessList) *Syncer {
 	s := &accessStore{node: cfg.Node, service: service}
 	return newSyncer(cfg, "access", api.GetAccess, seal.TagAccess, s)
 }
 
 type accessStore struct {
 	node    *state.Node
-	service *access.Service
+	service AccessList
 }
 
 func (s *accessStore) load() (seq int64, cursor string) {

@@ -3,20 +3,26 @@ package docsync
 import (
 	"log/slog"
 
-	"github.com/beckon-fleet/beckon/agent/internal/metrics"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/agent/internal/status"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
+// A ConfigObserver acts on the node's configuration.
+type ConfigObserver interface {
+	// ObserveConfig is called for each verified document, even if nothing has
+	// changed, before a heartbeat is triggered to report its digest.
+	ObserveConfig(prev, next api.Config)
+}
+
 // NewConfigSyncer returns the Syncer for the node's configuration. If level is not
 // nil, it is set to the configured log level, starting with the cached one. See
 // PROTOCOL.md, "Configuration".
 func NewConfigSyncer(
-	cfg Config, level *slog.LevelVar, trigger *status.HeartbeatTrigger, sampler *metrics.Sampler,
+	cfg Config, level *slog.LevelVar, trigger *status.HeartbeatTrigger, observer ConfigObserver,
 ) *Syncer {
-	s := &configStore{node: cfg.Node, log: cfg.Log, level: level, heartbeat: trigger, sampler: sampler}
+	s := &configStore{node: cfg.Node, log: cfg.Log, level: level, heartbeat: trigger, observer: observer}
 	s.setLogLevel(cfg.Node.Cached().Config.LogLevel)
 	return newSyncer(cfg, "config", api.GetConfig, seal.TagConfig, s)
 }
@@ -26,7 +32,7 @@ type configStore struct {
 	log       *slog.Logger
 	level     *slog.LevelVar
 	heartbeat *status.HeartbeatTrigger
-	sampler   *metrics.Sampler
+	observer  ConfigObserver
 }
 
 func (s *configStore) load() (seq int64, cursor string) {
@@ -44,13 +50,11 @@ func (s *configStore) apply(e api.Envelope) (cursor string, err error) {
 	}
 	prev := s.node.Cached().Config
 	s.node.UpdateCached(func(c *state.CachedState) { c.ConfigSeq, c.Config = e.Seq, next })
+	s.observer.ObserveConfig(prev, next)
 	if next.Digest != prev.Digest {
 		s.log.Info("configuration updated", "config", e.Data)
 		s.setLogLevel(next.LogLevel)
 		s.heartbeat.Wakeup.Notify() // report the new digest
-	}
-	if next.MetricsIntervalS != prev.MetricsIntervalS {
-		s.sampler.Reschedule()
 	}
 	return next.Digest, nil
 }

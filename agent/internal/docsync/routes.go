@@ -7,11 +7,17 @@ import (
 	"strconv"
 	"sync/atomic"
 
-	"github.com/beckon-fleet/beckon/agent/internal/ingress"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
 )
+
+// Ingress receives routes documents.
+type Ingress interface {
+	SetDocument(state.Routes)
+	// Sync waits until the proxy has applied the current document.
+	Sync(context.Context) (api.SyncRoutesResult, error)
+}
 
 // RoutesSyncer supplies the ingress manager with the routes document. See
 // PROTOCOL.md, "Ingress".
@@ -21,7 +27,7 @@ type RoutesSyncer struct {
 }
 
 // NewRoutesSyncer returns a RoutesSyncer and passes the stored document to manager.
-func NewRoutesSyncer(cfg Config, dir *state.Dir, manager *ingress.Manager) *RoutesSyncer {
+func NewRoutesSyncer(cfg Config, dir *state.Dir, manager Ingress) *RoutesSyncer {
 	store := &routesStore{cfg: cfg, dir: dir, manager: manager}
 	s := newSyncer(cfg, "routes", api.GetRoutes, seal.TagRoutes, store)
 	s.optional = true
@@ -42,7 +48,7 @@ func (s *RoutesSyncer) SyncRoutes(ctx context.Context, _ api.SyncRoutesPayload) 
 type routesStore struct {
 	cfg     Config
 	dir     *state.Dir
-	manager *ingress.Manager
+	manager Ingress
 	current state.Routes
 	paused  atomic.Bool
 }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
-	"github.com/beckon-fleet/beckon/agent/internal/report"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/api"
@@ -24,11 +23,14 @@ import (
 type Config struct {
 	Interval time.Duration // refetch this often even if the cursor is unchanged
 	Node     *state.Node
-	Events   *report.Events
+	Events   EventRecorder // optional; rejected documents are always logged
 	Link     *link.Link
 	Runner   *loop.Runner
 	Log      *slog.Logger
 }
+
+// An EventRecorder reports rejected documents to the server as node events.
+type EventRecorder interface{ Record(kind, message string) }
 
 // A store holds the local copy of one document.
 type store interface {
@@ -144,7 +146,9 @@ func (s *Syncer) fetch(ctx context.Context) (cursor string, err error) {
 	cursor, err = s.verifyAndApply(envelope)
 	if _, invalid := errors.AsType[*api.Error](err); invalid {
 		s.cfg.Log.Error(s.name+" document rejected", "seq", envelope.Seq, "err", err)
-		s.cfg.Events.Record(s.name+"_refused", err.Error())
+		if s.cfg.Events != nil {
+			s.cfg.Events.Record(s.name+"_refused", err.Error())
+		}
 		return "", nil
 	}
 	return cursor, err

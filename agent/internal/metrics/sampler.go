@@ -59,8 +59,12 @@ func (s *Sampler) Run(ctx context.Context) error {
 	return nil
 }
 
-// Reschedule triggers a sample now and applies a changed interval.
-func (s *Sampler) Reschedule() { s.wakeup.Notify() }
+// ObserveConfig takes a sample now if the configured interval has changed.
+func (s *Sampler) ObserveConfig(prev, next api.Config) {
+	if next.MetricsIntervalS != prev.MetricsIntervalS {
+		s.wakeup.Notify()
+	}
+}
 
 func (s *Sampler) interval() time.Duration {
 	return s.cfg.Node.Cached().Config.MetricsInterval(s.cfg.Interval)
