@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"slices"
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/doctor"
@@ -104,9 +103,8 @@ func (c Config) withDefaults() (Config, error) {
 	if c.StateDir == "" {
 		return c, errors.New("a state directory is required")
 	}
-	if !slices.Contains([]string{"", nudge.Auto, nudge.Stream, nudge.LongPoll, nudge.Interval}, c.Transport) {
-		return c, api.Errorf(api.Invalid,
-			"--transport must be auto, stream, long_poll or interval, not %q", c.Transport)
+	if err := nudge.ValidateTransport(c.Transport); err != nil {
+		return c, err
 	}
 	c.UpgradeTrialPeriod = cmp.Or(c.UpgradeTrialPeriod, 30*time.Second)
 	c.UpgradeTimeout = cmp.Or(c.UpgradeTimeout, 5*time.Minute)

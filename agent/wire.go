@@ -24,6 +24,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/localapi"
 	"github.com/beckon-fleet/beckon/agent/internal/logs"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/agent/internal/machine"
 	"github.com/beckon-fleet/beckon/agent/internal/mesh"
 	"github.com/beckon-fleet/beckon/agent/internal/metrics"
 	"github.com/beckon-fleet/beckon/agent/internal/mount"
@@ -231,13 +232,15 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 
 	// Loops that receive cursors from the server and wake the loops above.
 	router := nudge.Router{
-		Node: s.node, Heartbeat: s.trigger, Commands: fetcher,
-		Secrets: secretsSyncer, Access: accessSyncer, Routes: s.routes, Upgrade: upgradeSyncer,
-		Peers: peersSyncer, Logs: leases, Trust: renewer,
+		Node: s.node, Heartbeat: s.trigger, Trust: renewer,
+		Loops: machine.Loops{
+			Commands: fetcher, Secrets: secretsSyncer, Access: accessSyncer, Routes: s.routes,
+			Upgrade: upgradeSyncer, Peers: peersSyncer, Logs: leases,
+		},
 	}
 	watcher := nudge.NewWatcher(nudge.Config{
 		Transport: cmp.Or(network.Settings.Transport, nudge.Auto), PollWait: cfg.Intervals.Poll,
-		Node: s.node, Router: router, Status: s.tracker, Heartbeat: s.trigger,
+		Node: s.node, Router: router, Status: s.tracker.TransportTracker, Heartbeat: s.trigger,
 		Link: s.link, Runner: s.runner, Jitter: s.jitter.Fork("nudge"), Log: log,
 	})
 	registryMonitor := heartbeat.NewRegistryMonitor(heartbeat.RegistryMonitorConfig{

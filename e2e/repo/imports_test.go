@@ -52,7 +52,7 @@ var layers = map[string][][]string{
 		{"docsync"},
 		{"command"},
 		{"nudge"},
-		{"heartbeat", "doctor"},
+		{"heartbeat", "doctor", "machine"},
 		{"."},
 		{"cli"},
 		{"cmd"},

@@ -29,6 +29,15 @@ const (
 // Auto selects the best transport that works.
 const Auto = "auto"
 
+// ValidateTransport returns [api.Invalid] unless name is a transport, [Auto] or empty.
+func ValidateTransport(name string) error {
+	switch name {
+	case "", Auto, Stream, LongPoll, Interval:
+		return nil
+	}
+	return api.Errorf(api.Invalid, "--transport must be auto, stream, long_poll or interval, not %q", name)
+}
+
 const (
 	// streamRetryDelay is how long to poll before trying a failed stream again.
 	streamRetryDelay = 10 * time.Minute
@@ -50,7 +59,7 @@ type Config struct {
 	PollWait  time.Duration // how long the server should hold a long poll
 	Node      *state.Node
 	Router    Router
-	Status    *status.Tracker
+	Status    *status.TransportTracker
 	Heartbeat *status.HeartbeatTrigger
 	Link      *link.Link
 	Runner    *loop.Runner

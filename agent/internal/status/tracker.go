@@ -20,12 +20,13 @@ const rewriteInterval = time.Minute
 // Tracker collects the health observed by the agent's loops, for heartbeats and
 // the status file. It is safe for concurrent use.
 type Tracker struct {
+	*TransportTracker
+
 	dir  *state.Dir
 	link *link.Link
 	log  *slog.Logger
 
 	mu        sync.Mutex
-	transport api.TransportStatus
 	runtimes  Runtimes
 	isolation Isolation
 	mesh      *Mesh
@@ -46,7 +47,8 @@ type Runtimes struct {
 // NewTracker returns a Tracker that writes its status file to dir.
 func NewTracker(dir *state.Dir, l *link.Link, log *slog.Logger) *Tracker {
 	return &Tracker{
-		dir: dir, link: l, log: log, isolation: Isolation{Error: "the isolation self-check has not finished yet"},
+		TransportTracker: NewTransportTracker(l), dir: dir, link: l, log: log,
+		isolation: Isolation{Error: "the isolation self-check has not finished yet"},
 	}
 }
 
@@ -56,24 +58,6 @@ func (t *Tracker) SetAgent(version, upgradesDisabled string) {
 	t.writeMu.Lock()
 	defer t.writeMu.Unlock()
 	t.version, t.upgradesDisabled = version, upgradesDisabled
-}
-
-// Transport returns how the agent is currently notified of new work.
-func (t *Tracker) Transport() api.TransportStatus {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.transport
-}
-
-// SetTransport records the notification transport and why a better one is not in use.
-func (t *Tracker) SetTransport(transport, reason string) {
-	now := t.link.Now().UTC()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.transport.Transport != transport {
-		t.transport = api.TransportStatus{Transport: transport, Since: &now}
-	}
-	t.transport.Reason = api.Truncate(reason, 255)
 }
 
 // Runtimes returns the result of the last runtime check.
