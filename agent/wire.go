@@ -243,14 +243,16 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 		Node: s.node, Router: router, Status: s.tracker.TransportTracker, Heartbeat: s.trigger,
 		Link: s.link, Runner: s.runner, Jitter: s.jitter.Fork("nudge"), Log: log,
 	})
-	registryMonitor := heartbeat.NewRegistryMonitor(heartbeat.RegistryMonitorConfig{
+	registryMonitor := machine.NewRegistryMonitor(machine.RegistryMonitorConfig{
 		Engine: s.engine, Status: s.tracker, Trigger: s.trigger, Link: s.link,
 		Jitter: s.jitter.Fork("registry"), Log: log,
 	})
 	heartbeats := heartbeat.NewSender(heartbeat.Config{
-		Node: s.node, Journal: s.journal, Status: s.tracker, Trigger: s.trigger, Metrics: sampler,
-		Ingress: s.ingress, Builder: s.builder, Registry: registryMonitor, Upgrades: upgrades,
-		Renewer: renewer, Results: results, Reporter: reporter, Router: router,
+		Agent: &machine.Heartbeat{
+			Node: s.node, Journal: s.journal, Status: s.tracker, Metrics: sampler, Ingress: s.ingress,
+			Builder: s.builder, Registry: registryMonitor, Upgrades: upgrades, Results: results, Reporter: reporter,
+		},
+		Node: s.node, Status: s.tracker.TransportTracker, Trigger: s.trigger, Renewer: renewer, Router: router,
 		Link: s.link, Runner: s.runner, Jitter: s.jitter.Fork("heartbeat"), Clock: cfg.Clock, Log: log,
 		Alive: cfg.alive,
 	})

@@ -4,57 +4,58 @@
 package heartbeat
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/build"
-	"github.com/beckon-fleet/beckon/agent/internal/command"
 	"github.com/beckon-fleet/beckon/agent/internal/enroll"
 	"github.com/beckon-fleet/beckon/agent/internal/hostinfo"
-	"github.com/beckon-fleet/beckon/agent/internal/ingress"
-	"github.com/beckon-fleet/beckon/agent/internal/journal"
 	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
-	"github.com/beckon-fleet/beckon/agent/internal/metrics"
 	"github.com/beckon-fleet/beckon/agent/internal/nudge"
-	"github.com/beckon-fleet/beckon/agent/internal/report"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/agent/internal/status"
-	"github.com/beckon-fleet/beckon/agent/internal/upgrade"
 	"github.com/beckon-fleet/beckon/api"
 )
 
-const (
-	// requestTimeout leaves time for a retry on a new connection before the server
-	// marks the node offline.
-	requestTimeout    = 12 * time.Second
-	maxUnackedResults = 100
-)
+// requestTimeout leaves time for a retry on a new connection before the server
+// marks the node offline.
+const requestTimeout = 12 * time.Second
+
+// Agent is the part of a heartbeat that depends on the kind of node. The Sender
+// calls it from a single goroutine.
+type Agent interface {
+	// BuildRequest returns the node's capacity, health and config digest. The
+	// Sender adds the fields that describe the process and its connection.
+	BuildRequest() (api.HeartbeatRequest, error)
+	// Hello describes the node.
+	Hello() *api.Hello
+	// RecordRequest receives the result of each heartbeat request.
+	RecordRequest(err error)
+	// HandleResponse acts on a response before its cursors are routed.
+	HandleResponse(res api.HeartbeatResponse, sentHello bool) error
+	// RecordAttempt receives the result of a whole attempt, including the renewal
+	// that follows a request with an expired certificate.
+	RecordAttempt(err error)
+	// NewSession returns the current session with a new random part.
+	NewSession() api.AgentSession
+}
 
 // Config holds the dependencies of a Sender.
 type Config struct {
-	Node     *state.Node
-	Journal  *journal.Journal
-	Status   *status.Tracker
-	Trigger  *status.HeartbeatTrigger
-	Metrics  *metrics.Sampler
-	Ingress  *ingress.Manager
-	Builder  *build.Builder
-	Registry *RegistryMonitor
-	Upgrades *upgrade.Manager
-	Renewer  *enroll.Renewer
-	Results  *command.ResultSender
-	Reporter *report.Reporter
-	Router   nudge.Router
-	Link     *link.Link
-	Runner   *loop.Runner
-	Jitter   *retry.Jitter
-	Clock    func() time.Time // local clock
-	Log      *slog.Logger
+	Agent   Agent
+	Node    *state.Node
+	Status  *status.TransportTracker
+	Trigger *status.HeartbeatTrigger
+	Renewer *enroll.Renewer
+	Router  nudge.Router
+	Link    *link.Link
+	Runner  *loop.Runner
+	Jitter  *retry.Jitter
+	Clock   func() time.Time // local clock
+	Log     *slog.Logger
 
 	// Alive, if not nil, is called before each attempt, whatever its result. Attempts
 	// are then about [api.SlowRetryInterval] apart at most.
@@ -88,7 +89,7 @@ func (s *Sender) step(ctx context.Context) (time.Duration, error) {
 	}
 	usedHTTP1 := s.cfg.Link.HTTP1Forced()
 	interval, err := s.send(ctx)
-	s.cfg.Registry.recordHeartbeat(err)
+	s.cfg.Agent.RecordAttempt(err)
 	if err != nil {
 		s.nextAt = time.Time{}
 		if !errors.Is(err, api.Overloaded) { // a hello would add to the load
@@ -132,7 +133,7 @@ func (s *Sender) send(ctx context.Context) (time.Duration, error) {
 	callCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	res, err := link.Call(callCtx, s.cfg.Link, api.Heartbeat, req, 0)
-	s.cfg.Upgrades.RecordHeartbeat(err)
+	s.cfg.Agent.RecordRequest(err)
 	if errors.Is(err, api.Overloaded) && req.Hello != nil {
 		s.cfg.Trigger.RequestHello()
 	}
@@ -146,73 +147,31 @@ func (s *Sender) send(ctx context.Context) (time.Duration, error) {
 	s.logClockOffset(s.cfg.Link.SyncClock(res.ServerTime, sentAt))
 	s.cfg.Node.ConfirmIdentity()
 	s.failover.recordSuccess()
-	s.cfg.Status.RecordHeartbeat()
 	return s.handleResponse(res, req.Hello != nil)
 }
 
 func (s *Sender) buildRequest() (api.HeartbeatRequest, error) {
-	highest, err := s.cfg.Journal.HighestSeq()
+	req, err := s.cfg.Agent.BuildRequest()
 	if err != nil {
-		return api.HeartbeatRequest{}, err
-	}
-	unsent, err := s.cfg.Journal.List(journal.Finished)
-	if err != nil {
-		return api.HeartbeatRequest{}, err
+		return req, err
 	}
 	s.seq++
-	req := s.cfg.Metrics.Take()
-	if m := req.Metrics; m != nil {
-		m.Traffic, m.TrafficOmitted = s.cfg.Ingress.TakeTraffic()
-	}
 	req.Seq = s.seq
 	req.Process = hostinfo.ProcessStats()
 	req.TransportStatus = new(s.cfg.Status.Transport())
 	req.Proxy = s.cfg.Link.InterceptingProxy()
 	req.ClockSkewS = s.cfg.Link.SkewSeconds()
-	req.Applied = &api.Applied{Commands: highest}
-	req.ConfigDigest = s.cfg.Node.Cached().Config.Digest
-	for _, e := range unsent[:min(len(unsent), maxUnackedResults)] {
-		req.UnackedResults = append(req.UnackedResults, e.ID)
-	}
 	if s.cfg.Trigger.TakeHello() {
-		req.Hello = hostinfo.Hello()
-		req.Hello.Tier = s.cfg.Node.Identity().Tier
-		req.Hello.Runtimes = s.cfg.Status.Runtimes().Versions
-		req.Hello.Capabilities = api.Capabilities()
-		req.Hello.Installation.UpgradesDisabled = s.cfg.Upgrades.Disabled()
-	}
-	if health := s.cfg.Status.Runtimes().Health; len(health) > 0 {
-		req.Health = &api.Health{Runtimes: health, State: s.stateHealth(), Ingress: s.cfg.Ingress.Health()}
-		req.Health.Registry = s.cfg.Registry.current()
-		if mesh := s.cfg.Status.Mesh(); mesh != nil {
-			req.Health.Mesh = new(mesh.Health)
-		}
-		if h := req.Health.Ingress; h != nil && h.Ready {
-			req.Health.Features = []string{api.FeatureIngress, api.FeatureTrafficMetrics}
-		}
-		if health[string(api.RuntimeDocker)].Available && s.cfg.Builder.HasBuildKit() {
-			req.Health.Features = append(req.Health.Features, api.FeatureStaticSites)
-		}
-		if req.Health.IsolationError = s.cfg.Status.Isolation().Error; req.Health.IsolationError == "" {
-			req.Health.Features = append(req.Health.Features,
-				api.FeatureNetworkIsolation, api.FeatureTenantIsolation, api.FeatureManagedDatabases)
-		}
+		req.Hello = s.cfg.Agent.Hello()
 	}
 	return req, nil
-}
-
-func (s *Sender) stateHealth() *api.StateHealth {
-	if err := cmp.Or(s.cfg.Journal.RecentWriteError(), s.cfg.Status.WriteError()); err != nil {
-		return &api.StateHealth{Message: api.Truncate(err.Error(), api.MaxMessage)}
-	}
-	return &api.StateHealth{Writable: true}
 }
 
 func (s *Sender) handleResponse(res api.HeartbeatResponse, sentHello bool) (time.Duration, error) {
 	for _, warning := range res.Warnings {
 		s.cfg.Log.Warn("the server ignored part of the heartbeat", "warning", warning)
 	}
-	if err := s.cfg.Results.Resend(res.ResultsRequested); err != nil {
+	if err := s.cfg.Agent.HandleResponse(res, sentHello); err != nil {
 		return 0, err
 	}
 	if sentHello {
@@ -222,11 +181,9 @@ func (s *Sender) handleResponse(res api.HeartbeatResponse, sentHello bool) (time
 	s.cfg.Router.Route(res.Cursors)
 	if res.NewSessionRequested {
 		s.cfg.Log.Error("another process is using this agent session: the machine was cloned while running")
-		s.cfg.Link.SetSession(s.cfg.Journal.NewSession().String())
+		s.cfg.Link.SetSession(s.cfg.Agent.NewSession().String())
 	}
-	if sentHello {
-		s.cfg.Reporter.Resync(res.ActiveDeployments, res.ServerTime)
-	} else if res.HelloRequested {
+	if !sentHello && res.HelloRequested {
 		s.cfg.Trigger.RequestHello()
 		return 0, nil
 	}
