@@ -52,9 +52,9 @@ type NetworkSettings struct {
 	Transport       string `json:"transport,omitempty"` // forces how the agent is notified of new work
 }
 
-// validate parses the identity and verifies that its key, certificate and CAs
-// match.
-func (id *Identity) validate() (err error) {
+// Validate parses the identity and verifies that its key, certificate and CAs
+// match. It must be called before using an identity that was decoded or built.
+func (id *Identity) Validate() (err error) {
 	if id.NodeID == "" || id.Server == "" || len(id.CAs) == 0 {
 		return errors.New("node ID, server or CA is missing")
 	}
@@ -84,7 +84,7 @@ func (id *Identity) validate() (err error) {
 func (id *Identity) WithCertificate(key Key, certificate string) (*Identity, error) {
 	next := *id
 	next.Key, next.PreviousKey, next.Certificate = key.PEM, id.Key, certificate
-	if err := next.validate(); err != nil {
+	if err := next.Validate(); err != nil {
 		return nil, fmt.Errorf("invalid certificate: %w", err)
 	}
 	return &next, nil
@@ -150,6 +150,12 @@ func NewKey() (Key, error) {
 		return Key{}, fmt.Errorf("encode key: %w", err)
 	}
 	return Key{PEM: string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})), private: private}, nil
+}
+
+// ParseKey is the inverse of [Key.PEM]. The result has no approval code.
+func ParseKey(text string) (Key, error) {
+	private, err := parseKey(text)
+	return Key{PEM: text, private: private}, err
 }
 
 // CSR returns a PEM certificate signing request that contains only the public
@@ -228,7 +234,7 @@ func (d *Dir) JoinKey(token string) (Key, error) {
 // CompleteJoin saves the node's first identity and removes the pending join and
 // any revocation marker.
 func (d *Dir) CompleteJoin(id *Identity) error {
-	if err := id.validate(); err != nil {
+	if err := id.Validate(); err != nil {
 		return fmt.Errorf("invalid identity: %w", err)
 	}
 	if err := d.SaveIdentity(id); err != nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 
@@ -13,16 +14,27 @@ import (
 // ErrNotJoined is returned when the state directory contains no identity.
 var ErrNotJoined = errors.New("this machine has not joined; run the command that `beckon token create` prints")
 
+// Store persists the changes to a [Node]. [Dir] is the Store of a machine.
+type Store interface {
+	// SaveIdentity makes id the identity that the next process uses.
+	SaveIdentity(id *Identity) error
+	// PruneIdentities removes any older identities that SaveIdentity retained.
+	PruneIdentities() error
+	// SaveCachedState replaces the cached state.
+	SaveCachedState(CachedState) error
+}
+
 // Node is a running agent's in-memory view of its identity and cached state.
-// Changes are written through to the state directory.
+// Changes are written through to its [Store].
 //
 // It is safe for concurrent use, but only one goroutine may change the identity.
 type Node struct {
-	dir      *Dir
+	store    Store
+	log      *slog.Logger
 	approved chan struct{}
 
 	identity atomic.Pointer[Identity]
-	pruned   bool // no older identity generations remain on disk
+	pruned   bool // no older identity generations remain in the store
 
 	updateMu sync.Mutex // serializes UpdateCached
 	cached   atomic.Pointer[CachedState]
@@ -34,13 +46,18 @@ func LoadNode(dir *Dir, id *Identity) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &Node{dir: dir, approved: make(chan struct{})}
+	return NewNode(dir, id, cached, dir.log), nil
+}
+
+// NewNode returns a Node that saves its changes to store.
+func NewNode(store Store, id *Identity, cached CachedState, log *slog.Logger) *Node {
+	n := &Node{store: store, log: log, approved: make(chan struct{})}
 	n.identity.Store(id)
 	n.cached.Store(&cached)
 	if id.ApprovalCode == "" {
 		close(n.approved)
 	}
-	return n, nil
+	return n
 }
 
 // ID returns the node ID.
@@ -72,7 +89,7 @@ func (n *Node) WaitApproved(ctx context.Context) error {
 
 // ReplaceIdentity saves id and, if that succeeds, makes it current.
 func (n *Node) ReplaceIdentity(id *Identity) error {
-	if err := n.dir.SaveIdentity(id); err != nil {
+	if err := n.store.SaveIdentity(id); err != nil {
 		return err
 	}
 	n.identity.Store(id)
@@ -95,11 +112,11 @@ func (n *Node) UpdateRegistration(name string, approved bool) {
 		next.ApprovalCode = ""
 	}
 	if err := n.ReplaceIdentity(&next); err != nil {
-		n.dir.log.Warn("failed to save the node's name and approval", "err", err)
+		n.log.Warn("failed to save the node's name and approval", "err", err)
 		n.identity.Store(&next)
 	}
 	if newlyApproved {
-		n.dir.log.Info("an operator has approved this node", "name", name)
+		n.log.Info("an operator has approved this node", "name", name)
 		close(n.approved)
 	}
 }
@@ -111,8 +128,8 @@ func (n *Node) ConfirmIdentity() {
 		return
 	}
 	n.pruned = true
-	if err := n.dir.PruneIdentities(); err != nil {
-		n.dir.log.Warn("failed to remove old identities", "err", err)
+	if err := n.store.PruneIdentities(); err != nil {
+		n.log.Warn("failed to remove old identities", "err", err)
 	}
 }
 
@@ -127,8 +144,8 @@ func (n *Node) UpdateCached(update func(*CachedState)) {
 	next := n.Cached()
 	update(&next)
 	n.cached.Store(&next)
-	if err := n.dir.SaveCachedState(next); err != nil {
-		n.dir.log.Warn("failed to save cached state", "err", err)
+	if err := n.store.SaveCachedState(next); err != nil {
+		n.log.Warn("failed to save cached state", "err", err)
 	}
 }
 

@@ -155,7 +155,7 @@ func (d *Dir) readIdentity(name string) (*Identity, error) {
 		return nil, fmt.Errorf("%w: remove this node's apps with that version, "+
 			"then move %s aside and join again", ErrOldFormat, d.path)
 	}
-	return &file.Identity, file.validate()
+	return &file.Identity, file.Validate()
 }
 
 // load decodes a private JSON file. Unless the directory is read-only, it
