@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/doctor"
-	"github.com/beckon-fleet/beckon/agent/internal/enroll"
 	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/machine"
 	"github.com/beckon-fleet/beckon/agent/internal/netconf"
 	"github.com/beckon-fleet/beckon/agent/internal/nudge"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
@@ -138,8 +138,8 @@ func (c Config) networkOptions() netconf.Options {
 	}
 }
 
-func (c Config) enrollConfig() enroll.Config {
-	return enroll.Config{
+func (c Config) enrollConfig() machine.EnrollConfig {
+	return machine.EnrollConfig{
 		StateDir: c.StateDir, Version: c.Version, Tier: c.Tier, Network: c.networkOptions(),
 		Jitter: retry.NewJitter(c.JitterSeed).Fork("join"), Clock: c.Clock, Log: c.Log,
 	}

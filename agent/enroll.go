@@ -4,13 +4,14 @@ import (
 	"context"
 
 	"github.com/beckon-fleet/beckon/agent/internal/enroll"
+	"github.com/beckon-fleet/beckon/agent/internal/machine"
 )
 
 // JoinOptions holds the server URL, token, CA pin and labels for [Join].
-type JoinOptions = enroll.JoinOptions
+type JoinOptions = machine.JoinOptions
 
 // JoinResult describes the node after [Join].
-type JoinResult = enroll.JoinResult
+type JoinResult = machine.JoinResult
 
 // Join registers the machine as a node. If it has already joined and Rejoin is
 // not set, Join neither contacts the server nor uses the token.
@@ -23,7 +24,7 @@ func Join(ctx context.Context, cfg Config, opts JoinOptions) (JoinResult, error)
 	if err != nil {
 		return JoinResult{}, err
 	}
-	return enroll.Join(ctx, cfg.enrollConfig(), opts)
+	return machine.Join(ctx, cfg.enrollConfig(), opts)
 }
 
 // ApproveCommand returns the command that an operator runs to approve a node.
@@ -38,7 +39,7 @@ func Leave(ctx context.Context, cfg Config, force bool) (name string, err error)
 	if cfg, err = cfg.withDefaults(); err != nil {
 		return "", err
 	}
-	if name, err = enroll.Leave(ctx, cfg.enrollConfig(), force); err != nil {
+	if name, err = machine.Leave(ctx, cfg.enrollConfig(), force); err != nil {
 		return name, err
 	}
 	return name, uninstallNetworking(ctx, cfg)

@@ -18,7 +18,7 @@ func ApproveCommand(node, code string) string {
 }
 
 // ApprovalReminder logs the approval code while the node awaits approval. The code
-// exists only on this machine, so knowing it proves access to the machine. See
+// exists only on this node, so knowing it proves access to the node. See
 // PROTOCOL.md, "Approval".
 type ApprovalReminder struct {
 	node *state.Node

@@ -1,4 +1,4 @@
-package enroll
+package machine
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 
 // Leave removes the node from the fleet, deletes its identity and returns its
 // name. See PROTOCOL.md, "Leave".
-func Leave(ctx context.Context, cfg Config, force bool) (name string, err error) {
+func Leave(ctx context.Context, cfg EnrollConfig, force bool) (name string, err error) {
 	dir, err := state.Open(cfg.StateDir, cfg.Clock, cfg.Log)
 	if err != nil {
 		return "", err
