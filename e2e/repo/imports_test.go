@@ -39,7 +39,7 @@ var layers = map[string][][]string{
 	"agent": {
 		{
 			"workload", "disk", "redact", "hostinfo", "link", "localapi", "boltfile", "state", "retry", "upstream",
-			"buildkit", "cgroup", "dockerfile", "service", "iptables",
+			"buildkit", "cgroup", "dockerfile", "service", "iptables", "netflags",
 		},
 		{"archive", "journal", "desired", "file", "transfer", "loop", "netconf", "sqldump", "backup", "registry", "versions"},
 		{
@@ -62,6 +62,7 @@ var layers = map[string][][]string{
 // cliPackages matches the packages that implement the command lines.
 var cliPackages = []string{
 	"internal/cmdline/...", "server/internal/cli/...", "server/cmd/...", "agent/internal/cli", "agent/cmd/...",
+	"agent/internal/netflags",
 }
 
 // packageImporters lists who may import the packages that are outside the

@@ -89,40 +89,6 @@ func noRemoteUpgradesFlag() urfave.Flag {
 	}
 }
 
-func transportFlag() urfave.Flag {
-	return &urfave.StringFlag{
-		Name: "transport", DefaultText: "auto", EnvVars: []string{"BECKON_TRANSPORT"},
-		Usage: "`TRANSPORT` for new-command notifications: stream (server-sent events), " +
-			"long_poll, interval (periodic polling) or auto (the first of these that " +
-			"works)",
-	}
-}
-
-func proxyFlags() []urfave.Flag {
-	return []urfave.Flag{
-		&urfave.StringFlag{
-			Name: "proxy", EnvVars: []string{"BECKON_PROXY"},
-			Action: cmdline.RejectPassword("proxy", "BECKON_PROXY",
-				"store USER:PASSWORD in a file and use --proxy-credentials"),
-			Usage:       "Proxy `URL` (http, https or socks5), or \"none\" to connect directly",
-			DefaultText: "$HTTPS_PROXY",
-		},
-		&urfave.StringFlag{
-			Name: "no-proxy", EnvVars: []string{"BECKON_NO_PROXY"},
-			Usage:       "Comma-separated `LIST` of hosts, domains and CIDRs that bypass the proxy",
-			DefaultText: "$NO_PROXY",
-		},
-		&urfave.StringFlag{
-			Name: "proxy-credentials", EnvVars: []string{"BECKON_PROXY_CREDENTIALS"},
-			Usage: "Read the proxy's USER:PASSWORD from `FILE`; changes apply without a restart",
-		},
-		&urfave.StringFlag{
-			Name: "proxy-ca", EnvVars: []string{"BECKON_PROXY_CA"},
-			Usage: "Trust a TLS-intercepting proxy with the CA in `FILE`, or \"system\" for the system roots",
-		},
-	}
-}
-
 func agentConfig(c *urfave.Context) agent.Config {
 	level := new(slog.LevelVar)
 	return agent.Config{

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent"
+	"github.com/beckon-fleet/beckon/agent/internal/netflags"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
 	urfave "github.com/urfave/cli/v2"
 )
@@ -35,7 +36,7 @@ the latest report; view it with "beckon node doctor NODE --last".`,
 				DefaultText: "20s",
 			},
 			&urfave.BoolFlag{Name: "json", Usage: "Shorthand for --output json"},
-		}, proxyFlags()...),
+		}, netflags.Proxy()...),
 		Action: withActiveVersion(func(c *urfave.Context) error {
 			if d := c.Duration("stream-duration"); d < 0 || d > time.Minute {
 				return cmdline.Usagef("--stream-duration must be at most 1m")

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent"
+	"github.com/beckon-fleet/beckon/agent/internal/netflags"
 	"github.com/beckon-fleet/beckon/agent/internal/process"
 	"github.com/beckon-fleet/beckon/agent/internal/service"
 	"github.com/beckon-fleet/beckon/api"
@@ -42,13 +43,13 @@ The service keeps the proxy settings of this command, from flags or the environm
 
 ` + cmdline.TierHelp,
 		Flags: slices.Concat(joinFlags(false), []urfave.Flag{
-			stateFlag(), dockerFlag(), transportFlag(), noDatabasesFlag(), noMeshFlag(), noRemoteUpgradesFlag(),
+			stateFlag(), dockerFlag(), netflags.Transport(), noDatabasesFlag(), noMeshFlag(), noRemoteUpgradesFlag(),
 			&urfave.BoolFlag{Name: "allow-downgrade", Usage: "Replace the installed binary even if it is newer"},
 			&urfave.DurationFlag{
 				Name: "timeout", Value: 2 * time.Minute,
 				Usage: "Wait up to `DURATION` for the join, and again for the service to reach the server",
 			},
-		}, proxyFlags()),
+		}, netflags.Proxy()),
 		Action: install,
 	}
 }
@@ -187,7 +188,7 @@ backups stay on the machine. It requires root.
 Nothing is removed if the server is unreachable or apps are deployed on this node,
 unless you use --force. Apps then keep running, unmanaged, and their read-only mounted
 files, configs and secrets are deleted.`,
-		Flags: append(proxyFlags(), stateFlag(), &urfave.BoolFlag{
+		Flags: append(netflags.Proxy(), stateFlag(), &urfave.BoolFlag{
 			Name: "force", Usage: "Uninstall even if the server is unreachable or apps are deployed on this node",
 		}),
 		Action: uninstall,

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/beckon-fleet/beckon/agent"
+	"github.com/beckon-fleet/beckon/agent/internal/netflags"
 	urfave "github.com/urfave/cli/v2"
 )
 
@@ -14,7 +15,7 @@ func leaveCommand() *urfave.Command {
 		Description: `The server must be reachable. If apps are deployed on this node, remove them first
 or use --force, which leaves them running but unmanaged. With --force, the apps'
 read-only mounted files, configs and secrets are deleted.`,
-		Flags: append(proxyFlags(),
+		Flags: append(netflags.Proxy(),
 			stateFlag(),
 			&urfave.BoolFlag{Name: "force", Usage: "Leave even if apps are deployed on this node"},
 		),

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/beckon-fleet/beckon/agent"
+	"github.com/beckon-fleet/beckon/agent/internal/netflags"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
 	urfave "github.com/urfave/cli/v2"
 )
@@ -39,8 +40,8 @@ anywhere else. Everything after CMD is passed to it unchanged:
 // agentFlags returns the flags that configure a running agent. A launcher passes them
 // to newer versions, so none may be removed.
 func agentFlags() []urfave.Flag {
-	return slices.Concat(proxyFlags(),
-		[]urfave.Flag{stateFlag(), dockerFlag(), transportFlag(), noDatabasesFlag(), noMeshFlag()}, upgradeFlags())
+	return slices.Concat(netflags.Proxy(),
+		[]urfave.Flag{stateFlag(), dockerFlag(), netflags.Transport(), noDatabasesFlag(), noMeshFlag()}, upgradeFlags())
 }
 
 func run(c *urfave.Context) error {
