@@ -102,7 +102,7 @@ func TestCARotation(t *testing.T) {
 		time.Sleep(time.Minute)
 		running.Stop()
 		status, err := agent.ReadStatus(missed)
-		if err != nil || !strings.Contains(status.LastFailure, "join with a new token and --rejoin") {
+		if err != nil || !strings.Contains(status.LastFailure, "new token and, on a machine, --rejoin") {
 			t.Errorf("last failure = %q (error: %v), want advice to rejoin", status.LastFailure, err)
 		}
 		rejoinToken := simcluster.Must(sc, api.CreateJoinToken,

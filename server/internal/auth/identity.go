@@ -117,7 +117,7 @@ func verifyChain(ctx context.Context, leaf *x509.Certificate, cas []*x509.Certif
 	if err != nil || !isEd25519 {
 		return c, api.Errorf(api.CertificateInvalid,
 			"the client certificate was not issued by a current CA of this fleet; "+
-				"join again with a new token and --rejoin").WithCause(err)
+				"join again with a new token and, on a machine, --rejoin").WithCause(err)
 	}
 	chain := chains[0]
 	c = Caller{
@@ -141,7 +141,8 @@ func CheckExpiry(expiresAt, now time.Time, grace time.Duration) error {
 		return nil
 	case grace > 0:
 		return api.Errorf(api.CertificateExpired,
-			"the certificate expired at %s, too long ago to renew it; join again with a new token and --rejoin", expiresAt)
+			"the certificate expired at %s, too long ago to renew it; "+
+				"join again with a new token and, on a machine, --rejoin", expiresAt)
 	}
 	return api.Errorf(api.CertificateExpired, "the certificate expired at %s; renew it", expiresAt)
 }

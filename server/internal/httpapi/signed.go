@@ -85,7 +85,7 @@ func (s *Server) authenticateNode(r *http.Request, grace time.Duration) (auth.Ca
 	isIssuer := func(ca *x509.Certificate) bool { return seal.PinOf(ca) == sig.caller.CA }
 	if !slices.ContainsFunc(s.authority.CAs(), isIssuer) {
 		return auth.Caller{}, api.Errorf(api.CertificateInvalid, "the node certificate was issued by a retired CA; "+
-			"join again with a new token and --rejoin")
+			"join again with a new token and, on a machine, --rejoin")
 	}
 	return sig.caller, auth.CheckExpiry(sig.caller.ExpiresAt, s.cfg.Clock(), grace)
 }

@@ -139,7 +139,7 @@ func TestRotation(t *testing.T) {
 			t.Error(err)
 		}
 		err := handshake(t, a, oldPin)
-		if err == nil || !strings.Contains(err.Error(), "join with a new token and --rejoin") {
+		if err == nil || !strings.Contains(err.Error(), "new token and, on a machine, --rejoin") {
 			t.Errorf("handshake with the retired pin = %v, want advice to rejoin", err)
 		}
 	}
