@@ -243,10 +243,7 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 		Node: s.node, Router: router, Status: s.tracker.TransportTracker, Heartbeat: s.trigger,
 		Link: s.link, Runner: s.runner, Jitter: s.jitter.Fork("nudge"), Log: log,
 	})
-	registryMonitor := machine.NewRegistryMonitor(machine.RegistryMonitorConfig{
-		Engine: s.engine, Status: s.tracker, Trigger: s.trigger, Link: s.link,
-		Jitter: s.jitter.Fork("registry"), Log: log,
-	})
+	registryMonitor := newRegistryMonitor(cfg, s)
 	heartbeats := heartbeat.NewSender(heartbeat.Config{
 		Agent: &machine.Heartbeat{
 			Node: s.node, Journal: s.journal, Status: s.tracker, Metrics: sampler, Ingress: s.ingress,
@@ -279,6 +276,13 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 		a.tasks = append(a.tasks, newLocalAPI(s.publicDir, s.secrets, s.ssh, log))
 	}
 	return a, nil
+}
+
+func newRegistryMonitor(cfg Config, s services) *machine.RegistryMonitor {
+	return machine.NewRegistryMonitor(machine.RegistryMonitorConfig{
+		Engine: s.engine, Status: s.tracker, Trigger: s.trigger, Link: s.link,
+		Jitter: s.jitter.Fork("registry"), Log: cfg.Log,
+	})
 }
 
 // registerHandlers registers a handler for every command kind.

@@ -15,7 +15,7 @@ import (
 // Ingress receives routes documents.
 type Ingress interface {
 	SetDocument(state.Routes)
-	// Sync waits until the proxy has applied the current document.
+	// Sync applies the current document to the proxy now.
 	Sync(context.Context) (api.SyncRoutesResult, error)
 }
 
