@@ -37,7 +37,7 @@ type Runner struct {
 	recovered chan struct{} // closed and replaced by RetrySoon
 }
 
-// NewRunner returns a Runner.
+// NewRunner returns a Runner. failures may be nil.
 func NewRunner(jitter *retry.Jitter, failures FailureRecorder, log *slog.Logger) *Runner {
 	return &Runner{jitter: jitter, failures: failures, log: log, recovered: make(chan struct{})}
 }
@@ -98,7 +98,7 @@ func (r *Runner) run(ctx context.Context, name string, wakeup Signal, step Step,
 			delay = time.Hour // in effect, until the primary loop recovers
 		case !primary && r.primaryFailing.Load():
 			delay += retry.MaxBackoff
-		default:
+		case r.failures != nil:
 			r.failures.RecordFailure(err)
 		}
 		switch apiErr, ok := errors.AsType[*api.Error](err); {
