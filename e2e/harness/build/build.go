@@ -19,7 +19,7 @@ type Binaries struct {
 	err  error
 }
 
-// Dir returns a directory that contains beckon, beckon-agent and
+// Dir returns a directory that contains beckon, beckon-agent, beckon-kube-agent and
 // beckon-conformance, built with -tags faults so that they can be killed at the
 // crash point named in the file $BECKON_FAULT.
 //

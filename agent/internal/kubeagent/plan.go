@@ -1,0 +1,72 @@
+package kubeagent
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/kubestate"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/agent/internal/status"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// rejectionDelay is how long restarted agents stay away from the server after a
+// rejection. The kubelet restarts a failed container within five minutes at most.
+const rejectionDelay = 15 * time.Minute
+
+// plan decides how the agent starts: by joining, with its stored identity, or by
+// exiting with an error and without contacting the server. settings identifies the
+// connection settings; see [Agent].
+//
+// Any token other than the one that the cluster joined with is sent to the server,
+// because only the server knows whether the cluster was revoked or is being replaced.
+func plan(s kubestate.State, cfg Config, settings string, now time.Time) (join bool, err error) {
+	if r := s.Rejection; r != nil && r.Settings == settings && now.Sub(r.At).Abs() < rejectionDelay {
+		return false, rejectionError(*r)
+	}
+	switch {
+	case cfg.Token != "" && hash(cfg.Token) != s.TokenSHA256 && settings != s.IgnoredSettings:
+		return true, nil
+	case s.Identity != nil:
+		return false, nil
+	case s.Revocation != nil:
+		return false, revokedError(*s.Revocation)
+	}
+	return false, api.Errorf(api.Invalid, "this cluster has not joined and has no join token; %s", cfg.upgradeHint())
+}
+
+// rejectsIdentity reports whether a heartbeat failed, even after any attempt to renew
+// the certificate, because the server does not accept the node. Unlike a revocation,
+// that can change when the server is restored.
+func rejectsIdentity(err error) bool {
+	return errors.Is(err, api.NodeUnknown) || errors.Is(err, api.CertificateExpired) ||
+		errors.Is(err, api.CertificateInvalid)
+}
+
+// reject records a rejection for the next start and returns the error to exit with.
+func (a *Agent) reject(store *kubestate.Store, summary string, cause error, fix string) error {
+	r := kubestate.Rejection{
+		Settings: a.settings, At: time.Now().UTC(),
+		Message: fmt.Sprintf("%s: %s; %s", summary, status.FormatError(cause), fix),
+	}
+	if apiErr, ok := errors.AsType[*api.Error](cause); ok {
+		r.Code = apiErr.Code
+	}
+	a.warnUnsaved(store.Update(func(s *kubestate.State) { s.Rejection = &r }))
+	return rejectionError(r)
+}
+
+func rejectionError(r kubestate.Rejection) error {
+	message := fmt.Sprintf("%s; with the current settings, the next attempt is after %s",
+		r.Message, r.At.Add(rejectionDelay).Format(time.RFC3339))
+	if r.Code == "" {
+		return errors.New(message)
+	}
+	return api.Errorf(r.Code, "%s", message)
+}
+
+func revokedError(r state.Revocation) error {
+	return api.Errorf(api.NodeRevoked, "cluster %s (%s) was revoked; to join again with a new token, %s",
+		r.Name, r.NodeID, replaceHint(r.Name))
+}

@@ -1,0 +1,107 @@
+package kubeagent
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/docsync"
+	"github.com/beckon-fleet/beckon/agent/internal/enroll"
+	"github.com/beckon-fleet/beckon/agent/internal/heartbeat"
+	"github.com/beckon-fleet/beckon/agent/internal/hostinfo"
+	"github.com/beckon-fleet/beckon/agent/internal/inventory"
+	"github.com/beckon-fleet/beckon/agent/internal/kubestate"
+	"github.com/beckon-fleet/beckon/agent/internal/kubewatch"
+	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/agent/internal/nudge"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/agent/internal/status"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// pollWait is how long the server holds a long poll.
+const pollWait = 25 * time.Second
+
+// serve runs the agent's loops with the stored identity until ctx is done or one of
+// them fails.
+func (a *Agent) serve(ctx context.Context, store *kubestate.Store) error {
+	capacity, err := hostinfo.Capacity("/")
+	if err != nil {
+		return err
+	}
+	watcher, err := kubewatch.New(kubewatch.Config{REST: a.cfg.REST, Log: a.log})
+	if err != nil {
+		return err
+	}
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+
+	node := a.loadNode(store)
+	l := a.network.AgentLink(node, store.Session())
+	defer l.Close()
+	a.log.Info("connecting to the server", "name", node.Identity().Name, "server", l.Server(), "proxy", l.ProxyRoute())
+	trigger, transport := status.NewHeartbeatTrigger(), status.NewTransportTracker(l)
+	runner := loop.NewRunner(a.jitter.Fork("runner"), nil, a.log)
+
+	syncer := inventory.NewSyncer(inventory.Config{Watcher: watcher, Link: l, Runner: runner, Log: a.log})
+	scope := &scopeEnforcer{ceiling: a.cfg.Tier, inventory: syncer, log: a.log}
+	config := docsync.NewConfigSyncer(docsync.Config{
+		Interval: api.ResyncInterval, Node: node, Link: l, Runner: runner, Log: a.log,
+	}, a.level, trigger, scope)
+	renewer := enroll.NewRenewer(node, l, runner, a.jitter.Fork("renew"), a.log)
+	router := nudge.Router{Node: node, Heartbeat: trigger, Trust: renewer, Loops: configCursor{config}}
+	nudges := nudge.NewWatcher(nudge.Config{
+		Transport: cmp.Or(a.cfg.Network.Transport, nudge.Auto), PollWait: pollWait,
+		Node: node, Router: router, Status: transport, Heartbeat: trigger,
+		Link: l, Runner: runner, Jitter: a.jitter.Fork("nudge"), Log: a.log,
+	})
+	info := &clusterInfo{
+		kube: a.kube, heartbeat: trigger, log: a.log,
+		info: api.KubernetesInfo{Namespace: a.cfg.Namespace, Release: a.cfg.Release},
+	}
+	info.refresh(ctx)
+	report := &reporter{
+		capacity: capacity, tier: a.cfg.Tier, info: info, scope: scope, store: store, stop: stop,
+		connected: make(chan struct{}),
+	}
+	heartbeats := heartbeat.NewSender(heartbeat.Config{
+		Agent: report, Node: node, Status: transport, Trigger: trigger, Renewer: renewer, Router: router,
+		Link: l, Runner: runner, Jitter: a.jitter.Fork("heartbeat"), Clock: time.Now, Log: a.log,
+	})
+	// The log is the only place that shows the approval code, so no level may hide it.
+	reminder := enroll.NewApprovalReminder(node, slog.New(slog.NewTextHandler(a.cfg.LogOutput, nil)))
+
+	tasks, tasksCtx := loop.NewGroup(ctx)
+	defer tasks.Stop()
+	tasks.Start(heartbeats, info)
+	// The config must reflect the tier in this process's hello. Waiting also means
+	// that a rejected agent sends few requests.
+	select {
+	case <-tasksCtx.Done():
+	case <-report.connected:
+		tasks.Start(nudges, config, reminder)
+		if node.WaitApproved(tasksCtx) == nil {
+			scope.approve()
+			tasks.Start(watcher, syncer)
+		}
+	}
+	return cmp.Or(tasks.Wait(), context.Cause(ctx))
+}
+
+// loadNode returns the stored node, addressed to the configured server.
+func (a *Agent) loadNode(store *kubestate.Store) *state.Node {
+	stored := store.State()
+	id, cached := *stored.Identity, stored.Cached
+	if id.Server != a.cfg.Server {
+		a.log.Info("the server URL has changed", "from", id.Server, "to", a.cfg.Server)
+		id.Server, cached.Server = a.cfg.Server, ""
+		a.warnUnsaved(store.Update(func(s *kubestate.State) { s.Identity, s.Cached = &id, cached }))
+	}
+	return state.NewNode(store, &id, cached, a.log)
+}
+
+// configCursor routes the only cursor that is specific to this agent's loops.
+type configCursor struct{ config *docsync.Syncer }
+
+func (c configCursor) ObserveCursors(cursors api.Cursors) { c.config.ObserveCursor(cursors.Config) }
