@@ -39,12 +39,12 @@ var layers = map[string][][]string{
 	"agent": {
 		{
 			"workload", "disk", "redact", "hostinfo", "link", "localapi", "boltfile", "state", "retry", "upstream",
-			"buildkit", "cgroup", "dockerfile", "service", "iptables", "netflags",
+			"buildkit", "cgroup", "dockerfile", "service", "iptables", "netflags", "kubeapi",
 		},
 		{"archive", "journal", "desired", "file", "transfer", "loop", "netconf", "sqldump", "backup", "registry", "versions"},
 		{
 			"docker", "process", "mount", "dispatch", "probe", "volumetar", "staticsite", "launcher", "upgrade",
-			"meshprobe", "kubewatch",
+			"meshprobe", "kubewatch", "kubestate",
 		},
 		{"plan", "caddy", "gateway", "volumebackup", "buildpacks", "wireguard", "inventory"},
 		{"app", "access", "secret", "logs", "status", "ingress", "postgres", "build"},
@@ -53,8 +53,8 @@ var layers = map[string][][]string{
 		{"command"},
 		{"nudge"},
 		{"heartbeat", "doctor", "machine"},
-		{"."},
-		{"cli"},
+		{".", "kubeagent"},
+		{"cli", "kubecli"},
 		{"cmd"},
 	},
 }
@@ -62,7 +62,7 @@ var layers = map[string][][]string{
 // cliPackages matches the packages that implement the command lines.
 var cliPackages = []string{
 	"internal/cmdline/...", "server/internal/cli/...", "server/cmd/...", "agent/internal/cli", "agent/cmd/...",
-	"agent/internal/netflags",
+	"agent/internal/kubecli", "agent/internal/netflags",
 }
 
 // packageImporters lists who may import the packages that are outside the
@@ -159,6 +159,7 @@ var moduleImporters = map[string][]string{
 	"modernc.org/sqlite":           {"server/internal/store", "e2e/bench/..."},
 	"github.com/go-logr/logr":      {"agent/internal/kubewatch"}, // to adapt klog
 	"k8s.io": {
+		"agent/internal/kubeapi", "agent/internal/kubestate", "agent/internal/kubeagent",
 		"agent/internal/kubewatch", "internal/kubetest", "e2e/harness/kube", "e2e/harness/helm", "e2e/kube", "e2e/bench",
 	},
 }
@@ -253,16 +254,23 @@ func allowedImporters(importPath string) []string {
 	return nil
 }
 
-// Neither binary may link the other's code or dependencies, even indirectly.
+// No binary may link another's code or dependencies, even indirectly.
 func TestBinariesAreIndependent(t *testing.T) {
 	for binary, forbidden := range map[string][]string{
 		"agent/cmd/beckon-agent": {
 			module + "/server/...", "modernc.org/sqlite/...", "github.com/go-chi/chi/...",
 			"github.com/jackc/pgx/v5", // its driver; the agent needs only the subpackage pgconn
+			"k8s.io/...", "sigs.k8s.io/...",
+		},
+		"agent/cmd/beckon-kube-agent": {
+			module + "/server/...", module + "/agent", module + "/agent/internal/machine",
+			"github.com/moby/...", "github.com/docker/...", "github.com/containerd/...", "go.etcd.io/bbolt/...",
+			"github.com/jackc/...", "golang.zx2c4.com/...",
+			"k8s.io/api/...", // large; the agent uses the dynamic client
 		},
 		"server/cmd/beckon": {
 			module + "/agent/...", module + "/server/internal/conformance",
-			"go.etcd.io/bbolt/...", "github.com/moby/moby/...",
+			"go.etcd.io/bbolt/...", "github.com/moby/moby/...", "k8s.io/...", "sigs.k8s.io/...",
 		},
 	} {
 		out, err := goList("-deps", "./"+binary)

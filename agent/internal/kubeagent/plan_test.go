@@ -37,7 +37,7 @@ func TestPlan(t *testing.T) {
 		"revoked":                   {state: revoked, token: "old", err: api.NodeRevoked},
 		"revoked, new token":        {state: revoked, token: "new", join: true},
 		"revoked, ignored token":    {state: ignored(revoked), token: "new", err: api.NodeRevoked},
-		"recent rejection":          {state: rejected(revoked, "current", 14*time.Minute), token: "new", err: api.TokenUsed},
+		"recent rejection":          {state: rejected(joined, "current", 14*time.Minute), err: api.TokenUsed},
 		"old rejection":             {state: rejected(revoked, "current", 15*time.Minute), token: "new", join: true},
 		"old rejection of identity": {state: rejected(joined, "current", time.Hour), token: "old"},
 		"rejection in the future":   {state: rejected(joined, "current", -time.Hour), token: "old"},
