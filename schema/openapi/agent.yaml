@@ -28,10 +28,10 @@ paths:
       tags:
         - trust
       summary: Returns the fleet's CAs, signing keys and encryption keys
-      description: GetTrust returns the fleet's CAs, signing keys and encryption
-        keys. The response is an envelope containing a TrustDocument. It requires
-        no credentials and can be verified with only the fingerprint of the fleet
-        CA. See PROTOCOL.md, "Trust document".
+      description: GetTrust returns the fleet's CAs, signing keys and encryption keys.
+        The response is an envelope containing a TrustDocument. It requires no credentials
+        and can be verified with only the fingerprint of the fleet CA. See PROTOCOL.md,
+        "Trust document".
       security: []
       parameters:
         - $ref: '#/components/parameters/X-Protocol'
@@ -108,7 +108,7 @@ paths:
         "403":
           $ref: '#/components/responses/Problem403.approval_required.node_revoked.signing_not_allowed'
         "409":
-          $ref: '#/components/responses/Problem409.machine_already_enrolled.token_used'
+          $ref: '#/components/responses/Problem409.machine_already_enrolled.token_used.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -439,7 +439,7 @@ paths:
         "403":
           $ref: '#/components/responses/Problem403.node_revoked.signing_not_allowed'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "426":
           $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
@@ -485,7 +485,7 @@ paths:
         "403":
           $ref: '#/components/responses/Problem403.node_revoked.signing_not_allowed'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -596,7 +596,7 @@ paths:
         "403":
           $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "426":
           $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
@@ -655,7 +655,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.acked_elsewhere.duplicate_identity'
+          $ref: '#/components/responses/Problem409.acked_elsewhere.duplicate_identity.wrong_node_kind'
         "410":
           $ref: '#/components/responses/Problem410.command_canceled.command_expired.command_finished.command_lost'
         "413":
@@ -715,7 +715,7 @@ paths:
         "403":
           $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity.result_conflict'
+          $ref: '#/components/responses/Problem409.duplicate_identity.result_conflict.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -768,7 +768,7 @@ paths:
         "403":
           $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.not_owner.signing_not_allowed'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -825,7 +825,7 @@ paths:
         "403":
           $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "422":
           $ref: '#/components/responses/Problem422.no_encryption_key.secrets_too_large'
         "426":
@@ -875,7 +875,7 @@ paths:
         "403":
           $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -932,7 +932,7 @@ paths:
         "403":
           $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "426":
           $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
@@ -981,7 +981,7 @@ paths:
         "403":
           $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -1037,7 +1037,7 @@ paths:
         "403":
           $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "422":
@@ -1090,7 +1090,7 @@ paths:
         "403":
           $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -1146,7 +1146,7 @@ paths:
         "403":
           $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "426":
           $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
@@ -1197,7 +1197,7 @@ paths:
         "403":
           $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
         "409":
-          $ref: '#/components/responses/Problem409.conflict.duplicate_identity'
+          $ref: '#/components/responses/Problem409.conflict.duplicate_identity.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -1252,6 +1252,8 @@ paths:
           $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
         "403":
           $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
+        "409":
+          $ref: '#/components/responses/Problem409.wrong_node_kind'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -1297,6 +1299,8 @@ paths:
           $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
         "403":
           $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
+        "409":
+          $ref: '#/components/responses/Problem409.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -1439,7 +1443,7 @@ paths:
         "403":
           $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.not_owner.signing_not_allowed'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -1488,7 +1492,7 @@ paths:
         "403":
           $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "426":
           $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
@@ -1545,7 +1549,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -1654,7 +1658,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "416":
           $ref: '#/components/responses/Problem416.range_unsatisfiable'
         "426":
@@ -1720,7 +1724,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "426":
           $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
@@ -1771,7 +1775,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "426":
           $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
@@ -1839,7 +1843,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.conflict.duplicate_identity.invalid_state'
+          $ref: '#/components/responses/Problem409.conflict.duplicate_identity.invalid_state.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "426":
@@ -1945,7 +1949,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "416":
           $ref: '#/components/responses/Problem416.range_unsatisfiable'
         "426":
@@ -1990,7 +1994,7 @@ paths:
         "403":
           $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "426":
           $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
@@ -2097,7 +2101,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "416":
           $ref: '#/components/responses/Problem416.range_unsatisfiable'
         "426":
@@ -2157,7 +2161,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -2220,7 +2224,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -2283,7 +2287,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "426":
           $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
@@ -2347,7 +2351,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.conflict.duplicate_identity'
+          $ref: '#/components/responses/Problem409.conflict.duplicate_identity.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "426":
@@ -2406,7 +2410,291 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.duplicate_identity'
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "426":
+          $ref: '#/components/responses/Problem426.upgrade_required'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /agent/v1/inventory/snapshots:
+    post:
+      operationId: BeginSnapshot
+      tags:
+        - inventory
+      summary: Starts the upload of a cluster's complete inventory and discards any
+        unfinished one
+      description: BeginSnapshot starts the upload of a cluster's complete inventory
+        and discards any unfinished one. The previous snapshot stays visible until
+        CommitSnapshot. It fails with scope_changed unless the scope equals the server's,
+        and while the fleet is paused after a restore. See PROTOCOL.md, "Inventory".
+      parameters:
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/BeginSnapshotRequest'
+      responses:
+        "201":
+          description: 'Created: identifies a new snapshot'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/BeginSnapshotResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
+        "403":
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
+        "409":
+          $ref: '#/components/responses/Problem409.duplicate_identity.scope_changed.wrong_node_kind'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "426":
+          $ref: '#/components/responses/Problem426.upgrade_required'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /agent/v1/inventory/snapshots/{id}/chunks:
+    put:
+      operationId: PutSnapshotChunk
+      tags:
+        - inventory
+      summary: Adds resources to an unfinished snapshot
+      description: PutSnapshotChunk adds resources to an unfinished snapshot. Chunks
+        are sent in order, and repeating the last one has no effect. It fails with
+        snapshot_required if the snapshot was discarded or a chunk is missing, and
+        with too_large if the inventory would exceed its limits.
+      parameters:
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+        - name: id
+          in: path
+          required: true
+          schema:
+            type: string
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/SnapshotChunk'
+      responses:
+        "200":
+          description: 'OK: empty'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/InventoryAck'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
+        "403":
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
+        "409":
+          $ref: '#/components/responses/Problem409.duplicate_identity.snapshot_required.wrong_node_kind'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "426":
+          $ref: '#/components/responses/Problem426.upgrade_required'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /agent/v1/inventory/snapshots/{id}/commit:
+    post:
+      operationId: CommitSnapshot
+      tags:
+        - inventory
+      summary: Atomically replaces the visible inventory with the snapshot
+      description: CommitSnapshot atomically replaces the visible inventory with the
+        snapshot. It is idempotent. It fails with snapshot_required if the snapshot
+        was discarded or the server holds a different number of resources for it.
+      parameters:
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+        - name: id
+          in: path
+          required: true
+          schema:
+            type: string
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/CommitSnapshotRequest'
+      responses:
+        "200":
+          description: 'OK: empty'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/InventoryAck'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
+        "403":
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
+        "409":
+          $ref: '#/components/responses/Problem409.duplicate_identity.snapshot_required.wrong_node_kind'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "426":
+          $ref: '#/components/responses/Problem426.upgrade_required'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /agent/v1/inventory/snapshots/{id}/deltas:
+    post:
+      operationId: PostInventoryDelta
+      tags:
+        - inventory
+      summary: Atomically applies changes to the visible snapshot
+      description: PostInventoryDelta atomically applies changes to the visible snapshot.
+        Repeating the last delta has no effect. It fails with snapshot_required if
+        a delta is missing, the snapshot is not the visible one or the scope has changed,
+        and with too_large if the inventory would exceed its limits.
+      parameters:
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+        - name: id
+          in: path
+          required: true
+          schema:
+            type: string
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/InventoryDelta'
+      responses:
+        "200":
+          description: 'OK: empty'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/InventoryAck'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
+        "403":
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
+        "409":
+          $ref: '#/components/responses/Problem409.duplicate_identity.snapshot_required.wrong_node_kind'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "426":
+          $ref: '#/components/responses/Problem426.upgrade_required'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /agent/v1/inventory/status:
+    put:
+      operationId: PutInventoryStatus
+      tags:
+        - inventory
+      summary: Reports the state of a cluster's collectors
+      description: PutInventoryStatus reports the state of a cluster's collectors.
+        The agent sends it when that state changes, when its configuration changes
+        and once a minute.
+      parameters:
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/InventoryStatus'
+      responses:
+        "200":
+          description: 'OK: tells the agent whether the server''s inventory matches'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/InventoryStatusResponse'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
+        "403":
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
+        "409":
+          $ref: '#/components/responses/Problem409.duplicate_identity.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -2793,12 +3081,13 @@ components:
                   code:
                     enum:
                       - not_found
-    Problem409.acked_elsewhere.duplicate_identity:
+    Problem409.acked_elsewhere.duplicate_identity.wrong_node_kind:
       description: |-
         Conflict
 
         * `acked_elsewhere`: Another agent session acked the command. This session must not run it.
         * `duplicate_identity`: Another agent is using this node's identity, probably because a state directory or machine was cloned. One of them must rejoin.
+        * `wrong_node_kind`: The request applies only to machines or only to Kubernetes clusters. Nothing was changed.
       headers:
         X-Protocol-Min:
           $ref: '#/components/headers/X-Protocol-Min'
@@ -2816,36 +3105,15 @@ components:
                     enum:
                       - acked_elsewhere
                       - duplicate_identity
-    Problem409.conflict.duplicate_identity:
-      description: |-
-        Conflict
-
-        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
-        * `duplicate_identity`: Another agent is using this node's identity, probably because a state directory or machine was cloned. One of them must rejoin.
-      headers:
-        X-Protocol-Min:
-          $ref: '#/components/headers/X-Protocol-Min'
-        X-Protocol-Max:
-          $ref: '#/components/headers/X-Protocol-Max'
-        X-Request-Id:
-          $ref: '#/components/headers/X-Request-Id'
-      content:
-        application/problem+json:
-          schema:
-            allOf:
-              - $ref: '#/components/schemas/Error'
-              - properties:
-                  code:
-                    enum:
-                      - conflict
-                      - duplicate_identity
-    Problem409.conflict.duplicate_identity.invalid_state:
+                      - wrong_node_kind
+    Problem409.conflict.duplicate_identity.invalid_state.wrong_node_kind:
       description: |-
         Conflict
 
         * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
         * `duplicate_identity`: Another agent is using this node's identity, probably because a state directory or machine was cloned. One of them must rejoin.
         * `invalid_state`: The current state of the resource does not allow the request. The detail explains what to do first.
+        * `wrong_node_kind`: The request applies only to machines or only to Kubernetes clusters. Nothing was changed.
       headers:
         X-Protocol-Min:
           $ref: '#/components/headers/X-Protocol-Min'
@@ -2864,6 +3132,32 @@ components:
                       - conflict
                       - duplicate_identity
                       - invalid_state
+                      - wrong_node_kind
+    Problem409.conflict.duplicate_identity.wrong_node_kind:
+      description: |-
+        Conflict
+
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `duplicate_identity`: Another agent is using this node's identity, probably because a state directory or machine was cloned. One of them must rejoin.
+        * `wrong_node_kind`: The request applies only to machines or only to Kubernetes clusters. Nothing was changed.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - conflict
+                      - duplicate_identity
+                      - wrong_node_kind
     Problem409.duplicate_identity:
       description: |-
         Conflict
@@ -2885,12 +3179,13 @@ components:
                   code:
                     enum:
                       - duplicate_identity
-    Problem409.duplicate_identity.result_conflict:
+    Problem409.duplicate_identity.result_conflict.wrong_node_kind:
       description: |-
         Conflict
 
         * `duplicate_identity`: Another agent is using this node's identity, probably because a state directory or machine was cloned. One of them must rejoin.
         * `result_conflict`: A different result is already recorded for the command.
+        * `wrong_node_kind`: The request applies only to machines or only to Kubernetes clusters. Nothing was changed.
       headers:
         X-Protocol-Min:
           $ref: '#/components/headers/X-Protocol-Min'
@@ -2908,6 +3203,57 @@ components:
                     enum:
                       - duplicate_identity
                       - result_conflict
+                      - wrong_node_kind
+    Problem409.duplicate_identity.scope_changed.wrong_node_kind:
+      description: |-
+        Conflict
+
+        * `duplicate_identity`: Another agent is using this node's identity, probably because a state directory or machine was cloned. One of them must rejoin.
+        * `scope_changed`: The agent's inventory scope differs from the server's. Apply the current configuration and retry.
+        * `wrong_node_kind`: The request applies only to machines or only to Kubernetes clusters. Nothing was changed.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - duplicate_identity
+                      - scope_changed
+                      - wrong_node_kind
+    Problem409.duplicate_identity.snapshot_required.wrong_node_kind:
+      description: |-
+        Conflict
+
+        * `duplicate_identity`: Another agent is using this node's identity, probably because a state directory or machine was cloned. One of them must rejoin.
+        * `snapshot_required`: The server cannot continue this inventory snapshot. Begin a new one.
+        * `wrong_node_kind`: The request applies only to machines or only to Kubernetes clusters. Nothing was changed.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - duplicate_identity
+                      - snapshot_required
+                      - wrong_node_kind
     Problem409.duplicate_identity.workloads_running:
       description: |-
         Conflict
@@ -2931,12 +3277,36 @@ components:
                     enum:
                       - duplicate_identity
                       - workloads_running
-    Problem409.machine_already_enrolled.token_used:
+    Problem409.duplicate_identity.wrong_node_kind:
+      description: |-
+        Conflict
+
+        * `duplicate_identity`: Another agent is using this node's identity, probably because a state directory or machine was cloned. One of them must rejoin.
+        * `wrong_node_kind`: The request applies only to machines or only to Kubernetes clusters. Nothing was changed.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - duplicate_identity
+                      - wrong_node_kind
+    Problem409.machine_already_enrolled.token_used.wrong_node_kind:
       description: |-
         Conflict
 
         * `machine_already_enrolled`: The machine is already enrolled as the active node given in the detail. The token was not consumed.
         * `token_used`: The join token has already been used. Join tokens are single-use.
+        * `wrong_node_kind`: The request applies only to machines or only to Kubernetes clusters. Nothing was changed.
       headers:
         X-Protocol-Min:
           $ref: '#/components/headers/X-Protocol-Min'
@@ -2954,6 +3324,28 @@ components:
                     enum:
                       - machine_already_enrolled
                       - token_used
+                      - wrong_node_kind
+    Problem409.wrong_node_kind:
+      description: |-
+        Conflict
+
+        * `wrong_node_kind`: The request applies only to machines or only to Kubernetes clusters. Nothing was changed.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - wrong_node_kind
     Problem410.command_canceled.command_expired.command_finished.command_lost:
       description: |-
         Gone
@@ -3499,6 +3891,24 @@ components:
           $ref: '#/components/schemas/Download'
           description: The off-node copy, if there is one. A restore uses it if the
             local file is missing or corrupt. A verification always uses it.
+    BeginSnapshotRequest:
+      description: BeginSnapshotRequest describes a new snapshot.
+      type: object
+      required:
+        - scope
+      properties:
+        scope:
+          $ref: '#/components/schemas/InventoryScope'
+          description: The scope that the agent has applied.
+    BeginSnapshotResponse:
+      description: BeginSnapshotResponse identifies a new snapshot.
+      type: object
+      required:
+        - id
+      properties:
+        id:
+          type: string
+          description: Random ID, which is never reused, even after a server restore.
     BuildInput:
       description: BuildInput is the confidential input of a build command.
       type: object
@@ -3888,6 +4298,53 @@ components:
         - secret_missing
         - secret_not_allowed
         - secrets_too_large
+        - wrong_node_kind
+        - scope_changed
+        - snapshot_required
+    Collector:
+      description: Collector names a group of resource kinds that is collected and
+        paused as a unit.
+      type: string
+      enum:
+        - nodes
+        - storageclasses
+        - ingressclasses
+        - namespaces
+        - workloads
+        - pods
+        - services
+        - ingresses
+        - volumeclaims
+    CollectorState:
+      description: |-
+        CollectorState indicates whether a collector's resources are up to date.
+
+        * `starting`: The collector is listing its resources for the first time.
+        * `running`: The collector has listed its resources and is watching them.
+        * `failing`: The Kubernetes API is unreachable or rejects the collector's requests.
+        * `paused`: An operator has paused the collector.
+        * `disabled`: The collector requires a higher access tier.
+      type: string
+      enum:
+        - starting
+        - running
+        - failing
+        - paused
+        - disabled
+    CollectorStatus:
+      description: CollectorStatus is the state of one collector.
+      type: object
+      required:
+        - name
+        - state
+      properties:
+        name:
+          $ref: '#/components/schemas/Collector'
+        state:
+          $ref: '#/components/schemas/CollectorState'
+        error:
+          type: string
+          description: Why the collector is failing. Truncated to 512 bytes.
     Command:
       description: Command is the signed document that instructs a node to do something.
         Its envelope tag is beckon-command:v1.
@@ -4025,6 +4482,23 @@ components:
           format: int64
           description: Version of the command queue, comparable to `cursors.commands`
             in a heartbeat response.
+    CommitSnapshotRequest:
+      description: CommitSnapshotRequest completes a snapshot.
+      type: object
+      required:
+        - resources
+      properties:
+        resources:
+          type: integer
+          minimum: 0
+          maximum: 200000
+          description: Number of resources in all chunks.
+        collectors:
+          type: array
+          items:
+            $ref: '#/components/schemas/CollectorStatus'
+          maxItems: 32
+          description: State of the collectors when the snapshot was taken.
     ComposeSource:
       description: ComposeSource is a Compose project in a git repository. Its files
         can refer to anything else in the repository, but not to the server's files
@@ -4100,6 +4574,19 @@ components:
           maxItems: 8
           description: HTTPS URLs of the agent listener in failover order, without
             a trailing slash.
+        paused_collectors:
+          type: array
+          items:
+            $ref: '#/components/schemas/Collector'
+          description: Inventory collectors that do not run. Only for a Kubernetes
+            cluster.
+        excluded_namespaces:
+          type: array
+          items:
+            type: string
+          maxItems: 256
+          description: Namespaces to omit from the inventory. Only for a Kubernetes
+            cluster.
     ConflictPolicy:
       description: |-
         ConflictPolicy resolves a file in a writable mount that has changed both in the upload and on the node.
@@ -5244,6 +5731,10 @@ components:
           additionalProperties:
             type: string
           description: Versions of up to 8 available runtimes, by runtime name.
+        kubernetes:
+          $ref: '#/components/schemas/KubernetesInfo'
+          description: Set by the agent of a Kubernetes cluster, whose `tier` is the
+            highest access tier that its Helm release allows.
     HostTraffic:
       description: HostTraffic counts the requests for one routed host that finished
         since the previous sample. See PROTOCOL.md, "Metrics".
@@ -5422,7 +5913,7 @@ components:
       properties:
         kind:
           type: string
-          description: One of systemd, container or manual.
+          description: One of systemd, container, helm or manual.
         upgrades_disabled:
           type: string
           description: Why the agent refuses remote upgrades, and how to upgrade it
@@ -5542,6 +6033,86 @@ components:
         - stopped
         - completed
         - failed
+    InventoryAck:
+      description: InventoryAck is empty.
+      type: object
+    InventoryDelta:
+      description: InventoryDelta holds up to 500 changes. A resource appears in it
+        at most once.
+      type: object
+      required:
+        - seq
+      properties:
+        seq:
+          type: integer
+          format: int64
+          minimum: 1
+          description: Position of the delta, starting at 1 for each snapshot.
+        updated:
+          type: array
+          items:
+            $ref: '#/components/schemas/KubeResource'
+          maxItems: 500
+          description: Resources that were created or changed.
+        deleted:
+          type: array
+          items:
+            $ref: '#/components/schemas/KubeResourceKey'
+          maxItems: 500
+    InventoryScope:
+      description: InventoryScope determines which resources of a cluster are collected.
+      type: object
+      required:
+        - tier
+      properties:
+        tier:
+          type: integer
+          description: 'Access tier: 0 (identity only), 1 (adds nodes, storage classes
+            and ingress classes) or 2 (adds namespaces and the resources in them).'
+        paused_collectors:
+          type: array
+          items:
+            $ref: '#/components/schemas/Collector'
+          description: Collectors that do not run, sorted.
+        excluded_namespaces:
+          type: array
+          items:
+            type: string
+          description: Namespaces that are omitted along with their resources, sorted.
+    InventoryStatus:
+      description: InventoryStatus is the agent's view of the synchronization.
+      type: object
+      properties:
+        snapshot_id:
+          type: string
+          maxLength: 64
+          description: Last snapshot that this agent process committed. Omitted if
+            there is none.
+        seq:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Seq of the last delta that the server confirmed for that snapshot.
+        collectors:
+          type: array
+          items:
+            $ref: '#/components/schemas/CollectorStatus'
+          maxItems: 32
+          description: One entry for each collector in the scope.
+        error:
+          type: string
+          maxLength: 1024
+          description: Why the inventory cannot be synchronized, such as its size.
+    InventoryStatusResponse:
+      description: InventoryStatusResponse tells the agent whether the server's inventory
+        matches.
+      type: object
+      properties:
+        snapshot_required:
+          type: boolean
+          description: The server does not hold the reported snapshot and deltas,
+            for example after a restore, or the scope has changed. The agent must
+            send a new snapshot.
     JoinRequest:
       description: JoinRequest describes the machine that is joining.
       type: object
@@ -5557,6 +6128,9 @@ components:
           description: 'PEM-encoded PKCS #10 request for an Ed25519 key generated
             on the node. The server uses only its public key. Required unless sealed
             is set.'
+        kind:
+          $ref: '#/components/schemas/NodeKind'
+          description: 'Kind of node, which must match the token. Default: machine.'
         hostname:
           type: string
           maxLength: 255
@@ -5586,7 +6160,8 @@ components:
           maximum: 3
           description: 'Highest privilege level that the node grants the server: 0
             (read-only), 1 (restart and stop apps), 2 (deploy and remove apps) or
-            3 (manage the node). Default: unrestricted.'
+            3 (manage the node). Default: unrestricted. A Kubernetes cluster must
+            set it to the access tier of its Helm release, 0 to 2.'
         labels:
           $ref: '#/components/schemas/Labels'
         approval:
@@ -5656,6 +6231,264 @@ components:
           type: string
         private_key:
           type: string
+    KubeContainer:
+      description: KubeContainer describes a container of a pod.
+      type: object
+      required:
+        - name
+      properties:
+        name:
+          type: string
+        image:
+          type: string
+        ready:
+          type: boolean
+        restarts:
+          type: integer
+    KubeIngress:
+      description: KubeIngress describes an ingress.
+      type: object
+      properties:
+        class:
+          type: string
+        hosts:
+          type: array
+          items:
+            type: string
+        addresses:
+          type: array
+          items:
+            type: string
+          description: IP addresses and host names of the load balancer.
+        tls:
+          type: boolean
+          description: The ingress terminates TLS.
+    KubeIngressClass:
+      description: KubeIngressClass describes an ingress class.
+      type: object
+      properties:
+        controller:
+          type: string
+        default:
+          type: boolean
+          description: The class is the cluster's default.
+    KubeKind:
+      description: KubeKind is the kind of a Kubernetes resource in an inventory.
+      type: string
+      enum:
+        - Node
+        - StorageClass
+        - IngressClass
+        - Namespace
+        - Deployment
+        - StatefulSet
+        - DaemonSet
+        - Job
+        - CronJob
+        - Pod
+        - Service
+        - Ingress
+        - PersistentVolumeClaim
+    KubeNode:
+      description: KubeNode describes a Kubernetes node.
+      type: object
+      properties:
+        roles:
+          type: array
+          items:
+            type: string
+          description: From the node-role.kubernetes.io labels, such as control-plane.
+        kubelet_version:
+          type: string
+        os_image:
+          type: string
+        arch:
+          type: string
+        container_runtime:
+          type: string
+        internal_ip:
+          type: string
+        cpu_millis:
+          type: integer
+          format: int64
+          description: CPU capacity in thousandths of a core.
+        mem_bytes:
+          type: integer
+          format: int64
+          description: Memory capacity in bytes.
+        unschedulable:
+          type: boolean
+          description: The node is cordoned.
+    KubePod:
+      description: KubePod describes a pod.
+      type: object
+      properties:
+        node:
+          type: string
+          description: Name of the Kubernetes node that runs the pod.
+        ip:
+          type: string
+        containers:
+          type: array
+          items:
+            $ref: '#/components/schemas/KubeContainer'
+    KubeResource:
+      description: 'KubeResource summarizes a Kubernetes object. Its fields are the
+        allow-list of what leaves a cluster: it has no annotations, environment variables,
+        commands, arguments or free-form messages. At most one of the kind-specific
+        fields is set.'
+      type: object
+      required:
+        - kind
+        - name
+      properties:
+        kind:
+          $ref: '#/components/schemas/KubeKind'
+        namespace:
+          type: string
+          description: Omitted for cluster-scoped kinds.
+        name:
+          type: string
+        uid:
+          type: string
+        created_at:
+          type: string
+          format: date-time
+        labels:
+          type: object
+          additionalProperties:
+            type: string
+        owner:
+          type: string
+          description: The object's controller, such as ReplicaSet/web-5d9c7.
+        status:
+          type: string
+          description: Short status as kubectl shows it, such as Running, CrashLoopBackOff,
+            NotReady or Bound. Omitted for kinds that have none.
+        truncated:
+          type: boolean
+          description: Labels or list entries were omitted because the resource is
+            too large.
+        node:
+          $ref: '#/components/schemas/KubeNode'
+        storage_class:
+          $ref: '#/components/schemas/KubeStorageClass'
+        ingress_class:
+          $ref: '#/components/schemas/KubeIngressClass'
+        workload:
+          $ref: '#/components/schemas/KubeWorkload'
+          description: Set for deployments, stateful sets, daemon sets, jobs and cron
+            jobs.
+        pod:
+          $ref: '#/components/schemas/KubePod'
+        service:
+          $ref: '#/components/schemas/KubeService'
+        ingress:
+          $ref: '#/components/schemas/KubeIngress'
+        volume_claim:
+          $ref: '#/components/schemas/KubeVolumeClaim'
+    KubeResourceKey:
+      description: KubeResourceKey identifies a resource within a cluster.
+      type: object
+      required:
+        - kind
+        - name
+      properties:
+        kind:
+          $ref: '#/components/schemas/KubeKind'
+        namespace:
+          type: string
+          description: Omitted for cluster-scoped kinds.
+        name:
+          type: string
+    KubeService:
+      description: KubeService describes a service.
+      type: object
+      properties:
+        type:
+          type: string
+          description: One of ClusterIP, NodePort, LoadBalancer or ExternalName.
+        cluster_ip:
+          type: string
+        external_addresses:
+          type: array
+          items:
+            type: string
+          description: External IP addresses and host names.
+        ports:
+          type: array
+          items:
+            type: string
+          description: Ports as kubectl shows them, such as 80/TCP or 80:30080/TCP.
+    KubeStorageClass:
+      description: KubeStorageClass describes a storage class. Its parameters are
+        not collected.
+      type: object
+      properties:
+        provisioner:
+          type: string
+        reclaim_policy:
+          type: string
+        volume_binding_mode:
+          type: string
+        default:
+          type: boolean
+          description: The class is the cluster's default.
+    KubeVolumeClaim:
+      description: KubeVolumeClaim describes a persistent volume claim.
+      type: object
+      properties:
+        storage_class:
+          type: string
+        access_modes:
+          type: array
+          items:
+            type: string
+        size_bytes:
+          type: integer
+          format: int64
+          description: Capacity of the bound volume, or else the requested size, in
+            bytes.
+    KubeWorkload:
+      description: KubeWorkload describes a controller of pods.
+      type: object
+      required:
+        - desired
+        - ready
+      properties:
+        desired:
+          type: integer
+          description: Desired number of pods, or of completions for a job. Zero for
+            a cron job.
+        ready:
+          type: integer
+          description: Number of ready pods, or of completions for a job. Zero for
+            a cron job.
+        images:
+          type: array
+          items:
+            type: string
+          description: Images of the containers in the pod template.
+        schedule:
+          type: string
+          description: Schedule of a cron job.
+    KubernetesInfo:
+      description: KubernetesInfo describes a cluster and the installation of its
+        agent. Strings are truncated to 255 bytes.
+      type: object
+      properties:
+        uid:
+          type: string
+          description: UID of the kube-system namespace, which identifies the cluster.
+        version:
+          type: string
+          description: Version of the API server, such as v1.35.2.
+        namespace:
+          type: string
+          description: Namespace of the Helm release.
+        release:
+          type: string
+          description: Name of the Helm release.
     Labels:
       description: Labels are up to 32 key-value pairs used to select nodes. A key
         is 1 to 63 letters, digits, "-", "_", "." or "/". A value is at most 63 bytes
@@ -6168,6 +7001,16 @@ components:
           type: string
           description: Manifest digest, as sha256:HEX. Omitted if the image is not
             from a registry.
+    NodeKind:
+      description: |-
+        NodeKind distinguishes machines from Kubernetes clusters.
+
+        * `machine`: A machine that runs beckon-agent.
+        * `kubernetes`: A Kubernetes cluster that runs beckon-kube-agent. It reports an inventory and never receives apps, commands, secrets or SSH grants.
+      type: string
+      enum:
+        - machine
+        - kubernetes
     NodeMetrics:
       description: NodeMetrics is the resource usage of a whole node.
       type: object
@@ -6485,9 +7328,8 @@ components:
         password:
           type: string
     RegistryHealth:
-      description: RegistryHealth reports whether the node can reach the fleet's
-        image registry. A node that cannot reach a configured registry gets no new
-        instances.
+      description: RegistryHealth reports whether the node can reach the fleet's image
+        registry. A node that cannot reach a configured registry gets no new instances.
       type: object
       required:
         - configured
@@ -7142,6 +7984,24 @@ components:
           items:
             type: string
           description: 'Service names. Default: all services, except completed jobs.'
+    SnapshotChunk:
+      description: SnapshotChunk is a part of a snapshot.
+      type: object
+      required:
+        - seq
+        - resources
+      properties:
+        seq:
+          type: integer
+          format: int64
+          minimum: 1
+          description: Position of the chunk, starting at 1.
+        resources:
+          type: array
+          items:
+            $ref: '#/components/schemas/KubeResource'
+          minItems: 1
+          maxItems: 500
     State:
       description: |-
         State is the lifecycle state of a command. New states may be added, so clients and the database schema must tolerate unknown values.
@@ -7322,8 +8182,8 @@ components:
           format: date-time
           description: Time at which the agent switched to this transport.
     TrustDocument:
-      description: TrustDocument lists the fleet's public keys. Its envelope tag
-        is beckon-trust:v1.
+      description: TrustDocument lists the fleet's public keys. Its envelope tag is
+        beckon-trust:v1.
       type: object
       required:
         - generation

@@ -199,8 +199,8 @@ paths:
       tags:
         - ca
       summary: Returns the fleet CA and the progress of any rotation
-      description: GetCA returns the fleet CA and the progress of any rotation.
-        See PROTOCOL.md, "CA rotation".
+      description: GetCA returns the fleet CA and the progress of any rotation. See
+        PROTOCOL.md, "CA rotation".
       security:
         - operatorToken:
             - read
@@ -388,7 +388,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.name_taken.node_inactive.token_used'
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.name_taken.node_inactive.token_used.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -528,6 +528,11 @@ paths:
           description: Only nodes that are active or awaiting approval.
           schema:
             type: boolean
+        - name: kind
+          in: query
+          description: Only nodes of this kind.
+          schema:
+            $ref: '#/components/schemas/NodeKind'
       responses:
         "200":
           description: 'OK: one page of a list'
@@ -572,7 +577,7 @@ paths:
             type: string
       responses:
         "200":
-          description: 'OK: a machine that runs an agent'
+          description: 'OK: a machine or Kubernetes cluster that runs an agent'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -650,7 +655,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.name_taken.node_inactive'
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.name_taken.node_inactive.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -692,7 +697,7 @@ paths:
             type: boolean
       responses:
         "200":
-          description: 'OK: a machine that runs an agent'
+          description: 'OK: a machine or Kubernetes cluster that runs an agent'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -801,7 +806,7 @@ paths:
               $ref: '#/components/schemas/ApproveNodeRequest'
       responses:
         "200":
-          description: 'OK: a machine that runs an agent'
+          description: 'OK: a machine or Kubernetes cluster that runs an agent'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -867,7 +872,7 @@ paths:
               $ref: '#/components/schemas/AllowSignedRequest'
       responses:
         "200":
-          description: 'OK: a machine that runs an agent'
+          description: 'OK: a machine or Kubernetes cluster that runs an agent'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -931,7 +936,7 @@ paths:
               $ref: '#/components/schemas/RevokeNodeRequest'
       responses:
         "200":
-          description: 'OK: a machine that runs an agent'
+          description: 'OK: a machine or Kubernetes cluster that runs an agent'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -975,7 +980,8 @@ paths:
       summary: Replaces a node's settings and notifies the node immediately
       description: PutNodeSettings replaces a node's settings and notifies the node
         immediately. The ConfigApplied condition shows when they have been applied.
-        It fails with tier_too_low if the tier exceeds the one set at join time.
+        It fails with tier_too_low if the tier exceeds the one set at join time, and
+        with wrong_node_kind if a machine is given settings that apply only to clusters.
       security:
         - operatorToken:
             - admin
@@ -996,7 +1002,7 @@ paths:
               $ref: '#/components/schemas/PutNodeSettingsRequest'
       responses:
         "200":
-          description: 'OK: a machine that runs an agent'
+          description: 'OK: a machine or Kubernetes cluster that runs an agent'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -1019,6 +1025,157 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.node_inactive.tier_too_low.wrong_node_kind'
+        "413":
+          $ref: '#/components/responses/Problem413.too_large'
+        "415":
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
+        "422":
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/clusters:
+    get:
+      operationId: ListClusters
+      tags:
+        - clusters
+      summary: Lists Kubernetes clusters, sorted by name
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+        - name: joined
+          in: query
+          description: Only clusters that are active or awaiting approval.
+          schema:
+            type: boolean
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/ClusterPage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/clusters/{cluster}:
+    get:
+      operationId: GetCluster
+      tags:
+        - clusters
+      summary: Returns a Kubernetes cluster
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - name: cluster
+          in: path
+          description: Cluster ID or name.
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: a connected Kubernetes cluster'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Cluster'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+    patch:
+      operationId: UpdateCluster
+      tags:
+        - clusters
+      summary: Changes the scope of a cluster's inventory
+      description: UpdateCluster changes the scope of a cluster's inventory. If the
+        scope becomes narrower, the server deletes the resources outside it before
+        responding. It fails with tier_too_low if the tier exceeds the one that the
+        Helm release allows.
+      security:
+        - operatorToken:
+            - admin
+      parameters:
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
+        - name: cluster
+          in: path
+          description: Cluster ID or name.
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/UpdateClusterRequest'
+      responses:
+        "200":
+          description: 'OK: a connected Kubernetes cluster'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+            Idempotent-Replayed:
+              $ref: '#/components/headers/Idempotent-Replayed'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Cluster'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
+        "409":
           $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.node_inactive.tier_too_low'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
@@ -1026,6 +1183,72 @@ paths:
           $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
           $ref: '#/components/responses/Problem422.idempotency_key_reused'
+        "500":
+          $ref: '#/components/responses/Problem500.internal'
+        "503":
+          $ref: '#/components/responses/Problem503.overloaded.unavailable'
+        "507":
+          $ref: '#/components/responses/Problem507.storage_full'
+  /api/v1/clusters/{cluster}/resources:
+    get:
+      operationId: ListClusterResources
+      tags:
+        - clusters
+      summary: Lists the resources in a cluster's inventory, sorted by kind, namespace
+        and name
+      description: ListClusterResources lists the resources in a cluster's inventory,
+        sorted by kind, namespace and name. Each page comes from one complete snapshot
+        and its deltas. Cluster.Inventory shows whether they are current.
+      security:
+        - operatorToken:
+            - read
+      parameters:
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
+        - name: cluster
+          in: path
+          description: Cluster ID or name.
+          required: true
+          schema:
+            type: string
+        - name: kind
+          in: query
+          description: 'Only resources of this kind, named as in kubectl: Pod, pods
+            or po.'
+          schema:
+            type: string
+        - name: namespace
+          in: query
+          description: Only resources in this namespace.
+          schema:
+            type: string
+        - name: q
+          in: query
+          description: Only resources whose name contains this text, ignoring case.
+          schema:
+            type: string
+      responses:
+        "200":
+          description: 'OK: one page of a list'
+          headers:
+            X-Protocol-Min:
+              $ref: '#/components/headers/X-Protocol-Min'
+            X-Protocol-Max:
+              $ref: '#/components/headers/X-Protocol-Max'
+            X-Request-Id:
+              $ref: '#/components/headers/X-Request-Id'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/KubeResourcePage'
+        "400":
+          $ref: '#/components/responses/Problem400.invalid'
+        "401":
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
+        "403":
+          $ref: '#/components/responses/Problem403.insufficient_scope'
+        "404":
+          $ref: '#/components/responses/Problem404.not_found'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -1356,7 +1579,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.secret_missing'
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.secret_missing.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -1796,7 +2019,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_node_matches.node_inactive.route_conflict.secret_missing.tier_too_low'
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_node_matches.node_inactive.route_conflict.secret_missing.tier_too_low.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -1901,7 +2124,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_earlier_revision.no_node_matches.node_inactive.route_conflict.secret_missing.tier_too_low'
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_earlier_revision.no_node_matches.node_inactive.route_conflict.secret_missing.tier_too_low.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -2004,7 +2227,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.node_inactive'
+          $ref: '#/components/responses/Problem409.node_inactive.wrong_node_kind'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -2144,7 +2367,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.capability_missing.conflict.file_missing.no_earlier_revision.no_node_matches.node_inactive.route_conflict.secret_missing.tier_too_low'
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.file_missing.no_earlier_revision.no_node_matches.node_inactive.route_conflict.secret_missing.tier_too_low.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -2366,7 +2589,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_node_matches.node_inactive.route_conflict.secret_missing.tier_too_low'
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_node_matches.node_inactive.route_conflict.secret_missing.tier_too_low.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -3277,7 +3500,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.node_inactive.tier_too_low'
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.node_inactive.tier_too_low.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -3355,7 +3578,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.name_taken.node_inactive.tier_too_low'
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.name_taken.node_inactive.tier_too_low.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -4887,7 +5110,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.node_inactive.tier_too_low'
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.node_inactive.tier_too_low.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -5335,7 +5558,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.node_inactive.tier_too_low'
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.node_inactive.tier_too_low.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -6064,7 +6287,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.node_inactive.tier_too_low'
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.node_inactive.tier_too_low.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -7203,7 +7426,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.no_node_matches'
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.no_node_matches.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -7607,7 +7830,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.node_inactive'
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.node_inactive.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -7865,7 +8088,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.node_inactive'
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.node_inactive.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -8415,7 +8638,7 @@ paths:
         "404":
           $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.node_inactive.tier_too_low'
+          $ref: '#/components/responses/Problem409.capability_missing.conflict.idempotency_key_in_use.node_inactive.tier_too_low.wrong_node_kind'
         "413":
           $ref: '#/components/responses/Problem413.too_large'
         "415":
@@ -9883,7 +10106,7 @@ components:
                       - ca_rotation_incomplete
                       - conflict
                       - idempotency_key_in_use
-    ? Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_earlier_revision.no_node_matches.node_inactive.route_conflict.secret_missing.tier_too_low
+    ? Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_earlier_revision.no_node_matches.node_inactive.route_conflict.secret_missing.tier_too_low.wrong_node_kind
     : description: |-
         Conflict
 
@@ -9897,6 +10120,7 @@ components:
         * `route_conflict`: The host and path belong to another app or to the server.
         * `secret_missing`: The app refers to a secret set that does not exist. Create the set or remove it from the app.
         * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
+        * `wrong_node_kind`: The request applies only to machines or only to Kubernetes clusters. Nothing was changed.
       headers:
         X-Protocol-Min:
           $ref: '#/components/headers/X-Protocol-Min'
@@ -9922,7 +10146,8 @@ components:
                       - route_conflict
                       - secret_missing
                       - tier_too_low
-    ? Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_node_matches.node_inactive.route_conflict.secret_missing.tier_too_low
+                      - wrong_node_kind
+    ? Problem409.capability_missing.conflict.file_missing.idempotency_key_in_use.no_node_matches.node_inactive.route_conflict.secret_missing.tier_too_low.wrong_node_kind
     : description: |-
         Conflict
 
@@ -9935,6 +10160,7 @@ components:
         * `route_conflict`: The host and path belong to another app or to the server.
         * `secret_missing`: The app refers to a secret set that does not exist. Create the set or remove it from the app.
         * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
+        * `wrong_node_kind`: The request applies only to machines or only to Kubernetes clusters. Nothing was changed.
       headers:
         X-Protocol-Min:
           $ref: '#/components/headers/X-Protocol-Min'
@@ -9959,7 +10185,8 @@ components:
                       - route_conflict
                       - secret_missing
                       - tier_too_low
-    ? Problem409.capability_missing.conflict.file_missing.no_earlier_revision.no_node_matches.node_inactive.route_conflict.secret_missing.tier_too_low
+                      - wrong_node_kind
+    ? Problem409.capability_missing.conflict.file_missing.no_earlier_revision.no_node_matches.node_inactive.route_conflict.secret_missing.tier_too_low.wrong_node_kind
     : description: |-
         Conflict
 
@@ -9972,6 +10199,7 @@ components:
         * `route_conflict`: The host and path belong to another app or to the server.
         * `secret_missing`: The app refers to a secret set that does not exist. Create the set or remove it from the app.
         * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
+        * `wrong_node_kind`: The request applies only to machines or only to Kubernetes clusters. Nothing was changed.
       headers:
         X-Protocol-Min:
           $ref: '#/components/headers/X-Protocol-Min'
@@ -9996,8 +10224,9 @@ components:
                       - route_conflict
                       - secret_missing
                       - tier_too_low
-    Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.name_taken.node_inactive.tier_too_low:
-      description: |-
+                      - wrong_node_kind
+    ? Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.name_taken.node_inactive.tier_too_low.wrong_node_kind
+    : description: |-
         Conflict
 
         * `capability_missing`: The node's agent lacks a capability that the command requires. Upgrade the agent.
@@ -10007,6 +10236,7 @@ components:
         * `name_taken`: The name is already in use. Choose a different one.
         * `node_inactive`: The node is not active and cannot receive commands.
         * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
+        * `wrong_node_kind`: The request applies only to machines or only to Kubernetes clusters. Nothing was changed.
       headers:
         X-Protocol-Min:
           $ref: '#/components/headers/X-Protocol-Min'
@@ -10029,6 +10259,7 @@ components:
                       - name_taken
                       - node_inactive
                       - tier_too_low
+                      - wrong_node_kind
     Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.node_inactive.tier_too_low:
       description: |-
         Conflict
@@ -10060,15 +10291,17 @@ components:
                       - invalid_state
                       - node_inactive
                       - tier_too_low
-    Problem409.capability_missing.conflict.idempotency_key_in_use.node_inactive.tier_too_low:
+    Problem409.capability_missing.conflict.idempotency_key_in_use.invalid_state.node_inactive.tier_too_low.wrong_node_kind:
       description: |-
         Conflict
 
         * `capability_missing`: The node's agent lacks a capability that the command requires. Upgrade the agent.
         * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
         * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `invalid_state`: The current state of the resource does not allow the request. The detail explains what to do first.
         * `node_inactive`: The node is not active and cannot receive commands.
         * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
+        * `wrong_node_kind`: The request applies only to machines or only to Kubernetes clusters. Nothing was changed.
       headers:
         X-Protocol-Min:
           $ref: '#/components/headers/X-Protocol-Min'
@@ -10087,8 +10320,10 @@ components:
                       - capability_missing
                       - conflict
                       - idempotency_key_in_use
+                      - invalid_state
                       - node_inactive
                       - tier_too_low
+                      - wrong_node_kind
     Problem409.capability_missing.conflict.idempotency_key_in_use.node_inactive.tier_too_low.volume_in_use:
       description: |-
         Conflict
@@ -10120,6 +10355,37 @@ components:
                       - node_inactive
                       - tier_too_low
                       - volume_in_use
+    Problem409.capability_missing.conflict.idempotency_key_in_use.node_inactive.tier_too_low.wrong_node_kind:
+      description: |-
+        Conflict
+
+        * `capability_missing`: The node's agent lacks a capability that the command requires. Upgrade the agent.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `node_inactive`: The node is not active and cannot receive commands.
+        * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
+        * `wrong_node_kind`: The request applies only to machines or only to Kubernetes clusters. Nothing was changed.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - capability_missing
+                      - conflict
+                      - idempotency_key_in_use
+                      - node_inactive
+                      - tier_too_low
+                      - wrong_node_kind
     Problem409.capability_missing.conflict.idempotency_key_in_use.tier_too_low:
       description: |-
         Conflict
@@ -10393,34 +10659,7 @@ components:
                       - conflict
                       - idempotency_key_in_use
                       - name_taken
-    Problem409.conflict.idempotency_key_in_use.name_taken.node_inactive:
-      description: |-
-        Conflict
-
-        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
-        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
-        * `name_taken`: The name is already in use. Choose a different one.
-        * `node_inactive`: The node is not active and cannot receive commands.
-      headers:
-        X-Protocol-Min:
-          $ref: '#/components/headers/X-Protocol-Min'
-        X-Protocol-Max:
-          $ref: '#/components/headers/X-Protocol-Max'
-        X-Request-Id:
-          $ref: '#/components/headers/X-Request-Id'
-      content:
-        application/problem+json:
-          schema:
-            allOf:
-              - $ref: '#/components/schemas/Error'
-              - properties:
-                  code:
-                    enum:
-                      - conflict
-                      - idempotency_key_in_use
-                      - name_taken
-                      - node_inactive
-    Problem409.conflict.idempotency_key_in_use.name_taken.node_inactive.token_used:
+    Problem409.conflict.idempotency_key_in_use.name_taken.node_inactive.token_used.wrong_node_kind:
       description: |-
         Conflict
 
@@ -10429,6 +10668,7 @@ components:
         * `name_taken`: The name is already in use. Choose a different one.
         * `node_inactive`: The node is not active and cannot receive commands.
         * `token_used`: The join token has already been used. Join tokens are single-use.
+        * `wrong_node_kind`: The request applies only to machines or only to Kubernetes clusters. Nothing was changed.
       headers:
         X-Protocol-Min:
           $ref: '#/components/headers/X-Protocol-Min'
@@ -10449,6 +10689,36 @@ components:
                       - name_taken
                       - node_inactive
                       - token_used
+                      - wrong_node_kind
+    Problem409.conflict.idempotency_key_in_use.name_taken.node_inactive.wrong_node_kind:
+      description: |-
+        Conflict
+
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `name_taken`: The name is already in use. Choose a different one.
+        * `node_inactive`: The node is not active and cannot receive commands.
+        * `wrong_node_kind`: The request applies only to machines or only to Kubernetes clusters. Nothing was changed.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - conflict
+                      - idempotency_key_in_use
+                      - name_taken
+                      - node_inactive
+                      - wrong_node_kind
     Problem409.conflict.idempotency_key_in_use.name_taken.route_conflict.spec_unknown:
       description: |-
         Conflict
@@ -10503,6 +10773,33 @@ components:
                       - conflict
                       - idempotency_key_in_use
                       - no_node_matches
+    Problem409.conflict.idempotency_key_in_use.no_node_matches.wrong_node_kind:
+      description: |-
+        Conflict
+
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `no_node_matches`: No active node has all of the labels.
+        * `wrong_node_kind`: The request applies only to machines or only to Kubernetes clusters. Nothing was changed.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - conflict
+                      - idempotency_key_in_use
+                      - no_node_matches
+                      - wrong_node_kind
     Problem409.conflict.idempotency_key_in_use.node_in_use:
       description: |-
         Conflict
@@ -10528,31 +10825,6 @@ components:
                       - conflict
                       - idempotency_key_in_use
                       - node_in_use
-    Problem409.conflict.idempotency_key_in_use.node_inactive:
-      description: |-
-        Conflict
-
-        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
-        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
-        * `node_inactive`: The node is not active and cannot receive commands.
-      headers:
-        X-Protocol-Min:
-          $ref: '#/components/headers/X-Protocol-Min'
-        X-Protocol-Max:
-          $ref: '#/components/headers/X-Protocol-Max'
-        X-Request-Id:
-          $ref: '#/components/headers/X-Request-Id'
-      content:
-        application/problem+json:
-          schema:
-            allOf:
-              - $ref: '#/components/schemas/Error'
-              - properties:
-                  code:
-                    enum:
-                      - conflict
-                      - idempotency_key_in_use
-                      - node_inactive
     Problem409.conflict.idempotency_key_in_use.node_inactive.tier_too_low:
       description: |-
         Conflict
@@ -10580,6 +10852,62 @@ components:
                       - idempotency_key_in_use
                       - node_inactive
                       - tier_too_low
+    Problem409.conflict.idempotency_key_in_use.node_inactive.tier_too_low.wrong_node_kind:
+      description: |-
+        Conflict
+
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `node_inactive`: The node is not active and cannot receive commands.
+        * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
+        * `wrong_node_kind`: The request applies only to machines or only to Kubernetes clusters. Nothing was changed.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - conflict
+                      - idempotency_key_in_use
+                      - node_inactive
+                      - tier_too_low
+                      - wrong_node_kind
+    Problem409.conflict.idempotency_key_in_use.node_inactive.wrong_node_kind:
+      description: |-
+        Conflict
+
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `node_inactive`: The node is not active and cannot receive commands.
+        * `wrong_node_kind`: The request applies only to machines or only to Kubernetes clusters. Nothing was changed.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - conflict
+                      - idempotency_key_in_use
+                      - node_inactive
+                      - wrong_node_kind
     Problem409.conflict.idempotency_key_in_use.rollout_finished:
       description: |-
         Conflict
@@ -10630,13 +10958,14 @@ components:
                       - conflict
                       - idempotency_key_in_use
                       - secret_in_use
-    Problem409.conflict.idempotency_key_in_use.secret_missing:
+    Problem409.conflict.idempotency_key_in_use.secret_missing.wrong_node_kind:
       description: |-
         Conflict
 
         * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
         * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
         * `secret_missing`: The app refers to a secret set that does not exist. Create the set or remove it from the app.
+        * `wrong_node_kind`: The request applies only to machines or only to Kubernetes clusters. Nothing was changed.
       headers:
         X-Protocol-Min:
           $ref: '#/components/headers/X-Protocol-Min'
@@ -10655,6 +10984,7 @@ components:
                       - conflict
                       - idempotency_key_in_use
                       - secret_missing
+                      - wrong_node_kind
     Problem409.conflict.idempotency_key_in_use.tier_too_low:
       description: |-
         Conflict
@@ -10749,11 +11079,12 @@ components:
                   code:
                     enum:
                       - invalid_state
-    Problem409.node_inactive:
+    Problem409.node_inactive.wrong_node_kind:
       description: |-
         Conflict
 
         * `node_inactive`: The node is not active and cannot receive commands.
+        * `wrong_node_kind`: The request applies only to machines or only to Kubernetes clusters. Nothing was changed.
       headers:
         X-Protocol-Min:
           $ref: '#/components/headers/X-Protocol-Min'
@@ -10770,6 +11101,7 @@ components:
                   code:
                     enum:
                       - node_inactive
+                      - wrong_node_kind
     Problem410.command_finished:
       description: |-
         Gone
@@ -11339,6 +11671,7 @@ components:
         * `ingress_down`: a node's reverse proxy is not ready
         * `certificate_failing`: a route's certificate is missing or expiring
         * `mesh_down`: a node's mesh has failed, or a gateway cannot reach it
+        * `inventory_stale`: a Kubernetes cluster's inventory is not being updated
         * `backup_failed`: the latest backup, copy or verification failed
         * `backup_overdue`: a scheduled backup or its off-node copy is late
         * `database_down`: a managed database is not running
@@ -11353,6 +11686,7 @@ components:
         - ingress_down
         - certificate_failing
         - mesh_down
+        - inventory_stale
         - backup_failed
         - backup_overdue
         - database_down
@@ -12754,6 +13088,67 @@ components:
       description: ChangeRolloutRequest identifies the rollout to act on.
       type: object
       additionalProperties: false
+    Cluster:
+      description: Cluster is a connected Kubernetes cluster. It is also a Node of
+        kind kubernetes with the same ID and name, so the node endpoints approve,
+        label, configure and revoke it. See PROTOCOL.md, "Kubernetes clusters".
+      type: object
+      required:
+        - id
+        - name
+        - status
+        - presence
+        - labels
+        - max_tier
+        - scope
+        - scope_applied
+        - inventory
+      properties:
+        id:
+          type: string
+        name:
+          type: string
+        status:
+          $ref: '#/components/schemas/NodeStatus'
+        presence:
+          $ref: '#/components/schemas/Presence'
+        labels:
+          $ref: '#/components/schemas/Labels'
+        last_seen_at:
+          type: string
+          format: date-time
+        agent_version:
+          type: string
+        kubernetes:
+          $ref: '#/components/schemas/KubernetesInfo'
+          description: As last reported by the agent. Omitted until its first heartbeat.
+        max_tier:
+          type: integer
+          description: Highest access tier that the Helm release allows (access.tier).
+        scope:
+          $ref: '#/components/schemas/InventoryScope'
+          description: What the agent should collect.
+        scope_applied:
+          type: boolean
+          description: Whether the agent has confirmed the configuration that contains
+            the scope.
+        inventory:
+          $ref: '#/components/schemas/InventorySummary'
+    ClusterPage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/Cluster'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     Code:
       description: A Code is a stable, machine-readable error identifier. Its HTTP
         status never changes, but the accompanying message may.
@@ -12832,6 +13227,53 @@ components:
         - secret_missing
         - secret_not_allowed
         - secrets_too_large
+        - wrong_node_kind
+        - scope_changed
+        - snapshot_required
+    Collector:
+      description: Collector names a group of resource kinds that is collected and
+        paused as a unit.
+      type: string
+      enum:
+        - nodes
+        - storageclasses
+        - ingressclasses
+        - namespaces
+        - workloads
+        - pods
+        - services
+        - ingresses
+        - volumeclaims
+    CollectorState:
+      description: |-
+        CollectorState indicates whether a collector's resources are up to date.
+
+        * `starting`: The collector is listing its resources for the first time.
+        * `running`: The collector has listed its resources and is watching them.
+        * `failing`: The Kubernetes API is unreachable or rejects the collector's requests.
+        * `paused`: An operator has paused the collector.
+        * `disabled`: The collector requires a higher access tier.
+      type: string
+      enum:
+        - starting
+        - running
+        - failing
+        - paused
+        - disabled
+    CollectorStatus:
+      description: CollectorStatus is the state of one collector.
+      type: object
+      required:
+        - name
+        - state
+      properties:
+        name:
+          $ref: '#/components/schemas/Collector'
+        state:
+          $ref: '#/components/schemas/CollectorState'
+        error:
+          type: string
+          description: Why the collector is failing. Truncated to 512 bytes.
     CommandStatus:
       description: CommandStatus is a command with its current state and result.
       type: object
@@ -13061,6 +13503,19 @@ components:
           maxItems: 8
           description: HTTPS URLs of the agent listener in failover order, without
             a trailing slash.
+        paused_collectors:
+          type: array
+          items:
+            $ref: '#/components/schemas/Collector'
+          description: Inventory collectors that do not run. Only for a Kubernetes
+            cluster.
+        excluded_namespaces:
+          type: array
+          items:
+            type: string
+          maxItems: 256
+          description: Namespaces to omit from the inventory. Only for a Kubernetes
+            cluster.
     ConflictPolicy:
       description: |-
         ConflictPolicy resolves a file in a writable mount that has changed both in the upload and on the node.
@@ -13400,7 +13855,8 @@ components:
         replaces:
           type: string
           description: ID or name of a node to revoke when the new one joins. It may
-            already be revoked.
+            already be revoked, and must be of the same kind. A Kubernetes cluster
+            passes on its inventory scope.
         allow_machine_reuse:
           type: boolean
           description: Allow the join even if an active node has the same machine
@@ -13413,6 +13869,9 @@ components:
           description: Allow the node to authenticate with HTTP message signatures
             instead of mutual TLS ("signed mode"), as it must behind a TLS-intercepting
             proxy.
+        kubernetes:
+          $ref: '#/components/schemas/KubernetesInstall'
+          description: Set to connect a Kubernetes cluster instead of a machine.
       additionalProperties: false
     CreateOperatorTokenRequest:
       description: CreateOperatorTokenRequest describes a new operator token.
@@ -13458,6 +13917,7 @@ components:
         - id
         - node_id
         - node
+        - kind
         - state
         - created_at
         - expires_at
@@ -13475,6 +13935,8 @@ components:
           type: string
           description: Node name. An unnamed node has a "pending-" placeholder until
             it joins.
+        kind:
+          $ref: '#/components/schemas/NodeKind'
         state:
           $ref: '#/components/schemas/JoinTokenState'
         created_at:
@@ -13500,11 +13962,21 @@ components:
           description: URL of the agent listener.
         command:
           type: string
-          description: Shell command that joins a machine on which the agent is installed.
+          description: Shell command that joins a machine on which the agent is installed
+            or, for a Kubernetes cluster, the Helm command that installs the agent.
         install_command:
           type: string
           description: Shell command that downloads the agent, installs it as a systemd
             service and joins. Omitted if the server has no agent release.
+        kubernetes:
+          $ref: '#/components/schemas/KubernetesInstall'
+          description: Values in the Helm command, with defaults applied. Set for
+            a Kubernetes cluster.
+        warnings:
+          type: array
+          items:
+            type: string
+          description: Problems that may prevent the command from working.
     CreatedOperatorToken:
       description: CreatedOperatorToken is a new operator token, including its secret.
       type: object
@@ -14512,8 +14984,8 @@ components:
           $ref: '#/components/schemas/Envelope'
           description: Signed proof of revocation. Set only for node_revoked.
     Event:
-      description: Event records a change in the fleet. It is stored atomically
-        with the change and retained for 90 days by default.
+      description: Event records a change in the fleet. It is stored atomically with
+        the change and retained for 90 days by default.
       type: object
       required:
         - id
@@ -14675,6 +15147,10 @@ components:
             - mesh_failed
             - mesh_peers_unreachable
             - mesh_peers_recovered
+            - inventory_synced
+            - inventory_scope_changed
+            - collector_failed
+            - collector_recovered
             - certificate_stored
             - certificate_removed
             - certificate_issued
@@ -15192,6 +15668,10 @@ components:
           additionalProperties:
             type: string
           description: Versions of up to 8 available runtimes, by runtime name.
+        kubernetes:
+          $ref: '#/components/schemas/KubernetesInfo'
+          description: Set by the agent of a Kubernetes cluster, whose `tier` is the
+            highest access tier that its Helm release allows.
     Identity:
       description: Identity describes an authenticated operator.
       type: object
@@ -15412,7 +15892,7 @@ components:
       properties:
         kind:
           type: string
-          description: One of systemd, container or manual.
+          description: One of systemd, container, helm or manual.
         upgrades_disabled:
           type: string
           description: Why the agent refuses remote upgrades, and how to upgrade it
@@ -15532,6 +16012,76 @@ components:
         - stopped
         - completed
         - failed
+    InventoryScope:
+      description: InventoryScope determines which resources of a cluster are collected.
+      type: object
+      required:
+        - tier
+      properties:
+        tier:
+          type: integer
+          description: 'Access tier: 0 (identity only), 1 (adds nodes, storage classes
+            and ingress classes) or 2 (adds namespaces and the resources in them).'
+        paused_collectors:
+          type: array
+          items:
+            $ref: '#/components/schemas/Collector'
+          description: Collectors that do not run, sorted.
+        excluded_namespaces:
+          type: array
+          items:
+            type: string
+          description: Namespaces that are omitted along with their resources, sorted.
+    InventoryState:
+      description: |-
+        InventoryState indicates whether an inventory reflects its cluster.
+
+        * `pending`: No snapshot has been committed yet.
+        * `current`: The agent is online, its collectors are running and the server is in sync.
+        * `stale`: The inventory may be out of date. The reason explains why.
+      type: string
+      enum:
+        - pending
+        - current
+        - stale
+    InventorySummary:
+      description: InventorySummary describes what the server holds about a cluster.
+      type: object
+      required:
+        - state
+        - deltas
+        - counts
+        - collectors
+      properties:
+        state:
+          $ref: '#/components/schemas/InventoryState'
+        reason:
+          type: string
+          description: Why the inventory is not current.
+        snapshot_at:
+          type: string
+          format: date-time
+          description: Time at which the visible snapshot was committed.
+        updated_at:
+          type: string
+          format: date-time
+          description: Time of the last snapshot or delta.
+        deltas:
+          type: integer
+          format: int64
+          description: Number of deltas applied since the snapshot.
+        counts:
+          type: object
+          propertyNames:
+            $ref: '#/components/schemas/KubeKind'
+          additionalProperties:
+            type: integer
+          description: Number of resources, by kind. Kinds without resources are omitted.
+        collectors:
+          type: array
+          items:
+            $ref: '#/components/schemas/CollectorStatus'
+          description: Every collector, ordered by tier.
     JoinToken:
       description: JoinToken is the metadata of a join token, without its secret.
       type: object
@@ -15539,6 +16089,7 @@ components:
         - id
         - node_id
         - node
+        - kind
         - state
         - created_at
         - expires_at
@@ -15552,6 +16103,8 @@ components:
           type: string
           description: Node name. An unnamed node has a "pending-" placeholder until
             it joins.
+        kind:
+          $ref: '#/components/schemas/NodeKind'
         state:
           $ref: '#/components/schemas/JoinTokenState'
         created_at:
@@ -15589,6 +16142,288 @@ components:
         - used
         - expired
         - revoked
+    KubeContainer:
+      description: KubeContainer describes a container of a pod.
+      type: object
+      required:
+        - name
+      properties:
+        name:
+          type: string
+        image:
+          type: string
+        ready:
+          type: boolean
+        restarts:
+          type: integer
+    KubeIngress:
+      description: KubeIngress describes an ingress.
+      type: object
+      properties:
+        class:
+          type: string
+        hosts:
+          type: array
+          items:
+            type: string
+        addresses:
+          type: array
+          items:
+            type: string
+          description: IP addresses and host names of the load balancer.
+        tls:
+          type: boolean
+          description: The ingress terminates TLS.
+    KubeIngressClass:
+      description: KubeIngressClass describes an ingress class.
+      type: object
+      properties:
+        controller:
+          type: string
+        default:
+          type: boolean
+          description: The class is the cluster's default.
+    KubeKind:
+      description: KubeKind is the kind of a Kubernetes resource in an inventory.
+      type: string
+      enum:
+        - Node
+        - StorageClass
+        - IngressClass
+        - Namespace
+        - Deployment
+        - StatefulSet
+        - DaemonSet
+        - Job
+        - CronJob
+        - Pod
+        - Service
+        - Ingress
+        - PersistentVolumeClaim
+    KubeNode:
+      description: KubeNode describes a Kubernetes node.
+      type: object
+      properties:
+        roles:
+          type: array
+          items:
+            type: string
+          description: From the node-role.kubernetes.io labels, such as control-plane.
+        kubelet_version:
+          type: string
+        os_image:
+          type: string
+        arch:
+          type: string
+        container_runtime:
+          type: string
+        internal_ip:
+          type: string
+        cpu_millis:
+          type: integer
+          format: int64
+          description: CPU capacity in thousandths of a core.
+        mem_bytes:
+          type: integer
+          format: int64
+          description: Memory capacity in bytes.
+        unschedulable:
+          type: boolean
+          description: The node is cordoned.
+    KubePod:
+      description: KubePod describes a pod.
+      type: object
+      properties:
+        node:
+          type: string
+          description: Name of the Kubernetes node that runs the pod.
+        ip:
+          type: string
+        containers:
+          type: array
+          items:
+            $ref: '#/components/schemas/KubeContainer'
+    KubeResource:
+      description: 'KubeResource summarizes a Kubernetes object. Its fields are the
+        allow-list of what leaves a cluster: it has no annotations, environment variables,
+        commands, arguments or free-form messages. At most one of the kind-specific
+        fields is set.'
+      type: object
+      required:
+        - kind
+        - name
+      properties:
+        kind:
+          $ref: '#/components/schemas/KubeKind'
+        namespace:
+          type: string
+          description: Omitted for cluster-scoped kinds.
+        name:
+          type: string
+        uid:
+          type: string
+        created_at:
+          type: string
+          format: date-time
+        labels:
+          type: object
+          additionalProperties:
+            type: string
+        owner:
+          type: string
+          description: The object's controller, such as ReplicaSet/web-5d9c7.
+        status:
+          type: string
+          description: Short status as kubectl shows it, such as Running, CrashLoopBackOff,
+            NotReady or Bound. Omitted for kinds that have none.
+        truncated:
+          type: boolean
+          description: Labels or list entries were omitted because the resource is
+            too large.
+        node:
+          $ref: '#/components/schemas/KubeNode'
+        storage_class:
+          $ref: '#/components/schemas/KubeStorageClass'
+        ingress_class:
+          $ref: '#/components/schemas/KubeIngressClass'
+        workload:
+          $ref: '#/components/schemas/KubeWorkload'
+          description: Set for deployments, stateful sets, daemon sets, jobs and cron
+            jobs.
+        pod:
+          $ref: '#/components/schemas/KubePod'
+        service:
+          $ref: '#/components/schemas/KubeService'
+        ingress:
+          $ref: '#/components/schemas/KubeIngress'
+        volume_claim:
+          $ref: '#/components/schemas/KubeVolumeClaim'
+    KubeResourcePage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/KubeResource'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
+    KubeService:
+      description: KubeService describes a service.
+      type: object
+      properties:
+        type:
+          type: string
+          description: One of ClusterIP, NodePort, LoadBalancer or ExternalName.
+        cluster_ip:
+          type: string
+        external_addresses:
+          type: array
+          items:
+            type: string
+          description: External IP addresses and host names.
+        ports:
+          type: array
+          items:
+            type: string
+          description: Ports as kubectl shows them, such as 80/TCP or 80:30080/TCP.
+    KubeStorageClass:
+      description: KubeStorageClass describes a storage class. Its parameters are
+        not collected.
+      type: object
+      properties:
+        provisioner:
+          type: string
+        reclaim_policy:
+          type: string
+        volume_binding_mode:
+          type: string
+        default:
+          type: boolean
+          description: The class is the cluster's default.
+    KubeVolumeClaim:
+      description: KubeVolumeClaim describes a persistent volume claim.
+      type: object
+      properties:
+        storage_class:
+          type: string
+        access_modes:
+          type: array
+          items:
+            type: string
+        size_bytes:
+          type: integer
+          format: int64
+          description: Capacity of the bound volume, or else the requested size, in
+            bytes.
+    KubeWorkload:
+      description: KubeWorkload describes a controller of pods.
+      type: object
+      required:
+        - desired
+        - ready
+      properties:
+        desired:
+          type: integer
+          description: Desired number of pods, or of completions for a job. Zero for
+            a cron job.
+        ready:
+          type: integer
+          description: Number of ready pods, or of completions for a job. Zero for
+            a cron job.
+        images:
+          type: array
+          items:
+            type: string
+          description: Images of the containers in the pod template.
+        schedule:
+          type: string
+          description: Schedule of a cron job.
+    KubernetesInfo:
+      description: KubernetesInfo describes a cluster and the installation of its
+        agent. Strings are truncated to 255 bytes.
+      type: object
+      properties:
+        uid:
+          type: string
+          description: UID of the kube-system namespace, which identifies the cluster.
+        version:
+          type: string
+          description: Version of the API server, such as v1.35.2.
+        namespace:
+          type: string
+          description: Namespace of the Helm release.
+        release:
+          type: string
+          description: Name of the Helm release.
+    KubernetesInstall:
+      description: KubernetesInstall holds the values for the Helm command that installs
+        the agent.
+      type: object
+      properties:
+        tier:
+          type: integer
+          minimum: 0
+          maximum: 2
+          description: 'Access tier: 0 (identity only), 1 (adds nodes, storage classes
+            and ingress classes) or 2 (adds namespaces and the resources in them).
+            The server enforces it even if the command is edited. Default: that of
+            the cluster being replaced, or else 2.'
+        namespace:
+          type: string
+          maxLength: 63
+          description: 'Namespace of the Helm release. Default: that of the cluster
+            being replaced, or else beckon.'
+        release:
+          type: string
+          maxLength: 53
+          description: 'Name of the Helm release. Default: that of the cluster being
+            replaced, or else beckon-kube-agent.'
     Labels:
       description: Labels are up to 32 key-value pairs used to select nodes. A key
         is 1 to 63 letters, digits, "-", "_", "." or "/". A value is at most 63 bytes
@@ -15988,14 +16823,15 @@ components:
           additionalProperties:
             type: string
     Node:
-      description: Node is a machine that runs an agent. The server holds the agent's
-        live status only in memory, so fields such as `protocol`, `hello`, `process`
-        and `transport_status` are omitted after a server restart until the agent
-        reports them again.
+      description: Node is a machine or Kubernetes cluster that runs an agent. The
+        server holds the agent's live status only in memory, so fields such as `protocol`,
+        `hello`, `process` and `transport_status` are omitted after a server restart
+        until the agent reports them again.
       type: object
       required:
         - id
         - name
+        - kind
         - status
         - presence
         - labels
@@ -16008,6 +16844,8 @@ components:
         name:
           type: string
           description: Unique name. It can be reused after the node leaves or is revoked.
+        kind:
+          $ref: '#/components/schemas/NodeKind'
         status:
           $ref: '#/components/schemas/NodeStatus'
         presence:
@@ -16194,6 +17032,16 @@ components:
           type: string
           description: PEM root certificate that clients must trust for routes with
             internal TLS.
+    NodeKind:
+      description: |-
+        NodeKind distinguishes machines from Kubernetes clusters.
+
+        * `machine`: A machine that runs beckon-agent.
+        * `kubernetes`: A Kubernetes cluster that runs beckon-kube-agent. It reports an inventory and never receives apps, commands, secrets or SSH grants.
+      type: string
+      enum:
+        - machine
+        - kubernetes
     NodeMesh:
       description: NodeMesh describes the mesh on a node.
       type: object
@@ -17516,6 +18364,19 @@ components:
           maxItems: 8
           description: HTTPS URLs of the agent listener in failover order, without
             a trailing slash.
+        paused_collectors:
+          type: array
+          items:
+            $ref: '#/components/schemas/Collector'
+          description: Inventory collectors that do not run. Only for a Kubernetes
+            cluster.
+        excluded_namespaces:
+          type: array
+          items:
+            type: string
+          maxItems: 256
+          description: Namespaces to omit from the inventory. Only for a Kubernetes
+            cluster.
       additionalProperties: false
     PutRegistryLoginRequest:
       description: PutRegistryLoginRequest carries a registry credential.
@@ -17558,6 +18419,19 @@ components:
           maxItems: 8
           description: HTTPS URLs of the agent listener in failover order, without
             a trailing slash.
+        paused_collectors:
+          type: array
+          items:
+            $ref: '#/components/schemas/Collector'
+          description: Inventory collectors that do not run. Only for a Kubernetes
+            cluster.
+        excluded_namespaces:
+          type: array
+          items:
+            type: string
+          maxItems: 256
+          description: Namespaces to omit from the inventory. Only for a Kubernetes
+            cluster.
       additionalProperties: false
     PutWebhookRequest:
       description: PutWebhookRequest holds the settings of a webhook.
@@ -17595,9 +18469,8 @@ components:
           type: boolean
           description: Run no probe, not even the default one.
     RegistryHealth:
-      description: RegistryHealth reports whether the node can reach the fleet's
-        image registry. A node that cannot reach a configured registry gets no new
-        instances.
+      description: RegistryHealth reports whether the node can reach the fleet's image
+        registry. A node that cannot reach a configured registry gets no new instances.
       type: object
       required:
         - configured
@@ -19156,6 +20029,19 @@ components:
           maxItems: 8
           description: HTTPS URLs of the agent listener in failover order, without
             a trailing slash.
+        paused_collectors:
+          type: array
+          items:
+            $ref: '#/components/schemas/Collector'
+          description: Inventory collectors that do not run. Only for a Kubernetes
+            cluster.
+        excluded_namespaces:
+          type: array
+          items:
+            type: string
+          maxItems: 256
+          description: Namespaces to omit from the inventory. Only for a Kubernetes
+            cluster.
     SignInLink:
       description: SignInLink is a new sign-in link.
       type: object
@@ -19425,8 +20311,8 @@ components:
           format: date-time
           description: Time at which the agent switched to this transport.
     TrustDocument:
-      description: TrustDocument lists the fleet's public keys. Its envelope tag
-        is beckon-trust:v1.
+      description: TrustDocument lists the fleet's public keys. Its envelope tag is
+        beckon-trust:v1.
       type: object
       required:
         - generation
@@ -19518,6 +20404,39 @@ components:
           items:
             type: string
           description: Names of variables to delete.
+      additionalProperties: false
+    UpdateClusterRequest:
+      description: UpdateClusterRequest holds changes to a cluster's scope. Whatever
+        it does not name stays unchanged.
+      type: object
+      properties:
+        tier:
+          type: integer
+          minimum: 0
+          maximum: 2
+          description: New access tier.
+        pause:
+          type: array
+          items:
+            $ref: '#/components/schemas/Collector'
+          description: Collectors to pause.
+        resume:
+          type: array
+          items:
+            $ref: '#/components/schemas/Collector'
+          description: Collectors to resume.
+        exclude_namespaces:
+          type: array
+          items:
+            type: string
+          maxItems: 256
+          description: Namespaces to exclude.
+        include_namespaces:
+          type: array
+          items:
+            type: string
+          maxItems: 256
+          description: Namespaces to stop excluding.
       additionalProperties: false
     UpdateDatabaseRequest:
       description: UpdateDatabaseRequest holds the settings to change. Omitted ones
