@@ -44,6 +44,9 @@ that the Go runtime does not count, such as the binary.
 {{/* Checks the rules for which the schema cannot give a helpful message. */}}
 {{- define "beckon-kube-agent.validate" -}}
 {{- $hint := "run 'beckon token create --kubernetes' to get a complete Helm command" }}
+{{- if .Release.IsUpgrade }}
+  {{- $hint = "pass --reset-then-reuse-values to keep the release's values" }}
+{{- end }}
 {{- $join := .Values.join }}
 {{- $proxy := .Values.proxy }}
 {{- if not .Values.server.url }}
