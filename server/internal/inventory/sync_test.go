@@ -58,7 +58,7 @@ func TestDeltas(t *testing.T) {
 	eachDB(t, func(t *testing.T, f fixture) {
 		id := f.SyncInventory(t, resources("Node/n", "Pod/shop/a", "Pod/shop/a-1", "Pod/shop/b")...)
 		changed := resources("Pod/shop/b")
-		changed[0].Status = "CrashLoopBackOff"
+		changed[0].Status, changed[0].Labels = "CrashLoopBackOff", map[string]string{"app": "b"}
 		_, err := f.Inventories.PostDelta(f.Context(t.Context()),
 			api.InventoryDelta{SnapshotID: id, Seq: 1, Updated: changed})
 		f.must(err)
