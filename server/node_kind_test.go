@@ -101,7 +101,7 @@ func TestClustersReceiveNoWork(t *testing.T) {
 			{"POST", "/commands", `{"node": "prod", ` + stop + `}`, api.WrongNodeKind},
 			{"PUT", "/apps/shop", `{"image": "shop:1", "node": "prod"}`, api.WrongNodeKind},
 			{"POST", "/apps/shop/deployments", `{"image": "shop:1", "node": "prod"}`, api.WrongNodeKind},
-			{"POST", "/secrets/db", `{"values": {"A": "x"}, "nodes": ["prod"]}`, api.WrongNodeKind},
+			{"POST", "/secrets/db", `{"values": {"A": "x"}, "node_selector": {"nodes": ["prod"]}}`, api.WrongNodeKind},
 			{"POST", "/access", `{"nodes": ["prod"], ` + grant + `}`, api.WrongNodeKind},
 			{"POST", "/databases", `{"name": "orders", "node": "prod"}`, api.WrongNodeKind},
 			{"POST", "/upgrades", `{"version": "9.0.0", "nodes": ["prod"]}`, api.WrongNodeKind},
@@ -118,7 +118,7 @@ func TestClustersReceiveNoWork(t *testing.T) {
 			s.asAdmin(tc.method, "/api/v1"+tc.path, tc.body).wantError(t, tc.path+" "+tc.body, tc.want)
 		}
 
-		s.mustSucceed("POST", "/api/v1/secrets/db", `{"values": {"A": "x"}, "all_nodes": true}`)
+		s.mustSucceed("POST", "/api/v1/secrets/db", `{"values": {"A": "x"}, "node_selector": {"all_nodes": true}}`)
 		var secret api.SecretDetails
 		if s.asAdmin("GET", "/api/v1/secrets/db", "").decode(t, 200, &secret); secret.AssignedCount != 0 {
 			t.Errorf("secret set for all nodes is assigned to %q, want none", secret.AssignedNodes)
