@@ -14,7 +14,7 @@ import (
 
 func joinToken() api.JoinToken {
 	return api.JoinToken{
-		ID: idToken, NodeID: idWeb1, Node: "web-1", State: api.TokenStateUnused,
+		ID: idToken, NodeID: idWeb1, Node: "web-1", Kind: api.NodeKindMachine, State: api.TokenStateUnused,
 		CreatedAt: *ago(time.Minute), ExpiresAt: *ago(-time.Hour),
 	}
 }
@@ -61,9 +61,9 @@ func TestTokens(t *testing.T) {
 	checkContains(t, errOut, "will join as the replacement for old.")
 	code, out, errOut = f.run("token list")
 	checkOutput(t, "token list", code, out, errOut, 0, lines(
-		"TOKEN                                     NODE   STATE   CREATED  EXPIRES  USED",
-		idToken+"  web-1  unused  1m ago   in 1h    -",
-		idToken+"  web-1  used    1m ago   -        10s ago"), "")
+		"TOKEN                                     NODE   STATE   KIND     CREATED  EXPIRES  USED",
+		idToken+"  web-1  unused  machine  1m ago   in 1h    -",
+		idToken+"  web-1  used    machine  1m ago   -        10s ago"), "")
 	code, out, errOut = f.run("token revoke " + idToken)
 	checkOutput(t, "token revoke", code, out, errOut, 0, "token "+idToken+" for node web-1 revoked\n", "")
 }
@@ -82,10 +82,10 @@ func TestNodes(t *testing.T) {
 
 	code, out, errOut := f.run("node list --status active")
 	checkOutput(t, "node list", code, out, errOut, 0, lines(
-		"NODE                                       STATUS   PRESENCE  LAST SEEN  CPU  MEMORY  DISK  AGENT  PLATFORM     LABELS",
-		"web-1                                      active   online    4s ago     12%  26%     25%   0.1.0  linux/amd64  role=web, zone=a",
-		"web-2                                      active   offline   3m ago     -    -       -     -      -            -",
-		"node_019ad5a0-0000-7000-8000-000000000009  pending  -         -          -    -       -     -      -            -"), "")
+		"NODE                                       STATUS   PRESENCE  KIND     LAST SEEN  CPU  MEMORY  DISK  AGENT  PLATFORM     LABELS",
+		"web-1                                      active   online    machine  4s ago     12%  26%     25%   0.1.0  linux/amd64  role=web, zone=a",
+		"web-2                                      active   offline   machine  3m ago     -    -       -     -      -            -",
+		"node_019ad5a0-0000-7000-8000-000000000009  pending  -         machine  -          -    -       -     -      -            -"), "")
 	if want := "GET /api/v1/nodes?limit=100&status=active"; f.requests[0] != want {
 		t.Errorf("sent %s, want %s", f.requests[0], want)
 	}
@@ -93,6 +93,7 @@ func TestNodes(t *testing.T) {
 	checkOutput(t, "node show", code, out, errOut, 0, lines(
 		"name:                 web-1",
 		"id:                   node_019ad5a0-0000-7000-8000-000000000001",
+		"kind:                 machine",
 		"status:               active",
 		"availability:         schedulable",
 		"presence:             online",
@@ -125,8 +126,8 @@ func TestNodes(t *testing.T) {
 		"instances omitted from this list: 3\n")
 	code, out, errOut = f.run("node show web-2")
 	wantDuplicate := "duplicate identity:   2026-11-30 11:00:00 UTC (1h ago), " +
-		"another machine is using this identity from 10.0.0.7\n"
-	if code != 0 || errOut != "" || strings.Count(out, ":  ") != 24 || !strings.Contains(out, wantDuplicate) ||
+		"another agent is using this identity from 10.0.0.7\n"
+	if code != 0 || errOut != "" || strings.Count(out, ":  ") != 25 || !strings.Contains(out, wantDuplicate) ||
 		!strings.Contains(out, "memory:               -\n") ||
 		!strings.Contains(out, "tier:                 not restricted at join time\n") {
 		t.Errorf("node with unknown values: exit %d, unexpected output:\n%s%s", code, out, errOut)

@@ -23,7 +23,7 @@ const (
 // or localAction.
 func applyConventions(path string, commands []*urfave.Command) {
 	aliases := map[string]string{"list": "ls", "remove": "rm"}
-	watchable := []string{"list", "show", "status", "history", "placement", "backups"}
+	watchable := []string{"list", "show", "status", "history", "placement", "backups", "resources"}
 	for _, c := range commands {
 		c.HelpName = strings.TrimSpace(path + " " + c.Name) // used as the heading of --watch output
 		if alias, ok := aliases[c.Name]; ok && !c.HasName(alias) {

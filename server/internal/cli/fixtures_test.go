@@ -22,6 +22,7 @@ func web1() api.Node {
 	return api.Node{
 		ID:                   idWeb1,
 		Name:                 "web-1",
+		Kind:                 api.NodeKindMachine,
 		Status:               api.StatusActive,
 		Availability:         api.Schedulable,
 		Presence:             api.Online,
@@ -77,7 +78,7 @@ func web1() api.Node {
 
 func web2() api.Node {
 	return api.Node{
-		ID: idWeb2, Name: "web-2", Status: api.StatusActive, Presence: api.Offline,
+		ID: idWeb2, Name: "web-2", Kind: api.NodeKindMachine, Status: api.StatusActive, Presence: api.Offline,
 		LastSeenAt: ago(3 * time.Minute), CreatedAt: *ago(time.Hour),
 	}
 }
@@ -85,6 +86,7 @@ func web2() api.Node {
 func pendingNode() api.Node {
 	return api.Node{
 		ID:        "node_019ad5a0-0000-7000-8000-000000000009",
+		Kind:      api.NodeKindMachine,
 		Status:    api.StatusPending,
 		Presence:  api.PresenceUnknown,
 		CreatedAt: serverTime,

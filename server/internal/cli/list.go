@@ -24,16 +24,20 @@ type list[Req, T any] struct {
 
 func (l list[Req, T]) command() *urfave.Command {
 	return &urfave.Command{
-		Name:  "list",
-		Usage: l.usage,
-		Flags: append(l.flags,
-			&urfave.IntFlag{Name: "limit", Value: 100, Usage: "Show at most `N` results"},
-			cmdline.AllowEmpty(&urfave.StringFlag{
-				Name:  "after",
-				Usage: "Continue from the `CURSOR` returned with the previous page; \"\" starts at the beginning",
-			}),
-		),
+		Name:   "list",
+		Usage:  l.usage,
+		Flags:  append(l.flags, pageFlags()...),
 		Action: apiAction(l.run),
+	}
+}
+
+func pageFlags() []urfave.Flag {
+	return []urfave.Flag{
+		&urfave.IntFlag{Name: "limit", Value: 100, Usage: "Show at most `N` results"},
+		cmdline.AllowEmpty(&urfave.StringFlag{
+			Name:  "after",
+			Usage: "Continue from the `CURSOR` returned with the previous page; \"\" starts at the beginning",
+		}),
 	}
 }
 

@@ -24,6 +24,7 @@ func listNodesCommand() *urfave.Command {
 			&urfave.StringFlag{Name: "search", Usage: "Filter by `TEXT` in the name or hostname, ignoring case"},
 			labelFlag("Show only nodes that match every `KEY=VALUE` label"),
 			&urfave.StringFlag{Name: "presence", Usage: "Filter by `PRESENCE`: online, offline or unknown"},
+			&urfave.StringFlag{Name: "kind", Usage: "Filter by `KIND`: machine or kubernetes"},
 			&urfave.BoolFlag{Name: "joined", Usage: "Show only nodes that are active or awaiting approval"},
 		},
 		endpoint: api.ListNodes,
@@ -35,14 +36,16 @@ func listNodesCommand() *urfave.Command {
 				Label:       strings.Join(inv.StringSlice("label"), ","),
 				Presence:    api.Presence(inv.String("presence")),
 				Joined:      inv.Bool("joined"),
+				Kind:        api.NodeKind(inv.String("kind")),
 			}
 		},
-		header: "NODE | STATUS | PRESENCE | LAST SEEN | CPU | MEMORY | DISK | AGENT | PLATFORM | LABELS",
+		header: "NODE | STATUS | PRESENCE | KIND | LAST SEEN | CPU | MEMORY | DISK | AGENT | PLATFORM | LABELS",
 		row: func(inv *invocation, n api.Node) []string {
 			cpu, memory, disk := utilization(n)
 			return []string{
-				cmp.Or(n.Name, n.ID), statusWithAvailability(n), formatPresence(n), inv.relativeTime(n.LastSeenAt),
-				cpu, memory, disk, formatAgentVersion(n), platform(n), formatPairs(n.Labels, ", "),
+				cmp.Or(n.Name, n.ID), statusWithAvailability(n), formatPresence(n), string(n.Kind),
+				inv.relativeTime(n.LastSeenAt), cpu, memory, disk, formatAgentVersion(n), platform(n),
+				formatPairs(n.Labels, ", "),
 			}
 		},
 		emptyMessage: "no nodes; add one with: beckon token create --name NODE",
@@ -53,7 +56,7 @@ func listNodesCommand() *urfave.Command {
 func nodeCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "node",
-		Usage: "Manage nodes (machines that run the agent)",
+		Usage: "Manage nodes (machines and Kubernetes clusters that run an agent)",
 		Subcommands: []*urfave.Command{
 			listNodesCommand(),
 			{
@@ -69,7 +72,10 @@ func nodeCommand() *urfave.Command {
 				Usage: "Approve a node so that it can receive commands",
 				Description: `Get the approval code from the machine: it appears in the join output, the agent log
 and "beckon-agent status". The code proves that this machine, and not someone who
-obtained the join token, is the one that joined.`,
+obtained the join token, is the one that joined.
+
+For a Kubernetes cluster, the code is in the log of the agent's pod. "beckon cluster
+show" prints the kubectl command that reads it.`,
 				ArgsUsage: "NODE",
 				Flags: []urfave.Flag{&urfave.StringFlag{
 					Name:     "code",
@@ -123,6 +129,10 @@ func showNode(ctx context.Context, inv *invocation) error {
 	}
 	return inv.print(res, func() error {
 		n := res.Value
+		if n.Kind == api.NodeKindKubernetes {
+			defer inv.infof("for its access tier and inventory, run: beckon cluster show %s", name)
+			return errors.Join(inv.printFields(clusterNodeFields(inv, n)...), printConditions(inv, n.Conditions))
+		}
 		ingress, err := inv.nodeIngressFields(ctx, n)
 		mesh, meshErr := inv.nodeMeshFields(ctx, n)
 		builder, builderErr := inv.nodeBuilderFields(ctx, n)
@@ -180,6 +190,11 @@ func revokeNode(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
+	if n := res.Value; n.Kind == api.NodeKindKubernetes {
+		defer inv.infof("to connect it again, run: beckon token create --kubernetes --replaces %s", n.Name)
+		defer inv.infof("the agent is still installed; remove it with helm uninstall")
+		return inv.print(res, func() error { return inv.printf("cluster %s revoked", nameWithID(n.Name, n.ID)) })
+	}
 	defer reportLostDatabases(ctx, inv, res.Value)
 	return inv.print(res, func() error {
 		return inv.printf("node %s revoked; unacknowledged commands are canceled and "+
@@ -214,6 +229,7 @@ func nodeFields(inv *invocation, n api.Node) []field {
 	fields := []field{
 		{"name", n.Name},
 		{"id", n.ID},
+		{"kind", string(n.Kind)},
 		{"status", nodeStatus(n)},
 		{"availability", string(n.Availability)},
 		{"presence", formatPresence(n)},
@@ -242,6 +258,32 @@ func nodeFields(inv *invocation, n api.Node) []field {
 	case h != nil && h.IsolationError != "":
 		fields = append(fields, field{"managed databases", "unavailable: " + h.IsolationError})
 	}
+	return slices.Concat(fields, upgradeFields(inv, n), identityFields(inv, n))
+}
+
+// clusterNodeFields is like nodeFields, for a Kubernetes cluster.
+func clusterNodeFields(inv *invocation, n api.Node) []field {
+	return append([]field{
+		{"name", n.Name},
+		{"id", n.ID},
+		{"kind", string(n.Kind)},
+		{"status", nodeStatus(n)},
+		{"presence", formatPresence(n)},
+		{"last seen", inv.timestamp(n.LastSeenAt)},
+		{"labels", formatPairs(n.Labels, ", ")},
+		{"agent", n.AgentVersion},
+		{"protocol", formatNonzero(n.Protocol)},
+		{"settings", effectiveSettings(n)},
+		{"transport", formatTransport(n)},
+		{"capabilities", formatCapabilities(n)},
+		{"certificate expires", inv.timestamp(n.CertificateExpiresAt)},
+		{"created", inv.timestamp(&n.CreatedAt)},
+		{"joined", inv.timestamp(n.JoinedAt)},
+	}, identityFields(inv, n)...)
+}
+
+// identityFields describes anything unusual about how the node authenticates.
+func identityFields(inv *invocation, n api.Node) (fields []field) {
 	switch {
 	case n.Proxy != nil:
 		fields = append(fields, field{
@@ -250,12 +292,11 @@ func nodeFields(inv *invocation, n api.Node) []field {
 	case n.AllowSigned:
 		fields = append(fields, field{"signed requests", "allowed"})
 	}
-	fields = append(fields, upgradeFields(inv, n)...)
 	if n.DuplicateAgent != nil {
 		fields = append(fields,
 			field{
 				"duplicate identity",
-				inv.timestamp(&n.DuplicateAgent.Since) + ", another machine is using this identity from " +
+				inv.timestamp(&n.DuplicateAgent.Since) + ", another agent is using this identity from " +
 					cmp.Or(n.DuplicateAgent.Address, "an unknown address"),
 			})
 	}
@@ -275,8 +316,12 @@ func nodeStatus(n api.Node) string {
 		return fmt.Sprintf("%s, locked after too many incorrect codes; "+
 			"revoke the node and join again with a new token", n.Status)
 	}
-	return fmt.Sprintf("%s; read the code on the machine, then run: beckon node approve %s --code CODE",
-		n.Status, cmp.Or(n.Name, n.ID))
+	where := "on the machine"
+	if n.Kind == api.NodeKindKubernetes {
+		where = "in the log of the agent's pod"
+	}
+	return fmt.Sprintf("%s; read the code %s, then run: beckon node approve %s --code CODE",
+		n.Status, where, cmp.Or(n.Name, n.ID))
 }
 
 // statusWithAvailability returns text such as "active" or "active,cordoned".

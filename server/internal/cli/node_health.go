@@ -56,7 +56,7 @@ func formatOptional[T any](v *T, format func(T) string) string {
 // utilization returns a node's current CPU, memory and disk usage as
 // percentages.
 func utilization(n api.Node) (cpu, memory, disk string) {
-	if n.Metrics == nil || !n.Metrics.Current || n.Metrics.Node == nil {
+	if n.Kind == api.NodeKindKubernetes || n.Metrics == nil || !n.Metrics.Current || n.Metrics.Node == nil {
 		return placeholder, placeholder, placeholder
 	}
 	percentOf := func(total int64) func(int64) string {

@@ -33,7 +33,8 @@ mesh.
 		Flags: slices.Concat([]urfave.Flag{
 			&urfave.BoolFlag{Name: "all", Usage: "Apply to all current and future nodes"},
 			&urfave.BoolFlag{
-				Name: "reset", Usage: "Clear the existing settings first, except those for ingress and the mesh",
+				Name:  "reset",
+				Usage: "Clear the existing settings first, except for ingress, the mesh and a cluster's scope",
 			},
 			&urfave.IntFlag{
 				Name:  "tier",
@@ -97,9 +98,21 @@ func (inv *invocation) updateAgentSettings(ctx context.Context, name string) (wi
 	if err != nil {
 		return res, err
 	}
-	settings, changed, err := inv.applySettingsFlags(res.Value.Settings)
+	current := res.Value.Settings
+	settings, changed, err := inv.applySettingsFlags(current)
 	if err != nil || !changed {
 		return res, err
+	}
+	if res.Value.Kind == api.NodeKindKubernetes {
+		if inv.IsSet("tier") {
+			return res, cmdline.Usagef("%s is a Kubernetes cluster; use: beckon cluster update %[1]s --tier TIER", name)
+		}
+		if inv.IsSet("metrics-interval") {
+			return res, cmdline.Usagef("%s is a Kubernetes cluster, which reports no metrics", name)
+		}
+		// --reset must not widen what is collected.
+		settings.Tier = current.Tier
+		settings.PausedCollectors, settings.ExcludedNamespaces = current.PausedCollectors, current.ExcludedNamespaces
 	}
 	res, err = call(ctx, inv, api.PutNodeSettings, api.PutNodeSettingsRequest{
 		WriteOptions: writeOptions(0), Node: res.Value.ID, Settings: settings,
@@ -185,6 +198,12 @@ func formatSettings(s api.Settings) string {
 	}
 	if len(s.Servers) > 0 {
 		parts = append(parts, "fallback URL "+strings.Join(s.Servers, " or "))
+	}
+	if n := len(s.PausedCollectors); n > 0 {
+		parts = append(parts, pluralize(n, "paused collector"))
+	}
+	if n := len(s.ExcludedNamespaces); n > 0 {
+		parts = append(parts, pluralize(n, "excluded namespace"))
 	}
 	return strings.Join(parts, ", ")
 }

@@ -15,9 +15,9 @@ import (
 	urfave "github.com/urfave/cli/v2"
 )
 
-// Names is a [cmdline.Completer] for nodes, apps, services, secret sets,
-// certificates, databases, backups, schedules, operations, builds, releases and
-// contexts. It sends only GET requests, and returns nothing on error.
+// Names is a [cmdline.Completer] for nodes, clusters, apps, services, secret
+// sets, certificates, databases, backups, schedules, operations, builds, releases
+// and contexts. It sends only GET requests, and returns nothing on error.
 func Names(c *urfave.Context, value cmdline.Completion) []string {
 	switch kind := value.Placeholder; {
 	case kind == "CONTEXT":
@@ -26,8 +26,12 @@ func Names(c *urfave.Context, value cmdline.Completion) []string {
 		}
 	case kind == "NODE":
 		return list(c, api.ListNodes, func(page api.PageRequest) api.ListNodesRequest {
-			return api.ListNodesRequest{PageRequest: page, Search: value.Prefix}
+			return api.ListNodesRequest{PageRequest: page, Search: value.Prefix, Kind: nodeKind(value)}
 		})
+	case strings.HasPrefix(value.Command, "beckon cluster "):
+		return clusterValues(c, value)
+	case value.Flag == "kind" && value.Command == "beckon node list":
+		return []string{string(api.NodeKindMachine), string(api.NodeKindKubernetes)}
 	case kind == "APP", value.Flag == "app", value.Flag == "allow-app":
 		return list(c, api.ListApps, func(page api.PageRequest) api.ListAppsRequest {
 			return api.ListAppsRequest{PageRequest: page}

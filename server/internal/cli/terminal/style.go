@@ -36,7 +36,7 @@ func (s Style) Paint(color Color, text string) string {
 // Value colors the value of the named column or field if it holds a state.
 func (s Style) Value(name, value string) string {
 	switch strings.ToLower(name) {
-	case "state", "status", "presence", "health", "severity", "outcome", "event":
+	case "state", "status", "presence", "health", "severity", "outcome", "event", "inventory":
 		return s.Paint(stateColor(value), value)
 	}
 	return value
@@ -48,13 +48,13 @@ func stateColor(text string) (color Color) {
 	for word := range strings.FieldsFuncSeq(text, func(r rune) bool { return r < 'a' || r > 'z' }) {
 		switch word {
 		case "failed", "failure", "offline", "unhealthy", "lost", "rejected", "denied", "firing", "critical",
-			"unavailable", "unreachable":
+			"unavailable", "unreachable", "failing":
 			return Red
 		case "degraded", "unknown", "warning", "paused", "pending", "awaiting", "waiting", "starting",
 			"restarting", "deploying", "updating", "removing", "draining", "cordoned", "rolled", "not",
-			"creating", "stopping", "restoring", "importing", "read", "overdue", "queued", "connecting":
+			"creating", "stopping", "restoring", "importing", "read", "overdue", "queued", "connecting", "stale":
 			color = Yellow
-		case "running", "online", "active", "healthy", "succeeded", "completed", "ok", "resolved", "connected":
+		case "running", "online", "active", "healthy", "succeeded", "completed", "ok", "resolved", "connected", "current":
 			if color == "" {
 				color = Green
 			}
