@@ -47,6 +47,30 @@ func (s *showcase) scenes() []scene {
 		{"upgrade-rollout", "/rollouts/" + s.upgradeID, nil},
 		{"upgrade-node", "/nodes/store-berlin", nil},
 		{"upgrade-unavailable", "/nodes/db-1", nil},
+		{"clusters", "/clusters", nil},
+		{"cluster", "/clusters/k8s-prod", nil},
+		{"cluster-stale", "/clusters/k8s-lab", nil},
+		{"cluster-awaiting", "/clusters/k8s-new", nil},
+		{"cluster-resources", "/clusters/k8s-prod/resources", nil},
+		{"cluster-pods", "/clusters/k8s-prod/resources?kind=Pod", nil},
+		{"cluster-nodes-stale", "/clusters/k8s-lab/resources?kind=Node", nil},
+		{"cluster-not-collected", "/clusters/k8s-lab/resources?kind=Pod", nil},
+		{"cluster-settings", "/clusters/k8s-prod/settings", nil},
+		{"cluster-scope", "/clusters/k8s-prod", func(b *browser.Browser) {
+			clickAndWaitFor("Edit scope", "#dialog")(b)
+			b.ClickOn("#dialog [name=pods]")
+			clickAndWaitFor("Save", "[data-preview]")(b)
+		}},
+		{"cluster-reconnect", "/clusters/k8s-lab/settings", func(b *browser.Browser) {
+			clickAndWaitFor("Reconnect", "#dialog")(b)
+			clickAndWaitFor("Create command", "#join-progress > *")(b)
+		}},
+		{"cluster-connect", "/connect-cluster", nil},
+		{"cluster-connect-command", "/connect-cluster", func(b *browser.Browser) {
+			b.Fill("[name=name]", "k8s-edge")
+			clickAndWaitFor("Create command", "#join-progress > *")(b)
+		}},
+		{"cluster-connect-approve", "/connect-cluster/k8s-new", nil},
 		{"apps", "/apps", nil},
 		{"app", "/apps/shop", func(b *browser.Browser) {
 			b.Until(`$("#traffic .line") && $("#traffic .markers") && $$("#routes td", "NXDOMAIN").length`)
@@ -218,7 +242,7 @@ func TestScenes(t *testing.T) {
 		show(b, scene{"overview-empty", "/", nil}, scene{"nodes-empty", "/nodes", nil},
 			scene{"routes-empty", "/routes", nil}, scene{"databases-empty", "/databases", nil},
 			scene{"builds-empty", "/builds", nil}, scene{"upgrades-empty", "/upgrades", nil},
-			scene{"mesh-empty", "/mesh", nil})
+			scene{"mesh-empty", "/mesh", nil}, scene{"clusters-empty", "/clusters", nil})
 	})
 	t.Run("populated", func(t *testing.T) {
 		s := newShowcase(t)

@@ -97,6 +97,7 @@ func newShowcase(t *testing.T) *showcase {
 	})
 	simcluster.Must(s.Cluster, api.TestAlertChannel, api.AlertChannelRequest{Name: "on-call"})
 	s.addBuilds()
+	s.addClusters()
 	return s
 }
 

@@ -23,6 +23,7 @@ func allActions() map[string]anyAction {
 		nodeActions, connectActions, appActions, editorActions, rolloutActions, commandActions,
 		recoveryActions, secretActions, accessActions, tokenActions, alertActions, settingsActions, ingressActions,
 		databaseActions, backupActions, buildActions, gitActions, imageActions, upgradeActions, meshActions,
+		clusterActions,
 	} {
 		maps.Copy(all, group)
 	}
@@ -49,6 +50,8 @@ type action[Req, Res any] struct {
 	bulkParam string
 	// prepare adds current values or a plan to the dialog.
 	prepare func(*request, *dialog)
+	// complete adds values that the form does not have to a request.
+	complete func(*request, *Req)
 	// preview returns side effects that the user must confirm first.
 	preview func(*request, Req) []string
 	// redirect returns the page to open on success.
@@ -137,6 +140,14 @@ func (a action[Req, Res]) submit(r *request) error {
 	requests, err := a.buildRequests(r)
 	if err != nil {
 		return err
+	}
+	if a.complete != nil {
+		for i := range requests {
+			a.complete(r, &requests[i])
+		}
+		if r.err != nil {
+			return r.err
+		}
 	}
 	if r.Form.Has("curl") {
 		return a.showCurl(r, requests)

@@ -35,6 +35,7 @@ func TestEveryAction(t *testing.T) {
 		agents := startBuilders(sc, &a.builder, "web-1", "web-2")
 		a.admin, a.reader = signIn(sc, sc.Token), signInWithScope(sc, "reader", api.ScopeRead)
 		a.testNodes()
+		a.testClusters()
 		a.testReleases()
 		a.testUpgrades()
 		a.testApps()

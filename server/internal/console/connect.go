@@ -30,6 +30,9 @@ func loadConnectProgress(r *request) connectProgressPage {
 	node := getOptional(r, api.GetNode, api.NodeRequest{Node: id})
 	if node != nil {
 		id = node.ID // the path may have a name
+		if node.Kind == api.NodeKindKubernetes {
+			r.err = redirectError("/connect-cluster/" + id)
+		}
 	}
 	return connectProgressPage{
 		Node:    node,

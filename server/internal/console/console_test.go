@@ -37,6 +37,7 @@ func TestPagesRespectScopes(t *testing.T) {
 		sc.DeployDefinition("payroll", api.AppDefinition{
 			Compose: `services: {web: {image: web, x-beckon: {routes: [{host: a.test, redirect: "http://b.test"}]}}}`,
 		})
+		report(t, joinCluster(sc, "prod", true))
 		createDatabase(sc, "orders")
 		simcluster.Must(sc, api.BackupDatabase, api.DatabaseActionRequest{Database: "orders"})
 		simcluster.Must(sc, api.ExportDatabase, api.ExportDatabaseRequest{DatabaseActionRequest: orders})

@@ -32,7 +32,8 @@ func loadEditor(r *request) editorPage {
 		p.App, p.Revision, p.Repository = app.Name, app.Revision, app.Spec.Source
 		p.Compose = get(r, api.ExportApp, api.ExportAppRequest{App: p.App, Format: "compose"}).Compose
 	}
-	if nodes := getOptional(r, api.ListNodes, api.ListNodesRequest{Status: api.StatusActive}); nodes != nil {
+	machines := api.ListNodesRequest{Status: api.StatusActive, Kind: api.NodeKindMachine}
+	if nodes := getOptional(r, api.ListNodes, machines); nodes != nil {
 		p.Nodes = nodes.Items
 	}
 	return p

@@ -8,8 +8,10 @@ import (
 	"regexp"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/kubeformat"
 	"github.com/dustin/go-humanize"
 	"github.com/dustin/go-humanize/english"
 )
@@ -26,6 +28,7 @@ func templateFuncs(clock func() time.Time, appLimited bool) template.FuncMap {
 		"join":        func(items []string) string { return strings.Join(items, ", ") },
 		"names":       listNames,
 		"title":       titleFor,
+		"titleFirst":  titleFirst,
 		"shortDigest": func(s string) string { return digestPattern.ReplaceAllString(s, "$1") },
 		"code":        formatInlineCode,
 		"shortIDs":    shortIDs,
@@ -60,6 +63,14 @@ func templateFuncs(clock func() time.Time, appLimited bool) template.FuncMap {
 		"restorable":          restorable,
 		"chunkBytes":          func() int { return api.TransferChunkBytes },
 		"hasPrefix":           strings.HasPrefix,
+
+		"clusterStatus":    clusterStatus,
+		"resourceStatus":   resourceStatus,
+		"resourceCells":    kubeformat.Cells,
+		"resourceCount":    func(c api.Cluster, kind string) string { return kubeformat.Total(c, api.KubeKind(kind)) },
+		"kubeTier":         kubeformat.Tier,
+		"logsCommand":      kubeformat.ClusterLogsCommand,
+		"inventoryWarning": kubeformat.InventoryWarning,
 
 		"alertBuildURL": alertBuildURL,
 		"eventAppURL":   eventAppURL,
@@ -110,7 +121,13 @@ func titleFor(constant any) string {
 	if s == "" || strings.Contains(s, ".") { // a command kind such as db.stop
 		return s
 	}
-	return strings.ToUpper(s[:1]) + s[1:]
+	return titleFirst(s)
+}
+
+// titleFirst capitalizes a message.
+func titleFirst(s string) string {
+	_, size := utf8.DecodeRuneInString(s)
+	return strings.ToUpper(s[:size]) + s[size:]
 }
 
 // excerpt returns the start of a message's first line, for a table cell.

@@ -2,6 +2,7 @@ package console
 
 import (
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -31,7 +32,11 @@ func loadNodes(r *request) api.Page[api.Node] {
 type nodeHeader struct{ Node api.Node }
 
 func loadNodeHeader(r *request) nodeHeader {
-	return nodeHeader{get(r, api.GetNode, api.NodeRequest{Node: r.PathValue("node")})}
+	n := get(r, api.GetNode, api.NodeRequest{Node: r.PathValue("node")})
+	if n.Kind == api.NodeKindKubernetes { // it has none of a machine's tabs
+		r.err = redirectError("/clusters/" + url.PathEscape(r.PathValue("node")))
+	}
+	return nodeHeader{n}
 }
 
 type nodePage struct {
@@ -97,16 +102,8 @@ var nodeActions = map[string]anyAction{
 	"node/label": updateNodeAction{
 		endpoint: api.UpdateNode, bulkParam: "node", preview: previewNodeUpdate,
 		label: "Edit labels", submitLabel: "Save", title: "Edit labels of $node", message: "Labels saved",
-		help: "Labels determine which apps, secrets and SSH grants a node receives.",
-		fields: []form.Field{
-			{Name: "set", Label: "Add or change", Placeholder: "site=berlin, role=web"},
-			{Name: "unset", Label: "Remove", Help: "Label keys, separated by commas."},
-		},
-		build: func(v *form.Values) api.UpdateNodeRequest {
-			return api.UpdateNodeRequest{
-				Node: v.String("node"), SetLabels: v.Labels("set"), UnsetLabels: v.List("unset"),
-			}
-		},
+		help:   "Labels determine which apps, secrets and SSH grants a node receives.",
+		fields: labelFields, build: parseLabelChanges,
 	},
 	"node/rename": updateNodeAction{
 		endpoint: api.UpdateNode, preview: previewNodeUpdate,
@@ -135,7 +132,7 @@ var nodeActions = map[string]anyAction{
 		endpoint: api.PutNodeSettings, fields: settingsFields,
 		label: "Edit settings", submitLabel: "Save", title: "Agent settings of $node", message: "Settings saved",
 		help:    "Empty fields use the fleet's settings.",
-		prepare: func(r *request, d *dialog) { fillSettings(d, targetNode(r).Settings) },
+		prepare: fillNodeSettings, complete: preserveScope,
 		build: func(v *form.Values) api.PutNodeSettingsRequest {
 			return api.PutNodeSettingsRequest{Node: v.String("node"), Settings: parseSettings(v)}
 		},
@@ -167,6 +164,34 @@ var nodeActions = map[string]anyAction{
 		},
 		redirect: func(api.Node) string { return "/nodes" },
 	},
+}
+
+var labelFields = []form.Field{
+	{Name: "set", Label: "Add or change", Placeholder: "site=berlin, role=web"},
+	{Name: "unset", Label: "Remove", Help: "Label keys, separated by commas."},
+}
+
+func parseLabelChanges(v *form.Values) api.UpdateNodeRequest {
+	return api.UpdateNodeRequest{Node: v.String("node"), SetLabels: v.Labels("set"), UnsetLabels: v.List("unset")}
+}
+
+func fillNodeSettings(r *request, d *dialog) {
+	n := targetNode(r)
+	fillSettings(d, n.Settings)
+	if n.Kind == api.NodeKindKubernetes {
+		d.Fields = slices.DeleteFunc(d.Fields, func(f form.Field) bool {
+			return f.Name == "tier" || f.Name == "interval"
+		})
+	}
+}
+
+// preserveScope copies a cluster's scope into req, which replaces all settings and
+// would otherwise widen it.
+func preserveScope(r *request, req *api.PutNodeSettingsRequest) {
+	if n := targetNode(r); n.Kind == api.NodeKindKubernetes {
+		s := n.Settings
+		req.Tier, req.PausedCollectors, req.ExcludedNamespaces = s.Tier, s.PausedCollectors, s.ExcludedNamespaces
+	}
 }
 
 func targetNode(r *request) api.Node {

@@ -43,6 +43,7 @@ func loadOverview(r *request) overviewPage {
 	}
 	p.Attention = append(p.Attention, failingChannels(r)...)
 	p.Attention = append(p.Attention, databaseProblems(r)...)
+	p.Attention = append(p.Attention, staleClusters(r)...)
 	running := 0
 	for _, app := range apps.Items {
 		if app.Status.State == api.AppRunning {

@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -32,6 +33,12 @@ func allPages() []page {
 		newPage("/upgrades", "upgrades", "/nodes", loadUpgrades),
 		newPage("/connect", "connect", "/nodes", loadConnect),
 		newPage("/connect/{node}", "connect-progress", "/nodes", loadConnectProgress),
+		newPage("/clusters", "clusters", "/clusters", loadClusters),
+		newPage("/clusters/{cluster}", "cluster", "/clusters", loadCluster),
+		newPage("/clusters/{cluster}/resources", "cluster-resources", "/clusters", loadClusterResources),
+		newPage("/clusters/{cluster}/settings", "cluster-settings", "/clusters", loadClusterSettings),
+		newPage("/connect-cluster", "connect-cluster", "/clusters", loadConnectCluster),
+		newPage("/connect-cluster/{cluster}", "connect-cluster-progress", "/clusters", loadConnectClusterProgress),
 		newPage("/apps", "apps", "/apps", loadApps),
 		newPage("/deploy", "editor", "/apps", loadEditor),
 		newPage("/deploy/git", "deploy-git", "/apps", loadGitEditor(sourceProject)),
@@ -86,6 +93,7 @@ func allPages() []page {
 var sidebar = []navLink{
 	{"", "Overview", "/", "grid", api.GetStatus},
 	{"", "Nodes", "/nodes", "server", api.ListNodes},
+	{"", "Clusters", "/clusters", "hexagon", api.ListClusters},
 	{"", "Apps", "/apps", "box", api.ListApps},
 	{"", "Builds", "/builds", "layers", api.ListBuilds},
 	{"", "Routes", "/routes", "globe", api.ListRoutes},
@@ -122,6 +130,9 @@ type page struct {
 func newPage[T any](pattern, name, section string, load func(*request) T) page {
 	return page{pattern, name, view[T]{}, func(r *request) error {
 		data := load(r)
+		if location, ok := errors.AsType[redirectError](r.err); ok {
+			return r.redirect(string(location))
+		}
 		if r.err != nil {
 			return r.err
 		}
@@ -131,6 +142,11 @@ func newPage[T any](pattern, name, section string, load func(*request) T) page {
 		return renderPage(r, http.StatusOK, name, section, data)
 	}}
 }
+
+// redirectError, stored in r.err, stops loading a page and opens this path instead.
+type redirectError string
+
+func (e redirectError) Error() string { return "moved to " + string(e) }
 
 // view is the data of a page template.
 type view[T any] struct {

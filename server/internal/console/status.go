@@ -30,15 +30,17 @@ func statusOf(state any) status {
 	s := status{severityUnknown, titleFor(state)}
 	switch fmt.Sprint(state) {
 	case "ok", "online", "active", "running", "healthy", "completed", "succeeded", "resolved", "verified", "valid",
-		"connected":
+		"connected", "current":
 		s.Severity = severityOK
 	case "pending", "waiting", "queued", "delivered", "acked",
 		"starting", "deploying", "updating", "removing", "unused", "creating", "stopping", "restoring", "importing",
 		"draining", "connecting":
 		s.Severity = severityPending
-	case "warning", "degraded", "paused", "restarting", "awaiting_approval", "rolled_back", "expired", "overdue":
+	case "warning", "degraded", "paused", "restarting", "awaiting_approval", "rolled_back", "expired", "overdue",
+		"stale":
 		s.Severity = severityWarning
-	case "failure", "failed", "rejected", "unhealthy", "offline", "firing", "denied", "unavailable", "unreachable":
+	case "failure", "failed", "rejected", "unhealthy", "offline", "firing", "denied", "unavailable", "unreachable",
+		"failing":
 		s.Severity = severityError
 	case "stopped", "not_deployed", "canceled", "superseded", "replaced", "removed", "revoked", "left",
 		"skipped", "used", "done", "disabled", "closed":

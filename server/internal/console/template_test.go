@@ -26,6 +26,7 @@ func TestTemplatesMatchTheirData(t *testing.T) {
 	for name, data := range map[string]any{
 		"dialog": dialog{}, "review": api.Plan{}, "compose-errors": []compose.Problem{}, "side-effects": []string{},
 		"join-command": api.CreatedJoinToken{}, "created-token": api.CreatedOperatorToken{},
+		"helm-command": api.CreatedJoinToken{},
 		"channel-test": api.AlertChannelTest{}, "saved-webhook": savedWebhook{},
 		"saved-git-credential": api.GitCredential{}, "pruned-images": api.PruneImagesResponse{},
 	} {
