@@ -20,7 +20,9 @@ func (s *showcase) addClusters() {
 		a.Resources = fakekube.Sample()
 		return a
 	}
-	agents := []*fakekube.Agent{join("k8s-prod", "prod", true), join("k8s-lab", "lab", true), join("k8s-new", "lab", false)}
+	agents := []*fakekube.Agent{
+		join("k8s-prod", "prod", true), join("k8s-lab", "lab", true), join("k8s-new", "lab", false),
+	}
 	agents[1].Failing = map[api.Collector]string{api.CollectorStorageClasses: "HTTP 403 Forbidden"}
 	for _, req := range []api.UpdateClusterRequest{
 		{Cluster: "k8s-prod", Pause: []api.Collector{api.CollectorVolumeClaims}, ExcludeNamespaces: []string{"hr"}},

@@ -15,7 +15,7 @@ import (
 // A subpackage belongs to its parent. Add each new package here.
 var layers = map[string][][]string{
 	"server": {
-		{"bus", "admission"},
+		{"bus", "admission", "kubeformat"},
 		{"store", "stream", "trace", "metric", "nudge", "blob", "compose", "pack", "plan", "scheduler", "helm"},
 		{"event", "pki", "idempotency", "volume", "fleetpause", "storage"},
 		{"auth", "audit", "vault", "rest", "membership"},

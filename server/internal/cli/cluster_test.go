@@ -100,7 +100,8 @@ func TestClusterResources(t *testing.T) {
 		"warning: the inventory may be out of date"))
 	_, out, _ = f.run("cluster resources prod pods -o json")
 	checkContains(t, out, `"items": []`, `"state": "stale"`)
-	if code, _, errOut = f.run("cluster resources prod secrets"); code != 2 || !strings.Contains(errOut, "unknown kind") {
+	code, _, errOut = f.run("cluster resources prod secrets")
+	if code != 2 || !strings.Contains(errOut, "unknown kind") {
 		t.Errorf("unknown kind: exit %d, %s", code, errOut)
 	}
 }

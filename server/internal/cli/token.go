@@ -177,7 +177,8 @@ func printInstallCommand(inv *invocation, t api.CreatedJoinToken) error {
 
 func printHelmCommand(inv *invocation, t api.CreatedJoinToken) error {
 	if t.Kubernetes == nil {
-		return cmdline.Failedf("the server created token %s for a machine; upgrade the server to connect clusters", t.ID)
+		return cmdline.Failedf(
+			"the server created token %s for a machine; upgrade the server to connect clusters", t.ID)
 	}
 	inv.infof("Run this command with the cluster as your kubectl context. The token is single-use and expires %s.",
 		inv.relativeTime(&t.ExpiresAt))

@@ -226,7 +226,9 @@ var clusterActions = map[string]anyAction{
 		label: "Remove", title: "Remove $cluster?", message: "Removed $cluster",
 		help: "This revokes the agent and removes the cluster and its inventory from Beckon. " +
 			"Nothing in the cluster is deleted.",
-		build:    func(v *form.Values) api.DeleteNodeRequest { return api.DeleteNodeRequest{Node: v.String("cluster")} },
+		build: func(v *form.Values) api.DeleteNodeRequest {
+			return api.DeleteNodeRequest{Node: v.String("cluster")}
+		},
 		redirect: func(api.Node) string { return "/clusters" },
 	},
 }

@@ -87,7 +87,7 @@ func TestClusterPages(t *testing.T) {
 			"/nodes":            "Kubernetes cluster",
 
 			resources + "?kind=Node":                          hostile + " worker v1.35.2 10.0.1.11 8 32Gi",
-			resources + "?kind=pods&namespace=shop&q=ZT9":     "Created storefront-7d9f6c5b8-zt9vh in shop shop CrashLoopBackOff 0/1 14",
+			resources + "?kind=pods&q=FRONT-7d9f6c5b8-z":      "shop CrashLoopBackOff 0/1 14 worker-3",
 			resources + "?kind=pods&namespace=shop&q=coredns": "No matches",
 		} {
 			if page := admin.get(path).expect(http.StatusOK, want); strings.Contains(page.body, "<script>") {

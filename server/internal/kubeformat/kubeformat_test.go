@@ -8,7 +8,9 @@ import (
 )
 
 func TestCells(t *testing.T) {
-	workload := api.KubeResource{Workload: &api.KubeWorkload{Ready: 1, Desired: 2, Images: []string{"a", "b", "c", "d", "e"}}}
+	workload := api.KubeResource{Workload: &api.KubeWorkload{
+		Ready: 1, Desired: 2, Images: []string{"a", "b", "c", "d", "e"},
+	}}
 	pod := api.KubeResource{Status: "Running", Pod: &api.KubePod{
 		Node: "n", Containers: []api.KubeContainer{{Ready: true, Restarts: 1}, {Restarts: 2}},
 	}}
@@ -53,10 +55,12 @@ func TestNotCollected(t *testing.T) {
 		{2, 2, api.KubeKindNode, "shop", "nodes do not belong to a namespace", ""},
 	} {
 		c := api.Cluster{MaxTier: tt.maxTier, Scope: api.InventoryScope{
-			Tier: tt.tier, PausedCollectors: []api.Collector{api.CollectorWorkloads}, ExcludedNamespaces: []string{"hr"},
+			Tier: tt.tier, PausedCollectors: []api.Collector{api.CollectorWorkloads},
+			ExcludedNamespaces: []string{"hr"},
 		}}
 		if reason, flag := NotCollected(c, tt.kind, tt.namespace); reason != tt.reason || flag != tt.flag {
-			t.Errorf("NotCollected(%q, %q) = %q, %q; want %q, %q", tt.kind, tt.namespace, reason, flag, tt.reason, tt.flag)
+			t.Errorf("NotCollected(%q, %q) = %q, %q; want %q, %q",
+				tt.kind, tt.namespace, reason, flag, tt.reason, tt.flag)
 		}
 	}
 }

@@ -74,7 +74,9 @@ func Cells(kind api.KubeKind, r api.KubeResource) []Cell {
 		}
 	case api.KubeKindIngress:
 		i := orZero(r.Ingress)
-		return []Cell{{"Hosts", join(i.Hosts)}, {"Class", i.Class}, {"Address", join(i.Addresses)}, {"TLS", yesNo(i.TLS)}}
+		return []Cell{
+			{"Hosts", join(i.Hosts)}, {"Class", i.Class}, {"Address", join(i.Addresses)}, {"TLS", yesNo(i.TLS)},
+		}
 	case api.KubeKindVolumeClaim:
 		c := orZero(r.VolumeClaim)
 		return []Cell{

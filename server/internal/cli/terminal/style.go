@@ -54,7 +54,8 @@ func stateColor(text string) (color Color) {
 			"restarting", "deploying", "updating", "removing", "draining", "cordoned", "rolled", "not",
 			"creating", "stopping", "restoring", "importing", "read", "overdue", "queued", "connecting", "stale":
 			color = Yellow
-		case "running", "online", "active", "healthy", "succeeded", "completed", "ok", "resolved", "connected", "current":
+		case "running", "online", "active", "healthy", "succeeded", "completed", "ok", "resolved", "connected",
+			"current":
 			if color == "" {
 				color = Green
 			}
