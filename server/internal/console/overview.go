@@ -133,7 +133,9 @@ func needsAttention(
 			add(severityError, a.Summary, "Open the rollout to see the cause.", "/upgrades")
 		case a.App != "":
 			add(severityError, a.Summary, "Open the app to see the cause.", "/apps/"+a.App)
-		case a.Kind != api.AlertNodeOffline && a.Kind != api.AlertDatabaseReadOnly: // listed from current state
+		case a.Kind == api.AlertNodeOffline, a.Kind == api.AlertDatabaseReadOnly, a.Kind == api.AlertInventoryStale:
+			// These are listed from the current state.
+		default:
 			add(severityError, a.Summary, strings.ReplaceAll(a.Remedy, "`", `"`), "/alerts?state=firing#"+a.ID)
 		}
 	}
