@@ -68,6 +68,9 @@ func NewInMemory(t testing.TB) *Server {
 	t.Helper()
 	s := newServer(t)
 	transport := s.http.Client().Transport.(*http.Transport)
+	// To reuse the connection of a stopped watch, net/http would wait for a mutex and
+	// a timer at once, which stops the clock of a bubble.
+	transport.DisableKeepAlives = true
 	dial := transport.DialContext
 	transport.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if s.unavailable.Load() {
