@@ -18,7 +18,7 @@ func encode(r api.KubeResource) (string, error) {
 		return "", errors.New("invalid name or namespace")
 	}
 	data, err := json.Marshal(r)
-	for limit := 1024; err == nil && len(data) > api.MaxKubeResourceBytes; limit /= 2 {
+	for limit := 256; err == nil && len(data) > api.MaxKubeResourceBytes; limit /= 2 {
 		shorten(&r, limit)
 		data, err = json.Marshal(r)
 		if limit == 0 && len(data) > api.MaxKubeResourceBytes {

@@ -103,7 +103,9 @@ func TestProjectKinds(t *testing.T) {
 		},
 		"external name": {
 			kubetest.Service("shop", "a").Set("spec", object{"type": "ExternalName", "externalName": "example.com"}),
-			api.KubeResource{Service: &api.KubeService{Type: "ExternalName", ExternalAddresses: []string{"example.com"}}},
+			api.KubeResource{Service: &api.KubeService{
+				Type: "ExternalName", ExternalAddresses: []string{"example.com"},
+			}},
 		},
 		"ingress": {kubetest.Ingress("shop", "a"), api.KubeResource{Ingress: &api.KubeIngress{
 			Class: "a", Hosts: []string{"a.example.com"}, Addresses: []string{"203.0.113.7"}, TLS: true,
