@@ -30,13 +30,14 @@ scale) pattern=$scale/SQLite ;;
 postgres) pattern=$scale/PostgreSQL ;;
 rollout) pattern=GatedRollout/SQLite ;;
 agent) pattern='^Benchmark(IdleAgent|Size)$' ;;
+kube) pattern='^BenchmarkKube' ;;
 mesh) pattern='^BenchmarkMesh' ;;
 workloads) pattern='^Benchmark(History|Deploy|Database|Ingress|Registry)' ;;
 esac
 
-# The server's benchmarks need no other software if they use SQLite.
+# The benchmarks for SQLite and Kubernetes need no other software.
 wrappers=()
-if [[ $pattern != */SQLite* ]]; then
+if [[ $pattern != */SQLite* && $pattern != '^BenchmarkKube' ]]; then
 	if [[ $pattern != */PostgreSQL* ]] || ! scripts/postgres.sh installed; then scripts/setup.sh bench; fi
 	wrappers=("$root/scripts/postgres.sh" run --durable)
 fi

@@ -12,11 +12,12 @@ import (
 )
 
 var mainPackages = map[string]string{
-	"beckon":         "./server/cmd/beckon",
-	"beckon-agent":   "./agent/cmd/beckon-agent",
-	"baselineserver": "./e2e/bench/baselineserver",
-	"baselineagent":  "./e2e/bench/baselineagent",
-	"wireguard-go":   "golang.zx2c4.com/wireguard",
+	"beckon":            "./server/cmd/beckon",
+	"beckon-agent":      "./agent/cmd/beckon-agent",
+	"beckon-kube-agent": "./agent/cmd/beckon-kube-agent",
+	"baselineserver":    "./e2e/bench/baselineserver",
+	"baselineagent":     "./e2e/bench/baselineagent",
+	"wireguard-go":      "golang.zx2c4.com/wireguard",
 }
 
 // binarySet is a temporary directory of binaries that are built on first use.
