@@ -66,16 +66,6 @@ func kindAt(group, resource string) *kind {
 	return nil
 }
 
-// Resource returns the API resource of a kind, such as Pod, and whether it is
-// namespaced. The resource is empty if the server does not support the kind.
-func Resource(kind string) (resource schema.GroupVersionResource, namespaced bool) {
-	k := kindNamed(kind)
-	if k == nil {
-		return resource, false
-	}
-	return k.groupResource().WithVersion("v1"), k.namespaced
-}
-
 // ReadRules returns the rules that an agent needs to collect an access tier.
 func ReadRules(tier int) []Rule {
 	rules := []Rule{{

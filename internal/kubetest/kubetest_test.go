@@ -19,7 +19,7 @@ import (
 )
 
 func clientFor(config *rest.Config, kind, namespace string) dynamic.ResourceInterface {
-	resource, _ := Resource(kind)
+	resource := kindNamed(kind).groupResource().WithVersion("v1")
 	return dynamic.NewForConfigOrDie(config).Resource(resource).Namespace(namespace)
 }
 
