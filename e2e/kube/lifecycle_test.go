@@ -97,13 +97,17 @@ func (f *fixture) waitForExit() int {
 // exits with the reason each time, and does not contact the server.
 func (f *fixture) expectQuietCrashLoop(reason string) {
 	f.t.Helper()
-	want, start := f.waitForExit(), time.Now()
-	for range 5 {
+	want := f.waitForExit()
+	var start time.Time
+	for i := range 5 {
 		f.expectContains("the pod's log", f.release.Pod.Stderr(), reason)
 		f.expectContains("the termination message", f.release.TerminationMessage(f.t), reason)
 		f.release.StartPod(f.t)
 		if code := f.waitForExit(); code != want {
 			f.t.Errorf("exit code after a restart = %d, want %d", code, want)
+		}
+		if i == 0 {
+			start = time.Now() // the proxy has seen the first agent's last connections
 		}
 	}
 	if n := f.proxy.Requests(start, time.Hour); n > 0 {

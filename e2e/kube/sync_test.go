@@ -57,7 +57,7 @@ func (f *fixture) loseResponse(endpoint api.AnyEndpoint) func(meanwhile func()) 
 }
 
 // prepareSnapshot stops the agent and changes the cluster, so that the next pod sends a
-// different snapshot in three chunks. It returns the old and the new inventory.
+// different snapshot in several chunks. It returns the old and the new inventory.
 func (f *fixture) prepareSnapshot() (before, after inventory) {
 	f.t.Helper()
 	f.connect()
@@ -197,7 +197,8 @@ func TestTwoServers(t *testing.T) {
 
 func TestProxyWithPassword(t *testing.T) {
 	t.Parallel()
-	const credentials = "beckon:p@ss/w0rd"
+	const password = "proxy-password"
+	const credentials = "beckon:@/" + password // not valid in a URL
 	for name, option := range map[string]func(*fixture){"forwarding": withProxy, "intercepting": withInterception} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t, option)
@@ -212,9 +213,9 @@ func TestProxyWithPassword(t *testing.T) {
 			if signed := node.Proxy != nil; signed != (f.interceptor != nil) {
 				t.Errorf("signed mode = %t, want %t", signed, !signed)
 			}
-			f.expectOmits("the pod's log", f.release.Pod.Stderr(), "w0rd")
-			f.expectOmits("the Secret", f.identity(), "w0rd")
-			f.expectOmits("the server's data", f.serverData(), "w0rd")
+			f.expectOmits("the pod's log", f.release.Pod.Stderr(), password)
+			f.expectOmits("the Secret", f.identity(), password)
+			f.expectOmits("the server's data", f.serverData(), password)
 		})
 	}
 }

@@ -40,19 +40,6 @@ func (c *Cluster) HelmCommand(t testing.TB, server *cluster.Cluster, flags ...st
 	return strings.TrimSpace(Beckon(t, server, append(args, flags...)...))
 }
 
-// Connect creates a token with additional flags, installs the chart, starts a pod and
-// approves the cluster. It does not wait for the inventory.
-func (c *Cluster) Connect(t testing.TB, server *cluster.Cluster, name string, flags ...string) *Release {
-	t.Helper()
-	c.BinDir = server.BinDir
-	r := c.Install(t, c.HelmCommand(t, server, append([]string{"--name", name}, flags...)...))
-	r.StartPod(t)
-	if !slices.Contains(flags, "--auto-approve") {
-		r.Approve(t, server)
-	}
-	return r
-}
-
 var approveCommand = regexp.MustCompile(`beckon node approve (\S+) --code ([\w-]+)`)
 
 // ApprovalCode waits until the pod has logged the command that approves the cluster,

@@ -116,6 +116,11 @@ func (c *Cluster) Apply(objects ...kubetest.Object) {
 			o = forRealCluster(o)
 		}
 		c.call(http.MethodPatch, pathOf(o)+"?fieldManager=beckon-test", "application/apply-patch+yaml", o, nil)
+		if c.API == nil && o.Kind() == "Namespace" {
+			// Pods are rejected until a controller has created this account.
+			c.Apply(kubetest.Object{"apiVersion": "v1", "kind": "ServiceAccount"}.
+				Set("metadata.namespace", o.Name()).Set("metadata.name", "default"))
+		}
 	}
 }
 
