@@ -52,9 +52,13 @@ func New(cfg Config) (*Agent, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The chart always mounts the proxy's CA at the same path, so only the contents
+	// show a change. There is no file if the value is empty or "system".
+	proxyCA, _ := os.ReadFile(cfg.Network.ProxyCA)
 	return &Agent{
 		cfg: cfg, log: log, level: level, jitter: retry.NewJitter(0), network: network, kube: kube,
-		settings: hash(cfg.Server, cfg.Token, cfg.Pin, network.Link.Proxy.Describe(cfg.Server), cfg.Network.ProxyCA),
+		settings: hash(cfg.Server, cfg.Token, cfg.Pin, network.Link.Proxy.Describe(cfg.Server),
+			cfg.Network.ProxyCA, string(proxyCA)),
 	}, nil
 }
 

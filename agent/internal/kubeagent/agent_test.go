@@ -2,12 +2,18 @@ package kubeagent
 
 import (
 	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"io"
 	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -65,6 +71,36 @@ func TestRestartsDoNotRepeatARejectedJoin(t *testing.T) {
 	if n := connections.Load(); n != 2 {
 		t.Errorf("a start with a new pin made %d connections, want 1", n-1)
 	}
+}
+
+func TestNewProxyCAEndsTheWaitAfterARejection(t *testing.T) {
+	cfg, connections := testConfig(t, kubetest.New(t))
+	cfg.Network.ProxyCA = filepath.Join(t.TempDir(), "ca.crt")
+	for i := range 2 {
+		if err := os.WriteFile(cfg.Network.ProxyCA, newCertificate(t), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		for _, firstStart := range []bool{true, false} {
+			before := connections.Load()
+			wantFailure(t, cfg, "helm upgrade")
+			if connected := connections.Load() > before; connected != firstStart {
+				t.Fatalf("CA %d, first start = %t: connected = %t", i+1, firstStart, connected)
+			}
+		}
+	}
+}
+
+// newCertificate returns a new self-signed certificate in PEM format.
+func newCertificate(t *testing.T) []byte {
+	public, private, err := ed25519.GenerateKey(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{}, &x509.Certificate{}, public, private)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
 func TestTokenIsNotSpentUnlessTheSecretIsWritable(t *testing.T) {
