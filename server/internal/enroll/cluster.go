@@ -42,8 +42,11 @@ func prepareCluster(
 	if err != nil {
 		return nil, err
 	}
+	// The agent reports maxTier, so using it alone would let a compromised agent
+	// choose the RBAC rules that the command grants.
+	replacedTier := replaced.settings.EffectiveTier(replaced.maxTier)
 	install := &api.KubernetesInstall{
-		Tier:      cmp.Or(requested.Tier, replaced.maxTier, new(api.KubeTierWorkloads)),
+		Tier:      cmp.Or(requested.Tier, replacedTier, new(api.KubeTierWorkloads)),
 		Namespace: cmp.Or(requested.Namespace, replaced.info.Namespace, api.DefaultKubeNamespace),
 		Release:   cmp.Or(requested.Release, replaced.info.Release, api.DefaultKubeRelease),
 	}
@@ -126,18 +129,29 @@ func union[S ~string](a, b []S) []S {
 	return slices.Compact(all)
 }
 
-// addHelmCommand completes the response for a cluster's token. If upgrade is true,
-// the command also works if the release exists.
-func (s *Service) addHelmCommand(tx *store.Tx, res *api.CreatedJoinToken, upgrade bool) error {
+// addHelmCommand completes the response for a cluster's token. If replacedID is not
+// empty, the command also works if the release exists.
+func (s *Service) addHelmCommand(tx *store.Tx, res *api.CreatedJoinToken, replacedID string) error {
 	install := helm.Install{
 		Namespace: res.Kubernetes.Namespace, Release: res.Kubernetes.Release, Tier: *res.Kubernetes.Tier,
-		ServerURL: res.URL, CASHA256: res.CASHA256, Token: res.Token, Upgrade: upgrade,
+		ServerURL: res.URL, CASHA256: res.CASHA256, Token: res.Token, Upgrade: replacedID != "",
 	}
 	args := s.kubeAgent.Command(install)
 	for i, arg := range args {
 		args[i] = shellWord(arg)
 	}
 	res.Command, res.Warnings = strings.Join(args, " "), s.kubeAgent.Warnings(install)
+
+	replaced, err := loadCluster(tx, replacedID)
+	if err != nil {
+		return err
+	}
+	// A compromised agent could name the release of another application.
+	if install.Release == replaced.info.Release && install.Release != api.DefaultKubeRelease {
+		res.Warnings = append(res.Warnings, fmt.Sprintf("the command overwrites the Helm release %s, which the "+
+			"previous agent reported as its own; confirm that with `helm list -n %s`",
+			install.Release, install.Namespace))
+	}
 
 	c, err := loadCluster(tx, res.NodeID)
 	if tier := c.settings.Tier; tier != nil && *tier < install.Tier {

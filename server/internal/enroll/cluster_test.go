@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/wiring"
@@ -84,7 +85,6 @@ func TestHelmCommandForReplacement(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		f.Reconfigure(func(c *wiring.Config) { c.AgentURL = "https://[2001:db8::1]:8443" })
 		old := f.JoinCluster(t, "prod", 1)
-		putSettings(t, old, api.Settings{Tier: new(0)})
 		report := func(info api.KubernetesInfo) {
 			f.Exec(t, `UPDATE nodes SET kubernetes = $2 WHERE id = $1`, old.ID, store.JSON(info))
 		}
@@ -99,8 +99,8 @@ func TestHelmCommandForReplacement(t *testing.T) {
 				t.Errorf("command = %s, want it to contain %q", token.Command, want)
 			}
 		}
-		if len(token.Warnings) != 1 || !strings.Contains(token.Warnings[0], "inherits access tier 0") {
-			t.Errorf("warnings = %q, want one about the inherited tier", token.Warnings)
+		if len(token.Warnings) != 1 || !strings.Contains(token.Warnings[0], "helm list -n ops") {
+			t.Errorf("warnings = %q, want one about the reported release", token.Warnings)
 		}
 		again, err := f.Enroll.ReissueToken(t.Context(), token.WithoutSecret().(api.CreatedJoinToken))
 		if want := strings.Replace(token.Command, token.Token, again.Token, 1); err != nil || again.Command != want {
@@ -110,6 +110,30 @@ func TestHelmCommandForReplacement(t *testing.T) {
 		report(api.KubernetesInfo{Namespace: "ops", Release: "--post-renderer=evil"})
 		_, err = f.Enroll.CreateToken(t.Context(), clusterToken("prod"))
 		servertest.WantCode(t, "release name from a malicious agent", err, api.Invalid)
+	})
+}
+
+func TestAgentCannotRaiseTierOfReplacement(t *testing.T) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		f.Reconfigure(func(c *wiring.Config) { c.AgentURL = "https://beckon.example:8443" })
+		old := f.JoinCluster(t, "prod", 0)
+		caller := auth.Caller{Node: old.ID, Kind: api.NodeKindKubernetes}
+		if err := f.Clusters.RecordHello(t.Context(), caller, &api.Hello{Tier: new(2)}); err != nil {
+			t.Fatal(err)
+		}
+		req := clusterToken("prod")
+		if token := f.Token(t, req); !strings.Contains(token.Command, " access.tier=0 ") {
+			t.Errorf("command = %s, want access.tier=0", token.Command)
+		}
+
+		req.Kubernetes.Tier = new(2)
+		token := f.Token(t, req)
+		if !strings.Contains(token.Command, " access.tier=2 ") {
+			t.Errorf("command with an explicit tier = %s, want access.tier=2", token.Command)
+		}
+		if len(token.Warnings) != 1 || !strings.Contains(token.Warnings[0], "inherits access tier 0") {
+			t.Errorf("warnings = %q, want one about the inherited tier", token.Warnings)
+		}
 	})
 }
 

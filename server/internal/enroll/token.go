@@ -103,7 +103,7 @@ func (s *Service) ReissueToken(ctx context.Context, first api.CreatedJoinToken) 
 func (s *Service) addCommands(tx *store.Tx, res *api.CreatedJoinToken, replacedID string) (err error) {
 	res.URL = s.agentURL
 	if res.Kubernetes != nil {
-		return s.addHelmCommand(tx, res, replacedID != "")
+		return s.addHelmCommand(tx, res, replacedID)
 	}
 	flags := fmt.Sprintf("--url %s --token %s --ca-sha256 %s", shellWord(res.URL), res.Token, res.CASHA256)
 	res.Command = "beckon-agent join " + flags
