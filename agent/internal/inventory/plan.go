@@ -82,14 +82,14 @@ func checkLimits(resources kubewatch.Resources) error {
 	const advice = "exclude namespaces or pause collectors"
 	// The messages omit the actual figures, or each change would cause a new status.
 	if len(resources) > api.MaxInventoryResources {
-		return fmt.Errorf("the cluster has more than %d resources; %s", api.MaxInventoryResources, advice)
+		return fmt.Errorf("the inventory exceeds %d resources; %s", api.MaxInventoryResources, advice)
 	}
 	size := 0
 	for _, data := range resources {
 		size += len(data)
 	}
 	if size > api.MaxInventoryBytes {
-		return fmt.Errorf("the inventory is larger than %d MiB; %s", api.MaxInventoryBytes>>20, advice)
+		return fmt.Errorf("the inventory exceeds %d MiB; %s", api.MaxInventoryBytes>>20, advice)
 	}
 	return nil
 }

@@ -208,7 +208,7 @@ func TestOversizedInventoryIsReported(t *testing.T) {
 				f.pods[podKey(fmt.Sprint("large-", i))] = large
 			}
 		})
-		if f.wantRequests(5*time.Second, "status"); !strings.Contains(f.status().Error, "larger than 256 MiB") {
+		if f.wantRequests(5*time.Second, "status"); !strings.Contains(f.status().Error, "exceeds 256 MiB") {
 			t.Errorf("status = %+v, want an error about the size", f.status())
 		}
 		f.update(func() { f.pods = before })
