@@ -23,7 +23,7 @@ func (c change) size() int {
 }
 
 // diff returns the changes that turn from into to, sorted by key. Deletions come
-// first, so that the inventory does not exceed its limits on the way.
+// first, so that the inventory does not temporarily exceed its limits.
 func diff(from, to kubewatch.Resources) []change {
 	var deleted, updated []change
 	for key := range from {

@@ -51,7 +51,7 @@ type session struct {
 	nextStatus time.Time
 }
 
-// An upload takes the server to a view, with either a snapshot or deltas. Its
+// An upload sends a view to the server, as either a snapshot or deltas. Its
 // batches never change, so a retry sends the same request.
 type upload struct {
 	view    kubewatch.View
@@ -71,8 +71,8 @@ func newSession(cfg Config, scope api.InventoryScope) *session {
 func (s *session) resetTimers() { s.nextStatus, s.nextSnapshot = time.Time{}, time.Time{} }
 
 // sync sends the watcher's view and then the status, so a collector is reported as
-// running only once the server has its resources. It returns the time until it has
-// more to do if nothing changes.
+// running only once the server has its resources. It returns the delay until the
+// next status report or snapshot attempt.
 func (s *session) sync(ctx context.Context) (time.Duration, error) {
 	if err := s.finishUpload(ctx); err != nil { // left by an earlier failure
 		return 0, err

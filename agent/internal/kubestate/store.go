@@ -31,7 +31,7 @@ var ErrSuperseded = errors.New("another pod has taken over the identity Secret, 
 // Store writes changes through to the Secret. It implements [state.Store] and is
 // safe for concurrent use.
 type Store struct {
-	ctx     context.Context // ends requests at shutdown; state.Store has no contexts
+	ctx     context.Context // cancels requests at shutdown; state.Store has no contexts
 	secrets dynamic.ResourceInterface
 	name    string // of the Secret
 	path    string // NAMESPACE/NAME, for errors
@@ -93,7 +93,7 @@ func (s *Store) Update(change func(*State)) error {
 		if attempt == writeAttempts || !apierrors.IsConflict(err) && !apierrors.IsUnauthorized(err) {
 			return err
 		}
-		// Helm and other tools change the metadata, which is no reason to give up.
+		// Retry if only the metadata has changed, as it does in a Helm upgrade.
 		secret, err := s.readOwned(ctx)
 		if err != nil {
 			return err

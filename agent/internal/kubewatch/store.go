@@ -32,10 +32,10 @@ type store struct {
 	failure   error
 }
 
-// listed requires s.mu.
+// listed reports whether the first list is complete. s.mu must be held.
 func (s *store) listed() bool { return s.resources != nil }
 
-// status requires s.mu.
+// status returns the collector's state for this kind. s.mu must be held.
 func (s *store) status() api.CollectorStatus {
 	status := api.CollectorStatus{Name: s.collector, State: api.CollectorStarting}
 	if s.failure != nil {

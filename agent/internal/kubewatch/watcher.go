@@ -1,6 +1,6 @@
 // Package kubewatch keeps a summary of a Kubernetes cluster's resources in memory.
 //
-// It runs a client-go informer for each kind in the inventory scope. Objects are
+// It runs a client-go reflector for each kind in the inventory scope. Objects are
 // reduced to an [api.KubeResource] as they arrive, so memory use depends on their
 // number and not on their size. See PROTOCOL.md, "Inventory".
 package kubewatch
