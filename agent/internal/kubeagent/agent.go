@@ -29,9 +29,9 @@ type Agent struct {
 	jitter  *retry.Jitter
 	network netconf.Network
 	kube    *kubeapi.Client
-	// settings identifies everything that decides whether the server is reached and
-	// accepts the token.
-	settings string
+	// settingsHash is a hash of the server URL, token, CA pin and proxy settings. A
+	// change allows an immediate retry after a rejection.
+	settingsHash string
 }
 
 // New returns an Agent, or [api.Invalid] for an invalid setting. It does not use
@@ -57,7 +57,7 @@ func New(cfg Config) (*Agent, error) {
 	proxyCA, _ := os.ReadFile(cfg.Network.ProxyCA)
 	return &Agent{
 		cfg: cfg, log: log, level: level, jitter: retry.NewJitter(0), network: network, kube: kube,
-		settings: hash(cfg.Server, cfg.Token, cfg.Pin, network.Link.Proxy.Describe(cfg.Server),
+		settingsHash: hash(cfg.Server, cfg.Token, cfg.Pin, network.Link.Proxy.Describe(cfg.Server),
 			cfg.Network.ProxyCA, string(proxyCA)),
 	}, nil
 }
@@ -66,7 +66,7 @@ func New(cfg Config) (*Agent, error) {
 func (a *Agent) Logger() *slog.Logger { return a.log }
 
 // Run joins if necessary and then runs until ctx is done, when it returns nil. It
-// waits out outages of the server and of the Kubernetes API.
+// retries during outages of the server and of the Kubernetes API.
 //
 // An error states the reason and the fix, and never contains the approval code. It
 // is [api.NodeRevoked] if the cluster was revoked.
@@ -86,7 +86,7 @@ func (a *Agent) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	join, err := plan(store.State(), a.cfg, a.settings, time.Now())
+	join, err := shouldJoin(store.State(), a.cfg, a.settingsHash, time.Now())
 	if err == nil && join {
 		err = a.join(ctx, store)
 	}

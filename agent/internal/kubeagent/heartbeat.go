@@ -11,9 +11,9 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// reporter implements heartbeat.Agent for a cluster. It needs nothing from the
+// heartbeatAgent implements heartbeat.Agent for a cluster. It needs nothing from the
 // Kubernetes API, so heartbeats continue while that is down.
-type reporter struct {
+type heartbeatAgent struct {
 	capacity api.HeartbeatRequest // as seen by the container; the server does not show it
 	tier     int
 	info     *clusterInfo
@@ -25,27 +25,27 @@ type reporter struct {
 	connectOnce sync.Once
 }
 
-func (r *reporter) BuildRequest() (api.HeartbeatRequest, error) {
-	req := r.capacity
+func (h *heartbeatAgent) BuildRequest() (api.HeartbeatRequest, error) {
+	req := h.capacity
 	req.DiskBytes = max(req.DiskBytes, 1) // required, but some sandboxes report zero
-	req.ConfigDigest = r.scope.enforcedDigest()
+	req.ConfigDigest = h.scope.enforcedDigest()
 	return req, nil
 }
 
-func (r *reporter) Hello() *api.Hello {
-	info := r.info.current()
+func (h *heartbeatAgent) Hello() *api.Hello {
+	info := h.info.current()
 	return &api.Hello{
 		Hostname: defaultName(info.UID), OS: runtime.GOOS, Arch: runtime.GOARCH,
-		Capabilities: api.KubeCapabilities(), Tier: &r.tier, Kubernetes: &info,
+		Capabilities: api.KubeCapabilities(), Tier: &h.tier, Kubernetes: &info,
 		Installation: &api.Installation{Kind: "helm", UpgradesDisabled: "upgrade this agent with `helm upgrade`"},
 	}
 }
 
-func (r *reporter) RecordRequest(error) {}
+func (h *heartbeatAgent) RecordRequest(error) {}
 
-func (r *reporter) HandleResponse(_ api.HeartbeatResponse, sentHello bool) error {
+func (h *heartbeatAgent) HandleResponse(_ api.HeartbeatResponse, sentHello bool) error {
 	if sentHello {
-		r.connectOnce.Do(func() { close(r.connected) })
+		h.connectOnce.Do(func() { close(h.connected) })
 	}
 	return nil
 }
@@ -53,17 +53,17 @@ func (r *reporter) HandleResponse(_ api.HeartbeatResponse, sentHello bool) error
 // RecordAttempt stops the agent if it has lost its identity, so that the pod's status
 // shows the problem. A superseded pod exits before the server would report it as a
 // duplicate.
-func (r *reporter) RecordAttempt(err error) {
+func (h *heartbeatAgent) RecordAttempt(err error) {
 	switch {
 	case rejectsIdentity(err):
-		r.stop(err)
-	case (errors.Is(err, api.Unavailable) || errors.Is(err, api.DuplicateIdentity)) && r.store.Superseded():
-		r.stop(kubestate.ErrSuperseded)
+		h.stop(err)
+	case (errors.Is(err, api.Unavailable) || errors.Is(err, api.DuplicateIdentity)) && h.store.Superseded():
+		h.stop(kubestate.ErrSuperseded)
 	}
 }
 
-func (r *reporter) NewSession() api.AgentSession {
-	session := r.store.Session()
+func (h *heartbeatAgent) NewSession() api.AgentSession {
+	session := h.store.Session()
 	session.Random = rand.Text()
 	return session
 }

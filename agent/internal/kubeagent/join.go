@@ -47,7 +47,7 @@ func (a *Agent) join(ctx context.Context, store *kubestate.Store) error {
 		a.log.Warn("ignoring the new join token; the cluster keeps its identity",
 			"name", stored.Identity.Name, "err", status.FormatError(err),
 			"hint", "to replace the identity, "+replaceHint(stored.Identity.Name))
-		a.warnUnsaved(store.Update(func(s *kubestate.State) { s.IgnoredSettings = a.settings }))
+		a.warnUnsaved(store.Update(func(s *kubestate.State) { s.IgnoredSettings = a.settingsHash }))
 		return nil
 	case err != nil:
 		return a.reject(store, "cannot join", err, a.joinHint(err))

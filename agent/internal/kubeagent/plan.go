@@ -11,22 +11,22 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// rejectionDelay is how long restarted agents stay away from the server after a
-// rejection. The kubelet restarts a failed container within five minutes at most.
+// rejectionDelay is how long a restarted agent avoids contacting the server after a
+// rejection. It exceeds the kubelet's longest restart backoff of five minutes.
 const rejectionDelay = 15 * time.Minute
 
-// plan decides how the agent starts: by joining, with its stored identity, or by
-// exiting with an error and without contacting the server. settings identifies the
-// connection settings; see [Agent].
+// shouldJoin reports whether the agent must join instead of using its stored identity.
+// An error means that it must exit without contacting the server. settingsHash is
+// the hash of the current connection settings.
 //
 // Any token other than the one that the cluster joined with is sent to the server,
 // because only the server knows whether the cluster was revoked or is being replaced.
-func plan(s kubestate.State, cfg Config, settings string, now time.Time) (join bool, err error) {
-	if r := s.Rejection; r != nil && r.Settings == settings && now.Sub(r.At).Abs() < rejectionDelay {
+func shouldJoin(s kubestate.State, cfg Config, settingsHash string, now time.Time) (join bool, err error) {
+	if r := s.Rejection; r != nil && r.Settings == settingsHash && now.Sub(r.At).Abs() < rejectionDelay {
 		return false, rejectionError(*r)
 	}
 	switch {
-	case cfg.Token != "" && hash(cfg.Token) != s.TokenSHA256 && settings != s.IgnoredSettings:
+	case cfg.Token != "" && hash(cfg.Token) != s.TokenSHA256 && settingsHash != s.IgnoredSettings:
 		return true, nil
 	case s.Identity != nil:
 		return false, nil
@@ -47,7 +47,7 @@ func rejectsIdentity(err error) bool {
 // reject records a rejection for the next start and returns the error to exit with.
 func (a *Agent) reject(store *kubestate.Store, summary string, cause error, fix string) error {
 	r := kubestate.Rejection{
-		Settings: a.settings, At: time.Now().UTC(),
+		Settings: a.settingsHash, At: time.Now().UTC(),
 		Message: fmt.Sprintf("%s: %s; %s", summary, status.FormatError(cause), fix),
 	}
 	if apiErr, ok := errors.AsType[*api.Error](cause); ok {

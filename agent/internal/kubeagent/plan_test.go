@@ -10,7 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-func TestPlan(t *testing.T) {
+func TestShouldJoin(t *testing.T) {
 	now := time.Now()
 	joined := kubestate.State{Identity: new(state.Identity), TokenSHA256: hash("old")}
 	revoked := kubestate.State{Revocation: new(state.Revocation), TokenSHA256: hash("old")}
@@ -43,9 +43,9 @@ func TestPlan(t *testing.T) {
 		"rejection in the future":   {state: rejected(joined, "current", -time.Hour), token: "old"},
 		"settings changed":          {state: rejected(joined, "previous", 0), token: "new", join: true},
 	} {
-		join, err := plan(tc.state, Config{Token: tc.token}, "current", now)
+		join, err := shouldJoin(tc.state, Config{Token: tc.token}, "current", now)
 		if join != tc.join || !errors.Is(err, tc.err) {
-			t.Errorf("%s: plan() = %v, %v; want %v, %v", name, join, err, tc.join, tc.err)
+			t.Errorf("%s: shouldJoin() = %v, %v; want %v, %v", name, join, err, tc.join, tc.err)
 		}
 	}
 }

@@ -19,7 +19,7 @@ type scopeSetter interface{ SetScope(api.InventoryScope) }
 // cluster is approved. It does not use the stored config, which may be out of date.
 // It is safe for concurrent use.
 type scopeEnforcer struct {
-	ceiling   int
+	maxTier   int // highest access tier that the Helm release allows
 	inventory scopeSetter
 	log       *slog.Logger
 
@@ -31,7 +31,7 @@ type scopeEnforcer struct {
 
 // ObserveConfig implements docsync.ConfigObserver.
 func (e *scopeEnforcer) ObserveConfig(_, config api.Config) {
-	scope, digest := config.InventoryScope(e.ceiling), config.Digest
+	scope, digest := config.InventoryScope(e.maxTier), config.Digest
 	if slices.ContainsFunc(config.Dropped, func(name string) bool { return slices.Contains(scopeFields, name) }) {
 		e.log.Error("cannot read the inventory scope, so nothing is collected; upgrade the agent with `helm upgrade`",
 			"fields", config.Dropped)

@@ -11,9 +11,9 @@ type scopeRecorder struct{ last *api.InventoryScope }
 
 func (r *scopeRecorder) SetScope(scope api.InventoryScope) { r.last = &scope }
 
-func newEnforcer(ceiling int) (*scopeEnforcer, *scopeRecorder) {
+func newEnforcer(maxTier int) (*scopeEnforcer, *scopeRecorder) {
 	r := new(scopeRecorder)
-	return &scopeEnforcer{ceiling: ceiling, inventory: r, log: slog.New(slog.DiscardHandler)}, r
+	return &scopeEnforcer{maxTier: maxTier, inventory: r, log: slog.New(slog.DiscardHandler)}, r
 }
 
 func observe(t *testing.T, e *scopeEnforcer, document string) {
@@ -32,7 +32,7 @@ func TestCollectionNeedsApprovalAndConfig(t *testing.T) {
 		t.Errorf("scope before approval = %+v, want none", inventory.last)
 	}
 	if e.approve(); inventory.last == nil || inventory.last.Tier != 1 {
-		t.Errorf("scope after approval = %+v, want the ceiling, 1", inventory.last)
+		t.Errorf("scope after approval = %+v, want the maximum tier, 1", inventory.last)
 	}
 
 	e, inventory = newEnforcer(1)

@@ -45,7 +45,7 @@ func (a *Agent) serve(ctx context.Context, store *kubestate.Store) error {
 	runner := loop.NewRunner(a.jitter.Fork("runner"), nil, a.log)
 
 	syncer := inventory.NewSyncer(inventory.Config{Watcher: watcher, Link: l, Runner: runner, Log: a.log})
-	scope := &scopeEnforcer{ceiling: a.cfg.Tier, inventory: syncer, log: a.log}
+	scope := &scopeEnforcer{maxTier: a.cfg.Tier, inventory: syncer, log: a.log}
 	config := docsync.NewConfigSyncer(docsync.Config{
 		Interval: api.ResyncInterval, Node: node, Link: l, Runner: runner, Log: a.log,
 	}, a.level, trigger, scope)
@@ -61,12 +61,12 @@ func (a *Agent) serve(ctx context.Context, store *kubestate.Store) error {
 		info: api.KubernetesInfo{Namespace: a.cfg.Namespace, Release: a.cfg.Release},
 	}
 	info.refresh(ctx)
-	report := &reporter{
+	agent := &heartbeatAgent{
 		capacity: capacity, tier: a.cfg.Tier, info: info, scope: scope, store: store, stop: stop,
 		connected: make(chan struct{}),
 	}
 	heartbeats := heartbeat.NewSender(heartbeat.Config{
-		Agent: report, Node: node, Status: transport, Trigger: trigger, Renewer: renewer, Router: router,
+		Agent: agent, Node: node, Status: transport, Trigger: trigger, Renewer: renewer, Router: router,
 		Link: l, Runner: runner, Jitter: a.jitter.Fork("heartbeat"), Clock: time.Now, Log: a.log,
 	})
 	// The log is the only place that shows the approval code, so no level may hide it.
@@ -79,7 +79,7 @@ func (a *Agent) serve(ctx context.Context, store *kubestate.Store) error {
 	// that a rejected agent sends few requests.
 	select {
 	case <-tasksCtx.Done():
-	case <-report.connected:
+	case <-agent.connected:
 		tasks.Start(nudges, config, reminder)
 		if node.WaitApproved(tasksCtx) == nil {
 			scope.approve()
