@@ -66,7 +66,7 @@ var (
 	NodesByAgentVersion = gauge("beckon_nodes_by_agent_version",
 		"Active machines, by agent version. All but the 20 most common versions count as other.", "version")
 	AgentUpgrades = gauge("beckon_agent_upgrades",
-		"Active nodes, by the state of their latest upgrade request.", "state")
+		"Active machines, by the state of their latest upgrade request.", "state")
 	Commands = gauge("beckon_commands",
 		"Unfinished commands, by state.", "state")
 	OldestCommand = gauge("beckon_oldest_command_timestamp_seconds",
