@@ -15,7 +15,7 @@ import (
 
 const kubeTierHelp = `Access tiers are read-only:
   0  the cluster's ID and version
-  1  adds nodes, storage classes and ingress classes
+  1  adds Kubernetes nodes, storage classes and ingress classes
   2  adds namespaces, workloads, pods, services, ingresses and volume claims`
 
 func clusterCommand() *urfave.Command {
@@ -128,7 +128,7 @@ func scopeFields(c api.Cluster) []field {
 	}
 	return []field{
 		{"tier", kubeformat.Tier(c.Scope.Tier)},
-		{"highest tier", fmt.Sprintf("%d, set by the Helm release", c.MaxTier)},
+		{"max tier", fmt.Sprintf("%d, set by the Helm release", c.MaxTier)},
 		{"paused collectors", cmp.Or(joinCollectors(c.Scope.PausedCollectors), "none")},
 		{"excluded namespaces", cmp.Or(strings.Join(c.Scope.ExcludedNamespaces, ", "), "none")},
 		{"scope applied", applied},

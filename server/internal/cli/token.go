@@ -65,7 +65,7 @@ namespace and release name become the defaults.
 
 ` + kubeTierHelp,
 		Flags: append([]urfave.Flag{
-			&urfave.StringFlag{Name: "name", Usage: "Node `NAME` (default: the machine's host name)"},
+			&urfave.StringFlag{Name: "name", Usage: "Node `NAME` (default: the host name, or a generated name)"},
 			&urfave.StringSliceFlag{Name: "label", Usage: "Set the node label `KEY=VALUE`"},
 			&urfave.StringFlag{Name: "expires", Usage: "`DURATION` until the token expires", DefaultText: "1h"},
 			&urfave.StringFlag{
@@ -74,7 +74,7 @@ namespace and release name become the defaults.
 			},
 			&urfave.BoolFlag{
 				Name:  "allow-machine-reuse",
-				Usage: "Allow the join even if the machine is already an active node",
+				Usage: "Allow the join even if the machine or cluster is already an active node",
 			},
 			&urfave.BoolFlag{
 				Name:  "allow-signed",
