@@ -50,7 +50,7 @@ type action[Req, Res any] struct {
 	bulkParam string
 	// prepare adds current values or a plan to the dialog.
 	prepare func(*request, *dialog)
-	// complete adds values that the form does not have to a request.
+	// complete fills in the request fields that are not part of the form.
 	complete func(*request, *Req)
 	// preview returns side effects that the user must confirm first.
 	preview func(*request, Req) []string

@@ -126,7 +126,7 @@ func staleClusters(r *request) (items []attentionItem) {
 	for _, c := range get(r, api.ListClusters, api.ListClustersRequest{Joined: true}).Items {
 		if c.Status == api.StatusActive && c.Presence == api.Online && c.Inventory.State == api.InventoryStale {
 			s := status{severityWarning, "The inventory of " + c.Name + " is stale"}
-			items = append(items, attentionItem{s, titleFirst(c.Inventory.Reason), "/clusters/" + c.Name})
+			items = append(items, attentionItem{s, upperFirst(c.Inventory.Reason), "/clusters/" + c.Name})
 		}
 	}
 	return items

@@ -28,7 +28,7 @@ func templateFuncs(clock func() time.Time, appLimited bool) template.FuncMap {
 		"join":        func(items []string) string { return strings.Join(items, ", ") },
 		"names":       listNames,
 		"title":       titleFor,
-		"titleFirst":  titleFirst,
+		"upperFirst":  upperFirst,
 		"shortDigest": func(s string) string { return digestPattern.ReplaceAllString(s, "$1") },
 		"code":        formatInlineCode,
 		"shortIDs":    shortIDs,
@@ -121,11 +121,11 @@ func titleFor(constant any) string {
 	if s == "" || strings.Contains(s, ".") { // a command kind such as db.stop
 		return s
 	}
-	return titleFirst(s)
+	return upperFirst(s)
 }
 
-// titleFirst capitalizes a message.
-func titleFirst(s string) string {
+// upperFirst converts the first letter of s to uppercase.
+func upperFirst(s string) string {
 	_, size := utf8.DecodeRuneInString(s)
 	return strings.ToUpper(s[:size]) + s[size:]
 }

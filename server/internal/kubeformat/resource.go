@@ -12,9 +12,9 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// StatusColumn is the title of the column that shows [api.KubeResource.Status]. If a
+// statusColumn is the title of the column that shows [api.KubeResource.Status]. If a
 // table has it, it comes first.
-const StatusColumn = "Status"
+const statusColumn = "Status"
 
 // A Cell is the value of a resource in one column. Value is empty if it is unknown.
 type Cell struct{ Column, Value string }
@@ -30,7 +30,7 @@ func Columns(kind api.KubeKind) (titles []string) {
 // Cells returns the values of r in a table of the given kind, apart from its name,
 // namespace and age. An empty kind means a table of all kinds.
 func Cells(kind api.KubeKind, r api.KubeResource) []Cell {
-	status, w := Cell{StatusColumn, r.Status}, orZero(r.Workload)
+	status, w := Cell{statusColumn, r.Status}, orZero(r.Workload)
 	ready, images := "", Cell{"Images", join(w.Images)}
 	if r.Workload != nil {
 		ready = fraction(w.Ready, w.Desired)
