@@ -147,7 +147,7 @@ func connected(in *conditionInput) api.Condition {
 		return condition(api.ConditionTrue, "Polling", transport.Reason)
 	}
 	return condition(api.ConditionFalse, "NoStream",
-		cmp.Or(transport.Reason, "commands are delayed until the next heartbeat"))
+		cmp.Or(transport.Reason, "changes are delayed until the next heartbeat"))
 }
 
 func configApplied(in *conditionInput) api.Condition {
