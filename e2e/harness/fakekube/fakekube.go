@@ -99,7 +99,7 @@ func (a *Agent) Report(ctx context.Context) error {
 	beat, err := client.Call(ctx, a.client, api.Heartbeat, api.HeartbeatRequest{
 		CPUCores: 1, MemBytes: 1, DiskBytes: 1, ConfigDigest: config.Digest,
 		TransportStatus: &api.TransportStatus{Transport: "long_poll"},
-		Hello: &api.Hello{Capabilities: api.KubeCapabilities(), Tier: &a.Tier, Kubernetes: &a.Info},
+		Hello:           &api.Hello{Capabilities: api.KubeCapabilities(), Tier: &a.Tier, Kubernetes: &a.Info},
 	})
 	if err != nil || beat.Cursors.Commands == nil { // only an approved node has this cursor
 		return err
