@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -176,6 +177,39 @@ func TestParseSize(t *testing.T) {
 			t.Errorf("parseSize(%q) = %d, want an error", text, got)
 		}
 	}
+}
+
+func TestDeploymentsOnOfflineNodes(t *testing.T) {
+	offline := func(state api.DeploymentState) api.Deployment {
+		d := deployment(idDep2, "web-2", state, "")
+		d.NodeOfflineSince = ago(time.Hour)
+		return d
+	}
+	f := newFakeServer(t)
+	for state, want := range map[api.DeploymentState]string{
+		api.DeploymentRunning:  " running (node offline) ",
+		api.DeploymentStarting: " starting (node offline) ",
+		api.DeploymentFailed:   " failed  ", // final, whatever happens to the node
+	} {
+		f := newFakeServer(t)
+		stub(f, api.ListDeployments, deploymentPage(offline(state)))
+		_, out, _ := f.run("deployment list")
+		checkContains(t, out, want)
+	}
+	stub(f, api.GetDeployment, offline(api.DeploymentRunning))
+	_, out, _ := f.run("deployment show " + idDep2)
+	checkContains(t, out, "offline since:", "(1h ago)", "running (healthy) (node offline)")
+
+	// A summary of many nodes lists the offline one as a problem.
+	all := []api.Deployment{offline(api.DeploymentRunning)}
+	for i := range maxDetailedNodes {
+		all = append(all, deployment(fmt.Sprint("dep_", i), fmt.Sprint("store-", i), api.DeploymentRunning, ""))
+	}
+	stub(f, api.GetApp, webApp())
+	stub(f, api.GetRollout, api.Errorf(api.NotFound, "no rollout"))
+	stub(f, api.ListDeployments, deploymentPage(all...))
+	_, out, _ = f.run("app show web")
+	checkContains(t, out, "1 running (healthy) (node offline)", "\nweb-2 ")
 }
 
 func TestShowApp(t *testing.T) {

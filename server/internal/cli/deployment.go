@@ -65,7 +65,8 @@ const deploymentHeader = "DEPLOYMENT | APP | REVISION | NODE | STATE | READY | U
 
 func deploymentRow(inv *invocation, d api.Deployment) []string {
 	return []string{
-		d.ID, cmp.Or(d.App, d.AppID), formatNonzero(d.Revision), cmp.Or(d.Node, d.NodeID), string(d.State),
+		d.ID, cmp.Or(d.App, d.AppID), formatNonzero(d.Revision), cmp.Or(d.Node, d.NodeID),
+		string(d.State) + offlineSuffix(d),
 		formatReady(currentInstances(d)), inv.relativeTime(&d.UpdatedAt), truncate(d.Message, 50),
 	}
 }
@@ -76,7 +77,7 @@ func (inv *invocation) printDeployment(d api.Deployment) error {
 	var instances, images [][]string
 	for _, i := range currentInstances(d) {
 		instances = append(instances, []string{
-			i.Service, i.Name, string(i.Runtime), instanceStatus(i), fmt.Sprint(i.Restarts),
+			i.Service, i.Name, string(i.Runtime), instanceStatus(i) + offlineSuffix(d), fmt.Sprint(i.Restarts),
 			inv.relativeTime(i.StartedAt), formatPorts(i.Ports), i.Message,
 		})
 	}
@@ -96,10 +97,13 @@ func deploymentFields(inv *invocation, d api.Deployment) []field {
 		{"app", nameWithID(d.App, d.AppID)},
 		{"revision", formatNonzero(d.Revision)},
 		{"node", nameWithID(d.Node, d.NodeID)},
-		{"state", string(d.State)},
+		{"state", string(d.State) + offlineSuffix(d)},
 		{"command id", d.CommandID},
 		{"created", inv.timestamp(&d.CreatedAt)},
 		{"updated", inv.timestamp(&d.UpdatedAt)},
+	}
+	if onOfflineNode(d) {
+		fields = append(fields, field{"offline since", inv.timestamp(d.NodeOfflineSince)})
 	}
 	if len(d.Secrets) > 0 {
 		fields = append(fields, field{"secret versions", formatVersions(d.Secrets)})

@@ -28,7 +28,7 @@ func (inv *invocation) printDeployments(deployments []api.Deployment) error {
 		}
 	}
 	problems := slices.DeleteFunc(deployments, func(d api.Deployment) bool {
-		return d.State == api.DeploymentRunning
+		return d.State == api.DeploymentRunning && !onOfflineNode(d)
 	})
 	shown := problems[:min(len(problems), maxDetailedNodes)]
 	err := printSection(inv, instanceHeader, instanceRows(shown...))
@@ -48,6 +48,20 @@ func currentInstances(d api.Deployment) []api.Instance {
 	return nil
 }
 
+// onOfflineNode reports whether a deployment's state may be out of date, or cannot
+// advance, because its node is offline.
+func onOfflineNode(d api.Deployment) bool {
+	return d.NodeOfflineSince != nil && (!d.State.Settled() || len(currentInstances(d)) > 0)
+}
+
+// offlineSuffix returns the suffix for the status of a deployment or its instances.
+func offlineSuffix(d api.Deployment) string {
+	if onOfflineNode(d) {
+		return " (node offline)"
+	}
+	return ""
+}
+
 // instanceRows returns a row for each instance, or for the deployment itself if
 // it has none.
 func instanceRows(deployments ...api.Deployment) (rows [][]string) {
@@ -55,7 +69,7 @@ func instanceRows(deployments ...api.Deployment) (rows [][]string) {
 		node, revision := deploymentNode(d), formatNonzero(d.Revision)
 		instances := currentInstances(d)
 		if len(instances) == 0 {
-			rows = append(rows, []string{node, revision, "", string(d.State), ""})
+			rows = append(rows, []string{node, revision, "", string(d.State) + offlineSuffix(d), ""})
 		}
 		replicas := map[string]int{}
 		for _, i := range instances {
@@ -68,7 +82,7 @@ func instanceRows(deployments ...api.Deployment) (rows [][]string) {
 			}
 			rows = append(rows, []string{
 				node, revision, instanceLabel(i.Service, i.Replica, replicas[i.Service]),
-				status + reasonSuffix(truncate(i.Message, 60)), formatPorts(i.Ports),
+				status + offlineSuffix(d) + reasonSuffix(truncate(i.Message, 60)), formatPorts(i.Ports),
 			})
 		}
 	}
@@ -99,7 +113,7 @@ func serviceTotalRows(deployments []api.Deployment) (rows [][]string) {
 			if statuses[i.Service] == nil {
 				statuses[i.Service] = map[string]int{}
 			}
-			statuses[i.Service][instanceStatus(i)]++
+			statuses[i.Service][instanceStatus(i)+offlineSuffix(d)]++
 			if text := formatPorts(i.Ports); ports[i.Service] == "" {
 				ports[i.Service] = text
 			} else if text != "" && text != ports[i.Service] {
