@@ -19,6 +19,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/scheduler"
 	"github.com/beckon-fleet/beckon/server/internal/source"
 	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/trace"
 )
 
 // webhookOperator is the name under which a webhook deploys.
@@ -33,6 +34,7 @@ func WebhookSecretID(appID string) string { return "webhook/" + appID }
 type BuildRequest struct {
 	App        string        `json:"app"` // name
 	Operator   auth.Operator `json:"operator"`
+	Trace      trace.Context `json:"trace,omitzero"`
 	Definition definition    `json:"definition"`
 	NoCache    bool          `json:"no_cache,omitempty"`
 	// ChangesApp is true if the request has settings that the stored app may lack.
@@ -267,7 +269,7 @@ func (s *Service) checkBuilders(ctx context.Context, targets BuildTargets) error
 func (s *Service) CompleteBuild(
 	ctx context.Context, b build.Record, req BuildRequest, images map[string]string,
 ) error {
-	ctx = auth.WithOperator(ctx, req.Operator)
+	ctx = trace.NewContext(auth.WithOperator(ctx, req.Operator), req.Trace)
 	spec, err := s.requestSpec(ctx, req)
 	if err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/revision"
 	"github.com/beckon-fleet/beckon/server/internal/rollout"
 	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/trace"
 )
 
 // A drafter prepares the content of a new revision. It runs in the transaction that
@@ -30,7 +31,8 @@ func (s *Service) Deploy(ctx context.Context, req api.DeployAppRequest) (res api
 	def.FileConflicts = req.FileConflicts
 	if def.Git != nil || def.redactedSpec(a).NeedsBuild() {
 		return s.deployWithBuild(ctx, req.WriteOptions, BuildRequest{
-			App: a.Name, Operator: auth.OperatorFrom(ctx), Definition: def, NoCache: req.NoCache,
+			App: a.Name, Operator: auth.OperatorFrom(ctx), Trace: trace.FromContext(ctx),
+			Definition: def, NoCache: req.NoCache,
 			ChangesApp: req.HasSpec() || !req.Placement.IsEmpty() || req.Mirror != nil,
 		})
 	}

@@ -276,7 +276,8 @@ func (q *Queue) dispatch(ctx context.Context, t task, c candidate) error {
 		if err := errors.Join(nodeErr, buildErr); err != nil {
 			return err
 		}
-		t.commandID, err = command.EnqueueFor(tx, q.commands, r.CreatedBy, n, api.BuildImage, api.BuildPayload{
+		origin := command.Origin{Operator: r.CreatedBy, Trace: t.Trace}
+		t.commandID, err = command.EnqueueFor(tx, q.commands, origin, n, api.BuildImage, api.BuildPayload{
 			TaskID: t.id, App: t.app, Service: t.service, Platform: t.Platform, Context: t.Context,
 			InputSHA256: t.InputSHA256, Slot: c.freeSlot(), TimeoutS: t.TimeoutS, MemBytes: c.memLimit(),
 		})

@@ -15,6 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/trace"
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
@@ -29,6 +30,7 @@ type Task struct {
 	// ID of the node that the app's placement names, which may build the image even
 	// if it is not enabled as a builder. It may be empty.
 	OwnNode string
+	Trace   trace.Context // of the request that started the build
 
 	MirrorOf  string   // image reference
 	Platforms []string // platforms to copy from an index; nil means all
@@ -45,6 +47,8 @@ type taskSpec struct {
 	Rebuild     bool        `json:"rebuild,omitempty"` // do not reuse an earlier image
 	MirrorOf    string      `json:"mirror_of,omitempty"`
 	Platforms   []string    `json:"platforms,omitempty"`
+
+	Trace trace.Context `json:"trace,omitzero"`
 }
 
 func (t Task) spec() taskSpec {
@@ -58,6 +62,7 @@ func (t Task) spec() taskSpec {
 	return taskSpec{
 		Platform: t.Platform, Context: t.Context, TimeoutS: int(t.Timeout / time.Second), OwnNode: t.OwnNode,
 		Static: settings.ExplicitStrategy() == api.StrategyStatic, Rebuild: settings.NoCache || settings.Pull,
+		Trace: t.Trace,
 	}
 }
 

@@ -128,7 +128,7 @@ type batch struct {
 	api.Batch
 	seq            int64 // order in which the running batches started
 	ttl            time.Duration
-	origin         origin
+	origin         Origin
 	unfinished     int  // commands that are queued, delivered or acked
 	recentFailures int  // failures since the batch was last resumed
 	restored       bool // was running in the backup that the server was restored from
@@ -184,7 +184,7 @@ func scanBatch(row store.Scanner) (b batch, err error) {
 	var created, ended, ttlMillis int64
 	err = row.Scan(&b.ID, &b.Kind, (*[]byte)(&b.Payload), store.JSON(&b.Labels), &b.App,
 		&b.MaxParallel, &b.MaxFailures, &b.LateJoiners, &b.State, &created, &ended, &b.seq, &ttlMillis,
-		&b.origin.operator, &b.origin.trace.Parent, &b.origin.trace.State, &b.unfinished,
+		&b.origin.Operator, &b.origin.Trace.Parent, &b.origin.Trace.State, &b.unfinished,
 		&b.recentFailures, &b.restored)
 	b.CreatedAt, b.EndedAt = time.UnixMilli(created).UTC(), store.Time(ended)
 	b.ttl = time.Duration(ttlMillis) * time.Millisecond

@@ -153,7 +153,7 @@ func (d *draftBatch) start(tx *store.Tx) error {
 		WHERE id = $1`,
 		d.id, req.Kind, string(req.Payload), store.JSON(req.Labels), ttl.Milliseconds(),
 		req.MaxParallel, req.MaxFailures, req.LateJoiners,
-		source.operator, source.trace.Parent, source.trace.State, d.app)
+		source.Operator, source.Trace.Parent, source.Trace.State, d.app)
 	if err != nil {
 		return fmt.Errorf("start batch: %w", err)
 	}

@@ -23,7 +23,7 @@ type options struct {
 	ttl     time.Duration // time allowed for the ack; 0 means api.DefaultCommandTTL
 	startBy *time.Time
 	batchID string
-	origin  origin // defaults to the current request
+	origin  Origin // defaults to the current request
 
 	operationSeq int64 // sequence number of the batch, if it is an [Operation]
 }
@@ -80,19 +80,19 @@ func (s *Service) Send(ctx context.Context, req api.SendCommandRequest) (res api
 // [Service.CheckNode] if the node cannot accept the command, and [api.Invalid] or
 // [api.TooLarge] for a bad payload.
 func Enqueue[P api.Payload, R any](tx *store.Tx, s *Service, n node.Row, k api.Kind[P, R], p P) (id string, err error) {
-	return EnqueueFor(tx, s, "", n, k, p)
+	return EnqueueFor(tx, s, Origin{}, n, k, p)
 }
 
 // EnqueueFor is like [Enqueue], but outside a request it attributes the command to
-// the named operator.
+// origin.
 func EnqueueFor[P api.Payload, R any](
-	tx *store.Tx, s *Service, operator string, n node.Row, k api.Kind[P, R], p P,
+	tx *store.Tx, s *Service, origin Origin, n node.Row, k api.Kind[P, R], p P,
 ) (id string, err error) {
 	payload, err := encodePayload(k, p)
 	if err != nil {
 		return "", err
 	}
-	source := cmp.Or(originFrom(tx.CallerContext()), origin{operator: operator})
+	source := cmp.Or(originFrom(tx.CallerContext()), origin)
 	return s.enqueue(tx, n, k, payload, options{origin: source})
 }
 
@@ -165,7 +165,7 @@ func (s *Service) insert(
 		Requires: requirements.Capabilities, AppID: appID, App: app, BatchID: o.batchID,
 	}
 	source := cmp.Or(o.origin, originFrom(tx.CallerContext()))
-	c.RequestedBy, c.ParentTrace, c.Trace = source.operator, source.trace, s.tracer.NewSpanContext(source.trace)
+	c.RequestedBy, c.ParentTrace, c.Trace = source.Operator, source.Trace, s.tracer.NewSpanContext(source.Trace)
 	_, size, err := s.unsignedItem(c)
 	if err != nil {
 		return c, err

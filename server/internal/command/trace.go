@@ -11,15 +11,15 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/trace"
 )
 
-// origin identifies the operator and the trace that requested a command.
-type origin struct {
-	operator string
-	trace    trace.Context
+// Origin identifies the operator and the trace that requested a command.
+type Origin struct {
+	Operator string
+	Trace    trace.Context
 }
 
-func originFrom(ctx context.Context) origin {
+func originFrom(ctx context.Context) Origin {
 	operator := auth.OperatorFrom(ctx)
-	return origin{cmp.Or(operator.Name, operator.ID), trace.FromContext(ctx)}
+	return Origin{cmp.Or(operator.Name, operator.ID), trace.FromContext(ctx)}
 }
 
 // commandSpan builds the span of a finished command. It has a child for each

@@ -20,6 +20,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/rollout"
 	"github.com/beckon-fleet/beckon/server/internal/scheduler"
 	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/trace"
 )
 
 // Priorities determine the order in which a rollout updates nodes. Nodes affected
@@ -61,6 +62,7 @@ func (c *Controller) Select(tx *store.Tx, r revision.Revision, p api.Placement) 
 	operator := auth.OperatorFrom(tx.CallerContext())
 	s.target, err = newTarget(r, params{
 		Placement: p, Admin: operator.Scope.Includes(api.ScopeAdmin), Operator: cmp.Or(operator.Name, operator.ID),
+		Trace: trace.FromContext(tx.CallerContext()),
 	})
 	if err != nil {
 		return s, err
@@ -285,6 +287,7 @@ func (c driver) RollBack(tx *store.Tx, r rollout.Rollout) (string, error) {
 		}
 	}
 	t.Admin = t.Admin || d.next.Admin // r may have restricted the app's volumes to admins
+	t.Trace = d.next.Trace
 	t.Rollout = rollout.Rollout{Size: r.Size, RollbackOf: r.Version, Policy: r.Policy.Merge(api.RolloutPolicy{
 		Canary: new(0), MinHealthyS: new(0), OnFailure: api.OnFailurePause,
 	})}
@@ -346,7 +349,7 @@ func (c *Controller) deploy(tx *store.Tx, t target, h host) (id string, err erro
 		p.Images[service] = api.NodeImage{ID: p.Images[service].ID, Digest: r.Digests[service]}
 	}
 	d := api.Deployment{ID: p.DeploymentID, NodeID: h.ID, Images: p.Images}
-	if d.CommandID, err = command.EnqueueFor(tx, c.cfg.Commands, t.Operator, h.row(), api.Deploy, p); err != nil {
+	if d.CommandID, err = command.EnqueueFor(tx, c.cfg.Commands, t.origin(), h.row(), api.Deploy, p); err != nil {
 		return "", err
 	}
 	if err := deployment.Create(tx, r, d, p.NodeValues); err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/rollout"
 	"github.com/beckon-fleet/beckon/server/internal/scheduler"
 	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/trace"
 )
 
 // params is what a rollout stores about the request that began it.
@@ -23,6 +24,8 @@ type params struct {
 	// volumes from a deployment with host access (root-equivalent settings).
 	Admin    bool   `json:"admin"`
 	Operator string `json:"operator"`
+	// Trace is the request's trace context, if it had one.
+	Trace trace.Context `json:"trace,omitzero"`
 	// DatabaseNode is the ID of the node that had the app's databases. If they are
 	// recreated elsewhere, it takes another deploy to move the app.
 	DatabaseNode string `json:"database_node,omitempty"`
@@ -58,6 +61,15 @@ func loadTarget(tx *store.Tx, r rollout.Rollout) (t target, err error) {
 	t, err = newTarget(t.revision, t.params)
 	t.Rollout = r
 	return t, err
+}
+
+// origin returns the origin of t's commands. Those that follow the end of the
+// rollout, possibly by months, are not part of the request's trace.
+func (t target) origin() command.Origin {
+	if !t.Open() {
+		return command.Origin{Operator: t.Operator}
+	}
+	return command.Origin{Operator: t.Operator, Trace: t.Trace}
 }
 
 func (t target) schedulerApp() scheduler.App {

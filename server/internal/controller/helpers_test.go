@@ -167,7 +167,7 @@ func (f *fixture) commands(node string) (open []unfinishedCommand) {
 
 func (f *fixture) reconcile() {
 	f.t.Helper()
-	f.check(errors.Join(f.Controller.Reconcile(f.ctx), f.Controller.Reconcile(f.ctx)))
+	f.check(errors.Join(f.Controller.Reconcile(f.t.Context()), f.Controller.Reconcile(f.t.Context())))
 }
 
 // wantCommands reconciles, and checks the unfinished commands. They are written as

@@ -11,6 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/trace"
 )
 
 // In these tests, letters are node names. A command is written as NODE:REVISION
@@ -38,6 +39,45 @@ func TestBatchesWaitUntilHealthIsConfirmed(t *testing.T) {
 		f.wantContains("events", f.EventKinds(f.t, res.Rollout.ID), "[rollout_started rollout_completed]")
 		_, err := f.Controller.PauseRollout(f.ctx, latestRollout)
 		servertest.WantCode(f.t, "PauseRollout()", err, api.RolloutFinished)
+	})
+}
+
+func TestRolloutContinuesTheRequestTrace(t *testing.T) {
+	eachDB(t, "a b", func(f *fixture) {
+		untraced := f.ctx
+		deploy := func(traceparent string, policy api.RolloutPolicy) {
+			f.ctx = trace.NewContext(untraced, trace.Context{Parent: traceparent})
+			f.deploy(siteA, policy)
+			f.ctx = untraced
+		}
+		wantTrace := func(node, want string) {
+			f.t.Helper()
+			if got := f.CommandStatus(f.t, f.commands(node)[0].id).TraceParent; got != want {
+				f.t.Errorf("traceparent of the command for %s = %q, want %q", node, got, want)
+			}
+		}
+		const (
+			first  = "00-11111111111111111111111111111111-00f067aa0ba902b7-01"
+			second = "00-22222222222222222222222222222222-00f067aa0ba902b7-01"
+		)
+		deploy(first, oneByOne)
+		f.completeCommands("a:1")
+		f.wantCommands("b:1")
+		wantTrace("b", first)
+		f.succeed("b")
+		f.wantRollout(api.RolloutCompleted, "")
+
+		f.join("c")
+		f.wantCommands("c:1")
+		wantTrace("c", "")
+		f.succeed("c")
+
+		deploy(second, withRollback)
+		f.completeCommands("a:2")
+		f.wantCommands("b:2")
+		f.fail("b")
+		f.wantCommands("a:1")
+		wantTrace("a", second)
 	})
 }
 

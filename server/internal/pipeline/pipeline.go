@@ -235,6 +235,9 @@ func (p *Pipeline) fetch(ctx context.Context, id string, req app.BuildRequest) e
 	if err != nil {
 		return err
 	}
+	for i := range tasks {
+		tasks[i].Trace = req.Trace
+	}
 	encoded, err := json.Marshal(req)
 	if err != nil {
 		return fmt.Errorf("encode build request: %w", err)

@@ -14,6 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/trace"
 	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
 
@@ -29,7 +30,10 @@ func TestNodesGetOnlyTheBuiltImage(t *testing.T) {
 			}},
 		})
 		def.Spec.SecretFiles = map[string]api.InlineFile{"npmrc": {Content: []byte("token")}}
-		res := f.deploy(def).must(t)
+		const traceparent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
+		traced := *f
+		traced.ctx = trace.NewContext(f.ctx, trace.Context{Parent: traceparent})
+		res := traced.deploy(def).must(t)
 		equal(t, "HTTPStatus()", res.HTTPStatus(), 201)
 		try(f.Apps.Get(f.ctx, api.AppRequest{App: "web"})).wantError(t, api.NotFound, "web")
 
@@ -42,6 +46,7 @@ func TestNodesGetOnlyTheBuiltImage(t *testing.T) {
 		b := f.wantBuild(res.Build.ID, api.BuildSucceeded, "")
 		audited := f.Count(t, `FROM audit WHERE actor_id = 'opt_admin' AND summary LIKE $1`, "%"+b.ID+"%")
 		equal(t, "audit entries", audited, 1)
+		equal(t, "traced build and deploy commands", f.Count(t, `FROM commands WHERE trace = $1`, traceparent), 2)
 
 		d := f.runDeploy(f.node)
 		equal(t, "image", d.image(), b.Tasks[0].Image)

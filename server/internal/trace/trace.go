@@ -19,8 +19,8 @@ const maxStateBytes = 512
 // Context identifies a span in a form that can be stored in the database. The
 // zero value belongs to no trace.
 type Context struct {
-	Parent string // value of the traceparent header
-	State  string // value of the tracestate header
+	Parent string `json:"traceparent"`          // value of the traceparent header
+	State  string `json:"tracestate,omitempty"` // value of the tracestate header
 }
 
 // parse returns c as a span context, which is invalid if c is empty or malformed.
@@ -45,10 +45,15 @@ func Extract(r *http.Request) context.Context {
 	if state := strings.Join(r.Header.Values("Tracestate"), ","); len(state) <= maxStateBytes {
 		c.State = state
 	}
-	return oteltrace.ContextWithSpanContext(r.Context(), c.parse())
+	return NewContext(r.Context(), c)
 }
 
-// FromContext returns the trace context that [Extract] stored in ctx, if any.
+// NewContext returns a copy of ctx that carries c.
+func NewContext(ctx context.Context, c Context) context.Context {
+	return oteltrace.ContextWithSpanContext(ctx, c.parse())
+}
+
+// FromContext returns the trace context that ctx carries, if any.
 func FromContext(ctx context.Context) Context {
 	return format(oteltrace.SpanContextFromContext(ctx))
 }
