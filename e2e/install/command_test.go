@@ -7,8 +7,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -30,25 +28,14 @@ const installedFiles = `find /etc /usr/local -name '*beckon*' ! -type d -o -path
 // agentPID prints the PID of the service's main process, or 0.
 const agentPID = "systemctl show --property=MainPID --value beckon-agent"
 
-// buildDirectory returns a directory like the one that make build creates, whose
-// agent has version 1.0.0.
-func buildDirectory(t *testing.T) string {
-	t.Helper()
-	dir := filepath.Dir(agentbin.Real(t, "1.0.0"))
-	if out, err := exec.Command("cp", filepath.Join(suite.BinDir(t), "beckon"), dir).CombinedOutput(); err != nil {
-		t.Fatalf("copy the server: %v: %s", err, out)
-	}
-	return dir
-}
-
-// startBuiltServer starts a server from a [buildDirectory], with its agent
+// startBuiltServer starts a server that bundles agent 1.0.0, with its agent
 // listener on ip. Nobody adds a release to it.
 func startBuiltServer(t *testing.T, ip string) *cluster.Cluster {
 	t.Helper()
 	_, port, _ := net.SplitHostPort(proc.FreeAddr(t))
 	addr := net.JoinHostPort(ip, port)
 	c := cluster.New(t, cluster.Config{
-		BinDir: buildDirectory(t), AgentAddr: addr, OperatorAddr: proc.FreeAddr(t),
+		BinDir: agentbin.Bundle(t, suite.BinDir(t), "1.0.0"), AgentAddr: addr, OperatorAddr: proc.FreeAddr(t),
 		Flags: []string{"--agent-url", "https://" + addr}, Env: []string{"BECKON_AGENT_BINARIES="},
 	})
 	c.Start("")

@@ -11,6 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/agentbin"
 	"github.com/beckon-fleet/beckon/e2e/harness/build"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
+	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/systemd"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
@@ -44,7 +45,7 @@ func TestJourney(t *testing.T) {
 	t.Parallel()
 	host := systemd.NewHost(t)
 	host.Import(engine.Image{Name: "sleeper", Instructions: []string{`CMD ["sleep", "100000"]`}})
-	debs := build.Packages(t, buildDirectory(t), "1.0.0")
+	debs := build.Packages(t, agentbin.Bundle(t, suite.BinDir(t), "1.0.0"), "1.0.0")
 	server := host.Boot(t, "server", "--publish", "8443:8443")
 	bare := host.Boot(t, "bare")
 	packaged := host.Boot(t, "packaged", host.DockerFlags()...)

@@ -35,6 +35,17 @@ func Real(t testing.TB, v string) string {
 	return write(t, bytes.ReplaceAll(binary, stamp(placeholder), stamp(v)))
 }
 
+// Bundle returns a directory like the one that make build creates. It contains
+// the server from binDir and the real agent with version v.
+func Bundle(t testing.TB, binDir, v string) string {
+	t.Helper()
+	dir := filepath.Dir(Real(t, v))
+	if out, err := exec.Command("cp", filepath.Join(binDir, "beckon"), dir).CombinedOutput(); err != nil {
+		t.Fatalf("copy the server: %v: %s", err, out)
+	}
+	return dir
+}
+
 // Outdated is like [Real] for an agent whose requests have protocol version 0,
 // which the server rejects with 426.
 func Outdated(t testing.TB, v string) string {

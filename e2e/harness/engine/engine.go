@@ -56,6 +56,13 @@ func New(t testing.TB, kind Kind) *Engine {
 	return e
 }
 
+// NewClient returns an engine whose daemon the caller starts, listening at Host.
+// It supports only the methods that use the engine's API.
+func NewClient(t testing.TB) *Engine {
+	t.Helper()
+	return newStopped(t, Docker, nil)
+}
+
 func newStopped(t testing.TB, kind Kind, network *netns.Namespace) *Engine {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "beckon-engine-") // t.TempDir can be too long for a socket path

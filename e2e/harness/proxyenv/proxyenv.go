@@ -49,6 +49,14 @@ func New(t *testing.T) *Env {
 		Flags:        []string{"--trusted-proxies", ns.ExternalIP},
 	})
 	c.Start("")
+	env := Attach(t, ns, c)
+	env.uploadApp()
+	return env
+}
+
+// Attach is like [New] for an existing namespace and server, which must listen
+// on port 8443 of ns.ExternalIP. It uploads no app for [Env.CheckRoute].
+func Attach(t *testing.T, ns *netns.Namespace, c *cluster.Cluster) *Env {
 	dir, err := os.MkdirTemp("", "beckon-proxies-")
 	if err != nil {
 		t.Fatal(err)
@@ -56,7 +64,6 @@ func New(t *testing.T) *Env {
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	env := &Env{t: t, Net: ns, Cluster: c, dir: dir}
 	env.must(os.Chmod(dir, 0o777))
-	env.uploadApp()
 	return env
 }
 
@@ -124,7 +131,7 @@ func (env *Env) CreateCertificate() (ca string) {
 
 // StartSquid starts Squid. Ports 3128 (HTTP) and 3130 (HTTPS) require a
 // password and allow CONNECT to ports 443 and 8443. Port 3129 needs no password
-// but allows only port 443.
+// but allows only port 443. Call [Env.CreateCertificate] first.
 func (env *Env) StartSquid() {
 	hash, err := exec.Command("openssl", "passwd", "-apr1", "p@ss word").Output()
 	env.must(err)

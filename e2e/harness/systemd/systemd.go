@@ -54,8 +54,9 @@ func NewHost(t testing.TB) *Host {
 type Machine struct {
 	Name string // also its hostname
 
-	t    testing.TB
-	host *Host
+	t         testing.TB
+	host      *Host
+	destroyed bool
 }
 
 // Boot creates a machine and waits until it has started. It passes flags, such
@@ -71,11 +72,14 @@ func (h *Host) Boot(t testing.TB, name string, flags ...string) *Machine {
 	}, flags...)
 	m.docker(append(args, image, "sh", "-c", bootScript)...)
 	t.Cleanup(func() {
+		if m.destroyed {
+			return
+		}
 		if t.Failed() {
 			journal, _ := m.TryRun("journalctl --no-pager --lines 150 --unit 'beckon*'")
 			t.Logf("journal of %s:\n%s", name, journal)
 		}
-		m.docker("rm", "--force", name)
+		m.Destroy()
 	})
 	m.waitForBoot()
 	return m
@@ -139,6 +143,13 @@ func (m *Machine) Reboot() {
 	m.t.Helper()
 	m.docker("restart", "--time", "100", m.Name)
 	m.waitForBoot()
+}
+
+// Destroy cuts the machine's power and deletes its disk.
+func (m *Machine) Destroy() {
+	m.t.Helper()
+	m.docker("rm", "--force", "--volumes", m.Name)
+	m.destroyed = true
 }
 
 func (m *Machine) docker(args ...string) string {

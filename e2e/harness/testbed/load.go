@@ -23,14 +23,20 @@ import (
 // trusts the node's internal CA.
 func (b *Ingress) Transport() *http.Transport {
 	b.t.Helper()
-	return b.transport(new(net.Dialer).DialContext, b.Engine.Network.InternalIP)
+	return b.TransportTo(b.Node.ID, b.Engine.Network.InternalIP)
+}
+
+// TransportTo is like [Ingress.Transport] for any node, whose address is ip.
+func (b *Testbed) TransportTo(node, ip string) *http.Transport {
+	b.t.Helper()
+	return b.transport(node, new(net.Dialer).DialContext, ip)
 }
 
 // transport returns a transport that connects to ip with dial.
-func (b *Testbed) transport(dial connectproxy.DialFunc, ip string) *http.Transport {
+func (b *Testbed) transport(node string, dial connectproxy.DialFunc, ip string) *http.Transport {
 	b.t.Helper()
 	roots := x509.NewCertPool()
-	ingress := cluster.Must(b.Server, api.GetNodeIngress, api.NodeRequest{Node: b.Node.ID})
+	ingress := cluster.Must(b.Server, api.GetNodeIngress, api.NodeRequest{Node: node})
 	roots.AppendCertsFromPEM([]byte(ingress.InternalCA))
 	t := &http.Transport{
 		TLSClientConfig: &tls.Config{RootCAs: roots}, MaxIdleConnsPerHost: 100, ResponseHeaderTimeout: wait.Timeout,

@@ -181,7 +181,7 @@ func (m *Mesh) EnableTunnel(gateway, n *MeshNode) (address string) {
 // to a node's public address. It trusts the node's internal CA.
 func (m *Mesh) Transport(n *MeshNode) *http.Transport {
 	m.t.Helper()
-	return n.transport(m.Client.DialContext, n.Host.PublicIP())
+	return n.transport(n.Node.ID, m.Client.DialContext, n.Host.PublicIP())
 }
 
 func (n *MeshNode) boot() {

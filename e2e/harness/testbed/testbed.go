@@ -59,12 +59,20 @@ func newUnstarted(t testing.TB, binDir string, kind engine.Kind) *Testbed {
 		BinDir: binDir, StateRoot: stateRoot, AgentAddr: agentAddr, OperatorAddr: proc.FreeAddr(t),
 		Flags: []string{"--agent-url", "https://" + agentAddr},
 	})
+	b := Attach(t, server)
+	b.Engine = e
+	return b
+}
+
+// Attach returns a testbed for an existing server, for tests that set up their
+// own nodes. Its Node and Engine are nil.
+func Attach(t testing.TB, server *cluster.Cluster) *Testbed {
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log(server.Logs())
 		}
 	})
-	return &Testbed{Server: server, Engine: e, Dir: t.TempDir(), t: t}
+	return &Testbed{Server: server, Dir: t.TempDir(), t: t}
 }
 
 // AddNode joins another node, which has its own Docker engine. The returned
