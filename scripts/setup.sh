@@ -230,6 +230,13 @@ need_systemd_image() {
 	mv "$image.$$" "$image"
 }
 
+# need_machine_docker provides a Docker Engine that runs in that image: the
+# installed one if it is Debian 12's, and otherwise an unpacked one.
+need_machine_docker() {
+	if grep -qs '^12[.]' /etc/debian_version && [[ -e /usr/sbin/dockerd ]]; then return; fi
+	with_libraries=1 need_unpacked docker20 bookworm docker.io containerd runc tini iptables
+}
+
 # need_app_images installs the software from which the app tests build images.
 need_app_images() {
 	need_packages busybox=busybox redis-cli=redis-tools
@@ -306,6 +313,12 @@ need_suite() {
 		need_unpacked docker26 trixie docker.io
 		need_ingress_tools
 		need_helm
+		;;
+	journey)
+		need_systemd_image
+		need_machine_docker
+		need_ingress_tools
+		[[ -e /usr/sbin/squid ]] || install_without_starting squid
 		;;
 	kube)
 		need_helm

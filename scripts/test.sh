@@ -91,7 +91,7 @@ test)
 	export GOGC=400                       # most test processes have small heaps
 	build_binaries
 	# Suites that have only full-level tests are not worth linking.
-	list=$(go list ./e2e/... ./... | grep -Ev '/e2e/(compat|ingress)$')
+	list=$(go list ./e2e/... ./... | grep -Ev '/e2e/(compat|ingress|journey)$')
 	mapfile -t packages <<<"$list"
 	run_tests "unit and integration tests" -p 4 "${packages[@]}"
 	# The most concurrent code. make test-full checks everything for races.
