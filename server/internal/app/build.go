@@ -278,6 +278,9 @@ func (s *Service) CompleteBuild(
 	if err != nil {
 		return err
 	}
+	if err := s.recordBaseImageTrust(ctx, &resolved, b.ID); err != nil {
+		return err
+	}
 	prepare := s.buildDrafter(req, resolved)
 	_, err = s.commitRelease(ctx, api.WriteOptions{}, func(tx *store.Tx) (draft, error) {
 		d, err := prepare(tx)
@@ -289,6 +292,19 @@ func (s *Service) CompleteBuild(
 		d.builtOn, err = build.OwnNode(tx, b.ID)
 		return d, err
 	})
+	return err
+}
+
+// recordBaseImageTrust calls [Service.recordTrust] for each base image of a build.
+func (s *Service) recordBaseImageTrust(ctx context.Context, images *resolvedImages, buildID string) error {
+	var bases []build.BaseImage
+	err := s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
+		bases, err = build.ResolvedBaseImages(tx, buildID)
+		return err
+	})
+	for i := 0; err == nil && i < len(bases); i++ {
+		err = s.recordTrust(ctx, images, bases[i].Reference, bases[i].Image)
+	}
 	return err
 }
 

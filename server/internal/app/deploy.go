@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -76,7 +77,7 @@ func (s *Service) definitionDrafter(ref string, def definition, images resolvedI
 		d, err := s.draftDefinition(tx, ref, def)
 		d.fileConflicts = def.FileConflicts
 		images.applyTo(&d)
-		return d, err
+		return d, cmp.Or(err, images.checkTrust(d.Spec))
 	}
 }
 

@@ -24,6 +24,9 @@ type resolvedImages struct {
 	digests  map[string]string            // of images in other registries, by service
 	internal map[string]registry.Manifest // images in the built-in registry, by service
 	warnings []string
+	// untrusted maps references, including those of base images, to their images if a
+	// token without the admin scope may have set the tag.
+	untrusted map[string]string
 }
 
 // callerAccess returns the calling operator's access to the built-in registry.
@@ -64,7 +67,7 @@ func (s *Service) resolveImages(
 func (s *Service) resolveInternalImages(
 	ctx context.Context, spec api.AppSpec, produced map[string]string, access registry.Access,
 ) (resolvedImages, error) {
-	images := resolvedImages{spec: spec, internal: map[string]registry.Manifest{}}
+	images := resolvedImages{spec: spec, internal: map[string]registry.Manifest{}, untrusted: map[string]string{}}
 	byReference := map[string]registry.Manifest{} // a push must not split services that share a tag
 	for _, name := range spec.ServiceNames() {
 		reference := cmp.Or(produced[name], spec.Services[name].Image)
@@ -85,10 +88,33 @@ func (s *Service) resolveInternalImages(
 				return images, err
 			}
 			byReference[reference] = m
+			if err := s.recordTrust(ctx, &images, reference, m.Image()); err != nil {
+				return images, err
+			}
 		}
 		images.internal[name] = byReference[reference]
 	}
 	return images, nil
+}
+
+// recordTrust adds a resolved reference to images.untrusted unless it is trusted.
+func (s *Service) recordTrust(ctx context.Context, images *resolvedImages, reference, image string) error {
+	trusted, err := s.cfg.Registry.IsTrusted(ctx, reference, image)
+	if err == nil && !trusted {
+		images.untrusted[reference] = image
+	}
+	return err
+}
+
+// checkTrust returns [api.InvalidState] if spec has host access and an untrusted image.
+// Otherwise, a deploy token could move a tag and wait for an admin to deploy it as root.
+func (r resolvedImages) checkTrust(spec api.AppSpec) error {
+	if len(r.untrusted) == 0 || len(spec.HostAccess()) == 0 {
+		return nil
+	}
+	reference := slices.Min(slices.Collect(maps.Keys(r.untrusted)))
+	return api.Errorf(api.InvalidState, "the app has host access, but %s was not pushed by an admin; "+
+		"push it with an admin token, or review the image and refer to it as %s", reference, r.untrusted[reference])
 }
 
 // cutPublicHost returns the rest of an image reference that starts with the server's

@@ -365,10 +365,28 @@ func BaseImages(tx *store.Tx, buildID string) (references []string, err error) {
 	if err != nil || len(found) == 0 {
 		return nil, err
 	}
-	tasks, err := tasksOf(tx, buildID)
+	bases, err := ResolvedBaseImages(tx, buildID)
 	references = found[0].access.Repositories
-	for _, t := range tasks {
-		references = slices.AppendSeq(references, maps.Values(t.baseImages))
+	for _, base := range bases {
+		references = append(references, base.Image)
 	}
 	return references, err
+}
+
+// BaseImage is an image in the built-in registry that a task used.
+type BaseImage struct {
+	Reference string // as the Dockerfile names it
+	Image     string // beckon.internal/REPOSITORY@DIGEST
+}
+
+// ResolvedBaseImages returns the base images of a build's tasks. A reference appears
+// once for each task that used it.
+func ResolvedBaseImages(tx *store.Tx, buildID string) (bases []BaseImage, err error) {
+	tasks, err := tasksOf(tx, buildID)
+	for _, t := range tasks {
+		for reference, image := range t.baseImages {
+			bases = append(bases, BaseImage{reference, image})
+		}
+	}
+	return bases, err
 }

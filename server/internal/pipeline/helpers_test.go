@@ -3,6 +3,7 @@ package pipeline_test
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/file"
 	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
@@ -198,14 +200,18 @@ func image(platform, author string) (config, manifest []byte) {
 		manifestType, digest(config), len(config))
 }
 
-// push stores an image under a tag and returns its digest.
+// push stores an image under a tag, with a token of the fixture's scope, and returns
+// its digest.
 func (f *fixture) push(repository, tag, platform, author string) string {
 	f.t.Helper()
 	config, manifest := image(platform, author)
 	equal(f.t, "PutBlob()", f.Registry.PutBlob(f.ctx, repository, digest(config), bytes.NewReader(config)), nil)
 	req := httptest.NewRequest(http.MethodPut, "/v2/"+repository+"/manifests/"+tag, bytes.NewReader(manifest))
 	req.Header.Set("Content-Type", manifestType)
-	req.SetBasicAuth("admin", try(f.Operators.CreateAdminToken(f.ctx)).must(f.t))
+	token := try(f.Operators.Create(servertest.Admin(f.t), api.CreateOperatorTokenRequest{
+		Name: strings.ToLower(rand.Text()), Scope: auth.OperatorFrom(f.ctx).Scope,
+	})).must(f.t)
+	req.SetBasicAuth("user", token.Token)
 	res := httptest.NewRecorder()
 	registry.NewHandler(f.Registry, f.Operators, f.Audit).ServeHTTP(res, req)
 	equal(f.t, "status of the push", res.Code, http.StatusCreated)

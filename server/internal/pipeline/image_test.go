@@ -41,6 +41,36 @@ func TestDeployPushedImage(t *testing.T) {
 	})
 }
 
+func TestHostAccessNeedsTagFromAdmin(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		const tag = "beckon.internal/web:1"
+		ci, root := f.as(api.ScopeDeploy), api.ContainerOptions{Privileged: true}
+		privileged := func(image string) api.AppDefinition {
+			return definition(api.Service{Image: image, Container: root})
+		}
+		old := ci.push("web", "1", "linux/amd64", "old")
+		f.deploy(privileged(tag)).wantError(t, api.InvalidState, "beckon.internal/web@"+old)
+		f.deploy(definition(api.Service{Image: tag})).must(t)
+		f.deploy(privileged(tag + "@" + old)).must(t)
+
+		f.push("web", "1", "linux/amd64", "old")
+		f.push("web", "1", "linux/amd64", "new")
+		f.deploy(privileged(tag)).must(t)
+		ci.push("web", "1", "linux/amd64", "old") // a downgrade to an admin's image
+		f.deploy(api.AppDefinition{}).wantError(t, api.InvalidState, "not pushed by an admin")
+
+		for pusher, want := range map[*fixture]api.BuildState{ci: api.BuildFailed, f: api.BuildSucceeded} {
+			pusher.push("base", "1", "linux/amd64", string(want))
+			def := f.fromSource(string(want))
+			def.Spec.Services["sidecar"] = api.Service{Image: "example/sidecar", Container: root}
+			id := f.start(def)
+			f.useBaseImage("beckon.internal/base:1").must(t)
+			f.runBuilds()
+			f.wantBuild(id, want, map[*fixture]string{ci: "not pushed by an admin"}[pusher])
+		}
+	})
+}
+
 func TestRawDeployOfPushedImage(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		pushed := f.push("base", "1", "linux/amd64", "v1")

@@ -39,6 +39,10 @@ func tagDir(repo, tag string) string { return path.Join(repositoriesDir, repo, t
 
 func tagLink(repo, tag string) string { return tagDir(repo, tag) + "/current/link" }
 
+// adminLink names the object that holds the last digest that an admin pushed to a tag.
+// It is not part of Distribution's layout.
+func adminLink(repo, tag string) string { return tagDir(repo, tag) + "/admin" }
+
 func uploadDir(repo, id string) string { return path.Join(repositoriesDir, repo, uploadsDir, id) }
 
 // linkDir is a directory with a subdirectory for each linked digest.

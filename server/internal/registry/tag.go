@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -25,6 +26,20 @@ func (s *Service) tagDigest(ctx context.Context, repo, tag string) (string, erro
 		return "", nil
 	}
 	return digest, nil
+}
+
+// IsTrusted reports whether reference, which resolved to image, is beyond the control
+// of deploy tokens: it has a digest, or image is the last that an admin pushed to its tag.
+func (s *Service) IsTrusted(ctx context.Context, reference, image string) (bool, error) {
+	name, err := parseName(reference)
+	if err != nil || name.digest != "" {
+		return err == nil, err
+	}
+	digest, err := s.readSmallObject(ctx, adminLink(name.repository, name.tag))
+	if ignoreMissing(err) != nil {
+		return false, storageError(fmt.Errorf("read tag: %w", err))
+	}
+	return api.InternalImage(name.repository, digest) == image, nil
 }
 
 // tagsByDigest returns the sorted tags of each tagged manifest.
@@ -123,6 +138,11 @@ func (s *Service) push(ctx context.Context, name imageName, mediaType string, co
 		if name.tag != "" {
 			tags = []string{name.tag}
 			message += "@" + m.Digest
+		}
+		if name.tag != "" && auth.HasScope(ctx, api.ScopeAdmin) {
+			if err := s.write(ctx, adminLink(repo, name.tag), []byte(m.Digest)); err != nil {
+				return err
+			}
 		}
 		return s.moveTags(ctx, repo, tags, m.Digest, m, api.Event{Kind: "image_pushed", Subject: repo, Message: message})
 	})
