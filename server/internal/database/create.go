@@ -30,8 +30,12 @@ func (s *Service) Create(tx *store.Tx, req api.CreateDatabaseRequest) (op api.Op
 	} else if other.ID != "" {
 		return op, api.Errorf(api.NameTaken, "a database named %q already exists", req.Name)
 	}
+	id, err := dbrecord.NewID(tx, s.cfg.Vault, req.Name)
+	if err != nil {
+		return op, err
+	}
 	r := dbrecord.Record{
-		ID: tx.NewID("db"), DatabaseSpec: req.Spec(), AllowedApps: sortedSet(req.AllowedApps),
+		ID: id, DatabaseSpec: req.Spec(), AllowedApps: sortedSet(req.AllowedApps),
 		AwaitingRestore: req.FromBackup != "", CreatedAt: tx.Now.UnixMilli(),
 	}
 	r.Image = s.cfg.image(r.Version)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
+	"github.com/beckon-fleet/beckon/server/internal/dbrecord"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/fleetpause"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
@@ -198,6 +199,15 @@ func (f *fixture) restoreServer() {
 		return errors.Join(err, fleetpause.Set(tx), controller.PauseAfterRestore(tx))
 	}))
 	f.advanceClock(time.Minute)
+}
+
+// newID returns the ID of a database that the server created but has no record of.
+func (f *fixture) newID(name string) (id string) {
+	f.check(f.Store.View(f.ctx, func(tx *store.Tx) (err error) {
+		id, err = dbrecord.NewID(tx, f.Config.Vault, name)
+		return err
+	}))
+	return id
 }
 
 func (f *fixture) resumeFleet() {

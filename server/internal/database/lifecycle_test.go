@@ -267,7 +267,7 @@ func TestRevokingNodeClearsNameConflict(t *testing.T) {
 		other := f.JoinDatabaseNode(t, "db-2")
 		f.restoreServer()
 		status := api.DatabaseStatus{
-			DatabaseID: "db_other", State: api.DatabaseRunning, Spec: new(f.get().DatabaseSpec),
+			DatabaseID: f.newID("orders"), State: api.DatabaseRunning, Spec: new(f.get().DatabaseSpec),
 		}
 		f.check(other.ReportDatabases(t, api.DatabaseReport{Databases: []api.DatabaseStatus{status}}))
 		contains(t, "warnings", f.get().Warnings, "remove this one")

@@ -68,7 +68,39 @@ func (s *Service) applyReport(
 			return unmanaged, err
 		}
 	}
-	return unmanaged, backuprecord.Reconcile(tx, nodeID, req.Backups)
+	backups, err := s.withoutForgedSubjects(tx, req.Backups)
+	if err != nil {
+		return unmanaged, err
+	}
+	return unmanaged, backuprecord.Reconcile(tx, nodeID, backups)
+}
+
+// withoutForgedSubjects omits the backups of databases that the server never created.
+func (s *Service) withoutForgedSubjects(tx *store.Tx, backups []api.LocalBackup) (valid []api.LocalBackup, err error) {
+	genuine := map[api.Subject]bool{}
+	for _, b := range backups {
+		if _, checked := genuine[b.Subject]; !checked {
+			if genuine[b.Subject], err = s.isGenuine(tx, b.Subject); err != nil {
+				return nil, err
+			}
+		}
+		if genuine[b.Subject] {
+			valid = append(valid, b)
+		}
+	}
+	return valid, nil
+}
+
+// isGenuine reports whether a subject is a volume, a database that has a record, or a
+// database with an authentic ID.
+func (s *Service) isGenuine(tx *store.Tx, subject api.Subject) (bool, error) {
+	if subject.Type == api.SubjectVolume {
+		return true, nil
+	}
+	if known, err := dbrecord.Select(tx, `WHERE d.id = $1`, subject.DatabaseID); err != nil || len(known) > 0 {
+		return err == nil, err
+	}
+	return dbrecord.IsAuthentic(tx, s.cfg.Vault, subject.DatabaseID, subject.Database)
 }
 
 // findOnNode returns a database, or [api.NotOwner] if it is on another node.
@@ -167,9 +199,13 @@ func (s *Service) resolveDivergence(tx *store.Tx, r *dbrecord.Record, status api
 }
 
 // adopt records a database that was created after the backup that the server was
-// restored from. No app may link to it until an admin allows that again.
+// restored from, if its ID proves that. No app may link to it until an admin allows
+// that again.
 func (s *Service) adopt(tx *store.Tx, nodeID string, status api.DatabaseStatus) error {
 	if neverRestored, err := event.HistoryComplete(tx, 0); err != nil || neverRestored || status.Spec == nil {
+		return err
+	}
+	if ok, err := dbrecord.IsAuthentic(tx, s.cfg.Vault, status.DatabaseID, status.Spec.Name); err != nil || !ok {
 		return err
 	}
 	if existing, err := dbrecord.OnNode(tx, nodeID); err != nil || len(existing) >= api.MaxNodeDatabases {

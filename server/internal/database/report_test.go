@@ -177,7 +177,9 @@ func running(deploymentID string) api.DeploymentReport {
 
 func TestRestoredServerAdoptsDatabases(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		found := []api.DatabaseStatus{unknownDatabase("db_users", "users"), unknownDatabase("db_new", "orders")}
+		found := []api.DatabaseStatus{
+			unknownDatabase(f.newID("users"), "users"), unknownDatabase(f.newID("orders"), "orders"),
+		}
 		f.report(found...)
 		equal(t, "databases on a server that was never restored", f.Count(t, `FROM databases`), 1)
 
@@ -194,7 +196,35 @@ func TestRestoredServerAdoptsDatabases(t *testing.T) {
 
 		f.finish(f.remove(true), succeeded)
 		f.report(found...)
-		equal(t, "database with the name", f.get().ID, "db_new")
+		equal(t, "database with the name", f.get().ID, found[1].DatabaseID)
+	})
+}
+
+func TestNodeCannotInventDatabases(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		attacker := f.JoinDatabaseNode(t, "attacker")
+		f.restoreServer()
+		report := func(id, name string) {
+			f.check(attacker.ReportDatabases(t, api.DatabaseReport{
+				Databases: []api.DatabaseStatus{unknownDatabase(id, name)},
+				Backups: []api.LocalBackup{{
+					BackupID: "bk_" + name, Version: 15, SizeBytes: 1, SHA256: strings.Repeat("0", 64),
+					Subject:   api.Subject{Type: api.SubjectDatabase, DatabaseID: id, Database: name},
+					CreatedAt: f.Clock.Now(),
+				}},
+			}))
+		}
+		own := f.newID("own")
+		for _, id := range []string{"db_1", own} {
+			report(id, "users")
+			report(id, "orders")
+		}
+		equal(t, "databases", f.Count(t, `FROM databases`), 1)
+		equal(t, "backups", f.Count(t, `FROM backups`), 0)
+		equal(t, "warnings", f.get().Warnings, nil)
+
+		report(own, "own")
+		equal(t, "backups of an authentic database", f.Count(t, `FROM backups`), 1)
 	})
 }
 
