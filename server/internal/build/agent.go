@@ -97,6 +97,9 @@ func (s *Service) ResolveBaseImage(
 		return res, api.Errorf(api.Invalid, "image must start with %s/ and have at most 255 bytes", api.RegistryHost)
 	}
 	image, err := s.resolveForBuild(ctx, t.buildID, req.Image)
+	if err == nil {
+		err = s.checkNodeMayRead(ctx, t, image)
+	}
 	if err != nil {
 		return res, err
 	}
@@ -112,6 +115,25 @@ func (s *Service) ResolveBaseImage(
 		return t.retainImages(tx, t.baseImages[req.Image])
 	})
 	return res, err
+}
+
+// checkNodeMayRead returns [api.NotFound] if a node that is not a builder asks for an
+// image of another app. The server cannot tell whether the Dockerfile uses it.
+func (s *Service) checkNodeMayRead(ctx context.Context, t task, image string) error {
+	repository, _, _ := strings.Cut(strings.TrimPrefix(image, api.RegistryHost+"/"), "@")
+	owner := api.RepositoryApp(repository)
+	if t.onBuilder || owner == t.app {
+		return nil
+	}
+	return s.cfg.Store.View(ctx, func(tx *store.Tx) error {
+		var isApp bool
+		err := tx.QueryRow(`SELECT EXISTS (SELECT 1 FROM apps WHERE name = $1)`, owner).Scan(&isApp)
+		if err != nil || !isApp {
+			return err
+		}
+		return api.Errorf(api.NotFound, "repository %q belongs to another app, so only a builder can use it; "+
+			"enable a builder, or push the image to a repository named %s/NAME", repository, t.app)
+	})
 }
 
 // resolveForBuild resolves a reference to the built-in registry with the permissions

@@ -186,6 +186,24 @@ func (f *fixture) useBaseImage(image string) outcome[api.ManifestDigest] {
 	return try(f.Builds.ResolveBaseImage(f.builder.Context(f.ctx), req))
 }
 
+func TestOwnNodeCannotReadImagesOfOtherApps(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		for _, repository := range []string{"base", "web/base", "payroll", "payroll/web"} {
+			f.push(repository, "1", "linux/amd64", repository)
+		}
+		payroll := definition(api.Service{Image: "beckon.internal/payroll/web:1"})
+		try(f.Apps.Put(f.ctx, api.PutAppRequest{App: "payroll", AppDefinition: payroll})).must(t)
+		f.setBuilder(api.BuilderSettings{})
+		def := f.fromSource("v1")
+		def.Placement, f.builder = api.Placement{Node: "node-1"}, f.node
+		f.start(def)
+		f.useBaseImage("beckon.internal/base:1").must(t)
+		f.useBaseImage("beckon.internal/web/base:1").must(t)
+		f.useBaseImage("beckon.internal/payroll/web:1").wantError(t, api.NotFound, "another app")
+		f.useBaseImage("beckon.internal/payroll:1").wantError(t, api.NotFound, "another app")
+	})
+}
+
 func TestWebhookCanUseOnlyImagesThatAppUses(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
