@@ -36,6 +36,7 @@ func loadMesh(r *request) meshPage {
 }
 
 func loadTunnels(r *request) api.Page[api.MeshTunnel] {
+	r.require(api.ListMeshTunnels)
 	page := getOptional(r, api.ListMeshTunnels, api.ListMeshTunnelsRequest{
 		PageRequest: r.pageRequest(),
 		Node:        strings.TrimSpace(r.FormValue("node")),

@@ -1,0 +1,56 @@
+package console_test
+
+import (
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/server/internal/console"
+)
+
+// Every page admits exactly the expected scopes. Actions are not tested here: they only
+// call the API with the user's session, which the server's TestRoutePermissions covers.
+func TestPagePermissions(t *testing.T) {
+	testenv.SkipUnlessFull(t)
+	t.Parallel()
+	scopes := []api.Scope{api.ScopeRead, api.ScopeOperate, api.ScopeDeploy, api.ScopeAdmin}
+	required := map[api.Scope][]string{ // all other pages need the read scope
+		api.ScopeDeploy: {"/deploy", "/deploy/git", "/deploy/service", "/apps/{app}/edit", "/builds/{id}/download"},
+		api.ScopeAdmin: {
+			"/connect", "/connect-cluster", "/audit", "/audit/verify", "/audit/download", "/tokens",
+			"/tokens/sessions", "/transfers/{id}", "/transfers/{id}/content",
+		},
+	}
+	forLimitedTokens := regexp.MustCompile(
+		`^/(\{\$\}$|apps|deploy|rollouts|builds|images|routes|volumes|commands|batches/|events)`)
+	patterns := append(console.PagePatterns(), "/apps/{app}/logs/download", "/builds/{id}/download",
+		"/audit/download", "/transfers/{id}", "/transfers/{id}/content")
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		startNodes(sc, "web-1")
+		sc.DeployDefinition("shop", api.AppDefinition{Compose: shopCompose})
+		check := func(name string, rank int, apps ...string) {
+			u := signInWithScope(sc, name, scopes[rank], apps...)
+			for _, pattern := range patterns {
+				want := apps == nil || forLimitedTokens.MatchString(pattern)
+				for _, higher := range scopes[rank+1:] {
+					want = want && !slices.Contains(required[higher], pattern)
+				}
+				path := regexp.MustCompile(`\{\w+\}`).ReplaceAllString(strings.TrimSuffix(pattern, "{$}"), "shop")
+				if got := u.get(path).StatusCode; (got != http.StatusForbidden) != want || got >= 500 {
+					t.Errorf("GET %s as %s = %d, want allowed: %t", pattern, name, got, want)
+				}
+			}
+		}
+		for rank, scope := range scopes {
+			check(string(scope), rank)
+			if scope != api.ScopeAdmin {
+				check(string(scope)+"-limited", rank, "shop")
+			}
+		}
+	})
+}
