@@ -179,7 +179,7 @@ func (s *Service) activate(tx *store.Tx, id string) error {
 		return notAwaitingError(n)
 	}
 	if n.Kind == api.NodeKindKubernetes {
-		if err := inheritScope(tx, id, replacedID); err != nil {
+		if err := supersedePredecessors(tx, id, replacedID); err != nil {
 			return err
 		}
 	}

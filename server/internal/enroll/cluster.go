@@ -64,25 +64,61 @@ func prepareCluster(
 	return install, err
 }
 
-// inheritScope limits a cluster that is becoming active to the scope of its
-// predecessor, so that joining again never widens what is collected. Without a
-// replaced cluster, the predecessor is the last approved one that had the same
-// machine ID and has not been deleted.
-func inheritScope(tx *store.Tx, id, replacedID string) error {
-	if replacedID == "" {
-		err := tx.QueryRow(`
-			SELECT p.id FROM nodes n JOIN nodes p ON p.machine_id = n.machine_id AND p.kind = n.kind
-			WHERE n.id = $1 AND n.machine_id <> ''
-				AND p.status IN ('revoked', 'left') AND p.approval_hash = '' AND NOT p.deleted
-			ORDER BY p.revoked_at DESC, p.id DESC LIMIT 1`, id).Scan(&replacedID)
-		if errors.Is(err, sql.ErrNoRows) {
-			return nil
-		}
-		if err != nil {
-			return fmt.Errorf("find previous cluster: %w", err)
-		}
+// predecessorsQuery selects the earlier records of cluster $1, most recently removed
+// first: the one that it replaces ($2), those that replaced that one in turn, and those
+// with the same machine ID. Joins that were never approved do not count.
+const predecessorsQuery = `
+	WITH RECURSIVE chain(id) AS (
+		SELECT id FROM nodes WHERE id = $2
+		UNION SELECT t.node_id FROM join_tokens t JOIN chain ON t.replaces = chain.id)
+	SELECT p.id FROM nodes n JOIN nodes p ON p.kind = n.kind
+	WHERE n.id = $1 AND p.status IN ('revoked', 'left') AND p.joined_at > 0 AND p.approval_hash = ''
+		AND (p.id IN (SELECT id FROM chain) OR (n.machine_id <> '' AND p.machine_id = n.machine_id))
+	ORDER BY p.revoked_at DESC, p.id DESC`
+
+// supersedePredecessors is called when a cluster becomes active. It limits the cluster
+// to the scope of its most recent predecessor, even a deleted one, so that joining
+// again never widens what is collected. It then deletes the predecessors, whose
+// inventories would not follow later changes of scope. replacedID may be empty.
+func supersedePredecessors(tx *store.Tx, id, replacedID string) error {
+	rows, err := tx.Query(predecessorsQuery, id, replacedID)
+	if err != nil {
+		return fmt.Errorf("find previous clusters: %w", err)
 	}
-	previous, err := loadCluster(tx, replacedID)
+	ids, err := store.Collect(rows, store.ScanText)
+	if err != nil || len(ids) == 0 {
+		return err
+	}
+	// The replaced cluster's scope may have narrowed since the token was created.
+	err = inheritScope(tx, id, replacedID)
+	if err == nil {
+		err = inheritScope(tx, id, ids[0])
+	}
+	if err != nil {
+		return err
+	}
+	return markDeleted(tx, ids...)
+}
+
+// deleteEarlierNamesakes deletes the removed clusters that had a cluster's name before
+// it, so that the name does not refer to one of them once that cluster is deleted.
+func deleteEarlierNamesakes(tx *store.Tx, id string) error {
+	rows, err := tx.Query(`
+		SELECT p.id FROM nodes n JOIN nodes p ON p.name = n.name AND p.kind = n.kind
+		WHERE n.id = $1 AND p.status IN ('revoked', 'left') AND p.revoked_at <= n.revoked_at`, id)
+	if err != nil {
+		return fmt.Errorf("find clusters by name: %w", err)
+	}
+	ids, err := store.Collect(rows, store.ScanText)
+	if err != nil {
+		return err
+	}
+	return markDeleted(tx, ids...)
+}
+
+// inheritScope limits a cluster to the scope of another one, if that exists.
+func inheritScope(tx *store.Tx, id, previousID string) error {
+	previous, err := loadCluster(tx, previousID)
 	if err != nil {
 		return err
 	}

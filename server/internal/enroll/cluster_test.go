@@ -23,12 +23,14 @@ func clusterJoin() api.JoinRequest {
 	return api.JoinRequest{Kind: api.NodeKindKubernetes, Tier: new(2), MachineID: strings.Repeat("c", 64)}
 }
 
-func putSettings(t *testing.T, a *servertest.Agent, settings api.Settings) {
+func updateScope(t *testing.T, a *servertest.Agent, req api.UpdateClusterRequest) api.InventoryScope {
 	t.Helper()
-	_, err := a.NodeConfig.PutNodeSettings(t.Context(), api.PutNodeSettingsRequest{Node: a.ID, Settings: settings})
+	req.Cluster = a.ID
+	c, err := a.Clusters.Update(t.Context(), req)
 	if err != nil {
 		t.Fatal(err)
 	}
+	return c.Scope
 }
 
 func wantScope(t *testing.T, a *servertest.Agent, want api.InventoryScope) {
@@ -156,20 +158,18 @@ func TestRejoinDoesNotWidenScope(t *testing.T) {
 		named := clusterToken("")
 		named.Name = "prod"
 		first := f.JoinWith(t, named, clusterJoin())
-		settings := api.Settings{ExcludedNamespaces: []string{"payroll"}}
-		putSettings(t, first, settings)
+		excluded := []string{"payroll"}
+		updateScope(t, first, api.UpdateClusterRequest{ExcludeNamespaces: excluded})
 
 		// The scope narrows further while the replacement awaits approval.
 		second := f.JoinUnapproved(t, clusterToken("prod"), clusterJoin())
-		if got := f.Node(t, second.ID).Settings.ExcludedNamespaces; !slices.Equal(got, settings.ExcludedNamespaces) {
+		if got := f.Node(t, second.ID).Settings.ExcludedNamespaces; !slices.Equal(got, excluded) {
 			t.Errorf("excluded namespaces before approval = %q, want payroll", got)
 		}
-		settings.Tier, settings.PausedCollectors = new(1), []api.Collector{api.CollectorNodes}
-		putSettings(t, first, settings)
+		want := updateScope(t, first, api.UpdateClusterRequest{Tier: new(1), Pause: []api.Collector{api.CollectorNodes}})
 		if n, err := second.Approve(t); err != nil || n.Name != "prod" {
 			t.Fatalf("Approve() = %s, %v; want prod", n.Name, err)
 		}
-		want := settings.InventoryScope(2)
 		wantScope(t, second, want)
 
 		revoke(second)
@@ -187,5 +187,83 @@ func TestRejoinDoesNotWidenScope(t *testing.T) {
 		other := clusterJoin()
 		other.MachineID = strings.Repeat("d", 64)
 		wantScope(t, f.JoinWith(t, clusterToken(""), other), api.InventoryScope{Tier: 2})
+	})
+}
+
+func TestSuccessorDeletesPredecessor(t *testing.T) {
+	for name, replaces := range map[string]string{"replaces": "prod", "same machine ID": ""} {
+		t.Run(name, func(t *testing.T) {
+			servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+				token := clusterToken("")
+				token.Name = "prod"
+				old := f.JoinWith(t, token, clusterJoin())
+				old.SyncInventory(t, servertest.KubeResource(api.KubeKindPod, "shop", "web"))
+				if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "prod"}); err != nil {
+					t.Fatal(err)
+				}
+				next := f.JoinUnapproved(t, clusterToken(replaces), clusterJoin())
+				wantPods(t, old, 1)
+				if _, err := next.Approve(t); err != nil {
+					t.Fatal(err)
+				}
+				wantPods(t, old, 0)
+				page, err := f.Clusters.List(t.Context(), api.ListClustersRequest{})
+				if err != nil || len(page.Items) != 1 || page.Items[0].ID != next.ID {
+					t.Errorf("List() = %+v, %v; want only %s", page.Items, err, next.ID)
+				}
+			})
+		})
+	}
+}
+
+func wantPods(t *testing.T, a *servertest.Agent, want int) {
+	t.Helper()
+	page, err := a.Clusters.ListResources(t.Context(), api.ListClusterResourcesRequest{Cluster: a.ID, Kind: "pods"})
+	if err != nil || len(page.Items) != want {
+		t.Errorf("ListResources() = %+v, %v; want %d pods", page.Items, err, want)
+	}
+}
+
+func deleteNode(t *testing.T, f *servertest.Fleet, ref string) {
+	t.Helper()
+	f.Clock.Advance(time.Second)
+	if _, err := f.Enroll.DeleteNode(t.Context(), api.DeleteNodeRequest{Node: ref}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestDeletedNameDoesNotResolveToEarlierCluster(t *testing.T) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		old := f.JoinCluster(t, "prod", 2)
+		old.SyncInventory(t, servertest.KubeResource(api.KubeKindPod, "shop", "web"))
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "prod"}); err != nil {
+			t.Fatal(err)
+		}
+		f.JoinCluster(t, "prod", 2) // an unrelated cluster
+		wantPods(t, old, 1)
+		deleteNode(t, f, "prod")
+		wantPods(t, old, 0)
+		_, err := f.Clusters.Get(t.Context(), api.ClusterRequest{Cluster: "prod"})
+		servertest.WantCode(t, "Get() after the deletion", err, api.NotFound)
+	})
+}
+
+func TestRejoinUsesMostRecentScope(t *testing.T) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		first := f.JoinWith(t, clusterToken(""), clusterJoin())
+		second := f.JoinWith(t, clusterToken(first.ID), clusterJoin())
+		want := updateScope(t, second, api.UpdateClusterRequest{Tier: new(1), ExcludeNamespaces: []string{"shop"}})
+		deleteNode(t, f, second.ID)
+
+		// The token names an outdated record, and the cluster was rebuilt.
+		rebuilt := clusterJoin()
+		rebuilt.MachineID = strings.Repeat("d", 64)
+		third := f.JoinWith(t, clusterToken(first.ID), rebuilt)
+		wantScope(t, third, want)
+
+		// An admin's decision to widen the scope is inherited as well.
+		want = updateScope(t, third, api.UpdateClusterRequest{IncludeNamespaces: []string{"shop"}})
+		deleteNode(t, f, third.ID)
+		wantScope(t, f.JoinWith(t, clusterToken(""), rebuilt), want)
 	})
 }

@@ -186,7 +186,7 @@ func (j *joinAttempt) admit(tx *store.Tx) error {
 		return tokenError(api.TokenInvalid, "belongs to a deleted node")
 	}
 	if j.token.kind == api.NodeKindKubernetes && status == api.StatusActive {
-		if err := inheritScope(tx, j.token.nodeID, j.token.replaces); err != nil {
+		if err := supersedePredecessors(tx, j.token.nodeID, j.token.replaces); err != nil {
 			return err
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/dbrecord"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/idempotency"
+	"github.com/beckon-fleet/beckon/server/internal/inventory"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -51,17 +52,45 @@ func (s *Service) DeleteNode(ctx context.Context, req api.DeleteNodeRequest) (n 
 		if err := s.remove(tx, row.ID, api.StatusRevoked, "node_revoked"); err != nil {
 			return err
 		}
-		tx.MarkChanged(store.Nodes, row.ID)
-		deleted, err := tx.ExecAffected(`UPDATE nodes SET deleted = TRUE WHERE id = $1 AND NOT deleted`, row.ID)
+		if err := markDeleted(tx, row.ID); err != nil {
+			return err
+		}
+		if row.Kind == api.NodeKindKubernetes {
+			if err := deleteEarlierNamesakes(tx, row.ID); err != nil {
+				return err
+			}
+		}
+		n, err = s.nodes.Load(tx, row.ID)
+		return err
+	})
+	return n, err
+}
+
+// markDeleted hides removed nodes from lists and from lookups by name, and deletes the
+// inventories of clusters. It skips nodes that are already deleted.
+func markDeleted(tx *store.Tx, ids ...string) error {
+	for _, id := range ids {
+		var name string
+		var kind api.NodeKind
+		tx.MarkChanged(store.Nodes, id)
+		err := tx.QueryRow(`UPDATE nodes SET deleted = TRUE WHERE id = $1 AND NOT deleted RETURNING name, kind`, id).
+			Scan(&name, &kind)
+		if errors.Is(err, sql.ErrNoRows) {
+			continue
+		}
 		if err != nil {
 			return fmt.Errorf("delete node: %w", err)
 		}
-		if n, err = s.nodes.Load(tx, row.ID); err != nil || !deleted {
+		if kind == api.NodeKindKubernetes {
+			if err := inventory.Delete(tx, id); err != nil {
+				return err
+			}
+		}
+		if err := event.Record(tx, api.Event{Kind: "node_deleted", NodeID: id, Message: name}); err != nil {
 			return err
 		}
-		return event.Record(tx, api.Event{Kind: "node_deleted", NodeID: n.ID, Message: n.Name})
-	})
-	return n, err
+	}
+	return nil
 }
 
 // checkNoData returns an error with the given code if a node has databases, or

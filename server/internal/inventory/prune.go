@@ -14,8 +14,8 @@ import (
 // uploadTTL is how long an unfinished snapshot is retained after its last chunk.
 const uploadTTL = 15 * time.Minute
 
-// Prune deletes the snapshots that were replaced or abandoned, and those of deleted
-// clusters. A revoked cluster keeps its inventory until it is purged.
+// Prune deletes the snapshots that were replaced or abandoned. A revoked cluster
+// keeps its inventory until it is deleted or purged.
 func (s *Service) Prune(ctx context.Context) error {
 	for {
 		var nodeID string
@@ -44,12 +44,22 @@ func nextToPrune(tx *store.Tx) (nodeID string, err error) {
 	err = tx.QueryRow(`
 		SELECT s.node_id FROM inventory_snapshots s
 		WHERE s.state = 'discarded' OR s.state = 'uploading' AND s.updated_at < $1
-			OR (SELECT deleted FROM nodes WHERE id = s.node_id)
 		LIMIT 1`, tx.Now.Add(-uploadTTL).UnixMilli()).Scan(&nodeID)
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {
 		return "", fmt.Errorf("find unused snapshots: %w", err)
 	}
 	return nodeID, nil
+}
+
+// Delete deletes a cluster's whole inventory.
+func Delete(tx *store.Tx, nodeID string) error {
+	if err := lock(tx, nodeID); err != nil {
+		return err
+	}
+	if _, err := tx.Exec(`DELETE FROM inventory_snapshots WHERE node_id = $1`, nodeID); err != nil { // cascades
+		return fmt.Errorf("delete inventory: %w", err)
+	}
+	return nil
 }
 
 // PurgeNode deletes one batch of a node's inventory, and reports whether there was
