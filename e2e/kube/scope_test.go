@@ -89,8 +89,8 @@ func TestServerLowersTierButCannotRaiseIt(t *testing.T) {
 	_, updateErr := cluster.Call(f.server, api.UpdateCluster, api.UpdateClusterRequest{Cluster: id, Tier: new(2)})
 	_, settingsErr := cluster.Call(f.server, api.PutNodeSettings,
 		api.PutNodeSettingsRequest{Node: id, Settings: api.Settings{Tier: new(2)}})
-	if !errors.Is(updateErr, api.TierTooLow) || !errors.Is(settingsErr, api.TierTooLow) {
-		t.Errorf("errors when raising the tier = %v and %v, want tier_too_low", updateErr, settingsErr)
+	if !errors.Is(updateErr, api.TierTooLow) || !errors.Is(settingsErr, api.Invalid) {
+		t.Errorf("errors when raising the tier = %v and %v, want tier_too_low and invalid", updateErr, settingsErr)
 	}
 	f.beckon("cluster", "update", clusterName, "--tier", "0")
 	f.expectInventory("after lowering the tier", inventory{})

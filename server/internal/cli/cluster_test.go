@@ -160,7 +160,7 @@ func TestNodeCommandsOnCluster(t *testing.T) {
 		}
 	}
 	f.run("node set web-1 --reset")
-	checkContains(t, f.lastMutation(), ` {"tier":1,"paused_collectors":["nodes"],"excluded_namespaces":["hr"]}`)
+	checkContains(t, f.lastMutation(), "/settings {}") // the server keeps the scope
 	code, out, errOut := f.run("node set web-1 --tier 2")
 	checkOutput(t, "node set --tier", code, out, errOut, 2, "",
 		"beckon: web-1 is a Kubernetes cluster; use: beckon cluster update web-1 --tier TIER\n")

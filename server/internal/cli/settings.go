@@ -98,8 +98,7 @@ func (inv *invocation) updateAgentSettings(ctx context.Context, name string) (wi
 	if err != nil {
 		return res, err
 	}
-	current := res.Value.Settings
-	settings, changed, err := inv.applySettingsFlags(current)
+	settings, changed, err := inv.applySettingsFlags(res.Value.Settings)
 	if err != nil || !changed {
 		return res, err
 	}
@@ -110,9 +109,6 @@ func (inv *invocation) updateAgentSettings(ctx context.Context, name string) (wi
 		if inv.IsSet("metrics-interval") {
 			return res, cmdline.Usagef("%s is a Kubernetes cluster, which reports no metrics", name)
 		}
-		// --reset must not widen what is collected.
-		settings.Tier = current.Tier
-		settings.PausedCollectors, settings.ExcludedNamespaces = current.PausedCollectors, current.ExcludedNamespaces
 	}
 	res, err = call(ctx, inv, api.PutNodeSettings, api.PutNodeSettingsRequest{
 		WriteOptions: writeOptions(0), Node: res.Value.ID, Settings: settings,

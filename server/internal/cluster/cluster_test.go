@@ -1,8 +1,10 @@
 package cluster_test
 
 import (
+	"errors"
 	"reflect"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -78,6 +80,35 @@ func TestUpdateChangesSignedScope(t *testing.T) {
 			a.Heartbeat(t, api.HeartbeatRequest{ConfigDigest: config.Digest})
 			if c := f.Cluster(t, a.ID); *config.Tier != step.tier || c.ScopeApplied != (step.tier == 1) {
 				t.Errorf("config tier = %d, applied = %v; want tier %d", *config.Tier, c.ScopeApplied, step.tier)
+			}
+		}
+	})
+}
+
+func TestNodeSettingsCannotChangeScope(t *testing.T) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		a := f.JoinCluster(t, "prod", 2)
+		put := func(s api.Settings) (api.Node, error) {
+			return f.NodeConfig.PutNodeSettings(t.Context(), api.PutNodeSettingsRequest{Node: "prod", Settings: s})
+		}
+		want := update(t, a, api.UpdateClusterRequest{
+			Tier: new(1), Pause: []api.Collector{"nodes"}, ExcludeNamespaces: []string{"a", "b"},
+		}).Scope
+		for _, s := range []api.Settings{
+			{LogLevel: api.LogDebug}, f.Node(t, a.ID).Settings, {ExcludedNamespaces: []string{"b", "a"}},
+		} {
+			if n, err := put(s); err != nil || n.Settings.LogLevel != s.LogLevel {
+				t.Errorf("PutNodeSettings(%+v) = %+v, %v", s, n.Settings, err)
+			}
+			if got := f.Cluster(t, a.ID).Scope; !got.Equal(want) {
+				t.Errorf("scope after PutNodeSettings(%+v) = %+v, want %+v", s, got, want)
+			}
+		}
+		for _, s := range []api.Settings{
+			{Tier: new(0)}, {Tier: new(2)}, {PausedCollectors: []api.Collector{}}, {ExcludedNamespaces: []string{"a"}},
+		} {
+			if _, err := put(s); !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), "/clusters/prod") {
+				t.Errorf("PutNodeSettings(%+v) = %v, want invalid with the cluster endpoint", s, err)
 			}
 		}
 	})

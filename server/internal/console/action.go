@@ -50,8 +50,6 @@ type action[Req, Res any] struct {
 	bulkParam string
 	// prepare adds current values or a plan to the dialog.
 	prepare func(*request, *dialog)
-	// complete fills in the request fields that are not part of the form.
-	complete func(*request, *Req)
 	// preview returns side effects that the user must confirm first.
 	preview func(*request, Req) []string
 	// redirect returns the page to open on success.
@@ -140,14 +138,6 @@ func (a action[Req, Res]) submit(r *request) error {
 	requests, err := a.buildRequests(r)
 	if err != nil {
 		return err
-	}
-	if a.complete != nil {
-		for i := range requests {
-			a.complete(r, &requests[i])
-		}
-		if r.err != nil {
-			return r.err
-		}
 	}
 	if r.Form.Has("curl") {
 		return a.showCurl(r, requests)

@@ -132,7 +132,7 @@ var nodeActions = map[string]anyAction{
 		endpoint: api.PutNodeSettings, fields: settingsFields,
 		label: "Edit settings", submitLabel: "Save", title: "Agent settings of $node", message: "Settings saved",
 		help:    "Empty fields use the fleet's settings.",
-		prepare: fillNodeSettings, complete: preserveScope,
+		prepare: fillNodeSettings,
 		build: func(v *form.Values) api.PutNodeSettingsRequest {
 			return api.PutNodeSettingsRequest{Node: v.String("node"), Settings: parseSettings(v)}
 		},
@@ -182,15 +182,6 @@ func fillNodeSettings(r *request, d *dialog) {
 		d.Fields = slices.DeleteFunc(d.Fields, func(f form.Field) bool {
 			return f.Name == "tier" || f.Name == "interval"
 		})
-	}
-}
-
-// preserveScope copies a cluster's scope into req, which replaces all settings and
-// would otherwise widen it.
-func preserveScope(r *request, req *api.PutNodeSettingsRequest) {
-	if n := targetNode(r); n.Kind == api.NodeKindKubernetes {
-		s := n.Settings
-		req.Tier, req.PausedCollectors, req.ExcludedNamespaces = s.Tier, s.PausedCollectors, s.ExcludedNamespaces
 	}
 }
 

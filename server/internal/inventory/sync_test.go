@@ -217,9 +217,7 @@ func TestNarrowingTheScopeDeletesResources(t *testing.T) {
 		f.wantState(api.InventoryStale, "new snapshot")
 		servertest.WantCode(t, "delta after the change", f.delta(id, 1, "Node/b"), api.SnapshotRequired)
 
-		_, err = f.NodeConfig.PutNodeSettings(t.Context(),
-			api.PutNodeSettingsRequest{Node: f.ID, Settings: api.Settings{Tier: new(1)}})
-		f.must(err)
+		f.update(api.UpdateClusterRequest{Tier: new(1)})
 		f.wantVisible("Node/a")
 		f.Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{Tier: new(0)}})
 		f.wantVisible()

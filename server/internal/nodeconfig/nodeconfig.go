@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
@@ -88,20 +89,43 @@ func (s *Service) PutSettings(ctx context.Context, req api.PutSettingsRequest) (
 	})
 }
 
-// PutNodeSettings implements [api.PutNodeSettings]. Its errors are those of
-// [Service.Replace].
+// PutNodeSettings implements [api.PutNodeSettings]. A cluster keeps its scope. The
+// errors are those of [Service.Replace], and [api.Invalid] for a different scope.
 func (s *Service) PutNodeSettings(ctx context.Context, req api.PutNodeSettingsRequest) (n api.Node, err error) {
 	err = idempotency.Mutate(ctx, s.store, &n, func(tx *store.Tx) error {
 		if n, err = s.nodes.Load(tx, req.Node); err != nil {
 			return err
 		}
-		if err := s.Replace(tx, n, req.Settings); err != nil {
+		settings := req.Settings
+		if n.Kind == api.NodeKindKubernetes {
+			if settings, err = withStoredScope(n, settings); err != nil {
+				return err
+			}
+		}
+		if err := s.Replace(tx, n, settings); err != nil {
 			return err
 		}
 		n, err = s.nodes.Load(tx, n.ID)
 		return err
 	})
 	return n, err
+}
+
+// withStoredScope returns s with the scope settings of a cluster. s may omit or repeat
+// them, so that a client can send back what it has read, but it may not change them.
+func withStoredScope(cluster api.Node, s api.Settings) (api.Settings, error) {
+	stored, scope := cluster.Settings, inventory.Scope(cluster)
+	requested := s.InventoryScope(api.KubeTierWorkloads)
+	sameTier := s.Tier == nil || *s.Tier == scope.Tier || stored.Tier != nil && *s.Tier == *stored.Tier
+	if !sameTier ||
+		s.PausedCollectors != nil && !slices.Equal(requested.PausedCollectors, scope.PausedCollectors) ||
+		s.ExcludedNamespaces != nil && !slices.Equal(requested.ExcludedNamespaces, scope.ExcludedNamespaces) {
+		return s, api.Errorf(api.Invalid, "tier, paused_collectors and excluded_namespaces must be omitted or match "+
+			"the scope of cluster %s; to change it, use `beckon cluster update` or PATCH /api/v1/clusters/%[1]s",
+			cluster.Name)
+	}
+	s.Tier, s.PausedCollectors, s.ExcludedNamespaces = stored.Tier, stored.PausedCollectors, stored.ExcludedNamespaces
+	return s, nil
 }
 
 // Replace replaces a node's settings on behalf of an operator. It returns
