@@ -9,6 +9,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
+	"github.com/beckon-fleet/beckon/internal/kubetest"
 )
 
 // newToken returns the Helm value for a new token that replaces no node.
@@ -56,6 +57,19 @@ func TestRejoinWithoutNoticingRevocation(t *testing.T) {
 	f.release.StartPod(t)
 	f.release.Approve(t, f.server)
 	f.expectOnlyCluster(f.waitForSync(fullScope).ID)
+}
+
+func TestReinstallWithUsedToken(t *testing.T) {
+	f := newFixture(t, withProxy)
+	f.connect()
+	f.release.Pod.Kill()
+	f.kube.Delete(kubetest.Secret(f.release.KubeNamespace, f.release.Name+"-identity"))
+	f.kube.Apply(kubetest.Secret(f.release.KubeNamespace, f.release.Name+"-identity"))
+	f.release.StartPod(t)
+	f.expectQuietCrashLoop("--kubernetes --replaces " + clusterName)
+	if message := f.release.TerminationMessage(t); strings.Count(message, "token create") != 1 {
+		t.Errorf("termination message = %q, want one instruction", message)
+	}
 }
 
 // A pod on an unreachable Kubernetes node can outlive its replacement's start.

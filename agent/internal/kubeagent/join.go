@@ -85,11 +85,12 @@ func (a *Agent) requestIdentity(ctx context.Context, key state.Key, uid string) 
 	return id, nil
 }
 
+// joinHint explains how to fix a rejected join, unless err already does.
 func (a *Agent) joinHint(err error) string {
 	_, fromAPI := errors.AsType[*api.Error](err)
 	switch {
 	case errors.Is(err, api.MachineEnrolled):
-		return "to take the place of that node, " + replaceHint("NAME")
+		return "" // the server's message has the command, with the cluster's name
 	case fromAPI:
 		return "to use another token, " + a.cfg.upgradeHint()
 	}

@@ -48,7 +48,10 @@ func rejectsIdentity(err error) bool {
 func (a *Agent) reject(store *kubestate.Store, summary string, cause error, fix string) error {
 	r := kubestate.Rejection{
 		Settings: a.settingsHash, At: time.Now().UTC(),
-		Message: fmt.Sprintf("%s: %s; %s", summary, status.FormatError(cause), fix),
+		Message: summary + ": " + status.FormatError(cause),
+	}
+	if fix != "" {
+		r.Message += "; " + fix
 	}
 	if apiErr, ok := errors.AsType[*api.Error](cause); ok {
 		r.Code = apiErr.Code

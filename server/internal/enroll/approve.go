@@ -71,7 +71,7 @@ func (s *Service) countAttempt(ctx context.Context, ref string) (a approvalAttem
 			return err
 		}
 		if n.Status != api.StatusAwaiting {
-			return notAwaitingError(n)
+			return notAwaitingError(tx, n)
 		}
 		// Failures that are unrelated to the code do not use an attempt.
 		if _, _, err := planActivation(tx, n.ID); err != nil {
@@ -176,7 +176,7 @@ func (s *Service) activate(tx *store.Tx, id string) error {
 		return err
 	}
 	if !updated {
-		return notAwaitingError(n)
+		return notAwaitingError(tx, n)
 	}
 	if n.Kind == api.NodeKindKubernetes {
 		if err := supersedePredecessors(tx, id, replacedID); err != nil {
@@ -216,7 +216,7 @@ func planActivation(tx *store.Tx, id string) (name, replacedID string, err error
 	return name, replacedID, err
 }
 
-func notAwaitingError(n node.Row) error {
+func notAwaitingError(tx *store.Tx, n node.Row) error {
 	if n.Status == api.StatusPending && n.Kind == api.NodeKindKubernetes {
 		return api.Errorf(api.NotAwaitingApproval,
 			"cluster %s is pending; run its Helm command first to get the approval code", n.Name)
@@ -225,5 +225,17 @@ func notAwaitingError(n node.Row) error {
 		return api.Errorf(api.NotAwaitingApproval,
 			"node %s is pending; run its join command on the machine first to get the approval code", n.Name)
 	}
-	return api.Errorf(api.NotAwaitingApproval, "node %s is not awaiting approval (status: %s)", n.Name, n.Status)
+	var replacement, hint string
+	err := tx.QueryRow(`
+		SELECT r.name FROM join_tokens t JOIN nodes r ON r.id = t.node_id
+		WHERE t.replaces = $1 AND r.status = 'awaiting_approval' ORDER BY r.joined_at DESC LIMIT 1`,
+		n.ID).Scan(&replacement)
+	switch {
+	case err == nil:
+		hint = "; to approve its replacement, run `beckon node approve " + replacement + " --code CODE`"
+	case !errors.Is(err, sql.ErrNoRows):
+		return fmt.Errorf("find replacement: %w", err)
+	}
+	return api.Errorf(api.NotAwaitingApproval,
+		"node %s is not awaiting approval (status: %s)%s", n.Name, n.Status, hint)
 }

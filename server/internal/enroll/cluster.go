@@ -176,7 +176,8 @@ func (s *Service) addHelmCommand(tx *store.Tx, res *api.CreatedJoinToken, replac
 	for i, arg := range args {
 		args[i] = shellWord(arg)
 	}
-	res.Command, res.Warnings = strings.Join(args, " "), s.kubeAgent.Warnings(install)
+	res.Command = strings.Join(args, " ")
+	res.Warnings = append(res.Warnings, s.kubeAgent.Warnings(install)...)
 
 	replaced, err := loadCluster(tx, replacedID)
 	if err != nil {

@@ -267,3 +267,56 @@ func TestRejoinUsesMostRecentScope(t *testing.T) {
 		wantScope(t, f.JoinWith(t, clusterToken(""), rebuilt), want)
 	})
 }
+
+func TestReplacementAdvice(t *testing.T) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		f.Reconfigure(func(c *wiring.Config) { c.AgentURL = "https://beckon.example:8443" })
+		wantText := func(err error, code api.Code, text string) {
+			t.Helper()
+			if !errors.Is(err, code) || !strings.Contains(err.Error(), text) {
+				t.Errorf("error = %v, want %s with %q", err, code, text)
+			}
+		}
+		for name, install := range map[string]*api.KubernetesInstall{"web": nil, "prod": {}} {
+			token := api.CreateJoinTokenRequest{Name: name, Labels: api.Labels{"a": "1", "b": "2"}, Kubernetes: install}
+			join := api.JoinRequest{Kind: token.Kind(), Tier: new(2)}
+			f.JoinWith(t, token, join)
+			_, err := f.Enroll.CreateToken(t.Context(), token)
+			wantText(err, api.NameTaken, "--replaces "+name)
+
+			token = api.CreateJoinTokenRequest{Replaces: name, Labels: api.Labels{"a": "3"}, Kubernetes: install}
+			if w := f.Token(t, token).Warnings; len(w) != 1 || !strings.Contains(w[0], "labels of "+name+": b=2;") {
+				t.Errorf("warnings = %q, want one about the label b=2", w)
+			}
+			next := f.JoinUnapproved(t, token, join)
+			_, err = f.Enroll.Approve(t.Context(), api.ApproveNodeRequest{Node: name, Code: "K7QF-2M9X"})
+			wantText(err, api.NotAwaitingApproval, "beckon node approve "+next.Name+" ")
+		}
+		_, err := f.Enroll.CreateToken(t.Context(), api.CreateJoinTokenRequest{Replaces: "prod"})
+		wantText(err, api.WrongNodeKind, "token create --kubernetes --replaces prod`")
+	})
+}
+
+func TestUsedTokenOfConnectedCluster(t *testing.T) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		req := clusterToken("")
+		req.Name, req.AutoApprove = "prod", true
+		token := f.Token(t, req)
+		join := func(machineID string) error {
+			req := clusterJoin()
+			req.Token, req.CSR = token.Token, servertest.CSR(t, servertest.Key(t))
+			req.MachineID = strings.Repeat(machineID, 64)
+			_, err := f.Enroll.Join(t.Context(), req)
+			return err
+		}
+		if err := join("c"); err != nil {
+			t.Fatal(err)
+		}
+		if err := join("c"); !errors.Is(err, api.MachineEnrolled) || !strings.Contains(err.Error(), "--replaces prod") {
+			t.Errorf("Join() of the same cluster = %v, want machine_already_enrolled with --replaces prod", err)
+		}
+		if err := join("d"); !errors.Is(err, api.TokenUsed) || strings.Contains(err.Error(), "token create") {
+			t.Errorf("Join() of another cluster = %v, want token_used without advice", err)
+		}
+	})
+}

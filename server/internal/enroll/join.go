@@ -40,6 +40,12 @@ func (s *Service) Join(ctx context.Context, req api.JoinRequest) (res api.JoinRe
 	if errors.Is(err, api.MachineEnrolled) {
 		s.recordDuplicateMachine(ctx, j.token.nodeID, err)
 	}
+	// A cluster's agent adds its own advice, which includes the name of its Helm release.
+	if req.Kind != api.NodeKindKubernetes &&
+		(errors.Is(err, api.TokenInvalid) || errors.Is(err, api.TokenUsed) || errors.Is(err, api.TokenExpired)) {
+		e := api.AsError(err)
+		err = api.Errorf(e.Code, "%s; create a new one with `beckon token create`", e.Detail)
+	}
 	return res, err
 }
 
@@ -87,7 +93,7 @@ func (j *joinAttempt) run(tx *store.Tx) (res api.JoinResponse, err error) {
 
 // tokenError returns an error for an unusable join token.
 func tokenError(code api.Code, problem string) error {
-	return api.Errorf(code, "join token %s; create a new one with `beckon token create`", problem)
+	return api.Errorf(code, "join token %s", problem)
 }
 
 // consumeToken loads the token and marks it used. retry is true if the same key
@@ -112,6 +118,12 @@ func (j *joinAttempt) consumeToken(tx *store.Tx) (retry bool, err error) {
 	case t.usedAt != 0 && t.usedKeyHash == keyHash && now-t.usedAt <= api.JoinRetryWindow.Milliseconds():
 		return true, j.nodes.CheckJoined(tx, t.nodeID)
 	case t.usedAt != 0:
+		// A reinstalled release has its old token, and a new one would only fail with this error.
+		if kind == api.NodeKindKubernetes && !t.allowMachineReuse {
+			if err := checkNotEnrolled(tx, j.req.MachineID, "", ""); err != nil {
+				return false, err
+			}
+		}
 		return false, tokenError(api.TokenUsed, "was used at "+formatTime(t.usedAt))
 	case t.revokedAt != 0:
 		return false, tokenError(api.TokenInvalid, "was revoked")
@@ -119,7 +131,7 @@ func (j *joinAttempt) consumeToken(tx *store.Tx) (retry bool, err error) {
 		return false, tokenError(api.TokenExpired, "expired at "+formatTime(t.expiresAt))
 	case kind != t.kind:
 		return false, api.Errorf(api.WrongNodeKind, "this join token is for a %s, not a %s; %s",
-			kindNames[t.kind], kindNames[kind], tokenHint(kind))
+			kindNames[t.kind], kindNames[kind], tokenHint(kind, ""))
 	}
 	updated, err := tx.ExecAffected(`
 		UPDATE join_tokens SET used_at = $2, used_key = $3 WHERE id = $1 AND used_at = 0`,
@@ -218,9 +230,8 @@ func checkNotEnrolled(tx *store.Tx, machineID, priorNodeID, replacedID string) e
 	}
 	if kind == api.NodeKindKubernetes {
 		return api.Errorf(api.MachineEnrolled,
-			"this cluster is already connected as %s (%s); to join it again, run the command from "+
-				"`beckon token create --kubernetes --replaces %[1]s`; a second agent in one cluster needs a "+
-				"token with --allow-machine-reuse", name, id)
+			"this cluster is already connected as %s; to reconnect it, run the command that "+
+				"`beckon token create --kubernetes --replaces %[1]s` prints", name)
 	}
 	return api.Errorf(api.MachineEnrolled,
 		"this machine is already enrolled as node %s (%s); to join it again, use a token from "+

@@ -63,8 +63,8 @@ func (s *Service) CreateToken(
 	})
 	if s.store.IsUniqueViolation(err) && req.Name != "" {
 		err = api.Errorf(api.NameTaken,
-			"a node named %q already exists; choose another name, or revoke that node or its unused join token",
-			req.Name).WithCause(err)
+			"a node named %q already exists; choose another name, revoke that node or its unused join token, "+
+				"or join it again with --replaces %[1]s instead of --name", req.Name).WithCause(err)
 	}
 	return res, err
 }
@@ -102,6 +102,9 @@ func (s *Service) ReissueToken(ctx context.Context, first api.CreatedJoinToken) 
 // addCommands adds the server's URL and the commands that use the token to res.
 func (s *Service) addCommands(tx *store.Tx, res *api.CreatedJoinToken, replacedID string) (err error) {
 	res.URL = s.agentURL
+	if res.Warnings, err = labelWarnings(tx, res.NodeID, replacedID); err != nil {
+		return err
+	}
 	if res.Kubernetes != nil {
 		return s.addHelmCommand(tx, res, replacedID)
 	}
@@ -109,6 +112,29 @@ func (s *Service) addCommands(tx *store.Tx, res *api.CreatedJoinToken, replacedI
 	res.Command = "beckon-agent join " + flags
 	res.InstallCommand, err = s.releases.InstallCommand(tx, flags, res.ExpiresAt)
 	return err
+}
+
+// labelWarnings reports the labels of the replaced node that the new one lacks. Labels
+// are not inherited, because they can grant secrets and SSH access.
+func labelWarnings(tx *store.Tx, id, replacedID string) ([]string, error) {
+	if replacedID == "" {
+		return nil, nil
+	}
+	replaced, err := node.Find(tx, replacedID)
+	if errors.Is(err, api.NotFound) { // purged before the token was reissued
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	n, err := node.Find(tx, id)
+	for key := range n.Labels {
+		delete(replaced.Labels, key)
+	}
+	if err != nil || len(replaced.Labels) == 0 {
+		return nil, err
+	}
+	return []string{fmt.Sprintf("the replacement does not inherit these labels of %s: %s; "+
+		"create the token with --label, or run `beckon node label` after the join", replaced.Name, replaced.Labels)}, nil
 }
 
 var plainWord = regexp.MustCompile(`^[\w:/.@+=-]+$`)
@@ -132,7 +158,7 @@ func resolveReplaced(tx *store.Tx, ref string, kind api.NodeKind) (string, error
 	case err != nil:
 	case n.Kind != kind:
 		err = api.Errorf(api.WrongNodeKind, "%s is a %s and can only be replaced by one; %s",
-			n.Name, kindNames[n.Kind], tokenHint(n.Kind))
+			n.Name, kindNames[n.Kind], tokenHint(n.Kind, " --replaces "+ref))
 	case n.Status == api.StatusPending, n.Status == api.StatusAwaiting:
 		err = api.Errorf(api.NodeInactive,
 			"node %s has status %s; a node that was never active cannot be replaced", n.Name, n.Status)
@@ -142,10 +168,10 @@ func resolveReplaced(tx *store.Tx, ref string, kind api.NodeKind) (string, error
 
 var kindNames = map[api.NodeKind]string{api.NodeKindMachine: "machine", api.NodeKindKubernetes: "Kubernetes cluster"}
 
-// tokenHint explains how to get a token for a kind of node.
-func tokenHint(kind api.NodeKind) string {
+// tokenHint explains how to get a token for a kind of node. flags is appended to the command.
+func tokenHint(kind api.NodeKind, flags string) string {
 	if kind == api.NodeKindKubernetes {
-		return "create a token with `beckon token create --kubernetes`"
+		return "create a token with `beckon token create --kubernetes" + flags + "`"
 	}
 	return "create a token without --kubernetes"
 }
