@@ -14,9 +14,13 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// Timeout limits an operation on the Kubernetes API. It is short because a heartbeat
+// Timeout limits a read from the Kubernetes API. It is short because a heartbeat
 // may be waiting for the result.
 const Timeout = 5 * time.Second
+
+// WriteTimeout limits a write, which also passes through admission control. It allows
+// for a mutating and a validating webhook that both reach their default timeout of 10s.
+const WriteTimeout = 25 * time.Second
 
 // Client makes the agent's requests that are not part of the inventory.
 type Client struct {

@@ -49,7 +49,7 @@ type Store struct {
 // It returns [ErrUnreadable] or an error of the Kubernetes API.
 func Open(ctx context.Context, client *kubeapi.Client, namespace, name string) (*Store, error) {
 	s := &Store{ctx: ctx, secrets: client.Secrets(namespace), name: name, path: namespace + "/" + name}
-	ctx, cancel := context.WithTimeout(ctx, kubeapi.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, kubeapi.WriteTimeout)
 	defer cancel()
 	secret, stored, err := s.read(ctx)
 	if err != nil {
@@ -82,10 +82,10 @@ func (s *Store) State() State {
 // fails, [Store.State] does not change. It returns [ErrSuperseded] or an error of the
 // Kubernetes API.
 func (s *Store) Update(change func(*State)) error {
-	ctx, cancel := context.WithTimeout(s.ctx, kubeapi.Timeout)
-	defer cancel()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	ctx, cancel := context.WithTimeout(s.ctx, kubeapi.WriteTimeout)
+	defer cancel()
 	next := s.state
 	change(&next)
 	for attempt := 1; ; attempt++ {

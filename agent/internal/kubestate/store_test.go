@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/kubeapi"
@@ -213,4 +214,19 @@ func TestUnreadableStateIsNotReplaced(t *testing.T) {
 			t.Errorf("Open(%s) = %v, want ErrUnreadable and no change", data, err)
 		}
 	}
+}
+
+func TestWritesOutlastAdmissionWebhooks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := fixture{t, kubetest.NewInMemory(t)}
+		f.server.Apply(kubetest.Secret("default", "identity"))
+		f.server.Intercept(func(r kubetest.Request) int {
+			if r.Verb == "update" {
+				time.Sleep(20 * time.Second) // two webhooks time out and are ignored
+			}
+			return 0
+		})
+		_, err := f.open().JoinKey("token")
+		f.must(err)
+	})
 }
