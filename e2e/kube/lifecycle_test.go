@@ -248,6 +248,8 @@ func TestAppsAreNeverScheduled(t *testing.T) {
 		_, err := cluster.Call(f.server, api.DeployApp, api.DeployAppRequest{App: name, AppDefinition: app})
 		if !errors.Is(err, api.WrongNodeKind) && !errors.Is(err, api.NoNodeMatches) {
 			t.Errorf("deploy %s: error = %v, want wrong_node_kind or no_node_matches", name, err)
+		} else if !strings.Contains(err.Error(), "Kubernetes cluster") {
+			t.Errorf("deploy %s: error = %v, want it to explain that clusters do not run apps", name, err)
 		}
 	}
 	_, err := cluster.Call(f.server, api.SendCommand, api.SendCommandRequest{

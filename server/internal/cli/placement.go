@@ -140,6 +140,6 @@ func placementCommand() *urfave.Command {
 			}
 			return []string{cmp.Or(p.Node, p.NodeID), selected, formatNonzero(p.Revision), p.Reason}
 		},
-		emptyMessage: "no active nodes; add one with: beckon token create --name NODE",
+		emptyMessage: "no active machines; add one with: beckon token create --name NODE",
 	}.appCommand("placement")
 }

@@ -199,3 +199,13 @@ func TestHelloStoresInstallation(t *testing.T) {
 		}
 	})
 }
+
+func TestClusterHasNoMetrics(t *testing.T) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		f.JoinCluster(t, "prod", 2)
+		_, err := f.History.Node(t.Context(), api.NodeMetricsRequest{Node: "prod"})
+		if !errors.Is(err, api.NotFound) || !strings.Contains(err.Error(), "reports no metrics") {
+			t.Errorf("History.Node() = %v, want not_found with the reason", err)
+		}
+	})
+}

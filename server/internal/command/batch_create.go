@@ -82,7 +82,7 @@ func noMatchError(req api.CreateBatchRequest) error {
 	if len(req.Labels) > 0 {
 		criteria = append(criteria, fmt.Sprintf("all of the labels %s", req.Labels))
 	}
-	return api.Errorf(api.NoNodeMatches, "no active node has %s", strings.Join(criteria, " and "))
+	return api.Errorf(api.NoNodeMatches, "no active machine has %s", strings.Join(criteria, " and "))
 }
 
 // matchingNodes returns the active machines that have the labels.

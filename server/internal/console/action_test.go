@@ -368,6 +368,7 @@ func (a *actionTester) testRecovery() {
 	a.expectText("/recovery", "No orphans")
 	a.do("/recovery", "fleet/resume")
 	a.expectText("/", "Needs attention 1 node offline")
+	a.expectText("/", "pod in a Kubernetes cluster")
 }
 
 func TestBulkActions(t *testing.T) {

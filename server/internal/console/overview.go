@@ -124,7 +124,7 @@ func needsAttention(
 			"Review the differences, then resume.", "/recovery")
 	}
 	addNodes(severityError, fleet.Nodes[api.Offline], string(api.Offline),
-		"Check power, the network and the agent service.")
+		"Check power, the network and the agent service, or the agent's pod in a Kubernetes cluster.")
 	for _, a := range alerts {
 		switch {
 		case a.Kind == api.AlertBuildFailed:

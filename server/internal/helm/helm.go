@@ -27,7 +27,7 @@ type Source struct {
 	repository  string
 	tag, digest string // if both are empty, the chart selects its own version
 
-	unpublished bool // a default location that has no files for this build
+	missingFlags []string // server flags whose default location has no files for this build
 }
 
 // devVersion matches the versions of builds that were not made from a release tag.
@@ -41,7 +41,14 @@ var devVersion = regexp.MustCompile(`^0\.0\.0-dev|-\d+-g[0-9a-f]+$|-dirty$`)
 // REPOSITORY[:TAG][@DIGEST].
 func ParseSource(chart, image, version string) (s Source, err error) {
 	chart, image = cmp.Or(chart, DefaultChart), cmp.Or(image, DefaultImage)
-	s.unpublished = devVersion.MatchString(version) && (chart == DefaultChart || image == DefaultImage)
+	if devVersion.MatchString(version) {
+		if chart == DefaultChart {
+			s.missingFlags = append(s.missingFlags, "--kube-agent-chart")
+		}
+		if image == DefaultImage {
+			s.missingFlags = append(s.missingFlags, "--kube-agent-image")
+		}
+	}
 	if s.chart, s.chartVersion, err = parseChart(chart, version); err != nil {
 		return Source{}, err
 	}
@@ -132,11 +139,15 @@ func (s Source) Command(in Install) []string {
 	return args
 }
 
-// Warnings returns the known reasons why the command for in will not work.
+// Warnings returns the known reasons why the command for in will not work or is unsafe.
 func (s Source) Warnings(in Install) (warnings []string) {
-	if s.unpublished {
+	if len(s.missingFlags) > 0 {
 		warnings = append(warnings, "this server is a development build, for which no chart or image is published; "+
-			"build them with `make release`, and start the server with --kube-agent-chart and --kube-agent-image")
+			"build them with `make release`, and start the server with "+strings.Join(s.missingFlags, " and "))
+	}
+	if in.Namespace == "default" || strings.HasPrefix(in.Namespace, "kube-") {
+		warnings = append(warnings, fmt.Sprintf("anyone who can read Secrets in the shared namespace %s can "+
+			"impersonate the agent; give it a namespace of its own", in.Namespace))
 	}
 	if u, err := url.Parse(in.ServerURL); err == nil && isLoopback(u.Hostname()) {
 		warnings = append(warnings, fmt.Sprintf("a pod cannot reach the server at %s; "+

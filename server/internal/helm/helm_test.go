@@ -95,17 +95,22 @@ func TestParseSourceRejectsInvalidReferences(t *testing.T) {
 }
 
 func TestWarnings(t *testing.T) {
-	for _, tc := range []struct{ chart, image, version, url, want string }{
+	for _, tc := range []struct{ chart, image, version, url, namespace, want string }{
 		{version: "1.2.3"},
 		{version: "1.2.3-rc.1"},
 		{version: "0.0.0-dev+abc", want: "development build"},
 		{version: "1.2.3-4-g0123abc", want: "development build"},
-		{version: "1.2.3-dirty", chart: "./chart", want: "development build"},
+		{version: "1.2.3-dirty", chart: "./chart", want: "with --kube-agent-image"},
+		{version: "0.0.0-dev", want: "with --kube-agent-chart and --kube-agent-image"},
+		{version: "1.2.3", namespace: "kube-system", want: "namespace of its own"},
 		{version: "0.0.0-dev", chart: "./chart", image: "r.test/agent:dev"},
 		{version: "1.2.3", url: "https://localhost:8443", want: "--agent-url"},
 		{version: "1.2.3", url: "https://[::1]:8443", want: "--agent-url"},
 	} {
 		in := install
+		if tc.namespace != "" {
+			in.Namespace = tc.namespace
+		}
 		if tc.url != "" {
 			in.ServerURL = tc.url
 		}

@@ -24,6 +24,9 @@ func (s *Service) Node(ctx context.Context, req api.NodeMetricsRequest) (res api
 	if err != nil {
 		return res, err
 	}
+	if n.Kind == api.NodeKindKubernetes {
+		return res, api.Errorf(api.NotFound, "%s is a Kubernetes cluster, which reports no metrics", n.Name)
+	}
 	ids := []string{n.ID}
 	buffers := s.copyBuffers(ids)
 	err = s.store.View(ctx, func(tx *store.Tx) error {

@@ -2,6 +2,7 @@ package rest
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"errors"
 	"io"
@@ -56,7 +57,8 @@ func parseQuery(r *http.Request, strict bool, known []string) (url.Values, error
 	for name, values := range query {
 		switch isKnown := slices.Contains(known, name); {
 		case !isKnown && strict:
-			return nil, api.Errorf(api.Invalid, "unknown query parameter %q", name)
+			return nil, api.Errorf(api.Invalid, "unknown query parameter %q (valid: %s)",
+				name, cmp.Or(strings.Join(known, ", "), "none"))
 		case isKnown && len(values) > 1:
 			return nil, api.Errorf(api.Invalid, "duplicate query parameter %q", name)
 		}

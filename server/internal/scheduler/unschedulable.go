@@ -32,9 +32,11 @@ func Unschedulable(app App, decisions []Decision) error {
 	case p.Node != "":
 		return api.Errorf(api.NoNodeMatches, "there is no active node %q", p.Node)
 	case len(p.Labels) > 0:
-		return api.Errorf(api.NoNodeMatches, "no active node has all of the labels %s", p.Labels)
+		return api.Errorf(api.NoNodeMatches,
+			"no active machine has all of the labels %s (Kubernetes clusters do not run apps)", p.Labels)
 	}
-	return api.Errorf(api.NoNodeMatches, "there are no active nodes; join one first")
+	return api.Errorf(api.NoNodeMatches,
+		"there are no active machines; join one first (Kubernetes clusters do not run apps)")
 }
 
 // Summarize formats node names by reason as text of bounded length.

@@ -102,7 +102,7 @@ func (s *Service) plan(tx *store.Tx, req api.UpgradeAgentsRequest) (p plan, err 
 		return p, err
 	}
 	if len(nodes) == 0 {
-		return p, api.Errorf(api.NoNodeMatches, "no active node matches; see `beckon node list`")
+		return p, api.Errorf(api.NoNodeMatches, "no active machine matches; see `beckon node list`")
 	}
 	p = newPlan(target{version: version, binaries: binaries}, nodes)
 	if len(p.skipped) == len(nodes) {
