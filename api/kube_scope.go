@@ -9,7 +9,7 @@ import (
 // Access tiers of a Kubernetes cluster. All are read-only. The Helm chart grants the
 // matching RBAC rules. See PROTOCOL.md, "Kubernetes clusters".
 const (
-	KubeTierIdentity       = 0 // the cluster's ID and version
+	KubeTierIdentity       = 0 // the cluster's UID and version
 	KubeTierInfrastructure = 1 // adds nodes, storage classes and ingress classes
 	KubeTierWorkloads      = 2 // adds namespaces and the resources in them
 )

@@ -16,7 +16,7 @@ join:
 
 access:
   # What the agent may read. The server can lower the tier but cannot raise it.
-  #   0: the cluster's ID and version
+  #   0: the cluster's UID and version
   #   1: adds nodes, storage classes and ingress classes
   #   2: adds namespaces, workloads, pods, services, ingresses and volume claims
   tier: 2

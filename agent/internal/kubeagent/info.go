@@ -51,7 +51,7 @@ func (c *clusterInfo) refresh(ctx context.Context) {
 	version, versionErr := c.kube.Version(ctx)
 	err := cmp.Or(uidErr, versionErr)
 	if err != nil && !c.failing && ctx.Err() == nil {
-		c.log.Warn("cannot read the cluster's ID or version; retrying", "err", err)
+		c.log.Warn("cannot read the cluster's UID or version; retrying", "err", err)
 	}
 	c.failing = err != nil
 

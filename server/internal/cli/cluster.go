@@ -14,7 +14,7 @@ import (
 )
 
 const kubeTierHelp = `Access tiers are read-only:
-  0  the cluster's ID and version
+  0  the cluster's UID and version
   1  adds Kubernetes nodes, storage classes and ingress classes
   2  adds namespaces, workloads, pods, services, ingresses and volume claims`
 
@@ -103,9 +103,6 @@ func clusterFields(inv *invocation, c api.Cluster) []field {
 		{"helm release", info.Release},
 		{"helm namespace", info.Namespace},
 	}
-	if c.Status == api.StatusPending {
-		return fields // the agent has not reported its tier yet
-	}
 	fields = append(fields, scopeFields(c)...)
 	fields = append(fields,
 		field{"inventory", string(c.Inventory.State)},
@@ -126,9 +123,13 @@ func scopeFields(c api.Cluster) []field {
 	} else if c.Status != api.StatusActive {
 		applied = placeholder
 	}
+	tier, maxTier := kubeformat.Tier(c.Scope.Tier), fmt.Sprintf("%d, set by the Helm release", c.MaxTier)
+	if c.Status == api.StatusPending { // the agent has not reported its tier yet
+		tier, maxTier = placeholder, placeholder
+	}
 	return []field{
-		{"tier", kubeformat.Tier(c.Scope.Tier)},
-		{"max tier", fmt.Sprintf("%d, set by the Helm release", c.MaxTier)},
+		{"tier", tier},
+		{"max tier", maxTier},
 		{"paused collectors", cmp.Or(joinCollectors(c.Scope.PausedCollectors), "none")},
 		{"excluded namespaces", cmp.Or(strings.Join(c.Scope.ExcludedNamespaces, ", "), "none")},
 		{"scope applied", applied},

@@ -28,6 +28,7 @@ date. In JSON output, check that inventory.state is "current".`,
 			&urfave.StringFlag{
 				Name: "namespace", Aliases: []string{"n"}, Usage: "Filter by `NAMESPACE` (default: all namespaces)",
 			},
+			&urfave.BoolFlag{Name: "all-namespaces", Aliases: []string{"A"}, Usage: "List all namespaces (the default)"},
 			&urfave.StringFlag{Name: "search", Usage: "Filter by `TEXT` in the name, ignoring case"},
 		}, pageFlags()...),
 		Action: apiAction(listClusterResources),
@@ -35,10 +36,13 @@ date. In JSON output, check that inventory.state is "current".`,
 }
 
 func listClusterResources(ctx context.Context, inv *invocation) (err error) {
+	if inv.Bool("all-namespaces") && inv.IsSet("namespace") {
+		return cmdline.Usagef("specify at most one of --namespace and --all-namespaces")
+	}
 	var kind api.KubeKind
 	if inv.NArg() > 1 {
-		if kind, err = api.ParseKubeKind(inv.Args().Get(1)); err != nil {
-			return cmdline.Usagef("%s", api.AsError(err).Detail)
+		if kind, err = parseKindArg(inv.Args().Get(1)); err != nil {
+			return err
 		}
 	}
 	limit, err := inv.limit()
@@ -65,6 +69,27 @@ func listClusterResources(ctx context.Context, inv *invocation) (err error) {
 		defer inv.warnAboutInventory(c)
 		return resources.printTable(inv, page)
 	})
+}
+
+// parseKindArg accepts the name of a kind, or of a collector that has only one kind.
+func parseKindArg(name string) (kind api.KubeKind, err error) {
+	var resources []string
+	for _, info := range api.KubeKinds() {
+		if string(info.Collector) == name {
+			kind, resources = info.Kind, append(resources, info.Resource)
+		}
+	}
+	switch {
+	case len(resources) > 1:
+		return "", cmdline.Usagef("the %s collector has several kinds; specify one of %s",
+			name, strings.Join(resources, ", "))
+	case len(resources) == 1:
+		return kind, nil
+	}
+	if kind, err = api.ParseKubeKind(name); err != nil {
+		return "", cmdline.Usagef("%s", api.AsError(err).Detail)
+	}
+	return kind, nil
 }
 
 // newResourceList returns the list of one kind, or of all kinds if kind is empty.

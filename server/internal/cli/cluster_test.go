@@ -100,6 +100,12 @@ func TestClusterResources(t *testing.T) {
 		"warning: the inventory may be out of date"))
 	_, out, _ = f.run("cluster resources prod pods -o json")
 	checkContains(t, out, `"items": []`, `"state": "stale"`)
+	f.run("cluster resources prod volumeclaims -A")
+	checkContains(t, f.lastRequest(), "kind=PersistentVolumeClaim")
+	_, _, errOut = f.run("cluster resources prod workloads")
+	checkContains(t, errOut, "specify one of deployments, statefulsets, daemonsets, jobs, cronjobs")
+	_, _, errOut = f.run("cluster resources prod pods -A -n shop")
+	checkContains(t, errOut, "at most one of")
 	code, _, errOut = f.run("cluster resources prod secrets")
 	if code != 2 || !strings.Contains(errOut, "unknown kind") {
 		t.Errorf("unknown kind: exit %d, %s", code, errOut)
@@ -123,7 +129,8 @@ func TestUpdateCluster(t *testing.T) {
 			api.InventoryScope{Tier: 2, PausedCollectors: []api.Collector{api.CollectorServices}}, "nothing",
 		},
 		{
-			"--tier 2 --resume pods --include-namespace a", `{"tier":2,"resume":["pods"],"include_namespaces":["a"]}`,
+			"--tier 2 --resume pods,nodes --include-namespace a,b",
+			`{"tier":2,"resume":["pods","nodes"],"include_namespaces":["a","b"]}`,
 			api.InventoryScope{Tier: 2}, "",
 		},
 	} {
@@ -139,6 +146,32 @@ func TestUpdateCluster(t *testing.T) {
 			t.Errorf("%s: deleted %q, want %q", tt.flags, got, tt.deleted)
 		}
 	}
+}
+
+func TestPendingClusterHasNoTier(t *testing.T) {
+	f := newFakeServer(t)
+	c := api.Cluster{ID: "c1", Name: "prod", Status: api.StatusPending}
+	c.Scope.ExcludedNamespaces = []string{"hr"}
+	stub(f, api.GetCluster, c)
+	stub(f, api.UpdateCluster, c)
+	for _, line := range []string{"cluster update prod --exclude-namespace hr", "cluster show prod"} {
+		_, out, _ := f.run(line)
+		checkContains(t, strings.Join(strings.Fields(out), " "), " tier: - max tier: - ", "excluded namespaces: hr")
+	}
+}
+
+func TestFleetDiffShowsRestoredScopes(t *testing.T) {
+	f := newFakeServer(t)
+	second := prodCluster()
+	second.ID, second.Name, second.Scope.ExcludedNamespaces = "c2", "test", []string{"hr"}
+	stub(f, api.GetFleet, api.Fleet{Paused: true})
+	stub(f, api.ListDifferences, api.Page[api.Difference]{})
+	stub(f, api.ListClusters, api.Page[api.Cluster]{Items: []api.Cluster{prodCluster()}, Next: "x"},
+		api.Page[api.Cluster]{Items: []api.Cluster{second}})
+	_, _, errOut := f.run("fleet diff")
+	checkContains(t, errOut,
+		"cluster prod (c1) will resume collecting at tier 2; paused collectors: none; excluded namespaces: none",
+		"cluster test (c2) will resume collecting at tier 2; paused collectors: none; excluded namespaces: hr")
 }
 
 func TestNodeCommandsOnCluster(t *testing.T) {

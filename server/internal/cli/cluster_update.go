@@ -18,7 +18,8 @@ func updateClusterCommand() *urfave.Command {
 resources that are no longer collected. Nothing changes in the cluster itself.
 
 The collectors are nodes, storageclasses, ingressclasses, namespaces, workloads, pods,
-services, ingresses and volumeclaims.
+services, ingresses and volumeclaims. To name several collectors or namespaces, repeat
+the option or separate them with commas.
 
 ` + kubeTierHelp,
 		ArgsUsage: "CLUSTER",
@@ -51,8 +52,8 @@ func updateCluster(ctx context.Context, inv *invocation) error {
 	req := api.UpdateClusterRequest{
 		WriteOptions: writeOptions(0), Cluster: before.Value.ID,
 		Pause: inv.collectors("pause"), Resume: inv.collectors("resume"),
-		ExcludeNamespaces: inv.StringSlice("exclude-namespace"),
-		IncludeNamespaces: inv.StringSlice("include-namespace"),
+		ExcludeNamespaces: inv.commaSeparated("exclude-namespace"),
+		IncludeNamespaces: inv.commaSeparated("include-namespace"),
 	}
 	if inv.IsSet("tier") {
 		req.Tier = new(inv.Int("tier"))
@@ -75,10 +76,18 @@ func updateCluster(ctx context.Context, inv *invocation) error {
 }
 
 func (inv *invocation) collectors(flag string) (collectors []api.Collector) {
-	for _, name := range inv.StringSlice(flag) {
+	for _, name := range inv.commaSeparated(flag) {
 		collectors = append(collectors, api.Collector(name))
 	}
 	return collectors
+}
+
+// commaSeparated returns the values of a repeatable flag, split at commas.
+func (inv *invocation) commaSeparated(flag string) (values []string) {
+	for _, value := range inv.StringSlice(flag) {
+		values = append(values, strings.Split(value, ",")...)
+	}
+	return values
 }
 
 // deletedResources counts what the server deleted when the scope changed, and reports
