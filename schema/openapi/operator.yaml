@@ -981,7 +981,8 @@ paths:
       description: PutNodeSettings replaces a node's settings and notifies the node
         immediately. The ConfigApplied condition shows when they have been applied.
         It fails with tier_too_low if the tier exceeds the one set at join time, and
-        with wrong_node_kind if a machine is given settings that apply only to clusters.
+        with wrong_node_kind if a machine is given settings for clusters. A cluster
+        keeps its scope, which only UpdateCluster changes; a different one is invalid.
       security:
         - operatorToken:
             - admin
