@@ -348,6 +348,7 @@ func (a *actionTester) testCommands(web2 *simcluster.Agent) {
 }
 
 func (a *actionTester) testRecovery() {
+	cluster := joinCluster(a.sc, "restored", true)
 	backup := a.sc.Backup()
 	a.sc.Deploy("blog", "web:1")
 	a.sc.Deploy("wiki", "web:1")
@@ -356,6 +357,8 @@ func (a *actionTester) testRecovery() {
 	waitForAgents()
 	a.admin, a.reader = signIn(a.sc, a.sc.Token), signInWithScope(a.sc, "reader-2", api.ScopeRead)
 	a.expectText("/", "paused after a restore")
+	a.expectText("/recovery", "will resume collecting at tier 2")
+	simcluster.Must(a.sc, api.DeleteNode, api.DeleteNodeRequest{Node: cluster.ID})
 
 	batch := a.firstLink("/batches", "/batches/")
 	a.do(batch, "batch/resume")

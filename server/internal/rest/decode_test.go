@@ -107,7 +107,7 @@ func TestOnlyStrictRouterRejectsUnknownNames(t *testing.T) {
 		{"POST", "/body", `{"list": [{}, {"more": 1}]}`, `"list.1.more"`},
 		{"POST", "/body?dry_run=1", `{}`, `"dry_run"`},
 		{"GET", "/things/1?limit=1&lmit=2", ``, `"lmit"`},
-		{"GET", "/things/1?Limit=1", ``, `"Limit"`},
+		{"GET", "/things/1?Limit=1", ``, `"Limit" (valid: limit, word`},
 	} {
 		resp, problem := strict.send(t, c.method, c.target, strings.NewReader(c.body), nil)
 		if resp.StatusCode != 400 || problem.Code != api.Invalid || !strings.Contains(problem.Detail, c.wantField) {
