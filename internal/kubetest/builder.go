@@ -33,8 +33,7 @@ func applied(kind, namespace, name string, fields Object) Object {
 		o.Set(field, value)
 	}
 	manifest := o.Clone().Set("status", nil)
-	o.Get("metadata.annotations").(map[string]any)["kubectl.kubernetes.io/last-applied-configuration"] =
-		string(encode(manifest))
+	o.Get("metadata.annotations").(map[string]any)["kubectl.kubernetes.io/last-applied-configuration"] = string(encode(manifest))
 	return o.Set("metadata.managedFields", []Object{{
 		"manager": "kubectl-client-side-apply", "operation": "Update", "apiVersion": o["apiVersion"],
 		"time": timestamp, "fieldsType": "FieldsV1", "fieldsV1": fieldSet(map[string]any(manifest)),

@@ -122,16 +122,19 @@ func TestUpdateCluster(t *testing.T) {
 	}{
 		{
 			"--exclude-namespace hr", `{"exclude_namespaces":["hr"]}`,
-			api.InventoryScope{Tier: 2, ExcludedNamespaces: []string{"hr"}}, "1 deployment, 5 pods",
+			api.InventoryScope{Tier: 2, ExcludedNamespaces: []string{"hr"}},
+			"1 deployment, 5 pods",
 		},
 		{
 			"--pause services", `{"pause":["services"]}`,
-			api.InventoryScope{Tier: 2, PausedCollectors: []api.Collector{api.CollectorServices}}, "nothing",
+			api.InventoryScope{Tier: 2, PausedCollectors: []api.Collector{api.CollectorServices}},
+			"nothing",
 		},
 		{
 			"--tier 2 --resume pods,nodes --include-namespace a,b",
 			`{"tier":2,"resume":["pods","nodes"],"include_namespaces":["a","b"]}`,
-			api.InventoryScope{Tier: 2}, "",
+			api.InventoryScope{Tier: 2},
+			"",
 		},
 	} {
 		f := newFakeServer(t)

@@ -46,14 +46,20 @@ func Cells(kind api.KubeKind, r api.KubeResource) []Cell {
 	case api.KubeKindNode:
 		n := orZero(r.Node)
 		return []Cell{
-			status, {"Roles", join(n.Roles)}, {"Version", n.KubeletVersion}, {"Internal IP", n.InternalIP},
-			{"CPU", cores(n.CPUMillis)}, {"Memory", quantity(n.MemBytes)},
+			status,
+			{"Roles", join(n.Roles)},
+			{"Version", n.KubeletVersion},
+			{"Internal IP", n.InternalIP},
+			{"CPU", cores(n.CPUMillis)},
+			{"Memory", quantity(n.MemBytes)},
 		}
 	case api.KubeKindStorageClass:
 		c := orZero(r.StorageClass)
 		return []Cell{
-			{"Provisioner", c.Provisioner}, {"Reclaim policy", c.ReclaimPolicy},
-			{"Binding mode", c.VolumeBindingMode}, {"Default", yesNo(c.Default)},
+			{"Provisioner", c.Provisioner},
+			{"Reclaim policy", c.ReclaimPolicy},
+			{"Binding mode", c.VolumeBindingMode},
+			{"Default", yesNo(c.Default)},
 		}
 	case api.KubeKindIngressClass:
 		c := orZero(r.IngressClass)
@@ -69,7 +75,9 @@ func Cells(kind api.KubeKind, r api.KubeResource) []Cell {
 	case api.KubeKindService:
 		s := orZero(r.Service)
 		return []Cell{
-			{"Type", s.Type}, {"Cluster IP", s.ClusterIP}, {"External address", join(s.ExternalAddresses)},
+			{"Type", s.Type},
+			{"Cluster IP", s.ClusterIP},
+			{"External address", join(s.ExternalAddresses)},
 			{"Ports", join(s.Ports)},
 		}
 	case api.KubeKindIngress:
@@ -80,7 +88,9 @@ func Cells(kind api.KubeKind, r api.KubeResource) []Cell {
 	case api.KubeKindVolumeClaim:
 		c := orZero(r.VolumeClaim)
 		return []Cell{
-			status, {"Size", quantity(c.SizeBytes)}, {"Access modes", join(c.AccessModes)},
+			status,
+			{"Size", quantity(c.SizeBytes)},
+			{"Access modes", join(c.AccessModes)},
 			{"Storage class", c.StorageClass},
 		}
 	}
@@ -96,8 +106,10 @@ func podCells(p api.KubePod) []Cell {
 		}
 	}
 	return []Cell{
-		{"Ready", fraction(ready, len(p.Containers))}, {"Restarts", strconv.Itoa(restarts)},
-		{"Node", p.Node}, {"IP", p.IP},
+		{"Ready", fraction(ready, len(p.Containers))},
+		{"Restarts", strconv.Itoa(restarts)},
+		{"Node", p.Node},
+		{"IP", p.IP},
 	}
 }
 
