@@ -81,6 +81,14 @@ func (f *fixture) restartAgent(r release) {
 	}
 	link(f.t, r.dir, f.Server.BinDir, "beckon-agent")
 	f.Node.Start("")
+	// Until the new process reports its health, the server shows the features of the
+	// previous one.
+	wait.For(f.t, "the isolation self-check", func() error {
+		if !strings.Contains(f.Node.Process.Stderr(), "the isolation self-check passed") {
+			return errors.New("the agent has not logged its result")
+		}
+		return nil
+	})
 	f.waitForAgent(r)
 }
 
