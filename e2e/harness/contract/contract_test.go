@@ -28,7 +28,7 @@ func (rec *errorRecorder) Errorf(format string, args ...any) {
 const (
 	jsonType    = "application/json"
 	problemType = "application/problem+json"
-	created     = `{"id": "jtk_1", "node_id": "node_1", "node": "web-1", "state": "unused",
+	created     = `{"id": "jtk_1", "node_id": "node_1", "node": "web-1", "kind": "machine", "state": "unused",
 		"created_at": "2026-11-30T09:00:00Z", "expires_at": "2026-11-30T10:00:00Z",
 		"token": "bkn_join_x", "ca_sha256": "00", "url": "https://s", "command": "c", "auto_approve": false}`
 	notFound = `{"type": "/problems/not_found", "title": "Not Found", "status": 404,
