@@ -23,7 +23,7 @@ func allActions() map[string]anyAction {
 		nodeActions, connectActions, appActions, editorActions, rolloutActions, commandActions,
 		recoveryActions, secretActions, accessActions, tokenActions, alertActions, settingsActions, ingressActions,
 		databaseActions, backupActions, buildActions, gitActions, imageActions, upgradeActions, meshActions,
-		clusterActions,
+		clusterActions, volumeActions, scheduleActions,
 	} {
 		maps.Copy(all, group)
 	}

@@ -86,12 +86,6 @@ func loadPlacement(r *request) placementPage {
 	return placementPage{loadAppHeader(r), get(r, api.ListPlacement, req)}
 }
 
-func loadVolumes(r *request) api.Page[api.Volume] {
-	return get(r, api.ListVolumes, api.ListVolumesRequest{
-		PageRequest: r.pageRequest(), App: r.FormValue("app"), Node: r.FormValue("node"),
-	})
-}
-
 var appActions = map[string]anyAction{
 	"app/start":   lifecycleAction(api.StartApp, "Start", "Stopped services start again.", false),
 	"app/restart": lifecycleAction(api.RestartApp, "Restart", "The services will be briefly unavailable.", false),
@@ -123,12 +117,6 @@ var appActions = map[string]anyAction{
 			return api.DeleteAppRequest{App: v.String("app"), Volumes: v.Bool("volumes")}
 		},
 		redirect: func(api.AppCommands) string { return "/apps" },
-	},
-	"volume/delete": action[api.DeleteVolumeRequest, api.AppCommands]{
-		endpoint: api.DeleteVolume, destructive: true, redirect: commandsURL,
-		label: "Delete", title: "Delete volume $name of $app on $node?", message: "Deletion queued",
-		help:  "Its data is lost permanently.",
-		build: func(v *form.Values) api.DeleteVolumeRequest { return api.DeleteVolumeRequest{ID: v.String("id")} },
 	},
 }
 
