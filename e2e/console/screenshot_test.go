@@ -70,7 +70,7 @@ func (s *showcase) scenes() []scene {
 			b.Fill("[name=name]", "k8s-edge")
 			clickAndWaitFor("Create command", "#join-progress > *")(b)
 		}},
-		{"cluster-connect-approve", "/connect-cluster/k8s-new", nil},
+		{"cluster-connect-approve", "/connect/k8s-new", nil},
 		{"apps", "/apps", nil},
 		{"app", "/apps/shop", func(b *browser.Browser) {
 			b.Until(`$("#traffic .line") && $("#traffic .markers") && $$("#routes td", "NXDOMAIN").length`)

@@ -17,8 +17,10 @@ func loadAccess(r *request) accessPage {
 	}
 }
 
+var nodeNamesField = form.Field{Name: "nodes", Label: "Nodes by name", Placeholder: "web-1, web-2"}
+
 var selectorFields = []form.Field{
-	{Name: "nodes", Label: "Nodes by name", Placeholder: "web-1, web-2"},
+	nodeNamesField,
 	{Name: "labels", Label: "Nodes by label", Placeholder: "site=berlin"},
 	{Name: "all", Label: "All current and future nodes", Type: "checkbox"},
 }

@@ -137,20 +137,6 @@ func loadConnectCluster(r *request) dialog {
 	return clusterActions["cluster/connect"].dialog(r, "/actions/cluster/connect")
 }
 
-type connectClusterProgressPage struct {
-	Cluster *api.Cluster // nil if the join token expired or was revoked
-	Approve dialog
-}
-
-func loadConnectClusterProgress(r *request) (p connectClusterProgressPage) {
-	r.require(api.GetCluster)
-	p.Cluster = getOptional(r, api.GetCluster, api.ClusterRequest{Cluster: r.PathValue("cluster")})
-	if p.Cluster != nil {
-		p.Approve = clusterActions["cluster/approve"].dialog(r, "/actions/cluster/approve?cluster="+p.Cluster.ID)
-	}
-	return p
-}
-
 // kubeTiers lists the access tiers up to highest.
 func kubeTiers(highest int) (options []form.Option) {
 	for tier := range highest + 1 {
@@ -163,6 +149,7 @@ var clusterActions = map[string]anyAction{
 	"cluster/connect": action[api.CreateJoinTokenRequest, api.CreatedJoinToken]{
 		endpoint: api.CreateJoinToken, resultTemplate: "helm-command",
 		label: "Create command", title: "Connect a cluster",
+		help: "Install the agent with Helm, then approve it here. It needs only outbound HTTPS.",
 		fields: []form.Field{
 			{Name: "name", Label: "Name", Help: nameHelp, Required: true},
 			{Name: "labels", Label: "Labels", Placeholder: "site=berlin, env=prod"},
@@ -195,41 +182,9 @@ var clusterActions = map[string]anyAction{
 			}
 		},
 	},
-	"cluster/approve": action[api.ApproveNodeRequest, api.Node]{
-		endpoint: api.ApproveNode,
-		label:    "Approve", title: "Approve $cluster", message: "Cluster approved",
-		fields: []form.Field{{
-			Name: "code", Label: "Approval code", Placeholder: "XXXX-XXXX", Required: true,
-			Help: "The code is in the log of the agent's pod. It proves that the cluster is yours.",
-		}},
-		build: func(v *form.Values) api.ApproveNodeRequest {
-			return api.ApproveNodeRequest{Node: v.String("cluster"), Code: v.String("code")}
-		},
-	},
 	"cluster/scope": action[api.UpdateClusterRequest, api.Cluster]{
 		endpoint: api.UpdateCluster, prepare: fillScope, build: parseScope, preview: previewScope,
 		label: "Edit scope", submitLabel: "Save", title: "What to collect from $cluster", message: "Scope saved",
-	},
-	"cluster/label": updateNodeAction{
-		endpoint: api.UpdateNode, fields: labelFields, build: parseLabelChanges,
-		label: "Edit labels", submitLabel: "Save", title: "Edit labels of $node", message: "Labels saved",
-	},
-	"cluster/revoke": action[api.RevokeNodeRequest, api.Node]{
-		endpoint: api.RevokeNode, destructive: true,
-		label: "Revoke", title: "Revoke $cluster?", message: "Revoked $cluster",
-		help: "The agent loses access immediately and needs a new token to join again. " +
-			"It stays in the cluster until you run helm uninstall.",
-		build: func(v *form.Values) api.RevokeNodeRequest { return api.RevokeNodeRequest{Node: v.String("cluster")} },
-	},
-	"cluster/remove": action[api.DeleteNodeRequest, api.Node]{
-		endpoint: api.DeleteNode, destructive: true,
-		label: "Remove", title: "Remove $cluster?", message: "Removed $cluster",
-		help: "This revokes the agent and removes the cluster and its inventory from Beckon. " +
-			"Nothing in the cluster is deleted.",
-		build: func(v *form.Values) api.DeleteNodeRequest {
-			return api.DeleteNodeRequest{Node: v.String("cluster")}
-		},
-		redirect: func(api.Node) string { return "/clusters" },
 	},
 }
 

@@ -44,11 +44,11 @@ func (a *actionTester) testClusters() {
 	const cluster, settings = "/clusters/prod", "/clusters/prod/settings"
 	agent := joinCluster(a.sc, "prod", false)
 	report(a.t, agent)
-	a.expectText("/connect-cluster/prod", "kubectl -n beckon logs deployment/beckon-kube-agent")
-	a.do("/nodes", "cluster/approve", "code="+agent.ApprovalCode)
+	a.expectText("/connect/prod", "kubectl -n beckon logs deployment/beckon-kube-agent")
+	a.do("/nodes", "node/approve", "code="+agent.ApprovalCode)
 	report(a.t, agent)
 	a.expectText("/clusters", "prod Online Current v1.35.2 2 3 6")
-	a.do(cluster, "cluster/label", "set=env=prod")
+	a.do(cluster, "node/label", "set=env=prod")
 	a.expectText(cluster, "env=prod")
 
 	a.do(cluster, "cluster/scope", "excluded=kube-system, hr", "services=", "ingresses=")
@@ -64,10 +64,12 @@ func (a *actionTester) testClusters() {
 	a.expectText(settings, "Log level Debug")
 	a.expectScope("prod", scope)
 
-	a.do(settings, "cluster/revoke")
+	a.expectText("/actions/node/revoke?node=prod", "until you run helm uninstall")
+	a.do(settings, "node/revoke")
 	a.do("/clusters/"+agent.ID, "cluster/reconnect").expect(http.StatusOK, "helm upgrade --install")
 	a.do("/tokens/join", "join-token/revoke")
-	a.do("/clusters/"+agent.ID+"/settings", "cluster/remove")
+	a.expectText("/actions/node/remove?node="+agent.ID, "Nothing in the cluster is deleted. Remove Close")
+	a.do("/clusters/"+agent.ID+"/settings", "node/remove").expect(http.StatusOK, `"location":"/clusters"`)
 	a.expectText("/clusters?show=all", "No clusters yet")
 }
 

@@ -20,24 +20,30 @@ func loadConnect(r *request) dialog {
 }
 
 type connectProgressPage struct {
-	Node    *api.Node // nil if the join token expired or was revoked
+	Node    *api.Node    // nil if the join token expired or was revoked
+	Cluster *api.Cluster // nil unless the node is a cluster
 	Approve dialog
 }
 
-func loadConnectProgress(r *request) connectProgressPage {
+func loadConnectProgress(r *request) (p connectProgressPage) {
 	r.require(api.GetNode)
-	id := r.PathValue("node")
-	node := getOptional(r, api.GetNode, api.NodeRequest{Node: id})
-	if node != nil {
-		id = node.ID // the path may have a name
-		if node.Kind == api.NodeKindKubernetes {
-			r.err = redirectError("/connect-cluster/" + id)
-		}
+	p.Node = getOptional(r, api.GetNode, api.NodeRequest{Node: r.PathValue("node")})
+	if p.Node == nil {
+		return p
 	}
-	return connectProgressPage{
-		Node:    node,
-		Approve: connectActions["node/approve"].dialog(r, "/actions/node/approve?node="+url.QueryEscape(id)),
+	if p.Node.Kind == api.NodeKindKubernetes {
+		p.Cluster = new(get(r, api.GetCluster, api.ClusterRequest{Cluster: p.Node.ID}))
 	}
+	target := url.Values{"node": {p.Node.ID}, "node_name": {p.Node.Name}}
+	p.Approve = connectActions["node/approve"].dialog(r, "/actions/node/approve?"+target.Encode())
+	return p
+}
+
+func (p connectProgressPage) section() string {
+	if p.Cluster != nil {
+		return "/clusters"
+	}
+	return "/nodes"
 }
 
 func loadJoinTokens(r *request) api.Page[api.JoinToken] {
@@ -48,6 +54,7 @@ var connectActions = map[string]anyAction{
 	"join-token/create": action[api.CreateJoinTokenRequest, api.CreatedJoinToken]{
 		endpoint: api.CreateJoinToken, resultTemplate: "join-command",
 		label: "Create command", title: "Connect a machine",
+		help: "Run one command on the machine, then approve it here. It needs only outbound HTTPS.",
 		fields: []form.Field{
 			{Name: "name", Label: "Name", Help: nameHelp + " Default: the machine's hostname."},
 			{
@@ -77,10 +84,11 @@ var connectActions = map[string]anyAction{
 	},
 	"node/approve": action[api.ApproveNodeRequest, api.Node]{
 		endpoint: api.ApproveNode,
-		label:    "Approve", title: "Approve $node", message: "Node approved",
+		label:    "Approve", title: "Approve $node", message: "Approved $node",
 		fields: []form.Field{{
 			Name: "code", Label: "Approval code", Placeholder: "XXXX-XXXX", Required: true,
-			Help: "The agent prints this code when it joins. It proves that the machine is yours.",
+			Help: "It proves that the node is yours. The agent prints it when it joins; " +
+				"in a cluster, it is in the log of the agent's pod.",
 		}},
 		build: func(v *form.Values) api.ApproveNodeRequest {
 			return api.ApproveNodeRequest{Node: v.String("node"), Code: v.String("code")}

@@ -102,8 +102,16 @@ var nodeActions = map[string]anyAction{
 	"node/label": updateNodeAction{
 		endpoint: api.UpdateNode, bulkParam: "node", preview: previewNodeUpdate,
 		label: "Edit labels", submitLabel: "Save", title: "Edit labels of $node", message: "Labels saved",
-		help:   "Labels determine which apps, secrets and SSH grants a node receives.",
-		fields: labelFields, build: parseLabelChanges,
+		help: "Labels determine which apps, secrets and SSH grants a machine receives.",
+		fields: []form.Field{
+			{Name: "set", Label: "Add or change", Placeholder: "site=berlin, role=web"},
+			{Name: "unset", Label: "Remove", Help: "Label keys, separated by commas."},
+		},
+		build: func(v *form.Values) api.UpdateNodeRequest {
+			return api.UpdateNodeRequest{
+				Node: v.String("node"), SetLabels: v.Labels("set"), UnsetLabels: v.List("unset"),
+			}
+		},
 	},
 	"node/rename": updateNodeAction{
 		endpoint: api.UpdateNode, preview: previewNodeUpdate,
@@ -150,29 +158,33 @@ var nodeActions = map[string]anyAction{
 		label: "Revoke", title: "Revoke $node?", message: "Revoked $node",
 		help: "A revoked machine loses access immediately and needs a new token to join again. " +
 			"Beckon can no longer manage its apps.",
+		prepare: func(r *request, d *dialog) {
+			if targetsCluster(r) {
+				d.Help = "The agent loses access immediately and needs a new token to join again. " +
+					"It stays in the cluster until you run helm uninstall."
+			}
+		},
 		build: func(v *form.Values) api.RevokeNodeRequest { return api.RevokeNodeRequest{Node: v.String("node")} },
 	},
 	"node/remove": action[api.DeleteNodeRequest, api.Node]{
 		endpoint: api.DeleteNode, destructive: true,
-		label: "Remove", title: "Remove $name?", message: "Removed $name",
+		label: "Remove", title: "Remove $node?", message: "Removed $node",
 		help: "This revokes the node and deletes its record. It cannot be undone.",
 		fields: []form.Field{{
 			Name: "force", Type: "checkbox", Label: "Remove even if it has apps", Help: "They keep running, unmanaged.",
 		}},
-		build: func(v *form.Values) api.DeleteNodeRequest {
-			return api.DeleteNodeRequest{Node: v.String("id"), Force: v.Bool("force")}
+		prepare: func(r *request, d *dialog) {
+			if targetsCluster(r) {
+				d.Fields = nil
+				d.Help = "This revokes the agent and removes the cluster and its inventory from Beckon. " +
+					"Nothing in the cluster is deleted."
+			}
 		},
-		redirect: func(api.Node) string { return "/nodes" },
+		build: func(v *form.Values) api.DeleteNodeRequest {
+			return api.DeleteNodeRequest{Node: v.String("node"), Force: v.Bool("force")}
+		},
+		redirect: nodeListURL,
 	},
-}
-
-var labelFields = []form.Field{
-	{Name: "set", Label: "Add or change", Placeholder: "site=berlin, role=web"},
-	{Name: "unset", Label: "Remove", Help: "Label keys, separated by commas."},
-}
-
-func parseLabelChanges(v *form.Values) api.UpdateNodeRequest {
-	return api.UpdateNodeRequest{Node: v.String("node"), SetLabels: v.Labels("set"), UnsetLabels: v.List("unset")}
 }
 
 func fillNodeSettings(r *request, d *dialog) {
@@ -187,6 +199,19 @@ func fillNodeSettings(r *request, d *dialog) {
 
 func targetNode(r *request) api.Node {
 	return get(r, api.GetNode, api.NodeRequest{Node: r.FormValue("node")})
+}
+
+// targetsCluster reports whether an action is for a cluster. Bulk actions never are.
+func targetsCluster(r *request) bool {
+	return len(r.Form["node"]) == 1 && targetNode(r).Kind == api.NodeKindKubernetes
+}
+
+// nodeListURL returns the page that lists nodes of n's kind.
+func nodeListURL(n api.Node) string {
+	if n.Kind == api.NodeKindKubernetes {
+		return "/clusters"
+	}
+	return "/nodes"
 }
 
 func availabilityAction(to api.Availability, label, message, help string) updateNodeAction {

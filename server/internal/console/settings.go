@@ -41,9 +41,9 @@ var settingsFields = []form.Field{
 		Name: "tier", Label: "Maximum tier", Options: append(form.Options("", "Default"), tiers...),
 		Help: "Can lower, but not raise, the tier that a node chose when it joined.",
 	},
+	{Name: "interval", Label: "Seconds between metrics samples", Type: "number", Placeholder: "Default"},
 	{Name: "level", Label: "Log level", Options: form.Options(
 		"", "Default", "debug", "Debug", "info", "Info", "warn", "Warn", "error", "Error")},
-	{Name: "interval", Label: "Seconds between metrics samples", Type: "number", Placeholder: "Default"},
 	{Name: "servers", Label: "Server URLs", Type: "textarea", Help: "One per line, in failover order."},
 }
 

@@ -102,7 +102,7 @@ var upgradeActions = map[string]anyAction{
 		help: upgradeHelp, message: "Upgrade to $version requested",
 		fields: []form.Field{
 			releaseField,
-			{Name: "nodes", Label: "Nodes by name", Placeholder: "web-1, web-2"},
+			nodeNamesField,
 			{
 				Name: "labels", Label: "Nodes by label", Placeholder: "site=berlin",
 				Help: "Leave both empty to upgrade all nodes.",
