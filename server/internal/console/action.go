@@ -60,6 +60,13 @@ type action[Req, Res any] struct {
 	result func(*request, Req, Res) any
 }
 
+// adminOnly returns e with the admin scope, which hides its action from other
+// users. Use it for a request whose fields need more than the endpoint's scope.
+func adminOnly[Req, Res any](e api.Endpoint[Req, Res]) api.Endpoint[Req, Res] {
+	e.Scope = api.ScopeAdmin
+	return e
+}
+
 // anyAction is an [action] or [uploadAction] with any request and response types.
 type anyAction interface {
 	describe() (button, api.AnyEndpoint)

@@ -17,7 +17,9 @@ func loadApps(r *request) api.Page[api.App] {
 type appHeader struct{ App api.App }
 
 func loadAppHeader(r *request) appHeader {
-	return appHeader{get(r, api.GetApp, api.AppRequest{App: r.PathValue("app")})}
+	app := get(r, api.GetApp, api.AppRequest{App: r.PathValue("app")})
+	r.hostAccess = app.HostAccess
+	return appHeader{app}
 }
 
 type appPage struct {

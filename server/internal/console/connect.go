@@ -26,7 +26,7 @@ type connectProgressPage struct {
 }
 
 func loadConnectProgress(r *request) (p connectProgressPage) {
-	r.require(api.GetNode)
+	r.require(api.CreateJoinToken)
 	p.Node = getOptional(r, api.GetNode, api.NodeRequest{Node: r.PathValue("node")})
 	if p.Node == nil {
 		return p

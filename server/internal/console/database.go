@@ -298,13 +298,6 @@ var databaseActions = map[string]anyAction{
 	},
 }
 
-// adminOnly returns e with the admin scope, which hides its action from other
-// users. Use it for a request whose fields need more than the endpoint's scope.
-func adminOnly[Req, Res any](e api.Endpoint[Req, Res]) api.Endpoint[Req, Res] {
-	e.Scope = api.ScopeAdmin
-	return e
-}
-
 func targetDatabase(v *form.Values) api.DatabaseActionRequest {
 	return api.DatabaseActionRequest{Database: v.String("database")}
 }

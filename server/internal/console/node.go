@@ -100,7 +100,7 @@ type updateNodeAction = action[api.UpdateNodeRequest, api.NodeUpdate]
 
 var nodeActions = map[string]anyAction{
 	"node/label": updateNodeAction{
-		endpoint: api.UpdateNode, bulkParam: "node", preview: previewNodeUpdate,
+		endpoint: adminOnly(api.UpdateNode), bulkParam: "node", preview: previewNodeUpdate,
 		label: "Edit labels", submitLabel: "Save", title: "Edit labels of $node", message: "Labels saved",
 		help: "Labels determine which apps, secrets and SSH grants a machine receives.",
 		fields: []form.Field{
@@ -114,7 +114,7 @@ var nodeActions = map[string]anyAction{
 		},
 	},
 	"node/rename": updateNodeAction{
-		endpoint: api.UpdateNode, preview: previewNodeUpdate,
+		endpoint: adminOnly(api.UpdateNode), preview: previewNodeUpdate,
 		label: "Rename", title: "Rename $node", message: "Renamed $node to $name",
 		fields: []form.Field{{Name: "name", Label: "New name", Help: nameHelp, Required: true}},
 		build: func(v *form.Values) api.UpdateNodeRequest {

@@ -22,8 +22,8 @@ func TestPagePermissions(t *testing.T) {
 	required := map[api.Scope][]string{ // all other pages need the read scope
 		api.ScopeDeploy: {"/deploy", "/deploy/git", "/deploy/service", "/apps/{app}/edit", "/builds/{id}/download"},
 		api.ScopeAdmin: {
-			"/connect", "/connect-cluster", "/audit", "/audit/verify", "/audit/download", "/tokens",
-			"/tokens/sessions", "/transfers/{id}", "/transfers/{id}/content",
+			"/connect", "/connect/{node}", "/connect-cluster", "/audit", "/audit/verify", "/audit/download",
+			"/tokens", "/tokens/sessions", "/transfers/{id}", "/transfers/{id}/content",
 		},
 	}
 	forLimitedTokens := regexp.MustCompile(
@@ -50,6 +50,47 @@ func TestPagePermissions(t *testing.T) {
 			check(string(scope), rank)
 			if scope != api.ScopeAdmin {
 				check(string(scope)+"-limited", rank, "shop")
+			}
+		}
+	})
+}
+
+// Some requests need a higher scope than their endpoint does.
+func TestAdminActionsAreHiddenFromDeployTokens(t *testing.T) {
+	t.Parallel()
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		startNodes(sc, "web-1")
+		for _, image := range []string{"web:1", "web:2"} {
+			sc.Deploy("shop", image)
+			sc.DeployDefinition("monitor", api.AppDefinition{
+				Compose: `services: {web: {image: "` + image + `", privileged: true}}`,
+			})
+			waitForAgents()
+		}
+		admin, deployer := signIn(sc, sc.Token), signInWithScope(sc, "deployer", api.ScopeDeploy)
+		for _, test := range []struct {
+			page, target string
+			want         bool
+		}{
+			{"/nodes", "data-select=", true},
+			{"/nodes", "/actions/node/label", false},
+			{"/nodes/web-1", "/actions/node/cordon", true},
+			{"/nodes/web-1", "/actions/node/label", false},
+			{"/nodes/web-1/settings", "/actions/node/rename", false},
+			{"/apps/shop", "/apps/shop/edit", true},
+			{"/apps/monitor", "/actions/app/restart", true},
+			{"/apps/monitor", "/apps/monitor/edit", false},
+			{"/apps/monitor", "/actions/app/remove", false},
+			{"/apps/monitor/revisions", "/actions/app/rollback", false},
+			{"/rollouts/monitor", "/actions/app/rollback", false},
+			{"/tokens/join", "/tokens/sessions", false},
+		} {
+			if !strings.Contains(admin.get(test.page).body, test.target) {
+				t.Errorf("%s does not offer %s to an admin", test.page, test.target)
+			}
+			page := deployer.get(test.page).expect(http.StatusOK, "")
+			if got := strings.Contains(page.body, test.target); got != test.want {
+				t.Errorf("%s offers %s to a deploy token: %t, want %t", test.page, test.target, got, test.want)
 			}
 		}
 	})

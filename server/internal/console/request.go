@@ -30,6 +30,9 @@ type request struct {
 	client   *client.Client
 	identity api.Identity // zero on public routes
 	err      error        // first error while loading data; see [get]
+	// hostAccess is set on the pages of an app that has host access. Changing such an
+	// app requires the admin scope instead of the deploy scope.
+	hostAccess bool
 }
 
 func (c *Console) newRequest(w http.ResponseWriter, r *http.Request) *request {
@@ -75,6 +78,9 @@ func (r *request) redirect(location string) error {
 // to display; the API enforces permissions.
 func (r *request) allowed(e api.AnyEndpoint) bool {
 	info := e.Describe()
+	if r.hostAccess && info.Scope == api.ScopeDeploy {
+		info.Scope = api.ScopeAdmin
+	}
 	return r.identity.Scope.Includes(info.Scope) && (len(r.identity.Apps) == 0 || info.AllowAppLimitedTokens)
 }
 

@@ -16,6 +16,7 @@ func loadRollout(r *request) rolloutPage {
 	var app *api.App
 	if rollout.Kind != api.RolloutOfAgent {
 		app = getOptional(r, api.GetApp, api.AppRequest{App: rollout.App})
+		r.hostAccess = app != nil && app.HostAccess
 	}
 	nodes := get(r, api.ListRolloutNodes, api.ListRolloutNodesRequest{
 		PageRequest: r.pageRequest(), Rollout: rollout.ID, State: api.RolloutNodeState(r.FormValue("state")),
