@@ -1,22 +1,20 @@
 package console
 
 import (
-	"strings"
-
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
 func loadEvents(r *request) api.Page[api.Event] {
-	return get(r, api.ListEvents, api.ListEventsRequest{
-		PageRequest: r.pageRequest(), NewestFirst: true, Node: r.FormValue("node"), App: r.FormValue("app"),
+	return getFiltered(r, api.ListEvents, api.ListEventsRequest{
+		PageRequest: r.pageRequest(), NewestFirst: true, Node: r.filter("node"), App: r.filter("app"),
 	})
 }
 
 func loadAudit(r *request) api.Page[api.AuditEntry] {
-	return get(r, api.ListAudit, api.ListAuditRequest{
+	return getFiltered(r, api.ListAudit, api.ListAuditRequest{
 		PageRequest: r.pageRequest(), NewestFirst: true,
-		Actor: r.FormValue("actor"), Denied: r.FormValue("outcome") == "denied",
+		Actor: r.filter("actor"), Denied: r.FormValue("outcome") == "denied",
 	})
 }
 
@@ -27,7 +25,7 @@ func loadAuditReport(r *request) (report seal.AuditReport) {
 
 func verifyAudit(r *request) (report seal.AuditReport, err error) {
 	var checkpoints []api.AuditCheckpoint
-	if text := strings.TrimSpace(r.FormValue("checkpoint")); text != "" {
+	if text := r.filter("checkpoint"); text != "" {
 		checkpoint, err := api.ParseAuditCheckpoint(text)
 		if err != nil {
 			return report, err

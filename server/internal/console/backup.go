@@ -13,13 +13,13 @@ import (
 // backupListRequest returns the page and filters that the browser asked for.
 func backupListRequest(r *request) api.ListBackupsRequest {
 	return api.ListBackupsRequest{PageRequest: r.pageRequest(), SubjectFilter: api.SubjectFilter{
-		Type: api.SubjectType(r.FormValue("type")), Database: r.FormValue("database"),
-		App: r.FormValue("app"), Node: r.FormValue("node"),
+		Type: api.SubjectType(r.FormValue("type")), Database: r.filter("database"),
+		App: r.filter("app"), Node: r.filter("node"),
 	}}
 }
 
 func loadBackups(r *request) api.Page[api.Backup] {
-	return get(r, api.ListBackups, backupListRequest(r))
+	return getFiltered(r, api.ListBackups, backupListRequest(r))
 }
 
 type backupPage struct {

@@ -27,9 +27,9 @@ type buildsPage struct {
 }
 
 func loadBuilds(r *request) buildsPage {
-	req := api.ListBuildsRequest{PageRequest: r.pageRequest(), App: strings.TrimSpace(r.FormValue("app"))}
+	req := api.ListBuildsRequest{PageRequest: r.pageRequest(), App: r.filter("app")}
 	all := api.ListBuildersRequest{PageRequest: api.PageRequest{Limit: api.MaxPage}}
-	return buildsPage{get(r, api.ListBuilds, req), getOptional(r, api.ListBuilders, all)}
+	return buildsPage{getFiltered(r, api.ListBuilds, req), getOptional(r, api.ListBuilders, all)}
 }
 
 type buildPage struct {

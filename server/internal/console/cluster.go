@@ -81,10 +81,10 @@ func loadClusterResources(r *request) clusterResourcesPage {
 	if name := r.FormValue("kind"); name != "" && r.err == nil {
 		p.Kind, r.err = api.ParseKubeKind(name)
 	}
-	namespace := strings.TrimSpace(r.FormValue("namespace"))
+	namespace := r.filter("namespace")
 	p.Resources = get(r, api.ListClusterResources, api.ListClusterResourcesRequest{
 		PageRequest: r.pageRequest(), Cluster: p.Cluster.ID,
-		Kind: string(p.Kind), Namespace: namespace, Search: strings.TrimSpace(r.FormValue("q")),
+		Kind: string(p.Kind), Namespace: namespace, Search: r.filter("q"),
 	})
 	p.KindFilter = form.Field{Name: "kind", Label: "All kinds", Value: string(p.Kind)}
 	for _, info := range api.KubeKinds() {

@@ -8,8 +8,8 @@ import (
 )
 
 func loadCommands(r *request) api.Page[api.CommandStatus] {
-	return get(r, api.ListCommands, api.ListCommandsRequest{
-		PageRequest: r.pageRequest(), Node: r.FormValue("node"), App: r.FormValue("app"),
+	return getFiltered(r, api.ListCommands, api.ListCommandsRequest{
+		PageRequest: r.pageRequest(), Node: r.filter("node"), App: r.filter("app"),
 		State: api.State(r.FormValue("state")),
 	})
 }

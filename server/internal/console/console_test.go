@@ -126,3 +126,20 @@ func TestSignInRedirectsOnlyToLocalPaths(t *testing.T) {
 		}
 	})
 }
+
+func TestFiltersAcceptUnknownNames(t *testing.T) {
+	t.Parallel()
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		u := signIn(sc, sc.Token)
+		for _, page := range []string{
+			"/nodes", "/builds", "/images", "/routes", "/mesh/tunnels", "/volumes", "/backups", "/backups/schedules",
+			"/operations", "/commands", "/events", "/audit",
+		} {
+			for _, name := range []string{"q", "app", "node", "database", "repository", "actor"} {
+				if u.get(page).formValues().Has(name) {
+					u.get(page+"?"+name+"=+missing+").expect(http.StatusOK, "No matches")
+				}
+			}
+		}
+	})
+}

@@ -13,7 +13,7 @@ type imagesPage struct {
 }
 
 func loadImages(r *request) imagesPage {
-	req := api.ListImagesRequest{PageRequest: r.pageRequest(), Repository: strings.TrimSpace(r.FormValue("repository"))}
+	req := api.ListImagesRequest{PageRequest: r.pageRequest(), Repository: r.filter("repository")}
 	_, host, _ := strings.Cut(r.origin(), "://")
 	return imagesPage{get(r, api.ListImages, req), host}
 }

@@ -10,13 +10,9 @@ import (
 )
 
 func loadRoutes(r *request) api.Page[api.RouteSummary] {
-	page := getOptional(r, api.ListRoutes, api.ListRoutesRequest{
-		PageRequest: r.pageRequest(), App: r.FormValue("app"), Node: r.FormValue("node"),
+	return getFiltered(r, api.ListRoutes, api.ListRoutesRequest{
+		PageRequest: r.pageRequest(), App: r.filter("app"), Node: r.filter("node"),
 	})
-	if page == nil { // a filter names an unknown app or node
-		return api.Page[api.RouteSummary]{}
-	}
-	return *page
 }
 
 // routeLink returns the URL to open for a route, or "" if its host is a wildcard.

@@ -2,11 +2,9 @@ package console
 
 import (
 	"fmt"
-	"strconv"
-	"strings"
-
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/console/form"
+	"strconv"
 )
 
 type meshPage struct {
@@ -36,16 +34,11 @@ func loadMesh(r *request) meshPage {
 }
 
 func loadTunnels(r *request) api.Page[api.MeshTunnel] {
-	r.require(api.ListMeshTunnels)
-	page := getOptional(r, api.ListMeshTunnels, api.ListMeshTunnelsRequest{
+	return getFiltered(r, api.ListMeshTunnels, api.ListMeshTunnelsRequest{
 		PageRequest: r.pageRequest(),
-		Node:        strings.TrimSpace(r.FormValue("node")),
+		Node:        r.filter("node"),
 		State:       api.PeerState(r.FormValue("state")),
 	})
-	if page == nil { // the filter names an unknown node
-		return api.Page[api.MeshTunnel]{}
-	}
-	return *page
 }
 
 type nodeMeshPage struct {

@@ -95,7 +95,7 @@ type appMetricsPage struct {
 
 func loadAppMetrics(r *request) appMetricsPage {
 	h := get(r, api.GetAppMetrics, api.AppMetricsRequest{
-		App: r.PathValue("app"), Node: r.FormValue("node"), Service: r.FormValue("service"),
+		App: r.PathValue("app"), Node: r.filter("node"), Service: r.FormValue("service"),
 		MetricsRange: metricsRange(r),
 	})
 	cpu := newChart(h, api.MetricCPUCores, chart.Spec{Title: "CPU", Unit: chart.Cores})

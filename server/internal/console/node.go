@@ -2,20 +2,18 @@ package console
 
 import (
 	"fmt"
-	"net/url"
-	"slices"
-	"strings"
-
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/console/chart"
 	"github.com/beckon-fleet/beckon/server/internal/console/form"
+	"net/url"
+	"slices"
 )
 
 func loadNodes(r *request) api.Page[api.Node] {
 	req := api.ListNodesRequest{
 		PageRequest: r.pageRequest(),
-		Search:      strings.TrimSpace(r.FormValue("q")),
-		Label:       strings.TrimSpace(r.FormValue("label")),
+		Search:      r.filter("q"),
+		Label:       r.filter("label"),
 	}
 	switch state := r.FormValue("status"); api.Presence(state) {
 	case "":

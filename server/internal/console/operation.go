@@ -5,7 +5,7 @@ import (
 )
 
 func loadOperations(r *request) api.Page[api.Operation] {
-	return get(r, api.ListOperations, api.ListOperationsRequest(backupListRequest(r)))
+	return getFiltered(r, api.ListOperations, api.ListOperationsRequest(backupListRequest(r)))
 }
 
 // operationView is the data of the "operation" component.

@@ -3,6 +3,7 @@ package console
 import (
 	"errors"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -84,6 +85,9 @@ func (r *request) allowed(e api.AnyEndpoint) bool {
 	return r.identity.Scope.Includes(info.Scope) && (len(r.identity.Apps) == 0 || info.AllowAppLimitedTokens)
 }
 
+// filter returns a query parameter that the user typed.
+func (r *request) filter(name string) string { return strings.TrimSpace(r.FormValue(name)) }
+
 // pageRequest selects the page of a list that the browser asked for.
 func (r *request) pageRequest() api.PageRequest { return api.PageRequest{After: r.FormValue("after")} }
 
@@ -109,6 +113,16 @@ func getOptional[Req, Res any](r *request, e api.Endpoint[Req, Res], req Req) *R
 		return nil
 	}
 	return &res
+}
+
+// getFiltered is like get, for a list that the user can filter. If a filter names
+// something that does not exist, the list is empty.
+func getFiltered[Req, T any](r *request, e api.Endpoint[Req, api.Page[T]], req Req) api.Page[T] {
+	r.require(e)
+	if page := getOptional(r, e, req); page != nil {
+		return *page
+	}
+	return api.Page[T]{}
 }
 
 // require stores an error in r unless the user may call e. A page calls it so

@@ -15,7 +15,7 @@ type schedulesPage struct {
 }
 
 func loadSchedules(r *request) schedulesPage {
-	page := get(r, api.ListBackupSchedules, backupListRequest(r))
+	page := getFiltered(r, api.ListBackupSchedules, backupListRequest(r))
 	return schedulesPage{page.Items, page.Next}
 }
 

@@ -74,7 +74,7 @@ func reportSignedOut(r *request) error {
 }
 
 func logsRequest(r *request) api.AppLogsRequest {
-	return api.AppLogsRequest{App: r.PathValue("app"), Node: r.FormValue("node"), Service: r.FormValue("service")}
+	return api.AppLogsRequest{App: r.PathValue("app"), Node: r.filter("node"), Service: r.FormValue("service")}
 }
 
 func streamLogs(r *request) error {

@@ -8,8 +8,8 @@ import (
 )
 
 func loadVolumes(r *request) api.Page[api.Volume] {
-	return get(r, api.ListVolumes, api.ListVolumesRequest{
-		PageRequest: r.pageRequest(), App: r.FormValue("app"), Node: r.FormValue("node"),
+	return getFiltered(r, api.ListVolumes, api.ListVolumesRequest{
+		PageRequest: r.pageRequest(), App: r.filter("app"), Node: r.filter("node"),
 	})
 }
 
