@@ -343,6 +343,9 @@ func (a *actionTester) testCommands(web2 *simcluster.Agent) {
 	command = a.firstLink("/commands", "/commands/")
 	a.do(command, "command/cancel")
 	a.expectText(command, "The command never ran")
+	if got := a.firstLink("/events?node=web-2", "/commands/"); got != command {
+		a.t.Errorf("the newest command event links to %s, want %s", got, command)
+	}
 
 	a.do("/batches", "batch/create", "labels=site=a", "parallel=1")
 }

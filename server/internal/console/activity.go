@@ -1,6 +1,9 @@
 package console
 
 import (
+	"net/url"
+	"strings"
+
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
 )
@@ -9,6 +12,30 @@ func loadEvents(r *request) api.Page[api.Event] {
 	return getFiltered(r, api.ListEvents, api.ListEventsRequest{
 		PageRequest: r.pageRequest(), NewestFirst: true, Node: r.filter("node"), App: r.filter("app"),
 	})
+}
+
+// eventPages maps the first word of an event's kind to the pages of its subjects.
+var eventPages = map[string]string{
+	"batch": "/batches/", "build": "/builds/", "command": "/commands/", "operation": "/operations/",
+	"rollout": "/rollouts/", "upgrade": "/rollouts/",
+}
+
+// eventURL returns the page of an event's subject, or "" if the user can open none.
+func eventURL(e api.Event, appLimited bool) string {
+	resource, _, _ := strings.Cut(e.Kind, "_")
+	if eventPages[resource] == "" || appLimited && resource == "operation" {
+		return ""
+	}
+	return eventPages[resource] + e.Subject
+}
+
+// eventAppURL returns the page for the app of an event. A build and its commands have
+// no app ID, because the app may not exist yet.
+func eventAppURL(e api.Event) string {
+	if e.AppID == "" && (strings.HasPrefix(e.Kind, "build_") || strings.HasPrefix(e.Kind, "command_")) {
+		return "/builds?app=" + url.QueryEscape(e.App)
+	}
+	return "/apps/" + e.App
 }
 
 func loadAudit(r *request) api.Page[api.AuditEntry] {

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net/url"
 	"strings"
 	"time"
 
@@ -132,15 +131,6 @@ func alertBuildURL(a api.Alert) string {
 		return ""
 	}
 	return strings.TrimSuffix("/builds/"+idPattern.FindString(a.Remedy), "/")
-}
-
-// eventAppURL returns the page for the app of an event. A build and its commands have
-// no app ID, because the app may not exist yet.
-func eventAppURL(e api.Event) string {
-	if e.AppID == "" && (strings.HasPrefix(e.Kind, "build_") || strings.HasPrefix(e.Kind, "command_")) {
-		return "/builds?app=" + url.QueryEscape(e.App)
-	}
-	return "/apps/" + e.App
 }
 
 // elapsed returns the time from start to end, or "" if either is unknown.

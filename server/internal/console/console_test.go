@@ -19,10 +19,13 @@ func (u user) crawl() map[string]response {
 	u.t.Helper()
 	pages := map[string]response{}
 	for queue := []string{"/"}; len(queue) > 0; queue = queue[1:] {
-		if _, visited := pages[queue[0]]; visited || queue[0] == "/openapi.json" {
+		if _, visited := pages[queue[0]]; visited {
 			continue
 		}
 		page := u.get(queue[0]).expect(http.StatusOK, "")
+		if queue[0] == "/openapi.yaml" {
+			continue // served by the API
+		}
 		pages[queue[0]] = page
 		queue = append(queue, page.attributes("href", "/")...)
 	}

@@ -73,6 +73,7 @@ func templateFuncs(clock func() time.Time, appLimited bool) template.FuncMap {
 		"inventoryWarning": kubeformat.InventoryWarning,
 
 		"alertBuildURL": alertBuildURL,
+		"eventURL":      func(e api.Event) string { return eventURL(e, appLimited) },
 		"eventAppURL":   eventAppURL,
 		"buildDuration": buildDuration,
 		"elapsed":       elapsed,
