@@ -40,7 +40,7 @@ func TestBuildFromGit(t *testing.T) {
 	shown := browser.Eval[int](b, `$$("#log-lines > div").length`)
 	b.Click("Resume")
 	b.Until(`$$("#log-lines > div").length >= %s`, shown+3)
-	b.WaitForText("h1", "In progress")
+	b.WaitForText("h1", "Running")
 	b.Click("Cancel build")
 	b.ClickOn("#dialog .primary")
 	b.WaitForText("h1", "Canceled")

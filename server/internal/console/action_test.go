@@ -188,7 +188,7 @@ func (a *actionTester) testApps() {
 	a.do(app, "app/remove")
 	waitForAgents()
 	a.expectText("/apps", "No apps yet")
-	a.do("/volumes?node=web-1", "volume/delete")
+	a.do("/volumes?node=web-1", "volume/remove")
 	waitForAgents()
 	a.expectText("/volumes?node=web-1", "No matches")
 }
@@ -215,7 +215,7 @@ func (a *actionTester) testIngress() {
 
 	a.do("/certificates", "certificate/upload", "name=site", "certificate="+cert, "private_key="+key)
 	a.expectText("/certificates", "site *.site.test Expires soon Expiry in 2 days Test CA")
-	a.do("/certificates", "certificate/delete")
+	a.do("/certificates", "certificate/remove")
 	a.expectText("/certificates", "No uploaded certificates")
 
 	_, example, _ := strings.Cut(a.admin.get("/routes").expect(http.StatusOK, "No routes yet").body, "<pre>")
@@ -290,7 +290,7 @@ func (a *actionTester) testCredentials() {
 	a.do(secret, "secret/set", "key=OTHER", "value=s3cret")
 	a.do(secret, "secret/unset")
 	a.expectText(secret, "Changed in OTHER")
-	a.do(secret, "secret/delete")
+	a.do(secret, "secret/remove")
 	a.expectText("/secrets", "No secrets yet")
 
 	a.do("/access", "access/grant", "user=deploy", "key="+publicKey, "all=true")

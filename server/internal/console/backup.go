@@ -110,9 +110,9 @@ var backupActions = map[string]anyAction{
 		help: "A database backup is restored into a scratch database, and a volume backup is read in full. " +
 			"Live data is unchanged.",
 	},
-	"backup/delete": action[api.BackupActionRequest, api.Backup]{
+	"backup/remove": action[api.BackupActionRequest, api.Backup]{
 		endpoint: api.DeleteBackup, build: targetBackup, destructive: true,
-		label: "Delete", title: "Delete this backup?", message: "Backup deleted",
+		label: "Remove", title: "Remove this backup?", message: "Backup removed",
 		help:     "The file on the node and its off-node copy are lost permanently.",
 		redirect: func(api.Backup) string { return "/backups" },
 	},

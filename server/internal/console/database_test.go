@@ -84,8 +84,8 @@ func (a *actionTester) testDatabases() {
 	}
 	a.operate(db+"/backups", "schedule/run").expect(ok, "Backup of orders Succeeded")
 	a.admin.get("/backups").expect(ok, "Scheduled: nightly").expect(ok, "Not copied").expect(ok, "Copied Verified")
-	a.do("/backups/schedules", "schedule/delete")
-	a.do(backup, "backup/delete")
+	a.do("/backups/schedules", "schedule/remove")
+	a.do(backup, "backup/remove")
 	a.admin.get(backup).expect(http.StatusNotFound, "")
 
 	a.operate(db, "database/remove").expect(ok, "orders Removed").expect(ok, "its backups will be deleted in 6 days")
@@ -121,7 +121,7 @@ func (a *actionTester) testVolumeBackups() {
 	if got.Subject.String() != "volume notes/data" || !got.Live || got.Keep != 2 {
 		a.t.Errorf("schedule after editing = %+v, want a live one of notes/data that retains 2", got)
 	}
-	a.do(volume, "schedule/delete")
+	a.do(volume, "schedule/remove")
 	a.do("/apps/notes", "app/remove", "volumes=true")
 	waitForAgents()
 }
@@ -133,7 +133,7 @@ func (a *actionTester) testServerBackups() {
 	a.expectText(schedules, "retains 30")
 	again := url.Values{"name": {"server"}, "server": {"true"}, "cron": {"@daily"}}
 	a.admin.post("/actions/schedule/create-server", again).expect(http.StatusOK, "Schedule server exists")
-	a.do(schedules, "schedule/delete")
+	a.do(schedules, "schedule/remove")
 	a.expectText(schedules, "No schedules yet")
 }
 

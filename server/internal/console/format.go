@@ -122,6 +122,9 @@ func titleFor(constant any) string {
 	if s == "" || strings.Contains(s, ".") { // a command kind such as db.stop
 		return s
 	}
+	if word, _, _ := strings.Cut(s, " "); word == "ok" || word == "ca" {
+		return strings.ToUpper(word) + s[len(word):]
+	}
 	return upperFirst(s)
 }
 

@@ -133,9 +133,9 @@ var ingressActions = map[string]anyAction{
 			}
 		},
 	},
-	"certificate/delete": action[api.DeleteCertificateRequest, api.Certificate]{
+	"certificate/remove": action[api.DeleteCertificateRequest, api.Certificate]{
 		endpoint: api.DeleteCertificate, destructive: true,
-		label: "Delete", title: "Delete the certificate $name?", message: "Deleted $name",
+		label: "Remove", title: "Remove the certificate $name?", message: "Removed $name",
 		help: "Its private key is lost permanently.",
 		build: func(v *form.Values) api.DeleteCertificateRequest {
 			return api.DeleteCertificateRequest{Name: v.String("name")}

@@ -48,9 +48,9 @@ var scheduleActions = map[string]anyAction{
 		label: "Run now", title: "Run the schedule $name now?", message: "Backup started",
 		help: "The backup counts toward the schedule's retention, so its oldest backup may be deleted.",
 	},
-	"schedule/delete": action[api.BackupScheduleRequest, api.BackupSchedule]{
+	"schedule/remove": action[api.BackupScheduleRequest, api.BackupSchedule]{
 		endpoint: api.DeleteBackupSchedule, build: targetSchedule, destructive: true,
-		label: "Delete", title: "Delete the schedule $name?", message: "Deleted $name",
+		label: "Remove", title: "Remove the schedule $name?", message: "Removed $name",
 		help: "It takes no more backups. Its existing backups are retained.",
 	},
 }

@@ -37,7 +37,7 @@ var secretActions = map[string]anyAction{
 	},
 	"secret/unset": setSecretAction{
 		endpoint: api.SetSecret, destructive: true,
-		label: "Delete", title: "Delete $key from $secret?", message: "Deleted $key",
+		label: "Remove", title: "Remove $key from $secret?", message: "Removed $key",
 		help: "Apps lose the value on their next deploy.",
 		build: func(v *form.Values) api.SetSecretRequest {
 			return api.SetSecretRequest{Secret: v.String("secret"), Unset: []string{v.String("key")}}
@@ -67,12 +67,12 @@ var secretActions = map[string]anyAction{
 			}
 		},
 	},
-	"secret/delete": action[api.DeleteSecretRequest, api.Secret]{
+	"secret/remove": action[api.DeleteSecretRequest, api.Secret]{
 		endpoint: api.DeleteSecret, destructive: true,
-		label: "Delete set", title: "Delete the secret set $secret?", message: "Deleted $secret",
+		label: "Remove set", title: "Remove the secret set $secret?", message: "Removed $secret",
 		help: "Its values are lost permanently.",
 		fields: []form.Field{{
-			Name: "force", Type: "checkbox", Label: "Delete even if apps use it",
+			Name: "force", Type: "checkbox", Label: "Remove even if apps use it",
 			Help: "They keep running, but cannot be deployed until you update them.",
 		}},
 		build: func(v *form.Values) api.DeleteSecretRequest {

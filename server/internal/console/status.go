@@ -46,19 +46,17 @@ func statusOf(state any) status {
 		"skipped", "used", "done", "disabled", "closed":
 		s.Severity = severityInactive
 	}
-	if s.Text == "Ok" {
-		s.Text = "OK"
-	}
 	return s
 }
 
 // progressStatus is statusOf for rollouts, batches, builds and operations, where
 // "running" means unfinished rather than healthy.
 func progressStatus(state any) status {
+	s := statusOf(state)
 	if fmt.Sprint(state) == "running" {
-		return status{severityPending, "In progress"}
+		s.Severity = severityPending
 	}
-	return statusOf(state)
+	return s
 }
 
 func nodeStatus(n api.Node) status {

@@ -68,9 +68,9 @@ var volumeActions = map[string]anyAction{
 			}
 		},
 	},
-	"volume/delete": action[api.DeleteVolumeRequest, api.AppCommands]{
+	"volume/remove": action[api.DeleteVolumeRequest, api.AppCommands]{
 		endpoint: api.DeleteVolume, destructive: true, redirect: commandsURL,
-		label: "Delete", title: "Delete volume $name of $app on $node?", message: "Deletion queued",
+		label: "Remove", title: "Remove volume $name of $app on $node?", message: "Removal queued",
 		help:  "Its data is lost permanently.",
 		build: func(v *form.Values) api.DeleteVolumeRequest { return api.DeleteVolumeRequest{ID: v.String("id")} },
 	},
