@@ -6,7 +6,7 @@ import "embed"
 // Files contains the following:
 //
 //   - sql/NNNN_name.sql: the migrations, shared by SQLite and PostgreSQL and
-//     numbered from 0001 without gaps. Never edit a released migration.
+//     numbered from 0001 without gaps. Never edit a merged migration.
 //   - sql.golden and sql.postgres.golden: the expected schema of each database
 //     after all migrations.
 //   - openapi/agent.yaml and openapi/operator.yaml: generated from package api

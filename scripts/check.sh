@@ -70,10 +70,6 @@ check shellcheck shellcheck -x scripts/*.sh server/internal/release/install.sh s
 for api in agent operator; do
 	check "OpenAPI $api" "$tools/oasdiff" validate "schema/openapi/$api.yaml"
 done
-if release=$(git describe --tags --abbrev=0 --match 'v[0-9]*' 2>/dev/null); then
-	check "compatible with $release" scripts/compatible.sh "$tools/oasdiff" "$release"
-else
-	log "no release tag yet; skipping the API compatibility check"
-fi
+check compatibility scripts/baseline.sh check "$tools/oasdiff"
 check govulncheck vulnerabilities
 ((${#failed[@]} == 0)) || die "failed: ${failed[*]}"

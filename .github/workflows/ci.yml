@@ -27,7 +27,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # the compatibility checks need the full history and the release tags
+          fetch-depth: 0 # the compat suite builds an earlier commit
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:

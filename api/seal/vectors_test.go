@@ -28,7 +28,7 @@ import (
 // The files in schema/vectors are for authors of other implementations. These
 // tests check them against this package; check.py verifies them independently.
 // See PROTOCOL.md, "Test vectors".
-var update = flag.Bool("update", false, "regenerate the files in schema/vectors")
+var update = flag.Bool("update", false, "write the files in schema/vectors; commit only new ones")
 
 // loadVectors returns the cases in the named vector file. With -update, it
 // first rewrites the file from generate, if that is not nil.
@@ -58,7 +58,7 @@ func loadVectors[C any](t testing.TB, name string, generate func() []C) []C {
 }
 
 // updateHint is appended to failure messages.
-const updateHint = "if the format changed intentionally, run: go test ./api/seal -run Vectors -update"
+const updateHint = "existing formats must not change; see docs/compatibility.md"
 
 // hexBytes is a byte slice that is hex-encoded in JSON.
 type hexBytes []byte

@@ -2,7 +2,6 @@ package compat
 
 import (
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -114,13 +113,6 @@ func TestRemoteAgentUpgrade(t *testing.T) {
 	f := newFixture(t, current, old, testbed.DatabaseConfig{Intercept: true})
 	f.Beckon("release", "add", filepath.Join(current.dir, "beckon-agent"), "--version", current.version)
 
-	if !slices.Contains(f.node().Hello.Capabilities, api.CapabilityUpgrade) {
-		out := f.BeckonFails(f.Node.Name, "node", "upgrade", "--to", current.version)
-		if want := "does not support remote upgrades"; !strings.Contains(out, want) {
-			t.Errorf("node upgrade printed %q, want a reason that contains %q", out, want)
-		}
-		return
-	}
 	f.deployWorkloads(old)
 	f.Beckon("node", "upgrade", "--to", current.version)
 	f.waitForAgent(current)

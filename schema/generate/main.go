@@ -5,16 +5,32 @@
 package main
 
 import (
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
 )
 
 func main() {
-	if err := generate("."); err != nil {
+	messages := flag.Bool("messages", false, "instead, print the document of commands and signed documents")
+	flag.Parse()
+	run := generate
+	if *messages {
+		run = printMessages
+	}
+	if err := run("."); err != nil {
 		fmt.Fprintln(os.Stderr, "generate:", err)
 		os.Exit(1)
 	}
+}
+
+func printMessages(root string) error {
+	text, err := messagesDocument(root)
+	if err != nil {
+		return err
+	}
+	_, err = os.Stdout.Write(text)
+	return err
 }
 
 // outputDir is the location of the documents, relative to the repository root.

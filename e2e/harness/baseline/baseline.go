@@ -5,7 +5,6 @@ package baseline
 import (
 	"bytes"
 	"cmp"
-	_ "embed"
 	"errors"
 	"fmt"
 	"os"
@@ -17,24 +16,26 @@ import (
 
 	"github.com/beckon-fleet/beckon/e2e/harness/build"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/internal/version"
 )
 
 // Version is the version that the baseline's binaries report.
 const Version = "0.0.0-baseline"
-
-// pinnedCommit is the baseline until there is a release.
-//
-//go:embed commit.txt
-var pinnedCommit string
 
 var buildOnce = sync.OnceValues(func() (string, error) {
 	root, err := build.Root()
 	if err != nil {
 		return "", err
 	}
-	commit, err := resolve(root, os.Getenv("BECKON_TEST_BASELINE"), strings.TrimSpace(pinnedCommit))
+	pinned, err := os.ReadFile(filepath.Join(root, "schema", "baseline", "commit.txt"))
 	if err != nil {
 		return "", err
+	}
+	revision := cmp.Or(os.Getenv("BECKON_TEST_BASELINE"), strings.TrimSpace(string(pinned)))
+	commit, err := run(root, "git", "rev-parse", "--verify", "--quiet", revision+"^{commit}")
+	if err != nil {
+		return "", fmt.Errorf("revision %s not found: this test needs a git clone with its full history "+
+			"(git fetch --unshallow): %w", revision, err)
 	}
 	return buildCached(root, commit)
 })
@@ -51,36 +52,6 @@ func BinDir(t testing.TB) string {
 		t.Fatalf("build the baseline: %v", err)
 	}
 	return dir
-}
-
-// resolve returns the baseline's commit hash: that of override if it is set, and
-// otherwise of the last release before HEAD or, if there is none, of pinned.
-func resolve(repo, override, pinned string) (string, error) {
-	shallow, err := run(repo, "git", "rev-parse", "--is-shallow-repository")
-	if err != nil {
-		return "", fmt.Errorf("this test needs a git clone: %w", err)
-	}
-	if shallow == "true" {
-		return "", errors.New("a shallow clone may lack the last release: run 'git fetch --unshallow --tags'")
-	}
-	// Omit tags on HEAD, or a release would be tested against itself.
-	tags, err := run(repo, "git", "tag", "--list", "v[0-9]*", "--merged", "HEAD", "--no-contains", "HEAD",
-		"--sort=-version:refname")
-	if err != nil {
-		return "", err
-	}
-	var release string
-	for tag := range strings.FieldsSeq(tags) {
-		if !strings.Contains(tag, "-") { // not a prerelease
-			release = cmp.Or(release, tag)
-		}
-	}
-	revision := cmp.Or(override, release, pinned)
-	commit, err := run(repo, "git", "rev-parse", "--verify", "--quiet", revision+"^{commit}")
-	if err != nil {
-		return "", fmt.Errorf("revision %s is not in this repository: fetch it, or set BECKON_TEST_BASELINE", revision)
-	}
-	return commit, nil
 }
 
 // buildCached builds a commit unless it is cached, and returns its directory.
@@ -109,7 +80,7 @@ func buildCached(repo, commit string) (string, error) {
 		return "", err
 	}
 	_, err = run(work, "env", "CGO_ENABLED=0", "go", "build", "-trimpath", "-buildvcs=false", "-o", "bin/",
-		"-ldflags=-w -X github.com/beckon-fleet/beckon/internal/version.version="+Version,
+		"-ldflags=-w "+version.LinkerFlag(Version),
 		"./server/cmd/beckon", "./agent/cmd/beckon-agent")
 	if err != nil {
 		return "", err
