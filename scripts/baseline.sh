@@ -25,6 +25,7 @@ collect() {
 levels() {
 	cat <<-END
 		response-property-enum-value-added info
+		response-mediatype-enum-value-added info
 		request-parameter-removed err
 		request-property-removed err
 		response-optional-property-removed err
