@@ -33,6 +33,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/postgres"
 	"github.com/beckon-fleet/beckon/agent/internal/process"
 	"github.com/beckon-fleet/beckon/agent/internal/registry"
+	"github.com/beckon-fleet/beckon/agent/internal/registryhealth"
 	"github.com/beckon-fleet/beckon/agent/internal/report"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
 	"github.com/beckon-fleet/beckon/agent/internal/secret"
@@ -278,8 +279,8 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 	return a, nil
 }
 
-func newRegistryMonitor(cfg Config, s services) *machine.RegistryMonitor {
-	return machine.NewRegistryMonitor(machine.RegistryMonitorConfig{
+func newRegistryMonitor(cfg Config, s services) *registryhealth.Monitor {
+	return registryhealth.New(registryhealth.Config{
 		Engine: s.engine, Status: s.tracker, Trigger: s.trigger, Link: s.link,
 		Jitter: s.jitter.Fork("registry"), Log: cfg.Log,
 	})

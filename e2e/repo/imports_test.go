@@ -48,7 +48,7 @@ var layers = map[string][][]string{
 		},
 		{"plan", "caddy", "gateway", "volumebackup", "buildpacks", "wireguard", "inventory"},
 		{"app", "access", "secret", "logs", "status", "ingress", "postgres", "build"},
-		{"enroll", "metrics", "report", "isolation", "mesh"},
+		{"enroll", "metrics", "report", "isolation", "mesh", "registryhealth"},
 		{"docsync"},
 		{"command"},
 		{"nudge"},

@@ -9,6 +9,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/ingress"
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
 	"github.com/beckon-fleet/beckon/agent/internal/metrics"
+	"github.com/beckon-fleet/beckon/agent/internal/registryhealth"
 	"github.com/beckon-fleet/beckon/agent/internal/report"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/agent/internal/status"
@@ -27,7 +28,7 @@ type Heartbeat struct {
 	Metrics  *metrics.Sampler
 	Ingress  *ingress.Manager
 	Builder  *build.Builder
-	Registry *RegistryMonitor
+	Registry *registryhealth.Monitor
 	Upgrades *upgrade.Manager
 	Results  *command.ResultSender
 	Reporter *report.Reporter
@@ -54,7 +55,7 @@ func (h *Heartbeat) BuildRequest() (api.HeartbeatRequest, error) {
 	}
 	if health := h.Status.Runtimes().Health; len(health) > 0 {
 		req.Health = &api.Health{Runtimes: health, State: h.stateHealth(), Ingress: h.Ingress.Health()}
-		req.Health.Registry = h.Registry.current()
+		req.Health.Registry = h.Registry.Health()
 		if mesh := h.Status.Mesh(); mesh != nil {
 			req.Health.Mesh = new(mesh.Health)
 		}
@@ -106,7 +107,7 @@ func (h *Heartbeat) HandleResponse(res api.HeartbeatResponse, sentHello bool) er
 }
 
 // RecordAttempt schedules or discards a check of the built-in registry.
-func (h *Heartbeat) RecordAttempt(err error) { h.Registry.recordHeartbeat(err) }
+func (h *Heartbeat) RecordAttempt(err error) { h.Registry.RecordHeartbeat(err) }
 
 // NewSession returns a new session for the same journal.
 func (h *Heartbeat) NewSession() api.AgentSession { return h.Journal.NewSession() }

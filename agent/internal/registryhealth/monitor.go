@@ -1,4 +1,6 @@
-package machine
+// Package registryhealth checks whether the node can use the built-in registry, for
+// the health in its heartbeats. See PROTOCOL.md, "Health".
+package registryhealth
 
 import (
 	"context"
@@ -17,17 +19,17 @@ import (
 
 const (
 	// The time between successful registry checks is random within this range.
-	minRegistryInterval = 45 * time.Second
-	maxRegistryInterval = 65 * time.Second
-	// registryRetryDelay is the minimum time between a failed check and the next.
-	registryRetryDelay = 5 * time.Second
-	// registryFailureLimit is the number of consecutive failed checks at which the
+	minInterval = 45 * time.Second
+	maxInterval = 65 * time.Second
+	// retryDelay is the minimum time between a failed check and the next.
+	retryDelay = 5 * time.Second
+	// failureLimit is the number of consecutive failed checks at which the
 	// registry is unreachable.
-	registryFailureLimit = 2
+	failureLimit = 2
 )
 
-// RegistryMonitorConfig holds the dependencies of a [RegistryMonitor].
-type RegistryMonitorConfig struct {
+// Config holds the dependencies of a [Monitor].
+type Config struct {
 	Engine  *docker.Driver
 	Status  *status.Tracker
 	Trigger *status.HeartbeatTrigger
@@ -36,14 +38,13 @@ type RegistryMonitorConfig struct {
 	Log     *slog.Logger
 }
 
-// RegistryMonitor checks whether the node can use the built-in registry.
+// Monitor checks whether the node can use the built-in registry.
 //
 // It checks only right after a successful heartbeat, and a failed heartbeat
 // discards earlier failures. So it sends nothing during an outage of the whole
-// server or link, and the node is not degraded when it reconnects. See
-// PROTOCOL.md, "Health".
-type RegistryMonitor struct {
-	cfg    RegistryMonitorConfig
+// server or link, and the node is not degraded when it reconnects.
+type Monitor struct {
+	cfg    Config
 	wakeup loop.Signal
 
 	mu       sync.Mutex
@@ -53,13 +54,13 @@ type RegistryMonitor struct {
 	nextAt   time.Time           // earliest time of the next request
 }
 
-// NewRegistryMonitor returns a RegistryMonitor.
-func NewRegistryMonitor(cfg RegistryMonitorConfig) *RegistryMonitor {
-	return &RegistryMonitor{cfg: cfg, wakeup: loop.NewSignal()}
+// New returns a Monitor.
+func New(cfg Config) *Monitor {
+	return &Monitor{cfg: cfg, wakeup: loop.NewSignal()}
 }
 
 // Run checks the registry until ctx is done.
-func (m *RegistryMonitor) Run(ctx context.Context) error {
+func (m *Monitor) Run(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
@@ -70,15 +71,15 @@ func (m *RegistryMonitor) Run(ctx context.Context) error {
 	}
 }
 
-// current returns the health to report, or nil if it is unknown.
-func (m *RegistryMonitor) current() *api.RegistryHealth {
+// Health returns the health to report, or nil if it is unknown.
+func (m *Monitor) Health() *api.RegistryHealth {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.health
 }
 
-// recordHeartbeat records the result of a heartbeat.
-func (m *RegistryMonitor) recordHeartbeat(err error) {
+// RecordHeartbeat records the result of a heartbeat.
+func (m *Monitor) RecordHeartbeat(err error) {
 	if err == nil {
 		m.wakeup.Notify()
 		return
@@ -91,7 +92,7 @@ func (m *RegistryMonitor) recordHeartbeat(err error) {
 	}
 }
 
-func (m *RegistryMonitor) check(ctx context.Context) {
+func (m *Monitor) check(ctx context.Context) {
 	engine, known := m.cfg.Status.Runtimes().Health[string(api.RuntimeDocker)]
 	if !known {
 		return
@@ -117,7 +118,7 @@ func (m *RegistryMonitor) check(ctx context.Context) {
 }
 
 // reset records a result that does not depend on the server.
-func (m *RegistryMonitor) reset(health api.RegistryHealth) {
+func (m *Monitor) reset(health api.RegistryHealth) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.failures, m.nextAt = 0, time.Time{}
@@ -126,19 +127,19 @@ func (m *RegistryMonitor) reset(health api.RegistryHealth) {
 
 // record records the result of a request. outages is the value of m.outages when
 // the request began.
-func (m *RegistryMonitor) record(err error, outages int) {
+func (m *Monitor) record(err error, outages int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch {
 	case err == nil || errors.Is(err, api.NotFound): // an older server has no registry
 		m.failures = 0
-		m.nextAt = time.Now().Add(minRegistryInterval + m.cfg.Jitter.UpTo(maxRegistryInterval-minRegistryInterval))
+		m.nextAt = time.Now().Add(minInterval + m.cfg.Jitter.UpTo(maxInterval-minInterval))
 		m.setLocked(api.RegistryHealth{Configured: err == nil, Reachable: err == nil})
 	case outages == m.outages:
 		m.failures++
-		m.nextAt = time.Now().Add(registryRetryDelay)
+		m.nextAt = time.Now().Add(retryDelay)
 		m.setLocked(api.RegistryHealth{
-			Configured: true, Reachable: m.failures < registryFailureLimit,
+			Configured: true, Reachable: m.failures < failureLimit,
 			Error: api.Truncate(status.FormatError(err), api.MaxMessage),
 		})
 	}
@@ -146,7 +147,7 @@ func (m *RegistryMonitor) record(err error, outages int) {
 
 // setLocked stores health, and reports it at once if it changes whether the node is
 // degraded.
-func (m *RegistryMonitor) setLocked(health api.RegistryHealth) {
+func (m *Monitor) setLocked(health api.RegistryHealth) {
 	wasDegraded := m.health != nil && m.health.Configured && !m.health.Reachable
 	degraded := health.Configured && !health.Reachable
 	m.health = &health
