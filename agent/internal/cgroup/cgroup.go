@@ -1,9 +1,5 @@
-// Package cgroup creates control groups that limit the memory of builds. It
-// supports cgroup v1 and v2.
-//
-// The groups are directly below the root. That works with both of Docker's
-// cgroup drivers, because BuildKit always manages its cgroups through the file
-// system.
+// Package cgroup reads and writes the files of control groups, and creates the
+// groups that limit the memory of builds.
 package cgroup
 
 import (
@@ -20,7 +16,11 @@ import (
 // Root is the standard mount point of the cgroup file systems.
 const Root = "/sys/fs/cgroup"
 
-// Group is a cgroup with the memory controller. It is not safe for concurrent use.
+// Group is a v1 or v2 cgroup with the memory controller. It is not safe for
+// concurrent use.
+//
+// It is directly below the root. That works with both of Docker's cgroup drivers,
+// because BuildKit always manages its cgroups through the file system.
 type Group struct {
 	dir string
 	oom *oomCounter // cgroup v1 only
@@ -30,7 +30,7 @@ type Group struct {
 // exists. It requires root privileges. The caller must close the group.
 func Create(root, name string) (*Group, error) {
 	if _, err := os.Stat(filepath.Join(root, "cgroup.controllers")); err == nil {
-		if err := write(root, "cgroup.subtree_control", "+memory"); err != nil {
+		if err := Write(root, "cgroup.subtree_control", "+memory"); err != nil {
 			return nil, fmt.Errorf("enable the memory controller: %w", err)
 		}
 		g := &Group{dir: filepath.Join(root, name)}
@@ -39,7 +39,7 @@ func Create(root, name string) (*Group, error) {
 	g := &Group{dir: filepath.Join(root, "memory", name)}
 	err := mkdir(g.dir)
 	if err == nil {
-		_ = write(g.dir, "memory.use_hierarchy", "1") // always on since Linux 5.11
+		_ = Write(g.dir, "memory.use_hierarchy", "1") // always on since Linux 5.11
 		g.oom, err = newOOMCounter(g.dir)
 	}
 	return g, err
@@ -50,13 +50,13 @@ func Create(root, name string) (*Group, error) {
 func (g *Group) SetLimit(bytes int64) error {
 	limit := strconv.FormatInt(bytes, 10)
 	if g.oom == nil {
-		_ = write(g.dir, "memory.swap.max", "0")
-		return write(g.dir, "memory.max", limit)
+		_ = Write(g.dir, "memory.swap.max", "0")
+		return Write(g.dir, "memory.max", limit)
 	}
 	// The limit including swap may never be lower than the memory limit.
-	_ = write(g.dir, "memory.memsw.limit_in_bytes", "-1")
-	err := write(g.dir, "memory.limit_in_bytes", limit)
-	_ = write(g.dir, "memory.memsw.limit_in_bytes", limit)
+	_ = Write(g.dir, "memory.memsw.limit_in_bytes", "-1")
+	err := Write(g.dir, "memory.limit_in_bytes", limit)
+	_ = Write(g.dir, "memory.memsw.limit_in_bytes", limit)
 	return err
 }
 
@@ -66,8 +66,13 @@ func (g *Group) OOMCount() uint64 {
 	if g.oom != nil {
 		return g.oom.count()
 	}
-	events, _ := os.ReadFile(filepath.Join(g.dir, "memory.events"))
-	var count uint64
+	return OOMKills(g.dir)
+}
+
+// OOMKills returns the number of processes that the kernel has killed for lack of
+// memory in or below the v2 cgroup at dir. It returns 0 if that is unknown.
+func OOMKills(dir string) (count uint64) {
+	events, _ := os.ReadFile(filepath.Join(dir, "memory.events"))
 	if _, rest, ok := strings.Cut(string(events), "oom_kill "); ok {
 		_, _ = fmt.Sscan(rest, &count)
 	}
@@ -120,8 +125,8 @@ func mkdir(dir string) error {
 	return nil
 }
 
-// write writes to a control file without creating it.
-func write(dir, name, value string) error {
+// Write writes to a control file of the cgroup at dir without creating it.
+func Write(dir, name, value string) error {
 	file, err := os.OpenFile(filepath.Join(dir, name), os.O_WRONLY|os.O_TRUNC, 0)
 	if err != nil {
 		return err

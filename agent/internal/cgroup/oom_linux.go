@@ -27,7 +27,7 @@ func newOOMCounter(dir string) (*oomCounter, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create eventfd: %w", err)
 	}
-	if err := write(dir, "cgroup.event_control", fmt.Sprintf("%d %d", fd, control.Fd())); err != nil {
+	if err := Write(dir, "cgroup.event_control", fmt.Sprintf("%d %d", fd, control.Fd())); err != nil {
 		return nil, errors.Join(err, unix.Close(fd))
 	}
 	return &oomCounter{fd: fd}, nil

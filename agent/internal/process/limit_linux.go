@@ -2,7 +2,6 @@ package process
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -14,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/beckon-fleet/beckon/agent/internal/cgroup"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -28,8 +28,8 @@ const cpuPeriod = 100_000
 type limiter struct {
 	path       string // empty if the instance has no cgroup
 	dir        *os.File
-	oomKills   int64 // OOM kill count at the last check
-	memLimited bool  // the memory limit was set
+	oomKills   uint64 // OOM kill count at the last check
+	memLimited bool   // the memory limit was set
 }
 
 // newLimiter creates a cgroup for an instance that has limits. It returns a
@@ -82,7 +82,7 @@ func newLimiterAt(root, id string, limits Limits) (l *limiter, warnings []string
 		set("memory", "memory", "memory.max", strconv.FormatInt(limits.MemBytes, 10))
 		l.memLimited = enforced
 		for file, value := range map[string]string{"memory.swap.max": "0", "memory.oom.group": "1"} {
-			_ = writeExisting(filepath.Join(path, file), value) // not supported by all kernels
+			_ = cgroup.Write(path, file, value) // not supported by all kernels
 		}
 	}
 	if limits.CPUCores != 0 {
@@ -114,21 +114,11 @@ func enableController(root, controller string) error {
 		if err == nil && slices.Contains(strings.Fields(string(enabled)), controller) {
 			continue
 		}
-		if err := writeExisting(filepath.Join(dir, "cgroup.subtree_control"), "+"+controller); err != nil {
+		if err := cgroup.Write(dir, "cgroup.subtree_control", "+"+controller); err != nil {
 			return fmt.Errorf("enable cgroup controller %s: %w", controller, err)
 		}
 	}
 	return nil
-}
-
-// writeExisting writes to a file without creating it.
-func writeExisting(path, value string) error {
-	file, err := os.OpenFile(path, os.O_WRONLY, 0)
-	if err != nil {
-		return err
-	}
-	_, err = file.WriteString(value)
-	return errors.Join(err, file.Close())
 }
 
 func (l *limiter) open(path string) {
@@ -136,7 +126,7 @@ func (l *limiter) open(path string) {
 	if dir, err := os.Open(path); err == nil {
 		l.dir = dir
 	}
-	l.oomKills = l.oomKillCount()
+	l.oomKills = cgroup.OOMKills(l.path)
 }
 
 // apply configures a process to start in the cgroup. It returns false if there
@@ -154,26 +144,12 @@ func (l *limiter) release(a *syscall.SysProcAttr) { a.UseCgroupFD = false }
 
 // oomKilled reports whether an OOM kill has occurred since the last call.
 func (l *limiter) oomKilled() bool {
-	before := l.oomKills
-	l.oomKills = l.oomKillCount()
-	return l.oomKills > before
-}
-
-func (l *limiter) oomKillCount() int64 {
 	if l.path == "" {
-		return 0
+		return false
 	}
-	data, err := os.ReadFile(filepath.Join(l.path, "memory.events"))
-	if err != nil {
-		return 0
-	}
-	for line := range bytes.Lines(data) {
-		if n, ok := bytes.CutPrefix(line, []byte("oom_kill ")); ok {
-			count, _ := strconv.ParseInt(string(bytes.TrimSpace(n)), 10, 64)
-			return count
-		}
-	}
-	return 0
+	before := l.oomKills
+	l.oomKills = cgroup.OOMKills(l.path)
+	return l.oomKills > before
 }
 
 // close removes the cgroup.
