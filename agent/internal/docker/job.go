@@ -3,7 +3,6 @@ package docker
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -12,7 +11,6 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/moby/moby/api/pkg/stdcopy"
 	"github.com/moby/moby/api/types/container"
-	"github.com/moby/moby/api/types/jsonstream"
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/client"
 )
@@ -238,16 +236,6 @@ func (d *Driver) LoadImage(ctx context.Context, archive io.Reader) error {
 			return err
 		}
 		defer body.Close()
-		for decoder := json.NewDecoder(body); ; {
-			var message jsonstream.Message
-			switch err := decoder.Decode(&message); {
-			case err == io.EOF:
-				return nil
-			case err != nil:
-				return err
-			case message.Error != nil:
-				return message.Error
-			}
-		}
+		return readTransferResult(body)
 	})
 }
