@@ -2,11 +2,7 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/caddy"
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
@@ -29,18 +25,8 @@ func newCaddyLauncher(cfg Config, dir *state.Dir) (*caddy.Launcher, error) {
 	return caddy.NewLauncher(ingressDir(cfg), caddy.DefaultRuntimeDir(name), engine), nil
 }
 
-// uninstallIngress stops the proxy of a node that has left or was revoked, and
-// deletes its private keys. It proceeds even if ctx is done.
-func uninstallIngress(ctx context.Context, cfg Config) error {
-	if _, err := os.Stat(ingressDir(cfg)); errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
-	defer cancel()
-	dir, err := state.Open(cfg.StateDir, cfg.Clock, cfg.Log)
-	if err != nil {
-		return err
-	}
+// uninstallIngress stops the proxy and deletes its private keys.
+func uninstallIngress(ctx context.Context, cfg Config, dir *state.Dir) error {
 	launcher, err := newCaddyLauncher(cfg, dir)
 	if err != nil {
 		return err

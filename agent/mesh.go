@@ -29,19 +29,22 @@ func newMesh(cfg Config, s services) (*mesh.Manager, error) {
 // uninstallNetworking removes the ingress proxy and the mesh interface of a node
 // that has left or was revoked. It proceeds even if ctx is done.
 func uninstallNetworking(ctx context.Context, cfg Config) error {
-	return errors.Join(uninstallMesh(ctx, cfg), uninstallIngress(ctx, cfg))
+	ifInstalled := func(path string, uninstall func(context.Context, Config, *state.Dir) error) error {
+		if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
+		defer cancel()
+		dir, err := state.Open(cfg.StateDir, cfg.Clock, cfg.Log)
+		if err != nil {
+			return err
+		}
+		return uninstall(ctx, cfg, dir)
+	}
+	return errors.Join(ifInstalled(meshDir(cfg), uninstallMesh), ifInstalled(ingressDir(cfg), uninstallIngress))
 }
 
-func uninstallMesh(ctx context.Context, cfg Config) error {
-	if _, err := os.Stat(meshDir(cfg)); errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
-	defer cancel()
-	dir, err := state.Open(cfg.StateDir, cfg.Clock, cfg.Log)
-	if err != nil {
-		return err
-	}
+func uninstallMesh(ctx context.Context, cfg Config, dir *state.Dir) error {
 	ns, err := dir.Namespace()
 	if err != nil {
 		return err
