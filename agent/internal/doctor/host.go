@@ -31,7 +31,7 @@ func (c *checker) checkStateDir() (state.NetworkSettings, error) {
 	}
 	if err != nil {
 		advice := "run this command with sudo, or as the agent's user"
-		if errors.Is(err, state.ErrOldFormat) || errors.Is(err, state.ErrUnsupportedFormat) {
+		if errors.Is(err, state.ErrUnsupportedFormat) {
 			advice = "" // the error includes the remedy
 		}
 		c.fail(check, err, advice)

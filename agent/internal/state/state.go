@@ -33,11 +33,6 @@ const (
 // not rejoin automatically, because the node still exists on the server.
 var ErrCorrupt = errors.New("node identity is corrupt")
 
-// ErrOldFormat is returned for a state directory whose files predate the current
-// format. Using it would silently lose the proxy settings, the tier limit and the
-// data needed to recover interrupted commands.
-var ErrOldFormat = errors.New("state directory was created by a pre-release version")
-
 // Dir is the agent's state directory.
 type Dir struct {
 	path     string
@@ -80,8 +75,7 @@ func (d *Dir) Path(name string) string { return filepath.Join(d.path, name) }
 
 // Identity returns the newest valid identity, or nil if the node has not
 // joined. It quarantines corrupt generations and returns [ErrCorrupt] if no
-// valid one remains. An identity in an older format is left in place and
-// reported as [ErrOldFormat].
+// valid one remains.
 func (d *Dir) Identity() (*Identity, error) {
 	if err := checkFormat(d.path); err != nil {
 		return nil, err
@@ -92,8 +86,8 @@ func (d *Dir) Identity() (*Identity, error) {
 	}
 	for _, name := range slices.Backward(names) {
 		id, err := d.readIdentity(name)
-		if err == nil || errors.Is(err, ErrOldFormat) {
-			return id, err
+		if err == nil {
+			return id, nil
 		}
 		if err := d.quarantine(name, err); err != nil {
 			return nil, err
@@ -144,18 +138,11 @@ func (d *Dir) list(match func(name string) bool) (names []string, err error) {
 }
 
 func (d *Dir) readIdentity(name string) (*Identity, error) {
-	var file struct {
-		Identity
-		OldGeneration *int64 `json:"generation"` // present only in the old format
-	}
-	if err := d.load(name, &file); err != nil {
+	var id Identity
+	if err := d.load(name, &id); err != nil {
 		return nil, err
 	}
-	if file.OldGeneration != nil {
-		return nil, fmt.Errorf("%w: remove this node's apps with that version, "+
-			"then move %s aside and join again", ErrOldFormat, d.path)
-	}
-	return &file.Identity, file.Validate()
+	return &id, id.Validate()
 }
 
 // load decodes a private JSON file. Unless the directory is read-only, it

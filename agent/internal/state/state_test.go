@@ -107,20 +107,6 @@ func TestAllGenerationsCorrupt(t *testing.T) {
 	}
 }
 
-func TestOldFormatIsRefusedAndLeftInPlace(t *testing.T) {
-	f := open(t)
-	f.must(f.SaveIdentity(newAuthority(t).identity("node_1")))
-	f.must(editFile(f.Path(identityFile1), func(data []byte) []byte {
-		return []byte(strings.Replace(string(data), `"trust_generation"`, `"generation"`, 1))
-	}))
-	for name, dir := range map[string]*state.Dir{"read-write": f.Dir, "read-only": f.readOnly()} {
-		if id, err := dir.Identity(); id != nil || !errors.Is(err, state.ErrOldFormat) {
-			t.Errorf("%s: Identity() = %v, %v, want ErrOldFormat", name, id, err)
-		}
-	}
-	f.wantFiles(identityFile1)
-}
-
 func TestIdentityIsNilBeforeJoin(t *testing.T) {
 	f := open(t)
 	f.must(os.WriteFile(f.Path("identity-000001.json.bak"), nil, 0o600))
