@@ -97,7 +97,7 @@ func RemoveImage(name string) error {
 	if err != nil {
 		return err
 	}
-	if err := removeByID(ids); err != nil {
+	if err := removeByID(strings.Fields(ids)); err != nil {
 		return err
 	}
 	_, err = Docker("image", "rm", "--force", id)
@@ -134,18 +134,10 @@ func Containers(node string, filters ...string) ([]string, error) {
 	return strings.Fields(ids), err
 }
 
-// RemoveContainers removes all of a node's containers.
-func RemoveContainers(node string) error {
-	ids, err := Docker("ps", "--all", "--quiet", "--filter", "label=beckon.node="+node)
-	if err != nil {
-		return err
-	}
-	return removeByID(ids)
-}
-
 // RemoveResources removes all of a node's containers, networks and volumes.
 func RemoveResources(node string) error {
-	errs := RemoveContainers(node)
+	containers, errs := Containers(node)
+	errs = errors.Join(errs, removeByID(containers))
 	for _, kind := range []string{"network", "volume"} {
 		ids, err := Docker(kind, "ls", "--quiet", "--filter", "label=beckon.node="+node)
 		if ids != "" {
@@ -156,10 +148,9 @@ func RemoveResources(node string) error {
 	return errs
 }
 
-// removeByID removes the containers in a whitespace-separated list, ignoring
-// those that no longer exist.
-func removeByID(ids string) (errs error) {
-	for _, id := range strings.Fields(ids) {
+// removeByID removes containers, ignoring those that no longer exist.
+func removeByID(ids []string) (errs error) {
+	for _, id := range ids {
 		_, err := Docker("rm", "--force", "--volumes", id)
 		if err != nil && !strings.Contains(err.Error(), "No such container") {
 			errs = errors.Join(errs, err)

@@ -49,17 +49,6 @@ type Container struct {
 // Endpoint is a container's connection to a network.
 type Endpoint struct{ NetworkID, IPAddress string }
 
-// RunningContainer returns a running container with the restart policy
-// unless-stopped and a 256 MiB memory limit.
-func RunningContainer(id string, labels map[string]string, since time.Time) (c Container) {
-	c.ID, c.Name = id, "/beckon-"+id
-	c.State.Running, c.State.StartedAt = true, since
-	c.Config.Labels = labels
-	c.HostConfig.Memory = 256 << 20
-	c.HostConfig.RestartPolicy.Name = "unless-stopped"
-	return c
-}
-
 func (c *Container) status() string {
 	switch {
 	case c.State.Running:
