@@ -1,8 +1,6 @@
 package app
 
 import (
-	"archive/tar"
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -40,15 +38,10 @@ func newRealFixture(t *testing.T) (f *fixture, image string) {
 		api.RuntimeDocker:  engine,
 		api.RuntimeProcess: process.NewRuntime(process.New(process.Config{Dir: f.path("processes")})),
 	}
-	var binary dockertest.Binary
-	data, err := binary.Data()
+	image, archive := dockertest.Image(t)
+	data, err := os.ReadFile(archive)
 	f.must(nil, err)
-	var archive bytes.Buffer
-	w := tar.NewWriter(&archive)
-	f.must(nil, w.WriteHeader(&tar.Header{Name: "run", Mode: 0o755, Size: int64(len(data))}))
-	f.must(w.Write(data))
-	f.must(nil, w.Close())
-	f.archive, image = archive.Bytes(), binary.Image(t)
+	f.archive = data
 	f.boot()
 	t.Cleanup(func() {
 		defer f.shutDown()
@@ -68,7 +61,7 @@ func TestDeploySwitchesRuntime(t *testing.T) {
 		if runtime == api.RuntimeDocker {
 			s.Image, s.PullPolicy, s.Command, s.Env["PORT"] = image, api.PullNever, args, "8080"
 		} else {
-			s.Archive, s.Command = f.archiveRef(), append([]string{"./run"}, args...)
+			s.Archive, s.Command = f.archiveRef(), append([]string{"./program"}, args...)
 		}
 		return webOnlySpec(s)
 	}

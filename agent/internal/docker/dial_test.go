@@ -25,7 +25,7 @@ import (
 func TestDial(t *testing.T) {
 	t.Parallel()
 	dockerenv.Require(t)
-	name := testBinary.Image(t)
+	name, _ := dockertest.Image(t)
 	var unroutable atomic.Bool // as with Docker Desktop
 	d, err := docker.New(docker.Config{
 		Namespace: "test-" + strings.ToLower(rand.Text()[:8]), NodeID: dockertest.Node(t),

@@ -18,7 +18,7 @@ import (
 func TestLog(t *testing.T) {
 	t.Parallel()
 	d := dockertest.Engine(t)
-	image := testBinary.Image(t)
+	image, _ := dockertest.Image(t)
 	label := "--label=beckon.node=" + dockertest.Node(t)
 	create := func(args ...string) string {
 		return dockertest.CLI(t, slices.Concat([]string{"create", label}, args)...)

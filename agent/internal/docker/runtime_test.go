@@ -11,15 +11,12 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
-	"github.com/beckon-fleet/beckon/agent/internal/docker/dockertest"
 	"github.com/beckon-fleet/beckon/agent/internal/workload"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
-
-var testBinary dockertest.Binary // compiled once and shared
 
 func must(t *testing.T, err error) {
 	t.Helper()

@@ -4,16 +4,10 @@ package dockertest
 
 import (
 	"crypto/rand"
-	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
-	"github.com/beckon-fleet/beckon/e2e/harness/build"
 	"github.com/beckon-fleet/beckon/e2e/harness/dockerenv"
 )
 
@@ -33,69 +27,31 @@ func Engine(t testing.TB) *docker.Driver {
 // CLI runs the docker command and returns its trimmed, combined output.
 func CLI(t testing.TB, args ...string) string {
 	t.Helper()
-	out, err := exec.Command("docker", args...).CombinedOutput()
+	out, err := dockerenv.Docker(args...)
 	if err != nil {
-		t.Fatalf("docker %s: %v\n%s", strings.Join(args, " "), err, out)
+		t.Fatal(err)
 	}
-	return strings.TrimSpace(string(out))
+	return out
 }
 
-// Binary is the test binary in agent/internal/app/testdata/instance. It is
-// compiled on first use.
-type Binary struct {
-	once sync.Once
-	data []byte
-	err  error
-}
-
-// Data returns the compiled binary.
-func (p *Binary) Data() ([]byte, error) {
-	p.once.Do(func() { p.data, p.err = compile() })
-	return p.data, p.err
-}
-
-func compile() ([]byte, error) {
-	dir, err := os.MkdirTemp("", "beckon-program-")
-	if err != nil {
-		return nil, fmt.Errorf("create temporary directory: %w", err)
-	}
-	defer os.RemoveAll(dir)
-	path := filepath.Join(dir, "program")
-	if err := build.Static("./agent/internal/app/testdata/instance", path); err != nil {
-		return nil, err
-	}
-	return os.ReadFile(path)
-}
-
-// Image creates an image containing only the binary and returns its name. Each
-// change is a Dockerfile instruction. The image is removed when the test ends.
-func (p *Binary) Image(t testing.TB, changes ...string) string {
+// Image returns the test image of [dockerenv.Image], which is removed when the test
+// ends, and the path of a tar file that contains its binary, ./program.
+func Image(t testing.TB) (name, archive string) {
 	t.Helper()
-	dir := t.TempDir()
-	program, err := p.Data()
+	var image dockerenv.Image
+	t.Cleanup(func() {
+		if err := image.Remove(); err != nil {
+			t.Error(err)
+		}
+	})
+	name, err := image.Name()
 	if err == nil {
-		err = os.WriteFile(filepath.Join(dir, "program"), program, 0o755)
+		archive, err = image.Archive()
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	tarball := filepath.Join(dir, "image.tar")
-	if out, err := exec.Command("tar", "-C", dir, "-cf", tarball, "program").CombinedOutput(); err != nil {
-		t.Fatalf("pack image: %v\n%s", err, out)
-	}
-	image := "beckon-test/" + strings.ToLower(rand.Text()) + ":1"
-	args := []string{"import"}
-	for _, change := range append([]string{`ENTRYPOINT ["/program"]`}, changes...) {
-		args = append(args, "--change", change)
-	}
-	CLI(t, append(args, tarball, image)...)
-	id := CLI(t, "image", "inspect", "--format", "{{.Id}}", image)
-	t.Cleanup(func() {
-		if err := dockerenv.RemoveImage(id); err != nil {
-			t.Error(err)
-		}
-	})
-	return image
+	return name, archive
 }
 
 // Node returns a unique node ID. Containers, networks and volumes labeled with
