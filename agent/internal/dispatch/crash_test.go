@@ -201,16 +201,9 @@ func TestResumeRevalidatesCommands(t *testing.T) {
 // fillDisk uses all free space on dir's file system until free is called.
 func fillDisk(t *testing.T, dir string) (free func()) {
 	t.Helper()
-	path := filepath.Join(dir, "filler")
-	file, err := os.Create(path)
-	for err == nil {
-		_, err = file.Write(make([]byte, 4096))
-	}
-	if file == nil {
-		t.Fatal(err)
-	}
+	filler := durabletest.Fill(t, dir)
 	return func() {
-		if err := errors.Join(os.Remove(path), file.Close()); err != nil {
+		if err := os.Remove(filler); err != nil {
 			t.Error(err)
 		}
 	}

@@ -9,30 +9,18 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/link/linktest"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
-	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
 )
 
 // withClient calls fn in a synctest bubble with a Client served by handler.
 func withClient(t *testing.T, handler http.HandlerFunc, fn func(context.Context, *Client)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		n := memnet.New()
-		s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			w.Header().Set(api.HeaderProtocolMax, "1")
-			handler(w, r)
-		})}
-		go s.Serve(n)
-		l := link.New(link.Config{Server: "http://server", Version: "1", Clock: time.Now, Dial: n.Dial}, nil)
-		fn(t.Context(), New(l))
-		l.Close()
-		s.Close() // synctest waits for any remaining handlers
-	})
+	linktest.Run(t, handler, func(t *testing.T, l *link.Link) { fn(t.Context(), New(l)) })
 }
 
 // download reads a file of the given size, resuming after errors.

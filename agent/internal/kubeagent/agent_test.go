@@ -2,10 +2,6 @@ package kubeagent
 
 import (
 	"context"
-	"crypto/ed25519"
-	"crypto/rand"
-	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"io"
 	"log/slog"
@@ -23,6 +19,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/kubeapi"
 	"github.com/beckon-fleet/beckon/agent/internal/status"
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testcert"
 	"github.com/beckon-fleet/beckon/internal/kubetest"
 )
 
@@ -77,7 +74,8 @@ func TestNewProxyCAEndsTheWaitAfterARejection(t *testing.T) {
 	cfg, connections := testConfig(t, kubetest.New(t))
 	cfg.Network.ProxyCA = filepath.Join(t.TempDir(), "ca.crt")
 	for i := range 2 {
-		if err := os.WriteFile(cfg.Network.ProxyCA, newCertificate(t), 0o600); err != nil {
+		cert, _ := testcert.New(t, "proxy", time.Now().Add(time.Hour))
+		if err := os.WriteFile(cfg.Network.ProxyCA, []byte(cert), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		for _, firstStart := range []bool{true, false} {
@@ -88,19 +86,6 @@ func TestNewProxyCAEndsTheWaitAfterARejection(t *testing.T) {
 			}
 		}
 	}
-}
-
-// newCertificate returns a new self-signed certificate in PEM format.
-func newCertificate(t *testing.T) []byte {
-	public, private, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{}, &x509.Certificate{}, public, private)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
 func TestTokenIsNotSpentUnlessTheSecretIsWritable(t *testing.T) {

@@ -14,13 +14,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/link/linktest"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
-	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
 	"github.com/beckon-fleet/beckon/internal/agechunk"
 )
 
@@ -28,23 +27,6 @@ import (
 var content = bytes.Repeat([]byte("row data"), api.TransferChunkBytes/4+1)
 
 func digestOf(data []byte) string { return fmt.Sprintf("%x", sha256.Sum256(data)) }
-
-// withLink calls fn in a synctest bubble with a link that handler serves.
-func withLink(t *testing.T, handler http.HandlerFunc, fn func(*testing.T, *link.Link)) {
-	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		n := memnet.New()
-		s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			w.Header().Set(api.HeaderProtocolMax, "1")
-			handler(w, r)
-		})}
-		go s.Serve(n)
-		defer s.Close()
-		l := link.New(link.Config{Server: "http://server", Version: "1", Clock: time.Now, Dial: n.Dial}, nil)
-		defer l.Close()
-		fn(t, l)
-	})
-}
 
 func newKey(t *testing.T) agechunk.Key {
 	t.Helper()
@@ -98,7 +80,7 @@ func TestDownloadResumesAfterRestart(t *testing.T) {
 	file, d := encrypt(t, key, content)
 	var stop context.CancelFunc
 	var ranges []string
-	withLink(t, func(w http.ResponseWriter, r *http.Request) {
+	linktest.Run(t, func(w http.ResponseWriter, r *http.Request) {
 		if ranges = append(ranges, r.Header.Get("Range")); len(ranges) == 2 {
 			stop()
 			return
@@ -123,7 +105,7 @@ func TestDownloadResumesAfterRestart(t *testing.T) {
 func TestConcurrentDownloadsOfOneTransfer(t *testing.T) {
 	key, dir := newKey(t), t.TempDir()
 	file, d := encrypt(t, key, content)
-	withLink(t, func(w http.ResponseWriter, r *http.Request) {
+	linktest.Run(t, func(w http.ResponseWriter, r *http.Request) {
 		time.Sleep(time.Second)
 		serve(w, r, d, file)
 	}, func(t *testing.T, l *link.Link) {
@@ -142,7 +124,7 @@ func TestDownloadRejectsSubstitutedContent(t *testing.T) {
 	key, dir := newKey(t), t.TempDir()
 	_, d := encrypt(t, key, content)
 	forged, _ := encrypt(t, key, bytes.ToUpper(content))
-	withLink(t, func(w http.ResponseWriter, r *http.Request) {
+	linktest.Run(t, func(w http.ResponseWriter, r *http.Request) {
 		serve(w, r, d, forged)
 	}, func(t *testing.T, l *link.Link) {
 		if _, err := New(dir, l).Download(t.Context(), d, key.String()); !errors.Is(err, client.ErrDigestMismatch) {
@@ -156,7 +138,7 @@ func TestUploadIsEncryptedAndResumes(t *testing.T) {
 	key := newKey(t)
 	stored, complete := slices.Clone(content[:api.TransferChunkBytes]), false // from an earlier process
 	var queries []string
-	withLink(t, func(w http.ResponseWriter, r *http.Request) {
+	linktest.Run(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPut {
 			body, _ := io.ReadAll(r.Body)
 			chunk, err := key.Decrypt(body)
