@@ -12,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
+	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
@@ -192,7 +193,7 @@ func (f *crashFixture) crashDuringUpdate(point string) {
 
 func (f *crashFixture) crashDuringFailingUpdate(point string) {
 	f.writeNextVersion(7)
-	expectContains(f.t, f.runCLIWithAgentCrash(point, false, "deploy"), "exited with code 7", "restored revision")
+	suite.ExpectContains(f.t, f.runCLIWithAgentCrash(point, false, "deploy"), "exited with code 7", "restored revision")
 	expectEqual(f.t, "state of the update", latestDeployment(f.Testbed, "ledger").State, api.DeploymentFailed)
 	f.starts = append(f.starts, f.version)
 	f.expectRunning()
@@ -325,7 +326,7 @@ services:
 
 	b.Edit("compose.yaml", "/tmp/second", "/tmp/third")
 	waitForCLI = interruptDeploy()
-	expectContains(t, waitForCLI(false), "the state of the instances is unknown")
+	suite.ExpectContains(t, waitForCLI(false), "the state of the instances is unknown")
 	b.WaitForStatus("site", api.AppUnknown, 0)
 	faultnet.RelaySocket(t, relaySocket, engineSocket)
 	wait.For(t, "the deploy to be undone", func() error { return checkSoleDeployment(b, second) })

@@ -38,15 +38,6 @@ func expectEqual[T comparable](t *testing.T, what string, got, want T) {
 	}
 }
 
-func expectContains(t *testing.T, text string, wants ...string) {
-	t.Helper()
-	for _, want := range wants {
-		if !strings.Contains(text, want) {
-			t.Errorf("output does not contain %q:\n%s", want, text)
-		}
-	}
-}
-
 func expectOmits(t *testing.T, text string, values ...string) {
 	t.Helper()
 	for _, value := range values {

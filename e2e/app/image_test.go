@@ -24,6 +24,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
+	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
@@ -92,7 +93,7 @@ func TestOnlyOldImagesOfAppsArePruned(t *testing.T) {
 		}
 		return nil
 	})
-	expectContains(t, b.Engine.Docker("images", "--no-trunc"), append(ids[1:], "example.test/busybox")...)
+	suite.ExpectContains(t, b.Engine.Docker("images", "--no-trunc"), append(ids[1:], "example.test/busybox")...)
 }
 
 const registryUser, registryPassword = "robot", "registry-password"

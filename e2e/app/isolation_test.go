@@ -6,6 +6,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
@@ -61,7 +62,7 @@ secrets: {token: {file: token.txt}}
 	expectEqual(t, "values after a rollback", values(), first+" "+fileSecret+" config-canary")
 
 	logs := b.Beckon("logs", "shop")
-	expectContains(t, logs, "key ")
+	suite.ExpectContains(t, logs, "key ")
 	output += b.BeckonFails("key ", "app", "env", "set", "shop", "--service", "web", "FAIL=1")
 	output += b.Beckon("app", "show", "shop", "-o", "json") + b.Beckon("command", "list", "-o", "json")
 	expectOmits(t, output+logs+b.Server.Logs(), "canary")

@@ -18,6 +18,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
+	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
@@ -170,7 +171,7 @@ func TestOldImagesDoNotFillASmallDisk(t *testing.T) {
 		ids = append(ids, latestDeployment(b, "site").Images["web"].ID)
 	}
 	images := b.Engine.Docker("images", "--no-trunc")
-	expectContains(t, images, "unrelated", ids[7], ids[8])
+	suite.ExpectContains(t, images, "unrelated", ids[7], ids[8])
 	expectOmits(t, images, ids[0])
 
 	// Nothing that the agent may delete makes up for this file.
@@ -207,7 +208,7 @@ services:
 	expectOmits(t, b.Engine.Docker("images", "--digests"), "127.0.0.1")
 
 	localName := b.Engine.Docker("ps", "--format", "{{.Image}}")
-	expectContains(t, localName, "/internal/site:1-")
+	suite.ExpectContains(t, localName, "/internal/site:1-")
 	b.Write("other.yaml", "name: other\nservices: {web: {image: '"+localName+"'}}\n")
 	b.BeckonFails("reserved for the agent's cache", "deploy", "-f", "other.yaml")
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
@@ -35,7 +36,7 @@ services:
 		expectEqual(t, "number of ports", len(instance.Ports), 3)
 		bindings := b.Engine.Docker("port", instance.ID)
 		for _, port := range instance.Ports {
-			expectContains(t, bindings, fmt.Sprintf("0.0.0.0:%d", port.Published), "53/udp")
+			suite.ExpectContains(t, bindings, fmt.Sprintf("0.0.0.0:%d", port.Published), "53/udp")
 			if port.Target == 80 {
 				b.WaitForResponse(port.Published, "two")
 			}
@@ -45,7 +46,7 @@ services:
 	b.Edit("compose.yaml", "TEXT: one", "TEXT: two")
 	b.Edit("compose.yaml", "replicas: 2", "replicas: 1")
 	b.Beckon("deploy")
-	expectContains(t, after[0].ID, b.Container("site", "web"))
+	suite.ExpectContains(t, after[0].ID, b.Container("site", "web"))
 }
 
 func TestServicesAreOperatedIndividually(t *testing.T) {
@@ -95,10 +96,10 @@ services:
 
 	b.Exec("site", "db", "touch /tmp/fail")
 	b.WaitForStatus("site", api.AppDegraded, 1)
-	expectContains(t, b.Beckon("app", "list"), "degraded", "1/2")
-	expectContains(t, b.Beckon("event", "list", "--app", "site"), "deployment_degraded")
+	suite.ExpectContains(t, b.Beckon("app", "list"), "degraded", "1/2")
+	suite.ExpectContains(t, b.Beckon("event", "list", "--app", "site"), "deployment_degraded")
 	_, metrics := cluster.RawCall(t, b.Server, b.Server.Token, http.MethodGet, "/metrics", "text/plain", "")
-	expectContains(t, string(metrics), `{app="site",state="degraded"} 1`)
+	suite.ExpectContains(t, string(metrics), `{app="site",state="degraded"} 1`)
 	b.Exec("site", "db", "rm /tmp/fail")
 	b.WaitForStatus("site", api.AppRunning, 2)
 
@@ -125,7 +126,7 @@ services:
 	} {
 		b.Write("compose.override.yaml", "services: {web: {"+test.override+"}}")
 		b.BeckonFails("failed", "deploy")
-		expectContains(t, latestDeployment(b, "site").Message, test.want)
+		suite.ExpectContains(t, latestDeployment(b, "site").Message, test.want)
 		b.WaitForResponse(8080, "working")
 	}
 }

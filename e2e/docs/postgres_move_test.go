@@ -112,11 +112,7 @@ func (m *move) verify(c *cluster.Cluster) {
 		beckon secret show db
 		beckon backup verify `+m.backupID+`
 		beckon command send --node web-1 --kind stop --payload '{"app_id": "app_none", "app": "none"}' --wait 60s`)
-	for _, want := range []string{"uploads verified: 1", "agent binaries verified: 1", "entries verified", "succeeded"} {
-		if !strings.Contains(out, want) {
-			m.t.Errorf("output does not contain %q:\n%s", want, out)
-		}
-	}
+	suite.ExpectContains(m.t, out, "uploads verified: 1", "agent binaries verified: 1", "entries verified", "succeeded")
 }
 
 func (m *move) get(c *cluster.Cluster, path string) string {

@@ -2,7 +2,6 @@ package fleet
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -85,13 +84,4 @@ func countDeployments(b *testbed.Testbed, revision int64) (n int) {
 		}
 	}
 	return n
-}
-
-func expectContains(t *testing.T, text string, wants ...string) {
-	t.Helper()
-	for _, want := range wants {
-		if !strings.Contains(text, want) {
-			t.Errorf("output does not contain %q:\n%s", want, text)
-		}
-	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
@@ -30,7 +31,7 @@ func TestRestoreChangesNothingUntilResumed(t *testing.T) {
 
 	one.Server.Stop()
 	output := one.Beckon("restore", "backup", "--data", one.Server.DataDir, "--replace")
-	expectContains(t, output, "beckon fleet resume")
+	suite.ExpectContains(t, output, "beckon fleet resume")
 	one.Server.Start("")
 	wait.For(t, "every node to report", func() error {
 		if f := cluster.Must(one.Server, api.GetFleet, api.FleetRequest{}); !f.Paused || f.UnreportedNodes > 0 {
@@ -38,7 +39,7 @@ func TestRestoreChangesNothingUntilResumed(t *testing.T) {
 		}
 		return nil
 	})
-	expectContains(t, one.Beckon("fleet", "diff"), "node-1", "node-2", "node-3")
+	suite.ExpectContains(t, one.Beckon("fleet", "diff"), "node-1", "node-2", "node-3")
 
 	// An explicit deploy of another app still runs. It also shows that the
 	// controller has had the opportunity to act.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
@@ -30,7 +31,7 @@ func TestFleetConverges(t *testing.T) {
 	// An offline node does not block a rollout, and catches up later.
 	three.Node.Process.Kill()
 	setVersion(one, "v2")
-	expectContains(t, one.Beckon("deploy"), "offline", "node-3")
+	suite.ExpectContains(t, one.Beckon("deploy"), "offline", "node-3")
 	waitForVersion("v2", one, two)
 	waitForVersion("v1", three)
 	three.Node.Start("")
@@ -41,7 +42,7 @@ func TestFleetConverges(t *testing.T) {
 
 	// A relabeled node loses the app and keeps its volume.
 	two.Exec("shop", "web", "echo 42 >/data/order")
-	expectContains(t, one.Beckon("node", "label", "node-2", "machine-", "--yes"), "shop")
+	suite.ExpectContains(t, one.Beckon("node", "label", "node-2", "machine-", "--yes"), "shop")
 	waitForRemoval(t, two)
 	one.Beckon("node", "label", "node-2", "machine=this")
 	waitForVersion("v2", two)

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -84,4 +85,14 @@ func UploadArchive(t *testing.T, c *cluster.Cluster) *api.Archive {
 		t.Fatal(err)
 	}
 	return &api.Archive{FileID: file.ID}
+}
+
+// ExpectContains reports an error for each of wants that output does not contain.
+func ExpectContains(t testing.TB, output string, wants ...string) {
+	t.Helper()
+	for _, want := range wants {
+		if !strings.Contains(output, want) {
+			t.Errorf("output does not contain %q:\n%s", want, output)
+		}
+	}
 }
