@@ -15,7 +15,7 @@ import (
 // A subpackage belongs to its parent. Add each new package here.
 var layers = map[string][][]string{
 	"server": {
-		{"bus", "admission", "kubeformat"},
+		{"bus", "admission", "kubeformat", "bytesize"},
 		{"store", "stream", "trace", "metric", "nudge", "blob", "compose", "pack", "plan", "scheduler", "helm"},
 		{"event", "pki", "idempotency", "volume", "fleetpause", "storage"},
 		{"auth", "audit", "vault", "rest", "membership"},
@@ -79,7 +79,7 @@ var packageImporters = map[string][]string{
 	"internal/agechunk":    {"server/internal/transfer", "agent/internal/transfer"},
 	"internal/cmdline":     cliPackages,
 	"internal/durable":     {"..."},
-	"internal/envfile":     {"server/internal/cli", "agent/internal/service"},
+	"internal/envfile":     {"server/internal/cli/servercli", "agent/internal/service"},
 	"internal/fault":       {"..."},
 	"internal/version":     {"..."},
 	"schema":               {"server/..."},
@@ -106,7 +106,7 @@ var moduleImporters = map[string][]string{
 		"server/internal/console/...", "agent/internal/postgres", "agent/internal/registry", "agent/internal/docker",
 		"agent/internal/build", "agent/internal/buildkit",
 	},
-	"github.com/docker/go-units": {"server/internal/console/form"},
+	"github.com/docker/go-units": {"server/internal/bytesize"},
 	"github.com/go-chi/chi/v5":   {"server/internal/rest", "server/internal/httpapi"},
 	"github.com/go-git":          {"server/internal/git"},
 	"github.com/google/go-containerregistry": {

@@ -153,32 +153,6 @@ func TestPutAppUsageErrors(t *testing.T) {
 	}
 }
 
-func TestParseSize(t *testing.T) {
-	for text, want := range map[string]int64{
-		"1":       1,
-		"1024":    1024,
-		"1k":      1024,
-		"256m":    256 << 20,
-		"256M":    256 << 20,
-		"256MB":   256 << 20,
-		"256MiB":  256 << 20,
-		"256 MiB": 256 << 20,
-		"1.5g":    3 << 29,
-		"2G":      2 << 30,
-		"1t":      1 << 40,
-		"10b":     10,
-	} {
-		if got, err := parseSize(text); err != nil || got != want {
-			t.Errorf("parseSize(%q) = %d, %v, want %d", text, got, err, want)
-		}
-	}
-	for _, text := range []string{"", "m", "0", "-1", "1x", "NaN", "Inf", "99999999999t", "1 2", "k1"} {
-		if got, err := parseSize(text); err == nil {
-			t.Errorf("parseSize(%q) = %d, want an error", text, got)
-		}
-	}
-}
-
 func TestDeploymentsOnOfflineNodes(t *testing.T) {
 	offline := func(state api.DeploymentState) api.Deployment {
 		d := deployment(idDep2, "web-2", state, "")
@@ -343,7 +317,7 @@ func TestSendCommand(t *testing.T) {
 	}
 }
 
-func TestFormatDurationAndSize(t *testing.T) {
+func TestFormatDuration(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		time.Second:                     "1s",
 		59 * time.Second:                "59s",
@@ -359,20 +333,6 @@ func TestFormatDurationAndSize(t *testing.T) {
 	} {
 		if got := formatDuration(d); got != want {
 			t.Errorf("formatDuration(%v) = %s, want %s", d, got, want)
-		}
-	}
-	for n, want := range map[int64]string{
-		0:         "-",
-		1:         "1 B",
-		1023:      "1023 B",
-		1024:      "1 KiB",
-		1536:      "1.5 KiB",
-		1048575:   "1 MiB",
-		256 << 20: "256 MiB",
-		1 << 62:   "4 EiB",
-	} {
-		if got := formatSize(n); got != want {
-			t.Errorf("formatSize(%d) = %s, want %s", n, got, want)
 		}
 	}
 }

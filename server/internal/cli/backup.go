@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"regexp"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"github.com/beckon-fleet/beckon/internal/cmdline"
 	"github.com/beckon-fleet/beckon/server"
 	"github.com/beckon-fleet/beckon/server/internal/backup"
+	"github.com/beckon-fleet/beckon/server/internal/cli/servercli"
 	urfave "github.com/urfave/cli/v2"
 )
 
@@ -37,10 +39,10 @@ To take one, use "beckon db backup", "beckon volume backup" or a schedule.
 Database and volume backups are written on the node. The server stores a second,
 encrypted copy (the off-node copy) in its --backup-storage.`,
 		Subcommands: append(backupSubcommands(), backupScheduleCommand()),
-		Flags: append(slices.Concat(dataFlags(false), storageFlags()), passphraseFlag(),
+		Flags: append(slices.Concat(servercli.DataFlags(false), servercli.StorageFlags()), passphraseFlag(),
 			&urfave.BoolFlag{Name: "replace", Usage: "Overwrite the backup file if it already exists"},
 		),
-		Action: maintenanceAction(localAction(writeBackup)),
+		Action: servercli.MaintenanceAction(localAction(writeBackup)),
 	}
 }
 
@@ -55,7 +57,7 @@ be restored to PostgreSQL and vice versa. Use "-" as FILE to read from stdin.
 
 To restore a scheduled backup from backup storage, use "latest" as FILE, or its name or
 ID together with --backup-storage. This requires --passphrase-file.`,
-		Flags: append(slices.Concat(dataFlags(false), storageFlags()), passphraseFlag(),
+		Flags: append(slices.Concat(servercli.DataFlags(false), servercli.StorageFlags()), passphraseFlag(),
 			&urfave.BoolFlag{
 				Name:  "replace",
 				Usage: "Replace existing data, which is moved aside rather than deleted",
@@ -67,7 +69,7 @@ ID together with --backup-storage. This requires --passphrase-file.`,
 					"data)",
 			},
 		),
-		Action: maintenanceAction(localAction(restoreBackup)),
+		Action: servercli.MaintenanceAction(localAction(restoreBackup)),
 	}
 }
 
@@ -77,8 +79,8 @@ func checkCommand() *urfave.Command {
 		Usage: "Check the integrity of the server's data",
 		Description: `Run this on the server host. The server can keep running. The exit code is 1 if any
 check fails.`,
-		Flags:  slices.Concat(dataFlags(false), storageFlags()),
-		Action: maintenanceAction(localAction(checkServer)),
+		Flags:  slices.Concat(servercli.DataFlags(false), servercli.StorageFlags()),
+		Action: servercli.MaintenanceAction(localAction(checkServer)),
 	}
 }
 
@@ -124,8 +126,8 @@ func writeBackup(ctx context.Context, inv *invocation) error {
 			n, minPassphraseLen)
 	}
 	write := func(w io.Writer) (backup.Manifest, error) {
-		return asDataOwner(inv.Context, func() (backup.Manifest, error) {
-			return server.Backup(ctx, maintenanceConfig(inv.Context), w, passphrase)
+		return servercli.AsDataOwner(inv.Context, func() (backup.Manifest, error) {
+			return server.Backup(ctx, servercli.MaintenanceConfig(inv.Context), w, passphrase)
 		})
 	}
 	if path == "-" {
@@ -200,8 +202,8 @@ func restoreBackup(ctx context.Context, inv *invocation) error {
 		}
 		defer options.AuditFile.Close()
 	}
-	res, err := asDataOwner(inv.Context, func() (backup.RestoreResult, error) {
-		return server.Restore(ctx, maintenanceConfig(inv.Context), r, options)
+	res, err := servercli.AsDataOwner(inv.Context, func() (backup.RestoreResult, error) {
+		return server.Restore(ctx, servercli.MaintenanceConfig(inv.Context), r, options)
 	})
 	if err != nil {
 		return err
@@ -287,8 +289,8 @@ func (inv *invocation) printAccessChanges(changes []api.AuditEntry) error {
 var pathParamPattern = regexp.MustCompile(`\{\w+\}`)
 
 func checkServer(ctx context.Context, inv *invocation) error {
-	results, err := asDataOwner(inv.Context, func() ([]server.CheckResult, error) {
-		return server.Check(ctx, maintenanceConfig(inv.Context))
+	results, err := servercli.AsDataOwner(inv.Context, func() ([]server.CheckResult, error) {
+		return server.Check(ctx, servercli.MaintenanceConfig(inv.Context))
 	})
 	if err != nil {
 		return err
@@ -309,4 +311,28 @@ func checkServer(ctx context.Context, inv *invocation) error {
 		return cmdline.Failedf("integrity check failed: %s", strings.Join(failed, ", "))
 	}
 	return nil
+}
+
+// openServerBackup opens the argument of the restore command. An existing file
+// takes precedence over backup storage, which the environment may have configured.
+func (inv *invocation) openServerBackup(ctx context.Context, hasPassphrase bool) (io.ReadCloser, error) {
+	arg := inv.Args().First()
+	if arg == "-" {
+		return io.NopCloser(inv.App.Reader), nil
+	}
+	file, err := os.Open(arg)
+	switch {
+	case !errors.Is(err, fs.ErrNotExist):
+		return file, err
+	case arg != api.LatestBackup && inv.String("backup-storage") == "" && inv.String("storage") == "":
+		return nil, cmdline.Usagef("file %s does not exist", arg)
+	case !hasPassphrase: // decryption also authenticates the backup
+		return nil, cmdline.Usagef("file %s does not exist, and restoring from backup storage requires "+
+			"--passphrase-file", arg)
+	}
+	name, content, err := server.OpenStoredBackup(ctx, servercli.MaintenanceConfig(inv.Context), arg)
+	if err == nil {
+		inv.infof("Restoring %s from backup storage.", name)
+	}
+	return content, err
 }

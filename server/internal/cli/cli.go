@@ -1,6 +1,3 @@
-// Package cli implements the commands of the beckon binary. Most are clients of
-// the operator API. The server, backup FILE, restore and check commands access
-// the data directory directly.
 package cli
 
 import (
@@ -8,6 +5,7 @@ import (
 	"github.com/beckon-fleet/beckon/internal/version"
 	"github.com/beckon-fleet/beckon/server/internal/cli/apiclient"
 	"github.com/beckon-fleet/beckon/server/internal/cli/complete"
+	"github.com/beckon-fleet/beckon/server/internal/cli/servercli"
 	urfave "github.com/urfave/cli/v2"
 )
 
@@ -24,7 +22,7 @@ fleet CA by its fingerprint. Flags override the environment, which overrides the
 current context.`,
 		Flags: append([]urfave.Flag{cmdline.OutputFlag()}, apiclient.Flags()...),
 		Commands: []*urfave.Command{
-			serverCommand(),
+			servercli.Command(serverListCommand()),
 			backupCommand(),
 			restoreCommand(),
 			checkCommand(),

@@ -10,6 +10,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
+	"github.com/beckon-fleet/beckon/server/internal/bytesize"
 	urfave "github.com/urfave/cli/v2"
 )
 
@@ -178,7 +179,7 @@ func (inv *invocation) databaseLimits() (storageBytes, memBytes int64, err error
 		if !inv.IsSet(flag) {
 			continue
 		}
-		if sizes[i], err = parseSize(inv.String(flag)); err != nil || sizes[i] < 1<<20 {
+		if sizes[i], err = bytesize.Parse(inv.String(flag)); err != nil || sizes[i] < 1<<20 {
 			return 0, 0, cmdline.Usagef("--%s: invalid size %q (examples: 512m, 20g)", flag, inv.String(flag))
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
+	"github.com/beckon-fleet/beckon/server/internal/bytesize"
 	urfave "github.com/urfave/cli/v2"
 )
 
@@ -81,7 +82,7 @@ func setBuilder(ctx context.Context, inv *invocation, enabled bool) error {
 		}
 	}
 	if text := inv.String("memory"); text != "" {
-		if req.MemBytes, err = parseSize(text); err != nil {
+		if req.MemBytes, err = bytesize.Parse(text); err != nil {
 			return cmdline.Usagef("--memory: invalid size %q (examples: 512m, 2g)", text)
 		}
 	} else if inv.IsSet("memory") {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/internal/cmdline"
+	"github.com/beckon-fleet/beckon/server/internal/bytesize"
 	"github.com/beckon-fleet/beckon/server/internal/cli/terminal"
 )
 
@@ -139,21 +140,12 @@ func formatDuration(d time.Duration) string {
 	return fmt.Sprintf("%dd", d/day)
 }
 
-// formatSize formats a byte count in binary units.
+// formatSize formats a byte count, or returns the placeholder if it is unknown.
 func formatSize(bytes int64) string {
 	if bytes <= 0 {
 		return placeholder
 	}
-	const units = "KMGTPE"
-	if bytes < 1024 {
-		return fmt.Sprintf("%d B", bytes)
-	}
-	value, unit := float64(bytes)/1024, 0
-	for ; value >= 1023.95 && unit < len(units)-1; unit++ {
-		value /= 1024
-	}
-	text := strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0")
-	return fmt.Sprintf("%s %ciB", text, units[unit])
+	return bytesize.Format(bytes)
 }
 
 // formatPairs joins the sorted key=value pairs of m with separator.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 
@@ -174,24 +173,4 @@ func removeRelease(ctx context.Context, inv *invocation) error {
 		return err
 	}
 	return inv.print(res, func() error { return inv.printf("release %s removed", res.Value.Version) })
-}
-
-// agentBinaryDirs returns the directories that "beckon server" searches for bundled
-// agent binaries, given the value of --agent-binaries.
-func agentBinaryDirs(flag string) ([]string, error) {
-	switch flag {
-	case "none":
-		return nil, nil
-	case "":
-		executable, err := os.Executable()
-		if err != nil {
-			return nil, nil // the server still works, without a bundled release
-		}
-		dir := filepath.Dir(executable)
-		return []string{dir, filepath.Join(dir, "..", "lib", "beckon", "agents")}, nil
-	}
-	if _, err := os.ReadDir(flag); err != nil {
-		return nil, cmdline.Usagef("--agent-binaries: %v; specify a directory or \"none\"", err)
-	}
-	return []string{flag}, nil
 }

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"math"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -9,6 +8,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
+	"github.com/beckon-fleet/beckon/server/internal/bytesize"
 	urfave "github.com/urfave/cli/v2"
 )
 
@@ -130,7 +130,7 @@ func (inv *invocation) applyResourceFlags(r *api.Resources) (err error) {
 		}
 	}
 	if text := inv.String("memory"); text != "" {
-		if r.MemBytes, err = parseSize(text); err != nil {
+		if r.MemBytes, err = bytesize.Parse(text); err != nil {
 			return cmdline.Usagef("--memory: invalid size %q (examples: 256m, 2g)", text)
 		}
 		if r.MemBytes < api.MinMemBytes {
@@ -139,33 +139,6 @@ func (inv *invocation) applyResourceFlags(r *api.Resources) (err error) {
 		}
 	}
 	return nil
-}
-
-// parseSize parses a byte count with an optional binary unit, such as 256m,
-// 1.5g or 512MiB.
-func parseSize(text string) (int64, error) {
-	lower := strings.ToLower(strings.TrimSpace(text))
-	lower = strings.TrimSuffix(strings.TrimSuffix(lower, "b"), "i")
-	factor := 1.0
-	if i := strings.IndexByte("kmgt", lastByte(lower)); i >= 0 {
-		factor = math.Pow(1024, float64(i+1))
-		lower = strings.TrimSpace(lower[:len(lower)-1])
-	}
-	n, err := strconv.ParseFloat(lower, 64)
-	if err != nil {
-		return 0, err
-	}
-	if !(n > 0 && n*factor < math.MaxInt64) {
-		return 0, strconv.ErrRange
-	}
-	return int64(n * factor), nil
-}
-
-func lastByte(s string) byte {
-	if s == "" {
-		return 0
-	}
-	return s[len(s)-1]
 }
 
 // applyPortFlags applies --port and --publish to the service's ports.

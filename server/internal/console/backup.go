@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/bytesize"
 	"github.com/beckon-fleet/beckon/server/internal/console/form"
 )
 
@@ -73,7 +74,7 @@ func stepStatus(step *api.BackupStep, name, done string) status {
 
 func backupLabel(b api.Backup) string {
 	return fmt.Sprintf("%s, %s (%s, %s)", cmp.Or(b.Subject.Database, b.Subject.Node),
-		b.CreatedAt.UTC().Format("2006-01-02 15:04:05 UTC"), b.Kind, formatBytes(b.SizeBytes))
+		b.CreatedAt.UTC().Format("2006-01-02 15:04:05 UTC"), b.Kind, bytesize.Format(b.SizeBytes))
 }
 
 // backupField returns a select field with the backup in the "backup" parameter or,

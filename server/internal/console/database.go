@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/bytesize"
 	"github.com/beckon-fleet/beckon/server/internal/console/form"
 )
 
@@ -157,7 +158,7 @@ var databaseActions = map[string]anyAction{
 		help: "The database stays on its node, and the apps that link to it run there.",
 		prepare: func(_ *request, d *dialog) {
 			d.Fields = newDatabaseFields(api.MinPostgresVersion,
-				formatBytes(api.DefaultDatabaseStorageBytes), formatBytes(api.DefaultDatabaseMemBytes))
+				bytesize.Format(api.DefaultDatabaseStorageBytes), bytesize.Format(api.DefaultDatabaseMemBytes))
 		},
 	},
 	"database/create-from-backup": createDatabaseAction{
@@ -191,7 +192,7 @@ var databaseActions = map[string]anyAction{
 		help: "Empty fields are unchanged. Changing the memory limit restarts a running database.",
 		prepare: func(r *request, d *dialog) {
 			db := currentDatabase(r)
-			d.Fields = limitFields(formatBytes(db.StorageBytes), formatBytes(db.MemBytes))
+			d.Fields = limitFields(bytesize.Format(db.StorageBytes), bytesize.Format(db.MemBytes))
 		},
 		build: func(v *form.Values) api.UpdateDatabaseRequest {
 			return api.UpdateDatabaseRequest{

@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/bytesize"
 	"github.com/beckon-fleet/beckon/server/internal/kubeformat"
 	"github.com/dustin/go-humanize"
 	"github.com/dustin/go-humanize/english"
@@ -23,7 +24,7 @@ func templateFuncs(clock func() time.Time, appLimited bool) template.FuncMap {
 		"static":      func(file string) string { return "/static/" + staticVersion() + "/" + file },
 		"relative":    func(t time.Time) string { return relativeTime(t, clock()) },
 		"rfc3339":     func(t time.Time) string { return t.UTC().Format(time.RFC3339) },
-		"bytes":       formatBytes,
+		"bytes":       bytesize.Format,
 		"count":       count,
 		"join":        func(items []string) string { return strings.Join(items, ", ") },
 		"names":       listNames,
@@ -101,8 +102,6 @@ func relativeTime(t, now time.Time) string {
 	}
 	return humanize.RelTime(t, now, "ago", "")
 }
-
-func formatBytes(n int64) string { return humanize.IBytes(uint64(max(n, 0))) }
 
 // count returns a phrase such as "1 node" or "5,000 nodes".
 func count(n int, noun string) string { return english.Plural(n, noun, "") }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/beckon-fleet/beckon/server/internal/bytesize"
 	"github.com/dustin/go-humanize"
 )
 
@@ -33,7 +34,7 @@ const (
 func (u Unit) Format(v float64) string {
 	switch u {
 	case Bytes:
-		return humanize.IBytes(uint64(max(v, 0)))
+		return bytesize.Format(int64(v))
 	case Cores:
 		return humanize.FtoaWithDigits(v, 3) + " cores"
 	case PerSecond:

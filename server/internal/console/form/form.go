@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/docker/go-units"
+	"github.com/beckon-fleet/beckon/server/internal/bytesize"
 )
 
 // Field describes a form control and its label. A field of type "file" is
@@ -96,13 +96,12 @@ func (v *Values) OptionalInt(name string) *int {
 }
 
 // Bytes returns a size such as "512m" or "1.5 GiB", or 0 if the field is empty.
-// Units are binary, as in the CLI.
 func (v *Values) Bytes(name string) int64 {
 	if v.String(name) == "" {
 		return 0
 	}
-	n, err := units.RAMInBytes(v.String(name))
-	if err != nil || n <= 0 {
+	n, err := bytesize.Parse(v.String(name))
+	if err != nil {
 		v.Fail("%s must be a size (example: 10 GiB)", name)
 	}
 	return n

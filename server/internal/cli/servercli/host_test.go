@@ -1,4 +1,4 @@
-package cli
+package servercli
 
 import (
 	"os"
@@ -35,7 +35,7 @@ func TestApplyServiceSettings(t *testing.T) {
 				}
 			}
 			var got string
-			app := urfave.App{Flags: dataFlags(false), Action: func(c *urfave.Context) error {
+			app := urfave.App{Flags: DataFlags(false), Action: func(c *urfave.Context) error {
 				err := applyServiceSettings(c, path)
 				got = c.String("data") + "," + c.String("database") + "," + os.Getenv("AWS_ACCESS_KEY_ID")
 				return err

@@ -1,4 +1,6 @@
-package cli
+// Package servercli implements the "beckon server" command. It also locates the data
+// of the server on this host for the commands that access it directly.
+package servercli
 
 import (
 	"context"
@@ -8,6 +10,7 @@ import (
 	"net/netip"
 	"net/url"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -15,13 +18,15 @@ import (
 	"github.com/beckon-fleet/beckon/internal/cmdline"
 	"github.com/beckon-fleet/beckon/internal/version"
 	"github.com/beckon-fleet/beckon/server"
+	"github.com/beckon-fleet/beckon/server/internal/bytesize"
 	"github.com/beckon-fleet/beckon/server/internal/controller"
 	"github.com/beckon-fleet/beckon/server/internal/database"
 	"github.com/beckon-fleet/beckon/server/internal/helm"
 	urfave "github.com/urfave/cli/v2"
 )
 
-func serverCommand() *urfave.Command {
+// Command returns the "beckon server" command, with list as one of its subcommands.
+func Command(list *urfave.Command) *urfave.Command {
 	return &urfave.Command{
 		Name:  "server",
 		Usage: "Run the server",
@@ -35,10 +40,10 @@ If --agent-listen and --operator-listen are the same, connections to the host na
 
 The environment variable of a repeatable flag takes a comma-separated list.`,
 		Flags: withEnvVars(slices.Concat(
-			dataFlags(true), serverFlags(), storageFlags(), transferFlags(), consoleFlags(),
+			DataFlags(true), serverFlags(), StorageFlags(), transferFlags(), consoleFlags(),
 		)),
 		Action:      runServer,
-		Subcommands: []*urfave.Command{serverListCommand(), serverTokenCommand()},
+		Subcommands: []*urfave.Command{list, serverTokenCommand()},
 	}
 }
 
@@ -160,9 +165,9 @@ func advancedServerFlags() []urfave.Flag {
 	}
 }
 
-// dataFlags returns the flags that locate the server's data. If --data is not
-// required, the command must use [maintenanceAction].
-func dataFlags(required bool) []urfave.Flag {
+// DataFlags returns the flags that locate the server's data. If --data is not
+// required, the command must use [MaintenanceAction].
+func DataFlags(required bool) []urfave.Flag {
 	data := &urfave.StringFlag{Name: "data", Required: required, Usage: "Use `DIR` as the server's data directory"}
 	if !required {
 		data.DefaultText = "the server configured in " + serviceEnvFile
@@ -189,10 +194,10 @@ func serverTokenCommand() *urfave.Command {
 		Name:        "token",
 		Usage:       "Create an admin token directly in the database",
 		Description: "Run this on the server host to get or recover access. The server can keep running.",
-		Flags:       dataFlags(false),
-		Action: maintenanceAction(func(c *urfave.Context) error {
-			token, err := asDataOwner(c, func() (string, error) {
-				return server.MintToken(c.Context, maintenanceConfig(c))
+		Flags:       DataFlags(false),
+		Action: MaintenanceAction(func(c *urfave.Context) error {
+			token, err := AsDataOwner(c, func() (string, error) {
+				return server.MintToken(c.Context, MaintenanceConfig(c))
 			})
 			if err != nil {
 				return err
@@ -203,9 +208,9 @@ func serverTokenCommand() *urfave.Command {
 	}
 }
 
-// maintenanceConfig returns the configuration for commands that access the
+// MaintenanceConfig returns the configuration for commands that access the
 // server's data directly, possibly while it is running.
-func maintenanceConfig(c *urfave.Context) server.Config {
+func MaintenanceConfig(c *urfave.Context) server.Config {
 	return server.Config{
 		DataDir:       c.String("data"),
 		Database:      c.String("database"),
@@ -278,7 +283,7 @@ func runServer(c *urfave.Context) error {
 	if err != nil {
 		return err
 	}
-	maxTransferSize, err := parseSize(c.String("max-transfer-size"))
+	maxTransferSize, err := bytesize.Parse(c.String("max-transfer-size"))
 	if err != nil {
 		return cmdline.Usagef("--max-transfer-size: invalid size %q (example: 500GiB)",
 			c.String("max-transfer-size"))
@@ -450,4 +455,24 @@ The web console is at %s. To sign in, enter the token or run:
 `,
 		token, consoleURL("", listeners), token, pin, consoleURL(publicURL, listeners))
 	return err
+}
+
+// agentBinaryDirs returns the directories that "beckon server" searches for bundled
+// agent binaries, given the value of --agent-binaries.
+func agentBinaryDirs(flag string) ([]string, error) {
+	switch flag {
+	case "none":
+		return nil, nil
+	case "":
+		executable, err := os.Executable()
+		if err != nil {
+			return nil, nil // the server still works, without a bundled release
+		}
+		dir := filepath.Dir(executable)
+		return []string{dir, filepath.Join(dir, "..", "lib", "beckon", "agents")}, nil
+	}
+	if _, err := os.ReadDir(flag); err != nil {
+		return nil, cmdline.Usagef("--agent-binaries: %v; specify a directory or \"none\"", err)
+	}
+	return []string{flag}, nil
 }

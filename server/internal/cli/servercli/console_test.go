@@ -1,4 +1,4 @@
-package cli
+package servercli
 
 import (
 	"io"
@@ -12,8 +12,12 @@ import (
 	urfave "github.com/urfave/cli/v2"
 )
 
+func newApp() *urfave.App {
+	return &urfave.App{Name: "beckon", Commands: []*urfave.Command{Command(&urfave.Command{Name: "list"})}}
+}
+
 func TestEveryServerFlagHasEnvVar(t *testing.T) {
-	for _, f := range serverCommand().Flags {
+	for _, f := range Command(nil).Flags {
 		if len(f.(urfave.DocGenerationFlag).GetEnvVars()) == 0 {
 			t.Errorf("--%s has no environment variable", f.Names()[0])
 		}
@@ -33,7 +37,7 @@ func TestOIDCFlagsOverrideEnvironment(t *testing.T) {
 		"--oidc-grant cn=dev,dc=corp=deploy": {"cn=dev,dc=corp": api.ScopeDeploy},
 	} {
 		var got *server.OIDCConfig
-		app := NewApp()
+		app := newApp()
 		app.Command("server").Action = func(c *urfave.Context) (err error) {
 			_, got, err = parseConsoleFlags(c)
 			return err
@@ -64,9 +68,11 @@ func TestInvalidConsoleFlags(t *testing.T) {
 
 		"--operator-listen :8443 --agent-url https://b.test --public-url https://b.test": "different host names",
 	} {
-		code, _, errOut := runCLI(append([]string{"server", "--data", t.TempDir()}, strings.Fields(args)...)...)
-		if code != 2 || !strings.Contains(errOut, want) {
-			t.Errorf("%s: exit %d, %s; want 2 and %q", args, code, errOut, want)
+		var errOut strings.Builder
+		line := append([]string{"beckon", "server", "--data", t.TempDir()}, strings.Fields(args)...)
+		code := cmdline.Run(newApp(), line, io.Discard, &errOut)
+		if code != 2 || !strings.Contains(errOut.String(), want) {
+			t.Errorf("%s: exit %d, %s; want 2 and %q", args, code, &errOut, want)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package cli
+package servercli
 
 import (
 	"cmp"
@@ -23,8 +23,8 @@ const (
 	serviceDataDir = "/var/lib/beckon"
 )
 
-// maintenanceAction adapts a command that accesses the server's data directly.
-func maintenanceAction(action urfave.ActionFunc) urfave.ActionFunc {
+// MaintenanceAction adapts a command that accesses the server's data directly.
+func MaintenanceAction(action urfave.ActionFunc) urfave.ActionFunc {
 	return func(c *urfave.Context) error {
 		if err := applyServiceSettings(c, serviceEnvFile); err != nil {
 			return err
@@ -66,10 +66,10 @@ func applyServiceSettings(c *urfave.Context, envFile string) error {
 	return err
 }
 
-// asDataOwner runs fn as the owner of the data directory if the process is root.
+// AsDataOwner runs fn as the owner of the data directory if the process is root.
 // Otherwise fn could create files there that the server cannot open, such as
 // SQLite's write-ahead log. Open files that the user names before calling it.
-func asDataOwner[T any](c *urfave.Context, fn func() (T, error)) (result T, err error) {
+func AsDataOwner[T any](c *urfave.Context, fn func() (T, error)) (result T, err error) {
 	dir := c.String("data")
 	var stat syscall.Stat_t
 	if os.Geteuid() != 0 || syscall.Stat(dir, &stat) != nil || stat.Uid == 0 {

@@ -1,0 +1,15 @@
+// Package cli implements the commands of the beckon binary, which [NewApp] lists.
+// Most are clients of the operator API. Package servercli runs the server, and gives
+// the backup FILE, restore and check commands in backup.go direct access to its data.
+//
+// A file is named after its command: node.go has "beckon node", and node_drain.go has
+// "beckon node drain". The commands share these files:
+//
+//   - invocation.go: the state of one run, API requests and flag parsing
+//   - conventions.go: the aliases and flags that follow from a command's name
+//   - list.go: paging and list commands
+//   - print.go: tables, detail views and formatting
+//   - retry.go: retries while the server is unreachable
+//   - wait.go: waiting for commands, and time limits
+//   - project.go and upload.go: loading Compose files and uploading local files
+package cli
