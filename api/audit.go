@@ -83,8 +83,8 @@ type AuditHead struct {
 }
 
 // ListAudit lists audit entries, oldest first by default. The log covers
-// changes by operators, operator requests denied with a 4xx status, joins and
-// leaves. The after parameter is the seq of the last entry seen.
+// changes by operators, joins, leaves and operator requests denied with a 4xx
+// status (except 404 for a GET). The after parameter is the last seq seen.
 //
 // With "Accept: application/x-ndjson" and no query parameters, it exports the
 // whole log: an [AuditHead] followed by one [AuditEntry] per line.

@@ -62,6 +62,10 @@ func TestPagesRespectScopes(t *testing.T) {
 			}
 		}
 
+		if denied := simcluster.Must(sc, api.ListAudit, api.ListAuditRequest{Denied: true}).Items; len(denied) > 0 {
+			t.Errorf("viewing the pages was audited as %+v, want no denied requests", denied)
+		}
+
 		reader := signInWithScope(sc, "reader", api.ScopeRead)
 		for path, page := range reader.crawl() {
 			if strings.Contains(page.body, "hunter2") || len(page.attributes("data-dialog", "")) > 0 {

@@ -314,7 +314,10 @@ func (s *Server) withAudit(
 	action.Target = strings.Join(targets, " ")
 	baseCtx := ctx
 	ctx = rest.WithErrorObserver(ctx, func(e *api.Error) {
-		if e.Code != api.ApprovalRequired { // a normal first step of many joins
+		switch {
+		case e.Code == api.ApprovalRequired: // a normal first step of many joins
+		case e.Code == api.NotFound && endpoint.Method == http.MethodGet: // how clients test for existence
+		default:
 			s.svc.Audit.RecordRejection(baseCtx, action, e)
 		}
 	})
