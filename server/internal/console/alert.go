@@ -13,6 +13,30 @@ func loadAlerts(r *request) api.Page[api.Alert] {
 	})
 }
 
+// alertLink returns the page that shows the cause of an alert. It returns nil if that
+// is the page of the alert's app or nodes.
+func alertLink(a api.Alert) *link {
+	switch a.Kind {
+	case api.AlertBuildFailed: // only the remedy has the build's ID
+		return &link{Label: "Build", URL: strings.TrimSuffix("/builds/"+idPattern.FindString(a.Remedy), "/")}
+	case api.AlertRolloutFailed:
+		if a.App == "" {
+			return &link{Label: "Agent upgrades", URL: "/upgrades"}
+		}
+	case api.AlertCertificateFailing:
+		return &link{Label: "Routes", URL: "/routes"}
+	case api.AlertMeshDown:
+		return &link{Label: "Mesh", URL: "/mesh"}
+	case api.AlertBackupFailed:
+		return &link{Label: "Backups", URL: "/backups"}
+	case api.AlertBackupOverdue:
+		return &link{Label: "Schedules", URL: "/backups/schedules"}
+	case api.AlertDatabaseDown, api.AlertDatabaseReadOnly:
+		return &link{Label: "Databases", URL: "/databases"}
+	}
+	return nil
+}
+
 type alertSettingsPage struct {
 	Rules    []api.AlertRule
 	Channels *api.Page[api.AlertChannel] // nil unless the user is an admin

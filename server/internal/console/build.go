@@ -124,15 +124,6 @@ func loadAppBuilds(r *request, app api.App, rollout *api.Rollout) appBuilds {
 	return p
 }
 
-// alertBuildURL returns the page of the build that an alert is about, or "". Only the
-// alert's remedy has the build's ID.
-func alertBuildURL(a api.Alert) string {
-	if a.Kind != api.AlertBuildFailed {
-		return ""
-	}
-	return strings.TrimSuffix("/builds/"+idPattern.FindString(a.Remedy), "/")
-}
-
 // elapsed returns the time from start to end, or "" if either is unknown.
 func elapsed(start, end *time.Time) string {
 	if start == nil || end == nil {

@@ -63,7 +63,6 @@ func templateFuncs(clock func() time.Time, appLimited bool) template.FuncMap {
 		"stepStatus":          stepStatus,
 		"restorable":          restorable,
 		"chunkBytes":          func() int { return api.TransferChunkBytes },
-		"hasPrefix":           strings.HasPrefix,
 
 		"clusterStatus":    clusterStatus,
 		"resourceStatus":   resourceStatus,
@@ -73,7 +72,7 @@ func templateFuncs(clock func() time.Time, appLimited bool) template.FuncMap {
 		"logsCommand":      kubeformat.ClusterLogsCommand,
 		"inventoryWarning": kubeformat.InventoryWarning,
 
-		"alertBuildURL": alertBuildURL,
+		"alertLink":     alertLink,
 		"eventURL":      func(e api.Event) string { return eventURL(e, appLimited) },
 		"eventAppURL":   eventAppURL,
 		"buildDuration": buildDuration,

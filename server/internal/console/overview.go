@@ -126,15 +126,13 @@ func needsAttention(
 	addNodes(severityError, fleet.Nodes[api.Offline], string(api.Offline),
 		"Check power, the network and the agent service, or the agent's pod in a Kubernetes cluster.")
 	for _, a := range alerts {
-		switch {
-		case a.Kind == api.AlertBuildFailed:
-			add(severityError, a.Summary, "Open the build to see the cause.", alertBuildURL(a))
-		case a.Kind == api.AlertRolloutFailed && a.App == "":
-			add(severityError, a.Summary, "Open the rollout to see the cause.", "/upgrades")
-		case a.App != "":
-			add(severityError, a.Summary, "Open the app to see the cause.", "/apps/"+a.App)
+		switch page := alertLink(a); {
 		case a.Kind == api.AlertNodeOffline, a.Kind == api.AlertDatabaseReadOnly, a.Kind == api.AlertInventoryStale:
 			// These are listed from the current state.
+		case page != nil:
+			add(severityError, a.Summary, "Open the "+page.Label+" page to see the cause.", page.URL)
+		case a.App != "":
+			add(severityError, a.Summary, "Open the app to see the cause.", "/apps/"+a.App)
 		default:
 			add(severityError, a.Summary, strings.ReplaceAll(a.Remedy, "`", `"`), "/alerts?state=firing#"+a.ID)
 		}
