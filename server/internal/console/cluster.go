@@ -175,10 +175,16 @@ var clusterActions = map[string]anyAction{
 		endpoint: api.CreateJoinToken, resultTemplate: "helm-command",
 		label: "Reconnect", submitLabel: "Create command", title: "Reconnect $cluster",
 		help:   "This creates a Helm command that gives the existing release a new join token.",
-		fields: []form.Field{allowSignedField},
+		fields: []form.Field{{Name: "labels", Label: "Labels"}, allowSignedField},
+		prepare: func(r *request, d *dialog) { // the new identity inherits neither setting
+			n := get(r, api.GetNode, api.NodeRequest{Node: r.FormValue("cluster")})
+			d.set("labels", n.Labels)
+			d.set("signed", n.AllowSigned)
+		},
 		build: func(v *form.Values) api.CreateJoinTokenRequest {
 			return api.CreateJoinTokenRequest{
-				Replaces: v.String("cluster"), AllowSigned: v.Bool("signed"), Kubernetes: &api.KubernetesInstall{},
+				Replaces: v.String("cluster"), Labels: v.Labels("labels"), AllowSigned: v.Bool("signed"),
+				Kubernetes: &api.KubernetesInstall{},
 			}
 		},
 	},

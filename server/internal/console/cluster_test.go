@@ -67,6 +67,7 @@ func (a *actionTester) testClusters() {
 	a.expectText("/actions/node/revoke?node=prod", "until you run helm uninstall")
 	a.do(settings, "node/revoke")
 	a.do("/clusters/"+agent.ID, "cluster/reconnect").expect(http.StatusOK, "helm upgrade --install")
+	a.expectText("/nodes?status=pending", "env=prod Pending")
 	a.do("/tokens/join", "join-token/revoke")
 	a.expectText("/actions/node/remove?node="+agent.ID, "Nothing in the cluster is deleted. Remove Close")
 	a.do("/clusters/"+agent.ID+"/settings", "node/remove").expect(http.StatusOK, `"location":"/clusters"`)
