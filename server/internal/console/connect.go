@@ -87,8 +87,7 @@ var connectActions = map[string]anyAction{
 		label:    "Approve", title: "Approve $node", message: "Approved $node",
 		fields: []form.Field{{
 			Name: "code", Label: "Approval code", Placeholder: "XXXX-XXXX", Required: true,
-			Help: "It proves that the node is yours. The agent prints it when it joins; " +
-				"in a cluster, it is in the log of the agent's pod.",
+			Help: "The agent prints and logs this code when it joins. It proves that the node is yours.",
 		}},
 		build: func(v *form.Values) api.ApproveNodeRequest {
 			return api.ApproveNodeRequest{Node: v.String("node"), Code: v.String("code")}

@@ -138,6 +138,7 @@ func TestFiltersAcceptUnknownNames(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		u := signIn(sc, sc.Token)
+		u.get("/nodes?label=site").expect(api.Invalid.Status(), "(example: site=berlin) Clear the filters")
 		for _, page := range []string{
 			"/nodes", "/builds", "/images", "/routes", "/mesh/tunnels", "/volumes", "/backups", "/backups/schedules",
 			"/operations", "/commands", "/events", "/audit",

@@ -30,7 +30,7 @@ func statusOf(state any) status {
 	s := status{severityUnknown, titleFor(state)}
 	switch fmt.Sprint(state) {
 	case "ok", "online", "active", "running", "healthy", "completed", "succeeded", "resolved", "verified", "valid",
-		"connected", "current":
+		"connected", "current", "enabled":
 		s.Severity = severityOK
 	case "pending", "waiting", "queued", "delivered", "acked",
 		"starting", "deploying", "updating", "removing", "unused", "creating", "stopping", "restoring", "importing",
