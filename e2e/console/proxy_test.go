@@ -69,17 +69,18 @@ func (p fakeProxyTransport) report(doc api.RoutesDocument) api.IngressReport {
 	report := api.IngressReport{
 		Settings: doc.Settings, Health: &proxyHealth, Proxy: "v2.11.4", InternalCA: p.internalCA,
 	}
+	today := time.Now().Truncate(24 * time.Hour) // a new expiry time would count as a renewal
 	for _, r := range doc.Routes {
 		c := api.CertificateStatus{Host: r.Host, State: api.CertValid}
 		switch {
 		case r.Host == unresolvedHost:
 			c.State, c.Error = api.CertFailed, "DNS problem: NXDOMAIN looking up A for "+r.Host
 		case r.TLS == api.TLSInternal:
-			c.Issuer, c.ExpiresAt = "Caddy Local Authority", new(time.Now().Add(11*time.Hour))
+			c.Issuer, c.ExpiresAt = "Caddy Local Authority", new(today.AddDate(0, 0, 2))
 		case r.TLS == api.TLSCustom:
-			c.Issuer, c.ExpiresAt = "Example CA", new(time.Now().AddDate(0, 0, 200))
+			c.Issuer, c.ExpiresAt = "Example CA", new(today.AddDate(0, 0, 200))
 		default:
-			c.Issuer, c.ExpiresAt = "R12", new(time.Now().AddDate(0, 0, 74))
+			c.Issuer, c.ExpiresAt = "R12", new(today.AddDate(0, 0, 74))
 		}
 		report.Certificates = append(report.Certificates, c)
 		report.Routes = append(report.Routes,
