@@ -133,7 +133,8 @@ func (s *testServer) addBuildFixtures(node string) map[string]string {
 }
 
 // For a random sequence of operator requests, the audit log records each change
-// and each rejection exactly once, and nothing else.
+// and each rejection exactly once, and nothing else. A GET for something that does
+// not exist is not a rejection.
 func TestEachRequestIsAuditedOnce(t *testing.T) {
 	testenv.SkipIfShort(t)
 	t.Parallel()
@@ -155,7 +156,8 @@ func TestEachRequestIsAuditedOnce(t *testing.T) {
 		if changed {
 			changes++
 		}
-		if got.StatusCode >= 400 {
+		rejected := got.StatusCode >= 400 && (method != "GET" || got.problem(t).Code != api.NotFound)
+		if rejected {
 			rejections++
 			outcome = string(got.problem(t).Code)
 			changed = changed && outcome != string(api.ApprovalCodeWrong) // a wrong code updates the attempt count
@@ -165,9 +167,9 @@ func TestEachRequestIsAuditedOnce(t *testing.T) {
 			t.Errorf("%s: server error or unexpected write: status %d, changed %v: %s",
 				what, got.StatusCode, changed, got.body)
 		case len(newEntries) > 1,
-			len(newEntries) == 0 && (changed || got.StatusCode >= 400),
+			len(newEntries) == 0 && (changed || rejected),
 			len(newEntries) == 1 && newEntries[0].Outcome != outcome,
-			len(newEntries) == 1 && !changed && got.StatusCode < 400 &&
+			len(newEntries) == 1 && !changed && !rejected &&
 				(method == "GET" || got.Header.Get(api.HeaderReplayed) != ""):
 			t.Errorf("%s: status %d, changed %v, but new audit entries are %+v", what, got.StatusCode, changed, newEntries)
 		}
