@@ -52,8 +52,7 @@ func TestKernelDriverInVM(t *testing.T) {
 	if runtime.GOARCH != "amd64" {
 		t.Skip("the virtual machine requires amd64")
 	}
-	cache, _ := os.UserCacheDir() // if it is unknown, no kernel is found
-	packages := filepath.Join(cache, "beckon", "packages", "qemu")
+	packages := testenv.CachePath(t, "packages/qemu")
 	kernels, _ := filepath.Glob(filepath.Join(packages, "boot", "vmlinuz-*"))
 	if len(kernels) == 0 {
 		testenv.SkipOrFailInCI(t, "QEMU and a kernel are missing: run scripts/setup.sh test-full")

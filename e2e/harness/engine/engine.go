@@ -235,13 +235,5 @@ func (e *Engine) run(binary string, args []string) (string, error) {
 // scripts/setup.sh unpacks for a suite.
 func unpackedPath(t testing.TB, suite, name string) string {
 	t.Helper()
-	cache, err := os.UserCacheDir()
-	if err != nil {
-		t.Fatal(err)
-	}
-	path := filepath.Join(cache, "beckon", "packages", name)
-	if _, err := os.Stat(path); err != nil {
-		testenv.SkipOrFailInCI(t, "run scripts/setup.sh test-full "+suite+": "+err.Error())
-	}
-	return path
+	return testenv.SetupFile(t, suite, "packages/"+name)
 }

@@ -68,12 +68,8 @@ func (e *Engine) cachedArchive(name, binary, script string, args ...string) stri
 	if err != nil {
 		e.t.Fatal(err)
 	}
-	cache, err := os.UserCacheDir()
-	if err != nil {
-		e.t.Fatal(err)
-	}
 	key := sha256.Sum256(fmt.Append(nil, script, info.ModTime().Unix()))
-	path := filepath.Join(cache, "beckon", "images", fmt.Sprintf("%s-%x.tar", name, key[:6]))
+	path := testenv.CachePath(e.t, fmt.Sprintf("images/%s-%x.tar", name, key[:6]))
 	if _, err := os.Stat(path); err != nil {
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 			e.t.Fatal(err)

@@ -47,15 +47,7 @@ func ChartDir(t testing.TB) string {
 func Binary(t testing.TB) string {
 	t.Helper()
 	testenv.SkipUnlessFull(t)
-	cache, err := os.UserCacheDir()
-	binary := filepath.Join(cache, "beckon", "helm", "helm")
-	if err == nil {
-		_, err = os.Stat(binary)
-	}
-	if err != nil {
-		testenv.SkipOrFailInCI(t, "run scripts/setup.sh test-full kube: "+err.Error())
-	}
-	return binary
+	return testenv.SetupFile(t, "kube", "helm/helm")
 }
 
 // Run runs [Binary] and returns its standard output. An error includes both output

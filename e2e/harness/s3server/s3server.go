@@ -35,14 +35,7 @@ type Server struct {
 func New(t testing.TB) *Server {
 	t.Helper()
 	testenv.SkipUnlessFull(t)
-	cache, err := os.UserCacheDir()
-	binary := filepath.Join(cache, "beckon", "s3server", "versitygw")
-	if err == nil {
-		_, err = os.Stat(binary)
-	}
-	if err != nil {
-		testenv.SkipOrFailInCI(t, "run scripts/setup.sh test-full database: "+err.Error())
-	}
+	binary := testenv.SetupFile(t, "database", "s3server/versitygw")
 	root, addr := t.TempDir(), proc.FreeAddr(t)
 	s := &Server{
 		Endpoint: "http://" + addr, Region: "us-east-1", Bucket: "backups",

@@ -6,9 +6,7 @@ package systemd
 import (
 	"context"
 	"fmt"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -37,14 +35,7 @@ type Host struct{ *engine.Engine }
 func NewHost(t testing.TB) *Host {
 	t.Helper()
 	testenv.SkipUnlessFull(t)
-	cache, err := os.UserCacheDir()
-	if err != nil {
-		t.Fatal(err)
-	}
-	archive := filepath.Join(cache, "beckon", "images", "systemd-bookworm.tar")
-	if _, err := os.Stat(archive); err != nil {
-		testenv.SkipOrFailInCI(t, "run scripts/setup.sh test-full install: "+err.Error())
-	}
+	archive := testenv.SetupFile(t, "install", "images/systemd-bookworm.tar")
 	e := engine.New(t, engine.Docker)
 	e.Docker("import", archive, image)
 	return &Host{e}

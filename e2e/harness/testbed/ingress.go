@@ -62,15 +62,7 @@ func (b *Testbed) importEchoImage() {
 // IngressTool returns the path of caddy or pebble, which scripts/setup.sh builds.
 func IngressTool(t testing.TB, name string) string {
 	t.Helper()
-	cache, err := os.UserCacheDir()
-	path := filepath.Join(cache, "beckon", "ingress-tools", name)
-	if err == nil {
-		_, err = os.Stat(path)
-	}
-	if err != nil {
-		testenv.SkipOrFailInCI(t, "run scripts/setup.sh test-full ingress: "+err.Error())
-	}
-	return path
+	return testenv.SetupFile(t, "ingress", "ingress-tools/"+name)
 }
 
 // StartOnNode starts a shell command on the node. It is killed when the test ends.

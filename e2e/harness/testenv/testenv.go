@@ -9,6 +9,7 @@ package testenv
 import (
 	"os"
 	"os/exec"
+	"path/filepath"
 	"testing"
 	"time"
 )
@@ -57,6 +58,28 @@ func Tools(t testing.TB, names ...string) {
 			SkipOrFailInCI(t, name+" is not installed: see scripts/setup.sh")
 		}
 	}
+}
+
+// CachePath returns the path of name in the directory that holds the tools and
+// images that are reused between test runs.
+func CachePath(t testing.TB, name string) string {
+	t.Helper()
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return filepath.Join(cache, "beckon", name)
+}
+
+// SetupFile is like [CachePath] for a file that scripts/setup.sh creates for a
+// suite. It calls [SkipOrFailInCI] if the file is missing.
+func SetupFile(t testing.TB, suite, name string) string {
+	t.Helper()
+	path := CachePath(t, name)
+	if _, err := os.Stat(path); err != nil {
+		SkipOrFailInCI(t, "run scripts/setup.sh test-full "+suite+": "+err.Error())
+	}
+	return path
 }
 
 // SoakDuration returns the value of BECKON_SOAK, a duration such as "15m". It
