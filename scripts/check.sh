@@ -8,7 +8,6 @@ set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/env.sh"
 cd "$root"
 
-cache=${XDG_CACHE_HOME:-$HOME/.cache}/beckon
 tools=$cache/tools-$GOTOOLCHAIN # govulncheck must be built by the toolchain it scans with
 failed=()
 

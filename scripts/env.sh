@@ -4,7 +4,8 @@
 export GOTOOLCHAIN=go1.27.3
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 export root
-export ingress_tools=${XDG_CACHE_HOME:-$HOME/.cache}/beckon/ingress-tools # Caddy and Pebble
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/beckon # tools and images that are reused between runs
+export ingress_tools=$cache/ingress-tools # Caddy and Pebble
 script_name=$(basename "$0" .sh)
 
 # log prints a message to stderr.

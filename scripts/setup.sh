@@ -176,20 +176,25 @@ debian_archive() {
 	apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p
 }
 
+# find_archive sets archive to the URL of the Debian archive to download from.
+find_archive() {
+	[[ -n ${DEBIAN_MIRROR:-$(debian_archive)} ]] || as_root apt-get -qq update
+	archive=${DEBIAN_MIRROR:-$(debian_archive)}
+	[[ -n $archive ]] || die "apt has no Debian archive: set DEBIAN_MIRROR to the URL of one"
+}
+
 # need_unpacked NAME RELEASE PACKAGE... unpacks the packages of a Debian release
 # into the directory NAME of the test cache, without installing them. If
 # with_libraries is set, it also unpacks the C and Node.js libraries that they
 # depend on, except for the large ones that belong to LLVM and Perl, and the kernel
 # that a linux-image metapackage refers to.
 need_unpacked() {
-	local dir=${XDG_CACHE_HOME:-$HOME/.cache}/beckon/packages/$1 release=$2
+	local dir=$cache/packages/$1 release=$2
 	shift 2
 	[[ ! -d $dir ]] || return 0
 	local keyring=/usr/share/keyrings/debian-archive-keyring.gpg work archive deb
 	need_packages "$keyring=debian-archive-keyring"
-	[[ -n ${DEBIAN_MIRROR:-$(debian_archive)} ]] || as_root apt-get -qq update
-	archive=${DEBIAN_MIRROR:-$(debian_archive)}
-	[[ -n $archive ]] || die "apt has no Debian archive: set DEBIAN_MIRROR to the URL of one"
+	find_archive
 	log "unpacking from Debian $release into $dir: $*"
 	mkdir -p "${dir%/*}"
 	work=$(mktemp -d "$dir.XXXXXX")
@@ -213,12 +218,10 @@ need_unpacked() {
 # need_systemd_image builds the root file system of a minimal Debian machine:
 # the essential packages, systemd and curl.
 need_systemd_image() {
-	local image=${XDG_CACHE_HOME:-$HOME/.cache}/beckon/images/systemd-bookworm.tar archive
+	local image=$cache/images/systemd-bookworm.tar archive
 	[[ ! -e $image ]] || return 0
 	need_packages mmdebstrap=mmdebstrap /usr/share/keyrings/debian-archive-keyring.gpg=debian-archive-keyring
-	[[ -n ${DEBIAN_MIRROR:-$(debian_archive)} ]] || as_root apt-get -qq update
-	archive=${DEBIAN_MIRROR:-$(debian_archive)}
-	[[ -n $archive ]] || die "apt has no Debian archive: set DEBIAN_MIRROR to the URL of one"
+	find_archive
 	log "building $image (this takes a few minutes, once)"
 	mkdir -p "${image%/*}"
 	as_root mmdebstrap --quiet --variant=essential --include=systemd,curl --format=tar \
@@ -276,7 +279,7 @@ need_tools() {
 need_ingress_tools() { need_tools ingresstools "$ingress_tools" -tags=nobadger,nomysql,nopgx; }
 
 # need_helm builds Helm, which Debian lacks.
-need_helm() { need_tools helm "${XDG_CACHE_HOME:-$HOME/.cache}/beckon/helm"; }
+need_helm() { need_tools helm "$cache/helm"; }
 
 # need_suite installs the additional packages of one suite in e2e.
 need_suite() {
@@ -297,7 +300,7 @@ need_suite() {
 	database)
 		need_postgres 15 bookworm
 		need_postgres 17 trixie
-		need_tools s3server "${XDG_CACHE_HOME:-$HOME/.cache}/beckon/s3server"
+		need_tools s3server "$cache/s3server"
 		;;
 	ha)
 		need_haproxy
