@@ -76,6 +76,17 @@ run_core_tests_on_two_servers() {
 		'console:Lifecycle'
 }
 
+# list_packages prints the packages of make test, in the order in which to start
+# them. End-to-end suites mostly wait, and the server's packages mostly link and
+# compute, so alternating them keeps the CPUs busy. The quickest packages come last.
+list_packages() {
+	local suites others
+	# Suites that have only full-level tests are not worth linking.
+	suites=$(go list ./e2e/... | grep -Ev '/e2e/(compat|ingress|journey|soak|.*/.*)$')
+	others=$(go list ./server/... ./agent/... ./... | grep -v '/e2e/[^/]*$')
+	paste -d '\n' <(echo "$suites") - - - - <<<"$others" | grep .
+}
+
 cross_build() {
 	local platform
 	for platform in linux/amd64 linux/arm64 linux/arm darwin/arm64; do
@@ -90,8 +101,7 @@ test)
 	export RAPID_SEED=1
 	export GOGC=400                       # most test processes have small heaps
 	build_binaries
-	# Suites that have only full-level tests are not worth linking.
-	list=$(go list ./e2e/... ./... | grep -Ev '/e2e/(compat|ingress|journey)$')
+	list=$(list_packages)
 	mapfile -t packages <<<"$list"
 	run_tests "unit and integration tests" -p 4 "${packages[@]}"
 	# The most concurrent code. make test-full checks everything for races.
