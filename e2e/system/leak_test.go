@@ -148,6 +148,7 @@ func (s *testServer) join(t *testing.T, wrap func(http.RoundTripper) http.RoundT
 
 // Opening and closing 200 streams over HTTP/1.1 and HTTP/2 leaks nothing.
 func TestStreamsDoNotLeak(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	ts := newTestServer(t)
 	cfg := ts.join(t, nil)
 	cycle := func(http2 bool) {

@@ -16,6 +16,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/process"
 	"github.com/beckon-fleet/beckon/agent/internal/workload"
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 func TestMain(m *testing.M) {
@@ -52,6 +53,7 @@ func newRealFixture(t *testing.T) (f *fixture, image string) {
 
 // An app keeps its address while it moves between runtimes and deploys fail.
 func TestDeploySwitchesRuntime(t *testing.T) {
+	testenv.SkipUnlessFull(t)
 	f, image := newRealFixture(t)
 	spec := func(runtime api.Runtime, args ...string) api.AppSpec {
 		s := api.Service{

@@ -147,7 +147,7 @@ func TestCorruptRunningInstanceCanBeStopped(t *testing.T) {
 }
 
 func TestSupervisorExitsWhenFilesAreDeleted(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.SkipUnlessFull(t) // the supervisor checks every 10 seconds
 	f := newFixture(t)
 	id := f.run("shop", idleScript, api.Service{Restart: api.RestartAlways})
 	pid := f.supervisorPID(id)
