@@ -8,14 +8,9 @@ import (
 	"strings"
 )
 
-// The linker sets one of these variables.
-var (
-	// stamp is the version in a form that [Find] can locate in the binary, even if
-	// it is stripped or built for another platform. See [LinkerFlag].
-	stamp string
-	// version is the plain version. It is used if there is no stamp.
-	version string
-)
+// stamp is the version in a form that [Find] can locate in the binary, even if it
+// is stripped or built for another platform. The linker sets it; see [LinkerFlag].
+var stamp string
 
 const (
 	stampPrefix = "beckon-version:"
@@ -38,7 +33,7 @@ func String() string {
 	if parts := strings.Split(stamp, ":"); len(parts) == 3 {
 		return normalize(parts[1])
 	}
-	return normalize(version)
+	return devVersion
 }
 
 // LinkerFlag returns the value for "go build -ldflags" that stamps a binary with

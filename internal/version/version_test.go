@@ -49,11 +49,10 @@ func TestFind(t *testing.T) {
 	}
 }
 
-func TestStringPrefersStamp(t *testing.T) {
-	t.Cleanup(func() { stamp, version = "", "" })
-	version = "v1.0.0"
-	if got := String(); got != "1.0.0" {
-		t.Errorf("String() without a stamp = %q, want 1.0.0", got)
+func TestString(t *testing.T) {
+	t.Cleanup(func() { stamp = "" })
+	if got := String(); got != "0.0.0-dev" {
+		t.Errorf("String() without a stamp = %q, want 0.0.0-dev", got)
 	}
 	_, stamp, _ = strings.Cut(LinkerFlag("v2.0.0"), "=")
 	if got := String(); got != "2.0.0" {
