@@ -68,11 +68,13 @@ func (s *Service) origin(r *http.Request) string {
 }
 
 // LocalPath returns next if it is a short path on this server, and "/"
-// otherwise. Browsers treat a backslash as a slash.
+// otherwise. Browsers treat a backslash as a slash, and ignore tabs and newlines,
+// which [url.Parse] accepts in a fragment.
 func LocalPath(next string) string {
 	_, err := url.Parse(next)
 	if err != nil || len(next) > 1024 || !strings.HasPrefix(next, "/") ||
-		strings.HasPrefix(next, "//") || strings.Contains(next, `\`) {
+		strings.HasPrefix(next, "//") || strings.Contains(next, `\`) ||
+		strings.ContainsFunc(next, unicode.IsControl) {
 		return "/"
 	}
 	return next
