@@ -40,6 +40,10 @@ func (d Row) Present() bool { return Live(d.State) || d.State == api.DeploymentU
 // It must be identical to the condition of deployments_active_idx.
 const IsActive = `d.state IN ('waiting', 'starting', 'running', 'degraded', 'stopped', 'unknown')`
 
+// IsAssigned is like [IsActive], but excludes a deployment that had ended and is active
+// again only because its node reported so.
+const IsAssigned = IsActive + ` AND NOT d.revived`
+
 // IsOffline is the SQL condition that the node n has stopped sending heartbeats.
 const IsOffline = `(NOT n.online AND n.seen_at > 0)`
 

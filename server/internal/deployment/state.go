@@ -106,14 +106,18 @@ func Update(tx *store.Tx, d Row, c Change) error {
 	return updateRollout(tx, d.State, next)
 }
 
-// markRevived flags an inactive deployment that its node reports as running again,
-// unless the app is still assigned to the node. Gateways do not forward requests to
-// such a deployment, because a compromised node could have forged the report.
+// markRevived flags an inactive deployment that its node reports as running again.
+// Such a deployment has no routes or certificates, because a compromised node could
+// have forged the report. It is exempt if it gains nothing: the app is still assigned
+// to the node, and d has the same routes or is of the latest revision.
 func markRevived(tx *store.Tx, d Row) error {
 	_, err := tx.Exec(`
 		UPDATE deployments SET revived = NOT EXISTS (
-			SELECT 1 FROM deployments d WHERE d.node_id = $2 AND d.app = $3 AND NOT d.revived AND `+IsActive+`)
-		WHERE id = $1`, d.ID, d.NodeID, d.App)
+			SELECT 1 FROM deployments d JOIN revisions assigned ON assigned.id = d.revision_id
+				JOIN revisions r ON r.id = $4 JOIN apps a ON a.id = r.app_id
+			WHERE d.node_id = $2 AND d.app = $3 AND `+IsAssigned+`
+				AND (r.routes_digest = assigned.routes_digest OR r.number = a.revision))
+		WHERE id = $1`, d.ID, d.NodeID, d.App, d.RevisionID)
 	if err != nil {
 		return fmt.Errorf("mark deployment as revived: %w", err)
 	}

@@ -24,12 +24,12 @@ const (
 		SELECT 1 FROM rollouts o WHERE o.version_id = r.id AND o.seq > a.obsolete_rollout_seq
 			AND (o.ended_at = 0 OR o.seq = (
 				SELECT MAX(seq) FROM rollouts WHERE subject_id = a.id AND state = 'completed')))`
-	// A node has an active deployment of r. An offline node may never reconnect,
+	// A node has an assigned deployment of r. An offline node may never reconnect,
 	// so it counts only if r is the latest revision and the app is not being
 	// removed.
 	isRunning = `EXISTS (
 		SELECT 1 FROM deployments d JOIN nodes n ON n.id = d.node_id
-		WHERE d.revision_id = r.id AND ` + deployment.IsActive + ` AND n.status = 'active'
+		WHERE d.revision_id = r.id AND ` + deployment.IsAssigned + ` AND n.status = 'active'
 			AND (NOT ` + deployment.IsOffline + ` OR r.number = a.revision AND NOT a.removing))`
 )
 

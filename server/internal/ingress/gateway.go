@@ -55,7 +55,7 @@ type routedDeployment struct {
 
 func queryRoutedDeployments(tx *store.Tx, condition string, args ...any) ([]routedDeployment, error) {
 	rows, err := tx.Query(`SELECT n.id, d.app, r.id, r.routes_revision_id, NOT `+isUnfinished+
-		fromRoutedDeployments+` AND NOT d.revived AND `+condition, args...)
+		fromRoutedDeployments+` AND `+condition, args...)
 	if err != nil {
 		return nil, fmt.Errorf("list deployments with routes: %w", err)
 	}

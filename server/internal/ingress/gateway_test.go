@@ -240,29 +240,57 @@ func TestGatewayDropsRoutesThatOnlyAnOfflineNodeHas(t *testing.T) {
 	})
 }
 
+// revive makes a node report that a deployment that has ended is running.
+func (f *fixture) revive(a *servertest.Agent, d api.Deployment) {
+	f.t.Helper()
+	f.must(f.Apps.Report(a.Context(f.t.Context()), api.Report{UnexpectedDeployments: []api.UnexpectedDeployment{{
+		App: d.App, DeploymentReport: api.DeploymentReport{DeploymentID: d.ID, State: api.DeploymentRunning},
+	}}}))
+	f.wantEqual("running deployments with the ID",
+		f.Count(f.t, `FROM deployments WHERE id = $1 AND state = 'running'`, d.ID), 1)
+}
+
+func TestNodeCannotTakeBackAReleasedHost(t *testing.T) {
+	eachMesh(t, func(t *testing.T, f *fixture) {
+		login := api.Route{Host: "login.example.com", TLS: api.TLSNone}
+		first := f.deploy("blog", "b", login)
+		f.finish(first, api.OutcomeSucceeded)
+		f.install("blog", "b")
+		f.install("shop", "c", api.Route{Host: "*.example.com", TLS: api.TLSNone})
+
+		f.revive(f.b, first.Items[0])
+		f.wantRoutes("shop *.example.com/ none")
+		f.must(f.plan("shop", "c", login))
+		f.ctx = servertest.Operator(t, api.ScopeDeploy, "blog")
+		f.wantError(errorOf(f.plan("blog", "b", login)), api.RouteConflict, "access both apps")
+	})
+}
+
+func TestNodeCannotTakeBackACertificate(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.must(f.uploadCertificate(host))
+		first := f.deploy("shop", "a", customCertRoute)
+		f.finish(first, api.OutcomeSucceeded)
+		f.install("shop", "a")
+		f.revive(f.a, first.Items[0])
+		_, pairs := f.fetch(f.a)
+		f.wantEqual("private keys", len(pairs), 0)
+	})
+}
+
 func TestNodeCannotTakeBackAnAppThatMoved(t *testing.T) {
 	eachMesh(t, func(t *testing.T, f *fixture) {
 		first := f.deploy("shop", "b", rootRoute)
 		f.finish(first, api.OutcomeSucceeded)
-		revive := func() {
-			t.Helper()
-			f.must(f.Apps.Report(f.b.Context(t.Context()), api.Report{
-				UnexpectedDeployments: []api.UnexpectedDeployment{{App: "shop", DeploymentReport: api.DeploymentReport{
-					DeploymentID: first.Items[0].ID, State: api.DeploymentRunning,
-				}}},
-			}))
-			f.wantEqual("running deployments with the first ID",
-				f.Count(t, `FROM deployments WHERE id = $1 AND state = 'running'`, first.Items[0].ID), 1)
-		}
 		// A node that should have the app may return to an earlier deployment.
 		f.install("shop", "b", rootRoute)
-		revive()
+		f.revive(f.b, first.Items[0])
 		f.wantApps("shop", "")
 
 		d, _ := f.fetch(f.a)
 		f.deploy("shop", "c", rootRoute)
 		f.converge(d.Routes)
-		revive()
+		f.revive(f.b, first.Items[0])
 		f.wantApps("", "shop")
 		f.deploy("shop", "b", rootRoute)
 		f.wantApps("shop", "shop")

@@ -14,7 +14,7 @@ func AppsByHost(tx *store.Tx, nodeID string) (map[string][]string, error) {
 	rows, err := tx.Query(`
 		SELECT DISTINCT h.host, used.app FROM (
 			SELECT DISTINCT d.revision_id, d.app FROM deployments d
-			WHERE `+deployment.IsActive+` AND d.node_id IN (
+			WHERE `+deployment.IsAssigned+` AND d.node_id IN (
 				SELECT id FROM nodes WHERE id = $1 AND ingress
 				UNION ALL SELECT node_id FROM gateway_nodes WHERE gateway_id = $1)
 		) used JOIN revision_hosts h ON h.revision_id = used.revision_id`, nodeID)

@@ -113,7 +113,7 @@ func (t *table) checkSize(tx *store.Tx, nodeName string) error {
 const (
 	fromRoutedDeployments = `
 		FROM nodes n JOIN deployments d ON d.node_id = n.id JOIN revisions r ON r.id = d.revision_id
-		WHERE n.status = 'active' AND r.routes_digest <> '' AND ` + deployment.IsActive
+		WHERE n.status = 'active' AND r.routes_digest <> '' AND ` + deployment.IsAssigned
 	isUnfinished = `(d.state IN ('waiting', 'starting'))`
 	// byPrecedence decides between deployments on a node that have the same route.
 	// Unfinished deploys come last. Otherwise the newest deployment wins,
