@@ -75,6 +75,19 @@ func TestHostAccessNeedsAdmin(t *testing.T) {
 	})
 }
 
+func TestGainingHostAccessWarnsAboutVolumes(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		const warning = "written without host access"
+		omits(t, "warnings without volumes", f.plan(privileged()).must(t).Warnings, warning)
+		f.deploySuccessfully()
+		f.reportVolume()
+		omits(t, "warnings without host access", f.plan(appWithImage("x")).must(t).Warnings, warning)
+		contains(t, "warnings", f.plan(privileged()).must(t).Warnings, warning)
+		f.deployWithResult(privileged(), deployed)
+		omits(t, "warnings of a later deploy", f.plan(privileged()).must(t).Warnings, warning)
+	})
+}
+
 func TestHostAccessOutlivesApp(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		deployer, found := f.as(api.ScopeDeploy), f.deployWithRecoveryData(privileged())

@@ -93,16 +93,24 @@ func (c *Controller) Select(tx *store.Tx, r revision.Revision, p api.Placement) 
 	decisions := s.target.schedule(hosts)
 	s.Selected = map[string]bool{}
 	var ineligible []scheduler.Decision
+	var untrusted []string // names of nodes whose volumes were open to deploy tokens
 	for i, d := range decisions {
 		s.Selected[d.NodeID] = d.Selected
 		if d.Eligible {
 			s.Nodes, s.hosts = append(s.Nodes, hosts[i].row()), append(s.hosts, hosts[i])
 			if hosts[i].hostAccess {
 				s.Restricted = append(s.Restricted, d.NodeID)
+			} else if hosts[i].hasVolumes && r.HostAccess {
+				untrusted = append(untrusted, hosts[i].Name)
 			}
 		} else if d.Selected || d.Matches && p.Count == 0 {
 			ineligible = append(ineligible, d)
 		}
+	}
+	if len(untrusted) > 0 {
+		s.Warnings = append(s.Warnings, fmt.Sprintf("the volumes of %s on %s were written without host access, "+
+			"so any token that could deploy the app may have changed them; to start without them, use a new app name",
+			r.App, api.Abbreviate(untrusted)))
 	}
 	if len(ineligible) > 0 {
 		s.Warnings = append(s.Warnings,
