@@ -53,6 +53,9 @@ type BuildInput struct {
 	Secrets map[string][]byte `json:"secrets,omitempty"`
 	// Port on which a static site or buildpacks app must listen.
 	Port int `json:"port" limit:"1..65535"`
+	// The app has host access. Such a build must not share a cache with the app's
+	// other builds, which tokens without the admin scope can start.
+	HostAccess bool `json:"host_access,omitempty"`
 }
 
 // BuildResult is the output of a successful build command.

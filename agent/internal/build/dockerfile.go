@@ -118,7 +118,8 @@ func (t *task) runBuildKit(ctx context.Context, source *os.Root, r recipe) error
 		return err
 	}
 	req := buildkit.Request{
-		Scope: t.cfg.Namespace + "/" + p.App, ContextDir: source.Name(), DockerfileDir: filepath.Join(t.dir, "dockerfile"),
+		Scope:      t.cfg.Namespace + "/" + t.cacheOwner(p.App),
+		ContextDir: source.Name(), DockerfileDir: filepath.Join(t.dir, "dockerfile"),
 		Tag: t.output, Platform: p.Platform, Frontend: file.Frontend, Settings: r.settings,
 		Secrets: t.input.Secrets, Registries: t.secrets.Registries, Log: t.log,
 	}

@@ -313,6 +313,8 @@ func testCache(f *fixture) {
 	}
 	j.dockerfile += " && true"
 	f.want("uses of the cache mount", f.sh(f.build(j), "cat /out"), "2")
+	f.want("uses of the cache mount with host access",
+		f.sh(f.build(job{app: j.app, dockerfile: j.dockerfile, input: api.BuildInput{HostAccess: true}}), "cat /out"), "1")
 	j.app = "other"
 	f.want("uses of another app's cache mount", f.sh(f.build(j), "cat /out"), "1")
 

@@ -69,8 +69,8 @@ func (t *task) run(ctx context.Context) (api.BuildResult, error) {
 		err = t.buildStaticSite(ctx, source)
 	case api.StrategyBuildpacks:
 		err = t.buildpacks.Build(ctx, buildpacks.Request{
-			ID: p.TaskID, App: p.App, Service: p.Service, Platform: p.Platform, Tag: t.output, WorkDir: t.dir,
-			Source: source, Input: t.input, MemBytes: p.MemBytes, Log: t.log, Images: t,
+			ID: p.TaskID, App: t.cacheOwner(p.App), Service: p.Service, Platform: p.Platform, Tag: t.output,
+			WorkDir: t.dir, Source: source, Input: t.input, MemBytes: p.MemBytes, Log: t.log, Images: t,
 		})
 		if err != nil && t.input.Settings.ExplicitStrategy() == "" {
 			err = fmt.Errorf("%w%s", err, fallbackHint(source.FS()))
@@ -188,4 +188,13 @@ func (t *task) cleanup(ctx context.Context, succeeded bool) {
 	if err != nil {
 		t.cfg.Log.Warn("failed to clean up after a build", "task", t.payload.TaskID, "err", err)
 	}
+}
+
+// cacheOwner returns the name under which the task's caches are stored. Builds with
+// host access have their own, which no app can have as its name.
+func (t *task) cacheOwner(app string) string {
+	if t.input.HostAccess {
+		return app + "_host"
+	}
+	return app
 }

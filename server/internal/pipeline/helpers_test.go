@@ -204,6 +204,13 @@ func image(platform, author string) (config, manifest []byte) {
 // its digest.
 func (f *fixture) push(repository, tag, platform, author string) string {
 	f.t.Helper()
+	pushed, status := f.tryPush(repository, tag, platform, author)
+	equal(f.t, "status of the push", status, http.StatusCreated)
+	return pushed
+}
+
+func (f *fixture) tryPush(repository, tag, platform, author string) (manifestDigest string, status int) {
+	f.t.Helper()
 	config, manifest := image(platform, author)
 	equal(f.t, "PutBlob()", f.Registry.PutBlob(f.ctx, repository, digest(config), bytes.NewReader(config)), nil)
 	req := httptest.NewRequest(http.MethodPut, "/v2/"+repository+"/manifests/"+tag, bytes.NewReader(manifest))
@@ -214,8 +221,7 @@ func (f *fixture) push(repository, tag, platform, author string) string {
 	req.SetBasicAuth("user", token.Token)
 	res := httptest.NewRecorder()
 	registry.NewHandler(f.Registry, f.Operators, f.Audit).ServeHTTP(res, req)
-	equal(f.t, "status of the push", res.Code, http.StatusCreated)
-	return digest(manifest)
+	return digest(manifest), res.Code
 }
 
 // commands returns the IDs of a node's unfinished commands.

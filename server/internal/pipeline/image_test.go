@@ -51,13 +51,14 @@ func TestHostAccessNeedsTagFromAdmin(t *testing.T) {
 		old := ci.push("web", "1", "linux/amd64", "old")
 		f.deploy(privileged(tag)).wantError(t, api.InvalidState, "beckon.internal/web@"+old)
 		f.deploy(definition(api.Service{Image: tag})).must(t)
-		f.deploy(privileged(tag + "@" + old)).must(t)
 
 		f.push("web", "1", "linux/amd64", "old")
 		f.push("web", "1", "linux/amd64", "new")
-		f.deploy(privileged(tag)).must(t)
 		ci.push("web", "1", "linux/amd64", "old") // a downgrade to an admin's image
-		f.deploy(api.AppDefinition{}).wantError(t, api.InvalidState, "not pushed by an admin")
+		f.deploy(privileged(tag)).wantError(t, api.InvalidState, "not pushed by an admin")
+		f.deploy(privileged(tag + "@" + old)).must(t)
+		f.push("web", "1", "linux/amd64", "new")
+		f.deploy(privileged(tag)).must(t)
 
 		for pusher, want := range map[*fixture]api.BuildState{ci: api.BuildFailed, f: api.BuildSucceeded} {
 			pusher.push("base", "1", "linux/amd64", string(want))
@@ -67,6 +68,43 @@ func TestHostAccessNeedsTagFromAdmin(t *testing.T) {
 			f.useBaseImage("beckon.internal/base:1").must(t)
 			f.runBuilds()
 			f.wantBuild(id, want, map[*fixture]string{ci: "not pushed by an admin"}[pusher])
+		}
+	})
+}
+
+func TestTagsOfHostAccessAppsNeedAdmin(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		const tag = "beckon.internal/web:1"
+		ci := f.as(api.ScopeDeploy)
+		f.push("web", "1", "linux/amd64", "deployed")
+		f.deploy(definition(api.Service{Image: tag, Container: api.ContainerOptions{Privileged: true}})).must(t)
+		next := f.push("web", "1", "linux/amd64", "next")
+
+		_, status := ci.tryPush("web", "1", "linux/amd64", "other")
+		equal(t, "status of the push", status, http.StatusForbidden)
+		for _, reference := range []string{tag, "web@" + next} {
+			try(f.Registry.Delete(ci.ctx, api.DeleteImageRequest{Reference: reference})).
+				wantError(t, api.InsufficientScope, "host access")
+		}
+		ci.push("web", "2", "linux/amd64", "other")
+		ci.push("web", "2", "linux/amd64", "another")
+		f.deploy(api.AppDefinition{}).must(t)
+		try(f.Registry.Delete(f.ctx, api.DeleteImageRequest{Reference: tag})).must(t)
+	})
+}
+
+func TestHostAccessAppDoesNotReuseEarlierBuilds(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		def := f.fromSource("v1")
+		f.start(def)
+		equal(t, "HostAccess of the first build", f.runBuilds()[0].HostAccess, false)
+
+		def.Spec.Services["sidecar"] = api.Service{
+			Image: "example/sidecar", Container: api.ContainerOptions{Privileged: true},
+		}
+		f.start(def)
+		if inputs := f.runBuilds(); len(inputs) != 1 || !inputs[0].HostAccess {
+			t.Errorf("build inputs = %+v, want one with HostAccess", inputs)
 		}
 	})
 }

@@ -27,7 +27,7 @@ func buildInput(spec api.AppSpec, name string, noCache bool) api.BuildInput {
 	service := spec.Services[name]
 	in := api.BuildInput{
 		Settings: service.Build.BuildSettings, PublicEnv: service.BuildEnv(),
-		Secrets: map[string][]byte{}, Port: api.DefaultBuildPort,
+		Secrets: map[string][]byte{}, Port: api.DefaultBuildPort, HostAccess: len(spec.HostAccess()) > 0,
 	}
 	in.Settings.NoCache = in.Settings.NoCache || noCache
 	// A Dockerfile sets its own port, so a change of routes must not rebuild it.

@@ -42,6 +42,33 @@ func (s *Service) IsTrusted(ctx context.Context, reference, image string) (bool,
 	return api.InternalImage(name.repository, digest) == image, nil
 }
 
+// authorizeTags returns [api.InsufficientScope] if the caller is not an admin, an app
+// with host access uses the repository, and an admin pushed one of the tags. That app
+// accepts no other image for the tag, so changing it would block the app's deploys.
+func (s *Service) authorizeTags(ctx context.Context, repo string, tags []string) error {
+	if len(tags) == 0 || auth.HasScope(ctx, api.ScopeAdmin) {
+		return nil
+	}
+	var protected bool
+	err := s.cfg.Store.QueryRow(ctx, `
+		SELECT EXISTS (SELECT 1 FROM registry_references r JOIN apps a ON a.name = r.app
+			WHERE r.repository = $1 AND a.host_access)`, repo).Scan(&protected)
+	if err != nil || !protected {
+		return err
+	}
+	for _, tag := range tags {
+		digest, err := s.readSmallObject(ctx, adminLink(repo, tag))
+		if ignoreMissing(err) != nil {
+			return storageError(fmt.Errorf("read tag: %w", err))
+		}
+		if digest != "" {
+			return api.Errorf(api.InsufficientScope, "an admin pushed %s:%s, and an app with host access uses that "+
+				"repository; use another tag, or a token with the admin scope", repo, tag)
+		}
+	}
+	return nil
+}
+
 // tagsByDigest returns the sorted tags of each tagged manifest.
 func (s *Service) tagsByDigest(ctx context.Context, repo string, l listing) (map[string][]string, error) {
 	byDigest := map[string][]string{}
@@ -87,6 +114,9 @@ func (s *Service) setTag(ctx context.Context, repo, tag, digest string) error {
 func (s *Service) moveTags(
 	ctx context.Context, repo string, tags []string, digest string, res any, e api.Event,
 ) (err error) {
+	if err := s.authorizeTags(ctx, repo, tags); err != nil {
+		return err
+	}
 	previous := map[string]string{}
 	var mayHaveCommitted bool
 	defer func() {
