@@ -84,7 +84,8 @@ func RecordEvent(tx *store.Tx, r Record, kind, detail string) error {
 }
 
 // Reconcile records the backups in a node's validated report. Call it after
-// storing the report's databases.
+// storing the report's databases, and without the backups of databases that the server
+// never created.
 //
 // A backup whose result was lost is completed, and one that the server does not
 // know is recorded as [api.BackupRecovered]. A deleted one is deleted from the node
@@ -131,6 +132,9 @@ func recoverBackup(tx *store.Tx, nodeID string, b api.LocalBackup) (err error) {
 	subject := api.Subject{Type: b.Subject.Type, NodeID: nodeID}
 	if subject.Type == api.SubjectVolume {
 		subject.App, subject.Volume, b.Version = b.Subject.App, b.Subject.Volume, 0
+		if ok, err := wasDeployedTo(tx, nodeID, subject.App); err != nil || !ok {
+			return err
+		}
 	} else {
 		subject.DatabaseID = b.Subject.DatabaseID
 		if subject.Database, err = ownDatabaseName(tx, nodeID, b.Subject); err != nil || subject.Database == "" {
@@ -144,6 +148,16 @@ func recoverBackup(tx *store.Tx, nodeID string, b api.LocalBackup) (err error) {
 		return fmt.Errorf("read node name: %w", err)
 	}
 	return markSucceeded(tx, Record{ID: b.BackupID, Subject: subject, Kind: api.BackupRecovered}, b)
+}
+
+// wasDeployedTo reports whether the server has a record of deploying an app to a node.
+// The volumes that a node reports prove nothing.
+func wasDeployedTo(tx *store.Tx, nodeID, app string) (ok bool, err error) {
+	err = tx.QueryRow(`SELECT EXISTS (SELECT 1 FROM deployments WHERE node_id = $1 AND app = $2)`, nodeID, app).Scan(&ok)
+	if err != nil {
+		return false, fmt.Errorf("find deployments: %w", err)
+	}
+	return ok, nil
 }
 
 // ownDatabaseName returns the name of a database that a node claims to have a
@@ -168,11 +182,6 @@ func ownDatabaseName(tx *store.Tx, nodeID string, claimed api.Subject) (name str
 	case owner != "" || nameTaken:
 		// A machine that joined again may still have files from its earlier identity.
 		return "", nil
-	}
-	// Only a restored server can have missed both the creation and the removal of a
-	// database.
-	if complete, err := event.HistoryComplete(tx, 0); err != nil || complete {
-		return "", err
 	}
 	return claimed.Database, nil
 }

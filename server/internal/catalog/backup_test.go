@@ -174,6 +174,9 @@ func TestReportCannotAffectOtherBackups(t *testing.T) {
 			edit(&forged)
 			return n.ReportDatabases(t, api.DatabaseReport{Backups: []api.LocalBackup{forged}})
 		}
+		f.must(f.Apps.Deploy(f.ctx, api.DeployAppRequest{
+			App: "shop", AppDefinition: servertest.Definition("shop:1", api.Placement{Node: "b"}),
+		}))
 		f.pauseAsRestored()
 		servertest.WantCode(t, "a new backup of another node's database",
 			forge(f.b, func(b *api.LocalBackup) { b.BackupID = "bk_z" }), api.NotOwner)

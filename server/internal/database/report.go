@@ -92,7 +92,7 @@ func (s *Service) withoutForgedSubjects(tx *store.Tx, backups []api.LocalBackup)
 }
 
 // isGenuine reports whether a subject is a volume, a database that has a record, or a
-// database with an authentic ID.
+// database whose record was lost. [backuprecord.Reconcile] checks the node.
 func (s *Service) isGenuine(tx *store.Tx, subject api.Subject) (bool, error) {
 	if subject.Type == api.SubjectVolume {
 		return true, nil
@@ -100,7 +100,17 @@ func (s *Service) isGenuine(tx *store.Tx, subject api.Subject) (bool, error) {
 	if known, err := dbrecord.Select(tx, `WHERE d.id = $1`, subject.DatabaseID); err != nil || len(known) > 0 {
 		return err == nil, err
 	}
-	return dbrecord.IsAuthentic(tx, s.cfg.Vault, subject.DatabaseID, subject.Database)
+	return s.lostInRestore(tx, subject.DatabaseID, subject.Database)
+}
+
+// lostInRestore reports whether the ID of a database that has no record proves that the
+// server created it, and that a restore may have lost the record. Any other database
+// with an authentic ID was removed, and its former node must not bring it back.
+func (s *Service) lostInRestore(tx *store.Tx, id, name string) (bool, error) {
+	if ok, err := dbrecord.IsAuthentic(tx, s.cfg.Vault, id, name); err != nil || !ok {
+		return false, err
+	}
+	return event.MayBeLost(tx, id)
 }
 
 // findOnNode returns a database, or [api.NotOwner] if it is on another node.
@@ -202,10 +212,10 @@ func (s *Service) resolveDivergence(tx *store.Tx, r *dbrecord.Record, status api
 // restored from, if its ID proves that. No app may link to it until an admin allows
 // that again.
 func (s *Service) adopt(tx *store.Tx, nodeID string, status api.DatabaseStatus) error {
-	if neverRestored, err := event.HistoryComplete(tx, 0); err != nil || neverRestored || status.Spec == nil {
-		return err
+	if status.Spec == nil {
+		return nil
 	}
-	if ok, err := dbrecord.IsAuthentic(tx, s.cfg.Vault, status.DatabaseID, status.Spec.Name); err != nil || !ok {
+	if ok, err := s.lostInRestore(tx, status.DatabaseID, status.Spec.Name); err != nil || !ok {
 		return err
 	}
 	if existing, err := dbrecord.OnNode(tx, nodeID); err != nil || len(existing) >= api.MaxNodeDatabases {

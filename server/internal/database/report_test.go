@@ -228,6 +228,39 @@ func TestNodeCannotInventDatabases(t *testing.T) {
 	})
 }
 
+// A node knows the authentic IDs of the databases that it once had.
+func TestNodeCannotReclaimRemovedDatabase(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		removed := unknownDatabase(f.newID("users"), "users")
+		f.restoreServer()
+		// adopted restores a backup of the given age, some days after the database was created.
+		adopted := func(restoreDay, backupAgeDays int) int {
+			at := store.IDTime(removed.DatabaseID).AddDate(0, 0, restoreDay).UnixMilli()
+			f.Exec(t, `UPDATE timelines SET id = $1, snapshot_at = started_at - $2`,
+				fmt.Sprintf("tml_%08x-%04x-7000-8000-000000000000", at>>16, at&0xffff), backupAgeDays*24*3600*1000)
+			f.report(removed)
+			return f.Count(t, `FROM databases WHERE name = 'users'`)
+		}
+		equal(t, "databases created before the backup", adopted(10, 5), 0)
+		equal(t, "databases created after the restore", adopted(-2, 5), 0)
+		equal(t, "databases created in between", adopted(10, 15), 1)
+	})
+}
+
+func TestNodeCannotInventVolumeBackups(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		f.deployShop("orders")
+		report := api.DatabaseReport{Backups: []api.LocalBackup{{
+			BackupID: "bk_1", SizeBytes: 1, SHA256: strings.Repeat("0", 64), CreatedAt: f.Clock.Now(),
+			Subject: api.Subject{Type: api.SubjectVolume, App: "shop", Volume: "data"},
+		}}}
+		f.check(f.JoinDatabaseNode(t, "attacker").ReportDatabases(t, report))
+		equal(t, "backups from another node", f.Count(t, `FROM backups`), 0)
+		f.check(f.ReportDatabases(t, report))
+		equal(t, "backups from the app's node", f.Count(t, `FROM backups`), 1)
+	})
+}
+
 func TestRestoredServerRepairsPassword(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		d, oldPassword := f.deployShop("orders"), f.password

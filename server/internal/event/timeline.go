@@ -2,6 +2,7 @@ package event
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -37,6 +38,27 @@ func BeginTimeline(tx *store.Tx, snapshotAt time.Time) (id string, err error) {
 func HasTimeline(tx *store.Tx, id string) (exists bool, err error) {
 	err = tx.QueryRow(`SELECT COUNT(*) > 0 FROM timelines WHERE id = $1`, id).Scan(&exists)
 	return exists, err
+}
+
+// restoreMargin allows for clock differences, and for a server that was still running
+// after its replacement was restored.
+const restoreMargin = 24 * time.Hour
+
+// MayBeLost reports whether a restore may have lost the record with the given ID,
+// because the ID was created between a backup and its restore.
+func MayBeLost(tx *store.Tx, id string) (bool, error) {
+	rows, err := tx.Query(`SELECT id, started_at - snapshot_at FROM timelines`)
+	if err != nil {
+		return false, fmt.Errorf("query timelines: %w", err)
+	}
+	lost, err := store.Collect(rows, func(row store.Scanner) (bool, error) {
+		var timelineID string
+		var gapMS int64
+		err := row.Scan(&timelineID, &gapMS)
+		age := store.IDTime(timelineID).Sub(store.IDTime(id)) // at the time of the restore
+		return age > -restoreMargin && age < time.Duration(gapMS)*time.Millisecond+restoreMargin, err
+	})
+	return slices.Contains(lost, true), err
 }
 
 // HistoryComplete reports whether the database has a complete record from since

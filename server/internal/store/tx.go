@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"strings"
 	"time"
 
 	"github.com/beckon-fleet/beckon/server/internal/bus"
@@ -112,6 +113,16 @@ func (t *Tx) ExecAffected(query string, args ...any) (bool, error) {
 // NewID returns an ID of the form <prefix>_<UUIDv7>. IDs with the same prefix
 // sort by creation time.
 func (t *Tx) NewID(prefix string) string { return prefix + "_" + uuid.Must(uuid.NewV7()).String() }
+
+// IDTime returns when [Tx.NewID] created an ID, or the zero time if it is malformed.
+func IDTime(id string) time.Time {
+	_, text, _ := strings.Cut(id, "_")
+	parsed, err := uuid.Parse(text)
+	if err != nil {
+		return time.Time{}
+	}
+	return time.Unix(parsed.Time().UnixTime())
+}
 
 // ClampMillis converts an untrusted timestamp of a past event to Unix
 // milliseconds, clamped between the epoch and t.Now.
