@@ -315,7 +315,7 @@ func (s *Service) Result(ctx context.Context, req api.ResultRequest) (res api.Re
 		if api.AsError(err).Code == api.NotFound {
 			res.State = ""
 			return event.RecordFromAgent(tx, api.Event{
-				Kind: "result_for_unknown_command", NodeID: caller.Node, Subject: req.ID,
+				Kind: "result_for_unknown_command", NodeID: caller.Node, Subject: api.Truncate(req.ID, 64),
 				Message: fmt.Sprintf("received a result (%s) for an unknown command", req.Status),
 			})
 		}

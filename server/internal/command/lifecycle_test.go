@@ -153,7 +153,7 @@ func TestResultForUnknownCommand(t *testing.T) {
 		a, other := f.Join(t, "web"), f.Join(t, "other")
 		id := other.SendStop(t).ID
 		other.Fetch(t)
-		for _, id := range []string{"cmd_unknown", id, ""} {
+		for _, id := range []string{"cmd_unknown", id, "", strings.Repeat("x", 30_000)} {
 			state, err := a.Result(t, id, api.Result{Status: api.OutcomeSucceeded})
 			if err != nil || state != "" {
 				t.Errorf("Result(%q) = %q, %v; want no state and no error", id, state, err)
@@ -163,6 +163,9 @@ func TestResultForUnknownCommand(t *testing.T) {
 		if err != nil || len(page.Items) != 1 || page.Items[0].Kind != "result_for_unknown_command" ||
 			!strings.Contains(page.Items[0].Message, "succeeded") {
 			t.Errorf("events = %+v, %v; want one result_for_unknown_command", page.Items, err)
+		}
+		if n := f.Count(t, `FROM events WHERE LENGTH(subject) > 64`); n > 0 {
+			t.Errorf("%d events have an oversized subject, want none", n)
 		}
 		if s := f.CommandStatus(t, id); s.State != api.Delivered || s.Result != nil {
 			t.Errorf("other node's command = %+v, want it unchanged", s)
