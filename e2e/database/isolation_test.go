@@ -146,7 +146,7 @@ func TestDatabaseNetworkIsIsolated(t *testing.T) {
 	if ports := b.Engine.Docker("port", db); ports != "" {
 		t.Errorf("the database publishes %s", ports)
 	}
-	// The agent may probe a linked app at this address.
+	// The node itself may connect to a database's network.
 	if got := b.Shell("curl -sS -m 10 --noproxy '*' http://" + b.inspect(two, onNetwork)); got != "two" {
 		t.Errorf("response to the node = %q, want two", got)
 	}

@@ -65,9 +65,13 @@ func (d *Driver) Dial(ctx context.Context, id string, port int) (net.Conn, error
 }
 
 // dialDirect tries each address of a container. It returns neither a connection
-// nor an error if none of them is reachable.
+// nor an error if none of them is reachable. It skips the networks of databases, where
+// another app could take over the container's address by ARP spoofing.
 func (d *Driver) dialDirect(ctx context.Context, c container.InspectResponse, port int) (_ net.Conn, refused error) {
-	endpoints := c.NetworkSettings.Networks
+	endpoints := maps.Clone(c.NetworkSettings.Networks)
+	maps.DeleteFunc(endpoints, func(name string, _ *network.EndpointSettings) bool {
+		return strings.HasPrefix(name, DatabaseNamespace(d.namespace.name)+"_")
+	})
 	for _, name := range slices.Sorted(maps.Keys(endpoints)) {
 		e := cmp.Or(endpoints[name], &network.EndpointSettings{})
 		addr := cmp.Or(e.IPAddress, e.GlobalIPv6Address)
@@ -88,8 +92,12 @@ func (d *Driver) dialDirect(ctx context.Context, c container.InspectResponse, po
 }
 
 func (d *Driver) dialPublished(ctx context.Context, c container.InspectResponse, port int) (net.Conn, error) {
+	// The engine ignores the ports of a container that has no network or only internal
+	// ones. Their host addresses could then belong to any service or machine.
+	key, _ := network.ParsePort(fmt.Sprintf("%d/tcp", port)) // an invalid port has no bindings
+	bound := len(c.NetworkSettings.Ports[key]) > 0
 	for _, p := range metadataOf(c.Config.Labels).Ports {
-		if p.Target != port || p.Protocol == "udp" {
+		if !bound || p.Target != port || p.Protocol == "udp" {
 			continue
 		}
 		host := d.engineHost()

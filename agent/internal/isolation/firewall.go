@@ -53,8 +53,7 @@ func (f *firewall) bridgeName(databaseID string) string {
 func (f *firewall) rules() []string {
 	bridges := f.bridgePrefix + "+"
 	return []string{
-		// Replies are allowed. The host connects to linked apps for readiness
-		// probes and ingress, possibly at their address on a database network.
+		// Replies are allowed, so that the node can connect to its databases.
 		"-m conntrack --ctstate RELATED,ESTABLISHED --ctdir REPLY -j RETURN",
 		fmt.Sprintf("-i %s -o %[1]s -p tcp -m tcp --dport %d -j RETURN", bridges, api.PostgresPort),
 		"-i " + bridges + " -j DROP",
