@@ -145,6 +145,7 @@ var moduleImporters = map[string][]string{
 	"go.opentelemetry.io/otel": {"server/internal/trace"},
 	"go.yaml.in/yaml":          {"schema/generate", "server/internal/compose"},
 	"golang.org/x/mod":         {"agent/internal/launcher", "agent/internal/service", "server/internal/upgrade"},
+	"golang.org/x/net/idna":    {"agent/internal/ingress"},
 	"golang.org/x/sync":        {"agent/internal/app", "agent/internal/docker", "server/internal/store"},
 	"golang.org/x/time":        {"server/internal/admission", "agent/internal/meshprobe"},
 	"golang.org/x/crypto": {
@@ -174,7 +175,10 @@ var testOnlyModules = []string{
 	"github.com/tmaxmax/go-sse/...",
 	"go.opentelemetry.io/proto/...",
 	"go.uber.org/goleak/...",
-	"golang.org/x/net/...",
+	"golang.org/x/net/dns/...",
+	"golang.org/x/net/html",
+	"golang.org/x/net/http/...",
+	"golang.org/x/net/http2",
 	"google.golang.org/protobuf/...",
 	"pgregory.net/rapid/...",
 }

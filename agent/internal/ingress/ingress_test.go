@@ -17,15 +17,17 @@ func appRoute(app string, r api.Route) api.AppRoute {
 }
 
 func TestInvalidRouteDoesNotAffectOthers(t *testing.T) {
-	good := appRoute("shop", api.Route{Host: "good.test", Port: 80})
+	good := appRoute("shop", api.Route{Host: "xn--bcher-kva.test", Port: 80})
 	bad := []api.Route{
-		{Host: "good.test", Port: 80},
+		{Host: "xn--bcher-kva.test", Port: 80},
 		{Host: "a.test"},
 		{Host: "a.test", Port: 80, Certificate: "missing"},
 		{Host: "a.test", Port: 80, Certificate: "corrupt"},
 		{Host: "a.test", Redirect: "https://b.test/{file./etc/passwd}"},
 	}
-	for _, host := range []string{"_", "bücher.test", "*", strings.Repeat("a.", 150), "a.test:80", "a\r\nb"} {
+	for _, host := range []string{
+		"_", "bücher.test", "*", strings.Repeat("a.", 150), "a.test:80", "a\r\nb", "xn--0.test", "*.xn---shop.test",
+	} {
 		bad = append(bad, api.Route{Host: host, Port: 80})
 	}
 	for _, r := range bad {

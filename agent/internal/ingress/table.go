@@ -2,9 +2,12 @@ package ingress
 
 import (
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
+
+	"golang.org/x/net/idna"
 
 	"github.com/beckon-fleet/beckon/agent/internal/caddy"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
@@ -86,6 +89,11 @@ func (t *table) add(r api.AppRoute) error {
 	r.Route = r.Normalize()
 	if err := r.Validate(); err != nil {
 		return err
+	}
+	// Caddy converts hosts in the same way, and rejects its whole configuration if that
+	// fails for one of them.
+	if ascii, err := idna.ToASCII(r.Host); err != nil || ascii != r.Host {
+		return errors.New("the host has a label that starts with xn-- but is not valid Punycode")
 	}
 	other, shared := t.hosts[r.Host]
 	switch owner := t.owners[r.Key()]; {
