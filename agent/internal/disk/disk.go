@@ -1,5 +1,5 @@
-// Package disk measures, flushes and deletes directory trees that hold app
-// files.
+// Package disk opens, measures, flushes and deletes the untrusted directory trees
+// that hold app files.
 package disk
 
 import (
@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -30,6 +31,21 @@ func Available(dir string, need int64) (int64, error) {
 	return free, nil
 }
 
+// OpenDir is like [os.Root.OpenRoot], but never opens a FIFO or device.
+func OpenDir(parent *os.Root, name string) (*os.Root, error) { return parent.OpenRoot(name + "/.") }
+
+// openIfRegular opens name and fails unless it is a regular file.
+func openIfRegular(dir *os.Root, name string, flag int) (*os.File, error) {
+	file, err := dir.OpenFile(name, flag, 0)
+	if err != nil {
+		return nil, err
+	}
+	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
+		return nil, errors.Join(fmt.Errorf("%q is not a regular file", name), err, file.Close())
+	}
+	return file, nil
+}
+
 // Size returns the total size in bytes of the regular files at or below path,
 // without following symlinks. It returns nil if part of the tree is unreadable
 // or ctx is done.
@@ -39,7 +55,7 @@ func Size(ctx context.Context, path string) *int64 {
 		if err == nil && e.Type().IsRegular() {
 			var info fs.FileInfo
 			if info, err = e.Info(); err == nil {
-				total += info.Size()
+				total += min(info.Size(), math.MaxInt64-total) // sparse files can be exabytes long
 			}
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) { // the app may be deleting files

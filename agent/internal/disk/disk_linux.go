@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"errors"
 	"fmt"
 	"os"
 
@@ -27,4 +28,19 @@ func Exchange(a, b string) error {
 		return &os.LinkError{Op: "exchange", Old: a, New: b, Err: err}
 	}
 	return nil
+}
+
+// OpenRegular opens an existing regular file in dir. It checks the type through an
+// O_PATH descriptor first, because merely opening a device can affect the host.
+func OpenRegular(dir *os.Root, name string, flag int) (*os.File, error) {
+	handle, err := openIfRegular(dir, name, unix.O_PATH)
+	if err != nil {
+		return nil, err
+	}
+	defer handle.Close()
+	file, err := os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", handle.Fd()), flag, 0)
+	if err != nil {
+		return nil, fmt.Errorf("open %q: %w", name, errors.Unwrap(err))
+	}
+	return file, nil
 }

@@ -4,7 +4,6 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -13,6 +12,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/beckon-fleet/beckon/agent/internal/disk"
 )
 
 // tempName is the name of a file that is still being written. It is fixed, so
@@ -42,7 +43,7 @@ func (t tree) inParent(name string, fn func(dir *os.Root, base string) error) er
 	if !nested {
 		return fn(t.Root, name)
 	}
-	dir, err := t.OpenRoot(first + "/.") // "/." makes this fail on a FIFO or device
+	dir, err := disk.OpenDir(t.Root, first)
 	if err != nil {
 		return err
 	}
@@ -127,16 +128,13 @@ func (t tree) openDir(name string) (*os.File, error) {
 	return t.OpenFile(name, os.O_RDONLY|syscall.O_DIRECTORY, 0)
 }
 
-// openIfRegular opens name and fails unless it is a regular file.
-func (t tree) openIfRegular(name string, flag int) (*os.File, error) {
-	file, err := t.OpenFile(name, flag, 0)
-	if err != nil {
-		return nil, err
-	}
-	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
-		return nil, errors.Join(fmt.Errorf("%s is not a regular file", name), err, file.Close())
-	}
-	return file, nil
+// openRegular is like [disk.OpenRegular], but resolves name with inParent.
+func (t tree) openRegular(name string, flag int) (file *os.File, err error) {
+	err = t.inParent(name, func(dir *os.Root, base string) (err error) {
+		file, err = disk.OpenRegular(dir, base, flag)
+		return err
+	})
+	return file, err
 }
 
 // setMode changes the permissions of a regular file.

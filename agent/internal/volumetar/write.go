@@ -24,6 +24,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/beckon-fleet/beckon/agent/internal/disk"
 )
 
 const (
@@ -81,7 +83,8 @@ func (w *writer) warn(name, problem string) {
 	}
 }
 
-// add archives the entry base of dir under the given name.
+// add archives the entry base of dir under the given name. A running app can replace
+// the entry with a FIFO or device after its type has been checked.
 func (w *writer) add(ctx context.Context, dir *os.Root, base, name string) error {
 	if len(name) > maxNameBytes {
 		return fmt.Errorf("path %.200q is longer than %d bytes", name, maxNameBytes)
@@ -118,14 +121,18 @@ func readError(name string, err error) error {
 }
 
 func (w *writer) addDir(ctx context.Context, parent *os.Root, base, name string) error {
-	dir, err := parent.OpenRoot(base)
+	dir, err := disk.OpenDir(parent, base)
 	if err != nil {
 		return readError(name, err)
 	}
 	defer dir.Close()
-	f, h, _, err := open(dir, ".", name, tar.TypeDir)
+	f, err := dir.Open(".")
 	if err != nil {
 		return readError(name, err)
+	}
+	h, _, err := headerOf(f, name, tar.TypeDir)
+	if err != nil {
+		return readError(name, errors.Join(err, f.Close()))
 	}
 	children, err := f.Readdirnames(0)
 	if err = cmp.Or(err, f.Close()); err != nil {
@@ -144,13 +151,14 @@ func (w *writer) addDir(ctx context.Context, parent *os.Root, base, name string)
 }
 
 func (w *writer) addFile(ctx context.Context, dir *os.Root, base, name string) error {
-	f, h, info, err := open(dir, base, name, tar.TypeReg)
+	f, err := disk.OpenRegular(dir, base, os.O_RDONLY|syscall.O_NONBLOCK) // do not wait for a file lease
 	if err != nil {
 		return readError(name, err)
 	}
 	defer f.Close()
-	if !info.Mode().IsRegular() {
-		return fmt.Errorf("%.200q was replaced during the backup", name)
+	h, info, err := headerOf(f, name, tar.TypeReg)
+	if err != nil {
+		return readError(name, err)
 	}
 	stat := info.Sys().(*syscall.Stat_t)
 	if id := (inode{uint64(stat.Dev), stat.Ino}); stat.Nlink > 1 {
@@ -185,22 +193,17 @@ func (w *writer) addFile(ctx context.Context, dir *os.Root, base, name string) e
 	return err
 }
 
-// open opens a file or directory and describes what it opened. It does not block if
-// the file has just been replaced by a FIFO.
-func open(dir *os.Root, base, name string, typeflag byte) (*os.File, *tar.Header, fs.FileInfo, error) {
-	f, err := dir.OpenFile(base, os.O_RDONLY|syscall.O_NONBLOCK, 0)
-	if err != nil {
-		return nil, nil, nil, err
-	}
+// headerOf describes an open file or directory.
+func headerOf(f *os.File, name string, typeflag byte) (*tar.Header, fs.FileInfo, error) {
 	info, err := f.Stat()
 	if err != nil {
-		return nil, nil, nil, errors.Join(err, f.Close())
+		return nil, nil, err
 	}
 	h := newHeader(name, typeflag, info)
 	if err := addXattrs(h, int(f.Fd())); err != nil {
-		return nil, nil, nil, errors.Join(fmt.Errorf("extended attributes: %w", err), f.Close())
+		return nil, nil, fmt.Errorf("extended attributes: %w", err)
 	}
-	return f, h, info, nil
+	return h, info, nil
 }
 
 func newHeader(name string, typeflag byte, info fs.FileInfo) *tar.Header {
