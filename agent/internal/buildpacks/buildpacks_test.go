@@ -3,6 +3,7 @@ package buildpacks
 import (
 	"archive/tar"
 	"bytes"
+	"context"
 	"os"
 	"path/filepath"
 	"strings"
@@ -73,12 +74,20 @@ func TestVariableNamesCannotBePaths(t *testing.T) {
 	wantError(t, checkInput(in), "cannot be the name of a variable")
 }
 
+func TestVerifyLayersStopsWhenTheBuildIsCanceled(t *testing.T) {
+	image, err := random.Image(100, 1)
+	check(t, err)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	wantError(t, verifyLayers(ctx, image), "context canceled")
+}
+
 func TestOpenImageRejectsLayersThatItOnlyNames(t *testing.T) {
 	open := func(image v1.Image) error {
 		path, err := layout.Write(t.TempDir(), empty.Index)
 		check(t, err)
 		check(t, path.AppendImage(image))
-		_, err = openImage(string(path))
+		_, err = openImage(t.Context(), string(path))
 		return err
 	}
 	image, err := random.Image(100, 1)

@@ -97,7 +97,7 @@ func (b *Builder) loadImage(ctx context.Context, req Request, dir string) error 
 	if err != nil {
 		return err
 	}
-	image, err := openImage(dir)
+	image, err := openImage(ctx, dir)
 	if err != nil {
 		return err
 	}
@@ -129,7 +129,7 @@ func configure(original v1.Config, in api.BuildInput) v1.Config {
 }
 
 // openImage returns the only image in an untrusted layout, after verifying it.
-func openImage(dir string) (v1.Image, error) {
+func openImage(ctx context.Context, dir string) (v1.Image, error) {
 	blob := func(h v1.Hash) string { return filepath.Join(dir, "blobs", h.Algorithm, h.Hex) }
 	if err := checkMetadataSize(filepath.Join(dir, "index.json")); err != nil {
 		return nil, err
@@ -159,7 +159,7 @@ func openImage(dir string) (v1.Image, error) {
 	if err := checkMetadataSize(blob(manifest.Config.Digest)); err != nil {
 		return nil, err
 	}
-	return image, verifyLayers(image)
+	return image, verifyLayers(ctx, image)
 }
 
 func checkMetadataSize(path string) error {
@@ -173,7 +173,7 @@ func checkMetadataSize(path string) error {
 // verifyLayers checks that the image contains the layers that its configuration
 // lists. The engine does not read a layer that it already has, so a builder could
 // otherwise obtain the layers of another app by naming them.
-func verifyLayers(image v1.Image) error {
+func verifyLayers(ctx context.Context, image v1.Image) error {
 	file, err := image.ConfigFile()
 	if err != nil {
 		return err
@@ -184,6 +184,9 @@ func verifyLayers(image v1.Image) error {
 	}
 	var diffIDs []v1.Hash
 	for _, layer := range layers {
+		if err := ctx.Err(); err != nil { // a manifest can list one huge layer thousands of times
+			return err
+		}
 		content, err := layer.Uncompressed()
 		if err != nil {
 			return err

@@ -39,9 +39,23 @@ func taskArgs(args ...string) []string { return append([]string{"env", taskEnv},
 
 // output runs a process and returns its trimmed output.
 func (c cluster) output(ctx context.Context, stdin io.Reader, args ...string) (string, error) {
-	var out strings.Builder
+	var out limitedOutput
 	err := c.engine.Exec(ctx, c.containerID, docker.Command{Args: args, Stdin: stdin, Stdout: &out})
-	return strings.TrimSpace(out.String()), toolError(err)
+	return strings.TrimSpace(string(out)), toolError(err)
+}
+
+// maxOutputBytes keeps a compromised database from exhausting the agent's memory.
+const maxOutputBytes = 1 << 20
+
+// limitedOutput is a buffer whose writes fail beyond maxOutputBytes.
+type limitedOutput []byte
+
+func (o *limitedOutput) Write(p []byte) (int, error) {
+	if len(*o)+len(p) > maxOutputBytes {
+		return 0, errors.New("a process in the database's container printed too much output")
+	}
+	*o = append(*o, p...)
+	return len(p), nil
 }
 
 // psqlArgs returns the arguments that run a script from standard input and print its

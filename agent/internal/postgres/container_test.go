@@ -246,6 +246,10 @@ func (f *fixture) testHardening() {
 		_, err := f.engine.TryDocker("exec", f.container(), "psql", "-w", url, "-c", "SELECT 1")
 		f.wantError(err, "no pg_hba.conf entry")
 	}
+	// A compromised server controls the files that the agent reads.
+	f.engine.Docker("exec", f.container(), "sh", "-c", `head -c 2000000 /dev/zero >>"$PGDATA/PG_VERSION"`)
+	_, err := cluster{f.cfg.Engine, f.container()}.dataVersion(f.t.Context())
+	f.wantError(err, "too much output")
 }
 
 func (f *fixture) testPasswords() {

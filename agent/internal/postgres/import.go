@@ -109,6 +109,7 @@ func (c cluster) loadSQL(ctx context.Context, script *sqldump.Dump) (api.ImportS
 		return script.Summary(), err
 	}
 	config.Password, config.RuntimeParams = "", map[string]string{"options": loadOptions}
+	config.MaxProtocolMessageBodyLen = maxOutputBytes // sqldump.Load raises it
 	config.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
 		// Connect through a shell in the container that relays its stdin and stdout
 		// to PostgreSQL. It uses dd because BusyBox cat calls sendfile, which locks

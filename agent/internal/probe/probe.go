@@ -24,6 +24,7 @@ const (
 	startupInterval  = 50 * time.Millisecond // grows to a second
 	interval         = 5 * time.Second
 	failureThreshold = 3
+	maxHeaderBytes   = 256 << 10 // an error can quote this much of an invalid response
 )
 
 // A Dialer connects to a TCP port of an instance.
@@ -103,7 +104,7 @@ func get(ctx context.Context, conn net.Conn, url string) error {
 	req.Header.Set("User-Agent", "beckon-probe")
 	transport := http.Transport{
 		DialContext:       func(context.Context, string, string) (net.Conn, error) { return conn, nil },
-		DisableKeepAlives: true,
+		DisableKeepAlives: true, MaxResponseHeaderBytes: maxHeaderBytes,
 	}
 	res, err := transport.RoundTrip(req)
 	if err != nil {

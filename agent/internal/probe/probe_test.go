@@ -50,6 +50,17 @@ func TestHTTPStatuses(t *testing.T) {
 	}
 }
 
+func TestResponseHeadersAreLimited(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Padding", strings.Repeat("x", 2*maxHeaderBytes))
+	}))
+	defer server.Close()
+	err := Probe{Ports: []int{80}, Path: "/"}.Check(t.Context(), &portDialer{address: server.Listener.Addr().String()}, "")
+	if err == nil || !strings.Contains(err.Error(), "headers exceeded") {
+		t.Errorf("Check() = %v, want an error about the size of the headers", err)
+	}
+}
+
 func TestUnresponsiveServerTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		err := Probe{Ports: []int{80}, Path: "/"}.Check(t.Context(), &portDialer{}, "")
