@@ -300,6 +300,7 @@ need_suite() {
 	database)
 		need_postgres 15 bookworm
 		need_postgres 17 trixie
+		need_ingress_tools
 		need_tools s3server "$cache/s3server"
 		;;
 	ha)
