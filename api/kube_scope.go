@@ -128,10 +128,10 @@ type InventoryScope struct {
 }
 
 // InventoryScope returns the scope that s sets for a cluster whose Helm release
-// allows tiers up to ceiling. The server and the agent each compute it.
-func (s Settings) InventoryScope(ceiling int) InventoryScope {
+// allows tiers up to maxTier. The server and the agent each compute it.
+func (s Settings) InventoryScope(maxTier int) InventoryScope {
 	return InventoryScope{
-		Tier:               min(*s.EffectiveTier(&ceiling), KubeTierWorkloads),
+		Tier:               min(*s.EffectiveTier(&maxTier), KubeTierWorkloads),
 		PausedCollectors:   slices.Compact(slices.Sorted(slices.Values(s.PausedCollectors))),
 		ExcludedNamespaces: slices.Compact(slices.Sorted(slices.Values(s.ExcludedNamespaces))),
 	}
