@@ -1,10 +1,3 @@
-// Package api defines Beckon's wire protocol: endpoints, request and response
-// types, headers and error codes. It imports only the standard library.
-//
-// `make generate` derives the OpenAPI documents from the types, doc comments
-// and struct tags in this package. A tag such as limit:"1..32" documents the
-// range of a number or the length of a string, slice or map. The type's
-// Validate method enforces it.
 package api
 
 import (

@@ -1,9 +1,7 @@
 package api
 
 import (
-	"fmt"
 	"net/http"
-	"strings"
 	"time"
 )
 
@@ -184,13 +182,8 @@ type Plan struct {
 // RemovalWarning returns the warning, included in the response to a deploy, that
 // the app will be removed from p.RemovedNodes.
 func (p Plan) RemovalWarning() string {
-	names := p.RemovedNodes[:min(len(p.RemovedNodes), 5)]
-	text := "once the rollout completes, the app (but not its volumes) is removed from nodes " +
-		"that the placement no longer selects: " + strings.Join(names, ", ")
-	if more := p.RemovedCount - len(names); more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
-	return text
+	return "once the rollout completes, the app (but not its volumes) is removed from nodes " +
+		"that the placement no longer selects: " + JoinNames(p.RemovedNodes, p.RemovedCount, 5)
 }
 
 // ServicePlan describes the effect of a deploy on one service.

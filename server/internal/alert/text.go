@@ -60,11 +60,7 @@ func message(a api.Alert) notify.Message {
 		m.Path = "/nodes/" + a.Nodes[0]
 	}
 	if a.NodeCount > 1 {
-		m.Body = "Nodes: " + strings.Join(a.Nodes, ", ")
-		if more := a.NodeCount - len(a.Nodes); more > 0 {
-			m.Body += fmt.Sprintf(" and %d more", more)
-		}
-		m.Body += "\n"
+		m.Body = "Nodes: " + api.JoinNames(a.Nodes, a.NodeCount, len(a.Nodes)) + "\n"
 	}
 	m.Body += "Detected at " + a.StartedAt.Format(layout) + ".\n"
 	switch {

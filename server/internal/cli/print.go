@@ -13,6 +13,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
 	"github.com/beckon-fleet/beckon/server/internal/bytesize"
 	"github.com/beckon-fleet/beckon/server/internal/cli/terminal"
@@ -207,14 +208,7 @@ const maxDetailedNodes = 10
 const maxResultItems = 50
 
 // formatNodes joins the first few names out of total, as in "a, b and 7 more".
-func formatNodes(names []string, total int) string {
-	names = names[:min(len(names), 5)]
-	text := strings.Join(names, ", ")
-	if total > len(names) {
-		text += fmt.Sprintf(" and %d more", total-len(names))
-	}
-	return text
-}
+func formatNodes(names []string, total int) string { return api.JoinNames(names, total, 5) }
 
 // formatList returns a heading and indented items, each preceded by a newline.
 // It returns "" if there are no items.

@@ -251,10 +251,7 @@ func showSecret(ctx context.Context, inv *invocation) error {
 }
 
 func (inv *invocation) printSecret(s api.SecretDetails) error {
-	assigned := strings.Join(s.AssignedNodes, ", ")
-	if more := s.AssignedCount - len(s.AssignedNodes); more > 0 {
-		assigned += fmt.Sprintf(" and %d more", more)
-	}
+	assigned := api.JoinNames(s.AssignedNodes, s.AssignedCount, len(s.AssignedNodes))
 	err := inv.printFields([]field{
 		{"name", s.Name},
 		{"id", s.ID},

@@ -106,13 +106,7 @@ func relativeTime(t, now time.Time) string {
 func count(n int, noun string) string { return english.Plural(n, noun, "") }
 
 // listNames joins the first few of total names and counts the rest.
-func listNames(names []string, total int) string {
-	names = names[:min(len(names), 10)]
-	if total > len(names) {
-		return fmt.Sprintf("%s and %d more", strings.Join(names, ", "), total-len(names))
-	}
-	return strings.Join(names, ", ")
-}
+func listNames(names []string, total int) string { return api.JoinNames(names, total, 10) }
 
 // titleFor converts an API constant such as rolled_back to "Rolled back".
 func titleFor(constant any) string {

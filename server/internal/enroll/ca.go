@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
@@ -126,14 +125,9 @@ func (s *Service) rotate(
 
 // pendingNames formats the names of the first few nodes that still use the old CA.
 func pendingNames(ca api.CA) string {
-	const maxNames = 10
 	var names []string
-	for _, n := range ca.PendingNodes[:min(len(ca.PendingNodes), maxNames)] {
+	for _, n := range ca.PendingNodes {
 		names = append(names, n.Node)
 	}
-	list := strings.Join(names, ", ")
-	if omitted := ca.PendingCount - len(names); omitted > 0 {
-		list += fmt.Sprintf(" and %d more", omitted)
-	}
-	return list
+	return api.JoinNames(names, ca.PendingCount, 10)
 }

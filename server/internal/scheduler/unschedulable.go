@@ -2,7 +2,6 @@ package scheduler
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -52,11 +51,7 @@ func Summarize(decisions []Decision) string {
 	var parts []string
 	for _, reason := range reasons[:min(len(reasons), limit)] {
 		nodes := slices.Sorted(slices.Values(names[reason]))
-		list := strings.Join(nodes[:min(len(nodes), limit)], ", ")
-		if len(nodes) > limit {
-			list += fmt.Sprintf(" and %d more", len(nodes)-limit)
-		}
-		parts = append(parts, list+": "+reason)
+		parts = append(parts, api.JoinNames(nodes, len(nodes), limit)+": "+reason)
 	}
 	if len(reasons) > limit {
 		parts = append(parts, "Other nodes have other reasons")

@@ -124,10 +124,7 @@ func (p plan) summary() api.UpgradeAgentsResponse {
 func (p plan) describeSkipped() string {
 	var parts []string
 	for _, g := range rollout.GroupFailures(p.skipped) {
-		names := strings.Join(g.Nodes, ", ")
-		if more := g.Count - len(g.Nodes); more > 0 {
-			names += fmt.Sprintf(" and %d more", more)
-		}
+		names := api.JoinNames(g.Nodes, g.Count, len(g.Nodes))
 		parts = append(parts, fmt.Sprintf("%s (%s)", names, g.Cause))
 	}
 	return strings.Join(parts, "; ")
