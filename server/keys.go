@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"time"
 
 	"github.com/beckon-fleet/beckon/server/internal/pki"
@@ -46,8 +45,7 @@ func openKeys(ctx context.Context, cfg Config, st *store.Store) (*vault.Vault, *
 		Store: st, Vault: v, Dir: cfg.DataDir, Clock: cfg.Clock, Names: cfg.TLSNames, Generate: !used && !initialized,
 	})
 	if errors.Is(err, pki.ErrNoKeys) {
-		err = fmt.Errorf("%w, and %s is missing: if an older version last used the database, start in its data "+
-			"directory; otherwise restore a backup", err, filepath.Join(cfg.DataDir, pki.KeysFile))
+		err = fmt.Errorf("%w: restore a backup, because nodes would not trust new keys", err)
 	}
 	return v, authority, err
 }

@@ -2,8 +2,6 @@ package backup
 
 import (
 	"context"
-	"errors"
-	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -31,9 +29,6 @@ func (t Target) newerKeys(ctx context.Context, m Manifest, tables []string, l Lo
 		url = "sqlite:" + path
 	}
 	keys, err := t.readKeys(ctx, url)
-	if err != nil { // an older version may have left them in a file
-		keys, err = pki.ReadFile(t.Dir, t.Clock())
-	}
 	if err != nil {
 		return nil, unavailable
 	}
@@ -84,9 +79,7 @@ func (t Target) restoreKeys(
 		if _, _, err := vault.Verify(tx, secretKeyPath); err != nil || keys != nil {
 			return err
 		}
-		if keys, err = pki.Read(tx, v); errors.Is(err, pki.ErrNoKeys) {
-			keys, err = pki.ReadFile(stagingDir, tx.Now)
-		}
+		keys, err = pki.Read(tx, v)
 		return err
 	})
 	if err != nil {
@@ -99,9 +92,6 @@ func (t Target) restoreKeys(
 		return v.ChangeKeyFile(tx, t.SecretKeyPath)
 	})
 	if err != nil {
-		return nil, err
-	}
-	if err := os.Remove(filepath.Join(stagingDir, keysFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	if retain {

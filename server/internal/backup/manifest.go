@@ -8,7 +8,6 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/blob"
-	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -16,7 +15,6 @@ import (
 // directory.
 const (
 	DatabaseFile  = "beckon.db"        // always SQLite, even if the server uses PostgreSQL
-	keysFile      = pki.KeysFile       // only in format 1; the keys are now in the database
 	SecretKeyFile = "secret.key"       // included even if stored outside the data directory
 	uploadsDir    = string(blob.Files) // each upload is named by its SHA-256 hash
 	manifestFile  = "manifest.json"    // last, so its absence indicates truncation

@@ -60,8 +60,7 @@ func unpack(r io.Reader, passphrase, dir string) (m Manifest, err error) {
 		if header.Name == manifestFile {
 			break
 		}
-		if header.Name != DatabaseFile && header.Name != keysFile &&
-			header.Name != SecretKeyFile && !uploadNamePattern.MatchString(header.Name) {
+		if header.Name != DatabaseFile && header.Name != SecretKeyFile && !uploadNamePattern.MatchString(header.Name) {
 			return m, api.Errorf(api.Invalid,
 				"the backup contains unknown entry %q: restore it with the version that wrote it", header.Name)
 		}
@@ -83,7 +82,7 @@ func unpack(r io.Reader, passphrase, dir string) (m Manifest, err error) {
 			"backup format %d is newer than supported format %d: restore it with version %s",
 			m.Format, formatVersion, m.Version)
 	}
-	if !maps.Equal(hashes, m.SHA256) || hashes[DatabaseFile] == "" || hashes[keysFile]+hashes[SecretKeyFile] == "" {
+	if !maps.Equal(hashes, m.SHA256) || hashes[DatabaseFile] == "" || hashes[SecretKeyFile] == "" {
 		return m, unpackError(errors.New("contents do not match the manifest"))
 	}
 	return m, errors.Join(durable.SyncDir(filepath.Join(dir, uploadsDir)), durable.SyncDir(dir))

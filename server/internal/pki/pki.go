@@ -50,9 +50,9 @@ type Config struct {
 	Generate bool
 }
 
-// Open loads the keys from the database. If it has none, Open imports the KeysFile,
-// generates keys or returns [ErrNoKeys], in that order of preference. It then writes
-// the CA certificate and a server certificate to the data directory, as needed.
+// Open loads the keys from the database. If it has none, Open generates them if
+// cfg.Generate is set, and returns [ErrNoKeys] otherwise. It then writes the CA
+// certificate and a server certificate to the data directory, as needed.
 func Open(ctx context.Context, cfg Config) (*Authority, error) {
 	names, err := serverNames(cfg.Names)
 	if err != nil {
@@ -60,10 +60,10 @@ func Open(ctx context.Context, cfg Config) (*Authority, error) {
 	}
 	var k *Keys
 	err = cfg.Store.Update(ctx, func(tx *store.Tx) error {
-		if k, err = Read(tx, cfg.Vault); !errors.Is(err, ErrNoKeys) {
+		if k, err = Read(tx, cfg.Vault); !errors.Is(err, ErrNoKeys) || !cfg.Generate {
 			return err
 		}
-		if k, err = firstKeys(cfg, tx.Now); err != nil {
+		if k, err = firstKeys(tx.Now); err != nil {
 			return err
 		}
 		return k.save(tx, cfg.Vault)
@@ -71,7 +71,7 @@ func Open(ctx context.Context, cfg Config) (*Authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(k.WriteCACert(cfg.Dir), retireKeysFile(cfg.Dir)); err != nil {
+	if err := k.WriteCACert(cfg.Dir); err != nil {
 		return nil, err
 	}
 	a := &Authority{store: cfg.Store, vault: cfg.Vault, dir: cfg.Dir, clock: cfg.Clock, names: names}
@@ -79,13 +79,7 @@ func Open(ctx context.Context, cfg Config) (*Authority, error) {
 	return a, a.loadServerCert()
 }
 
-func firstKeys(cfg Config, now time.Time) (*Keys, error) {
-	if exists(filepath.Join(cfg.Dir, KeysFile)) {
-		return ReadFile(cfg.Dir, now)
-	}
-	if !cfg.Generate {
-		return nil, ErrNoKeys
-	}
+func firstKeys(now time.Time) (*Keys, error) {
 	current, err := newKeySet(now)
 	if err != nil {
 		return nil, fmt.Errorf("generate keys: %w", err)
@@ -136,8 +130,7 @@ func (a *Authority) reload(ctx context.Context) error {
 func (a *Authority) use(k *Keys) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	old := a.keys.Load()
-	if old != nil && old.generation >= k.generation {
+	if old := a.keys.Load(); old != nil && old.generation >= k.generation {
 		return
 	}
 	a.keys.Store(k)
@@ -146,9 +139,6 @@ func (a *Authority) use(k *Keys) {
 	}
 	if err := errors.Join(k.WriteCACert(a.dir), a.renewServerCert()); err != nil { // retried later
 		slog.Warn("failed to update the certificate files", "err", err)
-	}
-	if err := removeRetiredKeysFile(a.dir, old, k); err != nil {
-		slog.Warn("failed to delete the unencrypted copy of the old keys", "file", a.path(importedKeysFile), "err", err)
 	}
 }
 

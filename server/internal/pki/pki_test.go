@@ -64,7 +64,7 @@ func open(t *testing.T, cfg pki.Config, names ...string) *pki.Authority {
 	return a
 }
 
-// storedKeys returns the fleet's keys in the format of keys.json.
+// storedKeys returns the fleet's keys as the JSON that the vault holds.
 func storedKeys(t *testing.T, cfg pki.Config) string {
 	t.Helper()
 	var data []byte
@@ -151,75 +151,20 @@ func TestOpenCreatesFilesOnce(t *testing.T) {
 	}
 }
 
-func TestOpenImportsKeysFile(t *testing.T) {
-	source, cfg := newFleet(t), newFleet(t)
-	a, path := open(t, source), filepath.Join(cfg.Dir, "keys.json")
-	mustRotate(t, source, a.Stage)
-	keys := storedKeys(t, source)
-
-	write(t, path, keys[:len(keys)/2])
-	_, err := pki.Open(t.Context(), cfg)
-	if err == nil || !strings.Contains(err.Error(), path) || len(readDir(t, cfg.Dir)) != 1 {
-		t.Errorf("Open() with a corrupt file = %v, want an error about it and no new files", err)
-	}
-	for _, when := range []string{"first start", "after a crash before the file was renamed"} {
-		write(t, path, keys)
-		b := open(t, cfg)
-		if b.Pin() != a.Pin() || b.Signer().ID != a.Signer().ID || b.State().Generation != 2 {
-			t.Errorf("%s: State() = %+v, want the keys from the file", when, b.State())
-		}
-		if files := readDir(t, cfg.Dir); files["keys.json"] != "" || files["keys.json.before-upgrade"] != keys {
-			t.Errorf("%s: files = %v, want keys.json renamed", when, slices.Sorted(maps.Keys(files)))
-		}
-	}
-	mustRotate(t, cfg, open(t, cfg).Finish)
-	write(t, path, keys)
-	if state := open(t, cfg).State(); state.Generation != 3 {
-		t.Errorf("State() = %+v, want an old file not to undo the rotation", state)
-	}
-}
-
-func TestRotationDeletesImportedKeysFile(t *testing.T) {
-	source, cfg := newFleet(t), newFleet(t)
-	a := open(t, source)
-	mustRotate(t, source, a.Stage)
-	keys := storedKeys(t, source)
-	write(t, filepath.Join(cfg.Dir, "keys.json"), keys)
-	b := open(t, cfg)
-	hasFile := func() bool { return readDir(t, cfg.Dir)["keys.json.before-upgrade"] != "" }
-
-	mustRotate(t, cfg, b.Finish)
-	mustRotate(t, cfg, b.Stage)
-	if !hasFile() {
-		t.Fatal("the file was deleted while one of its keys was in use")
-	}
-	mustRotate(t, cfg, b.Finish)
-	if hasFile() {
-		t.Error("the file remains after its keys were retired")
-	}
-
-	write(t, filepath.Join(cfg.Dir, "keys.json.before-upgrade"), keys)
-	mustRotate(t, cfg, b.Stage)
-	mustRotate(t, cfg, b.Finish)
-	if !hasFile() {
-		t.Error("a rotation deleted a file with unrelated keys")
-	}
-}
-
-type keysFile struct {
+type keysDocument struct {
 	Generation int                 `json:"generation"`
 	Keys       []map[string]string `json:"keys"`
 }
 
 // newKeysFile returns the keys of a new fleet.
-func newKeysFile(t *testing.T) keysFile {
+func newKeysDocument(t *testing.T) keysDocument {
 	t.Helper()
 	cfg := newFleet(t)
 	open(t, cfg)
-	return parseKeysFile(t, storedKeys(t, cfg))
+	return parseKeysDocument(t, storedKeys(t, cfg))
 }
 
-func parseKeysFile(t *testing.T, text string) (k keysFile) {
+func parseKeysDocument(t *testing.T, text string) (k keysDocument) {
 	t.Helper()
 	if err := json.Unmarshal([]byte(text), &k); err != nil {
 		t.Fatal(err)
@@ -228,7 +173,7 @@ func parseKeysFile(t *testing.T, text string) (k keysFile) {
 }
 
 // with returns k as JSON, with one of the current bundles replaced.
-func (k keysFile) with(t *testing.T, field, bundle string) string {
+func (k keysDocument) with(t *testing.T, field, bundle string) string {
 	t.Helper()
 	k.Keys = []map[string]string{maps.Clone(k.Keys[0])}
 	k.Keys[0][field] = bundle
@@ -291,42 +236,44 @@ func flipSignatureBit(text string) string {
 	return string(pem.EncodeToMemory(key)) + string(pem.EncodeToMemory(certificate))
 }
 
-func TestReadFileRejectsCorruptKeys(t *testing.T) {
-	k, other, dir := newKeysFile(t), newKeysFile(t), t.TempDir()
-	path, intact := filepath.Join(dir, "keys.json"), k.with(t, "ca", k.Keys[0]["ca"])
-	write(t, path, intact)
-	if _, err := pki.ReadFile(dir, startTime()); err != nil {
+func TestOpenRejectsCorruptKeys(t *testing.T) {
+	k, other, dir, cfg := newKeysDocument(t), newKeysDocument(t), t.TempDir(), newFleet(t)
+	open(t, cfg)
+	openWith := func(keys string) error {
+		t.Helper()
+		err := cfg.Store.Update(t.Context(), func(tx *store.Tx) error {
+			return cfg.Vault.Put(tx, "pki/keys", []byte(keys))
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = pki.Open(t.Context(), inDir(cfg, t.TempDir()))
+		return err
+	}
+	intact := k.with(t, "ca", k.Keys[0]["ca"])
+	if err := openWith(intact); err != nil {
 		t.Fatal(err)
 	}
-	wantRejected := func(name string) {
-		t.Helper()
-		_, err := pki.ReadFile(dir, startTime())
-		if err == nil || !strings.Contains(err.Error(), path+" cannot be used") ||
-			!strings.Contains(err.Error(), "restore it from a backup") {
-			t.Errorf("%s: ReadFile() = %v, want an error that advises restoring %s", name, err, path)
-		}
-	}
-	files := map[string]string{
+	documents := map[string]string{
 		"empty": "", "truncated": intact[:len(intact)/2], "no keys": `{"generation": 1}`, "trailing NUL": intact + "\x00",
 	}
 	cases := corruptions()
-	delete(cases, "directory") // applies only to the whole file; see below
+	delete(cases, "directory") // applies only to files
 	for _, field := range []string{"ca", "signing"} {
-		files[field+" of another fleet"] = k.with(t, field, other.Keys[0][field])
+		documents[field+" of another fleet"] = k.with(t, field, other.Keys[0][field])
 		for name, corrupt := range cases {
 			bundle, otherBundle := filepath.Join(dir, "bundle.pem"), filepath.Join(dir, "other.pem")
 			write(t, bundle, k.Keys[0][field])
 			write(t, otherBundle, other.Keys[0][field])
 			corrupt(t, bundle, otherBundle)
-			files[field+" "+name] = k.with(t, field, read(t, bundle))
+			documents[field+" "+name] = k.with(t, field, read(t, bundle))
 		}
 	}
-	for name, text := range files {
-		write(t, path, text)
-		wantRejected(name)
+	for name, text := range documents {
+		if err := openWith(text); err == nil || !strings.Contains(err.Error(), "read the fleet's keys") {
+			t.Errorf("%s: Open() = %v, want an error about the keys", name, err)
+		}
 	}
-	corruptions()["directory"](t, path, "")
-	wantRejected("directory")
 }
 
 func TestOpenGeneratesKeysOnlyIfPermitted(t *testing.T) {
@@ -354,7 +301,7 @@ func TestCorruptServerCertificateIsReissued(t *testing.T) {
 	open(t, other)
 	cases := corruptions()
 	cases["signing bundle"] = func(t *testing.T, path, _ string) {
-		write(t, path, parseKeysFile(t, storedKeys(t, fleet)).Keys[0]["signing"])
+		write(t, path, parseKeysDocument(t, storedKeys(t, fleet)).Keys[0]["signing"])
 	}
 	for name, corrupt := range cases {
 		t.Run(name, func(t *testing.T) {

@@ -53,9 +53,6 @@ func (v *Vault) open(ctx context.Context) error {
 		}
 	}
 	return v.store.Update(ctx, func(tx *store.Tx) error {
-		if err := v.importFileKeys(tx); err != nil {
-			return err
-		}
 		if _, err := v.vaultKeys(tx); err != nil {
 			return err
 		}
@@ -85,25 +82,6 @@ func (v *Vault) createFile(ctx context.Context, readErr error) (keys []key, err 
 	}
 	keys = []key{newKey()}
 	return keys, v.file.write(keys...)
-}
-
-// importFileKeys upgrades a database from the versions that encrypted values
-// directly with a secret key, by storing that key as a vault key.
-func (v *Vault) importFileKeys(tx *store.Tx) error {
-	ids, err := queryIDs(tx, `SELECT DISTINCT key_id FROM vault WHERE key_id NOT IN (SELECT id FROM vault_keys)`)
-	if err != nil {
-		return err
-	}
-	for _, id := range ids {
-		k, err := v.file.find(id)
-		if err != nil {
-			return err
-		}
-		if err := storeVaultKey(tx, k, k); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // createFirstKeys creates the data key and a vault key, unless they exist. If two
