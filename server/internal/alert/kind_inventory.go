@@ -18,11 +18,7 @@ func (inventoryStale) defaults() api.AlertRule {
 }
 
 func (k inventoryStale) scan(tx *store.Tx, rule api.AlertRule) (map[target]finding, error) {
-	rows, err := tx.Query(`SELECT id FROM nodes WHERE kind = 'kubernetes' AND status = 'active'`)
-	if err != nil {
-		return nil, err
-	}
-	ids, err := store.Collect(rows, store.ScanText)
+	ids, err := tx.QueryStrings(`SELECT id FROM nodes WHERE kind = 'kubernetes' AND status = 'active'`)
 	if err != nil {
 		return nil, err
 	}

@@ -103,15 +103,11 @@ func (d draft) describeMissingImage(service, consequence string) string {
 func (rel release) checkMissingImages(tx *store.Tx) error {
 	d := rel.draft
 	for _, service := range d.missingImages {
-		rows, err := tx.Query(`
+		ids, err := tx.QueryStrings(`
 			SELECT DISTINCT d.node_id FROM deployments d JOIN revisions r ON r.id = d.revision_id
 			WHERE r.app_id = $1 AND r.images LIKE $2`, d.app.ID, "%"+d.Digests[service]+"%")
 		if err != nil {
 			return fmt.Errorf("find the nodes of an image: %w", err)
-		}
-		ids, err := store.Collect(rows, store.ScanText)
-		if err != nil {
-			return err
 		}
 		if !slices.ContainsFunc(rel.selection.Nodes, func(n node.Row) bool { return slices.Contains(ids, n.ID) }) {
 			return api.Errorf(api.NotFound, "%s", d.describeMissingImage(service, "no selected node has run it"))

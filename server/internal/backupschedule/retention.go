@@ -1,7 +1,6 @@
 package backupschedule
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -70,7 +69,7 @@ func filter(list []backuprecord.Record, keep func(backuprecord.Record) bool) []b
 // SubjectsOverLimit returns the keys of the subjects for which [Expired] may return
 // something.
 func SubjectsOverLimit(tx *store.Tx) ([]string, error) {
-	rows, err := tx.Query(`
+	return tx.QueryStrings(`
 		SELECT subject_key FROM backups WHERE deleted_at = 0 AND state = 'failed'
 		GROUP BY subject_key HAVING COUNT(*) > $1
 		UNION
@@ -82,8 +81,4 @@ func SubjectsOverLimit(tx *store.Tx) ([]string, error) {
 			WHERE b.subject_key = s.subject_key AND b.schedule = s.name
 				AND b.deleted_at = 0 AND b.state = 'succeeded')`,
 		KeepFailed, KeepSafety)
-	if err != nil {
-		return nil, fmt.Errorf("find backups beyond their retention: %w", err)
-	}
-	return store.Collect(rows, store.ScanText)
 }

@@ -33,13 +33,9 @@ func loadBuilder(tx *store.Tx, nodeID string) (settings api.BuilderSettings, slo
 // enabledBuilders returns the IDs of the active nodes that are enabled as builders,
 // sorted by name.
 func enabledBuilders(tx *store.Tx) ([]string, error) {
-	rows, err := tx.Query(`
+	return tx.QueryStrings(`
 		SELECT n.id FROM builders b JOIN nodes n ON n.id = b.node_id
 		WHERE b.enabled AND n.status = 'active' ORDER BY n.name`)
-	if err != nil {
-		return nil, fmt.Errorf("list builders: %w", err)
-	}
-	return store.Collect(rows, store.ScanText)
 }
 
 // candidates returns the enabled builders and, if it is active, ownNode: the node

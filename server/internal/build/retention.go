@@ -85,12 +85,8 @@ type Consumers struct{}
 
 // FileConsumers returns the names of the apps whose unfinished build needs a file.
 func (Consumers) FileConsumers(tx *store.Tx, fileID string) ([]string, error) {
-	rows, err := tx.Query(`
+	return tx.QueryStrings(`
 		SELECT b.app FROM build_files f JOIN builds b ON b.id = f.build_id WHERE f.file_id = $1`, fileID)
-	if err != nil {
-		return nil, fmt.Errorf("find builds that use a file: %w", err)
-	}
-	return store.Collect(rows, store.ScanText)
 }
 
 // NodeNeedsFile reports whether a file is the context of a task that the node runs.

@@ -31,7 +31,7 @@ func retryLater(tx *store.Tx, r *backuprecord.Record) {
 // unfinishedCopies returns the backups whose off-node copy is pending or has
 // failed and has no upload in progress, newest first.
 func unfinishedCopies(tx *store.Tx) ([]string, error) {
-	return queryKeys(tx, `
+	return tx.QueryStrings(`
 		SELECT id FROM backups
 		WHERE copy_state IN ('pending', 'failed') AND state = 'succeeded' AND subject_type <> 'server'
 			AND deleted_at = 0 AND command_id = ''
@@ -56,7 +56,7 @@ func (s *Service) planCopy(tx *store.Tx, backupID string) (*task, error) {
 		return nil, err
 	}
 	// One upload per subject at a time, so that uploads do not pile up on a slow link.
-	uploads, err := queryKeys(tx, `SELECT id FROM backups WHERE subject_key = $1 AND upload_id <> ''`,
+	uploads, err := tx.QueryStrings(`SELECT id FROM backups WHERE subject_key = $1 AND upload_id <> ''`,
 		backuprecord.SubjectKey(r.Subject))
 	if err != nil || len(uploads) > 0 {
 		return nil, err

@@ -51,7 +51,7 @@ func taskForEach(records []backuprecord.Record, fn func(backuprecord.Record) err
 
 // deletedWithCopies returns the deleted backups that still have an off-node copy.
 func deletedWithCopies(tx *store.Tx) ([]string, error) {
-	return queryKeys(tx, `SELECT id FROM backups WHERE deleted_at <> 0 AND copy_id <> ''`)
+	return tx.QueryStrings(`SELECT id FROM backups WHERE deleted_at <> 0 AND copy_id <> ''`)
 }
 
 func (s *Service) planCopyDeletion(tx *store.Tx, backupID string) (*task, error) {
@@ -70,7 +70,7 @@ func (s *Service) planCopyDeletion(tx *store.Tx, backupID string) (*task, error)
 const prunable = `b.deleted_at <> 0 AND b.on_node AND b.command_id = '' AND b.retry_at <= $1 AND n.status = 'active'`
 
 func nodesToPrune(tx *store.Tx) ([]string, error) {
-	return queryKeys(tx, `SELECT DISTINCT n.id FROM backups b JOIN nodes n ON n.id = b.node_id WHERE `+prunable,
+	return tx.QueryStrings(`SELECT DISTINCT n.id FROM backups b JOIN nodes n ON n.id = b.node_id WHERE `+prunable,
 		tx.Now.UnixMilli())
 }
 
@@ -135,7 +135,7 @@ const isOldTombstone = `
 	AND NOT (b.on_node AND EXISTS (SELECT 1 FROM nodes WHERE id = b.node_id AND status = 'active'))`
 
 func oldTombstones(tx *store.Tx) ([]string, error) {
-	return queryKeys(tx, `SELECT b.id FROM backups b WHERE `+isOldTombstone, tx.Now.Add(-tombstoneAge).UnixMilli())
+	return tx.QueryStrings(`SELECT b.id FROM backups b WHERE `+isOldTombstone, tx.Now.Add(-tombstoneAge).UnixMilli())
 }
 
 func planTombstoneRemoval(tx *store.Tx, backupID string) (*task, error) {

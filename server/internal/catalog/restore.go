@@ -248,7 +248,7 @@ func (s *Service) backupSource(tx *store.Tx, r backuprecord.Record) (api.BackupS
 
 // waitingRestores returns the operations that wait for an off-node copy.
 func waitingRestores(tx *store.Tx) ([]string, error) {
-	return queryKeys(tx, `
+	return tx.QueryStrings(`
 		SELECT id FROM operations
 		WHERE ended_at = 0 AND kind IN ('create', 'restore') AND backup_id <> '' AND waiting_on <> '' ORDER BY id`)
 }

@@ -158,12 +158,3 @@ func (s *Service) runTask(ctx context.Context, j job, key string) error {
 		return t.fail(refusal.Detail)
 	})
 }
-
-// queryKeys returns the rows of a query that selects one TEXT column.
-func queryKeys(tx *store.Tx, query string, args ...any) ([]string, error) {
-	rows, err := tx.Query(query, args...)
-	if err != nil {
-		return nil, fmt.Errorf("list backup work: %w", err)
-	}
-	return store.Collect(rows, store.ScanText)
-}

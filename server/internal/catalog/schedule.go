@@ -198,7 +198,7 @@ func newScheduledBackup(tx *store.Tx, sched backupschedule.Schedule) backuprecor
 
 // dueSchedules returns the schedules that are due or whose database was removed.
 func dueSchedules(tx *store.Tx) ([]string, error) {
-	return queryKeys(tx, `
+	return tx.QueryStrings(`
 		SELECT s.name FROM backup_schedules s
 		WHERE s.next_run_at <= $1 OR s.database_id <> '' AND NOT EXISTS (
 			SELECT 1 FROM databases d WHERE d.id = s.database_id AND d.removed_at = 0)
@@ -259,7 +259,7 @@ func mustWait(tx *store.Tx, sched backupschedule.Schedule) (bool, error) {
 	if sched.NextRunAt > tx.Now.UnixMilli() {
 		return true, nil
 	}
-	pending, err := queryKeys(tx,
+	pending, err := tx.QueryStrings(
 		`SELECT id FROM backups WHERE subject_key = $1 AND schedule = $2 AND state = 'pending'`,
 		backuprecord.SubjectKey(sched.Subject), sched.Name)
 	if err != nil || len(pending) > 0 {

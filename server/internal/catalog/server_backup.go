@@ -50,7 +50,7 @@ func (s *Service) ProcessServerBackups(ctx context.Context) error {
 			return err
 		}
 		paused = !pausedAt.IsZero()
-		ids, err = queryKeys(tx, `SELECT b.id FROM backups b WHERE `+serverBackupDue+` ORDER BY b.id`,
+		ids, err = tx.QueryStrings(`SELECT b.id FROM backups b WHERE `+serverBackupDue+` ORDER BY b.id`,
 			tx.Now.UnixMilli(), paused)
 		return err
 	})

@@ -91,7 +91,7 @@ func recordVerification(tx *store.Tx, id, failure string) error {
 // dueVerifications returns the scheduled backups that are ready to be verified. The
 // copy comes first, because it is what remains after a node is lost.
 func dueVerifications(tx *store.Tx) ([]string, error) {
-	return queryKeys(tx, `
+	return tx.QueryStrings(`
 		SELECT id FROM backups
 		WHERE auto_verify AND state = 'succeeded' AND copy_state IN ('', 'succeeded') ORDER BY id DESC`)
 }

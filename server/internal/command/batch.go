@@ -218,15 +218,6 @@ func inCanceledBatch(tx *store.Tx, c Command) (bool, error) {
 	if c.BatchID == "" {
 		return false, nil
 	}
-	found, err := queryStrings(tx, `SELECT id FROM batches WHERE id = $1 AND state = 'canceled'`, c.BatchID)
+	found, err := tx.QueryStrings(`SELECT id FROM batches WHERE id = $1 AND state = 'canceled'`, c.BatchID)
 	return len(found) > 0, err
-}
-
-// queryStrings runs a query on the batch tables that returns one column.
-func queryStrings(tx *store.Tx, query string, args ...any) ([]string, error) {
-	rows, err := tx.Query(query, args...)
-	if err != nil {
-		return nil, fmt.Errorf("query batches: %w", err)
-	}
-	return store.Collect(rows, store.ScanText)
 }

@@ -181,7 +181,7 @@ func addMembers(tx *store.Tx, batchID string, members []member) error {
 func (s *Service) addLateJoiners(ctx context.Context, id string, labels api.Labels) error {
 	var joiners []member
 	err := s.store.View(ctx, func(tx *store.Tx) error {
-		known, err := queryStrings(tx, `SELECT node_id FROM batch_nodes WHERE batch_id = $1`, id)
+		known, err := tx.QueryStrings(`SELECT node_id FROM batch_nodes WHERE batch_id = $1`, id)
 		if err != nil {
 			return err
 		}

@@ -43,7 +43,7 @@ func (s *Service) Advance(ctx context.Context) error {
 func (s *Service) refreshOnline(ctx context.Context, id string) error {
 	var changed []string
 	err := s.store.View(ctx, func(tx *store.Tx) (err error) {
-		changed, err = queryStrings(tx, `
+		changed, err = tx.QueryStrings(`
 			SELECT n.id FROM batch_nodes m JOIN nodes n ON n.id = m.node_id
 			WHERE m.batch_id = $1 AND m.state = '' AND m.online <> n.online`, id)
 		return err
@@ -114,7 +114,7 @@ func (s *Service) stepBatch(tx *store.Tx, b batch, limit int) (more bool, err er
 	if b.MaxParallel > 0 {
 		limit = min(limit, b.MaxParallel-b.unfinished)
 	}
-	next, err := queryStrings(tx, `
+	next, err := tx.QueryStrings(`
 		SELECT node_id FROM batch_nodes WHERE batch_id = $1 AND state = ''
 		ORDER BY online DESC, node_name LIMIT $2`, b.ID, max(limit, 1))
 	switch {

@@ -220,10 +220,6 @@ func ResultsMissingAfterRestore(tx *store.Tx, nodeID string) ([]string, error) {
 }
 
 func queryCommandIDs(tx *store.Tx, condition string, args ...any) ([]string, error) {
-	rows, err := tx.Query(`
+	return tx.QueryStrings(`
 		SELECT c.id FROM commands c WHERE c.node_id = $1 AND `+condition+` ORDER BY c.seq LIMIT 50`, args...)
-	if err != nil {
-		return nil, fmt.Errorf("list missing results: %w", err)
-	}
-	return store.Collect(rows, store.ScanText)
 }

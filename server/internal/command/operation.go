@@ -157,7 +157,7 @@ func (s *Service) draftOperation(id string, op Operation) (d draftBatch, err err
 // commandsForResponse returns as many of a batch's commands as a response may have:
 // first those that did not succeed, then unfinished ones, then the rest.
 func (s *Service) commandsForResponse(tx *store.Tx, batchID string) ([]api.CommandStatus, error) {
-	ids, err := queryStrings(tx, `
+	ids, err := tx.QueryStrings(`
 		SELECT c.id FROM commands c WHERE c.batch_id <> '' AND c.batch_id = $1
 		ORDER BY c.state = 'succeeded', `+isUnfinished+`, c.node_id LIMIT $2`, batchID, maxOperationItems)
 	if err != nil {
@@ -197,7 +197,7 @@ func (s *Service) enqueueEarlierOperations(tx *store.Tx, nodeID, app string, bef
 // OperationPending reports whether an [Operation] on the named app has commands
 // that are not queued yet.
 func OperationPending(tx *store.Tx, app string) (bool, error) {
-	ids, err := queryStrings(tx, `
+	ids, err := tx.QueryStrings(`
 		SELECT id FROM batches WHERE state = 'running' AND app = $1
 			AND EXISTS (SELECT 1 FROM batch_nodes WHERE batch_id = batches.id AND state = '')`, app)
 	return len(ids) > 0, err

@@ -73,14 +73,6 @@ func query(tx *store.Tx, clause string, args ...any) ([]Row, error) {
 	})
 }
 
-func queryText(tx *store.Tx, statement string, args ...any) ([]string, error) {
-	rows, err := tx.Query(statement, args...)
-	if err != nil {
-		return nil, fmt.Errorf("query deployments: %w", err)
-	}
-	return store.Collect(rows, store.ScanText)
-}
-
 // Get returns the deployment with the given ID, or [api.NotFound].
 func Get(tx *store.Tx, id string) (Row, error) {
 	found, err := query(tx, `WHERE d.id = $1`, id)
@@ -157,7 +149,7 @@ func InProgress(tx *store.Tx) ([]Row, error) {
 // ActiveIDs returns the IDs of the deployments that are present on a node, and
 // optionally those in progress.
 func ActiveIDs(tx *store.Tx, nodeID string, inProgress bool) ([]string, error) {
-	return queryText(tx, `
+	return tx.QueryStrings(`
 		SELECT d.id FROM deployments d
 		WHERE d.node_id = $1 AND `+IsActive+` AND ($2 OR d.state NOT IN ('waiting', 'starting'))`,
 		nodeID, inProgress)
@@ -166,7 +158,7 @@ func ActiveIDs(tx *store.Tx, nodeID string, inProgress bool) ([]string, error) {
 // RevisionsInUse returns the IDs of an app's revisions that are in progress or
 // present on an active node.
 func RevisionsInUse(tx *store.Tx, appName string) ([]string, error) {
-	return queryText(tx, `
+	return tx.QueryStrings(`
 		SELECT r.id FROM revisions r JOIN apps a ON a.id = r.app_id
 		WHERE a.name = $1 AND EXISTS (SELECT 1`+fromDeployments+`
 			WHERE d.app = $1 AND d.revision_id = r.id AND n.status = 'active' AND `+IsActive+`)`, appName)
@@ -175,7 +167,7 @@ func RevisionsInUse(tx *store.Tx, appName string) ([]string, error) {
 // AnyHostAccess reports whether a revision of an app that has host access may be
 // running on an active node.
 func AnyHostAccess(tx *store.Tx, appID string) (bool, error) {
-	ids, err := queryText(tx, `SELECT d.id`+fromDeployments+`
+	ids, err := tx.QueryStrings(`SELECT d.id`+fromDeployments+`
 		WHERE d.app_id = $1 AND d.host_access AND n.status = 'active' AND `+IsActive+` LIMIT 1`, appID)
 	return len(ids) > 0, err
 }
@@ -183,7 +175,7 @@ func AnyHostAccess(tx *store.Tx, appID string) (bool, error) {
 // StartedNodes returns the IDs of the active nodes that began to deploy an app
 // at minRevision or later. Even a failed deploy can leave logs and volumes.
 func StartedNodes(tx *store.Tx, appID string, minRevision int64) ([]string, error) {
-	return queryText(tx, `SELECT DISTINCT d.node_id`+fromDeployments+`
+	return tx.QueryStrings(`SELECT DISTINCT d.node_id`+fromDeployments+`
 		WHERE d.app_id = $1 AND d.revision >= $2 AND d.started AND n.status = 'active'`,
 		appID, minRevision)
 }
@@ -201,7 +193,7 @@ func Images(tx *store.Tx, revisionID, nodeID string) (map[string]api.NodeImage, 
 // HostAccessApps returns the set of apps that have run with host access on a
 // node, or tried to, and have not run without it since.
 func HostAccessApps(tx *store.Tx, nodeID string) (map[string]bool, error) {
-	names, err := queryText(tx, `
+	names, err := tx.QueryStrings(`
 		SELECT app FROM deployments WHERE node_id = $1 AND started GROUP BY app
 		HAVING MAX(CASE WHEN host_access THEN id ELSE '' END) >
 			MAX(CASE WHEN ran AND NOT host_access THEN id ELSE '' END)`, nodeID)
@@ -267,7 +259,7 @@ func PurgeNode(tx *store.Tx, nodeID string) (bool, error) {
 
 // AnyActive reports whether an app is in progress or present on an active node.
 func AnyActive(tx *store.Tx, appName string) (bool, error) {
-	ids, err := queryText(tx, `SELECT d.id`+fromDeployments+`
+	ids, err := tx.QueryStrings(`SELECT d.id`+fromDeployments+`
 		WHERE d.app = $1 AND n.status = 'active' AND `+IsActive+` LIMIT 1`, appName)
 	return len(ids) > 0, err
 }

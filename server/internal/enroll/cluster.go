@@ -103,15 +103,11 @@ func supersedePredecessors(tx *store.Tx, id, replacedID string) error {
 // deleteEarlierNamesakes deletes the removed clusters that had a cluster's name before
 // it, so that the name does not refer to one of them once that cluster is deleted.
 func deleteEarlierNamesakes(tx *store.Tx, id string) error {
-	rows, err := tx.Query(`
+	ids, err := tx.QueryStrings(`
 		SELECT p.id FROM nodes n JOIN nodes p ON p.name = n.name AND p.kind = n.kind
 		WHERE n.id = $1 AND p.status IN ('revoked', 'left') AND p.revoked_at <= n.revoked_at`, id)
 	if err != nil {
 		return fmt.Errorf("find clusters by name: %w", err)
-	}
-	ids, err := store.Collect(rows, store.ScanText)
-	if err != nil {
-		return err
 	}
 	return markDeleted(tx, ids...)
 }

@@ -29,14 +29,10 @@ func (s *Service) Sweep(ctx context.Context) error {
 // expiredDuplicates returns the IDs of nodes whose duplicate was last seen too
 // long ago or, if the clock has moved backward, too far in the future.
 func expiredDuplicates(tx *store.Tx) ([]string, error) {
-	rows, err := tx.Query(`
+	return tx.QueryStrings(`
 		SELECT id FROM nodes
 		WHERE duplicate_seen_at <> 0 AND (duplicate_seen_at <= $1 OR duplicate_seen_at >= $2)`,
 		tx.Now.Add(-api.DuplicateIdentityTTL).UnixMilli(), tx.Now.Add(api.DuplicateIdentityTTL).UnixMilli())
-	if err != nil {
-		return nil, fmt.Errorf("list duplicate agents: %w", err)
-	}
-	return store.Collect(rows, store.ScanText)
 }
 
 func (s *Service) clearExpiredDuplicates(tx *store.Tx) error {

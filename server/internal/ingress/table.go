@@ -194,13 +194,9 @@ func getTable(tx *store.Tx, nodeID string) (*table, error) {
 // routesDigest returns a value that changes with the routes of a node's own apps,
 // without reading them.
 func routesDigest(tx *store.Tx, nodeID string) (string, error) {
-	rows, err := tx.Query(`SELECT r.routes_digest`+fromRoutedDeployments+` AND n.id = $1`+byPrecedence, nodeID)
+	digests, err := tx.QueryStrings(`SELECT r.routes_digest`+fromRoutedDeployments+` AND n.id = $1`+byPrecedence, nodeID)
 	if err != nil {
 		return "", fmt.Errorf("list deployments with routes: %w", err)
-	}
-	digests, err := store.Collect(rows, store.ScanText)
-	if err != nil {
-		return "", err
 	}
 	return digestOf(slices.Compact(digests))
 }

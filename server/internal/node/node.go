@@ -163,13 +163,9 @@ func Delete(tx *store.Tx, id string) error {
 // node that this one replaced, and so on. The chain ends at a node that was purged
 // along with its token.
 func Predecessors(tx *store.Tx, id string) ([]string, error) {
-	rows, err := tx.Query(`
+	return tx.QueryStrings(`
 		WITH RECURSIVE chain(id) AS (
 			SELECT replaces FROM join_tokens WHERE node_id = $1
 			UNION SELECT t.replaces FROM join_tokens t JOIN chain ON t.node_id = chain.id)
 		SELECT id FROM chain WHERE id <> ''`, id)
-	if err != nil {
-		return nil, fmt.Errorf("find replaced nodes: %w", err)
-	}
-	return store.Collect(rows, store.ScanText)
 }

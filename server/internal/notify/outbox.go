@@ -31,13 +31,9 @@ type Message struct {
 
 // Enqueue queues m for every channel. Delivery begins when tx commits.
 func (s *Service) Enqueue(tx *store.Tx, m Message) error {
-	rows, err := tx.Query(`UPDATE alert_channels SET last_seq = last_seq + 1 RETURNING name`)
+	names, err := tx.QueryStrings(`UPDATE alert_channels SET last_seq = last_seq + 1 RETURNING name`)
 	if err != nil {
 		return fmt.Errorf("queue notification: %w", err)
-	}
-	names, err := store.Collect(rows, store.ScanText)
-	if err != nil {
-		return err
 	}
 	const lastSeq = `(SELECT last_seq FROM alert_channels WHERE name = $1)`
 	for _, name := range names {

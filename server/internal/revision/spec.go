@@ -79,11 +79,7 @@ func DeleteSpec(tx *store.Tx, owner string) error {
 // AppsUsingFile returns the sorted names of the apps whose current spec or
 // retained revisions refer to an upload.
 func AppsUsingFile(tx *store.Tx, fileID string) ([]string, error) {
-	rows, err := tx.Query(`SELECT DISTINCT app FROM spec_files WHERE file_id = $1 ORDER BY app`, fileID)
-	if err != nil {
-		return nil, fmt.Errorf("list apps that use file: %w", err)
-	}
-	return store.Collect(rows, store.ScanText)
+	return tx.QueryStrings(`SELECT DISTINCT app FROM spec_files WHERE file_id = $1 ORDER BY app`, fileID)
 }
 
 func vaultID(owner string) string { return "spec/" + owner }

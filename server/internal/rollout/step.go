@@ -75,15 +75,11 @@ func Step(tx *store.Tx, id string, driver Driver) (changed bool, err error) {
 
 // startNodes fills the rest of the current batch with pending nodes.
 func (r *Rollout) startNodes(tx *store.Tx, driver Driver) (changed bool, err error) {
-	rows, err := tx.Query(`
+	ids, err := tx.QueryStrings(`
 		SELECT node_id FROM rollout_nodes WHERE rollout_id = $1 AND state = 'pending'
 		ORDER BY priority, sort_name LIMIT $2`, r.ID, min(r.BatchRemaining, NodesPerStep))
 	if err != nil {
 		return false, fmt.Errorf("list pending nodes: %w", err)
-	}
-	ids, err := store.Collect(rows, store.ScanText)
-	if err != nil {
-		return false, err
 	}
 	members, err := driver.Start(tx, *r, ids)
 	if err != nil {

@@ -180,13 +180,9 @@ func pin(tx *store.Tx, owner string, sets []set) error {
 // Unpin releases an owner's pins and deletes the old values that no remaining pin
 // needs.
 func Unpin(tx *store.Tx, owner string) error {
-	rows, err := tx.Query(`DELETE FROM secret_pins WHERE owner = $1 RETURNING secret_id`, owner)
+	ids, err := tx.QueryStrings(`DELETE FROM secret_pins WHERE owner = $1 RETURNING secret_id`, owner)
 	if err != nil {
 		return fmt.Errorf("unpin secret sets: %w", err)
-	}
-	ids, err := store.Collect(rows, store.ScanText)
-	if err != nil {
-		return err
 	}
 	for _, id := range ids {
 		if err := pruneValues(tx, id); err != nil {

@@ -81,6 +81,16 @@ func (t *Tx) Query(query string, args ...any) (*sql.Rows, error) {
 	return rows, err
 }
 
+// QueryStrings runs a statement that returns one TEXT column, and returns its values
+// in a non-nil slice.
+func (t *Tx) QueryStrings(query string, args ...any) ([]string, error) {
+	rows, err := t.Query(query, args...)
+	if err != nil {
+		return nil, fmt.Errorf("query: %w", err)
+	}
+	return Collect(rows, ScanText)
+}
+
 // closeRows closes any rows left open. SQLite cannot release a savepoint while
 // a write statement is still returning rows.
 func (t *Tx) closeRows() (err error) {

@@ -112,7 +112,7 @@ func (v *Vault) vaultKey(tx *store.Tx, id string) (key, error) {
 
 // vaultKeys returns all vault keys.
 func (v *Vault) vaultKeys(tx *store.Tx) ([]key, error) {
-	ids, err := queryIDs(tx, `SELECT id FROM vault_keys ORDER BY id`)
+	ids, err := tx.QueryStrings(`SELECT id FROM vault_keys ORDER BY id`)
 	if err != nil {
 		return nil, err
 	}
@@ -123,12 +123,4 @@ func (v *Vault) vaultKeys(tx *store.Tx) ([]key, error) {
 		}
 	}
 	return keys, nil
-}
-
-func queryIDs(tx *store.Tx, query string, args ...any) ([]string, error) {
-	rows, err := tx.Query(query, args...)
-	if err != nil {
-		return nil, fmt.Errorf("read vault: %w", err)
-	}
-	return store.Collect(rows, store.ScanText)
 }

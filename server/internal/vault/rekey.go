@@ -99,7 +99,7 @@ func (v *Vault) reencryptBatch(tx *store.Tx) (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	ids, err := queryIDs(tx, `SELECT id FROM vault WHERE key_id <> $1 LIMIT 20`, k.id)
+	ids, err := tx.QueryStrings(`SELECT id FROM vault WHERE key_id <> $1 LIMIT 20`, k.id)
 	if err != nil {
 		return false, err
 	}

@@ -124,7 +124,7 @@ func Verify(tx *store.Tx, path string) (content []byte, values int, err error) {
 
 // contentFor returns a secret key file with exactly the keys that tx needs.
 func (v *Vault) contentFor(tx *store.Tx) ([]byte, error) {
-	ids, err := queryIDs(tx, `SELECT DISTINCT secret_key_id FROM vault_keys ORDER BY secret_key_id`)
+	ids, err := tx.QueryStrings(`SELECT DISTINCT secret_key_id FROM vault_keys ORDER BY secret_key_id`)
 	if err != nil {
 		return nil, err
 	}

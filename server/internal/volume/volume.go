@@ -52,11 +52,7 @@ func List(tx *store.Tx, filter store.Filter, req api.PageRequest) (api.Page[api.
 
 // Nodes returns the IDs of the nodes that have volumes of an app.
 func Nodes(tx *store.Tx, appName string) ([]string, error) {
-	rows, err := tx.Query(`SELECT DISTINCT node_id FROM volumes WHERE app = $1`, appName)
-	if err != nil {
-		return nil, fmt.Errorf("list nodes with volumes: %w", err)
-	}
-	return store.Collect(rows, store.ScanText)
+	return tx.QueryStrings(`SELECT DISTINCT node_id FROM volumes WHERE app = $1`, appName)
 }
 
 // Inventory is the complete list of a node's volumes.
