@@ -15,8 +15,6 @@ import (
 )
 
 const (
-	// coalesceDelay is the minimum time between two runs of a loop.
-	coalesceDelay = 100 * time.Millisecond
 	// scanInterval is how often backup storage is compared with the records.
 	scanInterval = time.Hour
 	// scanRetryDelay replaces scanInterval after a failure.
@@ -42,18 +40,11 @@ func (s *Service) Run(ctx context.Context, interval time.Duration) {
 }
 
 func (s *Service) loop(ctx context.Context, interval time.Duration, run func(context.Context) error) {
-	sub := s.cfg.Hub.Subscribe(topic, transfer.StoredTopic)
-	defer sub.Unsubscribe()
-	for sleep(ctx, coalesceDelay) {
+	s.cfg.Hub.RunOnChange(ctx, interval, []string{topic, transfer.StoredTopic}, func() {
 		if err := run(ctx); err != nil && ctx.Err() == nil {
 			s.cfg.Log.Error("background backup work failed; will retry", "err", err)
 		}
-		select {
-		case <-ctx.Done():
-		case <-sub.C():
-		case <-time.After(interval):
-		}
-	}
+	})
 }
 
 // sleep waits for d and reports whether it did so before ctx was done.

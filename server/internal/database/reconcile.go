@@ -18,35 +18,17 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-const (
-	// retryDelay is the time between a failed command and the next automatic one.
-	retryDelay = 5 * time.Minute
-	// coalesceDelay is the minimum time between passes of [Service.Run].
-	coalesceDelay = 50 * time.Millisecond
-)
+// retryDelay is the time between a failed command and the next automatic one.
+const retryDelay = 5 * time.Minute
 
 // Run calls [Service.Reconcile] once per interval, and whenever a database or a
 // deployment changes, until ctx is done.
 func (s *Service) Run(ctx context.Context, interval time.Duration) {
-	sub := s.cfg.Hub.Subscribe(controller.Topic)
-	defer sub.Unsubscribe()
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		case <-sub.C():
-		}
+	s.cfg.Hub.RunOnChange(ctx, interval, []string{controller.Topic}, func() {
 		if err := s.Reconcile(ctx); err != nil && ctx.Err() == nil {
 			s.cfg.Log.Error("background job failed; will retry", "job", "reconcile databases", "err", err)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(coalesceDelay):
-		}
-	}
+	})
 }
 
 // Reconcile takes the next automatic step for each database that needs one. It

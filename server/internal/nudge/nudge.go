@@ -166,6 +166,30 @@ func (h *Hub) Close() {
 	h.topics = nil
 }
 
+// coalesceDelay is the minimum time between two calls by [Hub.RunOnChange].
+const coalesceDelay = 100 * time.Millisecond
+
+// RunOnChange calls fn at the start, after notifications on the topics, and whenever
+// interval passes without one. It returns when ctx is done or the hub closes.
+func (h *Hub) RunOnChange(ctx context.Context, interval time.Duration, topics []string, fn func()) {
+	sub := h.Subscribe(topics...)
+	defer sub.Unsubscribe()
+	for open := true; open; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(coalesceDelay):
+		}
+		fn()
+		select {
+		case <-ctx.Done():
+			return
+		case _, open = <-sub.C():
+		case <-time.After(interval):
+		}
+	}
+}
+
 // WaitWhile calls check immediately and after each notification on one of the
 // topics, until it returns false or an error. When wait elapses, ctx is done or
 // the hub closes, it calls check once more and returns.

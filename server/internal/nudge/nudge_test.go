@@ -1,8 +1,11 @@
 package nudge_test
 
 import (
+	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/beckon-fleet/beckon/server/internal/bus"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
@@ -95,4 +98,23 @@ func TestHubConcurrentUse(t *testing.T) {
 	h.Nudge("a")
 	h.Close()
 	wg.Wait()
+}
+
+func TestRunOnChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, start := nudge.NewHub(bus.NewLocal(), 0), time.Now()
+		var calls []time.Duration
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			h.RunOnChange(t.Context(), time.Minute, []string{"a"}, func() { calls = append(calls, time.Since(start)) })
+		})
+		time.Sleep(time.Second)
+		h.Nudge("a")
+		time.Sleep(90 * time.Second)
+		h.Close()
+		wg.Wait()
+		if got, want := fmt.Sprint(calls), "[100ms 1.1s 1m1.2s]"; got != want {
+			t.Errorf("RunOnChange() called fn at %s, want %s", got, want)
+		}
+	})
 }
