@@ -72,11 +72,18 @@ func New(cfg Config, commands *command.Service, databases *database.Service) *Se
 func enqueue[P api.Payload, R any](
 	tx *store.Tx, s *Service, nodeID string, kind api.Kind[P, R], payload P,
 ) (commandID string, err error) {
+	return enqueueFor(tx, s, command.Origin{}, nodeID, kind, payload)
+}
+
+// enqueueFor is like enqueue, but outside a request it attributes the command to origin.
+func enqueueFor[P api.Payload, R any](
+	tx *store.Tx, s *Service, origin command.Origin, nodeID string, kind api.Kind[P, R], payload P,
+) (commandID string, err error) {
 	n, err := node.Find(tx, nodeID)
 	if err != nil {
 		return "", err
 	}
-	return command.Enqueue(tx, s.commands, n, kind, payload)
+	return command.EnqueueFor(tx, s.commands, origin, n, kind, payload)
 }
 
 // nodeOffline reports whether a node is active but has stopped sending heartbeats.

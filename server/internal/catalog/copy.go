@@ -8,6 +8,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/backuprecord"
+	"github.com/beckon-fleet/beckon/server/internal/operation"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/transfer"
 )
@@ -77,8 +78,12 @@ func (s *Service) queueUpload(tx *store.Tx, r backuprecord.Record) error {
 	if err != nil {
 		return err
 	}
+	origin, err := operation.BackupOrigin(tx, r.ID)
+	if err != nil {
+		return err
+	}
 	r.UploadID = upload.TransferID
-	r.CommandID, err = enqueue(tx, s, r.Subject.NodeID, api.UploadBackup,
+	r.CommandID, err = enqueueFor(tx, s, origin, r.Subject.NodeID, api.UploadBackup,
 		api.UploadBackupPayload{BackupID: r.ID, Upload: upload})
 	if err != nil {
 		return err

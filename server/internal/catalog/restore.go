@@ -212,13 +212,17 @@ func (s *Service) queueRestore(tx *store.Tx, op api.Operation, r backuprecord.Re
 			return err
 		}
 	}
+	origin, err := operation.Origin(tx, op.ID)
+	if err != nil {
+		return err
+	}
 	var commandID string
 	if target.Type == api.SubjectVolume {
-		commandID, err = enqueue(tx, s, target.NodeID, api.VolumeRestore, api.VolumeRestorePayload{
+		commandID, err = enqueueFor(tx, s, origin, target.NodeID, api.VolumeRestore, api.VolumeRestorePayload{
 			App: target.App, Volume: target.Volume, Source: source, SafetyBackupID: op.SafetyBackupID,
 		})
 	} else {
-		commandID, err = enqueue(tx, s, target.NodeID, api.DBRestore, api.DBRestorePayload{
+		commandID, err = enqueueFor(tx, s, origin, target.NodeID, api.DBRestore, api.DBRestorePayload{
 			DatabaseID: target.DatabaseID, Source: source, SafetyBackupID: op.SafetyBackupID,
 		})
 	}

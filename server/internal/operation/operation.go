@@ -15,8 +15,10 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/trace"
 )
 
 const selectOperations = `
@@ -37,13 +39,15 @@ func scan(row store.Scanner) (op api.Operation, err error) {
 }
 
 // Create stores an operation that consists of the given commands. It sets the ID
-// (unless op has one), state, operator and creation time.
+// (unless op has one), state, operator and creation time, and stores the trace
+// context of the request for [Origin].
 //
 // If there are no commands, or op.WaitingOn describes work that follows them, the
 // caller must end the operation with [Service.Finish].
 func Create(tx *store.Tx, op api.Operation, commandIDs ...string) (api.Operation, error) {
 	op.ID, op.State, op.CreatedAt = cmp.Or(op.ID, tx.NewID("op")), api.OperationRunning, tx.Now
-	op.RequestedBy = auth.OperatorFrom(tx.CallerContext()).Name
+	operator := auth.OperatorFrom(tx.CallerContext())
+	op.RequestedBy = cmp.Or(operator.Name, operator.ID)
 	if len(commandIDs) > 0 {
 		op.State, op.CommandID = api.OperationPending, commandIDs[0]
 	}
@@ -75,14 +79,15 @@ func Save(tx *store.Tx, op api.Operation) error {
 	_, err := tx.Exec(`
 		INSERT INTO operations (id, kind, subject_type, database_id, database_name, app, volume, node_id, node,
 			requested_by, created_at, state, command_id, backup_id, safety_backup_id, transfer_id,
-			import_summary, waiting_on, error, warnings, ended_at)
-		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, $21)
+			import_summary, waiting_on, error, warnings, ended_at, trace)
+		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, $21,
+			$22)
 		ON CONFLICT (id) DO UPDATE SET state = $12, command_id = $13, backup_id = $14, safety_backup_id = $15,
 			transfer_id = $16, import_summary = $17, waiting_on = $18, error = $19, warnings = $20, ended_at = $21`,
 		op.ID, op.Kind, s.Type, s.DatabaseID, s.Database, s.App, s.Volume, s.NodeID, s.Node,
 		op.RequestedBy, op.CreatedAt.UnixMilli(), op.State, op.CommandID, op.BackupID, op.SafetyBackupID,
 		op.TransferID, store.JSON(op.Import), op.WaitingOn, op.Error, store.JSON(op.Warnings),
-		store.Millis(op.EndedAt))
+		store.Millis(op.EndedAt), store.JSON(trace.FromContext(tx.CallerContext())))
 	if err != nil {
 		return fmt.Errorf("store operation: %w", err)
 	}
@@ -107,6 +112,27 @@ func ForCommand(tx *store.Tx, commandID string) (api.Operation, error) {
 		return api.Operation{}, nil
 	}
 	return op, err
+}
+
+// Origin returns the operator and the trace of the request that started an
+// operation, for the commands that are queued on its behalf later.
+func Origin(tx *store.Tx, id string) (command.Origin, error) {
+	return findOrigin(tx, `WHERE id = $1`, id)
+}
+
+// BackupOrigin is like [Origin] for an unfinished operation on a backup, or else for
+// the first that ended, which is normally the one that took it. The result is zero if
+// there is no such operation.
+func BackupOrigin(tx *store.Tx, backupID string) (command.Origin, error) {
+	return findOrigin(tx, `WHERE backup_id = $1 ORDER BY ended_at, id LIMIT 1`, backupID)
+}
+
+func findOrigin(tx *store.Tx, clause, id string) (o command.Origin, err error) {
+	err = tx.QueryRow(`SELECT requested_by, trace FROM operations `+clause, id).Scan(&o.Operator, store.JSON(&o.Trace))
+	if err != nil && !errors.Is(err, sql.ErrNoRows) {
+		return o, fmt.Errorf("read origin of operation: %w", err)
+	}
+	return o, nil
 }
 
 // Unfinished returns the operations that have not ended, oldest first.
