@@ -349,7 +349,16 @@ func (s *Store) run(ctx context.Context, db *sql.DB, opts *sql.TxOptions, fn fun
 	defer tx.Rollback()
 	t := s.newTx(ctx, ctx, tx)
 	if err := fn(t); err != nil {
-		return nil, err
+		return nil, explainRollback(ctx, err)
 	}
-	return t, tx.Commit()
+	return t, explainRollback(ctx, tx.Commit())
+}
+
+// explainRollback returns the error of ctx if err means only that database/sql has
+// rolled back the transaction because ctx is done. Otherwise, it returns err.
+func explainRollback(ctx context.Context, err error) error {
+	if errors.Is(err, sql.ErrTxDone) && ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return err
 }

@@ -172,6 +172,20 @@ func TestViewIsReadOnlySnapshot(t *testing.T) {
 	})
 }
 
+func TestViewReportsCancellationAfterItsLastQuery(t *testing.T) {
+	forEachStore(t, func(t *testing.T, s *store.Store) {
+		ctx, cancel := context.WithCancel(t.Context())
+		err := s.View(ctx, func(*store.Tx) error {
+			cancel()
+			time.Sleep(20 * time.Millisecond) // database/sql rolls back in the background
+			return nil
+		})
+		if !errors.Is(err, context.Canceled) {
+			t.Errorf("View() = %v, want context.Canceled", err)
+		}
+	})
+}
+
 func TestViewHonorsCancellation(t *testing.T) {
 	forEachStore(t, func(t *testing.T, s *store.Store) {
 		ctx, cancel := context.WithCancel(t.Context())
