@@ -25,7 +25,7 @@ import (
 // its certificate in one transaction, so only one of several concurrent joins
 // succeeds and a rejected join leaves the token unused. See PROTOCOL.md, "Join".
 func (s *Service) Join(ctx context.Context, req api.JoinRequest) (res api.JoinResponse, err error) {
-	key, err := pki.PublicKey(req.CSR)
+	key, err := pki.CSRPublicKey(req.CSR)
 	if err != nil {
 		return res, err
 	}

@@ -50,7 +50,7 @@ func scanCredential(row store.Scanner) (c credential, err error) {
 	return c, json.Unmarshal([]byte(apps), &c.Apps)
 }
 
-func scanPublic(row store.Scanner) (api.GitCredential, error) {
+func scanAPICredential(row store.Scanner) (api.GitCredential, error) {
 	c, err := scanCredential(row)
 	return c.GitCredential, err
 }
@@ -81,7 +81,7 @@ func (s *Service) PutCredential(
 				return err
 			}
 		}
-		res, err = scanPublic(tx.QueryRow(`
+		res, err = scanAPICredential(tx.QueryRow(`
 			INSERT INTO git_credentials (`+credentialColumns+`) VALUES ($1, $2, $3, $4, $5, $6)
 			ON CONFLICT (url) DO UPDATE SET username = $2, public_key = $3, host_keys = $4, updated_at = $6,
 				apps = CASE WHEN $7 THEN git_credentials.apps ELSE excluded.apps END
@@ -112,7 +112,7 @@ func (s *Service) ListCredentials(
 		if err != nil {
 			return fmt.Errorf("list git credentials: %w", err)
 		}
-		page, err = store.Page(rows, req.PageLimit(), scanPublic, func(c api.GitCredential) string { return c.URL })
+		page, err = store.Page(rows, req.PageLimit(), scanAPICredential, func(c api.GitCredential) string { return c.URL })
 		return err
 	})
 	return page, err
@@ -127,7 +127,7 @@ func (s *Service) DeleteCredential(
 		return res, err
 	}
 	err = idempotency.Mutate(ctx, s.store, &res, func(tx *store.Tx) error {
-		res, err = scanPublic(tx.QueryRow(
+		res, err = scanAPICredential(tx.QueryRow(
 			`DELETE FROM git_credentials WHERE url = $1 RETURNING `+credentialColumns, l.key()))
 		if errors.Is(err, sql.ErrNoRows) {
 			return api.Errorf(api.NotFound, "no git credential is stored for %s; see `beckon git list`", l.key())
@@ -144,7 +144,8 @@ func (s *Service) DeleteCredential(
 }
 
 // findCredential returns the credential with the longest matching URL among those
-// that an app may use. If all that match are for other apps, only URL is set.
+// that an app may use. If every matching credential is limited to other apps, only
+// the result's URL is set.
 func (s *Service) findCredential(ctx context.Context, app string, l location) (found credential, err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		found = credential{}

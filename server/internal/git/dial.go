@@ -14,8 +14,8 @@ const connectTimeout = 20 * time.Second
 
 var errForbiddenAddress = errors.New("link-local and cloud metadata addresses are not allowed")
 
-// checkHost refuses the names and addresses of cloud metadata services. Private
-// and loopback addresses are allowed, because many git hosts have them.
+// checkHost refuses the names and addresses of cloud metadata services. Private and
+// loopback addresses are allowed, because many git hosts use them.
 func checkHost(host string) error {
 	metadata := []string{"metadata.google.internal", "fd00:ec2::254", "100.100.100.200", "168.63.129.16"}
 	ip, err := netip.ParseAddr(host)

@@ -101,7 +101,7 @@ func (c credential) remedy(l location) string {
 	return fmt.Sprintf("store a credential with `beckon git login %s`", l)
 }
 
-func tooLarge(l location, format string, args ...any) error {
+func tooLargeError(l location, format string, args ...any) error {
 	return api.Errorf(api.Invalid, "%s is too large: %s; deploy from a local directory or push an image instead",
 		l, fmt.Sprintf(format, args...))
 }

@@ -25,7 +25,7 @@ import (
 // maxAdvertisementBytes bounds a repository's list of refs.
 const maxAdvertisementBytes = 64 << 20
 
-// session is a conversation with git-upload-pack on a host.
+// session is a connection to git-upload-pack on a host.
 type session interface {
 	AdvertisedReferencesContext(context.Context) (*packp.AdvRefs, error)
 	UploadPack(context.Context, *packp.UploadPackRequest) (*packp.UploadPackResponse, error)
@@ -69,7 +69,8 @@ func (f *fetcher) download(ctx context.Context, l location, ref, packPath string
 	if err != nil {
 		return t, err
 	}
-	// The session's own limit only has to bound the protocol's overhead.
+	// receivePack enforces the download limit. This looser limit also bounds the
+	// protocol's overhead.
 	var s session
 	if maxBytes := f.limits.DownloadBytes + maxAdvertisementBytes; l.scheme == "ssh" {
 		s, err = openSSH(ctx, l, c, maxBytes)
@@ -87,12 +88,12 @@ func (f *fetcher) download(ctx context.Context, l location, ref, packPath string
 	if t, err = findTarget(refs, l, ref); err != nil {
 		return t, err
 	}
-	err = f.receivePack(ctx, s, l, newRequest(refs, t), packPath)
+	err = f.receivePack(ctx, s, l, newUploadPackRequest(refs, t), packPath)
 	switch {
 	case err == nil, errors.As(err, new(*fs.PathError)): // a problem with the server's disk
 		return t, err
 	case strings.Contains(err.Error(), "not our ref"):
-		return t, missingCommit(l, t.commit)
+		return t, missingCommitError(l, t.commit)
 	}
 	return t, explain(err, l, c)
 }
@@ -136,13 +137,13 @@ func findTarget(refs *packp.AdvRefs, l location, ref string) (t target, err erro
 // RefNames returns the full names that a ref can stand for, in order of precedence.
 func RefNames(ref string) []string { return []string{ref, "refs/heads/" + ref, "refs/tags/" + ref} }
 
-func missingCommit(l location, hash plumbing.Hash) error {
+func missingCommitError(l location, hash plumbing.Hash) error {
 	return api.Errorf(api.Invalid, "%s has no commit %s on any branch or tag; push it first", l, hash)
 }
 
-// newRequest asks for the target without its history. If the host serves only the
+// newUploadPackRequest asks for the target without its history. If the host serves only the
 // commits that refs point to, it asks for all branches and tags instead.
-func newRequest(refs *packp.AdvRefs, t target) *packp.UploadPackRequest {
+func newUploadPackRequest(refs *packp.AdvRefs, t target) *packp.UploadPackRequest {
 	req := packp.NewUploadPackRequestFromCapabilities(refs.Capabilities)
 	req.Capabilities.Delete(capability.ThinPack)
 	// Azure DevOps requires this capability, which has no effect on a first fetch.
@@ -186,7 +187,7 @@ func (f *fetcher) receivePack(
 	}
 	n, err := io.Copy(file, io.LimitReader(pack, f.limits.DownloadBytes-f.downloadedBytes+1))
 	if f.downloadedBytes += n; f.downloadedBytes > f.limits.DownloadBytes {
-		err = tooLarge(l, "the download exceeds %d MiB", f.limits.DownloadBytes>>20)
+		err = tooLargeError(l, "the download exceeds %d MiB", f.limits.DownloadBytes>>20)
 	}
 	return errors.Join(err, file.Close())
 }
@@ -209,7 +210,7 @@ func (f *fetcher) unpack(
 	hash := plumbing.NewHash(commit.Hash)
 	var decoded object.Commit
 	if encoded, err := pack.Get(hash); err != nil || decoded.Decode(encoded) != nil {
-		return nil, missingCommit(l, hash)
+		return nil, missingCommitError(l, hash)
 	}
 	subject, _, _ := strings.Cut(decoded.Message, "\n")
 	commit.Subject = printable(subject)

@@ -25,9 +25,9 @@ import (
 type Limits struct {
 	Timeout       time.Duration
 	DownloadBytes int64 // compressed data received
-	TotalBytes    int64 // uncompressed objects, and likewise the files checked out
+	TotalBytes    int64 // uncompressed objects; also limits the size of the checkout
 	ObjectBytes   int64 // one file or other object, which must fit in memory
-	Objects       int64 // objects received, and likewise the entries checked out
+	Objects       int64 // objects received; also limits the entries in the checkout
 }
 
 func defaultLimits() Limits {

@@ -23,6 +23,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
+// Text that must not leak into an error contains "canary".
 const password = "canary-password"
 
 type files = map[string]string
@@ -52,7 +53,7 @@ func (f *fixture) login(req api.PutGitCredentialRequest) api.GitCredential {
 	return c
 }
 
-// fetch returns a checkout for the app shop, which lasts until the test ends.
+// fetch returns a checkout for the app "shop". It is deleted when the test ends.
 func (f *fixture) fetch(url, ref string) *git.Checkout {
 	f.t.Helper()
 	c, err := f.Git.Fetch(f.t.Context(), "shop", url, ref, func(string) {})
@@ -106,7 +107,7 @@ func (f *fixture) serve(handler http.HandlerFunc) string {
 	return server.URL
 }
 
-// addSubmodule stages a submodule without cloning it. Commit it with Git.
+// addSubmodule commits a submodule without cloning it.
 func addSubmodule(r *gitserver.Repo, dir, url, commit string) {
 	r.Git("config", "--file", ".gitmodules", "submodule."+dir+".path", dir)
 	r.Git("config", "--file", ".gitmodules", "submodule."+dir+".url", url)
@@ -208,7 +209,7 @@ func TestCredentialStorage(t *testing.T) {
 		}
 		req := api.PutGitCredentialRequest{URL: "https://host/team", Password: password}
 		if apps := f.login(req).Apps; len(apps) != 1 {
-			t.Errorf("Apps after a login without a list = %q, want the earlier limit", apps)
+			t.Errorf("Apps after a login without a list = %q, want the previous list", apps)
 		}
 		req.Apps = []string{}
 		if apps := f.login(req).Apps; len(apps) != 0 {
@@ -348,7 +349,8 @@ func TestSSH(t *testing.T) {
 	f.wantError(host.URL+"/missing.git", "", "repository not found")
 	f.wantError(host.URL+"/"+f.host.Repo("empty").Name+".git", "", "the repository is empty")
 
-	// Only the lines for this host count, and logging in again keeps the key.
+	// Only the known_hosts lines for this host are used, and logging in again keeps the
+	// key.
 	name := "[127.0.0.1]:" + host.URL[strings.LastIndex(host.URL, ":")+1:]
 	other := "other.example " + host.HostKey + "\n"
 	f.login(api.PutGitCredentialRequest{URL: host.URL, KnownHosts: other + name + " " + first.PublicKey})

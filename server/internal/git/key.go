@@ -18,8 +18,8 @@ import (
 )
 
 // keyPair returns the private key to store for a location, in PEM format, and the
-// public key. Without a supplied key, it keeps the stored one, which the host
-// already knows, or else generates one.
+// public key. Without a supplied key, it reuses the stored key, which the host may
+// already accept, or generates a key if none is stored.
 func (s *Service) keyPair(tx *store.Tx, l location, supplied string) (private, public string, err error) {
 	key := []byte(supplied)
 	if supplied == "" {
@@ -58,8 +58,9 @@ func (s *Service) storedOrNewKey(tx *store.Tx, l location) ([]byte, error) {
 	return pem.EncodeToMemory(block), nil
 }
 
-// trustedHostKeys returns the keys of a host in authorized_keys format: those that
-// knownHosts lists for it or, if that is empty, those that it presents.
+// trustedHostKeys returns the keys of a host in authorized_keys format: the keys
+// that knownHosts lists for the host or, if knownHosts is empty, the keys that the
+// host presents.
 func trustedHostKeys(ctx context.Context, l location, knownHosts string) (lines string, err error) {
 	var keys []ssh.PublicKey
 	if knownHosts != "" {
@@ -90,7 +91,8 @@ func lookUpHostKeys(l location, knownHosts string) (keys []ssh.PublicKey, err er
 	if err != nil {
 		return nil, api.Errorf(api.Invalid, "known_hosts: must be in the format that ssh-keyscan prints")
 	}
-	// Checking a key that no host has yields the keys that were expected.
+	// The library has no lookup function, but its error for a wrong key lists the
+	// expected keys.
 	placeholder, err := ssh.NewPublicKey(make(ed25519.PublicKey, ed25519.PublicKeySize))
 	if err != nil {
 		return nil, err

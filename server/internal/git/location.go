@@ -24,9 +24,9 @@ type location struct {
 var (
 	scpPattern  = regexp.MustCompile(`^(?:([\w.-]+)@)?([\w.-]+):([^:]*)$`)
 	hostPattern = regexp.MustCompile(`^[\w:][\w.:-]*$`)
-	// unsafePath matches paths that a host could take for an option, or resolve to
+	// unsafePathPattern matches paths that a host could take for an option, or resolve to
 	// a repository outside a credential's prefix.
-	unsafePath = regexp.MustCompile(`^/?-|(^|/)\.(/|$)|\.\.|//|[%\\[:cntrl:]]`)
+	unsafePathPattern = regexp.MustCompile(`^/?-|(^|/)\.(/|$)|\.\.|//|[%\\[:cntrl:]]`)
 )
 
 func defaultPort(scheme string) int {
@@ -34,7 +34,7 @@ func defaultPort(scheme string) int {
 }
 
 // parseLocation parses an https, http, ssh or scp-style URL. It discards any
-// password. Its error does not quote the URL, which may contain one.
+// password, and its error does not quote the URL, which may contain a password.
 func parseLocation(text string) (l location, err error) {
 	if m := scpPattern.FindStringSubmatch(text); m != nil && !strings.HasPrefix(m[3], "//") {
 		l = location{scheme: "ssh", user: m[1], host: m[2], port: 22, path: m[3]}
@@ -47,7 +47,8 @@ func parseLocation(text string) (l location, err error) {
 	}
 	l.host, l.path = strings.ToLower(l.host), strings.TrimRight(l.path, "/")
 	validPort := l.port > 0 && l.port <= 65535
-	if defaultPort(l.scheme) == 0 || !validPort || !hostPattern.MatchString(l.host) || unsafePath.MatchString(l.path) {
+	if defaultPort(l.scheme) == 0 || !validPort || !hostPattern.MatchString(l.host) ||
+		unsafePathPattern.MatchString(l.path) {
 		return l, api.Errorf(api.Invalid,
 			"invalid repository URL: use an https, http or ssh URL (example: https://github.com/example/shop.git)")
 	}
@@ -95,8 +96,8 @@ func (l location) key() string {
 	return u.String()
 }
 
-// HasName reports whether the repository at a URL has the name that its host knows
-// it by, such as example/shop. The URL's path may have a prefix before the name.
+// HasName reports whether the repository at a URL has the given full name, such as
+// example/shop. The URL's path may have a prefix before the name.
 func HasName(repositoryURL, name string) bool {
 	l, err := parseLocation(repositoryURL)
 	return err == nil && strings.HasSuffix("/"+l.name(), "/"+strings.ToLower(name))

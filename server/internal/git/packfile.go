@@ -29,14 +29,14 @@ func openPack(ctx context.Context, path string, l location, limits Limits) (*pac
 	if err != nil {
 		file.Close()
 		if !errors.Is(err, api.Invalid) {
-			err = corrupt(l)
+			err = corruptError(l)
 		}
 		return nil, err
 	}
 	return packfile.NewPackfileWithCache(index, nil, file, cache.NewObjectLRU(16*cache.MiByte), 0), nil
 }
 
-func corrupt(l location) error {
+func corruptError(l location) error {
 	return api.Errorf(api.Invalid, "cannot fetch %s: the host sent incomplete or corrupt data; try again", l)
 }
 
@@ -49,7 +49,7 @@ func checkPack(file io.Reader, l location, limits Limits) error {
 		return err
 	}
 	if int64(count) > limits.Objects {
-		return tooLarge(l, "it has more than %d objects", limits.Objects)
+		return tooLargeError(l, "it has more than %d objects", limits.Objects)
 	}
 	var total uint64
 	for range count {
@@ -68,10 +68,10 @@ func checkPack(file io.Reader, l location, limits Limits) error {
 			}
 		}
 		if size > uint64(limits.ObjectBytes) {
-			return tooLarge(l, "a file exceeds %d MiB", limits.ObjectBytes>>20)
+			return tooLargeError(l, "a file exceeds %d MiB", limits.ObjectBytes>>20)
 		}
 		if total += size; total > uint64(limits.TotalBytes) {
-			return tooLarge(l, "its content exceeds %d MiB", limits.TotalBytes>>20)
+			return tooLargeError(l, "its content exceeds %d MiB", limits.TotalBytes>>20)
 		}
 	}
 	return nil
@@ -88,8 +88,8 @@ func deltaResultSize(delta []byte) uint64 {
 	return ^uint64(0)
 }
 
-// prefixWriter retains the start of an object and fails if it is longer than
-// declared.
+// prefixWriter retains the start of an object and fails if the object is longer
+// than declared.
 type prefixWriter struct {
 	prefix    []byte
 	remaining int64

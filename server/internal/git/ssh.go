@@ -85,7 +85,7 @@ func dialSSH(ctx context.Context, l location, config *ssh.ClientConfig) (*ssh.Cl
 		return nil, err
 	}
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	_ = conn.SetDeadline(time.Now().Add(connectTimeout)) // fails only if the handshake does too
+	_ = conn.SetDeadline(time.Now().Add(connectTimeout)) // if this fails, so does the handshake
 	c, channels, requests, err := ssh.NewClientConn(conn, l.address(), config)
 	if err != nil {
 		return nil, err

@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	maxSubmodules      = 100 // at all levels, which also ends cycles
+	maxSubmodules      = 100 // including nested ones, so that a cycle cannot recurse forever
 	maxGitmodulesBytes = 256 << 10
 )
 
-// submodule is a directory of the checkout that another repository fills.
+// submodule is a submodule's directory in the checkout and its pinned commit.
 type submodule struct {
 	dir    string
 	commit plumbing.Hash
@@ -32,7 +32,7 @@ func (f *fetcher) fetchSubmodules(ctx context.Context, parent location, dir stri
 		return nil
 	}
 	if f.submoduleCount += len(submodules); f.submoduleCount > maxSubmodules {
-		return tooLarge(parent, "it has more than %d submodules", maxSubmodules)
+		return tooLargeError(parent, "it has more than %d submodules", maxSubmodules)
 	}
 	settings, err := f.readGitmodules(dir)
 	if err != nil {

@@ -45,11 +45,11 @@ func (w *treeWriter) writeTree(ctx context.Context, hash plumbing.Hash, dir stri
 	var tree object.Tree
 	encoded, err := w.pack.Get(hash)
 	if err != nil || encoded.Size() > maxTreeBytes || tree.Decode(encoded) != nil {
-		return corrupt(w.location)
+		return corruptError(w.location)
 	}
-	// Entries count before they are written, because nested trees stay in memory.
+	// Count the entries before writing them, because nested trees stay in memory.
 	if w.writtenEntries += int64(len(tree.Entries)); w.writtenEntries > w.limits.Objects {
-		return tooLarge(w.location, "it has more than %d files", w.limits.Objects)
+		return tooLargeError(w.location, "it has more than %d files", w.limits.Objects)
 	}
 	for _, entry := range tree.Entries {
 		if err := ctx.Err(); err != nil {
@@ -96,18 +96,18 @@ func (w *treeWriter) writeEntry(ctx context.Context, entry object.TreeEntry, nam
 func (w *treeWriter) writeBlob(entry object.TreeEntry, name string) error {
 	blob, err := w.pack.Get(entry.Hash)
 	if err != nil || blob.Type() != plumbing.BlobObject {
-		return corrupt(w.location)
+		return corruptError(w.location)
 	}
 	if w.writtenBytes += blob.Size(); w.writtenBytes > w.limits.TotalBytes {
-		return tooLarge(w.location, "its files exceed %d MiB", w.limits.TotalBytes>>20)
+		return tooLargeError(w.location, "its files exceed %d MiB", w.limits.TotalBytes>>20)
 	}
 	reader, err := blob.Reader()
 	if err != nil {
-		return corrupt(w.location)
+		return corruptError(w.location)
 	}
 	defer reader.Close()
 	content := bufio.NewReader(reader)
-	start, _ := content.Peek(maxPathBytes) // shorter if the blob is
+	start, _ := content.Peek(maxPathBytes) // returns fewer bytes for a short blob
 	if entry.Mode == filemode.Symlink {
 		if len(start) == 0 || blob.Size() > maxPathBytes {
 			return fs.ErrInvalid

@@ -56,7 +56,7 @@ func (s *Service) CursorsJSON(ctx context.Context, nodeID string) (data []byte) 
 	if err == nil {
 		data, err = json.Marshal(cursors)
 	}
-	if errors.Is(err, api.NodeRevoked) { // while the stream was being opened, or the bus was down
+	if errors.Is(err, api.NodeRevoked) { // revoked while the stream was opening or the bus was down
 		s.hub.Streams.Revoke(nodeID)
 	}
 	if err != nil && ctx.Err() == nil {

@@ -81,8 +81,8 @@ const crashAfterDeploymentsRead = "deployments read"
 
 // Heartbeat implements [api.Heartbeat]. It writes to the database only if the
 // agent's journal (its on-disk record of commands) was rolled back, if a cluster's
-// installation has changed, or if other servers must know of a change;
-// [presence.Tracker] stores the rest later.
+// installation has changed, or if a change must be shared with other servers.
+// [presence.Tracker] stores everything else later.
 func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res api.HeartbeatResponse, err error) {
 	caller := auth.CallerFrom(ctx)
 	if err := s.presence.Refresh(ctx); err != nil {

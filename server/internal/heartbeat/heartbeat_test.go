@@ -111,8 +111,8 @@ func TestNewJournalLosesAckedCommands(t *testing.T) {
 		if s := f.CommandStatus(t, acked.ID); s.State != api.Acked {
 			t.Fatalf("state after an agent restart = %s, want acked", s.State)
 		}
-		fresh := a.LoseJournal(t)
-		fresh.Heartbeat(t, api.HeartbeatRequest{})
+		newJournal := a.LoseJournal(t)
+		newJournal.Heartbeat(t, api.HeartbeatRequest{})
 		if s := f.CommandStatus(t, acked.ID); s.State != api.Lost || s.Reason != "journal_lost" || s.NeverRan {
 			t.Errorf("acked command = %+v, want lost with reason journal_lost", s)
 		}
@@ -125,7 +125,7 @@ func TestNewJournalLosesAckedCommands(t *testing.T) {
 		if !slices.Equal(got, []string{"command_queued", "command_delivered", "command_acked", "command_lost"}) {
 			t.Errorf("events = %v, want queued, delivered, acked, lost", got)
 		}
-		if err := fresh.Ack(t, queued.ID); err != nil {
+		if err := newJournal.Ack(t, queued.ID); err != nil {
 			t.Errorf("Ack() from the new journal = %v, want nil", err)
 		}
 	})

@@ -41,7 +41,7 @@ func (s *Service) AcquireSession(ctx context.Context) error {
 
 func (s *Service) requestLease(ctx context.Context, caller auth.Caller) error {
 	ctx, err := s.limiter.Acquire(ctx, caller.Node)
-	if errors.Is(err, api.Overloaded) { // a new session's heartbeats get no further
+	if errors.Is(err, api.Overloaded) { // the heartbeat handler will not see this request
 		s.presence.RecordShed(caller)
 	}
 	if err != nil {
@@ -110,10 +110,10 @@ func (l sessionLease) save(tx *store.Tx) error {
 // takeoverDelay returns how long the holder must be idle before next can take
 // over the lease.
 //
-// A higher start count with the same journal is a restart: the holder has
-// exited, so there is no delay. The exception is a node with a confirmed
-// duplicate, which may be the process that restarted. Any other session comes
-// from restored or copied state and must wait.
+// A higher start count with the same journal is a restart: the holder has exited,
+// so there is no delay. The exception is a node with a confirmed duplicate, because
+// the duplicate may be the process that restarted. Any other session comes from
+// restored or copied state and must wait.
 func (l sessionLease) takeoverDelay(next api.AgentSession, offlineAfter time.Duration) time.Duration {
 	restart := next.CanTakeOverFrom(l.holder)
 	switch {
@@ -149,10 +149,10 @@ func (s *Service) takeOver(tx *store.Tx, l sessionLease, next api.AgentSession) 
 }
 
 // reject records a request from a process other than the holder and returns the
-// error to send to it. One such request may be a delayed one from a process that
-// has exited, so a duplicate is confirmed only if it is still sending requests
-// after offlineAfter and the holder has been active in the meantime, even if the
-// servers' clocks differ by skew.
+// error to send to it. A single request may be a delayed one from a process that
+// has exited. A duplicate is therefore confirmed only if it is still sending
+// requests after offlineAfter and the holder has been active in the meantime. That
+// comparison allows for the servers' clocks to differ by skew.
 func (l sessionLease) reject(tx *store.Tx, c auth.Caller, offlineAfter, skew time.Duration) (rejection, err error) {
 	dup := &l.duplicate
 	if session := c.Session.String(); dup.Session != session {

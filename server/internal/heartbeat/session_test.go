@@ -25,7 +25,7 @@ func TestRestartIsNotADuplicate(t *testing.T) {
 	testenv.SkipIfShort(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		rapid.Check(t, func(rt *rapid.T) {
-			f.Exec(t, `DELETE FROM node_status_log`) // spare the servers the nodes of earlier runs
+			f.Exec(t, `DELETE FROM node_status_log`) // so that the servers do not load earlier runs' nodes
 			servers := []*servertest.Fleet{f.Restarted(), f.Restarted()}
 			a := f.JoinWith(t, api.CreateJoinTokenRequest{}, api.JoinRequest{})
 			exitedAt := map[*servertest.Agent]time.Time{}

@@ -26,8 +26,9 @@ func TestDuplicateAgentOnAnotherServerIsDetected(t *testing.T) {
 	}
 }
 
-// The holder's last heartbeat goes to a server whose clock is ahead. It must neither
-// look ancient to the other server, nor like activity after its successor started.
+// The holder's last heartbeat goes to a server whose clock is ahead. The other
+// server must not treat that heartbeat as expired, or as activity after the holder's
+// successor started.
 func TestClockSkewBetweenServersIsNotADuplicate(t *testing.T) {
 	a, b := servertest.Pair(t)
 	holder := a.Join(t, "web")

@@ -27,14 +27,14 @@ type Source struct {
 	repository  string
 	tag, digest string // if both are empty, the chart selects its own version
 
-	missingFlags []string // server flags whose default location has no files for this build
+	missingFlags []string // server flags that a development build needs but lacks
 }
 
 // devVersion matches the versions of builds that were not made from a release tag.
 var devVersion = regexp.MustCompile(`^0\.0\.0-dev|-\d+-g[0-9a-f]+$|-dirty$`)
 
-// ParseSource validates the locations of the chart and the image. Empty ones select
-// [DefaultChart] and [DefaultImage].
+// ParseSource validates the locations of the chart and the image. Empty values
+// select [DefaultChart] and [DefaultImage].
 //
 // chart is oci://HOST/PATH[:VERSION], or the URL or path of a chart. The server's
 // version replaces "{version}" in it, and is the default VERSION. image is
@@ -130,8 +130,8 @@ func (s Source) Command(in Install) []string {
 		{"join.existingSecret", ""},
 		{"join.token", in.Token},
 	} {
-		// An upgrade clears empty values, because the release's old ones would
-		// take precedence over the new image and token.
+		// An upgrade clears empty values, because the release's old values would take
+		// precedence over the new image and token.
 		if v.value != "" || in.Upgrade {
 			args = append(args, "--set-string", v.key+"="+valueEscaper.Replace(v.value))
 		}

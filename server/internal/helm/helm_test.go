@@ -8,7 +8,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/helm"
 )
 
-var install = helm.Install{
+var defaultInstall = helm.Install{
 	Namespace: "ops", Release: "agent", Tier: 1, ServerURL: "https://beckon.test:8443", CASHA256: "0123", Token: "t",
 }
 
@@ -29,11 +29,11 @@ func TestCommand(t *testing.T) {
 		"--namespace ops --create-namespace --set access.tier=1 " +
 		"--set-string image.repository=ghcr.io/beckon-fleet/beckon-kube-agent " +
 		"--set-string server.url=https://beckon.test:8443 --set-string server.caSHA256=0123 --set-string join.token=t"
-	if got := strings.Join(source.Command(install), " "); got != want {
+	if got := strings.Join(source.Command(defaultInstall), " "); got != want {
 		t.Errorf("Command() = %s, want %s", got, want)
 	}
 
-	in := install
+	in := defaultInstall
 	in.Upgrade, in.ServerURL = true, `https://beckon.test/a,b\c`
 	got := source.Command(in)
 	for _, want := range []string{
@@ -55,7 +55,7 @@ func TestChartReferences(t *testing.T) {
 		"https://r.test/agent-{version}.tgz": "https://r.test/agent-1.2.3+b.tgz",
 		"./agent/chart/beckon-kube-agent":    "./agent/chart/beckon-kube-agent",
 	} {
-		got := strings.Join(parse(t, chart, "", "1.2.3+b").Command(install), " ")
+		got := strings.Join(parse(t, chart, "", "1.2.3+b").Command(defaultInstall), " ")
 		if !strings.HasPrefix(got, "helm install agent "+want+" --namespace") {
 			t.Errorf("Command() for chart %s = %s, want %s", chart, got, want)
 		}
@@ -69,7 +69,7 @@ func TestImageReferences(t *testing.T) {
 		"agent@" + digest:           {"image.repository=agent", "image.digest=" + digest},
 		"r.test/agent:v1@" + digest: {"image.repository=r.test/agent", "image.tag=v1", "image.digest=" + digest},
 	} {
-		got := slices.DeleteFunc(parse(t, "", image, "1.2.3").Command(install), func(arg string) bool {
+		got := slices.DeleteFunc(parse(t, "", image, "1.2.3").Command(defaultInstall), func(arg string) bool {
 			return !strings.HasPrefix(arg, "image.")
 		})
 		if !slices.Equal(got, want) {
@@ -107,7 +107,7 @@ func TestWarnings(t *testing.T) {
 		{version: "1.2.3", url: "https://localhost:8443", want: "--agent-url"},
 		{version: "1.2.3", url: "https://[::1]:8443", want: "--agent-url"},
 	} {
-		in := install
+		in := defaultInstall
 		if tc.namespace != "" {
 			in.Namespace = tc.namespace
 		}

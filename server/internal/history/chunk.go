@@ -70,7 +70,7 @@ func (c *chunk) put(key seriesKey, p point) bool {
 	if points == nil && key.appOrDeployment != "" && len(c.series) >= maxSeries {
 		return false
 	}
-	if i, found := search(points, p.at); found {
+	if i, found := searchPoints(points, p.at); found {
 		points[i] = p
 	} else {
 		c.series[key] = slices.Insert(points, i, p)
@@ -78,7 +78,7 @@ func (c *chunk) put(key seriesKey, p point) bool {
 	return true
 }
 
-func search(points []point, at int64) (index int, found bool) {
+func searchPoints(points []point, at int64) (index int, found bool) {
 	return slices.BinarySearchFunc(points, at, func(p point, at int64) int { return cmp.Compare(p.at, at) })
 }
 
@@ -103,8 +103,8 @@ func mean(points []point, column int) int64 {
 const formatVersion = 1
 
 // encode returns the format version followed by the app, service, replica and
-// points of each series. Numbers are varints, and other fields start with their
-// length in bytes. A point is stored as its difference from the previous one.
+// points of each series. Numbers are varints, and other fields are prefixed with
+// their length in bytes. A point is stored as its difference from the previous one.
 func (c *chunk) encode() []byte {
 	data := []byte{formatVersion}
 	var deltas []byte

@@ -21,8 +21,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// maxBufferedPoints limits a buffered series while the database rejects writes.
-// At the shortest sampling interval it lasts twice as long as a flush cycle.
+// maxBufferedPoints limits a buffered series while the database rejects writes. At
+// the shortest sampling interval, that is enough for two flush cycles.
 const maxBufferedPoints = 2 * flushesPerCycle * int(FlushInterval/time.Second) / rawResolution
 
 // flushTopic is the bus topic on which a server that has started or reconnected
@@ -65,7 +65,7 @@ func New(st *store.Store, clock func() time.Time, heartbeatInterval func() time.
 }
 
 // Record buffers a sample under the current time, without using the database. It
-// ignores a node's further samples in the same 10-second period.
+// keeps only a node's first sample in each 10-second period.
 func (s *Service) Record(nodeID string, m api.Metrics) { s.RecordAt(nodeID, s.clock(), m) }
 
 // RecordAt is like [Service.Record] for a sample that any server received at the
@@ -117,7 +117,7 @@ func scaled[T int64 | float64](value *T, c column) int64 {
 func (s *Service) Dropped() int64 { return s.dropped.Load() }
 
 // copyBuffers returns a copy of each node's buffer. To see every sample, call it
-// before starting the transaction that reads the stored ones.
+// before starting the transaction that reads the stored samples.
 func (s *Service) copyBuffers(nodeIDs []string) []*chunk {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -144,7 +144,7 @@ func (s *Service) discardStored(nodeID string, stored *chunk) {
 	}
 	for key, points := range stored.series {
 		b.series[key] = slices.DeleteFunc(b.series[key], func(p point) bool {
-			_, found := search(points, p.at)
+			_, found := searchPoints(points, p.at)
 			return found
 		})
 		if len(b.series[key]) == 0 {

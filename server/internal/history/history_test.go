@@ -87,14 +87,14 @@ func appCPU(t *testing.T, f *servertest.Fleet, req api.AppMetricsRequest) (serie
 	return series, res.Omitted
 }
 
-func TestSamplesAreVisibleAtOnceAndSurviveRestart(t *testing.T) {
+func TestSamplesAreVisibleImmediatelyAndSurviveRestart(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, r := f.Join(t, "a"), api.MetricsRange{Since: f.Clock.Now()}
 		heartbeat := func(seq int64, m api.Metrics) {
 			_, err := f.Heartbeats.Heartbeat(a.Context(t.Context()), api.HeartbeatRequest{Seq: seq, Metrics: &m})
 			check(t, err)
 		}
-		// Coming online is a write on PostgreSQL.
+		// Bring the node online first, because that causes a write on PostgreSQL.
 		_, err := f.Heartbeats.Heartbeat(a.Context(t.Context()), api.HeartbeatRequest{})
 		check(t, err)
 		before := f.Store.Stats().Updates
@@ -230,7 +230,7 @@ func TestAppSeriesAreLimited(t *testing.T) {
 	}
 }
 
-func TestHostileNodeIsContained(t *testing.T) {
+func TestHostileNodeCannotForgeOrFloodSeries(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a, r := f.Join(t, "a"), api.MetricsRange{Since: f.Clock.Now()}
 	own, foreign := deploy(t, a, "own"), deploy(t, f.Join(t, "b"), "foreign")
@@ -244,7 +244,8 @@ func TestHostileNodeIsContained(t *testing.T) {
 		f.History.Record(a.ID, cpu(100)) // too soon
 		f.Clock.Advance(10 * time.Second)
 	}
-	// Two series exceed 120 points, and 199 of the 600 invented series fit.
+	// Two series each have 180 points more than the limit of 120. Of the 600 made-up
+	// series, 199 fit and 401 are dropped.
 	if got, want := f.History.Dropped(), int64(2*180+401); got != want {
 		t.Errorf("Dropped() = %d, want %d", got, want)
 	}

@@ -104,12 +104,12 @@ func (s *Service) window(tx *store.Tx, r api.MetricsRange, nodeIDs []string, buf
 	for i, id := range nodeIDs {
 		var stored int64
 		args := levelFor(from, tx.Now).chunkQueryArgs(id, from, to)
-		if err := tx.QueryRow(`SELECT COALESCE(MAX(interval_s), 0)`+fromChunks, args...).Scan(&stored); err != nil {
+		if err := tx.QueryRow(`SELECT COALESCE(MAX(interval_s), 0)`+fromChunksSQL, args...).Scan(&stored); err != nil {
 			return window{}, fmt.Errorf("read sampling interval: %w", err)
 		}
 		intervalS = max(intervalS, stored, buffers[i].intervalS)
 	}
-	// A sample is sent with the next heartbeat, whose interval has jitter.
+	// A sample is sent with the next heartbeat, and the heartbeat interval has jitter.
 	maxGap := intervalS + 2*int64(s.heartbeatInterval().Seconds())
 	return newWindow(from, to, int64(r.StepS), maxGap, tx.Now), nil
 }

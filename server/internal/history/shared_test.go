@@ -9,7 +9,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
-// onEach calls fn for all servers at once.
+// onEach calls fn for all servers concurrently.
 func onEach(t *testing.T, servers []*servertest.Fleet, fn func(*servertest.Fleet) error) {
 	t.Helper()
 	var wg sync.WaitGroup
@@ -35,7 +35,7 @@ func TestSamplesSplitBetweenServersAreMerged(t *testing.T) {
 		agent.WithServer(servers[i%2]).Heartbeat(t, api.HeartbeatRequest{Seq: int64(i + 1), Metrics: m})
 		check(t, servers[i%2].Presence.Flush(t.Context()))
 	}
-	for _, f := range servers { // before any is stored
+	for _, f := range servers { // before any sample is stored
 		check(t, f.Presence.Sync(t.Context()))
 		wantCPU(t, f, r, "[- 10 20 30 40]")
 	}

@@ -43,7 +43,7 @@ const (
 
 	// These limits keep a transaction from blocking other writers for long.
 	maxNodesPerTx   = 50
-	maxBytesPerTx   = 1 << 20 // exceeded by at most one node
+	maxBytesPerTx   = 1 << 20 // may be exceeded by the data of one node
 	maxDeletesPerTx = 500
 )
 
@@ -198,7 +198,7 @@ func resolveApps(tx *store.Tx, nodeID string, buffered *chunk) (*chunk, error) {
 func (s *Service) load(
 	tx *store.Tx, nodeID string, l level, from, to int64, match func(seriesKey) bool,
 ) (chunkSet, error) {
-	rows, err := tx.Query(`SELECT start_at / 1000, interval_s, data`+fromChunks, l.chunkQueryArgs(nodeID, from, to)...)
+	rows, err := tx.Query(`SELECT start_at / 1000, interval_s, data`+fromChunksSQL, l.chunkQueryArgs(nodeID, from, to)...)
 	if err != nil {
 		return nil, fmt.Errorf("read metrics: %w", err)
 	}
@@ -220,10 +220,10 @@ func (s *Service) load(
 	return chunks, rows.Err()
 }
 
-const fromChunks = `
+const fromChunksSQL = `
 	FROM metric_chunks WHERE node_id = $1 AND resolution_s = $2 AND start_at > $3 AND start_at < $4`
 
-// chunkQueryArgs returns the arguments with which fromChunks selects the chunks that
+// chunkQueryArgs returns the arguments with which fromChunksSQL selects the chunks that
 // overlap [from, to).
 func (l level) chunkQueryArgs(nodeID string, from, to int64) []any {
 	return []any{nodeID, l.resolution, (from - l.period) * 1000, to * 1000}
@@ -237,8 +237,9 @@ func (s *Service) Prune(ctx context.Context) error {
 			WHERE resolution_s = $1 AND start_at <= $2 LIMIT $3)`)
 }
 
-// prune repeats a DELETE statement for each level until it has no effect. Its
-// parameters are the resolution, the latest expired start time and a row limit.
+// prune repeats a DELETE statement for each level until it has no effect. The
+// statement's parameters are the resolution, the latest expired start time and a
+// row limit.
 func prune(ctx context.Context, st *store.Store, levels []level, statement string) error {
 	for _, l := range levels {
 		for deleted := true; deleted; {

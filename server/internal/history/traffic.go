@@ -22,7 +22,7 @@ type Traffic struct {
 	mu      sync.Mutex
 	pending map[appMinute]TrafficCounts // not stored yet
 	hosts   map[string]HostTotal
-	failed  []trafficBatch // to be stored again
+	failed  []trafficBatch // to be retried
 	omitted float64        // number of times that a node left a host out of a sample
 }
 

@@ -22,12 +22,13 @@ const TrafficFlushInterval = 15 * time.Second
 const (
 	trafficScale = 1000 // values are stored in thousandths
 	// maxTrafficValue limits what one flush adds to a column, so that a compromised
-	// node cannot make it overflow and block later flushes.
+	// node cannot make the column overflow and block later flushes.
 	maxTrafficValue = 1e15
 	maxMinutesPerTx = 250
 )
 
-// A row of traffic holds a single point.
+// trafficLevels are the resolutions of the table app_traffic, in which each row
+// holds a single point.
 var trafficLevels = []level{{minute, minute, rawLevel.retention}, {hour, hour, hourlyLevel.retention}}
 
 // Flush stores the minutes for which every node should have sent its samples.
@@ -129,8 +130,8 @@ func addTraffic(tx *store.Tx, key appMinute, c TrafficCounts) error {
 	return nil
 }
 
-// Prune deletes expired history. It also drops the totals of hosts that no node
-// has routed for a day, and minutes that could not be stored for that long.
+// Prune deletes expired history. It also drops the totals of hosts that no node has
+// routed for a day, and buffered minutes that could not be stored within a day.
 func (t *Traffic) Prune(ctx context.Context) error {
 	cutoff := t.clock().Unix() - day
 	t.takePending(cutoff)

@@ -7,7 +7,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
 
-// A batch is stored again if the response to its commit was lost.
+// A batch is retried if the response to its commit was lost, and must not count
+// twice.
 func TestTrafficBatchIsAddedOnce(t *testing.T) {
 	t.Parallel()
 	st := storetest.Open(t, storetest.MigratedPostgres(t), time.Now)

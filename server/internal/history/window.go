@@ -45,9 +45,9 @@ type window struct {
 	start, end, step int64
 }
 
-// newWindow returns the window that covers [from, to). If step is 0, it chooses
-// one of at least maxGap, the longest expected time between samples. Steps are
-// aligned to the epoch, so that past values do not change as the range moves.
+// newWindow returns the window that covers [from, to). If step is 0, it chooses a
+// step of at least maxGap, the longest expected time between samples. Steps are
+// aligned to the Unix epoch, so that past values do not change as the range moves.
 func newWindow(from, to, step, maxGap int64, now time.Time) window {
 	if step == 0 {
 		step = defaultStep(max(maxGap, (to-from)/(defaultPoints+1)))
@@ -70,8 +70,8 @@ func defaultStep(atLeast int64) int64 {
 
 // between returns the sorted points that are in [from, to).
 func between(points []point, from, to int64) []point {
-	first, _ := search(points, from)
-	n, _ := search(points[first:], to)
+	first, _ := searchPoints(points, from)
+	n, _ := searchPoints(points[first:], to)
 	return points[first : first+n]
 }
 

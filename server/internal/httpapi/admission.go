@@ -14,8 +14,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/rest"
 )
 
-// limiterFor returns the limiter and the client for a request without an operator
-// token. nodeID is empty if the caller is anonymous.
+// limiterFor returns the limiter and the client key for a request without an
+// operator token. nodeID is empty if the caller is anonymous.
 func (s *Server) limiterFor(r *http.Request, nodeID string) (_ *admission.Limiter, client string) {
 	switch {
 	case nodeID == "":
@@ -56,8 +56,9 @@ func (s *Server) admitOperator(r *http.Request) (context.Context, error) {
 }
 
 // authenticateOperator checks the request's token. That reads the database, so it
-// needs a slot before the caller is known: the token's own if it was valid last
-// time, and otherwise one of the client's address.
+// needs an admission slot before the caller is known. The slot is charged to the
+// token if the token was valid when last used, and otherwise to the client's
+// address.
 func (s *Server) authenticateOperator(r *http.Request) (auth.Operator, error) {
 	credential := sha256.Sum256([]byte(r.Header.Get("Authorization")))
 	limiter, client := &s.svc.Limiters.Operator, s.credentials.get(credential)
@@ -97,7 +98,8 @@ func clientNetwork(r *http.Request) string {
 const maxKnownCredentials = 10_000
 
 // knownCredentials maps the hashes of Authorization headers that were valid when
-// last used to operator IDs. It selects only a queue, and never grants access.
+// last used to operator IDs. It is used only to select an admission queue, and
+// never grants access.
 type knownCredentials struct {
 	mu  sync.Mutex
 	ids map[[sha256.Size]byte]string

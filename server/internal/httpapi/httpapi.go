@@ -43,7 +43,7 @@ type Server struct {
 	svc       *wiring.Services
 	registry  *metric.Registry
 	started   time.Time
-	ready     readiness
+	ready     sqliteWriteCheck
 	downloads downloadLimiter
 
 	credentials knownCredentials

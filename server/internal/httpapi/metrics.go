@@ -222,12 +222,12 @@ func (s *Server) collectNodes(tx *store.Tx, snapshot *metric.Snapshot) error {
 	if err != nil {
 		return err
 	}
-	active, err := deployment.Active(tx, "", "")
+	activeDeployments, err := deployment.Active(tx, "", "")
 	if err != nil {
 		return err
 	}
 	deploymentsByNode := map[string][]deployment.Row{}
-	for _, d := range active {
+	for _, d := range activeDeployments {
 		deploymentsByNode[d.NodeID] = append(deploymentsByNode[d.NodeID], d)
 	}
 	for _, n := range nodes {

@@ -47,13 +47,13 @@ func collectVolumes(tx *store.Tx, snapshot *metric.Snapshot) error {
 }
 
 func collectRollouts(tx *store.Tx, snapshot *metric.Snapshot) error {
-	open, err := rollout.ListOpen(tx)
+	openRollouts, err := rollout.ListOpen(tx)
 	if err != nil {
 		return err
 	}
 	// Agent upgrades share one label value, which is not a valid app name.
 	paused, counts := map[string]bool{}, map[[2]string]int{}
-	for _, r := range open {
+	for _, r := range openRollouts {
 		status, err := r.Describe(tx)
 		if err != nil {
 			return err

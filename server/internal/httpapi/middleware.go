@@ -69,9 +69,9 @@ func growStack() {
 }
 
 // withContext returns middleware that replaces the request's context with the
-// result of prepare, or rejects the request with its error. The variables of
-// prepare are not on the stack while the request is served, which matters for
-// the event stream that each node holds open.
+// result of prepare, or rejects the request with its error. The local variables of
+// prepare are not on the stack while the request is served, which matters for the
+// event stream that each node holds open.
 func withContext(prepare func(*http.Request) (context.Context, error)) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -233,7 +233,7 @@ func (s *Server) checkProtocol(c auth.Caller) error {
 func (s *Server) requireOperator(endpoint api.EndpointInfo) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			revoked := s.svc.Operators.NextRevocation() // before authenticating, so that none is missed
+			revoked := s.svc.Operators.NextRevocation() // before authenticating, to miss no revocation
 			operator, err := s.authenticateOperator(r)
 			ctx := auth.WithOperator(r.Context(), operator)
 			r = r.WithContext(s.withAudit(ctx, r, endpoint, audit.Action{ActorID: operator.ID, Actor: operator.Name}))
@@ -290,8 +290,8 @@ func (s *Server) watchToken(r *http.Request, revoked <-chan struct{}) (ctx conte
 	}
 }
 
-// auditMembership audits requests to the join and leave endpoints.
-func (s *Server) auditMembership(endpoint api.EndpointInfo) func(http.Handler) http.Handler {
+// auditJoinOrLeave audits requests to the join and leave endpoints.
+func (s *Server) auditJoinOrLeave(endpoint api.EndpointInfo) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			action := audit.Action{ActorID: auth.CallerFrom(r.Context()).Node}

@@ -11,9 +11,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/stream"
 )
 
-// probe implements [api.ProbeStream]. It imitates the event stream for network
+// serveProbeStream implements [api.ProbeStream]. It imitates the event stream for network
 // diagnostics, without replacing the node's real stream.
-func (s *Server) probe(w http.ResponseWriter, r *http.Request) error {
+func (s *Server) serveProbeStream(w http.ResponseWriter, r *http.Request) error {
 	var req api.ProbeRequest
 	if err := errors.Join(rest.DecodeParams(r, &req), req.Validate()); err != nil {
 		return err

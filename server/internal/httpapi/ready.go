@@ -8,15 +8,15 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// readiness checks that a SQLite database accepts writes. It caches the result for a
+// sqliteWriteCheck checks that a SQLite database accepts writes. It caches the result for a
 // second, because /readyz is unauthenticated.
-type readiness struct {
+type sqliteWriteCheck struct {
 	mu        sync.Mutex
 	checkedAt time.Time
 	err       error
 }
 
-func (r *readiness) check(ctx context.Context, st *store.Store) error {
+func (r *sqliteWriteCheck) check(ctx context.Context, st *store.Store) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.checkedAt.IsZero() && time.Since(r.checkedAt) < time.Second {

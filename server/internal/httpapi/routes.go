@@ -37,7 +37,7 @@ func (s *Server) bindAgentRoutes(r *rest.Router) {
 	r.Group(func(r *rest.Router) { rest.BindRaw(r, api.GetPublicFile, s.getPublicFile) }, s.optionalNodeAuth, s.throttle)
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.Join, s.svc.Enroll.Join)
-	}, s.throttle, s.auditMembership(api.Join.Describe()), s.agentHeaders(false), s.decryptJoin)
+	}, s.throttle, s.auditJoinOrLeave(api.Join.Describe()), s.agentHeaders(false), s.decryptJoin)
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.Renew, s.svc.Enroll.Renew)
 	}, s.requireNode(api.RenewGrace), s.agentHeaders(true))
@@ -49,8 +49,9 @@ func (s *Server) bindAgentRoutes(r *rest.Router) {
 		rest.BindRaw(r, api.Stream, s.serveStream)
 		rest.Bind(r, api.GetConfig, s.svc.NodeConfig.Config)
 	}, s.requireNode(0), s.agentHeaders(false), s.requireSession)
-	// Any agent must be able to upgrade and to report the outcome: one that is
-	// outdated, and one that cannot get the session back after a rollback.
+	// These accept any protocol version and do not require the session. An agent must
+	// be able to upgrade and report the outcome even if it is outdated, or cannot
+	// regain the session after a rollback.
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.GetUpgrade, s.svc.Upgrades.Fetch)
 		rest.Bind(r, api.PostUpgradeReport, s.svc.Upgrades.Report)
@@ -59,9 +60,9 @@ func (s *Server) bindAgentRoutes(r *rest.Router) {
 	// while the agent is running, so they do not acquire the node's session.
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.Leave, s.svc.Enroll.Leave)
-	}, s.requireNode(0), s.auditMembership(api.Leave.Describe()), s.agentHeaders(false))
+	}, s.requireNode(0), s.auditJoinOrLeave(api.Leave.Describe()), s.agentHeaders(false))
 	r.Group(func(r *rest.Router) {
-		rest.BindRaw(r, api.ProbeStream, s.probe)
+		rest.BindRaw(r, api.ProbeStream, s.serveProbeStream)
 		rest.Bind(r, api.PostDiagnosis, s.svc.Nodes.PostDiagnosis)
 	}, s.requireNode(0), s.agentHeaders(false))
 	r.Group(func(r *rest.Router) {

@@ -21,8 +21,8 @@ import (
 // keyTTL is how long a key is retained.
 const keyTTL = 24 * time.Hour
 
-// pendingTTL is how long another server may still be working on a request whose
-// change has committed without a response.
+// pendingTTL applies to a request whose change has committed without a response.
+// For that long, another server is assumed to be still handling the request.
 const pendingTTL = time.Minute
 
 // Response is the stored HTTP status and JSON body of the original request.
@@ -78,9 +78,10 @@ func (s *Service) Begin(ctx context.Context, r Request) (claimed context.Context
 	return store.WithBeginHook(ctx, storeKeyHook(r, committed)), nil, nil
 }
 
-// Recheck is for a request that failed after [Service.Begin] returned ctx. If the
-// request has taken effect in another transaction since, that is the likely cause,
-// and Recheck returns what Begin would now. Otherwise it returns cause.
+// Recheck looks up the key again for a request that failed with cause after
+// [Service.Begin] returned ctx. If another server has stored the key in the
+// meantime, its change probably caused the failure, so Recheck returns the result
+// that Begin would return now. Otherwise it returns cause.
 func (s *Service) Recheck(ctx context.Context, r Request, cause error) (stored *Response, err error) {
 	if committed, _ := ctx.Value(committedKey{}).(*bool); *committed || !s.store.Bus().Shared() {
 		return nil, cause
@@ -151,8 +152,9 @@ func HasKey(tx *store.Tx) bool { return tx.CallerContext().Value(earlyResponseKe
 // StoreResponse stores a handler's result in its [store.Store.Mutate] transaction, so
 // that a crash cannot lose it. It does nothing if the request has no idempotency key.
 //
-// A handler that goes on to wait stores what it would return if the wait timed out at
-// once. Retries receive that until [Service.End] replaces it with the final result.
+// A handler that waits after its transaction stores the result that it would return
+// if the wait timed out immediately. Retries receive that result until [Service.End]
+// replaces it with the final result.
 func StoreResponse(tx *store.Tx, res any) error {
 	early, ok := tx.CallerContext().Value(earlyResponseKey{}).(*earlyResponse)
 	if !ok {

@@ -246,8 +246,8 @@ func TestStoreResponse(t *testing.T) {
 		encode := func(res any) (*idempotency.Response, error) {
 			return &idempotency.Response{Status: 201, Body: res.(string)}, nil
 		}
-		for final, wantUpdates := range map[string]int{"early": 0, "different": 1} {
-			svc, r := idempotency.New(f.Store), request(final, "h")
+		for finalBody, wantUpdates := range map[string]int{"early": 0, "different": 1} {
+			svc, r := idempotency.New(f.Store), request(finalBody, "h")
 			ctx, _, err := svc.Begin(t.Context(), r)
 			if err != nil {
 				t.Fatal(err)
@@ -261,12 +261,12 @@ func TestStoreResponse(t *testing.T) {
 			checkResult(t, "retry after a crash", stored, err, "", "early")
 
 			before := f.Store.Stats().Updates
-			err = svc.End(ctx, r, &idempotency.Response{Status: 201, Body: final})
+			err = svc.End(ctx, r, &idempotency.Response{Status: 201, Body: finalBody})
 			if n := f.Store.Stats().Updates - before; err != nil || n != wantUpdates {
-				t.Errorf("End(%q) = %v with %d commits, want %d", final, err, n, wantUpdates)
+				t.Errorf("End(%q) = %v with %d commits, want %d", finalBody, err, n, wantUpdates)
 			}
 			stored, err = runRequest(f, svc, r, nil)
-			checkResult(t, "retry after End", stored, err, "", final)
+			checkResult(t, "retry after End", stored, err, "", finalBody)
 		}
 	})
 }

@@ -46,9 +46,9 @@ func New(cfg Config) *Service {
 	}
 }
 
-// mayContact reports whether the server should send requests to a registry. To
-// a node, a loopback name means the node itself, so whatever listens there on
-// the server is irrelevant unless they are the same machine.
+// mayContact reports whether the server should send requests to a registry. On a
+// node, a loopback address refers to the node itself, so the server contacts such a
+// registry only if the nodes run on the server's machine.
 func (s *Service) mayContact(host string) bool {
 	return s.transport != nil && (s.localNodes || !isLoopback(host))
 }

@@ -31,6 +31,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
+// Text that must not leak into an error or warning contains "canary".
 const password = "canary-password"
 
 // network serves requests in memory, by scheme and host.

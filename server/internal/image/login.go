@@ -38,9 +38,9 @@ func canonicalHost(host string) string {
 	return host
 }
 
-// PutLogin handles [api.PutRegistryLogin]. It returns [api.Invalid] if the
-// registry rejects the credential. If the server cannot reach the registry, it
-// stores the credential unverified, because nodes may be able to.
+// PutLogin handles [api.PutRegistryLogin]. It returns [api.Invalid] if the registry
+// rejects the credential. If the server cannot reach the registry, it stores the
+// credential unverified, because nodes may still be able to reach it.
 func (s *Service) PutLogin(ctx context.Context, req api.PutRegistryLoginRequest) (l api.RegistryLogin, err error) {
 	l = api.RegistryLogin{Host: canonicalHost(req.Host), Username: req.Username}
 	if ref, err := reference.ParseNormalizedNamed(l.Host + "/image"); err != nil || reference.Domain(ref) != l.Host {

@@ -66,9 +66,10 @@ func connect(
 }
 
 // Connect logs in to the registry of an image with the stored credential, if any. It
-// returns the image's repository and a transport that may pull from it, which sends
-// its requests through wrap. It returns [api.InvalidState] if the server must not
-// contact the registry. Pass other errors to [DescribeError] before showing them.
+// returns the image's repository and a transport that is authorized to pull from it.
+// wrap is applied to the underlying transport. It returns [api.InvalidState] if the
+// server must not contact the registry. Pass other errors to [DescribeError] before
+// showing them.
 func (s *Service) Connect(
 	ctx context.Context, image reference.Named, wrap func(http.RoundTripper) http.RoundTripper,
 ) (name.Repository, http.RoundTripper, error) {

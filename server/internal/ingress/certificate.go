@@ -67,8 +67,8 @@ func checkCoversHosts(c api.Certificate, routes []api.AppRoute) error {
 }
 
 // CheckCertificates returns [api.Invalid] if a route names a certificate that does
-// not exist or does not cover its host. An expired one only causes a warning, so
-// that it cannot block an urgent deploy.
+// not exist or does not cover its host. An expired certificate only causes a
+// warning, so that it cannot block an urgent deploy.
 func CheckCertificates(tx *store.Tx, routes []api.AppRoute) (warnings []string, err error) {
 	byName := map[string][]api.AppRoute{}
 	for _, r := range routes {

@@ -13,7 +13,7 @@ import (
 
 // CheckNodes returns warnings about deploying an app's routes to nodes. It returns
 // [api.TooLarge] if the ingress configuration of one of the nodes, or of a gateway
-// that serves one, would exceed the response size limit.
+// that serves any of them, would exceed the response size limit.
 func CheckNodes(tx *store.Tx, routes []api.AppRoute, nodes []node.Row) (warnings []string, err error) {
 	if len(routes) == 0 || len(nodes) == 0 {
 		return nil, nil

@@ -33,8 +33,8 @@ const (
 			AND (NOT ` + deployment.IsOffline + ` OR r.number = a.revision AND NOT a.removing))`
 )
 
-// queryClaims returns all claimed routes of the revisions that have a row in
-// revision_hosts that matches an SQL condition.
+// queryClaims selects revisions with an SQL condition on the table revision_hosts,
+// and returns all routes that they claim.
 //
 // If a node reconnects with an outdated revision, two apps can claim a route.
 // The owner's claim comes first.
@@ -69,8 +69,8 @@ func winningClaims(claims []api.AppRoute) (owned []api.AppRoute) {
 
 // Claim records the routes of a stored revision, or returns [api.RouteConflict].
 // The claim takes effect with the revision's rollout or deployment, which must be
-// created in the same [store.Store.Mutate] transaction. Those are serialized, so
-// two apps cannot claim a route at once.
+// created in the same [store.Store.Mutate] transaction. Such transactions are
+// serialized, so two apps cannot claim a route at once.
 func (s *Service) Claim(tx *store.Tx, r revision.Revision) (warnings []string, err error) {
 	routes := r.Redacted.Routes(r.App)
 	if len(routes) == 0 {

@@ -15,9 +15,9 @@ func TestConflictNamesTheOwner(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.must(f.plan("blog", "b", rootRoute)) // claims nothing
 		f.deploy("shop", "a", rootRoute)
-		same := api.Route{Host: "SHOP.example.com.", Path: "/"}
-		f.wantError(errorOf(f.plan("blog", "b", same)), api.RouteConflict, "app shop")
-		f.wantError(errorOf(f.tryDeploy("blog", "b", same)), api.RouteConflict, "app shop")
+		sameRoute := api.Route{Host: "SHOP.example.com.", Path: "/"}
+		f.wantError(errorOf(f.plan("blog", "b", sameRoute)), api.RouteConflict, "app shop")
+		f.wantError(errorOf(f.tryDeploy("blog", "b", sameRoute)), api.RouteConflict, "app shop")
 		f.deploy("blog", "b", api.Route{Host: host, Path: "/blog"})
 
 		payload, err := json.Marshal(api.DeployPayload{
@@ -28,7 +28,7 @@ func TestConflictNamesTheOwner(t *testing.T) {
 		f.wantError(err, api.Invalid, "cannot claim routes")
 
 		f.ctx = servertest.Operator(t, api.ScopeDeploy, "blog")
-		f.wantError(errorOf(f.plan("blog", "b", same)), api.RouteConflict, "an app that this token cannot access")
+		f.wantError(errorOf(f.plan("blog", "b", sameRoute)), api.RouteConflict, "an app that this token cannot access")
 		_, err = f.Ingress.ListRoutes(f.ctx, api.ListRoutesRequest{App: "shop"})
 		f.wantError(err, api.InsufficientScope, "shop")
 		f.wantEqual("routes of other apps", f.list(api.ListRoutesRequest{Node: "a"}), []api.RouteSummary{})
@@ -65,9 +65,9 @@ func TestRouteIsReservedWhileRevisionMayRun(t *testing.T) {
 		f.finish(f.deploy("broken", "a", rootRoute), api.OutcomeFailed)
 		f.install("shop", "a", rootRoute)
 
-		drop := f.deploy("shop", "a")
+		withoutRoute := f.deploy("shop", "a")
 		f.wantError(errorOf(f.plan("blog", "a", rootRoute)), api.RouteConflict, "app shop")
-		f.finish(drop, api.OutcomeFailed)
+		f.finish(withoutRoute, api.OutcomeFailed)
 		f.wantError(errorOf(f.plan("blog", "a", rootRoute)), api.RouteConflict, "app shop")
 		f.install("shop", "a")
 		f.install("blog", "a", rootRoute)
@@ -140,9 +140,9 @@ func TestAdoptingOrphanedDeploymentReservesRoutes(t *testing.T) {
 			App:              "shop", RecoveryData: data,
 		}}}))
 
-		rival := f.deploy("blog", "b", rootRoute)
+		conflicting := f.deploy("blog", "b", rootRoute)
 		f.wantError(errorOf(f.Apps.Adopt(f.ctx, api.AdoptOrphanRequest{ID: d.ID})), api.RouteConflict, "app blog")
-		f.finish(rival, api.OutcomeFailed)
+		f.finish(conflicting, api.OutcomeFailed)
 		f.wantNudge(f.a, func() {
 			adopted, err := f.Apps.Adopt(f.ctx, api.AdoptOrphanRequest{ID: d.ID})
 			f.must(adopted, err)

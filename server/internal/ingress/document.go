@@ -95,9 +95,9 @@ func (s *Service) sealCertificates(tx *store.Tx, caller auth.Caller, names []str
 	return seal.Seal(recipient, seal.DocumentInfo(seal.TagRoutes, caller.Node, seq), data)
 }
 
-// DeploymentsChanged makes a node and the gateways that serve it fetch their routes
-// again if they have changed, by advancing their version number (cursor). Call it
-// after changing the node's deployments.
+// DeploymentsChanged advances the routes cursors of a node and of the gateways that
+// serve it if their routes have changed, so that they fetch the routes again. Call
+// it after changing the node's deployments.
 func (s *Service) DeploymentsChanged(tx *store.Tx, nodeID string) error {
 	var hasIngress, inMesh bool
 	var stored, storedForMesh string

@@ -19,7 +19,7 @@ const isGateway = `(n.mesh AND n.id IN (SELECT node_id FROM node_mesh WHERE gate
 // gateway is an ingress node that also serves the routes of other mesh nodes.
 type gateway struct {
 	id, name string
-	nodes    map[string]string // names of the nodes that it serves, including itself, by ID
+	nodes    map[string]string // names of the served nodes and the gateway itself, by ID
 }
 
 // queryGateways returns the gateways that match an SQL condition, sorted by ID.
@@ -37,14 +37,15 @@ func queryGateways(tx *store.Tx, condition string, args ...any) ([]gateway, erro
 	})
 }
 
-// servesNode returns the SQL condition that n is a gateway that serves the node
-// whose ID is the given parameter, or is that node.
+// servesNode returns an SQL condition that matches a node and the gateways that
+// serve it. param is the placeholder for the node's ID, and n is the alias of the
+// table nodes.
 func servesNode(param string) string {
 	return `(n.id = ` + param + ` OR n.id IN (SELECT gateway_id FROM gateway_nodes WHERE node_id = ` + param + `))`
 }
 
-// routedDeployment is an active deployment that has routes, and that the server
-// assigned to its node.
+// routedDeployment is a deployment that has routes and matches
+// [deployment.IsAssigned].
 type routedDeployment struct {
 	nodeID, app, revisionID string
 	// routesID is the revision in which the app's routes last changed. Deployments
@@ -66,8 +67,9 @@ func queryRoutedDeployments(tx *store.Tx, condition string, args ...any) ([]rout
 }
 
 // rankRoutes returns one deployment for each distinct routesID, in the order in
-// which their routes take precedence on a gateway. The routes that changed last
-// win, but a change of an app's routes ranks last until it has finished on a node.
+// which their routes take precedence on a gateway. The most recently changed routes
+// win, except that an app's new routes rank last until their deployment has
+// finished on at least one node.
 //
 // The order of the routes depends neither on the nodes nor on the age of the
 // deployments, because a change to a gateway's table reloads its proxy.
@@ -124,9 +126,9 @@ func queryGatewayTables(routes routeLoader, condition string, args ...any) (map[
 	return tables, nil
 }
 
-// queryOwnedRoutes returns the [statusKey] of each route that an app currently owns on
-// the hosts that the deployments use. A deployment on an offline node may also have
-// routes that its app no longer owns.
+// queryOwnedRoutes returns the [statusKey] of each currently owned route on the hosts
+// of the deployments. A deployment on an offline node may also have routes that its
+// app no longer owns.
 func queryOwnedRoutes(tx *store.Tx, deployments []routedDeployment) (map[string]bool, error) {
 	if len(deployments) == 0 {
 		return nil, nil
@@ -169,8 +171,8 @@ func (g *gateway) serves(nodeID string) bool {
 
 var nodeIDPattern = regexp.MustCompile(`node_[0-9a-f-]{36}`)
 
-// replaceNodeIDs replaces the IDs of served nodes in a gateway's message with
-// their names, which agents do not know.
+// replaceNodeIDs replaces the IDs of served nodes in a gateway's message with their
+// names, which agents do not receive.
 func (g *gateway) replaceNodeIDs(message string) string {
 	return nodeIDPattern.ReplaceAllStringFunc(message, func(id string) string { return cmp.Or(g.nodes[id], id) })
 }
@@ -246,14 +248,15 @@ func (t *table) remoteApps() map[string][]string {
 	return apps
 }
 
-// forwards reports whether t is a gateway's table and has the app on another node.
+// forwards reports whether t is the table of a gateway that forwards the app's
+// requests to another node.
 func (t *table) forwards(app string) bool {
 	nodes := t.appNodes[app]
 	return len(nodes) > 1 || len(nodes) == 1 && !nodes[t.gateway.id]
 }
 
-// CheckGatewaySize returns [api.TooLarge] if the routes document of a gateway that
-// serves the node, or is the node, exceeds the response size limit. Call it after
+// CheckGatewaySize returns [api.TooLarge] if the node is, or is served by, a
+// gateway whose routes document exceeds the response size limit. Call it after
 // changing the node's mesh settings or labels.
 func (*Service) CheckGatewaySize(tx *store.Tx, nodeID string) error {
 	tables, err := queryGatewayTables(newRouteLoader(tx), servesNode("$1"), nodeID)

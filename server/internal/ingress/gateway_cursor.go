@@ -45,7 +45,7 @@ const GatewaySweepInterval = 15 * time.Second
 
 // SweepGateways makes each gateway fetch its routes again if they have changed
 // since the previous call. That covers the changes that involve no deployment, such
-// as when an app gives up a route that an offline node still has.
+// as when an app releases a route that an offline node still has.
 func (s *Service) SweepGateways(ctx context.Context) error {
 	s.sweepMu.Lock()
 	defer s.sweepMu.Unlock()

@@ -15,8 +15,8 @@ import (
 )
 
 var (
-	member  = api.MeshSettings{Enabled: true}
-	gateway = api.MeshSettings{Enabled: true, Gateway: true}
+	memberSettings  = api.MeshSettings{Enabled: true}
+	gatewaySettings = api.MeshSettings{Enabled: true, Gateway: true}
 	// siteGateway serves b, but not c.
 	siteGateway = api.MeshSettings{Enabled: true, Gateway: true, GatewayLabels: api.Labels{"site": "x"}}
 	plainRoute  = api.Route{Host: host, TLS: api.TLSNone}
@@ -29,9 +29,9 @@ func eachMesh(t *testing.T, test func(*testing.T, *fixture)) {
 		f.c = f.Join(t, "c")
 		f.c.Heartbeat(t, api.HeartbeatRequest{})
 		f.FlushAndSweep(t)
-		f.a.PutMesh(t, gateway)
-		f.b.PutMesh(t, member)
-		f.c.PutMesh(t, member)
+		f.a.PutMesh(t, gatewaySettings)
+		f.b.PutMesh(t, memberSettings)
+		f.c.PutMesh(t, memberSettings)
 		test(t, f)
 	})
 }
@@ -50,7 +50,8 @@ func (f *fixture) wantApps(b, c string) {
 }
 
 // converge completes commands until there are none. After each one, it checks that
-// the routes of gateway a equal want, and that its cursor covers any other change.
+// the routes of gateway a equal want, and that its cursor changes whenever its
+// document does.
 func (f *fixture) converge(want []api.AppRoute) {
 	f.t.Helper()
 	for previous, _ := f.fetch(f.a); ; {
@@ -115,12 +116,12 @@ func TestGatewayGetsTheRoutesOfItsNodes(t *testing.T) {
 func TestMeshSettingsChangeTheDocument(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		mesh := func(a *servertest.Agent) *api.MeshRoutes { d, _ := f.fetch(a); return d.Mesh }
-		f.wantNudge(f.b, func() { f.b.PutMesh(t, member) })
+		f.wantNudge(f.b, func() { f.b.PutMesh(t, memberSettings) })
 		f.wantEqual("mesh node", mesh(f.b), &api.MeshRoutes{})
 		f.wantEqual("other node", mesh(f.a), (*api.MeshRoutes)(nil))
 		f.wantContains("warnings", f.install("shop", "b", rootRoute), "no gateway serves b")
 		f.wantRoutes()
-		f.wantNudge(f.a, func() { f.a.PutMesh(t, gateway) })
+		f.wantNudge(f.a, func() { f.a.PutMesh(t, gatewaySettings) })
 		f.wantRoutes("shop shop.example.com/ acme")
 		f.wantError(errorOf(f.Ingress.Put(f.ctx, api.PutNodeIngressRequest{Node: "a"})), api.Conflict, "gateway")
 
@@ -129,12 +130,12 @@ func TestMeshSettingsChangeTheDocument(t *testing.T) {
 		f.wantEqual("disabled", mesh(f.b), (*api.MeshRoutes)(nil))
 		f.wantRoutes()
 		f.install("blog", "b", api.Route{Host: "blog.localhost"})
-		f.wantNudge(f.a, func() { f.b.PutMesh(t, member) })
+		f.wantNudge(f.a, func() { f.b.PutMesh(t, memberSettings) })
 		f.wantNudge(f.a, func() { f.install("blog", "b") })
 		f.wantRoutes("shop shop.example.com/ acme")
 
-		f.b.PutIngress(t, enabled)
-		f.wantNudge(f.a, func() { f.b.PutMesh(t, gateway) })
+		f.b.PutIngress(t, ingressOn)
+		f.wantNudge(f.a, func() { f.b.PutMesh(t, gatewaySettings) })
 		f.wantEqual("challenge peers", mesh(f.a).ChallengePeers, []string{f.b.ID})
 		f.wantNudge(f.a, func() { f.b.PutMesh(t, siteGateway) })
 		f.wantEqual("challenge peers with other labels", mesh(f.a).ChallengePeers, []string(nil))
@@ -212,10 +213,10 @@ func TestListRoutesShowsGatewayStatus(t *testing.T) {
 
 		// The URL is that of the gateway, although another node sorts first.
 		report(1, "")
-		f.a.PutMesh(t, member)
+		f.a.PutMesh(t, memberSettings)
 		f.wantContains("message", check("b", "pending 0/0").Message, "no gateway serves")
 		f.b.PutIngress(t, api.IngressSettings{Enabled: true, HTTPAddress: ":8080"})
-		f.b.PutMesh(t, gateway)
+		f.b.PutMesh(t, gatewaySettings)
 		f.wantEqual("URL", check("", "pending 1/2, 1 gateways: waiting for node b").URL, "http://"+host+":8080")
 	})
 }
@@ -229,7 +230,7 @@ func TestGatewayDropsRoutesThatOnlyAnOfflineNodeHas(t *testing.T) {
 		sweep()
 		f.wantEqual("cursor after a sweep without changes", f.cursor(f.a), before)
 
-		// The app moves and gives up a route, but b never confirms the removal.
+		// The app moves and releases a route, but b never confirms the removal.
 		f.install("shop", "c", rootRoute)
 		sweep()
 		f.wantRoutes("shop admin.example.com/ acme", "shop shop.example.com/ acme")
@@ -240,7 +241,7 @@ func TestGatewayDropsRoutesThatOnlyAnOfflineNodeHas(t *testing.T) {
 	})
 }
 
-// revive makes a node report that a deployment that has ended is running.
+// revive makes a node report an ended deployment as running.
 func (f *fixture) revive(a *servertest.Agent, d api.Deployment) {
 	f.t.Helper()
 	f.must(f.Apps.Report(a.Context(f.t.Context()), api.Report{UnexpectedDeployments: []api.UnexpectedDeployment{{
@@ -282,7 +283,7 @@ func TestNodeCannotTakeBackAnAppThatMoved(t *testing.T) {
 	eachMesh(t, func(t *testing.T, f *fixture) {
 		first := f.deploy("shop", "b", rootRoute)
 		f.finish(first, api.OutcomeSucceeded)
-		// A node that should have the app may return to an earlier deployment.
+		// A node on which the app is still placed may revert to an earlier deployment.
 		f.install("shop", "b", rootRoute)
 		f.revive(f.b, first.Items[0])
 		f.wantApps("shop", "")
@@ -301,16 +302,16 @@ func TestGatewaySizeLimit(t *testing.T) {
 	t.Parallel()
 	f := &fixture{Fleet: servertest.New(t, servertest.SQLite(t)), t: t, ctx: servertest.Admin(t)}
 	f.a, f.b, f.c = f.Join(t, "a"), f.Join(t, "b"), f.Join(t, "c")
-	f.a.PutIngress(t, enabled)
-	f.a.PutMesh(t, gateway)
-	f.b.PutMesh(t, member)
+	f.a.PutIngress(t, ingressOn)
+	f.a.PutMesh(t, gatewaySettings)
+	f.b.PutMesh(t, memberSettings)
 	f.wantError(f.deployLarge("x", "b", api.MaxAppRoutes), api.TooLarge, "for each app")
 	for i, letter := range []string{"s", "t", "u", "v"} {
 		f.must(nil, f.deployLarge(letter, []string{"a", "b"}[i%2], 680))
 	}
 	f.wantError(f.deployLarge("z", "b", 685), api.TooLarge, "3405 routes and 0 certificates of node a")
 	f.must(nil, f.deployLarge("z", "c", 685))
-	_, err := f.Mesh.PutNode(f.ctx, api.PutNodeMeshRequest{Node: "c", MeshSettings: member})
+	_, err := f.Mesh.PutNode(f.ctx, api.PutNodeMeshRequest{Node: "c", MeshSettings: memberSettings})
 	f.wantError(err, api.TooLarge, "gateway labels")
 
 	// The controller places apps without checking the size.

@@ -19,8 +19,8 @@ import (
 const host = "shop.example.com"
 
 var (
-	enabled         = api.IngressSettings{Enabled: true}
-	serving         = &api.IngressHealth{Ready: true, Reason: api.IngressServing}
+	ingressOn       = api.IngressSettings{Enabled: true}
+	servingHealth   = &api.IngressHealth{Ready: true, Reason: api.IngressServing}
 	rootRoute       = api.Route{Host: host}
 	customCertRoute = api.Route{Host: host, Certificate: "site"}
 )
@@ -39,7 +39,7 @@ func eachDB(t *testing.T, test func(*testing.T, *fixture)) {
 		f := &fixture{Fleet: fleet, t: t, ctx: servertest.Admin(t), a: fleet.Join(t, "a"), b: fleet.Join(t, "b")}
 		f.Exec(t, `UPDATE nodes SET labels = '{"site": "x"}'`)
 		f.setOfflineExcept(f.a, f.b)
-		f.a.PutIngress(t, enabled)
+		f.a.PutIngress(t, ingressOn)
 		test(t, f)
 	})
 }
@@ -202,7 +202,7 @@ func (f *fixture) get(a *servertest.Agent) api.NodeIngress {
 // reportOf returns a report about the "/" route of the app "shop".
 func reportOf(state api.RouteState, message string, certificates ...api.CertificateStatus) api.IngressReport {
 	return api.IngressReport{
-		Settings: enabled, Health: serving, Certificates: certificates,
+		Settings: ingressOn, Health: servingHealth, Certificates: certificates,
 		Routes: []api.RouteStatus{{App: "shop", Host: host, Path: "/", State: state, Message: message}},
 	}
 }

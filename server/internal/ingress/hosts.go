@@ -7,9 +7,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// AppsByHost returns the hosts that a node serves, each with the names of the apps
-// that have routes for it there or, for a gateway, on the nodes that it serves. It
-// is empty unless the node has ingress enabled.
+// AppsByHost maps each host that a node serves to the names of the apps that have
+// routes for the host. For a gateway, that includes the apps on its served nodes.
+// The result is empty unless the node has ingress enabled.
 func AppsByHost(tx *store.Tx, nodeID string) (map[string][]string, error) {
 	rows, err := tx.Query(`
 		SELECT DISTINCT h.host, used.app FROM (

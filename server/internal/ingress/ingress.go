@@ -2,8 +2,8 @@
 // decides which app owns a route, serves each node its ingress configuration and
 // summarizes what nodes report about it. See PROTOCOL.md, "Ingress".
 //
-// Routes are part of a revision. Their owners and the nodes that have them are
-// derived from rollouts and deployments, so ownership never has to be released
+// Routes are part of a revision. The owner of a route and the nodes that serve it
+// are derived from rollouts and deployments, so ownership never has to be released
 // explicitly. A mesh gateway also gets the routes of the nodes that it serves,
 // which package mesh determines.
 package ingress
@@ -43,7 +43,7 @@ type Service struct {
 	cfg Config
 
 	sweepMu      sync.Mutex
-	sweptDigests map[string]string // of the gateways' tables, by node ID
+	sweptDigests map[string]string // digests of the gateways' tables at the last sweep, by node ID
 }
 
 // New returns a Service.

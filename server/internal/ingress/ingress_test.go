@@ -21,7 +21,7 @@ import (
 
 func TestNodeRequirements(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		enable := api.PutNodeIngressRequest{Node: "b", IngressSettings: enabled}
+		enable := api.PutNodeIngressRequest{Node: "b", IngressSettings: ingressOn}
 		f.b.Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{Capabilities: []string{api.CapabilityAppServices}}})
 		f.wantError(errorOf(f.Ingress.Put(f.ctx, enable)), api.CapabilityMissing, "upgrade")
 		f.wantError(errorOf(f.plan("shop", "b", rootRoute)), api.CapabilityMissing, "ingress")
@@ -40,19 +40,19 @@ func TestNodeRequirements(t *testing.T) {
 func TestHealthIsReportedOnlyForAppliedSettings(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.wantEqual("unconfigured", f.get(f.b), api.NodeIngress{Node: "b", Applied: true})
-		f.wantEqual("unreported", f.get(f.a), api.NodeIngress{Node: "a", Settings: enabled})
+		f.wantEqual("unreported", f.get(f.a), api.NodeIngress{Node: "a", Settings: ingressOn})
 		busy := &api.IngressHealth{Reason: api.IngressPortInUse, Message: "port 80 is in use"}
-		f.a.ReportIngress(t, api.IngressReport{Settings: enabled, Health: busy})
+		f.a.ReportIngress(t, api.IngressReport{Settings: ingressOn, Health: busy})
 		f.a.Heartbeat(t, api.HeartbeatRequest{Health: &api.Health{Ingress: busy}})
-		f.wantEqual("failed", f.get(f.a), api.NodeIngress{Node: "a", Settings: enabled, Applied: true, Health: busy})
+		f.wantEqual("failed", f.get(f.a), api.NodeIngress{Node: "a", Settings: ingressOn, Applied: true, Health: busy})
 		c := servertest.Condition(t, f.Node(t, "a"), api.ConditionIngress)
 		f.wantContains("condition", c, "False PortInUse port 80 is in use")
 		f.wantEqual("conditions without ingress", len(f.Node(t, "b").Conditions), len(f.Node(t, "a").Conditions)-1)
 
 		fixed := api.IngressSettings{Enabled: true, HTTPAddress: ":8080"}
 		f.wantEqual("changed", f.a.PutIngress(t, fixed), api.NodeIngress{Node: "a", Settings: fixed})
-		f.a.ReportIngress(t, api.IngressReport{Settings: fixed, Health: serving})
-		f.wantEqual("health", f.get(f.a).Health, serving)
+		f.a.ReportIngress(t, api.IngressReport{Settings: fixed, Health: servingHealth})
+		f.wantEqual("health", f.get(f.a).Health, servingHealth)
 		f.setOfflineExcept()
 		f.wantEqual("offline", f.get(f.a), api.NodeIngress{Node: "a", Settings: fixed, Applied: true})
 	})
@@ -93,7 +93,7 @@ func TestDocumentSizeLimit(t *testing.T) {
 	t.Parallel()
 	f := &fixture{Fleet: servertest.New(t, servertest.SQLite(t)), t: t, ctx: servertest.Admin(t)}
 	f.a = f.Join(t, "a")
-	f.a.PutIngress(t, enabled)
+	f.a.PutIngress(t, ingressOn)
 	deploy := func(letter string) error { return f.deployLarge(letter, "a", api.MaxAppRoutes) }
 	f.must(nil, errors.Join(deploy("x"), deploy("y")))
 	d, _ := f.fetch(f.a)
@@ -102,13 +102,13 @@ func TestDocumentSizeLimit(t *testing.T) {
 
 	f.a.PutIngress(t, api.IngressSettings{})
 	f.must(nil, deploy("z"))
-	_, err := f.Ingress.Put(f.ctx, api.PutNodeIngressRequest{Node: "a", IngressSettings: enabled})
+	_, err := f.Ingress.Put(f.ctx, api.PutNodeIngressRequest{Node: "a", IngressSettings: ingressOn})
 	f.wantError(err, api.TooLarge, "3000 routes")
 }
 
 func TestCertificateLifecycle(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.b.PutIngress(t, enabled)
+		f.b.PutIngress(t, ingressOn)
 		f.wantError(errorOf(f.plan("shop", "a", customCertRoute)), api.Invalid, "does not exist")
 		wildcard := api.Route{Host: "*.example.com", Certificate: "site"}
 		f.must(f.uploadCertificate(host))
@@ -135,7 +135,7 @@ func TestCertificateLifecycle(t *testing.T) {
 			[]api.KeyPair{{Name: "site", Certificate: renewed.Certificate, PrivateKey: renewed.PrivateKey}})
 		other, _ := f.fetch(f.b)
 		f.wantEqual("other document", other,
-			api.RoutesDocument{Cursor: before, Settings: enabled, Routes: []api.AppRoute{}})
+			api.RoutesDocument{Cursor: before, Settings: ingressOn, Routes: []api.AppRoute{}})
 
 		page, err := f.Ingress.ListCertificates(f.ctx, api.ListCertificatesRequest{})
 		f.must(page, err)
@@ -157,13 +157,13 @@ func TestRestorePausesIngressChanges(t *testing.T) {
 		f.must(nil, f.Store.Update(f.ctx, func(tx *store.Tx) error {
 			return errors.Join(fleetpause.Set(tx), controller.PauseAfterRestore(tx))
 		}))
-		f.wantEqual("restored", f.get(f.a), api.NodeIngress{Node: "a", Settings: enabled, Paused: true})
+		f.wantEqual("restored", f.get(f.a), api.NodeIngress{Node: "a", Settings: ingressOn, Paused: true})
 		f.wantEqual("restored route", f.list(api.ListRoutesRequest{})[0].State, api.RoutePending)
 		for a, before := range map[*servertest.Agent]int64{f.a: before, f.b: 0} {
 			if d, _ := f.fetch(a); !d.Paused || d.Cursor <= before {
 				t.Errorf("document of %s = %+v, want it paused with a cursor after %d", a.Name, d, before)
 			}
-			a.ReportIngress(t, api.IngressReport{Settings: enabled}) // b enabled ingress after the backup
+			a.ReportIngress(t, api.IngressReport{Settings: ingressOn}) // b enabled ingress after the backup
 		}
 		diff, err := f.Controller.ListDifferences(f.ctx, api.ListDifferencesRequest{})
 		f.must(diff, err)

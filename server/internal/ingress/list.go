@@ -67,7 +67,7 @@ func Summaries(tx *store.Tx, appName string) ([]api.RouteSummary, error) {
 	if err != nil || len(claims) == 0 {
 		return []api.RouteSummary{}, err
 	}
-	all, err := store.Cached(tx, "route status", func() (map[string]status, error) {
+	all, err := store.Cached(tx, "route status", func() (map[string]combinedStatus, error) {
 		return queryStatus(tx, `n.ingress`)
 	})
 	const unservedMessage = "no node with this route has ingress enabled or is served by a gateway; " +
@@ -98,8 +98,8 @@ func nodeSummaries(tx *store.Tx, ref string) ([]api.RouteSummary, error) {
 	return summarize(t.routes, all, unservedMessage, tx.Now), err
 }
 
-// status is the combined status of a route on its nodes.
-type status struct {
+// combinedStatus is the combined status of a route on its nodes.
+type combinedStatus struct {
 	routeStatus
 	nodes, active, gateways int
 	certificate             *api.CertificateStatus
@@ -109,7 +109,7 @@ type status struct {
 
 // queryStatus combines the reports of the nodes that match an SQL condition. The
 // map's keys come from statusKey.
-func queryStatus(tx *store.Tx, condition string, args ...any) (map[string]status, error) {
+func queryStatus(tx *store.Tx, condition string, args ...any) (map[string]combinedStatus, error) {
 	tables, err := queryTables(tx, condition, args...)
 	if err != nil {
 		return nil, err
@@ -129,7 +129,7 @@ func queryStatus(tx *store.Tx, condition string, args ...any) (map[string]status
 		return nil, fmt.Errorf("list ingress reports: %w", err)
 	}
 	defer rows.Close()
-	all := map[string]status{}
+	all := map[string]combinedStatus{}
 	for rows.Next() {
 		var p proxy
 		var r report
@@ -145,7 +145,7 @@ func queryStatus(tx *store.Tx, condition string, args ...any) (map[string]status
 
 // addStatus adds the status of one node's routes to all. The routes of omittedApps
 // were not sent to the node.
-func addStatus(all map[string]status, p proxy, r report, t *table, omittedApps map[string]bool, now time.Time) {
+func addStatus(all map[string]combinedStatus, p proxy, r report, t *table, omittedApps map[string]bool, now time.Time) {
 	for _, route := range t.routes {
 		onNode := r.routeStatus(p, t, route, now)
 		if omittedApps[route.App] {
@@ -183,14 +183,14 @@ func (r report) effectiveStatus(route api.AppRoute, now time.Time) routeStatus {
 
 // routeStatus returns the status of a route, with a message that names the node.
 // The proxy keeps running when the agent stops, so the routes of an offline node
-// keep their state.
+// keep their last reported state.
 func (r report) routeStatus(p proxy, t *table, route api.AppRoute, now time.Time) routeStatus {
 	s := r.effectiveStatus(route, now)
 	switch {
 	case p.offline:
 		s.Message = "node " + p.node + " is offline, so the state may be out of date"
 	case s.State == api.RouteActive && (s.Message == "" || t.gateway == nil):
-		s.Message = "" // on an active route, only a gateway has a message: its unusable backends
+		s.Message = "" // only a gateway reports a message (its unusable backends) for an active route
 	case s.Message == "" && s.State == api.RoutePending:
 		s.Message = "waiting for node " + p.node
 	default:
@@ -201,7 +201,7 @@ func (r report) routeStatus(p proxy, t *table, route api.AppRoute, now time.Time
 
 // withNode returns s combined with one more node's status. c is the zero value if
 // the node reported no certificate.
-func (s status) withNode(p proxy, route api.AppRoute, r routeStatus, c api.CertificateStatus) status {
+func (s combinedStatus) withNode(p proxy, route api.AppRoute, r routeStatus, c api.CertificateStatus) combinedStatus {
 	if s.nodes++; s.nodes == 1 {
 		s.settings, s.route = p.settings, route
 		if p.reported != nil && p.reported.Enabled {
@@ -229,7 +229,9 @@ func isWorse(a, b api.CertificateStatus) bool {
 
 // summarize pairs each route with its status. unservedMessage is used for routes
 // that no node serves.
-func summarize(routes []api.AppRoute, all map[string]status, unservedMessage string, now time.Time) []api.RouteSummary {
+func summarize(
+	routes []api.AppRoute, all map[string]combinedStatus, unservedMessage string, now time.Time,
+) []api.RouteSummary {
 	items := make([]api.RouteSummary, len(routes))
 	for i, r := range routes {
 		s, ok := all[statusKey(r)]

@@ -161,9 +161,9 @@ func (r report) firstCertificateAlert(routes []api.AppRoute, now time.Time) (fir
 	return first, host
 }
 
-// eventsSince returns the notable changes since an earlier report. It omits those
-// that are routine: the states that a route passes through in a deploy, repeated
-// failures and certificates from the internal CA.
+// eventsSince returns the notable changes since an earlier report. It omits routine
+// changes: the states that a route passes through in a deploy, repeated failures
+// and certificates from the internal CA.
 func (r report) eventsSince(previous report, routes []api.AppRoute) (events []api.Event) {
 	seen := map[string]bool{}
 	failing := func(c api.CertificateStatus) bool { return c.State == api.CertFailed || c.Error != "" }

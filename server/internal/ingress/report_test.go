@@ -44,7 +44,7 @@ func TestListRoutesShowsTheWorstStatus(t *testing.T) {
 func TestNodeReportsAreSanitized(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.install("shop", "a", rootRoute)
-		f.b.PutIngress(t, enabled)
+		f.b.PutIngress(t, ingressOn)
 		f.install("blog", "b", api.Route{Host: "blog.example.com"})
 		list := func() api.RouteSummary { return f.list(api.ListRoutesRequest{App: "shop"})[0] }
 		before, hostile := list(), "\x1b[2Ja\x00\r\nb"+strings.Repeat("x", 5000)

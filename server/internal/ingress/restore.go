@@ -9,8 +9,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// ResetAfterRestore marks all reports as out of date and makes the nodes send new
-// ones. That includes nodes without ingress, which may have enabled it after the
+// ResetAfterRestore marks all reports as out of date and makes the nodes report
+// again. That includes nodes without ingress, which may have enabled it after the
 // backup.
 func ResetAfterRestore(tx *store.Tx) error {
 	tx.InvalidateCache()

@@ -58,8 +58,9 @@ func newTable(routes []api.AppRoute) *table {
 }
 
 // checkGrowth checks the size of t after an app's routes are deployed to nodes,
-// because a node has both the old and new routes during a deploy. It accepts a
-// deploy that adds nothing, so that an oversized table can shrink.
+// counting both the old and the new routes, because a node has both during a
+// deploy. It accepts a deploy that adds nothing, so that an oversized table can
+// shrink.
 func (t *table) checkGrowth(tx *store.Tx, routes []api.AppRoute, nodeIDs []string, nodeName string) error {
 	app := routes[0].App
 	next := newTable(slices.Concat(routes, t.routes))
@@ -191,8 +192,8 @@ func getTable(tx *store.Tx, nodeID string) (*table, error) {
 	return cmp.Or(tables[nodeID], newTable(nil)), err
 }
 
-// routesDigest returns a value that changes with the routes of a node's own apps,
-// without reading them.
+// routesDigest returns a value that changes whenever the routes of a node's own
+// apps do. It does not read the routes.
 func routesDigest(tx *store.Tx, nodeID string) (string, error) {
 	digests, err := tx.QueryStrings(`SELECT r.routes_digest`+fromRoutedDeployments+` AND n.id = $1`+byPrecedence, nodeID)
 	if err != nil {

@@ -3,7 +3,7 @@
 //
 // An agent uploads a snapshot in chunks. Committing it changes only two rows, so a
 // reader sees either the old or the new inventory in full. Deltas then update the
-// snapshot in place, and the replaced one is deleted in batches.
+// snapshot in place, and the replaced snapshot is deleted in batches.
 package inventory
 
 import (
@@ -53,7 +53,7 @@ func load(tx *store.Tx, nodeID string) (*inventory, error) {
 }
 
 // lock makes tx conflict with every concurrent transaction that changes the same
-// inventory or its scope, so that one of them runs again. Otherwise PostgreSQL would
+// inventory or its scope, so that one of them is retried. Otherwise PostgreSQL would
 // let both act on the same state by writing different rows.
 func lock(tx *store.Tx, nodeID string) error {
 	_, err := tx.Exec(`

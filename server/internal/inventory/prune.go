@@ -63,7 +63,8 @@ func Delete(tx *store.Tx, nodeID string) error {
 }
 
 // PurgeNode deletes one batch of a node's inventory, and reports whether there was
-// anything to delete. It starts on the visible snapshot only if there is no other.
+// anything to delete. It deletes from the visible snapshot only if there is no
+// hidden snapshot.
 func PurgeNode(tx *store.Tx, nodeID string) (deleted bool, err error) {
 	visible, hidden, err := loadSnapshots(tx, nodeID)
 	s := cmp.Or(hidden, visible)
@@ -100,7 +101,7 @@ func (s *snapshot) deleteBatch(tx *store.Tx) error {
 }
 
 // FreezeAfterRestore makes every agent send a new snapshot, because the restored
-// ones lack the changes since the backup.
+// snapshots lack the changes since the backup.
 func FreezeAfterRestore(tx *store.Tx) error {
 	_, err := tx.Exec(`
 		UPDATE inventory_snapshots SET state = CASE state WHEN 'live' THEN 'frozen' ELSE 'discarded' END

@@ -22,8 +22,8 @@ type report struct {
 	at         int64 // Unix milliseconds
 }
 
-// recordReport stores a report, and records an event for the collectors that have
-// started to fail and one for those that have recovered.
+// recordReport stores a report, and records one event for the collectors that have
+// started to fail and another for those that have recovered.
 func (inv *inventory) recordReport(tx *store.Tx, reported []api.CollectorStatus, syncError string) error {
 	collectors := collectorStatuses(inv.scope, reported)
 	var failed, recovered []string
@@ -69,7 +69,7 @@ func (inv *inventory) saveReport(tx *store.Tx) error {
 }
 
 // collectorStatuses returns the status of every collector, ordered by tier. It uses
-// the reported status only for those in the scope.
+// the reported status only for the collectors in the scope.
 func collectorStatuses(scope api.InventoryScope, reported []api.CollectorStatus) []api.CollectorStatus {
 	var statuses []api.CollectorStatus
 	for _, kind := range api.KubeKinds() {

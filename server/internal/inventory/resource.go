@@ -78,7 +78,7 @@ func sanitize(v reflect.Value) {
 }
 
 // sortKey orders resources by kind, namespace and name. A space sorts before every
-// character that they can contain.
+// character that those can contain.
 func sortKey(key api.KubeResourceKey) string {
 	return string(key.Kind) + " " + key.Namespace + " " + key.Name
 }
@@ -89,13 +89,14 @@ type keyRange struct {
 	start, end string
 }
 
-// rangeOf selects the resources of a kind and, unless it is empty, a namespace.
+// rangeOf selects the resources of a kind in a namespace, or in all namespaces if
+// namespace is empty.
 func rangeOf(kind api.KubeKind, namespace string) keyRange {
 	prefix := string(kind)
 	if namespace != "" {
 		prefix += " " + namespace
 	}
-	return keyRange{kind, prefix + " ", prefix + "!"} // "!" follows the space
+	return keyRange{kind, prefix + " ", prefix + "!"} // "!" follows the space in ASCII
 }
 
 // rangeOfKey selects one resource.

@@ -47,7 +47,8 @@ func ApplyScope(tx *store.Tx, nodeID string, old api.InventoryScope) error {
 			return err
 		}
 	}
-	// A collector that is resumed later must not show its status from before.
+	// A collector that is resumed later must not show the status that it had before it
+	// was paused.
 	inv.report.collectors = collectorStatuses(inv.scope, inv.report.collectors)
 	if err := inv.saveReport(tx); err != nil {
 		return err

@@ -9,7 +9,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// snapshotState is the stage of a snapshot. It only advances.
+// snapshotState is the stage of a snapshot. A snapshot never returns to an earlier
+// stage.
 type snapshotState string
 
 const (
@@ -30,7 +31,7 @@ const (
 type snapshot struct {
 	id, nodeID  string
 	state       snapshotState
-	seq         int64 // of the last chunk or, once committed, the last delta
+	seq         int64 // number of the last chunk or, once committed, the last delta
 	counts      map[api.KubeKind]int
 	sizeBytes   int64
 	committedAt int64

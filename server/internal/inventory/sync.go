@@ -12,12 +12,13 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// minSyncEventGap is how old a snapshot must be for its replacement to record an
+// minSyncEventGap is the minimum age of a snapshot at which replacing it records an
 // event, so that an agent in a crash loop does not flood the event log.
 const minSyncEventGap = 10 * time.Minute
 
 // Begin implements [api.BeginSnapshot]. It first deletes the cluster's unfinished or
-// replaced snapshot, so that no sequence of requests can store more than two.
+// replaced snapshot, so that no sequence of requests can store more than two
+// snapshots.
 func (s *Service) Begin(ctx context.Context, req api.BeginSnapshotRequest) (res api.BeginSnapshotResponse, err error) {
 	for res.ID == "" && err == nil {
 		err = s.update(ctx, func(tx *store.Tx, inv *inventory) error {
@@ -124,7 +125,7 @@ func (s *Service) PostDelta(ctx context.Context, req api.InventoryDelta) (res ap
 }
 
 // apply stores a chunk or delta: it deletes resources and then inserts others. It
-// does nothing if seq is that of the previous one.
+// does nothing if seq repeats the previous sequence number.
 func (s *snapshot) apply(
 	tx *store.Tx, seq int64, removed []api.KubeResourceKey, added []resource, scope api.InventoryScope,
 ) error {

@@ -307,8 +307,8 @@ func TestReadersSeeWholeSnapshotsAcrossServers(t *testing.T) {
 	}
 }
 
-// PostgreSQL lets concurrent transactions write different rows, so a resource could
-// be inserted unseen by the transaction that narrows the scope.
+// PostgreSQL lets concurrent transactions write different rows, so the transaction
+// that narrows the scope could miss a newly inserted resource.
 func TestScopeChangeExcludesConcurrentUpload(t *testing.T) {
 	a, b := servertest.Pair(t)
 	operator := newFixture(t, a)

@@ -79,9 +79,10 @@ func Total(c api.Cluster, kind api.KubeKind) string {
 	return strconv.Itoa(n)
 }
 
-// NotCollected explains why c has no resources of a kind in a namespace, either of
-// which may be empty to mean all. flag is the option of "beckon cluster update" that
-// removes the cause, if there is one. Both are empty if such resources are collected.
+// NotCollected explains why c has no resources of a kind in a namespace. An empty
+// kind or namespace means all of them. flag is the option of "beckon cluster update"
+// that removes the cause, if there is one. Both results are empty if such resources
+// are collected.
 func NotCollected(c api.Cluster, kind api.KubeKind, namespace string) (reason, flag string) {
 	info, ok := kind.Info()
 	switch {

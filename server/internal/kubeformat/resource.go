@@ -12,8 +12,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// statusColumn is the title of the column that shows [api.KubeResource.Status]. If a
-// table has it, it comes first.
+// statusColumn is the title of the column that shows [api.KubeResource.Status]. It
+// is the first column of any table that has it.
 const statusColumn = "Status"
 
 // A Cell is the value of a resource in one column. Value is empty if it is unknown.

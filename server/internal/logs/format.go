@@ -16,7 +16,7 @@ type format struct {
 	write       func(w io.Writer, l api.AppLogLine, show prefix) error
 }
 
-// prefix selects what identifies the source of a line in plain text.
+// prefix selects the names that precede each line in plain text.
 type prefix struct{ node, instance bool }
 
 func (p prefix) format(l api.AppLogLine) (text string) {

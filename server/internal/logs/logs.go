@@ -29,7 +29,7 @@ type Service struct {
 	clock    func() time.Time
 	log      *slog.Logger
 	stopping <-chan struct{} // closed on shutdown
-	relay    *relay          // nil if there cannot be other servers
+	relay    *relay          // nil on SQLite, which allows only one server
 
 	mu             sync.Mutex
 	leases         map[string]*lease // by id
@@ -124,7 +124,7 @@ func (s *Service) Post(ctx context.Context, req api.PostLogRequest) (res api.Pos
 }
 
 // receive passes the lines that an agent posted to the lease's subscribers and
-// reports whether it completed the lease.
+// reports whether the lease is now complete.
 func (s *Service) receive(ctx context.Context, node string, req api.PostLogRequest) (done bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -144,8 +144,8 @@ func (s *Service) receive(ctx context.Context, node string, req api.PostLogReque
 
 func leaseEndedError(id string) error { return api.Errorf(api.NotFound, "log lease %q has ended", id) }
 
-// apply passes a new batch to the lease's subscribers and reports whether it
-// completed the lease. The caller must hold s.mu.
+// apply passes a new batch to the lease's subscribers and reports whether the lease
+// is now complete. The caller must hold s.mu.
 func (s *Service) apply(l *lease, req api.PostLogRequest) (done bool) {
 	l.recordPosition(req)
 	done = req.End && !l.Follow
@@ -192,7 +192,7 @@ func newLeaseID() string { return "log_" + strings.ToLower(rand.Text()) }
 // leasesChanged makes a node's agent list its leases again.
 func (s *Service) leasesChanged(node string) {
 	if s.relay != nil {
-		s.relay.wake() // it nudges the node once the change is stored
+		s.relay.wake() // the relay nudges the node once the change is stored
 		return
 	}
 	s.hub.Nudge(node)

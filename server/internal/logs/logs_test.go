@@ -37,7 +37,7 @@ func TestHistoryMergesWithLiveLines(t *testing.T) {
 
 // If live lines overflow their buffer while history is being read, they are
 // fetched again with a second history lease.
-func TestOverflowDuringHistoryRefetches(t *testing.T) {
+func TestLiveLinesAreRefetchedAfterOverflow(t *testing.T) {
 	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		fx := newFixture(t, f)
 		web := fx.node("web-1")

@@ -22,10 +22,10 @@ const (
 	nodeTimeout = 20 * time.Second
 	// checkInterval is how often a reader checks for new or unresponsive nodes.
 	checkInterval = 2 * time.Second
-	// followCheckInterval is how often it checks a node that has sent its
-	// history. It is longer because there may be thousands.
+	// followCheckInterval is how often a reader checks a node that has sent its
+	// history. It is longer because there may be thousands of such nodes.
 	followCheckInterval = 15 * time.Second
-	// maxReaders limits concurrent readers, and with them total buffer memory.
+	// maxReaders limits concurrent readers, which bounds total buffer memory.
 	maxReaders = 200
 )
 

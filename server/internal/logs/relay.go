@@ -28,7 +28,7 @@ const (
 // A lease is owned by the server that has its readers, and stored in the database
 // so that any server can list it. Whichever server receives a batch of lines adds
 // it to the lease's queue in table log_batches, and the owner removes it. Only
-// nudges cross the bus.
+// nudges are sent over the bus.
 //
 // Batches are encrypted to a key that exists only in the owner's memory, so they
 // cannot be recovered from the database, its logs or its backups.
@@ -54,7 +54,7 @@ func newRelay(s *Service) *relay {
 }
 
 // Run exchanges leases and lines with the other servers until ctx is done or the
-// hub closes. It returns at once if there cannot be other servers.
+// hub closes. It returns immediately on SQLite, which allows only one server.
 func (s *Service) Run(ctx context.Context) {
 	if s.relay == nil {
 		return
@@ -100,7 +100,7 @@ func (r *relay) sync(ctx context.Context) error {
 	if err := r.storeLeases(ctx); err != nil {
 		return err
 	}
-	ids, err := r.deliverable(ctx)
+	ids, err := r.deliverableLeases(ctx)
 	if err != nil {
 		return err
 	}
@@ -112,9 +112,9 @@ func (r *relay) sync(ctx context.Context) error {
 	return nil
 }
 
-// deliverable returns the IDs of the leases that have queued batches. It omits
+// deliverableLeases returns the IDs of the leases that have queued batches. It omits
 // history leases whose reader has a full buffer, which makes their agents wait.
-func (r *relay) deliverable(ctx context.Context) (ids []string, err error) {
+func (r *relay) deliverableLeases(ctx context.Context) (ids []string, err error) {
 	if !r.hasLeases() {
 		return nil, nil
 	}
@@ -144,7 +144,7 @@ type batch struct {
 func (b batch) info() seal.Info { return fmt.Appendf(nil, "beckon-log:v1 %s %d", b.leaseID, b.seq) }
 
 // deliver passes the queued batches of leases to their readers and deletes them. If
-// that fails, the leases' sequence numbers prevent a second delivery.
+// the deletion fails, the leases' sequence numbers prevent a second delivery.
 func (r *relay) deliver(ctx context.Context, ids []string) error {
 	var batches []batch
 	err := r.store.View(ctx, func(tx *store.Tx) error {

@@ -14,8 +14,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// maxQueuedBatches is the length of a lease's queue. Together, the batches fit
-// into a reader's buffer.
+// maxQueuedBatches is the length of a lease's queue. A full queue fits into a
+// reader's buffer.
 const maxQueuedBatches = 2
 
 // leaseCursors holds the cursor of the stored leases by node ID.
@@ -79,7 +79,7 @@ func (r *relay) enqueue(tx *store.Tx, node string, req api.PostLogRequest) (full
 	case err != nil:
 		return false, fmt.Errorf("read log lease: %w", err)
 	}
-	tx.AfterCommit(func() { r.hub.Nudge(owner) }) // in any case, since the last nudge may have been lost
+	tx.AfterCommit(func() { r.hub.Nudge(owner) }) // always, because the last nudge may have been lost
 	if req.Seq <= l.Seq {
 		return false, nil
 	}

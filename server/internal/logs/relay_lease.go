@@ -112,8 +112,8 @@ func (r *relay) notifyNode(tx *store.Tx, node string) {
 	tx.AfterCommit(func() { r.hub.Nudge(node) })
 }
 
-// renew keeps this server's leases from expiring. If they have expired, as they can
-// during a database outage, it replaces them.
+// renew keeps this server's leases from expiring. If they have already expired,
+// which can happen during a database outage, it replaces them.
 func (r *relay) renew(ctx context.Context) error {
 	now := r.clock()
 	if now.Sub(r.renewedAt).Abs() < ownerTTL/3 || !r.hasLeases() {

@@ -66,21 +66,21 @@ func awaitLeases(t *testing.T, a *servertest.Agent, n int) []api.LogLease {
 	}
 }
 
-// checkTail reads batches of 80 KB on reading, while the agent sends each to one server
-// and repeats it on the other.
-func checkTail(t *testing.T, reading, other *servertest.Fleet, batches int) {
+// checkTail reads a log from readerServer while the agent posts it in batches of 80 KB.
+// Each batch goes to one server and is then repeated on the other.
+func checkTail(t *testing.T, readerServer, other *servertest.Fleet, batches int) {
 	const perBatch = 40
 	text := func(i int) string { return fmt.Sprint(i, strings.Repeat("x", 1990)) }
 	node := other.Join(t, "web-1")
 	(&fixture{Fleet: other, t: t}).deployTo("shop", node)
-	runRelay(t, reading)
+	runRelay(t, readerServer)
 	runRelay(t, other)
-	reader := readFrom(t, reading, api.AppLogsRequest{App: "shop", Tail: "all"})
+	reader := readFrom(t, readerServer, api.AppLogsRequest{App: "shop", Tail: "all"})
 	lease := awaitLeases(t, node, 1)[0]
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() {
-		servers := []*servertest.Fleet{reading, other}
+		servers := []*servertest.Fleet{readerServer, other}
 		for i := range batches {
 			p := api.PostLogRequest{ID: lease.ID, Seq: int64(i + 1), InstanceID: "c1", End: i == batches-1}
 			for j := range perBatch {
@@ -130,8 +130,8 @@ func TestTailWhileBusIsDown(t *testing.T) {
 	}
 }
 
-// withStoppedOwner follows a log that has delivered line 1, on a server whose relay has
-// then stopped. The node is connected to another server.
+// withStoppedOwner follows a log on one server, delivers line 1 and stops that server's
+// relay. It then connects the node to another server and calls fn.
 func withStoppedOwner(t *testing.T, fn func(*testing.T, *fixture, *fakeNode, api.LogLease, *logStream)) {
 	t.Parallel()
 	url := storetest.MigratedPostgres(t)

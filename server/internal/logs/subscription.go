@@ -132,8 +132,8 @@ func (sub *subscription) drain() []api.AppLogLine {
 	return lines
 }
 
-// finishHistory switches a subscription to live lines. If those overflowed in
-// the meantime, it first requests them as history.
+// finishHistory switches a subscription to live lines. If the buffer of held live
+// lines has overflowed, it first requests those lines as history.
 func (s *Service) finishHistory(sub *subscription) {
 	history := sub.history
 	s.endLease(history)

@@ -98,9 +98,10 @@ func (e *elector) campaign(eligible bool) (err error) {
 	return err
 }
 
-// register updates this server's row. It reports whether no online, connected server has
-// a newer schema. Such a server must lead, because only it has all the jobs that the
-// schema needs, and only it can back up all tables.
+// register updates this server's row. It reports whether this server's schema is the
+// newest among the online, connected servers. A server with a newer schema must be the
+// leader, because only it has all the jobs that the schema needs, and only it can back
+// up all tables.
 func (e *elector) register(state api.ServerState) (newest bool, err error) {
 	st := e.cfg.Store
 	if e.session == nil {

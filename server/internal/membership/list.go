@@ -87,8 +87,8 @@ func (s *Service) servers(ctx context.Context) (servers []api.Server, err error)
 	return servers, err
 }
 
-// withWarnings compares each running server with the leader or, between leaders, with
-// the oldest running server.
+// withWarnings compares each running server with the leader or, if there is no
+// leader, with the oldest running server.
 func withWarnings(rows []server) (servers []api.Server) {
 	reference := slices.IndexFunc(rows, func(r server) bool { return r.Leader })
 	if reference < 0 {
@@ -146,8 +146,8 @@ func (s *Service) OthersOnline(ctx context.Context) (bool, error) {
 	}), err
 }
 
-// LogWarnings is a periodic job that logs each new way in which this server differs
-// from the leader. Calls must not overlap.
+// LogWarnings is a periodic job that logs each new difference between this server
+// and the leader. Calls must not overlap.
 func (s *Service) LogWarnings(ctx context.Context) error {
 	if !s.shared() {
 		return nil

@@ -1,8 +1,8 @@
 // Package membership tracks the servers that share a database, and elects the leader
 // that runs the fleet's background jobs.
 //
-// On PostgreSQL, each server updates its row in the servers table once a second, over
-// the session with which it competes for the leader lock. On SQLite, the only server is
+// On PostgreSQL, each server updates its row in the servers table once a second, using
+// the same database session as for the leader lock. On SQLite, the only server is
 // always the leader, and nothing is stored.
 package membership
 
@@ -61,11 +61,11 @@ func New(cfg Config) *Service {
 func (s *Service) shared() bool { return s.cfg.Store.Bus().Shared() }
 
 // Run keeps this server registered until ctx is done. Each time the server becomes the
-// leader, Run calls lead with a context that is canceled when it no longer is. Calls do
-// not overlap, and Run waits for the last one.
+// leader, Run calls lead with a context that is canceled when it loses the leadership.
+// Calls do not overlap, and Run waits for the last one.
 //
-// Run closes started after its first attempt to register. It outlasts database
-// outages, and fails only with [store.ErrDatabaseChanged].
+// Run closes started after its first attempt to register. It keeps running during
+// database outages, and fails only with [store.ErrDatabaseChanged].
 func (s *Service) Run(ctx context.Context, started chan<- struct{}, lead func(context.Context)) error {
 	if !s.shared() {
 		t := s.startTerm(lead)
@@ -156,7 +156,7 @@ func (s *Service) recordContact(err error) {
 		}
 		s.connectedAt, s.outageEnd = time.Now(), now
 	case err != nil && (connected || s.outageStart.IsZero()):
-		s.cfg.Log.Warn("lost the database session; not ready until it returns", "err", err)
+		s.cfg.Log.Warn("lost the database session; not ready until reconnected", "err", err)
 		if s.lastContact.IsZero() {
 			s.lastContact = now
 		}

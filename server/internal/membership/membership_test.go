@@ -20,8 +20,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
 
-// cluster is a database on which no two servers may lead at once.
-type cluster struct {
+// serverGroup is a set of servers that share a database. The test fails if two of them
+// are the leader at once.
+type serverGroup struct {
 	t       *testing.T
 	url     string
 	leaders atomic.Int32
@@ -34,16 +35,16 @@ type server struct {
 	stop  func()
 }
 
-func newCluster(t *testing.T) *cluster {
+func newServerGroup(t *testing.T) *serverGroup {
 	t.Parallel()
-	return &cluster{t: t, url: storetest.MigratedPostgres(t)}
+	return &serverGroup{t: t, url: storetest.MigratedPostgres(t)}
 }
 
-func (c *cluster) start(name string) *server {
+func (c *serverGroup) start(name string) *server {
 	return c.startWith(membership.Config{Name: name}, c.url, time.Now)
 }
 
-func (c *cluster) startWith(cfg membership.Config, url string, clock func() time.Time) *server {
+func (c *serverGroup) startWith(cfg membership.Config, url string, clock func() time.Time) *server {
 	t := c.t
 	cfg.Store, cfg.Log = storetest.Open(t, url, clock), slog.New(slog.NewTextHandler(t.Output(), nil))
 	s := &server{Service: membership.New(cfg), t: t, store: cfg.Store}
@@ -115,7 +116,7 @@ func (s *server) exec(statement string) {
 }
 
 func TestDrainingLeaderHandsOver(t *testing.T) {
-	c := newCluster(t)
+	c := newServerGroup(t)
 	a := c.start("a")
 	a.awaitQuery(`SELECT 1 FROM servers WHERE latest_leader`)
 	b := c.start("b")
@@ -131,7 +132,7 @@ func TestDrainingLeaderHandsOver(t *testing.T) {
 }
 
 func TestRestartReplacesServerWithoutEvents(t *testing.T) {
-	c := newCluster(t)
+	c := newServerGroup(t)
 	first := c.start("a")
 	first.awaitQuery(`SELECT 1 FROM servers WHERE latest_leader`)
 	first.stop()
@@ -141,7 +142,7 @@ func TestRestartReplacesServerWithoutEvents(t *testing.T) {
 }
 
 func TestRestartAfterCrashIsListedOnce(t *testing.T) {
-	c := newCluster(t)
+	c := newServerGroup(t)
 	crashed := c.start("a")
 	crashed.stop()
 	crashed.exec(`UPDATE servers SET state = 'online', session_pid = 0`)
@@ -156,7 +157,7 @@ func TestRestartAfterCrashIsListedOnce(t *testing.T) {
 }
 
 func TestWarnsAboutDifferences(t *testing.T) {
-	c := newCluster(t)
+	c := newServerGroup(t)
 	a := c.startWith(membership.Config{
 		Name: "a", Version: "1.0.0", Settings: map[string]string{"agent-url": "x", "same": "1"},
 	}, c.url, time.Now)
@@ -171,7 +172,7 @@ func TestWarnsAboutDifferences(t *testing.T) {
 }
 
 func TestCrashedServerWithNewerSchemaDoesNotBlockElection(t *testing.T) {
-	c := newCluster(t)
+	c := newServerGroup(t)
 	crashed := c.start("crashed")
 	crashed.stop()
 	crashed.awaitQuery(`SELECT 1 WHERE NOT EXISTS (` + store.LeaderPIDSQL + `)`)
@@ -183,7 +184,7 @@ func TestCrashedServerWithNewerSchemaDoesNotBlockElection(t *testing.T) {
 
 func TestLeaderYieldsToNewerSchema(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	c := newCluster(t)
+	c := newServerGroup(t)
 	a := c.start("a")
 	b := c.start("b")
 	b.exec(`UPDATE servers SET schema_version = schema_version + 1 WHERE name = 'b'`)
@@ -192,10 +193,11 @@ func TestLeaderYieldsToNewerSchema(t *testing.T) {
 	a.await("a=online* b=stopped")
 }
 
-// To the database, a frozen server looks the same.
+// This also covers a frozen leader, which the database cannot distinguish from a
+// partitioned one.
 func TestPartitionedLeaderIsReplaced(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	c := newCluster(t)
+	c := newServerGroup(t)
 	proxy := storetest.NewProxy(t, c.url)
 	a := c.startWith(membership.Config{Name: "a"}, proxy.URL, time.Now)
 	a.awaitQuery(`SELECT 1 FROM servers WHERE latest_leader`)

@@ -46,8 +46,8 @@ func (s *Service) sweep(ctx context.Context) error {
 		return err
 	}
 	self := servers[i]
-	// This comes first, because a frozen server may hold locks that block writes. After
-	// an outage, the others get time to reconnect.
+	// Mark servers as offline first, because a frozen server may hold locks that block
+	// writes. After a database outage, give the other servers time to reconnect.
 	for _, r := range servers {
 		if r.timedOut && s.connectedFor() >= offlineAfter {
 			err = errors.Join(err, s.markOffline(ctx, r, r.replacedIn(servers)))
@@ -68,7 +68,7 @@ func (s *Service) sweep(ctx context.Context) error {
 }
 
 // markOffline ends the database sessions of a server that has timed out, and records
-// the event. If the server is alive after all, it reconnects.
+// the event. If the server is still running, it reconnects.
 func (s *Service) markOffline(ctx context.Context, r server, restarted bool) error {
 	err := s.cfg.Store.QueryRow(ctx, `
 		SELECT COUNT(pg_terminate_backend(pid)) FROM pg_stat_activity

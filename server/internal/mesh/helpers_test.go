@@ -17,8 +17,8 @@ import (
 )
 
 var (
-	enabled = api.MeshSettings{Enabled: true}
-	gateway = api.MeshSettings{Enabled: true, Gateway: true}
+	memberSettings  = api.MeshSettings{Enabled: true}
+	gatewaySettings = api.MeshSettings{Enabled: true, Gateway: true}
 )
 
 // fixture is a server with the gateway "vps" and the mesh node "home". Both are
@@ -37,7 +37,7 @@ func eachDB(t *testing.T, test func(*testing.T, *fixture)) {
 
 func newFixture(t *testing.T, fleet *servertest.Fleet) *fixture {
 	f := &fixture{Fleet: fleet, t: t, ctx: servertest.Admin(t)}
-	f.vps, f.home = f.add("vps", gateway), f.add("home", enabled)
+	f.vps, f.home = f.add("vps", gatewaySettings), f.add("home", memberSettings)
 	f.vps.ReportMesh(t, nil)
 	return f
 }

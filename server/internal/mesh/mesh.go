@@ -2,7 +2,7 @@
 // which nodes are peers, the peers documents and the status of tunnels. See
 // PROTOCOL.md, "Mesh".
 //
-// Peers follow from the nodes' settings and labels. For each change to a node,
+// Peers are derived from the nodes' settings and labels. For each change to a node,
 // newPlan computes which nodes must be notified and how the table gateway_nodes,
 // which package ingress reads, must change.
 package mesh
@@ -128,7 +128,7 @@ func withSettings(tx *store.Tx, m meshNode, settings api.MeshSettings) (meshNode
 		}
 	}
 	if !previous.Enabled {
-		m.report = nil // or the old report would confirm a later change back to disabled
+		m.report = nil // otherwise the old report would confirm a later change back to disabled
 		m.address, err = allocateAddress(tx, net)
 	}
 	return m, err
@@ -238,8 +238,8 @@ func (s *Service) apply(tx *store.Tx, p plan) error {
 	for _, row := range p.added {
 		_, err := tx.Exec(`INSERT INTO gateway_nodes (gateway_id, node_id) VALUES ($1, $2)`, row.gatewayID, row.nodeID)
 		if err == nil {
-			// A concurrent change to the node's routes also writes this row. On
-			// PostgreSQL, it would otherwise not notify the new gateway.
+			// A concurrent change to the node's routes also writes this row. Without that
+			// conflict, on PostgreSQL, the change would not notify the new gateway.
 			_, err = tx.Exec(`UPDATE nodes SET mesh = TRUE WHERE id = $1`, row.nodeID)
 		}
 		if err != nil {

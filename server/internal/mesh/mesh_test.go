@@ -25,11 +25,11 @@ func TestNodeJoinsAndLeavesTheMesh(t *testing.T) {
 		f.wantNotified("", "", func() { f.wantEqual("never enabled", a.PutMesh(t, api.MeshSettings{}).Applied, true) })
 		f.wantEqual("cursor", a.Heartbeat(t, api.HeartbeatRequest{}).Cursors.Peers, (*int64)(nil))
 
-		f.wantNotified("office", "office vps", func() { a.PutMesh(t, enabled) })
-		want := api.NodeMesh{Node: "office", Presence: api.Online, Settings: enabled, Address: "198.19.0.3"}
+		f.wantNotified("office", "office vps", func() { a.PutMesh(t, memberSettings) })
+		want := api.NodeMesh{Node: "office", Presence: api.Online, Settings: memberSettings, Address: "198.19.0.3"}
 		f.wantEqual("unreported", f.get(a), want)
 		f.wantEqual("document", a.FetchPeers(t), api.PeersDocument{
-			Cursor: *a.Heartbeat(t, api.HeartbeatRequest{}).Cursors.Peers, Settings: enabled, Address: "198.19.0.3/20",
+			Cursor: *a.Heartbeat(t, api.HeartbeatRequest{}).Cursors.Peers, Settings: memberSettings, Address: "198.19.0.3/20",
 			Peers: []api.MeshPeer{{
 				NodeID: f.vps.ID, PublicKey: servertest.MeshKey(f.vps.ID), Address: "198.19.0.1",
 				Endpoint: "192.0.2.7:51820", Gateway: true, ServesNode: true,
@@ -44,7 +44,7 @@ func TestNodeJoinsAndLeavesTheMesh(t *testing.T) {
 		want.PublicKey, want.Applied, want.Driver, want.MTU = servertest.MeshKey(a.ID), true, "kernel", 1280
 		want.Health = &api.MeshHealth{Peers: 1, Connected: 1, Ready: true, Reason: api.MeshConfigured}
 		f.wantEqual("reported", f.get(a), want)
-		f.wantNotified("", "", func() { a.PutMesh(t, enabled); a.ReportMesh(t, nil); f.vps.ReportMesh(t, nil) })
+		f.wantNotified("", "", func() { a.PutMesh(t, memberSettings); a.ReportMesh(t, nil); f.vps.ReportMesh(t, nil) })
 
 		f.wantNotified("office vps", "office vps", func() { a.PutMesh(t, api.MeshSettings{}) })
 		f.wantPeers(a, "")
@@ -76,17 +76,17 @@ func TestNodeJoinsAndLeavesTheMesh(t *testing.T) {
 func TestNodeRequirements(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		a := f.join("office")
-		f.wantError(f.tryPut(a, gateway), api.Conflict, "`beckon node set office --ingress`")
+		f.wantError(f.tryPut(a, gatewaySettings), api.Conflict, "`beckon node set office --ingress`")
 		f.wantError(f.tryPut(a, api.MeshSettings{Enabled: true, Endpoint: "198.19.0.9"}), api.Conflict, "inside")
 		a.Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{Capabilities: []string{api.CapabilityIngress}}})
-		f.wantError(f.tryPut(a, enabled), api.CapabilityMissing, "upgrade")
+		f.wantError(f.tryPut(a, memberSettings), api.CapabilityMissing, "upgrade")
 		f.Exec(t, `UPDATE nodes SET tier = 2`)
-		f.wantError(f.tryPut(a, enabled), api.TierTooLow, "tier 3")
+		f.wantError(f.tryPut(a, memberSettings), api.TierTooLow, "tier 3")
 		f.home.PutMesh(t, api.MeshSettings{})
 		f.revoke(a)
-		f.wantError(f.tryPut(a, enabled), api.NodeInactive, "revoked")
+		f.wantError(f.tryPut(a, memberSettings), api.NodeInactive, "revoked")
 		unapproved := f.JoinUnapproved(t, api.CreateJoinTokenRequest{Name: "new"}, api.JoinRequest{})
-		f.wantError(f.tryPut(unapproved, enabled), api.NodeInactive, "awaiting_approval")
+		f.wantError(f.tryPut(unapproved, memberSettings), api.NodeInactive, "awaiting_approval")
 	})
 }
 
@@ -112,7 +112,7 @@ func TestMeshReadyCondition(t *testing.T) {
 func TestPeersFollowLabels(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		berlin := api.MeshSettings{Enabled: true, Gateway: true, GatewayLabels: api.Labels{"site": "berlin"}}
-		edge, office := f.add("edge", berlin), f.add("office", enabled)
+		edge, office := f.add("edge", berlin), f.add("office", memberSettings)
 		f.wantServed("vps>edge, vps>home, vps>office")
 		f.wantPeers(f.home, "vps")
 		f.wantPeers(edge, "vps")
@@ -146,14 +146,14 @@ func TestPeersFollowLabels(t *testing.T) {
 		f.wantNotified("edge office vps", "edge vps", func() { f.label(office, api.Labels{"site": "paris"}) })
 		f.wantServed("")
 		f.wantPeers(office, "")
-		f.wantNotified("edge vps", "edge vps", func() { f.vps.PutMesh(t, enabled) })
+		f.wantNotified("edge vps", "edge vps", func() { f.vps.PutMesh(t, memberSettings) })
 		f.wantPeers(edge, "")
 	})
 }
 
 func TestRemovedNodeIsWithdrawnFromItsPeers(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		second, office := f.add("second", gateway), f.add("office", enabled)
+		second, office := f.add("second", gatewaySettings), f.add("office", memberSettings)
 		f.wantNotified("second vps", "second vps", func() { f.revoke(office) })
 		f.wantPeers(f.vps, "home second")
 		f.wantEqual("gateway has confirmed", f.get(f.vps).Applied, false)
@@ -183,7 +183,7 @@ func TestGatewayRoutesMustFit(t *testing.T) {
 		def := servertest.RoutedApp("home", routes...)
 		f.must(f.Apps.Deploy(f.ctx, api.DeployAppRequest{App: name, AppDefinition: def}))
 	}
-	f.wantError(f.tryPut(f.vps, gateway), api.TooLarge, "3000 routes")
+	f.wantError(f.tryPut(f.vps, gatewaySettings), api.TooLarge, "3000 routes")
 	f.wantError(errorOf(f.Enroll.UpdateNode(f.ctx, api.UpdateNodeRequest{Node: "home", SetLabels: site})),
 		api.TooLarge, "3000 routes")
 	f.wantServed("")
@@ -200,14 +200,14 @@ func TestAddresses(t *testing.T) {
 		var addresses []string
 		for range 5 {
 			f.home.PutMesh(t, api.MeshSettings{})
-			addresses = append(addresses, strings.TrimPrefix(f.home.PutMesh(t, enabled).Address, "198.19.0"))
+			addresses = append(addresses, strings.TrimPrefix(f.home.PutMesh(t, memberSettings).Address, "198.19.0"))
 		}
 		f.wantEqual("addresses", addresses, []string{".3", ".4", ".5", ".6", ".1"})
 		for i := range 4 {
-			f.add(fmt.Sprint("n", i), enabled)
+			f.add(fmt.Sprint("n", i), memberSettings)
 		}
 		extra := f.join("extra")
-		f.wantError(f.tryPut(extra, enabled), api.Conflict, "all 6 addresses")
+		f.wantError(f.tryPut(extra, memberSettings), api.Conflict, "all 6 addresses")
 
 		f.must(nil, f.setRange("10.0.0.0/24"))
 		extra.PutMesh(t, api.MeshSettings{Enabled: true, Endpoint: "10.1.0.1"})
@@ -268,9 +268,9 @@ func TestRestorePausesMeshChanges(t *testing.T) {
 				t.Errorf("document of %s = %+v, want it paused with a cursor after %d", a.Name, d, before)
 			}
 		}
-		joined := func(r *api.MeshReport) { r.Settings = enabled } // after the backup
-		f.wantNotified("office", "", func() { office.ReportMesh(t, joined) })
-		f.wantNotified("", "", func() { office.ReportMesh(t, joined) })
+		joinedMesh := func(r *api.MeshReport) { r.Settings = memberSettings } // after the backup
+		f.wantNotified("office", "", func() { office.ReportMesh(t, joinedMesh) })
+		f.wantNotified("", "", func() { office.ReportMesh(t, joinedMesh) })
 		f.wantNotified("home office vps", "", func() { f.revoke(unrelated) })
 		office.ReportIngress(t, api.IngressReport{Settings: api.IngressSettings{Enabled: true}})
 		first, err := f.Controller.ListDifferences(f.ctx,
@@ -279,12 +279,12 @@ func TestRestorePausesMeshChanges(t *testing.T) {
 		diff, err := f.Controller.ListDifferences(f.ctx,
 			api.ListDifferencesRequest{PageRequest: api.PageRequest{After: first.Next}})
 		f.must(diff, err)
-		f.wantEqual("differences after that of ingress", diff.Items, []api.Difference{{
+		f.wantEqual("differences after the ingress difference", diff.Items, []api.Difference{{
 			NodeID: office.ID, Node: "office", Mesh: true,
 			NodeApp: api.NodeApp{Action: api.PlacementUpdate, Reason: "the mesh is enabled, but will be disabled"},
 		}})
 
-		// The server does not know that office is a peer of the gateway.
+		// The server has no record that office is a peer of the gateway.
 		f.wantNotified("home vps", "", func() { f.revoke(office) })
 		f.wantEqual("revoked nodes", f.vps.FetchPeers(t).RevokedNodes, []string{office.ID, unrelated.ID})
 		f.wantNotified("home outside vps", "home outside vps", func() {
@@ -300,8 +300,8 @@ func TestRestorePausesMeshChanges(t *testing.T) {
 func TestConcurrentChangesSeeEachOther(t *testing.T) {
 	first, second := servertest.Pair(t)
 	f := newFixture(t, first)
-	f.vps.PutMesh(t, enabled)
-	office, site := f.add("office", enabled), api.Labels{"site": "x"}
+	f.vps.PutMesh(t, memberSettings)
+	office, site := f.add("office", memberSettings), api.Labels{"site": "x"}
 	// overlap commits a change on the other server after fn's snapshot is taken.
 	overlap := func(settings api.MeshSettings, fn func(*store.Tx) error) {
 		commit := sync.OnceFunc(func() { f.vps.WithServer(second).PutMesh(t, settings) })
@@ -326,7 +326,7 @@ func TestConcurrentChangesSeeEachOther(t *testing.T) {
 	f.vps.PutMesh(t, api.MeshSettings{})
 	f.vps.ReportMesh(t, nil)
 	var gateways int
-	overlap(gateway, func(tx *store.Tx) error {
+	overlap(gatewaySettings, func(tx *store.Tx) error {
 		if _, err := tx.Exec(`UPDATE nodes SET mesh_routes_digest = 'x' WHERE id = $1`, f.home.ID); err != nil {
 			return err
 		}

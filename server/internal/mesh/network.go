@@ -15,8 +15,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// setting names the row of the settings table that holds the [network].
-const setting = "mesh"
+// networkSetting names the row of the settings table that holds the [network].
+const networkSetting = "mesh"
 
 // network is the address range of the mesh.
 type network struct {
@@ -26,7 +26,7 @@ type network struct {
 
 func getNetwork(tx *store.Tx) (network, error) {
 	n := network{Prefix: netip.MustParsePrefix(api.DefaultMeshCIDR)}
-	err := tx.QueryRow(`SELECT value FROM settings WHERE name = $1`, setting).Scan(store.JSON(&n))
+	err := tx.QueryRow(`SELECT value FROM settings WHERE name = $1`, networkSetting).Scan(store.JSON(&n))
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {
 		return n, fmt.Errorf("read mesh range: %w", err)
 	}
@@ -36,7 +36,7 @@ func getNetwork(tx *store.Tx) (network, error) {
 func (n network) save(tx *store.Tx) error {
 	_, err := tx.Exec(`
 		INSERT INTO settings (name, value) VALUES ($1, $2)
-		ON CONFLICT (name) DO UPDATE SET value = excluded.value`, setting, store.JSON(n))
+		ON CONFLICT (name) DO UPDATE SET value = excluded.value`, networkSetting, store.JSON(n))
 	if err != nil {
 		return fmt.Errorf("store mesh range: %w", err)
 	}
@@ -44,8 +44,8 @@ func (n network) save(tx *store.Tx) error {
 }
 
 // lock makes tx conflict with any concurrent change to the mesh, by writing a row
-// that all of them write. Otherwise, on PostgreSQL, two nodes that change at the
-// same time might not be notified of each other.
+// that every such change writes. Otherwise, on PostgreSQL, two nodes that change at
+// the same time might not be notified of each other.
 func lock(tx *store.Tx) error {
 	n, err := getNetwork(tx)
 	if err != nil {

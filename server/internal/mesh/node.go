@@ -18,7 +18,7 @@ type meshNode struct {
 	id, name string
 	labels   api.Labels
 	seen     presence.Stored
-	cursor   int64 // of the peers document
+	cursor   int64 // version of the peers document
 
 	settings api.MeshSettings
 	address  string // empty unless the mesh is enabled
@@ -67,8 +67,8 @@ func equalSettings(a, b api.MeshSettings) bool {
 	return sameLabels && reflect.DeepEqual(a, b)
 }
 
-// meshNodeColumns describes a node without a node_mesh row as one that has confirmed
-// that the mesh is disabled.
+// meshNodeColumns selects the fields of a [meshNode]. A node without a node_mesh row
+// is treated as having confirmed that the mesh is disabled.
 const meshNodeColumns = `n.id, n.name, n.labels, n.online, n.seen_at, n.peers_cursor,
 	COALESCE(m.settings, ''), COALESCE(m.address, ''), COALESCE(m.public_key, ''),
 	COALESCE(m.detected_host, ''), COALESCE(m.limit_resets_at, 0), COALESCE(m.report, '{}')`
@@ -109,7 +109,8 @@ func queryMeshNodes(tx *store.Tx, condition string) ([]meshNode, error) {
 }
 
 // possiblePeers returns the SQL condition for the nodes that could be peers of a
-// node. Only the work for a gateway grows with the size of the mesh.
+// node. Only a gateway can have any mesh node as a peer; the peers of other nodes
+// are gateways.
 func possiblePeers(ofGateway bool) string {
 	if ofGateway {
 		return `n.mesh`
@@ -117,7 +118,8 @@ func possiblePeers(ofGateway bool) string {
 	return `m.gateway`
 }
 
-// save stores m. The status of its peers is discarded along with its address or report.
+// save stores m. If m has no address or no report, the status of its peers is
+// discarded.
 func (m meshNode) save(tx *store.Tx) error {
 	_, err := tx.Exec(`
 		INSERT INTO node_mesh (node_id, settings, gateway, address, public_key, detected_host,

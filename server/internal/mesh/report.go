@@ -124,8 +124,9 @@ func (m meshNode) keyOrEndpointChanged(before meshNode) bool {
 	return m.settings.Enabled && (m.publicKey != before.publicKey || m.endpoint() != before.endpoint())
 }
 
-// allowChange counts a change toward the node's rate limit, if that allows one. It
-// is a token bucket that is stored as the time at which it will be full again.
+// allowChange reports whether the node's rate limit allows a change and, if so,
+// counts the change. The limit is a token bucket that is stored as the time at
+// which it will be full again.
 func (m *meshNode) allowChange(now time.Time) bool {
 	resetsAt := max(m.rateLimitResetsAt, now.UnixMilli()) + changeInterval.Milliseconds()
 	if resetsAt > now.Add(changeBurst*changeInterval).UnixMilli() {
@@ -151,7 +152,8 @@ func newReport(req api.MeshReport) *report {
 }
 
 // detectHost returns the IP address at which peers are most likely to reach a node,
-// given its own address and the one from which its request came, or "".
+// or "". It chooses between the node's own address and the source address of its
+// request.
 func detectHost(localAddress, clientAddress string) string {
 	local, client := parseUnicast(localAddress), parseUnicast(clientAddress)
 	switch {
@@ -188,8 +190,8 @@ func (s *Service) saveReport(tx *store.Tx, before, after meshNode) (err error) {
 	case after.keyOrEndpointChanged(before):
 		err = s.update(tx, before, after)
 	case !after.settings.Enabled && after.report.Settings.Enabled && reflect.DeepEqual(before.report, &report{}):
-		// The node joined the mesh after a backup that was restored. The server did not
-		// know that, so it has not notified the node of revocations.
+		// The node joined the mesh after the restored backup was taken. The server had no
+		// record of that, so it has not notified the node of revocations.
 		if err = after.save(tx); err == nil {
 			err = node.Peers.BumpCursor(tx, s.cfg.Hub, after.id)
 		}
@@ -209,8 +211,8 @@ func describeHealth(h *api.MeshHealth) string {
 	return cmp.Or(h.Message, string(h.Reason), string(api.MeshUnavailable))
 }
 
-// savePeerStatus replaces the status of m's peers, whose names are given by ID. It
-// ignores the status of other nodes.
+// savePeerStatus replaces the status of m's peers. names maps their IDs to their
+// names. It ignores the status of other nodes.
 func savePeerStatus(tx *store.Tx, m meshNode, reported []api.MeshPeerStatus, names map[string]string) error {
 	var previous map[string]peerStatus
 	err := tx.QueryRow(`SELECT peer_status FROM node_mesh WHERE node_id = $1`, m.id).Scan(store.JSON(&previous))

@@ -24,7 +24,7 @@ func unreachable(reason api.PeerReason) func(*api.MeshReport) {
 
 func TestKeysAreUnique(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		office, key := f.add("office", enabled), servertest.MeshKey(f.home.ID)
+		office, key := f.add("office", memberSettings), servertest.MeshKey(f.home.ID)
 		f.wantNotified("", "", func() {
 			f.wantError(office.TryReportMesh(t, withKey(key)), api.Conflict, "generate a new key")
 			f.home.ReportMesh(t, withKey(""))
@@ -33,7 +33,7 @@ func TestKeysAreUnique(t *testing.T) {
 
 		// A node outside the mesh cannot reserve a key, or become a peer.
 		outside, next := f.join("outside"), servertest.MeshKey("next")
-		outside.ReportMesh(t, func(r *api.MeshReport) { r.Settings, r.PublicKey = gateway, next })
+		outside.ReportMesh(t, func(r *api.MeshReport) { r.Settings, r.PublicKey = gatewaySettings, next })
 		f.wantNotified("vps", "", func() { office.ReportMesh(t, withKey(next)) })
 		f.wantPeers(f.home, "vps")
 
@@ -59,7 +59,7 @@ func TestEndpoints(t *testing.T) {
 			{"127.0.0.1", "", "198.51.100.2:51820"}, // the last known one
 		} {
 			ctx := auth.WithCaller(t.Context(), auth.Caller{Node: f.vps.ID, Address: tt.client})
-			f.must(f.Mesh.Report(ctx, api.MeshReport{Settings: gateway, LocalAddress: tt.local}))
+			f.must(f.Mesh.Report(ctx, api.MeshReport{Settings: gatewaySettings, LocalAddress: tt.local}))
 			f.wantEqual(fmt.Sprintf("endpoint for %+v", tt), f.home.FetchPeers(t).Peers[0].Endpoint, tt.want)
 		}
 		f.wantNotified("", "", func() {
@@ -79,7 +79,7 @@ func TestEndpoints(t *testing.T) {
 
 func TestKeyAndEndpointChangesAreRateLimited(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.vps.PutMesh(t, gateway) // resets the limit
+		f.vps.PutMesh(t, gatewaySettings) // resets the limit
 		changeKey := func(i int) error { return f.vps.TryReportMesh(t, withKey(servertest.MeshKey(fmt.Sprint(i)))) }
 		for i := range 10 {
 			f.must(nil, changeKey(i))
@@ -98,7 +98,7 @@ func TestKeyAndEndpointChangesAreRateLimited(t *testing.T) {
 
 func TestReportsAreSanitized(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		office := f.add("office", enabled)
+		office := f.add("office", memberSettings)
 		f.vps.ReportMesh(t, nil)
 		hostile := "\x1b[31m\x00a\nb" + strings.Repeat("x", 2*api.MaxMessage)
 		f.home.ReportMesh(t, func(r *api.MeshReport) {
@@ -125,7 +125,7 @@ func TestReportsAreSanitized(t *testing.T) {
 
 func TestEvents(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.add("office", enabled)
+		f.add("office", memberSettings)
 		wantEvents := func(want string) {
 			t.Helper()
 			f.wantEqual("events", f.column(`SELECT kind || ': ' || message FROM events WHERE kind LIKE 'mesh%'`), want)
@@ -153,7 +153,7 @@ func TestEvents(t *testing.T) {
 func TestTunnelStatus(t *testing.T) {
 	type edit = func(*api.MeshReport)
 	noHandshake := unreachable(api.PeerNoHandshake)
-	silent := func(r *api.MeshReport) { r.Peers = nil }
+	noPeers := func(r *api.MeshReport) { r.Peers = nil }
 	conflict := func(r *api.MeshReport) {
 		r.Health = &api.MeshHealth{Reason: api.MeshRangeConflict, Message: "overlap"}
 	}
@@ -163,7 +163,7 @@ func TestTunnelStatus(t *testing.T) {
 		want          string // prefix of the state, reason and message
 	}{
 		{"working", "", nil, nil, "connected  "},
-		{"gateway has not reported", "", silent, nil, "connecting  "},
+		{"gateway has not reported", "", noPeers, nil, "connecting  "},
 		{"probes succeed", "", nil, noHandshake, "connected  "},
 		{
 			"UDP blocked", "", noHandshake, noHandshake,
@@ -171,7 +171,7 @@ func TestTunnelStatus(t *testing.T) {
 				"home to 192.0.2.7:51820",
 		},
 		{
-			"cause known to the node", "", noHandshake, unreachable(api.PeerDNSFailed),
+			"cause reported by the node", "", noHandshake, unreachable(api.PeerDNSFailed),
 			"unreachable DNSFailed home cannot resolve the endpoint 192.0.2.7:51820 of vps (details)",
 		},
 		{
@@ -206,13 +206,13 @@ func TestTunnelStatus(t *testing.T) {
 
 		f.setOfflineExcept(f.vps, f.home)
 		ctx := auth.WithCaller(t.Context(), auth.Caller{Node: f.vps.ID, Address: "10.0.0.5"})
-		f.must(f.Mesh.Report(ctx, api.MeshReport{Settings: gateway, LocalAddress: "10.0.0.5"}))
+		f.must(f.Mesh.Report(ctx, api.MeshReport{Settings: gatewaySettings, LocalAddress: "10.0.0.5"}))
 		f.home.ReportMesh(t, noHandshake)
 		want("both behind NAT", "unreachable NoPublicEndpoint neither node has a public endpoint")
 
 		f.home.PutMesh(t, api.MeshSettings{})
 		f.home.ReportMesh(t, nil)
-		f.home.PutMesh(t, enabled)
+		f.home.PutMesh(t, memberSettings)
 		want("no key", "connecting  waiting for home")
 		f.setOfflineExcept(f.vps)
 		want("offline without a key", "unreachable NotReady home is offline and has not set up")
@@ -221,7 +221,7 @@ func TestTunnelStatus(t *testing.T) {
 
 func TestListTunnels(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.add("second", gateway)
+		f.add("second", gatewaySettings)
 		f.add("edge", api.MeshSettings{Enabled: true, Gateway: true, GatewayLabels: api.Labels{"site": "x"}})
 		since := f.Clock.Now()
 		for range 2 {

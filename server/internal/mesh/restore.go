@@ -25,8 +25,8 @@ func revokedDuringPause(tx *store.Tx) (paused bool, ids []string, err error) {
 	return true, ids, err
 }
 
-// ResetAfterRestore discards the reports of mesh nodes and makes all nodes send new
-// ones. That includes nodes outside the mesh, which may have joined it after the
+// ResetAfterRestore discards the reports of mesh nodes and makes all nodes report
+// again. That includes nodes outside the mesh, which may have joined it after the
 // backup.
 func ResetAfterRestore(tx *store.Tx) error {
 	if _, err := tx.Exec(`UPDATE node_mesh SET report = '', peer_status = '' WHERE address <> ''`); err != nil {

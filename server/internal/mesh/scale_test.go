@@ -28,11 +28,11 @@ func (f *fixture) insertNodes(n int, settings api.MeshSettings) {
 func TestAddingANodeUpdatesOnlyItsPeers(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.add("edge", api.MeshSettings{Enabled: true, Gateway: true, GatewayLabels: api.Labels{"site": "x"}})
-		f.insertNodes(997, enabled)
+		f.insertNodes(997, memberSettings)
 		a := f.join("new")
 		f.wantEqual("nodes", f.summary().Nodes, 1000)
 		f.Exec(t, `UPDATE nodes SET peers_cursor = 0, routes_cursor = 0`)
-		a.PutMesh(t, enabled)
+		a.PutMesh(t, memberSettings)
 		a.ReportMesh(t, nil)
 		f.wantEqual("updated nodes",
 			f.column(`SELECT name FROM nodes WHERE peers_cursor + routes_cursor > 0`), "new, vps")
@@ -51,9 +51,9 @@ func TestLargestMesh(t *testing.T) {
 	f.insertNodes(api.MaxMeshNodes-2-(api.MaxMeshGateways-1), large)
 	large.Gateway, large.GatewayLabels = true, api.Labels{"site": "x"}
 	f.insertNodes(api.MaxMeshGateways-1, large)
-	f.wantError(f.tryPut(f.join("extra"), enabled), api.Conflict, "maximum of 2500 nodes")
+	f.wantError(f.tryPut(f.join("extra"), memberSettings), api.Conflict, "maximum of 2500 nodes")
 	f.home.PutIngress(t, api.IngressSettings{Enabled: true})
-	f.wantError(f.tryPut(f.home, gateway), api.Conflict, "maximum of 32 gateways")
+	f.wantError(f.tryPut(f.home, gatewaySettings), api.Conflict, "maximum of 32 gateways")
 
 	wantFits := func(name string, v any) {
 		t.Helper()

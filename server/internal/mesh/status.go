@@ -17,16 +17,17 @@ import (
 type nodeStatus struct {
 	meshNode
 	presence api.Presence
-	// peerJSON is decoded into peers on first use, because a gateway's is large and a
-	// page of a list needs few of them.
+	// peerJSON is decoded into peers on first use, because it is large for a gateway,
+	// and one page of a list needs it for only a few nodes.
 	peerJSON string
 	peers    map[string]peerStatus // by node ID
 }
 
 func (n *nodeStatus) offline() bool { return n.presence == api.Offline }
 
-// currentReport returns the node's report if it describes the present, or else nil.
-// The health in heartbeats is not used, because it may be for other settings.
+// currentReport returns the node's report if the node is not offline and the report
+// is for its current settings, or else nil. The health in heartbeats is not used,
+// because it may be for other settings.
 func (n *nodeStatus) currentReport() *report {
 	if !n.settingsApplied() || n.offline() {
 		return nil
@@ -170,7 +171,7 @@ func (s *Service) ListTunnels(
 	ctx context.Context, req api.ListMeshTunnelsRequest,
 ) (page api.Page[api.MeshTunnel], err error) {
 	var nodes []*nodeStatus
-	var only meshNode
+	var filterNode meshNode
 	err = s.cfg.Store.View(ctx, func(tx *store.Tx) error {
 		if req.Node == "" {
 			nodes, err = s.queryStatus(tx, `n.mesh`)
@@ -180,10 +181,10 @@ func (s *Service) ListTunnels(
 		if err != nil {
 			return err
 		}
-		if only, err = getMeshNode(tx, n.ID); err != nil {
+		if filterNode, err = getMeshNode(tx, n.ID); err != nil {
 			return err
 		}
-		nodes, err = s.queryStatus(tx, `(n.id = $1 OR `+possiblePeers(only.settings.Gateway)+`)`, n.ID)
+		nodes, err = s.queryStatus(tx, `(n.id = $1 OR `+possiblePeers(filterNode.settings.Gateway)+`)`, n.ID)
 		return err
 	})
 	if err != nil {
@@ -192,7 +193,7 @@ func (s *Service) ListTunnels(
 	key := func(gateway, node string) string { return gateway + " " + node }
 	items := []api.MeshTunnel{}
 	for t := range tunnels(nodes) {
-		if only.id != "" && only.id != t.gateway.id && only.id != t.node.id ||
+		if filterNode.id != "" && filterNode.id != t.gateway.id && filterNode.id != t.node.id ||
 			key(t.gateway.name, t.node.name) <= req.After {
 			continue
 		}

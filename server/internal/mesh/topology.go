@@ -65,10 +65,10 @@ func newPlan(before, after meshNode, others []meshNode) (p plan) {
 		ownPeers = ownPeers || before.peerEntry(other) != after.peerEntry(other)
 
 		challenges := before.sharesChallenges(other) != after.sharesChallenges(other)
-		if p.compare(servedNode{other.id, after.id}, other.serves(before), other.serves(after)) || challenges {
+		if p.recordChange(servedNode{other.id, after.id}, other.serves(before), other.serves(after)) || challenges {
 			p.routesChanged = append(p.routesChanged, other.id)
 		}
-		if p.compare(servedNode{after.id, other.id}, before.serves(other), after.serves(other)) || challenges {
+		if p.recordChange(servedNode{after.id, other.id}, before.serves(other), after.serves(other)) || challenges {
 			ownRoutes = true
 		}
 	}
@@ -81,8 +81,8 @@ func newPlan(before, after meshNode, others []meshNode) (p plan) {
 	return p
 }
 
-// compare records whether row is added or removed, and reports whether it is either.
-func (p *plan) compare(row servedNode, before, after bool) (changed bool) {
+// recordChange records whether row is added or removed, and reports whether it changed.
+func (p *plan) recordChange(row servedNode, before, after bool) (changed bool) {
 	switch {
 	case after && !before:
 		p.added = append(p.added, row)

@@ -30,7 +30,8 @@ func tunnels(nodes []*nodeStatus) iter.Seq[tunnel] {
 }
 
 // isGatewayEndOf reports whether m has a tunnel to other and is listed as its gateway
-// end. If both or neither serve the other, that is the one whose name sorts first.
+// end. If both nodes serve each other, or neither does, the gateway end is the node
+// whose name sorts first.
 func (m meshNode) isGatewayEndOf(other meshNode) bool {
 	serves, served := m.serves(other), other.serves(m)
 	if serves != served {
@@ -42,8 +43,8 @@ func (m meshNode) isGatewayEndOf(other meshNode) bool {
 // ends returns both nodes, in the order in which their problems are reported.
 func (t tunnel) ends() [2]*nodeStatus { return [2]*nodeStatus{t.gateway, t.node} }
 
-// status combines what both ends have reported, and returns the end that it comes
-// from or concerns.
+// status combines what both ends have reported, and also returns the end that the
+// status comes from or concerns.
 func (t tunnel) status() (peerStatus, *nodeStatus) {
 	for _, end := range t.ends() {
 		if end.failure() != nil || end.publicKey == "" && end.offline() {
@@ -69,7 +70,8 @@ func (t tunnel) reportedStatus() (status peerStatus, from *nodeStatus) {
 	useNode := n.severity() > g.severity()
 	switch {
 	case t.gateway.offline() != t.node.offline():
-		// A tunnel outlives the agents, so only the other end knows its state.
+		// A tunnel keeps working when an agent stops, so only the online end's report is
+		// current.
 		useNode = t.gateway.offline()
 	case g.State == api.PeerConnected && !t.node.settings.Gateway:
 		useNode = false // the gateway's probes test the whole path
@@ -105,7 +107,8 @@ func (s peerStatus) severity() int {
 	return 3
 }
 
-// hasPublicEndpoint assumes that an endpoint that an operator chose is reachable.
+// hasPublicEndpoint reports whether m has a public endpoint. An endpoint set by an
+// operator is assumed to be public.
 func (m meshNode) hasPublicEndpoint() bool {
 	return m.settings.Endpoint != "" || m.settings.Gateway && isPublic(parseUnicast(m.detectedHost))
 }

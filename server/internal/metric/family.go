@@ -88,7 +88,7 @@ var (
 	RouteCertificateExpires = gauge("beckon_route_certificate_expires_timestamp_seconds",
 		"Expiry time of the host's certificate, on the node where its status is worst.", "host", "tls")
 	Orphans = gauge("beckon_orphans",
-		"Instances on nodes that belong to no known deployment.")
+		"Deployments that nodes report but the server has no record of.")
 )
 
 // Per-node metrics, reported for active nodes.

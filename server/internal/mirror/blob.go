@@ -74,8 +74,9 @@ func (a *attempt) copyBlob(ctx context.Context, blob v1.Descriptor) error {
 	return nil
 }
 
-// blobReader reads a blob from the source. It records why that failed, to tell a
-// broken connection from corrupt content and from a failure to store it.
+// blobReader reads a blob from the source. It records any read error, to
+// distinguish a broken connection or corrupt content from a failure to store the
+// blob.
 type blobReader struct {
 	body     io.Reader
 	want     v1.Descriptor

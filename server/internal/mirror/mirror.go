@@ -23,7 +23,7 @@ import (
 
 const (
 	maxAttempts = 4
-	// maxRetryAfter is the longest Retry-After of a registry that is worth waiting for.
+	// maxRetryAfter is the longest Retry-After delay that a copy waits for.
 	maxRetryAfter = time.Minute
 	// stallTimeout is how long a registry may send no data.
 	stallTimeout = time.Minute
@@ -75,7 +75,7 @@ func (c *Copier) Copy(ctx context.Context, req Request) (digest string, err erro
 		message, transient := describe(err, reference.Domain(source))
 		retryAfter := time.Duration(a.retryAfter.Load())
 		if retryAfter > maxRetryAfter {
-			return "", fmt.Errorf("%s; it asks to retry after %s", message, retryAfter)
+			return "", fmt.Errorf("%s; the registry asks to retry after %s", message, retryAfter)
 		}
 		if !transient || n == maxAttempts {
 			return "", errors.New(message)
@@ -124,7 +124,8 @@ func (a *attempt) run(ctx context.Context, source reference.Named) (digest strin
 	return digest, err
 }
 
-// copyManifest copies an image or index, after the content that it refers to.
+// copyManifest copies an image or index, starting with the content that it refers
+// to.
 func (a *attempt) copyManifest(ctx context.Context, ref name.Reference, depth int) (m registry.Manifest, err error) {
 	source, err := remote.Get(ref, a.options...)
 	if err != nil {
@@ -186,8 +187,8 @@ func (a *attempt) copyChildren(ctx context.Context, content []byte, depth int) (
 }
 
 // wants reports whether to copy an entry of an index. It omits attestations, whose OS
-// is "unknown", and includes every variant of an architecture, because only a node's
-// engine knows which one it needs.
+// is "unknown", and includes every variant of an architecture, because the variant is
+// chosen by each node's container engine.
 func (r Request) wants(p *v1.Platform) bool {
 	if p == nil {
 		return true

@@ -163,7 +163,7 @@ func TestCopyFailures(t *testing.T) {
 		content[len(content)/2] ^= 1
 		return bytes.NewReader(content)
 	}
-	cut := body("/blobs/", func(_ *http.Request, content []byte) io.Reader {
+	truncateBlob := body("/blobs/", func(_ *http.Request, content []byte) io.Reader {
 		return io.MultiReader(bytes.NewReader(content[:10]), iotest.ErrReader(io.ErrUnexpectedEOF))
 	})
 	hang := body("/blobs/", func(r *http.Request, _ []byte) io.Reader {
@@ -185,7 +185,7 @@ func TestCopyFailures(t *testing.T) {
 			{status(429, "3600"), "retry after 1h", 0},
 			{status(503, ""), "HTTP status 503", backoff},
 			{refuse, "unreachable", backoff},
-			{cut, "connection was lost", backoff},
+			{truncateBlob, "connection was lost", backoff},
 			{hang, "sent no data for 1m", 4*time.Minute + backoff},
 			{body("/blobs/", corrupt), "does not match its digest", 0},
 			{body("/manifests/sha256:", corrupt), "does not match its digest", 0},
@@ -201,12 +201,12 @@ func TestCopyFailures(t *testing.T) {
 
 		s.fault = func(r *http.Request, res *http.Response) error {
 			if len(s.pulls) == 4 { // the layer, after the index, manifest and configuration
-				return cut(r, res)
+				return truncateBlob(r, res)
 			}
 			return nil
 		}
 		if _, err := s.copy(t, reference, "shop.mirror", "linux/amd64"); err != nil || len(s.pulls) != 4+3 {
-			t.Errorf("Copy() after one cut = %v with the requests %v, want it to skip the first blob", err, s.pulls)
+			t.Errorf("Copy() after one truncation = %v with the requests %v, want it to skip the first blob", err, s.pulls)
 		}
 	})
 }

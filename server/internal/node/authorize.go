@@ -15,7 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// restoreHint explains how a node with valid credentials can be unknown.
+// restoreHint explains why a node with valid credentials can be unknown.
 const restoreHint = "the server may have been restored from an older backup"
 
 // Authorize checks that an authenticated node may use the agent API, and returns

@@ -42,7 +42,7 @@ func (d Document) BumpCursorsOf(tx *store.Tx, hub *nudge.Hub, nodes []Row) error
 		ids[i] = n.ID
 		Invalidate(tx, n.ID)
 	}
-	slices.Sort(ids) // about the order in which they are stored
+	slices.Sort(ids) // roughly the order in which the rows are stored
 	for chunk := range slices.Chunk(ids, maxIDsPerStatement) {
 		args := []any{tx.Now.UnixMilli()}
 		statement := d.bumpStatement() + `WHERE TRUE` + store.AndIn(&args, "id", chunk)
@@ -79,10 +79,10 @@ func (d Document) bumpStatement() string {
 	return fmt.Sprintf(`UPDATE nodes SET %[1]s = CASE WHEN %[1]s >= $1 THEN %[1]s + 1 ELSE $1 END `, d)
 }
 
-// StoredCursors returns the cursors of a node that are stored in the database,
-// or one of the errors of [Service.CheckJoined]. A node that is awaiting approval
-// has only the config cursor; the appearance of the commands cursor is how its
-// agent detects approval. A Kubernetes cluster has only those two.
+// StoredCursors returns the cursors of a node that are stored in the database, or
+// one of the errors of [Service.CheckJoined]. A node that is awaiting approval has
+// only the config cursor; the appearance of the commands cursor is how its agent
+// detects approval. A Kubernetes cluster has only the config and commands cursors.
 func (s *Service) StoredCursors(ctx context.Context, id string) (api.Cursors, error) {
 	state, err := s.joinedState(ctx, id)
 	if err != nil {

@@ -25,7 +25,8 @@ type indexEntry struct {
 }
 
 // index holds the nodes that are not deleted. Heartbeats need not update it,
-// because the presence tracker's heartbeat times take precedence over these.
+// because the presence tracker's heartbeat times take precedence over those in the
+// index.
 type index struct {
 	sorted   []*indexEntry // in list order
 	byID     map[string]*indexEntry
@@ -59,7 +60,7 @@ func updateIndex(tx *store.Tx, x *index, _ store.Table, ids []string) error {
 	return nil
 }
 
-// queryEntries reads the nodes with the given IDs, or all nodes if there are none.
+// queryEntries reads the nodes with the given IDs, or all nodes if ids is empty.
 func queryEntries(tx *store.Tx, ids []string) ([]*indexEntry, error) {
 	var filter store.Filter
 	filter.In("id", ids)

@@ -51,8 +51,8 @@ func (s *Service) issuerPin(cert *x509.Certificate) seal.Pin {
 	return ""
 }
 
-// PruneKeys deletes the keys that are older than the one caller authenticated
-// with. The agent no longer uses them.
+// PruneKeys deletes the node's keys that are older than the key with which caller
+// authenticated. The agent no longer uses them.
 func PruneKeys(tx *store.Tx, caller auth.Caller) error {
 	return deleteKeys(tx, `node_id = $1 AND expires_at < $2`, caller.Node, caller.ExpiresAt.UnixMilli())
 }

@@ -40,8 +40,8 @@ type Row struct {
 
 	Availability api.Availability
 	Ingress      bool // whether ingress is enabled
-	// Online status as last stored, which lags slightly behind heartbeats.
-	// LastSeen is zero if the node has never sent one.
+	// Online status as last stored, which lags slightly behind heartbeats. LastSeen is
+	// zero if the node has never sent a heartbeat.
 	Online   bool
 	LastSeen time.Time
 }
@@ -132,7 +132,8 @@ func (s *Service) Hello(id string) (*api.Hello, api.AgentSession) { return s.pre
 
 // CheckSupport returns [api.TierTooLow] unless the node allows the highest tier, and
 // [api.CapabilityMissing] unless its agent has the capability. It accepts a node that
-// has not reported them yet. feature names what requires them, as in "the mesh".
+// has not reported its tier or capabilities yet. feature is the name to use in
+// errors, such as "the mesh".
 func (s *Service) CheckSupport(n Row, capability, feature string) error {
 	if n.Tier != nil && *n.Tier < int(api.TierManage) {
 		return api.Errorf(api.TierTooLow,
@@ -159,9 +160,9 @@ func Delete(tx *store.Tx, id string) error {
 	return nil
 }
 
-// Predecessors returns the IDs of the node that a node's join token replaced, of the
-// node that this one replaced, and so on. The chain ends at a node that was purged
-// along with its token.
+// Predecessors returns the IDs of the nodes that a node has replaced, directly or
+// indirectly, according to their join tokens. The chain ends at a node that was
+// purged along with its token.
 func Predecessors(tx *store.Tx, id string) ([]string, error) {
 	return tx.QueryStrings(`
 		WITH RECURSIVE chain(id) AS (

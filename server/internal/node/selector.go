@@ -59,7 +59,8 @@ func Select(tx *store.Tx, selectors ...api.NodeSelector) (nodes []Row, err error
 	return nodes, err
 }
 
-// maxIDsPerStatement limits the node IDs that are parameters of one statement.
+// maxIDsPerStatement limits the number of node IDs passed as parameters to one
+// statement.
 const maxIDsPerStatement = 100
 
 // ResolveSelector returns a copy of sel that lists nodes by ID. Selectors are

@@ -30,9 +30,10 @@ type layeredSettings struct {
 	maxClusterTier *int // nil for a machine
 }
 
-// merged returns the settings in the node's config. A cluster's always include its
-// effective tier, so that the digest covers the whole scope and an agent whose Helm
-// release allows more does not use it. The global tier is only for machines.
+// merged returns the settings in the node's config. For a cluster, they always
+// include the effective tier, so that the digest covers the whole scope and the
+// agent does not use a higher tier that its Helm release allows. The global tier is
+// only for machines.
 func (l layeredSettings) merged() api.Settings {
 	settings := l.node.WithDefaults(l.global)
 	if l.maxClusterTier != nil {

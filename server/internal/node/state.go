@@ -28,8 +28,9 @@ const agentStates store.KeyedCache[agentState] = "node"
 // session, signed mode permission, settings or cursors, or deletes the node.
 func Invalidate(tx *store.Tx, id string) { agentStates.Invalidate(tx, id) }
 
-// SetCommandsCursor replaces [Invalidate] for a transaction that has advanced the
-// node's commands cursor to the given value. Nudging the node then needs no query.
+// SetCommandsCursor is used instead of [Invalidate] by a transaction that has
+// advanced the node's commands cursor to the given value. Nudging the node then
+// needs no query.
 func SetCommandsCursor(tx *store.Tx, id string, cursor int64) {
 	agentStates.Apply(tx, id, func(s agentState) agentState {
 		s.commands = max(s.commands, cursor)

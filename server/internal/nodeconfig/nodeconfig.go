@@ -156,7 +156,7 @@ func (s *Service) Replace(tx *store.Tx, n api.Node, settings api.Settings) error
 	return event.Record(tx, api.Event{Kind: "settings_stored", NodeID: n.ID, Message: string(data)})
 }
 
-// CheckTier returns [api.TierTooLow] if tier exceeds the one that the node's agent
+// CheckTier returns [api.TierTooLow] if tier exceeds the tier that the node's agent
 // was installed with.
 func CheckTier(n api.Node, tier int) error {
 	switch {
@@ -172,8 +172,9 @@ func CheckTier(n api.Node, tier int) error {
 }
 
 // SetMaxTier stores the highest access tier that a cluster's Helm release allows.
-// Only an operator can raise the effective tier of an approved cluster, so if that
-// would happen, the current one becomes the cluster's tier setting.
+// Only an operator can raise the effective tier of an approved cluster, so if the
+// new maximum would raise it, the current tier is stored as the cluster's tier
+// setting.
 func (s *Service) SetMaxTier(tx *store.Tx, n api.Node, maxTier int) error {
 	settings, current := n.Settings, inventory.Scope(n).Tier
 	if n.Status != api.StatusAwaiting && settings.InventoryScope(maxTier).Tier > current {

@@ -137,7 +137,7 @@ func (s *Service) Delete(ctx context.Context, req api.AlertChannelRequest) (c ap
 // ends the channel's backoff.
 func (s *Service) Test(ctx context.Context, req api.AlertChannelRequest) (res api.AlertChannelTest, err error) {
 	var a attempt
-	// Commit the audit entry first, so that nothing is sent without one.
+	// Commit the audit entry first, so that no message is sent unaudited.
 	err = s.cfg.Store.Mutate(ctx, func(tx *store.Tx) (err error) {
 		if _, err := getChannel(tx, req.Name); err != nil {
 			return err

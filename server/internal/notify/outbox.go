@@ -14,7 +14,7 @@ const (
 	maxAge     = 24 * time.Hour // older messages are dropped when a delivery fails
 	minBackoff = 10 * time.Second
 	maxBackoff = 10 * time.Minute
-	// leaseDuration is how long a sender has exclusive use of a channel. If it
+	// leaseDuration is how long a sender has exclusive use of a channel. If the sender
 	// crashes, the message is sent again after that time.
 	leaseDuration = 4 * sendTimeout
 
@@ -135,7 +135,7 @@ func (s *Service) pauseOnError(ctx context.Context, err error) {
 const (
 	hasPending = `EXISTS (SELECT 1 FROM notifications WHERE channel = name)`
 	// isDue takes the current time as $1 and maxBackoff as $2, in milliseconds. An
-	// attempt is scheduled later than that only if the clock was set back.
+	// attempt is more than maxBackoff away only if the clock was set back.
 	isDue = `(next_attempt_at <= $1 OR next_attempt_at - $1 > $2)`
 )
 

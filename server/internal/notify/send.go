@@ -145,8 +145,9 @@ func (c *httpClient) Do(req *http.Request) (res *http.Response, err error) {
 	return res, c.err
 }
 
-// knownCauses are the only phrases of an error that operators see. The rest may
-// contain parts of the URL, in any encoding, because services echo requests.
+// knownCauses are the only parts of an error's text that are shown to operators.
+// The rest may contain parts of the URL, in any encoding, because services echo
+// requests.
 var knownCauses = []string{
 	"no such host", "server misbehaving", "connection refused", "connection reset",
 	"network is unreachable", "no route to host", "Proxy Authentication Required", "Forbidden",
@@ -157,8 +158,8 @@ var knownCauses = []string{
 	"invalid_auth", "token_revoked", "missing_scope", "channel_not_found", "not_in_channel", "is_archived",
 }
 
-// describeFailure explains err without quoting it. status is that of the HTTP
-// response, or 0 if there was none.
+// describeFailure explains err without quoting it. status is the HTTP status code,
+// or 0 if there was no response.
 func describeFailure(err error, status int) string {
 	if status >= http.StatusMultipleChoices {
 		return strings.TrimSpace(fmt.Sprintf("the service returned HTTP %d %s", status, http.StatusText(status)))

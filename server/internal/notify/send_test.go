@@ -16,6 +16,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
+// Text that must not leak into an error contains "canary".
 const slackToken = "T00000000-B00000000-canarycanarycanarycanary"
 
 var injectionMessage = Message{

@@ -16,7 +16,7 @@ import (
 )
 
 // recheckInterval is how often [Hub.WaitWhile] checks without a nudge if there can be
-// other servers. One that crashes just after a commit does not send its nudges.
+// other servers. A server that crashes just after a commit does not send its nudges.
 const recheckInterval = 5 * time.Second
 
 // Hub delivers nudges on this server and relays them to the others.

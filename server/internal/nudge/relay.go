@@ -14,11 +14,12 @@ const (
 	streamTopic = "stream opened"
 )
 
-// maxConcurrentNudges limits the database connections that nudging streams uses.
+// maxConcurrentNudges limits the database connections that are used to nudge
+// streams.
 const maxConcurrentNudges = 4
 
 // relay delivers the nudges of other servers. It queues the nudges for streams,
-// because they may read the database, which a bus handler must not do.
+// because sending one may read the database, which a bus handler must not do.
 type relay struct {
 	hub    *Hub
 	queued chan struct{} // signals that nodes is not empty
@@ -46,8 +47,8 @@ func (r *relay) nudge(topic string) {
 	signal(r.queued)
 }
 
-// nudgeAll makes up for lost messages. That includes revocations, because a stream
-// closes when reading its cursors shows that the node is revoked.
+// nudgeAll compensates for lost bus messages. That includes revocations, because a
+// stream closes when reading its cursors shows that the node is revoked.
 func (r *relay) nudgeAll() {
 	r.hub.notifyAll()
 	signal(r.missed)

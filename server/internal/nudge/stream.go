@@ -53,8 +53,9 @@ func newStreams(b *bus.Bus, maxAge time.Duration) *Streams {
 }
 
 // replaceElsewhere closes the node's streams on other servers. It then waits for
-// earlier messages, so that the announcement of an older stream cannot close the new
-// one. A stream that misses the message is redundant, but still works.
+// earlier bus messages to be delivered, so that the announcement of an older stream
+// cannot close the new one. If a server misses the message, its old stream stays
+// open, which is harmless.
 func (s *Streams) replaceElsewhere(ctx context.Context, node string) {
 	s.bus.Publish(streamTopic, node)
 	_ = s.bus.Sync(ctx)
@@ -135,9 +136,9 @@ func (s *Streams) Revoke(node string) {
 	}
 }
 
-// keepalivesPerTurn is how many streams get their keepalive before other goroutines
+// keepalivesPerYield is how many streams get their keepalive before other goroutines
 // run. Otherwise, requests would wait behind the keepalives of a whole fleet.
-const keepalivesPerTurn = 250
+const keepalivesPerYield = 250
 
 // Run sends keepalives until ctx is done, then closes all streams.
 func (s *Streams) Run(ctx context.Context) {
@@ -149,7 +150,7 @@ func (s *Streams) Run(ctx context.Context) {
 			s.close()
 			return
 		case <-tick.C:
-			for conns := range slices.Chunk(s.all(), keepalivesPerTurn) {
+			for conns := range slices.Chunk(s.all(), keepalivesPerYield) {
 				for _, c := range conns {
 					c.keepalive()
 				}

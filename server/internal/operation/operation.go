@@ -3,7 +3,7 @@
 // The package that handles a request queues all of its commands, which a node runs
 // in order within a lane, and passes their IDs to [Create]. If the commands'
 // observer is wrapped with [Service.Observe], the operation then succeeds once all
-// of them have succeeded, and ends at the first one that does not.
+// of them have succeeded, and ends as soon as one of them does not succeed.
 package operation
 
 import (
@@ -120,9 +120,9 @@ func Origin(tx *store.Tx, id string) (command.Origin, error) {
 	return findOrigin(tx, `WHERE id = $1`, id)
 }
 
-// BackupOrigin is like [Origin] for an unfinished operation on a backup, or else for
-// the first that ended, which is normally the one that took it. The result is zero if
-// there is no such operation.
+// BackupOrigin is like [Origin] for an operation on a backup. It prefers an
+// unfinished operation, and otherwise uses the one that ended first, which normally
+// created the backup. The result is zero if there is no such operation.
 func BackupOrigin(tx *store.Tx, backupID string) (command.Origin, error) {
 	return findOrigin(tx, `WHERE backup_id = $1 ORDER BY ended_at, id LIMIT 1`, backupID)
 }

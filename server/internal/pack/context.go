@@ -26,8 +26,9 @@ const (
 type ContextOptions struct {
 	// Settings select the strategy and the Dockerfile.
 	Settings api.BuildSettings
-	// ExternalDockerfile is the local path of a Dockerfile outside the directory,
-	// whose content is in Settings. It serves to find that file's own ignore file.
+	// ExternalDockerfile is the local path of a Dockerfile outside the directory, whose
+	// content is in Settings. It is used only to find that Dockerfile's own ignore
+	// file.
 	ExternalDockerfile string
 	// PrivateFiles are the local paths of files that hold secrets. They are treated
 	// like .env files.
@@ -39,8 +40,8 @@ type ContextOptions struct {
 //
 // As in Docker, DOCKERFILE.dockerignore or else .dockerignore excludes files, but
 // not the Dockerfile or the ignore file itself. Anything named .git is always
-// excluded. Without a Dockerfile, so are node_modules, .env files and
-// [ContextOptions.PrivateFiles].
+// excluded. Without a Dockerfile, node_modules, .env files and
+// [ContextOptions.PrivateFiles] are excluded too.
 //
 // The same files always produce the same bytes. Permission bits are preserved.
 // Symbolic links are stored as they are, wherever they point.
@@ -89,7 +90,7 @@ func readContextRules(root string, opts ContextOptions) (rules contextRules, err
 		switch {
 		case found:
 			rules.usesDockerfile, dockerfile = true, filepath.Join(root, name)
-			rules.required = append(linkChain(root, name), name+dockerIgnoreFile)
+			rules.required = append(pathAndLinkTarget(root, name), name+dockerIgnoreFile)
 		case rules.usesDockerfile:
 			return rules, fmt.Errorf("%w: the build context has no file %s; correct the path of the Dockerfile",
 				ErrInvalid, name)
@@ -114,9 +115,9 @@ func findDockerfile(root, name string) (_ string, found bool) {
 	return name, isFile(filepath.Join(root, name))
 }
 
-// linkChain returns name and, if it leads through symbolic links, the path in root
+// pathAndLinkTarget returns name and, if it leads through symbolic links, the path in root
 // of the file that it refers to.
-func linkChain(root, name string) []string {
+func pathAndLinkTarget(root, name string) []string {
 	if target, err := filepath.EvalSymlinks(filepath.Join(root, name)); err == nil {
 		if rel, err := filepath.Rel(root, target); err == nil && filepath.IsLocal(rel) {
 			return []string{name, filepath.ToSlash(rel)}
@@ -130,8 +131,8 @@ func isFile(path string) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// excludes reports whether to leave out an entry, and if so, whether nothing below
-// it can be included either.
+// excludes reports whether to leave out an entry, and whether everything below it
+// is excluded too.
 func (r contextRules) excludes(name string) (excluded, withChildren bool, err error) {
 	base := path.Base(name)
 	if base == ".git" || !r.usesDockerfile && base == "node_modules" {

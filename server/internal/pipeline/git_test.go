@@ -38,26 +38,26 @@ func TestComposeProjectInRepository(t *testing.T) {
 		limited := f.as(api.ScopeDeploy, "web")
 		p := try(f.Apps.Plan(limited.ctx, api.PlanAppRequest{App: "web", AppDefinition: fromGit(repo.URL)})).must(t)
 		equal(t, "plan", p.Services, []api.ServicePlan{{Name: "web", Action: api.ServiceCreate, Build: true}})
-		first := limited.release(fromGit(repo.URL))
+		first := limited.buildAndDeploy(fromGit(repo.URL))
 		equal(t, "number of file keys", len(first.secrets.FileKeys), 1)
 		r := try(f.Apps.ListRevisions(f.ctx, api.ListRevisionsRequest{App: "web"})).must(t).Items[0]
 		equal(t, "commit", r.Commits[0].Hash, hash)
 
 		repo.Commit("unrelated", map[string]string{"README": "1"})
-		equal(t, "spec after an unrelated commit", limited.release(api.AppDefinition{}).spec, first.spec)
+		equal(t, "spec after an unrelated commit", limited.buildAndDeploy(api.AppDefinition{}).spec, first.spec)
 
 		repo.Commit("escalate", map[string]string{"compose.yaml": project + "    privileged: true\n"})
-		fails := func(id, message string) {
+		wantFailure := func(id, message string) {
 			t.Helper()
 			f.reconcile()
 			equal(t, "number of tasks", len(f.wantBuild(id, api.BuildFailed, message).Tasks), 0)
 		}
-		fails(f.redeploy(false).must(t), "admin scope")
-		fails(f.redeploy(true).must(t), "the repository was not set by an admin")
-		fails(f.start(api.AppDefinition{}), "the repository was not set by an admin")
+		wantFailure(f.redeploy(false).must(t), "admin scope")
+		wantFailure(f.redeploy(true).must(t), "the repository was not set by an admin")
+		wantFailure(f.start(api.AppDefinition{}), "the repository was not set by an admin")
 
 		repo.Commit("revert", map[string]string{"compose.yaml": project})
-		f.release(fromGit(repo.URL))
+		f.buildAndDeploy(fromGit(repo.URL))
 		repo.Commit("escalate", map[string]string{"compose.yaml": project + "    privileged: true\n"})
 		id := f.redeploy(true).must(t)
 		f.runBuilds()

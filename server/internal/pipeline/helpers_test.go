@@ -134,8 +134,8 @@ func (f *fixture) start(def api.AppDefinition) string {
 	return f.deploy(def).must(f.t).Build.ID
 }
 
-// release deploys def, runs its build and returns the deploy that node-1 then completes.
-func (f *fixture) release(def api.AppDefinition) delivery {
+// buildAndDeploy deploys def, runs its build and returns the deploy that node-1 then completes.
+func (f *fixture) buildAndDeploy(def api.AppDefinition) delivery {
 	f.t.Helper()
 	id := f.start(def)
 	f.runBuilds()
@@ -157,7 +157,8 @@ func (f *fixture) runInBackground() {
 	wg.Go(func() { f.BuildQueue.Run(f.t.Context(), time.Hour) })
 }
 
-// runBuilds takes unfinished builds to their end and returns what the builder received.
+// runBuilds runs unfinished builds to completion and returns the inputs that the
+// builder received.
 func (f *fixture) runBuilds() (inputs []api.BuildInput) {
 	f.t.Helper()
 	f.reconcile()
@@ -166,8 +167,8 @@ func (f *fixture) runBuilds() (inputs []api.BuildInput) {
 	return inputs
 }
 
-// runTasks has the builder push, for each of its commands, an image that depends on
-// the context.
+// runTasks completes each of the builder's commands by pushing an image that is
+// derived from the build context.
 func (f *fixture) runTasks() (inputs []api.BuildInput) {
 	f.t.Helper()
 	ctx := f.builder.Context(f.t.Context())
@@ -236,7 +237,7 @@ func (f *fixture) commands(a *servertest.Agent) (ids []string) {
 	return ids
 }
 
-// delivery is what an agent has after it acknowledges a deploy.
+// delivery is the data that an agent receives with a deploy command.
 type delivery struct {
 	payload api.DeployPayload
 	secrets api.CommandSecrets

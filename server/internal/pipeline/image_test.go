@@ -44,9 +44,9 @@ func TestDeployPushedImage(t *testing.T) {
 func TestHostAccessNeedsTagFromAdmin(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		const tag = "beckon.internal/web:1"
-		ci, root := f.as(api.ScopeDeploy), api.ContainerOptions{Privileged: true}
+		ci, hostAccess := f.as(api.ScopeDeploy), api.ContainerOptions{Privileged: true}
 		privileged := func(image string) api.AppDefinition {
-			return definition(api.Service{Image: image, Container: root})
+			return definition(api.Service{Image: image, Container: hostAccess})
 		}
 		old := ci.push("web", "1", "linux/amd64", "old")
 		f.deploy(privileged(tag)).wantError(t, api.InvalidState, "beckon.internal/web@"+old)
@@ -63,7 +63,7 @@ func TestHostAccessNeedsTagFromAdmin(t *testing.T) {
 		for pusher, want := range map[*fixture]api.BuildState{ci: api.BuildFailed, f: api.BuildSucceeded} {
 			pusher.push("base", "1", "linux/amd64", string(want))
 			def := f.fromSource(string(want))
-			def.Spec.Services["sidecar"] = api.Service{Image: "example/sidecar", Container: root}
+			def.Spec.Services["sidecar"] = api.Service{Image: "example/sidecar", Container: hostAccess}
 			id := f.start(def)
 			f.useBaseImage("beckon.internal/base:1").must(t)
 			f.runBuilds()
@@ -126,13 +126,13 @@ func TestRawDeployOfPushedImage(t *testing.T) {
 	})
 }
 
-func TestMirrorIsSticky(t *testing.T) {
+func TestMirrorSettingPersistsAcrossDeploys(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.push("web", "1", "linux/amd64", "v1")
 		def := definition(api.Service{Image: "beckon.internal/web:1"})
 		def.Spec.Services["local"] = api.Service{Image: "local:1", PullPolicy: api.PullNever}
 		def.Mirror = new(true)
-		equal(t, "image that is not mirrored", f.release(def).spec.Services["local"].Image, "local:1")
+		equal(t, "image that is not mirrored", f.buildAndDeploy(def).spec.Services["local"].Image, "local:1")
 
 		def = definition(api.Service{Image: "nginx:1"})
 		p := try(f.Apps.Plan(f.ctx, api.PlanAppRequest{App: "web", AppDefinition: def})).must(t)
@@ -176,8 +176,8 @@ func TestMirror(t *testing.T) {
 func TestRollbackToMissingImage(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
-		first := f.release(f.fromSource("v1"))
-		f.release(f.fromSource("v2"))
+		first := f.buildAndDeploy(f.fromSource("v1"))
+		f.buildAndDeploy(f.fromSource("v2"))
 		equal(t, "RemoveAll()", os.RemoveAll(f.Config.RegistryStorage.String()), nil)
 		rollback := api.RollbackAppRequest{App: "web", Revision: 1}
 		contains(t, "warnings", try(f.Apps.Rollback(f.ctx, rollback)).must(t).Warnings, "only nodes that still have it")
@@ -195,12 +195,12 @@ func TestAutomaticRollbackOfBuiltApp(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
 		other := f.join("node-2", "amd64", siteA.Labels)
-		first := f.release(f.fromSource("v1"))
+		first := f.buildAndDeploy(f.fromSource("v1"))
 		f.runDeploy(other)
 
 		def := f.fromSource("v2")
 		def.Rollout.OnFailure = api.OnFailureRollback
-		if f.release(def).image() == first.image() {
+		if f.buildAndDeploy(def).image() == first.image() {
 			t.Fatal("the second build has the image of the first")
 		}
 		try(f.Registry.Prune(f.ctx, api.PruneImagesRequest{All: true})).must(t)

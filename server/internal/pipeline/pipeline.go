@@ -30,8 +30,8 @@ import (
 const (
 	// maxFetches limits the builds that fetch their sources at the same time.
 	maxFetches = 4
-	// retryDelay is the pause after the database has failed. It is also the polling
-	// interval if there are other servers, which may crash between a commit and its nudge.
+	// retryDelay is the delay after a database error. It is also the polling interval if
+	// there are other servers, which may crash between a commit and its nudge.
 	retryDelay = 5 * time.Second
 )
 
@@ -69,7 +69,7 @@ func (p *Pipeline) Run(ctx context.Context) {
 	running, done := map[string]context.CancelFunc{}, make(chan string) // by build ID
 	for {
 		var retry <-chan time.Time
-		builds, err := p.due(ctx)
+		builds, err := p.dueBuilds(ctx)
 		if err != nil {
 			p.logFailure(ctx, err)
 		}
@@ -110,17 +110,17 @@ func (p *Pipeline) Run(ctx context.Context) {
 	}
 }
 
-// Reconcile takes each build that is not waiting for its tasks through one stage.
+// Reconcile runs the current stage of each build that is not waiting for its tasks.
 func (p *Pipeline) Reconcile(ctx context.Context) error {
-	builds, err := p.due(ctx)
+	builds, err := p.dueBuilds(ctx)
 	for _, b := range builds {
 		err = errors.Join(err, p.advance(ctx, b))
 	}
 	return err
 }
 
-// due returns the builds for which the pipeline has work.
-func (p *Pipeline) due(ctx context.Context) (builds []build.Record, err error) {
+// dueBuilds returns the builds for which the pipeline has work.
+func (p *Pipeline) dueBuilds(ctx context.Context) (builds []build.Record, err error) {
 	err = p.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
 		builds, err = build.Unfinished(tx)
 		return err
@@ -250,8 +250,8 @@ func (p *Pipeline) fetch(ctx context.Context, id string, req app.BuildRequest) e
 	})
 }
 
-// fetchSources fetches a build's repositories, if it has any. It records the commits at
-// once, so that a build shows them even if it then fails.
+// fetchSources fetches a build's repositories, if it has any. It records the commits
+// immediately, so that a build shows them even if it then fails.
 func (p *Pipeline) fetchSources(ctx context.Context, id string, req source.Request) (res source.Result, err error) {
 	if usesGit(req) {
 		select {

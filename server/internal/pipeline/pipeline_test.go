@@ -71,13 +71,13 @@ func TestNodesGetOnlyTheBuiltImage(t *testing.T) {
 	})
 }
 
-func TestOnlyDeploysBuild(t *testing.T) {
+func TestOnlyDeployStartsABuild(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		first := f.release(f.fromSource("v1"))
+		first := f.buildAndDeploy(f.fromSource("v1"))
 		p := try(f.Apps.Plan(f.ctx, api.PlanAppRequest{App: "web"})).must(t)
 		equal(t, "plan", p.Services, []api.ServicePlan{{Name: "web", Action: api.ServiceUnchanged, Build: true}})
 		equal(t, "number of planned changes", len(p.Changes), 0)
-		second := f.release(f.fromSource("v2"))
+		second := f.buildAndDeploy(f.fromSource("v2"))
 		contains(t, "diff", try(f.Apps.Diff(f.ctx, api.DiffAppRequest{App: "web"})).must(t),
 			`"old":"`+first.image()+`","new":"`+second.image())
 
@@ -87,7 +87,7 @@ func TestOnlyDeploysBuild(t *testing.T) {
 		res := try(f.Apps.UpdateEnv(f.ctx, api.UpdateAppEnvRequest{App: "web", Set: map[string]string{"VITE_A": "1"}}))
 		contains(t, "warnings", res.must(t).Warnings, "was not rebuilt")
 		equal(t, "image after an environment change", f.runDeploy(f.node).image(), first.image())
-		equal(t, "image of a late joiner", f.runDeploy(f.join("node-2", "amd64", siteA.Labels)).image(), first.image())
+		equal(t, "image on a new node", f.runDeploy(f.join("node-2", "amd64", siteA.Labels)).image(), first.image())
 		equal(t, "builds", f.Count(t, `FROM builds`), 2)
 
 		arm := f.join("node-3", "arm64", siteA.Labels)
@@ -164,7 +164,7 @@ func TestLaterChangeCancelsBuild(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		id := f.start(f.fromSource("v1"))
 		contains(t, "warnings", try(f.Apps.Delete(f.ctx, api.DeleteAppRequest{App: "web"})).must(t).Warnings, id)
-		f.release(f.fromSource("v1"))
+		f.buildAndDeploy(f.fromSource("v1"))
 		plain := definition(api.Service{Image: "nginx"})
 		env := api.UpdateAppEnvRequest{App: "web", Set: map[string]string{"A": "1"}}
 		for _, change := range []func() any{
@@ -247,7 +247,7 @@ func (f *fixture) redeploy(allowHostAccess bool) (res outcome[string]) {
 func TestRedeploy(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.release(f.fromSource("v1"))
+		f.buildAndDeploy(f.fromSource("v1"))
 		id := f.redeploy(false).must(t)
 		f.runBuilds()
 		equal(t, "CreatedBy", f.wantBuild(id, api.BuildSucceeded, "").CreatedBy, "webhook")
@@ -276,7 +276,7 @@ func TestRedeploy(t *testing.T) {
 func TestStopWithBuilds(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.release(f.fromSource("v1"))
+		f.buildAndDeploy(f.fromSource("v1"))
 		id := f.start(f.fromSource("v2"))
 		contains(t, "warnings", try(f.Apps.Stop(f.ctx, api.ChangeAppRequest{App: "web"})).must(t).Warnings, id)
 		f.redeploy(false).wantError(t, api.InvalidState, "is stopped")
@@ -286,7 +286,7 @@ func TestStopWithBuilds(t *testing.T) {
 func TestRedeployDoesNotDiscardPendingChange(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.release(f.fromSource("v1"))
+		f.buildAndDeploy(f.fromSource("v1"))
 		unchanged := f.start(api.AppDefinition{})
 		f.redeploy(false).must(t)
 		f.wantBuild(unchanged, api.BuildCanceled, "superseded")
@@ -301,7 +301,7 @@ func TestRedeployDoesNotDiscardPendingChange(t *testing.T) {
 func TestAdoptBuiltApp(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
-		d := f.release(f.fromSource("v1"))
+		d := f.buildAndDeploy(f.fromSource("v1"))
 		for _, table := range []string{
 			"rollout_nodes", "rollouts", "deployments", "revisions", "apps", "spec_files", "registry_references",
 		} {
@@ -323,7 +323,7 @@ func TestAdoptBuiltApp(t *testing.T) {
 func TestDeployWaitsForBuildAndRollout(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.release(f.fromSource("v1")) // the next build reuses this image
+		f.buildAndDeploy(f.fromSource("v1")) // the next build reuses this image
 		f.runInBackground()
 		var wg sync.WaitGroup
 		t.Cleanup(wg.Wait)

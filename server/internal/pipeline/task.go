@@ -8,8 +8,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/build"
 )
 
-// planTasks returns the complete tasks of a build. contexts holds the source directory
-// of each built service.
+// planTasks returns the tasks of a build with their contexts and inputs. contexts
+// holds the build context of each built service.
 func planTasks(targets app.BuildTargets, contexts map[string]api.Archive, noCache bool) ([]build.Task, error) {
 	tasks, err := targets.Tasks()
 	for i, task := range tasks {
@@ -21,8 +21,8 @@ func planTasks(targets app.BuildTargets, contexts map[string]api.Archive, noCach
 	return tasks, err
 }
 
-// buildInput returns all that a builder learns about a service. It never includes
-// secret sets, or variables without a public prefix.
+// buildInput returns the data that a builder receives about a service. It never
+// includes secret sets, or variables without a public prefix.
 func buildInput(spec api.AppSpec, name string, noCache bool) api.BuildInput {
 	service := spec.Services[name]
 	in := api.BuildInput{
@@ -30,7 +30,7 @@ func buildInput(spec api.AppSpec, name string, noCache bool) api.BuildInput {
 		Secrets: map[string][]byte{}, Port: api.DefaultBuildPort, HostAccess: len(spec.HostAccess()) > 0,
 	}
 	in.Settings.NoCache = in.Settings.NoCache || noCache
-	// A Dockerfile sets its own port, so a change of routes must not rebuild it.
+	// A Dockerfile sets its own port, so a change of routes must not cause a rebuild.
 	if in.Settings.ExplicitStrategy() != api.StrategyDockerfile {
 		in.Port = listenPort(service)
 	}

@@ -31,8 +31,8 @@ func LoadExternal(certFile, keyFile string, log *slog.Logger) (*ExternalCertific
 	return e, nil
 }
 
-// Reload reads the files again. If they are unusable, as they are halfway
-// through a renewal, it logs a warning and retains the current certificate.
+// Reload reads the files again. If they are unusable, as they may be during a
+// renewal, it logs a warning and retains the current certificate.
 func (e *ExternalCertificate) Reload() {
 	e.mu.Lock()
 	defer e.mu.Unlock()

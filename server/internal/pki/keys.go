@@ -67,7 +67,7 @@ func Read(tx *store.Tx, v Vault) (*Keys, error) {
 	return k, nil
 }
 
-// save stores k. Of two transactions that do so concurrently, one is retried.
+// save stores k. If two transactions do so concurrently, one of them is retried.
 func (k *Keys) save(tx *store.Tx, v Vault) error {
 	data, err := k.encode()
 	if err != nil {

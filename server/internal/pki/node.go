@@ -18,14 +18,14 @@ import (
 func (a *Authority) NodeCertificate(
 	nodeID, csrPEM string, pin seal.Pin,
 ) (certPEM string, c *x509.Certificate, err error) {
-	key, err := PublicKey(csrPEM)
+	key, err := CSRPublicKey(csrPEM)
 	if err != nil {
 		return "", nil, err
 	}
-	t, now := a.keys.Load(), a.clock()
-	issuer := t.current
-	if t.next != nil && pin == seal.PinOf(t.next.ca.cert) {
-		issuer = *t.next
+	keys, now := a.keys.Load(), a.clock()
+	issuer := keys.current
+	if keys.next != nil && pin == seal.PinOf(keys.next.ca.cert) {
+		issuer = *keys.next
 	}
 	c, err = issuer.issue(&x509.Certificate{
 		Subject:     pkix.Name{CommonName: nodeID},
@@ -39,9 +39,9 @@ func (a *Authority) NodeCertificate(
 	return seal.EncodeCertificate(c), c, nil
 }
 
-// PublicKey verifies the signature of a PEM-encoded CSR and returns its Ed25519
+// CSRPublicKey verifies the signature of a PEM-encoded CSR and returns its Ed25519
 // public key. A bad CSR yields [api.CSRInvalid].
-func PublicKey(csrPEM string) (ed25519.PublicKey, error) {
+func CSRPublicKey(csrPEM string) (ed25519.PublicKey, error) {
 	block, rest := pem.Decode([]byte(csrPEM))
 	if block == nil || block.Type != "CERTIFICATE REQUEST" || len(bytes.TrimSpace(rest)) > 0 {
 		return nil, api.Errorf(api.CSRInvalid, "csr: must be exactly one PEM certificate request")

@@ -65,7 +65,7 @@ func newCSR(t *testing.T, key crypto.Signer) string {
 }
 
 func TestNodeCertificateUsesOnlyCSRKey(t *testing.T) {
-	a := open(t, newFleet(t))
+	a := open(t, newFleetConfig(t))
 	key := newKey(t)
 	text, c, err := a.NodeCertificate("node_1", newCSR(t, key), a.Pin())
 	if err != nil {
@@ -111,7 +111,7 @@ func TestNodeCertificateUsesOnlyCSRKey(t *testing.T) {
 }
 
 func TestNodeCertificateRejectsBadCSR(t *testing.T) {
-	a := open(t, newFleet(t))
+	a := open(t, newFleetConfig(t))
 	rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
 		t.Fatal(err)
@@ -146,7 +146,7 @@ func TestNodeCertificateRejectsBadCSR(t *testing.T) {
 }
 
 func TestCertificatesHaveOneUsage(t *testing.T) {
-	a := open(t, newFleet(t))
+	a := open(t, newFleetConfig(t))
 	_, node, err := a.NodeCertificate("node_1", newCSR(t, nil), a.Pin())
 	if err != nil {
 		t.Fatal(err)
@@ -194,8 +194,8 @@ func signAndVerify(t *testing.T, a *pki.Authority, s seal.Signer, doc api.TrustD
 }
 
 func TestTrustDocumentMustChainToPin(t *testing.T) {
-	cfg := newFleet(t)
-	a, attacker := open(t, cfg), open(t, newFleet(t))
+	cfg := newFleetConfig(t)
+	a, attacker := open(t, cfg), open(t, newFleetConfig(t))
 	doc := a.TrustDocument("nonce-1")
 	if doc.Generation != 1 || doc.Nonce != "nonce-1" || !doc.ServerTime.Equal(startTime()) {
 		t.Errorf("TrustDocument() = %+v, want generation 1, the nonce and the current time", doc)
@@ -251,8 +251,8 @@ func TestTrustDocumentMustChainToPin(t *testing.T) {
 
 // Only the fleet that a join request was sealed to can decrypt it.
 func TestOpenJoin(t *testing.T) {
-	cfg := newFleet(t)
-	a, other := open(t, cfg), open(t, newFleet(t))
+	cfg := newFleetConfig(t)
+	a, other := open(t, cfg), open(t, newFleetConfig(t))
 	key, err := seal.ParseRecipient(a.TrustDocument("").SealingKeys[0])
 	if err != nil {
 		t.Fatal(err)
@@ -289,12 +289,12 @@ func FuzzPublicKey(f *testing.F) {
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, der []byte) {
 		text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der})
-		public, err := pki.PublicKey(string(text))
+		public, err := pki.CSRPublicKey(string(text))
 		if err != nil && !errors.Is(err, api.CSRInvalid) {
-			t.Errorf("PublicKey() = %v, want CSRInvalid", err)
+			t.Errorf("CSRPublicKey() = %v, want CSRInvalid", err)
 		}
 		if err == nil && len(public) != ed25519.PublicKeySize {
-			t.Errorf("PublicKey() returned %d bytes, want 32", len(public))
+			t.Errorf("CSRPublicKey() returned %d bytes, want 32", len(public))
 		}
 	})
 }

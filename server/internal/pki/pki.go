@@ -28,7 +28,7 @@ import (
 type Authority struct {
 	store *store.Store
 	vault Vault
-	dir   string // empty after Load
+	dir   string // data directory; empty if created by Load
 	clock func() time.Time
 	names []string // sorted subject alternative names for the server certificate
 	keys  atomic.Pointer[Keys]
@@ -63,7 +63,7 @@ func Open(ctx context.Context, cfg Config) (*Authority, error) {
 		if k, err = Read(tx, cfg.Vault); !errors.Is(err, ErrNoKeys) || !cfg.Generate {
 			return err
 		}
-		if k, err = firstKeys(tx.Now); err != nil {
+		if k, err = generateKeys(tx.Now); err != nil {
 			return err
 		}
 		return k.save(tx, cfg.Vault)
@@ -79,7 +79,7 @@ func Open(ctx context.Context, cfg Config) (*Authority, error) {
 	return a, a.loadServerCert()
 }
 
-func firstKeys(now time.Time) (*Keys, error) {
+func generateKeys(now time.Time) (*Keys, error) {
 	current, err := newKeySet(now)
 	if err != nil {
 		return nil, fmt.Errorf("generate keys: %w", err)

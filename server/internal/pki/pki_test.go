@@ -27,8 +27,8 @@ import (
 // startTime is the initial time of the test clocks.
 func startTime() time.Time { return time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC) }
 
-// database returns the configuration of a new fleet, without a data directory.
-func database(t *testing.T, url string) pki.Config {
+// configForDatabase returns the configuration of a new fleet, without a data directory.
+func configForDatabase(t *testing.T, url string) pki.Config {
 	t.Helper()
 	st := storetest.Open(t, url, startTime)
 	v, err := vault.Open(t.Context(), st, filepath.Join(t.TempDir(), "secret.key"))
@@ -38,10 +38,10 @@ func database(t *testing.T, url string) pki.Config {
 	return pki.Config{Store: st, Vault: v, Clock: startTime, Generate: true}
 }
 
-// newFleet is like database, on SQLite and with a data directory.
-func newFleet(t *testing.T) pki.Config {
+// newFleetConfig is like configForDatabase, on SQLite and with a data directory.
+func newFleetConfig(t *testing.T) pki.Config {
 	t.Helper()
-	return inDir(database(t, "sqlite:"+filepath.Join(t.TempDir(), "db")), t.TempDir())
+	return inDir(configForDatabase(t, "sqlite:"+filepath.Join(t.TempDir(), "db")), t.TempDir())
 }
 
 func inDir(cfg pki.Config, dir string) pki.Config {
@@ -113,7 +113,7 @@ func write(t *testing.T, path, text string) {
 }
 
 func TestOpenCreatesFilesOnce(t *testing.T) {
-	cfg := newFleet(t)
+	cfg := newFleetConfig(t)
 	dir, a := cfg.Dir, open(t, cfg)
 	for name, mode := range map[string]fs.FileMode{"server.pem": 0o600, "ca.crt": 0o644} {
 		info, err := os.Stat(filepath.Join(dir, name))
@@ -156,10 +156,10 @@ type keysDocument struct {
 	Keys       []map[string]string `json:"keys"`
 }
 
-// newKeysFile returns the keys of a new fleet.
+// newKeysDocument returns the keys of a new fleet.
 func newKeysDocument(t *testing.T) keysDocument {
 	t.Helper()
-	cfg := newFleet(t)
+	cfg := newFleetConfig(t)
 	open(t, cfg)
 	return parseKeysDocument(t, storedKeys(t, cfg))
 }
@@ -237,7 +237,7 @@ func flipSignatureBit(text string) string {
 }
 
 func TestOpenRejectsCorruptKeys(t *testing.T) {
-	k, other, dir, cfg := newKeysDocument(t), newKeysDocument(t), t.TempDir(), newFleet(t)
+	k, other, dir, cfg := newKeysDocument(t), newKeysDocument(t), t.TempDir(), newFleetConfig(t)
 	open(t, cfg)
 	openWith := func(keys string) error {
 		t.Helper()
@@ -277,7 +277,7 @@ func TestOpenRejectsCorruptKeys(t *testing.T) {
 }
 
 func TestOpenGeneratesKeysOnlyIfPermitted(t *testing.T) {
-	cfg := newFleet(t)
+	cfg := newFleetConfig(t)
 	cfg.Generate = false
 	if _, err := pki.Open(t.Context(), cfg); !errors.Is(err, pki.ErrNoKeys) || len(readDir(t, cfg.Dir)) > 0 {
 		t.Errorf("Open() = %v, want ErrNoKeys and no files", err)
@@ -285,7 +285,7 @@ func TestOpenGeneratesKeysOnlyIfPermitted(t *testing.T) {
 }
 
 func TestOpenRewritesCACertificate(t *testing.T) {
-	cfg := newFleet(t)
+	cfg := newFleetConfig(t)
 	dir, a := cfg.Dir, open(t, cfg)
 	want := readDir(t, dir)["ca.crt"]
 	for _, text := range []string{"", want + want, want[:100]} {
@@ -297,7 +297,7 @@ func TestOpenRewritesCACertificate(t *testing.T) {
 }
 
 func TestCorruptServerCertificateIsReissued(t *testing.T) {
-	fleet, other := newFleet(t), newFleet(t)
+	fleet, other := newFleetConfig(t), newFleetConfig(t)
 	open(t, other)
 	cases := corruptions()
 	cases["signing bundle"] = func(t *testing.T, path, _ string) {

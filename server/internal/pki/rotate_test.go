@@ -77,7 +77,7 @@ func mustRotate(t *testing.T, cfg pki.Config, step func(*store.Tx) (bool, error)
 // The test follows three agents: one that sees every step, one that misses the
 // staged phase, and one that joins during it. Each step must survive a restart.
 func TestRotation(t *testing.T) {
-	cfg := newFleet(t)
+	cfg := newFleetConfig(t)
 	a := open(t, cfg)
 	oldPin := a.Pin()
 	original := trustAfterJoin(t, a, oldPin)
@@ -152,8 +152,8 @@ func TestRotation(t *testing.T) {
 // An attacker who has only the signing key cannot add a CA to the trust
 // document. A new CA must be cross-signed by a trusted one.
 func TestStolenSigningKeyCannotAddCA(t *testing.T) {
-	attackerFleet := newFleet(t)
-	a, attacker := open(t, newFleet(t)), open(t, attackerFleet)
+	attackerFleet := newFleetConfig(t)
+	a, attacker := open(t, newFleetConfig(t)), open(t, attackerFleet)
 	original := trustAfterJoin(t, a, a.Pin())
 	attackerDoc := attacker.TrustDocument("")
 	mustRotate(t, attackerFleet, attacker.Stage)
@@ -185,7 +185,7 @@ func TestStolenSigningKeyCannotAddCA(t *testing.T) {
 }
 
 func TestStageHasNoEffectIfTransactionFails(t *testing.T) {
-	cfg := newFleet(t)
+	cfg := newFleetConfig(t)
 	a, before := open(t, cfg), readDir(t, cfg.Dir)
 	failure := errors.New("failure")
 	_, err := rotate(t, cfg, func(tx *store.Tx) (bool, error) {

@@ -28,7 +28,7 @@ func serverCert(t *testing.T, a *pki.Authority) *tls.Certificate {
 }
 
 func TestServerCertificateNamesAndUsage(t *testing.T) {
-	a := open(t, newFleet(t), "Beckon.Example.COM", "192.0.2.7", "2001:db8::7", "localhost", "::ffff:192.0.2.8")
+	a := open(t, newFleetConfig(t), "Beckon.Example.COM", "192.0.2.7", "2001:db8::7", "localhost", "::ffff:192.0.2.8")
 	c := serverCert(t, a).Leaf
 	for _, name := range []string{
 		api.ServerName, "localhost", "127.0.0.1", "::1", "beckon.example.com", "192.0.2.7", "2001:db8::7", "192.0.2.8",
@@ -63,7 +63,7 @@ func TestServerCertificateNamesAndUsage(t *testing.T) {
 // The handshake includes the CA, so that an agent can check its pin and verify
 // api.ServerName against it.
 func TestHandshakeIncludesCA(t *testing.T) {
-	a := open(t, newFleet(t))
+	a := open(t, newFleetConfig(t))
 	serverConn, clientConn := net.Pipe()
 	defer serverConn.Close()
 	defer clientConn.Close()
@@ -107,7 +107,7 @@ func TestServerCertificateIsReissuedInTime(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			now := startTime()
-			cfg := withClock(newFleet(t), func() time.Time { return now })
+			cfg := withClock(newFleetConfig(t), func() time.Time { return now })
 			a := open(t, cfg)
 			old := serverCert(t, a).Leaf
 			now = now.Add(c.after)
@@ -133,7 +133,7 @@ func TestServerCertificateIsReissuedInTime(t *testing.T) {
 
 func TestCertificatesExpireWithCA(t *testing.T) {
 	now := startTime()
-	a := open(t, withClock(newFleet(t), func() time.Time { return now }))
+	a := open(t, withClock(newFleetConfig(t), func() time.Time { return now }))
 	now = a.CAs()[0].NotAfter.Add(-time.Hour)
 	last := serverCert(t, a).Leaf
 	_, c, err := a.NodeCertificate("node_1", newCSR(t, nil), a.Pin())
@@ -158,7 +158,7 @@ func TestConcurrentRenewalIssuesOneCertificate(t *testing.T) {
 	var mu sync.Mutex
 	now := startTime()
 	clock := func() time.Time { mu.Lock(); defer mu.Unlock(); return now }
-	a := open(t, withClock(newFleet(t), clock))
+	a := open(t, withClock(newFleetConfig(t), clock))
 	mu.Lock()
 	now = now.Add(300 * 24 * time.Hour)
 	mu.Unlock()
@@ -183,7 +183,7 @@ func TestConcurrentRenewalIssuesOneCertificate(t *testing.T) {
 func TestRenewalOnReadOnlyDisk(t *testing.T) {
 	dir := durabletest.SmallDisk(t, 256<<10)
 	now := startTime()
-	a := open(t, inDir(withClock(newFleet(t), func() time.Time { return now }), dir))
+	a := open(t, inDir(withClock(newFleetConfig(t), func() time.Time { return now }), dir))
 	before := read(t, filepath.Join(dir, "server.pem"))
 	durabletest.ReadOnly(t, dir)
 	now = now.Add(400 * 24 * time.Hour)

@@ -38,7 +38,7 @@ func (k keySet) signer() seal.Signer {
 type Keys struct {
 	generation int64      // increases with each change
 	since      time.Time  // when this generation began
-	restoredAt int64      // see RestoredAt
+	restoredAt int64      // see Authority.RestoredAt
 	current    keySet     // used for signing
 	next       *keySet    // staged keys, or nil outside a rotation
 	superseded []seal.Pin // the CAs that rotations have replaced or are replacing, oldest first
@@ -70,10 +70,10 @@ func (k *Keys) Supersedes(pin seal.Pin) bool { return slices.Contains(k.supersed
 // Signer returns the signing key.
 func (k *Keys) Signer() seal.Signer { return k.current.signer() }
 
-// buildDocumentAndChain computes the trust document and the TLS chain. During a rotation the CAs
-// cross-sign. The old CA signs the new one so that existing nodes accept it. The
-// new CA signs the old one so that nodes that know only the new CA's fingerprint
-// accept what the old keys still sign.
+// buildDocumentAndChain computes the trust document and the TLS chain. During a rotation
+// the CAs cross-sign. The old CA signs the new one so that existing nodes accept it. The
+// new CA signs the old one so that nodes that have only the new CA's fingerprint accept
+// signatures from the old keys.
 func (k *Keys) buildDocumentAndChain(at time.Time) error {
 	k.document = api.TrustDocument{Generation: k.generation}
 	k.chain = [][]byte{k.current.ca.cert.Raw}

@@ -75,9 +75,9 @@ func Build(current []Current, next Snapshot, showValues bool) (api.Plan, error) 
 }
 
 // stopFirstReason returns why a service's old instances must stop before the new
-// ones start, or "" if they need not. The agent falls back to stop-first if they
-// would compete for a port, even an automatically assigned one, or if their network
-// has to be recreated.
+// ones start, or "" if they need not. The agent falls back to stop-first if the old
+// and new instances would compete for a port, even an automatically assigned one,
+// or if their network has to be recreated.
 func stopFirstReason(from, to api.AppSpec, name string) string {
 	old, next := from.Services[name], to.Services[name]
 	switch {
@@ -113,7 +113,7 @@ func (c Current) actions(next Snapshot, order []string) map[string]api.ServiceAc
 				restarts = true
 			}
 		}
-		// Without both digests, only the node can tell whether the tag has moved.
+		// Without both digests, only the node can determine whether the tag has moved.
 		before, after := c.Digests[name], next.Digests[name]
 		switch {
 		case !existed:
