@@ -57,8 +57,8 @@ type Config struct {
 	// that transport. It defaults to the value used to join and then to "auto".
 	Transport string
 
-	// NoRemoteUpgrades makes the agent refuse to change its version. So does running
-	// it with [New] instead of [Launch].
+	// NoRemoteUpgrades makes the agent refuse to change its version. An agent that is
+	// run with [New] instead of [Launch] always refuses.
 	NoRemoteUpgrades bool
 	// UpgradeTrialPeriod is how long a new version must stay connected to be
 	// confirmed (default 30s).
@@ -86,8 +86,8 @@ type Config struct {
 	WrapTransport func(http.RoundTripper) http.RoundTripper
 
 	launcherVersion string // empty if there is no launcher
-	child           bool   // the launcher is another process
-	alive           func() // notifies that process of a heartbeat attempt; may be nil
+	child           bool   // the agent is a child process of the launcher
+	alive           func() // notifies the launcher of a heartbeat attempt; may be nil
 }
 
 // Intervals sets the periods of the agent's loops. Zero fields use the defaults.

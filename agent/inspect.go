@@ -41,8 +41,8 @@ type DoctorOptions = doctor.Options
 
 // Diagnose checks the machine and its network path to the server, and uploads the
 // findings if it can. It changes no local state and may run alongside the agent.
-// A failed check is a finding; an error means that the arguments are invalid, or that
-// they name no server and the state directory cannot be read.
+// A failed check is reported as a finding. Diagnose returns an error only if the
+// arguments are invalid or it cannot determine the server's URL.
 func Diagnose(ctx context.Context, cfg Config, opts DoctorOptions) (api.Diagnosis, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {

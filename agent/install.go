@@ -22,7 +22,8 @@ type InstallOptions struct {
 	// Join is nil to install the service on a machine that has already joined.
 	Join *JoinOptions
 	// Environment holds the variables to set in the service's environment file.
-	// It must select Config.StateDir, unless the file already does.
+	// It must set BECKON_AGENT_STATE to Config.StateDir, unless the service already
+	// uses that directory.
 	Environment map[string]string
 	// Timeout limits the join and, separately, the wait for the first heartbeat.
 	Timeout time.Duration
@@ -46,7 +47,7 @@ func Install(ctx context.Context, cfg Config, opts InstallOptions) (Status, erro
 		return Status{}, err
 	}
 	in := installer{cfg: cfg, opts: opts}
-	// Neither an error nor an interrupt may leave a working node without its agent.
+	// If configure stopped the service, start it again even after an error or interrupt.
 	if err = in.configure(ctx); err == nil || in.stopped {
 		err = errors.Join(err, service.Start(context.WithoutCancel(ctx)))
 	}
@@ -153,7 +154,7 @@ func (in *installer) join(ctx context.Context) error {
 }
 
 // checkSameMembership returns an error if a join with this CA fingerprint and tier
-// would give the machine another fleet or tier than it has.
+// would change the machine's fleet or tier.
 func checkSameMembership(id *state.Identity, fingerprint string, tier *int) error {
 	pin, err := seal.ParsePin(fingerprint)
 	if err != nil {
@@ -171,8 +172,9 @@ func checkSameMembership(id *state.Identity, fingerprint string, tier *int) erro
 	return nil
 }
 
-// planNetwork returns the network settings to save for the service, which does not
-// inherit this process's flags or environment, and the files to copy for them.
+// planNetwork returns the network settings to save for the service, and the copies to
+// make of the files that they refer to. The service does not inherit this process's
+// flags or environment.
 func (in *installer) planNetwork(saved state.NetworkSettings) (state.NetworkSettings, []service.Change, error) {
 	network, err := in.cfg.networkOptions().Resolve(saved, os.Getenv)
 	if err != nil {

@@ -25,7 +25,7 @@ type ExitError = launcher.ExitError
 // BuildInfo is the output of the self-test command.
 type BuildInfo = versions.BuildInfo
 
-// DescribeBuild describes the running binary, whose version is given.
+// DescribeBuild returns the BuildInfo of the running binary with the given version.
 func DescribeBuild(version string) BuildInfo { return versions.Self(version) }
 
 // Launch runs the agent with support for remote upgrades until ctx is done. If an
@@ -33,7 +33,7 @@ func DescribeBuild(version string) BuildInfo { return versions.Self(version) }
 // supervises it. It returns the same errors as [New] and [Agent.Run], or an
 // [*ExitError].
 //
-// It must be the only thing that the process does, because it reaps child processes.
+// The process must do nothing else, because Launch reaps all of its child processes.
 func Launch(ctx context.Context, cfg Config, args []string) error {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -55,7 +55,8 @@ func Launch(ctx context.Context, cfg Config, args []string) error {
 	})
 }
 
-// runUntilSwitch runs an agent until ctx is done or it selects another version.
+// runUntilSwitch runs an agent until ctx is done or an upgrade switches to another
+// version.
 func runUntilSwitch(ctx context.Context, cfg Config) error {
 	a, err := New(cfg)
 	if err != nil {
@@ -71,8 +72,8 @@ func runUntilSwitch(ctx context.Context, cfg Config) error {
 }
 
 // Delegate replaces the process with the version that remote upgrades have made
-// active, run with args. It returns if this binary should run the command itself,
-// with an error if that is because the active version cannot be executed safely.
+// active, run with args. If Delegate returns, this binary must run the command itself.
+// The error is non-nil if the active version cannot be executed safely.
 func Delegate(cfg Config, args []string) error {
 	if _, delegated := os.LookupEnv(launcher.EnvVersion); delegated {
 		return nil
@@ -95,8 +96,8 @@ func (c Config) upgradesDisabled() string {
 	return ""
 }
 
-// newUpgrades returns the loop that upgrades the agent and the one that fetches its
-// requests.
+// newUpgrades returns the loop that upgrades the agent and the loop that fetches the
+// server's upgrade requests.
 func newUpgrades(cfg Config, s services) (*upgrade.Manager, *docsync.UpgradeSyncer) {
 	wakeup := loop.NewSignal()
 	syncer := docsync.NewUpgradeSyncer(s.docs, wakeup)

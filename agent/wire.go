@@ -86,7 +86,7 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 	runner := loop.NewRunner(jitter.Fork("runner"), tracker, log)
 	resultReady := loop.NewSignal()
 	events := report.NewEvents(cfg.Clock)
-	if err := j.Corruption(); err != nil { // the server detects the loss from the new journal ID
+	if err := j.Corruption(); err != nil { // the server detects the loss from the journal's new epoch
 		log.Error("quarantined a corrupt journal; its command history is lost", "err", err)
 		events.Record("journal_corrupt", err.Error())
 	}
@@ -188,7 +188,7 @@ func wireWorkloads(
 		Store: store, Images: engine, Files: files, Mounts: mounts,
 		Ingress: proxy, Events: events, Commands: commands, Changed: events.Wakeup(),
 		HashKey: ns.HashKey, DockerMarker: dir.Path("containers"),
-		ReconcileInterval: cfg.Intervals.Reconcile, InventoryInterval: cfg.Intervals.Observe,
+		ReconcileInterval: cfg.Intervals.Reconcile, ScanInterval: cfg.Intervals.Observe,
 		Clock: cfg.Clock, Log: cfg.Log,
 	}, stored)
 	return workloads{

@@ -1,5 +1,5 @@
-// Package access tells sshd which keys may log in as a local user, even while the
-// server is unreachable. See PROTOCOL.md, "SSH access".
+// Package access supplies sshd with the keys that may log in as a local user, even
+// while the server is unreachable. See PROTOCOL.md, "SSH access".
 package access
 
 import (

@@ -23,7 +23,7 @@ const (
 	fingerprint = "SHA256:+1JB6rfCceGcU5K1C7491MxbSW/4iNWf0NdCbvVsqbU"
 )
 
-// newService returns a service and the signer of its server.
+// newService returns a service and a signer that it trusts.
 func newService(t *testing.T) (*Service, seal.Signer) {
 	t.Helper()
 	_, private, err := ed25519.GenerateKey(nil)

@@ -98,7 +98,8 @@ func (w *worker) watch(ctx context.Context) error {
 
 // converge runs until the named services have reached their desired state and
 // no instance remains to be stopped or removed. While a revision is pending, it
-// returns at the first failure. Otherwise it first brings up as much as it can.
+// returns at the first failure. Otherwise it starts as many replicas as possible
+// before it returns the failure.
 func (w *worker) converge(ctx context.Context, services []string) error {
 	e := newExecutor(ctx, w)
 	defer e.close()

@@ -20,8 +20,8 @@ import (
 const rollbackTimeBudget = 10 * time.Minute
 
 // Deploy makes a revision the app's desired state and waits until it is ready.
-// On failure it restores the previous revision, and the error states whether
-// that is running.
+// On failure it restores the previous revision, and the error states whether that
+// revision is running.
 //
 // If ctx is canceled, the deploy continues when the agent next runs. Repeating
 // the command then reports its outcome without redoing any work.
@@ -111,7 +111,7 @@ func (w *worker) prepareAndBegin(
 	return nil, errors.New(message)
 }
 
-// rollOut brings up the pending revision and then commits or reverts it, unless
+// rollOut starts the pending revision and then commits or reverts it, unless
 // ctx is canceled first. It returns the reason for not committing.
 func (w *worker) rollOut(ctx context.Context) error {
 	defer w.progress.Store(nil)

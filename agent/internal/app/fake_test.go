@@ -87,7 +87,7 @@ func (i *fakeInstance) advance() {
 	}
 }
 
-// with runs fn with the runtime locked and up to date.
+// with locks the runtime, advances its instances to the current time and calls fn.
 func (r *fakeRuntime) with(fn func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -97,7 +97,7 @@ func (r *fakeRuntime) with(fn func()) {
 	fn()
 }
 
-// each calls fn for the instances of a service, or of all if service is empty.
+// each calls fn for the instances of a service, or for all instances if service is empty.
 func (r *fakeRuntime) each(service string, fn func(*fakeInstance)) {
 	r.with(func() {
 		for _, inst := range r.instances {

@@ -75,7 +75,7 @@ func (f *fixture) boot() {
 		Store: store, Runtimes: f.runtimes, Images: f.images, Files: files, Mounts: mount.New(f.path("mounts"), files),
 		Ingress: &f.ingress, Events: f, Commands: f,
 		Changed: loop.NewSignal(), HashKey: "key", DockerMarker: f.path("containers"),
-		ReconcileInterval: 2 * time.Second, InventoryInterval: 30 * time.Second, Log: slog.New(slog.DiscardHandler),
+		ReconcileInterval: 2 * time.Second, ScanInterval: 30 * time.Second, Log: slog.New(slog.DiscardHandler),
 		Clock: func() time.Time { return time.Now().Add(time.Duration(f.skew.Load())) },
 	}, stored)
 	f.ctx, f.cancel = context.WithCancel(context.Background())
@@ -164,7 +164,8 @@ func (f *fixture) wantEvents(kind string, want int) {
 	}
 }
 
-// containers lists the fake engine's instances, in parentheses unless running.
+// containers lists the fake engine's instances. Those that are not running are in
+// parentheses.
 func (f *fixture) containers() string {
 	var labels []string
 	f.engine.each("", func(i *fakeInstance) {

@@ -87,7 +87,7 @@ func TestDeploySwitchesRuntime(t *testing.T) {
 		}
 	}
 
-	// If something takes the automatic port, the next deploy assigns another.
+	// If another process binds the automatic port, the next deploy assigns a new port.
 	f.must(f.Stop(f.ctx, servicesPayload()))
 	listener, err := net.Listen("tcp", address)
 	f.must(nil, err)

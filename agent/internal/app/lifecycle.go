@@ -80,7 +80,8 @@ func runCommand[R any](ctx context.Context, w *worker, verb string, fn func(*wor
 	return res, errors.New(message)
 }
 
-// selectServices returns the named services of a revision, or all of them.
+// selectServices returns the named services of a revision, or all of its services if
+// names is empty.
 func selectServices(rev *desired.Revision, names []string) ([]string, error) {
 	all := rev.Spec.ServiceNames()
 	for _, name := range names {

@@ -53,7 +53,7 @@ type Config struct {
 	DockerMarker string
 
 	ReconcileInterval time.Duration // between checks of each app
-	InventoryInterval time.Duration // between scans for volumes and unmanaged instances
+	ScanInterval      time.Duration // between scans for volumes and unmanaged instances
 	Clock             func() time.Time
 	Log               *slog.Logger
 }
@@ -63,7 +63,8 @@ type ImageStore interface {
 	EnsureImage(context.Context, docker.ImageRequest) (docker.Image, error)
 	// RemoveImage releases an image, and deletes it only if the agent pulled it.
 	RemoveImage(ctx context.Context, id string) error
-	// EvictImage is like RemoveImage, but only for an image that can be pulled again.
+	// EvictImage is like RemoveImage, but does nothing unless the image can be pulled
+	// again.
 	EvictImage(ctx context.Context, id string) error
 }
 
@@ -82,7 +83,7 @@ type CommandQueue interface {
 // app. Different apps never wait for each other.
 type Manager struct {
 	cfg         Config
-	inventories map[api.Runtime]*inventory
+	scanners    map[api.Runtime]*runtimeScanner
 	workerAdded loop.Signal
 	pruneWanted loop.Signal
 
@@ -101,11 +102,11 @@ type Manager struct {
 // New returns a Manager for the stored apps. The runtimes need not be available.
 func New(cfg Config, stored desired.Contents) *Manager {
 	m := &Manager{
-		cfg: cfg, inventories: map[api.Runtime]*inventory{}, workers: map[string]*worker{},
+		cfg: cfg, scanners: map[api.Runtime]*runtimeScanner{}, workers: map[string]*worker{},
 		workerAdded: loop.NewSignal(), pruneWanted: loop.NewSignal(),
 	}
 	for name := range cfg.Runtimes {
-		m.inventories[name] = newInventory(m, name)
+		m.scanners[name] = newRuntimeScanner(m, name)
 	}
 	for name, state := range stored.Apps {
 		m.workers[name] = newWorker(m, name, state)
@@ -122,9 +123,9 @@ func New(cfg Config, stored desired.Contents) *Manager {
 func (m *Manager) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for _, inv := range m.inventories {
-		wg.Go(func() { inv.run(ctx) })
-		wg.Go(func() { inv.measureVolumes(ctx) })
+	for _, scanner := range m.scanners {
+		wg.Go(func() { scanner.run(ctx) })
+		wg.Go(func() { scanner.measureVolumes(ctx) })
 	}
 	wg.Go(func() { m.pruneImages(ctx) })
 	started := map[*worker]bool{}
@@ -212,7 +213,7 @@ func (m *Manager) pruneImages(ctx context.Context) {
 	}
 }
 
-// ensureImage finds or pulls an image. If the disk is too full for that, it deletes
+// ensureImage finds or pulls an image. If the disk is full, it deletes
 // the images of older revisions and tries again. A rollback to one of those
 // revisions then pulls its images again.
 func (m *Manager) ensureImage(ctx context.Context, req docker.ImageRequest) (docker.Image, error) {

@@ -37,7 +37,7 @@ type observer struct {
 	bootIDValid  bool
 }
 
-// history is what an observer has seen of one instance.
+// history holds the state that an observer tracks for one instance across observations.
 type history struct {
 	runID         string
 	restarts      int
@@ -221,8 +221,8 @@ func (w *worker) recordOutcomes(observed plan.Observed, busy map[string]plan.Ste
 				continue
 			}
 			h, phase := w.observer.histories[inst.ID], plan.Assess(rev, slot, observed).Phase
-			// Replacing a service can take down the unchanged ones that use it. They
-			// get time to recover, and are started again if they exit.
+			// Replacing a service can make the unchanged services that use it fail.
+			// They get time to recover, and are started again if they exit.
 			unchanged := state.Pending != nil && slot.WasReady && state.Current.Slot(inst.Identity) != nil
 			if phase == plan.Ready || unchanged && replacing {
 				h.notReadySince = time.Now()

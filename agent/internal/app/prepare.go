@@ -247,8 +247,8 @@ func (w *worker) portUsage(instances []workload.Instance) plan.PortUsage {
 	return usage
 }
 
-// portIsFree reports whether nothing is bound to a port. Other problems, such as
-// a lack of privileges, may not apply to the runtime and are left to it.
+// portIsFree reports whether nothing is bound to a port. It ignores other errors, such
+// as a lack of privileges, because they may not affect the runtime.
 func portIsFree(port api.Port) bool {
 	address := net.JoinHostPort(port.HostIP, strconv.Itoa(port.Published))
 	var socket io.Closer

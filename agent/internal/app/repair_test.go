@@ -215,8 +215,8 @@ func TestLostStateLeavesInstancesUnmanaged(t *testing.T) {
 	}
 }
 
-// The agent sees the exit while the engine is shutting down, but no request
-// fails before the engine is back.
+// The agent observes the exit while the engine is shutting down, and the engine
+// restarts so quickly that no request fails.
 func TestQuickEngineRestartStartsExitedServices(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.deployStack()

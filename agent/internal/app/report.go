@@ -37,8 +37,8 @@ func (m *Manager) Observe() Observation {
 		}
 	}
 	volumesKnown, scanned := true, true
-	for _, inv := range m.inventories {
-		s, sizes := inv.latest.Load(), *inv.sizes.Load()
+	for _, scanner := range m.scanners {
+		s, sizes := scanner.latest.Load(), *scanner.sizes.Load()
 		fresh := s.generation == m.generation.Load()
 		scanned = scanned && s.done
 		o.Complete = o.Complete && s.done && s.err == nil && fresh

@@ -38,7 +38,7 @@ type Ingress interface {
 	Apply(ctx context.Context, app string) (problems []string)
 }
 
-// routing is a worker's view of where its instances can be reached.
+// routing holds the addresses at which a worker's instances can be reached.
 type routing struct {
 	mu        sync.Mutex // held from reading the desired state until traffic has switched
 	observed  plan.Observed
@@ -192,8 +192,9 @@ func (w *worker) checkRoutable(ctx context.Context, rev *desired.Revision) error
 	return nil
 }
 
-// warnAboutImageVolumes explains a stop-first update that the server, which does
-// not know the image's volumes, cannot predict.
+// warnAboutImageVolumes adds a warning for each service that is updated stop-first
+// because its image declares a volume. The server cannot predict this, because it does
+// not inspect images.
 func warnAboutImageVolumes(current, rev *desired.Revision) {
 	for _, slot := range rev.Slots {
 		replaced := slot.Replica == 1 && current.Slot(slot.Identity()) == nil
@@ -205,7 +206,7 @@ func warnAboutImageVolumes(current, rev *desired.Revision) {
 	}
 }
 
-// drain takes an instance that is marked for stopping out of service, and waits
+// drain stops sending requests to an instance that is marked for stopping, and waits
 // for its requests to finish. It returns an error if the instance must keep running.
 func (w *worker) drain(ctx context.Context, inst workload.Instance) error {
 	state := w.state()

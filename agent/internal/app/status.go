@@ -142,9 +142,8 @@ func describeInstance(inst workload.Instance) api.Instance {
 
 const unmanagedMessage = "unmanaged: the agent has no stored state for this app and cannot repair it; deploy it again"
 
-// describeUnmanaged describes an app from the labels of its instances, of which
-// there must be at least one. It includes no log output, because the secrets to
-// mask are unknown.
+// describeUnmanaged describes an app from the labels of its instances. The list must
+// not be empty. It includes no log output, because the secrets to mask are unknown.
 func describeUnmanaged(instances []workload.Instance) api.UnexpectedDeployment {
 	instances = slices.SortedFunc(slices.Values(instances), compareInstances)
 	newest := slices.MaxFunc(instances, func(a, b workload.Instance) int { return cmp.Compare(a.Revision, b.Revision) })

@@ -163,9 +163,9 @@ func (w *worker) start(ctx context.Context, inst workload.Instance, observed pla
 const requestGracePeriod = 5 * time.Second
 
 // withGracePeriod returns a context that is canceled requestGracePeriod after
-// parent, or at once if parent is already done. An engine carries out a request
-// even if it is canceled, so the next command could otherwise start a job a
-// second time, or report as stopped an instance that is about to start.
+// parent, or at once if parent is already done. An engine completes a request even if
+// the client cancels it. Without the grace period, the next command could start a job
+// a second time, or report that an instance is stopped just before it starts.
 func withGracePeriod(parent context.Context) (context.Context, context.CancelFunc) {
 	if parent.Err() != nil {
 		return context.WithCancel(parent)

@@ -65,8 +65,8 @@ func (m *Manager) Resume(ctx context.Context, app string) error {
 		return err
 	}
 	defer release()
-	for _, inv := range m.inventories {
-		defer inv.measure.Notify() // a restore changes the volume's size
+	for _, scanner := range m.scanners {
+		defer scanner.measureWanted.Notify() // a restore changes the volume's size
 	}
 	names := w.suspended
 	if w.suspended = nil; len(names) == 0 {

@@ -54,7 +54,7 @@ func (m *Manager) Usage(ctx context.Context) (all []api.InstanceMetrics, omitted
 // runningInstances returns a runtime's running instances as last observed, each
 // with the ID of the deployment that it now belongs to.
 func (m *Manager) runningInstances(runtime api.Runtime) (running []workload.Instance) {
-	unmanaged := groupByApp(m.inventories[runtime].latest.Load().instances)
+	unmanaged := groupByApp(m.scanners[runtime].latest.Load().instances)
 	add := func(inst workload.Instance, deploymentID string) {
 		if inst.Runtime == runtime && inst.State == workload.Running {
 			inst.DeploymentID = deploymentID

@@ -28,7 +28,8 @@ func (m *Manager) RemoveVolume(ctx context.Context, p api.RemoveVolumePayload) (
 	return api.RemoveVolumeResult{}, w.removeVolumes(ctx, p.Key)
 }
 
-// removeVolumes deletes the app's volume with the given key, or all of them.
+// removeVolumes deletes the app's volume with the given key, or all of its volumes if
+// key is empty.
 func (w *worker) removeVolumes(ctx context.Context, key string) error {
 	instances, err := w.list(ctx, "")
 	if err != nil {

@@ -47,7 +47,7 @@ type worker struct {
 	interrupt   context.CancelFunc // makes the background loop release lock
 
 	writeMu sync.Mutex // serializes changes to desired
-	unsaved bool       // desired is newer than the store
+	unsaved bool       // desired has changes that are not in the store
 
 	desired    atomic.Pointer[desired.App]
 	masker     atomic.Pointer[redact.Masker]
@@ -142,8 +142,8 @@ func (w *worker) acquire(ctx context.Context) (release func(), err error) {
 // triggers a new scan of each runtime.
 func (w *worker) rescan() {
 	w.generation.Store(w.m.generation.Add(1))
-	for _, inv := range w.m.inventories {
-		inv.wakeup.Notify()
+	for _, scanner := range w.m.scanners {
+		scanner.wakeup.Notify()
 	}
 }
 

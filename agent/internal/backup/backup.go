@@ -164,7 +164,7 @@ func (s *Store) Open(
 }
 
 // OpenForVerification is like [Store.Open], but ignores the local file if there
-// is an off-node copy, because that is what remains after the node is lost.
+// is an off-node copy, because only that copy survives the loss of the node.
 func (s *Store) OpenForVerification(
 	ctx context.Context, src api.BackupSource, secrets api.CommandSecrets,
 ) (io.ReadCloser, error) {
@@ -220,7 +220,8 @@ func (s *Store) Upload(ctx context.Context, p api.UploadBackupPayload) (res api.
 	}
 	defer content.Close()
 	if err := s.transfers.Upload(ctx, p.Upload, content); err != nil {
-		// Not wrapped: the reason not_found must refer only to the local file.
+		// Do not wrap err, because the reason not_found must refer only to the local
+		// file.
 		return res, fmt.Errorf("upload backup: %v", err)
 	}
 	return res, nil

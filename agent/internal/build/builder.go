@@ -83,20 +83,20 @@ type Builder struct {
 	buildpacks *buildpacks.Builder
 	cache      *buildkit.Cache
 	memory     *memoryLimits
-	ended      loop.Signal // notified when a build ends
+	buildEnded loop.Signal // notified when a build ends
 
-	// active is held for reading by each build, and for writing by the cleanup
-	// that would disturb one.
+	// active is held for reading by each build, and for writing by cleanup steps that
+	// must not run during a build.
 	active sync.RWMutex
 
 	mu             sync.Mutex
-	unclaimedSince time.Time // start of the oldest build whose cache entries are unclaimed, or zero
+	unclaimedSince time.Time // start of the oldest build since the last trimCache, or zero
 }
 
 // New returns a Builder. [Builder.Run] must run for as long as it is used.
 func New(cfg Config) *Builder {
 	return &Builder{
-		cfg: cfg, buildpacks: buildpacks.New(cfg.Engine), ended: loop.NewSignal(),
+		cfg: cfg, buildpacks: buildpacks.New(cfg.Engine), buildEnded: loop.NewSignal(),
 		cache:  buildkit.NewCache(cfg.Engine, filepath.Join(cfg.Dir, "cache-entries")),
 		memory: newMemoryLimits(cfg.Namespace),
 	}
@@ -118,7 +118,7 @@ func (b *Builder) Build(
 	if err != nil {
 		return api.BuildResult{}, err
 	}
-	defer b.ended.Notify()
+	defer b.buildEnded.Notify()
 	b.active.RLock()
 	defer b.active.RUnlock()
 	if err := os.MkdirAll(b.tasksDir(), 0o700); err != nil {

@@ -85,13 +85,13 @@ func (t *task) buildStaticSite(ctx context.Context, source *os.Root) error {
 	for _, note := range site.Notes {
 		t.log.printf("%s", note)
 	}
-	// The generated directories replace whatever the source has under their names.
+	// The generated directories replace any source files that have the same names.
 	for name := range site.Files {
 		err = cmp.Or(err, source.RemoveAll(path.Dir(name)))
 	}
 	for name, content := range site.Files {
 		err = cmp.Or(err, source.MkdirAll(path.Dir(name), 0o755), source.WriteFile(name, content, 0o644),
-			source.Chmod(path.Dir(name), 0o755), source.Chmod(name, 0o644)) // whatever the umask
+			source.Chmod(path.Dir(name), 0o755), source.Chmod(name, 0o644)) // regardless of the umask
 	}
 	if err != nil {
 		return fmt.Errorf("add generated files to the build context: %w", err)
@@ -101,7 +101,7 @@ func (t *task) buildStaticSite(ctx context.Context, source *os.Root) error {
 	return t.runBuildKit(ctx, source, r)
 }
 
-// runBuildKit builds a Dockerfile as t.output.
+// runBuildKit builds a Dockerfile and tags the image as t.output.
 func (t *task) runBuildKit(ctx context.Context, source *os.Root, r recipe) error {
 	p := t.payload
 	engine, err := t.cfg.Engine.BuildKit(ctx)
@@ -126,7 +126,7 @@ func (t *task) runBuildKit(ctx context.Context, source *os.Root, r recipe) error
 	if err := r.write(req.DockerfileDir); err != nil {
 		return err
 	}
-	limit := t.limitMemory(engine.NoCgroups)
+	limit := t.limitMemory(engine.CgroupErr)
 	if limit != nil {
 		req.CgroupParent = "/" + limit.name
 		defer t.releaseMemory(ctx, limit)

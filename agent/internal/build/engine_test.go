@@ -34,7 +34,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// fixture is a Builder on a real engine. It plays the server and its registry.
+// fixture is a Builder on a real engine. It also acts as the server and its registry.
 type fixture struct {
 	t       *testing.T
 	engine  *engine.Engine
@@ -421,8 +421,8 @@ func testRegistryLogin(f *fixture) {
 	f.want("origin with pull and an internal image", f.sh(f.build(j), "cat /origin"), "remote")
 }
 
-// sleeper returns a Dockerfile that hangs, and a function that fails while its
-// process exists.
+// sleeper returns a Dockerfile that hangs, and a function that returns an error while
+// the hanging process exists.
 func sleeper() (dockerfile string, exited func() error) {
 	marker := rand.Text()
 	return "FROM base:1\nRUN echo started; while true " + marker + "; do sleep 1; done", func() error {
@@ -504,7 +504,7 @@ func testBuildpacks(f *fixture) {
 func testPrune(f *fixture) {
 	ctx := f.t.Context()
 	check(f.t, f.builder.prune(ctx, time.Now()))
-	// Another builder on the same engine stands for the machine's other users.
+	// A second builder on the same engine simulates the machine's other users.
 	own := f.builder
 	cfg := own.cfg
 	cfg.Dir, cfg.Namespace = f.t.TempDir(), "other"

@@ -73,7 +73,7 @@ func (t *task) resolve(ctx context.Context, reference string) (digest string, er
 		switch e, _ := errors.AsType[*api.Error](err); {
 		case err == nil:
 			return res.Digest, nil
-		case e != nil && e.Code == api.NotFound: // the detail has the remedy
+		case e != nil && e.Code == api.NotFound: // the detail explains how to fix it
 			return "", fmt.Errorf("base image %s: %s", reference, e.Detail)
 		case retry.IsRejected(err) || ctx.Err() != nil:
 			return "", fmt.Errorf("resolve base image %s: %w", reference, err)
@@ -84,7 +84,8 @@ func (t *task) resolve(ctx context.Context, reference string) (digest string, er
 	}
 }
 
-// checkReference rejects a reference that is not to an external registry.
+// checkReference returns an error unless the reference names an image in an external
+// registry.
 func checkReference(reference string) error {
 	if docker.IsLocalReference(reference) {
 		return fmt.Errorf("cannot build from %s: image IDs and the builder's local names are not allowed; "+
@@ -93,9 +94,10 @@ func checkReference(reference string) error {
 	return nil
 }
 
-// retain returns the name of an image in the service's local repository, and keeps
-// that name until a later build succeeds without it. The name is derived from the
-// image's digest, so it is stable and a Dockerfile of another app cannot guess it.
+// retain returns the name of an image in the service's local repository, and protects
+// that name from removal until a later build succeeds without using it. The name is
+// derived from the image's digest, so it is stable and a Dockerfile of another app
+// cannot guess it.
 func (t *task) retain(role, digest string) (name string) {
 	sum := sha256.Sum256([]byte(digest))
 	name = fmt.Sprintf("%s:%s-%x", t.repository, role, sum[:12])

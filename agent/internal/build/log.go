@@ -17,7 +17,7 @@ const (
 	// logInterval is the time between requests. It is shorter than
 	// [api.BuildLogInterval] so that output and cancellations arrive promptly.
 	logInterval = time.Second
-	// maxQueueBytes limits the output that waits for the server. Beyond it, the
+	// maxQueueBytes limits the output that is queued for the server. Beyond it, the
 	// oldest lines are dropped, because the last ones explain a failure.
 	maxQueueBytes = 4 << 20
 	// maxBatchBytes keeps a request under 1 MB even if JSON escapes every byte.
@@ -103,7 +103,7 @@ func (l *taskLog) dequeue() string {
 	return line
 }
 
-// fill moves the next batch into req, unless it still holds an unconfirmed one.
+// fill moves the next batch into req, unless req still holds an unconfirmed batch.
 // That batch must be sent again unchanged, because the server may have stored it.
 func (l *taskLog) fill(req *api.PostBuildLogRequest) {
 	l.mu.Lock()

@@ -106,7 +106,7 @@ func TestLogGivesUpWhenClosed(t *testing.T) {
 	})
 }
 
-func TestSilentBuildLearnsOfCancellation(t *testing.T) {
+func TestBuildWithoutOutputCanBeCanceled(t *testing.T) {
 	for _, err := range []error{nil, api.Errorf(api.NotFound, "unknown task")} {
 		synctest.Test(t, func(t *testing.T) {
 			server := &logServer{t: t}

@@ -18,8 +18,8 @@ const killTimeout = 10 * time.Second
 
 // memoryLimits manages the cgroups of running builds.
 //
-// The cgroup's name is part of BuildKit's cache key, so all builds of an app use
-// the same one. Its limit is the sum of theirs.
+// The cgroup's name is part of BuildKit's cache key, so all builds of an app use the
+// same cgroup. Its limit is the sum of the limits of those builds.
 type memoryLimits struct {
 	prefix string // of every cgroup's name
 
@@ -79,8 +79,8 @@ func (l *memoryLimit) exceeded() bool {
 	return l.group.OOMCount() > l.oomBefore
 }
 
-// applied reports whether the engine has started a process in the cgroup. It does
-// not if, for example, the agent has its own cgroup namespace.
+// applied reports whether the engine has started a process in the cgroup. That does
+// not happen if, for example, the agent has its own cgroup namespace.
 func (l *memoryLimit) applied() bool { return l.group.Used() }
 
 // release undoes acquire. The last build of an app removes the cgroup, waiting
@@ -102,7 +102,8 @@ func (l *memoryLimit) release(ctx context.Context) error {
 }
 
 // limitMemory returns the build's memory limit, or nil if it has none. If the limit
-// cannot be enforced, for the reason unsupported or any other, it warns.
+// cannot be enforced, it adds a warning and returns nil. unsupported is non-nil if the
+// engine cannot use the agent's cgroups.
 func (t *task) limitMemory(unsupported error) (limit *memoryLimit) {
 	if t.payload.MemBytes == 0 {
 		return nil

@@ -36,9 +36,9 @@ func (b *Builder) Run(ctx context.Context) error {
 			b.cfg.Log.Warn("failed to remove data of earlier builds; retrying", "err", err)
 		}
 		if failing = err != nil; failing {
-			b.ended.Wait(ctx, pruneRetryDelay)
+			b.buildEnded.Wait(ctx, pruneRetryDelay)
 		} else {
-			b.ended.Wait(ctx, pruneInterval)
+			b.buildEnded.Wait(ctx, pruneInterval)
 		}
 	}
 	return nil
@@ -97,7 +97,7 @@ func (b *Builder) trimCache(ctx context.Context, limit int64) error {
 }
 
 // recordCacheUse records that the cache entries created since start belong to the
-// agent. The next call to trimCache claims them.
+// agent. The next call to trimCache adds them to the agent's list of entries.
 func (b *Builder) recordCacheUse(start time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

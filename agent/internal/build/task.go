@@ -22,12 +22,11 @@ import (
 )
 
 const (
-	// Limits of an extracted context. They leave room for the tar headers of the
-	// largest one that the CLI and the server pack.
+	// Limits of an extracted context. They allow for the largest context that the CLI
+	// or the server creates, plus its tar headers.
 	maxContextBytes   = 5 << 30
 	maxContextEntries = 500_000
-	// minImageBytes is the size of an image that the engine must have space for
-	// before a build starts.
+	// minImageBytes is the image size assumed by the disk space check before a build.
 	minImageBytes = 512 << 20
 )
 
@@ -191,7 +190,7 @@ func (t *task) cleanup(ctx context.Context, succeeded bool) {
 }
 
 // cacheOwner returns the name under which the task's caches are stored. Builds with
-// host access have their own, which no app can have as its name.
+// host access use a separate name, which is not a valid app name.
 func (t *task) cacheOwner(app string) string {
 	if t.input.HostAccess {
 		return app + "_host"

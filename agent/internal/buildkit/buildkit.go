@@ -94,8 +94,8 @@ func Build(ctx context.Context, engine Engine, req Request) (Result, error) {
 		return Result{}, fmt.Errorf("start a BuildKit session: %s", status.Convert(err).Message())
 	}
 
-	// Engines before 26 know only the deprecated fields, and newer ones ignore
-	// those if Exporters is set.
+	// Engines before 26 support only the deprecated fields, and newer engines ignore
+	// them if Exporters is set.
 	exporter := &control.Exporter{Type: "moby", Attrs: map[string]string{"name": req.Tag}}
 	frontend := "dockerfile.v0"
 	if req.Frontend != "" {

@@ -29,10 +29,10 @@ type Cache struct {
 // NewCache returns a Cache that stores its list of entries in the file at path.
 func NewCache(engine Engine, path string) *Cache { return &Cache{engine: engine, path: path} }
 
-// Trim claims the entries created since the given time, which is the start of a
-// build that has just ended. It then deletes claimed entries, least valuable
-// first, until they occupy about limit bytes. Layers of local images
-// are not counted.
+// Trim claims (records as the agent's) the entries created since the given time, which
+// is the start of a build that has just ended. It then deletes claimed entries, least
+// valuable first, until they occupy about limit bytes. Layers of local images are not
+// counted.
 func (c *Cache) Trim(ctx context.Context, since time.Time, limit int64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -70,7 +70,7 @@ func (c *Cache) Trim(ctx context.Context, since time.Time, limit int64) error {
 	}
 	req := &control.PruneRequest{All: true}
 	if limit > 0 {
-		req.ReservedSpace = otherBytes + limit // applies to the whole cache, whatever the filter
+		req.ReservedSpace = otherBytes + limit // applies to the whole cache, regardless of the filter
 	}
 	for _, id := range ids {
 		req.Filter = append(req.Filter, "id=="+id)

@@ -150,7 +150,8 @@ func (p *progress) end(s *step, v *control.Vertex) {
 }
 
 // failedToDownload reports whether the failed step was fetching the frontend with
-// the given name. Only the steps that a frontend creates start with a bracket.
+// the given name. The name of that step does not start with a bracket, unlike those of
+// the steps that a frontend creates.
 func (p *progress) failedToDownload(frontend string) bool {
 	return p.failed != nil && !strings.HasPrefix(p.failed.name, "[") && strings.Contains(p.failed.name, frontend)
 }

@@ -35,7 +35,7 @@ func startSession(ctx context.Context, client control.ControlClient, req Request
 	}
 	s.Allow(filesync.NewFSSyncProvider(dirs))
 	s.Allow(secretsprovider.FromMap(req.Secrets))
-	s.Allow(&logins{registries: req.Registries})
+	s.Allow(&credentialServer{registries: req.Registries})
 
 	dialed := make(chan error, 2)
 	go func() {
@@ -62,21 +62,23 @@ func ownedByRoot(dir string) (fsutil.FS, error) {
 	}})
 }
 
-// logins serves registry credentials. It leaves the token methods unimplemented,
+// credentialServer serves registry credentials. It leaves the token methods unimplemented,
 // so the engine requests tokens itself, through its own proxy settings.
-type logins struct {
+type credentialServer struct {
 	auth.UnimplementedAuthServer
 	registries []api.RegistryCredential
 }
 
-func (l *logins) Register(server *grpc.Server) { auth.RegisterAuthServer(server, l) }
+func (s *credentialServer) Register(server *grpc.Server) { auth.RegisterAuthServer(server, s) }
 
-func (l *logins) Credentials(_ context.Context, req *auth.CredentialsRequest) (*auth.CredentialsResponse, error) {
+func (s *credentialServer) Credentials(
+	_ context.Context, req *auth.CredentialsRequest,
+) (*auth.CredentialsResponse, error) {
 	host := req.Host
 	if host == "registry-1.docker.io" {
 		host = "docker.io"
 	}
-	for _, c := range l.registries {
+	for _, c := range s.registries {
 		if strings.EqualFold(c.Host, host) {
 			return &auth.CredentialsResponse{Username: c.Username, Secret: c.Password}, nil
 		}

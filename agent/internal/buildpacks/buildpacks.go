@@ -1,10 +1,10 @@
 // Package buildpacks builds images with Cloud Native Buildpacks. It is a platform
 // in the sense of the Platform API specification. See docs/buildpacks.md.
 //
-// Whoever deploys an app chooses its builder image, so the lifecycle in it is as
-// untrusted as the buildpacks. It gets neither the engine's socket nor registry
-// credentials: it reads the run image from an OCI layout and exports to another,
-// which this package verifies and loads.
+// The user who deploys an app chooses its builder image, so the lifecycle binary in
+// that image is as untrusted as the buildpacks. The lifecycle gets neither the
+// engine's socket nor registry credentials: it reads the run image from an OCI layout
+// and exports to another, which this package verifies and loads.
 package buildpacks
 
 import (
@@ -79,7 +79,7 @@ func (b *Builder) pruneCaches(ctx context.Context) error {
 }
 
 // Build builds req.Source and leaves the image in the engine as req.Tag. Apart from
-// that and the cache volume, it leaves nothing behind, even if ctx is canceled.
+// the image and the cache volume, it leaves nothing behind, even if ctx is canceled.
 func (b *Builder) Build(ctx context.Context, req Request) error {
 	if err := checkInput(req.Input); err != nil {
 		return err

@@ -82,7 +82,7 @@ func TestVerifyLayersStopsWhenTheBuildIsCanceled(t *testing.T) {
 	wantError(t, verifyLayers(ctx, image), "context canceled")
 }
 
-func TestOpenImageRejectsLayersThatItOnlyNames(t *testing.T) {
+func TestOpenImageRejectsForgedLayerIDs(t *testing.T) {
 	open := func(image v1.Image) error {
 		path, err := layout.Write(t.TempDir(), empty.Index)
 		check(t, err)

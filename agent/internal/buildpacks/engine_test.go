@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	standIn = "example.test/builder:1"
-	testTag = "localhost/beckon-test/built:1"
+	fakeBuilder = "example.test/builder:1"
+	testTag     = "localhost/beckon-test/built:1"
 )
 
 type ensureFunc func(reference string) error
@@ -47,7 +47,7 @@ func newRequest(t *testing.T, files map[string]string) Request {
 	return Request{
 		ID: "task1", App: "shop", Service: "web", Platform: "linux/" + runtime.GOARCH, Tag: testTag,
 		Source: source, WorkDir: t.TempDir(), Log: t.Output(), Images: ensureFunc(func(string) error { return nil }),
-		Input: api.BuildInput{Port: 3000, Settings: api.BuildSettings{BuilderImage: standIn}},
+		Input: api.BuildInput{Port: 3000, Settings: api.BuildSettings{BuilderImage: fakeBuilder}},
 	}
 }
 
@@ -63,7 +63,7 @@ func TestStandInBuilder(t *testing.T) {
 	for _, kind := range []engine.Kind{engine.Docker, engine.Docker26, engine.Containerd} {
 		t.Run(string(kind), func(t *testing.T) {
 			e := engine.New(t, kind)
-			e.ImportBuildpacksBuilder(standIn, "example.test/run:1")
+			e.ImportBuildpacksBuilder(fakeBuilder, "example.test/run:1")
 			b := newBuilder(t, e.Host)
 			t.Run("image", func(t *testing.T) { testImage(t, e, b) })
 			t.Run("cache", func(t *testing.T) { testCache(t, e, b) })
@@ -72,8 +72,8 @@ func TestStandInBuilder(t *testing.T) {
 				t.Errorf("containers were left behind: %s", left)
 			}
 
-			e.Docker("create", "--name", "beckon-test.job.crashed", "--label", "beckon.job=beckon-test", standIn, "sh")
-			e.Docker("create", "--name", "impostor", "--label", "beckon.job=beckon-test", standIn, "sh")
+			e.Docker("create", "--name", "beckon-test.job.crashed", "--label", "beckon.job=beckon-test", fakeBuilder, "sh")
+			e.Docker("create", "--name", "impostor", "--label", "beckon.job=beckon-test", fakeBuilder, "sh")
 			check(t, b.Cleanup(t.Context()))
 			if got := e.Docker("ps", "--all", "--format", "{{.Names}}"); got != "impostor" {
 				t.Errorf("containers after Cleanup() = %q, want impostor", got)
@@ -136,7 +136,7 @@ func testFailures(t *testing.T, b *Builder) {
 	script := func(text string) Request {
 		return newRequest(t, map[string]string{"Procfile": "web: true", "build.sh": text})
 	}
-	wantError(t, b.Build(t.Context(), newRequest(t, nil)), "no buildpack in "+standIn+" recognized the source")
+	wantError(t, b.Build(t.Context(), newRequest(t, nil)), "no buildpack in "+fakeBuilder+" recognized the source")
 	wantError(t, b.Build(t.Context(), script("false")), "a buildpack failed")
 
 	req := script("dd if=/dev/zero of=/dev/null bs=200M count=1")

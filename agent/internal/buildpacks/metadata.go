@@ -22,7 +22,7 @@ const (
 // preference. Version 0.12 introduced exporting to an OCI layout.
 var platformAPIs = []string{"0.14", "0.13", "0.12"}
 
-// A builderImage holds what a platform must know about a builder.
+// A builderImage holds the properties of a builder image that are needed to run it.
 type builderImage struct {
 	reference, local string
 	platformAPI      string

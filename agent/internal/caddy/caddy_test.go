@@ -98,7 +98,7 @@ func TestFindBinaryChecksVersion(t *testing.T) {
 }
 
 // A new digest reloads Caddy on every node that upgrades, which can drop requests.
-// Change it only for a fix that is worth that, and mention it in the changelog.
+// Change it only for a fix that justifies the reload, and mention it in the changelog.
 func TestDigestIsStable(t *testing.T) {
 	var routes []api.AppRoute
 	for _, r := range []api.Route{

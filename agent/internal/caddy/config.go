@@ -62,7 +62,7 @@ func adminConfig(dir RuntimeDir) object {
 	return object{"listen": "unix/" + dir.path(adminSocket), "config": object{"persist": false}}
 }
 
-// A site is the routes of one host, longest path first.
+// A site holds the routes of one host, longest path first.
 type site []api.AppRoute
 
 // groupByHost returns sites in the order of matching: wildcards come last.
@@ -275,9 +275,9 @@ func (r renderer) tlsApp(sites []site, certs map[string]api.KeyPair) object {
 	return object{"automation": object{"policies": policies}, "certificates": certificates}
 }
 
-// loggingConfig keeps paths, headers and client addresses out of every log. The
-// agent reads from files because a socket that it stopped reading would block
-// requests.
+// loggingConfig keeps paths, headers and client addresses out of every log. Caddy logs
+// to files instead of a socket, which would block requests whenever the agent stopped
+// reading.
 func loggingConfig(dir RuntimeDir) object {
 	file := func(name string, sizeMB int) object {
 		return object{

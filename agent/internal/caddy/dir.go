@@ -82,7 +82,8 @@ func (d RuntimeDir) Prepare() error {
 	return d.write(bootIDFile, []byte(bootID))
 }
 
-// grantAccess gives Caddy's user access. owner is nil if that is the agent's user.
+// grantAccess gives Caddy's user access to the directory. owner is nil if Caddy runs
+// as the agent's user.
 func (d RuntimeDir) grantAccess(owner *process.Owner) error {
 	writable := d.path(writableDir)
 	if err := errors.Join(os.RemoveAll(writable), os.Mkdir(writable, 0o700)); err != nil || owner == nil {
@@ -92,7 +93,7 @@ func (d RuntimeDir) grantAccess(owner *process.Owner) error {
 		os.Chown(string(d), -1, owner.GID), os.Chmod(string(d), 0o750))
 }
 
-// write replaces a file. The mode of the directory keeps other users out.
+// write replaces a file. The mode of the directory prevents other users from reading it.
 func (d RuntimeDir) write(name string, data []byte) error {
 	return durable.Write(d.path(name), data, 0o644)
 }

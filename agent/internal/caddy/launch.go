@@ -75,8 +75,8 @@ func (l *Launcher) Source() string {
 	return string(source)
 }
 
-// UsesOtherImage reports whether Caddy runs from an image and was started with
-// another image setting. A new default image does not count, so that upgrading the
+// UsesOtherImage reports whether Caddy runs from an image and was started with a
+// different image setting. A new default image does not count, so that upgrading the
 // agent never restarts Caddy.
 func (l *Launcher) UsesOtherImage(image string) bool {
 	setting, err := os.ReadFile(l.runtimeDir.path(imageSettingFile))
@@ -271,8 +271,9 @@ func (l *Launcher) createContainer(
 			{Type: api.MountBind, Source: string(l.runtimeDir), Target: string(l.runtimeDir)},
 		},
 		Container: api.ContainerOptions{
-			// The host network reaches every app network without being attached to it.
-			// Upstream files refer to host PIDs.
+			// From the host network, Caddy can reach every app network without
+			// attaching to it. It needs the host's PID namespace because upstream
+			// files refer to host PIDs.
 			NetworkMode: "host", PID: "host", UsernsMode: "host",
 			User: fmt.Sprintf("%d:%d", owner.UID, owner.GID), WorkingDir: "/", ReadOnly: true,
 			CapDrop: []string{"ALL"}, CapAdd: []string{"NET_BIND_SERVICE"},

@@ -9,7 +9,7 @@ import (
 	"syscall"
 )
 
-// AccessEntry is all that is logged about a request.
+// AccessEntry holds every field that is logged about a request.
 type AccessEntry struct {
 	Host      string  `json:"host"` // of the matching route; empty if there was none
 	Status    int     `json:"status"`

@@ -9,8 +9,8 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/upstream"
 )
 
-// Mesh is the part of a configuration that concerns the mesh. The zero value is for
-// a node that is not in it. The order of the lists has no effect. See PROTOCOL.md,
+// Mesh is the part of a configuration that concerns the mesh. The zero value is for a
+// node that is not in the mesh. The order of the lists has no effect. See PROTOCOL.md,
 // "Routing over the mesh".
 type Mesh struct {
 	// Address is the IP address of the mesh listener. The zero value disables it.
@@ -21,7 +21,8 @@ type Mesh struct {
 	Backends []upstream.Backend
 	// Gateway makes routes use [RuntimeDir.GatewayUpstreams].
 	Gateway bool
-	// ChallengePeers receive the ACME challenges that this node did not order.
+	// ChallengePeers receive the ACME challenges for certificates that this node did
+	// not order.
 	ChallengePeers []netip.Addr
 }
 
@@ -46,10 +47,10 @@ func (r renderer) meshServer() object {
 }
 
 func (r renderer) meshRoutes() []object {
-	named := func(backend string) object {
+	matchBackend := func(backend string) object {
 		return object{"header": object{meshprobe.BackendHeader: []string{backend}}}
 	}
-	routes := []object{route(named(meshprobe.ProbeBackend), object{
+	routes := []object{route(matchBackend(meshprobe.ProbeBackend), object{
 		"handler": "reverse_proxy", "upstreams": []object{{"dial": "unix/" + r.dir.ProbeSocket()}},
 		"headers": object{"request": setHeader(meshprobe.GatewayHeader, "{http.request.remote.host}")},
 	})}
@@ -57,7 +58,7 @@ func (r renderer) meshRoutes() []object {
 	ping["headers"] = object{
 		meshprobe.PaddingHeader: []string{"{http.request.header." + meshprobe.PaddingHeader + "}"},
 	}
-	routes = append(routes, route(named(meshprobe.PingBackend), ping))
+	routes = append(routes, route(matchBackend(meshprobe.PingBackend), ping))
 	// Caddy would append the gateway's address to X-Forwarded-For.
 	headers := setHeader("X-Forwarded-For", "{http.request.header.X-Forwarded-For}")
 	headers["delete"] = []string{meshprobe.BackendHeader}
@@ -69,7 +70,7 @@ func (r renderer) meshRoutes() []object {
 		}
 		proxy := r.reverseProxy(r.dir.Upstreams().Files(b))
 		proxy["headers"] = object{"request": headers}
-		routes = append(routes, route(named(name), proxy))
+		routes = append(routes, route(matchBackend(name), proxy))
 	}
 	return append(routes, route(nil, unavailable()))
 }

@@ -19,8 +19,8 @@ const Root = "/sys/fs/cgroup"
 // Group is a v1 or v2 cgroup with the memory controller. It is not safe for
 // concurrent use.
 //
-// It is directly below the root. That works with both of Docker's cgroup drivers,
-// because BuildKit always manages its cgroups through the file system.
+// It is created directly below the root cgroup. That works with both of Docker's
+// cgroup drivers, because BuildKit always manages its cgroups through the file system.
 type Group struct {
 	dir string
 	oom *oomCounter // cgroup v1 only
@@ -94,7 +94,7 @@ func (g *Group) Close() error {
 }
 
 // Remove removes the groups whose names match a [filepath.Match] pattern, along
-// with their descendants, from every hierarchy. It fails if one has processes.
+// with their descendants, from every hierarchy. It fails if a group still has processes.
 func Remove(root, pattern string) (err error) {
 	v2, _ := filepath.Glob(filepath.Join(root, pattern))
 	v1, _ := filepath.Glob(filepath.Join(root, "*", pattern))

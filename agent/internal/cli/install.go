@@ -119,8 +119,8 @@ func execNewerBinary(c *urfave.Context) error {
 	return fmt.Errorf("execute %s: %w", path, syscall.Exec(path, append([]string{path}, os.Args[1:]...), os.Environ()))
 }
 
-// useServiceEnvironment checks that the service can be managed, and makes its
-// environment file supply the defaults of the command's flags.
+// useServiceEnvironment checks that the service can be managed, and uses the service's
+// environment file as the defaults for the command's flags.
 func useServiceEnvironment(c *urfave.Context) error {
 	if err := service.CheckHost(); err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 )
 
 // selfTestCommand returns the hidden command that an agent runs on a binary before
-// it upgrades to it. Its name and output are frozen.
+// it upgrades to it. Its name and output must never change.
 func selfTestCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:   "self-test",
@@ -39,8 +39,8 @@ func upgradeFlags() []urfave.Flag {
 }
 
 // runArgs returns the arguments that make another version run the agent with the
-// settings of c, which may be a join command. Values from the environment are left to
-// be inherited, because they may contain passwords.
+// settings of c, which may be a join command. Values from the environment may contain
+// passwords, so they are inherited instead of being passed as arguments.
 func runArgs(c *urfave.Context) []string {
 	args := []string{"run", "--state=" + c.String("state")}
 	for _, f := range agentFlags() {

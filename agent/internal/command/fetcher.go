@@ -31,8 +31,8 @@ type FetcherConfig struct {
 }
 
 // Fetcher fetches pending commands and passes them to the dispatcher. It syncs the
-// node's configuration first, because that may forbid some of them. Until the
-// node is approved it syncs only the configuration.
+// node's configuration first, because the configuration may forbid some commands.
+// Until the node is approved it syncs only the configuration.
 type Fetcher struct {
 	cfg      FetcherConfig
 	wakeup   loop.Signal

@@ -17,8 +17,8 @@ import (
 	"github.com/beckon-fleet/beckon/internal/fault"
 )
 
-// Limits for a result that is sent again after an HTTP 413. Small output is
-// retained because the server reads a deployment's instance from it.
+// Limits for a result that is sent again after an HTTP 413. Small output is retained
+// because the server reads the instances of a deployment from it.
 const (
 	truncatedErrorBytes  = 256
 	truncatedOutputBytes = 1 << 10

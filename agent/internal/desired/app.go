@@ -37,7 +37,7 @@ type App struct {
 	Aliases []Alias `json:"aliases,omitempty"`
 }
 
-// An Alias sends the requests for a port that is no longer routed to another one.
+// An Alias forwards requests from a port that is no longer routed to its replacement.
 type Alias struct {
 	From ServicePort `json:"from"`
 	To   ServicePort `json:"to"`
@@ -80,12 +80,12 @@ type Slot struct {
 
 	Stopped   bool `json:"stopped,omitempty"`   // an operator stopped it
 	Completed bool `json:"completed,omitempty"` // exited successfully
-	Crashed   bool `json:"crashed,omitempty"`   // exited with an error and stays down
+	Crashed   bool `json:"crashed,omitempty"`   // exited with an error and is not restarted
 	WasReady  bool `json:"was_ready,omitempty"` // became ready after the agent last started it
 
-	// ObsoleteRun requests a start or restart: the instance needs one for as long
-	// as its [RunID] equals this value. Starting the instance changes its run ID,
-	// so the request is fulfilled exactly once, no matter when the agent crashes.
+	// ObsoleteRun requests a start or restart: the request is pending for as long as
+	// the instance's [RunID] equals this value. Starting the instance changes its run
+	// ID, so the request is fulfilled exactly once, no matter when the agent crashes.
 	ObsoleteRun string `json:"obsolete_run,omitempty"`
 	// BootID is the runtime's boot ID from when the instance last ran.
 	BootID string `json:"boot_id,omitempty"`
@@ -107,7 +107,7 @@ type Failure struct {
 // Target returns the revision that should run, or nil if there is none.
 func (a App) Target() *Revision { return cmp.Or(a.Pending, a.Current) }
 
-// Managed reports whether the agent knows which instances the app should have.
+// Managed reports whether the agent has desired state for the app.
 // The instances of an unmanaged app are changed only by commands.
 func (a App) Managed() bool { return a.Target() != nil || a.NeedsCleanup || a.Removing }
 

@@ -39,7 +39,7 @@ type Store struct {
 	images imageHistory
 }
 
-// Contents is what [Open] found in a store.
+// Contents holds the data that [Open] loaded from a store.
 type Contents struct {
 	Apps map[string]App // by name
 	// Lost describes state that was discarded because it is corrupt or belongs

@@ -16,9 +16,9 @@ import (
 // BuildKit describes an engine's support for building Dockerfiles.
 type BuildKit struct {
 	Platform string // the engine's native platform, such as linux/amd64
-	// NoCgroups explains why builds cannot run in a cgroup that the agent creates.
+	// CgroupErr explains why builds cannot run in a cgroup that the agent creates.
 	// It is nil if they can.
-	NoCgroups error
+	CgroupErr error
 }
 
 // BuildKit describes the engine's BuildKit. It returns [Unsupported] for Podman.
@@ -33,9 +33,9 @@ func (d *Driver) BuildKit(ctx context.Context) (BuildKit, error) {
 		return b, errorf(Unsupported, "this node runs Podman, but Dockerfiles and static sites are built with "+
 			"BuildKit: run 'beckon node builder enable' for a node that has Docker Engine")
 	case !f.supports(apiEngine23):
-		b.NoCgroups = errors.New("it requires Docker Engine 23 or later, but the builder has " + trimVersion(f.version))
+		b.CgroupErr = errors.New("it requires Docker Engine 23 or later, but the builder has " + trimVersion(f.version))
 	case !f.routable:
-		b.NoCgroups = errors.New("the builder's engine is rootless or runs on another machine")
+		b.CgroupErr = errors.New("the builder's engine is rootless or runs on another machine")
 	}
 	return b, nil
 }
@@ -98,8 +98,8 @@ func (d *Driver) BuildRepository(app, service, platform string) string {
 	return d.namespace.buildPrefix() + app + "/" + shortHash(service+" "+platform)
 }
 
-// BuildTags returns the names in all repositories that [Driver.BuildRepository]
-// returns.
+// BuildTags returns the image names in all build repositories (see
+// [Driver.BuildRepository]).
 func (d *Driver) BuildTags(ctx context.Context) (names []string, err error) {
 	images, err := d.listImages(ctx)
 	for _, img := range images {
@@ -128,8 +128,9 @@ func (d *Driver) Tag(ctx context.Context, image, name string) error {
 	return err
 }
 
-// Untag removes a name, and its image if that has no other name. It does nothing
-// if the name does not exist or is the last one of an image that a container uses.
+// Untag removes a name, and deletes the image if it has no other name. It does nothing
+// if the name does not exist, or if it is the image's only name and a container uses
+// the image.
 func (d *Driver) Untag(ctx context.Context, name string) error {
 	_, err := requestFor(ctx, d, (*client.Client).ImageRemove, name, client.ImageRemoveOptions{})
 	return ignore(err, NotFound, Conflict)

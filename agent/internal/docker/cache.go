@@ -15,7 +15,7 @@ import (
 // cacheTTL must be under a minute; see [instanceCache].
 const cacheTTL = 45 * time.Second
 
-// instanceCache saves List from inspecting containers that have not changed. The
+// instanceCache lets List skip inspecting containers that have not changed. The
 // engine's list has a status such as "Up 3 hours (healthy)". A container that
 // started or exited within the last minute shows its age in seconds. So if a
 // status is not in seconds and has not changed within cacheTTL, the container

@@ -122,8 +122,8 @@ func (d *Driver) Start(ctx context.Context, id string) error {
 	return err
 }
 
-// claimName gives c its container_name, if it has one. If another container of
-// the app has that name, it is first renamed to its generated name.
+// claimName gives c its container_name, if it has one. If another container of the app
+// has that name, claimName first gives that container its generated name.
 func (d *Driver) claimName(ctx context.Context, c container.InspectResponse, name string) error {
 	if name == "" || c.Name == name {
 		return nil

@@ -25,7 +25,7 @@ const (
 
 	// directDialTimeout is the total time for trying all of a container's addresses.
 	directDialTimeout = 800 * time.Millisecond
-	// proxyCloseWait is the time that a port proxy gets to close a connection
+	// proxyCloseWait is how long to wait for a port proxy to close a connection
 	// that the container refused.
 	proxyCloseWait = 300 * time.Millisecond
 )

@@ -54,8 +54,8 @@ func (f features) supports(apiVersion string) bool {
 	return !versions.LessThan(f.apiVersion, apiVersion)
 }
 
-// check returns [Unsupported] if the engine would ignore a setting that the
-// service depends on, and a warning for each setting that it can do without.
+// check returns [Unsupported] if the engine would ignore a setting that the service
+// depends on. It returns a warning for each ignored setting that is not essential.
 func (f features) check(s api.Service) (warnings []string, err error) {
 	requires := func(setting string, version int) string {
 		return fmt.Sprintf("%s requires Docker Engine %d, but this node's engine is version %s",
@@ -246,8 +246,9 @@ func (d *Driver) detectWithLogRotation(
 }
 
 // rotatesLogs reports whether the engine limits log size by default. The API
-// reveals the default options only by applying them to a container, so this
-// creates one and removes it, along with any that a crash left behind.
+// reveals the default options only by applying them to a container, so rotatesLogs
+// creates a temporary container. It then removes that container and any that a crash
+// left behind.
 func (d *Driver) rotatesLogs(ctx context.Context, imageID string, platform *ocispec.Platform) (bool, error) {
 	created, err := request(ctx, d, (*client.Client).ContainerCreate, client.ContainerCreateOptions{
 		Name: d.namespace.name + ".probe." + rand.Text(), Platform: platform,

@@ -118,7 +118,7 @@ func (d *Driver) translateError(ctx context.Context, err error) error {
 	return &Error{Refused, "Docker error: " + text}
 }
 
-// dialError converts a connection failure to an *Error with a remedy.
+// dialError converts a connection failure to an *Error that suggests a fix.
 func (d *Driver) dialError(err error) *Error {
 	switch {
 	case errors.Is(err, fs.ErrPermission):

@@ -20,9 +20,9 @@ import (
 // ImageRequest describes the image that a service needs.
 type ImageRequest struct {
 	Reference   string // as in the spec, such as nginx:1.27
-	Platform    string // such as linux/arm64; empty for the node's
+	Platform    string // such as linux/arm64; empty for the node's platform
 	Policy      api.PullPolicy
-	Pin         api.NodeImage // takes precedence over the tag
+	Pin         api.NodeImage // image ID or digest that takes precedence over the tag
 	Exact       bool          // never substitute a cached image, and do not move the local tag if Pin is set
 	Credentials []api.RegistryCredential
 }

@@ -73,9 +73,9 @@ func (n namespace) owns(app string, labels map[string]string) bool {
 }
 
 // ownsContainer is like owns for a container. Containers inherit the labels of
-// their image, which may have been committed from one of ours. To detect that,
-// labelImage holds the ID of the container's image. An image cannot contain its
-// own ID, so if the label matches, the agent set it.
+// their image, which may have been committed from one of the agent's containers. To
+// detect that, labelImage holds the ID of the container's image. An image cannot
+// contain its own ID, so if the label matches, the agent set it.
 func (n namespace) ownsContainer(app string, labels map[string]string, imageID string) bool {
 	return n.owns(app, labels) && sameImage(labels[labelImage], imageID)
 }

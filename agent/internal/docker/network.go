@@ -202,7 +202,8 @@ func (d *Driver) createNetwork(ctx context.Context, app string, a attachment) (i
 }
 
 // forceRemoveNetwork disconnects the app's containers from a network and
-// removes it. It changes nothing if any other container is on the network.
+// removes it. It changes nothing if a container that does not belong to the app is on
+// the network.
 func (d *Driver) forceRemoveNetwork(ctx context.Context, app string, n network.Summary) error {
 	all, err := d.listContainers(ctx, nil)
 	if err != nil {

@@ -49,7 +49,7 @@ func (n namespace) internalTag(ref reference.Named, digest, platform string) str
 }
 
 // transferPath returns the prefix of the repositories on the agent's loopback
-// endpoint. It follows the host and port.
+// endpoint. In an image name, it follows the host and port.
 func (n namespace) transferPath() string { return "/" + n.name + "/transfer/" }
 
 // isTransferName reports whether name belongs to the agent's loopback endpoint.
@@ -159,8 +159,8 @@ func (d *Driver) EvictImage(ctx context.Context, id string) error {
 	return d.RemoveImage(ctx, id)
 }
 
-// ownReferences returns the pin tags of img and the references that the agent's
-// pulls created. The latter are omitted if anyone else has tagged the image.
+// ownReferences returns the pin tags of img (see pinTag) and the references that the
+// agent's pulls created. pulled is empty if anyone else has tagged the image.
 func (n namespace) ownReferences(img *image.InspectResponse) (pins, pulled []string) {
 	wasPulled, shared := false, false
 	for _, name := range slices.Concat(img.RepoTags, img.RepoDigests) {

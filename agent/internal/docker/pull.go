@@ -14,8 +14,8 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// A pull is retried after the default delay, and again after four times as long. The
-// engine does not pass on a registry's Retry-After header.
+// A failed pull is retried after defaultPullRetryDelay, and then after four times that
+// delay. The engine does not pass on a registry's Retry-After header.
 const (
 	maxPullAttempts       = 3
 	defaultPullRetryDelay = time.Second

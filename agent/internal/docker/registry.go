@@ -66,9 +66,9 @@ func (d *Driver) ensureInternalImage(
 	return result, checkPlatform(f, req, img)
 }
 
-// PullAs pulls an image from the built-in registry and gives it tag as its only new
-// name. The image has the form beckon.internal/REPOSITORY@sha256:HEX. The platform
-// may be empty for the node's. progress receives lines of text.
+// PullAs pulls an image from the built-in registry and tags it as tag, leaving no
+// other new name. The image has the form beckon.internal/REPOSITORY@sha256:HEX. An
+// empty platform selects the node's platform. progress receives lines of text.
 func (d *Driver) PullAs(ctx context.Context, image, platform, tag string, progress io.Writer) error {
 	_, digest, _ := strings.Cut(image, "@")
 	if !api.IsInternalImage(image) || !api.ValidDigest(digest) {
@@ -95,7 +95,7 @@ func (d *Driver) PullAs(ctx context.Context, image, platform, tag string, progre
 }
 
 // Push uploads a local image as the result of a running build task and returns the
-// digest of its manifest. The image must have a tag, or it is deleted afterward.
+// digest of its manifest. An image without a tag is deleted after the push.
 // If it is an index, only the manifest for platform (such as linux/amd64) is
 // uploaded. progress receives lines of text.
 func (d *Driver) Push(ctx context.Context, taskID, image, platform string, progress io.Writer) (string, error) {

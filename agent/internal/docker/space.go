@@ -21,7 +21,7 @@ func storageDirs(info system.Info) []string {
 	return dirs
 }
 
-// checkSpace returns [DiskFull] if the engine certainly lacks the space for layers
+// checkSpace returns [DiskFull] if the engine is known to lack the space for layers
 // with the given compressed size in bytes, which is 0 if unknown. The engine stores
 // each layer twice while it extracts it.
 func (f features) checkSpace(size int64) error {

@@ -27,7 +27,7 @@ import (
 // unless one is configured.
 const jsonFileDriver = "json-file"
 
-// A containerPlan holds what the engine needs to create an instance.
+// A containerPlan holds the options, volumes and metadata of a container to create.
 type containerPlan struct {
 	options  client.ContainerCreateOptions
 	volumes  []volumePlan

@@ -51,8 +51,8 @@ type use struct {
 // Parse finds the images of the FROM, COPY --from and RUN --mount=from
 // instructions in all stages. Errors include the line number.
 //
-// It rejects a syntax directive other than Docker's own, because a custom
-// frontend decides for itself which images and caches a build reads.
+// It rejects a syntax directive other than Docker's own, because a custom frontend
+// controls which images and caches a build reads.
 func Parse(content []byte, opts Options) (*File, error) {
 	frontend, err := selectFrontend(content)
 	if err != nil {
@@ -73,7 +73,7 @@ func Parse(content []byte, opts Options) (*File, error) {
 		return nil, errors.New("it has no FROM instruction")
 	}
 	for i, u := range s.uses {
-		if !is(u.node, "from") { // these may name a later stage
+		if !isInstruction(u.node, "from") { // these may name a later stage
 			_, err := strconv.Atoi(u.Reference)
 			u.isImage = err != nil && s.isImage(u.Reference)
 			s.uses[i] = u
@@ -90,9 +90,9 @@ func Parse(content []byte, opts Options) (*File, error) {
 // ignore the options that limit a build's memory and separate its cache.
 var supportedFrontendTag = regexp.MustCompile(`^1\.([4-9]|[1-9]\d+)(\.\d+)?(-labs)?$`)
 
-// selectFrontend returns the release of docker/dockerfile that the syntax
-// directive names if it is supported, or else the latest one, which is backward
-// compatible. It ignores a digest, because that could be of any release.
+// selectFrontend returns the release of docker/dockerfile that the syntax directive
+// names. If that release is unsupported, it returns the latest release, which is
+// backward compatible. It ignores a digest, which could refer to any release.
 func selectFrontend(content []byte) (image string, err error) {
 	frontend, _, _, found := parser.DetectSyntax(content)
 	if !found {
@@ -135,7 +135,7 @@ func (f *File) Rewrite(replacements map[Image]string) ([]byte, error) {
 		instruction := lines[u.node.StartLine-1 : u.node.EndLine]
 		name, ok := replacements[u.Image]
 		switch {
-		case is(u.node, "from"):
+		case isInstruction(u.node, "from"):
 			if !ok || !u.isImage {
 				name = u.Reference
 			}
@@ -172,13 +172,13 @@ type scanner struct {
 
 func (s *scanner) scan(node *parser.Node) error {
 	switch {
-	case is(node, "arg") && len(s.stages) == 0:
+	case isInstruction(node, "arg") && len(s.stages) == 0:
 		return s.scanGlobalArg(node)
-	case is(node, "from"):
+	case isInstruction(node, "from"):
 		return s.scanFrom(node)
 	}
 	flags := node.Flags
-	if is(node, "onbuild") && node.Next != nil && len(node.Next.Children) > 0 {
+	if isInstruction(node, "onbuild") && node.Next != nil && len(node.Next.Children) > 0 {
 		flags = node.Next.Children[0].Flags
 	}
 	for _, flag := range flags {
@@ -265,7 +265,7 @@ func platformArgs(prefix, platform string) []string {
 	}
 }
 
-func is(node *parser.Node, instruction string) bool {
+func isInstruction(node *parser.Node, instruction string) bool {
 	return strings.EqualFold(node.Value, instruction)
 }
 

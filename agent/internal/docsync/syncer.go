@@ -52,7 +52,7 @@ type Syncer struct {
 	tag      seal.Tag
 	store    store
 	wakeup   loop.Signal
-	optional bool // not fetched until it has a cursor
+	optional bool // not fetched until the server reports a cursor for it
 
 	fetchMu   sync.Mutex // guards seq and the store
 	seq       int64      // sequence number of the newest document applied

@@ -55,8 +55,8 @@ type checker struct {
 }
 
 // Diagnose runs all checks and, if the node can authenticate, uploads the findings.
-// A failed check is a finding; an error means that the options are invalid, or that
-// they name no server and the state directory cannot be read.
+// A failed check is reported as a finding. Diagnose returns an error only if the
+// options are invalid or it cannot determine the server's URL.
 func Diagnose(ctx context.Context, cfg Config, opts Options) (_ api.Diagnosis, err error) {
 	c := &checker{
 		cfg:      cfg,

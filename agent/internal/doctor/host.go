@@ -32,7 +32,7 @@ func (c *checker) checkStateDir() (state.NetworkSettings, error) {
 	if err != nil {
 		advice := "run this command with sudo, or as the agent's user"
 		if errors.Is(err, state.ErrUnsupportedFormat) {
-			advice = "" // the error includes the remedy
+			advice = "" // the error explains how to fix it
 		}
 		c.fail(check, err, advice)
 		return state.NetworkSettings{}, err

@@ -43,7 +43,7 @@ func TestCheckServiceComparesProxySettings(t *testing.T) {
 		},
 		"NO_PROXY": {
 			unit: loaded + sameProxy + ` "NO_PROXY=a, .corp"`,
-			want: differs + `no proxy: ".corp" matches cp.corp`,
+			want: differs + `no proxy: ".corp" matches server.corp`,
 		},
 		"file overrides Environment": {unit: loaded + sameProxy + withFile, want: differs + "http://file:1"},
 		"flag overrides file": {
@@ -71,7 +71,7 @@ func TestCheckServiceComparesProxySettings(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			c := &checker{cfg: cfg, network: network, server: "https://cp.corp", id: new(state.Identity)}
+			c := &checker{cfg: cfg, network: network, server: "https://server.corp", id: new(state.Identity)}
 			c.checkService(t.Context(), tt.saved)
 			got := "skipped"
 			if len(c.findings) > 0 {

@@ -21,7 +21,7 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// Target is a server to join and the token that permits it.
+// Target identifies the server to join and holds the join token.
 type Target struct {
 	Server string // https://host:port of the server's agent listener
 	Token  string

@@ -21,7 +21,7 @@ import (
 // callers must check it against the digest in the signed command.
 type Client struct {
 	get  func(ctx context.Context, path string, header http.Header) (*http.Response, error)
-	path string // to which the file ID is appended
+	path string // URL path to which the file ID is appended
 
 	mu    sync.Mutex
 	etags map[string]string // last ETag seen, by file ID

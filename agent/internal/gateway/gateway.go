@@ -1,7 +1,7 @@
 // Package gateway maintains the pools of a mesh gateway. The pool of a backend has
 // the gateway's own instances and the other nodes that can serve it. A node is in a
-// pool only if the server lists the app for it, its probe works and it reports the
-// backend as ready. See PROTOCOL.md, "Routing over the mesh".
+// pool only if the server lists the app for that node, the node responds to probes,
+// and it reports the backend as ready. See PROTOCOL.md, "Routing over the mesh".
 package gateway
 
 import (
@@ -22,11 +22,11 @@ import (
 )
 
 // holdTime is how long requests wait after a pool has lost its last endpoint. An
-// app that moves may be ready on its new node before the gateway learns of that.
+// app that moves may be ready on its new node before the gateway's probes show it.
 const holdTime = 10 * time.Second
 
 // errNoBackends is returned for probe results until SetBackends is called. The pools
-// cannot be updated before that, so the node's status must not be confirmed.
+// cannot be updated until then, so the node's status must not be confirmed.
 var errNoBackends = errors.New("the backends are not known yet")
 
 // Config holds the dependencies of a [Gateway]. All fields are required.
@@ -37,7 +37,7 @@ type Config struct {
 	Log     *slog.Logger
 }
 
-// Node is a peer of the gateway, or a node that it serves but has no tunnel to.
+// Node is a peer of the gateway, or a node that the gateway serves but has no tunnel to.
 type Node struct {
 	ID      string
 	Address netip.Addr // invalid if the node is not a peer
@@ -61,16 +61,16 @@ type Gateway struct {
 	backends map[string]map[upstream.Backend]bool
 	pools    map[upstream.Backend]pool
 
-	mu       sync.Mutex // guards the fields below and those of the nodes
-	seed     string
-	nodes    map[string]*node                              // by ID
-	appNodes map[string][]*node                            // sorted by ID
-	local    map[string]map[upstream.Backend]upstream.Pool // by app
-	dirty    map[string]bool                               // apps whose pools are out of date
-	active   int                                           // number of nodes that have apps
+	mu            sync.Mutex // guards the fields below and those of the nodes
+	seed          string
+	nodes         map[string]*node                              // by ID
+	appNodes      map[string][]*node                            // sorted by ID
+	local         map[string]map[upstream.Backend]upstream.Pool // by app
+	dirty         map[string]bool                               // apps whose pools are out of date
+	nodesWithApps int                                           // number of nodes that have apps
 }
 
-// A pool is a plan that was written to the files.
+// A pool is a poolPlan that has been written to the upstream files.
 type pool struct {
 	poolPlan
 	heldUntil time.Time // requests wait until then; zero unless the pool just became empty
@@ -84,13 +84,13 @@ func New(cfg Config) *Gateway {
 	}
 }
 
-// SetNodes replaces the nodes, whose pools are then updated in the background. self
+// SetNodes replaces the set of nodes. The pools are then updated in the background. self
 // is the gateway's own mesh address.
 func (g *Gateway) SetNodes(self netip.Addr, nodes []Node) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	oldNodes, oldApps := g.nodes, g.appNodes
-	g.seed, g.nodes, g.appNodes, g.active = self.String(), map[string]*node{}, map[string][]*node{}, 0
+	g.seed, g.nodes, g.appNodes, g.nodesWithApps = self.String(), map[string]*node{}, map[string][]*node{}, 0
 	for _, spec := range slices.SortedFunc(slices.Values(nodes), compareNodes) {
 		n := oldNodes[spec.ID]
 		switch {
@@ -100,7 +100,7 @@ func (g *Gateway) SetNodes(self netip.Addr, nodes []Node) {
 			n = newNode(g, spec, n.result)
 		}
 		n.apps, g.nodes[n.id] = spec.Apps, n
-		g.active += min(len(n.apps), 1)
+		g.nodesWithApps += min(len(n.apps), 1)
 		for _, app := range n.apps {
 			g.appNodes[app] = append(g.appNodes[app], n)
 		}
@@ -128,8 +128,9 @@ func (g *Gateway) SetLocal(app string, pools map[upstream.Backend]upstream.Pool)
 	return g.flush()
 }
 
-// SetBackends replaces the backends that have pools with those of the given route
-// tables. It creates any missing files and deletes those of other backends.
+// SetBackends sets the backends for which the gateway maintains pools. Each argument
+// lists the backends of one route table. It creates any missing files and deletes
+// those of other backends.
 func (g *Gateway) SetBackends(tables ...[]upstream.Backend) error {
 	g.filesMu.Lock()
 	defer g.filesMu.Unlock()
@@ -188,7 +189,7 @@ func (g *Gateway) HoldingRequests() bool {
 	return false
 }
 
-// Freeze postpones the results of probes until unfreeze is called. A node that
+// Freeze postpones applying probe results until unfreeze is called. A node that
 // withdraws a backend meanwhile keeps serving it, because it gets no confirmation.
 func (g *Gateway) Freeze() (unfreeze func()) {
 	g.freezeMu.Lock()
@@ -274,7 +275,8 @@ func (g *Gateway) writePools(app string) error {
 	return g.cfg.Files.PruneAddresses(app, instanceIDs)
 }
 
-// refresh ends the holds that have expired and retries failed writes.
+// refresh stops holding requests for pools whose holdTime has passed, and retries
+// failed writes.
 func (g *Gateway) refresh() error {
 	g.filesMu.Lock()
 	defer g.filesMu.Unlock()

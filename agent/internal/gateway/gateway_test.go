@@ -27,12 +27,12 @@ import (
 
 var self = netip.MustParseAddr("192.0.2.100")
 
-// testNode is a real probe server behind a stand-in for the mesh listener.
+// testNode is a real probe server behind a fake mesh listener.
 type testNode struct {
 	*meshprobe.Server
 	Node
 	network *memnet.Net
-	fault   atomic.Pointer[http.HandlerFunc] // replaces the server
+	fault   atomic.Pointer[http.HandlerFunc] // if set, handles requests instead of Server
 	polls   atomic.Int64
 }
 

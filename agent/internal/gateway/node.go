@@ -16,17 +16,17 @@ import (
 
 const (
 	// A poll waits for minPollWait, or longer if necessary to stay below
-	// maxPollsPerSecond for all nodes that have apps. A node leaves its pools at most
-	// 4 seconds after its poll should have ended.
+	// maxPollsPerSecond for all nodes that have apps. An unresponsive node is removed
+	// from its pools at most 4 seconds after its poll should have ended.
 	minPollWait       = 2 * time.Second
 	maxPollsPerSecond = 250
-	// idlePollWait is for nodes without apps.
+	// idlePollWait replaces minPollWait for nodes without apps.
 	idlePollWait = 20 * time.Second
 	// resetDelay is how long the probes of a node must time out before its open
 	// connections are reset. Connections survive a shorter outage.
 	resetDelay      = 10 * time.Second
 	refreshInterval = time.Second
-	// shutdownTimeout is how long the agent's exit waits for held requests.
+	// shutdownTimeout is how long shutdown waits for held requests.
 	shutdownTimeout = 3 * time.Second
 )
 
@@ -41,7 +41,7 @@ type node struct {
 	// Guarded by gateway.mu.
 	apps    []string
 	result  *meshprobe.Result
-	resetAt time.Time // when to reset its connections; zero if that is not due
+	resetAt time.Time // when to reset its connections; zero if no reset is scheduled
 }
 
 func newNode(g *Gateway, spec Node, result *meshprobe.Result) *node {
@@ -63,7 +63,7 @@ func (n *node) PollWait() time.Duration {
 	g := n.gateway
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	wait := max(minPollWait, time.Duration(g.active)*time.Second/maxPollsPerSecond)
+	wait := max(minPollWait, time.Duration(g.nodesWithApps)*time.Second/maxPollsPerSecond)
 	if len(n.apps) == 0 {
 		return max(wait, idlePollWait)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// maxProblems is how many nodes the message of a pool names.
+// maxProblems is the maximum number of problems listed in a pool's status message.
 const maxProblems = 3
 
 // Status describes the pool of a backend.
@@ -32,7 +32,7 @@ type candidate struct {
 // planInput holds the inputs from which the pool of a backend is computed.
 type planInput struct {
 	backend upstream.Backend
-	anyPort bool           // it is the service's only routed port
+	anyPort bool           // backend is the service's only routed port
 	local   *upstream.Pool // nil if the gateway itself does not run the service
 	nodes   []candidate
 	current []upstream.Endpoint // in the files; used for nodes whose status is unknown
@@ -138,8 +138,8 @@ func (in planInput) assess(n candidate) assessment {
 	return assessment{problem: "has no known instances: its agent is not running"}
 }
 
-// subset selects n nodes by rendezvous hashing, so that a node that comes or goes
-// displaces at most one other.
+// subset selects n nodes by rendezvous hashing, so that adding or removing a node
+// changes at most one of the selected nodes.
 func subset(nodes []upstream.Endpoint, seed string, n int) []upstream.Endpoint {
 	scores := make(map[string]string, len(nodes))
 	for _, e := range nodes {

@@ -57,8 +57,8 @@ type Config struct {
 	Clock   func() time.Time // local clock
 	Log     *slog.Logger
 
-	// Alive, if not nil, is called before each attempt, whatever its result. Attempts
-	// are then about [api.SlowRetryInterval] apart at most.
+	// Alive, if not nil, is called before each attempt, regardless of its result.
+	// Setting it limits the time between attempts to about [api.SlowRetryInterval].
 	Alive func()
 }
 

@@ -20,8 +20,8 @@ const (
 	handshakeTimeout = 5 * time.Second
 )
 
-// certMonitor tracks certificates. It connects to Caddy to see what clients get,
-// and reads Caddy's log to learn why issuance failed.
+// certMonitor tracks certificates. It connects to Caddy to fetch the certificates that
+// clients receive, and reads issuance errors from Caddy's log.
 type certMonitor struct {
 	log       *caddy.Log[caddy.TLSEntry]
 	stale     atomic.Bool // set after a reload, from any goroutine

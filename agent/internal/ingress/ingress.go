@@ -1,9 +1,9 @@
 // Package ingress serves the routes of the node's apps through Caddy.
 //
-// Reloading Caddy can drop requests, so only a change to the routes or settings
-// does that. A deploy moves traffic by replacing the upstream files, from which
-// Caddy reads instance addresses (see package upstream). The "document" is the
-// signed set of settings, routes and certificates that the server sends.
+// Reloading Caddy can drop requests, so it is reloaded only when the routes or
+// settings change. A deploy moves traffic by replacing the upstream files, from which
+// Caddy reads instance addresses (see package upstream). The "document" is the signed
+// set of settings, routes and certificates that the server sends.
 //
 // In the mesh, Caddy also has a listener for the requests that gateways forward,
 // even if ingress is disabled. See PROTOCOL.md, "Ingress" and "Routing over the mesh".
@@ -118,7 +118,8 @@ func (m *Manager) Enabled() bool { return m.needsProxy() && m.tierAllowsIngress(
 func (m *Manager) needsProxy() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	// Without a document, it is unknown what else Caddy should serve.
+	// A mesh address alone is not enough: without a document, the rest of Caddy's
+	// configuration is unknown.
 	return m.doc.Settings.Enabled || m.doc.Mesh != nil || m.doc.Seq != 0 && m.mesh.Address.IsValid()
 }
 
@@ -151,7 +152,7 @@ func (m *Manager) CheckRoutes(ctx context.Context, routes []api.AppRoute) error 
 }
 
 // SetRoutes replaces the routes of an app. They are loaded in the background. aliases
-// are backends that no route has any more, but that gateways may still request.
+// are backends that no route uses anymore, but that gateways may still request.
 func (m *Manager) SetRoutes(app string, routes []api.AppRoute, aliases ...upstream.Backend) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -232,9 +233,9 @@ func (m *Manager) Drain(ctx context.Context, app, instanceID string, timeout tim
 	fault.CrashPoint("traffic switched")
 	defer fault.CrashPoint("instance drained")
 
-	// A request is counted shortly after it has read its address, so one idle
-	// response is not conclusive. A load briefly interrupts the admin API, but if it
-	// keeps failing, Caddy is down and has no requests.
+	// A request is counted shortly after it has read its address, so a single count of
+	// zero is not conclusive. A load briefly interrupts the admin API, but if it keeps
+	// failing, Caddy is down and has no requests.
 	for start, idle, failures := time.Now(), 0, 0; idle < 2 && failures < 10; {
 		retry.Sleep(ctx, drainPollInterval)
 		n, err := m.admin.InFlight(ctx, addresses)
@@ -252,8 +253,8 @@ func (m *Manager) Drain(ctx context.Context, app, instanceID string, timeout tim
 	return 0
 }
 
-// Apply loads any changed routes now, waits until the node's gateways know of them,
-// and describes those of app that this node does not serve.
+// Apply loads any changed routes now, waits until the node's gateways have received
+// its status, and describes the routes of app that this node does not serve.
 func (m *Manager) Apply(ctx context.Context, app string) (problems []string) {
 	if _, err := m.load(ctx, false); err != nil {
 		message := healthOf(err).Message

@@ -45,13 +45,13 @@ func TestInvalidRouteDoesNotAffectOthers(t *testing.T) {
 func TestTablePrecedence(t *testing.T) {
 	type routes = []api.AppRoute
 	current := appRoute("shop", api.Route{Host: "a.test", Port: 80})
-	rival := appRoute("orphan", current.Route)
+	conflicting := appRoute("orphan", current.Route)
 	newPort := appRoute("shop", api.Route{Host: "a.test", Port: 81})
 	newPath := appRoute("api", api.Route{Host: "a.test", Path: "/api", Port: 80})
 	newHost := appRoute("shop", api.Route{Host: "b.test", Port: 80})
 	for name, c := range map[string]struct{ document, local, want routes }{
 		"unlisted route is served":  {nil, routes{current}, routes{current}},
-		"document decides conflict": {routes{current}, routes{rival, current}, routes{current}},
+		"document decides conflict": {routes{current}, routes{conflicting, current}, routes{current}},
 		"new port waits for commit": {routes{newPort}, routes{current}, routes{current}},
 		"new path waits for commit": {routes{current, newPath}, routes{current}, routes{current}},
 		"new host waits for commit": {routes{current, newHost}, routes{current}, routes{current}},

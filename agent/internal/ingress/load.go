@@ -154,7 +154,8 @@ func (m *Manager) localPools(app string) map[upstream.Backend]upstream.Pool {
 	return pools
 }
 
-// setLoaded records what Caddy is serving and deletes unused upstream files.
+// setLoaded records the configuration that Caddy is serving and deletes unused
+// upstream files.
 func (m *Manager) setLoaded(r *renderedConfig) {
 	m.traffic.setHosts(r.table.hosts)
 	m.mu.Lock()

@@ -83,7 +83,7 @@ func (m *Manager) checkMeshListener(ctx context.Context) error {
 	if address.IsValid() || inMesh && !known {
 		switch current, err := m.admin.MeshListener(ctx); {
 		case err != nil:
-			return nil // Caddy is down; the caller's next request reports that
+			return nil // Caddy is down; the caller's next request reports the error
 		case !known && current != "":
 			return errors.New("the node's mesh peers are unknown; waiting for the server to send them")
 		case address.IsValid() && current != meshprobe.ListenerAddress(address):
@@ -169,8 +169,8 @@ func (m *Manager) prepare(ctx context.Context) error {
 	return nil
 }
 
-// publishReadiness notifies the node's gateways of what it can serve. The caller
-// must hold m.mu.
+// publishReadiness notifies the node's gateways of the readiness of each backend. The
+// caller must hold m.mu.
 func (m *Manager) publishReadiness() {
 	if !m.mesh.Address.IsValid() {
 		return
@@ -202,8 +202,8 @@ func (m *Manager) publishReadiness() {
 // their requests.
 //
 // A reload also fails the requests that this Caddy is holding, so a gateway waits
-// until it has none. If two gateways that serve each other pause at once, one or both
-// resume and try again after a random delay.
+// until it is holding none. If two gateways that serve each other pause at once, one
+// or both resume and try again after a random delay.
 func (m *Manager) reload(ctx context.Context, r *renderedConfig) error {
 	defer m.setPaused(false)
 	deadline := time.Now().Add(maxReloadDelay)
@@ -229,7 +229,7 @@ func (m *Manager) reload(ctx context.Context, r *renderedConfig) error {
 		m.cfg.Log.Info("ingress configuration loaded", "routes", len(r.table.routes), "rejected", len(r.table.rejected))
 		m.setLoaded(r)
 		// The old listener drops a request on a connection that it accepted but that was
-		// never used. Wait until the gateways have closed those.
+		// never used. Wait until the gateways have closed such connections.
 		if polled {
 			retry.Sleep(ctx, caddy.IdleTimeout)
 		}

@@ -29,8 +29,8 @@ import (
 )
 
 // These tests run a Manager and a real Caddy for each node, with loopback addresses
-// in place of the tunnel. Every connection between them comes from 127.0.0.1, so
-// that is the address by which nodes know their gateway.
+// in place of the tunnel. Every connection between them comes from 127.0.0.1, so nodes
+// use that as their gateway's address.
 var gatewayPeer = api.MeshPeer{NodeID: "gateway", Address: "127.0.0.1", Gateway: true, ServesNode: true}
 
 var lastHost atomic.Int32
@@ -51,7 +51,7 @@ type unrestricted struct{}
 
 func (unrestricted) Tier() *int { return nil }
 
-// A testNode plays the parts of the server, the mesh and the app reconciler.
+// A testNode runs a Manager and simulates the server, the mesh and the app reconciler.
 type testNode struct {
 	*Manager
 	t       *testing.T
@@ -66,7 +66,7 @@ type testNode struct {
 	apps     map[string]*instance
 }
 
-// reloadCounter is the log of a Manager.
+// reloadCounter is a log writer that counts a Manager's reloads.
 type reloadCounter struct{ atomic.Int64 }
 
 func (c *reloadCounter) Write(line []byte) (int, error) {
@@ -215,7 +215,8 @@ func (n *testNode) setPool(r api.AppRoute, p upstream.Pool) {
 	must(n.t, n.SetPools(n.t.Context(), r.App, map[upstream.Backend]upstream.Pool{upstream.BackendOf(r): p}, ids))
 }
 
-// deploy starts an instance and then retires the app's previous one, if any.
+// deploy starts an instance and then drains and stops the app's previous instance, if
+// any.
 func (n *testNode) deploy(app, name string, port int) *instance {
 	n.t.Helper()
 	inst := &instance{name: name, route: routeOf(app, port)}
@@ -239,7 +240,7 @@ func (n *testNode) retire(app string) {
 	}
 }
 
-// stopApp stops an app's instance, which is to be replaced if starting is set.
+// stopApp stops an app's instance. If starting is set, requests wait for a replacement.
 func (n *testNode) stopApp(app string, starting bool) {
 	n.setPool(n.apps[app].route, upstream.Pool{Starting: starting})
 	n.retire(app)

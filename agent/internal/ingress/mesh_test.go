@@ -20,11 +20,11 @@ import (
 
 func TestGatewayForwardsRequests(t *testing.T) {
 	t.Parallel()
-	home := newTestNode(t, "home")
-	g := newGateway(t, []string{"shop", "blog"}, home)
-	g.waitForStatus("shop", "pending 0 node home does not run")
-	home.deploy("shop", "shop-1", 80)
-	home.deploy("blog", "blog-1", 80)
+	member := newTestNode(t, "member")
+	g := newGateway(t, []string{"shop", "blog"}, member)
+	g.waitForStatus("shop", "pending 0 node member does not run")
+	member.deploy("shop", "shop-1", 80)
+	member.deploy("blog", "blog-1", 80)
 	g.waitForStatus("shop", "active 1")
 	c := g.client()
 
@@ -38,11 +38,11 @@ func TestGatewayForwardsRequests(t *testing.T) {
 	} {
 		wantResponse(t, c, "http://shop.test/v1/status?version=0&wait_ms=0", header, "200 shop-1")
 	}
-	if hosts, _ := home.TakeTraffic(); hosts != nil {
+	if hosts, _ := member.TakeTraffic(); hosts != nil {
 		t.Errorf("the node counted %v, want nothing", hosts)
 	}
-	if report, _ := home.report(); report.Health != nil || report.Routes != nil || !home.MeshProxyHealth().Ready {
-		t.Errorf("report = %+v and health = %+v, want only a healthy mesh proxy", report, home.MeshProxyHealth())
+	if report, _ := member.report(); report.Health != nil || report.Routes != nil || !member.MeshProxyHealth().Ready {
+		t.Errorf("report = %+v and health = %+v, want only a healthy mesh proxy", report, member.MeshProxyHealth())
 	}
 
 	// Streams pass through without buffering, and outlast a reload of the node.
@@ -53,7 +53,7 @@ func TestGatewayForwardsRequests(t *testing.T) {
 		http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}})
 	must(t, err)
 	defer socket.Body.Close()
-	home.deploy("wiki", "wiki-1", 80)
+	member.deploy("wiki", "wiki-1", 80)
 	_, err = io.WriteString(socket.Body.(io.Writer), "first\n")
 	must(t, err)
 	for _, res := range []*http.Response{stream, socket} {
@@ -65,11 +65,12 @@ func TestGatewayForwardsRequests(t *testing.T) {
 
 func TestMeshListenerAdmitsOnlyServingGateways(t *testing.T) {
 	t.Parallel()
-	home := newTestNode(t, "home")
-	home.network.Peers = append(home.network.Peers, api.MeshPeer{NodeID: "peer", Address: "127.0.0.2", Gateway: true})
-	home.sync()
-	home.deploy("shop", "shop-1", 80)
-	listener := meshprobe.ListenerAddress(home.network.Address)
+	member := newTestNode(t, "member")
+	member.network.Peers = append(member.network.Peers,
+		api.MeshPeer{NodeID: "peer", Address: "127.0.0.2", Gateway: true})
+	member.sync()
+	member.deploy("shop", "shop-1", 80)
+	listener := meshprobe.ListenerAddress(member.network.Address)
 	const url, forbidden = "http://shop.test/v1/status?version=0&wait_ms=0", "403 403 not a gateway of this node"
 	for backend, want := range map[string]string{
 		"shop/web:80": "200 shop-1", "shop/web:81": "200 shop-1", "shop/db:80": "503 503 service unavailable",
@@ -82,27 +83,27 @@ func TestMeshListenerAdmitsOnlyServingGateways(t *testing.T) {
 		}
 		wantResponse(t, client("127.0.0.2", listener), url, header, forbidden)
 	}
-	home.network.Peers = home.network.Peers[1:]
-	home.sync()
+	member.network.Peers = member.network.Peers[1:]
+	member.sync()
 	wantResponse(t, client("127.0.0.1", listener), url, http.Header{"Beckon-Backend": {"shop/web:80"}}, forbidden)
 }
 
 func TestNoRequestFailsDuringRolloutsAndRestarts(t *testing.T) {
 	t.Parallel()
-	home := newTestNode(t, "home")
-	g := newGateway(t, []string{"shop"}, home)
-	home.deploy("shop", "shop-1", 80)
+	member := newTestNode(t, "member")
+	g := newGateway(t, []string{"shop"}, member)
+	member.deploy("shop", "shop-1", 80)
 	g.waitForStatus("shop", "active 1")
 	finish := g.startLoad("shop")
 
-	home.deploy("shop", "shop-2", 80)
-	home.stopApp("shop", true)
-	home.deploy("shop", "shop-3", 80)
-	home.deploy("shop", "shop-4", 81)
-	reloads := home.reloads.Load()
-	home.restartAgent()
+	member.deploy("shop", "shop-2", 80)
+	member.stopApp("shop", true)
+	member.deploy("shop", "shop-3", 80)
+	member.deploy("shop", "shop-4", 81)
+	reloads := member.reloads.Load()
+	member.restartAgent()
 	g.restartAgent()
-	if got := home.reloads.Load() - reloads; got != 0 {
+	if got := member.reloads.Load() - reloads; got != 0 {
 		t.Errorf("restarting the agents reloaded the node %d times, want 0", got)
 	}
 	finish()
@@ -111,18 +112,18 @@ func TestNoRequestFailsDuringRolloutsAndRestarts(t *testing.T) {
 
 func TestGatewayReachesAReplacedBackend(t *testing.T) {
 	t.Parallel()
-	home := newTestNode(t, "home")
-	g := newGateway(t, []string{"shop"}, home)
-	inst := home.deploy("shop", "shop-1", 80)
+	member := newTestNode(t, "member")
+	g := newGateway(t, []string{"shop"}, member)
+	inst := member.deploy("shop", "shop-1", 80)
 	g.waitForStatus("shop", "active 1")
 	defer g.startLoad("shop")()
 
 	old, renamed := upstream.BackendOf(inst.route), inst.route
 	renamed.Service = "front"
 	pools := map[upstream.Backend]upstream.Pool{old: inst.pool(), upstream.BackendOf(renamed): inst.pool()}
-	must(t, home.SetPools(t.Context(), "shop", pools, []string{inst.name}))
-	home.SetRoutes("shop", []api.AppRoute{renamed}, old)
-	home.sync()
+	must(t, member.SetPools(t.Context(), "shop", pools, []string{inst.name}))
+	member.SetRoutes("shop", []api.AppRoute{renamed}, old)
+	member.sync()
 }
 
 func TestNoRequestFailsWhileAppsMove(t *testing.T) {
@@ -148,13 +149,13 @@ func TestNoRequestFailsWhileAppsMove(t *testing.T) {
 
 func TestGatewayPostponesItsReloadForANode(t *testing.T) {
 	t.Parallel()
-	home := newTestNode(t, "home")
-	g := newGateway(t, []string{"shop", "blog"}, home)
-	home.deploy("shop", "shop-1", 80)
-	home.deploy("blog", "blog-1", 80)
+	member := newTestNode(t, "member")
+	g := newGateway(t, []string{"shop", "blog"}, member)
+	member.deploy("shop", "shop-1", 80)
+	member.deploy("blog", "blog-1", 80)
 	g.waitForStatus("shop", "active 1")
 
-	home.remove("blog")
+	member.remove("blog")
 	for !g.gateway.HoldingRequests() {
 		time.Sleep(time.Millisecond)
 	}
@@ -170,16 +171,16 @@ func TestGatewayPostponesItsReloadForANode(t *testing.T) {
 
 func TestNodeWaitsForTheReloadOfItsGateway(t *testing.T) {
 	t.Parallel()
-	home := newTestNode(t, "home")
-	g := newGateway(t, []string{"shop"}, home)
-	home.deploy("shop", "shop-1", 80)
+	member := newTestNode(t, "member")
+	g := newGateway(t, []string{"shop"}, member)
+	member.deploy("shop", "shop-1", 80)
 	g.waitForStatus("shop", "active 1")
 
 	unfreeze := g.gateway.Freeze()
-	home.SetRoutes("blog", []api.AppRoute{routeOf("blog", 80)})
-	reloads := home.reloads.Load()
+	member.SetRoutes("blog", []api.AppRoute{routeOf("blog", 80)})
+	reloads := member.reloads.Load()
 	g.startLoad("shop")()
-	if home.reloads.Load() != reloads || g.gateway.HoldingRequests() {
+	if member.reloads.Load() != reloads || g.gateway.HoldingRequests() {
 		t.Error("the node reloaded while its gateway was reloading")
 	}
 	unfreeze()
@@ -187,26 +188,26 @@ func TestNodeWaitsForTheReloadOfItsGateway(t *testing.T) {
 
 func TestHungAgentDoesNotStopTraffic(t *testing.T) {
 	t.Parallel()
-	home := newTestNode(t, "home")
-	g := newGateway(t, []string{"shop"}, home)
-	home.deploy("shop", "shop-1", 80)
+	member := newTestNode(t, "member")
+	g := newGateway(t, []string{"shop"}, member)
+	member.deploy("shop", "shop-1", 80)
 	g.waitForStatus("shop", "active 1")
 
-	home.stop()
-	must(t, os.Remove(home.dir.ProbeSocket()))
-	l, err := net.Listen("unix", home.dir.ProbeSocket()) // it never accepts
+	member.stop()
+	must(t, os.Remove(member.dir.ProbeSocket()))
+	l, err := net.Listen("unix", member.dir.ProbeSocket()) // it never accepts
 	must(t, err)
 	defer l.Close()
 	for range 80 {
-		if time.Sleep(100 * time.Millisecond); g.MeshProbes()["home"] != nil {
+		if time.Sleep(100 * time.Millisecond); g.MeshProbes()["member"] != nil {
 			t.Fatalf("MeshProbes() = %v, want no error", g.MeshProbes())
 		}
 	}
 	wantResponse(t, g.client(), "http://shop.test/", nil, "200 shop-1")
 
 	header := http.Header{"Beckon-Backend": {"ping"}, "Beckon-Padding": {"000"}}
-	listener := client("127.0.0.1", meshprobe.ListenerAddress(home.network.Address))
-	res, err := send(t, listener, http.MethodGet, "http://home/", header)
+	listener := client("127.0.0.1", meshprobe.ListenerAddress(member.network.Address))
+	res, err := send(t, listener, http.MethodGet, "http://member/", header)
 	must(t, err)
 	if res.Body.Close(); res.Header.Get("Beckon-Padding") != "000" {
 		t.Errorf("response to a ping = %v, want it to repeat the padding", res.Header)
@@ -222,7 +223,7 @@ func TestGatewayFailsOver(t *testing.T) {
 	g.waitForStatus("shop", "active 2")
 
 	// One of two requests is stuck on the frozen node until its connection is reset.
-	a.stop() // it would replace Caddy
+	a.stop() // otherwise the agent would replace the frozen Caddy
 	must(t, a.caddy.Signal(syscall.SIGSTOP))
 	responses := make(chan string, 2)
 	for range 2 {
@@ -308,9 +309,9 @@ func TestMeshPortInUseDoesNotAffectIngress(t *testing.T) {
 
 func TestLostDocumentsLeaveTheGatewayAlone(t *testing.T) {
 	t.Parallel()
-	home := newTestNode(t, "home")
-	g := newGateway(t, []string{"shop"}, home)
-	home.deploy("shop", "shop-1", 80)
+	member := newTestNode(t, "member")
+	g := newGateway(t, []string{"shop"}, member)
+	member.deploy("shop", "shop-1", 80)
 	g.waitForStatus("shop", "active 1")
 	g.stop()
 	defer g.startLoad("shop")()
@@ -328,10 +329,10 @@ func TestLostDocumentsLeaveTheGatewayAlone(t *testing.T) {
 
 func TestDeployWarnsIfNoGatewayIsConnected(t *testing.T) {
 	t.Parallel()
-	home := newTestNode(t, "home")
-	home.SetRoutes("shop", []api.AppRoute{routeOf("shop", 80)})
+	member := newTestNode(t, "member")
+	member.SetRoutes("shop", []api.AppRoute{routeOf("shop", 80)})
 	const want = "no gateway reaches this node over the mesh yet; a new tunnel can take several seconds"
-	if got := home.Apply(t.Context(), "shop"); len(got) != 1 || !strings.Contains(got[0], want) {
+	if got := member.Apply(t.Context(), "shop"); len(got) != 1 || !strings.Contains(got[0], want) {
 		t.Errorf("Apply() = %q, want a warning about the gateway", got)
 	}
 }

@@ -145,7 +145,7 @@ func (m *Manager) ensureRunning(ctx context.Context, doc state.Routes) error {
 	if err := m.cfg.Launcher.Start(ctx, image); err != nil {
 		return err
 	}
-	m.probeServer.ResetGateways() // they cannot confirm anything until Caddy has its configuration
+	m.probeServer.ResetGateways() // gateways cannot confirm a status until Caddy is configured
 	return nil
 }
 

@@ -28,10 +28,10 @@ type table struct {
 // revision. Invalid or conflicting routes are rejected without affecting the rest.
 //
 // The revisions take precedence, so that routes change together with instances
-// and without the server. The document decides between apps that claim the same
-// route, and adds the hosts of an app's first deploy, which respond with 503 while
-// their certificates are issued. On a gateway, it also supplies the routes of the
-// apps on other nodes.
+// and without the server. The document resolves conflicts between apps that have the
+// same route, and adds the hosts of an app's first deploy, which respond with 503
+// while their certificates are issued. On a gateway, it also supplies the routes of
+// the apps on other nodes.
 func buildTable(doc state.Routes, local map[string][]api.AppRoute) table {
 	t := table{hosts: map[string]api.Route{}, owners: map[string]string{}, certs: map[string]api.KeyPair{}}
 	for _, c := range doc.Certificates {
@@ -102,7 +102,8 @@ func (t *table) add(r api.AppRoute) error {
 	case owner != "":
 		return fmt.Errorf("app %s has the same route on this node", owner)
 	case shared:
-		// A host has one certificate. While its apps disagree, the first route wins.
+		// A host has one certificate. If its routes have different TLS settings, the
+		// first route wins.
 		r.TLS, r.Certificate = other.TLS, other.Certificate
 	case r.TLS == api.TLSCustom && t.certs[r.Certificate].Name == "":
 		return fmt.Errorf("the node has no valid certificate named %s", r.Certificate)

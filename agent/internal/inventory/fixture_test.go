@@ -24,10 +24,10 @@ import (
 )
 
 var (
-	everything = api.InventoryScope{Tier: api.KubeTierWorkloads}
-	noShop     = api.InventoryScope{Tier: api.KubeTierWorkloads, ExcludedNamespaces: []string{"shop"}}
+	fullScope        = api.InventoryScope{Tier: api.KubeTierWorkloads}
+	scopeWithoutShop = api.InventoryScope{Tier: api.KubeTierWorkloads, ExcludedNamespaces: []string{"shop"}}
 
-	errLost = errors.New("connection lost")
+	errConnectionLost = errors.New("connection lost")
 )
 
 func podKey(name string) api.KubeResourceKey {
@@ -42,16 +42,16 @@ func encode(v any) string {
 	return string(data)
 }
 
-// reporter is the part of testing.T that rapid.T shares.
-type reporter interface {
+// testingT is the part of testing.T that rapid.T shares.
+type testingT interface {
 	Helper()
 	Errorf(format string, args ...any)
 }
 
-// A fixture runs a Syncer in a synctest bubble. It plays both the watcher and the
+// A fixture runs a Syncer in a synctest bubble. It acts as both the watcher and the
 // server, and reports violations of the protocol.
 type fixture struct {
-	t       reporter
+	t       testingT
 	syncer  *Syncer
 	changed loop.Signal
 	stop    func() error // returns the result of Run
@@ -63,7 +63,7 @@ type fixture struct {
 	collector  api.CollectorStatus
 	listed     bool
 	complete   bool
-	views      []kubewatch.Resources // all that the syncer has seen
+	views      []kubewatch.Resources // every view returned to the syncer
 	// The server.
 	model    model
 	requests []string // last element of each path
@@ -72,11 +72,11 @@ type fixture struct {
 	fault func(r *http.Request, name string, apply func() any) any
 }
 
-func start(t reporter) *fixture {
+func start(t testingT) *fixture {
 	f := &fixture{
 		t: t, changed: loop.NewSignal(), pods: kubewatch.Resources{}, listed: true, complete: true,
 		collector: api.CollectorStatus{Name: api.CollectorPods, State: api.CollectorRunning},
-		model:     model{t: t, scope: everything},
+		model:     model{t: t, scope: fullScope},
 	}
 	log := slog.New(slog.DiscardHandler)
 	l := link.New(link.Config{
@@ -148,7 +148,7 @@ func (f *fixture) setFault(fault func(r *http.Request, name string, apply func()
 	f.locked(func() { f.fault = fault })
 }
 
-// failOn makes all requests with a name fail with err.
+// failOn makes all requests with the given name fail with err.
 func (f *fixture) failOn(failing string, err any) {
 	f.setFault(func(_ *http.Request, name string, apply func() any) any {
 		if name == failing {
@@ -209,8 +209,8 @@ func (f *fixture) RoundTrip(r *http.Request) (*http.Response, error) {
 	return respond(fault(r, name, apply))
 }
 
-// respond converts an API error, a transport error, the status code of a proxy or
-// a response body.
+// respond builds the result of RoundTrip from an API error, a transport error, a
+// proxy's status code or a response body.
 func respond(result any) (*http.Response, error) {
 	w := httptest.NewRecorder()
 	switch result := result.(type) {
@@ -278,7 +278,7 @@ func (f *fixture) serve(name, id string, body []byte) any {
 
 // model is the server's side of PROTOCOL.md, "Inventory".
 type model struct {
-	t                reporter
+	t                testingT
 	scope            api.InventoryScope
 	snapshots        int
 	pending, visible snapshot

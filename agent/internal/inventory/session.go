@@ -40,7 +40,7 @@ type session struct {
 
 	snapshotID string         // committed snapshot; empty if a new one is required
 	seq        int64          // last confirmed delta
-	synced     kubewatch.View // what the server holds after the last complete upload
+	synced     kubewatch.View // the view sent by the last complete upload
 	upload     *upload        // nil if there is no unfinished upload
 	rejection  error          // why the last upload was rejected, until a snapshot succeeds
 
@@ -101,7 +101,8 @@ func (s *session) sync(ctx context.Context) (time.Duration, error) {
 
 // plan prepares the upload of a view, unless it must wait for a snapshot.
 func (s *session) plan(view kubewatch.View) {
-	// The first list of a kind that was refused before must appear all at once.
+	// A kind that could not be listed before needs a new snapshot, so that its
+	// resources appear all at once.
 	if !slices.Equal(view.Listed, s.synced.Listed) {
 		s.dropSnapshot()
 	}

@@ -23,7 +23,7 @@ func runSynced(t *testing.T, test func(*testing.T, *fixture)) {
 		defer f.stop()
 		f.setPods(1, "Running")
 		f.wantRequests(time.Hour) // there is no scope yet
-		f.syncer.SetScope(everything)
+		f.syncer.SetScope(fullScope)
 		f.wantRequests(5*time.Second, "snapshots", "chunks", "commit", "status")
 		f.wantCurrent()
 		test(t, f)
@@ -59,7 +59,7 @@ func TestDeltasAreRateLimited(t *testing.T) {
 
 func TestChangesDuringAnOutageAreCoalesced(t *testing.T) {
 	runSynced(t, func(t *testing.T, f *fixture) {
-		f.setFault(func(*http.Request, string, func() any) any { return errLost })
+		f.setFault(func(*http.Request, string, func() any) any { return errConnectionLost })
 		for i := range 100 {
 			f.setPods(3, fmt.Sprint(i))
 			time.Sleep(10 * time.Second)
@@ -90,7 +90,7 @@ func TestSnapshotWaitsForCollectors(t *testing.T) {
 		defer f.stop()
 		f.setPods(1001, "Running")
 		f.update(func() { f.listed, f.complete, f.collector.State = false, false, api.CollectorFailing })
-		f.syncer.SetScope(everything)
+		f.syncer.SetScope(fullScope)
 		f.wantRequests(90*time.Second, "status", "status")
 
 		f.update(func() { f.complete = true }) // HTTP 403
@@ -131,9 +131,9 @@ func TestSetScopeCancelsTheUpload(t *testing.T) {
 		f.setPods(1, "Error")
 		f.wantRequests(time.Second, "deltas")
 		f.setFault(nil)
-		f.locked(func() { f.model.setScope(noShop) })
+		f.locked(func() { f.model.setScope(scopeWithoutShop) })
 		before := time.Now()
-		if f.syncer.SetScope(noShop); time.Since(before) > 0 {
+		if f.syncer.SetScope(scopeWithoutShop); time.Since(before) > 0 {
 			t.Errorf("SetScope() waited %v for the request", time.Since(before))
 		}
 		f.wantRequests(5*time.Second, "snapshots", "commit", "status")
@@ -174,13 +174,14 @@ func TestRefusedSnapshotsBackOff(t *testing.T) {
 	}
 }
 
-// The scope can change and change back without the agent seeing the other one.
+// The scope can change and change back without the agent receiving the intermediate
+// scope.
 func TestNewConfigurationEndsTheBackoff(t *testing.T) {
 	runSynced(t, func(t *testing.T, f *fixture) {
-		f.locked(func() { f.model.setScope(noShop) })
+		f.locked(func() { f.model.setScope(scopeWithoutShop) })
 		f.requestsIn(time.Hour)
-		f.locked(func() { f.model.setScope(everything) })
-		f.syncer.SetScope(everything)
+		f.locked(func() { f.model.setScope(fullScope) })
+		f.syncer.SetScope(fullScope)
 		f.requestsIn(2 * time.Second)
 		f.wantCurrent()
 	})
@@ -234,7 +235,7 @@ func TestSyncConvergesDespiteFaults(t *testing.T) {
 		rapid.SyncTest(t, func(t *rapid.T) {
 			f := start(t)
 			defer f.stop()
-			f.syncer.SetScope(everything)
+			f.syncer.SetScope(fullScope)
 			key := rapid.Custom(func(t *rapid.T) api.KubeResourceKey {
 				key := podKey(rapid.StringMatching("[a-d]").Draw(t, "name"))
 				key.Namespace = rapid.SampledFrom([]string{"shop", "blog"}).Draw(t, "namespace")
@@ -265,10 +266,10 @@ func TestSyncConvergesDespiteFaults(t *testing.T) {
 				},
 				"faults": func(t *rapid.T) {
 					faults := rapid.SampledFrom([]string{"none", "lose request", "lose response", "overload"})
-					f.setFault(playFaults(rapid.SliceOfN(faults, 1, 8).Draw(t, "faults")))
+					f.setFault(injectFaults(rapid.SliceOfN(faults, 1, 8).Draw(t, "faults")))
 				},
 				"change scope": func(t *rapid.T) {
-					scope := rapid.SampledFrom([]api.InventoryScope{everything, noShop}).Draw(t, "scope")
+					scope := rapid.SampledFrom([]api.InventoryScope{fullScope, scopeWithoutShop}).Draw(t, "scope")
 					f.locked(func() { f.model.setScope(scope) })
 				},
 				"apply config": applyConfig,
@@ -294,8 +295,8 @@ func cloneSnapshot(s snapshot) snapshot {
 	return s
 }
 
-// playFaults applies one fault to each of the next requests.
-func playFaults(faults []string) func(*http.Request, string, func() any) any {
+// injectFaults applies one fault to each of the next requests.
+func injectFaults(faults []string) func(*http.Request, string, func() any) any {
 	return func(_ *http.Request, _ string, apply func() any) any {
 		if len(faults) == 0 {
 			return apply()
@@ -304,10 +305,10 @@ func playFaults(faults []string) func(*http.Request, string, func() any) any {
 		faults = faults[1:]
 		switch fault {
 		case "lose request":
-			return errLost
+			return errConnectionLost
 		case "lose response":
 			apply()
-			return errLost
+			return errConnectionLost
 		case "overload":
 			return http.StatusTooManyRequests
 		}

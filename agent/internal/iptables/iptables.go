@@ -58,8 +58,8 @@ type Chain struct {
 func (c *Chain) Installed() bool { return c.installed != nil }
 
 // Ensure atomically replaces the chain's rules, such as "-i eth0 -j DROP", unless
-// it has installed the same ones and they are intact. repaired reports that another
-// program had changed them. If it can read the table but not change it, it returns
+// it has installed the same ones and they are intact. repaired reports whether another
+// program had changed them. If Ensure can read the table but not change it, it returns
 // [ErrNotInstalled].
 func (c *Chain) Ensure(ctx context.Context, rules []string) (repaired bool, err error) {
 	current, err := c.Command.List(ctx, c.Table)
@@ -132,9 +132,9 @@ func (c *Chain) owns(rule string) bool {
 	return ChainOf(rule) == c.Name || strings.HasSuffix(rule, " -j "+c.Name)
 }
 
-// relevantRules returns the chain's own rules and, if it must be first, those that
-// could bypass them. It omits the jumps to the other chains of agents, which would
-// otherwise take turns moving to the top.
+// relevantRules returns the chain's own rules and, if c.First is set, the rules that
+// could bypass them. It omits the jumps to other Beckon chains, because those chains
+// would otherwise keep moving ahead of each other.
 func (c *Chain) relevantRules(rules []string) []string {
 	return slices.DeleteFunc(slices.Clone(rules), func(rule string) bool {
 		competes := c.First && slices.Contains(c.Parents, ChainOf(rule)) && !strings.Contains(rule, " -j "+ChainPrefix)

@@ -14,10 +14,10 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// table holds the rules. Docker, ufw and firewalld reorder the filter table and
-// accept traffic there, but cannot override a drop in the mangle table. For the
-// same reason, it does not matter whether they use the same iptables backend
-// (legacy or nftables) as the agent.
+// table is the iptables table that holds the rules. Docker, ufw and firewalld reorder
+// the filter table and accept traffic there, but cannot override a drop in the mangle
+// table. For the same reason, it does not matter whether they use the same iptables
+// backend (legacy or nftables) as the agent.
 const table = "mangle"
 
 // A firewall manages one chain, which covers all database networks of an agent
@@ -107,7 +107,7 @@ func (f *firewall) removeIfUnused(ctx context.Context) error {
 }
 
 // forwardingRules returns the rules of the filter table on which Docker's network
-// isolation depends, except those that come and go with individual networks.
+// isolation depends, except those that Docker adds and removes for individual networks.
 func forwardingRules(rules []string, bridgePrefix string) string {
 	return strings.Join(slices.DeleteFunc(slices.Clone(rules), func(rule string) bool {
 		chain := iptables.ChainOf(rule)

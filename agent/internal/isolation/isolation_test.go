@@ -116,7 +116,8 @@ func TestDial(t *testing.T) {
 }
 
 // Database networks and firewall rules outlive the agent. With other names or
-// settings, a new version would neither protect the former nor replace the latter.
+// settings, a new version would neither protect the existing networks nor replace the
+// old rules.
 func TestNamesAndNetworkSettingsAreStable(t *testing.T) {
 	m := &Manager{firewall: newFirewall("beckon", discard)}
 	network, err := json.Marshal(m.Network("db_1"))

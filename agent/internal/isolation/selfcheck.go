@@ -29,8 +29,8 @@ const (
 	blockedTimeout = 1500 * time.Millisecond
 )
 
-// A role is a participant in the self-check. Each but the host is an app with one
-// container and its own network. The linked app also joins the database's network.
+// A role is a participant in the self-check. Every role except the host is an app with
+// one container and its own network. The linked app also joins the database's network.
 type role string
 
 const (
@@ -118,7 +118,7 @@ func (m *Manager) checkExistingNetworks(ctx context.Context) error {
 		return err
 	}
 	if len(bridges) == 0 || !hasDropRule(rules, bridges[0].Interface) {
-		return nil // not even a probe has a rule, so Docker uses another mechanism
+		return nil // even a probe's new network has no rule, so Docker isolates networks another way
 	}
 	for _, b := range bridges {
 		// A network that was removed in the meantime has no interface.

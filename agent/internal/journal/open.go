@@ -65,8 +65,8 @@ func Open(path string, clock func() time.Time) (*Journal, error) {
 	return j, nil
 }
 
-// lockDir serializes quarantining across processes, so that one cannot move
-// away the new journal that another has just created.
+// lockDir serializes quarantining across processes, so that one process cannot
+// quarantine the new journal that another has just created.
 func lockDir(path string) (unlock func(), err error) {
 	dir, err := os.Open(path)
 	if err != nil {

@@ -20,14 +20,14 @@ const (
 	measureInterval = 10 * time.Minute
 )
 
-// An inventory periodically scans one runtime, so that reports never wait for it.
-type inventory struct {
-	m       *Manager
-	runtime api.Runtime
-	wakeup  loop.Signal
-	measure loop.Signal
-	latest  atomic.Pointer[scan]
-	sizes   atomic.Pointer[map[string]*int64] // in bytes, by volume location
+// A runtimeScanner periodically scans one runtime, so that reports never wait for it.
+type runtimeScanner struct {
+	m             *Manager
+	runtime       api.Runtime
+	wakeup        loop.Signal
+	measureWanted loop.Signal
+	latest        atomic.Pointer[scan]
+	sizes         atomic.Pointer[map[string]*int64] // in bytes, by volume location
 }
 
 // A scan is a snapshot of a runtime's instances and volumes. If err is set, both
@@ -42,35 +42,35 @@ type scan struct {
 	err        error
 }
 
-func newInventory(m *Manager, runtime api.Runtime) *inventory {
-	inv := &inventory{m: m, runtime: runtime, wakeup: loop.NewSignal(), measure: loop.NewSignal()}
-	inv.latest.Store(&scan{})
-	inv.sizes.Store(&map[string]*int64{})
-	return inv
+func newRuntimeScanner(m *Manager, runtime api.Runtime) *runtimeScanner {
+	scanner := &runtimeScanner{m: m, runtime: runtime, wakeup: loop.NewSignal(), measureWanted: loop.NewSignal()}
+	scanner.latest.Store(&scan{})
+	scanner.sizes.Store(&map[string]*int64{})
+	return scanner
 }
 
-func (inv *inventory) run(ctx context.Context) {
-	for ; ctx.Err() == nil; inv.wakeup.Wait(ctx, inv.m.cfg.InventoryInterval) {
-		prev := inv.latest.Load()
-		next := inv.scan(ctx, *prev)
+func (scanner *runtimeScanner) run(ctx context.Context) {
+	for ; ctx.Err() == nil; scanner.wakeup.Wait(ctx, scanner.m.cfg.ScanInterval) {
+		prev := scanner.latest.Load()
+		next := scanner.scan(ctx, *prev)
 		if ctx.Err() != nil {
 			return // do not mistake shutdown for a runtime failure
 		}
-		inv.latest.Store(&next)
+		scanner.latest.Store(&next)
 		if !slices.Equal(prev.volumes, next.volumes) {
-			inv.measure.Notify()
+			scanner.measureWanted.Notify()
 		}
 		if !reflect.DeepEqual(*prev, next) {
-			inv.m.cfg.Changed.Notify()
+			scanner.m.cfg.Changed.Notify()
 		}
 	}
 }
 
-func (inv *inventory) scan(ctx context.Context, s scan) scan {
+func (scanner *runtimeScanner) scan(ctx context.Context, s scan) scan {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	m, generation := inv.m, inv.m.generation.Load()
-	runtime := m.cfg.Runtimes[inv.runtime]
+	m, generation := scanner.m, scanner.m.generation.Load()
+	runtime := m.cfg.Runtimes[scanner.runtime]
 	var instances []workload.Instance
 	var volumes []api.VolumeStatus
 	info, err := runtime.Info(ctx)
@@ -78,14 +78,14 @@ func (inv *inventory) scan(ctx context.Context, s scan) scan {
 		instances, err = runtime.List(ctx, "")
 	}
 	if err == nil {
-		volumes, err = m.listVolumes(ctx, inv.runtime, false)
+		volumes, err = m.listVolumes(ctx, scanner.runtime, false)
 	}
 	s.done, s.info, s.err = true, info, m.ignoreUnusedDocker(err)
 	if s.err != nil {
-		m.cfg.Log.Debug("failed to scan runtime", "runtime", inv.runtime, "err", err)
+		m.cfg.Log.Debug("failed to scan runtime", "runtime", scanner.runtime, "err", err)
 		return s
 	}
-	if inv.runtime == api.RuntimeDocker && len(instances)+len(volumes) > 0 {
+	if scanner.runtime == api.RuntimeDocker && len(instances)+len(volumes) > 0 {
 		if err := m.markDockerUsed(); err != nil {
 			m.cfg.Log.Warn("failed to record that the node uses Docker", "err", err)
 		}
@@ -100,23 +100,23 @@ func compareVolumes(a, b api.VolumeStatus) int {
 }
 
 // measureVolumes measures volumes periodically and whenever their list changes.
-func (inv *inventory) measureVolumes(ctx context.Context) {
-	for ; ctx.Err() == nil; inv.measure.Wait(ctx, measureInterval) {
-		if len(inv.latest.Load().volumes) == 0 {
+func (scanner *runtimeScanner) measureVolumes(ctx context.Context) {
+	for ; ctx.Err() == nil; scanner.measureWanted.Wait(ctx, measureInterval) {
+		if len(scanner.latest.Load().volumes) == 0 {
 			continue
 		}
 		retry.Sleep(ctx, measureDelay)
-		volumes, err := inv.m.listVolumes(ctx, inv.runtime, true)
+		volumes, err := scanner.m.listVolumes(ctx, scanner.runtime, true)
 		if err != nil {
-			inv.m.cfg.Log.Debug("failed to measure volumes", "runtime", inv.runtime, "err", err)
+			scanner.m.cfg.Log.Debug("failed to measure volumes", "runtime", scanner.runtime, "err", err)
 			continue
 		}
 		sizes := map[string]*int64{}
 		for _, v := range volumes {
 			sizes[v.Location] = v.SizeBytes
 		}
-		inv.sizes.Store(&sizes)
-		inv.m.cfg.Changed.Notify()
+		scanner.sizes.Store(&sizes)
+		scanner.m.cfg.Changed.Notify()
 	}
 }
 
@@ -124,8 +124,8 @@ func (inv *inventory) measureVolumes(ctx context.Context) {
 // runtime, by name. Both maps are nil until all runtimes have been checked.
 func (m *Manager) Runtimes() (versions map[string]string, health map[string]api.RuntimeHealth) {
 	versions, health = map[string]string{}, map[string]api.RuntimeHealth{}
-	for name, inv := range m.inventories {
-		s := inv.latest.Load()
+	for name, scanner := range m.scanners {
+		s := scanner.latest.Load()
 		if !s.done {
 			return nil, nil
 		}
